@@ -45,7 +45,7 @@ type Lock struct {
 // Fence have no error, and an invented result would let a test pass that takes no lock.
 func (l *Lock) granted() *session.Grant {
 	if l == nil || l.grant == nil {
-		panic("distlock: this Lock is nil or empty: check the error of the lock call; " +
+		panic("distlock: this Lock is nil or empty: check the error returned by the lock call; " +
 			"in a test, use distlocktest.NewLocker instead of a mock")
 	}
 	return l.grant
@@ -363,7 +363,7 @@ func distinctKeys(keys []string) (named, sorted []string, err error) {
 		}
 	}
 	if len(named) > maxLockAll {
-		return nil, nil, fmt.Errorf("%w: %d keys at once; at most %d: use one key that covers them", ErrLimit, len(named), maxLockAll)
+		return nil, nil, fmt.Errorf("%w: %d keys in one call; at most %d: use a single key that covers them", ErrLimit, len(named), maxLockAll)
 	}
 	sorted = slices.Clone(named)
 	slices.Sort(sorted)

@@ -126,7 +126,7 @@ func Wait(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.wait = d
 		if d <= 0 {
-			o.errs.Invalid("Wait", d, "it must be more than zero; use TryLock to avoid waiting")
+			o.errs.Invalid("Wait", d, "it must be positive; use TryLock to avoid waiting")
 			return
 		}
 		checkTime(&o.errs, "Wait", d, 1)
@@ -177,7 +177,7 @@ func checkTime(errs *input.Errors, option string, d, least time.Duration) {
 	case d < 0 && least == 0:
 		errs.Invalid(option, d, "it must not be negative")
 	case d < least:
-		errs.Invalid(option, d, "it must be more than zero; leave the option out for none")
+		errs.Invalid(option, d, "it must be positive; omit the option if you don't need it")
 	case d > maxLockTime:
 		errs.Limit("%s of %v; at most 30 days", option, d)
 	}
@@ -209,7 +209,7 @@ func buildDefaults(errs *input.Errors, defaults []LockOption) *lockOptions {
 	names := []string{"Shared", "Limit", "Weight", "Detached", "Cooldown", "Value"}
 	for i, set := range []bool{o.shared, o.limit != 0, o.weight != 0, o.detached != 0, o.cooldown != 0, len(o.value) > 0} {
 		if set {
-			errs.Invalid("Config.Defaults", names[i], "only Wait, TTL, Caller and AsyncUnlock fit every key; pass it to the call")
+			errs.Invalid("Config.Defaults", names[i], "only Wait, TTL, Caller and AsyncUnlock can apply to every key; pass it to the call")
 		}
 	}
 	return &o
@@ -234,10 +234,10 @@ func (o *lockOptions) checkConflicts() {
 		o.errs.Invalid("Shared", "with Limit", "a semaphore has no shared holders; use one of them")
 	}
 	if o.weight > 0 && o.limit == 0 {
-		o.errs.Invalid("Weight", o.weight, "it counts units of a Limit, and there is none; add Limit")
+		o.errs.Invalid("Weight", o.weight, "it counts units of a Limit, but none is set; add Limit")
 	}
 	if o.detached > 0 && o.ttl > 0 {
-		o.errs.Invalid("TTL", o.ttl, "a Detached lock already has a duration; use one of them")
+		o.errs.Invalid("TTL", o.ttl, "a Detached lock already has a duration; use only one of them")
 	}
 	if o.limit > 0 && o.weight > o.limit {
 		o.errs.Invalid("Weight", o.weight, "it could never be granted under Limit %d; use at most that", o.limit)

@@ -74,7 +74,7 @@ func TestAForgottenUnlockGetsOneWarning(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		runtime.GC()
 		time.Sleep(40 * time.Second)
-		lines.wantOne(t, "key=dropped", "no longer reach", `caller="distlocktest/helpers_test.go:`, " from distlocktest/forgotten_test.go:")
+		lines.wantOne(t, "key=dropped", "dropped its last reference", `caller="distlocktest/helpers_test.go:`, " from distlocktest/forgotten_test.go:")
 		time.Sleep(80 * time.Second)
 		if len(lines) > 0 {
 			t.Errorf("a second warning: %s", <-lines)

@@ -157,7 +157,7 @@ func TestDetachedLocksLeaveAReserve(t *testing.T) {
 			fixture.WantError(t, "a detached lock", err, distlock.ErrLimit, "Detached", "Config.MaxState")
 			wantErr(t, lock(t, m, "order", distlock.TTL(time.Minute)).Unlock(t.Context()), nil)
 		}
-		wantPage(t, follower, "/overview", "New detached locks are refused. The largest prefixes of their keys: mail/ (9", "New locks are refused")
+		wantPage(t, follower, "/overview", "New detached locks are refused. Largest key prefixes: mail/ (9", "New locks are refused")
 		wantErr(t, held[0].Extend(t.Context(), 48*time.Hour), nil)
 		_, err = leader.Adopt(t.Context(), held[1].Handle())
 		wantErr(t, err, nil)

@@ -16,7 +16,7 @@ groups:
           severity: critical
         annotations:
           summary: 'No locks can be granted in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }}, because it has no leader.'
-          description: Open the lock dashboard of any process. It says whether voters are missing or the witness fails, and what to do.
+          description: Open the lock dashboard on any process. It shows whether voters are missing or the witness is failing, and what to do.
 
       - alert: DistlockCannotLock
         expr: distlock_ready == 0 and present_over_time(distlock_ready[90s]) and on (namespace, group) distlock_leader == 1
@@ -24,8 +24,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: '{{ $labels.member }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} cannot take locks, although there is a leader.'
-          description: Open the lock dashboard of that process. It says what the process waits for.
+          summary: '{{ $labels.member }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} cannot acquire locks, although there is a leader.'
+          description: Open the lock dashboard on that process to see what it is waiting for.
 
       # Each leader must have led for two minutes, because a rolling update has one leader after the other.
       - alert: DistlockTwoClusters
@@ -37,7 +37,7 @@ groups:
           severity: critical
         annotations:
           summary: '{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} has several leaders. Two processes may hold the same lock.'
-          description: One cluster ends when the leaders reach each other. Check the network, Peers and the secret, or stop one cluster. Give separate deployments their own Config.Group.
+          description: One cluster dissolves once the leaders can reach each other. Check the network, Peers and the secret, or stop one cluster. Give separate deployments their own Config.Group.
 
       # These two rules cover what only the dashboard sees, such as a stuck key.
       - alert: DistlockDashboardRed
@@ -46,8 +46,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: 'The lock dashboard of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} is red: callers fail now.'
-          description: Open the lock dashboard. It names the cause, and what to do.
+          summary: 'The lock dashboard for {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} is red: lock calls are failing.'
+          description: Open the lock dashboard to see the cause and what to do.
 
       - alert: DistlockDashboardNotGreen
         expr: max by (namespace, group) (distlock_cluster_verdict and present_over_time(distlock_cluster_verdict[90s])) > 0
@@ -55,8 +55,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'The lock dashboard of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} warns: callers were harmed, or a limit is near.'
-          description: Open the lock dashboard. It names the cause, and what to do.
+          summary: 'The lock dashboard for {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} is amber: callers were affected, or usage is near a limit.'
+          description: Open the lock dashboard to see the cause and what to do.
 
       - alert: DistlockNoSpareVoter
         expr: >-
@@ -66,8 +66,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'If one more voter of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} fails, no locks can be granted.'
-          description: Start the missing voter, or add a process that may vote.
+          summary: 'If one more voter in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} fails, no locks can be granted.'
+          description: Start the missing voter, or add a process that can vote.
 
       - alert: DistlockMemoryNearLimit
         expr: >-
@@ -78,8 +78,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'The locks of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} are near their memory limit, at which new locks fail.'
-          description: Hold fewer locks, or raise the memory limit or MaxState of each process that may vote.
+          summary: 'Locks in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} are near their memory limit, at which new locks fail.'
+          description: Hold fewer locks, or raise the memory limit or MaxState on every process that can vote.
 
       # As on the dashboard, five calls a minute and 1% of all must fail. Only the dashboard can tell
       # the polls of an election from failures, so the rule is silent while that is green.
@@ -111,14 +111,14 @@ groups:
           severity: warning
         annotations:
           summary: 'Lock requests in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} keep failing: {{ $labels.reason }}.'
-          description: The errors in the log of the application name the cause.
+          description: Check the errors in the application log for the cause.
 
       - alert: DistlockLocksLost
         expr: sum by (namespace, group) (increase(distlock_locks_lost_total{reason="session"}[10m])) > 0
         labels:
           severity: warning
         annotations:
-          summary: 'A process of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} lost its session and the locks that it held.'
+          summary: 'A process in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} lost its session and the locks that it held.'
           description: The process was paused or had no leader for most of SessionTTL. Search the logs for "session lost".
 
       - alert: DistlockSlowDisk
@@ -127,7 +127,7 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: 'The disk of {{ $labels.member }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} is slow.'
+          summary: 'The disk on {{ $labels.member }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} is slow.'
           description: More than 1% of its log writes take over 100 ms. Move DataDir to a faster or less busy disk.
 
       # A client without a leader also calls the witness. The role keeps it from causing alerts.
@@ -137,8 +137,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'The witness of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} fails on {{ $labels.member }}.'
-          description: The calls of this process or of its leader fail. The lock dashboard says which, and how long the lease lasts.
+          summary: 'The witness for {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} is failing on {{ $labels.member }}.'
+          description: Witness calls are failing on this process or its leader. The lock dashboard shows which, and how much of the lease is left.
 
       # This comes before the cluster pauses only if Prometheus scrapes and evaluates more often than
       # every 0.15 WitnessTimeout.
@@ -149,8 +149,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: 'The witness of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} fails, and the lease ends. No locks are granted without it.'
-          description: Open the lock dashboard, which shows the error. The cluster resumes when the witness returns.
+          summary: 'The witness for {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} is failing, and the lease is running out. No locks are granted without it.'
+          description: Open the lock dashboard, which shows the error. The cluster resumes when the witness recovers.
 
       - alert: DistlockWitnessUnused
         expr: max by (namespace, group) (distlock_witness_in_use and on (namespace, group, member) distlock_info{role="voter"}) == 0
@@ -158,8 +158,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} does not use its witness, so it does not recover from the loss of its majority.'
-          description: Open the lock dashboard. It names the processes that lack Config.Witness, or the error.
+          summary: '{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} is not using its witness, so it cannot recover automatically from losing quorum.'
+          description: Open the lock dashboard. It shows the processes that lack Config.Witness, or the error.
 
       # increase() would miss a takeover, because new processes export new series.
       - alert: DistlockTakeover
@@ -167,8 +167,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} lost its majority and all locks, and a new cluster took over.'
-          description: Find out why most voters failed together. Set Config.Zone, and run processes on more machines.
+          summary: '{{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} lost quorum and all locks, and a new cluster took over.'
+          description: Find out why most voters failed at the same time. Set Config.Zone, and run processes on more machines.
 
       # max drops the label member, so that a change of leader does not restart the time of an alert.
       # The rules read the state of a job, because increase() would miss a count in a new process.
@@ -178,8 +178,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'The job {{ $labels.key }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} fails.'
-          description: Open the lock dashboard. It shows the error and the process of the last run.
+          summary: 'The job {{ $labels.key }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} is failing.'
+          description: Open the lock dashboard. It shows where the job last ran and why it failed.
 
       - alert: DistlockJobMissesTicks
         expr: max by (namespace, group, key) (distlock_cluster_job_tick_missed) == 1 unless on (namespace, group, key) distlock_cluster_job_paused == 1
@@ -187,8 +187,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'The job {{ $labels.key }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} misses ticks.'
-          description: A run takes too long, the cluster had no leader, or no process calls RunCron. If the job was removed, pause it.
+          summary: 'The job {{ $labels.key }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} is missing ticks.'
+          description: A run is taking too long, the cluster had no leader, or no process calls RunCron. If the job was removed, pause it.
 
       - alert: DistlockJobNeverDue
         expr: max by (namespace, group, key) (distlock_cluster_job_never_due) == 1 unless on (namespace, group, key) distlock_cluster_job_paused == 1
@@ -197,7 +197,7 @@ groups:
           severity: warning
         annotations:
           summary: 'The job {{ $labels.key }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} is never due.'
-          description: Its schedule has no next time, as on 30 February. Correct the schedule.
+          description: Its schedule never matches a date (30 February, for example). Correct the schedule.
 
       # A job may have been removed on purpose. Raise the severity if your jobs must always run.
       - alert: DistlockJobStopped
@@ -206,7 +206,7 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: 'The job {{ $labels.key }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} does not run.'
+          summary: 'The job {{ $labels.key }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} is not running.'
           description: Start a process that runs it. If the job was removed, pause it.
 
       - alert: DistlockRunsAlone
@@ -215,7 +215,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.member }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} has no peers and runs alone. Another such process can hold the same lock.'
+          summary: '{{ $labels.member }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} has no peers and is running alone. Another such process can hold the same lock.'
           description: Set Peers, Discover or Witness, and check that DISTLOCK_PEERS is not empty. For a single process, bind to 127.0.0.1 and set Expect to 1.
 
       - alert: DistlockCertificateExpires
@@ -224,5 +224,5 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'A certificate of {{ $labels.member }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} expires soon, or has expired.'
+          summary: 'A certificate on {{ $labels.member }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} expires soon, or has expired.'
           description: Renew it, and restart the process unless it reloads certificates. The log says which one it is. A process with an expired certificate loses its locks and its vote.

@@ -20,7 +20,7 @@ tests:
           - exp_labels: {severity: critical, group: shop}
             exp_annotations:
               summary: No locks can be granted in shop, because it has no leader.
-              description: Open the lock dashboard of any process. It says whether voters are missing or the witness fails, and what to do.
+              description: Open the lock dashboard on any process. It shows whether voters are missing or the witness is failing, and what to do.
       - {eval_time: 2m, alertname: DistlockNoLeader, exp_alerts: []}
 
   - name: Two leaders of one group cause an alert after two minutes.
@@ -40,7 +40,7 @@ tests:
           - exp_labels: {severity: critical, group: shop}
             exp_annotations:
               summary: shop has several leaders. Two processes may hold the same lock.
-              description: One cluster ends when the leaders reach each other. Check the network, Peers and the secret, or stop one cluster. Give separate deployments their own Config.Group.
+              description: One cluster dissolves once the leaders can reach each other. Check the network, Peers and the secret, or stop one cluster. Give separate deployments their own Config.Group.
       - {eval_time: 3m, alertname: DistlockTwoClusters, exp_alerts: []}
 
   - name: 2 of 3 voters cause an alert. 3 of 3, 4 of 5 and 1 of 1 do not.
@@ -65,8 +65,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, group: shop, member: shop-1}
             exp_annotations:
-              summary: If one more voter of shop fails, no locks can be granted.
-              description: Start the missing voter, or add a process that may vote.
+              summary: If one more voter in shop fails, no locks can be granted.
+              description: Start the missing voter, or add a process that can vote.
       - {eval_time: 6m, alertname: DistlockNoSpareVoter, exp_alerts: []}
 
   - name: 80% of MaxState cause an alert. A cluster without a limit causes none.
@@ -87,8 +87,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, group: shop}
             exp_annotations:
-              summary: The locks of shop are near their memory limit, at which new locks fail.
-              description: Hold fewer locks, or raise the memory limit or MaxState of each process that may vote.
+              summary: Locks in shop are near their memory limit, at which new locks fail.
+              description: Hold fewer locks, or raise the memory limit or MaxState on every process that can vote.
 
   - name: Repeated timeouts cause an alert. A single timeout and failures of TryLock do not.
     interval: 15s
@@ -126,14 +126,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, group: shop}
             exp_annotations:
-              summary: A process of shop lost its session and the locks that it held.
+              summary: A process in shop lost its session and the locks that it held.
               description: The process was paused or had no leader for most of SessionTTL. Search the logs for "session lost".
       - eval_time: 10m
         alertname: DistlockLocksLost
         exp_alerts:
           - exp_labels: {severity: warning, group: shop}
             exp_annotations:
-              summary: A process of shop lost its session and the locks that it held.
+              summary: A process in shop lost its session and the locks that it held.
               description: The process was paused or had no leader for most of SessionTTL. Search the logs for "session lost".
       - {eval_time: 12m, alertname: DistlockLocksLost, exp_alerts: []}
 
@@ -159,7 +159,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, group: shop, member: shop-1}
             exp_annotations:
-              summary: The disk of shop-1 in shop is slow.
+              summary: The disk on shop-1 in shop is slow.
               description: More than 1% of its log writes take over 100 ms. Move DataDir to a faster or less busy disk.
 
   - name: A voter whose witness fails for a minute causes an alert. A client and a short failure do not.
@@ -184,8 +184,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, group: shop, member: shop-1}
             exp_annotations:
-              summary: The witness of shop fails on shop-1.
-              description: The calls of this process or of its leader fail. The lock dashboard says which, and how long the lease lasts.
+              summary: The witness for shop is failing on shop-1.
+              description: Witness calls are failing on this process or its leader. The lock dashboard shows which, and how much of the lease is left.
       - {eval_time: 3m, alertname: DistlockWitnessFails, exp_alerts: []}
 
   - name: The end of the last lease causes an alert. That of one voter, of a client or of a lost majority does not.
@@ -230,15 +230,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, group: shop}
             exp_annotations:
-              summary: The witness of shop fails, and the lease ends. No locks are granted without it.
-              description: Open the lock dashboard, which shows the error. The cluster resumes when the witness returns.
+              summary: The witness for shop is failing, and the lease is running out. No locks are granted without it.
+              description: Open the lock dashboard, which shows the error. The cluster resumes when the witness recovers.
       - eval_time: 1m30s
         alertname: DistlockWitnessLeaseEnds
         exp_alerts:
           - exp_labels: {severity: critical, group: shop}
             exp_annotations:
-              summary: The witness of shop fails, and the lease ends. No locks are granted without it.
-              description: Open the lock dashboard, which shows the error. The cluster resumes when the witness returns.
+              summary: The witness for shop is failing, and the lease is running out. No locks are granted without it.
+              description: Open the lock dashboard, which shows the error. The cluster resumes when the witness recovers.
       - {eval_time: 1m45s, alertname: DistlockWitnessLeaseEnds, exp_alerts: []}
 
   - name: A witness that is unused for half an hour causes an alert. A process that still joins does not.
@@ -259,8 +259,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, group: shop}
             exp_annotations:
-              summary: shop does not use its witness, so it does not recover from the loss of its majority.
-              description: Open the lock dashboard. It names the processes that lack Config.Witness, or the error.
+              summary: shop is not using its witness, so it cannot recover automatically from losing quorum.
+              description: Open the lock dashboard. It shows the processes that lack Config.Witness, or the error.
       - {eval_time: 32m, alertname: DistlockWitnessUnused, exp_alerts: []}
 
   - name: A takeover by new processes causes an alert for ten minutes. A rolling update does not.
@@ -281,15 +281,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, group: shop}
             exp_annotations:
-              summary: shop lost its majority and all locks, and a new cluster took over.
-              description: Find out why most voters failed together. Set Config.Zone, and run processes on more machines.
+              summary: shop lost quorum and all locks, and a new cluster took over.
+              description: Find out why most voters failed at the same time. Set Config.Zone, and run processes on more machines.
       - eval_time: 10m
         alertname: DistlockTakeover
         exp_alerts:
           - exp_labels: {severity: warning, group: shop}
             exp_annotations:
-              summary: shop lost its majority and all locks, and a new cluster took over.
-              description: Find out why most voters failed together. Set Config.Zone, and run processes on more machines.
+              summary: shop lost quorum and all locks, and a new cluster took over.
+              description: Find out why most voters failed at the same time. Set Config.Zone, and run processes on more machines.
       - {eval_time: 11m, alertname: DistlockTakeover, exp_alerts: []}
 
   - name: A job that fails causes an alert, also if the leader changes. A paused one does not.
@@ -314,8 +314,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, group: shop, key: report}
             exp_annotations:
-              summary: The job report in shop fails.
-              description: Open the lock dashboard. It shows the error and the process of the last run.
+              summary: The job report in shop is failing.
+              description: Open the lock dashboard. It shows where the job last ran and why it failed.
 
   - name: A job that misses ticks causes an alert, also if the leader changes. A paused one does not.
     interval: 1m
@@ -339,8 +339,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, group: shop, key: report}
             exp_annotations:
-              summary: The job report in shop misses ticks.
-              description: A run takes too long, the cluster had no leader, or no process calls RunCron. If the job was removed, pause it.
+              summary: The job report in shop is missing ticks.
+              description: A run is taking too long, the cluster had no leader, or no process calls RunCron. If the job was removed, pause it.
 
   # shop-1 leads until all pods stop. shop-2 leads the next cluster, which has restored the jobs.
   - name: A failed and a missed tick cause alerts again after a restart of all pods.
@@ -455,7 +455,7 @@ tests:
           - exp_labels: {severity: warning, group: shop, key: report}
             exp_annotations:
               summary: The job report in shop is never due.
-              description: Its schedule has no next time, as on 30 February. Correct the schedule.
+              description: Its schedule never matches a date (30 February, for example). Correct the schedule.
 
   - name: A job that does not run causes an alert, also if the leader changes. A paused one does not.
     interval: 1m
@@ -481,7 +481,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, group: shop, key: report}
             exp_annotations:
-              summary: The job report in shop does not run.
+              summary: The job report in shop is not running.
               description: Start a process that runs it. If the job was removed, pause it.
 
   - name: Two healthy namespaces with the same group are not two clusters.
@@ -573,7 +573,7 @@ tests:
           - exp_labels: {severity: critical, namespace: live, group: shop}
             exp_annotations:
               summary: No locks can be granted in live/shop, because it has no leader.
-              description: Open the lock dashboard of any process. It says whether voters are missing or the witness fails, and what to do.
+              description: Open the lock dashboard on any process. It shows whether voters are missing or the witness is failing, and what to do.
 
   - name: A job that is paused in one namespace still causes alerts in another.
     interval: 1m
@@ -625,7 +625,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, group: shop, member: shop-1}
             exp_annotations:
-              summary: shop-1 in shop has no peers and runs alone. Another such process can hold the same lock.
+              summary: shop-1 in shop has no peers and is running alone. Another such process can hold the same lock.
               description: Set Peers, Discover or Witness, and check that DISTLOCK_PEERS is not empty. For a single process, bind to 127.0.0.1 and set Expect to 1.
 
   - name: A certificate near its end causes an alert, unless it is renewed at once.
@@ -642,7 +642,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, group: shop, member: shop-1}
             exp_annotations:
-              summary: A certificate of shop-1 in shop expires soon, or has expired.
+              summary: A certificate on shop-1 in shop expires soon, or has expired.
               description: Renew it, and restart the process unless it reloads certificates. The log says which one it is. A process with an expired certificate loses its locks and its vote.
 
   - name: With pushed metrics, leaders that exit in turn are no split brain, and a dead leader does not count.
@@ -674,8 +674,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, group: shop, member: cut-off}
             exp_annotations:
-              summary: cut-off in shop cannot take locks, although there is a leader.
-              description: Open the lock dashboard of that process. It says what the process waits for.
+              summary: cut-off in shop cannot acquire locks, although there is a leader.
+              description: Open the lock dashboard on that process to see what it is waiting for.
 
   - name: Requests that keep failing cause an alert. An election does not.
     interval: 1m
@@ -689,7 +689,7 @@ tests:
           - exp_labels: {severity: warning, group: shop, reason: no_quorum}
             exp_annotations:
               summary: 'Lock requests in shop keep failing: no_quorum.'
-              description: The errors in the log of the application name the cause.
+              description: Check the errors in the application log for the cause.
 
   - name: Failures need the thresholds of the dashboard, and the polls of an election are none.
     interval: 1m

@@ -114,7 +114,7 @@ func (l *LogQueue) next() (s queuedRecord, ok, closed bool) {
 	if n := l.dropped; n > 0 {
 		l.dropped = 0
 		r := slog.NewRecord(time.Now(), slog.LevelWarn, "lines of this log are missing: the log handler was too slow; "+
-			"make the handler of Config.Logger faster, or raise its level", 0)
+			"use a faster handler for Config.Logger, or raise its level", 0)
 		r.AddAttrs(slog.Int("missing", n))
 		return queuedRecord{l.handler, r}, true, l.closed
 	}

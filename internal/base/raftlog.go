@@ -31,7 +31,7 @@ func NewRaftLog(l *slog.Logger, known ...error) hclog.Logger {
 // raftAdvice ends each warning of Raft. Errors about other servers stay at debug level, so the
 // usual cause is the local disk. The repair is urgent: while snapshots fail, the log grows until
 // the disk is full and the process stops.
-const raftAdvice = "; if this repeats, repair the cause soon: usually the disk of DataDir is full or not writable"
+const raftAdvice = "; if this persists, check the DataDir disk promptly, since it is usually full or read-only"
 
 // raftSink passes Raft's messages to a handler.
 type raftSink struct {

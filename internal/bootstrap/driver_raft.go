@@ -179,8 +179,8 @@ func (dr *Driver) startFollower(cluster wire.UUID) error {
 		return err
 	}
 	if dr.startFailureLog.Due(time.Now(), err.Error()) { // the leader keeps retrying
-		dr.cfg.Logger.Warn("this process cannot start Raft, so the cluster lacks a voter or a standby; the leader asks again; "+
-			"if this repeats, repair the cause in the error: usually the disk of DataDir is full or not writable", "error", err)
+		dr.cfg.Logger.Warn("this process cannot start Raft, so the cluster lacks a voter or a standby; the leader will retry; "+
+			"if this persists, check the DataDir disk, since it is usually full or read-only", "error", err)
 	}
 	return err
 }

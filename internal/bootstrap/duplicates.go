@@ -39,7 +39,7 @@ func (dr *Driver) checkNameConflict() {
 		dr.host.Go(func() { // ends with the timeout of the probe
 			answer := dr.prober.askAt(dr.ctx, Question{Limit: shortProbeTimeout}, m.Addr)
 			if answer.IsFrom(m.Instance) {
-				dr.host.Fail(fmt.Errorf("%w: the process at %s has the name %q too; give each process a name of its own",
+				dr.host.Fail(fmt.Errorf("%w: the process at %s is also named %q; give each process a unique name",
 					base.ErrNameTaken, m.Addr, m.Name))
 			}
 		})
@@ -129,7 +129,7 @@ func (dr *Driver) findDuplicate(suspects []gossip.Member) (gossip.Member, bool) 
 }
 
 func duplicateError(dir string, m gossip.Member) error {
-	return fmt.Errorf("%w: process %q at %s runs with the identity that is stored in DataDir %q: the directory is a copy; give this process an empty one",
+	return fmt.Errorf("%w: process %q at %s is using the identity stored in DataDir %q: the directory is a copy; give this process an empty one",
 		base.ErrNameTaken, m.Name, m.Addr, dir)
 }
 
@@ -153,8 +153,8 @@ func (dr *Driver) checkDuplicate() {
 			dr.host.Fail(duplicateError(dr.cfg.Dir, m))
 			return
 		}
-		dr.cfg.Logger.Error("another process uses a copy of DataDir: it should stop by itself; if it does not, stop it; "+
-			"start that process again only with an empty directory",
+		dr.cfg.Logger.Error("another process uses a copy of DataDir: it should stop automatically; if it does not, stop it; "+
+			"restart that process only with an empty directory",
 			"member", m.Name, "addr", m.Addr)
 	})
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-var errMemoryVoter = errors.New("this cluster keeps its locks on disk, and this process has no DataDir: set DataDir, or NoVote if it shall never vote")
+var errMemoryVoter = errors.New("this cluster keeps its locks on disk, and this process has no DataDir: set DataDir, or NoVote if it should never vote")
 
 // Durability compares this process's DataDir with its cluster. Either all voters of a cluster have
 // a DataDir or none has one, because durable voters rely on the others to remember their votes
@@ -37,9 +37,9 @@ func (d *Durability) Check(cluster wire.UUID, durable, hadSession bool) error {
 	switch {
 	case warned:
 	case durable:
-		d.cfg.Logger.Warn("this process has no DataDir, so it cannot vote: the cluster keeps its locks on disk now; set DataDir, or NoVote if it shall never vote")
+		d.cfg.Logger.Warn("this process has no DataDir, so it cannot vote: the cluster now keeps its locks on disk; set DataDir, or NoVote if it should never vote")
 	default:
-		d.cfg.Logger.Warn("this process has a DataDir, so it cannot vote: the cluster keeps its locks in memory; set DataDir on all processes that may vote")
+		d.cfg.Logger.Warn("this process has a DataDir, so it cannot vote: the cluster keeps its locks in memory; set DataDir on all processes that can vote")
 	}
 	return nil
 }

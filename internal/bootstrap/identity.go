@@ -77,7 +77,7 @@ func (dr *Driver) storeAddresses() {
 	dr.storedAt = time.Now()
 	if err := dr.store(ident); err != nil { // not fatal: the previous file is still there
 		dr.cfg.Logger.Warn("the addresses of the other servers cannot be stored; this process will retry; "+
-			"if this repeats, check that the disk of DataDir has room and is writable", "error", err)
+			"if this persists, check that DataDir is writable and has free space", "error", err)
 		dr.storedAt = time.Now().Add(base.ReminderInterval)
 	}
 }

@@ -116,8 +116,8 @@ func (r *LocalRaft) setDiskHangs(on bool) {
 	r.diskHangs.Store(on)
 	r.mute(on)
 	if on {
-		r.cfg.Logger.Warn(fmt.Sprintf("disk does not respond: this process neither votes nor leads until it does, and stops after %v; "+
-			"check the disk of DataDir", replica.DefaultPoisonAfter),
+		r.cfg.Logger.Warn(fmt.Sprintf("disk does not respond: this process cannot vote or lead until the disk recovers, and will stop after %v; "+
+			"check the DataDir disk", replica.DefaultPoisonAfter),
 			"reason", "a write to "+r.cfg.Dir+" takes too long")
 		if term := r.host.Term(); term != nil {
 			term.EndAsync()

@@ -116,7 +116,7 @@ func (gr *Grace) endOrOvertake(ctx context.Context, term *leader.Term, own, othe
 	if bothStay {
 		if gr.meetingLog.Due(time.Now(), "apart from "+other.Cluster.String()) {
 			gr.cfg.Logger.Warn("two clusters with one Group stay apart: they do not list each other; "+
-				"give two services different Groups, or list all processes of one service in Peers or Discover", "member", other.Name, "addr", other.Addr)
+				"if they are separate services, give them different Groups; otherwise list all processes in Peers or Discover", "member", other.Name, "addr", other.Addr)
 		}
 		return nil
 	}

@@ -95,9 +95,9 @@ func TestClassify(t *testing.T) {
 		{"an HTTP server", with, httpServer, rules.Unclear, "another program answers"},
 		// The server waits for a line, and a Hello has a line feed only by chance.
 		{"an HTTP server", without, httpServer, rules.Unclear, "another program"},
-		{"another secret", with, process("g", "2"), rules.Unclear, "another Secret"},
-		{"no secret there", with, process("g", ""), rules.Unclear, "speaks no TLS"},
-		{"a secret only there", without, process("g", "1"), rules.Unclear, "TLS only"},
+		{"another secret", with, process("g", "2"), rules.Unclear, "a different Secret"},
+		{"no secret there", with, process("g", ""), rules.Unclear, "does not use TLS"},
+		{"a secret only there", without, process("g", "1"), rules.Unclear, "accepts only TLS"},
 		{"another group", without, process("h", ""), rules.Present, ""},
 		{"another group", with, process("h", "1"), rules.Present, ""},
 	} {

@@ -26,7 +26,7 @@ import (
 // Reform is a sequence of calls, because an operator waits for its result. rules/reform.go has
 // its checks.
 
-var errNothingToRepair = errors.New("the cluster has a leader, so nothing is to be repaired")
+var errNothingToRepair = errors.New("the cluster has a leader, so there is nothing to fix")
 
 // Reform ends this process's cluster although the loss of its majority is not proven. The operator
 // guarantees that the members named in gone have stopped. An empty list stands for all members that
@@ -284,7 +284,7 @@ func (dr *Driver) reformByFile() {
 	gone, ok, err := store.ConsumeReformFile(dr.cfg.Dir)
 	if err != nil {
 		if dr.reformFileLog.Due(time.Now(), err.Error()) {
-			dr.cfg.Logger.Warn("the file \"reform\" in DataDir is not read: repair the cause in the error, and write the file again",
+			dr.cfg.Logger.Warn(`the file "reform" in DataDir is not read: fix the error, then write the file again`,
 				"error", err)
 		}
 	}
@@ -293,7 +293,7 @@ func (dr *Driver) reformByFile() {
 	}
 	dr.host.Go(func() { // ends with the timeouts of the calls
 		if err := dr.Reform(dr.ctx, gone); err != nil {
-			dr.cfg.Logger.Warn("the file \"reform\" in DataDir has changed nothing; write it again after you have fixed the error", "error", err)
+			dr.cfg.Logger.Warn(`the file "reform" in DataDir has changed nothing; fix the error, then write the file again`, "error", err)
 		}
 	})
 }

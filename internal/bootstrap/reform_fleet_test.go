@@ -11,7 +11,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-const nothingToRepair = "the cluster has a leader, so nothing is to be repaired"
+const nothingToRepair = "the cluster has a leader, so there is nothing to fix"
 
 // wantNoConfirmation checks that silent addresses still block the roll calls of n.
 func wantNoConfirmation(t *testing.T, n *nodetest.Node) {

@@ -48,7 +48,7 @@ func (t *TTL) warnOfDifference() {
 	}
 	t.logged = ttl
 	t.cfg.Logger.Warn("Config.SessionTTL differs from the cluster's value, which counts until all processes have the same new one; "+
-		"unless an update is changing it, set the same value on all processes",
+		"unless a rolling update is changing it, set the same value on all processes",
 		"reason", fmt.Sprintf("%s here, %s in the cluster", t.cfg.SessionTTL, ttl))
 }
 

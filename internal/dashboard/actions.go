@@ -33,7 +33,7 @@ func checkOrigin(answer http.Header, r *http.Request) error {
 	if (matches || r.Header.Get(pageHeader) != "") && answer.Get("Access-Control-Allow-Origin") == "" {
 		return nil
 	}
-	return errors.New("cross-origin request: Origin does not match Host; behind a proxy, pass Host on or use HTTPS")
+	return errors.New("cross-origin request: Origin does not match Host; behind a proxy, forward the Host header or use HTTPS")
 }
 
 // isOperator reports whether an operator has sent the GET request r. A browser hides the answer

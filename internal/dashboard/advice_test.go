@@ -29,12 +29,12 @@ func TestTimeoutsBehindADeadHolderAreNotBlamedOnSlowWork(t *testing.T) {
 						l.Unlock(t.Context())
 						break
 					}
-					wantAnswer(t, caller, "", "!Shorten the work")
+					wantAnswer(t, caller, "", "!Shorten the critical section")
 				}
 				time.Sleep(2 * time.Second)
 				wantAnswer(t, caller, "", fmt.Sprintf("m%d failed while holding locks", holder))
 				for range 40 { // until the timeouts are no longer shown
-					wantAnswer(t, caller, "", "!Shorten the work")
+					wantAnswer(t, caller, "", "!Shorten the critical section")
 					time.Sleep(2 * time.Second)
 				}
 			})

@@ -108,7 +108,7 @@ func TestJobsAreShownAndDoNotWait(t *testing.T) {
 		wantAnswer(t, client, "", `Locks are granted\.`, `(?m)^invoices +cron +- +- +- +in \d s +-$`,
 			`(?m)^mailer +singleton +m\d `, `(?m)^orders +shards +m0,m1 \+2 `)
 		time.Sleep(8 * time.Second)
-		wantAnswer(t, client, "", `one job fails`, `Job invoices failed 2 times in a row, last on m\d, \d s ago: the bank refused`,
+		wantAnswer(t, client, "", `one job is failing`, `Job invoices failed 2 times in a row, last on m\d, \d s ago: the bank refused`,
 			`waiting 0\.`, `!KEY`, `(?m)^invoices +cron +- +failed \d s ago +- +in \d s +the bank refused$`)
 		wantAnswer(t, client, "overview", `"waiters":\[0(,0)*\]`, `!distlock\.job`)
 		wantAnswer(t, client, "keys", `(?m)^mailer .* 0 +0 +- +-$`, `!distlock\.job`)

@@ -44,7 +44,7 @@ func writeLastKnown(w io.Writer, known diagnose.LastKnown) {
 	if known.Stale.IsZero() {
 		return
 	}
-	fmt.Fprintf(w, "Last known state, from %s. No leader has confirmed it.\n", known.Stale.Format(time.DateTime+" MST"))
+	fmt.Fprintf(w, "Last known state as of %s. No leader has confirmed it.\n", known.Stale.Format(time.DateTime+" MST"))
 	if known.Partial {
 		fmt.Fprintln(w, "The list is incomplete, because this process is a client. A voter or standby has all of it.")
 	}

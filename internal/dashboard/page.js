@@ -144,7 +144,7 @@ function findings() {
 function remedy({ id, key, fence }) {
   const k = view.waiting.find(k => k.key === key && k.holders[0]?.fence === fence);
   return id === 'gone' ? offer(view.can_reform, button('action bad', 'Reform…', askReform))
-    : k && fence && offer(view.can_operate, button('action bad', 'Force the lock…', () => askForce(k, k.holders[0])));
+    : k && fence && offer(view.can_operate, button('action bad', 'Force-unlock…', () => askForce(k, k.holders[0])));
 }
 
 // offer returns the buttons of an operator, or else the way to get them.
@@ -159,9 +159,9 @@ function facts() {
   return [
     fact('Leader', leader ? member(leader.name) : 'none', leader?.since && `since ${clock(leader.since, 5)}`),
     voters.all ? fact('Voters', `${voters.answering} of ${Math.max(voters.all, voters.wanted ?? 0)}`, `quorum ${voters.needed}`, el('p', {}, margin)) : fact('Voters', 'unknown'),
-    w && fact('Witness', w.in_use ? `lease ${w.lease_left_s ? lease() : 'ended'}` : 'not in use', count(w.takeovers, 'takeover').replace(' ', '\u00a0'),
+    w && fact('Witness', w.in_use ? `lease ${w.lease_left_s ? lease() : 'expired'}` : 'not in use', count(w.takeovers, 'takeover').replace(' ', '\u00a0'),
       el('p', {}, state(w.error ? 'warn' : w.in_use ? 'ok' : 'info',
-        `${w.error ? 'fails, ' : ''}${w.last_success ? `last success ${duration(seconds(w.last_success))} ago` : 'no success yet'}`))),
+        `${w.error ? 'failing, ' : ''}${w.last_success ? `last success ${duration(seconds(w.last_success))} ago` : 'no success yet'}`))),
     view.proven || view.stale
       ? fact('Held', count(now.holders, 'lock'), view.proven ? count(now.sessions, 'session') : `at ${clock(view.stale)}`) : fact('Held', 'unknown'),
   ];
@@ -197,10 +197,10 @@ function keys() {
   // An open row stays when its last waiter leaves.
   for (const [id, detail] of opened) if (!list.some(k => keyID(k) === id)) list.push(detail.key);
   const [shown, more] = fold('key', list, (k, i) => search || i < 5 || opened.has(keyID(k)));
-  const none = search ? found ? found.error ?? 'No key in use matches.' : 'Searching…'
-    : view.proven ? 'No request waits for a lock.' : 'Only a leader knows which requests wait.';
+  const none = search ? found ? found.error ?? 'No matching keys are in use.' : 'Searching…'
+    : view.proven ? 'No requests are waiting for a lock.' : 'Only a leader knows which requests are waiting.';
   const note = search ? shown.length && (found?.error ?? (found?.next && 'More keys match. Type a longer prefix.'))
-    : view.stale ? `Last known state, from ${clock(view.stale)}.` : view.waiting_partial && 'Too many waiters: some keys may be missing.';
+    : view.stale ? `Last known state as of ${clock(view.stale)}.` : view.waiting_partial && 'Too many waiters: some keys may be missing.';
   return [
     shown.length ? table('Keys, holders and waiters', KEY_COLUMNS, shown.map(keyRow)) : empty(none),
     foot(more, note && small(note), button('link', search ? 'Back to waiting keys' : 'List all keys in use', () => browse(!search))),
@@ -241,12 +241,12 @@ function row(k, columns, cells, warn, detail, toggle) {
 function keyDetail({ key: k, canForce, error }) {
   const holder = h => el('li', { class: 'holder', key: h.fence }, el('div', {},
     el('p', {}, el('b', {}, member(holderName(h))), ' ', small(`since ${clock(h.since)}`, h.weight && `, ${count(h.weight, 'unit')}`), ' ',
-      h.revoked && state('warn', 'revoked, not confirmed yet')),
+      h.revoked && state('warn', 'revoked, not yet acknowledged')),
     el('dl', {}, field('Fence', code(`${h.fence}`)),
       h.expires_in_s && field('Expires', `in ${duration(h.expires_in_s)}`),
       field('Where', code(h.where) || small('Pass distlock.Caller() to Lock to see the line of code.')),
       h.value && field('Value', code(printable(h.value, h.value_base64))))),
-    canForce && button('action bad', 'Force…', () => askForce(k, h)));
+    canForce && button('action bad', 'Force-unlock…', () => askForce(k, h)));
   return [
     el('p', {}, code(keyName(k)), small(' · ', k.limit ? `semaphore, limit ${number(k.limit)}` : k.mode, error && ` · ${error}`)),
     k.holders.length && [el('h3', {}, 'Holders', k.more_holders && ` (${number(k.more_holders)} not shown)`),
@@ -275,8 +275,8 @@ const JOB_COLUMNS = ['Job', 'Runs on', 'Last run', 'Last success', 'Next tick'];
 
 function jobs() {
   const [shown, more] = fold('job', view.jobs, (j, i) => i < 8 || keyID(j) === openJob);
-  return [table('Jobs of the cluster', JOB_COLUMNS, shown.map(jobRow)),
-    foot(more, view.more_jobs && small(`${count(view.more_jobs, 'more job')}: see the endpoint /jobs.`))];
+  return [table('Cluster jobs', JOB_COLUMNS, shown.map(jobRow)),
+    foot(more, view.more_jobs && small(`${count(view.more_jobs, 'more job')}: see the /jobs endpoint.`))];
 }
 
 // lastResult says what has become of the last run, in the words of diagnose.Job.Result.
@@ -314,14 +314,14 @@ function jobDetail(j) {
   const action = (verb, endpoint, text) => button('action info', `${verb}…`,
     () => ask(`${verb} ${shorten(keyName(j))}`, endpoint, keyParam('key', j), el('p', {}, text)));
   return [
-    el('p', {}, code(keyName(j)), small(' · ', j.shards ? `${j.runs ?? 0} of ${count(j.shards, 'shard')} run` : j.kind)),
+    el('p', {}, code(keyName(j)), small(' · ', j.shards ? `${j.runs ?? 0} of ${count(j.shards, 'shard')} running` : j.kind)),
     el('dl', {}, j.running.length && field('Runs on', prose(`${j.running.join(', ')}${j.more_running ? ', …' : ''} since ${clock(j.since)}`)),
       last?.process && field('Last run', prose(`${moment(last.started)} on ${last.process}, for ${duration((new Date(last.ended) - new Date(last.started)) / 1000)}`)),
       last?.error && field('Error', code(printable(last.error))),
       j.retry && field('Retry', moment(j.retry)), j.next && field('Next tick', moment(j.next))),
-    view.asked && offer(view.can_operate, j.paused ? action('Resume', 'resume', 'The job may start again. Paused ticks are not made up.') : [
-      cron && !j.unattended && action('Run', 'trigger', 'The job runs once, in one process and never beside another run.'),
-      action('Pause', 'pause', 'The job is cancelled. It starts in no process, also after restarts, until it is resumed.')]),
+    view.asked && offer(view.can_operate, j.paused ? action('Resume', 'resume', 'The job can run again. Ticks that were due while it was paused are skipped.') : [
+      cron && !j.unattended && action('Run', 'trigger', 'The job runs once, on one process, and never overlaps another run.'),
+      action('Pause', 'pause', 'The job is cancelled. No process will start it until you resume it, even after restarts.')]),
   ];
 }
 
@@ -342,32 +342,32 @@ function members() {
       el('td', {}, small(code(m.addr), m.zone && [' · ', prose(m.zone)])),
       el('td', { class: 'number' }, view.proven && !leads && m.role !== 'client' && m.behind !== null && small(`${number(m.behind)} behind`)));
   };
-  return [table('Processes of the cluster', ['Name', 'State', view.members.some(m => m.zone) ? 'Address · zone' : 'Address', 'Log'], el('tbody', {}, shown.map(line))),
+  return [table('Cluster processes', ['Name', 'State', view.members.some(m => m.zone) ? 'Address · zone' : 'Address', 'Log'], el('tbody', {}, shown.map(line))),
     foot(all && small(alive < all && `${number(alive)} of `, `${count(all, 'client')} alive`), more)];
 }
 
 // askForce sends the fence that the page shows now, even if the page changes behind the dialog.
 function askForce(k, h) {
   const who = h.member || 'the holder';
-  const next = k.holders.length > 1 ? 'Only this grant ends' : k.next.length ? `${k.next[0]} is next` : 'The key becomes free';
-  const when = h.detached ? '' : `, at the latest when the session of ${who} expires (${view.session_ttl_s} s)`;
-  ask(`Force ${shorten(keyName(k))}`, 'unlock', { ...keyParam('key', k), fence: h.fence },
+  const next = k.holders.length > 1 ? 'Only this grant is revoked' : k.next.length ? `${k.next[0]} is next` : 'The key becomes free';
+  const when = h.detached ? '' : `, at the latest when ${who}'s session expires (${view.session_ttl_s} s)`;
+  ask(`Force-unlock ${shorten(keyName(k))}`, 'unlock', { ...keyParam('key', k), fence: h.fence },
     el('p', {}, prose(`${h.member || 'The holder'} must stop using the lock. ${next}${when}.`)),
-    el('p', {}, prose(`If ${who} is paused or ignores its context, it may still write later; only a fence check rejects such a write.`)));
+    el('p', {}, prose(`If ${who} is paused or ignores its context, it may still write later; only a fencing token check can reject that write.`)));
 }
 
 function askReform() {
   const { gone } = view, many = gone.length > 1;
   ask(`Reform ${view.group}`, 'reform', {},
     el('p', {}, `You confirm that ${join(gone)} ${many ? 'are' : 'is'} gone for good. `,
-      view.witness?.in_use ? 'All locks end.' : `If ${many ? 'one of them' : 'it'} still runs, two processes may hold the same lock.`),
+      view.witness?.in_use ? 'All locks will be lost.' : `If ${many ? 'one of them' : 'it'} is still running, two processes may hold the same lock.`),
     el('p', {}, el('b', {}, `${view.from} cannot tell a dead process from a broken network. `),
-      'Check each machine first. If the page of any process says that locks are granted, repair the network instead.'),
+      'Check each machine first. If the dashboard on any process says that locks are granted, fix the network instead.'),
     gone.map(value => el('label', {}, el('input', { type: 'checkbox', name: 'gone', value, required: '' }), `${value} is gone for good`)));
 }
 
 const askLogin = () => ask('Log in', 'login', {},
-  el('p', {}, 'Config.Operator has not accepted you. The browser asks for a name and password next. If the service has its own login, use that.'));
+  el('p', {}, 'Config.Operator has not authorized you. Your browser will prompt for a username and password. If the service has its own login, use that.'));
 
 function ask(action, endpoint, params, ...content) {
   const result = el('p', { role: 'alert' }), login = endpoint === 'login';

@@ -55,7 +55,7 @@ func TestProcessThatRunsAloneSaysSo(t *testing.T) {
 				time.Sleep(10 * time.Millisecond)
 			}
 			if alone {
-				wantAnswer(t, m, "", "▲ Locks are granted, but this process .*runs alone", c.help, "set Expect to 1", "!If one fails")
+				wantAnswer(t, m, "", "▲ Locks are granted, but this process .*running alone", c.help, "set Expect to 1", "!If one fails")
 				wantAnswer(t, m, "metrics", `(?m)^distlock_cluster_alone\{.*\} 1$`)
 			} else {
 				wantAnswer(t, m, "", `● Locks are granted\.`)

@@ -46,7 +46,7 @@ func writeAdvised(w io.Writer, o diagnose.Overview, address string) {
 		if o.Stale.IsZero() {
 			return
 		}
-		line("Last known state, from %s:", o.Stale.In(o.At.Location()).Format(time.TimeOnly))
+		line("Last known state as of %s:", o.Stale.In(o.At.Location()).Format(time.TimeOnly))
 	}
 	line("Held %d, waiting %d.", o.Now.Holders, o.Now.Waiters)
 	if c := o.Calls; c != nil && c.All > 0 {
@@ -81,10 +81,10 @@ func actionText(o diagnose.Overview, f diagnose.Finding, address string) string 
 	case f.ID != "gone" && !f.Forceable():
 		return ""
 	case o.NoOperator && f.Forceable():
-		return "Config.Operator is not set, so only the program can force it: with Cluster.ForceUnlock."
+		return "Config.Operator is not set, so only the program can force-unlock it, with Cluster.ForceUnlock."
 	case o.NoOperator:
-		return "Config.Operator is not set, so only the program can reform the cluster: with Cluster.Reform. " +
-			"With a DataDir, a file named reform in it does the same. Without one, stop all processes and start them again."
+		return "Config.Operator is not set, so only the program can reform the cluster, with Cluster.Reform. " +
+			"If you use a DataDir, a file named reform in it has the same effect. Otherwise, stop all processes and start them again."
 	case !f.Forceable(): // without names, the command lists them and asks
 		return commandLine("reform", address)
 	}

@@ -78,18 +78,18 @@ func TestAClientShowsTheWitnessOfTheLeader(t *testing.T) {
 
 		w.rude.Store(true)
 		time.Sleep(witnessTimeout / 4)
-		wantAnswer(t, client, "", "Locks are granted, but the witness fails", `pauses in (8|9|10|11) s`, `<b>%s\?\[2J x`, "!\x1b", "!x{1000}")
+		wantAnswer(t, client, "", "Locks are granted, but the witness is failing", `pauses in (8|9|10|11) s`, `<b>%s\?\[2J x`, "!\x1b", "!x{1000}")
 		wantAnswer(t, c.Member(c.Leader()), "metrics", `witness_failing{.*} 1\n`)
 
 		w.rude.Store(false)
 		w.Fail()
 		time.Sleep(witnessTimeout)
 		for i := range 4 {
-			wantAnswer(t, c.Member(i), "", "^■ No locks can be granted", "The witness fails on m", "the witness is down")
+			wantAnswer(t, c.Member(i), "", "^■ No locks can be granted", "The witness is failing on m", "the witness is down")
 		}
 		w.Heal()
 		time.Sleep(witnessTimeout / 2)
-		wantAnswer(t, client, "", "Locks are granted", "!fails", "takeovers 0")
+		wantAnswer(t, client, "", "Locks are granted", "!fail(s|ing)", "takeovers 0")
 	})
 }
 
@@ -142,17 +142,17 @@ func TestAnOutageOfTheWitnessIsNamedAfterwards(t *testing.T) {
 				fault(w)
 				time.Sleep(time.Minute)
 				for i := range 4 {
-					wantAnswer(t, c.Member(i), "", "^■ No locks can be granted", "The witness fails on m.*A leader needs it", "!is due", "!seems to have stopped")
+					wantAnswer(t, c.Member(i), "", "^■ No locks can be granted", "The witness is failing on m.*A leader needs it", "!is due", "!seems to have stopped")
 				}
 				w.rude.Store(false)
 				w.Heal()
 				time.Sleep(30 * time.Second)
 				for i := range 4 {
-					wantAnswer(t, c.Member(i), "", "^▲ Locks are granted, but an outage of the witness has interrupted that",
+					wantAnswer(t, c.Member(i), "", "^▲ Locks are granted, but there was a recent witness outage",
 						`The witness failed, so no locks were granted from \S+ to \S+\.`, "A lease lasts 16 s",
-						"Session of m. expired", "The outage of the witness kept", "!killed")
+						"Session of m. expired", "The witness outage prevented", "!killed")
 				}
-				wantAnswer(t, client, "overview", "the witness fails, and the lease has ended", `the witness works again \(4\d s without a lease\)`)
+				wantAnswer(t, client, "overview", "the witness is failing, and the lease has expired", `the witness has recovered \(4\d s without a lease\)`)
 
 				if _, err := client.Lock(t.Context(), "key"); err != nil {
 					t.Fatal(err)
@@ -171,7 +171,7 @@ func TestTheWitnessIsNotBlamedWithoutAPause(t *testing.T) {
 		wantAnswer(t, client, "", `lease 1(39|4\d) s of 144 s`)
 		w.Fail()
 		time.Sleep(time.Minute)
-		wantAnswer(t, client, "", "the witness fails", `lease (79|8\d) s of 144 s`)
+		wantAnswer(t, client, "", "the witness is failing", `lease (79|8\d) s of 144 s`)
 		for i := range 3 { // the followers call the witness rarely, and have this from the leader
 			wantAnswer(t, c.Member(i), "metrics", `witness_failing{.*} 1\n`, `witness_lease_left_seconds{.*} [78]\d\b`, `witness_timeout_seconds{.*} 180\n`)
 		}
@@ -181,7 +181,7 @@ func TestTheWitnessIsNotBlamedWithoutAPause(t *testing.T) {
 		c.Kill(3)
 		w.Heal()
 		time.Sleep(20 * time.Second)
-		wantAnswer(t, c.Member(0), "", "The process was killed", "!outage", "!fails")
+		wantAnswer(t, c.Member(0), "", "The process was killed", "!outage", "!fail(s|ing)")
 		for i := range 3 {
 			wantAnswer(t, c.Member(i), "metrics", `witness_failing{.*} 0\n`, `witness_lease_left_seconds{.*} 1[34]\d\b`)
 		}
@@ -196,7 +196,7 @@ func TestTheTimeOfATakeoverIsShown(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		w.Fail()
 		time.Sleep(5 * time.Second)
-		wantAnswer(t, c.Member(2), "", `The witness fails on m2\. Without it, no cluster grants locks after`, "!is due", "!pauses in")
+		wantAnswer(t, c.Member(2), "", `The witness is failing on m2\. Without it, no cluster grants locks after`, "!is due", "!pauses in")
 		w.Heal()
 		time.Sleep(5 * time.Second)
 
@@ -235,7 +235,7 @@ func TestAnotherServiceInTheRecordIsNamed(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
-		wantAnswer(t, updated, "", "^▲ Locks are granted, but another service uses the witness", `goes on without it\. The record names billing \(`,
+		wantAnswer(t, updated, "", "^▲ Locks are granted, but another service is using the witness", `is running without it\. The record names billing \(`,
 			"its own Group", "Witness not in use")
 
 		cfg = c.Config("foreign")
@@ -267,11 +267,11 @@ func TestAProcessThatWaitsForItsProofIsNamed(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		for _, m := range []*distlock.Cluster{client, joining} {
-			wantAnswer(t, m, "", "^▲ Locks are granted, but a new process waits for the witness", "new has not yet seen that it has the same witness")
+			wantAnswer(t, m, "", "^▲ Locks are granted, but a new process is waiting for the witness", "new has not yet verified that it has the same witness")
 		}
 		own.cut.Store(false)
 		time.Sleep(10 * time.Second)
-		wantAnswer(t, client, "", `^● Locks are granted\.`, "!not yet seen")
+		wantAnswer(t, client, "", `^● Locks are granted\.`, "!not yet verified")
 
 		// A process that only the record has led to the cluster gets no session either.
 		w.rude.Store(true)
@@ -284,7 +284,7 @@ func TestAProcessThatWaitsForItsProofIsNamed(t *testing.T) {
 		}
 		time.Sleep(20 * time.Second)
 		for _, m := range []*distlock.Cluster{client, alone} {
-			wantAnswer(t, m, "", "alone has not yet seen that it has the same witness", "!is due", "!seems to have stopped")
+			wantAnswer(t, m, "", "alone has not yet verified that it has the same witness", "!is due", "!seems to have stopped")
 		}
 	})
 }

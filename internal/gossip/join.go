@@ -225,8 +225,8 @@ func (g *Gossip) lookUpSeeds() {
 	stopping := g.ctx.Err() != nil || g.cfg.Spawner.Err() != nil
 	if err != nil && !stopping {
 		if g.members.repeats.Due(time.Now(), "seeds") {
-			g.log.Warn("some names in Peers cannot be resolved: a running cluster goes on, but a new one may wait; "+
-				"if this repeats, correct the name in the error, or repair DNS", "error", err)
+			g.log.Warn("some names in Peers cannot be resolved: a running cluster is unaffected, but a new one may be delayed; "+
+				"if this persists, correct the name or fix DNS", "error", err)
 		}
 	}
 	var old []string

@@ -38,8 +38,8 @@ func (w *logWriter) Write(p []byte) (_ int, err error) {
 		warns = w.countUDPFailure()
 	}
 	if warns {
-		w.to.Warn("UDP is blocked between some processes: they hear of changes later, and locks work; let UDP through on the same port as TCP, "+
-			"or correct Advertise if the others cannot reach the address of this process",
+		w.to.Warn("UDP is blocked between some processes: locks still work, but changes take longer to propagate; "+
+			"allow UDP on the same port as TCP, or correct Advertise if the others cannot reach this process's address",
 			"reason", string(text))
 		return len(p), nil
 	}

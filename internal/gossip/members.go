@@ -218,7 +218,7 @@ func (t *table) admit(n *memberlist.Node) error {
 	if err != nil {
 		if t.repeats.Due(time.Now(), "malformed") {
 			t.log.Warn("peer rejected: its gossip cannot be read; "+
-				"check that it runs a compatible release of distlock, or close the port to it", "addr", n.Address(), "error", err)
+				"check that it runs a compatible release of distlock, or block it from this port", "addr", n.Address(), "error", err)
 		}
 		return err
 	}
@@ -228,7 +228,7 @@ func (t *table) admit(n *memberlist.Node) error {
 		t.warnOfForeign(m)
 	case errors.Is(err, errFull):
 		if t.repeats.Due(time.Now(), "full") {
-			t.log.Warn("peer rejected: the cluster has too many members; stop the processes that need no locks",
+			t.log.Warn("peer rejected: the cluster has too many members; stop any processes that don't need locks",
 				"member", m.Name, "addr", m.Addr)
 		}
 	}
@@ -478,7 +478,8 @@ func (t *table) warnOfForeign(m Meta) {
 		return
 	}
 	if t.repeats.Due(time.Now(), "foreign") {
-		t.log.Error("two clusters of one group: a lock can have two holders; one cluster ends when the leaders reach each other; if the other cluster has no leader, stop its processes and move their DataDirs away",
+		t.log.Error("two clusters of one group: a lock can have two holders; one cluster dissolves once the leaders can reach each other; "+
+			"if the other cluster has no leader, stop its processes and move their DataDirs aside",
 			"member", m.Name, "addr", m.Addr)
 	}
 }

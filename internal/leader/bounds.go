@@ -46,10 +46,10 @@ func (t *Term) withinBounds(id uint64, ops []wire.Op, sink wire.Sink, size raftf
 		switch {
 		case request && full.state:
 			outs = append(outs, refusal(ops[i].Seq, fmt.Sprintf(
-				"the locks of the whole cluster, held and waited for, take %d MiB (maxState); hold fewer at a time, or with smaller keys and values", t.bounds.state>>20)))
+				"held and queued locks use %d MiB across the cluster (maxState); hold fewer at a time, or use smaller keys and values", t.bounds.state>>20)))
 		case waiter && full.waiting:
 			outs = append(outs, refusal(ops[i].Seq, fmt.Sprintf(
-				"%d requests wait in the whole cluster (maxWaiting); use TryLock, or let fewer wait at a time", t.bounds.waiting)))
+				"%d requests are waiting across the cluster (maxWaiting); use TryLock, or reduce the number of concurrent waiters", t.bounds.waiting)))
 		case request && rooms.of(&ops[i]).free <= 0 && !t.IsOfJob(t.View(), &ops[i]):
 			outs = append(outs, t.refuseForMemory(&ops[i], rooms.of(&ops[i])))
 		default:

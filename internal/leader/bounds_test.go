@@ -73,7 +73,7 @@ func TestWaitersInAllAreBounded(t *testing.T) {
 		wantOutcomes(t, "as many as may wait", a.ask(acquires("k", 2, most+1)...), most, wire.OutQueued, 0)
 		refused := b.ask(acquires("k", 1, 1)...)
 		wantOutcomes(t, "one more, of another process", refused, 1, wire.OutFailed, wire.CodeLimit)
-		if text := refused[0].Text; !strings.Contains(text, fmt.Sprintf("%d requests wait in the whole cluster (maxWaiting)", most)) {
+		if text := refused[0].Text; !strings.Contains(text, fmt.Sprintf("%d requests are waiting across the cluster (maxWaiting)", most)) {
 			t.Errorf("the error does not name the limit: %q", text)
 		}
 		wantOutcomes(t, "a free key", b.ask(acquires("free", 2, 2)...), 1, wire.OutGranted, 0)

@@ -145,7 +145,7 @@ func (t *Term) logExpired(member string, locks int) {
 	default:
 		text += "; if one more fails, no locks can be granted"
 	}
-	text += "; start the process if it is dead, and otherwise look for overload or a partition"
+	text += "; restart the process if it is down; otherwise look for overload or a partition"
 	t.logger.Warn(text, "member", member, "locks", locks, "voters", VotersText(voters, answering))
 }
 

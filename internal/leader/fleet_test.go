@@ -103,7 +103,7 @@ func TestLeaderThatLacksGrantsStops(t *testing.T) {
 			t.Error("a leader that lacks a grant accepts the connection")
 		}
 		text := (<-failed).Error()
-		for _, part := range []string{`process "` + asker.Config.Name + `" reports fence 9007199254740991`, "backup or a VM snapshot", "move the DataDirs of all processes away"} {
+		for _, part := range []string{`process "` + asker.Config.Name + `" reports fence 9007199254740991`, "backup or a VM snapshot", "move all their DataDirs aside"} {
 			if !strings.Contains(text, part) {
 				t.Errorf("%q is not in the error: %s", part, text)
 			}

@@ -33,7 +33,7 @@ func (t *Term) raiseFormatIf(format uint64, allowed func(format uint64) bool) {
 	defer t.formatMu.Unlock()
 	if old := t.Format(); format > old && allowed(format) {
 		t.batch.format.Store(format)
-		t.logger.Debug("the log has a new format: processes that cannot read it take their locks as clients", "format", format, "before", old)
+		t.logger.Debug("the log has a new format: processes that cannot read it acquire locks as clients", "format", format, "before", old)
 	}
 }
 

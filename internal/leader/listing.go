@@ -27,7 +27,7 @@ const (
 	pageBytes = 1 << 20
 )
 
-var errSlowListing = fmt.Errorf("the listing was not read within %v (listingTime); ask for fewer keys by a longer prefix", listingTime)
+var errSlowListing = fmt.Errorf("the listing was not read within %v (listingTime); use a longer prefix to match fewer keys", listingTime)
 
 // List calls take for each page of a listing. It waits while MaxListings other listings run. Then
 // it passes a Barrier and reads all pages from the state of that moment.

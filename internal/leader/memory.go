@@ -138,8 +138,8 @@ func (t *Term) Refuses() (detached, all bool) {
 
 func (t *Term) warnIfNear(u MemoryUse) {
 	if u.Used >= u.percent(warningPercent) && t.memoryWarnings.Due(time.Now(), "near") {
-		t.logger.Warn("the locks are near their memory limit: from 90%, new detached locks fail; "+
-			"release keys that pile up, which the dashboard names, or raise the memory limit or MaxState of this member",
+		t.logger.Warn("the locks are near their memory limit: new detached locks fail at 90%; "+
+			"release the keys that are piling up (see the dashboard), or raise this member's memory limit or MaxState",
 			"member", u.Member,
 			"reason", fmt.Sprintf("they take %.0f%% of %d MiB (Config.MaxState)", 100*u.share(), mebibytes(u.Limit)))
 	}
@@ -156,8 +156,8 @@ func (t *Term) refuseForMemory(o *wire.Op, room memoryRoom) wire.Outcome {
 		remedy = fmt.Sprintf("jobs account for %d%% of the usage, which grows with every process that registers them: "+
 			"replace per-tenant jobs with RunShards", percent)
 	}
-	text := fmt.Sprintf("%s the %d MiB that locks may take in %q (Config.MaxState); "+
-		"%s, or raise MaxState, which by default follows the free memory", problem, mebibytes(room.Limit), room.Member, remedy)
+	text := fmt.Sprintf("%s the %d MiB available for locks on %q (Config.MaxState); "+
+		"%s, or raise MaxState, which is based on free memory by default", problem, mebibytes(room.Limit), room.Member, remedy)
 	if t.memoryWarnings.Due(time.Now(), problem) {
 		t.logger.Warn("new locks are refused for lack of memory", "member", room.Member, "reason", text)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-var errTooManyWatches = fmt.Errorf("%w: %d watches in the whole cluster (maxLeaderWatches); end some, or watch in fewer processes", base.ErrLimit, maxLeaderWatches)
+var errTooManyWatches = fmt.Errorf("%w: %d watches across the cluster (maxLeaderWatches); cancel some, or watch from fewer processes", base.ErrLimit, maxLeaderWatches)
 
 // Subscribe sends sink all events of a prefix, or those that change the roster of one key, until
 // Unsubscribe or the end of the term. notify runs when the term ends. Subscribe turns events on and

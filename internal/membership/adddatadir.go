@@ -44,8 +44,8 @@ func (mg *Manager) endForDataDirs(ctx context.Context, term *leader.Term, v plan
 	if !successor || living < mg.cfg.Expect {
 		return nil
 	}
-	mg.cfg.Logger.Warn("this cluster ends: only processes with a DataDir can replace its lost voter; they bootstrap the next cluster, and all locks are lost; " +
-		"no action is needed if an update is adding DataDir")
+	mg.cfg.Logger.Warn("this cluster ends: only processes with a DataDir can replace its lost voter; " +
+		"they bootstrap the next cluster, and all locks are lost; no action is needed if a rolling update is adding DataDir")
 	_, err := term.Propose(ctx, raftfsm.Retire{Term: term.Number})
 	return err
 }

@@ -48,5 +48,5 @@ func formatObstacle(m gossip.Member, format uint64) string {
 	case m.Format != 0 && gossip.IsLive(m):
 		return fmt.Sprintf("%q runs an earlier release; update all processes first", m.Name)
 	}
-	return fmt.Sprintf("%q is missing, and may have an earlier release; start it with this release, or replace it", m.Name)
+	return fmt.Sprintf("%q is missing and may be on an earlier release; start it with this release, or replace it", m.Name)
 }

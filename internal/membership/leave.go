@@ -86,7 +86,7 @@ func (mg *Manager) LeaveRaft(ctx context.Context) (unanswered bool, _ error) {
 	}
 	err := mg.leaveAsVoter(ctx, server)
 	if err != nil && mg.cfg.Durable {
-		mg.cfg.Logger.Debug("the process leaves while it is a voter: no standby has replaced it in time", "error", err)
+		mg.cfg.Logger.Debug("the process leaves while it is a voter: no standby replaced it in time", "error", err)
 		return true, nil
 	}
 	if err != nil {
@@ -142,8 +142,8 @@ func (mg *Manager) reportWait(ctx context.Context) {
 			return
 		}
 		if missing := mg.missingNames(); missing != "" {
-			mg.cfg.Logger.Warn("the stop waits for a missing voter, or for a process that takes its vote: the others need a majority; "+
-				"start the missing voter or another process that may vote, and stop no further one",
+			mg.cfg.Logger.Warn("the stop waits for a missing voter, or for a process that takes its vote: the others need a quorum; "+
+				"start the missing voter or another process that can vote, and do not stop any more processes",
 				"member", mg.cfg.Name, "missing", missing)
 			return
 		}

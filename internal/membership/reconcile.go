@@ -71,7 +71,7 @@ func (mg *Manager) Run(term *leader.Term) {
 		// If the term has ended, the next leader retries the change, so the error needs no log line.
 		ended := ctx.Err() != nil || errors.Is(err, raft.ErrNotLeader) || errors.Is(err, leader.ErrNotLeader)
 		if err != nil && !ended {
-			mg.cfg.Logger.Debug("the Raft group is not changed yet; the leader tries again", "error", err)
+			mg.cfg.Logger.Debug("the Raft group is not changed yet; the leader will retry", "error", err)
 		}
 		if configurationIndex(term) != before {
 			t.Reset(pauseAfterChange)

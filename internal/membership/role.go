@@ -78,9 +78,9 @@ func (mg *Manager) RoleOf(ctx context.Context, term *leader.Term, call RoleCall)
 	case changing:
 		s.Pending = "its role in the Raft group is being changed"
 	case p.servers[call.Instance] != server: // an instance announces its server ID with a delay
-		s.Pending = "the leader has not heard of this process by gossip yet"
+		s.Pending = "the leader has not yet discovered this process through gossip"
 	case call.First && p.awaitsWitness[server]:
-		s.Pending = "the leader gives it no role before both have reached the witness"
+		s.Pending = "the leader will not assign it a role until both have reached the witness"
 	case planned != s.Suffrage:
 		s.Pending = "it is about to become a " + roleText(planned)
 	case s.Suffrage != 0 && server != mg.host.Facts().Server && !keepsUp(term, server, time.Now()):
@@ -115,8 +115,8 @@ func (p plannedRoles) formatRisk(server wire.UUID) string {
 	if !p.cannotRead[server] || p.hasSpare {
 		return ""
 	}
-	return "this release cannot read the log since the cluster has used a later feature, such as Extend or a second Limit, " +
-		"and the other processes have no voter to spare; update this process or set NoVote, or stop all processes to go back"
+	return "this release cannot read the log because the cluster has used a newer feature, such as Extend or a second Limit, " +
+		"and the other processes have no voter to spare; upgrade this process or set NoVote, or stop all processes to roll back"
 }
 
 // releaseRisk returns RaftRole.Risk for a process that could not replace a voter yet, because it
@@ -129,7 +129,7 @@ func (mg *Manager) releaseRisk(term *leader.Term, lacksWitness bool) string {
 	if err == nil {
 		return ""
 	}
-	return asReason("this process has no witness, and the cluster cannot go on without it yet: " + err.Error())
+	return asReason("this process has no witness, and the cluster cannot continue without it yet: " + err.Error())
 }
 
 // asReason shortens text to what a message may have.
@@ -231,7 +231,7 @@ func (mg *Manager) risk(term *leader.Term, p plannedRoles, since time.Time) stri
 	case planner.Majority(voters, living-1):
 		return ""
 	case silent:
-		return fmt.Sprintf("only %d of %d voters answer, and the lost one is not replaced yet", living, voters)
+		return fmt.Sprintf("only %d of %d voters are responding, and the lost one has not been replaced yet", living, voters)
 	case promoted:
 		return "another voter is about to be added"
 	}
@@ -283,7 +283,7 @@ func (mg *Manager) RoleStable(ctx context.Context) error {
 	s, err := mg.AskRole(ctx, first)
 	switch {
 	case err != nil:
-		return fmt.Errorf("%w: the leader does not say whether this process's role is stable: %w", base.ErrNoQuorum, err)
+		return fmt.Errorf("%w: the leader has not reported whether this process's role is stable: %w", base.ErrNoQuorum, err)
 	case s.IsChanging():
 		return fmt.Errorf("the role of this process is not settled: %s", s.Pending)
 	case first && s.HasRisk():

@@ -174,7 +174,7 @@ func (mg *Manager) stepDownIfSlow(term *leader.Term, delays map[wire.UUID]planne
 		return
 	}
 	mg.delayMeter.beginBackoff()
-	mg.cfg.Logger.Warn("this leader lacks processor time; it hands over the leadership; raise its CPU limit, or reduce its load",
+	mg.cfg.Logger.Warn("this leader lacks processor time; it is transferring leadership; raise its CPU limit, or reduce its load",
 		"member", mg.cfg.Name, "took", delays[v.Leader].Best)
 	mg.transferLeadership(term, successor)
 }

@@ -62,8 +62,8 @@ func (mg *Manager) stepDownIfUnreachable(term *leader.Term) {
 	if !mg.tryBeginTransfer() {
 		return
 	}
-	mg.cfg.Logger.Warn("other processes cannot connect to this leader; it hands over the leadership; "+
-		"look for a leak of file descriptors in this process, or raise their limit", "member", mg.cfg.Name)
+	mg.cfg.Logger.Warn("other processes cannot connect to this leader; it is transferring leadership; "+
+		"look for a file descriptor leak in this process, or raise the limit", "member", mg.cfg.Name)
 	mg.transferLeadership(term, successor)
 	// This process needs their file descriptors to accept the streams of the next leader.
 	mg.host.CloseRaftStreams()
@@ -168,13 +168,13 @@ func (mg *Manager) handOver(limit time.Duration, transfer func() error) (inTime 
 	select {
 	case err := <-done:
 		if err != nil {
-			mg.cfg.Logger.Debug("the leadership is not handed over; the others elect a leader", "error", err)
+			mg.cfg.Logger.Debug("the leadership is not handed over; the others will elect a leader", "error", err)
 		}
 		return true
 	case <-mg.ctx.Done(): // the node closes, and waits for this goroutine
 		return false
 	case <-t.C:
-		mg.cfg.Logger.Debug("the leadership is not handed over in time; the others elect a leader", "limit", limit)
+		mg.cfg.Logger.Debug("the leadership is not handed over in time; the others will elect a leader", "limit", limit)
 		return false
 	}
 }

@@ -116,8 +116,8 @@ func (mg *Manager) HandOverToWitness(ctx context.Context, term *leader.Term, sti
 	if !mg.tryBeginTransfer() {
 		return
 	}
-	mg.cfg.Logger.Warn("this leader cannot write to a witness; it hands over the leadership; "+
-		"if this repeats, check this process's access to the witness", "member", mg.cfg.Name)
+	mg.cfg.Logger.Warn("this leader cannot write to a witness; it is transferring leadership; "+
+		"if this persists, check this process's access to the witness", "member", mg.cfg.Name)
 	mg.transferLeadership(term, successor)
 }
 

@@ -41,12 +41,12 @@ func (l *list) jobTotals(j Jobs) {
 	results := []string{"ok", "failed"}
 	for i, runs := range []Runs{j.Singleton, j.Cron, j.Shards} {
 		for k, n := range []uint64{runs.OK, runs.Failed} {
-			m := l.add("counter", "job_runs_total", "Runs of jobs whose end this process has recorded.", float64(n))
+			m := l.add("counter", "job_runs_total", "Finished job runs recorded by this process.", float64(n))
 			m.Labels["kind"] = kinds[i]
 			m.Labels["result"] = results[k]
 		}
 	}
-	l.counter("job_ticks_missed_total", "Times that this process skipped one or more ticks of a cron job.", j.Missed)
+	l.counter("job_ticks_missed_total", "Number of times this process skipped one or more ticks of a cron job.", j.Missed)
 }
 
 func (l *list) jobs(all []Job) {
@@ -65,7 +65,7 @@ func (l *list) jobs(all []Job) {
 	}{
 		{"running", "Runs of the job in progress.", false, func(j Job) float64 { return float64(j.Running) }},
 		{"paused", "1 if the job is paused.", false, func(j Job) float64 { return oneIf(j.Paused) }},
-		{"failures", "Consecutive runs of the job that failed.", false, func(j Job) float64 { return float64(j.Failures) }},
+		{"failures", "Consecutive failed runs of the job.", false, func(j Job) float64 { return float64(j.Failures) }},
 		{"last_success_timestamp_seconds", "Unix time at which the last successful run ended, or 0.", false, func(j Job) float64 { return unixSeconds(j.LastOK) }},
 		{"next_tick_timestamp_seconds", "Unix time of the next tick, or 0.", true, func(j Job) float64 { return unixSeconds(j.Next) }},
 		{"tick_missed", "1 if a tick is a minute overdue, or was skipped before the last run.", true, func(j Job) float64 { return oneIf(j.Missed) }},

@@ -89,59 +89,60 @@ func (p *Process) List() []Metric {
 	info := l.add("gauge", "info", "Always 1.", 1)
 	info.Labels["version"] = version()
 	info.Labels["role"] = p.Role
-	l.flag("ready", "1 if this process can take locks now.", p.Ready)
+	l.flag("ready", "1 if this process can acquire locks now.", p.Ready)
 	l.flag("leader", "1 if this process is the leader.", p.Cluster != nil)
 	l.counter("leader_changes_total", "Leader changes seen by this process.", p.LeaderChanges)
 	l.gauge("locks_held", "Locks held by this process.", p.Locks.Held)
-	l.gauge("locks_waiting", "Lock calls of this process that wait.", p.Locks.Waiting)
+	l.gauge("locks_waiting", "Lock calls currently waiting in this process.", p.Locks.Waiting)
 	l.lockHistogram("lock_wait_seconds", "Time from a lock call to its grant.", &p.Locks.Waits)
 	l.lockHistogram("lock_hold_seconds", "Time from a grant until Done is closed.", &p.Locks.Holds)
-	l.byReason("lock_failures_total", "Lock calls that returned no lock.", p.Failures)
-	l.byReason("locks_lost_total", "Locks that ended without Unlock.", p.Locks.Lost)
+	l.byReason("lock_failures_total", "Lock calls that failed to acquire the lock.", p.Failures)
+	l.byReason("locks_lost_total", "Locks lost before Unlock was called.", p.Locks.Lost)
 	l.counter("sessions_lost_total", "Sessions lost by this process.", p.Locks.SessionsLost)
 	l.gauge("rejected_peers", "Rejected peers in Status.", p.RejectedPeers)
 	l.jobTotals(p.Jobs)
 	if c := p.Certificate; c != nil {
-		l.add("gauge", "certificate_expiry_timestamp_seconds", "Unix time at which the certificate of Config.TLS, or of one of its authorities, expires.", unixSeconds(c.Expiry))
-		l.flag("certificate_expiring", "1 if such a certificate has less than a tenth of its lifetime and less than 30 days left.", c.Expiring)
+		l.add("gauge", "certificate_expiry_timestamp_seconds", "Unix time at which the Config.TLS certificate or one of its CA certificates expires.", unixSeconds(c.Expiry))
+		l.flag("certificate_expiring", "1 if the Config.TLS certificate or one of its CA certificates has less than a tenth "+
+			"of its lifetime and less than 30 days left.", c.Expiring)
 	}
 	if r := p.Raft; r != nil {
-		l.raftHistogram("raft_log_write_seconds", "Time for one log write with fsync.", &r.LogWrites)
+		l.raftHistogram("raft_log_write_seconds", "Duration of a log write, including fsync.", &r.LogWrites)
 		l.add("gauge", "raft_applied_index", "Last applied log index.", float64(r.AppliedIndex))
 		l.add("gauge", "raft_term", "Current term.", float64(r.Term))
 	}
 	if w := p.Witness; w != nil {
-		l.flag("witness_in_use", "1 if the record of the witness names this cluster.", w.InUse)
-		l.flag("witness_failing", "1 if the calls of the witness fail, in this process or in its leader.", w.Failing)
-		l.add("gauge", "witness_last_success_timestamp_seconds", "Unix time of the last successful call, or 0. A follower reports that of its leader.", unixSeconds(w.LastSuccess))
-		l.add("gauge", "witness_timeout_seconds", "The WitnessTimeout that counts.", w.Timeout.Seconds())
+		l.flag("witness_in_use", "1 if the witness record names this cluster.", w.InUse)
+		l.flag("witness_failing", "1 if witness calls are failing on this process or its leader.", w.Failing)
+		l.add("gauge", "witness_last_success_timestamp_seconds", "Unix time of the last successful witness call, or 0. Followers report the leader's value.", unixSeconds(w.LastSuccess))
+		l.add("gauge", "witness_timeout_seconds", "The effective WitnessTimeout.", w.Timeout.Seconds())
 		if w.InUse { // a process that has not read the record would report 0 takeovers
-			l.add("gauge", "witness_lease_left_seconds", "How long this process could lead without another call. A follower gets its lease from the leader.", w.LeaseLeft.Seconds())
-			l.counter("witness_takeovers_total", "Takeovers in the record of the group.", w.Takeovers)
+			l.add("gauge", "witness_lease_left_seconds", "How long this process could lead without another witness call. A follower gets its lease from the leader.", w.LeaseLeft.Seconds())
+			l.counter("witness_takeovers_total", "Takeovers counted in the group's witness record.", w.Takeovers)
 		}
 	}
 	if led := p.Led; led != nil {
-		const whileLeading = "Number while this process was the leader."
+		const whileLeading = "Total while this process was the leader."
 		l.counter("leader_grants_total", "Granted locks. "+whileLeading, led.Grants)
 		l.counter("leader_releases_total", "Released locks. "+whileLeading, led.Releases)
 		l.counter("leader_expirations_total", "Locks that timed out or lost their session. "+whileLeading, led.Expirations)
 	}
 	if c := p.Cluster; c != nil {
-		const current, total = "Current number in the cluster.", "Number since the cluster began."
+		const current, total = "Current number in the cluster.", "Total since the cluster was formed."
 		l.gauge("cluster_keys", "Keys in use. "+current, c.Keys)
 		l.gauge("cluster_holders", "Lock holders. "+current, c.Holders)
 		l.gauge("cluster_waiters", "Waiting requests. "+current, c.Waiters)
 		l.gauge("cluster_sessions", "Open sessions. "+current, c.Sessions)
-		l.add("gauge", "cluster_state_bytes", "Memory of the locks in the voter or standby that is nearest to its MaxState.", float64(c.StateBytes))
-		l.add("gauge", "cluster_max_state_bytes", "The MaxState of that voter or standby, or 0 if none has a limit.", float64(c.MaxStateBytes))
+		l.add("gauge", "cluster_state_bytes", "Memory used by locks on the voter or standby closest to its MaxState.", float64(c.StateBytes))
+		l.add("gauge", "cluster_max_state_bytes", "MaxState of the voter or standby closest to its limit, or 0 if none has a limit.", float64(c.MaxStateBytes))
 		l.counter("cluster_grants_total", "Granted locks. "+total, c.Grants)
 		l.counter("cluster_releases_total", "Released locks. "+total, c.Releases)
 		l.counter("cluster_expirations_total", "Locks that timed out or lost their session. "+total, c.Expirations)
 		l.gauge("cluster_voters", "Voters.", c.Voters)
-		l.gauge("cluster_voters_answering", "Voters that answer the leader.", c.VotersAnswering)
-		l.flag("cluster_alone", "1 if the cluster is one process without peers, which has the finding no-peers.", c.Alone)
-		l.gauge("cluster_verdict", "The colour of the dashboard: 0 is green, 1 is amber, 2 is red.", c.Verdict)
-		l.raftHistogram("cluster_commit_seconds", "Time from a proposal to its result.", &c.Commits)
+		l.gauge("cluster_voters_answering", "Voters responding to the leader.", c.VotersAnswering)
+		l.flag("cluster_alone", "1 if the cluster is a single process without peers (the no-peers finding).", c.Alone)
+		l.gauge("cluster_verdict", "Dashboard status: 0 is green, 1 is amber, 2 is red.", c.Verdict)
+		l.raftHistogram("cluster_commit_seconds", "Time from a Raft proposal to its result.", &c.Commits)
 		l.jobs(c.Jobs)
 	}
 	return l.all

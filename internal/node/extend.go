@@ -37,12 +37,12 @@ func (n *Node) Extend(ctx context.Context, h wire.Handle, d time.Duration) error
 	case wire.CodeOK:
 		return nil
 	case wire.CodeNotHeld:
-		return fmt.Errorf("%w: the lock of this handle has ended, or another call is ending or adopting it", base.ErrNotHeld)
+		return fmt.Errorf("%w: this handle's lock is no longer held, or another call is releasing or adopting it", base.ErrNotHeld)
 	case wire.CodeInvalid:
 		return fmt.Errorf("%w handle: its lock is not Detached, so only its holder can extend it, with Lock.Extend", base.ErrInvalid)
 	case wire.CodeOldServer:
 		reason := cmp.Or(answer.Reason, "one is missing or runs an earlier release; start and update all processes first")
-		return fmt.Errorf("%w: Cluster.Extend needs the support of all voters and standbys, but %s", errors.ErrUnsupported, reason)
+		return fmt.Errorf("%w: Cluster.Extend must be supported by all voters and standbys, but %s", errors.ErrUnsupported, reason)
 	}
 	return fmt.Errorf("refused with code %d", answer.Code)
 }

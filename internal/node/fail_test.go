@@ -18,7 +18,7 @@ func TestStoreErrorsGetAdvice(t *testing.T) {
 		want string
 	}{
 		{disk, fmt.Errorf("%w: input/output error", replica.ErrPoisoned), `check the disk under "/data/m"`},
-		{&Node{}, fmt.Errorf("%w: out of memory", replica.ErrPoisoned), "start it again"},
+		{&Node{}, fmt.Errorf("%w: out of memory", replica.ErrPoisoned), "restart it"},
 		{disk, fmt.Errorf("%w: %w: apply: panic", replica.ErrPoisoned, replica.ErrStateMachine), "report"},
 	} {
 		got := c.n.advise(c.err)
@@ -26,7 +26,7 @@ func TestStoreErrorsGetAdvice(t *testing.T) {
 			t.Errorf("%q; want it to say %q", got, c.want)
 		}
 	}
-	said := fmt.Errorf("raft did not start: the log is corrupt: move the directory away")
+	said := fmt.Errorf("raft did not start: the log is corrupt: move the directory aside")
 	if got := disk.advise(said); got != said {
 		t.Errorf("got %q; want an error with advice to stay unchanged", got)
 	}

@@ -39,7 +39,7 @@ const restorePoll = 25 * time.Millisecond
 func (n *Node) CheckRestoreJobs(r witness.Record) error {
 	hasJobs := r.Jobs != nil || r.RecentJobs != nil
 	if runner := n.Jobs(); hasJobs && runner != nil && runner.Leaving.Err() != nil {
-		return errors.New("the leader is leaving, so it cannot restore the state of the jobs")
+		return errors.New("the leader is leaving, so it cannot restore job state")
 	}
 	return nil
 }
@@ -150,7 +150,7 @@ func (n *Node) warnOfUnsavedJobs() {
 		return
 	}
 	if view := rep.FSM.View(); !view.Durable() && !view.Witnessed() {
-		jobs.AtRisk(view, n.Config.Hooks.Now()).Log(n.Config.Logger, "the cluster ends, and neither a witness nor a DataDir keeps its state")
+		jobs.AtRisk(view, n.Config.Hooks.Now()).Log(n.Config.Logger, "the cluster is shutting down, and has neither a witness nor a DataDir to keep its state")
 	}
 }
 

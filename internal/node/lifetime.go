@@ -42,7 +42,7 @@ func (n *Node) stop() error {
 	case <-gone:
 		return nil
 	case <-t.C:
-		return fmt.Errorf("this member has not stopped within %s: the disk under %q hangs", stopTimeout, n.Config.Dir)
+		return fmt.Errorf("this member has not stopped within %s: the disk under %q is unresponsive", stopTimeout, n.Config.Dir)
 	}
 }
 
@@ -70,7 +70,7 @@ func (n *Node) Fail(err error) {
 		err = n.advise(err)
 		n.failure.Store(&err)
 		n.mux.Mute(wire.KindRaft, true)
-		n.Config.Logger.Error("cluster member stopped: it takes no more locks; repair the cause in the error, and then restart this process",
+		n.Config.Logger.Error("cluster member stopped: it can no longer acquire locks; fix the error, then restart this process",
 			"error", base.WithStack(err))
 		n.Config.Failed(err)
 	})
@@ -88,13 +88,13 @@ func (n *Node) Failure() error {
 func (n *Node) advise(err error) error {
 	switch {
 	case errors.Is(err, base.ErrPanic) && !errors.Is(err, replica.ErrPoisoned):
-		return fmt.Errorf("%w; start this process again, and unless that function is your own, please report this as a bug of distlock", err)
+		return fmt.Errorf("%w; restart this process, and unless that function is your own, please report this as a distlock bug", err)
 	case errors.Is(err, raftfsm.ErrVersion), !errors.Is(err, replica.ErrPoisoned):
 		return err
 	case errors.Is(err, replica.ErrStateMachine):
-		return fmt.Errorf("%w; start this process again, and please report this as a bug of distlock", err)
+		return fmt.Errorf("%w; restart this process, and please report this as a distlock bug", err)
 	case n.Config.Dir == "":
-		return fmt.Errorf("%w; check this process's memory, then start it again: it joins as a newcomer", err)
+		return fmt.Errorf("%w; check this process's memory, then restart it: it will join as a new member", err)
 	}
-	return fmt.Errorf("%w; check the disk under %q (health, space, permissions), then start this process again", err, n.Config.Dir)
+	return fmt.Errorf("%w; check the disk under %q (health, space, permissions), then restart this process", err, n.Config.Dir)
 }

@@ -30,8 +30,8 @@ func (n *Node) checkSeenFence(ctx context.Context, term *leader.Term, seen wire.
 		return err
 	}
 	err := fmt.Errorf("the log of this cluster lacks grants: process %q reports fence %d, which is not in the log; "+
-		"probably a voter's DataDir was restored from an older copy (a backup or a VM snapshot), or a disk lost data that it had confirmed; "+
-		"stop all processes, move the DataDirs of all processes away and start the processes again; never restore or copy a DataDir", name, seen.Fence)
+		"a voter's DataDir was probably restored from an older copy (a backup or a VM snapshot), or a disk lost acknowledged writes; "+
+		"stop all processes, move all their DataDirs aside and restart them; never restore or copy a DataDir", name, seen.Fence)
 	n.PauseTerms() // never resumed, because the member stops
 	term.RevokeSessions()
 	term.EndAsync()

@@ -67,7 +67,7 @@ func (ss *streams) openUnlessRefused(ctx context.Context, s *subscription) error
 		ss.refusal = err
 		ss.refusedAt = time.Now()
 		if ss.warned.Due(ss.refusedAt) {
-			ss.node.Config.Logger.Warn("job delayed: its watch is retried; if this repeats, make room below the limit that the error names",
+			ss.node.Config.Logger.Warn("job delayed: its watch will be retried; if this persists, reduce usage of the limit named in the error",
 				"key", s.keys.Key, "error", err)
 		}
 	}

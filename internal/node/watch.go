@@ -78,7 +78,7 @@ func (n *Node) beginWatch() error {
 	case n.ctx.Err() != nil:
 		return base.ErrClosed
 	case n.watches >= maxWatches:
-		return fmt.Errorf("%w: %d watches of one process (maxWatches); end some, or watch a common prefix", base.ErrLimit, maxWatches)
+		return fmt.Errorf("%w: %d watches in one process (maxWatches); cancel some, or watch a common prefix", base.ErrLimit, maxWatches)
 	}
 	n.watches++
 	return nil

@@ -86,7 +86,7 @@ func TestLostNewestSnapshotIsRefused(t *testing.T) {
 				if err == nil {
 					t.Fatalf("Raft starts with entry %d as its last", last)
 				}
-				for _, want := range []string{strconv.Quote(dir), "the snapshot up to entry 20 is missing, damaged", "move the directory away"} {
+				for _, want := range []string{strconv.Quote(dir), "the snapshot up to entry 20 is missing, damaged", "move the directory aside"} {
 					if !strings.Contains(err.Error(), want) {
 						t.Errorf("%q does not contain %q", err, want)
 					}

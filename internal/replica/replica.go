@@ -348,7 +348,7 @@ func (r *Replica) Shutdown() (err error) {
 		select {
 		case err = <-done:
 		case <-t.C:
-			err = fmt.Errorf("raft has not stopped within %s: the disk under %q hangs", shutdownTimeout, r.cfg.Dir)
+			err = fmt.Errorf("raft has not stopped within %s: the disk under %q is unresponsive", shutdownTimeout, r.cfg.Dir)
 		}
 	})
 	return err

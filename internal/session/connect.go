@@ -287,7 +287,7 @@ func (m *Manager) handleNameTaken(reply wire.SessionReply) bool {
 		m.setPending(pending)
 		return false
 	}
-	err := fmt.Errorf("open a session for %q: %w: the other process renews its session; give each process a name of its own", m.cfg.Name, base.ErrNameTaken)
+	err := fmt.Errorf("open a session for %q: %w: the other process is still renewing its session; give each process a unique name", m.cfg.Name, base.ErrNameTaken)
 	m.mu.Lock()
 	m.fatal = err
 	m.mu.Unlock()

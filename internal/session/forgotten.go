@@ -80,7 +80,7 @@ func (m *Manager) searchForgottenLocked(now time.Duration) {
 	clear(s.tracked[:visits])
 	s.tracked = append(s.tracked[visits:], inUse...)
 	for _, f := range found {
-		m.cfg.Logger.Warn("forgotten Unlock: the program can no longer reach a lock, which stays held; use Do, or defer Unlock; "+
+		m.cfg.Logger.Warn("forgotten Unlock: the program dropped its last reference to a lock that is still held; use Do, or defer Unlock; "+
 			"to free the key now, restart this process",
 			"key", f.first.grant.key, "fence", f.first.grant.fence, "caller", describeStack(f.first.stack[:]), "locks", f.locks)
 	}

@@ -450,7 +450,7 @@ func TestPendingIsBounded(t *testing.T) {
 		t.Helper()
 		_, err := m.Acquire(bg, "k", false)
 		wantErr(t, err, base.ErrLimit)
-		if !strings.Contains(err.Error(), "3 calls of this process wait for an answer (Config.MaxPending)") {
+		if !strings.Contains(err.Error(), "3 calls are pending in this process (Config.MaxPending)") {
 			t.Error("the error does not name the limit:", err)
 		}
 	}

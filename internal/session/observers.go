@@ -237,7 +237,7 @@ func (c *Call) report(to func(Observer, context.Context, *Call)) {
 func (c *Call) reportTo(o Observer, to func(Observer, context.Context, *Call)) {
 	defer func() {
 		if p := recover(); p != nil && c.observers.Logger != nil {
-			c.observers.Logger.Error("an observer panicked: locks are not affected; repair the Observer, whose stack is in the error",
+			c.observers.Logger.Error("an observer panicked: locks are not affected; fix the Observer, using the stack trace in the error",
 				"error", fmt.Sprintf("%v\n%s", p, debug.Stack()))
 		}
 	}()

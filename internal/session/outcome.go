@@ -145,8 +145,8 @@ func (m *Manager) endedLocked(g *Grant) {
 			return
 		}
 		// This process did not ask to end the grant, but the holder must stop relying on it.
-		m.cfg.Logger.Warn("lock lost: the leader has ended it; another caller may have the key, "+
-			"so check the data that the holder writes without a fence", "key", g.key, "fence", g.fence)
+		m.cfg.Logger.Warn("lock lost: the leader has revoked it; "+
+			"another caller may hold the key, so check any data the holder writes without a fencing token", "key", g.key, "fence", g.fence)
 		m.closeDoneLocked(g, base.ErrForced)
 		m.finishLocked(g, nil)
 	}

@@ -39,6 +39,6 @@ func (g *Grant) NoteError(err error) {
 	}
 	if m.overtakenLog.Due(time.Now()) {
 		m.cfg.Logger.Warn("a guard refuses the fence of a lock that is still held: another cluster has probably written to the same store; "+
-			"look for a process with another Group or witness, and stop it", "key", key, "fence", g.fence, "error", refusal)
+			"look for a process with a different Group or witness, and stop it", "key", key, "fence", g.fence, "error", refusal)
 	}
 }

@@ -62,7 +62,7 @@ func (m *Manager) begin(g *Grant, woken chan struct{}, ended error) error {
 		return err
 	}
 	if len(m.reqs)-m.held >= m.cfg.MaxPending {
-		return fmt.Errorf("%w: %d calls of this process wait for an answer (Config.MaxPending); make fewer concurrent calls", base.ErrLimit, m.cfg.MaxPending)
+		return fmt.Errorf("%w: %d calls are pending in this process (Config.MaxPending); make fewer concurrent calls", base.ErrLimit, m.cfg.MaxPending)
 	}
 	g.wake = woken
 	if m.link == nil { // waitEndedLocked uses this to decide whether to report ErrNoQuorum

@@ -98,13 +98,13 @@ scene('large', '3,000 processes and 100,000 keys fit', async page => {
 scene('invented', 'times and ages come from the answer, not from the browser', async page => {
   assert.match(await page.innerText('header'), /14:02:11 UTC\+01:00/);
   assert.match(await page.innerText('.row'), /4 min/);
-  await see(page, '#findings', /force the lock.*Config\.Operator is not set/);
+  await see(page, '#findings', /force-unlock the key.*Config\.Operator is not set/);
   assert.equal(await page.locator('polyline').first().evaluate(line => line.points.length), 180);
   await checkFirstScreen(page);
 });
 
 scene('witness', 'the page shows the lease, and the error as text', async page => {
-  assert.match(await page.innerText('#facts'), /Witness\s+lease 11 s of 16 s 1\stakeover\s+▲ fails, last success 4 s ago/);
+  assert.match(await page.innerText('#facts'), /Witness\s+lease 11 s of 16 s 1\stakeover\s+▲ failing, last success 4 s ago/);
   await see(page, '#findings', 'the cluster pauses in 11 s, at 14:02:22');
   await see(page, '#findings', '<img src=x onerror=alert(1)>\\n\\u{202e}');
   assert.equal(await page.locator('img').count(), 0);
@@ -127,12 +127,12 @@ scene('takeover', 'the page says when a takeover is due', async page => {
 
 for (const [name, verdict, selector, text] of [
   ['hot-key', /■\s*7\d% of lock calls failed/, '#calls tbody', /sku-42\s*14\d/],
-  ['slow-leader', /the cluster answers slowly/, '#calls dl', /cluster\s*[12]\d\d ms.*queue\s*0 ms/],
-  ['leaks', /41 locks are forgotten/, '#findings', /no longer reach.*600 TryLock calls/],
+  ['slow-leader', /the cluster is responding slowly/, '#calls dl', /cluster\s*[12]\d\d ms.*queue\s*0 ms/],
+  ['leaks', /41 locks are forgotten/, '#findings', /no longer has a reference.*600 TryLock calls/],
   ['late-sales', /■\s*8\d% of lock calls failed/, '#findings', /inside Do.*tickets.*Wait/],
   ['growing-queue', /▲.*one key is stuck/, '#findings', /grown to 600/],
-  ['throttle', /●\s*Locks are granted\./, '#findings', /in a queue, above all for partner/],
-  ['paused-leader', /▲.*no more voters may fail/, '#member-list tr:has-text("failed")', /7950$/],
+  ['throttle', /●\s*Locks are granted\./, '#findings', /in a queue, especially for partner/],
+  ['paused-leader', /▲.*one more voter failure would lose quorum/, '#member-list tr:has-text("failed")', /7950$/],
   ['replaced', /▲.*locks were lost/, '#event-list', /all locks were lost/],
   ['election', /Locks are granted\./, '#calls tbody', /controller election/],
 ]) {
@@ -203,16 +203,16 @@ scene('actions', 'an operator forces a lock by keyboard', async page => {
   await page.keyboard.press('Tab');
   await page.keyboard.press('Enter');
   await see(page, '.detail', 'value of sku-42');
-  await button(page, 'Force…').waitFor();
+  await button(page, 'Force-unlock…').waitFor();
   await page.keyboard.press('Tab');
   await page.keyboard.press('Enter');
   await see(page, 'dialog', 'shop-2 must stop using the lock. shop-3 is next, at the latest when the session of shop-2 expires (10 s).');
   await inspect(page, 'force-dialog');
   await page.keyboard.press('Tab');
-  assert.equal(await page.innerText(':focus'), 'Force sku-42');
+  assert.equal(await page.innerText(':focus'), 'Force-unlock sku-42');
   await confirm(page, 'unlock', 204, () => page.keyboard.press('Enter'));
   await see(page, '[data-label="Held by"]', 'shop-3');
-  await see(page, '#events', /sku-42.* forced/);
+  await see(page, '#events', /sku-42.* force-unlocked/);
   await page.keyboard.press('Escape');
   assert.equal(await page.locator('.detail').count(), 0);
 });
@@ -236,11 +236,11 @@ async function confirm(page, endpoint, want, submit, change = form => form) {
 
 scene('actions', 'force changes nothing after the holder has changed', async page => {
   await button(page, 'sku-43').click();
-  await button(page, 'Force…').click();
+  await button(page, 'Force-unlock…').click();
   const [fence] = (await page.innerText('.detail')).match(/(?<=Fence\s+)\d+/);
   while ([202, 503].includes((await post('actions/unlock', { key: 'sku-43', fence })).status));
   await see(page, '.holder', 'shop-3');
-  await confirm(page, 'unlock', 409, () => button(page, 'Force sku-43').click());
+  await confirm(page, 'unlock', 409, () => button(page, 'Force-unlock sku-43').click());
 });
 
 scene('actions', 'the page continues after a restart of its process', async page => {
@@ -267,7 +267,7 @@ scene('stuck', 'the page names the key, the holder and the line of code', async 
   await see(page, '.row.warn', /sku-42.*shop-2.*main\.go:\d+/);
   await checkFirstScreen(page);
   await button(page, 'sku-42').click();
-  await button(page, 'Force…').waitFor();
+  await button(page, 'Force-unlock…').waitFor();
   await see(page, '.holder', /Expires\s*in 2 h/);
   await inspect(page, 'stuck');
 });
@@ -277,11 +277,11 @@ scene('hostile', 'keys are text', async page => {
   const keys = ['<img src=x onerror=alert(1)>', `${'W'.repeat(24)}…${'W'.repeat(24)}`, 'bytes\\xff\\xfe', 'two\\nlines\\u{1b}[2J\\u{202e}'];
   assert.deepEqual((await page.locator('.row button').allTextContents()).sort(), keys);
   for (const key of keys.slice(0, 3)) await button(page, key).press('Enter');
-  await button(page, 'Force…').nth(2).waitFor();
+  await button(page, 'Force-unlock…').nth(2).waitFor();
   await inspect(page, 'hostile');
   assert.equal(await page.locator('img').count(), 0);
   await page.locator('.detail', { hasText: keys[2] }).getByRole('button').click();
-  await confirm(page, 'unlock', 204, () => button(page, `Force ${keys[2]}`).click());
+  await confirm(page, 'unlock', 204, () => button(page, `Force-unlock ${keys[2]}`).click());
 });
 
 scene('pods', 'names stay on one line, and jobs show their state', async page => {
@@ -340,14 +340,14 @@ scene('pods', 'an operator logs in behind a proxy, and controls jobs and locks',
   await button(page, 'mailer').click();
   await act('Resume…', 'Resume mailer');
   await see(page, '#jobs .row', /mailer.*checkout-api/);
-  await act('Force the lock…', 'Force sku-42');
-  await see(page, '#events', /sku-42 forced/);
+  await act('Force-unlock…', 'Force-unlock sku-42');
+  await see(page, '#events', /sku-42 force-unlocked/);
 });
 
 scene('no-majority', 'reform needs the right names', async page => {
   await see(page, '[role=status]', 'No locks can be granted');
   await button(page, 'Reform…').waitFor();
-  await see(page, '#findings', /shop-1 reaches no other process.*two holders/);
+  await see(page, '#findings', /shop-1 cannot reach any other process.*two holders/);
   await checkFirstScreen(page);
   await inspect(page, 'no-majority');
   await button(page, 'Reform…').click();

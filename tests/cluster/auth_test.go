@@ -33,7 +33,7 @@ func TestForeignPeersAreRejected(t *testing.T) {
 		reason  string
 		said    string // part of the rejected peer's Join error
 	}{
-		{"another secret", func(c *distlock.Config) { c.Secret = newSecret }, func(c *distlock.Config) { c.Secret = oldSecret }, "secret", "another Secret"},
+		{"another secret", func(c *distlock.Config) { c.Secret = newSecret }, func(c *distlock.Config) { c.Secret = oldSecret }, "secret", "a different Secret"},
 		{"no secret", func(c *distlock.Config) { c.Secret = newSecret }, func(c *distlock.Config) { c.Secret = "" }, "secret", "this process has neither"},
 		{"a secret among those without", func(*distlock.Config) {}, func(c *distlock.Config) { c.Secret = newSecret }, "secret", "it has neither Secret nor TLS"},
 		{"another group", func(c *distlock.Config) { c.Secret = newSecret }, func(c *distlock.Config) { c.Group = "other" }, "group", "another group"},

@@ -34,7 +34,7 @@ func TestLongExpiredCertificateEndsTheMembership(t *testing.T) {
 			wantHeld(t, ctx, ms.all[2], kept)
 			mustLock(t, testContext(t, 20*time.Second), ms.all[2], "lost")
 			wantServed(t, ms.all[0], "/", "the certificate has expired at")
-			wantServed(t, ms.all[0], "/readyz", "the certificate of this process has expired")
+			wantServed(t, ms.all[0], "/readyz", "this process's certificate has expired")
 			if log := short.takeWarnings(); !strings.Contains(log, "certificate expired") {
 				t.Errorf("the warnings are %q", log)
 			}

@@ -201,12 +201,12 @@ func TestPanicWhileApplying(t *testing.T) {
 					}
 				}}))
 				if err != nil {
-					fixture.WantError(t, "Join", err, replica.ErrStateMachine, "a bug", "start this process again", "report")
+					fixture.WantError(t, "Join", err, replica.ErrStateMachine, "a bug", "restart this process", "report")
 					return
 				}
 				held := mustLockOrStopped(ctx, c, "held")
 				lockUntilItStops(ctx, c)
-				wantStopped(t, c, held, "a bug", "start this process again", "report")
+				wantStopped(t, c, held, "a bug", "restart this process", "report")
 				closesQuickly(t, c)
 			})
 		})

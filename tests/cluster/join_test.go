@@ -144,7 +144,7 @@ func TestFailedJoin(t *testing.T) {
 				cfg.Expect = 2 // with 1, a slow reply would let it bootstrap its own cluster
 			},
 			is:      []error{distlock.ErrNameTaken},
-			phrases: []string{`"m"`, "name of its own"},
+			phrases: []string{`"m"`, "unique name"},
 			grows:   true, // the process has stored its cluster by then
 		},
 		{
@@ -188,7 +188,7 @@ func TestFailedJoin(t *testing.T) {
 					t.Fatal(err)
 				}
 			},
-			phrases: []string{"Config.DataDir", "$dir", "make and write"},
+			phrases: []string{"Config.DataDir", "$dir", "create and write"},
 		},
 		{
 			name: "DataDir below a file",
@@ -199,7 +199,7 @@ func TestFailedJoin(t *testing.T) {
 				}
 				cfg.DataDir = filepath.Join(file, "below")
 			},
-			phrases: []string{"Config.DataDir", "$dir", "make and write"},
+			phrases: []string{"Config.DataDir", "$dir", "create and write"},
 		},
 		{
 			name: "DataDir with foreign files",
@@ -234,7 +234,7 @@ func TestFailedJoin(t *testing.T) {
 				})
 			},
 			is:      []error{store.ErrLocked},
-			phrases: []string{"Config.DataDir", "$dir", fmt.Sprintf("process %d", os.Getpid()), "directory of its own"},
+			phrases: []string{"Config.DataDir", "$dir", fmt.Sprintf("process %d", os.Getpid()), "its own directory"},
 			grows:   true,
 		},
 		{
@@ -251,7 +251,7 @@ func TestFailedJoin(t *testing.T) {
 				cfg.DataDir = usedDir(t, fixture.DefaultGroup, testhook.Machine())
 				flip(t, filepath.Join(cfg.DataDir, "identity"), 20)
 			},
-			phrases: []string{"Config.DataDir", "$dir", "identity", "corrupt", "move the directory away"},
+			phrases: []string{"Config.DataDir", "$dir", "identity", "corrupt", "move the directory aside"},
 		},
 		{
 			name: "a corrupt log",
@@ -259,7 +259,7 @@ func TestFailedJoin(t *testing.T) {
 				cfg.DataDir = usedDir(t, fixture.DefaultGroup, testhook.Machine())
 				flipData(t, filepath.Join(cfg.DataDir, "raft.db"))
 			},
-			phrases: []string{"$dir", "raft.db", "corrupt", "move the directory away"},
+			phrases: []string{"$dir", "raft.db", "corrupt", "move the directory aside"},
 		},
 		{
 			name: "a log that is gone",
@@ -269,7 +269,7 @@ func TestFailedJoin(t *testing.T) {
 					t.Fatal(err)
 				}
 			},
-			phrases: []string{"$dir", "raft.db", "gone", "move the directory away"},
+			phrases: []string{"$dir", "raft.db", "gone", "move the directory aside"},
 		},
 		{
 			name: "an entry of a version from the future",
@@ -296,7 +296,7 @@ func TestFailedJoin(t *testing.T) {
 				*env = (&fixture.Disk{FailAt: 2}).Under(*env)
 			},
 			is:      []error{fixture.ErrDisk},
-			phrases: []string{`"m"`, "$dir", "check the disk", "start this process again"},
+			phrases: []string{`"m"`, "$dir", "check the disk", "restart this process"},
 			grows:   true, // the bootstrap promise is stored by then
 		},
 	} {

@@ -36,7 +36,7 @@ func testMaxPending(t *testing.T) {
 			locked <- err
 		}()
 	}
-	if err := <-locked; !errors.Is(err, distlock.ErrLimit) || !strings.Contains(err.Error(), "2 calls of this process wait for an answer (Config.MaxPending)") {
+	if err := <-locked; !errors.Is(err, distlock.ErrLimit) || !strings.Contains(err.Error(), "2 calls are pending in this process (Config.MaxPending)") {
 		t.Errorf("a third waiting call: %v", err)
 	}
 	if err := held.Unlock(t.Context()); err != nil {

@@ -115,7 +115,7 @@ func TestVirtualAdviceForUnaccountedAddresses(t *testing.T) {
 		time.Sleep(12 * time.Second)
 		seen := "10.0.0.4:7950 (no answer), 10.0.0.5:7950 (another program answers on this port)"
 		for _, m := range w.running() {
-			m.explains(seen, "make them answer")
+			m.explains(seen, "make them reachable")
 		}
 		w.wantLogged(seen)
 		w.wantNoReformAdvised() // the machines may still boot
@@ -207,9 +207,9 @@ func TestVirtualAdviceInABlockedResume(t *testing.T) {
 		callStartOn(old...)
 		time.Sleep(15 * time.Second)
 		for _, m := range old {
-			m.explains("another cluster of this group runs", "10.0.0.4:7950")
+			m.explains("another cluster of this group is running", "10.0.0.4:7950")
 		}
-		if err := old[1].cluster().WaitReady(w.until(time.Second)); strings.Count(fmt.Sprint(err), "of this group runs") != 1 {
+		if err := old[1].cluster().WaitReady(w.until(time.Second)); strings.Count(fmt.Sprint(err), "of this group is running") != 1 {
 			w.errorf("the reason is not given once: %v", err)
 		}
 		if o := old[0].overview(); o.Verdict.Level != diagnose.Bad || o.Gone != nil {
@@ -231,7 +231,7 @@ func TestVirtualAdviceForTooFewProcesses(t *testing.T) {
 				m.explains("sees 2 of the 3 processes")
 				if listed == 3 {
 					gone = "10.0.0.3:7950"
-					m.explains("missing: 10.0.0.3:7950 (refuses the connection)", "check Peers")
+					m.explains("missing: 10.0.0.3:7950 (refuses the connection)", "check that Peers is correct")
 				} else {
 					m.explains("list no more processes", "lower Expect")
 				}
@@ -259,10 +259,10 @@ func TestVirtualAdviceForAnotherSecret(t *testing.T) {
 		w.members[2].cfg.Secret += "\n"
 		callStartOn(w.members...)
 		time.Sleep(5 * time.Second)
-		w.members[0].explains("10.0.0.3:7950 (it has another Secret")
-		w.members[2].explains("10.0.0.1:7950 (it has another Secret", "10.0.0.2:7950 (it has another Secret")
+		w.members[0].explains("10.0.0.3:7950 (it has a different Secret")
+		w.members[2].explains("10.0.0.1:7950 (it has a different Secret", "10.0.0.2:7950 (it has a different Secret")
 		time.Sleep(advice.GoneAfter)
-		if o := w.members[2].awaitOverview(2*time.Second, "another Secret"); len(o.Gone) > 0 {
+		if o := w.members[2].awaitOverview(2*time.Second, "a different Secret"); len(o.Gone) > 0 {
 			w.errorf("the dashboard offers Reform for %q, which answer", o.Gone)
 		}
 	})
@@ -281,7 +281,7 @@ func TestVirtualAdviceForAnUnreachableAnnouncement(t *testing.T) {
 				callStartOn(w.members...)
 				time.Sleep(advice.GoneAfter + 5*time.Second)
 				for _, m := range w.members[3-wrong:] {
-					m.explains("this process announces "+m.cfg.Advertise, "set Advertise to "+m.cfg.Bind)
+					m.explains("this process advertises "+m.cfg.Advertise, "set Advertise to "+m.cfg.Bind)
 					if gone := m.overview().Gone; gone != nil {
 						w.errorf("%s offers Reform for %q, although all processes answer", m.cfg.Name, gone)
 					}

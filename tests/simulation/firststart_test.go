@@ -300,7 +300,7 @@ func TestVirtualTooFewProcessesNameTheMissing(t *testing.T) {
 			if !errors.Is(err, distlock.ErrNoQuorum) {
 				w.fatalf("%s joins alone: %v", m.cfg.Name, err)
 			}
-			for _, want := range []string{`sees 2 of the 3 processes (Expect)`, `"m1", "m2"`, "it waits for 1 more", "missing: " + w.members[0].cfg.Bind} {
+			for _, want := range []string{`sees 2 of the 3 processes (Expect)`, `"m1", "m2"`, "; waiting for 1 more", "missing: " + w.members[0].cfg.Bind} {
 				if !strings.Contains(err.Error(), want) {
 					w.errorf("%s does not say %q: %v", m.cfg.Name, want, err)
 				}

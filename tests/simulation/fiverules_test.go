@@ -138,7 +138,7 @@ func TestVirtualNewProcessesWaitBesideSilentVoters(t *testing.T) {
 				}
 			}
 		case 2:
-			seen = "it has another Secret"
+			seen = "it has a different Secret"
 			for _, m := range next {
 				m.cfg.Secret = "a-secret-of-this-test-and-of-no-other-one"
 			}
@@ -491,7 +491,7 @@ func (w *world) wantWinner(winner, loser *side) {
 		level = slog.LevelInfo
 	}
 	lines := w.logs.take()
-	for outcome, s := range map[string]*side{"the other cluster ends": winner, "this cluster ends": loser} {
+	for outcome, s := range map[string]*side{"the other cluster is dissolving": winner, "this cluster is dissolving": loser} {
 		if !slices.ContainsFunc(lines, func(l logLine) bool {
 			return l.record != nil && l.record.Level == level && slices.Contains(s.members, w.members[l.member]) &&
 				strings.Contains(l.record.Message, clustersMet+": "+outcome)

@@ -155,7 +155,7 @@ func TestVirtualSingletonBehindAnotherLockIsAFinding(t *testing.T) {
 			time.Sleep(2 * time.Second)
 			page := httptest.NewRecorder()
 			m.cluster().Handler().ServeHTTP(page, httptest.NewRequest("GET", "/", nil))
-			if strings.Contains(page.Body.String(), "does not start") != want {
+			if strings.Contains(page.Body.String(), "is not starting") != want {
 				w.errorf("want the finding: %v; the page is:\n%s", want, page.Body)
 			}
 		}

@@ -262,7 +262,7 @@ func TestVirtualLogOfEmptyDirectoriesComesSoon(t *testing.T) {
 			m.begin()
 		}
 		w.within(5*time.Second, "the log says that both directories are empty", func() bool {
-			return strings.Contains(w.logs.String(), "no leader: no locks can be granted; the missing voters run again, but with empty data directories")
+			return strings.Contains(w.logs.String(), "no leader: no locks can be granted; the missing voters are running again, but with empty data directories")
 		})
 	})
 }

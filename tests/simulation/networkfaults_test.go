@@ -100,7 +100,7 @@ func TestVirtualAWrongAnnouncementOfTheLeaderIsNamed(t *testing.T) {
 		second := w.newMember()
 		second.cfg.Peers = []string{first.cfg.Bind}
 		second.callStart()
-		w.wantFailure("WaitReady", second.cluster().WaitReady(w.until(20*time.Second)), "the leader announces 10.88.0.1", distlock.ErrNoQuorum)
+		w.wantFailure("WaitReady", second.cluster().WaitReady(w.until(20*time.Second)), "the leader advertises 10.88.0.1", distlock.ErrNoQuorum)
 	})
 }
 

@@ -105,7 +105,7 @@ func TestVirtualOverviewOfAStuckKeyAndALeaderChange(t *testing.T) {
 			w.errorf("%d views for %d calls in 3 s, want 3 for 12", d.Builds.Load(), d.Calls.Load())
 		}
 
-		stuck := `stuck: sku-42: held by ` + holder.cfg.Name + ` .* 3 requests gave up, 0 wait. Check .*_test.go:\d+`
+		stuck := `stuck: sku-42: held by ` + holder.cfg.Name + ` .* 3 requests gave up, 0 are waiting. Check .*_test.go:\d+`
 		before := client.awaitOverview(5*time.Second, stuck, "event: cluster opened").History
 		lead.crash()
 		after := client.awaitOverview(15*time.Second, stuck, "one-left: 2 of 3 .* Start "+name+" again",
@@ -135,7 +135,7 @@ func TestVirtualOverviewOfAStuckKeyAndALeaderChange(t *testing.T) {
 		client.pause() // Force does not wait for this holder
 		holder.wantForce("sku-42", next.Fence(), nil)
 		client.thaw()
-		holder.awaitOverview(3*time.Second, "event: lock sku-42 forced; holder was "+holder.cfg.Name+" .*m3")
+		holder.awaitOverview(3*time.Second, "event: lock sku-42 force-unlocked; holder was "+holder.cfg.Name+" .*m3")
 		if !regexp.MustCompile("lock forced.*operator=anna key=sku-42 member=m3").MatchString(w.logs.String()) {
 			w.errorf("the log does not name operator, key and holder")
 		}
@@ -209,7 +209,7 @@ func TestVirtualOverviewOfAnIsolatedClient(t *testing.T) {
 		client := w.members[3]
 		client.lock("k")
 		w.net.Isolate(client.ip)
-		client.awaitOverview(15*time.Second, "no-majority: m3 reaches no other process")
+		client.awaitOverview(15*time.Second, "no-majority: m3 cannot reach any other process")
 		time.Sleep(advice.GoneAfter)
 		err := client.ownNode().Dashboard.ConfirmGone(context.Background(), "anna", []string{"m0", "m1", "m2"})
 		if o := client.overview(); o.Gone != nil || !errors.Is(err, diagnose.ErrConflict) {
@@ -247,7 +247,7 @@ func TestVirtualOverviewOfAnIncompleteCluster(t *testing.T) {
 		w.waitReady(follower.cluster())
 		slow[follower.i].Store(true)
 		follower.lock("k")
-		lead.awaitOverview(15*time.Second, "disk: The disk of "+follower.cfg.Name+" is slow: 120 ms")
+		lead.awaitOverview(15*time.Second, "disk: The disk on "+follower.cfg.Name+" is slow: a log write took 120 ms")
 		time.Sleep(45 * time.Second)
 		lead.awaitOverview(20*time.Second, "voters: The cluster has . of 3 voters")
 		w.members[2].cfg.Group = "other"

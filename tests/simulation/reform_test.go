@@ -537,7 +537,7 @@ func TestVirtualReformTellsAJoinerDespiteStaleGossip(t *testing.T) {
 		})
 		joiner.begin()
 		w.within(2*time.Second, "the new process tries to join", func() bool {
-			return strings.Contains(w.logs.String(), "exists; this process waits")
+			return strings.Contains(w.logs.String(), "exists; this process is waiting")
 		})
 		if err := client.cluster().Reform(w.until(10 * time.Second)); err != nil {
 			w.fatalf("Reform: %v", err)

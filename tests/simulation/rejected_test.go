@@ -52,7 +52,7 @@ func TestVirtualRejectedVoterOffersNoReform(t *testing.T) {
 		callStartOn(odd)
 		time.Sleep(35 * time.Second)
 		odd.wantRejection("another secret")
-		w.members[0].awaitOverview(5*time.Second, `rejected-peers: 10.0.0.3:\d+ .*Last seen`, "one-left: .* m2 runs, but is rejected")
+		w.members[0].awaitOverview(5*time.Second, `rejected-peers: 10.0.0.3:\d+ .*Last seen`, "one-left: .* m2 is running, but is being rejected")
 
 		for _, m := range w.members[:2] { // now they are really gone
 			m.crash()

@@ -353,7 +353,7 @@ func TestVirtualReadyzNamesAHangingDisk(t *testing.T) {
 		resume := disks[follower].Hang(w.t)
 		w.within(5*time.Second, "/readyz names the disk", func() bool {
 			code, text := follower.ready()
-			return code == http.StatusServiceUnavailable && strings.Contains(text, "the disk of this process does not respond")
+			return code == http.StatusServiceUnavailable && strings.Contains(text, "this process's disk is unresponsive")
 		})
 		resume()
 		w.within(5*time.Second, "it is ready again", func() bool { code, _ := follower.ready(); return code == http.StatusOK })

@@ -277,7 +277,7 @@ func TestVirtualPermanentFailureAfterStart(t *testing.T) {
 		matches error
 		prepare func(w *world) *member
 	}{
-		{"give each process a name of its own", distlock.ErrNameTaken, func(w *world) *member {
+		{"give each process a unique name", distlock.ErrNameTaken, func(w *world) *member {
 			w.add(1, func(m *member) { m.cfg.Name, m.cfg.NoVote = "m0", true })
 			return w.members[3]
 		}},

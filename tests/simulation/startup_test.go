@@ -84,7 +84,7 @@ func TestVirtualStartupPassesWhenTheBeatsHaveStopped(t *testing.T) {
 			m.crash()
 		}
 		pod := s.startPod()
-		w.wantHeldBack(pod, 9*time.Second, "two beats")
+		w.wantHeldBack(pod, 9*time.Second, "two heartbeats")
 		w.wantStartup(pod, 3*time.Second, http.StatusServiceUnavailable)
 
 		w.store.Fail() // the result is final
@@ -106,9 +106,9 @@ func TestVirtualStartupHoldsBackAWrongPod(t *testing.T) {
 		old, next template
 		because   string
 	}{
-		{"secret", template{withPeers, account, right}, template{withPeers, account, wrong}, "two beats"},
-		{"secret without a witness", template{withPeers, right}, template{withPeers, wrong}, "another Secret"},
-		{"secret while adding the witness", template{withPeers, right}, template{withPeers, account, wrong}, "another Secret"},
+		{"secret", template{withPeers, account, right}, template{withPeers, account, wrong}, "two heartbeats"},
+		{"secret without a witness", template{withPeers, right}, template{withPeers, wrong}, "a different Secret"},
+		{"secret while adding the witness", template{withPeers, right}, template{withPeers, account, wrong}, "a different Secret"},
 		{"account", template{withPeers, account}, template{withPeers, withWrongAccount}, errWitnessLine.Error()},
 		{"account without Peers", template{account}, template{withWrongAccount}, "lists no address"},
 		{"firewall without a witness", template{withPeers}, template{withPeers, cutOff}, "cannot ask"},
@@ -148,11 +148,11 @@ func TestVirtualStartupCountsNoBeatsThatItCouldNotRead(t *testing.T) {
 		s.change(withPeers, withStore(line), withOwnSecret("b"))
 		line.readOnly.Store(true)
 		pod := s.startPod()
-		w.wantHeldBack(pod, time.Second, "two beats")
+		w.wantHeldBack(pod, time.Second, "two heartbeats")
 		line.cut.Store(true)
 		w.wantHeldBack(pod, 12*time.Second, "cannot ask")
 		line.cut.Store(false)
-		w.wantHeldBack(pod, 3*time.Second, "two beats")
+		w.wantHeldBack(pod, 3*time.Second, "two heartbeats")
 	})
 }
 

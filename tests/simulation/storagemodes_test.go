@@ -166,9 +166,9 @@ func TestVirtualFirstStartOfBothKinds(t *testing.T) {
 		says    string // expected in the log or error of the process that differs
 	}{
 		{2, 2, 2, "this cluster keeps its locks on disk, and this process has no DataDir: set DataDir"},
-		{2, 3, 0, "set one on all processes that may vote, or on none"},
-		{1, 2, 3, "the cluster keeps its locks in memory; set DataDir on all processes that may vote"},
-		{1, 3, 3, "the cluster keeps its locks in memory; set DataDir on all processes that may vote"},
+		{2, 3, 0, "set one on all processes that can vote, or on none"},
+		{1, 2, 3, "the cluster keeps its locks in memory; set DataDir on all processes that can vote"},
+		{1, 3, 3, "the cluster keeps its locks in memory; set DataDir on all processes that can vote"},
 	} {
 		t.Run(fmt.Sprintf("%d with DataDir, Expect %d", c.durable, c.expect), func(t *testing.T) {
 			virtual(t, 1, func(w *world) {

@@ -236,7 +236,7 @@ func (s *swarm) tryRepair(waiting []*replica, namesGone bool) bool {
 // silent for a moment. Only the log has the answer to a file.
 func (s *swarm) repeatRefusedFile(r *replica, gone []string) {
 	const repeats, answersWithin = 3, 3 * time.Second
-	isRefusal := func(l logLine) bool { return strings.Contains(l.String(), "members that do not answer either") }
+	isRefusal := func(l logLine) bool { return strings.Contains(l.String(), "other members are also unreachable") }
 	s.w.logs.take() // the answers to earlier files
 	for range repeats {
 		time.Sleep(answersWithin)

@@ -35,7 +35,7 @@ func (m *member) restartWithPublicAddress() {
 }
 
 func undialableFinding(m *member) string {
-	return "\nundialable: " + m.cfg.Name + " runs, but .* cannot dial it at " + publicIP + ".* Set Advertise of " + m.cfg.Name
+	return "\nundialable: " + m.cfg.Name + " is running, but .* cannot dial it at " + publicIP + ".* Set Advertise on " + m.cfg.Name
 }
 
 // The leader usually reaches the voter at its old address first, and then keeps those streams.

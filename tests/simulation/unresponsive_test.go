@@ -232,7 +232,7 @@ func TestLongSilentStandbyIsNamed(t *testing.T) {
 		if !strings.Contains(reason, standby.cfg.Name+" ("+standby.cfg.Bind) || !strings.Contains(reason, "Reform") {
 			w.errorf("Status does not say that the silent standby %s is missing: %s", standby.cfg.Name, reason)
 		}
-		if !strings.Contains(w.logs.String(), "missing="+killed[0].cfg.Name) || !strings.Contains(w.logs.String(), standby.cfg.Bind+", a process that may vote") {
+		if !strings.Contains(w.logs.String(), "missing="+killed[0].cfg.Name) || !strings.Contains(w.logs.String(), standby.cfg.Bind+", a process that may have become a voter") {
 			w.errorf("the log does not say that the silent standby %s is missing", standby.cfg.Name)
 		}
 		if err := survivor.cluster().Reform(w.until(10 * time.Second)); err != nil {
@@ -269,7 +269,7 @@ func TestVirtualSilentCandidateIsNamed(t *testing.T) {
 		voter.crash()
 		voter.begin()
 		time.Sleep(3 * time.Second)
-		if !strings.Contains(w.logs.String(), candidate.cfg.Bind+", a process that may vote") {
+		if !strings.Contains(w.logs.String(), candidate.cfg.Bind+", a process that may have become a voter") {
 			w.errorf("the log does not say that %s is missing", candidate.cfg.Name)
 		}
 	})

@@ -44,7 +44,7 @@ func TestVirtualARunningClusterIsNotCalledStopped(t *testing.T) {
 		pods[1].callStart()
 		for range 20 {
 			time.Sleep(100 * time.Millisecond)
-			if _, text := pods[1].ready(); !strings.Contains(text, "this process joins it") {
+			if _, text := pods[1].ready(); !strings.Contains(text, "this process will join it") {
 				w.fatalf("/readyz says %q", text)
 			}
 		}

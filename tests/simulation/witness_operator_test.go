@@ -185,7 +185,7 @@ func TestVirtualAnEndedRecordNeedsARollCall(t *testing.T) {
 		next := s.startPod()
 		w.net.Isolate(next.ip)
 		_, err := next.cluster().Lock(w.until(defaultTTL-3*time.Second), "key")
-		w.wantFailure("Lock", err, "when the listed addresses have answered", distlock.ErrNoQuorum)
+		w.wantFailure("Lock", err, "once the listed addresses respond", distlock.ErrNoQuorum)
 		w.net.HealAll()
 		w.run(defaultTTL, next)
 		time.Sleep(3 * defaultTimeout)
@@ -274,7 +274,7 @@ func TestVirtualTwoClustersWithWitnessesMeet(t *testing.T) {
 // The witness cannot be released yet. The rollback must wait, and not stop all voters.
 func TestVirtualARollbackWaitsForTheRelease(t *testing.T) {
 	for reason, before := range map[string]func(s *podSet){
-		"the fences are ahead of the clock": func(s *podSet) {
+		"the fencing tokens are ahead of the clock": func(s *podSet) {
 			for _, m := range s.all() {
 				m.crash()
 			}

@@ -70,7 +70,7 @@ func TestVirtualTheLogHasTheErrorOfACallThatHangs(t *testing.T) {
 		}}))
 		hangs.Store(true)
 		time.Sleep(2 * defaultTimeout)
-		w.wantLogged("this process tries again; if this repeats, repair the cause in the error, because locks work only until the cluster's lease ends " +
+		w.wantLogged("this process will retry; if this persists, fix the witness, because locks work only until the cluster's lease expires " +
 			"distlock=distlock error=the witness does not work: its Swap has failed: the pool is exhausted")
 		s.all()[0].explains("the pool is exhausted")
 	})

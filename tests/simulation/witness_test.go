@@ -334,7 +334,7 @@ func TestVirtualALeaderWithoutItsWitnessHandsOver(t *testing.T) {
 			m.witnessLine().readOnly.Store(true)
 		}
 		time.Sleep(10 * witnessedTimeout)
-		if n := strings.Count(w.logs.String(), "it hands over the leadership"); n > 3 {
+		if n := strings.Count(w.logs.String(), "it is transferring leadership"); n > 3 {
 			w.errorf("%d handovers among three voters", n)
 		}
 	})

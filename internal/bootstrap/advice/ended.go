@@ -5,14 +5,14 @@ import "github.com/godistlock/distlock/internal/bootstrap/protocol"
 // LogGivenUp says that a process gives up the cluster in its DataDir.
 func LogGivenUp(ev protocol.ClusterEnded) string {
 	if ev.Expect > 0 {
-		return "cluster reformed: all locks in this DataDir are lost, and a new cluster bootstraps; " +
+		return "cluster reformed: all locks in this DataDir are lost, and a new cluster is bootstrapping; " +
 			"start the missing voters only with empty directories, or they may resume the old cluster"
 	}
-	return "the cluster of this DataDir has ended; this process joins another one by itself, but check the work that has lost a lock"
+	return "the cluster of this DataDir has ended; this process will join another one automatically, but check any work that lost its lock"
 }
 
-const locksAreLost = ": all locks are lost, also detached ones and cooldowns; " +
-	"this process goes on by itself, but check the work that has lost a lock"
+const locksAreLost = ": all locks are lost, including detached locks and cooldowns; " +
+	"this process recovers automatically, but check any work that lost its lock"
 
 // LocksGivenUp says that a process without a stored log gives up a cluster that has granted locks.
 func LocksGivenUp(ev protocol.ClusterEnded) string {

@@ -14,7 +14,7 @@ func Founding(w protocol.Wait) string {
 		stranded = "members of a cluster that is not open and has no leader: " + protocol.QuoteNames(w.Stranded)
 	}
 	if w.LastFailure != "" {
-		failure = "the last attempt to found a cluster failed: " + w.LastFailure
+		failure = "the last attempt to form a cluster failed: " + w.LastFailure
 	}
 	return join(foundingCause(w), stranded, failure, w.Difference)
 }
@@ -25,37 +25,37 @@ func foundingCause(w protocol.Wait) string {
 	case protocol.NoCause:
 		return ""
 	case protocol.Starting:
-		return "this process has just started and looks for other processes"
+		return "this process has just started and is looking for other processes"
 	case protocol.TooFewProcesses:
-		return fmt.Sprintf("this process sees %d of the %d processes (Expect) that a new cluster needs: %s; it waits for %d more",
+		return fmt.Sprintf("this process sees %d of the %d processes (Expect) that a new cluster needs: %s; waiting for %d more",
 			len(w.Names), w.Needed, names, w.Needed-len(w.Names))
 	case protocol.DuplicateName:
 		return fmt.Sprintf("two processes have the name %q: give each process its own name", w.Name)
 	case protocol.NoneMayVote:
-		return fmt.Sprintf("no process may vote, since all have NoVote: %s; start one without NoVote", names)
+		return fmt.Sprintf("no process can vote, because all have NoVote: %s; start one without NoVote", names)
 	case protocol.RollCall:
-		return "this process asks the listed addresses for an earlier cluster before it founds one"
+		return "this process is checking the listed addresses for an existing cluster before forming one"
 	case protocol.Invitation:
-		return fmt.Sprintf("this process waits for an invitation from %q, which has the lowest name and founds the cluster; "+
-			"if it does not, the process with the next name does", w.Name)
+		return fmt.Sprintf("this process is waiting for an invitation from %q, which forms the cluster because its name sorts first; "+
+			"if it fails to, the next process in name order will", w.Name)
 	case protocol.SilentAddress:
-		return fmt.Sprintf("a configured address does not answer; this process waits for it, at most %v, and then founds a cluster", w.Limit)
+		return fmt.Sprintf("a configured address is not responding; this process will wait up to %v for it before forming a cluster", w.Limit)
 	case protocol.OwnTurn:
-		return "this process is about to invite the others to found a cluster"
+		return "this process is about to invite the others to form a cluster"
 	case protocol.Acceptances:
-		return fmt.Sprintf("this process has invited %d others to found a cluster and has no answer yet from %s; it retries after %v, "+
-			"without processes that do not answer if there are enough others", w.Count, names, w.Limit)
+		return fmt.Sprintf("this process has invited %d others to form a cluster and has no answer yet from %s; "+
+			"it will retry after %v, leaving out unresponsive processes if enough others remain", w.Count, names, w.Limit)
 	case protocol.Inviter:
-		return fmt.Sprintf("this process has accepted the invitation of %q to found a cluster; "+
-			"if the cluster does not start, this process accepts others after %v", w.Name, w.Limit)
+		return fmt.Sprintf("this process has accepted an invitation from %q to form a cluster; "+
+			"if that cluster does not start, it will accept other invitations after %v", w.Name, w.Limit)
 	case protocol.Admission:
-		return fmt.Sprintf("cluster %v with the leader %q is not open yet; this process asks to join it", w.Cluster, w.Name)
+		return fmt.Sprintf("cluster %v, led by %q, is not open yet; this process is asking to join it", w.Cluster, w.Name)
 	case protocol.LeaderOfOpen:
-		return fmt.Sprintf("cluster %v exists; this process waits for an answer from its leader %q", w.Cluster, w.Name)
+		return fmt.Sprintf("cluster %v exists; this process is waiting for an answer from its leader %q", w.Cluster, w.Name)
 	case protocol.NoLeaderOfOpen:
 		return fmt.Sprintf("cluster %v exists but has no leader; for the missing voters and what to do, see the log of %s", w.Cluster, names)
 	case protocol.NoMemberOfOpen:
-		return fmt.Sprintf("cluster %v exists but none of its members is alive; this process leaves it after %v", w.Cluster, w.Limit)
+		return fmt.Sprintf("cluster %v exists but none of its members is alive; this process will leave it after %v", w.Cluster, w.Limit)
 	}
 	return NotOpen(w)
 }
@@ -69,21 +69,21 @@ func whyNotOpen(w protocol.Wait) string {
 	founders := fmt.Sprintf("it needs %d processes (Expect) and has %d: %s", w.Needed, len(w.Names), protocol.QuoteNames(w.Names))
 	switch w.Cause {
 	case protocol.EndIsCommitted:
-		return "it was given up, and this process leaves it"
+		return "it was abandoned, and this process is leaving it"
 	case protocol.CheckingLog:
-		return "it has had no leader for a while, and this process checks whether it can leave the cluster"
+		return "it has had no leader for a while, and this process is checking whether it can leave the cluster"
 	case protocol.Election:
-		return fmt.Sprintf("%d of its %d voters are alive and have to elect a leader; if this lasts, check the network between them", w.Count, w.Voters)
+		return fmt.Sprintf("%d of its %d voters are alive and have to elect a leader; if this persists, check the network between them", w.Count, w.Voters)
 	case protocol.MissingVoters:
 		return missingFirstVoters(w)
 	case protocol.FirstEntry:
 		return "its leader has not committed the first log entry yet"
 	case protocol.TooFewFounders:
-		return fmt.Sprintf("%s; it waits for %d more", founders, w.Needed-len(w.Names))
+		return fmt.Sprintf("%s; waiting for %d more", founders, w.Needed-len(w.Names))
 	case protocol.OwnConfirmation:
-		return founders + "; its leader has not committed yet that this process is a member"
+		return founders + "; its leader has not yet committed this process's membership"
 	}
-	return founders + "; its leader has not committed yet that the others are members"
+	return founders + "; its leader has not yet committed the other processes' membership"
 }
 
 func missingFirstVoters(w protocol.Wait) string {
@@ -95,7 +95,7 @@ func missingFirstVoters(w protocol.Wait) string {
 		names = fmt.Sprintf("%d with unknown names", w.Unnamed)
 	}
 	// Starting a voter helps only with a DataDir, because without one it returns as another server.
-	action := "reconnect the missing voters: " + names + "; if they have ended, restart this process"
+	action := "reconnect the missing voters: " + names + "; if they have exited, restart this process"
 	if w.Durable {
 		action = "start or reconnect the missing voters: " + names + "; if they are lost for good, restart this process with an empty DataDir"
 	}

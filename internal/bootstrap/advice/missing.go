@@ -45,9 +45,9 @@ func (m Missing) String() string {
 	case m.Restarted:
 		addr += ", restarted without its old data"
 	case m.DiskHangs:
-		addr += ", its disk does not respond"
+		addr += ", its disk is unresponsive"
 	case m.Candidate:
-		addr += ", a process that may vote by now"
+		addr += ", a process that may have become a voter"
 	}
 	return fmt.Sprintf("%s (%s)", m.Name, addr)
 }

@@ -15,8 +15,8 @@ func (p Process) NetworkFault() string {
 	}
 	var stalls string
 	if p.Stalls {
-		stalls = "connections open and then stall: unless the other processes are paused or overloaded, " +
-			"the network drops large packets, so check its MTU"
+		stalls = "connections open and then stall: " +
+			"unless the other processes are paused or overloaded, the network is dropping large packets, so check its MTU"
 	}
 	return join(p.wrongAddress(), p.wrongLeaderAddress(), stalls)
 }
@@ -27,14 +27,14 @@ func (p Process) wrongLeaderAddress() string {
 	if !isUnlisted || p.WaitedFor < stuckAfter || p.LeaderAddr == p.Addr {
 		return ""
 	}
-	return "the leader announces " + p.LeaderAddr + ": if it runs, and this machine cannot reach that address, set Advertise there"
+	return "the leader advertises " + p.LeaderAddr + ": if it is running but unreachable at that address from this machine, set Advertise there"
 }
 
 // wrongAddress says why other processes may not find or reach this one, or returns "".
 func (p Process) wrongAddress() string {
 	roll := p.Roll
 	isStuck := roll.Answering() > 0 && len(roll.Others) == 0 && p.WaitedFor >= stuckAfter
-	setAdvertise := "this process announces " + p.Addr + ": if its peers cannot reach that address, set Advertise"
+	setAdvertise := "this process advertises " + p.Addr + ": if its peers cannot reach that address, set Advertise"
 	alias, err := netip.ParseAddrPort(roll.Alias)
 	hasAlias := err == nil && !alias.Addr().IsLoopback() // a machine's own name often means 127.0.1.1
 	if hasAlias {
@@ -44,9 +44,9 @@ func (p Process) wrongAddress() string {
 	case p.OnlyLocal && !p.Open:
 		return "other machines cannot reach " + p.Addr + ": set Bind"
 	case p.Unreached && p.ListsOwnAddr:
-		return "no packet has arrived at " + p.Addr + ": let TCP and UDP of the port pass"
+		return "no packet has arrived at " + p.Addr + ": open the port for TCP and UDP"
 	case p.Unreached:
-		return setAdvertise + "; no packet has arrived there, so otherwise UDP is blocked"
+		return setAdvertise + "; if the address is correct, UDP is blocked, because no packet has arrived there"
 	case p.Alone && p.seesTooFew():
 		return "this process has no Peers: set Peers or Discover"
 	case !isStuck || p.ListsOwnAddr:

@@ -73,7 +73,7 @@ func (p Process) NoLeader(o Outage) string {
 	case o.Voters == 0:
 		return join(text, o.Advice)
 	case len(o.Missing) == 0 && o.WitnessDown: // this process has yet to read the witness itself
-		return join(text, "a voter reports that its calls of the witness fail")
+		return join(text, "a voter reports that its witness calls are failing")
 	case len(o.Missing) == 0:
 		return join(text, p.NetworkFault())
 	}
@@ -108,14 +108,14 @@ func (p Process) nextStep(o Outage) string {
 		case p.Witness.Failing:
 			return p.WitnessError.Error()
 		case allAnswer && (recordIsDurable || p.witnessWait() == witness.ForOtherTakeover):
-			return "the voters answer this process, but none leads: check the network between them, and their access to the witness"
+			return "the voters are reachable, but none is the leader: check the network between them, and their access to the witness"
 		case !recordIsDurable && !o.Durable:
 			return cmp.Or(p.witnessText(), "if the voters do not elect a leader, the witness lets a new cluster take over; no action is needed")
 		}
 	}
 	reform := "confirm that with Reform"
 	if p.ExpectsLogs {
-		reform += ", or with a file named reform in the DataDir of this process"
+		reform += ", or with a file named reform in this process's DataDir"
 	}
 	all := func(is func(Missing) bool) bool {
 		return !slices.ContainsFunc(missing, func(m Missing) bool { return !is(m) })
@@ -123,17 +123,17 @@ func (p Process) nextStep(o Outage) string {
 	ifGone := lastResort(p.WaitedFor, "if they are gone for good, "+reform)
 	switch {
 	case o.Voters == 0 && p.WaitedFor < namesReformAfter: // it may still open its log
-		return "this process does not know yet who the voters are"
+		return "this process does not yet know who the voters are"
 	case o.Voters == 0:
 		return join("this process does not know who the voters are: start or reconnect them", ifGone)
 	case len(missing) == 0:
-		return "the voters answer this process, but do not elect a leader: check the network between them"
+		return "the voters are reachable, but have not elected a leader: check the network between them"
 	case all(func(m Missing) bool { return m.DiskHangs }):
-		return "repair the disks of the missing voters"
+		return "fix the missing voters' disks"
 	case o.Answering > o.Voters/2: // Reform would refuse
 		return "start or reconnect the missing voters, and check the network between the others"
 	case o.Durable && all(func(m Missing) bool { return m.Restarted }):
-		return "the missing voters run again, but with empty data directories; restart them with the old ones; if those are lost for good, " + reform
+		return "the missing voters are running again, but with empty data directories; restart them with the old ones; if those are lost for good, " + reform
 	case slices.ContainsFunc(missing, func(m Missing) bool { return m.Mapped }):
 		return "ports are mapped, so a restart does not prove that the old process has stopped; if the missing voters have stopped, " + reform
 	case p.witnessDecides() && p.Alone: // the record has only the old addresses

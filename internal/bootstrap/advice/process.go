@@ -100,7 +100,8 @@ func (p Process) missingAddresses(rejected bool) string {
 	switch {
 	case hasOtherRemedy || p.Alone:
 	case len(missing) > 0:
-		remedy = "check Peers, that the missing processes run, and that TCP and UDP of the port pass between all processes"
+		remedy = "check that Peers is correct, that the missing processes are running, " +
+			"and that the port is open for TCP and UDP between all processes"
 	case tooFew && roll.AllPresent() && len(roll.Entries)+1 < p.Expect:
 		remedy = "Peers and Discover list no more processes: check them, start more, or lower Expect"
 	}
@@ -112,5 +113,5 @@ func (p Process) missingAddresses(rejected bool) string {
 
 // DiskHangs explains why a process neither votes nor leads while a write to dir takes too long.
 func DiskHangs(dir string) string {
-	return "the disk of this process does not respond: a write to " + dir + " takes too long"
+	return "this process's disk is unresponsive: a write to " + dir + " is taking too long"
 }

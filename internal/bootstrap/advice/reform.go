@@ -15,13 +15,13 @@ import (
 func ReformRefused(r rules.ReformRefusal, voters rules.VoterCount) error {
 	switch r.Kind {
 	case rules.VotersCanElect:
-		return fmt.Errorf("%d of %d voters answer: they elect a leader by themselves if they reach each other", voters.Running, voters.All)
+		return fmt.Errorf("%d of %d voters are responding: they will elect a leader automatically once they can reach each other", voters.Running, voters.All)
 	case rules.LeaderAnswers:
-		return errors.New("the cluster has a leader among other voters, so nothing is to be repaired")
+		return errors.New("the cluster has a leader among other voters, so there is nothing to fix")
 	case rules.NamedButRunning:
 		return fmt.Errorf("%q has not stopped: it answers at %s", r.Running.Name, r.Running.Addr)
 	case rules.SilentButUnnamed:
-		return fmt.Errorf("members that do not answer either and may still run: %s; stop them and name them too", quoteAll(r.Silent))
+		return fmt.Errorf("other members are also unreachable and may still be running: %s; stop them and name them too", quoteAll(r.Silent))
 	}
 	return nil
 }
@@ -33,7 +33,7 @@ func NotOpened(w protocol.Wait) error {
 
 // SuccessorExists refuses Reform, because the process called name is in the next cluster.
 func SuccessorExists(name string) error {
-	return fmt.Errorf("%q belongs to a new cluster already, so nothing is to be repaired: this process joins that cluster", name)
+	return fmt.Errorf("%q already belongs to a new cluster, so there is nothing to fix: this process will join that cluster", name)
 }
 
 // OtherClusterAnswers refuses Reform, because the roll call r has found another cluster.
@@ -43,8 +43,8 @@ func OtherClusterAnswers(r rules.Roll) error {
 
 // UnnamedAddresses refuses Reform, because the operator has not named the silent addresses.
 func UnnamedAddresses(silent []string) error {
-	return fmt.Errorf("another cluster may run at the addresses that do not answer: %s; "+
-		"stop these processes and name each of them, by its name or its address", strings.Join(silent, ", "))
+	return fmt.Errorf("another cluster may be running at these unreachable addresses: %s; "+
+		"stop those processes and list each one by name or address", strings.Join(silent, ", "))
 }
 
 // UnknownVoters refuses a Reform without names. silent has the remembered servers that do not
@@ -54,5 +54,5 @@ func UnknownVoters(silent []string) error {
 	if len(silent) == 0 {
 		return errors.New(text)
 	}
-	return fmt.Errorf("%s; these do not answer: %s", text, quoteAll(silent))
+	return fmt.Errorf("%s; these are not responding: %s", text, quoteAll(silent))
 }

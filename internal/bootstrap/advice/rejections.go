@@ -15,7 +15,7 @@ type Rejection struct {
 }
 
 // ExpiredCertificate explains why a process can open no connection.
-const ExpiredCertificate = "the certificate of this process has expired, so the others reject it: renew it"
+const ExpiredCertificate = "this process's certificate has expired, so the others reject it: renew it"
 
 // Rejections is a list of rejections.
 type Rejections []Rejection
@@ -38,15 +38,15 @@ func (r Rejections) advice() string {
 	if r[0].Expired {
 		return ExpiredCertificate
 	}
-	verbs := " run, but reject this process: they have"
+	verbs := " are running, but reject this process: they have"
 	setting := "Secret or certificate"
 	if len(addrs) == 1 {
-		verbs = " runs, but rejects this process: it has"
+		verbs = " is running, but rejects this process: it has"
 	}
 	if r[0].OtherGroup {
 		setting = "Group"
 	}
-	return Names(addrs) + verbs + " another " + setting + "; correct that setting, or Peers, and restart the process that differs"
+	return Names(addrs) + verbs + " a different " + setting + "; correct that setting or Peers, and restart the misconfigured process"
 }
 
 // relevantRejections returns a copy of p.Rejections. It returns none if no listed address is among

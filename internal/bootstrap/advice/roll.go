@@ -18,7 +18,7 @@ const unnamed = "every missing process"
 
 var outcomes = map[rules.Outcome]string{
 	rules.NotYet:         "no answer yet",
-	rules.OtherSecret:    "it has another Secret or certificate",
+	rules.OtherSecret:    "it has a different Secret or certificate",
 	rules.OtherProgram:   "another program answers on this port",
 	rules.Hangs:          "connects but does not answer: paused, overloaded or another program",
 	rules.Disconnects:    "closes the connection: overloaded, a proxy or another program",
@@ -53,26 +53,27 @@ func entries(all []rules.Entry) string {
 	return strings.Join(texts, ", ")
 }
 
-const nothingListed = "Peers and Discover list no process, not even this one, so a cluster may run that this process cannot find"
+const nothingListed = "Peers and Discover list no processes, not even this one, " +
+	"so there may be a running cluster that this process cannot find"
 
 // Obstacle explains o, an obstacle of r, and says what an operator can do. waited is how long the
 // process has been waiting. It returns "" for rules.NoObstacle.
 func Obstacle(o rules.Obstacle, r rules.Roll, waited time.Duration) string {
 	switch o {
 	case rules.OtherCluster:
-		return "another cluster of this group runs; if it has no leader, start or reconnect its voters, or stop these processes: " + entries(r.Foreign())
+		return "another cluster of this group is running; if it has no leader, start or reconnect its voters, or stop these processes: " + entries(r.Foreign())
 	case rules.UnaccountedAddresses:
-		remedy := "make them answer, remove them from Peers or Discover, or confirm with Reform that their processes have stopped"
+		remedy := "make them reachable, remove them from Peers or Discover, or confirm with Reform that their processes have stopped"
 		switch {
 		case r.HasOtherSecret():
 			remedy = "give all processes the same Secret, or remove the addresses from Peers or Discover"
 		case waited < namesReformAfter:
-			remedy = "make them answer, or remove them from Peers or Discover"
+			remedy = "make them reachable, or remove them from Peers or Discover"
 		}
-		return "another cluster may run at addresses that are unaccounted for; " + remedy + ": " + entries(r.Failed())
+		return "another cluster may be running at addresses that are unaccounted for; " + remedy + ": " + entries(r.Failed())
 	case rules.NothingListed:
 		if waited < namesReformAfter {
-			return nothingListed + "; DNS can take some seconds to list a new process"
+			return nothingListed + "; DNS can take a few seconds to list a new process"
 		}
 		return nothingListed + "; correct them, remove them if no cluster runs without the witness, or confirm with Reform that none does"
 	}

@@ -29,38 +29,39 @@ func (p Process) witnessText() string {
 	case witness.ForRepair:
 		return p.WitnessError.Error()
 	case witness.ForFirstRead:
-		return "this process reads the witness"
+		return "this process is reading the witness"
 	case witness.ForVoter:
 		return "the witness names no cluster, and this process has NoVote: start one without NoVote"
 	case witness.ForFounder:
-		return "the witness names no cluster; this process or another one founds the next"
+		return "the witness names no cluster; this process or another one will form a new one"
 	case witness.ForRollCall:
 		at, _ := p.Witness.TakeoverAt()
-		return "the cluster in the witness has ended; no action is needed: the next one starts when the listed addresses have answered, " +
-			"or else at about " + p.Clock.text(at)
+		return "the cluster recorded in the witness has shut down; no action is needed: " +
+			"the next one will start once the listed addresses respond, or else at about " + p.Clock.text(at)
 	case witness.ForOwner:
-		return "the cluster in the witness has ended, and this process could not join it; it may belong to another service with this Group, " +
-			"so this process waits one SessionTTL for it to return"
+		return "the cluster recorded in the witness has shut down, and this process could not join it; " +
+			"it may belong to another service with this Group, so this process is waiting one SessionTTL for it to return"
 	case witness.ForReform:
 		if p.Witness.Seen.State == witness.Released {
-			return join("a cluster has released the witness, and may run without it: set Peers",
+			return join("a cluster has released the witness and may be running without it: set Peers",
 				lastResort(p.WaitedFor, "if it has stopped, confirm that with Reform"))
 		}
 		return join(p.recordedCluster()+", which keeps its locks on disk and has no leader: start its voters",
 			lastResort(p.WaitedFor, "if they are gone for good, confirm that with Reform"))
 	case witness.ForOwnTakeover:
 		at, _ := p.Witness.TakeoverAt()
-		text := p.recordedCluster() + ", which seems to have stopped; no action is needed: a new cluster takes over, and grants locks by about " +
+		text := p.recordedCluster() + ", which seems to have stopped; no action is needed: a new cluster will take over and grant locks by about " +
 			p.Clock.text(at.Add(p.Witness.Seen.SessionTTL))
 		if p.Witness.SeesForeignCluster() {
 			text += "; that is one SessionTTL later than usual, because this process could not join it, and it may be another service's"
 		}
 		return text
 	case witness.ForOtherTakeover:
-		return p.recordedCluster() + ", which seems to have stopped; a process that may vote takes over"
+		return p.recordedCluster() + ", which seems to have stopped; a process that can vote will take over"
 	case witness.ForContact:
-		return p.recordedCluster() + "; this process joins it, or takes over if it has stopped; " +
-			"if this lasts, check that no other service has this Group, then Bind, Advertise, Secret, and that TCP and UDP of the port pass"
+		return p.recordedCluster() + "; this process will join it, or take over if it has stopped; " +
+			"if this persists, check that no other service has this Group, then check Bind, Advertise and Secret, " +
+			"and that the port is open for TCP and UDP"
 	}
 	return ""
 }
@@ -75,7 +76,7 @@ func (p Process) recordedCluster() string {
 // AwaitsVerification says why a process waits that has not yet seen a beat of its cluster. failure
 // says why its calls of the witness fail, or is nil.
 func AwaitsVerification(failure error) string {
-	text := "this process has not yet seen that it has the same witness as its cluster, and can use it"
+	text := "this process has not yet verified that it has the same witness as its cluster and can use it"
 	if failure != nil {
 		return join(text, failure.Error())
 	}

@@ -1,16 +1,15 @@
-// Package giveup lists all reasons for which a process gives up its cluster.
+// Package giveup lists every reason a process may abandon its cluster.
 //
-// A process that gives up its cluster ends its session, so all its locks are lost. It discards its
-// Raft log, takes a new server ID, and then joins or founds the next cluster. That must not happen
-// lightly, because the next cluster could grant the locks that the old one still grants.
+// Abandoning a cluster closes the process's session, so all its locks are lost. The process
+// discards its Raft log, picks a new server ID, and joins or forms another cluster. This needs a
+// good reason, because the new cluster could grant locks that the old one is still granting.
 //
-// Each Reason states its condition, and names the pure function that decides it.
-// bootstrap.Driver.giveUp is the only place that acts on the reasons for an open cluster. It calls
-// Check, and then passes the Reason to protocol.Machine, which orders the steps. The package is
-// pure.
+// Each Reason documents its condition and the pure function that evaluates it. For an open cluster,
+// only bootstrap.Driver.giveUp acts on a Reason: it calls Check, then passes the Reason to
+// protocol.Machine, which sequences the steps. This package has no side effects.
 //
-// A restart needs no Reason: it ends the membership of a process in memory, and of one that had
-// only begun to join.
+// A restart needs no Reason. An in-memory process loses its membership when it restarts, and so
+// does a process that had not finished joining.
 package giveup
 
 // Reason says why a process gives up its cluster.

@@ -79,13 +79,13 @@ func (m *Machine) onInvite(from Process, msg wire.Bootstrap) {
 // text goes to the inviter, which logs it too.
 func (m *Machine) describeDifference(from Process, c wire.ClusterSpec) string {
 	if !m.expects(c) {
-		return fmt.Sprintf("%q has Expect %d, the inviting %q has %d: set the same on all processes", m.cfg.Self.Name, m.cfg.Expect, from.Name, c.Expect)
+		return fmt.Sprintf("%q has Expect %d, the inviting %q has %d: set the same value on all processes", m.cfg.Self.Name, m.cfg.Expect, from.Name, c.Expect)
 	}
 	with, without := m.cfg.Self.Name, from.Name
 	if c.Durable {
 		with, without = without, with
 	}
-	return fmt.Sprintf("%q has a DataDir, %q has none: set one on all processes that may vote, or on none", with, without)
+	return fmt.Sprintf("%q has a DataDir, %q has none: set one on all processes that can vote, or on none", with, without)
 }
 
 // expects reports whether c has this process's Expect, or a smaller one that Reform or the end in a

@@ -50,7 +50,7 @@ func TestPartitionWithEnoughOnOneSide(t *testing.T) {
 			switch {
 			case i < expect && !p.m.Open():
 				t.Errorf("seed %d: of %d processes %s, on the side that has enough, says %q", seed, n, p.name, text)
-			case i >= expect && !(strings.Contains(text, "(Expect)") && strings.Contains(text, "it waits for")):
+			case i >= expect && !(strings.Contains(text, "(Expect)") && strings.Contains(text, "; waiting for")):
 				t.Errorf("seed %d: of %d processes %s, on the side that has too few, says %q", seed, n, p.name, text)
 			}
 		}

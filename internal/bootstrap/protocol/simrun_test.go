@@ -139,19 +139,19 @@ func (s *sim) unexplainedWait(reason string) string {
 		says := func(parts ...string) bool {
 			return !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(text, part) })
 		}
-		differs = differs || says("set the same on all processes")
+		differs = differs || says("set the same value on all processes")
 		var ok bool
 		switch {
 		case p.m.Open():
 			ok = text == ""
 		case g == nil && free < p.expect:
-			ok = says("(Expect)", fmt.Sprintf("waits for %d more", p.expect-free)) || says("invit") || says("asks to join")
+			ok = says("(Expect)", fmt.Sprintf("waiting for %d more", p.expect-free)) || says("invit") || says("asking to join")
 		case g == nil && says("two processes have the name"):
 			ok = true
 		case g == nil && candidates == 0:
-			ok = says("no process may vote")
+			ok = says("no process can vote")
 		case g == nil:
-			ok = says("invit") || says("asks to join")
+			ok = says("invit") || says("asking to join")
 		case p.m.s.Spec.IsZero():
 			ok = says(p.m.Cluster().String(), "exists")
 		case !s.majority(g):

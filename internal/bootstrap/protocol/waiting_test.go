@@ -44,17 +44,17 @@ func TestWaiting(t *testing.T) {
 	}{
 		"not begun":           {machine("b"), []string{"just started"}},
 		"nothing heard yet":   {func() *Machine { m := machine("b"); m.Step(0, Tick{}); return m }(), []string{"just started"}},
-		"too few":             {free(machine("b"), peer("c")), []string{`this process sees 2 of the 3 processes (Expect)`, `"b", "c"`, "waits for 1 more"}},
-		"no process may vote": {free(machine("b", noVote, func(c *Config) { c.Expect = 2 }), nonvoter), []string{"no process may vote", "NoVote", `"b", "d"`}},
-		"a lower name's turn": {free(machine("b"), peer("a"), peer("c")), []string{`an invitation from "a", which has the lowest name`}},
-		"it may not vote":     {free(machine("a", noVote), peer("b"), peer("c")), []string{`an invitation from "b", which has the lowest name`}},
+		"too few":             {free(machine("b"), peer("c")), []string{`this process sees 2 of the 3 processes (Expect)`, `"b", "c"`, "waiting for 1 more"}},
+		"no process can vote": {free(machine("b", noVote, func(c *Config) { c.Expect = 2 }), nonvoter), []string{"no process can vote", "NoVote", `"b", "d"`}},
+		"a lower name's turn": {free(machine("b"), peer("a"), peer("c")), []string{`an invitation from "a", which forms the cluster because its name sorts first`}},
+		"it may not vote":     {free(machine("a", noVote), peer("b"), peer("c")), []string{`an invitation from "b", which forms the cluster because its name sorts first`}},
 		"others are bound": {free(machine("b"), peer("c"), in("d")), []string{
 			"sees 2 of the 3", `not open and has no leader: "d"`}},
 		"an address does not answer": {func() *Machine {
 			m := machine("b", func(c *Config) { c.Expect = 1 })
 			m.Step(time.Second, View{Unanswered: true})
 			return m
-		}(), []string{"a configured address does not answer", "at most 3s"}},
+		}(), []string{"a configured address is not responding", "at most 3s"}},
 		"it invites": {func() *Machine { m, _ := inviting(t); return m }(), []string{"has invited 2 others", `no answer yet from "c", "d"`}},
 		"one has accepted": {func() *Machine {
 			m, mine := inviting(t)
@@ -65,22 +65,22 @@ func TestWaiting(t *testing.T) {
 			m, _ := inviting(t)
 			m.Step(5*time.Second, Tick{})
 			return m
-		}(), []string{`the last attempt to found a cluster failed: no answer in time from "c", "d"`}},
-		"it is invited": {held(), []string{`the invitation of "a"`, "after 10s"}},
-		"a led cluster": {free(machine("b"), peer("a").in(x.Cluster, false, true)), []string{x.Cluster.String(), `the leader "a"`, "asks to join"}},
+		}(), []string{`the last attempt to form a cluster failed: no answer in time from "c", "d"`}},
+		"it is invited": {held(), []string{`accepted an invitation from "a"`, "after 10s"}},
+		"a led cluster": {free(machine("b"), peer("a").in(x.Cluster, false, true)), []string{x.Cluster.String(), `the leader "a"`, "asking to join"}},
 		"another Expect": {func() *Machine {
 			m := free(machine("b"), peer("a"), peer("c"))
 			m.Step(time.Second, Received{process("a"), invitation(other, "b", 1)})
 			return m
-		}(), []string{`"b" has Expect 3`, `"a" has 2`, "set the same on all processes"}},
+		}(), []string{`"b" has Expect 3`, `"a" has 2`, "set the same value on all processes"}},
 		"a joining process": {free(machine("b"), peer("a").in(x.Cluster, true, true)), []string{"exists", `an answer from its leader "a"`}},
 		"a leaderless host": {free(machine("b"), peer("a").in(x.Cluster, true, false)), []string{"exists but has no leader", `see the log of "a"`}},
 		"voters are missing": {bound([]Member{peer("c")}, RaftStatus{}), []string{
-			"only 1 of its 3 voters are alive and 2 are needed", `reconnect the missing voters: "a", "c"`, "if they have ended, restart this process"}},
+			"only 1 of its 3 voters are alive and 2 are needed", `reconnect the missing voters: "a", "c"`, "if they have exited, restart this process"}},
 		"voters elect":           {bound([]Member{in("a")}, RaftStatus{}), []string{"2 of its 3 voters are alive and have to elect a leader"}},
 		"a leader begins":        {bound([]Member{in("a")}, RaftStatus{Leader: true}), []string{"has not committed the first log entry"}},
-		"confirmers are missing": {bound([]Member{in("a")}, led), []string{"needs 3 processes (Expect)", `has 2: "a", "b"`, "waits for 1 more"}},
-		"it is not confirmed":    {bound([]Member{in("a"), in("c")}, led), []string{"has not committed yet that this process is a member"}},
+		"confirmers are missing": {bound([]Member{in("a")}, led), []string{"needs 3 processes (Expect)", `has 2: "a", "b"`, "waiting for 1 more"}},
+		"it is not confirmed":    {bound([]Member{in("a"), in("c")}, led), []string{"has not yet committed this process's membership"}},
 		"open":                   {bound(nil, RaftStatus{Leader: true, Initialized: true, Open: true}), nil},
 		"after a restart": {func() *Machine {
 			m := New(Config{Self: process("b"), Expect: 3, Voters: 3, Durable: true, NewID: sequentialIDs(50)}, Saved{Server: process("b").Server, Cluster: x.Cluster, Spec: x})
@@ -91,8 +91,8 @@ func TestWaiting(t *testing.T) {
 			m := bound(nil, RaftStatus{})
 			pass(m, ms, 16*time.Second)
 			return m
-		}(), []string{"checks whether it can leave"}},
-		"its end": {bound([]Member{in("a")}, RaftStatus{Leader: true, Leading: true, Initialized: true, Ended: true}), []string{"it was given up"}},
+		}(), []string{"is checking whether it can leave"}},
+		"its end": {bound([]Member{in("a")}, RaftStatus{Leader: true, Leading: true, Initialized: true, Ended: true}), []string{"it was abandoned"}},
 	} {
 		got := c.m.Waiting()
 		if c.want == nil && got != "" || c.want != nil && got == "" {

@@ -155,7 +155,7 @@ func (r Record) server(id wire.UUID) (_ Server, found bool) {
 // and then servers. A missing server can make a takeover wait for W.
 func (r Record) Encode() ([]byte, error) {
 	if r.Ceiling > maxCeiling {
-		return nil, fmt.Errorf("the ceiling of the fences would be %d, above the limit of %d: check the clock", r.Ceiling, uint64(maxCeiling))
+		return nil, fmt.Errorf("the fencing token ceiling would be %d, above the limit of %d: check the clock", r.Ceiling, uint64(maxCeiling))
 	}
 	s := stored{
 		Format: Format, Cluster: idText(r.Cluster), Owner: idText(r.Owner), Beat: r.Beat, Stamp: r.Stamp, Ceiling: r.Ceiling,

@@ -64,7 +64,7 @@ func (w *Witness) warnIfUnused() {
 		return
 	}
 	if w.unused.repeats.Due(f.Now) {
-		w.cfg.Logger.Warn("this cluster runs without its witness, so a lost majority may need an operator; give each process the Witness, or NoVote")
+		w.cfg.Logger.Warn("this cluster runs without its witness, so a lost majority may need an operator; set Witness or NoVote on every process")
 	}
 }
 
@@ -149,7 +149,7 @@ func (w *Witness) CheckRelease(term *leader.Term) error {
 	case w.hasOldMember(): // as a deposed leader it would beat in the released record
 		return errors.New("a member with a witness runs an earlier release")
 	case !clusterOf(term.View()).MayRelease(w.fenceClock.Now()):
-		return errors.New("the fences are ahead of the clock, as for up to WitnessTimeout after a takeover")
+		return errors.New("the fencing tokens are ahead of the clock, which is normal for up to WitnessTimeout after a takeover")
 	}
 	return w.Failure()
 }
@@ -172,7 +172,7 @@ func (w *Witness) Release(ctx context.Context, term *leader.Term) error {
 			return err
 		}
 		w.cfg.Logger.Warn("only a process without a Config.Witness can replace a voter, so this cluster no longer uses the witness; " +
-			"unless you are removing the witness, give each process the Witness, or NoVote")
+			"unless you are removing the witness, set Witness or NoVote on every process")
 		return nil
 	})
 }

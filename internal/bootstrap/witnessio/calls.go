@@ -329,8 +329,8 @@ func (w *Witness) fail(c *call, err error, kind failureKind) error {
 		w.node.Announce()
 	}
 	if warningDue {
-		w.cfg.Logger.Warn("a call of the witness has failed; this process tries again; "+
-			"if this repeats, repair the cause in the error, because locks work only until the cluster's lease ends",
+		w.cfg.Logger.Warn("a call of the witness has failed; this process will retry; "+
+			"if this persists, fix the witness, because locks work only until the cluster's lease expires",
 			"error", err)
 	}
 	return err

@@ -71,8 +71,9 @@ func (w *Witness) Lead(term *leader.Term) {
 		}.Next()
 		if next.Stalled && !warned && !term.HasEnded() {
 			warned = true
-			w.cfg.Logger.Warn("the cluster pauses until its leader reaches the witness: no locks are granted, and held ones will be lost if that lasts; "+
-				"repair the witness, and the cluster resumes by itself; do not delete or restore its record, which could allow a second cluster",
+			w.cfg.Logger.Warn("the cluster pauses until its leader reaches the witness: "+
+				"no locks are granted, and held locks will be lost if this persists; fix the witness, and the cluster resumes automatically; "+
+				"do not delete or restore its record, because that risks split brain",
 				"error", failure)
 		}
 		if next.HandOver && !handingOver.Load() {

@@ -93,8 +93,8 @@ func (w *Witness) warnOfPlatform(log *base.Repeats, err error) {
 		return
 	}
 	if log.Due(time.Now()) {
-		w.cfg.Logger.Warn("a call of the platform has failed; until it works, a takeover may wait for WitnessTimeout; "+
-			"this process tries again; if this repeats, repair the cause in the error", "error", printableText(err))
+		w.cfg.Logger.Warn("a call of the platform has failed; this process will retry; "+
+			"fix the error if it persists, because until then a takeover may have to wait for WitnessTimeout", "error", printableText(err))
 	}
 }
 

@@ -91,8 +91,8 @@ func (w *Witness) useClaim() witness.Claim {
 	claim := w.claim
 	w.mu.Unlock()
 	if !claim.Clean {
-		w.cfg.Logger.Warn("takeover: the cluster in the record of the witness has stopped, and this process bootstraps the next one; " +
-			"all earlier locks are lost, and grants resume by themselves; find out why most voters have stopped together")
+		w.cfg.Logger.Warn("takeover: the cluster recorded in the witness has stopped, and this process is bootstrapping a new one; " +
+			"all earlier locks are lost, and grants resume automatically; find out why most voters stopped at the same time")
 	}
 	return claim
 }

@@ -36,7 +36,7 @@ func (b *Backend) Force(ctx context.Context, revoke func(context.Context, string
 	switch err := revoke(ctx, key, fence); {
 	case err == nil:
 		b.cfg.Logger.Warn("lock forced: an operator has revoked it; "+
-			"the holder's code may still run, so check the data that it writes without a fence",
+			"the holder's code may still be running, so check any data it writes without a fencing token",
 			"operator", operator, "key", key, "member", holder, "fence", fence)
 		return nil
 	case errors.Is(err, base.ErrHeld):
@@ -46,7 +46,7 @@ func (b *Backend) Force(ctx context.Context, revoke func(context.Context, string
 	case errors.Is(err, base.ErrLimit):
 		return err
 	default:
-		b.cfg.Logger.Warn("lock forced: the outcome is unknown; check the key; forcing it again with the same fence is safe",
+		b.cfg.Logger.Warn("lock forced: the outcome is unknown; check the key; it is safe to retry with the same fencing token",
 			"operator", operator, "key", key, "member", holder, "fence", fence)
 		return fmt.Errorf("%w: %w", diagnose.ErrPending, err)
 	}
@@ -70,14 +70,15 @@ func (b *Backend) ConfirmGone(ctx context.Context, operator string, gone []strin
 	}
 	switch {
 	case len(o.Gone) == 0:
-		return fmt.Errorf("%w: nothing is listed as gone; the list appears after a wait of %s for missing processes, "+
-			"but not on an isolated client or standby, whose dashboard says what to do instead",
+		return fmt.Errorf("%w: nothing is listed as gone; "+
+			"the list appears once processes have been missing for %s, but not on an isolated client or standby, "+
+			"whose dashboard says what to do instead",
 			diagnose.ErrConflict, diagnose.Age(advice.GoneAfter))
 	case !slices.Equal(gone, o.Gone):
 		return fmt.Errorf("%w: confirm exactly these names: %s", diagnose.ErrConflict, strings.Join(o.Gone, ", "))
 	}
 	if !b.reforming.CompareAndSwap(false, true) {
-		return fmt.Errorf("%w: an earlier reform continues", diagnose.ErrPending)
+		return fmt.Errorf("%w: an earlier reform is still in progress", diagnose.ErrPending)
 	}
 	return b.runInBackground(ctx, "reform", func() error { return b.reformFor(operator, gone) }, func() { b.reforming.Store(false) })
 }
@@ -101,14 +102,14 @@ func (b *Backend) runInBackground(ctx context.Context, what string, act func() e
 	case err := <-result:
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("%w: the %s continues", diagnose.ErrPending, what)
+		return fmt.Errorf("%w: the %s is still in progress", diagnose.ErrPending, what)
 	}
 }
 
 // reformFor calls Reform and logs the result, because the operator may no longer wait for it.
 func (b *Backend) reformFor(operator string, gone []string) error {
 	if err := b.Reform(b.ctx, gone); err != nil {
-		b.cfg.Logger.Warn("reform failed: repair the cause in the error, and repeat it if the cluster still grants no locks",
+		b.cfg.Logger.Warn("reform failed: fix the error, then retry if the cluster still grants no locks",
 			"operator", operator, "missing", strings.Join(gone, ", "), "error", err)
 		return reformError{err}
 	}
@@ -135,5 +136,5 @@ func (b *Backend) Reform(ctx context.Context, gone []string) error {
 
 // NoteReform records that the process called by has reformed the cluster.
 func (b *Backend) NoteReform(by string) {
-	b.history.add(diagnose.Note{At: b.cfg.Hooks.Now(), Level: diagnose.Warn, Text: "cluster reformed from " + by + "; all locks ended", Member: by})
+	b.history.add(diagnose.Note{At: b.cfg.Hooks.Now(), Level: diagnose.Warn, Text: "cluster reformed from " + by + "; all locks were lost", Member: by})
 }

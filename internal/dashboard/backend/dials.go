@@ -52,7 +52,7 @@ func (b *Backend) WatchDials() {
 		undialable := c.check()
 		b.undialable.Store(&undialable)
 		if len(undialable) > 0 && c.log.Due(time.Now()) {
-			b.cfg.Logger.Warn("a voter runs but cannot be dialed: set its Advertise to an address that the others reach, or check the network",
+			b.cfg.Logger.Warn("a voter runs but cannot be dialed: set its Advertise to an address that the others can reach, or check the network",
 				"member", undialable[0].Name, "addr", undialable[0].Addr)
 		}
 	}

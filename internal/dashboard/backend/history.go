@@ -194,12 +194,12 @@ func (r *history) addResult(cluster wire.UUID, res *raftfsm.Result) {
 }
 
 var sessionEnds = map[raftfsm.NoticeKind]string{
-	raftfsm.SessionClosed: "closed", raftfsm.SessionExpired: "expired", raftfsm.SessionDead: "expired at its restart",
+	raftfsm.SessionClosed: "closed", raftfsm.SessionExpired: "expired", raftfsm.SessionDead: "expired on restart",
 }
 
 func noticeText(n raftfsm.Notice) string {
 	if n.Kind == raftfsm.LockForced {
-		return fmt.Sprintf("lock %s forced; holder was %s (requested on %s)", diagnose.KeyText(n.Key), cmp.Or(n.Member, "detached"), n.By)
+		return fmt.Sprintf("lock %s force-unlocked; holder was %s (requested on %s)", diagnose.KeyText(n.Key), cmp.Or(n.Member, "detached"), n.By)
 	}
 	locks := diagnose.Count(n.Locks, "lock", "locks")
 	if n.Locks == raftfsm.MaxCounted {

@@ -58,7 +58,7 @@ func (b *Backend) controlJobFor(operator, action, key string) error {
 	log := b.cfg.Logger
 	switch err := jobActions[action](b.host.Jobs(), ctx, key); {
 	case err == nil:
-		log.Warn("job changed: an operator has asked for that, so no action is needed",
+		log.Warn("job changed: an operator requested this, so no action is needed",
 			"operator", operator, "key", key, "cause", action)
 		return nil
 	case errors.Is(err, jobs.ErrUnknown):
@@ -66,7 +66,7 @@ func (b *Backend) controlJobFor(operator, action, key string) error {
 	case errors.Is(err, base.ErrInvalid):
 		return fmt.Errorf("%w: %w", diagnose.ErrConflict, err)
 	default:
-		log.Warn("job changed: the outcome is unknown; check the job before you repeat the request",
+		log.Warn("job changed: the outcome is unknown; check the job before retrying",
 			"operator", operator, "key", key, "cause", action, "error", err)
 		return fmt.Errorf("%w: %w", diagnose.ErrPending, err)
 	}

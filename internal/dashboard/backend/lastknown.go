@@ -13,7 +13,7 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-var errKnowsNothing = errors.New("this process remembers no state of the cluster; ask a voter or standby that ran before the outage")
+var errKnowsNothing = errors.New("this process has no record of the cluster's state; ask a voter or standby that was running before the outage")
 
 // LastKeys returns one page of the keys as this process last knew them. It needs no leader. A
 // client knows only the keys with waiters of its last overview.

@@ -152,7 +152,7 @@ func (r *recorder) recordLeader(rep *replica.Replica, now time.Time) {
 		text = name + " is the leader"
 	case r.lost.IsZero():
 	case without < time.Minute:
-		text += fmt.Sprintf(" (%.1f s without leader)", without.Seconds())
+		text += fmt.Sprintf(" (%.1f s without a leader)", without.Seconds())
 	default:
 		text += " (" + diagnose.Age(without) + " without leader)"
 	}

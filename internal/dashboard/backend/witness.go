@@ -32,11 +32,11 @@ func (r *recorder) recordWitness(now time.Time) {
 	switch {
 	case leaseHasEnded && witnessIsCause:
 		r.witness.pausedAt = now
-		r.history.add(diagnose.Note{At: r.onWall(now), Level: diagnose.Warn, Text: "the witness fails, and the lease has ended"})
+		r.history.add(diagnose.Note{At: r.onWall(now), Level: diagnose.Warn, Text: "the witness is failing, and the lease has expired"})
 	case hasLease && !was.pausedAt.IsZero():
 		r.witness.pausedAt = time.Time{}
 		r.witnessOutage.Store(&diagnose.WitnessOutage{From: r.onWall(was.pausedAt), To: r.onWall(now)})
-		text := "the witness works again (" + diagnose.Age(now.Sub(was.pausedAt)) + " without a lease)"
+		text := "the witness has recovered (" + diagnose.Age(now.Sub(was.pausedAt)) + " without a lease)"
 		r.history.add(diagnose.Note{At: r.onWall(now), Level: diagnose.Info, Text: text})
 	}
 }

@@ -208,7 +208,7 @@ func (v *Facts) failing(c *wire.Tally) {
 	}
 	help := hotKeyHelp
 	if name := v.failedHolder(c, &latest); name != "" {
-		help = name + " failed while holding locks. Callers have to wait for such keys until the holder's session expires, which takes up to SessionTTL."
+		help = name + " failed while holding locks. Callers have to wait for those keys until the holder's session expires, which takes up to SessionTTL."
 	}
 	if n := len(v.stuckKeys()); n > 0 { // those findings have the help
 		headline += ", and " + stuckText(n)
@@ -217,12 +217,12 @@ func (v *Facts) failing(c *wire.Tally) {
 	cause(c.GaveUp, "gave up in a queue"+worstOf(c.Keys, func(k wire.KeyCalls) float64 { return float64(k.GaveUp) }), help)
 	cause(c.Interrupted, "ran out of time inside Do after a long wait"+worstOf(c.Keys, func(k wire.KeyCalls) float64 { return float64(k.Interrupted) }), interruptedHelp)
 	cause(c.NoAnswer, "got no answer in time", "The cluster had no leader, or was slower than the callers' timeouts. "+
-		`If this goes on, follow the other findings, or search the logs for "no leader".`)
-	cause(c.Rejected, "met a limit or a deadlock", "The callers' errors name the limit or the keys.")
+		`If this persists, see the other findings, or search the logs for "no leader".`)
+	cause(c.Rejected, "hit a limit or a deadlock", "The callers' errors name the limit or the keys.")
 	cause(c.Expired, "ran past their lock's expiry", `Search the logs for "lock expired", which names the keys. `+
 		"Raise the TTL or Detached expiry, or find out why the work is slow.")
 	if c.Overtaken > 0 { // its help comes first, because a lock may have two holders
-		causes = append(causes, Number(c.Overtaken)+" held the lock, but a guard had admitted a higher fence")
+		causes = append(causes, Number(c.Overtaken)+" held the lock, but a guard had seen a higher fencing token")
 		f.Help = overtakenHelp
 	}
 	f.Text = fmt.Sprintf("%s of %s calls failed: %s.", Number(failed), Number(c.All), strings.Join(causes, "; "))
@@ -253,9 +253,9 @@ func (v *Facts) failedHolder(minute, latest *wire.Tally) string {
 }
 
 const (
-	hotKeyHelp      = "A holder took long, or callers came faster than the holders finished. Shorten the work under the lock, or split the key."
-	overtakenHelp   = "Probably another cluster has written to the same store. Look for a process with another Group or witness, and stop it. The callers' logs name the key."
-	interruptedHelp = "The wait left too little of the deadline for the work. Limit it with the option Wait, so that the callers who get the key can finish."
+	hotKeyHelp      = "A holder was slow, or calls arrived faster than holders could finish. Shorten the critical section, or split the key."
+	overtakenHelp   = "Another cluster has probably written to the same store. Look for a process with a different Group or witness, and stop it. The callers' logs show the key."
+	interruptedHelp = "Waiting used up too much of the deadline. Limit it with the Wait option, so that callers who acquire the lock have time to finish."
 )
 
 // worstOf returns the end of a sentence that names the key with the greatest measure, or "".
@@ -263,7 +263,7 @@ func worstOf(keys wire.WorstKeys, measure func(wire.KeyCalls) float64) (text str
 	var most float64
 	for _, k := range keys {
 		if n := measure(k); n > most {
-			most, text = n, ", above all for "+KeyText(string(k.Key))
+			most, text = n, ", especially for "+KeyText(string(k.Key))
 		}
 	}
 	return text
@@ -278,12 +278,12 @@ func (v *Facts) slowCluster(c *wire.Tally) {
 	}
 	f := Finding{
 		ID: "slow-cluster", Text: "Half of the calls waited " + Millis(millis(median)) + " or more for the leader's answer.",
-		Help: "Check the processor limit and the network of the leader " + v.Leader.Name + ", then those of the other processes.",
+		Help: "Check the CPU limit and network on the leader " + v.Leader.Name + ", then on the other processes.",
 	}
 	if hasSlowed {
-		f.Text += " Earlier it took " + Millis(millis(usual)) + "."
+		f.Text += " Previously it took " + Millis(millis(usual)) + "."
 	}
-	v.warn("the cluster answers slowly", f)
+	v.warn("the cluster is responding slowly", f)
 }
 
 func (v *Facts) slowQueue(c *wire.Tally) {

@@ -31,7 +31,7 @@ func (v *Facts) noMajority() {
 	}
 	f := Finding{ID: "no-majority", Since: v.LeaderLost, Text: noLocks, Help: sentence(v.Advice)}
 	if v.ShutOut {
-		f.Text = v.From + " cannot take locks: running processes reject it."
+		f.Text = v.From + " cannot acquire locks: running processes reject it."
 	}
 	headline := f.Text
 	var missing, restarted, gone []string
@@ -51,12 +51,12 @@ func (v *Facts) noMajority() {
 		f.Text += fmt.Sprintf(" Voters missing since %s: %s.", v.clock(f.Since), strings.Join(missing, ", "))
 	}
 	if n := len(restarted); n > 0 {
-		f.Text += fmt.Sprintf(" %s %s again, but without the old data.", advice.Names(restarted), plural(n, "runs", "run"))
+		f.Text += fmt.Sprintf(" %s %s again, but without the old data.", advice.Names(restarted), plural(n, "is running", "are running"))
 	}
 	if v.LocksEnd.After(v.At) {
-		f.Text += " Held locks end at " + v.clock(v.LocksEnd) + "."
+		f.Text += " Held locks expire at " + v.clock(v.LocksEnd) + "."
 	} else if !v.LocksEnd.IsZero() {
-		f.Text += " Held locks ended by " + v.clock(v.LocksEnd) + "."
+		f.Text += " Held locks expired by " + v.clock(v.LocksEnd) + "."
 	}
 	if v.ShutOut {
 		gone = nil
@@ -64,7 +64,7 @@ func (v *Facts) noMajority() {
 	// An isolated process cannot tell whether the others have died or still grant locks.
 	alone := v.Alone && len(gone) > 0 && len(restarted) == 0
 	if alone {
-		f.Text = v.From + " reaches no other process. First check the dashboards of the others. " + f.Text
+		f.Text = v.From + " cannot reach any other process. Check their dashboards first. " + f.Text
 	}
 	switch {
 	case v.takesOver():
@@ -85,7 +85,7 @@ func (v *Facts) noMajority() {
 // itself. Such a process is most likely partitioned from a healthy cluster, so its dashboard does
 // not offer Reform.
 func (v *Facts) reformElsewhere() string {
-	text := v.From + " reaches no voter, so its dashboard does not offer Reform: use that of a surviving voter. If there is none, "
+	text := v.From + " cannot reach any voter, so its dashboard does not offer Reform: use a surviving voter's dashboard. If there is none, "
 	if v.Durable {
 		return text + "list every missing process in a file named reform in the DataDir of " + v.From + ", one per line, or pass their names to Cluster.Reform."
 	}
@@ -109,9 +109,10 @@ func (v *Facts) offerReform(since time.Time, gone []string) {
 
 func (v *Facts) twoClusters() {
 	if n := len(v.Conflicts); n > 0 {
-		help := "One cluster ends by itself once both have a leader and reach each other. If that does not happen, stop one."
+		help := "One cluster dissolves automatically once both have a leader and can reach each other. If that does not happen, stop one."
 		if v.Witness.InUse {
-			help = "The other cluster grants nothing and ends by itself if it has the same witness. If it stays, check its Config.Witness."
+			help = "If the other cluster has the same witness, it grants nothing and dissolves automatically. " +
+				"If it keeps running, check its Config.Witness."
 		}
 		v.alarm("Two clusters may grant the same locks.", Finding{
 			ID: "two-clusters", Help: help,
@@ -123,7 +124,7 @@ func (v *Facts) twoClusters() {
 // unproven keeps the headline from saying that locks are granted if no leader has confirmed it.
 func (v *Facts) unproven() {
 	if !v.Proven {
-		v.raise(Warn, "No leader answers right now.")
+		v.raise(Warn, "No leader is responding right now.")
 	}
 }
 
@@ -133,17 +134,17 @@ func (v *Facts) gracePeriod() {
 	}
 	kind := "New cluster: "
 	if v.Resumes {
-		kind = "The cluster resumes: "
+		kind = "The cluster is resuming: "
 	}
 	verdict := kind + "no locks are granted yet."
-	f := Finding{ID: "grace-period", Level: Warn, Since: v.Leader.Since, Text: verdict + " The leader asks the listed addresses for another cluster."}
+	f := Finding{ID: "grace-period", Level: Warn, Since: v.Leader.Since, Text: verdict + " The leader is checking the listed addresses for another cluster."}
 	switch {
 	case v.Obstacle != "":
 		f.Level = Bad
 		f.Text = verdict
 		f.Help = sentence(v.Obstacle)
 	case !v.GraceEnd.IsZero():
-		f.Text = kind + "locks are granted from " + v.clock(v.GraceEnd) + ", when all locks of an earlier cluster have expired."
+		f.Text = kind + "locks are granted from " + v.clock(v.GraceEnd) + ", once any locks from a previous cluster have expired."
 	}
 	v.add(f.Level, verdict, f)
 	v.offerReform(f.Since, v.Unaccounted)
@@ -153,10 +154,10 @@ func (v *Facts) gracePeriod() {
 // ask for one. After a power cut, that holds for all processes although they have a leader.
 func (v *Facts) noSession() {
 	if v.NoSession && v.Proven && !v.Grace {
-		v.add(Warn, v.From+" cannot take locks yet.", Finding{
+		v.add(Warn, v.From+" cannot acquire locks yet.", Finding{
 			ID: "no-session", Text: v.From + " has no session yet.",
-			Help: "After a crash or a reboot, wait for one SessionTTL, until the earlier session with this name has expired. " +
-				"If it takes longer, readyz says why.",
+			Help: "After a crash or reboot, wait one SessionTTL for the previous session with this name to expire. " +
+				"If it takes longer, readyz gives the reason.",
 		})
 	}
 }
@@ -166,7 +167,7 @@ func (v *Facts) noSpareVoter() {
 	if !v.Proven || n.Answering > n.Needed || n.Answering == n.All {
 		return
 	}
-	f := Finding{ID: "one-left", Text: fmt.Sprintf("%d of %d voters answer. If one more fails, %s", n.Answering, n.All, outage(v.takesOver()))}
+	f := Finding{ID: "one-left", Text: fmt.Sprintf("%d of %d voters are responding. If one more fails, %s", n.Answering, n.All, outage(v.takesOver()))}
 	var help []string
 	if len(v.Missing) == 0 {
 		help = append(help, "The leader is new and has not heard from all voters yet.")
@@ -182,30 +183,31 @@ func (v *Facts) noSpareVoter() {
 		failed := fmt.Sprintf("%s %s at %s. ", m, verb, v.clock(m.Since))
 		switch left := m.ReplacedAt.Sub(v.At); {
 		case m.Restarted:
-			help = append(help, m.Name+" runs again, but without the old data. The leader replaces the old voter.")
+			help = append(help, m.Name+" is running again, but without the old data. The leader will replace the old voter.")
 		case slices.Contains(v.Exhausted, m.Name):
-			help = append(help, m.Name+" runs, but has no file descriptor for a connection from the leader.")
+			help = append(help, m.Name+" is running, but has no file descriptor left to accept the leader's connection.")
 		case m.DiskHangs:
-			help = append(help, "Repair the disk of "+m.Name+".")
+			help = append(help, "Fix the disk on "+m.Name+".")
 		case strings.HasPrefix(v.Rejected, m.Addr+" ") && v.At.Sub(v.RejectedAt) <= RejectsFor:
-			help = append(help, "The process at the address of "+m.Name+" runs, but is rejected. Correct its settings.")
+			help = append(help, "The process at the address of "+m.Name+" is running, but is being rejected. Correct its settings.")
 		case i >= len(v.Standbys):
-			help = append(help, failed+"Start "+m.Name+" again, or another process that may vote."+check)
+			help = append(help, failed+"Start "+m.Name+" again, or another process that can vote."+check)
 		case left > 0:
 			help = append(help, failed+v.Standbys[i]+" replaces it in "+Age(max(left, time.Second))+".")
 		default:
-			help = append(help, failed+v.Standbys[i]+" replaces it once no process reaches it.")
+			help = append(help, failed+v.Standbys[i]+" replaces it once no process can reach it.")
 		}
 	}
 	f.Help = strings.Join(help, " ")
-	v.warn("no more voters may fail", f)
+	v.warn("one more voter failure would lose quorum", f)
 }
 
 func (v *Facts) replaced() {
 	if !v.Replaced.IsZero() && v.At.Sub(v.Replaced) < lostFor {
 		v.warn("all earlier locks were lost", Finding{
 			ID: "lost", Since: v.Replaced, Text: "A new cluster took over at " + v.clock(v.Replaced) + ", so all locks were lost.",
-			Help: "Find out why most voters failed together, and check the work that was running. This finding ends after ten minutes.",
+			Help: "Find out why most voters failed at the same time, and check any work that was running. " +
+				"This finding clears after ten minutes.",
 		})
 	}
 }
@@ -227,11 +229,11 @@ func (v *Facts) lost() {
 	}
 	f := Finding{
 		ID: "lost", Since: last.At, Text: sentence(last.Text),
-		Help: "The process was killed, disconnected, or paused for longer than SessionTTL. " +
-			"Start it if it is dead, and otherwise look for overload or a partition.",
+		Help: "The process was killed, disconnected, or paused for longer than SessionTTL. Restart it if it is down; " +
+			"otherwise look for overload or a partition.",
 	}
 	if v.expiredForWitness(last) {
-		f.Help = "The outage of the witness kept the process from renewing its session."
+		f.Help = "The witness outage prevented the process from renewing its session."
 	}
 	slices.Sort(others)
 	if len(others) > 0 {
@@ -244,7 +246,7 @@ func (v *Facts) descriptors() {
 	if n := len(v.Exhausted); n > 0 {
 		v.warn("a process ran out of file descriptors", Finding{
 			ID: "descriptors", Text: advice.Names(v.Exhausted) + plural(n, " has", " have") + " run out of file descriptors.",
-			Help: "Find the leak in the application, or raise its limit. This finding ends ten minutes after the shortage.",
+			Help: "Find the leak in the application, or raise its limit. This finding clears ten minutes after the shortage.",
 		})
 	}
 }
@@ -253,24 +255,25 @@ func (v *Facts) disk() {
 	for _, d := range v.Disks {
 		switch {
 		case d.Hangs:
-			v.warn("a disk does not respond", Finding{
-				ID: "disk", Text: "The disk of " + d.Member + " does not respond.",
-				Help: "Check the disk of its DataDir. The process stops unless the disk responds soon.",
+			v.warn("a disk is unresponsive", Finding{
+				ID: "disk", Text: "The disk on " + d.Member + " is unresponsive.",
+				Help: "Check its DataDir disk. The process will stop unless the disk responds soon.",
 			})
 		case d.Slowest > slowWrite && v.Durable: // a write to memory waits only for the processor
-			text := fmt.Sprintf("The disk of %s is slow: %s ms for a log write.", d.Member, Number(int(d.Slowest.Milliseconds())))
-			v.inform(Finding{ID: "disk", Text: text, Help: "If lock calls are slow, give its DataDir a faster or less busy disk."})
+			text := fmt.Sprintf("The disk on %s is slow: a log write took %s ms.", d.Member, Number(int(d.Slowest.Milliseconds())))
+			v.inform(Finding{ID: "disk", Text: text, Help: "If lock calls are slow, move its DataDir to a faster or less busy disk."})
 		}
 	}
 }
 
-const rejectedHelp = "If the peer belongs to this service, correct the process that is not ready. Otherwise keep the peer away from this port."
+const rejectedHelp = "If the peer belongs to this service, fix the settings of whichever process is not ready. " +
+	"Otherwise, block the peer from this port."
 
 func (v *Facts) rejectedPeers() {
 	if v.Rejected != "" {
 		f := Finding{ID: "rejected-peers", Text: v.Rejected, Help: rejectedHelp}
 		if !v.RejectedAt.IsZero() { // a leader of release v0.1.0 does not send it
-			f.Help += " Last seen at " + v.clock(v.RejectedAt) + ". This finding ends five minutes later."
+			f.Help += " Last seen at " + v.clock(v.RejectedAt) + ". This finding clears five minutes later."
 		}
 		v.warn("a peer was rejected", f)
 	}
@@ -282,7 +285,7 @@ func (v *Facts) full() {
 			text := fmt.Sprintf("%s of %s %s are in use (%s).", Number(u.Used), Number(u.Limit), u.What, u.Name)
 			v.warn("the cluster is near a limit", Finding{
 				ID: "full", Text: text,
-				Help: "At the limit, new ones are refused. Find out what piles up, such as calls without a deadline, or locks that are never released.",
+				Help: "At the limit, new ones are refused. Find out what is piling up, such as calls without a deadline, or locks that are never released.",
 			})
 		}
 	}
@@ -324,9 +327,9 @@ func (v *Facts) fewVoters() {
 	case isDeployed && n < 3 && !growsSoon:
 		f.Text += " If one fails, " + outage(v.takesOver())
 		if v.takesOver() {
-			v.warn("a single failure would end them", f)
+			v.warn("a single failure would lose them all", f)
 		} else {
-			v.warn("the cluster survives no failure", f)
+			v.warn("the cluster cannot tolerate a failure", f)
 		}
 	case n < v.WantedVoters && lasts:
 		v.inform(f)
@@ -335,6 +338,6 @@ func (v *Facts) fewVoters() {
 
 func (v *Facts) old() {
 	if n := len(v.Old); n > 0 {
-		v.inform(Finding{ID: "old", Text: advice.Names(v.Old) + plural(n, " runs", " run") + " an older version.", Help: plural(n, "Update it.", "Update them.")})
+		v.inform(Finding{ID: "old", Text: advice.Names(v.Old) + plural(n, " is running", " are running") + " an older version.", Help: plural(n, "Update it.", "Update them.")})
 	}
 }

@@ -33,24 +33,25 @@ func TestFindings(t *testing.T) {
 		v.Witness = Witness{InUse: true, Timeout: 20, LastSuccess: ago(3), LeaseLeft: left, Error: err}
 	}
 	const (
-		takeover = "all locks are lost, and a new cluster takes over by itself."
+		takeover = "all locks are lost, and a new cluster takes over automatically."
 		lacks    = " | Set Config.Witness in all processes."
-		spread   = " | Run processes that may vote on more machines, and give those of one machine the same Zone. The leader then moves the votes."
+		spread   = " | Spread the processes that can vote across more machines, and give processes on the same machine the same Zone. The leader will then rebalance the voters."
 		together = "warn Locks are granted, but most voters share a machine.\none-machine warn The voters a and b share a machine. If it fails, "
 	)
 	const (
 		ok    = "ok Locks are granted."
 		but   = "warn Locks are granted, but "
 		none  = "bad No locks can be granted.\nno-majority bad No locks can be granted. Voters missing since "
-		alone = "bad No locks can be granted.\nno-majority bad shop-1 reaches no other process. First check the dashboards of the others. No locks can be granted. " +
-			"Voters missing since 14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks ended by 14:01:49."
-		risk         = " If they still run, a lock can have two holders after Reform."
-		noSpareVoter = but + "no more voters may fail.\none-left warn 2 of 3 voters answer. If one more fails, no locks can be granted. | "
+		alone = "bad No locks can be granted.\n" +
+			"no-majority bad shop-1 cannot reach any other process. Check their dashboards first. No locks can be granted. " +
+			"Voters missing since 14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks expired by 14:01:49."
+		risk         = " If they are still running, a lock can have two holders after Reform."
+		noSpareVoter = but + "one more voter failure would lose quorum.\none-left warn 2 of 3 voters are responding. If one more fails, no locks can be granted. | "
 		gone         = " | They may only be disconnected from shop-1, so check their dashboards first." + risk
 		nextStep     = " | Start them."
 		split        = but + "the cluster could split.\n"
-		list         = " | List every process that may vote in Peers or Discover of all processes, or set NoVote on the others."
-		fragile      = but + "the cluster survives no failure.\nvoters warn The cluster has "
+		list         = " | On all processes, make Peers or Discover list every process that can vote, or set NoVote on the unlisted ones."
+		fragile      = but + "the cluster cannot tolerate a failure.\nvoters warn The cluster has "
 	)
 	for name, c := range map[string]struct {
 		change func(*Facts)
@@ -58,21 +59,22 @@ func TestFindings(t *testing.T) {
 	}{
 		"healthy":     {func(*Facts) {}, ok},
 		"stopped":     {func(v *Facts) { v.Stopped = true }, "bad shop-1 has left the cluster. Ask another process."},
-		"an election": {func(v *Facts) { outage(v, 1) }, "warn No leader answers right now."},
+		"an election": {func(v *Facts) { outage(v, 1) }, "warn No leader is responding right now."},
 		"stopped by a failure": {func(v *Facts) { v.Stopped, v.Failure = true, "the disk hangs" },
 			"bad shop-1 has stopped: the disk hangs. Ask another process."},
 		"no majority": {func(v *Facts) { outage(v, 2) },
-			none + "14:02:09: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks end at 14:02:17." + nextStep},
+			none + "14:02:09: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks expire at 14:02:17." + nextStep},
 		"gone": {func(v *Facts) { outage(v, 30); v.Missing[0].Dead = true },
-			none + "14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks ended by 14:01:49." + nextStep +
+			none + "14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks expired by 14:01:49." + nextStep +
 				"\ngone bad Missing since 14:01:41, but possibly still running: shop-3." + gone},
 		"an isolated voter": {func(v *Facts) { outage(v, 30); v.Alone = true },
 			alone + nextStep + "\ngone bad Missing since 14:01:41, but possibly still running: shop-2, shop-3." + gone},
 		"an isolated client": {func(v *Facts) { outage(v, 30); v.Alone, v.Voters.Answering = true, 0 },
-			alone + nextStep + " shop-1 reaches no voter, so its dashboard does not offer Reform: use that of a surviving voter. If there is none, " +
+			alone + nextStep + " shop-1 cannot reach any voter, so its dashboard does not offer Reform: use a surviving voter's dashboard. " +
+				"If there is none, " +
 				"list every missing process in a file named reform in the DataDir of shop-1, one per line, or pass their names to Cluster.Reform." + risk},
 		"a voter has restarted": {func(v *Facts) { outage(v, 29); v.Missing[0].Restarted = true },
-			none + "14:01:42: shop-3 (10.0.0.3:7950). shop-2 runs again, but without the old data. Held locks ended by 14:01:50." + nextStep},
+			none + "14:01:42: shop-3 (10.0.0.3:7950). shop-2 is running again, but without the old data. Held locks expired by 14:01:50." + nextStep},
 		"no cluster yet": {func(v *Facts) {
 			v.Proven = false
 			v.LeaderLost = ago(30)
@@ -82,10 +84,13 @@ func TestFindings(t *testing.T) {
 			"bad No locks can be granted.\nno-majority bad No locks can be granted." + nextStep +
 				"\ngone bad Missing since 14:01:41, but possibly still running: a:1, b:1." + gone},
 		"the worst finding is the headline": {func(v *Facts) { v.Conflicts, v.Rejected = []string{"shop-8", "shop-9"}, "Fix it." },
-			"bad Two clusters may grant the same locks.\ntwo-clusters bad shop-8 and shop-9 form another cluster of the same group. | " +
-				"One cluster ends by itself once both have a leader and reach each other. If that does not happen, stop one.\nrejected-peers warn Fix it. | " + rejectedHelp},
+			"bad Two clusters may grant the same locks.\n" +
+				"two-clusters bad shop-8 and shop-9 form another cluster of the same group. | " +
+				"One cluster dissolves automatically once both have a leader and can reach each other. " +
+				"If that does not happen, stop one.\n" +
+				"rejected-peers warn Fix it. | " + rejectedHelp},
 		"grace period": {func(v *Facts) { v.Grace, v.GraceEnd = true, ago(-9) }, "warn New cluster: no locks are granted yet.\n" +
-			"grace-period warn New cluster: locks are granted from 14:02:20, when all locks of an earlier cluster have expired."},
+			"grace-period warn New cluster: locks are granted from 14:02:20, once any locks from a previous cluster have expired."},
 		"a blocked grace period": {func(v *Facts) {
 			v.Grace = true
 			v.Obstacle = "start them"
@@ -94,15 +99,18 @@ func TestFindings(t *testing.T) {
 		},
 			"bad New cluster: no locks are granted yet.\ngrace-period bad New cluster: no locks are granted yet." + nextStep +
 				"\ngone bad Missing since 14:01:41, but possibly still running: a:1." + gone},
-		"a cluster resumes": {func(v *Facts) { v.Grace, v.Resumes = true, true }, "warn The cluster resumes: no locks are granted yet.\n" +
-			"grace-period warn The cluster resumes: no locks are granted yet. The leader asks the listed addresses for another cluster."},
-		"no session yet": {func(v *Facts) { v.NoSession = true }, "warn shop-1 cannot take locks yet.\nno-session warn shop-1 has no session yet. | " +
-			"After a crash or a reboot, wait for one SessionTTL, until the earlier session with this name has expired. If it takes longer, readyz says why."},
+		"a cluster resumes": {func(v *Facts) { v.Grace, v.Resumes = true, true }, "warn The cluster is resuming: no locks are granted yet.\n" +
+			"grace-period warn The cluster is resuming: no locks are granted yet. " +
+			"The leader is checking the listed addresses for another cluster."},
+		"no session yet": {func(v *Facts) { v.NoSession = true }, "warn shop-1 cannot acquire locks yet.\n" +
+			"no-session warn shop-1 has no session yet. | " +
+			"After a crash or reboot, wait one SessionTTL for the previous session with this name to expire. " +
+			"If it takes longer, readyz gives the reason."},
 		"a sound setup": {func(v *Facts) { v.Setup = &Setup{Voters: 5, Expect: 4, Fixed: 5, Together: []string{"a", "b"}} }, ok},
 		"two of five voters are unlisted": {func(v *Facts) { v.Setup = &Setup{Voters: 5, Unlisted: []string{"a", "b"}} },
 			split + "unlisted warn Voters are not listed: a and b. The cluster could split in a partition." + list},
 		"most voters are unlisted": {func(v *Facts) { v.Setup = &Setup{Voters: 3, Unlisted: []string{"a", "b"}} },
-			split + "unlisted warn Most voters are not listed: a and b. The cluster could split as soon as new processes miss it." + list},
+			split + "unlisted warn Most voters are not listed: a and b. The cluster could split as soon as new processes fail to find it." + list},
 		"two voters": {func(v *Facts) {
 			v.Voters = Voters{All: 2, Answering: 2, Needed: 2}
 			v.VotersSince = now
@@ -115,9 +123,11 @@ func TestFindings(t *testing.T) {
 			v.FormerVoters = []string{"shop-3", "shop-0"}
 			v.Setup = &Setup{}
 		},
-			fragile + "2 of 3 voters. shop-3 is missing. If one fails, no locks can be granted. | Start shop-3 again, or another process that can vote.\n" +
-				"lost warn Session of shop-3 expired; 4 locks released. | The process was killed, disconnected, or paused for longer than SessionTTL. " +
-				"Start it if it is dead, and otherwise look for overload or a partition."},
+			fragile + "2 of 3 voters. shop-3 is missing. If one fails, no locks can be granted. | " +
+				"Start shop-3 again, or another process that can vote.\n" +
+				"lost warn Session of shop-3 expired; 4 locks released. | " +
+				"The process was killed, disconnected, or paused for longer than SessionTTL. " +
+				"Restart it if it is down; otherwise look for overload or a partition."},
 		"Voters is 1": {func(v *Facts) {
 			v.Voters = Voters{All: 1, Answering: 1, Needed: 1}
 			v.WantedVoters = 1
@@ -134,9 +144,9 @@ func TestFindings(t *testing.T) {
 			v.Setup = &Setup{}
 		}, ok},
 		"one left": {func(v *Facts) { v.Voters.Answering, v.Missing = 2, []advice.Missing{three} },
-			noSpareVoter + "shop-3 (10.0.0.3:7950) failed at 14:02:01. Start shop-3 again, or another process that may vote. Or check its network."},
+			noSpareVoter + "shop-3 (10.0.0.3:7950) failed at 14:02:01. Start shop-3 again, or another process that can vote. Or check its network."},
 		"a voter has left": {func(v *Facts) { v.Voters.Answering, v.Missing = 2, []advice.Missing{three}; v.Missing[0].Left = true },
-			noSpareVoter + "shop-3 (10.0.0.3:7950) left at 14:02:01. Start shop-3 again, or another process that may vote."},
+			noSpareVoter + "shop-3 (10.0.0.3:7950) left at 14:02:01. Start shop-3 again, or another process that can vote."},
 		"one left and a standby": {func(v *Facts) {
 			v.Voters.Answering = 2
 			v.Missing = []advice.Missing{three}
@@ -144,28 +154,30 @@ func TestFindings(t *testing.T) {
 		},
 			noSpareVoter + "shop-3 (10.0.0.3:7950) failed at 14:02:01. shop-4 replaces it in 10 s."},
 		"a witness works": {func(v *Facts) { witness(v, 15, "") }, ok},
-		"the witness fails": {func(v *Facts) { witness(v, 12.5, "it is %s down"); v.WitnessDown = []string{"shop-2"} },
-			but + "the witness fails.\nwitness warn The witness fails. If no voter reaches it, the cluster pauses in 12 s, at 14:02:23. | It is %s down. " +
-				"Repair the witness, and do not delete or restore its record, which could allow a second cluster."},
-		"the witness fails before it is in use": {func(v *Facts) { witness(v, 0, "down"); v.Witness.InUse = false },
-			but + "the witness fails.\nwitness warn The witness fails, so the cluster does not use it yet. | Down."},
-		"the witness fails on a follower": {func(v *Facts) { witness(v, 15, ""); v.WitnessDown = []string{"shop-2"} },
-			but + "a voter does not reach the witness.\nwitness warn The witness fails on shop-2. | " +
-				"Such a voter can lead only until the lease ends. The log of the process has the error."},
+		"the witness is failing": {func(v *Facts) { witness(v, 12.5, "it is %s down"); v.WitnessDown = []string{"shop-2"} },
+			but + "the witness is failing.\n" +
+				"witness warn The witness is failing. Unless a voter reaches it, the cluster pauses in 12 s, at 14:02:23. | " +
+				"It is %s down. Fix the witness. Do not delete or restore its record, because that risks split brain."},
+		"the witness is failing before it is in use": {func(v *Facts) { witness(v, 0, "down"); v.Witness.InUse = false },
+			but + "the witness is failing.\nwitness warn The witness is failing, so the cluster is not using it yet. | Down."},
+		"the witness is failing on a follower": {func(v *Facts) { witness(v, 15, ""); v.WitnessDown = []string{"shop-2"} },
+			but + "a voter cannot reach the witness.\n" +
+				"witness warn The witness is failing on shop-2. | An affected voter can lead only until the lease expires. " +
+				"See its log for the error."},
 		"the lease has ended": {func(v *Facts) {
 			witness(v, 0, "down")
 			v.Proven = false
 			v.LeaderLost = ago(40)
 			v.Advice = "start them"
 		},
-			"bad No locks can be granted.\nno-majority bad No locks can be granted." + nextStep + "\nwitness bad The witness fails on shop-1. A leader needs it. | Down."},
+			"bad No locks can be granted.\nno-majority bad No locks can be granted." + nextStep + "\nwitness bad The witness is failing on shop-1. A leader needs it. | Down."},
 		"the error appears once": {func(v *Facts) {
 			witness(v, 0, "down")
 			v.Proven = false
 			v.LeaderLost = ago(40)
 			v.Advice = "down"
 		},
-			"bad No locks can be granted.\nno-majority bad No locks can be granted. | Down.\nwitness bad The witness fails on shop-1. A leader needs it."},
+			"bad No locks can be granted.\nno-majority bad No locks can be granted. | Down.\nwitness bad The witness is failing on shop-1. A leader needs it."},
 		"a takeover is overdue": {func(v *Facts) {
 			witness(v, 0, "")
 			v.Proven = false
@@ -174,22 +186,22 @@ func TestFindings(t *testing.T) {
 			v.Witness.TakeoverAt = ago(5)
 		},
 			"bad No locks can be granted.\nno-majority bad No locks can be granted." + nextStep + "\ntakeover info A takeover has been due since 14:02:06. | " +
-				"It needs a process that may vote and can write to the witness. It waits while a cluster of this group answers."},
+				"It needs a process that can vote and write to the witness, and is postponed as long as a cluster in this group responds."},
 		"an outage of the witness long ago": {func(v *Facts) { witness(v, 15, ""); v.WitnessOutage = &WitnessOutage{ago(700), ago(600)} }, ok},
 		"a new process sees a cluster beat": {func(v *Facts) {
 			v.Proven = false
 			v.LeaderLost = ago(1)
 			v.Witness.OtherCluster = []string{"a"}
 		},
-			"warn No leader answers right now."},
+			"warn No leader is responding right now."},
 		"a witness is being added": {func(v *Facts) { v.NoWitness = []string{"a", "b"} }, but + "the witness is not in use yet.\n" +
-			"no-witness warn a and b have no Witness. The cluster uses the witness once all processes that may vote have it." + lacks},
+			"no-witness warn a and b have no Witness. The cluster will use the witness once every process that can vote has it." + lacks},
 		"a process lacks the witness": {func(v *Facts) { witness(v, 15, ""); v.NoWitness = []string{"a"} },
 			ok + "\nno-witness info a has no Witness, and so cannot vote." + lacks},
 		"a takeover needs no Reform": {func(v *Facts) { outage(v, 30); witness(v, 0, ""); v.Alone = true }, alone + nextStep},
 		"a durable cluster with a witness needs Reform": {func(v *Facts) { outage(v, 30); witness(v, 0, ""); v.Alone, v.Durable = true, true },
 			alone + nextStep + "\ngone bad Missing since 14:01:41, but possibly still running: shop-2, shop-3." + strings.TrimSuffix(gone, risk) +
-				" Reform ends all locks. The witness lets it take effect only if they have no leader."},
+				" Reform drops all locks. The witness allows it only if the missing processes have no leader."},
 		"a witness prevents a split": {func(v *Facts) {
 			v.Setup = &Setup{Witness: true, Voters: 3, Unlisted: []string{"a"}, Expect: 1, Fixed: 3, NoPeers: true}
 		}, ok},
@@ -197,7 +209,7 @@ func TestFindings(t *testing.T) {
 			witness(v, 15, "")
 			v.Voters, v.Setup = Voters{All: 1, Answering: 1, Needed: 1}, &Setup{Witness: true}
 		},
-			but + "a single failure would end them.\nvoters warn The cluster has 1 of 3 voters. If one fails, " + takeover + " | Start another process that can vote."},
+			but + "a single failure would lose them all.\nvoters warn The cluster has 1 of 3 voters. If one fails, " + takeover + " | Start another process that can vote."},
 		"one left and a witness": {func(v *Facts) { witness(v, 15, ""); v.Voters.Answering = 2 },
 			strings.Replace(noSpareVoter, "no locks can be granted.", takeover, 1) + "The leader is new and has not heard from all voters yet."},
 		"one machine and a witness": {func(v *Facts) { v.Setup = &Setup{Witness: true, Voters: 3, Together: []string{"a", "b"}} }, together + takeover + spread},
@@ -207,31 +219,37 @@ func TestFindings(t *testing.T) {
 			together + "no locks can be granted." + spread},
 		"four of five": {func(v *Facts) { v.Voters = Voters{All: 5, Answering: 4, Needed: 3} }, ok},
 		"stuck": {func(v *Facts) { waiting(v, 3, 11) }, but + "one key is stuck.\n" +
-			"stuck warn sku-42: held by shop-7 for 4 min. 3 requests gave up, 37 wait. | Check orders/sell.go:88 on shop-7, or force the lock."},
+			"stuck warn sku-42: held by shop-7 for 4 min. 3 requests gave up, 37 are waiting. | " +
+			"Check orders/sell.go:88 on shop-7, or force-unlock the key."},
 		"a long wait":    {func(v *Facts) { waiting(v, 2, 250) }, ok},
 		"a recent grant": {func(v *Facts) { waiting(v, 12, 10) }, ok},
 		"lost": {func(v *Facts) { expired(v, 599) }, but + "a process has lost its locks.\n" +
-			"lost warn Session of shop-3 expired; 4 locks released. | The process was killed, disconnected, or paused for longer than SessionTTL. " +
-			"Start it if it is dead, and otherwise look for overload or a partition."},
+			"lost warn Session of shop-3 expired; 4 locks released. | " +
+			"The process was killed, disconnected, or paused for longer than SessionTTL. " +
+			"Restart it if it is down; otherwise look for overload or a partition."},
 		"a takeover long ago": {func(v *Facts) { v.Replaced = ago(600) }, ok},
 		"lost long ago":       {func(v *Facts) { expired(v, 600) }, ok},
 		"disks": {func(v *Facts) {
 			v.Disks = []Disk{{"shop-1", slowWrite, false}, {"shop-2", 340 * time.Millisecond, false}, {"shop-3", 0, true}}
 		},
-			but + "a disk does not respond.\ndisk warn The disk of shop-3 does not respond. | Check the disk of its DataDir. The process stops unless the disk responds soon.\n" +
-				"disk info The disk of shop-2 is slow: 340 ms for a log write. | If lock calls are slow, give its DataDir a faster or less busy disk."},
+			but + "a disk is unresponsive.\n" +
+				"disk warn The disk on shop-3 is unresponsive. | Check its DataDir disk. " +
+				"The process will stop unless the disk responds soon.\n" +
+				"disk info The disk on shop-2 is slow: a log write took 340 ms. | " +
+				"If lock calls are slow, move its DataDir to a faster or less busy disk."},
 		"no disks": {func(v *Facts) { v.Durable, v.Disks = false, []Disk{{"shop-2", time.Second, false}} }, ok},
 		"full": {func(v *Facts) {
 			v.Usage = []Usage{{80_000, 100_000, "sessions", "MaxSessions"}, {79, 100, "watches", "other"}}
 		},
-			but + "the cluster is near a limit.\nfull warn 80,000 of 100,000 sessions are in use (MaxSessions). | " +
-				"At the limit, new ones are refused. Find out what piles up, such as calls without a deadline, or locks that are never released."},
+			but + "the cluster is near a limit.\n" +
+				"full warn 80,000 of 100,000 sessions are in use (MaxSessions). | At the limit, new ones are refused. " +
+				"Find out what is piling up, such as calls without a deadline, or locks that are never released."},
 		"few voters": {func(v *Facts) { v.Voters, v.VotersSince = Voters{All: 2, Answering: 2, Needed: 2}, ago(60) },
 			ok + "\nvoters info The cluster has 2 of 3 voters. | Start another process that can vote."},
 		"few voters and a candidate": {func(v *Facts) { v.Voters, v.Candidate = Voters{All: 2, Answering: 2, Needed: 2}, "shop-5" },
 			ok + "\nvoters info The cluster has 2 of 3 voters. | shop-5 can become a voter."},
 		"few voters for a moment": {func(v *Facts) { v.Voters, v.VotersSince = Voters{All: 2, Answering: 2, Needed: 2}, ago(59) }, ok},
-		"old":                     {func(v *Facts) { v.Old = []string{"shop-5"} }, ok + "\nold info shop-5 runs an older version. | Update it."},
+		"old":                     {func(v *Facts) { v.Old = []string{"shop-5"} }, ok + "\nold info shop-5 is running an older version. | Update it."},
 	} {
 		v := Facts{Overview: Overview{At: now, From: "shop-1", Proven: true, Voters: Voters{All: 3, Answering: 3, Needed: 2}}, WantedVoters: 3, Durable: true}
 		c.change(&v)

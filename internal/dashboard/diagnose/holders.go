@@ -78,24 +78,24 @@ func stuckText(n int) string { return plural(n, "one key is stuck", Number(n)+" 
 func (v *Facts) stuckKey(k Key) Finding {
 	h := k.Holders[0]
 	holder := h.Member
-	help := "Check " + h.Member + ", or force the lock."
+	help := "Check " + h.Member + ", or force-unlock the key."
 	fence := h.Fence
 	switch {
 	case h.Revoked:
-		help = "The lock is revoked. It ends when the holder confirms that, or its session expires."
+		help = "The lock has been revoked. It will be released when the holder acknowledges this or its session expires."
 		fence = 0
 	case h.Member == "":
-		help = "Wait until the lock expires, or force it."
+		help = "Wait until the lock expires, or force-unlock it."
 	case h.Where != "":
-		help = "Check " + h.Where + " on " + h.Member + ", or force the lock."
+		help = "Check " + h.Where + " on " + h.Member + ", or force-unlock the key."
 	}
 	holder = cmp.Or(holder, "a detached lock")
 	if others := len(k.Holders) - 1 + k.MoreHolders; others > 0 {
 		holder += " and " + Number(others) + " more"
 	}
-	harm := fmt.Sprintf("%s requests gave up, %s.", Number(k.GaveUp), Count(k.Waiters, "waits", "wait"))
+	harm := fmt.Sprintf("%s requests gave up, %s.", Number(k.GaveUp), Count(k.Waiters, "is waiting", "are waiting"))
 	if k.GaveUp < stuckRequests {
-		harm = "The queue has grown to " + Number(k.Waiters) + ", and nobody is served."
+		harm = "The queue has grown to " + Number(k.Waiters) + " and is not moving."
 	}
 	text := fmt.Sprintf("%s: held by %s for %s. %s", KeyText(k.Key), holder, Age(v.At.Sub(h.Since)), harm)
 	return Finding{ID: "stuck", Key: k.Key, Fence: fence, Since: h.Since, Text: text, Help: help}
@@ -124,7 +124,7 @@ func (v *Facts) forgotten() {
 	short := Count(n, "lock is", "locks are") + " forgotten"
 	v.warn(short, Finding{
 		ID: "forgotten", Text: short + ": " + strings.Join(examples, ", ") + ".",
-		Help: "The program can no longer reach " + plural(n, "it", "them") + ". Look for a missing Unlock. A restart of the holder frees its keys.",
+		Help: "The program no longer has a reference to " + plural(n, "it", "them") + ". Look for a missing Unlock. Restarting the holder frees its keys.",
 	})
 }
 
@@ -139,7 +139,7 @@ func (v *Facts) refusing() {
 			continue
 		}
 		named++
-		f := Finding{ID: "refusing", Since: h.Since, Help: "If the work should have ended by now, look at it " + placeOf(h) + "."}
+		f := Finding{ID: "refusing", Since: h.Since, Help: "If the work should have finished by now, check it " + placeOf(h) + "."}
 		f.Key, _ = Readable(string(k.Key))
 		f.Text = fmt.Sprintf("%s: held by %s for %s. %s TryLock calls were refused in the last hour.",
 			KeyText(string(k.Key)), h.Member, Age(v.At.Sub(h.Since)), Number(k.Refused))

@@ -121,8 +121,8 @@ type jobCheck struct {
 
 // jobChecks has the worst kind first. None applies to a paused job.
 var jobChecks = []jobCheck{
-	{JobFailing, "one job fails", "jobs fail", Job.IsFailing, (*Facts).failingJob},
-	{JobSchedules, "the schedules of one job differ", "jobs have schedules that differ", func(j Job) bool { return len(j.Schedules) > 0 }, (*Facts).schedulesDiffer},
+	{JobFailing, "one job is failing", "jobs are failing", Job.IsFailing, (*Facts).failingJob},
+	{JobSchedules, "one job has conflicting schedules", "jobs have conflicting schedules", func(j Job) bool { return len(j.Schedules) > 0 }, (*Facts).schedulesDiffer},
 	{JobMissed, "one job missed a tick", "jobs missed a tick", func(j Job) bool { return !j.Missed.IsZero() }, (*Facts).missedTick},
 	{JobNeverDue, "one job is never due", "jobs are never due", func(j Job) bool { return j.NeverDue }, (*Facts).neverDue},
 	// This is also the end of every job that is removed on purpose, so it changes no headline.
@@ -189,9 +189,9 @@ func (v *Facts) omittedJobs() {
 	}
 	v.inform(Finding{
 		ID:   "jobs-omitted",
-		Text: "The record of the witness has no room for " + plural(v.OmittedJobs, "one job", Number(v.OmittedJobs)+" jobs") + ".",
-		Help: "After a restart of all processes or a takeover, such a job begins anew, and reports no missed tick. " +
-			"Pauses and rare ticks get the room first. To keep all jobs, use a DataDir.",
+		Text: "The witness record has no room for " + plural(v.OmittedJobs, "one job", Number(v.OmittedJobs)+" jobs") + ".",
+		Help: "After a full restart or a takeover, omitted jobs lose their history and don't report missed ticks. " +
+			"Paused and infrequent jobs are stored first. To keep all jobs, use a DataDir.",
 	})
 }
 
@@ -202,7 +202,7 @@ func (v *Facts) failingJob(j Job) Finding {
 	if j.Failures > 1 {
 		times = " " + Number(j.Failures) + " times in a row, last"
 	}
-	place, help := "", "Check the logs from before the restart of the cluster."
+	place, help := "", "Check the logs from before the cluster restarted."
 	if j.Last.Process != "" {
 		place, help = " on "+j.Last.Process+",", "Check the log of "+j.Last.Process+"."
 	}
@@ -213,7 +213,7 @@ func (v *Facts) failingJob(j Job) Finding {
 	case j.Unattended:
 		help += " " + startOrPause
 	case !j.Retry.IsZero():
-		help += " The tick runs again in " + Age(j.Retry.Sub(v.At)) + "."
+		help += " The tick will be retried in " + Age(j.Retry.Sub(v.At)) + "."
 	case j.Kind == "cron" && !j.hasOpenRun() && !j.Triggered:
 		help += " To run it before its next tick, trigger it."
 	}
@@ -229,7 +229,7 @@ func (v *Facts) schedulesDiffer(j Job) Finding {
 		}
 		if s.Random && len(j.Schedules) == 1 {
 			return Finding{Text: "has a random schedule in " + advice.Names(names) + ".",
-				Help: "A tick can run twice or not at all. Use fixed ticks, and let the job itself wait for a random time."}
+				Help: "A tick can run twice or not at all. Use fixed ticks, and add the jitter inside the job."}
 		}
 		which := "another"
 		if s.Random {
@@ -240,35 +240,36 @@ func (v *Facts) schedulesDiffer(j Job) Finding {
 		parts[i] = which + " in " + advice.Names(names)
 	}
 	return Finding{Text: "has different schedules: " + strings.Join(parts, ", ") + ".",
-		Help: "Ticks can run twice or not at all. Unless an update is changing the schedule, compare the time zones and settings " +
-			"of these processes. For several times, call RunCron once, with AnyOf."}
+		Help: "Ticks can run twice or not at all. " +
+			"Unless a rolling update is changing the schedule, compare these processes' time zones and settings. " +
+			"To combine schedules, call RunCron once with AnyOf."}
 }
 
 func (v *Facts) missedTick(j Job) Finding {
-	f := Finding{Since: j.Missed, Text: "missed its tick of " + j.Missed.In(v.At.Location()).Format("2 Jan 15:04:05") + "."}
+	f := Finding{Since: j.Missed, Text: "missed its tick at " + j.Missed.In(v.At.Location()).Format("2 Jan 15:04:05") + "."}
 	switch {
 	case j.Unattended:
 		f.Help = startOrPause
 	case j.Missed.Equal(j.Next) && j.hasOpenRun():
 		f.Help = "A run on " + advice.Names(j.Running) + " has lasted " + Age(v.At.Sub(j.Since)) + ". If it hangs, restart that process."
 	case j.Missed.Equal(j.Next):
-		f.Help = "Check the logs and the clocks of the processes, and whether a lock holds the job's key."
+		f.Help = "Check the processes' logs and clocks, and whether the job's key is locked."
 	case j.hasRunSince(j.Missed):
 		f.Help = "A later tick has run. An earlier run took too long, or no process could run the job. If the missed work is still needed, trigger the job."
 	default:
-		f.Help = "The cluster or a process has failed at that time, or the schedule has changed. If the work is not done, trigger the job."
+		f.Help = "The cluster or a process failed at that time, or the schedule has changed. If the work is not done, trigger the job."
 	}
 	return f
 }
 
 func (v *Facts) neverDue(Job) Finding {
-	return Finding{Text: "is never due: its schedule has no tick.", Help: "Correct the schedule, use Manual if the job only runs by hand, or pause the job if it is retired."}
+	return Finding{Text: "is never due: its schedule has no tick.", Help: "Correct the schedule, use Manual if the job is only triggered manually, or pause the job if it is retired."}
 }
 
 func (v *Facts) stoppedJob(j Job) Finding {
 	if j.Blocked {
-		return Finding{Level: Info, Text: "does not start, although processes wait for it.",
-			Help: "Check which lock holds the job's key. A process of an earlier release may run the job without a record."}
+		return Finding{Level: Info, Text: "is not starting, although processes are waiting to run it.",
+			Help: "Check who holds the job's key. A process on an earlier release may be running the job without recording it."}
 	}
 	return Finding{Level: Info, Text: "has no process.", Help: startOrPause}
 }

@@ -21,34 +21,37 @@ func TestFindingsAboutJobs(t *testing.T) {
 		{Job{Kind: "singleton", Last: failed}, "", "Locks are granted."}, // it has recovered
 		{Job{Paused: true, Failures: 1, Last: failed, NeverDue: true, Unattended: true}, "", "Locks are granted."},
 		{Job{Failures: 1, Last: failed}, JobFailing,
-			"Locks are granted, but one job fails. Job k failed on shop-1, 2 min ago: the bank refused Check the log of shop-1."},
+			"Locks are granted, but one job is failing. Job k failed on shop-1, 2 min ago: the bank refused Check the log of shop-1."},
 		{Job{Failures: 3, Last: failed, LastOK: ago(180), Missed: ago(5)}, JobFailing,
-			"Locks are granted, but one job fails. Job k failed 3 times in a row, last on shop-1, 2 min ago: the bank refused " +
-				"Check the log of shop-1. The last success was 3 h ago. Job k missed its tick of 17 Dec 13:55:00. " +
-				"A later tick has run. An earlier run took too long, or no process could run the job. If the missed work is still needed, trigger the job."},
+			"Locks are granted, but one job is failing. " +
+				"Job k failed 3 times in a row, last on shop-1, 2 min ago: the bank refused Check the log of shop-1. " +
+				"The last success was 3 h ago. Job k missed its tick at 17 Dec 13:55:00. A later tick has run. " +
+				"An earlier run took too long, or no process could run the job. If the missed work is still needed, trigger the job."},
 		{Job{Failures: 2, Last: unknown}, JobFailing,
-			"Locks are granted, but one job fails. Job k failed 2 times in a row, last 2 min ago: it may not have run " +
-				"Check the logs from before the restart of the cluster."},
+			"Locks are granted, but one job is failing. " +
+				"Job k failed 2 times in a row, last 2 min ago: it may not have run Check the logs from before the cluster restarted."},
 		{Job{Missed: ago(5), Next: ago(-55), Last: unknown}, JobMissed,
-			"Locks are granted, but one job missed a tick. Job k missed its tick of 17 Dec 13:55:00. " +
-				"The cluster or a process has failed at that time, or the schedule has changed. If the work is not done, trigger the job."},
+			"Locks are granted, but one job missed a tick. Job k missed its tick at 17 Dec 13:55:00. " +
+				"The cluster or a process failed at that time, or the schedule has changed. " +
+				"If the work is not done, trigger the job."},
 		{Job{Missed: ago(5), Next: ago(5), Runs: 1, Running: []string{"shop-2"}, Since: ago(9)}, JobMissed,
-			"Locks are granted, but one job missed a tick. Job k missed its tick of 17 Dec 13:55:00. A run on shop-2 has lasted 9 min. If it hangs, restart that process."},
+			"Locks are granted, but one job missed a tick. Job k missed its tick at 17 Dec 13:55:00. A run on shop-2 has lasted 9 min. If it hangs, restart that process."},
 		{Job{Kind: "cron", Missed: ago(5), Next: ago(5), Unattended: true}, JobMissed,
-			"Locks are granted, but one job missed a tick. Job k missed its tick of 17 Dec 13:55:00. " + startOrPause},
+			"Locks are granted, but one job missed a tick. Job k missed its tick at 17 Dec 13:55:00. " + startOrPause},
 		{Job{NeverDue: true}, JobNeverDue,
 			"Locks are granted, but one job is never due. Job k is never due: its schedule has no tick. " +
-				"Correct the schedule, use Manual if the job only runs by hand, or pause the job if it is retired."},
+				"Correct the schedule, use Manual if the job is only triggered manually, or pause the job if it is retired."},
 		{Job{Kind: "singleton", Failures: 1, FailedOver: true, Last: failed}, "", "Locks are granted."},
 		{Job{Kind: "cron", Failures: 1, Last: failed, Retry: ago(-3)}, JobFailing,
-			"Locks are granted, but one job fails. Job k failed on shop-1, 2 min ago: the bank refused Check the log of shop-1. The tick runs again in 3 min."},
+			"Locks are granted, but one job is failing. Job k failed on shop-1, 2 min ago: the bank refused Check the log of shop-1. The tick will be retried in 3 min."},
 		{Job{Schedules: []Schedule{{Processes: []string{"a", "b"}, More: 7}, {Processes: []string{"c"}, Random: true}}}, JobSchedules,
-			"Locks are granted, but the schedules of one job differ. Job k has different schedules: one in a, b and 7 more, a random one in c. " +
-				"Ticks can run twice or not at all. Unless an update is changing the schedule, compare the time zones and settings of these processes. " +
-				"For several times, call RunCron once, with AnyOf."},
+			"Locks are granted, but one job has conflicting schedules. " +
+				"Job k has different schedules: one in a, b and 7 more, a random one in c. Ticks can run twice or not at all. " +
+				"Unless a rolling update is changing the schedule, compare these processes' time zones and settings. " +
+				"To combine schedules, call RunCron once with AnyOf."},
 		{Job{Kind: "shards", Unattended: true}, JobStopped, "Locks are granted. Job k has no process. " + startOrPause},
-		{Job{Kind: "singleton", Blocked: true}, JobStopped, "Locks are granted. Job k does not start, although processes wait for it. " +
-			"Check which lock holds the job's key. A process of an earlier release may run the job without a record."},
+		{Job{Kind: "singleton", Blocked: true}, JobStopped, "Locks are granted. Job k is not starting, although processes are waiting to run it. Check who holds the job's key. " +
+			"A process on an earlier release may be running the job without recording it."},
 	} {
 		c.job.Key = "k"
 		c.job.MarkProblem()
@@ -68,7 +71,7 @@ func TestFindingsAboutJobs(t *testing.T) {
 }
 
 func TestOverviewKeepsTheWorstJobs(t *testing.T) {
-	for failing, want := range map[int]string{4: "but 4 jobs fail", 70: "but at least 50 jobs fail"} {
+	for failing, want := range map[int]string{4: "but 4 jobs are failing", 70: "but at least 50 jobs are failing"} {
 		all := make([]Job, 200)
 		for i := range all {
 			all[i] = Job{Key: fmt.Sprint(i), Running: make([]string, 1024)}

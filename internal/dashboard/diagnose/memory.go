@@ -34,7 +34,7 @@ func (m Memory) percent() int64 {
 }
 
 func (m Memory) finding() Finding {
-	text := fmt.Sprintf("The locks take %d%% of the %.0f MiB of memory that they may take in %s (MaxState).", m.percent(), float64(m.Limit)/(1<<20), m.Member)
+	text := fmt.Sprintf("Locks are using %d%% of their %.0f MiB memory limit on %s (MaxState).", m.percent(), float64(m.Limit)/(1<<20), m.Member)
 	if m.RefusesDetached && !m.RefusesAll {
 		text += " New detached locks are refused."
 	}
@@ -43,13 +43,13 @@ func (m Memory) finding() Finding {
 		shares = append(shares, fmt.Sprintf("%s (%d%%)", KeyText(p.Text), p.Percent))
 	}
 	if len(shares) > 0 {
-		text += " The largest prefixes of their keys: " + strings.Join(shares, ", ") + "."
+		text += " Largest key prefixes: " + strings.Join(shares, ", ") + "."
 	}
 	return Finding{
 		ID:   "memory",
 		Text: text,
-		Help: "New detached locks fail with ErrLimit from 90%, and the others when they have used up the last tenth; held locks and jobs go on. " +
-			"Hold fewer locks, or raise the memory limit or MaxState (DISTLOCK_MAX_STATE) of each process that may vote.",
+		Help: "New detached locks fail with ErrLimit at 90%, and other locks once they use up the remaining 10%. Held locks and jobs are unaffected. " +
+			"Hold fewer locks, or raise the memory limit or MaxState (DISTLOCK_MAX_STATE) on every process that can vote.",
 	}
 }
 

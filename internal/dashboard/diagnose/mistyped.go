@@ -26,8 +26,8 @@ func (v *Facts) mistyped() {
 		names := slices.Compact(slices.Sorted(slices.Values(members[text])))
 		v.inform(Finding{
 			ID: "mistyped", Text: "On " + advice.Names(names) + ", " + text + ".",
-			Help: "The value is used as it is. Correct it, and restart the process. " +
-				"If all processes have that value, stop them all to change Group, and rotate a secret through Secrets. " +
+			Help: "The value is used as is. Correct it and restart the process. " +
+				"If all processes share the value, stop them all to change Group, or use Secrets to rotate a secret. " +
 				"To rename a DataDir, move it while its process is stopped.",
 		})
 	}

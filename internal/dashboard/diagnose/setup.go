@@ -25,7 +25,7 @@ type Setup struct {
 // riskHeadlines continues the headline, for those IDs of Risks that leave the cluster one fault
 // away from an outage or a split.
 var riskHeadlines = map[string]string{
-	"unlisted": "the cluster could split", "expect": "the cluster could split", "no-peers": "this process has no peers and runs alone",
+	"unlisted": "the cluster could split", "expect": "the cluster could split", "no-peers": "this process has no peers and is running alone",
 	"one-machine": "most voters share a machine",
 }
 
@@ -39,11 +39,11 @@ func (s *Setup) Risks() (all []Finding) {
 		return nil
 	}
 	add := func(id, text, help string) { all = append(all, Finding{ID: id, Text: text, Help: help}) }
-	const list = "List every process that may vote in Peers or Discover of all processes, or set NoVote on the others."
+	const list = "On all processes, make Peers or Discover list every process that can vote, or set NoVote on the unlisted ones."
 	switch n := len(s.Unlisted); {
 	case s.Witness:
 	case n > s.Voters/2:
-		add("unlisted", "Most voters are not listed: "+advice.Names(s.Unlisted)+". The cluster could split as soon as new processes miss it.", list)
+		add("unlisted", "Most voters are not listed: "+advice.Names(s.Unlisted)+". The cluster could split as soon as new processes fail to find it.", list)
 	case n > 0:
 		add("unlisted", plural(n, "A voter is", "Voters are")+" not listed: "+advice.Names(s.Unlisted)+". The cluster could split in a partition.", list)
 	}
@@ -55,14 +55,14 @@ func (s *Setup) Risks() (all []Finding) {
 	switch {
 	case !s.RunsAlone():
 	case s.Witness:
-		add("no-peers", "This process has a witness, but listens on loopback, and runs alone. "+
-			"If it lacks the settings of its service, it can hold the same key as a process of that service.",
-			"Set Bind, Group and Secret as in the other processes. For a single process, set Expect to 1.")
+		add("no-peers", "This process has a witness, but is listening on loopback and running alone. "+
+			"If it was started without its service's settings, it can hold the same key as a process in that service.",
+			"Set Bind, Group and Secret to match the other processes. For a single process, set Expect to 1.")
 	case s.Loopback:
-		add("no-peers", "This process has no peers, and runs alone."+ownCluster,
+		add("no-peers", "This process has no peers and is running alone."+ownCluster,
 			"Set Peers or Discover, and Bind if there are several machines. For a single process, set Expect to 1.")
 	default:
-		add("no-peers", "Other machines can reach this process, but it has no peers, and runs alone."+ownCluster,
+		add("no-peers", "Other machines can reach this process, but it has no peers and is running alone."+ownCluster,
 			"Set Peers or Discover. For a single process, bind to 127.0.0.1 and set Expect to 1.")
 	}
 	if len(s.Misdirected) > 0 {
@@ -70,11 +70,12 @@ func (s *Setup) Risks() (all []Finding) {
 	}
 	if s.Voters > 2 && len(s.Together) > s.Voters/2 {
 		add("one-machine", "The voters "+advice.Names(s.Together)+" share a machine. If it fails, "+outage(s.Witness && !s.Durable),
-			"Run processes that may vote on more machines, and give those of one machine the same Zone. The leader then moves the votes.")
+			"Spread the processes that can vote across more machines, and give processes on the same machine the same Zone. "+
+				"The leader will then rebalance the voters.")
 	}
 	if s.UDPBlocked {
-		add("udp", "UDP is blocked between the leader and other processes, so they hear of changes later.",
-			"Let UDP through on the same port as TCP. If it is open, check Advertise of the leader.")
+		add("udp", "UDP is blocked between the leader and other processes, so changes take longer to reach them.",
+			"Allow UDP on the same port as TCP. If it is already open, check the leader's Advertise.")
 	}
 	return all
 }

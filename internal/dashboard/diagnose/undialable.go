@@ -27,8 +27,8 @@ func (v *Facts) undialable() {
 		from := advice.Names(slices.Compact(slices.Sorted(slices.Values(dialers[name]))))
 		v.warn("a voter cannot be dialed", Finding{
 			ID:   "undialable",
-			Text: fmt.Sprintf("%s runs, but %s cannot dial it at %s. If another voter fails, locks may be lost.", name, from, addrs[name]),
-			Help: "Set Advertise of " + name + " to an address or network that the others reach, and restart it. " +
+			Text: fmt.Sprintf("%s is running, but %s cannot dial it at %s. If another voter fails, locks may be lost.", name, from, addrs[name]),
+			Help: "Set Advertise on " + name + " to an address or network that the others can reach, and restart it. " +
 				"If the address is right, check the network and the firewall.",
 		})
 	}

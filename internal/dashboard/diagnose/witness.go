@@ -47,7 +47,7 @@ func (v *Facts) takesOver() bool { return v.Witness.InUse && !v.Durable }
 // outage says what follows the loss of the majority.
 func outage(takesOver bool) string {
 	if takesOver {
-		return "all locks are lost, and a new cluster takes over by itself."
+		return "all locks are lost, and a new cluster takes over automatically."
 	}
 	return "no locks can be granted."
 }
@@ -55,9 +55,9 @@ func outage(takesOver bool) string {
 // reformRisk says what a mistaken Reform does.
 func (v *Facts) reformRisk() string {
 	if v.Witness.InUse {
-		return "Reform ends all locks. The witness lets it take effect only if they have no leader."
+		return "Reform drops all locks. The witness allows it only if the missing processes have no leader."
 	}
-	return "If they still run, a lock can have two holders after Reform."
+	return "If they are still running, a lock can have two holders after Reform."
 }
 
 // witness adds the findings about a witness that the processes have.
@@ -92,27 +92,27 @@ func (v *Facts) witnessFails() {
 	case w.Error == "" && len(v.WitnessDown) == 0:
 	case w.Error == "" && lacksLeader && v.noVoterReachesWitness():
 		v.alarm(noLocks, Finding{
-			ID: "witness", Help: "The logs of the voters have the error.",
-			Text: "The witness fails on " + advice.Names(v.WitnessDown) + ". A leader needs it.",
+			ID: "witness", Help: "See the voters' logs for the error.",
+			Text: "The witness is failing on " + advice.Names(v.WitnessDown) + ". A leader needs it.",
 		})
 	case w.Error == "":
 		f.Since = time.Time{}
-		f.Help = "Such a voter can lead only until the lease ends. The log of the process has the error."
-		f.Text = "The witness fails on " + advice.Names(v.WitnessDown) + "."
-		v.warn("a voter does not reach the witness", f)
+		f.Help = "An affected voter can lead only until the lease expires. See its log for the error."
+		f.Text = "The witness is failing on " + advice.Names(v.WitnessDown) + "."
+		v.warn("a voter cannot reach the witness", f)
 	case !v.Proven && left <= 0:
-		f.Text = "The witness fails on " + v.From + ". A leader needs it."
+		f.Text = "The witness is failing on " + v.From + ". A leader needs it."
 		v.alarm(noLocks, f)
 	case lacksLeader:
-		f.Text = "The witness fails on " + v.From + ". Without it, no cluster grants locks after " + v.clock(v.At.Add(left)) + "."
+		f.Text = "The witness is failing on " + v.From + ". Without it, no cluster grants locks after " + v.clock(v.At.Add(left)) + "."
 		v.alarm(noLocks, f)
 	case !w.InUse:
-		f.Text = "The witness fails, so the cluster does not use it yet."
-		v.warn("the witness fails", f)
+		f.Text = "The witness is failing, so the cluster is not using it yet."
+		v.warn("the witness is failing", f)
 	default:
-		f.Text = fmt.Sprintf("The witness fails. If no voter reaches it, the cluster pauses in %s, at %s.", Age(left), v.clock(v.At.Add(left)))
-		f.Help += " Repair the witness, and do not delete or restore its record, which could allow a second cluster."
-		v.warn("the witness fails", f)
+		f.Text = fmt.Sprintf("The witness is failing. Unless a voter reaches it, the cluster pauses in %s, at %s.", Age(left), v.clock(v.At.Add(left)))
+		f.Help += " Fix the witness. Do not delete or restore its record, because that risks split brain."
+		v.warn("the witness is failing", f)
 	}
 }
 
@@ -126,11 +126,11 @@ func (v *Facts) takeover() {
 	}
 	f := Finding{
 		ID: "takeover", Text: fmt.Sprintf("A takeover is due in %s, at %s.", Age(at.Sub(v.At)), v.clock(at)),
-		Help: "The new cluster grants locks one SessionTTL later. It can come sooner if the missing processes restart in place.",
+		Help: "The new cluster grants locks one SessionTTL later. The takeover can happen sooner if the missing processes restart in place.",
 	}
 	if !at.After(v.At) {
 		f.Text = "A takeover has been due since " + v.clock(at) + "."
-		f.Help = "It needs a process that may vote and can write to the witness. It waits while a cluster of this group answers."
+		f.Help = "It needs a process that can vote and write to the witness, and is postponed as long as a cluster in this group responds."
 	}
 	v.inform(f)
 }
@@ -140,10 +140,10 @@ func (v *Facts) witnessOutage() {
 	if o == nil || v.At.Sub(o.To) >= lostFor {
 		return
 	}
-	v.warn("an outage of the witness has interrupted that", Finding{
+	v.warn("there was a recent witness outage", Finding{
 		ID: "witness-outage", Since: o.From,
 		Text: fmt.Sprintf("The witness failed, so no locks were granted from %s to %s.", v.clock(o.From), v.clock(o.To)),
-		Help: fmt.Sprintf("A lease lasts %d s. If such outages are normal, raise WitnessTimeout. This finding ends ten minutes after the outage.", int(v.Witness.Lease)),
+		Help: fmt.Sprintf("A lease lasts %d s. If such outages are normal, raise WitnessTimeout. This finding clears ten minutes after the outage.", int(v.Witness.Lease)),
 	})
 }
 
@@ -162,10 +162,10 @@ func (v *Facts) witnessShared() {
 	f := Finding{ID: "witness-shared", Help: "Give each service its own Group, and do not delete the record, which the other cluster needs."}
 	switch {
 	case v.Proven:
-		f.Text = "Another cluster uses the record of the witness, so this one goes on without it." + names
-		v.warn("another service uses the witness", f)
+		f.Text = "Another cluster is using the witness record, so this one is running without it." + names
+		v.warn("another service is using the witness", f)
 	case v.lacksLeaderFor(advice.GoneAfter): // a new process sees beats before it has joined
-		f.Text = "A cluster uses the record of the witness, and " + v.From + " cannot join it." + names
+		f.Text = "A cluster is using the witness record, and " + v.From + " cannot join it." + names
 		f.Help += " If these processes belong to this service, check the secret and the network."
 		v.alarm(noLocks, f)
 	}
@@ -176,10 +176,11 @@ func (v *Facts) unverified() {
 	if n == 0 {
 		return
 	}
-	v.warn(plural(n, "a new process waits", "new processes wait")+" for the witness", Finding{
+	v.warn(plural(n, "a new process is waiting", "new processes are waiting")+" for the witness", Finding{
 		ID:   "witness-proof",
-		Text: advice.Names(v.AwaitProof) + plural(n, " has not yet seen that it has", " have not yet seen that they have") + " the same witness as the cluster.",
-		Help: "Until then a process neither votes nor is ready. It must read the witness, and the leader must write to it. Their logs have the error.",
+		Text: advice.Names(v.AwaitProof) + plural(n, " has not yet verified that it has", " have not yet verified that they have") + " the same witness as the cluster.",
+		Help: "Until then, a process cannot vote or become ready. It must be able to read the witness, and the leader must be able to write to it. " +
+			"See their logs for the error.",
 	})
 }
 
@@ -202,7 +203,7 @@ func (v *Facts) witnessLacks() {
 		f.Text += ", and so cannot vote."
 		v.inform(f)
 	} else {
-		f.Text += ". The cluster uses the witness once all processes that may vote have it."
+		f.Text += ". The cluster will use the witness once every process that can vote has it."
 		v.warn("the witness is not in use yet", f)
 	}
 }

@@ -14,10 +14,11 @@ const (
 // String completes a sentence whose subject is the rejected input.
 func (r Reason) String() string {
 	return [...]string{
-		"cannot be decrypted: that process has another Secret, or none (or another program sends here); give all processes of a cluster the same Secret",
-		"is encrypted: that process has a Secret and this one has none; give all processes of a cluster the same Secret",
-		"is of another group: give the processes of one cluster the same Group, and other clusters another port",
-		"cannot be read: another program sends here, or an incompatible release of distlock; update that process, or close the port to it",
+		"cannot be decrypted: that process has a different Secret or none (or another program is sending to this port); " +
+			"give all processes in a cluster the same Secret",
+		"is encrypted: that process has a Secret and this one has none; give all processes in a cluster the same Secret",
+		"is from another group: give all processes in a cluster the same Group, and use a different port for other clusters",
+		"cannot be read: it comes from another program or an incompatible release of distlock; upgrade that process, or block it from this port",
 	}[r]
 }
 

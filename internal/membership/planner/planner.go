@@ -1,28 +1,27 @@
-// Package planner decides which servers belong to the Raft configuration. It takes the leader's
-// view and returns the next single membership change, if any. It is pure: it reads no clock and
-// changes nothing. The leader applies the change and asks again.
+// Package planner decides which servers belong in the Raft configuration. Given the leader's view,
+// it returns the next membership change, if any. It is pure: it never reads the clock and has no
+// side effects. The leader applies one change at a time and asks again.
 //
-// The planner gives two guarantees. If the living voters are a majority before a change, they are a
-// majority after it. And gossip alone never removes a voter, because an unreachable voter may be
-// alive. A voter is removed if it is proven dead, if it leaves, or if there are more voters than
-// Situation.Voters.
+// The planner makes two guarantees. First, if the live voters form a quorum before a change, they
+// still do after it. Second, gossip alone never removes a voter, because an unreachable voter may
+// still be alive. A voter is removed when it is proven dead, when it leaves, or when there are more
+// voters than Situation.Voters.
 //
-// A lost voter, which has been unreachable for a long time, is not proven dead either. It stays
-// until a replacement has caught up, and is then removed as a surplus voter. It is also removed if
-// the group then tolerates one more failure, or so that another durable voter can leave (see
-// removeLost).
+// Even a lost voter (one that has been unreachable for a long time) is not proven dead. It stays
+// until a replacement has caught up, and is then removed as surplus. It is also removed if that
+// lets the group tolerate one more failure, or lets another durable voter leave (see removeLost).
 //
-// A memory cluster with a witness does not wait for a replacement (see shrink.go).
+// An in-memory cluster with a witness does not wait for a replacement (see shrink.go).
 //
-// A silent or stopping voter may be gone, or will be soon. It opens a vacancy at
-// once, but loses its vote only as a surplus voter, so the number of voters does not shrink. Only a
-// listed server that stays may fill that vacancy. A surplus voter that may still be of use is
-// demoted, and not removed, because adding a server needs the witness.
+// A voter that is unresponsive or shutting down may already be gone, or soon will be. It opens a
+// vacancy immediately but keeps its vote until it is surplus, so the number of voters does not
+// drop. Only a listed server that is not leaving can fill that vacancy. A surplus voter that may
+// still be useful is demoted rather than removed, because adding a server requires the witness.
 //
-// Listed servers get votes first, so that a new cluster's roll call finds this one. Then the voters
-// are spread over zones, and then over machines (see spread.go). A better server displaces a voter,
-// one at a time. That is never urgent: vacancies are filled first, with the best server that has
-// the log, and the displaced voter stays until its replacement votes.
+// Listed servers are preferred as voters, so that a new cluster's roll call finds this one. After
+// that, voters are spread across zones and then across machines (see spread.go). Better-placed
+// servers displace voters one at a time. Rebalancing is never urgent: vacancies are filled first,
+// by the best server that has the log, and a displaced voter stays until its replacement can vote.
 package planner
 
 import (

@@ -44,7 +44,7 @@ func checkAccess(dir string) (a access, err error) {
 		return a, err
 	}
 	if info.Mode().Perm()&othersWrite != 0 {
-		return a, fmt.Errorf("DataDir %q: every user may write to it (mode %#o): run chmod 700 %s, or give a directory below it, such as %s, which is made for this process alone",
+		return a, fmt.Errorf("DataDir %q: it is world-writable (mode %#o): run chmod 700 %s, or use a subdirectory such as %s, which will be created with private permissions",
 			dir, info.Mode().Perm(), dir, filepath.Join(dir, "locks"))
 	}
 	a.shared = info.Mode().Perm()&groupWrite != 0
@@ -73,7 +73,7 @@ func checkAccess(dir string) (a access, err error) {
 		}
 		mode := info.Mode().Perm()
 		if mode&othersWrite != 0 {
-			return fmt.Errorf("DataDir %q: every user may write to %s (mode %#o), so it can't be trusted: if it is intact, run chmod -R go-rwx %s; otherwise %s",
+			return fmt.Errorf("DataDir %q: %s is world-writable (mode %#o), so it can't be trusted: if it is intact, run chmod -R go-rwx %s; otherwise %s",
 				dir, path, mode, dir, moveAway)
 		}
 		if mode&^ownerMode(info) != 0 {
@@ -117,7 +117,7 @@ func checkOwner(dir, path string, info fs.FileInfo, orRoot bool) error {
 	if owner == me || isUnknown || isAcceptedRoot {
 		return nil
 	}
-	return fmt.Errorf("DataDir %q: %s belongs to user %d, and this process is user %d: run chown -R %d %s, or give another directory", dir, path, owner, me, me, dir)
+	return fmt.Errorf("DataDir %q: %s belongs to user %d, and this process is user %d: run chown -R %d %s, or use another directory", dir, path, owner, me, me, dir)
 }
 
 // restrict removes the access of the group and of other users. It returns failures as remarks for

@@ -96,7 +96,7 @@ func TestAccessToADataDir(t *testing.T) {
 		{name: "as it was made", mode: 0o700, after: 0o700},
 		{name: "others may look", mode: 0o755, after: 0o755},
 		{name: "a volume of Kubernetes", mode: 0o770 | fs.ModeSetgid, remark: true, after: 0o770},
-		{name: "everybody may write", mode: 0o777, refused: []string{"chmod 700", "below it"}},
+		{name: "everybody may write", mode: 0o777, refused: []string{"chmod 700", "subdirectory"}},
 		{name: "everybody may write, and not remove", mode: 0o777 | fs.ModeSticky, refused: []string{"chmod 700"}},
 		{name: "the group has a file", path: logFile, mode: 0o660, after: 0o600},
 		{name: "others read a file", path: identityFile, mode: 0o644, after: 0o600},

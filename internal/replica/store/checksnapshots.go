@@ -35,7 +35,7 @@ func CheckSnapshots(dir string, log Store, snaps raft.SnapshotStore) error {
 	switch {
 	case covered < recorded:
 		return fmt.Errorf("DataDir %q: the snapshot up to entry %d is missing, damaged or not readable by this process's user: "+
-			"correct the permissions if they are the reason; otherwise %s", dir, recorded, moveAway)
+			"correct the permissions if they are the cause; otherwise %s", dir, recorded, moveAway)
 	case first <= covered+1:
 		return RecordSnapshot(log, covered)
 	case covered == 0:

@@ -85,7 +85,7 @@ func lockDir(dir string) (*DirLock, error) {
 		case errors.Is(err, errReplaced):
 			continue
 		case errors.Is(err, ErrLocked):
-			return nil, fmt.Errorf("DataDir %q: %w%s; give each process a directory of its own", dir, ErrLocked, lockedBy(path))
+			return nil, fmt.Errorf("DataDir %q: %w%s; give each process its own directory", dir, ErrLocked, lockedBy(path))
 		case err != nil:
 			return nil, dirError(dir, err)
 		}
@@ -234,8 +234,8 @@ func checkNotForeign(dir string) error {
 		}
 	}
 	if unknown != "" {
-		return fmt.Errorf("DataDir %q: it holds %q, which is not ours, and no file %q: give an empty directory, or one that this library made; "+
-			"if a copy of such a directory is inside, move its contents up", dir, unknown, identityFile)
+		return fmt.Errorf("DataDir %q: it contains %q, which is not a distlock file, and has no file %q: "+
+			"use an empty directory, or one that this library created; if it contains a copy of such a directory, move its contents up", dir, unknown, identityFile)
 	}
 	return nil
 }
@@ -247,11 +247,11 @@ func dirError(dir string, err error) error {
 	case errors.As(err, &newer):
 		return fmt.Errorf("DataDir %q: %w", dir, err)
 	case errors.Is(err, fs.ErrPermission), isReadOnly(err):
-		return fmt.Errorf("DataDir %q can't be written (%w): let this process's user write to it, or give another directory", dir, err)
+		return fmt.Errorf("DataDir %q can't be written (%w): give this process's user write access, or use another directory", dir, err)
 	case isFull(err):
-		return fmt.Errorf("DataDir %q has no space left (%w): free some, or give another directory", dir, err)
+		return fmt.Errorf("DataDir %q has no space left (%w): free up space, or use another directory", dir, err)
 	}
-	return fmt.Errorf("DataDir %q: %w: give a directory that this process can make and write to", dir, err)
+	return fmt.Errorf("DataDir %q: %w: use a directory that this process can create and write to", dir, err)
 }
 
 // newerError means that a file has a newer format than this library can read.
@@ -261,5 +261,5 @@ type newerError struct {
 }
 
 func (e *newerError) Error() string {
-	return fmt.Sprintf("%s was written by a newer version of this library (format %d, known is %d): upgrade this process", e.what, e.version, e.known)
+	return fmt.Sprintf("%s was written by a newer version of this library (format %d, this version supports %d): upgrade this process", e.what, e.version, e.known)
 }

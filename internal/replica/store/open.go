@@ -152,7 +152,7 @@ func (d *disk) checkIdentity(dir string, id Identity, known bool) error {
 }
 
 // moveAway is the advice at the end of each error about a damaged directory.
-const moveAway = "move the directory away and start this process again; it joins as a new member and the others send it the state"
+const moveAway = "move the directory aside and restart this process; it will join as a new member and copy the state from the others"
 
 func openError(dir string, err error) error {
 	var corrupt *wal.CorruptError
@@ -163,7 +163,7 @@ func openError(dir string, err error) error {
 	case errors.As(err, &corrupt):
 		return fmt.Errorf("DataDir %q: log %s is corrupt (%w): %s", dir, logFile, err, moveAway)
 	case errors.Is(err, ErrLocked):
-		return fmt.Errorf("DataDir %q: %w: another process has the log %s open; give each process a directory of its own", dir, ErrLocked, logFile)
+		return fmt.Errorf("DataDir %q: %w: another process has the log %s open; give each process its own directory", dir, ErrLocked, logFile)
 	}
 	return dirError(dir, err)
 }

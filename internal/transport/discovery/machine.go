@@ -108,7 +108,7 @@ func (m Machine) Advertised(bound netip.Addr) (netip.Addr, error) {
 	case 1:
 		return found[0], nil
 	}
-	return netip.Addr{}, fmt.Errorf("the machine has several addresses (%v) and no route tells which one peers can reach", found)
+	return netip.Addr{}, fmt.Errorf("the machine has several addresses (%v) and the routing table does not show which one peers can reach", found)
 }
 
 // usable reports whether a peer can dial ip and reach a listener on 0.0.0.0 (on [::] if v6 is

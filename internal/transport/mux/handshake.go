@@ -32,7 +32,7 @@ const (
 var (
 	errNotDistlock = errors.New("this is not a distlock stream")
 	errTLS         = errors.New("the stream begins with a TLS record")
-	errBusy        = errors.New("too many handshakes have failed lately: this process spends no more processor time on them")
+	errBusy        = errors.New("too many handshakes have failed recently: this process is not spending any more CPU time on them")
 )
 
 func encodeHello(h wire.Hello) []byte {
@@ -150,7 +150,7 @@ func (m *Mux) clientHandshake(c *Conn, addr string, target wire.UUID, outsider b
 	a, err := readWelcome(c.Conn)
 	if err != nil {
 		if errors.Is(err, io.EOF) {
-			err = fmt.Errorf("%w (closed by the other side: no distlock process, or one with too many connections)", err)
+			err = fmt.Errorf("%w (closed by the other side: not a distlock process, or one with too many connections)", err)
 		}
 		return fmt.Errorf("waiting for the welcome: %w", err)
 	}

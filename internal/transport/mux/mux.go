@@ -287,8 +287,8 @@ func (m *Mux) acceptLoop() {
 		}
 		m.acceptError.Store(&err)
 		if m.logDue("", "accept") {
-			m.log.Warn("other processes cannot connect to this process; it retries; "+
-				"if this repeats, look for a leak of file descriptors, or raise their limit",
+			m.log.Warn("other processes cannot connect to this process; it will retry; "+
+				"if this persists, look for a file descriptor leak, or raise the limit",
 				"addr", m.Addr().String(), "error", err)
 		}
 		m.pause(backoff)

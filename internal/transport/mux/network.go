@@ -86,11 +86,11 @@ func (system) Hold() (io.Closer, error) { return os.Open(os.DevNull) }
 func explainListen(bind string, err error) error {
 	switch {
 	case AddressInUse(err):
-		return fmt.Errorf("listen on %s: %w: perhaps another process of this service already runs here; set another Bind, or port 0 to have a free one picked, and name that process in Peers to be in a cluster with it", bind, err)
+		return fmt.Errorf("listen on %s: %w: another process of this service may already be running here; set a different Bind, or use port 0 to pick a free port, and list that process in Peers to form a cluster with it", bind, err)
 	case addressNotLocal(err):
-		return fmt.Errorf("listen on %s: %w: no interface of this machine has that address; set Bind to one that it has (and Advertise to what peers use)", bind, err)
+		return fmt.Errorf("listen on %s: %w: no interface on this machine has that address; set Bind to a local address (and Advertise to the one peers use)", bind, err)
 	case portForbidden(err):
-		return fmt.Errorf("listen on %s: %w: this user may not use that port, or the system has reserved it; set a Bind with another port above 1023, or port 0", bind, err)
+		return fmt.Errorf("listen on %s: %w: this user may not use that port, or the system has reserved it; set Bind to another port above 1023, or port 0", bind, err)
 	}
 	return fmt.Errorf("listen on %s: %w", bind, err)
 }

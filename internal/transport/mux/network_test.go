@@ -105,7 +105,7 @@ func TestListenSaysWhatToDo(t *testing.T) {
 	defer p.Close()
 	addr := l.Addr().String()
 	tests := map[string][]string{
-		addr:             {addr, "another process", "port 0", "another Bind"},
+		addr:             {addr, "another process", "port 0", "a different Bind"},
 		"203.0.113.77:0": {"203.0.113.77:0", "no interface", "Bind"},
 		"nonsense":       {`"nonsense"`, "host:port"},
 	}

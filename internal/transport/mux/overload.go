@@ -3,7 +3,7 @@ package mux
 import "time"
 
 // floodAdvice ends the warnings about too many handshakes.
-const floodAdvice = "a short burst is normal when many processes start; if this lasts, close the port to that address"
+const floodAdvice = "a short burst is normal when many processes start; if this persists, block that address from this port"
 
 // makeRoom evicts one pending handshake if there is no slot for another handshake of host.
 func (m *Mux) makeRoom(host string) {

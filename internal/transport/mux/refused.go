@@ -73,9 +73,9 @@ func rejectionReason(err error) (reason string, ok bool) {
 func rejectionText(a wire.Welcome) string {
 	switch a.Refusal {
 	case wire.RefusedPlain:
-		return "it speaks no TLS: it has neither Secret nor TLS, and this process has"
+		return "it does not use TLS: it has neither Secret nor TLS, but this process has one"
 	case wire.RefusedTLS:
-		return "it speaks TLS: it has a Secret, or TLS, and this process has neither"
+		return "it uses TLS: it has a Secret or TLS, but this process has neither"
 	}
 	return a.Text
 }
@@ -98,9 +98,9 @@ func refusalText(r wire.Refusal) string {
 	case wire.RefusedIdentity:
 		return "knows this process under another identity"
 	case wire.RefusedPlain:
-		return "takes streams with TLS only: it has a Secret, or TLS, and this process has neither"
+		return "accepts only TLS connections: it has a Secret or TLS, but this process has neither"
 	case wire.RefusedTLS:
-		return "speaks no TLS: it has neither Secret nor TLS, and this process has"
+		return "does not use TLS: it has neither Secret nor TLS, but this process has one"
 	case wire.RefusedClusterEnded:
 		return "has forgotten this process's cluster, which lost most of its voters"
 	}

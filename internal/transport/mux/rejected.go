@@ -112,8 +112,8 @@ func isPermanent(r wire.Refusal) bool {
 // points to the process that is not ready, because the other one has found its cluster.
 const (
 	credentialsAdvice = "if both processes belong to one service, correct the Secret or certificate of the one that is not ready; " +
-		"otherwise keep them apart, in Peers or with a firewall"
-	handshakeAdvice = "the handshake has failed; if the address is one of your processes, look for overload or a wrong MTU; " +
+		"otherwise separate them by correcting Peers or using a firewall"
+	handshakeAdvice = "the handshake failed; if the address is one of your processes, look for overload or a wrong MTU; " +
 		"otherwise keep that client, such as an HTTP probe, away from this port"
 )
 

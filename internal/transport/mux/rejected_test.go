@@ -44,7 +44,7 @@ func TestRejectedGossipEvictsNothing(t *testing.T) {
 			t.Errorf("rejected peers: %+v", all)
 		}
 		time.Sleep(rejectedPeerTTL)
-		m.NoteRejectedGossip("10.2.0.1", "group", "its gossip is of another group")
+		m.NoteRejectedGossip("10.2.0.1", "group", "its gossip is from another group")
 		if all := m.RejectedPeers(); len(all) != 1 || all[0].Addr != "10.2.0.1" {
 			t.Errorf("after the others have expired: %+v", all)
 		}

@@ -33,7 +33,7 @@ func (c *Credentials) checkClientHello(m *metered, self Subject) (member bool, e
 		member = c.replays.accept(string(rest[1:1+authenticatorSize]), keys)
 	}
 	if required && !member {
-		return false, reject(m, "the peer has another Secret, or replays a recorded handshake; give all processes the same Secret")
+		return false, reject(m, "the peer has a different Secret, or is replaying a recorded handshake; give all processes the same Secret")
 	}
 	m.unread = hello
 	m.left = maxHandshake - len(hello)

@@ -24,7 +24,7 @@ func TestRejectedHellosAreNotParsed(t *testing.T) {
 	self := member("a")
 	hello := clientHello(&tls.Config{NextProtos: append(slices.Repeat([]string{"a"}, 1200), protocol)})
 	allocations := testing.AllocsPerRun(10, func() {
-		if _, err := creds.Accept(&recorder{in: hello}, self, free); !strings.Contains(err.Error(), "another Secret") {
+		if _, err := creds.Accept(&recorder{in: hello}, self, free); !strings.Contains(err.Error(), "a different Secret") {
 			t.Error(err)
 		}
 	})

@@ -34,7 +34,7 @@ func FromTLS(given *tls.Config, secrets []string) (*Credentials, error) {
 	switch g := p.given; {
 	case g.RootCAs == nil && g.ClientCAs == nil:
 		return nil, errors.New("RootCAs and ClientCAs are both missing: the system's roots would admit any peer with a public certificate; " +
-			"set one to the authority of this cluster (it then serves as both)")
+			"set one to this cluster's CA (it then serves as both)")
 	case len(g.Certificates) == 0 && g.GetCertificate == nil:
 		return nil, errors.New("there is no certificate for incoming connections: set Certificates or GetCertificate")
 	case len(g.Certificates) == 0 && g.GetClientCertificate == nil:

@@ -298,9 +298,9 @@ func explain(err error) error {
 	var invalid x509.CertificateInvalidError
 	switch {
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return &RejectedPeerError{Text: "its certificate is not valid now; renew it, or correct the clocks", Err: err}
+		return &RejectedPeerError{Text: "its certificate is expired or not yet valid; renew it, or correct the clocks", Err: err}
 	case errors.As(err, &unknown):
-		return &RejectedPeerError{Text: "the peer has another Secret, or a certificate of another authority; use the same Secret or authority in all processes", Err: err}
+		return &RejectedPeerError{Text: "the peer has a different Secret, or a certificate from another authority; use the same Secret or authority in all processes", Err: err}
 	case errors.As(err, &ours):
 		return &RejectedPeerError{Text: "its certificate is not trusted here", Err: err}
 	case errors.As(err, &record):
@@ -323,8 +323,8 @@ func refused(err error) error {
 	if !isAlertOfPeer(err) {
 		return err
 	}
-	return &RejectedPeerError{Text: "the peer rejects this process: it has another Secret or certificate authority; use the same one in all processes; " +
-		"if this process's certificate has expired or is excluded, the peer's log says so", Err: err}
+	return &RejectedPeerError{Text: "the peer rejects this process: it has a different Secret or certificate authority; " +
+		"use the same one in all processes; if this process's certificate has expired or is excluded, the peer's log says so", Err: err}
 }
 
 // metered limits the bytes that are read from an unauthenticated peer.
@@ -343,7 +343,7 @@ type metered struct {
 
 const unmetered = -1
 
-var errHandshakeTooLong = errors.New("the handshake of the peer is too long, or arrives in too many pieces")
+var errHandshakeTooLong = errors.New("the peer's handshake is too long, or arrives in too many pieces")
 
 func (m *metered) Read(p []byte) (int, error) {
 	if len(m.unread) > 0 {

@@ -112,7 +112,7 @@ func TestProcessesConnectDuringSecretRotation(t *testing.T) {
 			}
 			if !c.meet {
 				var rejected *RejectedPeerError
-				if !errors.As(dialed, &rejected) && !errors.As(accepted, &rejected) || !strings.Contains(rejected.Error(), "another Secret") {
+				if !errors.As(dialed, &rejected) && !errors.As(accepted, &rejected) || !strings.Contains(rejected.Error(), "a different Secret") {
 					t.Errorf("%s: no error gives the reason: %v, %v", c.name, dialed, accepted)
 				}
 				if strings.Contains(rejected.Error(), one) || strings.Contains(rejected.Error(), two) {
