@@ -363,7 +363,7 @@ func distinctKeys(keys []string) (named, sorted []string, err error) {
 		}
 	}
 	if len(named) > maxLockAll {
-		return nil, nil, fmt.Errorf("%w: %d keys in one call; at most %d: use a single key that covers them", ErrLimit, len(named), maxLockAll)
+		return nil, nil, fmt.Errorf("%w: %d keys at once; at most %d: use a single key that covers them", ErrLimit, len(named), maxLockAll)
 	}
 	sorted = slices.Clone(named)
 	slices.Sort(sorted)

@@ -60,7 +60,7 @@ func (gr *Grace) tryMeetOneOf(ctx context.Context, term *leader.Term, addrs []st
 	return gr.host.Go(func() { // ends with the timeouts of the calls
 		defer gr.meeting.Store(false)
 		if err := gr.meet(ctx, term, addr); err != nil {
-			gr.cfg.Logger.Debug("another cluster was not met; the leader tries again", "addr", addr, "error", err)
+			gr.cfg.Logger.Debug("another cluster was not met; the leader will retry", "addr", addr, "error", err)
 		}
 	})
 }

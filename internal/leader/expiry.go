@@ -141,7 +141,7 @@ func (t *Term) logExpired(member string, locks int) {
 	switch {
 	case answering == voters || survivesAnotherFailure:
 	case standbys > 0:
-		text += "; a standby replaces the missing voter soon"
+		text += "; a standby will replace the missing voter soon"
 	default:
 		text += "; if one more fails, no locks can be granted"
 	}

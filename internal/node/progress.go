@@ -21,7 +21,7 @@ func (n *Node) JoinProgress() string {
 	}
 	reason := n.Dashboard.Waiting()
 	if reason == "" {
-		reason = n.Dashboard.WithNetworkFault(fmt.Errorf("this process waits for a session from the leader %q", n.Peers.Leader())).Error()
+		reason = n.Dashboard.WithNetworkFault(fmt.Errorf("this process is waiting for a session from the leader %q", n.Peers.Leader())).Error()
 	}
 	if n.Identity.Open() { // after a rejection, the voters of a stored cluster only seem to be missing
 		return strings.Join(append(parts, reason), "; ")

@@ -282,7 +282,7 @@ func (m *Manager) handleNameTaken(reply wire.SessionReply) bool {
 	if r.increases < aliveAfterIncreases {
 		pending := errNameInUse
 		if r.increases > 0 {
-			pending = fmt.Errorf("%w: give each process another Config.Name", base.ErrNameTaken)
+			pending = fmt.Errorf("%w: give each process a unique Config.Name", base.ErrNameTaken)
 		}
 		m.setPending(pending)
 		return false

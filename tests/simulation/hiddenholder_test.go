@@ -174,7 +174,7 @@ func TestVirtualReformCountsTheSilentAddresses(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		w.net.Isolate(survivor.ip)
 		w.joinAll(w.members[2:]...)
-		if err := survivor.cluster().Reform(w.until(10*time.Second), "m1"); err == nil || !strings.Contains(err.Error(), "other members are also unreachable") {
+		if err := survivor.cluster().Reform(w.until(10*time.Second), "m1"); err == nil || !strings.Contains(err.Error(), "unreachable addresses") {
 			w.fatalf("Reform with an incomplete list: %v", err)
 		}
 		for _, m := range w.members[2:] {
