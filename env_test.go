@@ -54,7 +54,7 @@ func TestConfigFromEnv(t *testing.T) {
 		}
 		got, log, err := fromEnv(t, env)
 		if err != nil || !reflect.DeepEqual(got, want) {
-			t.Errorf("%q: %v, %v", form, got, err)
+			t.Errorf("%q: got %v, %v, want %v, nil", form, got, err, want)
 		}
 		if (log == "") != (form == "*") || log != "" && !strings.Contains(log, "around DISTLOCK_SECRET") {
 			t.Errorf("%q: the log is %q", form, log)
@@ -120,7 +120,7 @@ func TestSecretFile(t *testing.T) {
 			fixture.WantError(t, fault, err, ErrInvalid, "DISTLOCK_SECRET_FILE", fault)
 			fixture.WantNoSecret(t, fault, err.Error(), secret)
 		} else if c.Secret != secret || log != "" || err != nil {
-			t.Errorf("%q: %q, %q, %v", content, c.Secret, log, err)
+			t.Errorf("%q: got secret %q, log %q, error %v, want %q with no log or error", content, c.Secret, log, err, secret)
 		}
 	}
 	_, _, err := fromEnv(t, map[string]string{"SECRET_FILE": path + ".missing"})
@@ -141,7 +141,7 @@ func TestExistingDataDirIsNotTrimmed(t *testing.T) {
 		t.Fatal(err)
 	}
 	if c, _, err := fromEnv(t, map[string]string{"DATA_DIR": dir}); c.DataDir != dir || err != nil {
-		t.Errorf("%q, %v", c.DataDir, err)
+		t.Errorf("got DataDir %q, %v, want %q, nil", c.DataDir, err, dir)
 	}
 }
 
@@ -184,7 +184,7 @@ func TestTextThatIsNoValueKeepsWorkingWithAWarning(t *testing.T) {
 	} {
 		cfg, _, err := fromEnv(t, map[string]string{c.name: c.value})
 		if err != nil {
-			t.Errorf("%s=%s: %v", c.name, c.value, err)
+			t.Errorf("%s=%s: got error %v, want nil", c.name, c.value, err)
 			continue
 		}
 		s, log := warnings(t, cfg)
@@ -224,9 +224,9 @@ func TestSecretWithACommaCanBeRotated(t *testing.T) {
 	} {
 		cfg, _, err := fromEnv(t, map[string]string{"SECRETS": list})
 		if err != nil || !slices.Equal(cfg.Secrets, want) {
-			t.Errorf("%s: %q, %v", list, cfg.Secrets, err)
+			t.Errorf("%s: got secrets %q, %v, want %q, nil", list, cfg.Secrets, err, want)
 		} else if _, log := warnings(t, cfg); log != "" {
-			t.Errorf("%s: %s", list, log)
+			t.Errorf("%s: got warnings %q, want none", list, log)
 		}
 	}
 }

@@ -90,7 +90,7 @@ func TestRequireFenceOnTheWire(t *testing.T) {
 		}
 		resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 		if err != nil {
-			t.Fatalf("%q: %v", lines, err)
+			t.Fatalf("%q: got error %v, want a response", lines, err)
 		}
 		_ = resp.Body.Close()
 		_ = conn.Close()

@@ -149,7 +149,7 @@ func (r *running) exitCode(t *testing.T) int {
 	err := r.cmd.Wait()
 	var exit *exec.ExitError
 	if err != nil && !errors.As(err, &exit) {
-		t.Fatal(err)
+		t.Fatalf("got error %v, want nil or an ExitError", err)
 	}
 	return r.cmd.ProcessState.ExitCode()
 }

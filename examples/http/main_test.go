@@ -30,7 +30,7 @@ func TestCustomersSeeNoReasonOfAFailedOrder(t *testing.T) {
 	w := httptest.NewRecorder()
 	order(distlocktest.NewLocker(t)).ServeHTTP(w, httptest.NewRequestWithContext(ended, http.MethodPost, "/order", nil))
 	if w.Code != http.StatusServiceUnavailable || w.Body.String() != "try again later\n" {
-		t.Errorf("%d %q", w.Code, w.Body)
+		t.Errorf("got %d %q, want 503 with a generic message", w.Code, w.Body)
 	}
 }
 

@@ -127,7 +127,7 @@ func (s *shop) order(t *testing.T) (fence uint64) {
 		t.Fatal(err)
 	}
 	if _, err := fmt.Sscanf(string(body), "sold under fence %d", &fence); err != nil || resp.StatusCode != http.StatusOK {
-		t.Fatalf("%s: %s: %s", s.web, resp.Status, body)
+		t.Fatalf("order at %s: got %s %q, want 200 with a fencing token", s.web, resp.Status, body)
 	}
 	return fence
 }

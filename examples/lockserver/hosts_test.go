@@ -30,7 +30,7 @@ func TestForeignHostIsRefused(t *testing.T) {
 			request.Header.Set("Origin", c.origin)
 			routes.ServeHTTP(response, request)
 			if (response.Code == http.StatusForbidden) != c.refused {
-				t.Errorf("%s %+v: %d %s", path, c, response.Code, response.Body)
+				t.Errorf("%s %+v: got %d %q, want forbidden = %t", path, c, response.Code, response.Body, c.refused)
 			}
 		}
 	}

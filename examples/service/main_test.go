@@ -149,7 +149,7 @@ func TestFailsWithTheCause(t *testing.T) {
 	for env, cause := range map[string]string{"SHOP_HTTP=" + taken.Addr().String(): "address already in use", "DISTLOCK_VOTERS=2": "DISTLOCK_VOTERS"} {
 		s := start(t, "127.0.0.1:0", env)
 		if err := s.cmd.Wait(); s.cmd.ProcessState.ExitCode() != 1 || !strings.Contains(s.log.String(), cause) {
-			t.Errorf("%s: %v\n%s", env, err, &s.log)
+			t.Errorf("%s: got %v, want exit status 1 and %q in the log:\n%s", env, err, cause, &s.log)
 		}
 	}
 }

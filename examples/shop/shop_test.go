@@ -153,12 +153,12 @@ func TestFlags(t *testing.T) {
 	} {
 		var output strings.Builder
 		if _, err := parse(strings.Fields(args), &output); err == nil || !strings.Contains(output.String(), want) {
-			t.Errorf("%s: %v, %s", args, err, output.String())
+			t.Errorf("%s: got error %v and output %q, want an error and output containing %q", args, err, output.String(), want)
 		}
 	}
 	o, err := parse(strings.Fields("-mode fences -database postgres -dsn a -duration 3s -fault off"), io.Discard)
 	if err != nil || len(o.modes) != 1 || o.modes[0] != fences || o.database != distlock.Postgres || o.dsn != "a" || o.duration != 3*time.Second || o.pauses != 0 {
-		t.Errorf("%+v, %v", o, err)
+		t.Errorf("parse() = %+v, %v, want options that match the flags", o, err)
 	}
 }
 
@@ -204,17 +204,17 @@ func TestFenceIsAdmittedBeforeTheRead(t *testing.T) {
 			}
 			fence, err := distlock.ParseFence(strings.TrimSpace(strings.TrimPrefix(line, sayPaused)))
 			if err != nil {
-				t.Fatalf("%q: %v", line, err)
+				t.Fatalf("got line %q (%v), want a fencing token", line, err)
 			}
 			if err := s.sell(ctx, product, delivered, fence-1); !errors.Is(err, distlock.ErrStaleFence) {
 				t.Errorf("the write of an earlier holder after the read of a later one: %v", err)
 			}
 			s.fault.handle(tellGoOn)
 			if w := <-answered; w.Code != http.StatusOK {
-				t.Errorf("%d %s", w.Code, w.Body)
+				t.Errorf("got %d %q, want 200", w.Code, w.Body)
 			}
 			if got, err := b.count(ctx, db, fences); err != nil || got != (result{orders: 1}) {
-				t.Errorf("%+v, %v", got, err)
+				t.Errorf("count() = %+v, %v, want 1 order and all other counts 0", got, err)
 			}
 		})
 	}

@@ -180,7 +180,7 @@ func TestLoginAsksForCredentials(t *testing.T) {
 		w := Send(h, "POST /login", header)
 		asks := strings.HasPrefix(w.Header().Get("WWW-Authenticate"), "Basic ")
 		if w.Code != status || asks != (status == 401) || !strings.Contains(w.Body.String(), text) {
-			t.Errorf("%s: %d %v %q", header, w.Code, w.Header(), w.Body)
+			t.Errorf("%s: got %d %v %q, want %d containing %q, with a Basic challenge only on 401", header, w.Code, w.Header(), w.Body, status, text)
 		}
 	}
 	want("User: eve", 401, "please log in")
@@ -231,7 +231,7 @@ func TestAddressWithoutAFinalSlash(t *testing.T) {
 		{"GET /livez?endpoint=keys", "*/*", 200, "ok\n"}, // a published probe opens nothing else
 	} {
 		if w := Send(mux, c.request, "Accept: "+c.accept, "User: anna"); w.Code != c.status || !strings.Contains(w.Body.String(), c.want) {
-			t.Errorf("%+v: %d %.80q", c, w.Code, w.Body)
+			t.Errorf("%+v: got %d %.80q, want %d containing %q", c, w.Code, w.Body, c.status, c.want)
 		}
 	}
 }
@@ -357,7 +357,7 @@ func TestLocksOfStaleDataDoNotAge(t *testing.T) {
 		At: since.Add(time.Hour), Stale: since.Add(6 * time.Second), Waiting: []diagnose.Key{{Key: "seat", Holders: []diagnose.Holder{{Member: "a", Since: since}}}},
 	})
 	if !regexp.MustCompile(`(?m)^seat +a +6s `).MatchString(b.String()) {
-		t.Error(&b)
+		t.Errorf("got:\n%s\nwant seat held by a for 6s", &b)
 	}
 }
 
@@ -372,7 +372,7 @@ func TestTextHasNoTerminalCommands(t *testing.T) {
 	got := b.String()
 	if strings.ContainsFunc(strings.ReplaceAll(got, "\n", ""), unicode.IsControl) || strings.Contains(got, "\nforged") ||
 		!utf8.ValidString(got) || !strings.Contains(got, fmt.Sprintf("%q", hostile)) {
-		t.Errorf("%q", got)
+		t.Errorf("got %q, want valid UTF-8 with the input quoted and no control characters or forged lines", got)
 	}
 }
 

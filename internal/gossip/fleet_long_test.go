@@ -34,7 +34,7 @@ func fromEnv(t *testing.T, name string, unset uint64) uint64 {
 	}
 	n, err := strconv.ParseUint(s, 10, 64)
 	if err != nil {
-		t.Fatalf("%s: %v", name, err)
+		t.Fatalf("%s: got error %v, want an unsigned integer", name, err)
 	}
 	return n
 }

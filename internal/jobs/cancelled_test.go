@@ -24,7 +24,7 @@ func TestCancelledSingletonsLeaveTheList(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), limit)
 			defer cancel()
 			if err := client.RunSingleton(ctx, key, job); err != nil {
-				t.Errorf("%s: %v", key, err)
+				t.Errorf("RunSingleton(%q) = %v, want nil", key, err)
 			}
 		}
 		// The context ends at each step on the way to the first run.

@@ -205,7 +205,7 @@ func TestRefusedRequestLeavesNothing(t *testing.T) {
 		m.disconnect()
 		m.restore()
 		if err := <-got; !errors.Is(err, base.ErrLimit) {
-			t.Fatal(err)
+			t.Fatalf("got error %v, want ErrLimit", err)
 		}
 		m.disconnect() // before the first copy has an outcome
 		f.CommitAll(true)

@@ -248,7 +248,7 @@ func TestPushThatFailsEndsTheConnection(t *testing.T) {
 		t.Fatal("the connection is still open")
 	}
 	if err := p.conn.Err(); !errors.Is(err, rpc.ErrTooLarge) {
-		t.Error(err)
+		t.Errorf("got error %v, want ErrTooLarge", err)
 	}
 	<-k.Done()
 }

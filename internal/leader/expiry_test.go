@@ -34,7 +34,7 @@ func TestResentCreationRenewsTheSession(t *testing.T) {
 		})
 		again, err := term.Create(t.Context(), c)
 		if err != nil || again.Session != first.Session {
-			t.Fatalf("%+v, %v", again, err)
+			t.Fatalf("second Create() = %+v, %v, want session %v", again, err, first.Session)
 		}
 		time.Sleep(ttl - expiryTick)
 		synctest.Wait()

@@ -105,7 +105,7 @@ func TestListingHasLocksOfAllKinds(t *testing.T) {
 		synctest.Wait()
 		all, _ := pagesOf(t, term, "")
 		if len(all) != 3 {
-			t.Fatalf("%+v", all)
+			t.Fatalf("got %+v, want 3 locks", all)
 		}
 		s, u, x := all[0], all[1], all[2]
 		if h := s.Holders[0]; s.Mode != wire.Shared || string(h.Value) != "v" || h.Where != "a.go:1" || h.Member != "m" || h.Detached {

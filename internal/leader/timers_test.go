@@ -170,7 +170,7 @@ func TestOneEntrySavesAllTimers(t *testing.T) {
 		}
 		for _, timer := range term.View().Timers() {
 			if ms(timer.Left) != time.Hour-time.Second {
-				t.Fatalf("%+v", timer)
+				t.Fatalf("got timer %+v, want 59m59s left", timer)
 			}
 		}
 	})

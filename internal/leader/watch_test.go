@@ -60,11 +60,11 @@ func TestAWatchBeginsWithACommit(t *testing.T) {
 		}
 		for _, e := range got {
 			if e.Member != "m" || e.Index == 0 || e.Time.IsZero() || (e.Fence == 0) != (e.Type == "queued") {
-				t.Errorf("%+v", e)
+				t.Errorf("got event %+v, want member m, an index, a time, and a token unless queued", e)
 			}
 		}
 		if got := heard(some.Take(MaxEvents)); !slices.Equal(got, []string{"granted b/1", "released b/1", "granted b/2"}) {
-			t.Errorf("b/: %v", got)
+			t.Errorf("got events %v for b/, want b/1 granted and released, then b/2 granted", got)
 		}
 		term.Unsubscribe(all)
 		submitOps(term, id, []wire.Op{{Kind: wire.OpFinish, Seq: 4}}, &sink)

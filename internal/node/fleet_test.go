@@ -43,7 +43,7 @@ func TestCloseWhileRaftStarts(t *testing.T) {
 	}
 	select {
 	case err := <-failed:
-		t.Error(err)
+		t.Errorf("got failure %v after Close, want none", err)
 	default:
 	}
 }

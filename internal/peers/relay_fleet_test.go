@@ -226,7 +226,7 @@ func TestRelayAnswers(t *testing.T) {
 		if body, err := c.Call(t.Context(), wire.CallLeader, wire.LeaderCall{}.Encode()); err != nil {
 			t.Error(err)
 		} else if r, err := wire.DecodeLeaderReply(body); err != nil || !r.Leads {
-			t.Errorf("%+v, %v", r, err)
+			t.Errorf("got reply %+v, %v, want Leads set", r, err)
 		}
 		// The connection is already in use.
 		if _, err := c.Call(t.Context(), wire.CallRelay, wire.EncodeUUID(member.Identity.ServerID())); remoteCode(err) != 0 {

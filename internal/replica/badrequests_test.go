@@ -38,7 +38,7 @@ func TestInvalidRequestsAreRefused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var refused *store.RefusedError
 			if err := checkRequest(c.command); c.ok && err != nil || !c.ok && !errors.As(err, &refused) {
-				t.Fatal(err)
+				t.Fatalf("checkRequest() = %v, want success = %t (otherwise a RefusedError)", err, c.ok)
 			}
 		})
 	}
@@ -70,7 +70,7 @@ func TestValidatorPassesOnlyValidRequests(t *testing.T) {
 	}
 	mustDo(t, client.AppendEntries("server", addr, &raft.AppendEntriesRequest{Term: 4, Entries: []*raft.Log{{Index: 1}}}, &resp))
 	if resp.Term != 14 {
-		t.Fatal(resp)
+		t.Fatalf("got response %+v, want term 14", resp)
 	}
 	mustDo(t, v.Close())
 	mustDo(t, v.Close())

@@ -32,7 +32,7 @@ func logSize(t *testing.T, g *replica.Replica) (size int) {
 	for i := first; i <= last; i++ {
 		var l raft.Log
 		if err := g.Store().GetLog(i, &l); err != nil && err != raft.ErrLogNotFound {
-			t.Fatal(err)
+			t.Fatalf("GetLog() = %v, want nil or ErrLogNotFound", err)
 		}
 		size += len(l.Data)
 	}
@@ -94,7 +94,7 @@ func TestAMemberThatCanWriteNoSnapshotsStops(t *testing.T) {
 	select {
 	case err := <-failed:
 		if !strings.Contains(err.Error(), "no snapshots") {
-			t.Error(err)
+			t.Errorf("got error %v, want it to report the snapshot failure", err)
 		}
 	case <-time.After(5 * time.Second):
 		t.Errorf("the log has %d MiB", logSize(t, g)>>20)

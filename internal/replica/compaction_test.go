@@ -36,7 +36,7 @@ func TestWhenASnapshotIsDue(t *testing.T) {
 			logs = append(logs, &raft.Log{Data: data[:min(left, len(data))]})
 		}
 		if due := k.add(logs, c.state); due != c.due {
-			t.Errorf("%s: %v", c.name, due)
+			t.Errorf("%s: got due = %v, want %v", c.name, due, c.due)
 		}
 	}
 }

@@ -380,7 +380,7 @@ func TestRaftSurvivesFailuresInItsConstructors(t *testing.T) {
 				return err
 			})
 			if err == nil || !errors.Is(g.Err(), errDisk) {
-				t.Fatal(err, g.Err())
+				t.Fatalf("got error %v and Err() = %v, want an error and errDisk", err, g.Err())
 			}
 		})
 	}
@@ -438,7 +438,7 @@ func TestWrongNumberOfResults(t *testing.T) {
 		g := newFailStop(store.Memory(), failStopConfig{})
 		out := g.FSM(batchFSM{results}).ApplyBatch([]*raft.Log{{Index: 1}, {Index: 2, Type: raft.LogConfiguration}})
 		if err, ok := out[1].(error); len(out) != 2 || !ok || !errors.Is(err, ErrPoisoned) {
-			t.Fatal(out)
+			t.Fatalf("got results %v, want 2, the second being ErrPoisoned", out)
 		}
 		g.Close()
 	}

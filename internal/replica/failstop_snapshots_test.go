@@ -177,7 +177,7 @@ func TestFailedSnapshotRecordPoisons(t *testing.T) {
 		return nil
 	})
 	if err := sink.Close(); !errors.Is(err, ErrPoisoned) || !errors.Is(err, errDisk) {
-		t.Fatal(err)
+		t.Fatalf("got error %v, want both ErrPoisoned and errDisk", err)
 	}
 }
 
@@ -201,7 +201,7 @@ func (h hangingSink) Write(p []byte) (int, error) { <-h.thaw; return h.SnapshotS
 
 func TestHangingSnapshotDoesNotHoldUpAShutdown(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
-		g := newFailStop(store.Memory(), failStopConfig{OnPoison: func(err error) { t.Error(err) }})
+		g := newFailStop(store.Memory(), failStopConfig{OnPoison: func(err error) { t.Errorf("got OnPoison(%v), want no call", err) }})
 		thaw := make(chan struct{})
 		s := g.Snapshots(hangingSnapshots{store.MemorySnapshots(), thaw})
 		done := make(chan error)
@@ -214,7 +214,7 @@ func TestHangingSnapshotDoesNotHoldUpAShutdown(t *testing.T) {
 		time.Sleep(time.Minute) // a large snapshot may take long
 		g.Release()
 		if err := <-done; err != ErrReleased {
-			t.Fatal(err)
+			t.Fatalf("got error %v, want ErrReleased", err)
 		}
 		close(thaw)
 		mustDo(t, g.Close())

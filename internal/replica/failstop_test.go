@@ -65,10 +65,10 @@ func TestFailStopPassesThrough(t *testing.T) {
 	g, _, d := faultyFailStop()
 	// Hazard 17, through the failStop.
 	if _, err := g.Get([]byte("x")); err == nil || err.Error() != "not found" {
-		t.Fatal(err)
+		t.Fatalf("got error %v, want the not-found error that Raft expects", err)
 	}
 	if _, err := g.GetUint64([]byte("x")); err == nil || err.Error() != "not found" {
-		t.Fatal(err)
+		t.Fatalf("got error %v, want the not-found error that Raft expects", err)
 	}
 	cache := store.CacheRecent(g, 1<<10)
 	if !cache.(raft.MonotonicLogStore).IsMonotonic() {
@@ -76,7 +76,7 @@ func TestFailStopPassesThrough(t *testing.T) {
 	}
 	mustDo(t, g.SetUint64([]byte("n"), 7))
 	if n, err := g.GetUint64([]byte("n")); n != 7 || err != nil {
-		t.Fatal(n, err)
+		t.Fatalf("GetUint64() = %v, %v, want 7, nil", n, err)
 	}
 	mustDo(t, cache.StoreLogs(entries(1, 5000, 1)))
 	wantLog(t, cache, 1, 5000, 1)
@@ -88,7 +88,7 @@ func TestFailStopPassesThrough(t *testing.T) {
 	mustDo(t, g.Close())
 	d.want(t)
 	if err := g.StoreLogs(entries(3500, 3501, 1)); !errors.Is(err, ErrReleased) {
-		t.Fatal(err)
+		t.Fatalf("got error %v, want ErrReleased", err)
 	}
 }
 
@@ -113,7 +113,7 @@ func TestFirstErrorPoisons(t *testing.T) {
 					for range 3 {
 						err := writes(g)[op]()
 						if !errors.Is(err, ErrPoisoned) || !errors.Is(err, errDisk) || !strings.Contains(err.Error(), "dir/raft.db") {
-							t.Fatal(err)
+							t.Fatalf("got error %v, want ErrPoisoned and errDisk with the file's path", err)
 						}
 					}
 					if calls != 1 {
@@ -121,11 +121,11 @@ func TestFirstErrorPoisons(t *testing.T) {
 					}
 					for name, w := range writes(g) {
 						if err := w(); !errors.Is(err, ErrPoisoned) {
-							t.Fatalf("%s: %v", name, err)
+							t.Fatalf("%s: got error %v, want ErrPoisoned", name, err)
 						}
 					}
 					if !errors.Is(g.Err(), errDisk) {
-						t.Fatal(g.Err())
+						t.Fatalf("got error %v, want errDisk", g.Err())
 					}
 					d.want(t, "poison at 0s")
 					mustDo(t, g.Close())
@@ -146,7 +146,7 @@ func TestOnPoisonReturnsBeforeCallersFail(t *testing.T) {
 		for range 5 {
 			wg.Go(func() {
 				if err := g.StoreLogs(entries(1, 1, 1)); !errors.Is(err, ErrPoisoned) {
-					t.Error(err)
+					t.Errorf("got error %v, want ErrPoisoned", err)
 				}
 				select {
 				case <-told:
@@ -216,7 +216,7 @@ func TestHangingDiskPoisons(t *testing.T) {
 		f.fail(func(op string) error { <-thaw; return nil })
 		err := g.StoreLogs(entries(1, 1, 1))
 		if !errors.Is(err, ErrPoisoned) || !strings.Contains(err.Error(), "dir/raft.db") || !strings.Contains(err.Error(), "10 seconds") {
-			t.Fatal(err)
+			t.Fatalf("got error %v, want ErrPoisoned with the file's path and the timeout", err)
 		}
 		d.want(t, "mute true at 500ms", "poison at 10s") // and never mute false
 		if err := g.Close(); err == nil || time.Since(d.start) != 12*time.Second {
@@ -255,7 +255,7 @@ func TestReleaseUnblocksCallers(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		g.Release()
 		if err := <-done; !errors.Is(err, ErrReleased) {
-			t.Fatal(err)
+			t.Fatalf("got error %v, want ErrReleased", err)
 		}
 		<-ended
 		close(thaw)
@@ -281,7 +281,7 @@ func TestFatalOperationsEndTheirGoroutine(t *testing.T) {
 				return nil
 			})
 			if !errors.Is(err, ErrPoisoned) || !errors.Is(err, errDisk) {
-				t.Fatal(err)
+				t.Fatalf("got error %v, want both ErrPoisoned and errDisk", err)
 			}
 			g.Close()
 		})
@@ -293,10 +293,10 @@ func TestDo(t *testing.T) {
 	defer g.Close()
 	mustDo(t, g.Do(func() error { return nil }))
 	if err := g.Do(func() error { return errDisk }); err != errDisk {
-		t.Fatal(err)
+		t.Fatalf("Do() = %v, want errDisk", err)
 	}
 	if err := g.Do(func() error { panic(errDisk) }); !errors.Is(err, errDisk) {
-		t.Fatal(err)
+		t.Fatalf("got error %v, want errDisk", err)
 	}
 	if g.Err() != nil {
 		t.Fatal(g.Err())
@@ -315,7 +315,7 @@ func TestFailStopRefusesWhatRaftCannotDecode(t *testing.T) {
 	} {
 		var r *store.RefusedError
 		if err := g.StoreLogs([]*raft.Log{l}); !errors.As(err, &r) {
-			t.Fatalf("%+v: %v", l, err)
+			t.Fatalf("StoreLogs(%+v) = %v, want a %T", l, err, r)
 		}
 	}
 	good := raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a"}}})
@@ -332,13 +332,13 @@ func TestUnreadableLogPoisons(t *testing.T) {
 	mustDo(t, g.StoreLogs(entries(1, 10, 1)))
 	mustDo(t, os.Truncate(filepath.Join(dir, "raft.db"), 0))
 	if err := g.Do(func() error { return g.GetLog(5, new(raft.Log)) }); !errors.Is(err, ErrPoisoned) {
-		t.Fatal(err)
+		t.Fatalf("got error %v, want ErrPoisoned", err)
 	}
 	if err := <-poisoned; !strings.Contains(err.Error(), "raft.db") {
-		t.Fatal(err)
+		t.Fatalf("got error %v, want one that names the log file", err)
 	}
 	if err := g.Set([]byte("k"), nil); !errors.Is(err, ErrPoisoned) {
-		t.Fatal(err)
+		t.Fatalf("got error %v, want ErrPoisoned", err)
 	}
 }
 

@@ -438,7 +438,7 @@ func BenchmarkRequests(b *testing.B) {
 		b.SetBytes(int64(len(p)))
 		for b.Loop() {
 			if n, err := w.take(p); n != len(p) || err != nil {
-				b.Fatal(n, err)
+				b.Fatalf("take() = %v, %v, want %d, nil", n, err, len(p))
 			}
 		}
 	})
@@ -470,7 +470,7 @@ func TestStalledSnapshotTimesOut(t *testing.T) {
 	c := checkRequests(&stalled{}).(*acceptedConn)
 	c.walker.pending = 1
 	if _, err := c.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Error(err)
+		t.Errorf("got error %v, want ErrDeadlineExceeded", err)
 	}
 	if limit := c.Conn.(*stalled).limit; limit > snapshotPause {
 		t.Errorf("the next bytes may take %s", limit)

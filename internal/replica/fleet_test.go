@@ -156,7 +156,7 @@ func TestMemberWithoutItsSnapshotStops(t *testing.T) {
 	select {
 	case err := <-failed:
 		if !strings.Contains(err.Error(), "the snapshot up to entry") || !strings.Contains(err.Error(), strconv.Quote(c.Dir)) {
-			t.Error(err)
+			t.Errorf("got error %v, want it to name the missing snapshot and the directory", err)
 		}
 	case <-time.After(10 * time.Second):
 		t.Error("the member runs without the entries that it had acknowledged")

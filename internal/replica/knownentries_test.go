@@ -42,7 +42,7 @@ func newFollower(t *testing.T, log store.Store) *follower {
 // start runs Raft with timeouts so long that it never campaigns during a test.
 func (f *follower) start() {
 	f.t.Helper()
-	log := newFailStop(unclosed{f.store}, failStopConfig{OnPoison: func(err error) { f.t.Error(err) }})
+	log := newFailStop(unclosed{f.store}, failStopConfig{OnPoison: func(err error) { f.t.Errorf("got OnPoison(%v), want no call", err) }})
 	cache := store.CacheRecent(log, 1<<10)
 	confs, err := watchConfigurations(cache, log.Snapshots(f.snaps))
 	mustDo(f.t, err)

@@ -150,7 +150,7 @@ func TestSessionLostBeforeDetached(t *testing.T) {
 				synctest.Wait()
 				if holders := c.holders("k"); len(holders) != 1 || holders[0].Session != session ||
 					holders[0].Detached != (when == "time not answered" || when == "cancelled") {
-					t.Fatalf("%+v", holders)
+					t.Fatalf("%s: got holders %+v, want one in session %v, detached only if cancelled or the time was not answered", when, holders, session)
 				}
 				if when == "cancelled" {
 					cancel()
@@ -165,7 +165,7 @@ func TestSessionLostBeforeDetached(t *testing.T) {
 				if when == "cancelled" {
 					wantErr(t, res.err, context.Canceled)
 				} else if res.err != nil || time.Since(began) > ttl/2 {
-					t.Fatal(res.err, time.Since(began))
+					t.Fatalf("got error %v after %v, want nil within %v", res.err, time.Since(began), ttl/2)
 				} else if err := res.g.Release(bg); err != nil {
 					t.Error(err)
 				}
@@ -351,7 +351,7 @@ func TestDrainWaitsForTheEndOfACancelledDetached(t *testing.T) {
 		_, err := a.Lock(ctx, detach(1000*ttl, of("k")))
 		wantErr(t, err, context.DeadlineExceeded)
 		if holders := c.holders("k"); len(holders) != 1 || !holders[0].Detached {
-			t.Fatalf("%+v", holders)
+			t.Fatalf("got holders %+v, want one detached holder", holders)
 		}
 		time.AfterFunc(ttl/10, back)
 		if err := a.Drain(bg); err != nil {
@@ -542,7 +542,7 @@ func useDetachedLocks(t *testing.T, c *cluster, a, b *Manager, losses bool) {
 	fine := func(what string, err error) {
 		t.Helper()
 		if err != nil && (!losses || !errors.Is(err, base.ErrNotHeld)) {
-			t.Error(what, err)
+			t.Errorf("%s: got error %v, want nil (or ErrNotHeld if losses are expected)", what, err)
 		}
 	}
 	g := mustRequest(t, a, life)

@@ -139,7 +139,7 @@ func cancelAgainstGrant(t *testing.T, rounds int) {
 				g, err := members[rng.IntN(2)].Acquire(ctx, key, false)
 				if err != nil {
 					if !errors.Is(err, context.Canceled) {
-						t.Error(err)
+						t.Errorf("got error %v, want context.Canceled", err)
 					}
 					lost.Add(1)
 					continue

@@ -104,7 +104,7 @@ func TestAdoptFromPausedHolder(t *testing.T) {
 		go func() { released <- b.Release(bg, mustLock(t, b, "other").Handle()) }()
 		n, err := b.Adopt(bg, h, nil)
 		if err != nil && !errors.Is(err, base.ErrNotHeld) {
-			t.Error(err)
+			t.Errorf("got error %v, want nil or ErrNotHeld", err)
 		}
 		if err == nil {
 			n.Release(bg)

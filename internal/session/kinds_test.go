@@ -66,7 +66,7 @@ func TestEveryKindOfLockExcludesConflicts(t *testing.T) {
 			t.Helper()
 			for _, g := range gs {
 				if err := g.Release(bg); err != nil || g.Err() != base.ErrUnlocked {
-					t.Error(err, g.Err())
+					t.Errorf("Release() = %v and Err() = %v, want nil and ErrUnlocked", err, g.Err())
 				}
 			}
 		}
@@ -98,7 +98,7 @@ func TestEveryKindOfLockExcludesConflicts(t *testing.T) {
 		_, err = b.Lock(bg, try(of("w", "y")))
 		wantErr(t, err, base.ErrHeld)
 		if !strings.Contains(err.Error(), `"w" and 1 more`) {
-			t.Error(err)
+			t.Errorf("got error %v, want it to name w and count one other", err)
 		}
 		held(b, of("z"))
 		release(g)
@@ -225,7 +225,7 @@ func TestGrantExpiresAfterItsTTL(t *testing.T) {
 			g := mustRequest(t, a, r)
 			jump.Jump(time.Second)
 			if err := look(g); !errors.Is(err, base.ErrExpired) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: got error %v, want ErrExpired", name, err)
 			}
 		}
 		wantNothingLeft(t, c, a, b)
@@ -393,7 +393,7 @@ func TestWaitNamesTheHolder(t *testing.T) {
 		err := <-closed
 		wantErr(t, err, base.ErrClosed)
 		if !strings.Contains(err.Error(), `held by "web-1"`) {
-			t.Error(err)
+			t.Errorf("got error %v, want it to name the holder, web-1", err)
 		}
 	})
 }
@@ -411,7 +411,7 @@ func TestFailedOpRequestReportsTheReason(t *testing.T) {
 		err := <-failed
 		wantErr(t, err, want)
 		if !strings.Contains(err.Error(), "the reason") {
-			t.Error(err)
+			t.Errorf("got error %v, want it to include the reason", err)
 		}
 		if code == wire.CodeLimit { // an earlier copy may still get into the log
 			link.wait(t, wire.OpFinish, o.Seq)

@@ -305,7 +305,7 @@ func TestForceIsRetriedOnlyIfUnsent(t *testing.T) {
 		go func() { h <- mustLock(t, b, "k") }()
 		c.elect()
 		if err := <-waits; err != nil && !errors.Is(err, base.ErrNotHeld) {
-			t.Error(err)
+			t.Errorf("got error %v, want nil or ErrNotHeld", err)
 		}
 		<-h
 	})
@@ -419,7 +419,7 @@ func TestFailureCodesBecomeSentinelErrors(t *testing.T) {
 		err := <-failed
 		wantErr(t, err, want)
 		if !strings.Contains(err.Error(), "the reason") || !strings.Contains(err.Error(), `"key"`) {
-			t.Error(err)
+			t.Errorf("got error %v, want it to include the reason and the key", err)
 		}
 		if code == wire.CodeLimit { // an earlier copy may still get into the log
 			link.wait(t, wire.OpFinish, o.Seq)
@@ -492,7 +492,7 @@ func TestPendingIsBoundedBesideDetached(t *testing.T) {
 		time.Sleep(9 * ttl)
 		for _, g := range detached {
 			if g.Err() != base.ErrExpired {
-				t.Fatal(g.Err())
+				t.Fatalf("Err() = %v, want ErrExpired", g.Err())
 			}
 		}
 		mustLock(t, a, "free").Release(bg)
@@ -513,7 +513,7 @@ func TestPendingIsBoundedBesideDetached(t *testing.T) {
 func TestMaxPendingHasADefault(t *testing.T) {
 	m, _ := openManual(t)
 	if m.cfg.MaxPending != MaxOutstanding {
-		t.Error(m.cfg.MaxPending)
+		t.Errorf("MaxPending = %v, want %v", m.cfg.MaxPending, MaxOutstanding)
 	}
 }
 
@@ -542,7 +542,7 @@ func TestLeaderForgetsDeliveredFailures(t *testing.T) {
 		mustLock(t, a, "k")
 		for i := range 30 {
 			if _, err := b.Acquire(bg, "k", true); !errors.Is(err, base.ErrHeld) {
-				t.Fatal(err)
+				t.Fatalf("got error %v, want ErrHeld", err)
 			}
 			if i%10 == 9 {
 				b.mu.Lock()

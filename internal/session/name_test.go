@@ -19,7 +19,7 @@ func TestNameTaken(t *testing.T) {
 		_, err := Open(bg, c.config("a", ttl))
 		wantErr(t, err, base.ErrNameTaken)
 		if !strings.Contains(err.Error(), `"a"`) {
-			t.Error(err)
+			t.Errorf("got error %v, want it to quote the name", err)
 		}
 		g := mustLock(t, a, "k")
 		a.Close() // like a crash: the session must expire

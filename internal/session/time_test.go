@@ -446,7 +446,7 @@ func TestOpenWaits(t *testing.T) {
 		}
 		m.Close()
 		if _, err := Open(bg, Config{}); !errors.Is(err, base.ErrInvalid) {
-			t.Error(err)
+			t.Errorf("got error %v, want ErrInvalid", err)
 		}
 	})
 }

@@ -101,7 +101,7 @@ func TestConfigBind(t *testing.T) {
 	} {
 		s, err := Config{Bind: c.bind}.resolve(t.Context(), office)
 		if err != nil {
-			t.Errorf("%s: %v", c.bind, err)
+			t.Errorf("%s: got error %v, want nil", c.bind, err)
 			continue
 		}
 		s.SetPort(4242)

@@ -24,7 +24,7 @@ func TestPeersAsPeopleTypeThem(t *testing.T) {
 		given := slices.Clone(peers)
 		s, err := Config{Peers: peers, Bind: " 127.0.0.1:1\n", Advertise: "c:3\n"}.resolve(t.Context(), office)
 		if err != nil {
-			t.Errorf("%q: %v", peers, err)
+			t.Errorf("%q: got error %v, want nil", peers, err)
 		} else if !slices.Equal(s.Peers, []string{"a:1", "b:2"}) || s.Expect != 3 || s.Bind != "127.0.0.1:1" || s.Advertise != "c:3" || !slices.Equal(peers, given) {
 			t.Errorf("%q, now %q, gives %v", given, peers, s.Config)
 		}
@@ -41,7 +41,7 @@ func TestOnlyEmptyPeers(t *testing.T) {
 	discover := func(context.Context) ([]string, error) { return nil, nil }
 	for _, c := range []Config{{Peers: unset, Expect: 1}, {Peers: unset, Witness: anyWitness{}}, {Peers: unset, Discover: discover}} {
 		if s, err := c.resolve(t.Context(), office); err != nil || len(s.Peers) > 0 {
-			t.Errorf("%v: %v", c, err)
+			t.Errorf("%v: got error %v, want nil and no peers", c, err)
 		}
 	}
 }
@@ -64,7 +64,7 @@ func TestNetworkInPlaceOfAHost(t *testing.T) {
 	} {
 		s, err := Config{Bind: c.bind, Advertise: c.advertise, Insecure: true}.resolve(t.Context(), m)
 		if err != nil {
-			t.Errorf("%v: %v", c, err)
+			t.Errorf("%v: got error %v, want nil", c, err)
 			continue
 		}
 		if s.SetPort(7950); s.Bind != c.listens || s.Advertise != c.announces {
@@ -122,7 +122,7 @@ func TestMistypedDataDir(t *testing.T) {
 	}
 	for _, dir := range []string{"", ".", "/", "../locks", "my locks/a~b", "100%/5$", filepath.Join(t.TempDir(), "a", "b") + "/"} {
 		if _, log := warnings(t, Config{DataDir: dir}); log != "" {
-			t.Errorf("%q: %s", dir, log)
+			t.Errorf("%q: got warnings %q, want none", dir, log)
 		}
 	}
 }
@@ -164,7 +164,7 @@ func TestOrdinaryValuesCauseNoWarning(t *testing.T) {
 	}
 	for _, c := range configs {
 		if _, log := warnings(t, c); log != "" {
-			t.Errorf("%q %q %q: %s", c.Name, c.Secret, c.Secrets, log)
+			t.Errorf("%q %q %q: got warnings %q, want none", c.Name, c.Secret, c.Secrets, log)
 		}
 	}
 }

@@ -133,7 +133,7 @@ func TestFirstErrorSticks(t *testing.T) {
 	w.Uint(7)
 	r := NewReader(w.Bytes())
 	if v := r.Uint(); v != 0 {
-		t.Fatal(v)
+		t.Fatalf("Uint() = %v, want 0", v)
 	}
 	first := r.Err()
 	if first == nil || r.Uint() != 0 || r.Int() != 0 || r.Bool() || r.Array(1) != 0 || r.String(9) != "" || r.Blob(9) != nil || !r.UUID().IsZero() {
@@ -155,7 +155,7 @@ func TestStrictReaderRejectsTrailingBytes(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := r.End(); !errors.Is(err, ErrMalformed) || !strings.Contains(err.Error(), "1 bytes left over") {
-		t.Fatal(err)
+		t.Fatalf("End() = %v, want ErrMalformed reporting 1 trailing byte", err)
 	}
 }
 
@@ -191,18 +191,18 @@ func TestIsMsgpack(t *testing.T) {
 	}
 	want := []any{[]any{int8(1), uint16(300), "sku-42", true}, []any{int8(2), int8(1)}}
 	if !reflect.DeepEqual(got, want) {
-		t.Fatalf("%#v", got)
+		t.Fatalf("got %#v, want %#v", got, want)
 	}
 }
 
 func TestParseUUID(t *testing.T) {
 	id := NewUUID()
 	if got, err := ParseUUID(id.String()); err != nil || got != id {
-		t.Fatal(got, err)
+		t.Fatalf("ParseUUID() = %v, %v, want %v, nil", got, err, id)
 	}
 	for _, s := range []string{"", "00", strings.Repeat("0", 31), strings.Repeat("g", 32), strings.Repeat("0", 33)} {
 		if got, err := ParseUUID(s); !errors.Is(err, ErrMalformed) || !got.IsZero() {
-			t.Errorf("%q: %v %v", s, got, err)
+			t.Errorf("ParseUUID(%q) = %v, %v, want the zero UUID and ErrMalformed", s, got, err)
 		}
 	}
 	if !(UUID{1}).Less(UUID{2}) || (UUID{2}).Less(UUID{1}) || (UUID{1}).Less(UUID{1}) {

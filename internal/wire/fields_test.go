@@ -50,7 +50,7 @@ func TestLaterFieldsMayBeAbsent(t *testing.T) {
 func TestMissingFieldsAreNamed(t *testing.T) {
 	r := NewReader([]byte{0x93, byte(OpAcquire), 1, 0xa1, 'k', 0xc3}) // Try is outside the record
 	if DecodeOp(r); r.Err() == nil || !strings.Contains(r.Err().Error(), "operation with 3 fields") {
-		t.Fatal(r.Err())
+		t.Fatalf("got error %v, want one that reports the operation's field count, 3", r.Err())
 	}
 }
 
@@ -76,7 +76,7 @@ func TestSkippingTakesNoMemory(t *testing.T) {
 	} {
 		alloctest.CheckBounded(t, 0, func() {
 			if err := NewReader(c.body).End(); errors.Is(err, ErrMalformed) == c.ok {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: End() = %v, want ErrMalformed = %t", name, err, !c.ok)
 			}
 		})
 	}
@@ -88,7 +88,7 @@ func TestDecodingAnUnlockAllocatesNothing(t *testing.T) {
 		n := testing.AllocsPerRun(10, func() {
 			r.Reset(body)
 			if o := DecodeOp(r); r.End() != nil || o.Seq != 1 {
-				t.Fatal(o, r.Err())
+				t.Fatalf("DecodeOp() = %+v, %v, want Seq 1 and no error", o, r.Err())
 			}
 		})
 		if n != 0 {
@@ -120,6 +120,6 @@ func TestPeersOfIncompleteTriplesAreRejected(t *testing.T) {
 	w.Array(1)
 	w.UUID(UUID{2})
 	if c, err := DecodeStartRaftCall(w.Bytes()); !errors.Is(err, ErrMalformed) {
-		t.Fatal(c, err)
+		t.Fatalf("DecodeStartRaftCall() = %+v, %v, want ErrMalformed", c, err)
 	}
 }

@@ -209,7 +209,7 @@ func TestInvalidOpsAreRejected(t *testing.T) {
 	} {
 		r := NewReader(w.Bytes())
 		if o := DecodeOp(r); !errors.Is(r.Err(), ErrMalformed) {
-			t.Errorf("%s: %+v, %v", name, o, r.Err())
+			t.Errorf("%s: DecodeOp() = %+v, %v, want ErrMalformed", name, o, r.Err())
 		}
 	}
 	if r := NewReader(values(1, 1, strings.Repeat("k", MaxKey), true).Bytes()); DecodeOp(r).Key == "" || r.End() != nil {
@@ -253,7 +253,7 @@ func TestInvalidRequestsAreRejected(t *testing.T) {
 		Op{Kind: OpRequest, Seq: 1, Options: a}.Encode(w)
 		r := NewReader(w.Bytes())
 		if DecodeOp(r); (r.End() == nil) != (name == "" || name == "as many keys as may be") {
-			t.Errorf("%q: %v", name, r.Err())
+			t.Errorf("%q: got error %v, want nil only for the unnamed case and the maximum key count", name, r.Err())
 		}
 	}
 }
@@ -284,7 +284,7 @@ func TestHandle(t *testing.T) {
 	}
 	for _, s := range []string{"", "dl1-", h.String()[4:], h.String() + "A", h.String()[:20], Handle{}.String(), "dl2-" + h.String()[4:]} {
 		if got, err := ParseHandle(s); !errors.Is(err, ErrMalformed) || got != (Handle{}) {
-			t.Errorf("%q: %v %v", s, got, err)
+			t.Errorf("ParseHandle(%q) = %v, %v, want the zero Handle and ErrMalformed", s, got, err)
 		}
 	}
 }
@@ -305,7 +305,7 @@ func TestInvalidSessionsAreRejected(t *testing.T) {
 		c.Encode(w)
 		r := NewReader(w.Bytes())
 		if DecodeCreateSession(r); (r.End() == nil) != (name == "") {
-			t.Errorf("%q: %v", name, r.Err())
+			t.Errorf("%q: got error %v, want nil only for the unnamed case", name, r.Err())
 		}
 	}
 }
@@ -320,7 +320,7 @@ func TestHelloOfAnotherVersion(t *testing.T) {
 	w.Bool(true)
 	r := NewReader(w.Bytes())
 	if h := DecodeHello(r); r.Err() != nil || h.Version != ProtocolVersion+1 {
-		t.Fatal(h, r.Err())
+		t.Fatalf("DecodeHello() = %+v, %v, want version %v", h, r.Err(), ProtocolVersion+1)
 	}
 	w.Reset()
 	w.Array(4)
@@ -330,7 +330,7 @@ func TestHelloOfAnotherVersion(t *testing.T) {
 	w.Bool(true)
 	r = NewReader(w.Bytes())
 	if a := DecodeWelcome(r); r.Err() != nil || a.Version != ProtocolVersion+1 || a.Refusal != RefusedVersion || a.Text != "upgrade" {
-		t.Fatal(a, r.Err())
+		t.Fatalf("DecodeWelcome() = %+v, %v, want version %v with RefusedVersion and its text", a, r.Err(), ProtocolVersion+1)
 	}
 }
 
@@ -360,7 +360,7 @@ func TestProvesDead(t *testing.T) {
 		{"nothing known", Proof{}, false},
 	} {
 		if got := c.p.ProvesDead(old); got != c.want {
-			t.Errorf("%s: %v", c.name, got)
+			t.Errorf("%s: ProvesDead() = %v, want %v", c.name, got, c.want)
 		}
 	}
 	if (Proof{Boot: "b"}).ProvesDead(Proof{Boot: "b"}) {

@@ -151,7 +151,7 @@ func testLocksNamesHolderAndWaiters(t *testing.T) {
 	}
 	infos, err := ms.all[1].Locks(ctx, "")
 	if err != nil || len(infos) != 1 {
-		t.Fatal(infos, err)
+		t.Fatalf("Locks() = %+v, %v, want 1 lock", infos, err)
 	}
 	got := infos[0]
 	if got.Holders[0].Member != "m0" || got.Holders[0].Fence != l.Fence() || time.Since(got.Holders[0].Since).Abs() > time.Minute {
@@ -466,7 +466,7 @@ func testTwoOpenClustersStayApart(t *testing.T) {
 	}
 	for _, ms := range []*members{ours, theirs} {
 		if infos, err := ms.all[0].Locks(ctx, ""); err != nil || len(infos) != 1 || infos[0].Holders[0].Member != ms.configs[0].Name {
-			t.Errorf("%s: %+v, %v", ms.configs[0].Name, infos, err)
+			t.Errorf("%s: Locks() = %+v, %v, want 1 lock, held by this member", ms.configs[0].Name, infos, err)
 		}
 	}
 }

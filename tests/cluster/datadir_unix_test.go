@@ -46,7 +46,7 @@ func TestAccessToTheDataDir(t *testing.T) {
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "*"))
 	if err != nil || len(files) < 3 {
-		t.Fatal(files, err)
+		t.Fatalf("got files %v, %v, want at least 3", files, err)
 	}
 	for _, f := range files {
 		if info, err := os.Stat(f); err != nil || info.Mode().Perm()&0o077 != 0 {

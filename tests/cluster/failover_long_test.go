@@ -64,7 +64,7 @@ func TestLongFleetOfProcessesOutlivesItsLeader(t *testing.T) {
 	}
 	for _, a := range all {
 		if a.Failed != "" || a.Lost || a.Status >= observeFor {
-			t.Errorf("%+v", a)
+			t.Errorf("got report %+v, want no failure, no lost lock and Status under %v", a, observeFor)
 		}
 	}
 }

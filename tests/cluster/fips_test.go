@@ -16,7 +16,7 @@ func TestOnlyApprovedCryptography(t *testing.T) {
 		again := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 		again.Env = append(os.Environ(), "GODEBUG=fips140=only")
 		if out, err := again.CombinedOutput(); err != nil {
-			t.Fatalf("%v\n%s", err, out)
+			t.Fatalf("child process: got %v, want success\n%s", err, out)
 		}
 		return
 	}

@@ -71,7 +71,7 @@ func granted(t testing.TB, ctx context.Context, got <-chan any) *distlock.Lock {
 	case v := <-got:
 		l, ok := v.(*distlock.Lock)
 		if !ok {
-			t.Fatal(v)
+			t.Fatalf("got %v, want a lock", v)
 		}
 		return l
 	case <-ctx.Done():
@@ -99,7 +99,7 @@ func testShared(t *testing.T) {
 	}
 	info, _ := lockInfoOf(t, ctx, a, "k")
 	if info.Mode != distlock.SharedMode || len(info.Holders) != 2 || info.Limit != 0 {
-		t.Errorf("%+v", info)
+		t.Errorf("got %+v, want SharedMode with 2 holders and no limit", info)
 	}
 	wantHeld(t, ctx, b, one)
 	wantHeld(t, ctx, a, two)
@@ -136,7 +136,7 @@ func testDowngrade(t *testing.T) {
 	}
 	wantHeld(t, ctx, b, l)
 	if _, err := b.TryLock(ctx, "k"); !errors.Is(err, distlock.ErrHeld) {
-		t.Error(err)
+		t.Errorf("got error %v, want ErrHeld", err)
 	}
 	mustUnlock(t, ctx, l)
 	mustUnlock(t, ctx, r)
@@ -154,7 +154,7 @@ func testSemaphore(t *testing.T) {
 	one, two := mustLockAs(t, ctx, a, "k", distlock.Limit(3)), mustLockAs(t, ctx, b, "k", distlock.Limit(3), distlock.Weight(2))
 	info, _ := lockInfoOf(t, ctx, a, "k")
 	if info.Mode != distlock.LimitMode || info.Limit != 3 || len(info.Holders) != 2 || info.Holders[0].Weight != 1 || info.Holders[1].Weight != 2 {
-		t.Errorf("%+v", info)
+		t.Errorf("got %+v, want LimitMode with limit 3 and holders of weight 1 and 2", info)
 	}
 	if one.Fence() >= two.Fence() {
 		t.Errorf("fences %d, %d", one.Fence(), two.Fence())
@@ -268,7 +268,7 @@ func testDetachedReleasedElsewhere(t *testing.T) {
 	h := l.Handle()
 	info, _ := lockInfoOf(t, ctx, b, "k")
 	if len(info.Holders) != 1 || !info.Holders[0].Detached || info.Holders[0].Member != "" || string(info.Holders[0].Value) != "order 7" {
-		t.Errorf("%+v", info)
+		t.Errorf("got %+v, want one detached holder with no member and the value \"order 7\"", info)
 	}
 	ms.crash(taker)
 	wantDone(t, l, distlock.ErrClosed)
@@ -387,7 +387,7 @@ func testStats(t *testing.T) {
 	ctx, a, b := pair(t)
 	before, err := a.Stats(ctx)
 	if err != nil || before.Sessions != 3 {
-		t.Fatal(before, err)
+		t.Fatalf("Stats() = %+v, %v, want 3 sessions", before, err)
 	}
 	l, all := mustLock(t, ctx, a, "k"), mustLockAs(t, ctx, b, "s", distlock.Shared())
 	got := waiting(t, ctx, a, "k", func() (*distlock.Lock, error) { return b.Lock(ctx, "k") })
@@ -401,7 +401,7 @@ func testStats(t *testing.T) {
 	mustUnlock(t, ctx, all)
 	s, err = a.Stats(ctx)
 	if err != nil || s.Keys+s.Holders+s.Waiters != 0 || s.Releases != s.Grants {
-		t.Errorf("%+v; %v", s, err)
+		t.Errorf("Stats() = %+v, %v, want no keys, holders or waiters, and as many releases as grants", s, err)
 	}
 }
 
@@ -457,7 +457,7 @@ func testWatch(t *testing.T) {
 		select {
 		case e := <-events:
 			if time.Since(e.Time).Abs() > time.Minute || e.Index == 0 {
-				t.Errorf("%+v", e)
+				t.Errorf("got event %+v, want a nonzero index and a time within a minute of now", e)
 			}
 			e.Time, e.Index = time.Time{}, 0
 			if e != w {
@@ -524,7 +524,7 @@ func testErrorsOfAWaitNameTheHolder(t *testing.T) {
 	l := mustLockAs(t, ctx, a, "k", distlock.Caller())
 	info, _ := lockInfoOf(t, ctx, b, "k")
 	if len(info.Holders) != 1 || !strings.Contains(info.Holders[0].Caller, "kinds_test.go:") {
-		t.Errorf("%+v", info)
+		t.Errorf("got %+v, want one holder whose Caller is in this file", info)
 	}
 	phrases := []string{`"k"`, `"` + a.Status().Name + `"`, fmt.Sprint(l.Fence()), "kinds_test.go:", "since 20"}
 	_, err := b.TryLock(ctx, "k")
@@ -587,6 +587,6 @@ func testKindsTogether(t *testing.T) {
 	all.Wait()
 	s, err := ms.all[0].Stats(ctx)
 	if err != nil || s.Keys+s.Holders+s.Waiters != 0 || s.Grants != s.Releases {
-		t.Errorf("%+v; %v", s, err)
+		t.Errorf("Stats() = %+v, %v, want no keys, holders or waiters, and as many releases as grants", s, err)
 	}
 }

@@ -383,7 +383,7 @@ func testErrorsNameTheKey(t *testing.T) {
 		"force": a.ForceUnlock(ctx, key),
 	} {
 		if err == nil || !strings.Contains(err.Error(), `"`+key+`"`) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: got error %v, want one that names %q", what, err, key)
 		}
 	}
 }
@@ -537,7 +537,7 @@ func testLeaving(t *testing.T) {
 	mustUnlock(t, ctx, held)
 	for _, ch := range []chan error{left, waits} {
 		if err := <-ch; err != nil && !errors.Is(err, distlock.ErrClosed) {
-			t.Error(err)
+			t.Errorf("Leave() = %v, want nil or ErrClosed", err)
 		}
 	}
 	wantHeld(t, ctx, b, mine)
@@ -565,9 +565,9 @@ func testJoinContextBoundsTheJoiningOnly(t *testing.T) {
 	defer beyond.Stop()
 	select {
 	case <-c.Done():
-		t.Fatal(c.Err())
+		t.Fatalf("got cluster error %v, want it still running", c.Err())
 	case <-l.Done():
-		t.Fatal(l.Err())
+		t.Fatalf("got lock error %v, want it still held", l.Err())
 	case <-beyond.C:
 	}
 	mustUnlock(t, ctx, l)

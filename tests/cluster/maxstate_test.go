@@ -195,7 +195,7 @@ func TestFullVotersGiveNoRoleToAPodWithALargeHeap(t *testing.T) {
 			_, err = ms.all[0].Lock(t.Context(), fmt.Sprint("order/", i), distlock.Value(make([]byte, 4096)))
 		}
 		if !errors.Is(err, distlock.ErrLimit) {
-			t.Fatal(err)
+			t.Fatalf("got error %v, want ErrLimit", err)
 		}
 		time.Sleep(3 * time.Second)
 		wantOwnRoles(t, ms.all, distlock.Voter, distlock.Voter, distlock.Voter, distlock.Client)

@@ -136,7 +136,7 @@ func TestNothingIsPrintedAndOnePort(t *testing.T) {
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	if err := cmd.Run(); err != nil {
-		t.Fatalf("%v\n%s%s", err, &out, &errs)
+		t.Fatalf("child process: got %v, want success\n%s%s", err, &out, &errs)
 	}
 	if out.Len() > 0 || errs.Len() > 0 {
 		t.Errorf("printed:\n%s%s", &out, &errs)

@@ -165,7 +165,7 @@ func (d *loopDisk) unmount() {
 func (d *loopDisk) run(program string, args ...string) {
 	d.t.Helper()
 	if out, err := exec.Command(program, args...).CombinedOutput(); err != nil {
-		d.t.Fatalf("%s: %v: %s", program, err, out)
+		d.t.Fatalf("%s: got %v, want success: %s", program, err, out)
 	}
 }
 

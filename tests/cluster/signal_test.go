@@ -125,7 +125,7 @@ func TestLeaveOnSignal(t *testing.T) {
 					t.Errorf("ended by %v, not %v\n%s", cmd.ProcessState, dies, out)
 				}
 			} else if err != nil {
-				t.Errorf("%v\n%s", err, out)
+				t.Errorf("child process: got %v, want success\n%s", err, out)
 			}
 		})
 	}

@@ -85,7 +85,7 @@ func (f facts) addRoutes(t *testing.T, server, addr string, paths []string) {
 			a, route := request(method, addr, path), fmt.Sprintf("%s: %s %s", server, method, path)
 			switch a.status {
 			case 0:
-				t.Fatalf("%s: %s", route, a.body)
+				t.Fatalf("%s: got %s, want an HTTP response", route, a.body)
 			case http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented:
 				continue
 			}
@@ -94,7 +94,7 @@ func (f facts) addRoutes(t *testing.T, server, addr string, paths []string) {
 			if kind == "application/json" {
 				var fields map[string]any // nested ones depend on the moment; see TestJSONFields
 				if err := json.Unmarshal([]byte(a.body), &fields); err != nil {
-					t.Fatalf("%s: %v", route, err)
+					t.Fatalf("%s: got error %v, want a JSON body", route, err)
 				}
 				for name := range fields {
 					f.add("%s has %s", route, name)

@@ -29,7 +29,7 @@ func TestRecordsKeepTheirFormat(t *testing.T) {
 	for kind, text := range storedRecords() {
 		r, err := witnessrecord.Decode([]byte(text))
 		if err != nil {
-			t.Fatalf("%s: %v", kind, err)
+			t.Fatalf("decoding %s: got error %v, want nil", kind, err)
 		}
 		if today := string(must(r.Encode())); today != text {
 			t.Errorf("%s was\n%s\nand is\n%s", kind, text, today)

@@ -146,7 +146,7 @@ func decodeRecords(t *testing.T, dir string) {
 	for _, file := range must(filepath.Glob(filepath.Join(dir, "record-*.json"))) {
 		r, err := witnessrecord.Decode([]byte(read(file)))
 		if err != nil {
-			t.Fatalf("%s: %v", file, err)
+			t.Fatalf("decoding %s: got error %v, want nil", file, err)
 		}
 		var stored, kept map[string]json.RawMessage
 		decode(t, read(file), &stored)

@@ -49,7 +49,7 @@ func (l *logs) link(namespace string) {
 		_, name, _ := strings.Cut(file, namespace+"_")
 		err := os.Link(file, filepath.Join(l.dir, strings.ReplaceAll(name, "/", "_")))
 		if err != nil && !os.IsExist(err) && !os.IsNotExist(err) {
-			l.t.Error(err)
+			l.t.Errorf("Link() = %v, want nil, ErrExist or ErrNotExist", err)
 		}
 	}
 }
@@ -74,7 +74,7 @@ func (l *logs) update() {
 	files, _ := filepath.Glob(filepath.Join(l.dir, "*.log"))
 	for _, file := range files {
 		if err := l.readNewLines(file); err != nil {
-			l.t.Fatalf("%s: %v", file, err)
+			l.t.Fatalf("reading %s: got error %v, want nil", file, err)
 		}
 	}
 }

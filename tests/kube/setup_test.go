@@ -52,7 +52,7 @@ func TestSetupRunsAsShipped(t *testing.T) {
 
 	for _, line := range append(s.logs.containing(" WARN "), s.logs.containing(" ERROR ")...) {
 		if !slices.ContainsFunc(expectedWarnings, func(text string) bool { return strings.Contains(line, text) }) {
-			t.Error(line)
+			t.Errorf("got log line %q, want only expected warnings", line)
 		}
 	}
 }
@@ -164,7 +164,7 @@ func (s *shop) update(changes ...change) {
 func (s *shop) wantNoLostSession() {
 	s.t.Helper()
 	for _, line := range s.logs.containing("session lost") {
-		s.t.Error(line)
+		s.t.Errorf("got log line %q, want no lost sessions", line)
 	}
 }
 

@@ -116,7 +116,7 @@ func shell(t *testing.T, dir, script string) string {
 	err := command.Wait()
 	_ = syscall.Kill(-command.Process.Pid, syscall.SIGKILL) // the group is normally empty
 	if err != nil {
-		t.Fatalf("%v\n%s%s", err, &out, &log)
+		t.Fatalf("shell: got %v, want success\n%s%s", err, &out, &log)
 	}
 	return out.String()
 }

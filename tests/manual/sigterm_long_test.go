@@ -75,7 +75,7 @@ func buildProgram(t *testing.T, code string) string {
 	exe := filepath.Join(t.TempDir(), "shop")
 	must(t, os.WriteFile(exe+".go", []byte(code), 0o600))
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", exe, exe+".go").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("go build: got %v, want success\n%s", err, out)
 	}
 	return exe
 }

@@ -128,7 +128,7 @@ func TestNamesResolve(t *testing.T) {
 		var dns *net.DNSError
 		none := errors.As(err, &dns) && dns.IsNotFound
 		if err != nil && !none {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got error %v, want nil or a DNS not-found error", name, err)
 		}
 		for i := range got {
 			got[i] = got[i].Unmap()

@@ -56,7 +56,7 @@ var messagesHash = regexp.MustCompile(`messages \w+`)
 func TestLongEachSeedHasOneRunOfItsOwn(t *testing.T) {
 	swept, err := onTiny(t, "sweep", "-run", "Chance", "-seeds", "8", "-twice", "-v")
 	if err != nil || !strings.Contains(swept, "0 failed, 8 replayed exactly") {
-		t.Fatalf("%v\n%s", err, swept)
+		t.Fatalf("got error %v, want nil with no failures and 8 exact replays:\n%s", err, swept)
 	}
 	hashes := messagesHash.FindAllString(swept, -1)
 	slices.Sort(hashes)
@@ -81,7 +81,7 @@ func TestLongShrinkFindsTheTwoFaults(t *testing.T) {
 	wantFailure(t, output, err, "broken by two of 30 faults")
 	output, err = follow(t, output, "shrink")
 	if err != nil || !strings.Contains(output, "2 of 30 faults:\n  fault 7 at 6s: a cut\n  fault 23 at 22s: a cut\n") {
-		t.Fatalf("%v\n%s", err, output)
+		t.Fatalf("got error %v, want nil with the 30 faults shrunk to 7 and 23:\n%s", err, output)
 	}
 	output, err = follow(t, output, "repeat")
 	wantFailure(t, output, err, "broken by two of 2 faults")
@@ -94,7 +94,7 @@ func TestLongCheckFindsARunThatDoesNotReplay(t *testing.T) {
 
 func TestLongBubblesOfOneTestAddUp(t *testing.T) {
 	if output, err := onTiny(t, "run", "TestTwoBubbles"); err != nil || !strings.Contains(output, "simulated 2m0s") {
-		t.Errorf("%v\n%s", err, output)
+		t.Errorf("got error %v, want nil with 2m0s of simulated time:\n%s", err, output)
 	}
 }
 

@@ -89,7 +89,7 @@ func TestVirtualWaiterReturns(t *testing.T) {
 					ctx := w.until(8 * time.Second)
 					go func() { // ends with ctx
 						if err := m.cluster().Do(ctx, "k", func(context.Context, distlock.Fence) error { order <- m; return nil }); err != nil {
-							w.errorf("%s: %v", m.cfg.Name, err)
+							w.errorf("%s: Do() = %v, want nil", m.cfg.Name, err)
 							order <- nil
 						}
 					}()
@@ -157,7 +157,7 @@ func TestVirtualWaitersKeepTheirPlacesThroughAFailover(t *testing.T) {
 			ctx := w.until(20 * time.Second)
 			go func() { // ends with ctx
 				if err := m.cluster().Do(ctx, "k", func(context.Context, distlock.Fence) error { order <- i; return nil }); err != nil {
-					w.errorf("%s: %v", m.cfg.Name, err)
+					w.errorf("%s: Do() = %v, want nil", m.cfg.Name, err)
 					order <- i
 				}
 			}()

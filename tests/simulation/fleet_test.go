@@ -247,7 +247,7 @@ func lockEach(members []*member, prefix string) (locks []*distlock.Lock, took []
 			var err error
 			locks[i], err = m.cluster().Lock(ctx, prefix+m.cfg.Name)
 			if err != nil {
-				m.w.errorf("%s: %v", m.cfg.Name, err)
+				m.w.errorf("%s: got error %v, want a lock", m.cfg.Name, err)
 			}
 			took[i] = time.Since(began)
 		})

@@ -52,7 +52,7 @@ func TestFeatureLeaveCancelsFunctionsFirst(t *testing.T) {
 				return nil
 			})
 			if err := errors.Join(err, <-left); err != nil {
-				w.errorf("%+v: %v", c, err)
+				w.errorf("%+v: got error %v, want nil", c, err)
 			}
 			m.crash() // so that it can start again
 		}

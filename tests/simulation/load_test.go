@@ -192,6 +192,6 @@ func (l *load) force(ctx context.Context, c *distlock.Cluster, key string) {
 // expect fails the test unless err matches one of the allowed errors.
 func (l *load) expect(what string, err error, allowed ...error) {
 	if !slices.ContainsFunc(allowed, func(e error) bool { return errors.Is(err, e) }) {
-		l.w.errorf("%s: %v", what, err)
+		l.w.errorf("%s: got error %v, want one of %v", what, err, allowed)
 	}
 }

@@ -53,7 +53,7 @@ func (w *world) joinAll(members ...*member) {
 	for _, m := range members {
 		<-m.joining.done
 		if m.joining.err != nil {
-			w.fatalf("%s: %v", m.cfg.Name, m.joining.err)
+			w.fatalf("%s: got join error %v, want nil", m.cfg.Name, m.joining.err)
 		}
 	}
 }

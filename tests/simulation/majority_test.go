@@ -45,7 +45,7 @@ func TestVirtualTheOnlyVoterIsReplacedFirst(t *testing.T) {
 				held := rest[0].lock("held")
 				began := time.Now()
 				if err := leaver.leave(w.until(30 * time.Second)); err != nil {
-					w.errorf("%s: %v", leaver.cfg.Name, err)
+					w.errorf("%s: Leave() = %v, want nil", leaver.cfg.Name, err)
 				}
 				if took := time.Since(began); took > 5*time.Second {
 					w.errorf("the member left in %s", took)
@@ -87,7 +87,7 @@ func TestVirtualAVoterInMemoryWaitsUntilItCanGo(t *testing.T) {
 			w.fatalf("join: %v", err)
 		}
 		if err := <-left; err != nil {
-			w.errorf("%s: %v", leaver.cfg.Name, err)
+			w.errorf("%s: Leave() = %v, want nil", leaver.cfg.Name, err)
 		}
 		w.recovers(20 * time.Second)
 	})
@@ -160,7 +160,7 @@ func TestVirtualAStandbyThatTheLeaderCannotReach(t *testing.T) {
 		}
 		began := time.Now()
 		if err := leaver.leave(w.until(30 * time.Second)); err != nil {
-			w.errorf("%s: %v", leaver.cfg.Name, err)
+			w.errorf("%s: Leave() = %v, want nil", leaver.cfg.Name, err)
 		}
 		if took := time.Since(began); took > 5*time.Second {
 			w.errorf("%s left in %s", leaver.cfg.Name, took)
@@ -195,7 +195,7 @@ func TestVirtualALeaderLeavesWhileItDials(t *testing.T) {
 			worst = max(worst, time.Since(began))
 		}
 		if err := <-left; err != nil {
-			w.errorf("%s: %v", leader.cfg.Name, err)
+			w.errorf("%s: Leave() = %v, want nil", leader.cfg.Name, err)
 		}
 		w.note("the worst lock took %s", worst)
 		if worst > time.Second {

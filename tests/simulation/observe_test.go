@@ -122,7 +122,7 @@ func TestVirtualMetricsFollowTheRole(t *testing.T) {
 		for _, m := range w.others(leader) {
 			m.wantMetrics("ready=1 leader=0 leader_changes_total=0 rejected_peers=0 cluster_keys=none info/" + string(m.cluster().Status().Role) + "=1")
 			if v, _ := m.scrape(); m != client && (v["raft_term"] == 0 || v["raft_applied_index"] == 0) {
-				w.errorf("%s: %v", m.cfg.Name, v)
+				w.errorf("%s: got metrics %v, want nonzero raft_term and raft_applied_index", m.cfg.Name, v)
 			}
 		}
 		client.wantMetrics("raft_term=none raft_log_write_seconds=none")

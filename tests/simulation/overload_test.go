@@ -72,7 +72,7 @@ func TestVirtualBusyProcessesKeepLeaderAndLocks(t *testing.T) {
 			for _, m := range w.members {
 				l, err := m.cluster().Lock(w.until(8*time.Second), "k")
 				if err != nil {
-					w.fatalf("%s: %v", m.cfg.Name, err)
+					w.fatalf("%s: got error %v, want a lock", m.cfg.Name, err)
 				}
 				w.unlock(l)
 			}

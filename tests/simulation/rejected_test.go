@@ -33,7 +33,7 @@ func (m *member) wantRejection(cause string) {
 		advisesReform := strings.Contains(strings.ToLower(text), "reform")
 		beginsWithOtherCause := strings.Contains(before, "missing") || strings.Contains(before, "no leader") || strings.Contains(before, "expect")
 		if !namesCause || advisesReform || beginsWithOtherCause {
-			w.errorf("%s: %s", where, text)
+			w.errorf("%s: got %q, want the rejection as the first cause and no advice to reform", where, text)
 		}
 	}
 	if gone := m.overview().Gone; len(gone) > 0 {

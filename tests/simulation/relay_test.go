@@ -43,7 +43,7 @@ func (w *world) serves(m *member, limit time.Duration) time.Duration {
 	c, key := m.cluster(), "of "+m.cfg.Name
 	fail := func(what string, err error) {
 		if err != nil {
-			w.errorf("%s: %s: %v", m.cfg.Name, what, err)
+			w.errorf("%s: %s: got error %v, want nil", m.cfg.Name, what, err)
 		}
 	}
 	events, err := c.Watch(ctx, key)
@@ -307,7 +307,7 @@ func TestLongNoUDP(t *testing.T) {
 				for range 6 {
 					time.Sleep(10 * time.Second)
 					if why := w.allAlive(); why != "" {
-						w.errorf("%s", why)
+						w.errorf("got %q, want all members alive", why)
 					}
 				}
 				if n := w.voterCount(); n != 3 {

@@ -163,7 +163,7 @@ func TestFeatureLeavingVotersAreReplacedFirst(t *testing.T) {
 			held := rest[0].lock("held")
 			began := time.Now()
 			if err := leaver.leave(w.until(30 * time.Second)); err != nil {
-				w.errorf("%s: %v", leaver.cfg.Name, err)
+				w.errorf("%s: Leave() = %v, want nil", leaver.cfg.Name, err)
 			}
 			w.note("%s left in %s", leaver.cfg.Name, time.Since(began))
 			next := w.leader(rest...)
@@ -207,7 +207,7 @@ func TestVirtualAllLeaveAtOnce(t *testing.T) {
 					wg.Go(func() {
 						time.Sleep(apart)
 						if err := m.leave(context.Background()); err != nil {
-							w.errorf("%s: %v", m.cfg.Name, err)
+							w.errorf("%s: Leave() = %v, want nil", m.cfg.Name, err)
 						}
 					})
 				}
@@ -276,7 +276,7 @@ func TestVirtualVotersLeaveInTurn(t *testing.T) {
 		for _, m := range going {
 			wg.Go(func() {
 				if err := m.leave(w.until(time.Minute)); err != nil {
-					w.errorf("%s: %v", m.cfg.Name, err)
+					w.errorf("%s: Leave() = %v, want nil", m.cfg.Name, err)
 				}
 			})
 		}

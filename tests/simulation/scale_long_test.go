@@ -170,7 +170,7 @@ func (f *meteredFleet) start(m *member) {
 			f.held[m.i], err = m.cluster().Lock(ctx, "held by "+m.cfg.Name)
 		}
 		if err != nil {
-			f.w.errorf("%s: %v", m.cfg.Name, err)
+			f.w.errorf("%s: got error %v, want nil", m.cfg.Name, err)
 		}
 	})
 }

@@ -181,7 +181,7 @@ func TestFeatureCallsWaitForTheJoin(t *testing.T) {
 		for name, run := range waitingJobs(c, func() { ran.Add(1) }) {
 			jobs.Go(func() {
 				if err := run(ctx); err != nil {
-					w.errorf("%s: %v", name, err)
+					w.errorf("%s: got error %v, want nil", name, err)
 				}
 			})
 		}
@@ -223,7 +223,7 @@ func TestVirtualStopBeforeTheJoin(t *testing.T) {
 					for name, run := range waitingJobs(c, func() { w.errorf("a job runs") }) {
 						all.Go(func() {
 							if err := run(context.Background()); errors.Is(err, distlock.ErrClosed) != (how == "Close") || how == "Leave" && err != nil {
-								w.errorf("%s: %v", name, err)
+								w.errorf("%s: got error %v after %s, want ErrClosed only after Close, and nil after Leave", name, err, how)
 							}
 						})
 					}

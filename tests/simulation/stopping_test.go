@@ -26,7 +26,7 @@ func (m *member) terminate(drain time.Duration) {
 		return c.Do(ctx, "last request of "+m.cfg.Name, func(context.Context, distlock.Fence) error { return nil })
 	})
 	if err != nil {
-		m.w.errorf("%s: %v", m.cfg.Name, err)
+		m.w.errorf("%s: got error %v, want nil", m.cfg.Name, err)
 	}
 }
 

@@ -45,7 +45,7 @@ func largeRequest(key string) lockRequest {
 func (s *swarm) mustLock(r *replica, request lockRequest) *distlock.Lock {
 	lock, err := request.send(s.w.until(servedWithin), r.cluster())
 	if err != nil {
-		s.w.fatalf("%s: %v", r.name, err)
+		s.w.fatalf("%s: got error %v, want a lock", r.name, err)
 	}
 	return lock
 }

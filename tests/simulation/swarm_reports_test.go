@@ -141,7 +141,7 @@ func (s *swarm) get(c *distlock.Cluster, path string) []byte {
 	answer := httptest.NewRecorder()
 	c.Handler().ServeHTTP(answer, httptest.NewRequestWithContext(s.w.until(servedWithin), http.MethodGet, path, nil))
 	if answer.Code != http.StatusOK {
-		s.w.fatalf("%s: %d %s", path, answer.Code, answer.Body)
+		s.w.fatalf("%s: got %d %q, want 200", path, answer.Code, answer.Body)
 	}
 	return answer.Body.Bytes()
 }

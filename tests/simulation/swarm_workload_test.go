@@ -472,7 +472,7 @@ func (k *swarmWorker) inspect() {
 	k.c.Handler().ServeHTTP(answer, httptest.NewRequestWithContext(k.ctx, http.MethodGet, path, nil))
 	isAnswer := answer.Code == http.StatusOK || answer.Code == http.StatusServiceUnavailable
 	if !isAnswer {
-		k.swarm.w.errorf("%s: %d %s", path, answer.Code, answer.Body)
+		k.swarm.w.errorf("%s: got %d %q, want 200 or 503", path, answer.Code, answer.Body)
 	}
 	_, err := k.c.Jobs(k.ctx)
 	k.expect("jobs", err)

@@ -297,7 +297,7 @@ func (m *member) wantErrorsNameWitness(lasts time.Duration) {
 		}
 		failures++
 		if !errors.Is(err, distlock.ErrNoQuorum) || !strings.Contains(err.Error(), "witness") {
-			m.w.errorf("%s: %v", m.cfg.Name, err)
+			m.w.errorf("%s: got error %v, want ErrNoQuorum that mentions the witness", m.cfg.Name, err)
 		}
 	}
 	if failures == 0 {

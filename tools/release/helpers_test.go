@@ -62,7 +62,7 @@ func run(t *testing.T, dir string, env []string, command ...string) string {
 	cmd.Env = append(cmd.Environ(), env...)
 	out, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("%s: %v\n%s", cmd, err, &stderr)
+		t.Fatalf("%s: got %v, want success\n%s", cmd, err, &stderr)
 	}
 	return strings.TrimSpace(string(out))
 }

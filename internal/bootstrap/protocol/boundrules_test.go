@@ -104,7 +104,7 @@ func TestUnopenedMeetsOpen(t *testing.T) {
 		return refused && s.Server != server && !s.Confirmed && s.Cluster.IsZero()
 	})
 	if st := find[StopRaft](t, acts); !st.Wipe || st.Cluster != x.Cluster || find[Join](t, acts).Cluster != other {
-		t.Fatalf("%+v", acts)
+		t.Fatalf("got actions %+v, want a StopRaft that wipes %v and a Join of %v", acts, x.Cluster, other)
 	}
 	if m.Cluster() != other || m.Open() {
 		t.Fatal("gossip alone makes no member")
@@ -121,7 +121,7 @@ func TestOpenMeetsOpen(t *testing.T) {
 	other := view(peer("d").in(wire.UUID{7}, true, true), peer("e").in(wire.UUID{7}, true, false))
 	for at := time.Second; at <= 90*time.Second; at += time.Second {
 		if acts := m.Step(at, other); len(acts) > 0 {
-			t.Fatalf("%+v", acts)
+			t.Fatalf("got actions %+v, want none", acts)
 		}
 	}
 	if m.Cluster() != x.Cluster {
@@ -245,7 +245,7 @@ func TestGreaterUUIDEndsInATie(t *testing.T) {
 			t.Fatalf("%s: at once", name)
 		}
 		if acts := m.Step(6*time.Second, Tick{}); has[CommitEnd](acts) != c.want {
-			t.Fatalf("%s: %+v", name, acts)
+			t.Fatalf("%s: got actions %+v, want CommitEnd present = %t", name, acts, c.want)
 		}
 		if !c.want {
 			continue
@@ -273,7 +273,7 @@ func TestWithdrawnJoinsALedClusterAsAnotherServer(t *testing.T) {
 	}
 	acts = m.Step(22*time.Second, Received{process("a"), begun(x)})
 	if j := find[Join](t, acts); j.Cluster != x.Cluster || j.Renounced != old || m.Server() == old || has[StartRaft](acts) {
-		t.Fatalf("%+v", acts)
+		t.Fatalf("got actions %+v, want a Join of %v as a new server that renounces %v, and no StartRaft", acts, x.Cluster, old)
 	}
 }
 
@@ -281,7 +281,7 @@ func TestAsk(t *testing.T) {
 	m, x := bound3(t)
 	ask := wire.Bootstrap{Kind: wire.BootstrapAsk, Cluster: x.Cluster}
 	if b := sent(m.Step(ms, Received{process("e"), ask}), wire.BootstrapBegun); len(b) != 1 || !reflect.DeepEqual(b[0].Message.Spec, x) {
-		t.Fatalf("%+v", b)
+		t.Fatalf("got %+v, want one BootstrapBegun with spec %+v", b, x)
 	}
 	ask.Cluster = wire.UUID{99}
 	if b := sent(m.Step(ms, Received{process("e"), ask}), wire.BootstrapBegun); len(b) != 0 {

@@ -59,7 +59,7 @@ func TestCleanEndThatDoesNotLowerExpect(t *testing.T) {
 		play(m, 0, inputs...)
 		pass(m, 0, 5*time.Second)
 		if w := m.Wait(); w.Cause != TooFewProcesses || w.Needed != 3 {
-			t.Errorf("%s: %s", name, m.Waiting())
+			t.Errorf("%s: got %q, want TooFewProcesses with 3 needed", name, m.Waiting())
 		}
 	}
 }

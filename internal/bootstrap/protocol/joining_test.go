@@ -39,7 +39,7 @@ func TestInvitedProcessSeesAnOpenCluster(t *testing.T) {
 	t.Run("it votes in the cluster that it has accepted", func(t *testing.T) {
 		m := machine("b")
 		if acts := play(m, 0, invitedTo(x), opened); !has[StartRaft](acts) || m.Server() != server {
-			t.Errorf("%+v", acts)
+			t.Errorf("got actions %+v and server %v, want StartRaft and server %v", acts, m.Server(), server)
 		}
 	})
 	t.Run("it withdraws before it joins another cluster", func(t *testing.T) {
@@ -51,7 +51,7 @@ func TestInvitedProcessSeesAnOpenCluster(t *testing.T) {
 		m.Step(0, invitedTo(x))
 		acts := play(m, m.t.Withdraw, Tick{}, opened)
 		if find[Join](t, acts).Renounced != server || m.Server() == server {
-			t.Errorf("%+v", acts)
+			t.Errorf("got actions %+v, want a Join as a new server that renounces %v", acts, server)
 		}
 	})
 }

@@ -222,7 +222,7 @@ func TestAnswers(t *testing.T) {
 			continue
 		}
 		if len(answers) != 1 || answers[0].Message.Verdict != c.want || answers[0].To != c.from.Instance {
-			t.Errorf("%s: %+v", name, acts)
+			t.Errorf("%s: got actions %+v, want one reply to the sender with verdict %v", name, acts, c.want)
 		} else if c.want == wire.VerdictAccepted && m.Saved().Cluster.IsZero() && m.Saved().Accepted != c.msg.Cluster {
 			t.Errorf("%s: holds %v", name, m.Saved().Accepted)
 		}
@@ -333,7 +333,7 @@ func TestRoundEndsAtOnce(t *testing.T) {
 			ev = r
 		}
 		if acts := m.Step(ms, ev); len(sent(acts, wire.BootstrapRelease)) != 2 || m.s.Accepted == mine.Cluster {
-			t.Errorf("%s: %+v", name, acts)
+			t.Errorf("%s: got actions %+v, want 2 BootstrapRelease messages and our cluster no longer accepted", name, acts)
 		}
 	}
 }

@@ -120,7 +120,7 @@ func TestRestartResumesDespiteTheEndOfAnotherCluster(t *testing.T) {
 	own := wire.UUID{8}
 	m := New(machine("b", withDataDir).cfg, Saved{Cluster: own, Open: true})
 	if acts := m.Step(0, ClusterEnded{Cluster: wire.UUID{7}}); find[Join](t, acts).Cluster != own {
-		t.Errorf("%+v", acts)
+		t.Errorf("got actions %+v, want a Join of %v", acts, own)
 	}
 }
 

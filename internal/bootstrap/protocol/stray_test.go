@@ -50,13 +50,13 @@ func TestStrayInputsChangeNothing(t *testing.T) {
 func TestLateAcceptanceIsAnsweredWithTheAnnouncement(t *testing.T) {
 	m, mine := bootstrapped(t)
 	if acts := m.Step(ms, acceptedBy("c", mine)); recipients(acts, wire.BootstrapBegun) != "c" {
-		t.Errorf("%+v", acts)
+		t.Errorf("got actions %+v, want BootstrapBegun sent only to c", acts)
 	}
 }
 
 func TestCopyOfAnInvitationIsOnlyAnswered(t *testing.T) {
 	x := newSpec(8, "a", "a", "b", "c")
 	if acts := play(machine("b"), 0, invitedTo(x), invitedTo(x)); len(acts) != 1 || !has[Send](acts) {
-		t.Errorf("%+v", acts)
+		t.Errorf("got actions %+v, want a single Send", acts)
 	}
 }

@@ -183,7 +183,7 @@ func TestWaitForASilentAddressNamesItsLimit(t *testing.T) {
 	m := machine("a")
 	m.Step(0, View{Members: peers("bc"), Unanswered: true})
 	if w := m.Wait(); w.Cause != SilentAddress || w.Limit != m.t.Settle {
-		t.Errorf("%+v", w)
+		t.Errorf("Wait() = %+v, want SilentAddress with limit %v", w, m.t.Settle)
 	}
 }
 

@@ -128,7 +128,7 @@ func TestObstacleNamesFewAddresses(t *testing.T) {
 	r := rollOf(strings.Repeat("off ", maxNamed+5))
 	got := advice.Obstacle(r.Obstacle(), r, advice.GoneAfter)
 	if strings.Count(got, "(off)") != maxNamed || !strings.HasSuffix(got, "and 5 more") {
-		t.Error(got)
+		t.Errorf("got %q, want %d addresses and a count of the other 5", got, maxNamed)
 	}
 }
 

@@ -95,7 +95,7 @@ func TestPlatformIdentitiesThatTheRecordCanHave(t *testing.T) {
 	longest := PlatformIdentity{ID: strings.Repeat("i", MaxPlatformID), Machine: strings.Repeat("m", MaxMachine)}
 	for _, p := range []PlatformIdentity{longest, {"", "m"}, {"i", ""}, {"\xff", "m"}, {longest.ID + "i", "m"}, {"i", longest.Machine + "m"}} {
 		if err := p.Check(); (err == nil) != (p == longest) {
-			t.Errorf("%q: %v", p, err)
+			t.Errorf("%q: Check() = %v, want success = %t", p, err, p == longest)
 		}
 	}
 	r := voter(onPlatform).Seen.Record

@@ -130,7 +130,7 @@ func TestTheLargestRecordIsReadable(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := Decode(data); err != nil || got.Servers[0] != r.Servers[0] || got.Complete {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("Decode() = %+v, %v, want an incomplete record with the same first server", got, err)
 	}
 }
 

@@ -268,7 +268,7 @@ func TestANearLimitKeepsTheHeadlineFromPastHarm(t *testing.T) {
 	now := time.Date(2026, 12, 17, 14, 2, 11, 0, time.UTC)
 	o := Diagnose(Facts{Overview: Overview{At: now, Proven: true}, Memory: Memory{Used: 93, Limit: 100}, Expired: []Note{{At: now, Text: "expired"}}})
 	if !strings.Contains(o.Verdict.Text, "memory") || len(o.Findings) != 2 {
-		t.Errorf("%+v, %+v", o.Verdict, o.Findings)
+		t.Errorf("got verdict %+v and findings %+v, want a verdict about memory and 2 findings", o.Verdict, o.Findings)
 	}
 }
 

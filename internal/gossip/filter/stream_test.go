@@ -98,7 +98,7 @@ func TestStreamsAreValidatedBeforeDecoding(t *testing.T) {
 	for name, p := range map[string][]byte{"a probe": packed(t, msgPing, "SeqNo", 1), "an exchange": exchangeOf(t, 3), "a long one": long, "of nobody": exchangeOf(t, 0),
 		"with user state": append(packed(t, msgPushPull, "Nodes", 0, "UserStateLen", 3), 1, 2, 3)} {
 		if got, err := receive(withLabel(p), "test", nil, true); err != nil || !bytes.Equal(got, withLabel(p)) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %d bytes, %v, want the stream unchanged", name, len(got), err)
 		}
 		s := sealedStream(mine, "test", p)
 		if got, err := receive(withLabel(s), "test", mustCiphers(t, key('b'), key('a')), true); err != nil || !bytes.Equal(got, withLabel(p)) {
@@ -121,7 +121,7 @@ func TestStreamsAreValidatedBeforeDecoding(t *testing.T) {
 	for name, p := range hostile(t) {
 		var no *Rejection
 		if _, err := receive(withLabel(p), "test", nil, true); !errors.As(err, &no) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got error %v, want a Rejection", name, err)
 		}
 		if _, err := receive(withLabel(sealedStream(mine, "test", p)), "test", mine, true); !errors.As(err, &no) {
 			t.Errorf("%s, from a sender with the key: %v", name, err)

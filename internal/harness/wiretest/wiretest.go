@@ -55,7 +55,7 @@ func Grow(t testing.TB, body []byte, arrays string) []byte {
 	dec, enc := msgpack.NewDecoder(in), msgpack.NewEncoder(out)
 	must := func(err error) {
 		if err != nil {
-			t.Fatalf("%x: %v", body, err)
+			t.Fatalf("growing %x: got error %v, want nil", body, err)
 		}
 	}
 	var copyValue func()

@@ -38,7 +38,7 @@ func use(t *testing.T, dir string, look func()) {
 	mustDo(t, sink.Close())
 	look()
 	if all, err := snaps.List(); err != nil || len(all) != 1 {
-		t.Fatal(all, err)
+		t.Fatalf("List() = %v, %v, want 1 snapshot", all, err)
 	}
 	mustDo(t, b.Close())
 	mustDo(t, l.Release())
@@ -111,7 +111,7 @@ func TestAccessToADataDir(t *testing.T) {
 			use(t, dir, func() {})
 			found, err := filepath.Glob(filepath.Join(dir, c.path))
 			if err != nil || len(found) != 1 {
-				t.Fatal(found, err)
+				t.Fatalf("Glob() = %v, %v, want 1 match", found, err)
 			}
 			path := found[0]
 			mustDo(t, os.Chmod(path, c.mode))

@@ -83,7 +83,7 @@ func crashLine(t *testing.T, line string, acked uint64) uint64 {
 		return n
 	}
 	if _, err := fmt.Sscanf(line, "cut %d", &n); err != nil {
-		t.Fatal(line)
+		t.Fatalf("got line %q, want \"last N\" or \"cut N\"", line)
 	}
 	return min(acked, n)
 }

@@ -25,14 +25,14 @@ func TestDirLockKeepsOthersOut(t *testing.T) {
 	l, err := LockDir(dir)
 	mustDo(t, err)
 	if info, err := os.Stat(dir); err != nil || info.Mode().Perm() != 0o700 && runtime.GOOS != "windows" {
-		t.Fatal(info.Mode(), err)
+		t.Fatalf("got mode %v, %v, want permissions 0700", info.Mode(), err)
 	}
 	if (l.ID() == "") != (runtime.GOOS == "windows") {
 		t.Fatalf("ID %q", l.ID())
 	}
 	_, err = LockDir(dir)
 	if !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), fmt.Sprint("process ", os.Getpid())) || !strings.Contains(err.Error(), strconv.Quote(dir)) {
-		t.Fatal(err)
+		t.Fatalf("got error %v, want ErrLocked with our PID and the directory", err)
 	}
 	mustDo(t, l.Release())
 	again, err := LockDir(dir)
@@ -62,10 +62,10 @@ func TestDirLockDiesWithItsProcess(t *testing.T) {
 	mustDo(t, child.Start())
 	line := make([]byte, len("locked"))
 	if _, err := out.Read(line); err != nil || string(line) != "locked" {
-		t.Fatalf("%q, %v", line, err)
+		t.Fatalf("got %q, %v from the child, want \"locked\"", line, err)
 	}
 	if _, err := LockDir(dir); !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), fmt.Sprint("process ", child.Process.Pid)) {
-		t.Error(err)
+		t.Errorf("got error %v, want ErrLocked with the child's PID", err)
 	}
 	mustDo(t, child.Process.Kill())
 	child.Wait()
@@ -107,7 +107,7 @@ func TestForeignDirectories(t *testing.T) {
 				return
 			}
 			if err == nil || !strings.Contains(err.Error(), strconv.Quote(dir)) || !strings.Contains(err.Error(), "empty directory") {
-				t.Fatal(err)
+				t.Fatalf("got error %v, want one that names the directory and suggests an empty one", err)
 			}
 			if left, _ := os.ReadDir(dir); len(left) != len(c.files) {
 				t.Fatalf("%v were left in a foreign directory", left)
@@ -121,7 +121,7 @@ func TestUnusableDirectories(t *testing.T) {
 	mustDo(t, os.WriteFile(file, nil, 0o600))
 	for _, dir := range []string{file, filepath.Join(file, "below")} {
 		if _, err := LockDir(dir); err == nil || !strings.Contains(err.Error(), strconv.Quote(dir)) {
-			t.Fatal(err)
+			t.Fatalf("got error %v, want one that names the directory", err)
 		}
 	}
 }
@@ -136,14 +136,14 @@ func TestUnwritableDirectory(t *testing.T) {
 	}
 	if err == nil || !strings.Contains(err.Error(), strconv.Quote(dir)) || !strings.Contains(err.Error(), "can't be written") ||
 		!strings.Contains(err.Error(), "another directory") || !errors.Is(err, os.ErrPermission) {
-		t.Fatal(err)
+		t.Fatalf("got error %v, want ErrPermission that names the unwritable directory and suggests another", err)
 	}
 }
 
 func TestIdentity(t *testing.T) {
 	dir := t.TempDir()
 	if _, ok, err := LoadIdentity(dir); ok || err != nil {
-		t.Fatal(ok, err)
+		t.Fatalf("LoadIdentity() = _, %v, %v, want false, nil", ok, err)
 	}
 	id := Identity{
 		Server: wire.NewUUID(), Group: "shop", Name: "web-1", Cluster: wire.NewUUID(),
@@ -152,20 +152,20 @@ func TestIdentity(t *testing.T) {
 	mustDo(t, SaveIdentity(dir, id))
 	got, ok, err := LoadIdentity(dir)
 	if !ok || err != nil || fmt.Sprint(got) != fmt.Sprint(id) {
-		t.Fatalf("%+v, %v, %v", got, ok, err)
+		t.Fatalf("LoadIdentity() = %+v, %v, %v, want %+v, true, nil", got, ok, err, id)
 	}
 	if info, err := os.Stat(filepath.Join(dir, identityFile)); err != nil || info.Mode().Perm() != 0o600 && runtime.GOOS != "windows" {
-		t.Fatal(info.Mode(), err)
+		t.Fatalf("got mode %v, %v, want permissions 0600", info.Mode(), err)
 	}
 	mustDo(t, got.CheckGroup(dir, "shop"))
 	if err := got.CheckGroup(dir, "bank"); err == nil || !strings.Contains(err.Error(), strconv.Quote(dir)) || !strings.Contains(err.Error(), "shop") {
-		t.Fatal(err)
+		t.Fatalf("CheckGroup() = %v, want an error that names the directory and its group", err)
 	}
 	mustDo(t, got.CheckName(dir, "web-1"))
 	mustDo(t, Identity{}.CheckName(dir, "web-1"))
 	if err := got.CheckName(dir, "web-2"); err == nil || !strings.Contains(err.Error(), strconv.Quote(dir)) || !strings.Contains(err.Error(), `"web-1"`) ||
 		!strings.Contains(err.Error(), `"web-2"`) || !strings.Contains(err.Error(), "empty directory") {
-		t.Fatal(err)
+		t.Fatalf("CheckName() = %v, want an error with the directory, both names and advice to use an empty directory", err)
 	}
 	// Only the latest ended clusters and at most maxPeers peers are saved.
 	for i := range 3000 {
@@ -175,7 +175,7 @@ func TestIdentity(t *testing.T) {
 	mustDo(t, SaveIdentity(dir, id))
 	got, _, err = LoadIdentity(dir)
 	if err != nil || len(got.EndedClusters) != MaxEndedClusters || got.EndedClusters[MaxEndedClusters-1] != id.EndedClusters[len(id.EndedClusters)-1] || len(got.Peers) != maxPeers {
-		t.Fatal(len(got.EndedClusters), len(got.Peers), err)
+		t.Fatalf("got %d ended clusters, %d peers, error %v, want the latest %d clusters and %d peers", len(got.EndedClusters), len(got.Peers), err, MaxEndedClusters, maxPeers)
 	}
 	for _, bad := range []Identity{{Group: "g"}, {Server: id.Server, Group: strings.Repeat("g", 65)}, {Server: id.Server, Name: strings.Repeat("n", 129)}} {
 		if err := SaveIdentity(dir, bad); err == nil {
@@ -195,7 +195,7 @@ func TestDamagedIdentity(t *testing.T) {
 		mustDo(t, os.WriteFile(path, p, 0o600))
 		_, ok, err := LoadIdentity(dir)
 		if ok || err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), strconv.Quote(dir)) {
-			t.Fatal(ok, err)
+			t.Fatalf("LoadIdentity() = _, %v, %v, want false and an error with the directory and %q", ok, err, want)
 		}
 		if err := SaveIdentity(dir, Identity{Server: wire.NewUUID()}); err == nil {
 			t.Fatal("a damaged identity was overwritten")
@@ -251,7 +251,7 @@ func TestAbandon(t *testing.T) {
 	mustDo(t, SaveIdentity(dir, Identity{Server: wire.NewUUID(), Group: "g"}))
 	mustDo(t, l.Abandon())
 	if _, ok, err := LoadIdentity(dir); !ok || err != nil {
-		t.Fatal(ok, err)
+		t.Fatalf("LoadIdentity() = _, %v, %v, want true, nil", ok, err)
 	}
 	l, err = LockDir(dir) // Abandon released the lock
 	mustDo(t, err)

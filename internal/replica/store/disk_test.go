@@ -98,7 +98,7 @@ func TestStoreKeepsAContiguousLog(t *testing.T) {
 		step := func(what string, err error, first, last uint64) {
 			t.Helper()
 			if err != nil {
-				t.Fatalf("%s: %v", what, err)
+				t.Fatalf("%s: got error %v, want nil", what, err)
 			}
 			wantLog(t, s, first, last, 1)
 			s = reopen()
@@ -152,13 +152,13 @@ func TestStableStore(t *testing.T) {
 		mustDo(t, s.SetUint64([]byte("n"), 1<<63+7))
 		s = reopen()
 		if v, err := s.Get([]byte("a")); err != nil || string(v) != "x" {
-			t.Fatalf("a: %q, %v", v, err)
+			t.Fatalf("Get(a) = %q, %v, want \"x\", nil", v, err)
 		}
 		if v, err := s.Get([]byte("empty")); err != nil || len(v) != 0 {
 			t.Fatalf("empty: %q, %v", v, err)
 		}
 		if v, err := s.GetUint64([]byte("n")); err != nil || v != 1<<63+7 {
-			t.Fatalf("n: %d, %v", v, err)
+			t.Fatalf("GetUint64(n) = %d, %v, want 1<<63+7, nil", v, err)
 		}
 		if has, err := raft.HasExistingState(s, s, MemorySnapshots()); err != nil || has {
 			t.Fatalf("existing state: %v, %v", has, err)
@@ -186,7 +186,7 @@ func TestFileModes(t *testing.T) {
 	openTest(t, dir)
 	info, err := os.Stat(filepath.Join(dir, logFile))
 	if err != nil || info.Mode().Perm() != 0o600 && runtime.GOOS != "windows" {
-		t.Fatalf("%v, %v", info.Mode(), err)
+		t.Fatalf("got mode %v, %v, want permissions 0600", info.Mode(), err)
 	}
 }
 
@@ -195,7 +195,7 @@ func TestOpenTwiceIsLocked(t *testing.T) {
 	openTest(t, dir)
 	virtualtime.Test(t, func(t *testing.T) { // OpenDisk waits for lockTimeout
 		if _, err := OpenDisk(dir); !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), strconv.Quote(dir)) {
-			t.Fatal(err)
+			t.Fatalf("got error %v, want ErrLocked with the directory", err)
 		}
 	})
 }
@@ -212,7 +212,7 @@ func TestLogAndIdentityBelongTogether(t *testing.T) {
 		t.Helper()
 		_, err := OpenDisk(dir)
 		if err == nil || !strings.Contains(err.Error(), text) || !strings.Contains(err.Error(), moveAway) || !strings.Contains(err.Error(), strconv.Quote(dir)) {
-			t.Fatal(err)
+			t.Fatalf("got error %v, want one with the directory, %q and %q", err, text, moveAway)
 		}
 	}
 	t.Run("they do", func(t *testing.T) { openTest(t, setUp(t)) })

@@ -39,10 +39,10 @@ func TestSnapshotOnFullDiskLeavesNoFiles(t *testing.T) {
 		}
 	}
 	if _, err := sink.Write(make([]byte, 1<<20)); !errors.Is(err, unix.ENOSPC) {
-		t.Fatal(err)
+		t.Fatalf("got error %v, want ENOSPC", err)
 	}
 	if err := sink.Cancel(); !errors.Is(err, unix.ENOSPC) {
-		t.Error(err)
+		t.Errorf("got error %v, want ENOSPC", err)
 	}
 	if left, err := os.ReadDir(filepath.Join(dir, snapshotsDir)); err != nil || len(left) > 0 {
 		t.Errorf("left: %v, %v", left, err)
@@ -61,12 +61,12 @@ func TestFailedSnapshotsLeaveNoFiles(t *testing.T) {
 		t.Helper()
 		left, err := os.ReadDir(filepath.Join(dir, snapshotsDir))
 		if err != nil || len(left) != len(want) {
-			t.Errorf("%s: %v, %v", when, left, err)
+			t.Errorf("%s: got files %v, %v, want %d files", when, left, err, len(want))
 			return
 		}
 		for i, sink := range want {
 			if left[i].Name() != sink.ID()+unfinished {
-				t.Errorf("%s: %v", when, left)
+				t.Errorf("%s: got files %v, want %q at index %d", when, left, sink.ID()+unfinished, i)
 			}
 		}
 	}
@@ -137,11 +137,11 @@ func TestFailedWriteIsTheLast(t *testing.T) {
 			fillFile(t, int(b.file.(*syncedFile).Fd()))
 			first := write(b)
 			if first == nil || !strings.Contains(first.Error(), b.path) {
-				t.Fatal(first)
+				t.Fatalf("got error %v, want one that names the log file", first)
 			}
 			for range 2 {
 				if err := write(b); err == nil || !strings.Contains(err.Error(), "after an earlier failure") {
-					t.Fatal(err)
+					t.Fatalf("got error %v, want one that refers to the earlier failure", err)
 				}
 			}
 			mustDo(t, b.Close())
@@ -162,7 +162,7 @@ func TestUnreadablePages(t *testing.T) {
 			b := openTest(t, dir)
 			mustDo(t, os.Truncate(b.path, size))
 			if err := b.GetLog(400, new(raft.Log)); err == nil || !strings.Contains(err.Error(), logFile) {
-				t.Fatal(err)
+				t.Fatalf("got error %v, want one that names the log file", err)
 			}
 			b.Close()
 			if now := openFiles(t); now != before {
@@ -210,6 +210,6 @@ func TestSyncReachesTheKernel(t *testing.T) {
 	fillFile(t, int(file.Fd()))
 	file.size = 0 // the size of /dev/full
 	if err := file.Sync(); !errors.Is(err, unix.EINVAL) {
-		t.Fatal(err)
+		t.Fatalf("got error %v, want EINVAL", err)
 	}
 }

@@ -20,7 +20,7 @@ func TestTakeReform(t *testing.T) {
 		mustDo(t, os.WriteFile(path, []byte(text), 0o600))
 		names, ok, err := ConsumeReformFile(dir)
 		if tooLong := len(text) > maxReform; ok == tooLong || (err != nil) != tooLong || !slices.Equal(names, want) {
-			t.Errorf("%.20q: %q, %v, %v", text, names, ok, err)
+			t.Errorf("%.20q: got %q, %v, %v, want %q, %t and an error only if too long", text, names, ok, err, want, !tooLong)
 		}
 		if exists(path) {
 			if _, ok, _ := ConsumeReformFile(dir); ok {
@@ -48,7 +48,7 @@ func TestKeepCopy(t *testing.T) {
 	mustDo(t, Wipe(dir))
 	for _, name := range []string{logFile, snapshot} {
 		if got, err := os.ReadFile(filepath.Join(folder, name)); string(got) != name {
-			t.Errorf("%s: %q, %v", name, got, err)
+			t.Errorf("%s: got contents %q, %v, want the file's name", name, got, err)
 		}
 	}
 }
@@ -67,6 +67,6 @@ func TestKeepCopyAfterACrash(t *testing.T) {
 	}
 	mustDo(t, Wipe(dir))
 	if got, err := os.ReadFile(filepath.Join(folder, logFile)); string(got) != logFile {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("got contents %q, %v, want %q", got, err, logFile)
 	}
 }

@@ -89,7 +89,7 @@ func TestSnapshotsAreSeenWhenComplete(t *testing.T) {
 		mustDo(t, second.Close())
 		want("20 two")
 		if p, err := io.ReadAll(old); err != nil || string(p) != "one" {
-			t.Fatalf("%q, %v", p, err)
+			t.Fatalf("got old snapshot %q, %v, want \"one\"", p, err)
 		}
 		old.Close()
 		if _, _, err := s.Open("no such"); err == nil {
@@ -107,7 +107,7 @@ func TestOlderSnapshotNeverReplacesANewer(t *testing.T) {
 		write(t, own, "own")
 		mustDo(t, own.Close())
 		if got := latest(t, s); got != "20 sent" {
-			t.Fatal(got)
+			t.Fatalf("got latest snapshot %q, want \"20 sent\"", got)
 		}
 	})
 }
@@ -118,7 +118,7 @@ func TestMemorySnapshotsAreBounded(t *testing.T) {
 	sink := newSink(t, s, 1, 1)
 	write(t, sink, "0123456789")
 	if _, err := sink.Write([]byte("x")); err == nil || !strings.Contains(err.Error(), "DataDir") {
-		t.Fatal(err)
+		t.Fatalf("got error %v, want one that mentions DataDir", err)
 	}
 }
 
@@ -143,7 +143,7 @@ func TestMemorySnapshotsConcurrently(t *testing.T) {
 	}
 	wg.Wait()
 	if got := latest(t, s); got != "400 400" {
-		t.Fatal(got)
+		t.Fatalf("got latest snapshot %q, want \"400 400\"", got)
 	}
 }
 
@@ -173,7 +173,7 @@ func TestLogMustContinueTheSnapshot(t *testing.T) {
 			if c.want == "" {
 				mustDo(t, err)
 			} else if err == nil || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), moveAway) {
-				t.Fatal(err)
+				t.Fatalf("got error %v, want one containing %q and %q", err, c.want, moveAway)
 			}
 		})
 	}

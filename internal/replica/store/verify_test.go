@@ -128,7 +128,7 @@ func TestDamagedFiles(t *testing.T) {
 			mustDo(t, os.WriteFile(path, content, 0o600))
 			_, err := OpenDisk(dir)
 			if err == nil || !strings.Contains(err.Error(), "corrupt") || !strings.Contains(err.Error(), moveAway) || !strings.Contains(err.Error(), strconv.Quote(dir)) {
-				t.Fatal(err)
+				t.Fatalf("got error %v, want a corruption error with the directory and %q", err, moveAway)
 			}
 			if after, err := os.ReadFile(path); err != nil || !bytes.Equal(after, content) {
 				t.Fatal("the damaged file was changed")
@@ -184,7 +184,7 @@ func TestLogOfANewerVersion(t *testing.T) {
 	copy(file, withChecksum(file[:simdisk.SectorSize-sumSize]))
 	mustDo(t, os.WriteFile(filepath.Join(dir, logFile), file, fileMode))
 	if _, err := OpenDisk(dir); err == nil || !strings.Contains(err.Error(), "upgrade this process") {
-		t.Fatal(err)
+		t.Fatalf("got error %v, want one that advises upgrading", err)
 	}
 }
 
@@ -194,7 +194,7 @@ func TestIncompleteFileIsRecreated(t *testing.T) {
 	mustDo(t, os.WriteFile(filepath.Join(dir, logFile+newSuffix), []byte("half"), 0o600))
 	openTest(t, dir)
 	if _, err := os.Stat(filepath.Join(dir, logFile+newSuffix)); !errors.Is(err, os.ErrNotExist) {
-		t.Fatal(err)
+		t.Fatalf("got error %v, want ErrNotExist", err)
 	}
 }
 
@@ -208,7 +208,7 @@ func TestClosedLogWithoutItsLastRecordIsRefused(t *testing.T) {
 	clear(file[lastByte(file)/simdisk.SectorSize*simdisk.SectorSize:])
 	mustDo(t, os.WriteFile(d.path, file, fileMode))
 	if _, err := OpenDisk(dir); err == nil || !strings.Contains(err.Error(), moveAway) {
-		t.Fatal(err)
+		t.Fatalf("got error %v, want one containing %q", err, moveAway)
 	}
 }
 

@@ -105,7 +105,7 @@ func (m *member) stop(t *testing.T) {
 	t.Helper()
 	if m.raft != nil {
 		if err := m.raft.Shutdown().Error(); err != nil {
-			t.Errorf("%s: %v", m.ip, err)
+			t.Errorf("%s: Shutdown() = %v, want nil", m.ip, err)
 		}
 		m.trans.Close()
 	}

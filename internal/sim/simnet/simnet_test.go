@@ -105,7 +105,7 @@ func TestStreamTakesItsTime(t *testing.T) {
 		took(t, "dialing", begin, 20*time.Millisecond)
 		if near.RemoteAddr().String() != l.Addr().String() || far.RemoteAddr().String() != near.LocalAddr().String() ||
 			!strings.HasPrefix(near.LocalAddr().String(), ipA+":") || far.LocalAddr().(*net.TCPAddr).Port == 0 {
-			t.Errorf("%v -> %v, %v <- %v", near.LocalAddr(), near.RemoteAddr(), far.LocalAddr(), far.RemoteAddr())
+			t.Errorf("got %v -> %v, %v <- %v, want both ends to show a connection from %v to %v with a nonzero port", near.LocalAddr(), near.RemoteAddr(), far.LocalAddr(), far.RemoteAddr(), ipA, l.Addr())
 		}
 		begin = time.Now()
 		wrote(t, near, "hello")
@@ -318,16 +318,16 @@ func TestListen(t *testing.T) {
 		for _, bind := range []string{":7950", "0.0.0.0:7951", ipA + ":7952", "[::]:7953"} {
 			l, p, err := h.Listen(bind)
 			if err != nil {
-				t.Errorf("%s: %v", bind, err)
+				t.Errorf("%s: got error %v, want nil", bind, err)
 				continue
 			}
 			if l.Addr().String() != p.LocalAddr().String() || !strings.HasPrefix(l.Addr().String(), ipA+":795") {
-				t.Errorf("%s: %v, %v", bind, l.Addr(), p.LocalAddr())
+				t.Errorf("%s: got TCP %v and UDP %v, want the same address, %v:795x", bind, l.Addr(), p.LocalAddr(), ipA)
 			}
 		}
 		for bind, want := range map[string]error{":7950": syscall.EADDRINUSE, ipB + ":0": syscall.EADDRNOTAVAIL} {
 			if _, _, err := h.Listen(bind); !errors.Is(err, want) {
-				t.Errorf("%s: %v", bind, err)
+				t.Errorf("Listen(%q): got error %v, want %v", bind, err, want)
 			}
 		}
 		for _, bind := range []string{"nonsense", ":70000", ":x"} {

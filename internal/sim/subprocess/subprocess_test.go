@@ -115,7 +115,7 @@ func TestPipeRejectsInvalidLines(t *testing.T) {
 	for _, in := range []string{"panic: oh\n", "1 2\n", strings.Repeat(" ", maxLine) + "1\n"} {
 		n, err := NewPipe[int, int](strings.NewReader(in), io.Discard).Receive()
 		if err == nil || errors.Is(err, io.EOF) {
-			t.Errorf("%.20q: %v, %v", in, n, err)
+			t.Errorf("%.20q: Receive() = %v, %v, want an error other than EOF", in, n, err)
 		}
 	}
 }
@@ -123,7 +123,7 @@ func TestPipeRejectsInvalidLines(t *testing.T) {
 func TestFreeAddrs(t *testing.T) {
 	addrs, err := FreeAddrs(20, 32_600, 32_700)
 	if slices.Sort(addrs); err != nil || len(slices.Compact(addrs)) != 20 {
-		t.Errorf("%q, %v", addrs, err)
+		t.Errorf("FreeAddrs() = %q, %v, want 20 distinct addresses", addrs, err)
 	}
 	udp, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {

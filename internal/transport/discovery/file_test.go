@@ -82,7 +82,7 @@ func TestReadFileIsBounded(t *testing.T) {
 	text += strings.Repeat("l", MaxFile-len(text)) + "\nc:3\n" // the bound lies within this line
 	got, err = ReadPeersFile(write(t, text))
 	if !slices.Equal(got, []string{"a:1", "b:2"}) || err == nil || !strings.Contains(err.Error(), "more than 1048576 bytes") {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("ReadPeersFile() = %q, %v, want a:1, b:2 and an error about the size limit", got, err)
 	}
 	text = strings.TrimSuffix(text[:MaxFile], "l") + "\n"
 	text = strings.Replace(text, "last-", "#last", 1)
@@ -98,7 +98,7 @@ func FuzzParse(f *testing.F) {
 		peers, fault := parsePeersFile(text)
 		for _, p := range peers {
 			if err := CheckPeer(p); err != nil {
-				t.Errorf("%q: %v", p, err)
+				t.Errorf("CheckPeer(%q) = %v, want nil", p, err)
 			}
 		}
 		if len(peers) > MaxPeers || fault != nil && len(fault.Error()) > 16<<10 {

@@ -13,7 +13,7 @@ func TestCheck(t *testing.T) {
 		"_a._b." + strings.Repeat("x", 63), "_x._tcp" + strings.Repeat(".xxxxxxxx", 27) + ".xx.",
 	} {
 		if err := CheckPeer(peer); err != nil {
-			t.Errorf("%q: %v", peer, err)
+			t.Errorf("CheckPeer(%q) = %v, want nil", peer, err)
 		}
 	}
 	const neither = "neither host:port"

@@ -182,6 +182,6 @@ func TestDiscoverMayReturnLists(t *testing.T) {
 	discover := func(context.Context) ([]string, error) { return []string{"10.0.0.1:1, 10.0.0.2:1\n", ""}, nil }
 	l, err := Seeds(t.Context(), nil, nil, discover, nil)(t.Context())
 	if err != nil || !slices.Equal(l.Addrs, []string{"10.0.0.1:1", "10.0.0.2:1"}) {
-		t.Errorf("%q, %v", l.Addrs, err)
+		t.Errorf("got addresses %q, %v, want 10.0.0.1:1 and 10.0.0.2:1", l.Addrs, err)
 	}
 }

@@ -34,6 +34,6 @@ func TestSilentConnectionsStayInTheKernel(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n, err := c.Read(got); err != nil || string(got[:n]) != "hello" {
-		t.Errorf("%q, %v", got[:n], err)
+		t.Errorf("got %q, %v, want \"hello\", nil", got[:n], err)
 	}
 }

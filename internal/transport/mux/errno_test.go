@@ -26,7 +26,7 @@ func TestErrorsMeanTheSameOnEachSystem(t *testing.T) {
 			err := fmt.Errorf("wrapped: %w", &net.OpError{Err: os.NewSyscallError("call", cause)})
 			for name, other := range meanings {
 				if got := other.matches(err); got != (name == want) {
-					t.Errorf("%s(%v) = %t", name, err, got)
+					t.Errorf("%s(%v) = %t, want %t", name, err, got, name == want)
 				}
 			}
 		}

@@ -478,7 +478,7 @@ func TestMalformedFramesBreakTheConnection(t *testing.T) {
 		b.Write(p)
 		<-x.Done()
 		if err := x.Err(); !errors.Is(err, wire.ErrMalformed) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got error %v, want ErrMalformed", name, err)
 		}
 		x.Close()
 		b.Close()

@@ -70,7 +70,7 @@ func TestBadFrames(t *testing.T) {
 		"ping with a body":           {0, 0, 0, 2, framePing, 1},
 	} {
 		if _, err := newFrameReader(bytes.NewReader(p)).next(); !errors.Is(err, wire.ErrMalformed) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got error %v, want ErrMalformed", name, err)
 		}
 	}
 	for n := 1; n < 20; n++ {

@@ -34,7 +34,7 @@ func spliced(t testing.TB, nearH, farH Handler) (near, middle, onward, far *Conn
 	far = New(d, farH, nil)
 	t.Cleanup(func() { far.Close() })
 	if got, err := near.Call(t.Context(), 0, nil); err != nil || string(got) != "joined" {
-		t.Fatalf("%q, %v", got, err)
+		t.Fatalf("Call() = %q, %v, want \"joined\", nil", got, err)
 	}
 	onward = <-s.joined
 	t.Cleanup(func() { onward.Close() })

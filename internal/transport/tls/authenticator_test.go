@@ -77,7 +77,7 @@ func TestOrdinaryClientsAreRejectedAtOnce(t *testing.T) {
 		}()
 		_, err := creds.Accept(ours, Subject{}, func(bool) (func(), error) { t.Error("begun"); return func() {}, nil })
 		if err == nil || !strings.Contains(err.Error(), "not a distlock process") {
-			t.Errorf("%q: %v", protos, err)
+			t.Errorf("%q: got error %v, want the client rejected as a foreign program", protos, err)
 		}
 		ours.Close()
 	}

@@ -17,6 +17,6 @@ func TestSecondClientHelloFitsTheLimit(t *testing.T) {
 	acceptor := fromSecrets(t, one)
 	acceptor.provider = onlyP256{acceptor.provider}
 	if _, _, dialed, accepted := connect(t, fromSecrets(t, one), acceptor, member("d"), member("a")); dialed != nil || accepted != nil {
-		t.Error(dialed, accepted)
+		t.Errorf("got dial error %v and accept error %v, want neither", dialed, accepted)
 	}
 }

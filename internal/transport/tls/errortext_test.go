@@ -31,7 +31,7 @@ func TestTextsOfACertificateAreShort(t *testing.T) {
 		ExtraExtensions: []pkix.Extension{{Id: asn1.ObjectIdentifier{2, 5, 29, 17}, Value: names}}}
 	der, err := x509.CreateCertificate(rand.Reader, form, form, key.Public(), key)
 	if err != nil && der == nil {
-		t.Fatal(err)
+		t.Fatalf("got error %v, want a certificate", err)
 	}
 	ca := testpki.New(t)
 	creds := fromTLS(t, &tls.Config{Certificates: []tls.Certificate{ca.Issue(t, time.Now().Add(time.Hour), both, "m")}, RootCAs: ca.Pool})

@@ -34,7 +34,7 @@ func TestAuthorityEndsItsCertificates(t *testing.T) {
 	creds := fromTLS(t, &tls.Config{Certificates: []tls.Certificate{leaf}, RootCAs: ca.Pool, Time: func() time.Time { return now }})
 	client, _, dialed, accepted := connect(t, creds, creds, Subject{}, Subject{})
 	if dialed != nil || accepted != nil {
-		t.Fatal(dialed, accepted)
+		t.Fatalf("got dial error %v and accept error %v, want neither", dialed, accepted)
 	}
 	if d, _ := client.ValidFor(); d.Round(time.Minute) != time.Hour || creds.OwnExpiry().Due != nil {
 		t.Errorf("the stream is valid for %v; %+v", d, creds.OwnExpiry())

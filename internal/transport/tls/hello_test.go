@@ -25,7 +25,7 @@ func TestRejectedHellosAreNotParsed(t *testing.T) {
 	hello := clientHello(&tls.Config{NextProtos: append(slices.Repeat([]string{"a"}, 1200), protocol)})
 	allocations := testing.AllocsPerRun(10, func() {
 		if _, err := creds.Accept(&recorder{in: hello}, self, free); !strings.Contains(err.Error(), "a different Secret") {
-			t.Error(err)
+			t.Errorf("got error %v, want a Secret mismatch", err)
 		}
 	})
 	if allocations > 30 {
@@ -43,7 +43,7 @@ func TestDialerCannotChooseACostlyCurve(t *testing.T) {
 		})}
 		_, err := creds.Accept(conn, member("a"), free)
 		if bytes.HasPrefix(conn.sent, []byte{alert}) != rejected {
-			t.Errorf("%v: %v", curve, err)
+			t.Errorf("%v: got alert = %t (error %v), want %t", curve, !rejected, err, rejected)
 		}
 	}
 }

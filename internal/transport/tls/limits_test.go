@@ -39,7 +39,7 @@ func TestClientHelloIsBoundedInBytesAndReads(t *testing.T) {
 		"small TCP segments": {segmented{&recorder{in: ordinary.sent}, 524}, false},
 	} {
 		if _, err := creds.Accept(c.conn, member("a"), free); errors.Is(err, errHandshakeTooLong) != c.rejected {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got error %v, want errHandshakeTooLong = %t", name, err, c.rejected)
 		}
 	}
 }

@@ -65,7 +65,7 @@ func TestConfigForClientOnlyRestricts(t *testing.T) {
 		dialer.RootCAs = ca.Pool
 		acceptor.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { return c.result, c.err }
 		if _, _, _, err := connect(t, fromTLS(t, dialer), fromTLS(t, acceptor), Subject{}, Subject{}); (err == nil) != c.admits {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got error %v, want success = %t", name, err, c.admits)
 		}
 	}
 }
@@ -77,7 +77,7 @@ func TestWildcardCoversTheNamesOfPods(t *testing.T) {
 		"pod-1.wiki.svc": false, "a.b.shop.svc": false, "shop.svc": false, ".shop.svc": false, "": false,
 	} {
 		if err := creds.CheckOwn(Subject{Name: name}); (err == nil) != covered {
-			t.Errorf("%q: %v", name, err)
+			t.Errorf("CheckOwn(%q) = %v, want success = %t", name, err, covered)
 		}
 	}
 }

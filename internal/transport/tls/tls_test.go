@@ -108,7 +108,7 @@ func TestProcessesConnectDuringSecretRotation(t *testing.T) {
 		for range 2 {
 			_, _, dialed, accepted := connect(t, fromSecrets(t, c.dialer...), fromSecrets(t, c.acceptor...), member("d"), member("a"))
 			if met := dialed == nil && accepted == nil; met != c.meet {
-				t.Errorf("%s: %v, %v", c.name, dialed, accepted)
+				t.Errorf("%s: got dial error %v and accept error %v, want success = %t", c.name, dialed, accepted, c.meet)
 			}
 			if !c.meet {
 				var rejected *RejectedPeerError
@@ -130,7 +130,7 @@ func TestCertificatesProveIdentity(t *testing.T) {
 	a := member("a")
 	client, server, dialed, accepted := connect(t, fromSecrets(t, one), fromSecrets(t, one), d, a)
 	if dialed != nil || accepted != nil {
-		t.Fatal(dialed, accepted)
+		t.Fatalf("got dial error %v and accept error %v, want neither", dialed, accepted)
 	}
 	if err := server.VerifySubject(d.Group, d.Name, d.Server); err != nil {
 		t.Error(err)
@@ -256,7 +256,7 @@ func TestHandshakeInputIsLimited(t *testing.T) {
 	p := make([]byte, 8)
 	for _, want := range []int{8, 2} {
 		if n, err := m.Read(p); n != want || err != nil {
-			t.Fatalf("%d, %v", n, err)
+			t.Fatalf("Read() = %d, %v, want %d, nil", n, err, want)
 		}
 	}
 	if _, err := m.Read(p); !errors.Is(err, errHandshakeTooLong) {
@@ -335,7 +335,7 @@ func TestOwnPKIWithIntermediateAuthorities(t *testing.T) {
 			chain = append(chain, cert)
 		}
 		if _, err := creds.verify(chain, true); (err == nil) != c.ok {
-			t.Errorf("%s: %v", c.name, err)
+			t.Errorf("%s: got error %v, want success = %t", c.name, err, c.ok)
 		}
 	}
 }
@@ -404,7 +404,7 @@ func TestOwnPKI(t *testing.T) {
 	m1, m2 := config(ca.Issue(t, soon, both, "m1", "alias"), ca.Pool), config(ca.Issue(t, soon, both, "m2"), ca.Pool)
 	client, server, dialed, accepted := connect(t, fromTLS(t, m1), fromTLS(t, m2), Subject{}, Subject{})
 	if dialed != nil || accepted != nil {
-		t.Fatal(dialed, accepted)
+		t.Fatalf("got dial error %v and accept error %v, want neither", dialed, accepted)
 	}
 	for _, c := range []struct {
 		conn *Conn
@@ -412,7 +412,7 @@ func TestOwnPKI(t *testing.T) {
 		is   bool
 	}{{server, "m1", true}, {server, "ALIAS", true}, {server, "m2", false}, {client, "m2", true}, {client, "m1", false}, {client, "", false}} {
 		if err := c.conn.VerifySubject("any", c.name, wire.NewUUID()); (err == nil) != c.is {
-			t.Errorf("%q: %v", c.name, err)
+			t.Errorf("VerifySubject(%q) = %v, want success = %t", c.name, err, c.is)
 		}
 	}
 	for what, bad := range map[string]*tls.Config{
@@ -458,7 +458,7 @@ func TestOwnPKIIsAskedEachTime(t *testing.T) {
 		shown = ca.Issue(t, soon, both, name)
 		client, _, dialed, accepted := connect(t, creds, creds, Subject{}, Subject{})
 		if dialed != nil || accepted != nil {
-			t.Fatal(dialed, accepted)
+			t.Fatalf("got dial error %v and accept error %v, want neither", dialed, accepted)
 		}
 		if err := client.VerifySubject("", name, wire.UUID{}); err != nil {
 			t.Error(err)

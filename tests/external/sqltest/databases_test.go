@@ -240,7 +240,7 @@ func (d database) stored(t testing.TB, db *sql.DB, g distlock.SQLGuard, key stri
 	t.Helper()
 	err := db.QueryRowContext(t.Context(), d.args("SELECT fence FROM "+g.Table+" WHERE "+d.key()+" = ?"), []byte(key)).Scan(&fence)
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {
-		t.Fatal(err)
+		t.Fatalf("got error %v, want nil or ErrNoRows", err)
 	}
 	return fence
 }

@@ -82,7 +82,7 @@ func TestRedisWritesBesideEfbe60c(t *testing.T) {
 	two := redisfence.NewScript(2, `return #KEYS + #ARGV`)
 	for key, legacy := range legacyKeys {
 		if got := released(t, c, "efbe60c-set", []string{key, legacy}, "old", 200); got != "OK" {
-			t.Fatal(got)
+			t.Fatalf("got reply %v, want OK", got)
 		}
 		must(t, c.Set(t.Context(), "fence:{first}", 50, 0).Err())
 		_, err := r.Run(t.Context(), two, 100, []string{"first", key})

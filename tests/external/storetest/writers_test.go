@@ -50,7 +50,7 @@ func writers(t *testing.T, total int, write func(context.Context, distlock.Fence
 					for s := stands.Load(); s < fence && !stands.CompareAndSwap(s, fence); s = stands.Load() {
 					}
 				case !errors.Is(err, distlock.ErrStaleFence):
-					t.Error(err)
+					t.Errorf("got error %v, want nil or ErrStaleFence", err)
 					return
 				case !stale:
 					overtook.Add(1)

@@ -56,7 +56,7 @@ func (r *reports) run(ctx context.Context, p *rollout.Pod) {
 		job = r.both(r.redsync(p), r.key, tickExpiry, job)
 	}
 	if err := p.Cluster.RunCron(ctx, "report", distlock.Every(interval), job); err != nil && !p.HasCrashed() {
-		r.t.Error(err)
+		r.t.Errorf("RunCron() = %v, want nil unless the process crashed", err)
 	}
 }
 

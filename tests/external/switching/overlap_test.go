@@ -90,7 +90,7 @@ func startAndAwait(ctx context.Context, t *testing.T, cfg distlock.Config) *dist
 			return cluster
 		}
 		if ctx.Err() != nil {
-			t.Fatal(reply.Body)
+			t.Fatalf("/startupz: got %d %q, want 200", reply.Code, reply.Body)
 		}
 	}
 }

@@ -11,7 +11,7 @@ func TestUnknownVersionsAreRefused(t *testing.T) {
 	for _, version := range []string{"go1.25.14", "go1.27.3", "devel +abcdef"} {
 		_, err := Write(Toolchain{GOVERSION: version}, t.TempDir())
 		if err == nil || !strings.Contains(err.Error(), "does not know the source of "+version+": it is not go1.26") {
-			t.Errorf("%s: %v", version, err)
+			t.Errorf("%s: got error %v, want one that names the unsupported and supported versions", version, err)
 		}
 	}
 }
@@ -62,7 +62,7 @@ func TestAnEditWithoutAPlaceFails(t *testing.T) {
 	dir := packageWith(t, original)
 	for _, e := range []edit{field{"crate", "b int"}, prologue{"open", "first()"}, redirect{"other", "roll", "seeded"}, redirectMethod{"Sum", "sum"}} {
 		if _, err := editPackage(dir, []edit{e}); err == nil || !strings.HasSuffix(err.Error(), "lacks "+e.String()) {
-			t.Errorf("%s: %v", e, err)
+			t.Errorf("%s: got error %v, want one that names the unmatched edit", e, err)
 		}
 	}
 }

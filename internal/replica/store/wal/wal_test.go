@@ -102,7 +102,7 @@ func TestOnlyTheLastRecordMayBeTorn(t *testing.T) {
 		for lost := range 6 {
 			file := newFile(written(t, twoSectors(1), twoSectors(2), twoSectors(3)))
 			if l, _, err := reopen(file); err != nil || marked && l.MarkEnd() != nil {
-				t.Fatal(err)
+				t.Fatalf("got a failure from reopen (error %v) or MarkEnd, want both to succeed", err)
 			}
 			clear(sectorAt(file.Cache, lost))
 			_, records, err := reopen(file)
