@@ -47,8 +47,8 @@ import (
 // Surrounding whitespace, newlines and one pair of quotes are trimmed from each value, and from the
 // secret file's contents. Lists are separated by commas or whitespace. Booleans are true, yes, on,
 // 1 or their opposites. Sizes are in bytes unless they have a unit: MiB and Mi mean 1024², MB and M
-// mean 1000². Units are case-insensitive, so 64m is 64 MB. Unknown DISTLOCK_ variables are logged
-// as warnings.
+// mean 1000². Booleans and units are case-insensitive, so 64m is 64 MB. Unknown DISTLOCK_ variables
+// are logged as warnings.
 //
 // If a secret in DISTLOCK_SECRETS contains a comma or space, quote every entry: "new","old,one". If
 // it is the only entry, add a trailing comma.

@@ -29,8 +29,8 @@ import (
 //
 // The next process starts job as soon as this one returns. During Leave, job has until Leave's
 // deadline, and can use context.WithoutCancel(ctx) to finish its work or acquire locks. A job that
-// has not returned two minutes after cancellation shows as failed. It keeps its lock, so no second
-// copy starts until you restart its process or force-unlock the key.
+// has not returned two minutes after cancellation shows as failed. No second copy starts while it
+// holds its lock, so restart its process or force-unlock the key.
 //
 // If the lock is lost, the next process does not wait for job. To reject late writes, pass job's
 // fencing token (see FenceFrom) to your storage. If SQLGuard.Tx or pgxfence's Tx rejects that
@@ -78,9 +78,10 @@ func (c *Cluster) RunSingleton(ctx context.Context, key string, job func(ctx con
 // interval, or the cluster loses quorum. RunCron then runs job once, for the latest missed tick, so
 // a job that must not run late should compare tick with the clock. It does not catch up on ticks
 // from before the job was first registered, which can take seconds if thousands start together. Nor
-// does it catch up after a pause, after the cluster loses its state (see PauseJob), or after 30
-// days without a RunCron call. If s has changed, ticks from before the call are skipped. If s adds
-// a fixed interval to its argument, the first tick is a multiple of that interval, as with Every.
+// does it catch up on ticks that were due while the job was paused or before the cluster lost its
+// state (see PauseJob), or after 30 days without a RunCron call. If s has changed, ticks from
+// before the call are skipped. If s adds a fixed interval to its argument, the first tick is a
+// multiple of that interval, as with Every.
 //
 // If the cluster cannot tell whether a tick ran, it skips the tick and Jobs shows an error. After a
 // takeover, this applies to every tick, retry and trigger that was running at the last Witness

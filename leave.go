@@ -65,8 +65,9 @@ func (c *Cluster) LeaveWhenDone(ctx context.Context, timeout time.Duration, befo
 // processes. Code that holds a lock can still acquire nested locks using the context from Do or
 // Lock.Context.
 //
-// Use Leave in programs that run to completion. Most others should use [Cluster.LeaveWhenDone],
-// which documents the timeline. The Cluster is stopped when Leave returns, even on error.
+// Use Leave in programs that run to completion or have their own shutdown sequence. Others should
+// use [Cluster.LeaveWhenDone], which documents the timeline. The Cluster is stopped when Leave
+// returns, even on error.
 //
 // ctx bounds the wait for locks. Shortly before its deadline, contexts from Do and Lock.Context are
 // cancelled with cause ErrLeaving. Once ctx is done, Leave releases the remaining locks and returns

@@ -114,9 +114,9 @@ type Config struct {
 	// same on all processes. The default is 3 if Peers or Discover is set and Witness is not, and 1
 	// otherwise.
 	//
-	// Leave it unset if you use a Witness, or if a DNS name or Discover lists every process. If Peers
-	// is a static list of n processes, use at least n - 1, or n if n is 2 or Voters is 1. Never set it
-	// higher than the number of processes you start.
+	// Leave it unset if you use a Witness, or if a DNS name or Discover lists every process. With no
+	// Witness and a static list of n processes in Peers, use at least n - 1, or n if n is 2 or Voters
+	// is 1. Never set it higher than the number of processes you start.
 	Expect int
 	// Voters is the number of Raft voters: 1, 3, 5 or 7. The default is 3, and all processes must use
 	// the same value. Additional processes acquire locks without voting. A cluster keeps the value it

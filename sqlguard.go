@@ -199,9 +199,9 @@ func StaleIfNone(res sql.Result, err error) error {
 // wait that long on another service. The timeout requires PostgreSQL, MariaDB 10.3 or MySQL 8.0.
 // SQLite has none, so a paused writer blocks all others.
 //
-// A pause while reading a large result times out in PostgreSQL only on version 12 or later, over
-// TCP, on Linux. A pause while sending (COPY FROM, a batch, a large argument) never does; on
-// version 17 or later, set transaction_timeout.
+// PostgreSQL times out a client that pauses while reading a large result only on version 12 or
+// later, over TCP, on Linux. It does not time out one that pauses while sending (COPY FROM, a
+// batch, a large argument); on version 17 or later, set transaction_timeout.
 //
 // Tx works behind PgBouncer, except with statement pooling. Set pgx's default_query_exec_mode=exec
 // unless PgBouncer tracks prepared statements. On MySQL and MariaDB, Tx sets session variables

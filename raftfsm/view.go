@@ -352,7 +352,7 @@ func (s *state) eachWaiter(key string, f func(*request) bool) {
 }
 
 // EachInLine calls f with a grant and its key count, if the grant still exists. If f returns true,
-// it goes on to visit each key's waiters, oldest first, until f returns false.
+// it goes on to visit each key's waiters, oldest first. Returning false skips to the next key.
 func (v *View) EachInLine(grant wire.Origin, f func(r wire.Origin, keys int) bool) {
 	g := v.s.at(indexEntry{session: grant.Session, seq: grant.Seq})
 	if g == nil || g.state != granted {

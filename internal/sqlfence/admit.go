@@ -19,7 +19,7 @@ type Tx interface {
 }
 
 // ErrNotStored means that the table does not keep the fence that Admit writes.
-var ErrNotStored = errors.New("the table did not store the fence: remove any custom triggers, and create the table with CreateTable")
+var ErrNotStored = errors.New("the table did not store the fence: remove your own triggers, and create it with CreateTable")
 
 // CheckArguments returns an error if ctx is done, or if keys or fence must not be passed to Admit.
 func CheckArguments(ctx context.Context, keys []string, fence uint64) error {

@@ -29,7 +29,7 @@ type Mutex struct {
 }
 
 // New returns a Mutex for key. Lock gives up after wait. The critical section should finish within
-// four fifths of expiry, which is also how long a crashed holder blocks the key.
+// four fifths of expiry. A crashed holder blocks the key for the full expiry.
 func New(locker distlock.Locker, key string, expiry, wait time.Duration) *Mutex {
 	return &Mutex{locker: locker, key: key, expiry: expiry, wait: wait, turn: make(chan struct{}, 1)}
 }

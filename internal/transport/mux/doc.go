@@ -14,9 +14,9 @@
 //  4. Config.Admit checks the group and the cluster, and the Mux compares the Hello with the
 //     certificate.
 //
-// Both sides log refusals that an operator can fix once a minute, and list them in RejectedPeers
-// along with the senders of rejected gossip. If only one side uses TLS, the refusal is sent in
-// plaintext.
+// If an operator can fix the cause of a refusal, both sides log it once a minute and list it in
+// RejectedPeers along with the senders of rejected gossip. If only one side uses TLS, the refusal
+// is sent in plaintext.
 //
 // Both messages state how much longer locks from the sender's cluster may be held, and
 // Config.OnHandshake receives this even if the stream is refused. Members reject calls from other
