@@ -50,10 +50,10 @@
 // Lock returns only after a quorum has committed the grant, and [Lock.Done] closes before the next
 // holder acquires the key. Each kind of deployment has [conditions] for this guarantee.
 //
-// Above all, the holder must be running. If the operating system or garbage collector pauses it,
-// its lock can expire and pass to another process, and it may still write when it resumes. Only the
-// resource can stop that write, by rejecting any fencing token ([Lock.Fence]) lower than one it has
-// already seen. [SQLGuard] does this for a database, and [RequireFence] for an HTTP service.
+// Most importantly, the holder must be running. If the operating system or garbage collector pauses
+// it, its lock can expire and pass to another process, and it may still write when it resumes. Only
+// the resource can stop that write, by rejecting any fencing token ([Lock.Fence]) lower than one it
+// has already seen. [SQLGuard] does this for a database, and [RequireFence] for an HTTP service.
 // [Cluster.CheckFence] checks a token with the cluster.
 //
 // # Leader election, cron jobs and shards

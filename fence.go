@@ -96,11 +96,11 @@ type Guard interface {
 // a token older than one it has already admitted for the same key. Its errors match ErrStaleFence,
 // ErrInvalid (missing token or key), ErrLimit (key too long) or the context's error.
 //
-// The guard has room for about 360,000 20-byte keys. After evicting a key, it rejects older tokens
-// for unknown keys with the same prefix, where a prefix ends at one of the first 16 "/" or ":"
-// separators. A single client restricted to keys such as "user:alice:…" therefore cannot lock out
-// users of other keys. A holder whose key was evicted may be rejected even though there is no newer
-// holder, and must then reacquire its lock.
+// The guard has room for about 360,000 keys of 20 bytes each. After evicting a key, it rejects
+// older tokens for unknown keys with the same prefix, where a prefix ends at one of the first 16
+// "/" or ":" separators. A single client restricted to keys such as "user:alice:…" therefore cannot
+// lock out users of other keys. A holder whose key was evicted may be rejected even though there is
+// no newer holder, and must then reacquire its lock.
 //
 // All state is lost on restart, so a stale token is admitted until a newer one arrives. If several
 // processes serve the same resource, each only knows the tokens it has seen. Use StoredGuard or

@@ -118,7 +118,7 @@ func (c *Cluster) Extend(ctx context.Context, h Handle, d time.Duration) error {
 // error matches ErrNotHeld.
 //
 // If ctx is done first, a lock that was already transferred is released. A Detached lock that was
-// not stays locked until it expires.
+// not transferred stays locked until it expires.
 func (c *Cluster) Adopt(ctx context.Context, h Handle) (_ *Lock, err error) {
 	call := c.observers.Begin(ctx)
 	defer c.observers.End(call, &err)

@@ -23,9 +23,9 @@ import (
 // RunShards for per-tenant work. Beyond 50,000 jobs of all kinds in one process, calls immediately
 // return ErrLimit.
 //
-// job runs on the caller's goroutine and should run until its context is cancelled. context.Cause
-// reports why: ErrLeaving, the cause of ctx, Lock.Err if the lock was lost, ErrStaleFence, or an
-// error saying that the job is paused.
+// The job runs on the caller's goroutine and should run until its context is cancelled.
+// context.Cause reports why: ErrLeaving, the cause of ctx, Lock.Err if the lock was lost,
+// ErrStaleFence, or an error saying that the job is paused.
 //
 // The next process starts job as soon as this one returns. During Leave, job has until Leave's
 // deadline, and can use context.WithoutCancel(ctx) to finish its work or acquire locks. A job that
@@ -46,9 +46,9 @@ import (
 // A panic in job propagates to the caller. The key stays locked for ten seconds or, if the process
 // crashes, until its session expires. If a session is lost during a run, the next process waits one
 // second. If further runs die within a minute of starting, it waits 4, 16 and then 60 seconds, so
-// that a faulty job cannot crash every process at once. With a Witness, this backoff survives
-// takeovers. It only begins with a crash that the cluster survives, which in memory needs three
-// voters.
+// that a faulty job cannot crash every process simultaneously. With a Witness, this backoff
+// survives takeovers. It only begins with a crash that the cluster survives, which requires three
+// voters for an in-memory cluster.
 //
 // Options other than Value, Caller and Cooldown return ErrInvalid.
 func (c *Cluster) RunSingleton(ctx context.Context, key string, job func(ctx context.Context) error, opts ...LockOption) error {
@@ -61,17 +61,17 @@ func (c *Cluster) RunSingleton(ctx context.Context, key string, job func(ctx con
 
 // RunCron runs job in one process each time s is due. All processes call it with the same key and
 // schedule, and take turns. Blocking, errors, panics and options are as in RunSingleton. RunCron
-// also returns nil when s has no next time, unless s is Manual. key is locked only during a run, so
-// Do on the same key never overlaps one. If the process that is next in turn crashes while idle, a
-// tick can be delayed by SessionTTL.
+// also returns nil when s has no next time, unless s is Manual. The key is locked only during a
+// run, so Do on the same key never overlaps one. If the process that is next in turn crashes while
+// idle, a tick can be delayed by SessionTTL.
 //
 // Call RunCron once per key, and use AnyOf to combine schedules. If the schedules differ, for
 // example because of time.Local, ticks can run twice or not at all. The log and the dashboard name
 // the processes that disagree.
 //
-// tick is the scheduled time of the run, in UTC. However short job is, a finished tick does not run
-// again, provided that clock skew is under ten minutes and the cluster keeps its state. An
-// interrupted tick can, so make job idempotent. Runs overlap only if a lock is lost; see
+// tick is the scheduled time of the run, in UTC. No matter how quickly job returns, a finished tick
+// does not run again, provided that clock skew is under ten minutes and the cluster keeps its
+// state. An interrupted tick can, so make job idempotent. Runs overlap only if a lock is lost; see
 // RunSingleton.
 //
 // Ticks are missed if a run takes too long, a process crashes, a clock lags by more than the
@@ -85,16 +85,16 @@ func (c *Cluster) RunSingleton(ctx context.Context, key string, job func(ctx con
 //
 // If the cluster cannot tell whether a tick ran, it skips the tick and Jobs shows an error. After a
 // takeover, this applies to every tick, retry and trigger that was running at the last Witness
-// heartbeat or has come due since. It requires less clock skew than the duration of the takeover,
-// which is at least SessionTTL.
+// heartbeat or has come due since. This requires clock skew to be less than the duration of the
+// takeover, which is at least SessionTTL.
 //
-// job is cancelled as in RunSingleton. If a shutdown or ctx interrupts it, and it returns an error
-// while still holding its lock, the newest process immediately reruns the tick. A rolling update
-// therefore restarts a run at most twice. Otherwise the tick is finished. Errors, including a
-// rejected fencing token, are logged and shown by Jobs, and retried only with RetryAfter. A run
-// that crashed is not repeated, because job may have caused the crash. job should therefore process
-// everything since its last success. If a run hangs, force-unlock key so that other processes can
-// run later ticks.
+// The job is cancelled as in RunSingleton. If a shutdown or ctx interrupts it, and it returns an
+// error while still holding its lock, the newest process immediately reruns the tick. A rolling
+// update therefore restarts a run at most twice. Otherwise the tick is finished. Errors, including
+// a rejected fencing token, are logged and shown by Jobs, and retried only with RetryAfter. A run
+// that crashed is not repeated, because the job may have caused the crash. Each run should
+// therefore process everything since the last success. If a run hangs, force-unlock key so that
+// other processes can run later ticks.
 func (c *Cluster) RunCron(ctx context.Context, key string, s Schedule, job func(ctx context.Context, tick time.Time) error, opts ...LockOption) error {
 	request, err := c.jobRequest(checkSchedule(s), key, jobs.MarkerSuffix, job != nil, opts)
 	if err != nil {
@@ -104,8 +104,8 @@ func (c *Cluster) RunCron(ctx context.Context, key string, s Schedule, job func(
 }
 
 // RetryAfter wraps a cron job's error so that the same tick is retried after d, in any process,
-// unless a later tick comes due first. The run counts as failed. errors.Is and errors.As see err,
-// and the job may wrap the result further. If err is nil, RetryAfter returns nil.
+// unless a later tick comes due first. The run counts as failed. The result unwraps to err, and the
+// job may wrap it further. If err is nil, RetryAfter returns nil.
 //
 // The minimum delay is 100 ms. Retries are unlimited, so a job without later ticks should compare
 // tick with the clock and eventually give up. A retry that comes due while the job is paused is
@@ -133,10 +133,10 @@ func RetryAfter(d time.Duration, err error) error {
 // shards move when the session expires. A new process gets its share after about a second. Other
 // shards move only to balance the total.
 //
-// job is cancelled as in RunSingleton, or with ErrMoved when its shard moves. If it returns early,
-// it restarts in the same process with RunSingleton's backoff, so an unhealthy process should
-// cancel ctx. Each job has its own goroutine, so a panic crashes the program. If a shard's lock is
-// lost, its next run does not wait for the old one, even in the same process.
+// The job is cancelled as in RunSingleton, or with ErrMoved when its shard moves. If it returns
+// early, it restarts in the same process with RunSingleton's backoff, so an unhealthy process
+// should cancel ctx. Each job has its own goroutine, so a panic crashes the program. If a shard's
+// lock is lost, its next run does not wait for the old one, even in the same process.
 //
 // Shard 7 of "orders" holds the lock "orders/7", so Holders tells you where it runs. n is at most
 // 1024 and must be the same everywhere. A process with a new n waits until those with the old n

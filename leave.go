@@ -61,7 +61,7 @@ func (c *Cluster) LeaveWhenDone(ctx context.Context, timeout time.Duration, befo
 
 // Leave gracefully shuts down the Cluster. It cancels RunSingleton, RunCron and RunShards jobs,
 // rejects new locks with ErrLeaving, waits for held locks (except Detached ones) to be released or
-// expire, and leaves the cluster. Meanwhile, it hands off its vote and leadership to the remaining
+// expire, and leaves the cluster. Meanwhile, it hands over its vote and leadership to the remaining
 // processes. Code that holds a lock can still acquire nested locks using the context from Do or
 // Lock.Context.
 //

@@ -85,9 +85,9 @@ func TTL(d time.Duration) LockOption {
 // partitioned or exits. Use it for work that cannot notice a lost lock, or for a lock that must
 // outlive its process. The lock can still be unlocked early, or released or adopted through its
 // Handle. A process that dies while waiting leaves no lock behind, but one that dies just before
-// Lock returns may leave the key locked for d. d must be positive and at most 30 days.
+// Lock returns may leave the key locked for d. The duration must be positive and at most 30 days.
 //
-// Lock.Done closes after four fifths of d, which counts as expiry (see TTL), or when the process
+// Lock.Done closes after 80% of d, which counts as expiry (see TTL), or when the process
 // loses its session. In both cases the key stays locked; Unlock still releases it, but returns an
 // error matching ErrNotHeld. When memory is low, detached locks fail with ErrLimit before others do
 // (see Config.MaxState). A cluster without DataDir forgets them when it loses its state.

@@ -121,7 +121,7 @@ type Config struct {
 	// Voters is the number of Raft voters: 1, 3, 5 or 7. The default is 3, and all processes must use
 	// the same value. Additional processes acquire locks without voting. A cluster keeps the value it
 	// was created with, and a voter or standby with a different one logs a warning. To change it, see
-	// https://github.com/godistlock/distlock/blob/main/docs/upgrading.md#changing-the-number-of-voters.
+	// https://github.com/godistlock/distlock/blob/main/docs/upgrading.md#changing-the-number-of-voters
 	Voters int
 	// NoVote prevents this process from ever becoming a voter. It may differ between processes.
 	NoVote bool
@@ -134,10 +134,10 @@ type Config struct {
 	// stopped. It lets a cluster without a DataDir recover automatically: however many processes are
 	// lost, a new cluster grants locks after WitnessTimeout plus SessionTTL. Lock calls never use it.
 	//
-	// All processes must use the same record. One that finds its cluster using a different record
-	// stops with ErrInvalid. Processes discover each other through the record, so Expect and Peers are
-	// optional. Set Peers anyway if a DNS name lists every process; otherwise one with the wrong
-	// record may start a second cluster.
+	// All processes must use the same record. A process that finds its cluster using a different
+	// record stops with ErrInvalid. Processes discover each other through the record, so Expect and
+	// Peers are optional. Set Peers anyway if a DNS name lists every process; otherwise one with the
+	// wrong record may start a second cluster.
 	//
 	// You can add or remove a witness in a rolling update as long as you keep Peers. To switch stores,
 	// stop all processes. Never delete or restore the record while any are running. A voter that
@@ -240,8 +240,8 @@ type Config struct {
 	// while it is a voter or standby. It must be at least 1 MiB, and may differ between processes. The
 	// log and the dashboard warn when any such process reaches 80% of its limit. At 90%, new Detached
 	// locks fail with ErrLimit cluster-wide, and at 100% so do other new locks. Held locks, queued
-	// requests and jobs are unaffected. A process that runs out of room hands its role to a larger
-	// one, if there is one.
+	// requests and jobs are unaffected. A process that runs out of room hands its role over to one
+	// with more capacity, if any.
 	//
 	// The default tracks the headroom between the application's live heap and either the cgroup memory
 	// limit (the lower of memory.max and memory.high) or GOMEMLIMIT, up to about half of that limit.

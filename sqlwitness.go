@@ -64,9 +64,9 @@ type SQLWitness struct {
 	// witness fails and logs why, and the cluster stops granting locks until a connection is free.
 	// Close DB after closing the Cluster.
 	//
-	// Do not limit its open connections. The witness needs one, and opens another only while a call is
-	// overdue. A limit delays that retry by up to 30 seconds, or by minutes with lib/pq, which ignores
-	// the context while the server is unresponsive.
+	// Do not limit the pool's open connections. The witness needs one, and opens another only while a
+	// call is overdue. A limit delays that retry by up to 30 seconds, or by minutes with lib/pq, which
+	// ignores the context while the server is unresponsive.
 	DB *sql.DB
 
 	Dialect Dialect

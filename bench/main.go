@@ -1,11 +1,11 @@
-// Bench measures a cluster of three real processes on loopback. Each part prints, as Markdown,
-// figures that docs/performance.md publishes:
+// Bench measures a cluster of three real processes on loopback. Each part prints its figures for
+// docs/performance.md as Markdown:
 //
 //	go -C bench run .
 //
-// Each member is a child process that runs this program. The parent controls a member with lines of
-// JSON on standard input and output (message.go). Members talk to each other only through the
-// library (member.go). All data is in a temporary folder, which Bench removes.
+// Each member is a child process that runs this program. The parent controls a member with
+// newline-delimited JSON over stdin and stdout (message.go). Members talk to each other only
+// through the library (member.go). All data is in a temporary directory, which Bench removes.
 package main
 
 import (

@@ -88,8 +88,8 @@ func (l *Locker) Lose() {
 	l.inject("Lose", func() { l.own.conn.EndSession(l.own.sessions.Session()) })
 }
 
-// Cut simulates quorum loss, for Other as well. Calls block until their context is done and fail
-// with ErrNoQuorum. Held locks are lost with ErrSessionLost within 80% of SessionTTL.
+// Cut simulates quorum loss for both the Locker and Other. Calls block until their context is done
+// and fail with ErrNoQuorum. Held locks are lost with ErrSessionLost within 80% of SessionTTL.
 func (l *Locker) Cut() { l.inject("Cut", l.leader.Depose) }
 
 // Heal undoes Cut.

@@ -80,16 +80,16 @@ func (v *View) youngestSince(l *lock) (since int64) {
 	return since
 }
 
-// EachSummary calls f for each key that Locks would select, until f returns false. The holder and
-// waiter lists are each capped at listed, which must be positive.
+// EachSummary calls f for each key that Locks would select, until f returns false. The listed
+// argument, which must be positive, caps the length of each holder and waiter list.
 func (v *View) EachSummary(prefix, after string, listed int, f func(Summary) bool) {
 	v.eachLock(prefix, after, func(l *lock) bool { return f(v.summary(l, listed)) })
 }
 
 // Contended returns up to limit keys with waiting or abandoned requests, sorted by abandoned
-// requests (fewer than 3 count as 0) and then by waiters. It scans at most look waiters and look
-// keys, and partial reports whether the scan was cut short. Its cost is independent of the number
-// of held keys.
+// requests (fewer than 3 count as 0) and then by waiters. The look argument caps both the waiters
+// and the keys scanned, and partial reports whether the scan was cut short. The cost is independent
+// of the number of held keys.
 func (v *View) Contended(limit, look int) (keys []Summary, partial bool) {
 	// The candidates are the first keys by either count, because a lookup of every key would take too
 	// long.

@@ -44,7 +44,7 @@ type GrantInfo struct {
 	Left int64
 }
 
-// LeftAt is like Left, but also covers grants with a TTL. wall is the leader's clock in µs since
+// LeftAt is like Left, but also covers grants with a TTL, given the leader's wall clock in µs since
 // 1970. It returns 0 once the TTL has elapsed, because only the holder knows about extensions.
 func (g GrantInfo) LeftAt(wall int64) int64 {
 	if g.Detached || g.TTL == 0 {
@@ -283,8 +283,8 @@ func (v *View) Locks(prefix, after string, limit int) (all []LockInfo) {
 }
 
 // EachLock calls f for key if it is in use. If prefix is true, it visits every key with that prefix
-// in byte order, until f returns false. The holder and waiter lists are each truncated to listed,
-// which must be positive.
+// in byte order, until f returns false. The listed argument, which must be positive, caps the
+// length of each holder and waiter list.
 func (v *View) EachLock(key string, prefix bool, listed int, f func(LockInfo) bool) {
 	if prefix {
 		v.eachLock(key, "", func(l *lock) bool { return f(v.lockInfo(l, listed)) })

@@ -8,12 +8,12 @@
 // the latency of requests that arrive at a fixed rate, over delayed links. It needs root.
 //
 // The systems take turns in each round. A turn starts new servers and one load process, measures
-// them, and kills them. No other system runs meanwhile, because idle servers also use processor
-// time (playNetworkRound makes one exception). Except for Redis and PostgreSQL, the processes are
-// copies of this program.
+// them, and kills them. No other system runs meanwhile, because idle servers also use CPU time
+// (playNetworkRound makes one exception). Except for Redis and PostgreSQL, the processes are copies
+// of this program.
 //
 // The program uses only the library's public API, so that it also builds with an earlier commit
-// (see the script run). For that reason, and because Redis does not exit at the end of its input,
+// (see the run script). For that reason, and because Redis does not exit when stdin closes,
 // it does not use package subprocess.
 package main
 

@@ -2,14 +2,14 @@
 // helpers_test.go starts them.
 //
 // A test runs in virtual time (virtual_test.go), unless it is about sockets, files, signals, leaks,
-// TLS or the use of several processors. Those tests use loopback sockets in real time, and
-// leaks_test.go checks that they leave no goroutine, socket or open file behind. They must allow
-// for a busy machine, which can stall any goroutine for half a second.
+// TLS or multiple cores. Those tests use loopback sockets in real time, and leaks_test.go checks
+// that they leave no goroutine, socket or open file behind. They must allow for a busy machine,
+// which can stall any goroutine for half a second.
 //
 // A test that needs network faults belongs in tests/simulation. A test that kills or pauses real
 // processes belongs in tests/process.
 //
-// The long tier (build tag long) has the large sizes. These variables scale its tests:
+// The long tier (build tag long) runs at larger sizes. These variables scale its tests:
 //
 //	DISTLOCK_HOSTILE_INPUT  the number of hostile payloads (make flood)
 //	DISTLOCK_MEMBERS        the size of the fleet (make fleet)

@@ -1,3 +1,3 @@
-// Package kube plays rollouts and failures against the manifests of examples/kubernetes, under real
-// kubelets. The script run starts the cluster, and README.md describes it.
+// Package kube runs rollouts and injects failures against the manifests in examples/kubernetes,
+// under real kubelets. The run script starts the cluster, and README.md describes it.
 package kube

@@ -1,2 +1,2 @@
-// Package lint has the tests of the repository's own rules: imports, comments and documents.
+// Package lint enforces the repository's own rules for imports, comments and documentation.
 package lint

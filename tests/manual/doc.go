@@ -1,11 +1,11 @@
-// Package manual has the tests that keep the README and the pages true: their links resolve, their
+// Package manual checks that the README and the manual are accurate: their links resolve, their
 // Go code compiles, their first commands run, and the names and messages that they quote exist.
-// Neither pages nor doc comments tell of old releases. The tests do not pin the prose.
+// Neither pages nor doc comments may mention old releases. The tests don't check wording.
 //
-// A block of Go is a program, declarations or statements. It needs no imports of the packages in
-// knownPackages, and statements may use the names in ambient (code_test.go). Code for other
-// libraries must be a part of a file recipe_test.go or recipes_test.go below tests/external or
-// contrib/internal.
+// A Go code block can be a program, declarations or statements. It doesn't need to import the
+// packages in knownPackages, and statements may use the names in ambient (code_test.go). Code for
+// other libraries must appear in a recipe_test.go or recipes_test.go file under tests/external
+// or contrib/internal.
 //
-// Code of a page or an example that takes a lock must also run in internal/harness/scenario.
+// Any snippet or example that acquires a lock must also run in internal/harness/scenario.
 package manual

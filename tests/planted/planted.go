@@ -1,6 +1,6 @@
-// Package planted shows that the swarm and the table of pairs can fail. It has faults for the
-// library's rules, which "go run ./tests/replay planted" plants through a build overlay. A check of
-// safety or of a promised limit must find each of them. docs/contributing/testing.md is the manual.
+// Package planted shows that the swarm and the table of pairs can fail. It defines bugs that break
+// the library's rules, which "go run ./tests/replay planted" injects through a build overlay. Each
+// must be caught by a check on safety or on a guaranteed bound. See docs/contributing/testing.md.
 package planted
 
 import (

@@ -1,4 +1,4 @@
-// Replay runs simulations on a deterministic runtime, so that a seed repeats a run exactly.
+// Replay runs simulations on a deterministic runtime, so that a seed reproduces a run exactly.
 //
 //	go run ./tests/replay run     [flags] NAME   runs one simulation, and prints its output
 //	go run ./tests/replay shrink  [flags] NAME   finds the fewest faults with which a run still fails
@@ -10,7 +10,7 @@
 // times. check runs the first seed of each simulation twice, the second time with the debug log,
 // and both fingerprints must agree.
 //
-// The flag -help after a command lists its flags. docs/contributing/testing.md is the manual.
+// Pass -help after a command to list its flags. See docs/contributing/testing.md for details.
 package main
 
 import (

@@ -1,3 +1,3 @@
-// Package release has the tests that keep the modules ready to publish. See
+// Package release checks that the modules are ready to publish. See
 // docs/contributing/releasing.md.
 package release

@@ -1,4 +1,4 @@
-// Vet runs the analyzers of "go vet" without compiling anything. For another GOOS or GOARCH,
+// Vet runs the "go vet" analyzers without compiling anything. For another GOOS or GOARCH,
 // "go vet" first compiles the standard library and all dependencies, which takes minutes.
 package main
 

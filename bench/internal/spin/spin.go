@@ -1,4 +1,4 @@
-// Package spin makes a process busy, as an application does that computes in many goroutines.
+// Package spin simulates an application with many CPU-bound goroutines.
 package spin
 
 import (

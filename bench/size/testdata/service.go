@@ -1,5 +1,6 @@
 // The service uses what nearly every real one uses: HTTP in both directions, TLS, JSON and slog.
-// Each other file of this directory adds a library to it. The programs are only built, never run.
+// Each of the other files in this directory adds a library to it. The programs are only built,
+// never run.
 package main
 
 import (

@@ -1,7 +1,7 @@
 // Package clientgo tests the switch from client-go's leader election that is described in
 // docs/migrating.md. tests/manual checks that the page shows the code in this file.
 //
-// The module is not published. It is in the workspace of contrib because client-go takes minutes to
+// The module is not published. It is in the contrib workspace because client-go takes minutes to
 // compile, and here it shares that build with kubewitness.
 package clientgo
 

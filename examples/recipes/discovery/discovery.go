@@ -8,8 +8,8 @@ import (
 	"github.com/godistlock/distlock"
 )
 
-// Run runs job in one process at a time, and publishes that process's URL as the lock's value. job
-// must return when its context is cancelled.
+// Run runs job in one process at a time, and publishes that process's URL as the lock's value. The
+// job must return when its context is cancelled.
 func Run(ctx context.Context, cluster *distlock.Cluster, myURL string, job func(context.Context) error) error {
 	return cluster.RunSingleton(ctx, "mailer", job, distlock.Value([]byte(myURL)))
 }

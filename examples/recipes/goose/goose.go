@@ -26,9 +26,10 @@ type Locker struct {
 }
 
 // NewLocker returns a Locker that excludes other processes until the migrations finish or expiry
-// elapses, even if this process is paused or partitioned. A crash blocks them until the expiry.
+// elapses, even if this process is paused or partitioned. A crash blocks them until the lock
+// expires.
 //
-// Choose expiry so that your longest call to Up fits into four fifths of it. If Up takes longer, or
+// Choose expiry so that your longest call to Up finishes within 80% of it. If Up takes longer, or
 // the process loses its session, Up's error matches distlock.ErrNotHeld even though the migrations
 // were applied.
 func NewLocker(cluster *distlock.Cluster, expiry time.Duration) *Locker {

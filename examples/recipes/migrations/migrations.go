@@ -35,7 +35,7 @@ func Run(ctx context.Context, cluster *distlock.Cluster, up func(context.Context
 // The key stays locked until up returns or expiry elapses, even if this process is paused or
 // partitioned. A crash blocks the other processes until the lock expires.
 //
-// Choose expiry so that your longest migration fits into four fifths of it. If up takes longer, or
+// Choose expiry so that your longest migration finishes within 80% of it. If up takes longer, or
 // the process loses its session, the error matches distlock.ErrNotHeld even if up succeeded.
 func RunDetached(ctx context.Context, cluster *distlock.Cluster, expiry time.Duration, up func() error) error {
 	return cluster.Do(ctx, key, func(context.Context, distlock.Fence) error {

@@ -1,8 +1,8 @@
 // Package mutex adapts distlock to a plain Lock/Unlock interface, for code that has no way to learn
 // that it has lost its lock.
 //
-// Like a Redis lock, the key stays locked until Unlock or the expiry, even if the holder is paused,
-// partitioned or shut down. The exception is an in-memory cluster that loses its state. See
+// Like a Redis lock, the key stays locked until it is unlocked or expires, even if the holder is
+// paused, partitioned or shut down. The exception is an in-memory cluster that loses its state. See
 // docs/existing-service.md for the trade-offs.
 package mutex
 
@@ -29,7 +29,7 @@ type Mutex struct {
 }
 
 // New returns a Mutex for key. Lock gives up after wait. The critical section should finish within
-// four fifths of expiry. A crashed holder blocks the key for the full expiry.
+// 80% of expiry. A crashed holder blocks the key for the full expiry.
 func New(locker distlock.Locker, key string, expiry, wait time.Duration) *Mutex {
 	return &Mutex{locker: locker, key: key, expiry: expiry, wait: wait, turn: make(chan struct{}, 1)}
 }

@@ -1,4 +1,4 @@
-// Package verdict reads a dashboard's status colour and its causes, as an operator would.
+// Package verdict reads a dashboard's status color and its causes, as an operator would.
 package verdict
 
 import (

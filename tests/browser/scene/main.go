@@ -1,6 +1,6 @@
 // Scene serves the dashboard for the browser tests, at /healthy/, /stuck/ and so on. It prints its
-// address when all scenes run, and exits when its standard input closes. With the argument
-// "readme" it serves the scenes of the README instead.
+// address once all scenes are running, and exits when its standard input closes. With the argument
+// "readme" it serves the README's scenes instead.
 package main
 
 import (

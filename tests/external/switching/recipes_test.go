@@ -1,5 +1,5 @@
-// Package switching tests the way from redsync in docs/migrating.md, and the updates with overlap
-// in docs/deploying.md. tests/manual checks that the page shows the code of this file.
+// Package switching tests the migration from redsync in docs/migrating.md, and the overlapping
+// updates in docs/deploying.md. tests/manual checks that the page shows the code in this file.
 package switching
 
 import (

@@ -1,5 +1,5 @@
-// Package history has the events that the pods log, and the questions that scenarios ask of them.
-// All pods share the machine's clock, so the times of their events are comparable.
+// Package history defines the events that pods log and the queries that scenarios run on them.
+// All pods share the machine's clock, so their timestamps are comparable.
 package history
 
 import (

@@ -1,5 +1,5 @@
-// Package plan has what a scenario tells the workload of its pods. It is a package of its own so
-// that the scenarios compile without the library.
+// Package plan defines the instructions that a scenario gives its pods' workload. It is a separate
+// package so that the scenarios compile without the library.
 package plan
 
 import "time"

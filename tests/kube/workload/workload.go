@@ -1,7 +1,7 @@
 //go:build linux
 
-// Package workload uses locks in the pods, and logs what it sees. The image's main function is that
-// of contrib/kubewitness/example, in which lab/images replaces the call of LeaveWhenDone by Run.
+// Package workload uses locks in the pods, and logs what it sees. The image's main function comes
+// from contrib/kubewitness/example; lab/images replaces its LeaveWhenDone call with Run.
 package workload
 
 import (

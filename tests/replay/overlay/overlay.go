@@ -1,26 +1,27 @@
 // Package overlay derives a deterministic runtime from the installed Go toolchain, as an overlay
-// for "go build -overlay". With it, a seed decides everything inside a testing/synctest bubble.
+// for "go build -overlay". With it, a seed determines everything inside a testing/synctest bubble.
 //
-// The directory _goroot holds the files that are added to Go's packages, and edits.go lists the
+// The _goroot directory holds the files that are added to Go's packages, and edits.go lists the
 // places where Go's own code calls them. The library and its dependencies are compiled unchanged.
-// Each source of chance has its cure:
+// The overlay controls each source of nondeterminism:
 //
 //   - The bubble has its own run queue, from which the seed picks the next goroutine.
-//   - Real time preempts no goroutine. The seed does, before an operation on a mutex or a channel.
-//   - math/rand, crypto/rand, select and the timers of one instant draw from the seed.
+//   - Goroutines are never preempted by real time, only by the seed, before a mutex or channel
+//     operation.
+//   - math/rand, crypto/rand, select and simultaneous timers draw from the seed.
 //   - Maps hash with constant keys. Pointers and the channels of a select are ordered by their
 //     first use, and not by their addresses.
-//   - The garbage collector runs only while the whole bubble is blocked. It empties no sync.Pool,
-//     and clears no weak pointer.
-//   - A mutex measures the starvation of a waiter in virtual time.
-//   - Each run has a process of its own, so no earlier run has filled a cache.
+//   - The garbage collector runs only while the whole bubble is blocked. It never empties a
+//     sync.Pool or clears a weak pointer.
+//   - A mutex measures waiter starvation in virtual time.
+//   - Each run has its own process, so no earlier run has filled a cache.
 //   - The members always write debug records, and printing them draws nothing from the seed.
 //
 // The seed also chooses how often it preempts: never, or on average after 2, 8, 32 or 256
 // operations. Half of the preempted goroutines are held back for many steps, so that others get far
-// ahead. That finds a race between two sections of one mutex. Virtual time stands still meanwhile,
-// so both sides of the race must happen in one instant. Nothing preempts between two atomic
-// operations.
+// ahead. That finds races between two critical sections of the same mutex. Virtual time stands
+// still meanwhile, so both sides of a race must happen at the same instant. Nothing preempts
+// between two atomic operations.
 //
 // To move to a new release of Go, change knownVersion in edits.go, and adapt the edits and the
 // files in _goroot. Then run:

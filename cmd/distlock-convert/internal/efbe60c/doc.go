@@ -1,11 +1,11 @@
-// Package efbe60c holds, in its subdirectories, the code with which v0.0.1 read a DataDir. It has
-// the name of that release's commit.
+// Package efbe60c and its subpackages contain the code that v0.0.1 used to read a DataDir. It is
+// named after that release's commit.
 //
-// A log has requests, not their results, and today's state machine serves queues and ends sessions
-// in another order. It would give the same log other holders and fences. So the converter replays
-// the log with a copy of the state machine that wrote it.
+// A log records requests, not their results. The current state machine serves queues and closes
+// sessions in a different order, so the same log would yield different holders and fencing tokens.
+// The converter therefore replays the log with a copy of the state machine that wrote it.
 //
-// The files that are marked as generated come from the packages of the same names in that commit,
-// without the declarations that the converter does not reach. They must never change. In each
-// package, the file convert.go is the converter's own.
+// Files marked as generated are copied from the corresponding packages at that commit, minus the
+// declarations that the converter doesn't use. They must never change. Each package's convert.go
+// belongs to the converter.
 package efbe60c

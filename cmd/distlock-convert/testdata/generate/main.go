@@ -1,12 +1,12 @@
-// Command generate writes the fixtures of the converter. It must be built with v0.0.1:
+// Command generate writes the converter's fixtures. It must be built with v0.0.1:
 //
 //	git worktree add ../old efbe60c
 //	cp -r cmd/distlock-convert/testdata/generate ../old
 //	go -C ../old run ./generate "$PWD/fixtures"
 //	tar -C fixtures -cjf cmd/distlock-convert/testdata/efbe60c.tar.bz2 crashed replaced
 //
-// Each fixture has the directories of the voters a, b and c and of the process client, and the file
-// grants.json, which lists what the callers were told.
+// Each fixture contains directories for voters a, b and c and a process named client, plus
+// grants.json, which lists the results that callers received.
 package main
 
 import (

@@ -1,9 +1,9 @@
-// Fences runs one action on the fences in a store, and prints the result. It must compile with
+// Fences runs one action on a store's fencing tokens and prints the result. It must compile with
 // every release.
 //
 //	fences STORE ADDRESS SPACE {create | prune | write KEY FENCE | read KEY}
 //
-// SPACE is the name of the SQL table, or the prefix of the keys.
+// SPACE is the SQL table name or the key prefix.
 //
 //nolint:forbidigo // a standalone program
 package main

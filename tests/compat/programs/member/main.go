@@ -1,4 +1,4 @@
-// Member is a process of a cluster that the compatibility tests control over HTTP. It must compile
+// Member is a cluster member that the compatibility tests control over HTTP. It must compile
 // with every release, and may import only the standard library and package distlock.
 //
 //nolint:forbidigo // a standalone program

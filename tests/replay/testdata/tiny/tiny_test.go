@@ -1,4 +1,4 @@
-// Package tiny holds small simulations for the tests of the command replay. Some fail on purpose.
+// Package tiny holds small simulations for testing the replay command. Some fail on purpose.
 package tiny
 
 import (

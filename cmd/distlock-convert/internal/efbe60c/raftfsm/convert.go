@@ -1,5 +1,5 @@
-// Package raftfsm is the state machine of v0.0.1. It replays a log, and writes the locks
-// that outlive their processes as a snapshot for today's state machine.
+// Package raftfsm is the v0.0.1 state machine. It replays a log and writes the locks
+// that outlive their processes as a snapshot for the current state machine.
 package raftfsm
 
 import (

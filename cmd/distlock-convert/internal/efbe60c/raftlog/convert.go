@@ -1,5 +1,5 @@
-// Package raftlog reads the identity and the log in a DataDir of v0.0.1. It reads the pages
-// of the bbolt file itself, because bbolt panics on a damaged page and ignores a damaged meta page.
+// Package raftlog reads the identity and log in a v0.0.1 DataDir. It parses the bbolt pages
+// directly, because bbolt panics on a damaged page and ignores a damaged meta page.
 package raftlog
 
 import (

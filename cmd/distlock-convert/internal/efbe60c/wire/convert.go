@@ -1,2 +1,2 @@
-// Package wire decodes the operations in a log of v0.0.1.
+// Package wire decodes the operations in a v0.0.1 log.
 package wire
