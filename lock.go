@@ -112,6 +112,8 @@ func (l *Lock) Unlock(ctx context.Context) error { return l.granted().Release(ct
 // For a Detached lock, Extend blocks until the new expiry is committed or ctx is done. A call that
 // times out may still commit later and shorten the lock. Until it commits, Done uses the earlier of
 // the two expiries. Other locks use a local timer, so Extend returns immediately.
+//
+// After ErrSessionLost, a Detached lock is still locked, but only [Cluster.Extend] can renew it.
 func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
 	grant := l.granted()
 	var errs input.Errors

@@ -48,7 +48,7 @@ func TestLostSessionNamesItsOldestKeys(t *testing.T) {
 		}
 		c.Suspend(0, time.Minute)
 		synctest.Wait()
-		want := fmt.Sprintf("keys=%q", `"a", "b", "0", "1", "2", "3", "4", "5", "6", "7" and 22 more`)
+		want := fmt.Sprintf("key=%q", `"a", "b", "0", "1", "2", "3", "4", "5", "6", "7" and 22 more`)
 		if got := log.String(); !strings.Contains(got, want) {
 			t.Errorf("log = %s, want it to contain %s", got, want)
 		}
@@ -90,7 +90,7 @@ func TestOverrunIsLoggedAndCountedOnce(t *testing.T) {
 					if got := failedCalls(t, c.Member(0)); got != test.want {
 						t.Errorf("got %d failed calls, want %d", got, test.want)
 					}
-					if got := strings.Count(log.String(), `keys="\"k\""`); got != test.want {
+					if got := strings.Count(log.String(), `key="\"k\""`); got != test.want {
 						t.Errorf("got %d warnings that name the key, want %d:\n%s", got, test.want, log)
 					}
 				})

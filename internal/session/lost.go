@@ -49,7 +49,7 @@ func (m *Manager) reportOverrunLocked(g *Grant) {
 	if m.overrunLog.Due(time.Now(), g.key) {
 		m.cfg.Logger.Warn("lock expired: its holder was still working and may overlap with the next one; "+
 			"check any data written without a fencing token, and raise the TTL or Detached expiry",
-			"keys", listKeysLocked([]*Grant{g}, maxLoggedKeys), "fence", g.fence)
+			"key", listKeysLocked([]*Grant{g}, maxLoggedKeys), "fence", g.fence)
 	}
 }
 

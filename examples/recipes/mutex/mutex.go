@@ -3,7 +3,9 @@
 //
 // Like a Redis lock, the key stays locked until it is unlocked or expires, even if the holder is
 // paused, partitioned or shut down. The exception is an in-memory cluster that loses its state. See
-// docs/existing-service.md for the trade-offs.
+// [the manual] for the trade-offs.
+//
+// [the manual]: https://github.com/godistlock/distlock/blob/main/docs/existing-service.md
 package mutex
 
 import (

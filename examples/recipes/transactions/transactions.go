@@ -10,7 +10,7 @@ import (
 	"github.com/godistlock/distlock"
 )
 
-// Call guard.CreateTable once at startup, or add guard.TableSQL to your migrations.
+// Call guard.CreateTable once at startup, even if a migration creates the table.
 var guard = distlock.SQLGuard{Dialect: distlock.Postgres, Table: "public.distlock_fences"}
 
 // setTimeouts makes PostgreSQL abort the current transaction if its client hangs. Admit locks the
