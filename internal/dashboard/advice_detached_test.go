@@ -22,7 +22,7 @@ func TestTimeoutsBehindADeadDetachedHolderAreNotBlamedOnSlowWork(t *testing.T) {
 			if _, err := caller.Lock(t.Context(), "sku-42", distlock.Wait(300*time.Millisecond)); !errors.Is(err, distlock.ErrBusy) {
 				t.Fatalf("Lock() = %v, want ErrBusy", err)
 			}
-			wantAnswer(t, caller, "", "!Shorten the work")
+			wantAnswer(t, caller, "", "!Shorten the critical section")
 		}
 	})
 }
