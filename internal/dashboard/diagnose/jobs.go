@@ -96,6 +96,12 @@ func (j Job) Result() string {
 // hasOpenRun reports whether a run of j has not returned. Runs leaves out a run that hangs.
 func (j Job) hasOpenRun() bool { return j.Runs > 0 || len(j.Running) > 0 }
 
+// obeysPause reports whether j is paused, and has stopped or still has time to.
+func (j Job) obeysPause() bool {
+	hangs := j.Runs == 0 && len(j.Running) > 0
+	return j.Paused && !hangs
+}
+
 // hasRunSince reports whether a run of j is in progress, or has started after t.
 func (j Job) hasRunSince(t time.Time) bool {
 	return j.hasOpenRun() || j.Last.Process != "" && j.Last.Started.After(t)
@@ -119,7 +125,7 @@ type jobCheck struct {
 	describe  func(*Facts, Job) Finding
 }
 
-// jobChecks has the worst kind first. None applies to a paused job.
+// jobChecks has the worst kind first. None applies to a paused job, unless it hangs.
 var jobChecks = []jobCheck{
 	{JobFailing, "one job is failing", "jobs are failing", Job.IsFailing, (*Facts).failingJob},
 	{JobSchedules, "one job has conflicting schedules", "jobs have conflicting schedules", func(j Job) bool { return len(j.Schedules) > 0 }, (*Facts).schedulesDiffer},
@@ -131,7 +137,7 @@ var jobChecks = []jobCheck{
 
 // worst returns the index of the first check that applies to j, or len(jobChecks).
 func (j *Job) worst() int {
-	if i := slices.IndexFunc(jobChecks, func(c jobCheck) bool { return c.applies(*j) }); i >= 0 && !j.Paused {
+	if i := slices.IndexFunc(jobChecks, func(c jobCheck) bool { return c.applies(*j) }); i >= 0 && !j.obeysPause() {
 		return i
 	}
 	return len(jobChecks)
@@ -163,7 +169,7 @@ func (v *Facts) jobs() {
 		return
 	}
 	for _, c := range jobChecks {
-		found := slices.DeleteFunc(slices.Clone(v.Jobs), func(j Job) bool { return j.Paused || !c.applies(j) })
+		found := slices.DeleteFunc(slices.Clone(v.Jobs), func(j Job) bool { return j.obeysPause() || !c.applies(j) })
 		short := plural(len(found), c.one, Number(len(found))+" "+c.many)
 		if v.MoreJobs > 0 && len(found) > 0 && v.Jobs[len(v.Jobs)-1].Problem != "" {
 			short = "at least " + short
