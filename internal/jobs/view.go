@@ -165,7 +165,22 @@ func (x *excerpt) readAll() {
 	})
 }
 
+// endUnlockedShards ends the cancelled runs of shards that have lost their locks. That is normally
+// up to the next holder, but a paused shard has none, so its run would appear to hang.
+func (x *excerpt) endUnlockedShards() {
+	for i, e := range x.entries {
+		if e.Kind != Shards || !e.Stopping {
+			continue
+		}
+		unit, _, _ := strings.Cut(strings.TrimPrefix(e.part, statePart), "/")
+		if _, held := x.view.Grant(x.key+"/"+unit, 0); !held {
+			x.entries[i].state, _ = e.stateForNextHolder(e.written(), true)
+		}
+	}
+}
+
 func (x *excerpt) info(now time.Time) Info {
+	x.endUnlockedShards()
 	x.entries.sort()
 	return x.entries.info(x.key, now.UTC())
 }
