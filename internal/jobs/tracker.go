@@ -107,6 +107,10 @@ func (x *excerpt) track(prefix string, keys []string, now time.Time) *trackedJob
 	}
 	x.entries.sort()
 	tracked.saved = x.entries.saved(x.key, lastMarked(x.view, x.key, now), now)
+	if j := tracked.saved; j != nil {
+		// The next takeover recomputes Inherited, which would only crowd out other jobs.
+		j.From, j.Inherited = j.from(), inherited{}
+	}
 	tracked.hasState = tracked.saved != nil && tracked.saved.Paused || x.entries.latest(statePart).Kind == Cron
 	return tracked
 }
