@@ -73,7 +73,7 @@ func TestRecentJobsDisplaceNothing(t *testing.T) {
 	r.RecentJobs = []byte(`["a","` + strings.Repeat("j", MaxRecord/2) + `"]`)
 	r.OmittedJobs = 3
 	got := roundTrip(t, r)
-	if len(got.Servers) != len(r.Servers) || got.Jobs == nil || got.RecentJobs != nil || got.OmittedJobs != 5 {
+	if len(got.Servers) != len(r.Servers) || got.Jobs == nil || string(got.RecentJobs) != `["a"]` || got.OmittedJobs != 4 {
 		t.Errorf("%d servers, %d bytes of jobs, %d of recent ones, %d omitted", len(got.Servers), len(got.Jobs), len(got.RecentJobs), got.OmittedJobs)
 	}
 }

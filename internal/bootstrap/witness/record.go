@@ -151,8 +151,8 @@ func (r Record) server(id wire.UUID) (_ Server, found bool) {
 	return Server{}, false
 }
 
-// Encode returns r as JSON of at most MaxRecord bytes. If r does not fit, it leaves out RecentJobs,
-// and then servers. A missing server can make a takeover wait for W.
+// Encode returns r as JSON of at most MaxRecord bytes. If r does not fit, it shortens RecentJobs,
+// and then leaves out servers. A missing server can make a takeover wait for W.
 func (r Record) Encode() ([]byte, error) {
 	if r.Ceiling > maxCeiling {
 		return nil, fmt.Errorf("the fencing token ceiling would be %d, above the limit of %d: check the clock", r.Ceiling, uint64(maxCeiling))
@@ -182,7 +182,7 @@ func (r Record) Encode() ([]byte, error) {
 			return data, nil
 		}
 		if s.RecentJobs != nil {
-			s.RecentJobs, s.OmittedJobs = nil, s.OmittedJobs+countItems(s.RecentJobs)
+			s.dropRecentJobs(len(data) - MaxRecord)
 			continue
 		}
 		if len(s.Servers) <= 1 && s.Jobs != nil { // only another writer can have made them so large
@@ -193,13 +193,19 @@ func (r Record) Encode() ([]byte, error) {
 	}
 }
 
-// countItems returns the length of a JSON array, or 0 for any other value.
-func countItems(array json.RawMessage) int {
+// dropRecentJobs frees excess bytes from the end of RecentJobs, where the least important jobs are.
+func (s *stored) dropRecentJobs(excess int) {
 	var items []json.RawMessage
-	if json.Unmarshal(array, &items) != nil {
-		return 0
+	_ = json.Unmarshal(s.RecentJobs, &items) // anything but an array is dropped entirely
+	for len(items) > 0 && excess > 0 {
+		excess -= len(items[len(items)-1]) + len(",")
+		items = items[:len(items)-1]
+		s.OmittedJobs++
 	}
-	return len(items)
+	s.RecentJobs = nil
+	if len(items) > 0 {
+		s.RecentJobs, _ = json.Marshal(items) // they were just decoded
+	}
 }
 
 // idText returns "" for a zero ID.
