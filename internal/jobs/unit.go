@@ -127,11 +127,13 @@ type outcome struct {
 	cause  error // why the job was cancelled; nil if it was not
 	ended  error // the error of its context
 	called bool
+
+	rejected bool // a guard rejected the token, so err is a failure whatever the cause
 }
 
 // failure returns the job's error, unless that only reports the cancellation.
 func (o outcome) failure() error {
-	if o.cause == nil {
+	if o.cause == nil || o.rejected {
 		return o.err
 	}
 	if errors.Is(o.err, o.cause) || errors.Is(o.err, context.Canceled) || errors.Is(o.err, o.ended) {
@@ -188,7 +190,7 @@ func (u *unit) run(parent context.Context, l Lock, tick time.Time, job func(cont
 	err = u.call(ctx, u.lockKey, job)
 	var rejected *rejectedError
 	if errors.As(context.Cause(ctx), &rejected) { // a failure, not a request to stop
-		return outcome{err: rejected.with(err), cause: u.cause(parent), ended: parent.Err(), called: true}, nil
+		return outcome{err: rejected.with(err), cause: u.cause(parent), called: true, rejected: true}, nil
 	}
 	return outcome{err: err, cause: u.cause(ctx), ended: ctx.Err(), called: true}, nil
 }
