@@ -303,11 +303,11 @@ func (e entry) stateForNextHolder(now time.Time, alive bool) (s state, died bool
 	}
 	text := lostText
 	died = !alive && !s.Stopping
+	if now.Sub(s.Current.Started) >= steadyAfter {
+		s.Deaths = 0
+	}
 	if died {
 		s.Deaths++
-		if now.Sub(s.Current.Started) >= steadyAfter {
-			s.Deaths = 1
-		}
 		text = diedText
 		s.NotBefore = now.Add(deathPause(s.Deaths))
 	}
