@@ -210,6 +210,9 @@ func (v *Facts) failing(c *wire.Tally) {
 	if name := v.failedHolder(c, &latest); name != "" {
 		help = name + " failed while holding locks. Callers have to wait for those keys until the holder's session expires, which takes up to SessionTTL."
 	}
+	if slices.ContainsFunc(v.Reports.Hour, func(k ReportedKey) bool { return k.Holder.Detached && k.timedOutIn(c) }) {
+		help = detachedHelp
+	}
 	if n := len(v.stuckKeys()); n > 0 { // those findings have the help
 		headline += ", and " + stuckText(n)
 		help = ""
@@ -232,13 +235,17 @@ func (v *Facts) failing(c *wire.Tally) {
 	v.add(level, headline+".", f)
 }
 
+// timedOutIn reports whether any of calls gave up waiting for k.
+func (k ReportedKey) timedOutIn(calls *wire.Tally) bool {
+	return slices.ContainsFunc(calls.Keys, func(c wire.KeyCalls) bool { return c.GaveUp > 0 && bytes.Equal(c.Key, k.Key) })
+}
+
 // failedHolder returns the name of a process whose failure explains why calls gave up in the last
 // minute, or "". Calls that still give up well after its session has expired have another cause.
 func (v *Facts) failedHolder(minute, latest *wire.Tally) string {
 	for _, k := range v.Reports.Hour {
-		timedOut := slices.ContainsFunc(minute.Keys, func(c wire.KeyCalls) bool { return c.GaveUp > 0 && bytes.Equal(c.Key, k.Key) })
 		isDown := slices.ContainsFunc(v.Members, func(m Member) bool { return m.Name == k.Holder.Member && m.State != Alive })
-		if timedOut && isDown {
+		if isDown && k.timedOutIn(minute) {
 			return k.Holder.Member
 		}
 	}
@@ -256,6 +263,7 @@ const (
 	hotKeyHelp      = "A holder was slow, or calls arrived faster than holders could finish. Shorten the critical section, or split the key."
 	overtakenHelp   = "Another cluster has probably written to the same store. Look for a process with a different Group or witness, and stop it. The callers' logs show the key."
 	interruptedHelp = "Waiting used up too much of the deadline. Limit it with the Wait option, so that callers who acquire the lock have time to finish."
+	detachedHelp    = "If the holder of a detached lock has crashed, wait for the expiry or force-unlock the key. Otherwise, hold it for less time or split the key."
 )
 
 // worstOf returns the end of a sentence that names the key with the greatest measure, or "".
