@@ -46,26 +46,31 @@ func connectEtcd(ctx context.Context, addrs []string) (client, error) {
 	}, err
 }
 
-// etcdHandler has a pool of sessions, so that no request has to create a lease. One session is not
-// enough, because its mutexes do not exclude each other.
 func etcdHandler(ctx context.Context, addrs []string) (handler, error) {
+	sessions, err := etcdSessions(ctx, addrs, maxCallers)
+	return func(ctx context.Context, key string, work func()) error {
+		session := <-sessions
+		defer func() { sessions <- session }()
+		return withMutex(ctx, concurrency.NewMutex(session, key), work)
+	}, err
+}
+
+// etcdSessions returns a pool of sessions, so that no request has to create a lease. One is not
+// enough, because its mutexes do not exclude each other.
+func etcdSessions(ctx context.Context, addrs []string, n int) (chan *concurrency.Session, error) {
 	c, err := dialEtcdLeader(ctx, addrs)
 	if err != nil {
 		return nil, err
 	}
-	sessions := make(chan *concurrency.Session, maxCallers)
-	for range maxCallers {
+	sessions := make(chan *concurrency.Session, n)
+	for range n {
 		session, err := concurrency.NewSession(c)
 		if err != nil {
 			return nil, err
 		}
 		sessions <- session
 	}
-	return func(ctx context.Context, key string, work func()) error {
-		session := <-sessions
-		defer func() { sessions <- session }()
-		return withMutex(ctx, concurrency.NewMutex(session, key), work)
-	}, nil
+	return sessions, nil
 }
 
 func dialEtcdLeader(ctx context.Context, addrs []string) (*clientv3.Client, error) {

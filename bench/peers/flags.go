@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	part        = flag.String("part", "", "loopback or network (default both; the network part needs root)")
+	part        = flag.String("part", "", "loopback, network or sale (default all; network and sale need root)")
 	systemNames = flag.String("systems", "", "measure only the systems whose names match this regular `expression`")
 	rounds      = flag.Int("rounds", 4, "number of rounds")
 	warmUp      = flag.Duration("warm", 300*time.Millisecond, "duration of the load before each measurement")
@@ -22,7 +22,7 @@ var (
 	refNames    = listFlag("ref", nil, "names of other builds of the library", func(s string) (string, error) { return s, nil })
 	refBinaries = listFlag("ref-binary", nil, "this program, built with each of those libraries", exec.LookPath)
 
-	measured = flag.Duration("measure", time.Second, "loopback: duration of each measurement")
+	measured = flag.Duration("measure", time.Second, "loopback and sale: duration of each measurement")
 	busyFor  = flag.Duration("busy", 3*time.Second, "loopback: duration of the measurement of a caller in a busy process")
 	svgFile  = flag.String("svg", "bin/bench-peers.svg", "loopback: file for the picture")
 
@@ -32,6 +32,8 @@ var (
 	arriveFor     = flag.Duration("arrivals", 1500*time.Millisecond, "network: least duration of each measurement")
 	leastRequests = flag.Int("requests", requestsForP99, "network: least number of requests for each figure, in all rounds together")
 	keys          = flag.String("keys", "", "network: new for a key for each request, or hot for one key at the lowest rate (default both)")
+
+	saleRoundTrip = flag.Duration("sale-round-trip", time.Millisecond, "sale: round trip between any two hosts")
 )
 
 // maxRate bounds the goroutines that pile up in front of an overloaded system.
@@ -62,14 +64,14 @@ func checkFlags() error {
 	switch {
 	case flag.NArg() > 0:
 		return fmt.Errorf("this build does not know the argument %q: see -help", flag.Arg(0))
-	case !slices.Contains([]string{"", "loopback", "network"}, *part):
-		return fmt.Errorf("-part is %q, but must be loopback or network", *part)
+	case !slices.Contains([]string{"", "loopback", "network", "sale"}, *part):
+		return fmt.Errorf("-part is %q, but must be loopback, network or sale", *part)
 	case !slices.Contains([]string{"", "new", "hot"}, *keys):
 		return fmt.Errorf("-keys is %q, but must be new or hot", *keys)
 	case min(*rounds, *leastRequests) < 1 || min(*measured, *busyFor, *arriveFor) <= 0:
 		return errors.New("-rounds, -requests, -measure, -busy and -arrivals must be positive")
-	case min(*warmUp, slices.Min(*roundTrips)) < 0:
-		return errors.New("-warm and -round-trips must not be negative")
+	case min(*warmUp, *saleRoundTrip, slices.Min(*roundTrips)) < 0:
+		return errors.New("-warm, -round-trips and -sale-round-trip must not be negative")
 	case slices.Min(*rates) < 1 || slices.Max(*rates) > maxRate:
 		return fmt.Errorf("-rates must be from 1 to %d", maxRate)
 	case scenarios()[0].measured().Count < minArrivals:

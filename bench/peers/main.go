@@ -5,7 +5,8 @@
 //	make bench-peers
 //
 // The loopback part measures the throughput of callers that never pause. The network part measures
-// the latency of requests that arrive at a fixed rate, over delayed links. It needs root.
+// the latency of requests that arrive at a fixed rate, over delayed links. The sale part measures
+// a complete database transaction under each kind of lock, over the same links. Both need root.
 //
 // The systems take turns in each round. A turn starts new servers and one load process, measures
 // them, and kills them. No other system runs meanwhile, because idle servers also use CPU time
@@ -21,6 +22,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
 	"regexp"
@@ -44,6 +46,8 @@ var roles = map[string]func(args []string) error{
 	"distlock-arrivals": serveCaller,
 	"raft":              serveBareRaft,
 	"raft-arrivals":     serveArrivals(bareRaftHandler),
+
+	"buyers": serveBuyers,
 }
 
 func main() {
@@ -73,17 +77,20 @@ func compare(ctx context.Context) error {
 		return fmt.Errorf("-systems: %w", err)
 	}
 	if *part == "" && os.Geteuid() != 0 {
-		fmt.Fprintln(os.Stderr, "SKIPPED: the network part needs root")
+		fmt.Fprintln(os.Stderr, "SKIPPED: the network and sale parts need root")
 		*part = "loopback"
 	}
-	var onLoopback, onNetwork plan
-	if *part != "network" {
+	var onLoopback, onNetwork, sales plan
+	if *part == "" || *part == "loopback" {
 		onLoopback = loopbackPlan().only(names)
 	}
-	if *part != "loopback" {
+	if *part == "" || *part == "network" {
 		onNetwork = networkPlan().only(names)
 	}
-	if len(onLoopback.systems)+len(onNetwork.systems) == 0 {
+	if *part == "" || *part == "sale" {
+		sales = salePlan().only(names)
+	}
+	if len(onLoopback.systems)+len(onNetwork.systems)+len(sales.systems) == 0 {
 		return fmt.Errorf("-systems %q matches no system", names)
 	}
 	setup, err := describeSetup()
@@ -93,7 +100,10 @@ func compare(ctx context.Context) error {
 	if err := compareOnLoopback(ctx, setup, onLoopback); err != nil {
 		return err
 	}
-	return compareOnNetwork(ctx, setup, onNetwork)
+	if err := compareOnNetwork(ctx, setup, onNetwork, playNetworkRound, printNetworkReport); err != nil {
+		return err
+	}
+	return compareOnNetwork(ctx, setup, sales, playSaleRound, printSaleReport)
 }
 
 func compareOnLoopback(ctx context.Context, setup string, p plan) error {
@@ -108,7 +118,12 @@ func compareOnLoopback(ctx context.Context, setup string, p plan) error {
 	return os.WriteFile(*svgFile, picture(p.systems), 0o644)
 }
 
-func compareOnNetwork(ctx context.Context, setup string, p plan) error {
+type (
+	roundFunc  func(context.Context, []*system) error
+	reportFunc func(out io.Writer, setup string, systems []*system, comparisons []comparison)
+)
+
+func compareOnNetwork(ctx context.Context, setup string, p plan, play roundFunc, report reportFunc) error {
 	if len(p.systems) == 0 {
 		return nil
 	}
@@ -116,14 +131,14 @@ func compareOnNetwork(ctx context.Context, setup string, p plan) error {
 	if err != nil {
 		return err
 	}
-	if err := playRounds(ctx, p.systems, playNetworkRound); err != nil {
+	if err := playRounds(ctx, p.systems, play); err != nil {
 		return err
 	}
-	printNetworkReport(os.Stdout, setup+", "+postgres, p.systems, p.comparisons)
+	report(os.Stdout, setup+", "+postgres, p.systems, p.comparisons)
 	return nil
 }
 
-func playRounds(ctx context.Context, systems []*system, play func(context.Context, []*system) error) error {
+func playRounds(ctx context.Context, systems []*system, play roundFunc) error {
 	for round := range *rounds {
 		first := round % len(systems) // each round starts with another system
 		if err := play(ctx, slices.Concat(systems[first:], systems[:first])); err != nil {

@@ -35,9 +35,11 @@ func postgresSystem(binary string) *system {
 // postgresCommand returns a shell command for the server that .ci/databases has found.
 func postgresCommand() string { return cmp.Or(os.Getenv("DISTLOCK_TEST_POSTGRES_SERVER"), "postgres") }
 
+func postgresDSN(addr string) string { return "postgres://bench@" + addr + "/postgres?sslmode=disable" }
+
 // confinePostgres runs the server as nobody, because it refuses to run as root. Two more namespaces
 // make its child processes and its shared memory vanish when it is killed.
-func confinePostgres(server *exec.Cmd, dir string) error {
+func confinePostgres(_ int, server *exec.Cmd, dir string) error {
 	const nobody = 65534
 	server.Dir = dir
 	server.SysProcAttr.Credential = &syscall.Credential{Uid: nobody, Gid: nobody}
@@ -48,7 +50,7 @@ func confinePostgres(server *exec.Cmd, dir string) error {
 // postgresHandler needs two round trips for a request: its pool has open connections with prepared
 // statements, and does not check them before use.
 func postgresHandler(ctx context.Context, addrs []string) (handler, error) {
-	cfg, err := pgxpool.ParseConfig("postgres://bench@" + addrs[0] + "/postgres?sslmode=disable")
+	cfg, err := pgxpool.ParseConfig(postgresDSN(addrs[0]))
 	if err != nil {
 		return nil, err
 	}

@@ -32,8 +32,8 @@ type system struct {
 	hasGrace   bool // a new cluster waits before its first grant
 	// server returns the command of server i. addrs are those of site.addresses.
 	server func(i int, addrs []string, dir string) []string
-	// prepare, if not nil, adapts a server and its directory before the start.
-	prepare func(server *exec.Cmd, dir string) error
+	// prepare, if not nil, adapts server i and its directory before the start.
+	prepare func(i int, server *exec.Cmd, dir string) error
 	// load is the command of the load process, without the servers' addresses.
 	load  []string
 	turns []turn
@@ -47,7 +47,8 @@ type turn struct {
 	results [len(workloads)]result
 	busy    result // of one caller in a busy process
 
-	samples map[scenario]sample // in the network part, in place of results and busy
+	samples map[scenario]sample     // in the network part, in place of results and busy
+	sales   [len(rushes)]saleResult // in the sale part
 }
 
 // site is where the processes of a turn run.
@@ -160,7 +161,7 @@ func (c *cluster) start(ctx context.Context, s *system) error {
 		server := c.command(ctx, s.server(i, addrs, dir))
 		server.Stdout = c.log
 		if s.prepare != nil {
-			if err := s.prepare(server, dir); err != nil {
+			if err := s.prepare(i, server, dir); err != nil {
 				return err
 			}
 		}

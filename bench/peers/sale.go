@@ -1,0 +1,135 @@
+//go:build linux
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+	"time"
+)
+
+// The sale part measures a whole sale on PostgreSQL: acquire the lock, read the stock, record the
+// order, write the stock and commit. The database is the last server of each system.
+
+// rush is a number of buyers that place orders back to back, each for a random SKU.
+type rush struct{ Buyers, SKUs int }
+
+const maxSKUs = 1000
+
+var rushes = [...]rush{{1, 1}, {8, 1}, {64, 1}, {8, maxSKUs}, {64, maxSKUs}}
+
+func (r rush) String() string { return fmt.Sprintf("buyers: %d, keys: %d", r.Buyers, r.SKUs) }
+
+func salePlan() plan {
+	systems := each(saleMethods, saleMethod.system)
+	named := func(name string) *system {
+		return systems[slices.IndexFunc(systems, func(s *system) bool { return s.name == name })]
+	}
+	return plan{systems: systems, comparisons: []comparison{
+		{named("distlock, in memory"), named("etcd")},
+		{named("distlock, durable"), named("etcd")},
+		{named("distlock, in memory"), named("FOR UPDATE")},
+		{named("distlock, in memory, batched"), named("distlock, in memory")},
+		{named("distlock, in memory, batched"), named("advisory lock, batched")},
+	}}
+}
+
+// system returns the lock servers of m, followed by the database.
+func (m saleMethod) system() *system {
+	self := os.Args[0]
+	locks, database := m.lockServers, postgresSystem(self)
+	return &system{
+		name:    m.name,
+		servers: locks.servers + 1,
+		server: func(i int, addrs []string, dir string) []string {
+			if i < locks.servers {
+				return locks.server(i, addrs, dir)
+			}
+			return database.server(i, addrs, dir)
+		},
+		prepare: func(i int, server *exec.Cmd, dir string) error {
+			if i < locks.servers {
+				return nil
+			}
+			return database.prepare(i, server, dir)
+		},
+		load: []string{self, "buyers", m.name},
+	}
+}
+
+func playSaleRound(ctx context.Context, systems []*system) error {
+	for _, s := range systems {
+		if err := s.takeSaleTurn(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *system) takeSaleTurn(ctx context.Context) error {
+	var n network
+	defer n.close()
+	if err := n.open(); err != nil {
+		return err
+	}
+	planned := time.Duration(len(rushes)) * (*warmUp + *measured + drainTime)
+	return s.takeTurn(ctx, &n, planned, func(_ context.Context, c *cluster, t *turn) error {
+		if err := n.setRoundTrip(*saleRoundTrip); err != nil {
+			return err
+		}
+		for i, r := range rushes {
+			usage, err := cpuUsage(append([]*exec.Cmd{n.line}, c.processes...), func() error {
+				return c.ask(saleRequest{Rush: r, WarmUp: *warmUp, Measured: *measured}, &t.sales[i])
+			})
+			if err != nil {
+				return fmt.Errorf("%s: %w", r, err)
+			}
+			for _, process := range usage {
+				t.sales[i].cpu += process
+			}
+		}
+		return nil
+	})
+}
+
+const saleConditions = `The buyers are spread over %d application instances in one load process. Each instance has its own lock
+client and a pool of %d connections. A round trip between any two hosts takes %v. Sales under distlock and
+etcd are fenced; redsync has no fencing tokens. Parentheses hold the lowest and the highest round.
+`
+
+// printSaleReport prints the results of the sale part as Markdown.
+func printSaleReport(out io.Writer, setup string, systems []*system, comparisons []comparison) {
+	fmt.Fprintf(out, "\nMeasured on %s.\nFigures are medians of %d rounds of %v.\n\n", setup, *rounds, *measured)
+	fmt.Fprintf(out, saleConditions, instanceCount, poolSize, *saleRoundTrip)
+	columns := append([]string{"system"}, each(rushes[:], rush.String)...)
+	printRounds := func(label string, figure func(round, column int) float64) {
+		row := []string{label}
+		for column := range rushes {
+			var values []float64
+			for round := range *rounds {
+				values = append(values, figure(round, column))
+			}
+			row = append(row, withRange(median(values), values))
+		}
+		printRow(out, row...)
+	}
+	printTable := func(title string, figure func(saleResult) float64) {
+		printHead(out, title, columns...)
+		for _, s := range systems {
+			printRounds(s.name, func(round, column int) float64 { return figure(s.turns[round].sales[column]) })
+		}
+	}
+	printTable("Sales per second", func(r saleResult) float64 { return r.Sales })
+	printTable("Median latency of an unrelated query on the same pool, in ms", func(r saleResult) float64 { return r.Unrelated })
+	printTable("Busy cores", func(r saleResult) float64 { return r.cpu / 1000 })
+	printHead(out, "Ratios of sales per second", columns...)
+	for _, c := range comparisons {
+		printRounds(c.String(), func(round, column int) float64 {
+			return c.system.turns[round].sales[column].Sales / c.baseline.turns[round].sales[column].Sales
+		})
+	}
+}
