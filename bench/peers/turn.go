@@ -105,6 +105,9 @@ func (c *cluster) run(ctx context.Context, s *system, measure measurement) (t tu
 	if err = c.start(ctx, s); err != nil {
 		return t, err
 	}
+	// Flush what the build and the servers' setup left in the page cache. Otherwise the kernel writes
+	// it back during some later measurement, and every fsync on the disk stalls until it is done.
+	syscall.Sync()
 	if err = measure(ctx, c, &t); err != nil {
 		return t, err
 	}
