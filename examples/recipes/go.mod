@@ -11,7 +11,6 @@ require (
 	github.com/aws/aws-sdk-go-v2/service/dynamodb v1.76.2
 	github.com/caddyserver/certmagic v0.25.6
 	github.com/go-co-op/gocron/v2 v2.23.2
-	github.com/go-sql-driver/mysql v1.10.1
 	github.com/godistlock/distlock v0.1.0
 	github.com/godistlock/distlock/contrib/gocronlock v0.0.0
 	github.com/godistlock/distlock/contrib/pgxfence v0.0.0
@@ -42,7 +41,6 @@ require (
 	cloud.google.com/go/iam v1.12.0 // indirect
 	cloud.google.com/go/longrunning v1.2.0 // indirect
 	cloud.google.com/go/monitoring v1.30.0 // indirect
-	filippo.io/edwards25519 v1.2.0 // indirect
 	github.com/GoogleCloudPlatform/grpc-gcp-go/grpcgcp v1.6.0 // indirect
 	github.com/GoogleCloudPlatform/opentelemetry-operations-go/detectors/gcp v1.35.0 // indirect
 	github.com/agext/levenshtein v1.2.3 // indirect

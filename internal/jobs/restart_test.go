@@ -162,7 +162,7 @@ func TestStateThatDoesNotFitIsLogged(t *testing.T) {
 
 func TestLossOfStateWithoutAWitnessIsLogged(t *testing.T) {
 	for reason, end := range map[string]func(*fleet){
-		"the cluster ends": func(f *fleet) {
+		"the cluster is shutting down": func(f *fleet) {
 			for i := range f.size {
 				f.wantNoWarning(stateLost)
 				f.leave(i)
