@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted mutants chaos kube flood faults fleet recipes bench bench-costs bench-fleet bench-scale bench-overload bench-peers bench-size fencing-cost screenshots tidy release
+.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted mutants chaos kube flood faults fleet recipes bench bench-costs bench-fleet bench-scale bench-overload bench-peers bench-size bench-binlog fencing-cost screenshots tidy release
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -153,6 +153,10 @@ bench-overload:
 ## Measure how much the library and its Kubernetes setup add to a binary.
 bench-size:
 	bench/size/run
+
+## Measure what a SQL witness adds to MySQL's binary log. Needs micromamba or MySQL.
+bench-binlog:
+	.ci/databases mysql pair -- go -C bench run ./binlog $(BENCH)
 
 ## Measure the cost of a guard on PostgreSQL, MariaDB, SQLite, Redis and gRPC.
 fencing-cost:

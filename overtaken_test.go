@@ -63,9 +63,11 @@ func TestVirtualOnlyAForeignFenceMakesACallOfDoFail(t *testing.T) {
 		"an evicted key":        {admitAfterEviction, Caller(), 0},
 		"StaleIfNone":           {func(context.Context, Fence) error { return StaleIfNone(driver.RowsAffected(0), nil) }, Caller(), 0},
 		"a lost lock": {func(ctx context.Context, fence Fence) error {
-			<-ctx.Done()
+			if err := LockFrom(ctx).cluster.ForceUnlock(context.WithoutCancel(ctx), "k"); err != nil {
+				return err
+			}
 			return admitAfter(NewGuard(), "k", 1, 0)(ctx, fence)
-		}, TTL(100 * time.Millisecond), 0},
+		}, Caller(), 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {

@@ -30,7 +30,7 @@ func TestOneProcessCannotEndACluster(t *testing.T) {
 		other.Mux().Mute(wire.KindRaft, true)   // prevents an election
 		nodetest.Await(t, other, "no leader", other.Contact.Leaderless)
 		_, err := liar.Peers.CallAddr(t.Context(), other.Config.Addr, other.Identity.ServerID(), wire.CallClusterEnded, bootstrap.EncodeClusterEnded(protocol.ClusterEnded{Cluster: cluster}))
-		if err == nil || !strings.Contains(err.Error(), "2 of 3 voters are responding") {
+		if err == nil || !strings.Contains(err.Error(), "2 of 3 voters answer") {
 			t.Errorf("the answer to a false report: %v", err)
 		}
 		other.Mux().Mute(wire.KindRaft, false)
@@ -63,7 +63,7 @@ func TestOneProcessCannotEndAClustersClient(t *testing.T) {
 	nodetest.Await(t, client, "no leader", client.Contact.Leaderless)
 	ended := protocol.ClusterEnded{Cluster: client.Identity.ClusterID()}
 	_, err := liar.Peers.CallAddr(t.Context(), client.Config.Addr, client.Identity.ServerID(), wire.CallClusterEnded, bootstrap.EncodeClusterEnded(ended))
-	if err == nil || !strings.Contains(err.Error(), "voters are responding") {
+	if err == nil || !strings.Contains(err.Error(), "voters answer") {
 		t.Errorf("the answer to a false report: %v", err)
 	}
 }

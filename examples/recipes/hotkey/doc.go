@@ -13,4 +13,7 @@
 //
 // Orders are served in FIFO order within a process, but not across processes. Any other code that
 // changes the stock, such as restocking, must use the same lock and guard.
+//
+// Apply Schema and call guard.CreateTable first, and pass only canonical SKUs, since they are the
+// lock keys. If a process crashes mid-batch, orders for that SKU fail until its session expires.
 package hotkey

@@ -54,7 +54,7 @@ func TestWaiting(t *testing.T) {
 			m := machine("b", func(c *Config) { c.Expect = 1 })
 			m.Step(time.Second, View{Unanswered: true})
 			return m
-		}(), []string{"a configured address is not responding", "at most 3s"}},
+		}(), []string{"a configured address is not responding", "up to 3s"}},
 		"it invites": {func() *Machine { m, _ := inviting(t); return m }(), []string{"has invited 2 others", `no answer yet from "c", "d"`}},
 		"one has accepted": {func() *Machine {
 			m, mine := inviting(t)
@@ -67,7 +67,7 @@ func TestWaiting(t *testing.T) {
 			return m
 		}(), []string{`the last attempt to form a cluster failed: no answer in time from "c", "d"`}},
 		"it is invited": {held(), []string{`accepted an invitation from "a"`, "after 10s"}},
-		"a led cluster": {free(machine("b"), peer("a").in(x.Cluster, false, true)), []string{x.Cluster.String(), `the leader "a"`, "asking to join"}},
+		"a led cluster": {free(machine("b"), peer("a").in(x.Cluster, false, true)), []string{x.Cluster.String(), `led by "a"`, "asking to join"}},
 		"another Expect": {func() *Machine {
 			m := free(machine("b"), peer("a"), peer("c"))
 			m.Step(time.Second, Received{process("a"), invitation(other, "b", 1)})
