@@ -51,7 +51,7 @@ func TestVirtualRejectedVoterOffersNoReform(t *testing.T) {
 		odd.cfg.Secret = strings.Repeat("new!", 11)
 		callStartOn(odd)
 		time.Sleep(35 * time.Second)
-		odd.wantRejection("another secret")
+		odd.wantRejection("a different secret")
 		w.members[0].awaitOverview(5*time.Second, `rejected-peers: 10.0.0.3:\d+ .*Last seen`, "one-left: .* m2 is running, but is being rejected")
 
 		for _, m := range w.members[:2] { // now they are really gone
@@ -63,8 +63,8 @@ func TestVirtualRejectedVoterOffersNoReform(t *testing.T) {
 
 func TestVirtualRejectedNewcomerOffersNoReform(t *testing.T) {
 	for cause, mistake := range map[string]func(*distlock.Config){
-		"another secret": func(c *distlock.Config) { c.Secret = strings.Repeat("new!", 11) },
-		"another group":  func(c *distlock.Config) { c.Group = "other" },
+		"a different secret": func(c *distlock.Config) { c.Secret = strings.Repeat("new!", 11) },
+		"a different group":  func(c *distlock.Config) { c.Group = "other" },
 	} {
 		t.Run(cause, func(t *testing.T) {
 			virtual(t, 1, func(w *world) {
