@@ -82,6 +82,7 @@ func TestSkippedStepGivesTwoHolders(t *testing.T) {
 // The leader crashes while it holds both locks, shortly before the one in Redis expires. The next
 // pod gets that one, and waits longer for the new lock than the old one lasts.
 func TestWaitOutlastsRedisAfterTheLeaderCrashes(t *testing.T) {
+	const expiry = 17 * time.Second // outlasts two Redis locks of 8 s
 	for name, c := range map[string]struct {
 		do   doFunc
 		want error
@@ -95,7 +96,7 @@ func TestWaitOutlastsRedisAfterTheLeaderCrashes(t *testing.T) {
 				next, old, leader := f.Add(rollout.Both), f.Add(rollout.Joined), f.Leader()
 				request := func(p *rollout.Pod, do doFunc) <-chan error {
 					mutex, result := s.redsync(p).NewMutex(s.key, redsync.WithTries(math.MaxInt)), make(chan error, 1)
-					go func() { result <- do(t.Context(), mutex, p.Cluster, newExpiry, workFor(p, 7500*time.Millisecond)) }()
+					go func() { result <- do(t.Context(), mutex, p.Cluster, expiry, workFor(p, 7500*time.Millisecond)) }()
 					return result
 				}
 				first := request(leader, c.do)
