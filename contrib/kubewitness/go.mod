@@ -5,7 +5,7 @@ go 1.25.0
 toolchain go1.25.14
 
 require (
-	github.com/godistlock/distlock v0.0.0-20261231084857-93f5200e13bf
+	github.com/godistlock/distlock v0.0.0-20261231171802-a1853d53a2ca
 	k8s.io/api v0.35.12
 	k8s.io/apimachinery v0.35.12
 	k8s.io/client-go v0.35.12
