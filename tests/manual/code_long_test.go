@@ -21,7 +21,7 @@ func TestLongBrokenBlocksDoNotCompile(t *testing.T) {
 	program := firstProgram(t).code
 	for what, code := range map[string]string{
 		"an unknown method":   strings.Replace(program, ".Do(", ".Doo(", 1),
-		"a wrong type":        strings.Replace(program, "Start(cfg)", "Start(&cfg)", 1),
+		"a wrong type":        strings.Replace(program, "Join(cfg)", "Join(&cfg)", 1),
 		"an unused value":     strings.Replace(program, "func main() {", "func main() {\nunused := 1", 1),
 		"a missing import":    strings.Replace(program, `"net/http"`, "", 1),
 		"a wrong declaration": "func f(c *distlock.Cluster) error { return c.Leave() }\n",
