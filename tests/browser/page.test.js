@@ -39,7 +39,7 @@ function scene(path, name, run, prepare) {
 }
 
 const see = (page, selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
-const button = (page, text) => page.locator('button').and(page.getByText(text, { exact: true }));
+const button = (page, text, within = 'body') => page.locator(`${within} button`).and(page.getByText(text, { exact: true }));
 const post = (path, form) => fetch(`${origin}/${path}`, { method: 'POST', body: new URLSearchParams(form) });
 
 // inspect checks the page in both sizes and both color schemes.
@@ -115,8 +115,8 @@ scene('witness', 'the page shows the lease, and the error as text', async page =
 scene('after-outage', 'the page names the witness as the cause', async page => {
   assert.match(await page.innerText('#facts'), /lease 141 s of 144 s/);
   await see(page, '#findings', 'The witness failed, so no locks were granted from 13:58:51 to 14:01:11');
-  await see(page, '#findings', 'shop-6 has not yet seen that it has the same witness');
-  await see(page, '#findings', 'The outage of the witness kept the process');
+  await see(page, '#findings', 'shop-6 has not yet verified that it has the same witness');
+  await see(page, '#findings', 'The witness outage prevented the process');
   await inspect(page, 'after-outage');
 });
 
@@ -203,10 +203,10 @@ scene('actions', 'an operator forces a lock by keyboard', async page => {
   await page.keyboard.press('Tab');
   await page.keyboard.press('Enter');
   await see(page, '.detail', 'value of sku-42');
-  await button(page, 'Force-unlock…').waitFor();
+  await button(page, 'Force-unlock…', '.detail').waitFor();
   await page.keyboard.press('Tab');
   await page.keyboard.press('Enter');
-  await see(page, 'dialog', 'shop-2 must stop using the lock. shop-3 is next, at the latest when the session of shop-2 expires (10 s).');
+  await see(page, 'dialog', 'shop-2 must stop using the lock. shop-3 is next, at the latest when shop-2\'s session expires (10 s).');
   await inspect(page, 'force-dialog');
   await page.keyboard.press('Tab');
   assert.equal(await page.innerText(':focus'), 'Force-unlock sku-42');
@@ -236,7 +236,7 @@ async function confirm(page, endpoint, want, submit, change = form => form) {
 
 scene('actions', 'force changes nothing after the holder has changed', async page => {
   await button(page, 'sku-43').click();
-  await button(page, 'Force-unlock…').click();
+  await button(page, 'Force-unlock…', '.detail').click();
   const [fence] = (await page.innerText('.detail')).match(/(?<=Fence\s+)\d+/);
   while ([202, 503].includes((await post('actions/unlock', { key: 'sku-43', fence })).status));
   await see(page, '.holder', 'shop-3');
@@ -267,7 +267,7 @@ scene('stuck', 'the page names the key, the holder and the line of code', async 
   await see(page, '.row.warn', /sku-42.*shop-2.*main\.go:\d+/);
   await checkFirstScreen(page);
   await button(page, 'sku-42').click();
-  await button(page, 'Force-unlock…').waitFor();
+  await button(page, 'Force-unlock…', '.detail').waitFor();
   await see(page, '.holder', /Expires\s*in 2 h/);
   await inspect(page, 'stuck');
 });
@@ -277,7 +277,7 @@ scene('hostile', 'keys are text', async page => {
   const keys = ['<img src=x onerror=alert(1)>', `${'W'.repeat(24)}…${'W'.repeat(24)}`, 'bytes\\xff\\xfe', 'two\\nlines\\u{1b}[2J\\u{202e}'];
   assert.deepEqual((await page.locator('.row button').allTextContents()).sort(), keys);
   for (const key of keys.slice(0, 3)) await button(page, key).press('Enter');
-  await button(page, 'Force-unlock…').nth(2).waitFor();
+  await button(page, 'Force-unlock…', '.detail').nth(2).waitFor();
   await inspect(page, 'hostile');
   assert.equal(await page.locator('img').count(), 0);
   await page.locator('.detail', { hasText: keys[2] }).getByRole('button').click();
