@@ -8,6 +8,8 @@ COPY raftfsm raftfsm
 COPY cmd/distlock cmd/distlock
 # contrib/go.work builds the program against the library in this checkout.
 COPY contrib contrib
+# The workspace also lists this module.
+COPY examples/recipes/clientgo examples/recipes/clientgo
 RUN CGO_ENABLED=0 go build -C contrib/kubewitness -o /shop ./example
 RUN CGO_ENABLED=0 go build -o /distlock ./cmd/distlock
 
