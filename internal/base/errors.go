@@ -25,8 +25,8 @@ var (
 	ErrNameTaken   = errors.New("name taken by a living process")
 )
 
-// OvertakenError is an ErrStaleFence of a guard that has admitted a greater fence of that very key.
-// Other causes of ErrStaleFence, such as the floor of evicted keys, say nothing about its holders.
+// OvertakenError is an ErrStaleFence caused by a newer token for the same key, not by an eviction
+// floor. Released versions of redisfence and s3fence construct it, so keep its name and fields.
 type OvertakenError struct {
 	// Key is the key of the lock. It is "" for a store that knows only its own names, such as those
 	// of objects. The fence alone then identifies the lock.
