@@ -23,6 +23,9 @@ func (w hookedWitness) Swap(ctx context.Context, group, version string, record [
 	return w.Witness.Swap(ctx, group, version, record)
 }
 
+// survivorTakesOver is like "two crash", except that process 0 always wins the race to take over.
+const survivorTakesOver = "the survivor takes over"
+
 // withRestoreHook calls test with a function that restarts the cluster, and that calls fault in the
 // beat between the restore and the first grant. It returns the leader of that moment.
 func withRestoreHook(t *testing.T, how string, test func(f *fleet, restart func(fault func(leader int)) int)) {
@@ -37,7 +40,7 @@ func withRestoreHook(t *testing.T, how string, test func(f *fleet, restart func(
 		test(f, func(fault func(int)) int {
 			time.Sleep(beat)
 			down := []int{0, 1, 2}
-			if how == "two crash" {
+			if how == "two crash" || how == survivorTakesOver {
 				down = down[1:]
 			}
 			for _, i := range down {
@@ -49,6 +52,9 @@ func withRestoreHook(t *testing.T, how string, test func(f *fleet, restart func(
 			}
 			hit := make(chan int, 1)
 			h := func(i int, record string) {
+				if how == survivorTakesOver && i != 0 {
+					awaitTakeover(f)
+				}
 				time.Sleep(time.Millisecond)
 				restored := strings.Contains(f.warnings.String(), "since the last witness heartbeat")
 				if how == "clean" {
@@ -84,6 +90,17 @@ func withRestoreHook(t *testing.T, how string, test func(f *fleet, restart func(
 	})
 }
 
+// awaitTakeover blocks until the witness has recorded a takeover, or for a minute at most.
+func awaitTakeover(f *fleet) {
+	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(10 * time.Millisecond) {
+		record, _, _ := f.witness.Load(f.t.Context(), "distlock")
+		if strings.Contains(string(record), `"takeovers":1`) {
+			return
+		}
+	}
+	f.t.Error("got no takeover within a minute, want one by process 0")
+}
+
 func TestADeposedLeaderRepeatsNoRetry(t *testing.T) {
 	for _, how := range []string{"two crash", "all crash", "clean"} {
 		t.Run(how, func(t *testing.T) {
@@ -111,7 +128,7 @@ func TestADeposedLeaderRepeatsNoRetry(t *testing.T) {
 }
 
 func TestALeaveBeforeTheFirstGrantKeepsThePause(t *testing.T) {
-	withRestoreHook(t, "two crash", func(f *fleet, restart func(func(int)) int) {
+	withRestoreHook(t, survivorTakesOver, func(f *fleet, restart func(func(int)) int) {
 		stop := f.runCron(0, atThree)
 		stop()
 		f.must(f.Member(0).PauseJob(f.t.Context(), key))
@@ -124,7 +141,7 @@ func TestALeaveBeforeTheFirstGrantKeepsThePause(t *testing.T) {
 			}
 		})
 		if old != 0 {
-			f.t.Fatalf("the leader is %d, and not the survivor", old)
+			f.t.Fatalf("got leader %d, want the survivor, 0", old)
 		}
 		time.Sleep(outage)
 		if all, err := f.Member(2).Jobs(f.t.Context()); len(all) != 1 || !all[0].Paused {
