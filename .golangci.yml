@@ -124,6 +124,9 @@ linters:
       - path: ^internal/transport/mux/network\.go$
         linters: [forbidigo]
         text: one port
+      - path: ^tests/simulation/ # in a synctest bubble, Sleep uses virtual time
+        linters: [forbidigo]
+        text: time\.Sleep
       - path: _test\.go$
         # In a synctest test, Sleep uses virtual time.
         linters: [bodyclose, errcheck, errorlint, forbidigo, revive]

@@ -63,7 +63,7 @@ sweep:
 ## Run the other packages' randomized tests with DISTLOCK_SEEDS seeds each, starting
 ## at DISTLOCK_SEED.
 sweep-packages:
-	DISTLOCK_SEEDS=$${DISTLOCK_SEEDS:-100} $(LONG) -run '^TestLong' $$(go list -tags long ./... | grep -v /tests/simulation$$)
+	DISTLOCK_SEEDS=$${DISTLOCK_SEEDS:-100} $(LONG) -run '^TestLong' $$(go list -tags long ./... | grep -v /tests/simulation)
 
 ## Plant bugs in the library and check that the swarm or the pairs test catches each
 ## within SEEDS seeds. FAULTS is a regexp that selects bugs by name.

@@ -22,8 +22,8 @@ func TestAllFaultsApply(t *testing.T) {
 
 func TestOnlyABreachOfSafetyCounts(t *testing.T) {
 	for output, want := range map[string]string{
-		"history_test.go:140: a key has two holders at 3s": "a key has two holders",
-		"swarm_recovery_test.go:66: served late, 2s":       "",
+		"history.go:140: a key has two holders at 3s": "a key has two holders",
+		"recovery.go:66: served late, 2s":       "",
 		"panic: runtime error":                             "",
 	} {
 		if got := Breach(output); got != want {

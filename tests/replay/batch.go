@@ -23,7 +23,7 @@ type job struct {
 
 // batch runs jobs on several cores, and sums up their results.
 type batch struct {
-	*binary
+	*binaries
 	batchSettings
 
 	mu         sync.Mutex // guards the fields below

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -19,7 +20,7 @@ import (
 	"github.com/godistlock/distlock/tests/replay/overlay"
 )
 
-const simulations = "./tests/simulation"
+const simulations = "./tests/simulation/..."
 
 // buildOptions are the flags that all commands share. Paths start at the repository's root.
 type buildOptions struct {
@@ -31,7 +32,7 @@ type buildOptions struct {
 }
 
 func (o *buildOptions) define(flags *flag.FlagSet) {
-	flags.StringVar(&o.pkg, "package", simulations, "the `directory` of the tests")
+	flags.StringVar(&o.pkg, "package", simulations, "the packages to test, as a `pattern` for go list")
 	flags.Func("overlay", "also replace source files as this `file` says, in the format of go build -overlay", func(file string) error {
 		o.overlays = append(o.overlays, file)
 		return nil
@@ -50,12 +51,13 @@ func (o *buildOptions) define(flags *flag.FlagSet) {
 // changesSources reports whether the build replaces files of the repository.
 func (o *buildOptions) changesSources() bool { return len(o.overlays) > 0 || o.fault != "" }
 
-// binary is a package's tests, built with the deterministic runtime.
-type binary struct {
+// binaries holds one test binary per package, built with the deterministic runtime.
+type binaries struct {
 	buildOptions
-	root     string // of the repository
-	cache    string // keeps the overlays of the runtime
-	scratch  string // holds the program and the files of its runs
+	root     string   // of the repository
+	cache    string   // keeps the overlays of the runtime
+	scratch  string   // holds the binaries and the files of their runs
+	dirs     []string // of the packages that have tests
 	coverage *coverage
 }
 
@@ -65,8 +67,8 @@ type goEnvironment struct {
 	GOMOD string
 }
 
-// withBinary builds the tests, calls use, and writes the coverage of its runs.
-func withBinary(ctx context.Context, options buildOptions, use func(*binary) error) error {
+// withBinaries builds the tests, calls use, and writes the coverage of its runs.
+func withBinaries(ctx context.Context, options buildOptions, use func(*binaries) error) error {
 	if options.cover != "" && options.changesSources() {
 		return errors.New("-cover excludes -overlay and planted faults, because Go's coverage tool ignores overlays")
 	}
@@ -83,7 +85,7 @@ func withBinary(ctx context.Context, options buildOptions, use func(*binary) err
 		return err
 	}
 	defer os.RemoveAll(scratch)
-	b := &binary{
+	b := &binaries{
 		buildOptions: options, root: filepath.Dir(env.GOMOD), cache: filepath.Join(cache, "distlock-replay"), scratch: scratch, coverage: new(coverage),
 	}
 	if err := b.build(ctx, env.Toolchain); err != nil {
@@ -96,8 +98,24 @@ func withBinary(ctx context.Context, options buildOptions, use func(*binary) err
 	return err
 }
 
-func readGoEnvironment(ctx context.Context) (env goEnvironment, err error) {
-	text, err := output(exec.CommandContext(ctx, "go", "env", "-json", "GOROOT", "GOVERSION", "GOMODCACHE", "GOMOD"))
+// readGoEnvironment describes the toolchain to build with. That is the installed one if the overlay
+// supports it, and otherwise overlay.Release, which the go command downloads on first use.
+func readGoEnvironment(ctx context.Context) (goEnvironment, error) {
+	env, err := goEnv(ctx)
+	if err != nil || env.IsSupported() {
+		return env, err
+	}
+	env, err = goEnv(ctx, "GOTOOLCHAIN="+overlay.Release, "GOROOT=")
+	if err != nil {
+		return env, fmt.Errorf("exact replay needs %s: %w", overlay.Release, err)
+	}
+	return env, nil
+}
+
+func goEnv(ctx context.Context, variables ...string) (env goEnvironment, err error) {
+	cmd := exec.CommandContext(ctx, "go", "env", "-json", "GOROOT", "GOVERSION", "GOMODCACHE", "GOMOD")
+	cmd.Env = append(os.Environ(), variables...)
+	text, err := output(cmd)
 	if err != nil {
 		return env, err
 	}
@@ -105,16 +123,23 @@ func readGoEnvironment(ctx context.Context) (env goEnvironment, err error) {
 }
 
 // path resolves a path that starts at the repository's root.
-func (b *binary) path(name string) string {
+func (b *binaries) path(name string) string {
 	if filepath.IsAbs(name) {
 		return name
 	}
 	return filepath.Join(b.root, name)
 }
 
-func (b *binary) program() string { return filepath.Join(b.scratch, "tests.exe") }
+// program returns the test binary of the package in dir, under the name that "go test -c" gives it.
+func (b *binaries) program(dir string) string {
+	name := filepath.Base(dir) + ".test"
+	if runtime.GOOS == "windows" {
+		name += ".exe"
+	}
+	return filepath.Join(b.scratch, name)
+}
 
-func (b *binary) build(ctx context.Context, toolchain overlay.Toolchain) error {
+func (b *binaries) build(ctx context.Context, toolchain overlay.Toolchain) error {
 	overlayFile := filepath.Join(b.scratch, "overlay.json")
 	goroot, err := b.writeOverlay(toolchain, overlayFile)
 	if err != nil {
@@ -129,11 +154,11 @@ func (b *binary) build(ctx context.Context, toolchain overlay.Toolchain) error {
 	// Each variant has a fixed path, because the go command does not link again if the file is up to
 	// date.
 	variant := sha256.Sum256(fmt.Append(nil, b.pkg, b.cover != ""))
-	linked := b.path(fmt.Sprintf("bin/replay/%x.test", variant[:4]))
+	linked := b.path(fmt.Sprintf("bin/replay/%x", variant[:4]))
 	if b.changesSources() { // builds with different overlays may run at the same time
-		linked = b.program()
+		linked = b.scratch
 	}
-	args := []string{"test", "-c", "-vet=off", "-ldflags=-w", "-tags=long,replay", "-overlay", overlayFile, "-o", linked}
+	args := []string{"test", "-c", "-vet=off", "-ldflags=-w", "-tags=long,replay", "-overlay", overlayFile, "-o", linked + "/"}
 	if b.cover != "" {
 		all, err := output(goCommand("list", "-deps", "-test", "-tags=long", "-f", "{{if and .Module .Module.Main}}{{.ImportPath}}{{end}}", b.pkg))
 		if err != nil {
@@ -144,16 +169,33 @@ func (b *binary) build(ctx context.Context, toolchain overlay.Toolchain) error {
 	if _, err := output(goCommand(append(args, b.pkg)...)); err != nil {
 		return err
 	}
-	// The runs use a copy, because a later build must not change the program during a sweep.
-	program, err := os.ReadFile(linked)
+	dirs, err := output(goCommand("list", "-tags=long,replay", "-f", "{{if or .TestGoFiles .XTestGoFiles}}{{.Dir}}{{end}}", b.pkg))
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(b.program(), program, 0o755)
+	for line := range strings.Lines(string(dirs)) {
+		b.dirs = append(b.dirs, strings.TrimSuffix(line, "\n"))
+	}
+	return b.copyPrograms(linked)
+}
+
+// copyPrograms takes a private copy of each binary, so that a later build can't change it during a
+// sweep.
+func (b *binaries) copyPrograms(from string) error {
+	for _, dir := range b.dirs {
+		program, err := os.ReadFile(filepath.Join(from, filepath.Base(b.program(dir))))
+		if err != nil {
+			return err
+		}
+		if err := os.WriteFile(b.program(dir), program, 0o755); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // writeOverlay writes the file for "go build -overlay", and returns the GOROOT that goes with it.
-func (b *binary) writeOverlay(toolchain overlay.Toolchain, file string) (goroot string, err error) {
+func (b *binaries) writeOverlay(toolchain overlay.Toolchain, file string) (goroot string, err error) {
 	o, err := overlay.Write(toolchain, b.cache)
 	if err != nil {
 		return "", err
@@ -172,7 +214,7 @@ func (b *binary) writeOverlay(toolchain overlay.Toolchain, file string) (goroot 
 }
 
 // plantFaults adds the sources with all planted faults to o.
-func (b *binary) plantFaults(o overlay.Overlay) error {
+func (b *binaries) plantFaults(o overlay.Overlay) error {
 	sources, err := planted.Sources(b.root)
 	if err != nil {
 		return err

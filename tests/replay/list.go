@@ -15,24 +15,32 @@ import (
 // simulation is a test or a subtest that enters a synctest bubble.
 type simulation struct {
 	name     string
-	subtests bool // each seed has a subtest, "seed=N", below name
-	seeds    int  // how many the test asks for
+	dir      string // of its package
+	subtests bool   // each seed has a subtest, "seed=N", below name
+	seeds    int    // how many the test asks for
 }
 
 // listSeed is the first seed while the tests are only listed. It is large, so a subtest with a
 // lower seed must have chosen that seed itself.
 const listSeed = 1 << 40
 
-// list returns the simulations whose tests match a pattern of "go test -run", sorted by name.
-func (b *binary) list(ctx context.Context, pattern string) ([]simulation, error) {
-	r, err := b.execute(ctx, pattern, replay.ListVariable+"=1", fmt.Sprint("DISTLOCK_SEED=", uint64(listSeed)))
-	if err != nil {
-		return nil, err
+// list returns the simulations whose tests match a "go test -run" pattern, sorted by package and
+// then by name.
+func (b *binaries) list(ctx context.Context, pattern string) (all []simulation, err error) {
+	for _, dir := range b.dirs {
+		r, err := b.execute(ctx, dir, pattern, replay.ListVariable+"=1", fmt.Sprint("DISTLOCK_SEED=", uint64(listSeed)))
+		if err != nil {
+			return nil, err
+		}
+		if r.failed {
+			return nil, fmt.Errorf("the tests fail before any simulation begins:\n%s", r.output)
+		}
+		for _, s := range simulationsOf(r.tests) {
+			s.dir = dir
+			all = append(all, s)
+		}
 	}
-	if r.failed {
-		return nil, fmt.Errorf("the tests fail before any simulation begins:\n%s", r.output)
-	}
-	return simulationsOf(r.tests), nil
+	return all, nil
 }
 
 func simulationsOf(tests []string) []simulation {
@@ -51,7 +59,7 @@ func simulationsOf(tests []string) []simulation {
 }
 
 // matching returns the simulations whose names contain a match of a regular expression.
-func (b *binary) matching(ctx context.Context, expression string) ([]simulation, error) {
+func (b *binaries) matching(ctx context.Context, expression string) ([]simulation, error) {
 	pattern, err := regexp.Compile(expression)
 	if err != nil {
 		return nil, fmt.Errorf("-run: %w", err)
@@ -68,7 +76,7 @@ func (b *binary) matching(ctx context.Context, expression string) ([]simulation,
 }
 
 // named returns the one simulation that has this name, or lies below the test of this name.
-func (b *binary) named(ctx context.Context, name string) (simulation, error) {
+func (b *binaries) named(ctx context.Context, name string) (simulation, error) {
 	found, err := b.list(ctx, exactPattern(name))
 	if err != nil {
 		return simulation{}, err

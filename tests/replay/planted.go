@@ -28,8 +28,8 @@ func plantedCommand(flags *flag.FlagSet) action {
 			return err
 		}
 		options.fault = faults[0] // with any fault, the binary contains all of them
-		return withBinary(ctx, options, func(b *binary) error {
-			s.binary, s.out = b, out
+		return withBinaries(ctx, options, func(b *binaries) error {
+			s.binaries, s.out = b, out
 			return s.findAll(ctx, faults)
 		})
 	}
@@ -49,7 +49,7 @@ func matchingFaults(expression string) ([]string, error) {
 
 // faultSearch looks for the first seed that finds each planted fault.
 type faultSearch struct {
-	binary       *binary
+	binaries     *binaries
 	first, seeds uint64
 
 	mu  sync.Mutex // guards out
@@ -80,11 +80,11 @@ func (s *faultSearch) findAll(ctx context.Context, faults []string) error {
 // find runs seeds until one shows a breach of safety. That seed must pass without the fault,
 // because its failure could otherwise have another cause.
 func (s *faultSearch) find(ctx context.Context, fault string) error {
-	finder, err := s.binary.named(ctx, planted.Finder(fault))
+	finder, err := s.binaries.named(ctx, planted.Finder(fault))
 	if err != nil {
 		return err
 	}
-	faulty := s.binary.withFault(fault)
+	faulty := s.binaries.withFault(fault)
 	for seed := s.first; seed < s.first+s.seeds; seed++ {
 		r := run{simulation: finder, seed: seed}
 		outcome, err := faulty.play(ctx, r, "")
@@ -95,7 +95,7 @@ func (s *faultSearch) find(ctx context.Context, fault string) error {
 		if !outcome.failed || breach == "" {
 			continue
 		}
-		faultless := s.binary.withFault("")
+		faultless := s.binaries.withFault("")
 		outcome, err = faultless.play(ctx, r, "")
 		if err != nil {
 			return err
@@ -112,7 +112,7 @@ func (s *faultSearch) find(ctx context.Context, fault string) error {
 }
 
 // withFault returns the same program, with another planted fault switched on, or none.
-func (b *binary) withFault(fault string) *binary {
+func (b *binaries) withFault(fault string) *binaries {
 	other := *b
 	other.fault = fault
 	return &other

@@ -35,7 +35,7 @@ var ownVariables = regexp.MustCompile(`^DISTLOCK_(SEEDS?|OMIT|SCHEDULE|LOG|LIST)
 
 // execute runs the tests that match a pattern in a new process. Nothing is left of an earlier run,
 // such as a cache or a pool, so a run is the same alone and in a sweep.
-func (b *binary) execute(ctx context.Context, pattern string, env ...string) (result, error) {
+func (b *binaries) execute(ctx context.Context, pkgDir, pattern string, env ...string) (result, error) {
 	dir := filepath.Join(b.scratch, fmt.Sprintf("%016x", rand.Uint64()))
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return result{}, err
@@ -48,8 +48,8 @@ func (b *binary) execute(ctx context.Context, pattern string, env ...string) (re
 	}
 	limited, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
-	cmd := exec.CommandContext(limited, b.program(), args...)
-	cmd.Dir = b.path(b.pkg)
+	cmd := exec.CommandContext(limited, b.program(pkgDir), args...)
+	cmd.Dir = pkgDir
 	cmd.Env = slices.Concat(slices.DeleteFunc(os.Environ(), ownVariables.MatchString), env,
 		[]string{"GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=off", "TZ=UTC", "TMPDIR=" + dir, "GOTMPDIR=" + dir, planted.Variable + "=" + b.fault})
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints the stacks

@@ -133,7 +133,7 @@ func TestLongToolchainInTheModuleCache(t *testing.T) {
 	t.Setenv("GOMODCACHE", modules)
 	t.Setenv("GOROOT", goroot)
 	t.Setenv("GOTOOLCHAIN", "local")
-	b := &binary{buildOptions: buildOptions{pkg: tiny}, root: filepath.Dir(env.GOMOD), scratch: t.TempDir(), cache: t.TempDir()}
+	b := &binaries{buildOptions: buildOptions{pkg: tiny}, root: filepath.Dir(env.GOMOD), scratch: t.TempDir(), cache: t.TempDir()}
 	env.GOROOT, env.GOMODCACHE = goroot, modules
 	if err := b.build(t.Context(), env.Toolchain); err != nil {
 		t.Error(err)

@@ -29,7 +29,12 @@ func TestListingGroupsSeeds(t *testing.T) {
 		"TestA/seed=1099511627776", "TestFixed/seed=2", "TestPlain",
 		"TestLong/TestA/seed=1099511627776", "TestLong/TestA/seed=1099511627777",
 	})
-	want := []simulation{{"TestA", true, 1}, {"TestFixed/seed=2", false, 1}, {"TestLong/TestA", true, 2}, {"TestPlain", false, 1}}
+	want := []simulation{
+		{name: "TestA", subtests: true, seeds: 1},
+		{name: "TestFixed/seed=2", seeds: 1},
+		{name: "TestLong/TestA", subtests: true, seeds: 2},
+		{name: "TestPlain", seeds: 1},
+	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %v; want %v", got, want)
 	}

@@ -27,7 +27,7 @@ func TestAdviceNamesTheVariablesOfTheScenario(t *testing.T) {
 // recordTwice records a run with two results, and returns the batch and the file that it saves.
 func recordTwice(t *testing.T, first, second result) (b *batch, saved string) {
 	t.Helper()
-	b = &batch{binary: &binary{buildOptions: buildOptions{pkg: simulations}}, out: io.Discard}
+	b = &batch{binaries: &binaries{buildOptions: buildOptions{pkg: simulations}}, out: io.Discard}
 	b.failures = t.TempDir()
 	r := run{simulation: simulation{name: "TestA"}, seed: 7}
 	if err := b.recordLocked(r, first, &second); err != nil {

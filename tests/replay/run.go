@@ -31,12 +31,12 @@ func (r *run) define(flags *flag.FlagSet) {
 }
 
 // play carries out a run. log is the value of DISTLOCK_LOG.
-func (b *binary) play(ctx context.Context, r run, log string) (result, error) {
+func (b *binaries) play(ctx context.Context, r run, log string) (result, error) {
 	name := r.name
 	if r.subtests {
 		name += fmt.Sprint("/seed=", r.seed)
 	}
-	outcome, err := b.execute(ctx, exactPattern(name), "DISTLOCK_SEEDS=1", "DISTLOCK_LOG="+log,
+	outcome, err := b.execute(ctx, r.dir, exactPattern(name), "DISTLOCK_SEEDS=1", "DISTLOCK_LOG="+log,
 		fmt.Sprint("DISTLOCK_SEED=", r.seed), fmt.Sprint("DISTLOCK_SCHEDULE=", r.schedule), fmt.Sprint("DISTLOCK_OMIT=", r.omit))
 	if err == nil && !outcome.failed && outcome.end == nil {
 		err = fmt.Errorf("%s has run no simulation:\n%s", name, outcome.output)
@@ -98,11 +98,11 @@ func quote(word string) string {
 }
 
 // withNamed builds the tests, and calls use with the run of the simulation that args names.
-func withNamed(ctx context.Context, options buildOptions, args []string, r run, use func(*binary, run) error) error {
+func withNamed(ctx context.Context, options buildOptions, args []string, r run, use func(*binaries, run) error) error {
 	if len(args) != 1 {
 		return errors.New("give the name of one simulation, and put the flags before it")
 	}
-	return withBinary(ctx, options, func(b *binary) (err error) {
+	return withBinaries(ctx, options, func(b *binaries) (err error) {
 		r.simulation, err = b.named(ctx, args[0])
 		if err != nil {
 			return err
@@ -121,7 +121,7 @@ func runCommand(flags *flag.FlagSet) action {
 		if *log != "" && *log != "info" && *log != "debug" {
 			return fmt.Errorf("-log is %q; want info or debug", *log)
 		}
-		return withNamed(ctx, options, args, r, func(b *binary, r run) error {
+		return withNamed(ctx, options, args, r, func(b *binaries, r run) error {
 			outcome, err := b.play(ctx, r, *log)
 			if err != nil {
 				return err

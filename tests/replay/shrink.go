@@ -21,8 +21,8 @@ func shrinkCommand(flags *flag.FlagSet) action {
 		if *schedules < 1 {
 			return errors.New("-schedules must be at least 1")
 		}
-		return withNamed(ctx, options, args, r, func(b *binary, r run) error {
-			s := shrinker{binary: b, schedules: *schedules, out: out}
+		return withNamed(ctx, options, args, r, func(b *binaries, r run) error {
+			s := shrinker{binaries: b, schedules: *schedules, out: out}
 			return s.shrink(ctx, r)
 		})
 	}
@@ -32,7 +32,7 @@ func shrinkCommand(flags *flag.FlagSet) action {
 // a number. The shrinker leaves out ever smaller groups of numbers for as long as the run fails in
 // the same way.
 type shrinker struct {
-	*binary
+	*binaries
 	schedules int
 	out       io.Writer
 

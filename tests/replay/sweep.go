@@ -109,13 +109,13 @@ func runBatch(ctx context.Context, options buildOptions, args []string, pattern 
 	if settings.parallel < 1 {
 		return errors.New("-parallel must be at least 1")
 	}
-	return withBinary(ctx, options, func(b *binary) error {
+	return withBinaries(ctx, options, func(b *binaries) error {
 		all, err := b.matching(ctx, pattern)
 		if err != nil {
 			return err
 		}
 		fmt.Fprintf(out, "%d simulations, %d runs at a time\n", len(all), settings.parallel)
-		err = (&batch{binary: b, batchSettings: settings, out: out}).run(ctx, plan(all))
+		err = (&batch{binaries: b, batchSettings: settings, out: out}).run(ctx, plan(all))
 		if b.cover != "" {
 			b.coverage.summarize(out)
 		}

@@ -7,180 +7,181 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/harness/testhook"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // A partition separates two voters from the other three processes. Those three restart in memory
 // and bootstrap a second cluster, because Expect is too small for the fixed list. The partition
 // heals during its grace period. The second cluster has granted nothing yet, so it ends.
 func TestVirtualANewClusterEndsWhenItMeetsAnOlderOne(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(5, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
-		w.startVoters(3)
-		var voters, rest []*member
-		for _, m := range w.members {
-			if m.cluster().Status().Role == distlock.Voter && len(voters) < 2 {
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(5, func(m *world.Member) { m.Config.SessionTTL = fixture.DefaultSessionTTL })
+		w.StartVoters(3)
+		var voters, rest []*world.Member
+		for _, m := range w.Members {
+			if m.Cluster().Status().Role == distlock.Voter && len(voters) < 2 {
 				voters = append(voters, m)
 			} else {
 				rest = append(rest, m)
 			}
 		}
-		cluster, _ := openCluster(testhook.Inspect(voters[0].cluster()).Node)
-		w.net.Partition([]string{voters[0].ip, voters[1].ip})
+		cluster, _ := world.OpenCluster(testhook.Inspect(voters[0].Cluster()).Node)
+		w.Net.Partition([]string{voters[0].IP, voters[1].IP})
 		time.Sleep(3 * time.Second)
-		held := voters[0].lock("k")
+		held := voters[0].Lock("k")
 		for _, m := range rest {
-			m.crash()
+			m.Crash()
 		}
 		for _, m := range rest {
-			m.begin()
+			m.Begin()
 		}
-		time.Sleep(2*time.Second + time.Duration(w.rng.IntN(7000))*time.Millisecond)
-		w.net.HealAll()
+		time.Sleep(2*time.Second + time.Duration(w.Rand.IntN(7000))*time.Millisecond)
+		w.Net.HealAll()
 		for _, m := range rest {
-			<-m.joining.done
-			if m.joining.err != nil {
-				w.fatalf("%s: join: %v", m.cfg.Name, m.joining.err)
+			<-m.Joining.Done
+			if m.Joining.Err != nil {
+				w.Fatalf("%s: join: %v", m.Config.Name, m.Joining.Err)
 			}
 		}
-		w.within(time.Minute, "all belong to the first cluster", func() bool {
+		w.Within(time.Minute, "all belong to the first cluster", func() bool {
 			for _, m := range rest {
-				if now, open := openCluster(testhook.Inspect(m.cluster()).Node); !open || now != cluster {
+				if now, open := world.OpenCluster(testhook.Inspect(m.Cluster()).Node); !open || now != cluster {
 					return false
 				}
 			}
 			return true
 		})
 		if err := held.Err(); err != nil {
-			w.errorf("a lock of the first cluster is lost: %v", err)
+			w.Errorf("a lock of the first cluster is lost: %v", err)
 		}
-		w.unlock(held)
-		w.recovers(20 * time.Second)
+		w.Unlock(held)
+		w.Recovers(20 * time.Second)
 	})
 }
 
 // All voters are on one side of the partition, so their cluster misses no voter. The new cluster on
 // the other side repeats its roll call, and finds the old one before the grace period ends.
 func TestVirtualRollCallFindsTheOldCluster(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(6, restarts, func(m *member) { m.cfg.SessionTTL, m.cfg.Expect = fixture.DefaultSessionTTL, 3 })
-		w.startVoters(3)
-		w.awaitRoles(time.Minute, 3, 2, 1)
-		held := w.leader().lock("k")
-		rest := append(w.withRole(distlock.Standby), w.withRole(distlock.Client)...)
-		w.net.Partition([]string{rest[0].ip, rest[1].ip, rest[2].ip})
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(6, world.Restarts, func(m *world.Member) { m.Config.SessionTTL, m.Config.Expect = fixture.DefaultSessionTTL, 3 })
+		w.StartVoters(3)
+		w.AwaitRoles(time.Minute, 3, 2, 1)
+		held := w.Leader().Lock("k")
+		rest := append(w.WithRole(distlock.Standby), w.WithRole(distlock.Client)...)
+		w.Net.Partition([]string{rest[0].IP, rest[1].IP, rest[2].IP})
 		for _, m := range rest {
-			m.crash()
+			m.Crash()
 		}
 		for _, m := range rest {
-			m.begin()
+			m.Begin()
 		}
-		time.Sleep(2*time.Second + randomDuration(w.rng, 7*time.Second))
-		w.net.HealAll()
-		w.within(time.Minute, "all have joined", func() bool { return len(w.running()) == 6 })
-		if _, err := rest[0].cluster().Lock(w.until(20*time.Second), "k"); err == nil {
-			w.fatalf("the key has two holders")
+		time.Sleep(2*time.Second + world.RandomDuration(w.Rand, 7*time.Second))
+		w.Net.HealAll()
+		w.Within(time.Minute, "all have joined", func() bool { return len(w.Running()) == 6 })
+		if _, err := rest[0].Cluster().Lock(w.Until(20*time.Second), "k"); err == nil {
+			w.Fatalf("the key has two holders")
 		}
-		w.unlock(held)
-		w.recovers(20 * time.Second)
+		w.Unlock(held)
+		w.Recovers(20 * time.Second)
 	})
 }
 
 // A partition heals while three new processes bootstrap a cluster behind it. All their peers have
 // then replied, but some belong to a cluster that holds locks.
 func TestVirtualPartitionHealsDuringBootstrap(t *testing.T) {
-	virtual(t, 8, func(w *world) {
-		w.add(6, func(m *member) { m.cfg.SessionTTL, m.cfg.Expect = 4*time.Second, 3 })
-		old, rest := w.members[:3], w.members[3:]
+	world.Run(t, 8, func(w *world.World) {
+		w.Add(6, func(m *world.Member) { m.Config.SessionTTL, m.Config.Expect = 4*time.Second, 3 })
+		old, rest := w.Members[:3], w.Members[3:]
 		for _, m := range old {
-			m.begin()
+			m.Begin()
 		}
-		w.within(time.Minute, "the first cluster runs", func() bool { return len(w.running()) == 3 })
-		held := old[0].lock("k")
-		w.net.SetDelays(time.Millisecond, 0)
-		w.setRTT(old, rest, 30*time.Millisecond)
-		w.net.Partition([]string{rest[0].ip, rest[1].ip, rest[2].ip})
+		w.Within(time.Minute, "the first cluster runs", func() bool { return len(w.Running()) == 3 })
+		held := old[0].Lock("k")
+		w.Net.SetDelays(time.Millisecond, 0)
+		w.SetRTT(old, rest, 30*time.Millisecond)
+		w.Net.Partition([]string{rest[0].IP, rest[1].IP, rest[2].IP})
 		for _, m := range rest {
-			m.begin()
+			m.Begin()
 		}
-		time.Sleep(time.Second + randomDuration(w.rng, 300*time.Millisecond))
-		w.net.HealAll()
-		w.within(time.Minute, "all have joined", func() bool { return len(w.running()) == 6 })
-		if _, err := rest[0].cluster().Lock(w.until(5*time.Second), "k"); err == nil {
-			w.fatalf("the key has two holders")
+		time.Sleep(time.Second + world.RandomDuration(w.Rand, 300*time.Millisecond))
+		w.Net.HealAll()
+		w.Within(time.Minute, "all have joined", func() bool { return len(w.Running()) == 6 })
+		if _, err := rest[0].Cluster().Lock(w.Until(5*time.Second), "k"); err == nil {
+			w.Fatalf("the key has two holders")
 		}
-		w.unlock(held)
+		w.Unlock(held)
 	})
 }
 
 // A cluster is scaled up while its ports take seconds to reply, as under a flood. The new processes
 // bootstrap no cluster of their own. They join when the ports reply in time.
 func TestVirtualSlowPortsHideNoCluster(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
-		first, held := w.clusterID(), w.members[0].lock("k")
-		w.add(3)
-		old, next := w.members[:3], w.members[3:]
-		w.setRTT(old, next, 1500*time.Millisecond)
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
+		first, held := w.ClusterID(), w.Members[0].Lock("k")
+		w.Add(3)
+		old, next := w.Members[:3], w.Members[3:]
+		w.SetRTT(old, next, 1500*time.Millisecond)
 		startAll(next)
-		w.waitsFor(next[0], old, "connects but does not answer")
-		w.setRTT(old, next, time.Millisecond)
-		w.awaitCluster(15*time.Second, first)
-		w.unlock(held)
-		w.recovers(20 * time.Second)
+		waitsFor(w, next[0], old, "connects but does not answer")
+		w.SetRTT(old, next, time.Millisecond)
+		awaitCluster(w, 15*time.Second, first)
+		w.Unlock(held)
+		w.Recovers(20 * time.Second)
 	})
 }
 
 // A new durable cluster meets an older one and ends. Its processes are killed when only some have
 // given it up. After their restart all join the first cluster.
 func TestLongKilledWhileGivingUpACluster(t *testing.T) {
-	onlyInLongTier(t)
-	virtual(t, 1, func(w *world) {
-		w.net.SetDelays(2*time.Millisecond, 2*time.Millisecond)
-		w.add(7, restarts, onDisk, func(m *member) { m.cfg.SessionTTL, m.cfg.Expect = fixture.DefaultSessionTTL, 3 })
-		old, rest := w.members[:3], w.members[3:]
+	world.OnlyInLongTier(t)
+	world.Run(t, 1, func(w *world.World) {
+		w.Net.SetDelays(2*time.Millisecond, 2*time.Millisecond)
+		w.Add(7, world.Restarts, world.OnDisk, func(m *world.Member) { m.Config.SessionTTL, m.Config.Expect = fixture.DefaultSessionTTL, 3 })
+		old, rest := w.Members[:3], w.Members[3:]
 		for _, m := range old {
-			m.begin()
+			m.Begin()
 		}
 		time.Sleep(12 * time.Second)
-		w.net.Partition([]string{old[0].ip, old[1].ip, old[2].ip})
-		w.start()
-		w.net.HealAll()
-		second, _ := openCluster(testhook.Inspect(rest[0].cluster()).Node)
-		rest[2].crash() // a voter and the standby
-		rest[3].crash()
+		w.Net.Partition([]string{old[0].IP, old[1].IP, old[2].IP})
+		w.Start()
+		w.Net.HealAll()
+		second, _ := world.OpenCluster(testhook.Inspect(rest[0].Cluster()).Node)
+		rest[2].Crash() // a voter and the standby
+		rest[3].Crash()
 		for _, m := range rest[:2] {
-			w.within(30*time.Second, "the others give up the second cluster", func() bool {
-				cluster, _ := openCluster(testhook.Inspect(m.cluster()).Node)
+			w.Within(30*time.Second, "the others give up the second cluster", func() bool {
+				cluster, _ := world.OpenCluster(testhook.Inspect(m.Cluster()).Node)
 				return cluster != second
 			})
-			m.crash()
+			m.Crash()
 		}
-		w.net.Partition([]string{old[0].ip, old[1].ip, old[2].ip}) // so that they meet each other first
-		time.AfterFunc(2*time.Second, w.net.HealAll)
-		w.start()
-		w.recovers(30 * time.Second)
+		w.Net.Partition([]string{old[0].IP, old[1].IP, old[2].IP}) // so that they meet each other first
+		time.AfterFunc(2*time.Second, w.Net.HealAll)
+		w.Start()
+		w.Recovers(30 * time.Second)
 	})
 }
 
 // Two of three in-memory voters are killed and restart. The third abandons the old cluster and
 // joins the new one. Status must report no conflict, because an operator would then stop processes.
 func TestVirtualASuccessorIsNoConflict(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(3, restarts, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
-		w.startVoters(3)
-		killed := w.members[w.rng.IntN(3)]
-		for _, m := range w.others(killed) {
-			m.crash()
-			sleepUpTo(w.rng, time.Second)
-			m.begin()
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(3, world.Restarts, func(m *world.Member) { m.Config.SessionTTL = fixture.DefaultSessionTTL })
+		w.StartVoters(3)
+		killed := w.Members[w.Rand.IntN(3)]
+		for _, m := range w.Others(killed) {
+			m.Crash()
+			world.SleepUpTo(w.Rand, time.Second)
+			m.Begin()
 		}
-		w.within(time.Minute, "all run", func() bool { return len(w.running()) == 3 })
-		w.recovers(20 * time.Second)
+		w.Within(time.Minute, "all run", func() bool { return len(w.Running()) == 3 })
+		w.Recovers(20 * time.Second)
 		time.Sleep(5 * time.Second)
-		for _, m := range w.members {
-			if c := m.cluster().Status().Conflicts; len(c) > 0 {
-				w.errorf("%s names a second cluster: %+v", m.cfg.Name, c)
+		for _, m := range w.Members {
+			if c := m.Cluster().Status().Conflicts; len(c) > 0 {
+				w.Errorf("%s names a second cluster: %+v", m.Config.Name, c)
 			}
 		}
 	})
@@ -189,41 +190,41 @@ func TestVirtualASuccessorIsNoConflict(t *testing.T) {
 // After a takeover, gossip may pass on the dead voters as live members of the old cluster.
 func TestVirtualDeadVotersAreNoConflictAfterATakeover(t *testing.T) {
 	withWitnessSeeds(t, 14, func(w witnessed) {
-		defaultTTL := func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL }
+		defaultTTL := func(m *world.Member) { m.Config.SessionTTL = fixture.DefaultSessionTTL }
 		w.run(time.Minute, w.pods(6, defaultTTL, hearsThatAllAreGone)...)
-		w.awaitRoles(time.Minute, 3, 2, 1)
+		w.AwaitRoles(time.Minute, 3, 2, 1)
 		time.Sleep(10 * time.Second)
-		for _, m := range w.withRole(distlock.Voter) {
-			m.crash()
+		for _, m := range w.WithRole(distlock.Voter) {
+			m.Crash()
 		}
 		time.Sleep(3 * time.Second)
 		w.run(time.Minute, w.pods(3, defaultTTL, hearsThatAllAreGone)...)
 		time.Sleep(time.Minute)
-		for _, m := range w.running() {
-			if n := len(m.ownNode().Gossip.ForeignMembersSinceOpening()); n > 0 {
-				w.t.Logf("%s: gossip lists %d dead processes as another cluster", m.cfg.Name, n)
+		for _, m := range w.Running() {
+			if n := len(m.Node().Gossip.ForeignMembersSinceOpening()); n > 0 {
+				w.T.Logf("%s: gossip lists %d dead processes as another cluster", m.Config.Name, n)
 			}
-			if got := m.cluster().Status().Conflicts; len(got) > 0 {
-				w.errorf("%s: Conflicts = %+v, want none", m.cfg.Name, got)
+			if got := m.Cluster().Status().Conflicts; len(got) > 0 {
+				w.Errorf("%s: Conflicts = %+v, want none", m.Config.Name, got)
 			}
 		}
 	})
 }
 
 func TestVirtualStatusListsAConflictOnlyWhileItsProcessRuns(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(2, func(m *member) { m.cfg.Expect = 1 })
-		kept, other := w.members[0], w.members[1]
-		w.net.Isolate(kept.ip)
-		w.start()
-		kept.lock("k")
-		other.lock("k")
-		w.net.HealAll()
-		kept.awaitOverview(2*time.Minute, "two-clusters: m1 forms")
-		if got := kept.cluster().Status().Conflicts; len(got) != 1 || got[0].Name != "m1" {
-			w.errorf("Conflicts = %+v, want m1, as on the dashboard", got)
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(2, func(m *world.Member) { m.Config.Expect = 1 })
+		kept, other := w.Members[0], w.Members[1]
+		w.Net.Isolate(kept.IP)
+		w.Start()
+		kept.Lock("k")
+		other.Lock("k")
+		w.Net.HealAll()
+		awaitOverview(kept, 2*time.Minute, "two-clusters: m1 forms")
+		if got := kept.Cluster().Status().Conflicts; len(got) != 1 || got[0].Name != "m1" {
+			w.Errorf("Conflicts = %+v, want m1, as on the dashboard", got)
 		}
-		other.crash()
-		w.within(10*time.Second, "Status drops the dead process", func() bool { return len(kept.cluster().Status().Conflicts) == 0 })
+		other.Crash()
+		w.Within(10*time.Second, "Status drops the dead process", func() bool { return len(kept.Cluster().Status().Conflicts) == 0 })
 	})
 }

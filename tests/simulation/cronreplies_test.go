@@ -10,20 +10,21 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/raftfsm"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // These tests cut a process off after a write of its cron job is committed, and before it hears so.
 
 // lostReply isolates a member when the cluster commits its next detached lock.
-type lostReply struct{ victim atomic.Pointer[member] }
+type lostReply struct{ victim atomic.Pointer[world.Member] }
 
-func (l *lostReply) option() func(*member) {
-	return whenApplied(func(_ *member, r *raftfsm.Result) {
+func (l *lostReply) option() func(*world.Member) {
+	return world.WhenApplied(func(_ *world.Member, r *raftfsm.Result) {
 		if len(r.Armed) == 0 {
 			return
 		}
 		if m := l.victim.Swap(nil); m != nil {
-			m.w.net.Isolate(m.ip)
+			m.World.Net.Isolate(m.IP)
 		}
 	})
 }
@@ -32,10 +33,10 @@ func TestVirtualRetryWhoseReplyIsLostRunsOnce(t *testing.T) {
 	const cutFor = 20 * time.Second
 	for name, delay := range map[string]time.Duration{"before its process returns": time.Second, "afterwards": 2 * cutFor} {
 		t.Run(name, func(t *testing.T) {
-			virtual(t, 1, func(w *world) {
+			world.Run(t, 1, func(w *world.World) {
 				var reply lostReply
 				c := newCronWorld(w, 3, reply.option())
-				followers := w.others(w.leader())
+				followers := w.Others(w.Leader())
 				c.job = func(_ context.Context, r cronRun) error {
 					if len(c.recorded()) > 1 {
 						return nil
@@ -46,10 +47,10 @@ func TestVirtualRetryWhoseReplyIsLostRunsOnce(t *testing.T) {
 				}
 				c.queue(followers...)
 				time.Sleep(cutFor)
-				w.net.HealAll()
+				w.Net.HealAll()
 				time.Sleep(cutFor / 2)
-				if job := followers[1].job(); len(job.Running) > 0 {
-					w.errorf("the run has ended, and the job is %+v", job)
+				if job := job(followers[1]); len(job.Running) > 0 {
+					w.Errorf("the run has ended, and the job is %+v", job)
 				}
 				time.Sleep(2 * cutFor)
 				c.wantHours(0, 1, 1)
@@ -59,21 +60,21 @@ func TestVirtualRetryWhoseReplyIsLostRunsOnce(t *testing.T) {
 }
 
 func TestVirtualCronReportsATickWhoseProcessDiesWithItsMarker(t *testing.T) {
-	virtual(t, 1, func(w *world) {
+	world.Run(t, 1, func(w *world.World) {
 		var reply lostReply
 		c := newCronWorld(w, 3, reply.option())
-		followers := w.others(w.leader())
+		followers := w.Others(w.Leader())
 		c.queue(followers...)
 		time.Sleep(500 * time.Millisecond)
 		reply.victim.Store(followers[0])
 		time.Sleep(time.Second)
-		followers[0].crash()
+		followers[0].Crash()
 		time.Sleep(20 * time.Second)
 		c.wantHours(0)
-		if last := followers[1].job().Last; !last.Tick.Equal(cronHour(1)) || !strings.Contains(last.Err, "may not have run") {
-			w.errorf("the last run is %+v", last)
+		if last := job(followers[1]).Last; !last.Tick.Equal(cronHour(1)) || !strings.Contains(last.Err, "may not have run") {
+			w.Errorf("the last run is %+v", last)
 		}
-		w.wantSum("job_ticks_missed_total", 1)
+		wantSum(w, "job_ticks_missed_total", 1)
 		c.wantLog("cron ticks missed")
 		c.setClocks(cronHour(2))
 		c.wantHours(cronClockCheck, 2)

@@ -10,21 +10,22 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/raftfsm"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // awaitWaiters waits until n requests are in the queue of key, as m sees it.
-func (m *member) awaitWaiters(key string, n int) {
-	m.w.t.Helper()
-	m.w.within(5*time.Second, "the requests wait", func() bool {
-		infos, err := m.cluster().Locks(m.w.until(time.Second), key)
+func awaitWaiters(m *world.Member, key string, n int) {
+	m.World.T.Helper()
+	m.World.Within(5*time.Second, "the requests wait", func() bool {
+		infos, err := m.Cluster().Locks(m.World.Until(time.Second), key)
 		return err == nil && len(infos) == 1 && len(infos[0].Waiters) == n
 	})
 }
 
 // resetWrites resets each stream that m writes to, until the next Tap.
-func (m *member) resetWrites() {
-	m.w.net.Tap(func(write simnet.Write) (int, simnet.Action) {
-		if write.From == m.ip {
+func resetWrites(m *world.Member) {
+	m.World.Net.Tap(func(write simnet.Write) (int, simnet.Action) {
+		if write.From == m.IP {
 			return 0, simnet.Reset
 		}
 		return 0, simnet.Deliver
@@ -37,29 +38,29 @@ func TestVirtualDeadWaiterDoesNotStopTheKey(t *testing.T) {
 	t.Parallel()
 	for role, index := range map[string]int{"leader": 0, "follower": 1} {
 		t.Run(role, func(t *testing.T) {
-			virtual(t, 10, func(w *world) {
-				w.add(3, func(m *member) { m.cfg.SessionTTL = 10 * time.Second })
-				w.startVoters(3)
-				dead := w.leaderFirst()[index]
-				others, c, ctx := w.others(dead), dead.cluster(), w.until(time.Minute)
-				held, own := others[0].lock("k"), dead.lock("own")
+			world.Run(t, 10, func(w *world.World) {
+				w.Add(3, func(m *world.Member) { m.Config.SessionTTL = 10 * time.Second })
+				w.StartVoters(3)
+				dead := w.LeaderFirst()[index]
+				others, c, ctx := w.Others(dead), dead.Cluster(), w.Until(time.Minute)
+				held, own := others[0].Lock("k"), dead.Lock("own")
 				var waiters sync.WaitGroup
 				for range 50 {
 					waiters.Go(func() { _, _ = c.Lock(ctx, "k", distlock.Cooldown(time.Hour)) })
 					waiters.Go(func() { _, _ = c.Lock(ctx, "k", distlock.Shared()) })
 					waiters.Go(func() { _, _ = c.LockAll(ctx, []string{"a", "k"}, distlock.Detached(time.Hour)) })
 				}
-				others[0].awaitWaiters("k", 150)
-				w.net.SetDelays(2*time.Millisecond, 0)
-				dead.crash()
+				awaitWaiters(others[0], "k", 150)
+				w.Net.SetDelays(2*time.Millisecond, 0)
+				dead.Crash()
 				waiters.Wait()
-				sleepUpTo(w.rng, 100*time.Millisecond)
+				world.SleepUpTo(w.Rand, 100*time.Millisecond)
 				began := time.Now()
-				w.unlock(held)
-				others[1].lock("k")
-				w.wantBetween("the next grant", time.Since(began), 0, 500*time.Millisecond)
-				if err := others[1].cluster().CheckFence(ctx, "own", own.Fence()); err != nil {
-					w.errorf("the lock that the dead process had has ended early: %v", err)
+				w.Unlock(held)
+				others[1].Lock("k")
+				w.WantBetween("the next grant", time.Since(began), 0, 500*time.Millisecond)
+				if err := others[1].Cluster().CheckFence(ctx, "own", own.Fence()); err != nil {
+					w.Errorf("the lock that the dead process had has ended early: %v", err)
 				}
 			})
 		})
@@ -77,38 +78,38 @@ func TestVirtualWaiterReturns(t *testing.T) {
 		"soon": {}, "late": {away: time.Second, isLate: true}, "late, to another leader": {time.Second, true, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtual(t, 10, func(w *world) {
-				w.add(3, func(m *member) { m.cfg.SessionTTL = 10 * time.Second })
-				w.startVoters(3)
-				all := w.leaderFirst()
-				w.add(1, func(m *member) { m.cfg.NoVote, m.cfg.SessionTTL = true, 10*time.Second })
-				w.start()
-				away, held := w.members[3], all[1].lock("k")
-				order := make(chan *member, 2)
-				for i, m := range []*member{away, all[2]} {
-					ctx := w.until(8 * time.Second)
+			world.Run(t, 10, func(w *world.World) {
+				w.Add(3, func(m *world.Member) { m.Config.SessionTTL = 10 * time.Second })
+				w.StartVoters(3)
+				all := w.LeaderFirst()
+				w.Add(1, func(m *world.Member) { m.Config.NoVote, m.Config.SessionTTL = true, 10*time.Second })
+				w.Start()
+				away, held := w.Members[3], all[1].Lock("k")
+				order := make(chan *world.Member, 2)
+				for i, m := range []*world.Member{away, all[2]} {
+					ctx := w.Until(8 * time.Second)
 					go func() { // ends with ctx
-						if err := m.cluster().Do(ctx, "k", func(context.Context, distlock.Fence) error { order <- m; return nil }); err != nil {
-							w.errorf("%s: Do() = %v, want nil", m.cfg.Name, err)
+						if err := m.Cluster().Do(ctx, "k", func(context.Context, distlock.Fence) error { order <- m; return nil }); err != nil {
+							w.Errorf("%s: Do() = %v, want nil", m.Config.Name, err)
 							order <- nil
 						}
 					}()
-					all[1].awaitWaiters("k", i+1)
+					awaitWaiters(all[1], "k", i+1)
 				}
-				away.resetWrites()
-				if _, err := away.cluster().TryLock(w.until(10*time.Millisecond), "breaks the link"); err == nil {
-					w.fatalf("the link still works")
+				resetWrites(away)
+				if _, err := away.Cluster().TryLock(w.Until(10*time.Millisecond), "breaks the link"); err == nil {
+					w.Fatalf("the link still works")
 				}
-				w.unlock(held)
+				w.Unlock(held)
 				time.Sleep(c.away)
 				if c.failover {
-					all[0].crash()
+					all[0].Crash()
 				}
-				w.net.Tap(nil)
+				w.Net.Tap(nil)
 				if first, second := <-order, <-order; (second == away) != c.isLate || first == nil || second == nil {
-					w.errorf("the waiter that was away came first: %v", first == away)
+					w.Errorf("the waiter that was away came first: %v", first == away)
 				}
-				w.recovers(15 * time.Second)
+				w.Recovers(15 * time.Second)
 			})
 		})
 	}
@@ -117,59 +118,59 @@ func TestVirtualWaiterReturns(t *testing.T) {
 // The processes around a hot key lose their connections in turn, and the leader changes. Grants are
 // taken back, and the history has no two holders.
 func TestVirtualWaitersComeAndGo(t *testing.T) {
-	virtual(t, 20, func(w *world) {
+	world.Run(t, 20, func(w *world.World) {
 		var returned atomic.Bool // a process has resent a request that the leader had ended
-		w.add(4, whenApplied(func(_ *member, r *raftfsm.Result) {
+		w.Add(4, world.WhenApplied(func(_ *world.Member, r *raftfsm.Result) {
 			if len(r.Ignored) > 0 {
 				returned.Store(true)
 			}
 		}))
-		w.startVoters(3)
-		w.net.SetDelays(time.Millisecond, 10*time.Millisecond)
-		l := (&load{workers: 2, keys: 1, hold: 50 * time.Millisecond, onlyLocks: true}).begin(w)
+		w.StartVoters(3)
+		w.Net.SetDelays(time.Millisecond, 10*time.Millisecond)
+		l := (&world.Load{Workers: 2, Keys: 1, Hold: 50 * time.Millisecond, OnlyLocks: true}).Begin(w)
 		for round := 0; round < 8 || !returned.Load(); round++ {
 			if round == 100 {
-				w.errorf("no grant was taken back")
+				w.Errorf("no grant was taken back")
 				break
 			}
-			w.members[w.rng.IntN(len(w.members))].resetWrites()
-			sleepUpTo(w.rng, time.Second)
-			w.net.Tap(nil)
-			sleepUpTo(w.rng, 500*time.Millisecond)
+			resetWrites(w.Members[w.Rand.IntN(len(w.Members))])
+			world.SleepUpTo(w.Rand, time.Second)
+			w.Net.Tap(nil)
+			world.SleepUpTo(w.Rand, 500*time.Millisecond)
 		}
-		l.end()
-		w.recovers(recoverWithin)
-		w.history.check()
+		l.End()
+		w.Recovers(world.RecoverWithin)
+		w.History.Check()
 	})
 }
 
 // Clients learn of a frozen leader's successor later than the voters. That costs them no place.
 func TestVirtualWaitersKeepTheirPlacesThroughAFailover(t *testing.T) {
-	virtual(t, 10, func(w *world) {
-		w.add(3, defaultSessionTTL)
-		w.startVoters(3)
-		all := w.leaderFirst()
-		w.add(2, defaultSessionTTL, func(m *member) { m.cfg.NoVote = true })
-		w.start()
-		held, line := all[1].lock("k"), []*member{w.members[3], w.members[4], all[2]}
+	world.Run(t, 10, func(w *world.World) {
+		w.Add(3, world.DefaultSessionTTL)
+		w.StartVoters(3)
+		all := w.LeaderFirst()
+		w.Add(2, world.DefaultSessionTTL, func(m *world.Member) { m.Config.NoVote = true })
+		w.Start()
+		held, line := all[1].Lock("k"), []*world.Member{w.Members[3], w.Members[4], all[2]}
 		order := make(chan int, len(line))
 		for i, m := range line {
-			ctx := w.until(20 * time.Second)
+			ctx := w.Until(20 * time.Second)
 			go func() { // ends with ctx
-				if err := m.cluster().Do(ctx, "k", func(context.Context, distlock.Fence) error { order <- i; return nil }); err != nil {
-					w.errorf("%s: Do() = %v, want nil", m.cfg.Name, err)
+				if err := m.Cluster().Do(ctx, "k", func(context.Context, distlock.Fence) error { order <- i; return nil }); err != nil {
+					w.Errorf("%s: Do() = %v, want nil", m.Config.Name, err)
 					order <- i
 				}
 			}()
-			all[1].awaitWaiters("k", i+1)
+			awaitWaiters(all[1], "k", i+1)
 		}
-		w.setRTT(line[:2], all, 80*time.Millisecond)
-		sleepUpTo(w.rng, 2*time.Second)
-		w.net.Freeze(all[0].ip)
-		w.unlock(held)
+		w.SetRTT(line[:2], all, 80*time.Millisecond)
+		world.SleepUpTo(w.Rand, 2*time.Second)
+		w.Net.Freeze(all[0].IP)
+		w.Unlock(held)
 		for want := range line {
 			if got := <-order; got != want {
-				w.errorf("waiter %d got the key in place %d", got, want)
+				w.Errorf("waiter %d got the key in place %d", got, want)
 			}
 		}
 		time.Sleep(time.Second) // the last Do returns

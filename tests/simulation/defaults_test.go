@@ -5,9 +5,12 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-func asyncByDefault(m *member) { m.cfg.Defaults = []distlock.LockOption{distlock.AsyncUnlock()} }
+func asyncByDefault(m *world.Member) {
+	m.Config.Defaults = []distlock.LockOption{distlock.AsyncUnlock()}
+}
 
 // A process exits right after Unlock. A default AsyncUnlock must not leave the key locked for long.
 func TestVirtualExitAfterUnlockFreesALastingLock(t *testing.T) {
@@ -17,15 +20,15 @@ func TestVirtualExitAfterUnlockFreesALastingLock(t *testing.T) {
 		"Detached": distlock.Detached(time.Hour),
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtual(t, 1, func(w *world) {
-				w.add(3, asyncByDefault)
-				w.startVoters(3)
-				all := w.leaderFirst()
-				w.net.SetDelays(5*time.Millisecond, 0)
-				w.unlock(all[1].lockWith("key", option))
-				all[1].unplug()
-				_, err := all[0].cluster().TryLock(w.until(time.Minute), "key")
-				w.succeeds(err)
+			world.Run(t, 1, func(w *world.World) {
+				w.Add(3, asyncByDefault)
+				w.StartVoters(3)
+				all := w.LeaderFirst()
+				w.Net.SetDelays(5*time.Millisecond, 0)
+				w.Unlock(lockWith(all[1], "key", option))
+				all[1].Unplug()
+				_, err := all[0].Cluster().TryLock(w.Until(time.Minute), "key")
+				w.Succeeds(err)
 			})
 		})
 	}
@@ -33,20 +36,20 @@ func TestVirtualExitAfterUnlockFreesALastingLock(t *testing.T) {
 
 // One client sends its requests to the processes in turn. No try overtakes the release before it.
 func TestVirtualTriesInTurnMeetNoConflict(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(3, asyncByDefault)
-		w.startVoters(3)
-		w.net.SetDelays(5*time.Millisecond, 0)
-		ctx := w.until(time.Minute)
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(3, asyncByDefault)
+		w.StartVoters(3)
+		w.Net.SetDelays(5*time.Millisecond, 0)
+		ctx := w.Until(time.Minute)
 		for i := range 4 {
-			l, err := w.members[i%3].cluster().TryLock(ctx, "cart")
-			w.succeeds(err)
-			w.unlock(l)
+			l, err := w.Members[i%3].Cluster().TryLock(ctx, "cart")
+			w.Succeeds(err)
+			w.Unlock(l)
 		}
 		for i := range 4 {
-			l, err := w.members[i%3].cluster().TryLockAll(ctx, []string{"cart", "stock"})
-			w.succeeds(err)
-			w.unlock(l)
+			l, err := w.Members[i%3].Cluster().TryLockAll(ctx, []string{"cart", "stock"})
+			w.Succeeds(err)
+			w.Unlock(l)
 		}
 	})
 }

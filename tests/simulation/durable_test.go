@@ -16,102 +16,94 @@ import (
 	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/membership"
-	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/transport/mux"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
-
-// skipSync disables fsync in a durable store, because virtual time stops during system calls.
-func skipSync(s store.Store) store.Store {
-	if b, ok := s.(interface{ SkipSync() }); ok {
-		b.SkipSync()
-	}
-	return s
-}
 
 // A rolling update gives each process of an in-memory cluster a DataDir. The updated processes are
 // clients while in-memory voters remain. Then they bootstrap a durable cluster.
 func TestVirtualAddDirectories(t *testing.T) {
-	virtual(t, 4, func(w *world) {
-		w.add(3, restarts)
-		w.startVoters(3)
-		held := w.members[2].lock("k")
+	world.Run(t, 4, func(w *world.World) {
+		w.Add(3, world.Restarts)
+		w.StartVoters(3)
+		held := w.Members[2].Lock("k")
 		fence := held.Fence()
-		w.unlock(held)
-		for _, m := range w.members {
-			if err := m.leave(w.until(time.Minute)); err != nil {
-				w.fatalf("%s: leave: %v", m.cfg.Name, err)
+		w.Unlock(held)
+		for _, m := range w.Members {
+			if err := m.Leave(w.Until(time.Minute)); err != nil {
+				w.Fatalf("%s: leave: %v", m.Config.Name, err)
 			}
-			onDisk(m)
-			m.begin()
-			<-m.joining.done
-			if m.joining.err != nil {
-				w.fatalf("%s: join: %v", m.cfg.Name, m.joining.err)
+			world.OnDisk(m)
+			m.Begin()
+			<-m.Joining.Done
+			if m.Joining.Err != nil {
+				w.Fatalf("%s: join: %v", m.Config.Name, m.Joining.Err)
 			}
-			w.within(time.Minute, m.cfg.Name+" is ready", func() bool {
-				return testhook.Inspect(m.cluster()).Node.Membership.RoleStable(w.until(time.Second)) == nil
+			w.Within(time.Minute, m.Config.Name+" is ready", func() bool {
+				return testhook.Inspect(m.Cluster()).Node.Membership.RoleStable(w.Until(time.Second)) == nil
 			})
 		}
-		w.within(time.Minute, "all are voters", func() bool { return w.voterCount() == 3 })
-		if l := w.members[0].lock("k"); l.Fence() <= fence {
-			w.errorf("fence %d after fence %d", l.Fence(), fence)
+		w.Within(time.Minute, "all are voters", func() bool { return w.VoterCount() == 3 })
+		if l := w.Members[0].Lock("k"); l.Fence() <= fence {
+			w.Errorf("fence %d after fence %d", l.Fence(), fence)
 		} else {
-			w.unlock(l)
+			w.Unlock(l)
 		}
-		for _, m := range w.members {
-			if fsm := testhook.Inspect(m.cluster()).Node; !isDurable(fsm) {
-				w.errorf("the cluster of %s is not durable", m.cfg.Name)
+		for _, m := range w.Members {
+			if fsm := testhook.Inspect(m.Cluster()).Node; !world.IsDurable(fsm) {
+				w.Errorf("the cluster of %s is not durable", m.Config.Name)
 			}
-			m.crash()
+			m.Crash()
 		}
-		w.start()
-		if l := w.members[0].lock("k"); l.Fence() <= fence {
-			w.errorf("fence %d after fence %d", l.Fence(), fence)
+		w.Start()
+		if l := w.Members[0].Lock("k"); l.Fence() <= fence {
+			w.Errorf("fence %d after fence %d", l.Fence(), fence)
 		}
 	})
 }
 
 // A durable cluster rejects a process without a DataDir, unless the process has NoVote.
 func TestVirtualMemoryProcessInADurableCluster(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(3, onDisk)
-		w.startVoters(3)
-		w.add(1)
-		late := w.members[3]
-		late.begin()
-		<-late.joining.done
-		if err := late.joining.err; err == nil || !strings.Contains(err.Error(), "DataDir") || !strings.Contains(err.Error(), "NoVote") {
-			w.fatalf("join: %v", err)
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(3, world.OnDisk)
+		w.StartVoters(3)
+		w.Add(1)
+		late := w.Members[3]
+		late.Begin()
+		<-late.Joining.Done
+		if err := late.Joining.Err; err == nil || !strings.Contains(err.Error(), "DataDir") || !strings.Contains(err.Error(), "NoVote") {
+			w.Fatalf("join: %v", err)
 		}
-		late.cfg.NoVote = true
-		late.begin()
-		<-late.joining.done
-		if late.joining.err != nil {
-			w.fatalf("join with NoVote: %v", late.joining.err)
+		late.Config.NoVote = true
+		late.Begin()
+		<-late.Joining.Done
+		if late.Joining.Err != nil {
+			w.Fatalf("join with NoVote: %v", late.Joining.Err)
 		}
-		w.unlock(late.lock("k"))
+		w.Unlock(late.Lock("k"))
 	})
 }
 
 // One of three durable voters dies, and another is restarted gracefully a moment later. Two of
 // three are then back with their directories, so locks are granted.
 func TestVirtualLeaveAfterADeath(t *testing.T) {
-	virtual(t, 8, func(w *world) {
-		w.add(3, onDisk)
-		w.startVoters(3)
-		leader := w.leader()
-		others := w.others(leader)
-		others[0].crash()
-		sleepUpTo(w.rng, 2*time.Second)
-		if err := others[1].leave(w.until(8 * time.Second)); err != nil {
-			w.note("leave: %v", err)
+	world.Run(t, 8, func(w *world.World) {
+		w.Add(3, world.OnDisk)
+		w.StartVoters(3)
+		leader := w.Leader()
+		others := w.Others(leader)
+		others[0].Crash()
+		world.SleepUpTo(w.Rand, 2*time.Second)
+		if err := others[1].Leave(w.Until(8 * time.Second)); err != nil {
+			w.Note("leave: %v", err)
 		}
-		others[1].begin()
+		others[1].Begin()
 		began := time.Now()
-		if _, err := leader.cluster().Lock(w.until(20*time.Second), "k"); err != nil {
-			w.fatalf("no lock with two of three voters: %v", err)
+		if _, err := leader.Cluster().Lock(w.Until(20*time.Second), "k"); err != nil {
+			w.Fatalf("no lock with two of three voters: %v", err)
 		}
 		if took := time.Since(began); took > 3*time.Second {
-			w.errorf("the first lock came %s after the restart", took)
+			w.Errorf("the first lock came %s after the restart", took)
 		}
 	})
 }
@@ -120,35 +112,35 @@ func TestVirtualLeaveAfterADeath(t *testing.T) {
 // others have one too. Then the power fails everywhere. The operator gives the others their
 // directories too, and starts all.
 func TestVirtualPowerFailureWhileDirectoriesAreAdded(t *testing.T) {
-	virtual(t, 8, func(w *world) {
-		w.add(3, restarts)
-		w.startVoters(3)
-		first := w.members[w.rng.IntN(3)]
-		if err := first.leave(w.until(time.Minute)); err != nil {
-			w.fatalf("leave: %v", err)
+	world.Run(t, 8, func(w *world.World) {
+		w.Add(3, world.Restarts)
+		w.StartVoters(3)
+		first := w.Members[w.Rand.IntN(3)]
+		if err := first.Leave(w.Until(time.Minute)); err != nil {
+			w.Fatalf("leave: %v", err)
 		}
-		onDisk(first)
-		first.begin()
-		<-first.joining.done
-		time.Sleep(time.Duration(w.rng.IntN(20)) * time.Second)
-		for _, m := range w.members {
-			m.crash()
+		world.OnDisk(first)
+		first.Begin()
+		<-first.Joining.Done
+		time.Sleep(time.Duration(w.Rand.IntN(20)) * time.Second)
+		for _, m := range w.Members {
+			m.Crash()
 		}
-		for _, m := range w.members {
+		for _, m := range w.Members {
 			if m != first {
-				onDisk(m)
+				world.OnDisk(m)
 			}
-			m.cfg.JoinTimeout = time.Hour
-			m.begin()
+			m.Config.JoinTimeout = time.Hour
+			m.Begin()
 		}
-		for began := time.Now(); len(w.running()) < 3 && time.Since(began) < 3*time.Minute; {
+		for began := time.Now(); len(w.Running()) < 3 && time.Since(began) < 3*time.Minute; {
 			time.Sleep(100 * time.Millisecond)
 		}
-		if len(w.running()) == 3 {
-			w.recovers(10 * time.Second)
+		if len(w.Running()) == 3 {
+			w.Recovers(10 * time.Second)
 			return
 		}
-		w.errorf("%d of 3 processes have joined within 3 minutes", len(w.running()))
+		w.Errorf("%d of 3 processes have joined within 3 minutes", len(w.Running()))
 	})
 }
 
@@ -156,26 +148,26 @@ func TestVirtualPowerFailureWhileDirectoriesAreAdded(t *testing.T) {
 // another dies, and the first returns. Two of three run with their directories, so locks are
 // granted.
 func TestVirtualDeathDuringALongRestart(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(3, onDisk)
-		w.startVoters(3)
-		restarted := w.members[w.rng.IntN(3)]
-		if err := restarted.leave(w.until(20 * time.Second)); err != nil {
-			w.fatalf("leave: %v", err)
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(3, world.OnDisk)
+		w.StartVoters(3)
+		restarted := w.Members[w.Rand.IntN(3)]
+		if err := restarted.Leave(w.Until(20 * time.Second)); err != nil {
+			w.Fatalf("leave: %v", err)
 		}
 		time.Sleep(membership.LostAfter + 5*time.Second)
-		others := w.others(w.leader())
-		others[0].crash()
-		restarted.begin()
-		w.within(10*time.Second, "the restarted process has joined", func() bool { return len(w.running()) == 2 })
-		w.unlock(restarted.lock("k"))
+		others := w.Others(w.Leader())
+		others[0].Crash()
+		restarted.Begin()
+		w.Within(10*time.Second, "the restarted process has joined", func() bool { return len(w.Running()) == 2 })
+		w.Unlock(restarted.Lock("k"))
 	})
 }
 
 // A durable cluster shrinks to one process and grows again. The second process leaves when the
 // first is lost, or just after a restart of the others, which then know nothing about the first.
 func TestLongSlowScalingWithDirectories(t *testing.T) {
-	onlyInLongTier(t)
+	world.OnlyInLongTier(t)
 	for _, c := range []struct {
 		name             string
 		restart, follows bool
@@ -186,33 +178,33 @@ func TestLongSlowScalingWithDirectories(t *testing.T) {
 		{"the follower leaves after a restart", true, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			virtual(t, 1, func(w *world) {
-				leave := func(m *member) {
-					if err := m.leave(w.until(5 * time.Second)); err != nil {
-						w.fatalf("leave: %v", err)
+			world.Run(t, 1, func(w *world.World) {
+				leave := func(m *world.Member) {
+					if err := m.Leave(w.Until(5 * time.Second)); err != nil {
+						w.Fatalf("leave: %v", err)
 					}
 				}
-				w.add(3, onDisk)
-				w.startVoters(3)
-				first := w.members[w.rng.IntN(3)]
+				w.Add(3, world.OnDisk)
+				w.StartVoters(3)
+				first := w.Members[w.Rand.IntN(3)]
 				leave(first)
 				time.Sleep(membership.LostAfter + 5*time.Second)
 				if c.restart {
-					for _, m := range w.running() {
-						m.crash()
-						<-m.begin().done
+					for _, m := range w.Running() {
+						m.Crash()
+						<-m.Begin().Done
 					}
 				}
-				second := w.leader()
+				second := w.Leader()
 				if c.follows {
-					second = w.others(second)[0]
+					second = w.Others(second)[0]
 				}
 				leave(second)
-				w.unlock(w.running()[0].lock("k"))
-				second.begin()
-				first.begin()
-				w.within(time.Minute, "all are voters", func() bool { return w.voterCount() == 3 })
-				w.unlock(first.lock("k"))
+				w.Unlock(w.Running()[0].Lock("k"))
+				second.Begin()
+				first.Begin()
+				w.Within(time.Minute, "all are voters", func() bool { return w.VoterCount() == 3 })
+				w.Unlock(first.Lock("k"))
 			})
 		})
 	}
@@ -221,52 +213,52 @@ func TestLongSlowScalingWithDirectories(t *testing.T) {
 // Two of three durable processes get SIGTERM while their Join waits for the grace period. They vote
 // already, so they must leave and not just stop.
 func TestVirtualCancelledJoinsLeave(t *testing.T) {
-	virtual(t, 4, func(w *world) {
-		w.add(3, onDisk, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
-		for _, m := range w.members {
-			m.begin()
+	world.Run(t, 4, func(w *world.World) {
+		w.Add(3, world.OnDisk, func(m *world.Member) { m.Config.SessionTTL = fixture.DefaultSessionTTL })
+		for _, m := range w.Members {
+			m.Begin()
 		}
 		time.Sleep(2 * time.Second)
-		stays := w.members[w.rng.IntN(3)]
-		for _, m := range w.members {
+		stays := w.Members[w.Rand.IntN(3)]
+		for _, m := range w.Members {
 			if m != stays {
-				m.joining.cancel()
-				sleepUpTo(w.rng, time.Duration(w.seed%2)*2*time.Second+time.Millisecond)
+				m.Joining.Cancel()
+				world.SleepUpTo(w.Rand, time.Duration(w.Seed%2)*2*time.Second+time.Millisecond)
 			}
 		}
-		for _, m := range w.members {
+		for _, m := range w.Members {
 			want := context.Canceled
 			if m == stays {
 				want = nil
 			}
-			<-m.joining.done
-			if !errors.Is(m.joining.err, want) {
-				w.fatalf("%s: Join: %v", m.cfg.Name, m.joining.err)
+			<-m.Joining.Done
+			if !errors.Is(m.Joining.Err, want) {
+				w.Fatalf("%s: Join: %v", m.Config.Name, m.Joining.Err)
 			}
 		}
-		w.unlock(stays.lock("k"))
+		w.Unlock(stays.Lock("k"))
 	})
 }
 
 // A durable cluster is scaled down from three processes to one. The remaining ones restart in
 // between, so that no leader remembers which process has left.
 func TestVirtualScaleDownWithDirectories(t *testing.T) {
-	virtual(t, 4, func(w *world) {
-		w.add(3, onDisk)
-		w.startVoters(3)
-		for _, i := range w.rng.Perm(3)[:2] {
-			if err := w.members[i].leave(w.until(stopTimeout - fixture.LeaveStepsTimeout)); err != nil {
-				w.fatalf("leave: %v", err)
+	world.Run(t, 4, func(w *world.World) {
+		w.Add(3, world.OnDisk)
+		w.StartVoters(3)
+		for _, i := range w.Rand.Perm(3)[:2] {
+			if err := w.Members[i].Leave(w.Until(world.StopTimeout - fixture.LeaveStepsTimeout)); err != nil {
+				w.Fatalf("leave: %v", err)
 			}
-			for _, m := range w.running() {
-				w.unlock(m.lock("k"))
+			for _, m := range w.Running() {
+				w.Unlock(m.Lock("k"))
 				time.Sleep(5 * time.Second)
-				if len(w.running()) == 2 {
-					m.crash()
-					m.begin()
-					<-m.joining.done
+				if len(w.Running()) == 2 {
+					m.Crash()
+					m.Begin()
+					<-m.Joining.Done
 				}
-				w.unlock(m.lock("k"))
+				w.Unlock(m.Lock("k"))
 			}
 		}
 	})
@@ -275,23 +267,23 @@ func TestVirtualScaleDownWithDirectories(t *testing.T) {
 // Join fails if the stored log is damaged, also if the session opens before the log does. A silent
 // address in Peers delays the start of Raft.
 func TestVirtualJoinWithADamagedLog(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(3, onDisk, restarts)
-		w.startVoters(3)
-		m := w.others(w.leader())[0]
-		m.crash()
-		if err := os.WriteFile(filepath.Join(m.cfg.DataDir, "raft.db"), bytes.Repeat([]byte("x"), 8192), 0o600); err != nil {
-			w.fatalf("%v", err)
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(3, world.OnDisk, world.Restarts)
+		w.StartVoters(3)
+		m := w.Others(w.Leader())[0]
+		m.Crash()
+		if err := os.WriteFile(filepath.Join(m.Config.DataDir, "raft.db"), bytes.Repeat([]byte("x"), 8192), 0o600); err != nil {
+			w.Fatalf("%v", err)
 		}
-		w.net.Host("10.0.9.1")
-		w.net.Isolate("10.0.9.1")
-		m.cfg.Peers = append(slices.Clone(m.cfg.Peers), "10.0.9.1:7950")
+		w.Net.Host("10.0.9.1")
+		w.Net.Isolate("10.0.9.1")
+		m.Config.Peers = append(slices.Clone(m.Config.Peers), "10.0.9.1:7950")
 		// This context ends after the session has opened, and before the log is read.
-		if err := m.join(w.until(900 * time.Millisecond)); !errors.Is(err, context.DeadlineExceeded) {
-			w.fatalf("join with a short timeout: %v", err)
+		if err := m.Join(w.Until(900 * time.Millisecond)); !errors.Is(err, context.DeadlineExceeded) {
+			w.Fatalf("join with a short timeout: %v", err)
 		}
-		if err := m.join(w.until(time.Minute)); err == nil || !strings.Contains(err.Error(), "raft.db is corrupt") {
-			w.errorf("join: %v", err)
+		if err := m.Join(w.Until(time.Minute)); err == nil || !strings.Contains(err.Error(), "raft.db is corrupt") {
+			w.Errorf("join: %v", err)
 		}
 	})
 }
@@ -299,22 +291,22 @@ func TestVirtualJoinWithADamagedLog(t *testing.T) {
 // A process with a DataDir joins a cluster in memory just after its leader has died. It must not
 // store that cluster: after a restart it would wait for voters that can never return.
 func TestVirtualDirectoryDoesNotKeepAMemoryCluster(t *testing.T) {
-	virtual(t, 4, func(w *world) {
-		w.add(2, func(m *member) { m.cfg.Expect = 2 })
-		w.startVoters(2)
-		first := w.leader()
-		second := w.others(first)[0]
-		first.crash()
-		time.Sleep(time.Second + randomDuration(w.rng, time.Second))
-		first.moveTo("10.0.9.1")
-		onDisk(first)
-		first.begin()
+	world.Run(t, 4, func(w *world.World) {
+		w.Add(2, func(m *world.Member) { m.Config.Expect = 2 })
+		w.StartVoters(2)
+		first := w.Leader()
+		second := w.Others(first)[0]
+		first.Crash()
+		time.Sleep(time.Second + world.RandomDuration(w.Rand, time.Second))
+		first.MoveTo("10.0.9.1")
+		world.OnDisk(first)
+		first.Begin()
 		time.Sleep(10 * time.Second)
-		first.crash()
-		second.crash()
-		onDisk(second)
-		w.start()
-		w.recovers(20 * time.Second)
+		first.Crash()
+		second.Crash()
+		world.OnDisk(second)
+		w.Start()
+		w.Recovers(20 * time.Second)
 	})
 }
 
@@ -372,37 +364,37 @@ func (c *halfOpenConn) Close() error {
 // All voters lose power and return after some seconds while a client holds a lock. The client's
 // connection stays half-open, so it notices the failure only at its next renewal.
 func TestFeaturePowerFailureOfAllVoters(t *testing.T) {
-	virtual(t, 8, func(w *world) {
-		w.add(4, func(m *member) { m.cfg.SessionTTL = 60 * time.Second })
-		voters, client := w.members[:3], w.members[3]
-		for _, m := range w.members {
-			m.cfg.Peers = w.peers[:3]
+	world.Run(t, 8, func(w *world.World) {
+		w.Add(4, func(m *world.Member) { m.Config.SessionTTL = 60 * time.Second })
+		voters, client := w.Members[:3], w.Members[3]
+		for _, m := range w.Members {
+			m.Config.Peers = w.Peers[:3]
 		}
-		client.cfg.NoVote = true
+		client.Config.NoVote = true
 		for _, m := range voters {
-			m.begin()
+			m.Begin()
 		}
-		client.instance = &instance{Network: halfOpenNetwork{synNetwork{w.net.Host(client.ip)}}}
-		if err := client.joinAs(w.until(time.Minute), client.instance); err != nil {
-			w.fatalf("join: %v", err)
+		client.Instance = &world.Instance{Network: halfOpenNetwork{synNetwork{w.Net.Host(client.IP)}}}
+		if err := client.JoinAs(w.Until(time.Minute), client.Instance); err != nil {
+			w.Fatalf("join: %v", err)
 		}
 		// Join has returned early, because the grace period outlasts its timeout.
-		w.succeeds(client.cluster().WaitReady(w.until(client.cfg.SessionTTL + time.Second)))
-		w.within(20*time.Second, "the cluster has all its voters", func() bool { return w.voterCount() == 3 })
-		held := client.lock("k")
-		time.Sleep(time.Duration(w.rng.IntN(10)) * time.Second)
+		w.Succeeds(client.Cluster().WaitReady(w.Until(client.Config.SessionTTL + time.Second)))
+		w.Within(20*time.Second, "the cluster has all its voters", func() bool { return w.VoterCount() == 3 })
+		held := client.Lock("k")
+		time.Sleep(time.Duration(w.Rand.IntN(10)) * time.Second)
 		for _, m := range voters {
-			w.net.Isolate(m.ip)
+			w.Net.Isolate(m.IP)
 		}
 		for _, m := range voters {
-			m.crash()
+			m.Crash()
 		}
-		time.Sleep(time.Duration(5+w.rng.IntN(4)) * time.Second)
-		w.net.HealAll()
+		time.Sleep(time.Duration(5+w.Rand.IntN(4)) * time.Second)
+		w.Net.HealAll()
 		for _, m := range voters {
-			m.begin()
+			m.Begin()
 		}
-		<-voters[0].joining.done
-		w.heldUntilGranted(held, voters[0])
+		<-voters[0].Joining.Done
+		heldUntilGranted(w, held, voters[0])
 	})
 }

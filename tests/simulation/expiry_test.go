@@ -9,6 +9,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/testhook"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // Each round partitions a random holder at a random moment. Its clock runs up to 20% slower or
@@ -16,18 +17,18 @@ import (
 // grant follows soon.
 func TestVirtualDoneClosesBeforeTheNextGrant(t *testing.T) {
 	const rounds = 12
-	virtual(t, 6, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
+	world.Run(t, 6, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
 		var mu sync.Mutex // guards least
 		least := time.Hour
 		for range rounds {
-			holder := w.members[w.rng.IntN(3)]
-			rate := 0.81 + 0.39*w.rng.Float64()
-			holder.clock.SetRate(rate)
-			w.net.SetDelays(time.Duration(w.rng.Int64N(int64(20*time.Millisecond))), time.Duration(1+w.rng.Int64N(int64(10*time.Millisecond))))
+			holder := w.Members[w.Rand.IntN(3)]
+			rate := 0.81 + 0.39*w.Rand.Float64()
+			holder.Clock.SetRate(rate)
+			w.Net.SetDelays(time.Duration(w.Rand.Int64N(int64(20*time.Millisecond))), time.Duration(1+w.Rand.Int64N(int64(10*time.Millisecond))))
 			time.Sleep(time.Second) // lets renewals happen at the new rate
-			l := holder.lock("k")
+			l := holder.Lock("k")
 			done := l.Done()
 			var closed time.Time // readable once recorded is closed
 			recorded := make(chan struct{})
@@ -37,9 +38,9 @@ func TestVirtualDoneClosesBeforeTheNextGrant(t *testing.T) {
 				closed = time.Now()
 				close(recorded)
 			})
-			for _, o := range w.others(holder) {
+			for _, o := range w.Others(holder) {
 				wg.Go(func() {
-					next := o.lock("k")
+					next := o.Lock("k")
 					select {
 					case <-done:
 						<-recorded
@@ -47,108 +48,108 @@ func TestVirtualDoneClosesBeforeTheNextGrant(t *testing.T) {
 						least = min(least, time.Since(closed))
 						mu.Unlock()
 					default:
-						w.errorf("%s was granted %q while it was %s's, whose clock has the rate %.2f", o.cfg.Name, "k", holder.cfg.Name, rate)
+						w.Errorf("%s was granted %q while it was %s's, whose clock has the rate %.2f", o.Config.Name, "k", holder.Config.Name, rate)
 					}
 					if !errors.Is(l.Err(), distlock.ErrSessionLost) {
-						w.errorf("the holder's lock ended with %v", l.Err())
+						w.Errorf("the holder's lock ended with %v", l.Err())
 					}
-					w.unlock(next)
+					w.Unlock(next)
 				})
 			}
-			sleepUpTo(w.rng, 700*time.Millisecond)
+			world.SleepUpTo(w.Rand, 700*time.Millisecond)
 			cut := time.Now()
-			how := w.rng.IntN(4)
+			how := w.Rand.IntN(4)
 			switch how {
 			case 0:
-				w.net.Isolate(holder.ip)
+				w.Net.Isolate(holder.IP)
 			case 1:
-				w.net.Freeze(holder.ip)
+				w.Net.Freeze(holder.IP)
 			default:
-				for _, o := range w.others(holder) {
+				for _, o := range w.Others(holder) {
 					if how == 2 {
-						w.net.CutOneWay(holder.ip, o.ip)
+						w.Net.CutOneWay(holder.IP, o.IP)
 					} else {
-						w.net.CutOneWay(o.ip, holder.ip)
+						w.Net.CutOneWay(o.IP, holder.IP)
 					}
 				}
 			}
-			w.note("%s is cut off (%d), rate %.2f", holder.cfg.Name, how, rate)
+			w.Note("%s is cut off (%d), rate %.2f", holder.Config.Name, how, rate)
 			wg.Wait()
 			if took := time.Since(cut); took > 6*time.Second {
-				w.errorf("the handoff after the partition took %s", took)
+				w.Errorf("the handoff after the partition took %s", took)
 			}
-			holder.clock.SetRate(1)
-			w.net.HealAll()
-			w.net.Thaw(holder.ip)
-			w.net.SetDelays(200*time.Microsecond, 0)
-			w.recovers(5 * time.Second)
+			holder.Clock.SetRate(1)
+			w.Net.HealAll()
+			w.Net.Thaw(holder.IP)
+			w.Net.SetDelays(200*time.Microsecond, 0)
+			w.Recovers(5 * time.Second)
 		}
-		w.t.Logf("the next grant came %s after the end of Done, at the least", least)
+		w.T.Logf("the next grant came %s after the end of Done, at the least", least)
 	})
 }
 
 // A partition separates a holder and the leader from all other members. The key is granted again
 // only after the holder's Done has closed.
 func TestVirtualHolderBesideALeaderThatIsCutOff(t *testing.T) {
-	virtual(t, 10, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
-		w.add(2)
-		w.start()
-		leader := w.leader()
-		client := w.members[3]
-		l := client.lock("k")
+	world.Run(t, 10, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
+		w.Add(2)
+		w.Start()
+		leader := w.Leader()
+		client := w.Members[3]
+		l := client.Lock("k")
 		done := l.Done()
-		sleepUpTo(w.rng, time.Second)
-		w.net.Partition([]string{leader.ip, client.ip})
+		world.SleepUpTo(w.Rand, time.Second)
+		w.Net.Partition([]string{leader.IP, client.IP})
 		var wg sync.WaitGroup
-		for _, o := range w.others(leader) {
+		for _, o := range w.Others(leader) {
 			if o == client {
 				continue
 			}
 			wg.Go(func() {
-				next := o.lock("k")
+				next := o.Lock("k")
 				select {
 				case <-done:
 				default:
-					w.errorf("granted while the holder's Done is open")
+					w.Errorf("granted while the holder's Done is open")
 				}
-				w.unlock(next)
+				w.Unlock(next)
 			})
 		}
 		wg.Wait()
 		if !errors.Is(l.Err(), distlock.ErrSessionLost) {
-			w.errorf("the lock ended with %v", l.Err())
+			w.Errorf("the lock ended with %v", l.Err())
 		}
-		w.net.HealAll()
-		w.recovers(5 * time.Second)
+		w.Net.HealAll()
+		w.Recovers(5 * time.Second)
 	})
 }
 
 // A waiting Lock outlives its session. A new session queues the request again, behind the other
 // waiters.
 func TestVirtualWaitingLockOutlivesItsSession(t *testing.T) {
-	virtual(t, 8, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
-		holder := w.leader()
-		unlucky, other := w.others(holder)[0], w.others(holder)[1]
-		l := holder.lock("k")
+	world.Run(t, 8, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
+		holder := w.Leader()
+		unlucky, other := w.Others(holder)[0], w.Others(holder)[1]
+		l := holder.Lock("k")
 		type grant struct {
-			m *member
+			m *world.Member
 			l *distlock.Lock
 		}
 		grants := make(chan grant, 2)
 		var wg sync.WaitGroup
-		wait := func(m *member) {
-			wg.Go(func() { grants <- grant{m, m.lock("k")} })
-			w.within(time.Second, "it is listed", func() bool {
-				infos, err := holder.cluster().Locks(w.until(time.Second), "k")
+		wait := func(m *world.Member) {
+			wg.Go(func() { grants <- grant{m, m.Lock("k")} })
+			w.Within(time.Second, "it is listed", func() bool {
+				infos, err := holder.Cluster().Locks(w.Until(time.Second), "k")
 				if err != nil {
 					return false
 				}
 				for _, waiter := range infos[0].Waiters {
-					if waiter.Member == m.cfg.Name {
+					if waiter.Member == m.Config.Name {
 						return true
 					}
 				}
@@ -156,89 +157,89 @@ func TestVirtualWaitingLockOutlivesItsSession(t *testing.T) {
 			})
 		}
 		wait(unlucky)
-		sleepUpTo(w.rng, time.Second)
-		w.net.Isolate(unlucky.ip)
-		time.Sleep(2500*time.Millisecond + time.Duration(w.rng.Int64N(int64(time.Second))))
+		world.SleepUpTo(w.Rand, time.Second)
+		w.Net.Isolate(unlucky.IP)
+		time.Sleep(2500*time.Millisecond + time.Duration(w.Rand.Int64N(int64(time.Second))))
 		wait(other)
-		w.net.HealAll()
-		w.within(5*time.Second, "a session again", func() bool { return unlucky.cluster().Status().Ready })
+		w.Net.HealAll()
+		w.Within(5*time.Second, "a session again", func() bool { return unlucky.Cluster().Status().Ready })
 		time.Sleep(100 * time.Millisecond)
-		if testhook.Inspect(unlucky.cluster()).Sessions.Metrics().SessionsLost != 1 {
-			w.fatalf("%d sessions were lost", testhook.Inspect(unlucky.cluster()).Sessions.Metrics().SessionsLost)
+		if testhook.Inspect(unlucky.Cluster()).Sessions.Metrics().SessionsLost != 1 {
+			w.Fatalf("%d sessions were lost", testhook.Inspect(unlucky.Cluster()).Sessions.Metrics().SessionsLost)
 		}
-		w.unlock(l)
-		for _, want := range []*member{other, unlucky} {
+		w.Unlock(l)
+		for _, want := range []*world.Member{other, unlucky} {
 			got := <-grants
 			if got.m != want {
-				w.errorf("granted to %s, it was %s's turn", got.m.cfg.Name, want.cfg.Name)
+				w.Errorf("granted to %s, it was %s's turn", got.m.Config.Name, want.Config.Name)
 			}
-			w.unlock(got.l)
+			w.Unlock(got.l)
 		}
 		wg.Wait()
-		w.recovers(5 * time.Second)
+		w.Recovers(5 * time.Second)
 	})
 }
 
 // A process resumes from a pause after its deadline. Its first check shows that the lock is lost,
 // even if its sockets still hold a renewal reply, a grant or a ForceUnlock.
 func TestFeaturePausedHolder(t *testing.T) {
-	virtual(t, 10, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
-		w.add(1)
-		w.start()
-		holder := w.members[w.rng.IntN(4)]
-		other := w.others(holder)[w.rng.IntN(3)]
-		l := holder.lock("k")
-		blocker := other.lock("waited")
+	world.Run(t, 10, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
+		w.Add(1)
+		w.Start()
+		holder := w.Members[w.Rand.IntN(4)]
+		other := w.Others(holder)[w.Rand.IntN(3)]
+		l := holder.Lock("k")
+		blocker := other.Lock("waited")
 		var wg sync.WaitGroup
 		wg.Go(func() { // its grant comes while the process is paused
 			ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 			defer cancel()
-			got, err := holder.cluster().Lock(ctx, "waited")
+			got, err := holder.Cluster().Lock(ctx, "waited")
 			if err != nil {
-				w.errorf("the lock that was waited for: %v", err)
+				w.Errorf("the lock that was waited for: %v", err)
 				return
 			}
 			if err := got.Err(); err != nil {
-				w.errorf("a lock that was lost (%v) was returned", err)
+				w.Errorf("a lock that was lost (%v) was returned", err)
 			}
-			if err := other.cluster().CheckFence(ctx, "waited", got.Fence()); err != nil {
-				w.errorf("the lock that was returned: %v", err)
+			if err := other.Cluster().CheckFence(ctx, "waited", got.Fence()); err != nil {
+				w.Errorf("the lock that was returned: %v", err)
 			}
-			w.unlock(got)
+			w.Unlock(got)
 		})
-		sleepUpTo(w.rng, time.Second)
-		holder.pause()
+		world.SleepUpTo(w.Rand, time.Second)
+		holder.Pause()
 		paused := time.Now()
-		sleepUpTo(w.rng, 500*time.Millisecond)
-		w.unlock(blocker)
-		next := other.lock("k")
+		world.SleepUpTo(w.Rand, 500*time.Millisecond)
+		w.Unlock(blocker)
+		next := other.Lock("k")
 		if took := time.Since(paused); took < 1200*time.Millisecond || took > 6*time.Second {
-			w.errorf("the key of a paused process was granted again after %s", took)
+			w.Errorf("the key of a paused process was granted again after %s", took)
 		}
-		sleepUpTo(w.rng, 2*time.Second)
-		holder.thaw()
+		world.SleepUpTo(w.Rand, 2*time.Second)
+		holder.Thaw()
 		if err := l.Err(); !errors.Is(err, distlock.ErrSessionLost) {
-			w.errorf("the lock's error after the pause: %v", err)
+			w.Errorf("the lock's error after the pause: %v", err)
 		}
 		select {
 		case <-l.Done():
 		default:
-			w.errorf("Done is open")
+			w.Errorf("Done is open")
 		}
-		if err := l.Unlock(w.until(10 * time.Second)); !errors.Is(err, distlock.ErrNotHeld) || !errors.Is(err, distlock.ErrSessionLost) {
-			w.errorf("unlock: %v", err)
+		if err := l.Unlock(w.Until(10 * time.Second)); !errors.Is(err, distlock.ErrNotHeld) || !errors.Is(err, distlock.ErrSessionLost) {
+			w.Errorf("unlock: %v", err)
 		}
 		wg.Wait()
 		if next.Err() != nil {
-			w.errorf("the lock of the running process: %v", next.Err())
+			w.Errorf("the lock of the running process: %v", next.Err())
 		}
-		if err := other.cluster().CheckFence(w.until(10*time.Second), "k", next.Fence()); err != nil {
-			w.errorf("the lock of the running process: %v", err)
+		if err := other.Cluster().CheckFence(w.Until(10*time.Second), "k", next.Fence()); err != nil {
+			w.Errorf("the lock of the running process: %v", err)
 		}
-		w.unlock(next)
-		w.recovers(5 * time.Second)
+		w.Unlock(next)
+		w.Recovers(5 * time.Second)
 	})
 }
 
@@ -246,30 +247,30 @@ func TestFeaturePausedHolder(t *testing.T) {
 // callers unlock each returned lock. The failed calls must leave nothing behind.
 func TestVirtualCancelAgainstGrant(t *testing.T) {
 	const each = 150
-	virtual(t, 4, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
-		w.add(1)
-		w.start()
-		w.net.SetDelays(200*time.Microsecond, 300*time.Microsecond)
-		l := &load{w: w, workers: 3, keys: 2, hold: 300 * time.Microsecond, stop: make(chan struct{})}
+	world.Run(t, 4, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
+		w.Add(1)
+		w.Start()
+		w.Net.SetDelays(200*time.Microsecond, 300*time.Microsecond)
+		l := &world.Load{World: w, Workers: 3, Keys: 2, Hold: 300 * time.Microsecond, Stop: make(chan struct{})}
 		var wg sync.WaitGroup
-		for _, m := range w.members {
-			for k := range l.workers {
-				rng := w.rngFor(m.i, k)
+		for _, m := range w.Members {
+			for k := range l.Workers {
+				rng := w.RandFor(m.Index, k)
 				wg.Go(func() {
 					for range each {
 						ctx, cancel := context.WithTimeout(context.Background(), time.Duration(rng.Int64N(int64(6*time.Millisecond))))
-						l.lock(ctx, m, m.cluster(), []string{"a", "b"}[rng.IntN(2)], rng.IntN(5) == 0, rng)
+						l.Lock(ctx, m, m.Cluster(), []string{"a", "b"}[rng.IntN(2)], rng.IntN(5) == 0, rng)
 						cancel()
 					}
 				})
 			}
 		}
 		wg.Wait()
-		w.recovers(5 * time.Second)
-		w.history.check()
-		w.t.Logf("%d of %d were granted in time", w.history.count(), 4*l.workers*each)
+		w.Recovers(5 * time.Second)
+		w.History.Check()
+		w.T.Logf("%d of %d were granted in time", w.History.Count(), 4*l.Workers*each)
 	})
 }
 
@@ -277,79 +278,79 @@ func TestVirtualCancelAgainstGrant(t *testing.T) {
 // detached for a day. Unlock returns when its context ends, and the key is free soon after the
 // network has healed.
 func TestVirtualUnlockOfDetachedWithoutLeader(t *testing.T) {
-	virtual(t, 8, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
-		w.add(1)
-		w.start()
-		taker := w.members[w.rng.IntN(4)]
-		l, err := taker.cluster().Lock(w.until(20*time.Second), "k", distlock.Detached(24*time.Hour), distlock.Cooldown(24*time.Hour))
+	world.Run(t, 8, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
+		w.Add(1)
+		w.Start()
+		taker := w.Members[w.Rand.IntN(4)]
+		l, err := taker.Cluster().Lock(w.Until(20*time.Second), "k", distlock.Detached(24*time.Hour), distlock.Cooldown(24*time.Hour))
 		if err != nil {
-			w.fatalf("lock: %v", err)
+			w.Fatalf("lock: %v", err)
 		}
-		limit := time.Duration(1 + w.rng.Int64N(int64(3*time.Second)))
+		limit := time.Duration(1 + w.Rand.Int64N(int64(3*time.Second)))
 		unlock := func() {
 			began := time.Now()
-			err := l.Unlock(w.until(limit))
+			err := l.Unlock(w.Until(limit))
 			if took := time.Since(began); took > limit {
-				w.errorf("Unlock took %s, its context %s: %v", took, limit, err)
+				w.Errorf("Unlock took %s, its context %s: %v", took, limit, err)
 			}
-			w.note("unlock: %v", err)
+			w.Note("unlock: %v", err)
 		}
 		var unlocked sync.WaitGroup
-		if w.rng.IntN(2) == 0 {
+		if w.Rand.IntN(2) == 0 {
 			unlocked.Go(unlock)
-			time.Sleep(time.Duration(w.rng.Int64N(int64(2 * time.Millisecond))))
-			w.net.Isolate(taker.ip)
+			time.Sleep(time.Duration(w.Rand.Int64N(int64(2 * time.Millisecond))))
+			w.Net.Isolate(taker.IP)
 		} else {
-			w.net.Isolate(taker.ip)
-			sleepUpTo(w.rng, 3*time.Second) // perhaps until the session is lost
+			w.Net.Isolate(taker.IP)
+			world.SleepUpTo(w.Rand, 3*time.Second) // perhaps until the session is lost
 			unlock()
 		}
 		unlocked.Wait()
-		sleepUpTo(w.rng, 4*time.Second)
-		w.net.HealAll()
+		world.SleepUpTo(w.Rand, 4*time.Second)
+		w.Net.HealAll()
 		healed := time.Now()
-		next := w.others(taker)[0].lock("k")
+		next := w.Others(taker)[0].Lock("k")
 		if took := time.Since(healed); took > 5*time.Second {
-			w.errorf("the key was free %s after the network had healed", took)
+			w.Errorf("the key was free %s after the network had healed", took)
 		}
-		w.unlock(next)
-		w.recovers(5 * time.Second)
+		w.Unlock(next)
+		w.Recovers(5 * time.Second)
 	})
 }
 
 // A process dies while it waits for a detached lock. The key is free when its session has expired.
 func TestVirtualWaiterForDetachedDies(t *testing.T) {
-	virtual(t, 10, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
-		w.add(1)
-		w.start()
-		waiter := w.members[w.rng.IntN(4)]
-		others := w.others(waiter)
-		held := others[0].lock("k")
+	world.Run(t, 10, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
+		w.Add(1)
+		w.Start()
+		waiter := w.Members[w.Rand.IntN(4)]
+		others := w.Others(waiter)
+		held := others[0].Lock("k")
 		var ended sync.WaitGroup
-		c := waiter.cluster()
+		c := waiter.Cluster()
 		ended.Go(func() {
-			if l, err := c.Lock(w.until(time.Minute), "k", distlock.Detached(24*time.Hour)); err == nil {
-				w.errorf("the dead process was granted fence %d", l.Fence())
+			if l, err := c.Lock(w.Until(time.Minute), "k", distlock.Detached(24*time.Hour)); err == nil {
+				w.Errorf("the dead process was granted fence %d", l.Fence())
 			}
 		})
-		w.within(5*time.Second, "it waits", func() bool {
-			infos, err := others[0].cluster().Locks(w.until(time.Second), "k")
+		w.Within(5*time.Second, "it waits", func() bool {
+			infos, err := others[0].Cluster().Locks(w.Until(time.Second), "k")
 			return err == nil && len(infos) == 1 && len(infos[0].Waiters) == 1
 		})
-		waiter.crash()
+		waiter.Crash()
 		ended.Wait()
 		died := time.Now()
-		sleepUpTo(w.rng, 3*time.Second) // perhaps until its session has expired
-		w.unlock(held)
-		next := others[1].lock("k")
+		world.SleepUpTo(w.Rand, 3*time.Second) // perhaps until its session has expired
+		w.Unlock(held)
+		next := others[1].Lock("k")
 		if took := time.Since(died); took > 8*time.Second {
-			w.errorf("the key was free %s after the process had died", took)
+			w.Errorf("the key was free %s after the process had died", took)
 		}
-		w.unlock(next)
-		w.recovers(5 * time.Second)
+		w.Unlock(next)
+		w.Recovers(5 * time.Second)
 	})
 }

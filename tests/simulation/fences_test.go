@@ -9,14 +9,15 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/raftfsm"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // dropDirectories kills all members and unsets their DataDirs, which it returns.
-func (w *world) dropDirectories() map[*member]string {
-	dirs := make(map[*member]string)
-	for _, m := range w.members {
-		m.crash()
-		dirs[m], m.cfg.DataDir = m.cfg.DataDir, ""
+func dropDirectories(w *world.World) map[*world.Member]string {
+	dirs := make(map[*world.Member]string)
+	for _, m := range w.Members {
+		m.Crash()
+		dirs[m], m.Config.DataDir = m.Config.DataDir, ""
 	}
 	return dirs
 }
@@ -25,21 +26,21 @@ func (w *world) dropDirectories() map[*member]string {
 // in-memory cluster with greater fences. After the correction the durable cluster resumes. Its next
 // fence must exceed those of the in-memory cluster.
 func TestVirtualFencesAfterAMistake(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(3, onDisk, restarts)
-		w.startVoters(3)
-		w.unlock(w.members[0].lock("k"))
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(3, world.OnDisk, world.Restarts)
+		w.StartVoters(3)
+		w.Unlock(w.Members[0].Lock("k"))
 		time.Sleep(time.Minute)
-		dirs := w.dropDirectories()
-		w.start()
-		second := w.members[0].lock("k")
-		for _, m := range w.members {
-			m.crash()
-			m.cfg.DataDir = dirs[m]
+		dirs := dropDirectories(w)
+		w.Start()
+		second := w.Members[0].Lock("k")
+		for _, m := range w.Members {
+			m.Crash()
+			m.Config.DataDir = dirs[m]
 		}
-		w.start()
-		if l := w.members[0].lock("k"); l.Fence() <= second.Fence() {
-			w.errorf("fence %d after fence %d", l.Fence(), second.Fence())
+		w.Start()
+		if l := w.Members[0].Lock("k"); l.Fence() <= second.Fence() {
+			w.Errorf("fence %d after fence %d", l.Fence(), second.Fence())
 		}
 	})
 }
@@ -47,37 +48,37 @@ func TestVirtualFencesAfterAMistake(t *testing.T) {
 // The same mistake is corrected one process after the other. The durable cluster gets its majority
 // back while the in-memory cluster still grants locks. It has granted nothing itself, so it ends.
 func TestVirtualOldDirectoriesLoseToALivingCluster(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(3, onDisk, restarts)
-		w.startVoters(3)
-		if w.seed%2 == 0 {
-			w.leaveInTurn(w.members...) // the last one is then the only voter
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(3, world.OnDisk, world.Restarts)
+		w.StartVoters(3)
+		if w.Seed%2 == 0 {
+			w.LeaveInTurn(w.Members...) // the last one is then the only voter
 		}
-		dirs := w.dropDirectories()
-		w.startVoters(3)
-		correct := func(m *member) {
-			w.leaveInTurn(m)
-			m.cfg.DataDir = dirs[m]
-			m.begin()
+		dirs := dropDirectories(w)
+		w.StartVoters(3)
+		correct := func(m *world.Member) {
+			w.LeaveInTurn(m)
+			m.Config.DataDir = dirs[m]
+			m.Begin()
 		}
-		living, held := w.clusterID(), w.members[0].lock("k")
-		for _, m := range []*member{w.members[2], w.members[1]} {
+		living, held := w.ClusterID(), w.Members[0].Lock("k")
+		for _, m := range []*world.Member{w.Members[2], w.Members[1]} {
 			correct(m)
 			time.Sleep(8 * time.Second)
-			if len(w.clusters()) > 1 {
-				w.fatalf("%s has joined a second cluster", m.cfg.Name)
+			if len(w.Clusters()) > 1 {
+				w.Fatalf("%s has joined a second cluster", m.Config.Name)
 			}
 		}
-		if joined := w.clusters()[living]; len(joined) != 3 || !strings.Contains(w.logs.String(), clustersMet) {
-			w.errorf("the living cluster has %q; want all three, and the reason in the log", joined)
+		if joined := w.Clusters()[living]; len(joined) != 3 || !strings.Contains(w.Logs.String(), clustersMet) {
+			w.Errorf("the living cluster has %q; want all three, and the reason in the log", joined)
 		}
-		last := w.members[0].lock("last")
-		w.unlock(last)
-		w.unlock(held)
-		correct(w.members[0])
-		w.within(15*time.Second, "all have joined", func() bool { return len(w.running()) == 3 })
-		if l := w.members[0].lock("k"); l.Fence() <= last.Fence() {
-			w.errorf("fence %d after fence %d", l.Fence(), last.Fence())
+		last := w.Members[0].Lock("last")
+		w.Unlock(last)
+		w.Unlock(held)
+		correct(w.Members[0])
+		w.Within(15*time.Second, "all have joined", func() bool { return len(w.Running()) == 3 })
+		if l := w.Members[0].Lock("k"); l.Fence() <= last.Fence() {
+			w.Errorf("fence %d after fence %d", l.Fence(), last.Fence())
 		}
 	})
 }
@@ -85,83 +86,83 @@ func TestVirtualOldDirectoriesLoseToALivingCluster(t *testing.T) {
 // The same mistake is corrected on all voters at once. A client still holds a lock of the
 // in-memory cluster. It is listed, so the leader that resumes dials it and waits for that lock.
 func TestVirtualOldDirectoriesWaitForAListedHolder(t *testing.T) {
-	virtual(t, 4, func(w *world) {
-		w.add(3, onDisk, restarts)
-		w.startVoters(3)
-		if w.seed%2 == 0 {
-			w.leaveInTurn(w.members...) // the last one is then the only voter, and leads at once
+	world.Run(t, 4, func(w *world.World) {
+		w.Add(3, world.OnDisk, world.Restarts)
+		w.StartVoters(3)
+		if w.Seed%2 == 0 {
+			w.LeaveInTurn(w.Members...) // the last one is then the only voter, and leads at once
 		}
-		dirs := w.dropDirectories()
-		w.startVoters(3)
-		w.add(1, fourthIsClient)
-		w.start()
-		held := w.members[3].lock("k")
+		dirs := dropDirectories(w)
+		w.StartVoters(3)
+		w.Add(1, fourthIsClient)
+		w.Start()
+		held := w.Members[3].Lock("k")
 		for m, dir := range dirs {
-			m.crash()
-			m.cfg.DataDir = dir
+			m.Crash()
+			m.Config.DataDir = dir
 		}
-		w.start()
-		w.members[2].lock("k")
+		w.Start()
+		w.Members[2].Lock("k")
 		if held.Err() == nil {
-			w.errorf("the key has two holders")
+			w.Errorf("the key has two holders")
 		}
 	})
 }
 
 // One voter is isolated during the same mistake, and so never restarts. It waits like the others.
 func TestLongASurvivingVoterWaitsForALivingCluster(t *testing.T) {
-	onlyInLongTier(t)
-	virtual(t, 2, func(w *world) {
-		w.add(5, onDisk, restarts)
-		w.startVoters(3)
-		survivor := w.leader()
-		voters := slices.DeleteFunc(w.withRole(distlock.Voter), func(m *member) bool { return m == survivor })
-		rest, dir := w.others(survivor), voters[0].cfg.DataDir
-		w.net.Isolate(survivor.ip)
+	world.OnlyInLongTier(t)
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(5, world.OnDisk, world.Restarts)
+		w.StartVoters(3)
+		survivor := w.Leader()
+		voters := slices.DeleteFunc(w.WithRole(distlock.Voter), func(m *world.Member) bool { return m == survivor })
+		rest, dir := w.Others(survivor), voters[0].Config.DataDir
+		w.Net.Isolate(survivor.IP)
 		for _, m := range rest {
-			m.crash()
-			m.cfg.DataDir = ""
+			m.Crash()
+			m.Config.DataDir = ""
 		}
 		time.Sleep(5 * time.Second)
-		w.start()
-		w.awaitThreeVoters(rest)
-		held := voters[1].lock("k")
-		w.net.HealAll()
+		w.Start()
+		awaitThreeVoters(w, rest)
+		held := voters[1].Lock("k")
+		w.Net.HealAll()
 		time.Sleep(5 * time.Second)
-		w.leaveInTurn(voters[0])
-		voters[0].cfg.DataDir = dir
-		voters[0].begin()
-		if _, err := survivor.cluster().Lock(w.until(10*time.Second), "k"); err == nil {
-			w.fatalf("the key has two holders")
+		w.LeaveInTurn(voters[0])
+		voters[0].Config.DataDir = dir
+		voters[0].Begin()
+		if _, err := survivor.Cluster().Lock(w.Until(10*time.Second), "k"); err == nil {
+			w.Fatalf("the key has two holders")
 		}
-		w.unlock(held)
+		w.Unlock(held)
 	})
 }
 
 // The first leader after an outage dies before it has raised the fences. The next leader raises
 // them.
 func TestVirtualFencesRiseAlsoWithTheSecondLeader(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.net.SetDelays(time.Millisecond, 0)
-		w.add(3, onDisk, restarts)
-		w.startVoters(3)
-		w.unlock(w.members[0].lock("k"))
-		leaders := make(chan *member, 1)
+	world.Run(t, 2, func(w *world.World) {
+		w.Net.SetDelays(time.Millisecond, 0)
+		w.Add(3, world.OnDisk, world.Restarts)
+		w.StartVoters(3)
+		w.Unlock(w.Members[0].Lock("k"))
+		leaders := make(chan *world.Member, 1)
 		var once sync.Once
-		for _, m := range w.members {
-			m.crash()
-			whenApplied(func(m *member, _ *raftfsm.Result) { once.Do(func() { m.unplug(); leaders <- m }) })(m)
+		for _, m := range w.Members {
+			m.Crash()
+			world.WhenApplied(func(m *world.Member, _ *raftfsm.Result) { once.Do(func() { m.Unplug(); leaders <- m }) })(m)
 		}
 		time.Sleep(time.Minute)
 		// A cluster bootstrapped during the outage could have issued fences up to this value.
 		least := distlock.Fence(time.Now().UnixMicro())
-		for _, m := range w.members {
-			m.begin()
+		for _, m := range w.Members {
+			m.Begin()
 		}
-		(<-leaders).crash()
-		w.within(time.Minute, "the others have joined", func() bool { return len(w.running()) == 2 })
-		if l := w.running()[0].lock("k"); l.Fence() < least {
-			w.errorf("fence %d, want at least %d", l.Fence(), least)
+		(<-leaders).Crash()
+		w.Within(time.Minute, "the others have joined", func() bool { return len(w.Running()) == 2 })
+		if l := w.Running()[0].Lock("k"); l.Fence() < least {
+			w.Errorf("fence %d, want at least %d", l.Fence(), least)
 		}
 	})
 }

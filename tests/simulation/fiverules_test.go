@@ -14,7 +14,9 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/sim/simhost"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // Five rules keep a group to one cluster. These tests follow their order: the roll call, the grace
@@ -29,16 +31,16 @@ const (
 type directory struct{ addrs atomic.Pointer[[]string] }
 
 // discover gives users a directory in place of Peers. It lists the users at first.
-func discover(users []*member) *directory {
+func discover(users []*world.Member) *directory {
 	d := new(directory)
 	d.list(users...)
 	for _, m := range users {
-		m.cfg.Peers, m.cfg.Discover = nil, d.lookUp
+		m.Config.Peers, m.Config.Discover = nil, d.lookUp
 	}
 	return d
 }
 
-func (d *directory) list(members ...*member) {
+func (d *directory) list(members ...*world.Member) {
 	addrs := addressesOf(members)
 	d.addrs.Store(&addrs)
 }
@@ -53,112 +55,107 @@ func (d *directory) lookUp(context.Context) ([]string, error) {
 	return nil, errors.New("the directory is down")
 }
 
-func addressesOf(members []*member) (addrs []string) {
+func addressesOf(members []*world.Member) (addrs []string) {
 	for _, m := range members {
-		addrs = append(addrs, m.cfg.Bind)
+		addrs = append(addrs, m.Config.Bind)
 	}
 	return addrs
 }
 
 // startAll runs members with distlock.Start, so that they can be asked while they wait.
-func startAll(members []*member) {
+func startAll(members []*world.Member) {
 	for _, m := range members {
-		m.callStart()
+		m.Start()
 	}
 }
 
-func (w *world) isolate(members ...*member) {
+func isolate(w *world.World, members ...*world.Member) {
 	for _, m := range members {
-		w.net.Isolate(m.ip)
+		w.Net.Isolate(m.IP)
 	}
 }
 
 // waitsFor checks that m gets no lock for longer than a bootstrap and a grace period take, and that
 // it then names each of missing with what it has seen there.
-func (w *world) waitsFor(m *member, missing []*member, seen string) {
-	w.t.Helper()
-	if _, err := m.cluster().Lock(w.until(m.cfg.SessionTTL+4*time.Second), "k"); err == nil {
-		w.fatalf("%s has a lock, although its roll call must fail", m.cfg.Name)
+func waitsFor(w *world.World, m *world.Member, missing []*world.Member, seen string) {
+	w.T.Helper()
+	if _, err := m.Cluster().Lock(w.Until(m.Config.SessionTTL+4*time.Second), "k"); err == nil {
+		w.Fatalf("%s has a lock, although its roll call must fail", m.Config.Name)
 	}
-	s := m.cluster().Status()
+	s := m.Cluster().Status()
 	if s.Ready || !strings.Contains(s.Reason, unaccounted) {
-		w.fatalf("%s does not wait for the roll call: %s", m.cfg.Name, s.Reason)
+		w.Fatalf("%s does not wait for the roll call: %s", m.Config.Name, s.Reason)
 	}
 	for _, addr := range addressesOf(missing) {
 		if want := addr + " (" + seen; !strings.Contains(s.Reason, want) {
-			w.errorf("%s does not name %q: %s", m.cfg.Name, want, s.Reason)
+			w.Errorf("%s does not name %q: %s", m.Config.Name, want, s.Reason)
 		}
 	}
 }
 
 // grantsAfterGrace checks that m gets its first lock after one SessionTTL and at most slack more.
-func (w *world) grantsAfterGrace(m *member, slack time.Duration) {
-	w.t.Helper()
+func grantsAfterGrace(w *world.World, m *world.Member, slack time.Duration) {
+	w.T.Helper()
 	began := time.Now()
-	w.unlock(m.lock("k"))
-	w.wantBetween("the first lock", time.Since(began), m.cfg.SessionTTL, m.cfg.SessionTTL+slack)
+	w.Unlock(m.Lock("k"))
+	w.WantBetween("the first lock", time.Since(began), m.Config.SessionTTL, m.Config.SessionTTL+slack)
 }
 
 // awaitCluster waits until all running members are ready and belong to cluster.
-func (w *world) awaitCluster(limit time.Duration, cluster wire.UUID) {
-	w.t.Helper()
-	w.within(limit, "all are ready in the expected cluster", func() bool {
-		return !slices.ContainsFunc(w.running(), func(m *member) bool { return m.clusterID() != cluster || !m.cluster().Status().Ready })
+func awaitCluster(w *world.World, limit time.Duration, cluster wire.UUID) {
+	w.T.Helper()
+	w.Within(limit, "all are ready in the expected cluster", func() bool {
+		return !slices.ContainsFunc(w.Running(), func(m *world.Member) bool { return m.ClusterID() != cluster || !m.Cluster().Status().Ready })
 	})
-}
-
-func (m *member) clusterID() wire.UUID {
-	id, _ := openCluster(m.ownNode())
-	return id
 }
 
 // New processes start beside listed voters that do not answer them. They are enough for Expect.
 func TestVirtualNewProcessesWaitBesideSilentVoters(t *testing.T) {
-	virtual(t, 3, func(w *world) {
-		w.add(6, func(m *member) { m.cfg.Expect, m.cfg.Secret = 2, fixture.Secret })
-		old, next := w.members[:3], w.members[3:]
-		listed := discover(w.members)
+	world.Run(t, 3, func(w *world.World) {
+		w.Add(6, func(m *world.Member) { m.Config.Expect, m.Config.Secret = 2, fixture.Secret })
+		old, next := w.Members[:3], w.Members[3:]
+		listed := discover(w.Members)
 		listed.list(old...)
-		w.joinAll(old...)
-		w.awaitThreeVoters(old)
-		first, seen := w.clusterID(), "no answer"
-		listed.list(w.members...)
-		repair := w.net.HealAll
-		switch w.seed % 3 {
+		w.JoinAll(old...)
+		awaitThreeVoters(w, old)
+		first, seen := w.ClusterID(), "no answer"
+		listed.list(w.Members...)
+		repair := w.Net.HealAll
+		switch w.Seed % 3 {
 		case 0:
-			w.net.Partition([]string{old[0].ip, old[1].ip, old[2].ip})
+			w.Net.Partition([]string{old[0].IP, old[1].IP, old[2].IP})
 		case 1:
 			seen = "connects but does not answer"
 			for _, m := range old {
-				m.pause()
+				m.Pause()
 			}
 			repair = func() {
 				for _, m := range old {
-					m.thaw()
+					m.Thaw()
 				}
 			}
 		case 2:
 			seen = "it has a different Secret"
 			for _, m := range next {
-				m.cfg.Secret = "a-secret-of-this-test-and-of-no-other-one"
+				m.Config.Secret = "a-secret-of-this-test-and-of-no-other-one"
 			}
 			repair = func() {
 				for _, m := range next {
-					m.crash()
-					m.cfg.Secret = fixture.Secret
+					m.Crash()
+					m.Config.Secret = fixture.Secret
 				}
 				startAll(next)
 			}
 		}
 		startAll(next[:2])
-		next[2].cfg.JoinTimeout = 5 * time.Second
-		join := next[2].begin()
-		w.waitsFor(next[0], old, seen)
-		<-join.done
-		fixture.WantError(w.t, "Join", join.err, distlock.ErrNoQuorum, append(addressesOf(old), unaccounted, seen)...)
+		next[2].Config.JoinTimeout = 5 * time.Second
+		join := next[2].Begin()
+		waitsFor(w, next[0], old, seen)
+		<-join.Done
+		fixture.WantError(w.T, "Join", join.Err, distlock.ErrNoQuorum, append(addressesOf(old), unaccounted, seen)...)
 		repair()
-		w.awaitCluster(15*time.Second, first)
-		w.recovers(10 * time.Second)
+		awaitCluster(w, 15*time.Second, first)
+		w.Recovers(10 * time.Second)
 	})
 }
 
@@ -167,56 +164,56 @@ func TestVirtualRollCallCountsUnaccountedAddresses(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name   string
-		silent int            // so many of the two machines are off; the others refuse connections
-		list   func(w *world) // sets Peers and Discover
+		silent int                  // so many of the two machines are off; the others refuse connections
+		list   func(w *world.World) // sets Peers and Discover
 		passes bool
 	}{
-		{"two refuse", 0, func(w *world) { discover(w.members) }, true},
-		{"one is silent", 1, func(w *world) { discover(w.members) }, true},
-		{"two are silent", 2, func(w *world) { w.listByName(w.members...) }, false},
-		{"one is silent with Voters 1", 1, func(w *world) {
-			discover(w.members)
-			for _, m := range w.members {
-				m.cfg.Voters = 1
+		{"two refuse", 0, func(w *world.World) { discover(w.Members) }, true},
+		{"one is silent", 1, func(w *world.World) { discover(w.Members) }, true},
+		{"two are silent", 2, func(w *world.World) { listByName(w, w.Members...) }, false},
+		{"one is silent with Voters 1", 1, func(w *world.World) {
+			discover(w.Members)
+			for _, m := range w.Members {
+				m.Config.Voters = 1
 			}
 		}, false},
-		{"two fixed ones are off", 2, func(*world) {}, true},
-		{"two fixed ones are off and Expect needs an unlisted process", 2, func(w *world) {
-			for _, m := range w.members {
-				m.cfg.Peers = slices.Delete(slices.Clone(w.peers), 2, 3)
+		{"two fixed ones are off", 2, func(*world.World) {}, true},
+		{"two fixed ones are off and Expect needs an unlisted process", 2, func(w *world.World) {
+			for _, m := range w.Members {
+				m.Config.Peers = slices.Delete(slices.Clone(w.Peers), 2, 3)
 			}
 		}, false},
-		{"a name does not exist and one is silent", 1, func(w *world) {
-			w.listByName(w.members...)
-			for _, m := range w.members {
-				m.cfg.Peers = append(m.cfg.Peers, "gone.test:7950")
+		{"a name does not exist and one is silent", 1, func(w *world.World) {
+			listByName(w, w.Members...)
+			for _, m := range w.Members {
+				m.Config.Peers = append(m.Config.Peers, "gone.test:7950")
 			}
 		}, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			virtual(t, 1, func(w *world) {
-				w.add(5)
+			world.Run(t, 1, func(w *world.World) {
+				w.Add(5)
 				c.list(w)
-				silent := w.members[3:][:c.silent]
-				w.isolate(silent...)
-				startAll(w.members[:3])
+				silent := w.Members[3:][:c.silent]
+				isolate(w, silent...)
+				startAll(w.Members[:3])
 				if !c.passes {
-					w.waitsFor(w.members[0], silent, "no answer")
-					w.net.HealAll()
+					waitsFor(w, w.Members[0], silent, "no answer")
+					w.Net.HealAll()
 				}
-				w.grantsAfterGrace(w.members[0], 5*time.Second)
+				grantsAfterGrace(w, w.Members[0], 5*time.Second)
 			})
 		})
 	}
 }
 
 // listByName makes one name the Peers of all members. It stands for the addresses of listed.
-func (w *world) listByName(listed ...*member) *slowNames {
+func listByName(w *world.World, listed ...*world.Member) *slowNames {
 	names := &slowNames{delay: time.Millisecond}
 	names.publish(listed...)
-	w.names = names
-	for _, m := range w.members {
-		m.cfg.Peers = []string{"shop.test:7950"}
+	w.Names = names
+	for _, m := range w.Members {
+		m.Config.Peers = []string{"shop.test:7950"}
 	}
 	return names
 }
@@ -224,65 +221,65 @@ func (w *world) listByName(listed ...*member) *slowNames {
 // A lookup that has never had a result may hide any number of voters. Later failures keep the last
 // result.
 func TestVirtualFailedLookups(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(5)
-		running, silent, listed := w.members[:3], w.members[3:], discover(w.members)
-		w.listByName(running...)
-		w.isolate(silent...)
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(5)
+		running, silent, listed := w.Members[:3], w.Members[3:], discover(w.Members)
+		listByName(w, running...)
+		isolate(w, silent...)
 		listed.fail()
 		startAll(running)
-		w.waitsFor(running[0], nil, "")
-		if reason := running[0].cluster().Status().Reason; !strings.Contains(reason, "the directory is down") {
-			w.errorf("the reason does not name the lookup's error: %s", reason)
+		waitsFor(w, running[0], nil, "")
+		if reason := running[0].Cluster().Status().Reason; !strings.Contains(reason, "the directory is down") {
+			w.Errorf("the reason does not name the lookup's error: %s", reason)
 		}
-		failAfter := func(members []*member) {
+		failAfter := func(members []*world.Member) {
 			listed.list(members...)
 			time.Sleep(1100 * time.Millisecond)
 			listed.fail()
 		}
-		failAfter(w.members)
-		w.waitsFor(running[0], silent, "no answer")
+		failAfter(w.Members)
+		waitsFor(w, running[0], silent, "no answer")
 		failAfter(running)
-		w.recovers(running[0].cfg.SessionTTL + 2*time.Second)
+		w.Recovers(running[0].Config.SessionTTL + 2*time.Second)
 	})
 }
 
 // A name has A and AAAA records, and the IPv6 addresses are silent.
 func TestVirtualTheOtherAddressFamilyDelaysNothing(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(3)
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(3)
 		var ips []string
-		for _, m := range w.members {
-			v6 := fmt.Sprint("fd00::", m.i+1)
-			w.net.Host(v6)
-			w.net.Isolate(v6)
-			ips = append(ips, v6, m.ip)
+		for _, m := range w.Members {
+			v6 := fmt.Sprint("fd00::", m.Index+1)
+			w.Net.Host(v6)
+			w.Net.Isolate(v6)
+			ips = append(ips, v6, m.IP)
 		}
-		w.listByName().Set("shop.test", ips...)
-		startAll(w.members)
-		w.grantsAfterGrace(w.members[0], 500*time.Millisecond)
+		listByName(w).Set("shop.test", ips...)
+		startAll(w.Members)
+		grantsAfterGrace(w, w.Members[0], 500*time.Millisecond)
 	})
 }
 
 // blockGracePeriod starts three of five listed members. Just before their grace period ends, the
 // machines of the other two go silent. It returns the leader.
-func (w *world) blockGracePeriod() *member {
-	w.t.Helper()
-	w.add(5, restarts, func(m *member) { m.cfg.SessionTTL = 6 * time.Second })
-	discover(w.members)
-	startAll(w.members[:3])
-	leader := w.leader()
+func blockGracePeriod(w *world.World) *world.Member {
+	w.T.Helper()
+	w.Add(5, world.Restarts, func(m *world.Member) { m.Config.SessionTTL = 6 * time.Second })
+	discover(w.Members)
+	startAll(w.Members[:3])
+	leader := w.Leader()
 	time.Sleep(2 * time.Second)
-	w.isolate(w.members[3:]...)
-	w.waitsFor(w.others(leader)[0], w.members[3:], "no answer")
+	isolate(w, w.Members[3:]...)
+	waitsFor(w, w.Others(leader)[0], w.Members[3:], "no answer")
 	return leader
 }
 
 func TestVirtualGracePeriodRestartsAfterAFailedRollCall(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		leader := w.blockGracePeriod()
-		w.net.HealAll()
-		w.grantsAfterGrace(leader, 2*time.Second)
+	world.Run(t, 1, func(w *world.World) {
+		leader := blockGracePeriod(w)
+		w.Net.HealAll()
+		grantsAfterGrace(w, leader, 2*time.Second)
 	})
 }
 
@@ -290,29 +287,29 @@ func TestVirtualGracePeriodRestartsAfterAFailedRollCall(t *testing.T) {
 // grace period. The process that was told so survives its cluster, and then waits for the same
 // addresses again.
 func TestVirtualReformConfirmationEndsWithItsCluster(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		var survivor, caller *member
-		if w.seed%2 == 0 {
-			survivor = w.blockGracePeriod()
-			caller = w.others(survivor)[0]
+	world.Run(t, 2, func(w *world.World) {
+		var survivor, caller *world.Member
+		if w.Seed%2 == 0 {
+			survivor = blockGracePeriod(w)
+			caller = w.Others(survivor)[0]
 		} else {
-			w.add(5, restarts)
-			discover(w.members)
-			w.isolate(w.members[3:]...)
-			startAll(w.members[:3])
-			survivor, caller = w.members[0], w.members[0]
-			w.waitsFor(caller, w.members[3:], "no answer")
+			w.Add(5, world.Restarts)
+			discover(w.Members)
+			isolate(w, w.Members[3:]...)
+			startAll(w.Members[:3])
+			survivor, caller = w.Members[0], w.Members[0]
+			waitsFor(w, caller, w.Members[3:], "no answer")
 		}
-		w.succeeds(caller.cluster().Reform(w.until(10 * time.Second)))
-		w.grantsAfterGrace(caller, 2*time.Second)
-		w.awaitThreeVoters(w.members)
+		w.Succeeds(caller.Cluster().Reform(w.Until(10 * time.Second)))
+		grantsAfterGrace(w, caller, 2*time.Second)
+		awaitThreeVoters(w, w.Members)
 
-		lost := w.others(survivor)
+		lost := w.Others(survivor)
 		for _, m := range lost {
-			m.crash()
+			m.Crash()
 		}
 		startAll(lost)
-		w.waitsFor(survivor, w.members[3:], "no answer")
+		waitsFor(w, survivor, w.Members[3:], "no answer")
 	})
 }
 
@@ -320,111 +317,111 @@ func TestVirtualReformConfirmationEndsWithItsCluster(t *testing.T) {
 // named an earlier cluster.
 func TestVirtualGracePeriodOnLoopback(t *testing.T) {
 	t.Parallel()
-	addOnLoopback := func(w *world) {
-		w.add(4, restarts, fourthIsClient)
-		for i, m := range w.members {
-			m.moveTo(fmt.Sprint("127.0.0.", i+1))
-			w.peers[i] = m.cfg.Bind
+	addOnLoopback := func(w *world.World) {
+		w.Add(4, world.Restarts, fourthIsClient)
+		for i, m := range w.Members {
+			m.MoveTo(fmt.Sprint("127.0.0.", i+1))
+			w.Peers[i] = m.Config.Bind
 		}
 	}
 	t.Run("all answer", func(t *testing.T) {
-		virtual(t, 1, func(w *world) {
+		world.Run(t, 1, func(w *world.World) {
 			addOnLoopback(w)
-			w.start()
-			w.members[0].lock("k")
-			w.wantBetween("the first lock", time.Since(w.began), 300*time.Millisecond, 800*time.Millisecond)
+			w.Start()
+			w.Members[0].Lock("k")
+			w.WantBetween("the first lock", time.Since(w.Began), 300*time.Millisecond, 800*time.Millisecond)
 		})
 	})
 	t.Run("one address refuses", func(t *testing.T) {
-		virtual(t, 1, func(w *world) {
+		world.Run(t, 1, func(w *world.World) {
 			addOnLoopback(w)
-			startAll(w.members[:3])
-			w.grantsAfterGrace(w.members[0], 1500*time.Millisecond)
+			startAll(w.Members[:3])
+			grantsAfterGrace(w, w.Members[0], 1500*time.Millisecond)
 		})
 	})
 	t.Run("an earlier cluster is named", func(t *testing.T) {
-		virtual(t, 1, func(w *world) {
+		world.Run(t, 1, func(w *world.World) {
 			addOnLoopback(w)
-			w.startVoters(3)
-			voters := w.members[:3]
-			w.members[3].lock("k")
+			w.StartVoters(3)
+			voters := w.Members[:3]
+			w.Members[3].Lock("k")
 			for _, m := range voters {
-				m.crash()
+				m.Crash()
 			}
 			startAll(voters)
-			w.grantsAfterGrace(voters[0], 3*time.Second)
+			grantsAfterGrace(w, voters[0], 3*time.Second)
 		})
 	})
 }
 
 // awaitVoters waits until exactly the given members vote.
-func (w *world) awaitVoters(limit time.Duration, want ...*member) {
-	w.t.Helper()
-	w.within(limit, fmt.Sprint("the voters are ", addressesOf(want)), func() bool { return slices.Equal(w.withRole(distlock.Voter), want) })
+func awaitVoters(w *world.World, limit time.Duration, want ...*world.Member) {
+	w.T.Helper()
+	w.Within(limit, fmt.Sprint("the voters are ", addressesOf(want)), func() bool { return slices.Equal(w.WithRole(distlock.Voter), want) })
 }
 
 func TestVirtualAListedProcessGetsItsVoteBack(t *testing.T) {
-	virtual(t, 3, func(w *world) {
-		w.add(4, restarts)
-		listed, away := w.members[:3], w.members[w.seed%3]
-		discover(w.members).list(listed...)
-		w.start()
-		w.awaitVoters(10*time.Second, listed...)
-		held := w.members[3].lock("k")
-		w.leaveInTurn(away)
-		w.awaitVoters(5*time.Second, w.running()...)
-		w.start()
-		w.awaitVoters(10*time.Second, listed...)
-		w.unlock(held)
+	world.Run(t, 3, func(w *world.World) {
+		w.Add(4, world.Restarts)
+		listed, away := w.Members[:3], w.Members[w.Seed%3]
+		discover(w.Members).list(listed...)
+		w.Start()
+		awaitVoters(w, 10*time.Second, listed...)
+		held := w.Members[3].Lock("k")
+		w.LeaveInTurn(away)
+		awaitVoters(w, 5*time.Second, w.Running()...)
+		w.Start()
+		awaitVoters(w, 10*time.Second, listed...)
+		w.Unlock(held)
 	})
 }
 
 func TestVirtualAnUnlistedLeaderHandsOver(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(4)
-		unlisted, listed := w.members[0], w.members[1:]
-		discover(w.members).list(listed...)
-		w.joinAll(w.members[:3]...)
-		if leader := w.leader(); leader != unlisted {
-			w.fatalf("%s leads, and not the process with the lowest name", leader.cfg.Name)
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(4)
+		unlisted, listed := w.Members[0], w.Members[1:]
+		discover(w.Members).list(listed...)
+		w.JoinAll(w.Members[:3]...)
+		if leader := w.Leader(); leader != unlisted {
+			w.Fatalf("%s leads, and not the process with the lowest name", leader.Config.Name)
 		}
-		held := unlisted.lock("k")
-		w.start()
-		w.awaitVoters(10*time.Second, listed...)
-		w.leader(listed...)
-		w.unlock(held)
+		held := unlisted.Lock("k")
+		w.Start()
+		awaitVoters(w, 10*time.Second, listed...)
+		w.Leader(listed...)
+		w.Unlock(held)
 	})
 }
 
 // The list changes to three other processes. An address counts as listed for 30 s more.
 func TestLongVotesFollowTheList(t *testing.T) {
-	onlyInLongTier(t)
-	virtual(t, 2, func(w *world) {
-		w.add(6, restarts, defaultSessionTTL)
-		old, next, listed := w.members[:3], w.members[3:], discover(w.members)
+	world.OnlyInLongTier(t)
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(6, world.Restarts, world.DefaultSessionTTL)
+		old, next, listed := w.Members[:3], w.Members[3:], discover(w.Members)
 		listed.list(old...)
-		w.start()
-		w.awaitVoters(10*time.Second, old...)
-		held := old[0].lock("k")
+		w.Start()
+		awaitVoters(w, 10*time.Second, old...)
+		held := old[0].Lock("k")
 		listed.list(next...)
-		w.awaitVoters(50*time.Second, next...)
-		w.unlock(held)
+		awaitVoters(w, 50*time.Second, next...)
+		w.Unlock(held)
 	})
 }
 
 // Each process lists all others. So every leader misses itself in its list, and must still stay.
 func TestVirtualListsWithoutTheirOwnerMoveNoVote(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(4)
-		for i, m := range w.members {
-			m.cfg.Peers = slices.Delete(slices.Clone(w.peers), i, i+1)
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(4)
+		for i, m := range w.Members {
+			m.Config.Peers = slices.Delete(slices.Clone(w.Peers), i, i+1)
 		}
-		w.startVoters(3)
-		leader, voters := w.leader(), w.withRole(distlock.Voter)
-		for range byTier(60, 400) {
+		w.StartVoters(3)
+		leader, voters := w.Leader(), w.WithRole(distlock.Voter)
+		for range world.ByTier(60, 400) {
 			time.Sleep(100 * time.Millisecond)
-			if w.leader() != leader || !slices.Equal(w.withRole(distlock.Voter), voters) {
-				w.fatalf("the leadership or a vote has moved")
+			if w.Leader() != leader || !slices.Equal(w.WithRole(distlock.Voter), voters) {
+				w.Fatalf("the leadership or a vote has moved")
 			}
 		}
 	})
@@ -432,20 +429,20 @@ func TestVirtualListsWithoutTheirOwnerMoveNoVote(t *testing.T) {
 
 // side is one of two clusters of a group. Its last member is a client.
 type side struct {
-	members []*member
+	members []*world.Member
 	listed  *directory
 	cluster wire.UUID
 	held    []*distlock.Lock
 }
 
 // addSide adds two voters and a client that list only each other.
-func (w *world) addSide(durable bool, opts ...func(*member)) *side {
-	s := &side{members: []*member{w.newMember(), w.newMember(), w.newMember()}}
+func addSide(w *world.World, durable bool, opts ...func(*world.Member)) *side {
+	s := &side{members: []*world.Member{w.NewMember(), w.NewMember(), w.NewMember()}}
 	for i, m := range s.members {
-		restarts(m)
-		m.cfg.SessionTTL, m.cfg.NoVote = fixture.DefaultSessionTTL, i == 2
-		if durable && !m.cfg.NoVote {
-			onDisk(m)
+		world.Restarts(m)
+		m.Config.SessionTTL, m.Config.NoVote = fixture.DefaultSessionTTL, i == 2
+		if durable && !m.Config.NoVote {
+			world.OnDisk(m)
 		}
 		for _, o := range opts {
 			o(m)
@@ -455,54 +452,54 @@ func (w *world) addSide(durable bool, opts ...func(*member)) *side {
 	return s
 }
 
-// ready waits for the first grant of s to be possible. With grants, each member then takes a lock.
-func (w *world) ready(s *side, grants bool) {
-	w.t.Helper()
+// allReady waits until s can grant locks. With grants, each member then takes a lock.
+func allReady(w *world.World, s *side, grants bool) {
+	w.T.Helper()
 	for _, m := range s.members {
-		w.waitReady(m.cluster())
+		waitReady(w, m.Cluster())
 		if grants {
-			s.held = append(s.held, m.lock(m.cfg.Name))
+			s.held = append(s.held, m.Lock(m.Config.Name))
 		}
 	}
-	s.cluster = s.members[0].clusterID()
+	s.cluster = s.members[0].ClusterID()
 }
 
 // wantWinner checks the outcome for two clusters that can reach each other from now on.
-func (w *world) wantWinner(winner, loser *side) {
-	w.t.Helper()
-	w.awaitCluster(15*time.Second, winner.cluster)
-	next := loser.members[len(loser.members)-1].lock("next")
+func wantWinner(w *world.World, winner, loser *side) {
+	w.T.Helper()
+	awaitCluster(w, 15*time.Second, winner.cluster)
+	next := loser.members[len(loser.members)-1].Lock("next")
 	for _, l := range loser.held {
-		wantDone(w.t, l, distlock.ErrSessionLost)
+		wantDone(w.T, l, distlock.ErrSessionLost)
 		if next.Fence() <= l.Fence() {
-			w.errorf("fence %d after the loser's fence %d", next.Fence(), l.Fence())
+			w.Errorf("fence %d after the loser's fence %d", next.Fence(), l.Fence())
 		}
 	}
 	for _, l := range winner.held {
-		w.unlock(l)
+		w.Unlock(l)
 	}
 	for _, m := range loser.members {
-		if kept, _ := filepath.Glob(filepath.Join(m.cfg.DataDir, "given-up-*", "*")); m.cfg.DataDir != "" && len(kept) == 0 {
-			w.errorf("%s keeps no copy of its log", m.cfg.Name)
+		if kept, _ := filepath.Glob(filepath.Join(m.Config.DataDir, "given-up-*", "*")); m.Config.DataDir != "" && len(kept) == 0 {
+			w.Errorf("%s keeps no copy of its log", m.Config.Name)
 		}
 	}
 	level := slog.LevelError
 	if len(loser.held) == 0 { // no lock is lost, and none had two holders
 		level = slog.LevelInfo
 	}
-	lines := w.logs.take()
+	lines := w.Logs.Take()
 	for outcome, s := range map[string]*side{"the other cluster is dissolving": winner, "this cluster is dissolving": loser} {
-		if !slices.ContainsFunc(lines, func(l logLine) bool {
-			return l.record != nil && l.record.Level == level && slices.Contains(s.members, w.members[l.member]) &&
-				strings.Contains(l.record.Message, clustersMet+": "+outcome)
+		if !slices.ContainsFunc(lines, func(l simhost.Line) bool {
+			return l.Record != nil && l.Record.Level == level && slices.Contains(s.members, w.Members[l.Member]) &&
+				strings.Contains(l.Record.Message, clustersMet+": "+outcome)
 		}) {
-			w.errorf("none of %s logs %q at the level %s", addressesOf(s.members), outcome, level)
+			w.Errorf("none of %s logs %q at the level %s", addressesOf(s.members), outcome, level)
 		}
 	}
 }
 
-func wallAhead(d time.Duration) func(*member) {
-	return func(m *member) { m.hooks.Wall = func() time.Time { return time.Now().Add(d) } }
+func wallAhead(d time.Duration) func(*world.Member) {
+	return func(m *world.Member) { m.Hooks.Wall = func() time.Time { return time.Now().Add(d) } }
 }
 
 // Two clusters bootstrap with lists of their own, and then both lists name all processes. In each
@@ -521,42 +518,42 @@ func TestVirtualTwoClustersMeet(t *testing.T) {
 		{"the durable one wins", traits{true, true}, traits{true, false}, -time.Hour},
 		{"the lower ID wins", traits{true, false}, traits{true, false}, 0},
 	}
-	virtual(t, 5, func(w *world) {
-		c := cases[w.seed%5]
-		w.note("%s", c.name)
-		winner, loser := w.addSide(c.winner.durable), w.addSide(c.loser.durable, wallAhead(c.loserAhead))
+	world.Run(t, 5, func(w *world.World) {
+		c := cases[w.Seed%5]
+		w.Note("%s", c.name)
+		winner, loser := addSide(w, c.winner.durable), addSide(w, c.loser.durable, wallAhead(c.loserAhead))
 		if c.loserAhead == 0 { // both bootstrap at the same time
-			for _, m := range w.members {
-				m.hooks.Wall = func() time.Time { return w.began }
+			for _, m := range w.Members {
+				m.Hooks.Wall = func() time.Time { return w.Began }
 			}
 		}
-		startAll(w.members)
-		w.ready(winner, c.winner.granted)
-		w.ready(loser, c.loser.granted)
+		startAll(w.Members)
+		allReady(w, winner, c.winner.granted)
+		allReady(w, loser, c.loser.granted)
 		if c.loserAhead == 0 && loser.cluster.Less(winner.cluster) {
 			winner, loser = loser, winner
 		}
-		winner.listed.list(w.members...)
-		loser.listed.list(w.members...)
-		w.wantWinner(winner, loser)
+		winner.listed.list(w.Members...)
+		loser.listed.list(w.Members...)
+		wantWinner(w, winner, loser)
 	})
 }
 
 // Processes that start at the same moment can found two clusters, which meet before any grant.
 func TestVirtualTwoUnusedClustersMeetWithoutAnError(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		winner, loser := w.addSide(false), w.addSide(false, wallAhead(time.Hour))
-		startAll(w.members)
-		w.within(5*time.Second, "both clusters are in their grace periods", func() bool {
-			return !slices.ContainsFunc(w.members, func(m *member) bool { return !m.ownNode().HasSession() })
+	world.Run(t, 1, func(w *world.World) {
+		winner, loser := addSide(w, false), addSide(w, false, wallAhead(time.Hour))
+		startAll(w.Members)
+		w.Within(5*time.Second, "both clusters are in their grace periods", func() bool {
+			return !slices.ContainsFunc(w.Members, func(m *world.Member) bool { return !m.Node().HasSession() })
 		})
-		winner.cluster = winner.members[0].clusterID()
-		winner.listed.list(w.members...)
-		loser.listed.list(w.members...)
-		w.wantWinner(winner, loser)
+		winner.cluster = winner.members[0].ClusterID()
+		winner.listed.list(w.Members...)
+		loser.listed.list(w.Members...)
+		wantWinner(w, winner, loser)
 		for _, harm := range []string{"ERROR", "locks are lost", "peer rejected"} {
-			if strings.Contains(w.logs.String(), harm) {
-				w.errorf("the log has %q", harm)
+			if strings.Contains(w.Logs.String(), harm) {
+				w.Errorf("the log has %q", harm)
 			}
 		}
 	})
@@ -565,117 +562,117 @@ func TestVirtualTwoUnusedClustersMeetWithoutAnError(t *testing.T) {
 // An operator calls Reform on a voter that is only partitioned. Both clusters grant locks. The new
 // one names the old one as its predecessor, and so wins although it is younger.
 func TestLongAReformedClusterBeatsItsPredecessor(t *testing.T) {
-	onlyInLongTier(t)
-	virtual(t, 2, func(w *world) {
-		w.add(5, restarts, defaultSessionTTL, func(m *member) {
-			m.cfg.NoVote = m.i == 1 || m.i == 4
-			if w.seed%2 == 0 && !m.cfg.NoVote {
-				onDisk(m)
+	world.OnlyInLongTier(t)
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(5, world.Restarts, world.DefaultSessionTTL, func(m *world.Member) {
+			m.Config.NoVote = m.Index == 1 || m.Index == 4
+			if w.Seed%2 == 0 && !m.Config.NoVote {
+				world.OnDisk(m)
 			}
 		})
-		w.startVoters(3)
-		winner, loser := &side{members: w.members[:2]}, &side{members: w.members[2:]}
-		w.net.Partition([]string{w.members[0].ip, w.members[1].ip})
+		w.StartVoters(3)
+		winner, loser := &side{members: w.Members[:2]}, &side{members: w.Members[2:]}
+		w.Net.Partition([]string{w.Members[0].IP, w.Members[1].IP})
 		time.Sleep(15 * time.Second)
-		w.succeeds(w.members[0].cluster().Reform(w.until(10 * time.Second)))
-		w.ready(winner, true)
-		w.ready(loser, true)
-		w.net.HealAll()
-		w.wantWinner(winner, loser)
+		w.Succeeds(w.Members[0].Cluster().Reform(w.Until(10 * time.Second)))
+		allReady(w, winner, true)
+		allReady(w, loser, true)
+		w.Net.HealAll()
+		wantWinner(w, winner, loser)
 	})
 }
 
 // A cluster in memory has lost a voter and its majority, and nothing proves the death. Its other
 // processes join another cluster, but only after a SessionTTL without a leader.
 func TestVirtualLeaderlessProcessJoinsAnotherCluster(t *testing.T) {
-	virtual(t, 2, func(w *world) {
+	world.Run(t, 2, func(w *world.World) {
 		const ttl = 4 * time.Second
-		short := func(m *member) { m.cfg.SessionTTL = ttl }
-		old, next := w.addSide(false, short), w.addSide(false, short)
-		startAll(w.members)
-		w.ready(old, true)
-		w.ready(next, false)
-		dead := old.members[w.seed%2]
-		w.isolate(dead)
-		dead.crash()
+		short := func(m *world.Member) { m.Config.SessionTTL = ttl }
+		old, next := addSide(w, false, short), addSide(w, false, short)
+		startAll(w.Members)
+		allReady(w, old, true)
+		allReady(w, next, false)
+		dead := old.members[w.Seed%2]
+		isolate(w, dead)
+		dead.Crash()
 		began := time.Now()
-		old.listed.list(w.members...)
-		next.listed.list(w.members...)
-		w.awaitCluster(ttl+10*time.Second, next.cluster)
+		old.listed.list(w.Members...)
+		next.listed.list(w.Members...)
+		awaitCluster(w, ttl+10*time.Second, next.cluster)
 		if took := time.Since(began); took < ttl {
-			w.errorf("the processes have changed their cluster after %s", took)
+			w.Errorf("the processes have changed their cluster after %s", took)
 		}
-		for _, m := range w.running() {
-			w.unlock(m.lock("k"))
+		for _, m := range w.Running() {
+			w.Unlock(m.Lock("k"))
 		}
-		wantDone(w.t, old.held[2], distlock.ErrSessionLost)
+		wantDone(w.T, old.held[2], distlock.ErrSessionLost)
 	})
 }
 
 // A durable cluster needs only its majority to resume, and has no grace period.
 func TestVirtualSilentAddressesDoNotStopAResumedCluster(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(5, restarts, onDisk, defaultSessionTTL)
-		voters, listed := w.members[:3], discover(w.members)
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(5, world.Restarts, world.OnDisk, world.DefaultSessionTTL)
+		voters, listed := w.Members[:3], discover(w.Members)
 		listed.list(voters...)
-		w.joinAll(voters...)
-		w.awaitThreeVoters(voters)
-		first := w.clusterID()
+		w.JoinAll(voters...)
+		awaitThreeVoters(w, voters)
+		first := w.ClusterID()
 		for _, m := range voters {
-			m.crash()
+			m.Crash()
 		}
-		listed.list(w.members...)
-		w.isolate(w.members[3:]...)
+		listed.list(w.Members...)
+		isolate(w, w.Members[3:]...)
 		time.Sleep(time.Second)
 		startAll(voters)
-		w.awaitCluster(5*time.Second, first)
-		voters[0].lock("k")
+		awaitCluster(w, 5*time.Second, first)
+		voters[0].Lock("k")
 	})
 }
 
 // A second cluster has started during the outage of a durable one. The durable cluster resumes and
 // wins. A client of the loser is isolated, and so holds its lock until its session expires.
 func TestVirtualResumedClusterWaitsForTheLosersLocks(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		old, next := w.addSide(true), w.addSide(true, wallAhead(time.Hour))
-		startAll(w.members)
-		w.ready(old, true)
-		w.ready(next, false)
+	world.Run(t, 2, func(w *world.World) {
+		old, next := addSide(w, true), addSide(w, true, wallAhead(time.Hour))
+		startAll(w.Members)
+		allReady(w, old, true)
+		allReady(w, next, false)
 		time.Sleep(2 * time.Second)
 		for _, m := range old.members {
-			m.crash()
+			m.Crash()
 		}
 		holder := next.members[2]
-		held := holder.lock("k")
-		w.isolate(holder)
-		old.listed.list(w.members...)
+		held := holder.Lock("k")
+		isolate(w, holder)
+		old.listed.list(w.Members...)
 		startAll(old.members)
-		w.heldUntilGranted(held, old.members[0])
-		if s, err := old.members[0].cluster().Stats(w.until(time.Second)); err != nil || s.LastFence <= held.Fence() {
-			w.errorf("fence %d after fence %d; error: %v", s.LastFence, held.Fence(), err)
+		heldUntilGranted(w, held, old.members[0])
+		if s, err := old.members[0].Cluster().Stats(w.Until(time.Second)); err != nil || s.LastFence <= held.Fence() {
+			w.Errorf("fence %d after fence %d; error: %v", s.LastFence, held.Fence(), err)
 		}
-		w.net.HealAll()
-		next.listed.list(w.members...)
-		w.awaitCluster(15*time.Second, old.cluster)
+		w.Net.HealAll()
+		next.listed.list(w.Members...)
+		awaitCluster(w, 15*time.Second, old.cluster)
 	})
 }
 
 // A second cluster grants a lock and is gone before the first one has heard of it.
 func TestVirtualFencesOvertakeAClusterThatWasNeverMet(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(2, func(m *member) { m.cfg.Expect = 1 })
-		first, second := w.members[0], w.members[1]
-		first.cfg.Peers, second.cfg.Peers = w.peers[:1], w.peers[1:]
-		w.joinAll(first)
-		w.joinAll(second)
-		foreign := second.lock("k").Fence()
-		second.crash()
-		if l := first.lock("before"); l.Fence() > foreign {
-			w.fatalf("fence %d is above fence %d too early for this test", l.Fence(), foreign)
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(2, func(m *world.Member) { m.Config.Expect = 1 })
+		first, second := w.Members[0], w.Members[1]
+		first.Config.Peers, second.Config.Peers = w.Peers[:1], w.Peers[1:]
+		w.JoinAll(first)
+		w.JoinAll(second)
+		foreign := second.Lock("k").Fence()
+		second.Crash()
+		if l := first.Lock("before"); l.Fence() > foreign {
+			w.Fatalf("fence %d is above fence %d too early for this test", l.Fence(), foreign)
 		}
 		time.Sleep(time.Minute)
-		if l := first.lock("k"); l.Fence() <= foreign {
-			w.errorf("fence %d a minute after fence %d", l.Fence(), foreign)
+		if l := first.Lock("k"); l.Fence() <= foreign {
+			w.Errorf("fence %d a minute after fence %d", l.Fence(), foreign)
 		}
 	})
 }
@@ -683,36 +680,36 @@ func TestVirtualFencesOvertakeAClusterThatWasNeverMet(t *testing.T) {
 // The only voter is restored from a backup. Before the holder of a lost grant reaches it, it raises
 // its fences many times, far above that grant's.
 func TestVirtualRaisedFencesHideNoRestoredDirectory(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		alone := func(m *member) { m.cfg.Expect, m.cfg.Voters, m.cfg.SessionTTL = 3, 1, time.Minute }
-		w.add(1, onDisk, restarts, alone)
-		w.add(2, longSessionClient, alone)
-		w.startVoters(1)
-		voter, first, second := w.members[0], w.members[1], w.members[2]
+	world.Run(t, 1, func(w *world.World) {
+		alone := func(m *world.Member) { m.Config.Expect, m.Config.Voters, m.Config.SessionTTL = 3, 1, time.Minute }
+		w.Add(1, world.OnDisk, world.Restarts, alone)
+		w.Add(2, longSessionClient, alone)
+		w.StartVoters(1)
+		voter, first, second := w.Members[0], w.Members[1], w.Members[2]
 		clock := time.Now()
 		passMinutes := func(n int) { // for the fences alone, so that the sessions last
 			for range n {
 				clock = clock.Add(time.Minute)
-				w.within(10*time.Second, "the voter leads", voter.ownNode().IsLeader)
-				w.succeeds(voter.ownNode().Term().RaiseFences(w.until(time.Second), uint64(clock.UnixMicro())))
-				s, err := second.cluster().Stats(w.until(10 * time.Second))
+				w.Within(10*time.Second, "the voter leads", voter.Node().IsLeader)
+				w.Succeeds(voter.Node().Term().RaiseFences(w.Until(time.Second), uint64(clock.UnixMicro())))
+				s, err := second.Cluster().Stats(w.Until(10 * time.Second))
 				if err != nil || s.LastFence < distlock.Fence(clock.UnixMicro()) {
-					w.fatalf("fence %d was not raised; error: %v", s.LastFence, err)
+					w.Fatalf("fence %d was not raised; error: %v", s.LastFence, err)
 				}
 			}
 		}
-		voter.crash()
-		backup := voter.backUp()
-		voter.startOn(voter.cfg.DataDir)
+		voter.Crash()
+		backup := backUp(voter)
+		startOn(voter, voter.Config.DataDir)
 		passMinutes(3)
-		held := first.lock("k")
-		voter.crash()
-		w.isolate(first)
-		voter.startOn(backup)
-		passMinutes(byTier(10, 30))
-		again := second.lock("k")
-		w.succeeds(held.Err())
-		w.net.HealAll()
-		w.noticesRollback(held, again, voter)
+		held := first.Lock("k")
+		voter.Crash()
+		isolate(w, first)
+		startOn(voter, backup)
+		passMinutes(world.ByTier(10, 30))
+		again := second.Lock("k")
+		w.Succeeds(held.Err())
+		w.Net.HealAll()
+		noticesRollback(w, held, again, voter)
 	})
 }

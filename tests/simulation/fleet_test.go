@@ -12,6 +12,7 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/harness/testseed"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 const (
@@ -38,23 +39,23 @@ func fleetSize(t *testing.T, n int) int {
 // takes no virtual time, so the figures show only protocol delays. DISTLOCK_FLEET sets the number
 // of members.
 func TestLongFleetOutlivesItsLeader(t *testing.T) {
-	onlyInLongTier(t)
+	world.OnlyInLongTier(t)
 	t.Parallel()
 	n := fleetSize(t, 24)
 	for _, fault := range []struct {
 		name string
-		does func(*member)
+		does func(*world.Member)
 	}{
-		{"killed", (*member).crash},
-		{"silent", func(m *member) { m.w.net.Isolate(m.ip) }},
-		{"paused", (*member).pause},
+		{"killed", (*world.Member).Crash},
+		{"silent", func(m *world.Member) { m.World.Net.Isolate(m.IP) }},
+		{"paused", (*world.Member).Pause},
 	} {
 		t.Run(fault.name, func(t *testing.T) {
 			t.Parallel()
-			inBubbleFor(t, testseed.First(t), stuckAfter+time.Duration(n)*3*time.Second, func(w *world) {
-				w.startFleet(n)
-				leader := w.leader()
-				others := w.others(leader)
+			world.InBubbleFor(t, testseed.First(t), world.StuckAfter+time.Duration(n)*3*time.Second, func(w *world.World) {
+				startFleet(w, n)
+				leader := w.Leader()
+				others := w.Others(leader)
 				held, _ := lockEach(others, "held by ")
 				began, dials := time.Now(), dialsOf(others)
 				fault.does(leader)
@@ -70,7 +71,7 @@ func TestLongFleetOutlivesItsLeader(t *testing.T) {
 				t.Logf("%d members, the leader is %s: half have their next lock after %s, all after %s; each dials %.1f times until then; lost are %d",
 					n, fault.name, took[len(took)/2], took[len(took)-1], float64(dials)/float64(len(others)), lost)
 				if lost > 0 {
-					w.errorf("%d of %d unaffected members lost their lock", lost, len(others))
+					w.Errorf("%d of %d unaffected members lost their lock", lost, len(others))
 				}
 			})
 		})
@@ -80,24 +81,24 @@ func TestLongFleetOutlivesItsLeader(t *testing.T) {
 // After the leader's death, each client connects only to the next leader, and its Status names that
 // leader at once. With a Secret, the handshakes are most of the work of a failover.
 func TestLongFleetNeedsOneHandshakeEach(t *testing.T) {
-	onlyInLongTier(t)
+	world.OnlyInLongTier(t)
 	t.Parallel()
 	n := fleetSize(t, 40)
-	inBubbleFor(t, testseed.First(t), stuckAfter+time.Duration(n)*3*time.Second, func(w *world) {
-		w.startFleet(n)
-		clients := w.withRole(distlock.Client)
-		leader, before := w.leader(), connectionsOf(clients)
-		leader.crash()
+	world.InBubbleFor(t, testseed.First(t), world.StuckAfter+time.Duration(n)*3*time.Second, func(w *world.World) {
+		startFleet(w, n)
+		clients := w.WithRole(distlock.Client)
+		leader, before := w.Leader(), connectionsOf(clients)
+		leader.Crash()
 		_, took := lockEach(clients, "after it by ")
 		for _, m := range clients {
-			if s := m.cluster().Status(); !s.Ready || s.Leader == "" || s.Leader == leader.cfg.Name {
-				w.errorf("%s has a lock, but its Status says: ready %t, leader %q", m.cfg.Name, s.Ready, s.Leader)
+			if s := m.Cluster().Status(); !s.Ready || s.Leader == "" || s.Leader == leader.Config.Name {
+				w.Errorf("%s has a lock, but its Status says: ready %t, leader %q", m.Config.Name, s.Ready, s.Leader)
 			}
 		}
 		each := float64(connectionsOf(clients)-before) / float64(len(clients))
 		t.Logf("%d members: all have a lock after %s, and %.2f handshakes each", n, took[len(took)-1], each)
 		if each > 1.25 { // gossip exchanges a few lists meanwhile
-			w.errorf("each client has made %.2f handshakes, want one", each)
+			w.Errorf("each client has made %.2f handshakes, want one", each)
 		}
 	})
 }
@@ -105,26 +106,26 @@ func TestLongFleetNeedsOneHandshakeEach(t *testing.T) {
 // The next leader needs seconds for the handshakes of all clients. They wait for their turn,
 // because each further dial, relay or probe would lengthen the queue until the sessions expire.
 func TestVirtualFleetWaitsForASlowLeader(t *testing.T) {
-	virtual(t, 3, func(w *world) {
+	world.Run(t, 3, func(w *world.World) {
 		const n, timeForAll = 24, 3500 * time.Millisecond
-		w.startFleet(n)
-		leader, clients := w.leader(), w.withRole(distlock.Client)
+		startFleet(w, n)
+		leader, clients := w.Leader(), w.WithRole(distlock.Client)
 		held, _ := lockEach(clients, "held by ")
-		for _, m := range w.withRole(distlock.Voter) {
-			w.net.SetAcceptTime(m.ip, timeForAll/n)
+		for _, m := range w.WithRole(distlock.Voter) {
+			w.Net.SetAcceptTime(m.IP, timeForAll/n)
 		}
 		before := connectionsOf(clients)
-		leader.crash()
+		leader.Crash()
 		_, took := lockEach(clients, "after it by ")
 		each := float64(connectionsOf(clients)-before) / float64(len(clients))
-		w.t.Logf("all have a lock after %s, and %.2f handshakes each", took[len(took)-1], each)
+		w.T.Logf("all have a lock after %s, and %.2f handshakes each", took[len(took)-1], each)
 		if each > 2 {
-			w.errorf("each client has made %.2f handshakes, want at most 2", each)
+			w.Errorf("each client has made %.2f handshakes, want at most 2", each)
 		}
 		time.Sleep(fixture.DefaultSessionTTL)
 		for _, l := range held {
 			if err := l.Err(); err != nil {
-				w.errorf("the lock %q is lost: %v", l.Key(), err)
+				w.Errorf("the lock %q is lost: %v", l.Key(), err)
 			}
 		}
 	})
@@ -134,27 +135,27 @@ func TestVirtualFleetWaitsForASlowLeader(t *testing.T) {
 // once, the clients still learn that their cluster has ended, and help to bootstrap the next one.
 // Status then lists all members everywhere.
 func TestLongFleetOutlivesAllVoters(t *testing.T) {
-	onlyInLongTier(t)
+	world.OnlyInLongTier(t)
 	t.Parallel()
-	inBubble(t, testseed.First(t), func(w *world) {
+	world.InBubble(t, testseed.First(t), func(w *world.World) {
 		const n = 20
-		w.startFleet(n)
-		w.listEachOther(n)
-		var servers []*member
-		for _, m := range w.members {
-			if m.cluster().Status().Role != distlock.Client {
+		startFleet(w, n)
+		listEachOther(w, n)
+		var servers []*world.Member
+		for _, m := range w.Members {
+			if m.Cluster().Status().Role != distlock.Client {
 				servers = append(servers, m)
 			}
 		}
 		if len(servers) != 5 {
-			w.fatalf("%d members are voters or standbys", len(servers))
+			w.Fatalf("%d members are voters or standbys", len(servers))
 		}
 		for _, m := range servers {
-			m.crash()
+			m.Crash()
 		}
-		w.start()
-		w.recovers(time.Minute)
-		w.listEachOther(n)
+		w.Start()
+		w.Recovers(time.Minute)
+		listEachOther(w, n)
 	})
 }
 
@@ -162,26 +163,26 @@ func TestLongFleetOutlivesAllVoters(t *testing.T) {
 // others and bootstrap one cluster, which soon grants locks.
 func TestVirtualFleetStartsAtOnce(t *testing.T) {
 	t.Parallel()
-	inBubble(t, testseed.First(t), func(w *world) {
-		n := byTier(minFleet, 24)
-		w.add(n)
+	world.InBubble(t, testseed.First(t), func(w *world.World) {
+		n := world.ByTier(minFleet, 24)
+		w.Add(n)
 		began := time.Now()
-		w.start()
-		lockEach(w.members, "first of ")
+		w.Start()
+		lockEach(w.Members, "first of ")
 		if took := time.Since(began); took > 5*time.Second {
-			w.errorf("all have their first lock only after %s", took)
+			w.Errorf("all have their first lock only after %s", took)
 		}
-		w.listEachOther(n)
+		listEachOther(w, n)
 	})
 }
 
 // listEachOther waits until every member's Status lists n live members.
-func (w *world) listEachOther(n int) {
-	w.t.Helper()
-	took := w.within(time.Minute, "all members list each other", func() bool {
-		for _, m := range w.members {
+func listEachOther(w *world.World, n int) {
+	w.T.Helper()
+	took := w.Within(time.Minute, "all members list each other", func() bool {
+		for _, m := range w.Members {
 			living := 0
-			for _, o := range m.cluster().Status().Members {
+			for _, o := range m.Cluster().Status().Members {
 				if o.State == distlock.Alive {
 					living++
 				}
@@ -192,51 +193,51 @@ func (w *world) listEachOther(n int) {
 		}
 		return true
 	})
-	w.t.Logf("%d members list each other after %s", n, took)
+	w.T.Logf("%d members list each other after %s", n, took)
 }
 
 // startFleet starts n members at the default settings. The first three start before the rest, and
 // are the Peers of all.
-func (w *world) startFleet(n int) {
-	w.t.Helper()
-	w.add(n, restarts, func(m *member) { m.cfg.SessionTTL, m.cfg.Expect = 0, founders })
-	for _, m := range w.members {
-		m.cfg.Peers = w.peers[:founders]
+func startFleet(w *world.World, n int) {
+	w.T.Helper()
+	w.Add(n, world.Restarts, func(m *world.Member) { m.Config.SessionTTL, m.Config.Expect = 0, founders })
+	for _, m := range w.Members {
+		m.Config.Peers = w.Peers[:founders]
 	}
-	all := w.members
+	all := w.Members
 	// Expect has to be more than half of the processes that start together.
 	for _, first := range []int{founders, mayVote} {
-		w.members = all[:first]
-		w.start()
+		w.Members = all[:first]
+		w.Start()
 	}
-	w.awaitRoles(30*time.Second, 3, 2, mayVote-5)
-	w.members = all
+	w.AwaitRoles(30*time.Second, 3, 2, mayVote-5)
+	w.Members = all
 	began := time.Now()
-	w.start()
-	w.t.Logf("all have a session after %s", time.Since(began))
-	w.within(time.Minute, "the cluster has all its voters", func() bool { return w.voterCount() == 3 })
+	w.Start()
+	w.T.Logf("all have a session after %s", time.Since(began))
+	w.Within(time.Minute, "the cluster has all its voters", func() bool { return w.VoterCount() == 3 })
 	time.Sleep(time.Minute)
 }
 
 // dialsOf returns the total number of dials by members.
-func dialsOf(members []*member) (n int64) {
+func dialsOf(members []*world.Member) (n int64) {
 	for _, m := range members {
-		n += m.instance.Dials()
+		n += m.Instance.Dials()
 	}
 	return n
 }
 
 // connectionsOf returns the total number of handshakes that members have begun.
-func connectionsOf(members []*member) (n int64) {
+func connectionsOf(members []*world.Member) (n int64) {
 	for _, m := range members {
-		n += m.instance.Connections()
+		n += m.Instance.Connections()
 	}
 	return n
 }
 
 // lockEach makes all members lock separate keys concurrently. It returns the locks and the sorted
 // waiting times.
-func lockEach(members []*member, prefix string) (locks []*distlock.Lock, took []time.Duration) {
+func lockEach(members []*world.Member, prefix string) (locks []*distlock.Lock, took []time.Duration) {
 	locks, took = make([]*distlock.Lock, len(members)), make([]time.Duration, len(members))
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -245,16 +246,16 @@ func lockEach(members []*member, prefix string) (locks []*distlock.Lock, took []
 	for i, m := range members {
 		all.Go(func() {
 			var err error
-			locks[i], err = m.cluster().Lock(ctx, prefix+m.cfg.Name)
+			locks[i], err = m.Cluster().Lock(ctx, prefix+m.Config.Name)
 			if err != nil {
-				m.w.errorf("%s: got error %v, want a lock", m.cfg.Name, err)
+				m.World.Errorf("%s: got error %v, want a lock", m.Config.Name, err)
 			}
 			took[i] = time.Since(began)
 		})
 	}
 	all.Wait()
-	if w := members[0].w; w.t.Failed() {
-		w.t.FailNow()
+	if w := members[0].World; w.T.Failed() {
+		w.T.FailNow()
 	}
 	slices.Sort(took)
 	return locks, took
@@ -262,33 +263,33 @@ func lockEach(members []*member, prefix string) (locks []*distlock.Lock, took []
 
 // Members without a leader seldom dial, so that CPU time remains for the election.
 func TestVirtualFleetWithoutALeaderDialsLittle(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(12, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
-		w.startVoters(3)
-		w.awaitRoles(time.Minute, 3, 2, 7)
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(12, func(m *world.Member) { m.Config.SessionTTL = fixture.DefaultSessionTTL })
+		w.StartVoters(3)
+		w.AwaitRoles(time.Minute, 3, 2, 7)
 		time.Sleep(5 * time.Second)
-		voters, clients := w.withRole(distlock.Voter), w.withRole(distlock.Client)
+		voters, clients := w.WithRole(distlock.Voter), w.WithRole(distlock.Client)
 		for i, m := range voters {
-			w.net.Cut(m.ip, voters[(i+1)%3].ip)
+			w.Net.Cut(m.IP, voters[(i+1)%3].IP)
 		}
 		before := dialsOf(clients)
 		time.Sleep(5 * time.Second)
 		perSecond := int(dialsOf(clients)-before) / len(clients) / 5
-		w.t.Logf("each client dials %d times a second", perSecond)
+		w.T.Logf("each client dials %d times a second", perSecond)
 		if perSecond > 25 {
-			w.errorf("each client dials more than 25 times per second")
+			w.Errorf("each client dials more than 25 times per second")
 		}
 	})
 }
 
 // Nothing runs at most addresses in Peers. The three processes still find each other soon.
 func TestVirtualFirstStartAmongManyAddresses(t *testing.T) {
-	virtual(t, 3, func(w *world) {
-		w.add(300, func(m *member) { m.cfg.Expect = 3 })
-		for _, m := range w.members[:3] {
-			m.begin()
+	world.Run(t, 3, func(w *world.World) {
+		w.Add(300, func(m *world.Member) { m.Config.Expect = 3 })
+		for _, m := range w.Members[:3] {
+			m.Begin()
 		}
-		w.within(7*time.Second, "all three have joined", func() bool { return len(w.running()) == 3 })
+		w.Within(7*time.Second, "all three have joined", func() bool { return len(w.Running()) == 3 })
 	})
 }
 
@@ -296,36 +297,36 @@ func TestVirtualFirstStartAmongManyAddresses(t *testing.T) {
 // client lists only a few of the others. The new cluster grants the first key after its grace
 // period, when the clients have given up their locks.
 func TestVirtualFleetRecovers(t *testing.T) {
-	virtual(t, 2, func(w *world) {
+	world.Run(t, 2, func(w *world.World) {
 		const voters = 3
-		clients := byTier(minFleet, 20)
+		clients := world.ByTier(minFleet, 20)
 		// The bootstrap usually takes 1.5 s. It takes 3.5 s if a new voter is slow to leave a cluster
 		// that it bootstrapped before it learned of the old one.
 		const limit = 5*time.Second + fixture.DefaultSessionTTL
-		w.add(voters+clients, restarts, func(m *member) {
-			m.cfg.SessionTTL, m.cfg.Expect, m.cfg.NoVote = fixture.DefaultSessionTTL, 2, m.i >= voters
+		w.Add(voters+clients, world.Restarts, func(m *world.Member) {
+			m.Config.SessionTTL, m.Config.Expect, m.Config.NoVote = fixture.DefaultSessionTTL, 2, m.Index >= voters
 		})
-		for _, m := range w.members {
-			m.cfg.Peers = w.peers[:voters]
+		for _, m := range w.Members {
+			m.Config.Peers = w.Peers[:voters]
 		}
-		w.startVoters(voters)
+		w.StartVoters(voters)
 		var held []*distlock.Lock
-		for _, m := range w.members[voters:] {
-			held = append(held, m.lock(m.cfg.Name))
+		for _, m := range w.Members[voters:] {
+			held = append(held, m.Lock(m.Config.Name))
 		}
-		for _, m := range w.members[:voters] {
-			m.crash()
+		for _, m := range w.Members[:voters] {
+			m.Crash()
 		}
 		killed := time.Now()
-		for _, m := range w.members[:voters] {
-			m.begin()
+		for _, m := range w.Members[:voters] {
+			m.Begin()
 		}
-		for _, m := range w.members[:voters] {
-			<-m.joining.done
+		for _, m := range w.Members[:voters] {
+			<-m.Joining.Done
 		}
-		w.heldUntilGranted(held[0], w.members[0])
+		heldUntilGranted(w, held[0], w.Members[0])
 		if took := time.Since(killed); took > limit {
-			w.errorf("the first grant came %s after the voters had started again", took)
+			w.Errorf("the first grant came %s after the voters had started again", took)
 		}
 	})
 }

@@ -5,39 +5,40 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // joinUnannounced adds a process whose gossip is lost for a second. So the others know it only by
 // its session when its Join returns.
-func (w *world) joinUnannounced() *member {
-	newcomer := w.newMember()
-	newcomer.cfg.Peers = w.peers
-	w.net.SetLosses(1)
-	time.AfterFunc(time.Second, func() { w.net.SetLosses(0) })
-	<-newcomer.begin().done
+func joinUnannounced(w *world.World) *world.Member {
+	newcomer := w.NewMember()
+	newcomer.Config.Peers = w.Peers
+	w.Net.SetLosses(1)
+	time.AfterFunc(time.Second, func() { w.Net.SetLosses(0) })
+	<-newcomer.Begin().Done
 	return newcomer
 }
 
 func TestVirtualTheOnlyVoterHandsOverToANewcomer(t *testing.T) {
-	virtual(t, 3, func(w *world) {
-		w.add(1, func(m *member) { m.cfg.Expect = 1 })
-		w.start()
-		first := w.members[0]
-		detached, err := first.cluster().Lock(w.until(time.Minute), "k", distlock.Detached(time.Hour))
-		w.succeeds(err)
-		newcomer := w.joinUnannounced()
-		w.leaveInTurn(first)
-		w.succeeds(newcomer.cluster().CheckFence(w.until(time.Second), "k", detached.Fence()))
+	world.Run(t, 3, func(w *world.World) {
+		w.Add(1, func(m *world.Member) { m.Config.Expect = 1 })
+		w.Start()
+		first := w.Members[0]
+		detached, err := first.Cluster().Lock(w.Until(time.Minute), "k", distlock.Detached(time.Hour))
+		w.Succeeds(err)
+		newcomer := joinUnannounced(w)
+		w.LeaveInTurn(first)
+		w.Succeeds(newcomer.Cluster().CheckFence(w.Until(time.Second), "k", detached.Fence()))
 	})
 }
 
 func TestVirtualANewcomerThatDiesDelaysLeaveByItsSessionAtMost(t *testing.T) {
-	virtual(t, 3, func(w *world) {
-		w.add(1, func(m *member) { m.cfg.Expect = 1 })
-		w.start()
-		first := w.members[0]
-		w.unlock(first.lock("k"))
-		w.joinUnannounced().crash()
-		w.succeeds(first.leave(w.until(first.cfg.SessionTTL + time.Second)))
+	world.Run(t, 3, func(w *world.World) {
+		w.Add(1, func(m *world.Member) { m.Config.Expect = 1 })
+		w.Start()
+		first := w.Members[0]
+		w.Unlock(first.Lock("k"))
+		joinUnannounced(w).Crash()
+		w.Succeeds(first.Leave(w.Until(first.Config.SessionTTL + time.Second)))
 	})
 }

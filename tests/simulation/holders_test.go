@@ -12,6 +12,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 func holdersMatch(holders []distlock.Holder, locks []*distlock.Lock) bool {
@@ -19,59 +20,59 @@ func holdersMatch(holders []distlock.Holder, locks []*distlock.Lock) bool {
 }
 
 // wantHolders checks that Holders returns the given locks in their order, and returns the result.
-func (m *member) wantHolders(key string, want ...*distlock.Lock) []distlock.Holder {
-	m.w.t.Helper()
-	got, err := m.cluster().Holders(m.w.until(10*time.Second), key)
+func wantHolders(m *world.Member, key string, want ...*distlock.Lock) []distlock.Holder {
+	m.World.T.Helper()
+	got, err := m.Cluster().Holders(m.World.Until(10*time.Second), key)
 	if err != nil || !holdersMatch(got, want) {
-		m.w.fatalf("%s: Holders(%q) returned %d holders, %v; want the fences of %d locks", m.cfg.Name, key, len(got), err, len(want))
+		m.World.Fatalf("%s: Holders(%q) returned %d holders, %v; want the fences of %d locks", m.Config.Name, key, len(got), err, len(want))
 	}
 	return got
 }
 
-func (m *member) lockWith(key string, opts ...distlock.LockOption) *distlock.Lock {
-	m.w.t.Helper()
-	return mustLockAs(m.w.t, m.w.until(20*time.Second), m.cluster(), key, opts...)
+func lockWith(m *world.Member, key string, opts ...distlock.LockOption) *distlock.Lock {
+	m.World.T.Helper()
+	return mustLockAs(m.World.T, m.World.Until(20*time.Second), m.Cluster(), key, opts...)
 }
 
 // holdersWatch checks the states that WatchHolders sends.
 type holdersWatch struct {
-	w      *world
+	w      *world.World
 	states <-chan []distlock.Holder
 }
 
-func (m *member) watchHolders(ctx context.Context, key string) holdersWatch {
-	m.w.t.Helper()
-	states, err := m.cluster().WatchHolders(ctx, key)
-	m.w.succeeds(err)
-	return holdersWatch{m.w, states}
+func watchHolders(m *world.Member, ctx context.Context, key string) holdersWatch {
+	m.World.T.Helper()
+	states, err := m.Cluster().WatchHolders(ctx, key)
+	m.World.Succeeds(err)
+	return holdersWatch{m.World, states}
 }
 
 func (h holdersWatch) wantNext(limit time.Duration, want ...*distlock.Lock) (got []distlock.Holder) {
-	h.w.t.Helper()
+	h.w.T.Helper()
 	open := false
 	select {
 	case got, open = <-h.states:
 	case <-time.After(limit):
-		h.w.fatalf("no state arrived within %s", limit)
+		h.w.Fatalf("no state arrived within %s", limit)
 	}
 	if !open || !holdersMatch(got, want) {
-		h.w.fatalf("the next state is %+v (open: %v), want the fences of %d locks", got, open, len(want))
+		h.w.Fatalf("the next state is %+v (open: %v), want the fences of %d locks", got, open, len(want))
 	}
 	return got
 }
 
 func (h holdersWatch) wantNone(d time.Duration) {
-	h.w.t.Helper()
+	h.w.T.Helper()
 	select {
 	case got, open := <-h.states:
-		h.w.fatalf("unexpected state %+v (open: %v)", got, open)
+		h.w.Fatalf("unexpected state %+v (open: %v)", got, open)
 	case <-time.After(d):
 	}
 }
 
 func (h holdersWatch) wantClosed() {
-	h.w.t.Helper()
-	h.w.within(time.Second, "the channel is closed", func() bool {
+	h.w.T.Helper()
+	h.w.Within(time.Second, "the channel is closed", func() bool {
 		select {
 		case _, open := <-h.states:
 			return !open
@@ -82,148 +83,148 @@ func (h holdersWatch) wantClosed() {
 }
 
 func TestFeatureHoldersOfEachKindOfLock(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.startForJobs(3)
-		ms := w.leaderFirstOrLast()
-		m, other, ctx := ms[0], ms[1], w.until(time.Minute)
-		other.lock("job-10")
-		m.wantHolders("job-1")
-		l := other.lockWith("job-1", distlock.Value([]byte("url")))
-		holder := m.wantHolders("job-1", l)[0]
-		belongsToOther := holder.Member == other.cfg.Name && !holder.Detached
+	world.Run(t, 2, func(w *world.World) {
+		startForJobs(w, 3)
+		ms := leaderFirstOrLast(w)
+		m, other, ctx := ms[0], ms[1], w.Until(time.Minute)
+		other.Lock("job-10")
+		wantHolders(m, "job-1")
+		l := lockWith(other, "job-1", distlock.Value([]byte("url")))
+		holder := wantHolders(m, "job-1", l)[0]
+		belongsToOther := holder.Member == other.Config.Name && !holder.Detached
 		if !belongsToOther || string(holder.Value) != "url" || holder.Since.IsZero() {
-			w.errorf("the exclusive holder is %+v", holder)
+			w.Errorf("the exclusive holder is %+v", holder)
 		}
-		w.unlock(l)
-		m.wantHolders("job-1")
+		w.Unlock(l)
+		wantHolders(m, "job-1")
 
 		var shared []*distlock.Lock
 		for i := range 6 {
-			shared = append(shared, ms[i%3].lockWith("shared", distlock.Shared()))
+			shared = append(shared, lockWith(ms[i%3], "shared", distlock.Shared()))
 		}
-		w.unlock(shared[0])
-		m.wantHolders("shared", shared[1:]...)
-		l = other.lockWith("units", distlock.Limit(5), distlock.Weight(3))
-		if h := m.wantHolders("units", l, m.lockWith("units", distlock.Limit(5))); h[0].Weight != 3 || h[1].Weight != 1 {
-			w.errorf("the semaphore's holders are %+v", h)
+		w.Unlock(shared[0])
+		wantHolders(m, "shared", shared[1:]...)
+		l = lockWith(other, "units", distlock.Limit(5), distlock.Weight(3))
+		if h := wantHolders(m, "units", l, lockWith(m, "units", distlock.Limit(5))); h[0].Weight != 3 || h[1].Weight != 1 {
+			w.Errorf("the semaphore's holders are %+v", h)
 		}
-		if h := m.wantHolders("detached", other.lockWith("detached", distlock.Detached(time.Hour)))[0]; h.Member != "" || !h.Detached {
-			w.errorf("the detached holder is %+v", h)
+		if h := wantHolders(m, "detached", lockWith(other, "detached", distlock.Detached(time.Hour)))[0]; h.Member != "" || !h.Detached {
+			w.Errorf("the detached holder is %+v", h)
 		}
-		other.lockWith("cooldown", distlock.Cooldown(time.Hour))
-		w.succeeds(m.cluster().ForceUnlock(ctx, "cooldown"))
-		m.wantHolders("cooldown")
-		_, err := m.cluster().Holders(ctx, "")
-		fixture.WantError(w.t, "Holders without a key", err, distlock.ErrInvalid)
-		_, err = m.cluster().WatchHolders(ctx, "")
-		fixture.WantError(w.t, "WatchHolders without a key", err, distlock.ErrInvalid)
+		lockWith(other, "cooldown", distlock.Cooldown(time.Hour))
+		w.Succeeds(m.Cluster().ForceUnlock(ctx, "cooldown"))
+		wantHolders(m, "cooldown")
+		_, err := m.Cluster().Holders(ctx, "")
+		fixture.WantError(w.T, "Holders without a key", err, distlock.ErrInvalid)
+		_, err = m.Cluster().WatchHolders(ctx, "")
+		fixture.WantError(w.T, "WatchHolders without a key", err, distlock.ErrInvalid)
 
 		// A revoked lock is held until its holder has closed Done or lost its session.
-		l = other.lock("revoked")
-		watch := m.watchHolders(ctx, "revoked")
+		l = other.Lock("revoked")
+		watch := watchHolders(m, ctx, "revoked")
 		watch.wantNext(time.Second, l)
-		w.net.Isolate(other.ip)
-		fixture.WantError(w.t, "ForceUnlock", m.cluster().ForceUnlock(w.until(100*time.Millisecond), "revoked"), context.DeadlineExceeded)
-		m.wantHolders("revoked", l)
+		w.Net.Isolate(other.IP)
+		fixture.WantError(w.T, "ForceUnlock", m.Cluster().ForceUnlock(w.Until(100*time.Millisecond), "revoked"), context.DeadlineExceeded)
+		wantHolders(m, "revoked", l)
 		watch.wantNext(3 * time.Second)
 	})
 }
 
 func TestVirtualHoldersAbove64KiB(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.startForJobs(3)
-		w.members[0].lock("big-1")
+	world.Run(t, 1, func(w *world.World) {
+		startForJobs(w, 3)
+		w.Members[0].Lock("big-1")
 		value := bytes.Repeat([]byte("v"), 4000)
 		var locks []*distlock.Lock
 		for range 20 {
-			locks = append(locks, w.members[0].lockWith("big", distlock.Shared(), distlock.Value(value)))
-			for _, m := range w.members {
-				if h := m.wantHolders("big", locks...); !bytes.Equal(h[len(h)-1].Value, value) {
-					w.errorf("the last of %d holders has a wrong value", len(h))
+			locks = append(locks, lockWith(w.Members[0], "big", distlock.Shared(), distlock.Value(value)))
+			for _, m := range w.Members {
+				if h := wantHolders(m, "big", locks...); !bytes.Equal(h[len(h)-1].Value, value) {
+					w.Errorf("the last of %d holders has a wrong value", len(h))
 				}
 			}
 		}
-		for _, m := range w.members {
-			m.watchHolders(w.t.Context(), "big").wantNext(time.Second, locks...)
+		for _, m := range w.Members {
+			watchHolders(m, w.T.Context(), "big").wantNext(time.Second, locks...)
 		}
 	})
 }
 
 func TestVirtualHoldersAnswersManyConcurrentCalls(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.startForJobs(3)
-		m, ctx := w.others(w.leader())[0], w.until(10*time.Second)
-		held, calls := []*distlock.Lock{m.lock("k")}, byTier(1000, 10_000)
+	world.Run(t, 1, func(w *world.World) {
+		startForJobs(w, 3)
+		m, ctx := w.Others(w.Leader())[0], w.Until(10*time.Second)
+		held, calls := []*distlock.Lock{m.Lock("k")}, world.ByTier(1000, 10_000)
 		var failed atomic.Int64
 		var wg sync.WaitGroup
 		for range calls {
 			wg.Go(func() {
-				if h, err := m.cluster().Holders(ctx, "k"); err != nil || !holdersMatch(h, held) {
+				if h, err := m.Cluster().Holders(ctx, "k"); err != nil || !holdersMatch(h, held) {
 					failed.Add(1)
 				}
 			})
 		}
 		synctest.Wait()
 		began := time.Now()
-		m.lock("other")
-		w.wantBetween("Lock during the calls", time.Since(began), 0, 50*time.Millisecond)
+		m.Lock("other")
+		w.WantBetween("Lock during the calls", time.Since(began), 0, 50*time.Millisecond)
 		wg.Wait()
 		if failed.Load() > 0 || held[0].Err() != nil {
-			w.errorf("%d calls failed; the lock's error is %v", failed.Load(), held[0].Err())
+			w.Errorf("%d calls failed; the lock's error is %v", failed.Load(), held[0].Err())
 		}
 	})
 }
 
 func TestVirtualHoldersNeedsMajority(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.startForJobs(3, func(m *member) { m.cfg.SessionTTL = 0 })
-		ms := w.leaderFirstOrLast()
-		watch := ms[0].watchHolders(w.t.Context(), "k")
+	world.Run(t, 2, func(w *world.World) {
+		startForJobs(w, 3, func(m *world.Member) { m.Config.SessionTTL = 0 })
+		ms := leaderFirstOrLast(w)
+		watch := watchHolders(ms[0], w.T.Context(), "k")
 		watch.wantNext(time.Second)
-		w.net.Isolate(ms[0].ip)
-		_, err := ms[0].cluster().Holders(w.until(time.Second), "k")
-		fixture.WantError(w.t, "Holders", err, distlock.ErrNoQuorum)
-		l := ms[1].lock("k")
+		w.Net.Isolate(ms[0].IP)
+		_, err := ms[0].Cluster().Holders(w.Until(time.Second), "k")
+		fixture.WantError(w.T, "Holders", err, distlock.ErrNoQuorum)
+		l := ms[1].Lock("k")
 		watch.wantNone(time.Second)
-		w.net.HealAll()
-		ms[0].wantHolders("k", l)
+		w.Net.HealAll()
+		wantHolders(ms[0], "k", l)
 		watch.wantNext(10*time.Second, l)
 	})
 }
 
 func TestVirtualHoldersWatchSendsOneStatePerChange(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		c, ms, ctx := w.startForJobs(3), w.members, w.until(time.Minute)
+	world.Run(t, 1, func(w *world.World) {
+		c, ms, ctx := startForJobs(w, 3), w.Members, w.Until(time.Minute)
 		const key, soon = "job-1", 150 * time.Millisecond
-		watch := ms[0].watchHolders(ctx, key)
+		watch := watchHolders(ms[0], ctx, key)
 		wantOne := func(want ...*distlock.Lock) []distlock.Holder {
-			w.t.Helper()
+			w.T.Helper()
 			got := watch.wantNext(soon, want...)
 			watch.wantNone(soon)
 			return got
 		}
 		wantOne()
-		l := ms[1].lock(key)
+		l := ms[1].Lock(key)
 		wantOne(l)
 
-		ms[1].lock("job-10")
-		_, err := c.Lock(w.until(soon), key)
-		fixture.WantError(w.t, "the waiter", err, context.DeadlineExceeded)
-		w.succeeds(l.Extend(ctx, time.Hour))
-		w.succeeds(l.Downgrade(ctx))
+		ms[1].Lock("job-10")
+		_, err := c.Lock(w.Until(soon), key)
+		fixture.WantError(w.T, "the waiter", err, context.DeadlineExceeded)
+		w.Succeeds(l.Extend(ctx, time.Hour))
+		w.Succeeds(l.Downgrade(ctx))
 		watch.wantNone(soon)
 
-		l, err = ms[2].cluster().Adopt(ctx, l.Handle())
-		w.succeeds(err)
+		l, err = ms[2].Cluster().Adopt(ctx, l.Handle())
+		w.Succeeds(err)
 		if h := wantOne(l)[0]; h.Member != "m2" {
-			w.errorf("the holder after Adopt is %+v", h)
+			w.Errorf("the holder after Adopt is %+v", h)
 		}
-		w.unlock(l)
+		w.Unlock(l)
 		wantOne()
-		wantOne(ms[1].lock(key))
-		w.succeeds(c.ForceUnlock(ctx, key))
+		wantOne(ms[1].Lock(key))
+		w.Succeeds(c.ForceUnlock(ctx, key))
 		wantOne()
-		wantOne(ms[1].lockWith(key, distlock.TTL(time.Second), distlock.Cooldown(time.Hour)))
+		wantOne(lockWith(ms[1], key, distlock.TTL(time.Second), distlock.Cooldown(time.Hour)))
 		watch.wantNext(2 * time.Second)
 		watch.wantNone(soon)
 	})
@@ -231,45 +232,45 @@ func TestVirtualHoldersWatchSendsOneStatePerChange(t *testing.T) {
 
 // A grant is detached by a second log entry. A watch on the leader reads between the two.
 func TestVirtualHoldersWatchSeesThatALockIsDetached(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.startForJobs(3)
-		lead := w.leader()
-		updates, err := lead.cluster().WatchHolders(w.until(3*time.Second), "deploy")
-		w.succeeds(err)
+	world.Run(t, 1, func(w *world.World) {
+		startForJobs(w, 3)
+		lead := w.Leader()
+		updates, err := lead.Cluster().WatchHolders(w.Until(3*time.Second), "deploy")
+		w.Succeeds(err)
 		time.Sleep(time.Second)
-		w.others(lead)[0].lockWith("deploy", distlock.Detached(time.Hour))
+		lockWith(w.Others(lead)[0], "deploy", distlock.Detached(time.Hour))
 		var last []distlock.Holder
 		for holders := range updates {
 			last = holders
 		}
 		if len(last) != 1 || last[0].Member != "" || !last[0].Detached {
-			w.errorf("the last state is %+v, want a detached lock", last)
+			w.Errorf("the last state is %+v, want a detached lock", last)
 		}
 	})
 }
 
 func TestVirtualHoldersWatchGivesSlowReaderLatestState(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.startForJobs(1)
-		m := w.members[0]
-		watch := m.watchHolders(w.t.Context(), "k")
+	world.Run(t, 1, func(w *world.World) {
+		startForJobs(w, 1)
+		m := w.Members[0]
+		watch := watchHolders(m, w.T.Context(), "k")
 		var wg sync.WaitGroup
 		for range 100 {
 			wg.Go(func() {
 				for range 100 {
-					err := m.cluster().Do(context.Background(), "k", func(context.Context, distlock.Fence) error {
+					err := m.Cluster().Do(context.Background(), "k", func(context.Context, distlock.Fence) error {
 						time.Sleep(5 * time.Millisecond)
 						return nil
 					}, distlock.Shared())
 					if err != nil {
-						w.errorf("Do: %v", err)
+						w.Errorf("Do: %v", err)
 						return
 					}
 				}
 			})
 		}
 		wg.Wait()
-		last := m.lock("k")
+		last := m.Lock("k")
 		time.Sleep(time.Second)
 		watch.wantNext(time.Millisecond, last)
 		watch.wantNone(time.Second)
@@ -277,50 +278,50 @@ func TestVirtualHoldersWatchGivesSlowReaderLatestState(t *testing.T) {
 }
 
 func TestFeatureHoldersWatchSurvivesLeaderCrash(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.startForJobs(3)
-		leader := w.leader()
-		ms := w.others(leader)
-		watch := ms[0].watchHolders(w.t.Context(), "k")
+	world.Run(t, 2, func(w *world.World) {
+		startForJobs(w, 3)
+		leader := w.Leader()
+		ms := w.Others(leader)
+		watch := watchHolders(ms[0], w.T.Context(), "k")
 		watch.wantNext(time.Second)
-		w.net.Cut(leader.ip, ms[0].ip) // the event of the grant is lost
-		l := ms[1].lock("k")
-		leader.crash()
+		w.Net.Cut(leader.IP, ms[0].IP) // the event of the grant is lost
+		l := ms[1].Lock("k")
+		leader.Crash()
 		watch.wantNext(10*time.Second, l)
-		_ = l.Unlock(w.until(10 * time.Second)) // fails if the election took longer than the session
+		_ = l.Unlock(w.Until(10 * time.Second)) // fails if the election took longer than the session
 		watch.wantNext(3 * time.Second)
 	})
 }
 
 func TestVirtualHoldersWatchCountsAsWatchUntilClosed(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		c, m := w.startForJobs(1), w.members[0]
+	world.Run(t, 1, func(w *world.World) {
+		c, m := startForJobs(w, 1), w.Members[0]
 		ctx, cancel := context.WithCancel(context.Background())
-		first := m.watchHolders(ctx, "k")
+		first := watchHolders(m, ctx, "k")
 		for range 255 {
 			_, err := c.Watch(context.Background(), "k")
-			w.succeeds(err)
+			w.Succeeds(err)
 		}
 		_, err := c.WatchHolders(ctx, "k")
-		fixture.WantError(w.t, "watch 257", err, distlock.ErrLimit)
+		fixture.WantError(w.T, "watch 257", err, distlock.ErrLimit)
 		hasRun := false
-		w.succeeds(c.RunShards(w.until(5*time.Second), "shards", 1, func(ctx context.Context, _ int) error {
+		w.Succeeds(c.RunShards(w.Until(5*time.Second), "shards", 1, func(ctx context.Context, _ int) error {
 			hasRun = true
 			return stopsAfter(0)(ctx)
 		}))
 		if !hasRun {
-			w.errorf("the watches have kept RunShards from running")
+			w.Errorf("the watches have kept RunShards from running")
 		}
 		cancel()
 		first.wantClosed()
 		synctest.Wait()
-		last := m.watchHolders(context.Background(), "k")
+		last := watchHolders(m, context.Background(), "k")
 		last.wantNext(time.Second)
-		w.succeeds(c.Close())
+		w.Succeeds(c.Close())
 		last.wantClosed()
 		_, err = c.WatchHolders(context.Background(), "k")
-		fixture.WantError(w.t, "WatchHolders after Close", err, distlock.ErrClosed)
+		fixture.WantError(w.T, "WatchHolders after Close", err, distlock.ErrClosed)
 		_, err = c.Holders(context.Background(), "k")
-		fixture.WantError(w.t, "Holders after Close", err, distlock.ErrClosed)
+		fixture.WantError(w.T, "Holders after Close", err, distlock.ErrClosed)
 	})
 }

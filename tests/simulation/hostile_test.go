@@ -18,12 +18,13 @@ import (
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // eavesdropper is a host without the secret. It records each packet of gossip and sends the
 // recorded packets again, to all members.
 type eavesdropper struct {
-	w    *world
+	w    *world.World
 	conn net.PacketConn
 
 	mu    sync.Mutex // guards heard
@@ -36,13 +37,13 @@ const (
 )
 
 // eavesdrop starts an eavesdropper. The returned function ends it.
-func (w *world) eavesdrop() (stop func()) {
-	_, conn, err := w.net.Host("10.9.9.9").Listen("10.9.9.9:7950")
+func eavesdrop(w *world.World) (stop func()) {
+	_, conn, err := w.Net.Host("10.9.9.9").Listen("10.9.9.9:7950")
 	if err != nil {
-		w.fatalf("%v", err)
+		w.Fatalf("%v", err)
 	}
 	e := &eavesdropper{w: w, conn: conn}
-	w.net.TapPackets(func(from, _ *net.UDPAddr, data []byte) {
+	w.Net.TapPackets(func(from, _ *net.UDPAddr, data []byte) {
 		if from.String() == conn.LocalAddr().String() {
 			return
 		}
@@ -53,7 +54,7 @@ func (w *world) eavesdrop() (stop func()) {
 	done, ended := make(chan struct{}), make(chan struct{})
 	go func() { // ends with stop
 		defer close(ended)
-		rng := rand.New(rand.NewPCG(w.seed, 1))
+		rng := rand.New(rand.NewPCG(w.Seed, 1))
 		for {
 			select {
 			case <-done:
@@ -66,7 +67,7 @@ func (w *world) eavesdrop() (stop func()) {
 	return func() {
 		close(done)
 		<-ended
-		w.net.TapPackets(nil)
+		w.Net.TapPackets(nil)
 		_ = conn.Close()
 	}
 }
@@ -78,9 +79,9 @@ func (e *eavesdropper) replay(rng *rand.Rand) {
 	if len(heard) == 0 {
 		return
 	}
-	for _, m := range e.w.members {
+	for _, m := range e.w.Members {
 		for range replayed {
-			_, _ = e.conn.WriteTo(heard[rng.IntN(len(heard))], &net.UDPAddr{IP: net.ParseIP(m.ip), Port: 7950})
+			_, _ = e.conn.WriteTo(heard[rng.IntN(len(heard))], &net.UDPAddr{IP: net.ParseIP(m.IP), Port: 7950})
 		}
 	}
 }
@@ -89,52 +90,52 @@ func (e *eavesdropper) replay(rng *rand.Rand) {
 // after the other, and then all at once. That delays nothing, no lock is lost, and the log has no
 // warning.
 func TestVirtualReplayedGossip(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(4, restarts, func(m *member) {
-			m.cfg.Secret, m.cfg.Insecure = "a-secret-of-this-test-and-of-no-other-one", false
-			m.cfg.NoVote = m.i == 3
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(4, world.Restarts, func(m *world.Member) {
+			m.Config.Secret, m.Config.Insecure = "a-secret-of-this-test-and-of-no-other-one", false
+			m.Config.NoVote = m.Index == 3
 		})
-		defer w.eavesdrop()()
+		defer eavesdrop(w)()
 		step := func(what string, limit time.Duration, f func()) {
 			began := time.Now()
 			f()
 			if took := time.Since(began); took > limit {
-				w.errorf("%s took %s, want at most %s", what, took, limit)
+				w.Errorf("%s took %s, want at most %s", what, took, limit)
 			}
 		}
-		client := w.members[3]
-		bootstrap := time.Second + client.cfg.SessionTTL
-		step("the first start", bootstrap, func() { w.startVoters(3) })
-		held := client.lock("held")
-		for _, m := range w.members[:3] {
-			step("the restart of "+m.cfg.Name, 2*time.Second, func() {
-				if err := m.leave(w.until(time.Minute)); err != nil {
-					w.errorf("%s: leave: %v", m.cfg.Name, err)
+		client := w.Members[3]
+		bootstrap := time.Second + client.Config.SessionTTL
+		step("the first start", bootstrap, func() { w.StartVoters(3) })
+		held := client.Lock("held")
+		for _, m := range w.Members[:3] {
+			step("the restart of "+m.Config.Name, 2*time.Second, func() {
+				if err := m.Leave(w.Until(time.Minute)); err != nil {
+					w.Errorf("%s: leave: %v", m.Config.Name, err)
 				}
-				w.start()
-				w.unlock(m.lock("other"))
-				w.within(time.Minute, "it is ready", func() bool { return testhook.Inspect(m.cluster()).RoleStable(w.until(time.Second)) == nil })
+				w.Start()
+				w.Unlock(m.Lock("other"))
+				w.Within(time.Minute, "it is ready", func() bool { return testhook.Inspect(m.Cluster()).RoleStable(w.Until(time.Second)) == nil })
 			})
 		}
 		select {
 		case <-held.Done():
-			w.errorf("the client's lock is lost")
+			w.Errorf("the client's lock is lost")
 		default:
-			w.unlock(held)
+			w.Unlock(held)
 		}
 		for range 2 {
 			step("the restart of all", bootstrap, func() {
-				for _, m := range w.members {
-					m.crash()
+				for _, m := range w.Members {
+					m.Crash()
 				}
-				w.startVoters(3)
-				w.unlock(client.lock("other"))
+				w.StartVoters(3)
+				w.Unlock(client.Lock("other"))
 			})
 			time.Sleep(6 * time.Second) // a conflict of two clusters is logged after five
 		}
-		for _, l := range w.logs.take() {
-			if l.record != nil && l.record.Level >= slog.LevelWarn {
-				w.errorf("m%d logged %s", l.member, l)
+		for _, l := range w.Logs.Take() {
+			if l.Record != nil && l.Record.Level >= slog.LevelWarn {
+				w.Errorf("m%d logged %s", l.Member, l)
 			}
 		}
 	})
@@ -147,10 +148,10 @@ var slowPeers = []struct {
 	name string
 	n    int
 	most time.Duration
-	play func(w *world, c net.Conn)
+	play func(w *world.World, c net.Conn)
 }{
-	{"silent", mux.MaxPending/4 + 20, mux.FirstByteTimeout + 500*time.Millisecond, func(*world, net.Conn) {}},
-	{"one byte a second", mux.MaxPending/4 + 20, mux.FirstByteTimeout + 500*time.Millisecond, func(w *world, c net.Conn) {
+	{"silent", mux.MaxPending/4 + 20, mux.FirstByteTimeout + 500*time.Millisecond, func(*world.World, net.Conn) {}},
+	{"one byte a second", mux.MaxPending/4 + 20, mux.FirstByteTimeout + 500*time.Millisecond, func(w *world.World, c net.Conn) {
 		for _, b := range openingOf(wire.KindCall) {
 			if _, err := c.Write([]byte{b}); err != nil {
 				return
@@ -158,9 +159,9 @@ var slowPeers = []struct {
 			time.Sleep(time.Second)
 		}
 	}},
-	{"silent when welcomed to calls", 20, 10 * time.Second, func(_ *world, c net.Conn) { _, _ = c.Write(openingOf(wire.KindCall)) }},
-	{"silent when welcomed to gossip", 20, 15 * time.Second, func(_ *world, c net.Conn) { _, _ = c.Write(openingOf(wire.KindGossip)) }},
-	{"half a frame", 20, 10 * time.Second, func(_ *world, c net.Conn) {
+	{"silent when welcomed to calls", 20, 10 * time.Second, func(_ *world.World, c net.Conn) { _, _ = c.Write(openingOf(wire.KindCall)) }},
+	{"silent when welcomed to gossip", 20, 15 * time.Second, func(_ *world.World, c net.Conn) { _, _ = c.Write(openingOf(wire.KindGossip)) }},
+	{"half a frame", 20, 10 * time.Second, func(_ *world.World, c net.Conn) {
 		_, _ = c.Write(binary.BigEndian.AppendUint32(openingOf(wire.KindCall), wire.MaxFrame))
 	}},
 }
@@ -172,17 +173,17 @@ func openingOf(kind wire.Kind) []byte {
 // startSlowPeers connects slow peers from ip to every member. stop ends them and returns the
 // longest stream lifetime of each kind. refused counts the streams that were closed at once because
 // of the handshake limit.
-func (w *world) startSlowPeers(ip string) (stop func() map[string]time.Duration, refused *atomic.Int64) {
+func startSlowPeers(w *world.World, ip string) (stop func() map[string]time.Duration, refused *atomic.Int64) {
 	ctx, cancel := context.WithCancel(context.Background())
-	from := w.net.Host(ip)
+	from := w.Net.Host(ip)
 	refused = new(atomic.Int64)
 	var wg sync.WaitGroup
 	var mu sync.Mutex // guards longest
 	longest := map[string]time.Duration{}
 	for _, kind := range slowPeers {
-		for i := range kind.n * len(w.members) {
-			addr := w.members[i%len(w.members)].cfg.Bind
-			rng := rand.New(rand.NewPCG(w.seed, uint64(i)))
+		for i := range kind.n * len(w.Members) {
+			addr := w.Members[i%len(w.Members)].Config.Bind
+			rng := rand.New(rand.NewPCG(w.Seed, uint64(i)))
 			wg.Go(func() { // ends with ctx
 				for ctx.Err() == nil {
 					c, err := from.Dial(ctx, addr)
@@ -221,47 +222,47 @@ func (w *world) startSlowPeers(ip string) (stop func() map[string]time.Duration,
 // within seconds and enforce the limit per address. Meanwhile locks work, the leader stays, and a
 // new member joins.
 func TestLongSlowPeers(t *testing.T) {
-	onlyInLongTier(t)
-	virtual(t, 1, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
-		leader, term := w.leader(), testhook.Inspect(w.leader().cluster()).Node.Meta().Term
-		stop, refused := w.startSlowPeers("10.9.9.9")
+	world.OnlyInLongTier(t)
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
+		leader, term := w.Leader(), testhook.Inspect(w.Leader().Cluster()).Node.Meta().Term
+		stop, refused := startSlowPeers(w, "10.9.9.9")
 		worst := time.Duration(0)
-		try := func(m *member, key string) {
+		try := func(m *world.Member, key string) {
 			began := time.Now()
-			w.unlock(m.lock(key))
+			w.Unlock(m.Lock(key))
 			worst = max(worst, time.Since(began))
 		}
 		for i := range 60 {
-			for _, m := range w.members {
+			for _, m := range w.Members {
 				try(m, fmt.Sprint("key ", i%3))
 			}
 			time.Sleep(time.Second)
 		}
-		w.add(1)
+		w.Add(1)
 		began := time.Now()
-		w.start()
+		w.Start()
 		joined := time.Since(began)
-		try(w.members[3], "key 0")
+		try(w.Members[3], "key 0")
 		longest := stop()
-		w.note("figure: the worst lock took %s, joining %s; %d streams were refused; the others lasted %v", worst, joined, refused.Load(), longest)
+		w.Note("figure: the worst lock took %s, joining %s; %d streams were refused; the others lasted %v", worst, joined, refused.Load(), longest)
 		if worst > time.Second {
-			w.errorf("a lock took %s", worst)
+			w.Errorf("a lock took %s", worst)
 		}
 		if joined > 10*time.Second {
-			w.errorf("joining took %s", joined)
+			w.Errorf("joining took %s", joined)
 		}
 		for _, kind := range slowPeers {
 			if got := longest[kind.name]; got == 0 || got > kind.most {
-				w.errorf("%s lasted %s, limit %s", kind.name, got, kind.most)
+				w.Errorf("%s lasted %s, limit %s", kind.name, got, kind.most)
 			}
 		}
 		if refused.Load() == 0 {
-			w.errorf("no stream was refused: the crowd was too small")
+			w.Errorf("no stream was refused: the crowd was too small")
 		}
-		if now := w.leader(); now != leader || testhook.Inspect(now.cluster()).Node.Meta().Term != term {
-			w.errorf("there was an election")
+		if now := w.Leader(); now != leader || testhook.Inspect(now.Cluster()).Node.Meta().Term != term {
+			w.Errorf("there was an election")
 		}
 	})
 }

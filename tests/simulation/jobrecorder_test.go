@@ -9,11 +9,12 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // jobRecorder runs singletons and shards, records each run, and checks that runs are exclusive.
 type jobRecorder struct {
-	w     *world
+	w     *world.World
 	guard distlock.Guard
 	calls sync.WaitGroup
 
@@ -25,17 +26,17 @@ type jobRecorder struct {
 
 // jobRun is one call of a job.
 type jobRun struct {
-	m            *member
-	instance     *instance
+	m            *world.Member
+	instance     *world.Instance
 	shard        int
 	lock         *distlock.Lock
 	began, ended time.Time // ended is zero while the job runs
 	cause        error     // of the job's context when the job returned
 }
 
-func (w *world) recordJobs() *jobRecorder {
+func recordJobs(w *world.World) *jobRecorder {
 	r := &jobRecorder{w: w, guard: distlock.NewGuard(), newest: map[string]int{}}
-	w.t.Cleanup(r.calls.Wait)
+	w.T.Cleanup(r.calls.Wait)
 	return r
 }
 
@@ -43,12 +44,12 @@ func (w *world) recordJobs() *jobRecorder {
 const jobDelay = time.Millisecond
 
 // startForJobs starts n members and returns the first one's Cluster.
-func (w *world) startForJobs(n int, opts ...func(*member)) *distlock.Cluster {
-	w.t.Helper()
-	w.net.SetDelays(jobDelay, 0)
-	w.add(n, append(opts, func(m *member) { m.cfg.Expect = min(n, 3) })...)
-	w.startVoters(min(n, 3))
-	return w.members[0].cluster()
+func startForJobs(w *world.World, n int, opts ...func(*world.Member)) *distlock.Cluster {
+	w.T.Helper()
+	w.Net.SetDelays(jobDelay, 0)
+	w.Add(n, append(opts, func(m *world.Member) { m.Config.Expect = min(n, 3) })...)
+	w.StartVoters(min(n, 3))
+	return w.Members[0].Cluster()
 }
 
 // stopsAfter returns a job that returns d after its cancellation.
@@ -69,14 +70,14 @@ func (r *jobRecorder) call(f func() error) <-chan error {
 
 // wantResult waits for the result of a call, and checks that it matches want.
 func (r *jobRecorder) wantResult(result <-chan error, want error) {
-	r.w.t.Helper()
+	r.w.T.Helper()
 	select {
 	case err := <-result:
 		if !errors.Is(err, want) {
-			r.w.fatalf("the call returned %v, want %v", err, want)
+			r.w.Fatalf("the call returned %v, want %v", err, want)
 		}
 	case <-time.After(30 * time.Second):
-		r.w.fatalf("the call did not return, want %v", want)
+		r.w.Fatalf("the call did not return, want %v", want)
 	}
 }
 
@@ -90,7 +91,7 @@ func (r *jobRecorder) record(ctx context.Context, run jobRun, job func(context.C
 
 // holds reports whether the job can act and has no sign that its lock is lost.
 func (run jobRun) holds() bool {
-	pausedOrKilled := run.m.clock.Stopped() || run.instance.Stopped()
+	pausedOrKilled := run.m.Clock.Stopped() || run.instance.Stopped()
 	return run.ended.IsZero() && !pausedOrKilled && run.lock.Err() == nil
 }
 
@@ -98,16 +99,16 @@ func (run jobRun) holds() bool {
 func (r *jobRecorder) begin(ctx context.Context, run jobRun) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	key, name := run.lock.Key(), run.m.cfg.Name
-	r.w.note("%s starts the job of %s", name, key)
+	key, name := run.lock.Key(), run.m.Config.Name
+	r.w.Note("%s starts the job of %s", name, key)
 	if run.holds() {
 		for _, old := range r.runs {
 			if old.lock.Key() == key && old.holds() {
-				r.w.errorf("%s and %s both run %s with their locks held", old.m.cfg.Name, name, key)
+				r.w.Errorf("%s and %s both run %s with their locks held", old.m.Config.Name, name, key)
 			}
 		}
 		if err := r.write(ctx, key); err != nil {
-			r.w.errorf("the first write of %s: %v", name, err)
+			r.w.Errorf("the first write of %s: %v", name, err)
 		}
 		r.newest[key] = len(r.runs)
 	}
@@ -122,11 +123,11 @@ func (r *jobRecorder) finish(ctx context.Context, i int) {
 	run := &r.runs[i]
 	run.ended, run.cause = time.Now(), context.Cause(ctx)
 	key := run.lock.Key()
-	r.w.note("%s ends the job of %s: %v", run.m.cfg.Name, key, run.cause)
+	r.w.Note("%s ends the job of %s: %v", run.m.Config.Name, key, run.cause)
 	if r.newest[key] > i {
 		r.rejected++
 		if err := r.write(ctx, key); !errors.Is(err, distlock.ErrStaleFence) {
-			r.w.errorf("a late write of %s returned %v", run.m.cfg.Name, err)
+			r.w.Errorf("a late write of %s returned %v", run.m.Config.Name, err)
 		}
 	}
 }
@@ -154,37 +155,23 @@ func (r *jobRecorder) active() []jobRun {
 }
 
 // started waits for run number i, counted from 0, and checks that m runs it.
-func (r *jobRecorder) started(i int, m *member) jobRun {
-	r.w.t.Helper()
-	r.w.within(20*time.Second, fmt.Sprintf("run %d starts", i), func() bool { return len(r.all()) > i })
+func (r *jobRecorder) started(i int, m *world.Member) jobRun {
+	r.w.T.Helper()
+	r.w.Within(20*time.Second, fmt.Sprintf("run %d starts", i), func() bool { return len(r.all()) > i })
 	run := r.all()[i]
 	if run.m != m {
-		r.w.fatalf("run %d is in %s, want %s", i, run.m.cfg.Name, m.cfg.Name)
+		r.w.Fatalf("run %d is in %s, want %s", i, run.m.Config.Name, m.Config.Name)
 	}
 	return run
 }
 
 // ended waits until run number i has returned, and checks the cause of its cancellation.
 func (r *jobRecorder) ended(i int, cause error) jobRun {
-	r.w.t.Helper()
-	r.w.within(20*time.Second, fmt.Sprintf("run %d ends", i), func() bool { return !r.all()[i].ended.IsZero() })
+	r.w.T.Helper()
+	r.w.Within(20*time.Second, fmt.Sprintf("run %d ends", i), func() bool { return !r.all()[i].ended.IsZero() })
 	run := r.all()[i]
 	if !errors.Is(run.cause, cause) {
-		r.w.errorf("run %d ended with the cause %v, want %v", i, run.cause, cause)
+		r.w.Errorf("run %d ended with the cause %v, want %v", i, run.cause, cause)
 	}
 	return run
-}
-
-func (w *world) wantBetween(what string, got, least, most time.Duration) {
-	w.t.Helper()
-	if got < least || got > most {
-		w.errorf("%s took %s, want %s to %s", what, got, least, most)
-	}
-}
-
-func (w *world) succeeds(err error) {
-	w.t.Helper()
-	if err != nil {
-		w.fatalf("%v", err)
-	}
 }

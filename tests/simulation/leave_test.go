@@ -10,6 +10,7 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/harness/testhook"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // Leave cancels functions under Do before it takes their locks away: 2.5 s before a deadline of 10
@@ -17,8 +18,8 @@ import (
 // has no deadline.
 func TestFeatureLeaveCancelsFunctionsFirst(t *testing.T) {
 	t.Parallel()
-	inBubble(t, 1, func(w *world) {
-		w.add(3)
+	world.InBubble(t, 1, func(w *world.World) {
+		w.Add(3)
 		for _, c := range []struct {
 			given, cancelled time.Duration // measured from the call of Leave; 0: no deadline
 			works            time.Duration // the function returns after this time; 0: when it is cancelled
@@ -28,33 +29,33 @@ func TestFeatureLeaveCancelsFunctionsFirst(t *testing.T) {
 			{given: 10 * time.Second, works: 7 * time.Second},
 			{works: 20 * time.Second},
 		} {
-			w.startVoters(3)
-			m, other := w.members[0], w.members[1]
+			w.StartVoters(3)
+			m, other := w.Members[0], w.Members[1]
 			left := make(chan error, 1)
-			err := m.cluster().Do(context.Background(), "k", func(ctx context.Context, _ distlock.Fence) error {
+			err := m.Cluster().Do(context.Background(), "k", func(ctx context.Context, _ distlock.Fence) error {
 				leaving := context.Background()
 				if c.given > 0 {
-					leaving = w.until(c.given)
+					leaving = w.Until(c.given)
 				}
 				began := time.Now()
-				go func() { left <- m.cluster().Leave(leaving) }() // received below
+				go func() { left <- m.Cluster().Leave(leaving) }() // received below
 				if c.works > 0 {
 					time.Sleep(c.works)
 					return ctx.Err()
 				}
 				<-ctx.Done()
 				if took := time.Since(began); took != c.cancelled || !errors.Is(context.Cause(ctx), distlock.ErrLeaving) {
-					w.errorf("%+v: cancelled after %s, cause %v", c, took, context.Cause(ctx))
+					w.Errorf("%+v: cancelled after %s, cause %v", c, took, context.Cause(ctx))
 				}
-				if _, err := other.cluster().TryLock(w.until(time.Second), "k"); !errors.Is(err, distlock.ErrHeld) {
-					w.errorf("%+v: the lock of the cancelled function: %v; want it to be held", c, err)
+				if _, err := other.Cluster().TryLock(w.Until(time.Second), "k"); !errors.Is(err, distlock.ErrHeld) {
+					w.Errorf("%+v: the lock of the cancelled function: %v; want it to be held", c, err)
 				}
 				return nil
 			})
 			if err := errors.Join(err, <-left); err != nil {
-				w.errorf("%+v: got error %v, want nil", c, err)
+				w.Errorf("%+v: got error %v, want nil", c, err)
 			}
-			m.crash() // so that it can start again
+			m.Crash() // so that it can start again
 		}
 	})
 }
@@ -63,13 +64,13 @@ func TestFeatureLeaveCancelsFunctionsFirst(t *testing.T) {
 // some of them.
 func TestVirtualLeaveNamesTheLocksThatItTakes(t *testing.T) {
 	t.Parallel()
-	inBubble(t, 1, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
-		m, other := w.members[0], w.members[1]
+	world.InBubble(t, 1, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
+		m, other := w.Members[0], w.Members[1]
 		var locks []*distlock.Lock
 		for _, key := range []string{"a", "b", "c", "d", "e"} {
-			locks = append(locks, m.lock(key))
+			locks = append(locks, m.Lock(key))
 		}
 		under := locks[0].Context(context.Background())
 		later := make(chan error, 1)
@@ -77,27 +78,27 @@ func TestVirtualLeaveNamesTheLocksThatItTakes(t *testing.T) {
 		defer cancel()
 		go func() {
 			<-under.Done()
-			later <- m.cluster().Do(context.WithoutCancel(under), "cleanup", func(ctx context.Context, _ distlock.Fence) error {
+			later <- m.Cluster().Do(context.WithoutCancel(under), "cleanup", func(ctx context.Context, _ distlock.Fence) error {
 				return ctx.Err() // a function that began after the others were cancelled
 			})
 		}()
 		began := time.Now()
-		err := m.cluster().Leave(ctx)
-		fixture.WantError(w.t, "Leave", err, context.DeadlineExceeded, `distlock: leave: 5 locks were still held ("a", "b", "c" and 2 more): `)
+		err := m.Cluster().Leave(ctx)
+		fixture.WantError(w.T, "Leave", err, context.DeadlineExceeded, `distlock: leave: 5 locks were still held ("a", "b", "c" and 2 more): `)
 		if took := time.Since(began); took < 10*time.Second || took > 21*time.Second {
-			w.errorf("Leave took %s", took)
+			w.Errorf("Leave took %s", took)
 		}
 		if err := <-later; err != nil {
-			w.errorf("Do to clean up: %v", err)
+			w.Errorf("Do to clean up: %v", err)
 		}
 		for _, l := range locks {
-			wantDone(w.t, l, distlock.ErrClosed)
+			wantDone(w.T, l, distlock.ErrClosed)
 		}
 		if !errors.Is(context.Cause(under), distlock.ErrLeaving) {
-			w.errorf("the context ended with the cause %v", context.Cause(under))
+			w.Errorf("the context ended with the cause %v", context.Cause(under))
 		}
 		for _, l := range locks {
-			w.unlock(other.lock(l.Key()))
+			w.Unlock(other.Lock(l.Key()))
 		}
 	})
 }
@@ -106,14 +107,14 @@ func TestVirtualLeaveNamesTheLocksThatItTakes(t *testing.T) {
 // still work.
 func TestVirtualHoldersCanWorkDuringLeave(t *testing.T) {
 	t.Parallel()
-	inBubble(t, 1, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
-		m, other := w.members[0], w.members[1]
-		c, ctx := m.cluster(), w.until(time.Minute)
-		detached := mustLockAs(w.t, ctx, c, "detached", distlock.Detached(24*time.Hour))
-		theirs := mustLockAs(w.t, ctx, other.cluster(), "theirs", distlock.Detached(24*time.Hour))
-		lost := m.lock("lost")
+	world.InBubble(t, 1, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
+		m, other := w.Members[0], w.Members[1]
+		c, ctx := m.Cluster(), w.Until(time.Minute)
+		detached := mustLockAs(w.T, ctx, c, "detached", distlock.Detached(24*time.Hour))
+		theirs := mustLockAs(w.T, ctx, other.Cluster(), "theirs", distlock.Detached(24*time.Hour))
+		lost := m.Lock("lost")
 		underLost := lost.Context(ctx)
 		left := make(chan error, 1)
 		nothing := func(context.Context, distlock.Fence) error { return nil }
@@ -121,19 +122,19 @@ func TestVirtualHoldersCanWorkDuringLeave(t *testing.T) {
 			go func() { left <- c.Leave(context.Background()) }() // received below
 			<-testhook.Inspect(c).Leaving.Done()
 			time.Sleep(time.Second)
-			fixture.WantError(w.t, "Do with a new context", c.Do(ctx, "new", nothing), distlock.ErrLeaving, `"new"`)
+			fixture.WantError(w.T, "Do with a new context", c.Do(ctx, "new", nothing), distlock.ErrLeaving, `"new"`)
 			_, err := c.LockAll(ctx, []string{"x", "y"})
-			fixture.WantError(w.t, "LockAll with a new context", err, distlock.ErrLeaving)
+			fixture.WantError(w.T, "LockAll with a new context", err, distlock.ErrLeaving)
 			if err := c.Do(underLost, "inner", nothing); err != nil {
-				w.errorf("Do under a lock that is held: %v", err)
+				w.Errorf("Do under a lock that is held: %v", err)
 			}
-			w.unlock(lost)
-			fixture.WantError(w.t, "Do under a lock that is over", c.Do(context.WithoutCancel(underLost), "inner", nothing), distlock.ErrLeaving)
+			w.Unlock(lost)
+			fixture.WantError(w.T, "Do under a lock that is over", c.Do(context.WithoutCancel(underLost), "inner", nothing), distlock.ErrLeaving)
 			if err := c.Release(ctx, detached.Handle()); err != nil {
-				w.errorf("Release of a detached lock: %v", err)
+				w.Errorf("Release of a detached lock: %v", err)
 			}
 			if err := c.ForceUnlock(ctx, "theirs"); err != nil {
-				w.errorf("ForceUnlock: %v", err)
+				w.Errorf("ForceUnlock: %v", err)
 			}
 			return c.Do(under, "inner", func(under context.Context, _ distlock.Fence) error {
 				inner, err := c.LockAll(under, []string{"x", "y"}, distlock.TTL(time.Second))
@@ -144,80 +145,80 @@ func TestVirtualHoldersCanWorkDuringLeave(t *testing.T) {
 			})
 		})
 		if err != nil {
-			w.errorf("Do during Leave: %v", err)
+			w.Errorf("Do during Leave: %v", err)
 		}
 		if err := <-left; err != nil {
-			w.errorf("Leave: %v", err)
+			w.Errorf("Leave: %v", err)
 		}
-		wantDone(w.t, detached, distlock.ErrUnlocked)
-		wantDone(w.t, theirs, distlock.ErrForced)
-		w.unlock(other.lock("detached"))
-		m.crash()
-		w.start()
-		w.recovers(5 * time.Second)
+		wantDone(w.T, detached, distlock.ErrUnlocked)
+		wantDone(w.T, theirs, distlock.ErrForced)
+		w.Unlock(other.Lock("detached"))
+		m.Crash()
+		w.Start()
+		w.Recovers(5 * time.Second)
 	})
 }
 
 // Leave lets a pending ForceUnlock finish, even if the leaving process holds no more locks.
 func TestVirtualLeaveWaitsForForceUnlock(t *testing.T) {
 	t.Parallel()
-	inBubble(t, 1, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
-		w.add(1)
-		w.start()
-		m, holder := w.leader(), w.members[3]
-		l := holder.lock("k")
-		w.net.Isolate(holder.ip) // until its session expires
+	world.InBubble(t, 1, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
+		w.Add(1)
+		w.Start()
+		m, holder := w.Leader(), w.Members[3]
+		l := holder.Lock("k")
+		w.Net.Isolate(holder.IP) // until its session expires
 		forced, left := make(chan error, 1), make(chan error, 1)
-		go func() { forced <- m.cluster().ForceUnlock(context.Background(), "k") }()
+		go func() { forced <- m.Cluster().ForceUnlock(context.Background(), "k") }()
 		time.Sleep(100 * time.Millisecond)
-		go func() { left <- m.cluster().Leave(context.Background()) }()
+		go func() { left <- m.Cluster().Leave(context.Background()) }()
 		if err := errors.Join(<-forced, <-left); err != nil {
-			w.errorf("%v", err)
+			w.Errorf("%v", err)
 		}
 		if l.Err() == nil {
-			w.errorf("the holder's lock has not ended")
+			w.Errorf("the holder's lock has not ended")
 		}
-		w.net.HealAll()
+		w.Net.HealAll()
 	})
 }
 
 // A process leaves just as one of its waiting requests is granted. If Lock fails, the key must be
 // free: neither a detached grant nor a cooldown may block it.
 func TestVirtualLeaveWhileALockIsGranted(t *testing.T) {
-	virtual(t, 10, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
-		w.add(1)
-		w.start()
-		m := w.members[w.rng.IntN(4)]
-		c, other := m.cluster(), w.others(m)[0]
-		held := other.lock("k")
-		kind := []distlock.LockOption{distlock.Detached(24 * time.Hour), distlock.Cooldown(24 * time.Hour)}[w.rng.IntN(2)]
+	world.Run(t, 10, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
+		w.Add(1)
+		w.Start()
+		m := w.Members[w.Rand.IntN(4)]
+		c, other := m.Cluster(), w.Others(m)[0]
+		held := other.Lock("k")
+		kind := []distlock.LockOption{distlock.Detached(24 * time.Hour), distlock.Cooldown(24 * time.Hour)}[w.Rand.IntN(2)]
 		failed := make(chan error, 1)
 		go func() {
-			l, err := c.Lock(w.until(time.Hour), "k", kind)
+			l, err := c.Lock(w.Until(time.Hour), "k", kind)
 			if err == nil {
-				l.Unlock(w.until(time.Minute)) // fails if Leave was faster
-				w.note("granted")
+				l.Unlock(w.Until(time.Minute)) // fails if Leave was faster
+				w.Note("granted")
 			}
 			failed <- err
 		}()
 		time.Sleep(time.Second)
-		go w.unlock(held)
-		time.Sleep(time.Duration(w.rng.Int64N(int64(4 * time.Millisecond))))
-		if err := c.Leave(w.until(time.Minute)); err != nil {
-			w.errorf("Leave: %v", err)
+		go w.Unlock(held)
+		time.Sleep(time.Duration(w.Rand.Int64N(int64(4 * time.Millisecond))))
+		if err := c.Leave(w.Until(time.Minute)); err != nil {
+			w.Errorf("Leave: %v", err)
 		}
 		if err := <-failed; err == nil {
 			return
 		}
-		next, err := other.cluster().Lock(w.until(20*time.Second), "k")
+		next, err := other.Cluster().Lock(w.Until(20*time.Second), "k")
 		if err != nil {
-			w.fatalf("the process has left and its Lock has failed, but: %v", err)
+			w.Fatalf("the process has left and its Lock has failed, but: %v", err)
 		}
-		w.unlock(next)
+		w.Unlock(next)
 	})
 }
 
@@ -225,40 +226,40 @@ func TestVirtualLeaveWhileALockIsGranted(t *testing.T) {
 // voter takes part in the recovery. It must not bootstrap a cluster and then leave it without a
 // leader.
 func TestVirtualSurvivorLeaves(t *testing.T) {
-	virtual(t, 6, func(w *world) {
+	world.Run(t, 6, func(w *world.World) {
 		const limit = 5*time.Second + fixture.DefaultSessionTTL // usually three seconds less
-		w.add(3, restarts, func(m *member) {
-			m.cfg.SessionTTL, m.cfg.JoinTimeout, m.cfg.Expect = fixture.DefaultSessionTTL, time.Hour, 2
+		w.Add(3, world.Restarts, func(m *world.Member) {
+			m.Config.SessionTTL, m.Config.JoinTimeout, m.Config.Expect = fixture.DefaultSessionTTL, time.Hour, 2
 		})
-		w.startVoters(3)
-		sleepUpTo(w.rng, 5*time.Second)
-		survivor := w.members[w.rng.IntN(3)]
-		lost := w.others(survivor)
-		killedAfter := time.Duration(w.rng.IntN(20)) * time.Millisecond
+		w.StartVoters(3)
+		world.SleepUpTo(w.Rand, 5*time.Second)
+		survivor := w.Members[w.Rand.IntN(3)]
+		lost := w.Others(survivor)
+		killedAfter := time.Duration(w.Rand.IntN(20)) * time.Millisecond
 		gone := make(chan struct{})
 		go func() { // ends with Leave
 			defer close(gone)
-			if err := survivor.leave(w.until(10 * time.Second)); err != nil {
-				w.note("leave: %v", err)
+			if err := survivor.Leave(w.Until(10 * time.Second)); err != nil {
+				w.Note("leave: %v", err)
 			}
 		}()
 		time.Sleep(killedAfter)
 		for _, m := range lost {
-			m.crash()
+			m.Crash()
 		}
 		began := time.Now()
 		for _, m := range lost {
-			m.begin()
+			m.Begin()
 		}
 		for _, m := range lost {
-			<-m.joining.done
-			if m.joining.err != nil {
-				w.fatalf("%s: join: %v", m.cfg.Name, m.joining.err)
+			<-m.Joining.Done
+			if m.Joining.Err != nil {
+				w.Fatalf("%s: join: %v", m.Config.Name, m.Joining.Err)
 			}
 		}
-		w.unlock(lost[0].lock("k"))
+		w.Unlock(lost[0].Lock("k"))
 		if took := time.Since(began); took > limit {
-			w.errorf("the first lock came %s after the last start", took)
+			w.Errorf("the first lock came %s after the last start", took)
 		}
 		<-gone
 	})
@@ -268,38 +269,38 @@ func TestVirtualSurvivorLeaves(t *testing.T) {
 // its lock for some more seconds and is paused meanwhile. Leave waits for the release, and no new
 // pod gets the lock earlier.
 func TestVirtualLeavingHolderAndNewPods(t *testing.T) {
-	virtual(t, 5, func(w *world) {
+	world.Run(t, 5, func(w *world.World) {
 		names := &fixture.Resolver{}
-		w.names = names
-		n := 1 + 2*w.rng.IntN(2)
-		w.add(2*n, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
-		before, after := w.members[:n], w.members[n:]
-		publish := func(pods []*member) {
+		w.Names = names
+		n := 1 + 2*w.Rand.IntN(2)
+		w.Add(2*n, func(m *world.Member) { m.Config.SessionTTL = fixture.DefaultSessionTTL })
+		before, after := w.Members[:n], w.Members[n:]
+		publish := func(pods []*world.Member) {
 			var ips []string
 			for _, m := range pods {
-				ips = append(ips, m.ip)
+				ips = append(ips, m.IP)
 			}
 			names.Set("shop.test", ips...)
 		}
-		for _, m := range w.members {
-			m.cfg.Peers, m.cfg.Expect = []string{"shop.test:7950"}, n/2+1
+		for _, m := range w.Members {
+			m.Config.Peers, m.Config.Expect = []string{"shop.test:7950"}, n/2+1
 		}
 		publish(before)
 		for _, m := range before {
-			m.begin()
+			m.Begin()
 		}
 		for _, m := range before {
-			<-m.joining.done
+			<-m.Joining.Done
 		}
 		time.Sleep(time.Minute)
-		holds := w.rng.IntN(n)
-		held := before[holds].lock("k")
+		holds := w.Rand.IntN(n)
+		held := before[holds].Lock("k")
 		publish(after)
 		var leaving sync.WaitGroup
 		for _, m := range before {
 			leaving.Go(func() {
-				if err := m.leave(w.until(20 * time.Second)); err != nil {
-					w.errorf("%s: leave: %v", m.cfg.Name, err)
+				if err := m.Leave(w.Until(20 * time.Second)); err != nil {
+					w.Errorf("%s: leave: %v", m.Config.Name, err)
 				}
 			})
 		}
@@ -307,35 +308,35 @@ func TestVirtualLeavingHolderAndNewPods(t *testing.T) {
 		leaving.Go(func() {
 			time.Sleep(2 * time.Second)
 			holder := before[holds]
-			holder.pause()
-			time.Sleep(time.Duration(w.seed%5) * time.Second)
-			holder.thaw()
+			holder.Pause()
+			time.Sleep(time.Duration(w.Seed%5) * time.Second)
+			holder.Thaw()
 			time.Sleep(3 * time.Second)
 			released = time.Now()
 			if err := held.Unlock(context.Background()); err != nil {
-				w.errorf("unlock: %v", err)
+				w.Errorf("unlock: %v", err)
 			}
 		})
-		sleepUpTo(w.rng, time.Second)
+		world.SleepUpTo(w.Rand, time.Second)
 		for _, m := range after {
-			m.begin()
+			m.Begin()
 		}
 		for _, m := range after {
-			<-m.joining.done
-			if m.joining.err != nil {
-				w.fatalf("%s: join: %v", m.cfg.Name, m.joining.err)
+			<-m.Joining.Done
+			if m.Joining.Err != nil {
+				w.Fatalf("%s: join: %v", m.Config.Name, m.Joining.Err)
 			}
 		}
-		l := after[0].lock("k")
+		l := after[0].Lock("k")
 		if held.Err() == nil {
-			w.errorf("%s has fence %d of a lock that is still held with fence %d", after[0].cfg.Name, l.Fence(), held.Fence())
+			w.Errorf("%s has fence %d of a lock that is still held with fence %d", after[0].Config.Name, l.Fence(), held.Fence())
 		}
 		if took := time.Since(released); took > 2*time.Second {
-			w.errorf("the next grant came %s after the lock was released", took)
+			w.Errorf("the next grant came %s after the lock was released", took)
 		}
-		w.unlock(l)
+		w.Unlock(l)
 		leaving.Wait()
-		w.recovers(20 * time.Second)
+		w.Recovers(20 * time.Second)
 	})
 }
 
@@ -363,16 +364,16 @@ func wantDone(t *testing.T, l *distlock.Lock, why error) {
 
 // Raft's shutdown does not wait for its dials to silent machines.
 func TestVirtualALeaderStopsWhileItDialsSilentVoters(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
-		all := w.leaderFirst()
-		all[1].crash()
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
+		all := w.LeaderFirst()
+		all[1].Crash()
 		time.Sleep(time.Second) // the leader drops its connections
-		w.net.Isolate(all[1].ip)
+		w.Net.Isolate(all[1].IP)
 		time.Sleep(time.Second)
 		began := time.Now()
-		w.succeeds(all[0].ownNode().LocalRaft.Replica().Shutdown())
-		w.wantBetween("the shutdown", time.Since(began), 0, time.Second/10)
+		w.Succeeds(all[0].Node().LocalRaft.Replica().Shutdown())
+		w.WantBetween("the shutdown", time.Since(began), 0, time.Second/10)
 	})
 }

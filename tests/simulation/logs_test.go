@@ -21,6 +21,7 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 var update = flag.Bool("update", false, "rewrite testdata/logs")
@@ -29,37 +30,37 @@ var update = flag.Bool("update", false, "rewrite testdata/logs")
 // comparison with a file in testdata/logs. Review that file when you change a message: an on-call
 // engineer sees only these records.
 type goldenLog struct {
-	w    *world
+	w    *world.World
 	text strings.Builder
 }
 
 // during adds the records that are logged while f runs. The leader differs between runs, so f
 // returns the processes in the order in which they are renamed to m0, m1 and so on.
-func (d *goldenLog) during(situation string, f func() []*member) {
-	d.w.t.Helper()
-	began := time.Since(d.w.began)
-	d.w.logs.take()
+func (d *goldenLog) during(situation string, f func() []*world.Member) {
+	d.w.T.Helper()
+	began := time.Since(d.w.Began)
+	d.w.Logs.Take()
 	order := f()
 	time.Sleep(time.Second) // another goroutine hands over the records
 	var names []string
 	for i, m := range order {
-		names = append(names, m.cfg.Name, fmt.Sprintf("<%d>", i), m.ip+":", d.w.members[i].ip+":")
-		if m.cfg.DataDir != "" {
-			names = append(names, m.cfg.DataDir, "/var/lib/shop")
+		names = append(names, m.Config.Name, fmt.Sprintf("<%d>", i), m.IP+":", d.w.Members[i].IP+":")
+		if m.Config.DataDir != "" {
+			names = append(names, m.Config.DataDir, "/var/lib/shop")
 		}
 	}
 	rename := strings.NewReplacer(names...)
 	records := make([]strings.Builder, len(order))
-	for _, l := range d.w.logs.take() {
-		if l.member < 0 || l.record != nil && l.record.Level < slog.LevelInfo {
+	for _, l := range d.w.Logs.Take() {
+		if l.Member < 0 || l.Record != nil && l.Record.Level < slog.LevelInfo {
 			continue
 		}
-		i := slices.Index(order, d.w.members[l.member])
+		i := slices.Index(order, d.w.Members[l.Member])
 		text := varies.ReplaceAllString(rename.Replace(l.String()), "$1…")
 		if len(text) > 120 {
 			text = strings.Replace(text, " distlock=", "\n                 distlock=", 1)
 		}
-		fmt.Fprintf(&records[i], "%2.f min  m%d  %s", (l.at - began).Truncate(time.Minute).Minutes(), i, number.ReplaceAllString(text, "m$1"))
+		fmt.Fprintf(&records[i], "%2.f min  m%d  %s", (l.At - began).Truncate(time.Minute).Minutes(), i, number.ReplaceAllString(text, "m$1"))
 	}
 	fmt.Fprintf(&d.text, "# %s\n\n", situation)
 	for i := range records {
@@ -75,104 +76,98 @@ var (
 )
 
 // shows adds m's Lock error and Status reason.
-func (d *goldenLog) shows(m *member) {
-	_, err := m.cluster().Lock(d.w.until(time.Second), "sku-42")
-	d.w.logs.add(m.i, fmt.Sprintf("Lock returns: %v", err))
-	d.w.logs.add(m.i, fmt.Sprintf("Status().Reason: %s", m.cluster().Status().Reason))
+func (d *goldenLog) shows(m *world.Member) {
+	_, err := m.Cluster().Lock(d.w.Until(time.Second), "sku-42")
+	d.w.Logs.Add(m.Index, fmt.Sprintf("Lock returns: %v", err))
+	d.w.Logs.Add(m.Index, fmt.Sprintf("Status().Reason: %s", m.Cluster().Status().Reason))
 }
 
 // compare checks the log against a golden file, or rewrites the file if -update is set.
 func (d *goldenLog) compare(name string) {
-	d.w.t.Helper()
+	d.w.T.Helper()
 	path := filepath.Join("testdata", "logs", name)
 	got := strings.TrimSpace(d.text.String()) + "\n"
 	if *update {
 		if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
-			d.w.fatalf("%v", err)
+			d.w.Fatalf("%v", err)
 		}
 		return
 	}
 	want, err := os.ReadFile(path)
 	if err != nil || got != string(want) {
-		d.w.errorf("%s (%v): run %s -update and review the difference; logged:\n%s", path, err, d.w.rerun(), got)
+		d.w.Errorf("%s (%v): run %s -update and review the difference; logged:\n%s", path, err, d.w.Rerun(), got)
 	}
 }
 
-// leaderFirst returns the running processes, the leader first.
-func (w *world) leaderFirst() []*member {
-	leader := w.leader()
-	return append([]*member{leader}, w.others(leader)...)
-}
-
 func TestLongLogs(t *testing.T) {
-	onlyInLongTier(t)
+	world.OnlyInLongTier(t)
 	idle := 10 * time.Minute
 	if *update { // an idle hour is too slow for every run
 		idle = time.Hour
 	}
-	virtualSeeds(t, []uint64{1}, func(w *world) {
+	world.RunSeeds(t, []uint64{1}, func(w *world.World) {
 		d := &goldenLog{w: w}
 		restart := func() {
-			w.startVoters(3)
+			w.StartVoters(3)
 			time.Sleep(30 * time.Second) // the leader removes the dead voters
 		}
-		w.add(3, restarts, func(m *member) { m.cfg.Group, m.cfg.SessionTTL = "shop", 10*time.Second })
-		d.during("Three processes start.", func() []*member {
-			w.startVoters(3)
-			return w.leaderFirst()
+		w.Add(3, world.Restarts, func(m *world.Member) { m.Config.Group, m.Config.SessionTTL = "shop", 10*time.Second })
+		d.during("Three processes start.", func() []*world.Member {
+			w.StartVoters(3)
+			return w.LeaderFirst()
 		})
-		d.during("The cluster is idle.", func() []*member {
+		d.during("The cluster is idle.", func() []*world.Member {
 			time.Sleep(idle)
-			return w.leaderFirst()
+			return w.LeaderFirst()
 		})
-		d.during("The processes are restarted one by one, the leader m0 last.", func() []*member {
-			order := w.leaderFirst()
+		d.during("The processes are restarted one by one, the leader m0 last.", func() []*world.Member {
+			order := w.LeaderFirst()
 			for _, m := range slices.Backward(order) {
-				if err := m.leave(w.until(time.Minute)); err != nil {
-					w.errorf("%s: leave: %v", m.cfg.Name, err)
+				if err := m.Leave(w.Until(time.Minute)); err != nil {
+					w.Errorf("%s: leave: %v", m.Config.Name, err)
 				}
-				w.start()
-				w.within(time.Minute, "it is ready", func() bool { return testhook.Inspect(m.cluster()).RoleStable(w.until(time.Second)) == nil })
+				w.Start()
+				w.Within(time.Minute, "it is ready", func() bool { return testhook.Inspect(m.Cluster()).RoleStable(w.Until(time.Second)) == nil })
 			}
-			after := w.leaderFirst()
-			return append(order[:1], slices.DeleteFunc(after, func(m *member) bool { return m == order[0] })...)
+			after := w.LeaderFirst()
+			return append(order[:1], slices.DeleteFunc(after, func(m *world.Member) bool { return m == order[0] })...)
 		})
-		d.during("m2 is killed. It held a lock.", func() []*member {
-			order := w.leaderFirst()
-			defer runtime.KeepAlive(order[2].lock("m2's")) // or the log would call it forgotten
-			order[2].crash()
+		d.during("m2 is killed. It held a lock.", func() []*world.Member {
+			order := w.LeaderFirst()
+			defer runtime.KeepAlive(order[2].Lock("m2's")) // or the log would call it forgotten
+			order[2].Crash()
 			time.Sleep(time.Minute)
 			return order
 		})
-		d.during("m2 starts again.", func() []*member {
+		d.during("m2 starts again.", func() []*world.Member {
 			restart()
-			return w.leaderFirst()
+			return w.LeaderFirst()
 		})
-		d.during("The leader m0 is killed.", func() []*member {
-			dead := w.leader()
-			dead.crash()
+		d.during("The leader m0 is killed.", func() []*world.Member {
+			dead := w.Leader()
+			dead.Crash()
 			time.Sleep(time.Minute)
-			return append([]*member{dead}, w.leaderFirst()...)
+			return append([]*world.Member{dead}, w.LeaderFirst()...)
 		})
 		restart()
-		d.during("m0 and m1 are killed, and nobody starts them for half an hour. m2 held a lock.", func() []*member {
-			defer runtime.KeepAlive(w.members[2].lock("m2's")) // or the log would call it forgotten
-			w.members[0].crash()
-			w.members[1].crash()
+		d.during("m0 and m1 are killed, and nobody starts them for half an hour. m2 held a lock.", func() []*world.Member {
+			defer runtime.KeepAlive(w.Members[2].Lock("m2's")) // or the log would call it forgotten
+			w.Members[0].Crash()
+			w.Members[1].Crash()
 			time.Sleep(30 * time.Minute)
-			return w.members
+			return w.Members
 		})
-		d.during("m0 and m1 start again.", func() []*member {
+		d.during("m0 and m1 start again.", func() []*world.Member {
 			// A start that takes a second logs more, so this one must not just miss a regular check of m2.
 			time.Sleep(400 * time.Millisecond)
 			restart()
-			return w.members // the process with the lowest name bootstraps the next cluster
+			return w.Members // the process with the lowest name bootstraps the next cluster
 		})
-		d.during("All processes leave, the leader m0 last.", func() []*member {
-			order := w.leaderFirst()
+		d.during("All processes leave, the leader m0 last.", func() []*world.Member {
+			order := w.LeaderFirst()
 			for _, m := range slices.Backward(order) {
-				if err := m.leave(w.until(time.Minute)); err != nil {
-					w.errorf("%s: leave: %v", m.cfg.Name, err)
+				if err := m.Leave(w.Until(time.Minute)); err != nil {
+					w.Errorf("%s: leave: %v", m.Config.Name, err)
 				}
 			}
 			return order
@@ -182,12 +177,12 @@ func TestLongLogs(t *testing.T) {
 }
 
 func TestVirtualLogsOfTen(t *testing.T) {
-	virtual(t, 1, func(w *world) {
+	world.Run(t, 1, func(w *world.World) {
 		d := &goldenLog{w: w}
-		w.add(10, restarts, func(m *member) { m.cfg.Group, m.cfg.Expect = "shop", 10 })
-		d.during("Ten processes start.", func() []*member {
-			w.startVoters(3)
-			return w.leaderFirst()
+		w.Add(10, world.Restarts, func(m *world.Member) { m.Config.Group, m.Config.Expect = "shop", 10 })
+		d.during("Ten processes start.", func() []*world.Member {
+			w.StartVoters(3)
+			return w.LeaderFirst()
 		})
 		d.compare("ten.txt")
 	})
@@ -195,52 +190,52 @@ func TestVirtualLogsOfTen(t *testing.T) {
 
 // Durable voters that have lost their directories are new servers.
 func TestLongLogsOfLostDirectories(t *testing.T) {
-	onlyInLongTier(t)
-	virtualSeeds(t, []uint64{1}, func(w *world) {
+	world.OnlyInLongTier(t)
+	world.RunSeeds(t, []uint64{1}, func(w *world.World) {
 		d := &goldenLog{w: w}
-		w.add(3, restarts, onDisk, func(m *member) { m.cfg.Group, m.cfg.SessionTTL = "shop", 10*time.Second })
-		w.startVoters(3)
+		w.Add(3, world.Restarts, world.OnDisk, func(m *world.Member) { m.Config.Group, m.Config.SessionTTL = "shop", 10*time.Second })
+		w.StartVoters(3)
 		time.Sleep(time.Minute)
-		lost := w.members[1:]
-		d.during("m1 and m2 are killed.", func() []*member {
+		lost := w.Members[1:]
+		d.during("m1 and m2 are killed.", func() []*world.Member {
 			for _, m := range lost {
-				m.crash()
+				m.Crash()
 			}
 			// An error cannot wait for a probe, so it names only the voters that gossip misses. The last
 			// process needs longer for two than for one, because no other confirms its suspicion.
-			w.within(25*time.Second, "gossip misses both", func() bool {
-				return !slices.ContainsFunc(w.members[0].cluster().Status().Members, func(m distlock.Member) bool {
-					return m.Name != w.members[0].cfg.Name && m.State != distlock.Failed
+			w.Within(25*time.Second, "gossip misses both", func() bool {
+				return !slices.ContainsFunc(w.Members[0].Cluster().Status().Members, func(m distlock.Member) bool {
+					return m.Name != w.Members[0].Config.Name && m.State != distlock.Failed
 				})
 			})
-			d.shows(w.members[0])
-			return w.members
+			d.shows(w.Members[0])
+			return w.Members
 		})
-		d.during("m1 and m2 start again, but with empty directories.", func() []*member {
+		d.during("m1 and m2 start again, but with empty directories.", func() []*world.Member {
 			for _, m := range lost {
-				onDisk(m)
-				m.cfg.JoinTimeout = time.Hour
-				m.begin()
+				world.OnDisk(m)
+				m.Config.JoinTimeout = time.Hour
+				m.Begin()
 			}
 			time.Sleep(time.Minute)
-			d.shows(w.members[0])
-			return w.members
+			d.shows(w.Members[0])
+			return w.Members
 		})
-		d.during("m0 is restarted, with its directory.", func() []*member {
-			w.members[0].crash()
-			w.members[0].cfg.JoinTimeout = time.Hour
-			w.members[0].begin()
+		d.during("m0 is restarted, with its directory.", func() []*world.Member {
+			w.Members[0].Crash()
+			w.Members[0].Config.JoinTimeout = time.Hour
+			w.Members[0].Begin()
 			time.Sleep(time.Minute)
-			return w.members
+			return w.Members
 		})
-		d.during("An operator creates the file reform in the DataDir of m0.", func() []*member {
-			if err := os.WriteFile(filepath.Join(w.members[0].cfg.DataDir, "reform"), nil, 0o600); err != nil {
-				w.fatalf("%v", err)
+		d.during("An operator creates the file reform in the DataDir of m0.", func() []*world.Member {
+			if err := os.WriteFile(filepath.Join(w.Members[0].Config.DataDir, "reform"), nil, 0o600); err != nil {
+				w.Fatalf("%v", err)
 			}
-			for _, m := range w.members {
-				<-m.joining.done
+			for _, m := range w.Members {
+				<-m.Joining.Done
 			}
-			return w.members
+			return w.Members
 		})
 		d.compare("directories.txt")
 	})
@@ -249,20 +244,20 @@ func TestLongLogsOfLostDirectories(t *testing.T) {
 // Two voters restart with empty directories, one shortly after the other. Gossip still lists their
 // previous instances as alive.
 func TestVirtualLogOfEmptyDirectoriesComesSoon(t *testing.T) {
-	virtual(t, 4, func(w *world) {
-		w.add(3, onDisk)
-		w.startVoters(3)
-		for _, m := range w.members[1:] {
-			m.crash()
+	world.Run(t, 4, func(w *world.World) {
+		w.Add(3, world.OnDisk)
+		w.StartVoters(3)
+		for _, m := range w.Members[1:] {
+			m.Crash()
 		}
-		for _, m := range w.members[1:] {
-			sleepUpTo(w.rng, 3*time.Second)
-			onDisk(m)
-			m.cfg.JoinTimeout = time.Hour
-			m.begin()
+		for _, m := range w.Members[1:] {
+			world.SleepUpTo(w.Rand, 3*time.Second)
+			world.OnDisk(m)
+			m.Config.JoinTimeout = time.Hour
+			m.Begin()
 		}
-		w.within(5*time.Second, "the log says that both directories are empty", func() bool {
-			return strings.Contains(w.logs.String(), "no leader: no locks can be granted; the missing voters are running again, but with empty data directories")
+		w.Within(5*time.Second, "the log says that both directories are empty", func() bool {
+			return strings.Contains(w.Logs.String(), "no leader: no locks can be granted; the missing voters are running again, but with empty data directories")
 		})
 	})
 }
@@ -270,17 +265,17 @@ func TestVirtualLogOfEmptyDirectoriesComesSoon(t *testing.T) {
 // The last voter's gossip needs long to mark the three others as failed. All log lines still give
 // the time of the failure.
 func TestVirtualLogKeepsTheTimeOfAFailure(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(4, onDisk)
-		w.startVoters(3)
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(4, world.OnDisk)
+		w.StartVoters(3)
 		time.Sleep(3 * time.Second)
-		for _, m := range w.others(w.leader()) {
-			m.crash()
+		for _, m := range w.Others(w.Leader()) {
+			m.Crash()
 		}
 		time.Sleep(45 * time.Second)
-		times := regexp.MustCompile(`since \d\d:\d\d:\d\d`).FindAllString(w.logs.String(), -1)
+		times := regexp.MustCompile(`since \d\d:\d\d:\d\d`).FindAllString(w.Logs.String(), -1)
 		if len(times) < 4 || len(slices.Compact(slices.Clone(times))) != 1 {
-			w.errorf("the log has %q; want two lines with one time", times)
+			w.Errorf("the log has %q; want two lines with one time", times)
 		}
 	})
 }
@@ -288,44 +283,46 @@ func TestVirtualLogKeepsTheTimeOfAFailure(t *testing.T) {
 // A process with a DataDir knows its cluster, and sees no leader if all peers reject it. The error
 // of Join names the rejection first.
 func TestVirtualJoinNamesARejectionFirst(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(3, onDisk)
-		w.startVoters(3)
-		m := w.members[2]
-		m.crash()
-		for _, other := range w.running() {
-			other.crash()
-			other.cfg.Group = "other"
-			onDisk(other)
-			other.begin()
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(3, world.OnDisk)
+		w.StartVoters(3)
+		m := w.Members[2]
+		m.Crash()
+		for _, other := range w.Running() {
+			other.Crash()
+			other.Config.Group = "other"
+			world.OnDisk(other)
+			other.Begin()
 		}
-		err := fmt.Sprint(m.join(w.until(5 * time.Second)))
+		err := fmt.Sprint(m.Join(w.Until(5 * time.Second)))
 		if i := strings.Index(err, `"other"`); i < 0 || i > strings.Index(err, "the cluster has no leader") {
-			w.errorf("join: %s", err)
+			w.Errorf("join: %s", err)
 		}
 	})
 }
 
 func TestVirtualLogsOfAnotherGroup(t *testing.T) {
-	virtual(t, 1, func(w *world) {
+	world.Run(t, 1, func(w *world.World) {
 		d := &goldenLog{w: w}
-		w.add(2, restarts, func(m *member) { m.cfg.Group, m.cfg.SessionTTL, m.cfg.Expect = "shop", 10*time.Second, 2 })
-		right, wrong := w.members[0], w.members[1]
-		d.during("m0 starts, then m1. Their Groups are shop and shopp.", func() []*member {
-			right.begin()
-			time.Sleep(5 * time.Second)
-			wrong.cfg.Group, wrong.cfg.JoinTimeout = "shopp", 12*time.Second
-			wrong.begin()
-			<-wrong.joining.done
-			w.logs.add(wrong.i, fmt.Sprintf("Join returns: %v", wrong.joining.err))
-			return w.members
+		w.Add(2, world.Restarts, func(m *world.Member) {
+			m.Config.Group, m.Config.SessionTTL, m.Config.Expect = "shop", 10*time.Second, 2
 		})
-		d.during("m1 starts again, with the Group shop.", func() []*member {
-			wrong.cfg.Group = "shop"
-			wrong.begin()
-			<-wrong.joining.done
-			<-right.joining.done
-			return w.members
+		right, wrong := w.Members[0], w.Members[1]
+		d.during("m0 starts, then m1. Their Groups are shop and shopp.", func() []*world.Member {
+			right.Begin()
+			time.Sleep(5 * time.Second)
+			wrong.Config.Group, wrong.Config.JoinTimeout = "shopp", 12*time.Second
+			wrong.Begin()
+			<-wrong.Joining.Done
+			w.Logs.Add(wrong.Index, fmt.Sprintf("Join returns: %v", wrong.Joining.Err))
+			return w.Members
+		})
+		d.during("m1 starts again, with the Group shop.", func() []*world.Member {
+			wrong.Config.Group = "shop"
+			wrong.Begin()
+			<-wrong.Joining.Done
+			<-right.Joining.Done
+			return w.Members
 		})
 		d.compare("group.txt")
 	})
@@ -333,21 +330,21 @@ func TestVirtualLogsOfAnotherGroup(t *testing.T) {
 
 // A voter with a hanging disk cannot vote, and stops if the disk hangs for long.
 func TestVirtualLogsOfHangingDisks(t *testing.T) {
-	virtual(t, 1, func(w *world) {
+	world.Run(t, 1, func(w *world.World) {
 		d := &goldenLog{w: w}
-		var leader atomic.Pointer[member] // nil until the disks of the others hang
+		var leader atomic.Pointer[world.Member] // nil until the disks of the others hang
 		repaired := make(chan struct{})
-		w.add(3, restarts, onDisk, func(m *member) {
-			m.cfg.Group, m.cfg.SessionTTL = "shop", 10*time.Second
-			m.hooks.Store = func(s store.Store) store.Store {
+		w.Add(3, world.Restarts, world.OnDisk, func(m *world.Member) {
+			m.Config.Group, m.Config.SessionTTL = "shop", 10*time.Second
+			m.Hooks.Store = func(s store.Store) store.Store {
 				return hangingStore{Store: s, hangs: func() bool { l := leader.Load(); return l != nil && l != m }, repaired: repaired}
 			}
 		})
-		w.startVoters(3)
+		w.StartVoters(3)
 		time.Sleep(time.Minute)
-		d.during("The disks of m0 and m1 hang. The leader is m2.", func() []*member {
-			leader.Store(w.leader())
-			order := append(w.others(leader.Load()), leader.Load())
+		d.during("The disks of m0 and m1 hang. The leader is m2.", func() []*world.Member {
+			leader.Store(w.Leader())
+			order := append(w.Others(leader.Load()), leader.Load())
 			time.Sleep(5 * time.Second)
 			for _, m := range order {
 				d.shows(m)
@@ -378,30 +375,30 @@ func (s hangingStore) StoreLogs(logs []*raft.Log) error {
 }
 
 func TestVirtualLogsOfAGracePeriod(t *testing.T) {
-	virtual(t, 1, func(w *world) {
+	world.Run(t, 1, func(w *world.World) {
 		d := &goldenLog{w: w}
-		w.add(3, restarts, func(m *member) {
-			m.cfg.Group, m.cfg.SessionTTL, m.cfg.JoinTimeout = "shop", 10*time.Second, 5*time.Second
+		w.Add(3, world.Restarts, func(m *world.Member) {
+			m.Config.Group, m.Config.SessionTTL, m.Config.JoinTimeout = "shop", 10*time.Second, 5*time.Second
 		})
 		dns := new(registry)
 		dns.serve(w)
-		d.during("Three processes start. Join returns before the grace period ends.", func() []*member {
-			w.startVoters(3)
-			d.shows(w.leader())
-			return w.leaderFirst()
+		d.during("Three processes start. Join returns before the grace period ends.", func() []*world.Member {
+			w.StartVoters(3)
+			d.shows(w.Leader())
+			return w.LeaderFirst()
 		})
-		d.during("Discover lists two more addresses, which do not answer.", func() []*member {
-			w.net.Isolate("10.0.0.8")
-			w.net.Isolate("10.0.0.9")
-			dns.set(append(slices.Clone(w.peers), "10.0.0.8:7950", "10.0.0.9:7950")...)
+		d.during("Discover lists two more addresses, which do not answer.", func() []*world.Member {
+			w.Net.Isolate("10.0.0.8")
+			w.Net.Isolate("10.0.0.9")
+			dns.set(append(slices.Clone(w.Peers), "10.0.0.8:7950", "10.0.0.9:7950")...)
 			time.Sleep(40 * time.Second)
-			d.shows(w.leader())
-			return w.leaderFirst()
+			d.shows(w.Leader())
+			return w.LeaderFirst()
 		})
-		d.during("An operator calls Reform.", func() []*member {
-			w.succeeds(w.leader().cluster().Reform(w.until(time.Second)))
-			w.waitReady(w.leader().cluster())
-			return w.leaderFirst()
+		d.during("An operator calls Reform.", func() []*world.Member {
+			w.Succeeds(w.Leader().Cluster().Reform(w.Until(time.Second)))
+			waitReady(w, w.Leader().Cluster())
+			return w.LeaderFirst()
 		})
 		d.compare("graceperiod.txt")
 	})
@@ -437,15 +434,15 @@ func TestVirtualLoggersThatBlockOrAskBack(t *testing.T) {
 			name = "blocks"
 		}
 		t.Run(name, func(t *testing.T) {
-			virtual(t, 2, func(w *world) {
+			world.Run(t, 2, func(w *world.World) {
 				var hook atomic.Pointer[func()]
-				w.add(3, func(m *member) { m.cfg.Logger = slog.New(hookedHandler{m.cfg.Logger.Handler(), &hook}) })
-				w.startVoters(3)
-				holder := w.leader()
-				l := holder.lock("k")
-				d, err := holder.cluster().Lock(w.until(time.Second), "d", distlock.Detached(5*time.Second))
+				w.Add(3, func(m *world.Member) { m.Config.Logger = slog.New(hookedHandler{m.Config.Logger.Handler(), &hook}) })
+				w.StartVoters(3)
+				holder := w.Leader()
+				l := holder.Lock("k")
+				d, err := holder.Cluster().Lock(w.Until(time.Second), "d", distlock.Detached(5*time.Second))
 				if err != nil {
-					w.fatalf("lock: %v", err)
+					w.Fatalf("lock: %v", err)
 				}
 				end, called := make(chan struct{}), make(chan struct{}, 1)
 				f := func() {
@@ -457,8 +454,8 @@ func TestVirtualLoggersThatBlockOrAskBack(t *testing.T) {
 						<-end
 						return
 					}
-					for _, m := range w.members {
-						if c := m.cluster(); c != nil {
+					for _, m := range w.Members {
+						if c := m.Cluster(); c != nil {
 							_ = c.Status()
 						}
 					}
@@ -466,39 +463,39 @@ func TestVirtualLoggersThatBlockOrAskBack(t *testing.T) {
 				}
 				hook.Store(&f)
 				defer close(end)
-				w.net.Isolate(holder.ip)
+				w.Net.Isolate(holder.IP)
 				began := time.Now()
-				c := holder.cluster()
+				c := holder.Cluster()
 				<-l.Done()
 				if took := time.Since(began); took > 2*time.Second || !errors.Is(l.Err(), distlock.ErrSessionLost) {
-					w.errorf("the lock ended after %s with %v", took, l.Err())
+					w.Errorf("the lock ended after %s with %v", took, l.Err())
 				}
 				<-called
-				if _, err := c.Lock(w.until(time.Second), "other"); !errors.Is(err, context.DeadlineExceeded) {
-					w.errorf("Lock of a partitioned member: %v", err)
+				if _, err := c.Lock(w.Until(time.Second), "other"); !errors.Is(err, context.DeadlineExceeded) {
+					w.Errorf("Lock of a partitioned member: %v", err)
 				}
 				for _, key := range []string{"k", "d"} {
-					next, err := w.others(holder)[0].cluster().Lock(w.until(20*time.Second), key)
+					next, err := w.Others(holder)[0].Cluster().Lock(w.Until(20*time.Second), key)
 					if err != nil {
-						w.fatalf("%s is not granted again: %v", key, err)
+						w.Fatalf("%s is not granted again: %v", key, err)
 					}
 					if key == "d" && d.Err() == nil {
-						w.errorf("the detached lock is held twice")
+						w.Errorf("the detached lock is held twice")
 					}
-					w.unlock(next)
+					w.Unlock(next)
 				}
 				if took := time.Since(began); took < 4*time.Second || !errors.Is(d.Err(), distlock.ErrSessionLost) {
-					w.errorf("the detached lock was lost with %v, and its key was free after %s", d.Err(), took)
+					w.Errorf("the detached lock was lost with %v, and its key was free after %s", d.Err(), took)
 				}
 				began = time.Now()
-				if err := d.Unlock(w.until(time.Second)); !errors.Is(err, distlock.ErrNotHeld) {
-					w.errorf("Unlock of a lost lock: %v", err)
+				if err := d.Unlock(w.Until(time.Second)); !errors.Is(err, distlock.ErrNotHeld) {
+					w.Errorf("Unlock of a lost lock: %v", err)
 				}
-				for _, m := range w.members {
-					m.cluster().Close()
+				for _, m := range w.Members {
+					m.Cluster().Close()
 				}
 				if took := time.Since(began); took > 15*time.Second {
-					w.errorf("to close all of them took %s", took)
+					w.Errorf("to close all of them took %s", took)
 				}
 			})
 		})

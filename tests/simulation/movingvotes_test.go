@@ -9,40 +9,41 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // These tests cover voters that fall silent while other processes could take their votes.
 
 // deployRecommended starts n pods with the settings that the manual recommends for Kubernetes.
-func (w witnessed) deployRecommended(n int, more ...func(*podSet, *member)) *podSet {
-	w.t.Helper()
+func (w witnessed) deployRecommended(n int, more ...func(*podSet, *world.Member)) *podSet {
+	w.T.Helper()
 	return w.deploy(n, append(more, withPeers, withStore(w.store), withTimeout(longTimeout))...)
 }
 
 // kill ends a pod without Leave. Its address refuses connections for a moment, and is then silent.
-func (s *podSet) kill(m *member) {
-	m.crash()
+func (s *podSet) kill(m *world.Member) {
+	m.Crash()
 	time.Sleep(100 * time.Millisecond)
-	s.net.Isolate(m.ip)
-	s.locked(func() { s.pods = slices.DeleteFunc(s.pods, func(o *member) bool { return o == m }) })
+	s.Net.Isolate(m.IP)
+	s.locked(func() { s.pods = slices.DeleteFunc(s.pods, func(o *world.Member) bool { return o == m }) })
 }
 
 // suffrageOf returns the role of o in the Raft configuration of m.
-func (m *member) suffrageOf(o *member) wire.Suffrage {
-	roles, _ := m.ownNode().LocalRaft.Roles()
-	return roles[o.ownNode().Identity.ServerID()]
+func suffrageOf(m *world.Member, o *world.Member) wire.Suffrage {
+	roles, _ := m.Node().LocalRaft.Roles()
+	return roles[o.Node().Identity.ServerID()]
 }
 
 // followingVoter returns a voter that does not lead.
-func (w *world) followingVoter() *member {
-	leader := w.leader()
-	return slices.DeleteFunc(w.withRole(distlock.Voter), func(m *member) bool { return m == leader })[0]
+func followingVoter(w *world.World) *world.Member {
+	leader := w.Leader()
+	return slices.DeleteFunc(w.WithRole(distlock.Voter), func(m *world.Member) bool { return m == leader })[0]
 }
 
-func holdOneEach(members []*member) map[*member]*distlock.Lock {
-	held := map[*member]*distlock.Lock{}
+func holdOneEach(members []*world.Member) map[*world.Member]*distlock.Lock {
+	held := map[*world.Member]*distlock.Lock{}
 	for _, m := range members {
-		held[m] = m.lock("held by " + m.cfg.Name)
+		held[m] = m.Lock("held by " + m.Config.Name)
 	}
 	return held
 }
@@ -51,29 +52,29 @@ func holdOneEach(members []*member) map[*member]*distlock.Lock {
 func TestVirtualARolloutWithoutLeaveKeepsTheMajority(t *testing.T) {
 	withWitnessSeeds(t, 5, func(w witnessed) {
 		s := w.deployRecommended(3)
-		held := map[*member]*distlock.Lock{}
+		held := map[*world.Member]*distlock.Lock{}
 		for _, old := range s.all() {
 			next := s.startPod()
 			time.Sleep(2 * time.Second)
-			held[next] = next.lock(next.cfg.Name)
+			held[next] = next.Lock(next.Config.Name)
 			s.kill(old)
 			s.run(2*time.Second, next)
 		}
 		s.keepsGranting(s.all()[0], defaultTTL)
-		w.stillHeld(held)
+		stillHeld(w.World, held)
 	})
 }
 
 func TestVirtualVotersExitWithinASecond(t *testing.T) {
 	withWitnessSeeds(t, 5, func(w witnessed) {
 		s := w.deployRecommended(5)
-		held, voters := holdOneEach(w.withRole(distlock.Standby)), w.withRole(distlock.Voter)
-		for _, i := range w.rng.Perm(len(voters)) {
-			voters[i].crash()
+		held, voters := holdOneEach(w.WithRole(distlock.Standby)), w.WithRole(distlock.Voter)
+		for _, i := range w.Rand.Perm(len(voters)) {
+			voters[i].Crash()
 			time.Sleep(600 * time.Millisecond)
 		}
-		s.keepsGranting(w.running()[0], defaultTTL)
-		w.stillHeld(held)
+		s.keepsGranting(w.Running()[0], defaultTTL)
+		stillHeld(w.World, held)
 	})
 }
 
@@ -87,14 +88,14 @@ func TestVirtualLeadersVanishOneAfterTheOther(t *testing.T) {
 				s := deploy(w)
 				held := holdOneEach(s.all())
 				for range 4 {
-					leader := w.leader()
+					leader := w.Leader()
 					delete(held, leader)
-					w.net.Isolate(leader.ip)
-					leader.crash()
+					w.Net.Isolate(leader.IP)
+					leader.Crash()
 					time.Sleep(3 * time.Second)
 				}
-				s.keepsGranting(w.running()[0], defaultTTL)
-				w.stillHeld(held)
+				s.keepsGranting(w.Running()[0], defaultTTL)
+				stillHeld(w.World, held)
 			})
 		})
 	}
@@ -104,47 +105,47 @@ func TestVirtualLeadersVanishOneAfterTheOther(t *testing.T) {
 func TestVirtualStallingVotersCostNoStandby(t *testing.T) {
 	withWitnessSeeds(t, 3, func(w witnessed) {
 		s := w.deployRecommended(5)
-		held, leader := holdOneEach(s.all()), w.leader()
+		held, leader := holdOneEach(s.all()), w.Leader()
 		w.store.Hang()
 		defer w.store.Heal()
 		for _, stall := range []time.Duration{3 * time.Second, 3 * time.Second, defaultTTL, membership.LostAfter + defaultTTL} {
-			voter := w.followingVoter()
-			voter.pause()
+			voter := followingVoter(w.World)
+			voter.Pause()
 			time.Sleep(stall)
-			if got := leader.suffrageOf(voter); got != wire.Nonvoter {
-				w.errorf("after a stall of %s, the role of %s is %d", stall, voter.cfg.Name, got)
+			if got := suffrageOf(leader, voter); got != wire.Nonvoter {
+				w.Errorf("after a stall of %s, the role of %s is %d", stall, voter.Config.Name, got)
 			}
-			voter.thaw()
+			voter.Thaw()
 			if stall >= defaultTTL {
 				delete(held, voter)
 			}
 			time.Sleep(5 * time.Second)
 		}
-		w.awaitRoles(20*time.Second, 3, 2, 0)
-		w.stillHeld(held)
+		w.AwaitRoles(20*time.Second, 3, 2, 0)
+		stillHeld(w.World, held)
 	})
 }
 
 // The voter is alone in its zone, so another zone has two votes until it has its own back.
 func TestVirtualAVoteReturnsAfterEachStall(t *testing.T) {
 	withWitness(t, func(w witnessed) {
-		s := w.deployRecommended(4, func(_ *podSet, m *member) { m.cfg.Zone = fmt.Sprint("zone ", min(m.i, 2)) })
-		leader := w.leader()
-		voter := w.others(leader)[0]
+		s := w.deployRecommended(4, func(_ *podSet, m *world.Member) { m.Config.Zone = fmt.Sprint("zone ", min(m.Index, 2)) })
+		leader := w.Leader()
+		voter := w.Others(leader)[0]
 		for stall := range 4 {
-			voter.pause()
+			voter.Pause()
 			time.Sleep(3 * time.Second)
-			voter.thaw()
+			voter.Thaw()
 			s.keepsGranting(leader, 5*time.Second)
-			if got := leader.suffrageOf(voter); got != wire.Voter {
-				w.fatalf("after stall %d, the role of %s is %d", stall+1, voter.cfg.Name, got)
+			if got := suffrageOf(leader, voter); got != wire.Voter {
+				w.Fatalf("after stall %d, the role of %s is %d", stall+1, voter.Config.Name, got)
 			}
 		}
-		held := voter.lock("held")
-		for _, m := range w.members[2:] {
-			m.dieWithMachine()
+		held := voter.Lock("held")
+		for _, m := range w.Members[2:] {
+			m.DieWithMachine()
 		}
-		w.run(2*time.Second, w.running()...)
+		w.run(2*time.Second, w.Running()...)
 		w.wantHeld(held)
 	})
 }
@@ -153,11 +154,11 @@ func TestVirtualAVoteReturnsAfterEachStall(t *testing.T) {
 func TestVirtualAHangingWitnessDelaysNoMove(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		s := w.deployRecommended(8)
-		leader := w.leader()
+		leader := w.Leader()
 		w.store.Hang()
 		defer w.store.Heal()
 		for range 3 {
-			s.kill(w.followingVoter())
+			s.kill(followingVoter(w.World))
 			s.keepsGranting(leader, 2*time.Second)
 		}
 	})
@@ -166,19 +167,19 @@ func TestVirtualAHangingWitnessDelaysNoMove(t *testing.T) {
 func TestVirtualBusyServersKeepTheirRoles(t *testing.T) {
 	withWitnessSeeds(t, 3, func(w witnessed) {
 		s := w.deployRecommended(6)
-		held, replica := holdOneEach(s.all()), w.leader().raftServer()
+		held, replica := holdOneEach(s.all()), w.Leader().RaftServer()
 		_, before, err := replica.Configuration()
-		w.succeeds(err)
+		w.Succeeds(err)
 		for _, m := range s.all() {
-			m.overload(500 * time.Millisecond)
+			m.Overload(500 * time.Millisecond)
 		}
 		time.Sleep(30 * time.Second)
 		conf, after, err := replica.Configuration()
-		w.succeeds(err)
+		w.Succeeds(err)
 		if after != before {
-			w.errorf("the configuration has changed to %v", conf)
+			w.Errorf("the configuration has changed to %v", conf)
 		}
-		w.stillHeld(held)
+		stillHeld(w.World, held)
 	})
 }
 
@@ -186,12 +187,12 @@ func TestVirtualBusyServersKeepTheirRoles(t *testing.T) {
 func TestVirtualADurableVoterKeepsItsVoteThroughAStall(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		w.deploy(4, withPeers, withDataDir)
-		leader, voter := w.leader(), w.followingVoter()
-		voter.pause()
-		defer voter.thaw()
+		leader, voter := w.Leader(), followingVoter(w.World)
+		voter.Pause()
+		defer voter.Thaw()
 		time.Sleep(membership.LostAfter - time.Second)
-		if leader.suffrageOf(voter) != wire.Voter {
-			w.errorf("%s has lost its vote", voter.cfg.Name)
+		if suffrageOf(leader, voter) != wire.Voter {
+			w.Errorf("%s has lost its vote", voter.Config.Name)
 		}
 	})
 }

@@ -13,123 +13,112 @@ import (
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// overload makes each goroutine of m wait for about lag when the network wakes it, or when it
-// yields the processor. A real process does that if its application computes in many goroutines.
-// Its readers then poll, so lag stands for about half of its scheduling delay. 0 ends the overload.
-func (m *member) overload(lag time.Duration) {
-	m.lag.Store(int64(lag))
-	for _, o := range m.w.members {
-		if o != m {
-			m.w.net.SetDelay(o.ip, m.ip, simnet.DefaultDelay+lag/2, lag)
-		}
-	}
-}
-
 // startHolders starts three voters with the default SessionTTL. Each holds a lock.
-func (w *world) startHolders(changes ...func(*member)) map[*member]*distlock.Lock {
-	w.add(3, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
-	for _, m := range w.members {
+func startHolders(w *world.World, changes ...func(*world.Member)) map[*world.Member]*distlock.Lock {
+	w.Add(3, func(m *world.Member) { m.Config.SessionTTL = fixture.DefaultSessionTTL })
+	for _, m := range w.Members {
 		for _, change := range changes {
 			change(m)
 		}
 	}
-	w.startVoters(3)
-	held := map[*member]*distlock.Lock{}
-	for _, m := range w.members {
-		held[m] = m.lock(m.cfg.Name)
+	w.StartVoters(3)
+	held := map[*world.Member]*distlock.Lock{}
+	for _, m := range w.Members {
+		held[m] = m.Lock(m.Config.Name)
 	}
 	return held
 }
 
-func (w *world) stillHeld(held map[*member]*distlock.Lock) {
-	w.t.Helper()
+func stillHeld(w *world.World, held map[*world.Member]*distlock.Lock) {
+	w.T.Helper()
 	for m, l := range held {
 		if err := l.Err(); err != nil {
-			w.errorf("%s has lost its lock: %v", m.cfg.Name, err)
+			w.Errorf("%s has lost its lock: %v", m.Config.Name, err)
 		}
 	}
 }
 
-func (w *world) elections() int { return strings.Count(w.logs.String(), "became leader") }
+func electionCount(w *world.World) int { return strings.Count(w.Logs.String(), "became leader") }
 
 // latestTerm returns the greatest Raft term of the members, which must all be voters.
-func (w *world) latestTerm() (term uint64) {
-	for _, m := range w.members {
-		term = max(term, m.raftServer().Raft.CurrentTerm())
+func latestTerm(w *world.World) (term uint64) {
+	for _, m := range w.Members {
+		term = max(term, m.RaftServer().Raft.CurrentTerm())
 	}
 	return term
 }
 
 func TestVirtualBusyProcessesKeepLeaderAndLocks(t *testing.T) {
-	virtual(t, 3, func(w *world) {
-		held, before := w.startHolders(), w.elections()
-		for _, m := range w.members {
-			m.overload(500 * time.Millisecond)
+	world.Run(t, 3, func(w *world.World) {
+		held, before := startHolders(w), electionCount(w)
+		for _, m := range w.Members {
+			m.Overload(500 * time.Millisecond)
 		}
 		for range 3 {
-			for _, m := range w.members {
-				l, err := m.cluster().Lock(w.until(8*time.Second), "k")
+			for _, m := range w.Members {
+				l, err := m.Cluster().Lock(w.Until(8*time.Second), "k")
 				if err != nil {
-					w.fatalf("%s: got error %v, want a lock", m.cfg.Name, err)
+					w.Fatalf("%s: got error %v, want a lock", m.Config.Name, err)
 				}
-				w.unlock(l)
+				w.Unlock(l)
 			}
 		}
-		if more := w.elections() - before; more > 0 {
-			w.errorf("%d elections", more)
+		if more := electionCount(w) - before; more > 0 {
+			w.Errorf("%d elections", more)
 		}
-		w.stillHeld(held)
+		stillHeld(w, held)
 	})
 }
 
 func TestVirtualGrantsResumeSoonAfterAHeavyOverload(t *testing.T) {
-	virtual(t, 3, func(w *world) {
-		w.startHolders()
+	world.Run(t, 3, func(w *world.World) {
+		startHolders(w)
 		const lag = 2 * time.Second
-		for _, m := range w.members {
-			m.overload(lag)
+		for _, m := range w.Members {
+			m.Overload(lag)
 		}
 		time.Sleep(30 * time.Second)
-		for _, m := range w.members {
-			m.overload(0)
+		for _, m := range w.Members {
+			m.Overload(0)
 		}
 		time.Sleep(3 * lag / 2) // the simulated network still delays what was sent before
-		w.recovers(3 * time.Second)
+		w.Recovers(3 * time.Second)
 	})
 }
 
 func TestVirtualABusyLeaderIsReplaced(t *testing.T) {
 	for _, lag := range []time.Duration{500 * time.Millisecond, 2 * time.Second} {
 		t.Run(lag.String(), func(t *testing.T) {
-			virtual(t, 3, func(w *world) {
-				held, busy, before := w.startHolders(), w.leader(), w.elections()
-				busy.overload(lag)
-				w.within(3*time.Second, "another voter leads", func() bool { return w.elections() > before })
+			world.Run(t, 3, func(w *world.World) {
+				held, busy, before := startHolders(w), w.Leader(), electionCount(w)
+				busy.Overload(lag)
+				w.Within(3*time.Second, "another voter leads", func() bool { return electionCount(w) > before })
 				time.Sleep(20 * time.Second)
-				if more := w.elections() - before; more > 1 {
-					w.errorf("%d elections", more)
+				if more := electionCount(w) - before; more > 1 {
+					w.Errorf("%d elections", more)
 				}
 				delete(held, busy)
-				w.stillHeld(held)
+				stillHeld(w, held)
 			})
 		})
 	}
 }
 
 func TestVirtualBusyProcessesKeepTheirLocksThroughAFailover(t *testing.T) {
-	virtual(t, 3, func(w *world) {
-		held, leader := w.startHolders(), w.leader()
-		for _, m := range w.members {
-			m.overload(200 * time.Millisecond)
+	world.Run(t, 3, func(w *world.World) {
+		held, leader := startHolders(w), w.Leader()
+		for _, m := range w.Members {
+			m.Overload(200 * time.Millisecond)
 		}
 		time.Sleep(3 * time.Second)
-		sleepUpTo(w.rng, 2*time.Second)
-		leader.crash()
+		world.SleepUpTo(w.Rand, 2*time.Second)
+		leader.Crash()
 		delete(held, leader)
 		time.Sleep(fixture.DefaultSessionTTL)
-		w.stillHeld(held)
+		stillHeld(w, held)
 	})
 }
 
@@ -137,55 +126,55 @@ func TestVirtualBusyProcessesKeepTheirLocksThroughAFailover(t *testing.T) {
 // next, and a follower cannot tell from its own how long the other follower needs.
 func TestVirtualBusyProcessesReplaceASilentLeaderInOneTerm(t *testing.T) {
 	const turn = 300 * time.Millisecond
-	virtual(t, 20, func(w *world) {
-		held := w.startHolders()
-		for _, m := range w.members {
-			m.lag.Store(int64(turn))
+	world.Run(t, 20, func(w *world.World) {
+		held := startHolders(w)
+		for _, m := range w.Members {
+			m.Lag.Store(int64(turn))
 		}
 		time.Sleep(2 * time.Second)
-		w.net.SetDelays(simnet.DefaultDelay, turn)
-		time.Sleep(3*time.Second + randomDuration(w.rng, 2*time.Second))
-		leader, before := w.leader(), w.latestTerm()
-		leader.pause()
-		defer leader.thaw()
+		w.Net.SetDelays(simnet.DefaultDelay, turn)
+		time.Sleep(3*time.Second + world.RandomDuration(w.Rand, 2*time.Second))
+		leader, before := w.Leader(), latestTerm(w)
+		leader.Pause()
+		defer leader.Thaw()
 		delete(held, leader)
 		time.Sleep(fixture.DefaultSessionTTL)
-		if more := w.others(leader)[0].raftServer().Raft.CurrentTerm() - before; more != 1 {
-			w.errorf("the election took %d terms", more)
+		if more := w.Others(leader)[0].RaftServer().Raft.CurrentTerm() - before; more != 1 {
+			w.Errorf("the election took %d terms", more)
 		}
-		w.stillHeld(held)
+		stillHeld(w, held)
 	})
 }
 
 // An election among busy voters takes seconds. A caller that is sent away meanwhile needs a new
 // handshake, and may then be too late for its renewal.
 func TestVirtualABusyVoterLetsCallersWaitForTheElection(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.startHolders()
-		leader := w.leader()
-		caller, voter := w.others(leader)[0].ownNode(), w.others(leader)[1].ownNode()
-		call := wire.LeaderCall{LastLeader: leader.ownNode().Identity.ServerID(), Term: w.latestTerm()}
+	world.Run(t, 1, func(w *world.World) {
+		startHolders(w)
+		leader := w.Leader()
+		caller, voter := w.Others(leader)[0].Node(), w.Others(leader)[1].Node()
+		call := wire.LeaderCall{LastLeader: leader.Node().Identity.ServerID(), Term: latestTerm(w)}
 		began := time.Now()
 		voter.Peers.Lag.Note(began.Add(-100 * time.Millisecond))
-		_, err := caller.Peers.Call(w.until(5*time.Second), voter.Identity.ServerID(), wire.CallLeader, call.Encode())
-		w.succeeds(err)
-		w.wantBetween("the reply", time.Since(began), 1800*time.Millisecond, 1900*time.Millisecond)
+		_, err := caller.Peers.Call(w.Until(5*time.Second), voter.Identity.ServerID(), wire.CallLeader, call.Encode())
+		w.Succeeds(err)
+		w.WantBetween("the reply", time.Since(began), 1800*time.Millisecond, 1900*time.Millisecond)
 	})
 }
 
 // A Lock waits for the request that is under way to a follower, and goes into the next one.
 func TestVirtualACommitTakesAtMostTwoRoundTrips(t *testing.T) {
 	const rtt = 100 * time.Millisecond
-	virtual(t, 1, func(w *world) {
-		w.startHolders()
-		leader := w.leader()
-		w.setRTT([]*member{leader}, w.others(leader), rtt)
+	world.Run(t, 1, func(w *world.World) {
+		startHolders(w)
+		leader := w.Leader()
+		w.SetRTT([]*world.Member{leader}, w.Others(leader), rtt)
 		var calls sync.WaitGroup
 		for i := range 30 {
 			calls.Go(func() {
 				began := time.Now()
-				leader.lock(strconv.Itoa(i))
-				w.wantBetween("Lock", time.Since(began), rtt, 2*rtt+10*time.Millisecond)
+				leader.Lock(strconv.Itoa(i))
+				w.WantBetween("Lock", time.Since(began), rtt, 2*rtt+10*time.Millisecond)
 			})
 			time.Sleep(rtt * 2 / 5)
 		}
@@ -196,48 +185,48 @@ func TestVirtualACommitTakesAtMostTwoRoundTrips(t *testing.T) {
 // A follower that was paused a moment ago has a large lag. The other follower needs its vote when
 // the leader stops, and must not wait for that lag.
 func TestVirtualARecentPauseDelaysNoElection(t *testing.T) {
-	virtual(t, 4, func(w *world) {
-		w.startHolders()
-		leader, before := w.leader(), w.elections()
-		paused := w.others(leader)[w.seed%2]
-		lag := &testhook.Inspect(paused.cluster()).Node.Peers.Lag
-		sleepUpTo(w.rng, time.Second)
+	world.Run(t, 4, func(w *world.World) {
+		startHolders(w)
+		leader, before := w.Leader(), electionCount(w)
+		paused := w.Others(leader)[w.Seed%2]
+		lag := &testhook.Inspect(paused.Cluster()).Node.Peers.Lag
+		world.SleepUpTo(w.Rand, time.Second)
 		lag.Note(time.Now().Add(-2 * time.Second))
-		leader.pause()
-		w.within(time.Second, "another voter leads", func() bool { return w.elections() > before })
-		leader.thaw()
+		leader.Pause()
+		w.Within(time.Second, "another voter leads", func() bool { return electionCount(w) > before })
+		leader.Thaw()
 	})
 }
 
 // Only the follower with the lag has the last entry. Its first pre-vote comes too early.
 func TestVirtualARecentPauseDelaysNoSecondPreVote(t *testing.T) {
-	virtual(t, 4, func(w *world) {
-		w.startHolders()
-		leader, before := w.leader(), w.elections()
-		paused, behind := w.others(leader)[w.seed%2], w.others(leader)[1-w.seed%2]
+	world.Run(t, 4, func(w *world.World) {
+		startHolders(w)
+		leader, before := w.Leader(), electionCount(w)
+		paused, behind := w.Others(leader)[w.Seed%2], w.Others(leader)[1-w.Seed%2]
 		time.Sleep(time.Second)
-		w.net.Cut(leader.ip, behind.ip)
-		paused.lock("k")
-		testhook.Inspect(paused.cluster()).Node.Peers.Lag.Note(time.Now().Add(-2 * time.Second))
-		leader.crash()
-		w.within(time.Second, "another voter leads", func() bool { return w.elections() > before })
+		w.Net.Cut(leader.IP, behind.IP)
+		paused.Lock("k")
+		testhook.Inspect(paused.Cluster()).Node.Peers.Lag.Note(time.Now().Add(-2 * time.Second))
+		leader.Crash()
+		w.Within(time.Second, "another voter leads", func() bool { return electionCount(w) > before })
 	})
 }
 
 // The winner of a pre-vote gives a silent leader more time, but not one whose process is gone.
 func TestVirtualNobodyWaitsForALeaderThatIsGone(t *testing.T) {
 	const rtt = 100 * time.Millisecond
-	virtual(t, 3, func(w *world) {
-		w.startHolders()
-		leader := w.leader()
-		rest := w.others(leader)
-		w.setRTT(rest[:1], rest[1:], rtt)
+	world.Run(t, 3, func(w *world.World) {
+		startHolders(w)
+		leader := w.Leader()
+		rest := w.Others(leader)
+		w.SetRTT(rest[:1], rest[1:], rtt)
 		time.Sleep(time.Second)
-		before := w.elections()
-		leader.crash()
+		before := electionCount(w)
+		leader.Crash()
 		// The election and the first commits take 5 round trips. That wait would add 2, and new streams
 		// between the followers at least 1.
-		w.within(11*rtt/2, "another voter leads", func() bool { return w.elections() > before })
+		w.Within(11*rtt/2, "another voter leads", func() bool { return electionCount(w) > before })
 	})
 }
 
@@ -245,34 +234,34 @@ func TestVirtualNobodyWaitsForALeaderThatIsGone(t *testing.T) {
 func TestVirtualThrottledProcessesKeepTheirLocks(t *testing.T) {
 	for _, stop := range []time.Duration{450 * time.Millisecond, 900 * time.Millisecond} {
 		t.Run(stop.String(), func(t *testing.T) {
-			virtual(t, 3, func(w *world) {
-				held := w.startHolders()
-				term, elections := w.latestTerm(), w.elections()
+			world.Run(t, 3, func(w *world.World) {
+				held := startHolders(w)
+				term, elections := latestTerm(w), electionCount(w)
 				var throttled sync.WaitGroup
-				for _, m := range w.members {
-					phase := randomDuration(w.rng, stop)
-					throttled.Go(func() { m.throttle(phase, stop) })
+				for _, m := range w.Members {
+					phase := world.RandomDuration(w.Rand, stop)
+					throttled.Go(func() { throttle(m, phase, stop) })
 				}
 				time.Sleep(stop) // all processes are throttled now
-				beganDuringElection := w.latestTerm() > term && w.elections() == elections
+				beganDuringElection := latestTerm(w) > term && electionCount(w) == elections
 				throttled.Wait()
 				if beganDuringElection && stop > fixture.DefaultSessionTTL/20 {
-					w.t.Log("the limit began during an election, as in TestVirtualThrottlingBeginsDuringAnElection")
+					w.T.Log("the limit began during an election, as in TestVirtualThrottlingBeginsDuringAnElection")
 					return
 				}
-				w.stillHeld(held)
+				stillHeld(w, held)
 			})
 		})
 	}
 }
 
 // throttle waits for phase, and then lets m run for only a tenth of each of 30 periods.
-func (m *member) throttle(phase, stop time.Duration) {
+func throttle(m *world.Member, phase, stop time.Duration) {
 	time.Sleep(phase)
-	m.w.note("%s is throttled", m.cfg.Name)
-	m.lag.Store(int64(stop / 2)) // how late a timer is on average
+	m.World.Note("%s is throttled", m.Config.Name)
+	m.Lag.Store(int64(stop / 2)) // how late a timer is on average
 	for step := range 30 * 10 {  // input waits for the next turn
-		m.w.net.SetInputDelay(m.ip, stop-time.Duration(step%10)*stop/9)
+		m.World.Net.SetInputDelay(m.IP, stop-time.Duration(step%10)*stop/9)
 		time.Sleep(stop / 9)
 	}
 }
@@ -282,68 +271,68 @@ func (m *member) throttle(phase, stop time.Duration) {
 // nine until its next renewal. So a stop may last at most a twentieth of SessionTTL.
 func TestVirtualThrottlingBeginsDuringAnElection(t *testing.T) {
 	const stop = 900 * time.Millisecond
-	virtual(t, 20, func(w *world) {
-		held := w.startHolders(func(m *member) { m.cfg.SessionTTL = 20 * stop })
-		leader, before := w.leader(), w.latestTerm()
+	world.Run(t, 20, func(w *world.World) {
+		held := startHolders(w, func(m *world.Member) { m.Config.SessionTTL = 20 * stop })
+		leader, before := w.Leader(), latestTerm(w)
 		preVote := make(chan struct{}, 1)
-		w.net.Tap(func(x simnet.Write) (int, simnet.Action) {
-			if x.Kind == wire.KindRaft && x.From != leader.ip && x.To != leader.ip {
+		w.Net.Tap(func(x simnet.Write) (int, simnet.Action) {
+			if x.Kind == wire.KindRaft && x.From != leader.IP && x.To != leader.IP {
 				base.Wake(preVote)
 			}
 			return 0, simnet.Deliver
 		})
 		var throttled sync.WaitGroup
-		throttled.Go(func() { leader.throttle(0, stop) })
+		throttled.Go(func() { throttle(leader, 0, stop) })
 		select {
 		case <-preVote:
 		case <-time.After(2 * stop):
-			w.errorf("the followers do not suspect the leader")
+			w.Errorf("the followers do not suspect the leader")
 		}
-		for _, m := range w.others(leader) {
+		for _, m := range w.Others(leader) {
 			// The delay of throttle falls in steps, so a later message can overtake an earlier one by up
 			// to a step. Entries that overtake a request for a vote cost a term without any split.
-			w.net.SetDelay(leader.ip, m.ip, stop/9, 0)
-			phase := randomDuration(w.rng, 5*time.Millisecond)
-			throttled.Go(func() { m.throttle(phase, stop) })
+			w.Net.SetDelay(leader.IP, m.IP, stop/9, 0)
+			phase := world.RandomDuration(w.Rand, 5*time.Millisecond)
+			throttled.Go(func() { throttle(m, phase, stop) })
 		}
 		throttled.Wait()
-		if more := w.latestTerm() - before; more > 1 {
-			w.errorf("the election took %d terms", more)
+		if more := latestTerm(w) - before; more > 1 {
+			w.Errorf("the election took %d terms", more)
 		}
-		w.stillHeld(held)
+		stillHeld(w, held)
 	})
 }
 
 // One voter hears nothing for longer than Raft's own timeout. The other still hears the leader.
 func TestVirtualOneSuspicionDeposesNoLeader(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		held := w.startHolders()
-		leader, before := w.leader(), w.elections()
-		deaf := w.others(leader)[0]
-		w.net.Cut(leader.ip, deaf.ip)
+	world.Run(t, 1, func(w *world.World) {
+		held := startHolders(w)
+		leader, before := w.Leader(), electionCount(w)
+		deaf := w.Others(leader)[0]
+		w.Net.Cut(leader.IP, deaf.IP)
 		time.Sleep(20 * time.Second)
-		w.net.HealAll()
+		w.Net.HealAll()
 		time.Sleep(3 * time.Second)
-		w.stillHeld(held) // through a relay
-		if more := w.elections() - before; more > 0 {
-			w.errorf("%d elections", more)
+		stillHeld(w, held) // through a relay
+		if more := electionCount(w) - before; more > 0 {
+			w.Errorf("%d elections", more)
 		}
 	})
 }
 
 // All processes stop at once. The leader has an entry that nobody will confirm.
 func TestVirtualALeaderWithoutFollowersClosesAtOnce(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.startHolders()
-		leader := w.leader()
-		for _, m := range w.others(leader) {
-			m.crash()
+	world.Run(t, 1, func(w *world.World) {
+		startHolders(w)
+		leader := w.Leader()
+		for _, m := range w.Others(leader) {
+			m.Crash()
 		}
-		if _, err := leader.cluster().Lock(w.until(10*time.Millisecond), "k"); err == nil {
-			w.fatalf("a lock without a majority")
+		if _, err := leader.Cluster().Lock(w.Until(10*time.Millisecond), "k"); err == nil {
+			w.Fatalf("a lock without a majority")
 		}
 		began := time.Now()
-		w.succeeds(leader.cluster().Close())
-		w.wantBetween("Close", time.Since(began), 0, 200*time.Millisecond)
+		w.Succeeds(leader.Cluster().Close())
+		w.WantBetween("Close", time.Since(began), 0, 200*time.Millisecond)
 	})
 }

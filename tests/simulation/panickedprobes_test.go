@@ -13,46 +13,47 @@ import (
 	"github.com/godistlock/distlock/internal/harness/fatalpanics"
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/transport/mux"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // Two of five voters are partitioned, and one of them panics when it probes the other three. A
 // probe without a result does not prove that a voter is gone, so the second one keeps its cluster.
 func TestVirtualPanickedProbesEndNoCluster(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(5, func(m *member) { m.cfg.Voters = 5 })
-		fragile, bystander, holder := w.members[0], w.members[1], w.members[2]
-		for _, m := range w.members[1:] {
-			m.begin()
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(5, func(m *world.Member) { m.Config.Voters = 5 })
+		fragile, bystander, holder := w.Members[0], w.Members[1], w.Members[2]
+		for _, m := range w.Members[1:] {
+			m.Begin()
 		}
-		network := &fragileProbes{Network: fragile.newInstance(), addrs: w.peers[2:]}
-		c, err := testhook.Join(w.until(time.Minute), fragile.cfg, testhook.Environment{Network: network, Clock: fragile.clock, Hooks: fragile.hooks})
+		network := &fragileProbes{Network: fragile.NewInstance(), addrs: w.Peers[2:]}
+		c, err := testhook.Join(w.Until(time.Minute), fragile.Config, testhook.Environment{Network: network, Clock: fragile.Clock, Hooks: fragile.Hooks})
 		if err != nil {
-			w.fatalf("join: %v", err)
+			w.Fatalf("join: %v", err)
 		}
 		defer c.Close()
-		w.within(time.Minute, "all vote", func() bool { return w.voterCount() == 4 })
+		w.Within(time.Minute, "all vote", func() bool { return w.VoterCount() == 4 })
 		time.Sleep(5 * time.Second)
-		cluster := w.clusterID()
-		w.net.Partition([]string{fragile.ip, bystander.ip})
+		cluster := w.ClusterID()
+		w.Net.Partition([]string{fragile.IP, bystander.IP})
 		time.Sleep(20 * time.Second)
-		held := holder.lock("k")
+		held := holder.Lock("k")
 
 		network.armed.Store(true)
-		w.within(time.Minute, "the process stops", func() bool { return c.Err() != nil })
-		if testhook.Inspect(bystander.cluster()).Node.EndedClusters.Has(cluster) {
-			w.errorf("%s has given up a cluster whose majority runs", bystander.cfg.Name)
+		w.Within(time.Minute, "the process stops", func() bool { return c.Err() != nil })
+		if testhook.Inspect(bystander.Cluster()).Node.EndedClusters.Has(cluster) {
+			w.Errorf("%s has given up a cluster whose majority runs", bystander.Config.Name)
 		}
 
 		// The process restarts, and one more starts. Without the bystander they are fewer than Expect.
-		w.add(1, func(m *member) { m.cfg.Voters = 5 })
-		w.net.HealAll()
-		w.net.Partition([]string{fragile.ip, bystander.ip, w.members[5].ip})
-		fragile.begin()
-		w.members[5].begin()
-		if _, err := bystander.cluster().Lock(w.until(30*time.Second), "k"); err == nil && held.Err() == nil {
-			w.errorf("the key has two holders")
+		w.Add(1, func(m *world.Member) { m.Config.Voters = 5 })
+		w.Net.HealAll()
+		w.Net.Partition([]string{fragile.IP, bystander.IP, w.Members[5].IP})
+		fragile.Begin()
+		w.Members[5].Begin()
+		if _, err := bystander.Cluster().Lock(w.Until(30*time.Second), "k"); err == nil && held.Err() == nil {
+			w.Errorf("the key has two holders")
 		}
-		w.unlock(held)
+		w.Unlock(held)
 	})
 }
 

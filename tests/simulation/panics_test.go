@@ -15,6 +15,7 @@ import (
 	"github.com/godistlock/distlock/internal/harness/fatalpanics"
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/harness/testseed"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // A panic on any goroutine of a Cluster stops that Cluster and nothing else. The test plants panics
@@ -23,9 +24,9 @@ import (
 // the test binary.
 func TestVirtualAPanicAtEverySite(t *testing.T) {
 	t.Parallel()
-	sites := &panicSites{seen: map[panicSite]bool{}, every: byTier(16, 1)}
+	sites := &panicSites{seen: map[panicSite]bool{}, every: world.ByTier(16, 1)}
 	for planted := true; planted && !t.Failed(); {
-		inBubble(t, testseed.First(t), func(w *world) { planted = runUntilPanic(w, sites) })
+		world.InBubble(t, testseed.First(t), func(w *world.World) { planted = runUntilPanic(w, sites) })
 	}
 	for _, part := range []string{
 		"internal/session", "internal/node", "internal/bootstrap", "internal/leader", "internal/replica", "internal/jobs", "internal/gossip",
@@ -40,14 +41,14 @@ func TestVirtualAPanicAtEverySite(t *testing.T) {
 
 // runUntilPanic plays the life of a cluster, and checks the process that panics. It returns false
 // if none does.
-func runUntilPanic(w *world, sites *panicSites) bool {
+func runUntilPanic(w *world.World, sites *panicSites) bool {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	r := &panicRun{w: w, sites: sites, ctx: ctx, planted: make(chan *fragileProcess, 1)}
 	defer r.end(cancel)
 	witness := distlocktest.NewWitness()
-	w.add(4, restarts, func(m *member) { m.cfg.Expect, m.cfg.Witness = 3, witness })
-	w.members[3].cfg.NoVote = true
+	w.Add(4, world.Restarts, func(m *world.Member) { m.Config.Expect, m.Config.Witness = 3, witness })
+	w.Members[3].Config.NoVote = true
 	r.startAll()
 	for _, step := range []func(){r.useAll, r.killLeader, r.startAll, r.leaveAll, func() {}} {
 		select {
@@ -63,7 +64,7 @@ func runUntilPanic(w *world, sites *panicSites) bool {
 
 // panicRun is one run of the scenario. Its steps do not block, and ignore the errors of calls.
 type panicRun struct {
-	w       *world
+	w       *world.World
 	sites   *panicSites
 	ctx     context.Context
 	callers sync.WaitGroup
@@ -87,19 +88,19 @@ type fragileProcess struct {
 }
 
 func (r *panicRun) startAll() {
-	for i, m := range r.w.members {
+	for i, m := range r.w.Members {
 		if r.running[i] != nil {
 			continue
 		}
 		p := &fragileProcess{run: r}
-		cfg, hooks := m.cfg, m.hooks
+		cfg, hooks := m.Config, m.Hooks
 		cfg.Logger = slog.New(fragileHandler{cfg.Logger.Handler(), p})
 		cfg.Discover = func(context.Context) ([]string, error) { p.mayPanic(); return nil, nil }
 		hooks.Wall = func() time.Time { p.mayPanic(); return time.Now() }
 		hooks.Yield = p.mayPanic
 		r.running[i] = p
 		p.cluster, p.startErr = testhook.Start(cfg, testhook.Environment{
-			Network: fragileNetwork{m.newInstance(), p}, Clock: fragileClock{m, p}, Proof: m.proof, Hooks: hooks,
+			Network: fragileNetwork{m.NewInstance(), p}, Clock: fragileClock{m, p}, Proof: m.Proof, Hooks: hooks,
 		})
 	}
 }
@@ -135,15 +136,15 @@ func (p *fragileProcess) hold(key string) {
 
 func (r *panicRun) killLeader() {
 	for i, p := range r.running {
-		if m := r.w.members[i]; p.cluster.Status().Leader == m.cfg.Name {
-			m.unplug()
+		if m := r.w.Members[i]; p.cluster.Status().Leader == m.Config.Name {
+			m.Unplug()
 			p.cluster.Close()
 			p.calls.Wait()
 			r.running[i] = nil
 			return
 		}
 	}
-	r.w.fatalf("the cluster has no leader")
+	r.w.Fatalf("the cluster has no leader")
 }
 
 func (r *panicRun) leaveAll() {
@@ -163,23 +164,23 @@ func (r *panicRun) checkStop(p *fragileProcess) {
 		select {
 		case <-p.cluster.Done():
 		case <-time.After(15 * time.Second):
-			w.fatalf("the Cluster has not stopped after a panic %v", r.site)
+			w.Fatalf("the Cluster has not stopped after a panic %v", r.site)
 		}
 		if _, err := p.cluster.Lock(r.ctx, "late"); !errors.Is(err, distlock.ErrClosed) || strings.Contains(err.Error(), "\n") {
-			w.errorf("after a panic %v, Lock must fail with one line: %v", r.site, err)
+			w.Errorf("after a panic %v, Lock must fail with one line: %v", r.site, err)
 		}
 		err = p.cluster.Err()
 		if !errors.Is(err, distlock.ErrClosed) {
-			w.errorf("after a panic %v, Err does not match ErrClosed: %v", r.site, err)
+			w.Errorf("after a panic %v, Err does not match ErrClosed: %v", r.site, err)
 		}
 	}
 	if text := fmt.Sprint(err); !strings.Contains(text, "planted panic") || !strings.Contains(text, "panics_test.go:") {
-		w.errorf("after a panic %v, the error lacks the value or the stack: %v", r.site, err)
+		w.Errorf("after a panic %v, the error lacks the value or the stack: %v", r.site, err)
 	}
 	p.calls.Wait()
 	for _, l := range p.locks {
 		if l.Err() == nil || !isDone(l) {
-			w.errorf("after a panic %v, the lock %q is still held", r.site, l.Key())
+			w.Errorf("after a panic %v, the lock %q is still held", r.site, l.Key())
 		}
 	}
 }
@@ -197,7 +198,7 @@ func (r *panicRun) end(cancel context.CancelFunc) {
 	r.mu.Lock()
 	r.over = true
 	r.mu.Unlock()
-	r.w.note("the run ends after a panic %v", r.site)
+	r.w.Note("the run ends after a panic %v", r.site)
 	cancel()
 	for _, p := range r.running {
 		if p != nil && p.cluster != nil {

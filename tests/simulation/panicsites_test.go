@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/transport/mux"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // This file has the environment in which TestVirtualAPanicAtEverySite plants its panics.
@@ -69,13 +70,13 @@ func (s *panicSites) hasGoroutineOf(pkg string) bool {
 }
 
 type fragileClock struct {
-	m *member
+	m *world.Member
 	p *fragileProcess
 }
 
 func (c fragileClock) Now() time.Duration {
 	c.p.mayPanic()
-	return c.m.clock.Now()
+	return c.m.Clock.Now()
 }
 
 type fragileHandler struct {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // This file has platforms that are wrong or broken. The swarm has one that tells the truth.
@@ -35,25 +36,27 @@ func (p *stubPlatform) Gone(context.Context, string) (gone bool, err error) {
 	return p.saysGone, err
 }
 
-func (m *member) stubPlatform() *stubPlatform { return m.cfg.Platform.(*stubPlatform) }
+func platformOf(m *world.Member) *stubPlatform { return m.Config.Platform.(*stubPlatform) }
 
 // onOwnMachine gives m a Platform that calls no process gone. m must start only once.
-func onOwnMachine(m *member) { m.cfg.Platform = &stubPlatform{id: m.cfg.Name, machine: m.ip} }
-
-// hearsThatAllAreGone is onOwnMachine with a Platform that calls each process gone.
-func hearsThatAllAreGone(m *member) {
-	onOwnMachine(m)
-	m.stubPlatform().saysGone = true
+func onOwnMachine(m *world.Member) {
+	m.Config.Platform = &stubPlatform{id: m.Config.Name, machine: m.IP}
 }
 
-func witnessTimeoutOf(d time.Duration) func(*member) {
-	return func(m *member) { m.cfg.WitnessTimeout = d }
+// hearsThatAllAreGone is onOwnMachine with a Platform that calls each process gone.
+func hearsThatAllAreGone(m *world.Member) {
+	onOwnMachine(m)
+	platformOf(m).saysGone = true
+}
+
+func witnessTimeoutOf(d time.Duration) func(*world.Member) {
+	return func(m *world.Member) { m.Config.WitnessTimeout = d }
 }
 
 // countWarnings returns how many warnings of m contain text, since the last call.
-func (m *member) countWarnings(text string) (count int) {
-	for _, l := range m.w.logs.take() {
-		isWarning := l.member == m.i && l.record != nil && l.record.Level >= slog.LevelWarn
+func countWarnings(m *world.Member, text string) (count int) {
+	for _, l := range m.World.Logs.Take() {
+		isWarning := l.Member == m.Index && l.Record != nil && l.Record.Level >= slog.LevelWarn
 		if isWarning && strings.Contains(l.String(), text) {
 			count++
 		}
@@ -64,14 +67,14 @@ func (m *member) countWarnings(text string) (count int) {
 func TestVirtualAWrongPlatformEndsNoClusterThatBeats(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		all := w.three(hearsThatAllAreGone)
-		held, newcomer := all[1].lock("held"), w.pods(1, hearsThatAllAreGone)[0]
-		w.net.Isolate(all[2].ip)
-		w.net.Isolate(newcomer.ip)
-		newcomer.callStart()
-		time.Sleep(afterTerminationReports)
+		held, newcomer := all[1].Lock("held"), w.pods(1, hearsThatAllAreGone)[0]
+		w.Net.Isolate(all[2].IP)
+		w.Net.Isolate(newcomer.IP)
+		newcomer.Start()
+		time.Sleep(world.AfterTerminationReports)
 		w.wantHeld(held)
-		w.net.HealAll()
-		w.run(10*time.Second, w.running()...)
+		w.Net.HealAll()
+		w.run(10*time.Second, w.Running()...)
 		w.wantTakeovers(0)
 	})
 }
@@ -82,24 +85,24 @@ func TestVirtualAWrongPlatformEndsNoClusterThatAnswers(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		all := w.three(onOwnMachine)
 		w.awaitLongTimeout()
-		all[0].lockWith("detached", distlock.Detached(time.Hour))
-		held := all[1].lock("held")
+		lockWith(all[0], "detached", distlock.Detached(time.Hour))
+		held := all[1].Lock("held")
 		for _, m := range all {
-			m.witnessLine().cut.Store(true)
+			m.WitnessLine().Cut.Store(true)
 		}
-		w.pods(1, hearsThatAllAreGone)[0].callStart()
-		time.Sleep(afterTerminationReports)
+		w.pods(1, hearsThatAllAreGone)[0].Start()
+		time.Sleep(world.AfterTerminationReports)
 		w.wantHeld(held)
 
 		for i, m := range all {
-			w.net.Cut(m.ip, all[(i+1)%len(all)].ip)
+			w.Net.Cut(m.IP, all[(i+1)%len(all)].IP)
 		}
-		time.Sleep(afterTerminationReports)
-		w.net.HealAll()
+		time.Sleep(world.AfterTerminationReports)
+		w.Net.HealAll()
 		for _, m := range all {
-			m.witnessLine().cut.Store(false)
+			m.WitnessLine().Cut.Store(false)
 		}
-		w.run(10*time.Second, w.running()...)
+		w.run(10*time.Second, w.Running()...)
 		w.wantDetached(all[0], "detached", true)
 		w.wantTakeovers(0)
 	})
@@ -112,28 +115,28 @@ func TestVirtualAWrongPlatformKeepsTheFencesInOrder(t *testing.T) {
 		old := w.three(onOwnMachine)
 		w.awaitLongTimeout()
 		newcomer := w.pods(1, hearsThatAllAreGone, dayBehind)[0]
-		w.net.Isolate(newcomer.ip)
+		w.Net.Isolate(newcomer.IP)
 		for _, m := range old {
-			m.witnessLine().cut.Store(true)
+			m.WitnessLine().Cut.Store(true)
 		}
-		leaseEnd := time.Now().Add(longWitnessTimeout)
-		first, _ := w.run(afterTerminationReports, newcomer)
+		leaseEnd := time.Now().Add(world.LongWitnessTimeout)
+		first, _ := w.run(world.AfterTerminationReports, newcomer)
 		w.run(time.Second, old...)
 		for ; ; time.Sleep(time.Second) {
-			l, err := old[0].cluster().Lock(w.until(aMoment), "probe")
+			l, err := old[0].Cluster().Lock(w.Until(world.AMoment), "probe")
 			if err != nil {
 				break
 			}
 			if l.Fence() >= first || time.Now().After(leaseEnd) {
-				w.fatalf("the old cluster grants fence %d, and the new one began with %d", l.Fence(), first)
+				w.Fatalf("the old cluster grants fence %d, and the new one began with %d", l.Fence(), first)
 			}
-			_ = l.Unlock(w.until(time.Second)) // the lease may end meanwhile
+			_ = l.Unlock(w.Until(time.Second)) // the lease may end meanwhile
 		}
-		w.net.HealAll()
+		w.Net.HealAll()
 		for _, m := range old {
-			m.witnessLine().cut.Store(false)
+			m.WitnessLine().Cut.Store(false)
 		}
-		w.run(10*time.Second, w.running()...)
+		w.run(10*time.Second, w.Running()...)
 		w.wantTakeovers(1)
 	})
 }
@@ -154,10 +157,10 @@ func withBrokenCalls(t *testing.T, f func(w witnessed, call func() error, warnin
 				defer close(testEnds)
 				f(w, func() error { return c.call(testEnds) }, c.warning)
 				began := time.Now()
-				for _, m := range w.running() {
-					m.crash()
+				for _, m := range w.Running() {
+					m.Crash()
 				}
-				w.wantBetween("Close", time.Since(began), 0, time.Second)
+				w.WantBetween("Close", time.Since(began), 0, time.Second)
 			})
 		})
 	}
@@ -165,11 +168,11 @@ func withBrokenCalls(t *testing.T, f func(w witnessed, call func() error, warnin
 
 func TestVirtualABrokenSelfDelaysNoStart(t *testing.T) {
 	withBrokenCalls(t, func(w witnessed, call func() error, warning string) {
-		all := w.three(onOwnMachine, func(m *member) { m.stubPlatform().inSelf = call })
+		all := w.three(onOwnMachine, func(m *world.Member) { platformOf(m).inSelf = call })
 		time.Sleep(25 * time.Second) // a reminder follows after 30 s
 		w.awaitRecordedTimeout(witnessedTimeout, 0)
-		if n := all[0].countWarnings(warning); n != 1 {
-			w.errorf("%d warnings say %q, want 1", n, warning)
+		if n := countWarnings(all[0], warning); n != 1 {
+			w.Errorf("%d warnings say %q, want 1", n, warning)
 		}
 	})
 }
@@ -177,16 +180,16 @@ func TestVirtualABrokenSelfDelaysNoStart(t *testing.T) {
 // An answer that comes with an error is no termination report.
 func TestVirtualABrokenGoneLeavesTheTakeoverToTheTimeout(t *testing.T) {
 	withBrokenCalls(t, func(w witnessed, call func() error, warning string) {
-		pods := w.pods(2, hearsThatAllAreGone, func(m *member) { m.cfg.SessionTTL, m.stubPlatform().inGone = defaultTTL, call })
+		pods := w.pods(2, hearsThatAllAreGone, func(m *world.Member) { m.Config.SessionTTL, platformOf(m).inGone = defaultTTL, call })
 		w.run(time.Second, pods[0])
-		time.Sleep(aMoment)
-		pods[0].crash()
-		const wait = defaultTimeout + defaultTTL
+		time.Sleep(world.AMoment)
+		pods[0].Crash()
+		const wait = world.DefaultTimeout + defaultTTL
 		began := time.Now()
 		w.run(2*wait, pods[1])
-		w.wantBetween("the takeover", time.Since(began), wait, wait+takeoverSlack)
-		if n := pods[1].countWarnings(warning); n != 1 {
-			w.errorf("%d warnings say %q, want 1", n, warning)
+		w.WantBetween("the takeover", time.Since(began), wait, wait+world.TakeoverSlack)
+		if n := countWarnings(pods[1], warning); n != 1 {
+			w.Errorf("%d warnings say %q, want 1", n, warning)
 		}
 	})
 }

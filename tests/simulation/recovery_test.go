@@ -10,77 +10,78 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // Two of three in-memory voters are killed and restart in place. They are new servers, so the
 // survivor cannot elect a leader with them. It gives up the cluster, and all three bootstrap a new
 // one.
 func TestFeatureMajorityRestartedInPlace(t *testing.T) {
-	virtual(t, 4, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
-		survivor := w.members[w.rng.IntN(3)]
-		held := survivor.lock("k")
-		for _, m := range w.others(survivor) {
-			m.crash()
+	world.Run(t, 4, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
+		survivor := w.Members[w.Rand.IntN(3)]
+		held := survivor.Lock("k")
+		for _, m := range w.Others(survivor) {
+			m.Crash()
 		}
-		sleepUpTo(w.rng, 5*time.Second)
-		for _, m := range w.members {
+		world.SleepUpTo(w.Rand, 5*time.Second)
+		for _, m := range w.Members {
 			if m != survivor {
-				m.begin()
+				m.Begin()
 			}
 		}
 		proven := time.Now()
-		granted, err := survivor.cluster().Lock(w.until(time.Minute), "other")
+		granted, err := survivor.Cluster().Lock(w.Until(time.Minute), "other")
 		if err != nil {
-			w.fatalf("no lock after the voters have restarted: %v", err)
+			w.Fatalf("no lock after the voters have restarted: %v", err)
 		}
-		if took := time.Since(proven); took > 3*time.Second+survivor.cfg.SessionTTL {
-			w.errorf("the first lock came %s after the last proof of death", took)
+		if took := time.Since(proven); took > 3*time.Second+survivor.Config.SessionTTL {
+			w.Errorf("the first lock came %s after the last proof of death", took)
 		}
 		select {
 		case <-held.Done():
 		default:
-			w.errorf("a lock of the cluster that has ended is still held")
+			w.Errorf("a lock of the cluster that has ended is still held")
 		}
 		if granted.Fence() <= held.Fence() {
-			w.errorf("fence %d of the new cluster is not above fence %d of the old one", granted.Fence(), held.Fence())
+			w.Errorf("fence %d of the new cluster is not above fence %d of the old one", granted.Fence(), held.Fence())
 		}
-		w.unlock(granted)
-		for _, m := range w.members {
+		w.Unlock(granted)
+		for _, m := range w.Members {
 			if m != survivor {
-				<-m.joining.done
+				<-m.Joining.Done
 			}
 		}
-		w.recovers(10 * time.Second)
+		w.Recovers(10 * time.Second)
 	})
 }
 
 // Two of three voters are repeatedly killed and restarted in place. Gossip still lists the killed
 // instances as alive, so the founders see several instances with one name.
 func TestVirtualMajorityRestartedAgainAndAgain(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(3, restarts, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
-		w.startVoters(3)
-		for round := range byTier(2, 5) {
-			survivor := w.members[round%3]
-			lost := w.others(survivor)
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(3, world.Restarts, func(m *world.Member) { m.Config.SessionTTL = fixture.DefaultSessionTTL })
+		w.StartVoters(3)
+		for round := range world.ByTier(2, 5) {
+			survivor := w.Members[round%3]
+			lost := w.Others(survivor)
 			for _, m := range lost {
-				m.crash()
+				m.Crash()
 			}
 			for _, m := range lost {
-				m.begin()
+				m.Begin()
 			}
 			began := time.Now()
-			w.unlock(survivor.lock("k"))
-			if took := time.Since(began); took > 3*time.Second+survivor.cfg.SessionTTL {
-				w.errorf("round %d: the first lock came %s after the last proof of death", round, took)
+			w.Unlock(survivor.Lock("k"))
+			if took := time.Since(began); took > 3*time.Second+survivor.Config.SessionTTL {
+				w.Errorf("round %d: the first lock came %s after the last proof of death", round, took)
 			}
 			for _, m := range lost {
-				<-m.joining.done
-				m.joining = nil
+				<-m.Joining.Done
+				m.Joining = nil
 			}
-			w.within(10*time.Second, "the cluster has all its voters", func() bool { return w.voterCount() == 3 })
+			w.Within(10*time.Second, "the cluster has all its voters", func() bool { return w.VoterCount() == 3 })
 		}
 	})
 }
@@ -88,116 +89,116 @@ func TestVirtualMajorityRestartedAgainAndAgain(t *testing.T) {
 // A leader needs a second to notice that its followers have restarted. It must not then wait for
 // the tick of an idle process too, whenever in the second the crash comes.
 func TestVirtualLeaderRecoversSoonAfterItResigns(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(3, restarts)
-		w.startVoters(3)
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(3, world.Restarts)
+		w.StartVoters(3)
 		for phase := time.Duration(0); phase < time.Second; phase += 300 * time.Millisecond {
 			time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(2*time.Second + phase)))
-			survivor := w.leader()
-			lost := w.others(survivor)
-			ended := clusterOf(survivor.cluster())
+			survivor := w.Leader()
+			lost := w.Others(survivor)
+			ended := world.ClusterOf(survivor.Cluster())
 			for _, m := range lost {
-				m.crash()
-				m.begin()
+				m.Crash()
+				m.Begin()
 			}
-			w.within(2*time.Second, "the leader has given up its cluster", func() bool { return clusterOf(survivor.cluster()) != ended })
+			w.Within(2*time.Second, "the leader has given up its cluster", func() bool { return world.ClusterOf(survivor.Cluster()) != ended })
 			for _, m := range lost {
-				<-m.joining.done
-				m.joining = nil
+				<-m.Joining.Done
+				m.Joining = nil
 			}
-			w.unlock(survivor.lock("k"))
-			w.within(10*time.Second, "the cluster has all its voters", func() bool { return w.voterCount() == 3 })
+			w.Unlock(survivor.Lock("k"))
+			w.Within(10*time.Second, "the cluster has all its voters", func() bool { return w.VoterCount() == 3 })
 		}
 	})
 }
 
 // All three voters in memory leave and start again within a second.
 func TestVirtualGracefulRestartOfAll(t *testing.T) {
-	virtual(t, 6, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
+	world.Run(t, 6, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
 		var restarts sync.WaitGroup
-		for _, m := range w.members {
-			wait := time.Duration(w.rng.Int64N(int64(time.Second)))
+		for _, m := range w.Members {
+			wait := time.Duration(w.Rand.Int64N(int64(time.Second)))
 			restarts.Go(func() {
 				time.Sleep(wait)
-				if err := m.leave(w.until(20 * time.Second)); err != nil {
-					w.note("%s: %v", m.cfg.Name, err)
+				if err := m.Leave(w.Until(20 * time.Second)); err != nil {
+					w.Note("%s: %v", m.Config.Name, err)
 				}
-				m.begin()
+				m.Begin()
 			})
 		}
 		restarts.Wait()
-		for _, m := range w.members {
-			<-m.joining.done
-			if m.joining.err != nil {
-				w.errorf("%s: join: %v", m.cfg.Name, m.joining.err)
+		for _, m := range w.Members {
+			<-m.Joining.Done
+			if m.Joining.Err != nil {
+				w.Errorf("%s: join: %v", m.Config.Name, m.Joining.Err)
 			}
 		}
-		w.recovers(10 * time.Second)
+		w.Recovers(10 * time.Second)
 	})
 }
 
 // Two of three voters are lost, and nothing proves their death. The survivor names them and waits.
 // After Reform it serves alone. A lost voter that returns gives up its locks and joins.
 func TestFeatureReform(t *testing.T) {
-	virtual(t, 4, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
-		survivor := w.members[w.rng.IntN(3)]
-		if err := survivor.cluster().Reform(w.until(10 * time.Second)); err == nil || !strings.Contains(err.Error(), "leader") {
-			w.fatalf("Reform while a leader exists: %v", err)
+	world.Run(t, 4, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
+		survivor := w.Members[w.Rand.IntN(3)]
+		if err := survivor.Cluster().Reform(w.Until(10 * time.Second)); err == nil || !strings.Contains(err.Error(), "leader") {
+			w.Fatalf("Reform while a leader exists: %v", err)
 		}
-		old := survivor.lock("old")
-		lost := w.others(survivor)
-		lost[0].crash()
-		w.net.Isolate(lost[1].ip)
-		w.within(10*time.Second, "the survivor has lost its session", func() bool { return old.Err() != nil })
-		time.Sleep(time.Duration(w.rng.IntN(90)) * time.Second)
-		if _, err := survivor.cluster().TryLock(w.until(2*time.Second), "k"); err == nil {
-			w.fatalf("a lock without a majority")
+		old := survivor.Lock("old")
+		lost := w.Others(survivor)
+		lost[0].Crash()
+		w.Net.Isolate(lost[1].IP)
+		w.Within(10*time.Second, "the survivor has lost its session", func() bool { return old.Err() != nil })
+		time.Sleep(time.Duration(w.Rand.IntN(90)) * time.Second)
+		if _, err := survivor.Cluster().TryLock(w.Until(2*time.Second), "k"); err == nil {
+			w.Fatalf("a lock without a majority")
 		}
-		err := survivor.cluster().Reform(w.until(10*time.Second), lost[0].cfg.Name)
-		if err == nil || !strings.Contains(err.Error(), lost[1].cfg.Name) {
-			w.fatalf("Reform that names one of two: %v", err)
+		err := survivor.Cluster().Reform(w.Until(10*time.Second), lost[0].Config.Name)
+		if err == nil || !strings.Contains(err.Error(), lost[1].Config.Name) {
+			w.Fatalf("Reform that names one of two: %v", err)
 		}
-		if err := survivor.cluster().Reform(w.until(10 * time.Second)); err != nil {
-			w.fatalf("Reform: %v", err)
+		if err := survivor.Cluster().Reform(w.Until(10 * time.Second)); err != nil {
+			w.Fatalf("Reform: %v", err)
 		}
-		if l := survivor.lock("k"); l.Fence() <= old.Fence() {
-			w.errorf("fence %d after fence %d", l.Fence(), old.Fence())
+		if l := survivor.Lock("k"); l.Fence() <= old.Fence() {
+			w.Errorf("fence %d after fence %d", l.Fence(), old.Fence())
 		} else {
-			w.unlock(l)
+			w.Unlock(l)
 		}
-		w.net.HealAll()
-		w.within(time.Minute, "the lost voter has joined", func() bool {
-			return lost[1].cluster().Status().Leader == survivor.cluster().Status().Leader
+		w.Net.HealAll()
+		w.Within(time.Minute, "the lost voter has joined", func() bool {
+			return lost[1].Cluster().Status().Leader == survivor.Cluster().Status().Leader
 		})
-		lost[0].begin()
-		<-lost[0].joining.done
-		w.recovers(10 * time.Second)
+		lost[0].Begin()
+		<-lost[0].Joining.Done
+		w.Recovers(10 * time.Second)
 	})
 }
 
 // Three processes have one name by mistake, so two of them cannot join. They are voters anyway.
 // When they start again with names of their own, all three form a cluster.
 func TestVirtualVotersThatCannotJoin(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(3, func(m *member) { m.cfg.Name = "shop" })
-		for _, m := range w.members {
-			m.begin()
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(3, func(m *world.Member) { m.Config.Name = "shop" })
+		for _, m := range w.Members {
+			m.Begin()
 		}
-		for i, m := range w.members {
-			<-m.joining.done
-			if errors.Is(m.joining.err, distlock.ErrNameTaken) {
-				m.cfg.Name = []string{"a", "b", "c"}[i]
-			} else if m.joining.err != nil {
-				w.errorf("join: %v", m.joining.err)
+		for i, m := range w.Members {
+			<-m.Joining.Done
+			if errors.Is(m.Joining.Err, distlock.ErrNameTaken) {
+				m.Config.Name = []string{"a", "b", "c"}[i]
+			} else if m.Joining.Err != nil {
+				w.Errorf("join: %v", m.Joining.Err)
 			}
 		}
 		time.Sleep(time.Minute)
-		w.start()
-		w.recovers(10 * time.Second)
+		w.Start()
+		w.Recovers(10 * time.Second)
 	})
 }
 
@@ -205,29 +206,29 @@ func TestVirtualVotersThatCannotJoin(t *testing.T) {
 // partition heals, the voter stops with ErrNameTaken. It sends a leave message, so the other
 // process is promoted at once.
 func TestVirtualNameTakenDuringAPartition(t *testing.T) {
-	virtual(t, 4, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
-		cut := w.others(w.leader())[0]
-		w.add(1)
-		second := w.members[3]
-		w.net.Isolate(cut.ip)
-		second.cfg.Name = cut.cfg.Name
-		if err := second.join(w.until(30 * time.Second)); err != nil {
-			w.fatalf("join: %v", err)
+	world.Run(t, 4, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
+		cut := w.Others(w.Leader())[0]
+		w.Add(1)
+		second := w.Members[3]
+		w.Net.Isolate(cut.IP)
+		second.Config.Name = cut.Config.Name
+		if err := second.Join(w.Until(30 * time.Second)); err != nil {
+			w.Fatalf("join: %v", err)
 		}
-		w.net.HealAll()
+		w.Net.HealAll()
 		select {
-		case <-cut.cluster().Done():
+		case <-cut.Cluster().Done():
 		case <-time.After(20 * time.Second):
-			w.fatalf("two processes have the name %q, and both run", cut.cfg.Name)
+			w.Fatalf("two processes have the name %q, and both run", cut.Config.Name)
 		}
-		if err := cut.cluster().Err(); !errors.Is(err, distlock.ErrNameTaken) {
-			w.errorf("the member stopped with %v", err)
+		if err := cut.Cluster().Err(); !errors.Is(err, distlock.ErrNameTaken) {
+			w.Errorf("the member stopped with %v", err)
 		}
-		cut.crash()
-		w.within(3*time.Second, "the second process votes", func() bool { return second.cluster().Status().Role == distlock.Voter })
-		w.recovers(10 * time.Second)
+		cut.Crash()
+		w.Within(3*time.Second, "the second process votes", func() bool { return second.Cluster().Status().Role == distlock.Voter })
+		w.Recovers(10 * time.Second)
 	})
 }
 
@@ -236,32 +237,32 @@ func TestVirtualNameTakenDuringAPartition(t *testing.T) {
 // claims that the cluster has ended. The other four reach each other again, so they keep their
 // locks.
 func TestVirtualOneWrongVoterEndsNoCluster(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(5, func(m *member) { m.cfg.Voters, m.cfg.SessionTTL = 5, fixture.DefaultSessionTTL })
-		w.startVoters(5)
-		leader := w.leader()
-		wrong, holder := w.others(leader)[0], w.others(leader)[1]
-		w.net.Isolate(wrong.ip)
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(5, func(m *world.Member) { m.Config.Voters, m.Config.SessionTTL = 5, fixture.DefaultSessionTTL })
+		w.StartVoters(5)
+		leader := w.Leader()
+		wrong, holder := w.Others(leader)[0], w.Others(leader)[1]
+		w.Net.Isolate(wrong.IP)
 		time.Sleep(40 * time.Second)
-		if err := wrong.cluster().Reform(w.until(10 * time.Second)); err != nil {
-			w.fatalf("Reform: %v", err)
+		if err := wrong.Cluster().Reform(w.Until(10 * time.Second)); err != nil {
+			w.Fatalf("Reform: %v", err)
 		}
 		time.Sleep(2 * time.Second)
-		held := holder.lock("k")
-		w.net.HealAll()
+		held := holder.Lock("k")
+		w.Net.HealAll()
 		time.Sleep(2 * time.Second)
 		if err := held.Err(); err != nil {
-			w.fatalf("the lock was lost before the network failed: %v", err)
+			w.Fatalf("the lock was lost before the network failed: %v", err)
 		}
-		w.note("the switch restarts")
-		for _, m := range w.members {
-			w.net.Isolate(m.ip)
+		w.Note("the switch restarts")
+		for _, m := range w.Members {
+			w.Net.Isolate(m.IP)
 		}
 		time.Sleep(2 * time.Second)
-		w.net.HealAll()
+		w.Net.HealAll()
 		time.Sleep(5 * time.Second)
 		if err := held.Err(); err != nil {
-			w.errorf("four of five voters answer each other, and yet the lock is lost: %v", err)
+			w.Errorf("four of five voters answer each other, and yet the lock is lost: %v", err)
 		}
 	})
 }
@@ -269,81 +270,81 @@ func TestVirtualOneWrongVoterEndsNoCluster(t *testing.T) {
 // Four of five machines are lost permanently. One is replaced, under a new name and address. After
 // Reform the survivor and the replacement form a cluster, although Expect is three.
 func TestVirtualReformWithAReplacement(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(5)
-		w.startVoters(3)
-		survivor := w.members[w.rng.IntN(5)]
-		for survivor.cluster().Status().Role != distlock.Voter {
-			survivor = w.members[w.rng.IntN(5)]
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(5)
+		w.StartVoters(3)
+		survivor := w.Members[w.Rand.IntN(5)]
+		for survivor.Cluster().Status().Role != distlock.Voter {
+			survivor = w.Members[w.Rand.IntN(5)]
 		}
-		for _, m := range w.others(survivor) {
-			m.crash()
+		for _, m := range w.Others(survivor) {
+			m.Crash()
 		}
 		time.Sleep(20 * time.Second)
-		w.add(1, func(m *member) { m.cfg.Expect = 3 })
-		replacement := w.members[5]
-		replacement.cfg.JoinTimeout = time.Hour
-		replacement.begin()
-		time.Sleep(time.Duration(5+w.rng.IntN(60)) * time.Second)
-		if err := survivor.cluster().Reform(w.until(10 * time.Second)); err != nil {
-			w.fatalf("Reform: %v", err)
+		w.Add(1, func(m *world.Member) { m.Config.Expect = 3 })
+		replacement := w.Members[5]
+		replacement.Config.JoinTimeout = time.Hour
+		replacement.Begin()
+		time.Sleep(time.Duration(5+w.Rand.IntN(60)) * time.Second)
+		if err := survivor.Cluster().Reform(w.Until(10 * time.Second)); err != nil {
+			w.Fatalf("Reform: %v", err)
 		}
-		l, err := survivor.cluster().Lock(w.until(3*time.Minute), "k")
+		l, err := survivor.Cluster().Lock(w.Until(3*time.Minute), "k")
 		if err == nil {
-			w.unlock(l)
-			<-replacement.joining.done
+			w.Unlock(l)
+			<-replacement.Joining.Done
 			return
 		}
-		w.errorf("no lock within 3 minutes after Reform: %v", err)
-		w.errorf("Reform again: %v", survivor.cluster().Reform(w.until(10*time.Second)))
+		w.Errorf("no lock within 3 minutes after Reform: %v", err)
+		w.Errorf("Reform again: %v", survivor.Cluster().Reform(w.Until(10*time.Second)))
 	})
 }
 
 // A voter dies and restarts a minute later. Then the other two die and restart. By then gossip has
 // forgotten the first voter's old instance and its address.
 func TestVirtualOneAfterTheOthers(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(3, restarts, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
-		w.startVoters(3)
-		first := w.leader()
-		first.crash()
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(3, world.Restarts, func(m *world.Member) { m.Config.SessionTTL = fixture.DefaultSessionTTL })
+		w.StartVoters(3)
+		first := w.Leader()
+		first.Crash()
 		time.Sleep(time.Minute)
-		w.startVoters(3)
-		for _, m := range w.others(first) {
-			m.crash()
+		w.StartVoters(3)
+		for _, m := range w.Others(first) {
+			m.Crash()
 		}
 		time.Sleep(time.Minute)
-		w.start()
-		w.recovers(20 * time.Second)
+		w.Start()
+		w.Recovers(20 * time.Second)
 	})
 }
 
 // Three in-memory processes are killed and restarted many times within a second. Gossip lists all
 // instances as alive for a while. The last instances still find each other soon.
 func TestVirtualKilledOften(t *testing.T) {
-	virtual(t, 4, func(w *world) {
+	world.Run(t, 4, func(w *world.World) {
 		const limit = 5*time.Second + fixture.DefaultSessionTTL
-		w.add(3, restarts, func(m *member) {
-			m.cfg.SessionTTL, m.cfg.JoinTimeout, m.cfg.Expect = fixture.DefaultSessionTTL, time.Hour, 2
+		w.Add(3, world.Restarts, func(m *world.Member) {
+			m.Config.SessionTTL, m.Config.JoinTimeout, m.Config.Expect = fixture.DefaultSessionTTL, time.Hour, 2
 		})
-		w.startVoters(3)
+		w.StartVoters(3)
 		for range 12 {
-			for _, m := range w.members {
-				m.crash()
-				m.begin()
-				sleepUpTo(w.rng, 50*time.Millisecond)
+			for _, m := range w.Members {
+				m.Crash()
+				m.Begin()
+				world.SleepUpTo(w.Rand, 50*time.Millisecond)
 			}
 		}
 		began := time.Now()
-		for _, m := range w.members {
-			<-m.joining.done
-			if m.joining.err != nil {
-				w.fatalf("%s: join: %v", m.cfg.Name, m.joining.err)
+		for _, m := range w.Members {
+			<-m.Joining.Done
+			if m.Joining.Err != nil {
+				w.Fatalf("%s: join: %v", m.Config.Name, m.Joining.Err)
 			}
 		}
-		w.unlock(w.members[0].lock("k"))
+		w.Unlock(w.Members[0].Lock("k"))
 		if took := time.Since(began); took > limit {
-			w.errorf("the first lock came %s after the last start", took)
+			w.Errorf("the first lock came %s after the last start", took)
 		}
 	})
 }
@@ -351,20 +352,20 @@ func TestVirtualKilledOften(t *testing.T) {
 // Gossip lists killed processes as alive for seconds. With a Secret, their successors drop the
 // packets that are addressed to them. The recovery must not depend on those packets.
 func TestLongMajorityKilledRepeatedly(t *testing.T) {
-	onlyInLongTier(t)
-	virtual(t, 1, func(w *world) {
-		w.add(3, restarts, func(m *member) { m.cfg.Secret = fixture.Secret })
-		w.startVoters(3)
+	world.OnlyInLongTier(t)
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(3, world.Restarts, func(m *world.Member) { m.Config.Secret = fixture.Secret })
+		w.StartVoters(3)
 		for round := range 8 {
-			survivor := w.members[round%3]
-			for _, m := range w.others(survivor) {
-				m.crash()
+			survivor := w.Members[round%3]
+			for _, m := range w.Others(survivor) {
+				m.Crash()
 			}
 			began := time.Now()
-			w.start()
-			w.recovers(10 * time.Second)
-			if took := time.Since(began); took > 3*time.Second+survivor.cfg.SessionTTL {
-				w.fatalf("round %d: the recovery took %s", round, took)
+			w.Start()
+			w.Recovers(10 * time.Second)
+			if took := time.Since(began); took > 3*time.Second+survivor.Config.SessionTTL {
+				w.Fatalf("round %d: the recovery took %s", round, took)
 			}
 		}
 	})
@@ -374,26 +375,26 @@ func TestLongMajorityKilledRepeatedly(t *testing.T) {
 // still waits for the session of its predecessor when the other voters die. Nothing proves their
 // death, and nobody can call Reform during Join. So the next cluster starts when that Join ends.
 func TestVirtualJoinTimeoutFreesAPodFromALostCluster(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		f := newStatefulSet(w, 3)
-		defer f.load.end()
-		defer f.close()
-		for _, r := range f.replicas {
-			f.start(r, 0)
+	world.Run(t, 2, func(w *world.World) {
+		f := world.NewStatefulSet(w, 3)
+		defer f.Load.End()
+		defer f.Close()
+		for _, r := range f.Replicas {
+			f.Start(r, 0)
 		}
 		time.Sleep(30 * time.Second)
-		first := f.replicas[0]
-		f.replacePod(first)
-		time.Sleep(3*time.Second + randomDuration(w.rng, 3*time.Second))
-		for _, r := range slices.Clone(f.replicas[1:]) {
-			f.replacePod(r)
+		first := f.Replicas[0]
+		f.ReplacePod(first)
+		time.Sleep(3*time.Second + world.RandomDuration(w.Rand, 3*time.Second))
+		for _, r := range slices.Clone(f.Replicas[1:]) {
+			f.ReplacePod(r)
 		}
-		f.settle()
-		if _, unserved := f.served(fixture.DefaultJoinTimeout / 2); len(unserved) != 3 {
-			w.fatalf("a new cluster grants, although nothing proves that the old one has stopped")
+		f.Settle()
+		if _, unserved := f.Served(fixture.DefaultJoinTimeout / 2); len(unserved) != 3 {
+			w.Fatalf("a new cluster grants, although nothing proves that the old one has stopped")
 		}
-		if _, unserved := f.served(fixture.DefaultJoinTimeout/2 + servedWithin); len(unserved) > 0 {
-			w.errorf("not served: %s", names(unserved))
+		if _, unserved := f.Served(fixture.DefaultJoinTimeout/2 + world.ServedWithin); len(unserved) > 0 {
+			w.Errorf("not served: %s", world.Names(unserved))
 		}
 	})
 }
@@ -401,27 +402,27 @@ func TestVirtualJoinTimeoutFreesAPodFromALostCluster(t *testing.T) {
 // Rolling updates kill each pod six times before the first cluster opens. Gossip then lists many
 // more dead pods than live ones.
 func TestVirtualAClusterStartsAmongManyDeadPods(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		f := newStatefulSet(w, 4)
-		defer f.load.end()
-		defer f.close()
-		for _, r := range f.replicas {
-			r.cfg.Expect = 5 // too many, so that no cluster opens yet
-			f.start(r, 0)
+	world.Run(t, 2, func(w *world.World) {
+		f := world.NewStatefulSet(w, 4)
+		defer f.Load.End()
+		defer f.Close()
+		for _, r := range f.Replicas {
+			r.Config.Expect = 5 // too many, so that no cluster opens yet
+			f.Start(r, 0)
 		}
-		f.expect = 5
+		f.Expect = 5
 		for kill := range 24 {
 			if kill == 20 {
-				f.expect = 3
+				f.Expect = 3
 			}
 			time.Sleep(500 * time.Millisecond)
-			f.replacePod(f.replicas[kill%4])
+			f.ReplacePod(f.Replicas[kill%4])
 		}
-		f.settle()
-		took, unserved := f.served(fixture.DefaultSessionTTL + 10*time.Second)
+		f.Settle()
+		took, unserved := f.Served(fixture.DefaultSessionTTL + 10*time.Second)
 		if len(unserved) > 0 {
-			w.errorf("not served: %s", names(unserved))
+			w.Errorf("not served: %s", world.Names(unserved))
 		}
-		w.t.Logf("served after %s", took.Round(time.Second))
+		w.T.Logf("served after %s", took.Round(time.Second))
 	})
 }

@@ -16,21 +16,22 @@ import (
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // loseTwo starts three durable voters and crashes two. It returns the survivor, the crashed voters,
 // and a lock that the survivor held.
-func (w *world) loseTwo() (survivor *member, lost []*member, old *distlock.Lock) {
-	w.add(3, onDisk)
-	w.startVoters(3)
-	survivor = w.members[w.rng.IntN(3)]
-	old = survivor.lock("old")
-	time.Sleep(time.Duration(w.rng.IntN(20)) * time.Second)
-	lost = w.others(survivor)
+func loseTwo(w *world.World) (survivor *world.Member, lost []*world.Member, old *distlock.Lock) {
+	w.Add(3, world.OnDisk)
+	w.StartVoters(3)
+	survivor = w.Members[w.Rand.IntN(3)]
+	old = survivor.Lock("old")
+	time.Sleep(time.Duration(w.Rand.IntN(20)) * time.Second)
+	lost = w.Others(survivor)
 	for _, m := range lost {
-		m.crash()
+		m.Crash()
 	}
-	w.within(10*time.Second, "the survivor has lost its session", func() bool { return old.Err() != nil })
+	w.Within(10*time.Second, "the survivor has lost its session", func() bool { return old.Err() != nil })
 	return survivor, lost, old
 }
 
@@ -38,85 +39,85 @@ func (w *world) loseTwo() (survivor *member, lost []*member, old *distlock.Lock)
 // return with their directories and would be a quorum of the old cluster. They must join the new
 // one, even if no process that took part in Reform still runs.
 func TestVirtualReformOfADurableCluster(t *testing.T) {
-	virtual(t, 6, func(w *world) {
-		survivor, lost, old := w.loseTwo()
-		if err := survivor.cluster().Reform(w.until(10 * time.Second)); err != nil {
-			w.fatalf("Reform: %v", err)
+	world.Run(t, 6, func(w *world.World) {
+		survivor, lost, old := loseTwo(w)
+		if err := survivor.Cluster().Reform(w.Until(10 * time.Second)); err != nil {
+			w.Fatalf("Reform: %v", err)
 		}
-		l := survivor.lock("k")
+		l := survivor.Lock("k")
 		if l.Fence() <= old.Fence() {
-			w.errorf("fence %d after fence %d", l.Fence(), old.Fence())
+			w.Errorf("fence %d after fence %d", l.Fence(), old.Fence())
 		}
-		w.unlock(l)
-		if kept, _ := filepath.Glob(filepath.Join(survivor.cfg.DataDir, "given-up-*", "*")); len(kept) == 0 {
-			w.errorf("no copy of the old log is kept")
+		w.Unlock(l)
+		if kept, _ := filepath.Glob(filepath.Join(survivor.Config.DataDir, "given-up-*", "*")); len(kept) == 0 {
+			w.Errorf("no copy of the old log is kept")
 		}
-		switch w.rng.IntN(3) {
+		switch w.Rand.IntN(3) {
 		case 0:
-			survivor.crash()
-			survivor.begin()
-			<-survivor.joining.done
+			survivor.Crash()
+			survivor.Begin()
+			<-survivor.Joining.Done
 		case 1:
-			w.add(1, onDisk)
-			later := w.members[3]
-			later.begin()
-			<-later.joining.done
-			w.within(time.Minute, "another process is a voter", func() bool { return testhook.Inspect(later.cluster()).Node.LocalRaft.Runs() })
-			if err := survivor.leave(w.until(time.Minute)); err != nil {
-				w.fatalf("leave: %v", err)
+			w.Add(1, world.OnDisk)
+			later := w.Members[3]
+			later.Begin()
+			<-later.Joining.Done
+			w.Within(time.Minute, "another process is a voter", func() bool { return testhook.Inspect(later.Cluster()).Node.LocalRaft.Runs() })
+			if err := survivor.Leave(w.Until(time.Minute)); err != nil {
+				w.Fatalf("leave: %v", err)
 			}
 			survivor = later
 		}
 		for _, m := range lost {
-			m.begin()
+			m.Begin()
 		}
 		for _, m := range lost {
-			<-m.joining.done
-			if m.joining.err != nil {
-				w.fatalf("%s: join: %v", m.cfg.Name, m.joining.err)
+			<-m.Joining.Done
+			if m.Joining.Err != nil {
+				w.Fatalf("%s: join: %v", m.Config.Name, m.Joining.Err)
 			}
-			want, _ := openCluster(testhook.Inspect(survivor.cluster()).Node)
-			if got, _ := openCluster(testhook.Inspect(m.cluster()).Node); got != want {
-				w.errorf("%s belongs to another cluster", m.cfg.Name)
+			want, _ := world.OpenCluster(testhook.Inspect(survivor.Cluster()).Node)
+			if got, _ := world.OpenCluster(testhook.Inspect(m.Cluster()).Node); got != want {
+				w.Errorf("%s belongs to another cluster", m.Config.Name)
 			}
 		}
-		w.recovers(time.Minute)
+		w.Recovers(time.Minute)
 	})
 }
 
 // Two of three durable voters are lost, and the survivor has restarted. Its Join does not return,
 // so the application cannot call Reform. The operator writes the file "reform" instead.
 func TestVirtualReformByAFile(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		survivor, lost, _ := w.loseTwo()
+	world.Run(t, 2, func(w *world.World) {
+		survivor, lost, _ := loseTwo(w)
 		time.Sleep(10 * time.Second) // lets the survivor store the member list
-		survivor.crash()
-		survivor.begin()
+		survivor.Crash()
+		survivor.Begin()
 		time.Sleep(fixture.JoinLogInterval + time.Second)
-		_, line, _ := strings.Cut(w.logs.String(), "still joining")
+		_, line, _ := strings.Cut(w.Logs.String(), "still joining")
 		line, _, _ = strings.Cut(line, "\n")
-		if addr := lost[0].ip + ":7950"; strings.Count(line, addr) != 1 {
-			w.errorf("the log does not name %s once: %s", addr, line)
+		if addr := lost[0].IP + ":7950"; strings.Count(line, addr) != 1 {
+			w.Errorf("the log does not name %s once: %s", addr, line)
 		}
-		gone := lost[0].cfg.Name + "\n" + lost[1].cfg.Name + "\n"
-		file := filepath.Join(survivor.cfg.DataDir, "reform")
+		gone := lost[0].Config.Name + "\n" + lost[1].Config.Name + "\n"
+		file := filepath.Join(survivor.Config.DataDir, "reform")
 		if err := os.WriteFile(file, []byte(gone), 0o600); err != nil {
-			w.fatalf("%v", err)
+			w.Fatalf("%v", err)
 		}
-		<-survivor.joining.done
-		if survivor.joining.err != nil {
-			w.fatalf("join: %v", survivor.joining.err)
+		<-survivor.Joining.Done
+		if survivor.Joining.Err != nil {
+			w.Fatalf("join: %v", survivor.Joining.Err)
 		}
-		w.unlock(survivor.lock("k"))
+		w.Unlock(survivor.Lock("k"))
 		if _, err := os.Stat(file); !os.IsNotExist(err) {
-			w.errorf("the file is still there: %v", err)
+			w.Errorf("the file is still there: %v", err)
 		}
 		if err := os.WriteFile(file, nil, 0o600); err != nil { // by mistake
-			w.fatalf("%v", err)
+			w.Fatalf("%v", err)
 		}
-		w.within(10*time.Second, "a file beside a leader is removed", func() bool { _, err := os.Stat(file); return os.IsNotExist(err) })
-		if !strings.Contains(survivor.cluster().Status().Leader, survivor.cfg.Name) {
-			w.errorf("the file has changed something beside a leader")
+		w.Within(10*time.Second, "a file beside a leader is removed", func() bool { _, err := os.Stat(file); return os.IsNotExist(err) })
+		if !strings.Contains(survivor.Cluster().Status().Leader, survivor.Config.Name) {
+			w.Errorf("the file has changed something beside a leader")
 		}
 	})
 }
@@ -125,73 +126,73 @@ func TestVirtualReformByAFile(t *testing.T) {
 // before the new cluster opens and restarts in place. It bootstraps a cluster of two, although
 // Expect is three.
 func TestVirtualReformIsInterrupted(t *testing.T) {
-	virtual(t, 8, func(w *world) {
-		w.add(5)
-		w.startVoters(3)
-		var voters, rest []*member
-		for _, m := range w.members {
-			if m.cluster().Status().Role == distlock.Voter {
+	world.Run(t, 8, func(w *world.World) {
+		w.Add(5)
+		w.StartVoters(3)
+		var voters, rest []*world.Member
+		for _, m := range w.Members {
+			if m.Cluster().Status().Role == distlock.Voter {
 				voters = append(voters, m)
 			} else {
 				rest = append(rest, m)
 			}
 		}
 		caller, other := voters[0], rest[0]
-		for _, m := range []*member{voters[1], voters[2], rest[1]} {
-			m.crash()
+		for _, m := range []*world.Member{voters[1], voters[2], rest[1]} {
+			m.Crash()
 		}
 		time.Sleep(20 * time.Second)
-		if err := caller.cluster().Reform(w.until(10 * time.Second)); err != nil {
-			w.fatalf("Reform: %v", err)
+		if err := caller.Cluster().Reform(w.Until(10 * time.Second)); err != nil {
+			w.Fatalf("Reform: %v", err)
 		}
-		time.Sleep(time.Duration(w.rng.IntN(1000)) * time.Millisecond)
-		caller.crash()
-		caller.cfg.JoinTimeout = time.Hour
-		caller.begin()
+		time.Sleep(time.Duration(w.Rand.IntN(1000)) * time.Millisecond)
+		caller.Crash()
+		caller.Config.JoinTimeout = time.Hour
+		caller.Begin()
 		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 		defer cancel()
-		l, err := other.cluster().Lock(ctx, "k")
+		l, err := other.Cluster().Lock(ctx, "k")
 		if err != nil {
-			w.fatalf("no lock within 3 minutes after Reform: %v", err)
+			w.Fatalf("no lock within 3 minutes after Reform: %v", err)
 		}
-		w.unlock(l)
+		w.Unlock(l)
 	})
 }
 
 // Two of three durable voters lose their directories and start with empty ones. Reform repairs the
 // cluster, also if the operator names the missing voters.
 func TestVirtualReformAfterLostDirectories(t *testing.T) {
-	virtual(t, 4, func(w *world) {
-		survivor, lost, old := w.loseTwo()
+	world.Run(t, 4, func(w *world.World) {
+		survivor, lost, old := loseTwo(w)
 		for _, m := range lost {
-			onDisk(m)
-			m.cfg.JoinTimeout = time.Hour
-			m.begin()
+			world.OnDisk(m)
+			m.Config.JoinTimeout = time.Hour
+			m.Begin()
 		}
-		time.Sleep(time.Duration(w.rng.IntN(60)) * time.Second)
-		if _, err := survivor.cluster().TryLock(w.until(2*time.Second), "k"); err == nil {
-			w.fatalf("a lock without a majority")
+		time.Sleep(time.Duration(w.Rand.IntN(60)) * time.Second)
+		if _, err := survivor.Cluster().TryLock(w.Until(2*time.Second), "k"); err == nil {
+			w.Fatalf("a lock without a majority")
 		}
 		var gone []string
-		if w.rng.IntN(2) == 0 {
-			gone = []string{lost[0].cfg.Name, lost[1].cfg.Name}
+		if w.Rand.IntN(2) == 0 {
+			gone = []string{lost[0].Config.Name, lost[1].Config.Name}
 		}
 		began := time.Now()
-		if err := survivor.cluster().Reform(w.until(10*time.Second), gone...); err != nil {
-			w.fatalf("Reform(%q): %v", gone, err)
+		if err := survivor.Cluster().Reform(w.Until(10*time.Second), gone...); err != nil {
+			w.Fatalf("Reform(%q): %v", gone, err)
 		}
 		for _, m := range lost {
-			<-m.joining.done
+			<-m.Joining.Done
 		}
-		for _, m := range w.members {
-			if l := m.lock("k"); l.Fence() <= old.Fence() {
-				w.errorf("fence %d after fence %d", l.Fence(), old.Fence())
+		for _, m := range w.Members {
+			if l := m.Lock("k"); l.Fence() <= old.Fence() {
+				w.Errorf("fence %d after fence %d", l.Fence(), old.Fence())
 			} else {
-				w.unlock(l)
+				w.Unlock(l)
 			}
 		}
 		if took := time.Since(began); took > 5*time.Second {
-			w.errorf("all had a lock %s after Reform", took)
+			w.Errorf("all had a lock %s after Reform", took)
 		}
 	})
 }
@@ -200,14 +201,14 @@ func TestVirtualReformAfterLostDirectories(t *testing.T) {
 // been restarted, so the operator writes the file "reform" for one of them, with the names of the
 // lost.
 func TestLongReformByAFileOfAClient(t *testing.T) {
-	onlyInLongTier(t)
-	virtual(t, 2, func(w *world) {
-		w.add(9, onDisk, func(m *member) { m.cfg.Expect = 3 })
-		w.startVoters(3)
-		w.within(time.Minute, "two standbys", func() bool {
+	world.OnlyInLongTier(t)
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(9, world.OnDisk, func(m *world.Member) { m.Config.Expect = 3 })
+		w.StartVoters(3)
+		w.Within(time.Minute, "two standbys", func() bool {
 			n := 0
-			for _, m := range w.members {
-				if testhook.Inspect(m.cluster()).Node.LocalRaft.Runs() {
+			for _, m := range w.Members {
+				if testhook.Inspect(m.Cluster()).Node.LocalRaft.Runs() {
 					n++
 				}
 			}
@@ -215,117 +216,117 @@ func TestLongReformByAFileOfAClient(t *testing.T) {
 		})
 		time.Sleep(20 * time.Second)
 		var lost []string
-		var left []*member
-		for _, m := range w.members {
-			if testhook.Inspect(m.cluster()).Node.LocalRaft.Runs() {
-				lost = append(lost, m.cfg.Name)
+		var left []*world.Member
+		for _, m := range w.Members {
+			if testhook.Inspect(m.Cluster()).Node.LocalRaft.Runs() {
+				lost = append(lost, m.Config.Name)
 			} else {
 				left = append(left, m)
 			}
 		}
-		for _, m := range w.members {
-			m.crash()
+		for _, m := range w.Members {
+			m.Crash()
 		}
 		for _, m := range left {
-			m.cfg.JoinTimeout = time.Hour
-			m.begin()
+			m.Config.JoinTimeout = time.Hour
+			m.Begin()
 		}
 		time.Sleep(20 * time.Second)
-		file := filepath.Join(left[0].cfg.DataDir, "reform")
+		file := filepath.Join(left[0].Config.DataDir, "reform")
 		if err := os.WriteFile(file, []byte(strings.Join(lost, "\n")), 0o600); err != nil {
-			w.fatalf("%v", err)
+			w.Fatalf("%v", err)
 		}
-		for began := time.Now(); len(w.running()) < len(left) && time.Since(began) < 2*time.Minute; {
+		for began := time.Now(); len(w.Running()) < len(left) && time.Since(began) < 2*time.Minute; {
 			time.Sleep(100 * time.Millisecond)
 		}
-		if n := len(w.running()); n != len(left) {
-			w.fatalf("%d of %d processes have joined 2 minutes after the file \"reform\"", n, len(left))
+		if n := len(w.Running()); n != len(left) {
+			w.Fatalf("%d of %d processes have joined 2 minutes after the file \"reform\"", n, len(left))
 		}
-		w.recovers(20 * time.Second)
+		w.Recovers(20 * time.Second)
 	})
 }
 
 // A survivor is isolated during Reform. When the partition heals, the operator calls Reform there
 // too. The survivor must join the new cluster and not bootstrap a third one.
 func TestVirtualReformOnALatecomer(t *testing.T) {
-	virtual(t, 4, func(w *world) {
-		w.add(5, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
-		w.startVoters(3)
-		w.awaitRoles(time.Minute, 3, 2, 0)
-		for _, m := range w.withRole(distlock.Voter)[:2] {
-			m.crash()
+	world.Run(t, 4, func(w *world.World) {
+		w.Add(5, func(m *world.Member) { m.Config.SessionTTL = fixture.DefaultSessionTTL })
+		w.StartVoters(3)
+		w.AwaitRoles(time.Minute, 3, 2, 0)
+		for _, m := range w.WithRole(distlock.Voter)[:2] {
+			m.Crash()
 		}
-		late, early := w.running()[0], w.running()[1]
-		w.net.Isolate(late.ip)
+		late, early := w.Running()[0], w.Running()[1]
+		w.Net.Isolate(late.IP)
 		time.Sleep(25 * time.Second)
-		if err := early.cluster().Reform(w.until(10 * time.Second)); err != nil {
-			w.fatalf("%v", err)
+		if err := early.Cluster().Reform(w.Until(10 * time.Second)); err != nil {
+			w.Fatalf("%v", err)
 		}
-		w.unlock(early.lock("k"))
-		if !strings.Contains(w.logs.String(), "cluster reformed") {
-			w.errorf("the log does not say that all locks are lost")
+		w.Unlock(early.Lock("k"))
+		if !strings.Contains(w.Logs.String(), "cluster reformed") {
+			w.Errorf("the log does not say that all locks are lost")
 		}
-		w.net.HealAll()
-		if err := late.cluster().Reform(w.until(10 * time.Second)); err == nil {
-			w.errorf("Reform was accepted beside a cluster that grants locks")
+		w.Net.HealAll()
+		if err := late.Cluster().Reform(w.Until(10 * time.Second)); err == nil {
+			w.Errorf("Reform was accepted beside a cluster that grants locks")
 		}
-		w.recovers(10 * time.Second)
+		w.Recovers(10 * time.Second)
 	})
 }
 
 // One of two survivors dies while they bootstrap the next cluster. Reform repairs that too.
 func TestVirtualReformAfterADeathDuringBootstrap(t *testing.T) {
-	virtual(t, 4, func(w *world) {
-		w.net.SetDelays(5*time.Millisecond, time.Millisecond)
-		w.add(4, onDisk)
-		w.startVoters(3)
-		w.awaitRoles(time.Minute, 3, 1, 0)
+	world.Run(t, 4, func(w *world.World) {
+		w.Net.SetDelays(5*time.Millisecond, time.Millisecond)
+		w.Add(4, world.OnDisk)
+		w.StartVoters(3)
+		w.AwaitRoles(time.Minute, 3, 1, 0)
 		time.Sleep(5 * time.Second)
-		for _, m := range w.withRole(distlock.Voter)[:2] {
-			m.crash()
+		for _, m := range w.WithRole(distlock.Voter)[:2] {
+			m.Crash()
 		}
-		survivor, other := w.running()[0], w.running()[1]
+		survivor, other := w.Running()[0], w.Running()[1]
 		reform := func() {
 			time.Sleep(12 * time.Second)
-			if err := survivor.cluster().Reform(w.until(10 * time.Second)); err != nil {
-				w.fatalf("%v", err)
+			if err := survivor.Cluster().Reform(w.Until(10 * time.Second)); err != nil {
+				w.Fatalf("%v", err)
 			}
 		}
 		reform()
-		w.within(20*time.Second, "bootstrap begins", func() bool {
-			cluster, _ := openCluster(testhook.Inspect(survivor.cluster()).Node)
+		w.Within(20*time.Second, "bootstrap begins", func() bool {
+			cluster, _ := world.OpenCluster(testhook.Inspect(survivor.Cluster()).Node)
 			return !cluster.IsZero()
 		})
-		sleepUpTo(w.rng, 200*time.Millisecond)
-		other.crash()
+		world.SleepUpTo(w.Rand, 200*time.Millisecond)
+		other.Crash()
 		reform()
-		w.recovers(20 * time.Second)
+		w.Recovers(20 * time.Second)
 	})
 }
 
 // An operator's script calls Reform on all survivors at about the same time.
 func TestVirtualReformEverywhereBootstrapsOneCluster(t *testing.T) {
-	virtual(t, 4, func(w *world) {
-		w.net.SetDelays(500*time.Microsecond, 2*time.Millisecond)
-		w.add(7, restarts, onDisk)
-		w.startVoters(3)
-		w.awaitRoles(time.Minute, 3, 2, 2)
-		for _, m := range w.withRole(distlock.Voter)[:2] {
-			m.crash()
+	world.Run(t, 4, func(w *world.World) {
+		w.Net.SetDelays(500*time.Microsecond, 2*time.Millisecond)
+		w.Add(7, world.Restarts, world.OnDisk)
+		w.StartVoters(3)
+		w.AwaitRoles(time.Minute, 3, 2, 2)
+		for _, m := range w.WithRole(distlock.Voter)[:2] {
+			m.Crash()
 		}
 		time.Sleep(3 * time.Second)
 		var calls sync.WaitGroup
-		for _, m := range w.running() {
-			delay, ctx := randomDuration(w.rng, 60*time.Millisecond), w.until(20*time.Second)
+		for _, m := range w.Running() {
+			delay, ctx := world.RandomDuration(w.Rand, 60*time.Millisecond), w.Until(20*time.Second)
 			calls.Go(func() {
 				time.Sleep(delay)
-				w.note("%s: Reform: %v", m.cfg.Name, m.cluster().Reform(ctx))
+				w.Note("%s: Reform: %v", m.Config.Name, m.Cluster().Reform(ctx))
 			})
 		}
 		calls.Wait()
-		w.recovers(time.Minute)
-		if clusters := w.clusters(); len(clusters) != 1 {
-			w.errorf("clusters: %v", clusters)
+		w.Recovers(time.Minute)
+		if clusters := w.Clusters(); len(clusters) != 1 {
+			w.Errorf("clusters: %v", clusters)
 		}
 	})
 }
@@ -333,25 +334,25 @@ func TestVirtualReformEverywhereBootstrapsOneCluster(t *testing.T) {
 // A voter is isolated during Reform. When it returns, the new cluster has only members that it has
 // never seen.
 func TestVirtualALatecomerAsksUnknownSuccessors(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(4)
-		w.startVoters(3)
-		w.awaitRoles(time.Minute, 3, 1, 0)
-		voters, standby := w.withRole(distlock.Voter), w.withRole(distlock.Standby)[0]
-		w.net.Isolate(voters[0].ip)
-		voters[1].crash()
-		voters[2].crash()
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(4)
+		w.StartVoters(3)
+		w.AwaitRoles(time.Minute, 3, 1, 0)
+		voters, standby := w.WithRole(distlock.Voter), w.WithRole(distlock.Standby)[0]
+		w.Net.Isolate(voters[0].IP)
+		voters[1].Crash()
+		voters[2].Crash()
 		time.Sleep(5 * time.Second)
-		if err := standby.cluster().Reform(w.until(10 * time.Second)); err != nil {
-			w.fatalf("%v", err)
+		if err := standby.Cluster().Reform(w.Until(10 * time.Second)); err != nil {
+			w.Fatalf("%v", err)
 		}
-		w.unlock(standby.lock("k"))
-		successor := w.newMember()
-		successor.cfg.Peers = w.peers
-		<-successor.begin().done
-		w.leaveInTurn(standby)
-		w.net.HealAll()
-		w.recovers(time.Minute)
+		w.Unlock(standby.Lock("k"))
+		successor := w.NewMember()
+		successor.Config.Peers = w.Peers
+		<-successor.Begin().Done
+		w.LeaveInTurn(standby)
+		w.Net.HealAll()
+		w.Recovers(time.Minute)
 	})
 }
 
@@ -359,36 +360,36 @@ func TestVirtualALatecomerAsksUnknownSuccessors(t *testing.T) {
 // The client keeps its directory but does not know the voters. Its log gives the remedy. An empty
 // file "reform" repairs the cluster, because no process is missing.
 func TestLongReformWithoutAnyVoter(t *testing.T) {
-	onlyInLongTier(t)
-	virtual(t, 3, func(w *world) {
-		w.add(6, onDisk)
-		w.startVoters(3)
-		w.awaitRoles(time.Minute, 3, 2, 1)
-		client := w.withRole(distlock.Client)[0]
+	world.OnlyInLongTier(t)
+	world.Run(t, 3, func(w *world.World) {
+		w.Add(6, world.OnDisk)
+		w.StartVoters(3)
+		w.AwaitRoles(time.Minute, 3, 2, 1)
+		client := w.WithRole(distlock.Client)[0]
 		time.Sleep(10 * time.Second)
-		for _, m := range w.members {
-			m.crash()
+		for _, m := range w.Members {
+			m.Crash()
 		}
-		for _, m := range w.members {
+		for _, m := range w.Members {
 			if m != client {
-				onDisk(m)
+				world.OnDisk(m)
 			}
-			m.cfg.JoinTimeout = time.Hour
-			m.begin()
+			m.Config.JoinTimeout = time.Hour
+			m.Begin()
 		}
-		wait := time.Duration(w.rng.IntN(60)) * time.Second
+		wait := time.Duration(w.Rand.IntN(60)) * time.Second
 		time.Sleep(wait)
-		if wait > advice.GoneAfter+time.Second && !strings.Contains(w.logs.String(), "file named reform") {
-			w.errorf("the log does not say what to do")
+		if wait > advice.GoneAfter+time.Second && !strings.Contains(w.Logs.String(), "file named reform") {
+			w.Errorf("the log does not say what to do")
 		}
-		if err := os.WriteFile(filepath.Join(client.cfg.DataDir, "reform"), nil, 0o600); err != nil {
-			w.fatalf("%v", err)
+		if err := os.WriteFile(filepath.Join(client.Config.DataDir, "reform"), nil, 0o600); err != nil {
+			w.Fatalf("%v", err)
 		}
-		for began := time.Now(); len(w.running()) < 6 && time.Since(began) < time.Minute; {
+		for began := time.Now(); len(w.Running()) < 6 && time.Since(began) < time.Minute; {
 			time.Sleep(100 * time.Millisecond)
 		}
-		if n := len(w.running()); n != 6 {
-			w.fatalf("%d of 6 processes have joined a minute after the file \"reform\"", n)
+		if n := len(w.Running()); n != 6 {
+			w.Fatalf("%d of 6 processes have joined a minute after the file \"reform\"", n)
 		}
 	})
 }
@@ -397,26 +398,26 @@ func TestLongReformWithoutAnyVoter(t *testing.T) {
 // still lists its earlier instances, but it must count as one voter and as one process of the next
 // cluster.
 func TestVirtualReformAfterRestarts(t *testing.T) {
-	virtual(t, 6, func(w *world) {
-		w.add(5, onDisk, func(m *member) { m.cfg.Voters, m.cfg.JoinTimeout = 5, time.Hour })
-		w.startVoters(5)
-		survivor, restarted := w.members[3], w.members[4]
-		for _, m := range w.members[:3] {
-			m.crash()
+	world.Run(t, 6, func(w *world.World) {
+		w.Add(5, world.OnDisk, func(m *world.Member) { m.Config.Voters, m.Config.JoinTimeout = 5, time.Hour })
+		w.StartVoters(5)
+		survivor, restarted := w.Members[3], w.Members[4]
+		for _, m := range w.Members[:3] {
+			m.Crash()
 		}
-		for range 1 + w.seed%6 {
-			restarted.crash()
-			restarted.begin()
+		for range 1 + w.Seed%6 {
+			restarted.Crash()
+			restarted.Begin()
 			time.Sleep(3 * time.Second)
 		}
-		if err := survivor.cluster().Reform(w.until(10 * time.Second)); err != nil {
-			w.fatalf("Reform: %v", err)
+		if err := survivor.Cluster().Reform(w.Until(10 * time.Second)); err != nil {
+			w.Fatalf("Reform: %v", err)
 		}
-		l, err := survivor.cluster().Lock(w.until(10*time.Second), "k")
+		l, err := survivor.Cluster().Lock(w.Until(10*time.Second), "k")
 		if err != nil {
-			w.fatalf("no lock after Reform: %v", err)
+			w.Fatalf("no lock after Reform: %v", err)
 		}
-		w.unlock(l)
+		w.Unlock(l)
 	})
 }
 
@@ -425,61 +426,61 @@ func TestVirtualReformAfterRestarts(t *testing.T) {
 // once or in turn. While they have no leader, the first voter claims that their cluster has ended.
 // They must keep their cluster and its lock.
 func TestVirtualRestartAfterAWrongReform(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		longSessionTTL := func(m *member) { m.cfg.SessionTTL = 30 * time.Second }
-		w.add(3, onDisk, longSessionTTL)
-		w.add(1, longSessionTTL, func(m *member) { m.cfg.NoVote = true })
-		w.startVoters(3)
-		client := w.members[3]
-		first := w.rng.IntN(3)
-		wrong, majority := w.members[first], []*member{w.members[(first+1)%3], w.members[(first+2)%3]}
-		w.net.Isolate(wrong.ip)
+	world.Run(t, 2, func(w *world.World) {
+		longSessionTTL := func(m *world.Member) { m.Config.SessionTTL = 30 * time.Second }
+		w.Add(3, world.OnDisk, longSessionTTL)
+		w.Add(1, longSessionTTL, func(m *world.Member) { m.Config.NoVote = true })
+		w.StartVoters(3)
+		client := w.Members[3]
+		first := w.Rand.IntN(3)
+		wrong, majority := w.Members[first], []*world.Member{w.Members[(first+1)%3], w.Members[(first+2)%3]}
+		w.Net.Isolate(wrong.IP)
 		time.Sleep(10 * time.Second)
-		if err := wrong.cluster().Reform(w.until(10 * time.Second)); err != nil {
-			w.fatalf("Reform: %v", err)
+		if err := wrong.Cluster().Reform(w.Until(10 * time.Second)); err != nil {
+			w.Fatalf("Reform: %v", err)
 		}
-		held := client.lock("k")
-		cluster, _ := openCluster(testhook.Inspect(client.cluster()).Node)
-		w.net.HealAll()
-		sleepUpTo(w.rng, 5*time.Second)
-		w.restart(majority, w.seed%2 == 0)
+		held := client.Lock("k")
+		cluster, _ := world.OpenCluster(testhook.Inspect(client.Cluster()).Node)
+		w.Net.HealAll()
+		world.SleepUpTo(w.Rand, 5*time.Second)
+		restart(w, majority, w.Seed%2 == 0)
 		for _, m := range append(majority, client) {
-			if now, _ := openCluster(testhook.Inspect(m.cluster()).Node); now != cluster {
-				w.errorf("%s has given up the cluster of the majority", m.cfg.Name)
+			if now, _ := world.OpenCluster(testhook.Inspect(m.Cluster()).Node); now != cluster {
+				w.Errorf("%s has given up the cluster of the majority", m.Config.Name)
 			}
-			if l, err := m.cluster().TryLock(w.until(5*time.Second), "k"); err == nil {
-				w.errorf("%s has fence %d of a lock that the client holds with fence %d", m.cfg.Name, l.Fence(), held.Fence())
+			if l, err := m.Cluster().TryLock(w.Until(5*time.Second), "k"); err == nil {
+				w.Errorf("%s has fence %d of a lock that the client holds with fence %d", m.Config.Name, l.Fence(), held.Fence())
 			}
 		}
 		if err := held.Err(); err != nil {
-			w.errorf("the lock is lost: %v", err)
+			w.Errorf("the lock is lost: %v", err)
 		}
 	})
 }
 
 // restart stops members and starts them again, all at once or one after the other.
-func (w *world) restart(members []*member, atOnce bool) {
+func restart(w *world.World, members []*world.Member, atOnce bool) {
 	if atOnce {
 		for _, m := range members {
-			m.crash()
+			m.Crash()
 		}
 	}
 	for _, m := range members {
 		if !atOnce {
-			if err := m.leave(w.until(5 * time.Second)); err != nil {
-				w.note("%s: leave: %v", m.cfg.Name, err)
+			if err := m.Leave(w.Until(5 * time.Second)); err != nil {
+				w.Note("%s: leave: %v", m.Config.Name, err)
 			}
-			sleepUpTo(w.rng, 3*time.Second)
+			world.SleepUpTo(w.Rand, 3*time.Second)
 		}
-		m.begin()
+		m.Begin()
 		if !atOnce {
-			<-m.joining.done
+			<-m.Joining.Done
 		}
 	}
 	for _, m := range members {
-		<-m.joining.done
-		if m.joining.err != nil {
-			w.fatalf("%s: join: %v", m.cfg.Name, m.joining.err)
+		<-m.Joining.Done
+		if m.Joining.Err != nil {
+			w.Fatalf("%s: join: %v", m.Config.Name, m.Joining.Err)
 		}
 	}
 }
@@ -487,25 +488,25 @@ func (w *world) restart(members []*member, atOnce bool) {
 // Peers has room for six processes, but only three run. Two of them are lost. The dashboard accepts
 // only the names that it lists, so it must list everything that Reform requires.
 func TestVirtualDashboardReformsDespiteUnusedAddresses(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(6, func(m *member) { m.cfg.Expect = fixture.DefaultExpect })
-		w.joinAll(w.members[:3]...)
-		w.awaitRoles(time.Minute, 3, 0, 0)
-		survivor := w.members[0]
-		w.unlock(survivor.lock("k"))
-		w.members[1].crash()
-		w.members[2].crash()
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(6, func(m *world.Member) { m.Config.Expect = fixture.DefaultExpect })
+		w.JoinAll(w.Members[:3]...)
+		w.AwaitRoles(time.Minute, 3, 0, 0)
+		survivor := w.Members[0]
+		w.Unlock(survivor.Lock("k"))
+		w.Members[1].Crash()
+		w.Members[2].Crash()
 		var err error
 		for range 2 { // a refusal may add names to the list
-			gone := survivor.awaitOverview(time.Minute, "gone: ").Gone
-			err = survivor.ownNode().Dashboard.ConfirmGone(context.Background(), "anna", gone)
+			gone := awaitOverview(survivor, time.Minute, "gone: ").Gone
+			err = survivor.Node().Dashboard.ConfirmGone(context.Background(), "anna", gone)
 			if err == nil {
 				break
 			}
 			time.Sleep(5 * time.Second)
 		}
-		w.succeeds(err)
-		w.recovers(20 * time.Second)
+		w.Succeeds(err)
+		w.Recovers(20 * time.Second)
 	})
 }
 
@@ -513,20 +514,20 @@ func TestVirtualDashboardReformsDespiteUnusedAddresses(t *testing.T) {
 // has missed that and lists the process without a cluster. Reform on the client must lower the
 // Expect of that process, because the client cannot found a cluster.
 func TestVirtualReformTellsAJoinerDespiteStaleGossip(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(3)
-		w.add(1, func(m *member) { m.cfg.NoVote = true })
-		w.startVoters(3)
-		for _, m := range w.members[:3] {
-			m.crash()
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(3)
+		w.Add(1, func(m *world.Member) { m.Config.NoVote = true })
+		w.StartVoters(3)
+		for _, m := range w.Members[:3] {
+			m.Crash()
 		}
-		w.add(1, func(m *member) { m.cfg.Expect = 3 })
-		client, joiner := w.members[3], w.members[4]
+		w.Add(1, func(m *world.Member) { m.Config.Expect = 3 })
+		client, joiner := w.Members[3], w.Members[4]
 		// Only the first exchange of gossip passes. The joiner learns of the cluster from it.
 		var first atomic.Uint64
-		w.net.SetLoss(joiner.ip, client.ip, 1)
-		w.net.Tap(func(write simnet.Write) (int, simnet.Action) {
-			if write.Kind != wire.KindGossip || write.From != joiner.ip {
+		w.Net.SetLoss(joiner.IP, client.IP, 1)
+		w.Net.Tap(func(write simnet.Write) (int, simnet.Action) {
+			if write.Kind != wire.KindGossip || write.From != joiner.IP {
 				return 0, simnet.Deliver
 			}
 			first.CompareAndSwap(0, write.Stream)
@@ -535,53 +536,53 @@ func TestVirtualReformTellsAJoinerDespiteStaleGossip(t *testing.T) {
 			}
 			return 0, simnet.Deliver
 		})
-		joiner.begin()
-		w.within(2*time.Second, "the new process tries to join", func() bool {
-			return strings.Contains(w.logs.String(), "exists; this process is waiting")
+		joiner.Begin()
+		w.Within(2*time.Second, "the new process tries to join", func() bool {
+			return strings.Contains(w.Logs.String(), "exists; this process is waiting")
 		})
-		if err := client.cluster().Reform(w.until(10 * time.Second)); err != nil {
-			w.fatalf("Reform: %v", err)
+		if err := client.Cluster().Reform(w.Until(10 * time.Second)); err != nil {
+			w.Fatalf("Reform: %v", err)
 		}
-		w.net.Tap(nil)
-		w.net.SetLoss(joiner.ip, client.ip, 0)
-		w.within(30*time.Second, "the new process has joined", func() bool { return joiner.cluster() != nil })
-		w.recovers(20 * time.Second)
+		w.Net.Tap(nil)
+		w.Net.SetLoss(joiner.IP, client.IP, 0)
+		w.Within(30*time.Second, "the new process has joined", func() bool { return joiner.Cluster() != nil })
+		w.Recovers(20 * time.Second)
 	})
 }
 
 // The last voter has given up its cluster and waits for too many processes. It refuses the calls
 // of a client that still belongs to that cluster. Reform on the client must lower its Expect too.
 func TestVirtualReformTellsAProcessThatHasGivenUpCluster(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(3, func(m *member) { m.cfg.Expect = 3 })
-		w.add(1, func(m *member) { m.cfg.NoVote = true })
-		w.startVoters(3)
-		survivor, client := w.members[0], w.members[3]
-		w.net.Tap(func(write simnet.Write) (int, simnet.Action) {
-			if write.Kind == wire.KindCall && (write.From == client.ip || write.To == client.ip) {
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(3, func(m *world.Member) { m.Config.Expect = 3 })
+		w.Add(1, func(m *world.Member) { m.Config.NoVote = true })
+		w.StartVoters(3)
+		survivor, client := w.Members[0], w.Members[3]
+		w.Net.Tap(func(write simnet.Write) (int, simnet.Action) {
+			if write.Kind == wire.KindCall && (write.From == client.IP || write.To == client.IP) {
 				return 0, simnet.Reset
 			}
 			return 0, simnet.Deliver
 		})
-		lost := w.members[1:3]
+		lost := w.Members[1:3]
 		for _, m := range lost {
-			m.crash()
+			m.Crash()
 		}
 		time.Sleep(3 * time.Second) // the survivor stops leading, so it cannot add new servers
 		for _, m := range lost {    // each restart proves that the old voter is dead
-			m.begin()
+			m.Begin()
 			time.Sleep(3 * time.Second)
-			m.crash()
+			m.Crash()
 		}
 		time.Sleep(40 * time.Second) // gossip must find the restarted processes dead too
-		clusterOf := func(m *member) wire.UUID { return testhook.Inspect(m.cluster()).Node.Identity.ClusterID() }
+		clusterOf := func(m *world.Member) wire.UUID { return testhook.Inspect(m.Cluster()).Node.Identity.ClusterID() }
 		if !clusterOf(survivor).IsZero() || clusterOf(client).IsZero() {
-			w.fatalf("the voter has cluster %v and the client %v; want one only for the client", clusterOf(survivor), clusterOf(client))
+			w.Fatalf("the voter has cluster %v and the client %v; want one only for the client", clusterOf(survivor), clusterOf(client))
 		}
-		w.net.Tap(nil)
-		if err := client.cluster().Reform(w.until(10 * time.Second)); err != nil {
-			w.fatalf("Reform: %v", err)
+		w.Net.Tap(nil)
+		if err := client.Cluster().Reform(w.Until(10 * time.Second)); err != nil {
+			w.Fatalf("Reform: %v", err)
 		}
-		w.recovers(20 * time.Second)
+		w.Recovers(20 * time.Second)
 	})
 }

@@ -8,21 +8,22 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // wantRejection checks that m, which running voters reject, names cause before anything that is
 // missing, and that it neither advises nor offers Reform.
-func (m *member) wantRejection(cause string) {
-	w := m.w
+func wantRejection(m *world.Member, cause string) {
+	w := m.World
 	get := func(path string) string {
 		answer := httptest.NewRecorder()
-		m.cluster().Handler().ServeHTTP(answer, httptest.NewRequest("GET", path, nil))
+		m.Cluster().Handler().ServeHTTP(answer, httptest.NewRequest("GET", path, nil))
 		return answer.Body.String()
 	}
-	_, err := m.cluster().Lock(w.until(time.Second), "k")
+	_, err := m.Cluster().Lock(w.Until(time.Second), "k")
 	_, explanation, _ := strings.Cut(fmt.Sprint(err), "; ") // it follows the wrapped errors
 	var logged string
-	for line := range strings.Lines(w.logs.String()) {
+	for line := range strings.Lines(w.Logs.String()) {
 		if strings.Contains(line, "still joining") {
 			logged = line
 		}
@@ -33,31 +34,31 @@ func (m *member) wantRejection(cause string) {
 		advisesReform := strings.Contains(strings.ToLower(text), "reform")
 		beginsWithOtherCause := strings.Contains(before, "missing") || strings.Contains(before, "no leader") || strings.Contains(before, "expect")
 		if !namesCause || advisesReform || beginsWithOtherCause {
-			w.errorf("%s: got %q, want the rejection as the first cause and no advice to reform", where, text)
+			w.Errorf("%s: got %q, want the rejection as the first cause and no advice to reform", where, text)
 		}
 	}
-	if gone := m.overview().Gone; len(gone) > 0 {
-		w.errorf("Reform is offered for %q", gone)
+	if gone := overview(m).Gone; len(gone) > 0 {
+		w.Errorf("Reform is offered for %q", gone)
 	}
 }
 
 func TestVirtualRejectedVoterOffersNoReform(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(3, onDisk, func(m *member) { m.cfg.Secret = strings.Repeat("old!", 11) })
-		w.startVoters(3)
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(3, world.OnDisk, func(m *world.Member) { m.Config.Secret = strings.Repeat("old!", 11) })
+		w.StartVoters(3)
 		time.Sleep(10 * time.Second) // a DataDir gets the addresses of the other voters some seconds late
-		odd := w.members[2]
-		odd.crash()
-		odd.cfg.Secret = strings.Repeat("new!", 11)
+		odd := w.Members[2]
+		odd.Crash()
+		odd.Config.Secret = strings.Repeat("new!", 11)
 		callStartOn(odd)
 		time.Sleep(35 * time.Second)
-		odd.wantRejection("a different secret")
-		w.members[0].awaitOverview(5*time.Second, `rejected-peers: 10.0.0.3:\d+ .*Last seen`, "one-left: .* m2 is running, but is being rejected")
+		wantRejection(odd, "a different secret")
+		awaitOverview(w.Members[0], 5*time.Second, `rejected-peers: 10.0.0.3:\d+ .*Last seen`, "one-left: .* m2 is running, but is being rejected")
 
-		for _, m := range w.members[:2] { // now they are really gone
-			m.crash()
+		for _, m := range w.Members[:2] { // now they are really gone
+			m.Crash()
 		}
-		odd.awaitOverview(30*time.Second, "gone: .*m0, m1")
+		awaitOverview(odd, 30*time.Second, "gone: .*m0, m1")
 	})
 }
 
@@ -67,15 +68,15 @@ func TestVirtualRejectedNewcomerOffersNoReform(t *testing.T) {
 		"a different group":  func(c *distlock.Config) { c.Group = "other" },
 	} {
 		t.Run(cause, func(t *testing.T) {
-			virtual(t, 1, func(w *world) {
-				w.add(3, restarts)
-				w.startVoters(3)
-				odd := w.members[2]
-				odd.crash()
-				mistake(&odd.cfg)
+			world.Run(t, 1, func(w *world.World) {
+				w.Add(3, world.Restarts)
+				w.StartVoters(3)
+				odd := w.Members[2]
+				odd.Crash()
+				mistake(&odd.Config)
 				callStartOn(odd)
 				time.Sleep(35 * time.Second)
-				odd.wantRejection(cause)
+				wantRejection(odd, cause)
 			})
 		})
 	}

@@ -13,37 +13,38 @@ import (
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // terms records the highest term with a committed entry.
 type terms struct{ last atomic.Uint64 }
 
-func (t *terms) watch() func(*member) {
-	return whenApplied(func(_ *member, r *raftfsm.Result) {
+func (t *terms) watch() func(*world.Member) {
+	return world.WhenApplied(func(_ *world.Member, r *raftfsm.Result) {
 		for last := t.last.Load(); r.Term > last && !t.last.CompareAndSwap(last, r.Term); last = t.last.Load() {
 		}
 	})
 }
 
 // relayed counts the connections that members relay for others.
-func (w *world) relayed() int {
+func relayed(w *world.World) int {
 	n := 0
-	for _, m := range w.running() {
-		n += testhook.Inspect(m.cluster()).Node.Peers.Relayed()
+	for _, m := range w.Running() {
+		n += testhook.Inspect(m.Cluster()).Node.Peers.Relayed()
 	}
 	return n
 }
 
 // serves checks that m completes every kind of leader request within limit.
-func (w *world) serves(m *member, limit time.Duration) time.Duration {
-	w.t.Helper()
+func serves(w *world.World, m *world.Member, limit time.Duration) time.Duration {
+	w.T.Helper()
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(w.until(limit), limit)
+	ctx, cancel := context.WithTimeout(w.Until(limit), limit)
 	defer cancel()
-	c, key := m.cluster(), "of "+m.cfg.Name
+	c, key := m.Cluster(), "of "+m.Config.Name
 	fail := func(what string, err error) {
 		if err != nil {
-			w.errorf("%s: %s: got error %v, want nil", m.cfg.Name, what, err)
+			w.Errorf("%s: %s: got error %v, want nil", m.Config.Name, what, err)
 		}
 	}
 	events, err := c.Watch(ctx, key)
@@ -51,13 +52,13 @@ func (w *world) serves(m *member, limit time.Duration) time.Duration {
 	l, err := c.Lock(ctx, key)
 	fail("lock", err)
 	if l == nil || events == nil {
-		w.t.FailNow()
+		w.T.FailNow()
 	}
 	fail("check fence", c.CheckFence(ctx, key, l.Fence()))
 	all, err := c.Locks(ctx, key)
 	fail("locks", err)
 	if err == nil && len(all) != 1 {
-		w.errorf("%s: %d locks are listed", m.cfg.Name, len(all))
+		w.Errorf("%s: %d locks are listed", m.Config.Name, len(all))
 	}
 	_, err = c.Stats(ctx)
 	fail("stats", err)
@@ -69,10 +70,10 @@ func (w *world) serves(m *member, limit time.Duration) time.Duration {
 				e = <-events
 			}
 			if string(e.Type) != want {
-				w.errorf("%s: told %q where %q belongs", m.cfg.Name, e.Type, want)
+				w.Errorf("%s: told %q where %q belongs", m.Config.Name, e.Type, want)
 			}
 		case <-ctx.Done():
-			w.errorf("%s: not told that the lock was %s", m.cfg.Name, want)
+			w.Errorf("%s: not told that the lock was %s", m.Config.Name, want)
 		}
 	}
 	return time.Since(began)
@@ -85,62 +86,62 @@ func TestVirtualLeaderReachedThroughAnother(t *testing.T) {
 	t.Parallel()
 	for _, shape := range []struct {
 		name string
-		cut  func(w *world, leader, m *member)
+		cut  func(w *world.World, leader, m *world.Member)
 	}{
-		{"both ways", func(w *world, leader, m *member) { w.net.Cut(leader.ip, m.ip) }},
-		{"they are not heard", func(w *world, leader, m *member) { w.net.CutOneWay(m.ip, leader.ip) }},
-		{"they hear nothing", func(w *world, leader, m *member) { w.net.CutOneWay(leader.ip, m.ip) }},
+		{"both ways", func(w *world.World, leader, m *world.Member) { w.Net.Cut(leader.IP, m.IP) }},
+		{"they are not heard", func(w *world.World, leader, m *world.Member) { w.Net.CutOneWay(m.IP, leader.IP) }},
+		{"they hear nothing", func(w *world.World, leader, m *world.Member) { w.Net.CutOneWay(leader.IP, m.IP) }},
 	} {
 		t.Run(shape.name, func(t *testing.T) {
-			virtual(t, 2, func(w *world) {
+			world.Run(t, 2, func(w *world.World) {
 				var seen terms
-				w.add(3, seen.watch())
-				w.startVoters(3)
-				w.add(1, seen.watch())
-				w.start()
-				leader := w.leader()
-				client := w.members[3]
-				follower := w.others(leader)[0]
-				apart := []*member{follower, client}
+				w.Add(3, seen.watch())
+				w.StartVoters(3)
+				w.Add(1, seen.watch())
+				w.Start()
+				leader := w.Leader()
+				client := w.Members[3]
+				follower := w.Others(leader)[0]
+				apart := []*world.Member{follower, client}
 				term := seen.last.Load()
 				var held []*distlock.Lock
 				for _, m := range apart {
-					held = append(held, m.lock("held by "+m.cfg.Name))
+					held = append(held, m.Lock("held by "+m.Config.Name))
 				}
-				sleepUpTo(w.rng, time.Second)
+				world.SleepUpTo(w.Rand, time.Second)
 				for _, m := range apart {
 					shape.cut(w, leader, m)
 				}
 				var wg sync.WaitGroup
 				for _, m := range apart {
-					wg.Go(func() { w.note("%s: %s after the partition", m.cfg.Name, w.serves(m, 3*time.Second)) })
+					wg.Go(func() { w.Note("%s: %s after the partition", m.Config.Name, serves(w, m, 3*time.Second)) })
 				}
 				wg.Wait()
-				if w.relayed() == 0 {
-					w.errorf("no connection is relayed")
+				if relayed(w) == 0 {
+					w.Errorf("no connection is relayed")
 				}
 				for range 5 { // the relay keeps working
 					time.Sleep(2 * time.Second)
 					for _, m := range apart {
-						w.serves(m, time.Second)
+						serves(w, m, time.Second)
 					}
 				}
-				w.net.HealAll()
-				w.note("direct again after %s", w.within(5*time.Second, "all go directly again", func() bool { return w.relayed() == 0 }))
+				w.Net.HealAll()
+				w.Note("direct again after %s", w.Within(5*time.Second, "all go directly again", func() bool { return relayed(w) == 0 }))
 				for i, m := range apart {
-					w.serves(m, time.Second)
-					if held[i].Err() != nil || testhook.Inspect(m.cluster()).Sessions.Metrics().SessionsLost != 0 {
-						w.errorf("%s lost its session: %v", m.cfg.Name, held[i].Err())
+					serves(w, m, time.Second)
+					if held[i].Err() != nil || testhook.Inspect(m.Cluster()).Sessions.Metrics().SessionsLost != 0 {
+						w.Errorf("%s lost its session: %v", m.Config.Name, held[i].Err())
 					}
-					w.unlock(held[i])
+					w.Unlock(held[i])
 				}
-				if w.relayed() != 0 {
-					w.errorf("%d connections are relayed although all can be dialed", w.relayed())
+				if relayed(w) != 0 {
+					w.Errorf("%d connections are relayed although all can be dialed", relayed(w))
 				}
-				if now := seen.last.Load(); now != term || w.leader() != leader {
-					w.errorf("term %d after %d: others were elected", now, term)
+				if now := seen.last.Load(); now != term || w.Leader() != leader {
+					w.Errorf("term %d after %d: others were elected", now, term)
 				}
-				w.recovers(5 * time.Second)
+				w.Recovers(5 * time.Second)
 			})
 		})
 	}
@@ -149,77 +150,67 @@ func TestVirtualLeaderReachedThroughAnother(t *testing.T) {
 // See docs/contributing/hazards.md, 1 and 2. A leader that reaches all standbys and clients but no
 // other voter commits nothing and steps down. Its own session continues through a relay.
 func TestVirtualLeaderJoinedToNonvotersOnly(t *testing.T) {
-	virtual(t, 3, func(w *world) {
-		var leader *member
+	world.Run(t, 3, func(w *world.World) {
+		var leader *world.Member
 		var watched, applied atomic.Int32
-		count := whenApplied(func(m *member, _ *raftfsm.Result) {
-			if watched.Load() == int32(m.i)+1 {
+		count := world.WhenApplied(func(m *world.Member, _ *raftfsm.Result) {
+			if watched.Load() == int32(m.Index)+1 {
 				applied.Add(1)
 			}
 		})
-		w.add(3, count)
-		w.startVoters(3)
-		w.add(4, count)
-		w.start()
+		w.Add(3, count)
+		w.StartVoters(3)
+		w.Add(4, count)
+		w.Start()
 		time.Sleep(10 * time.Second) // lets the standbys catch up
-		leader = w.leader()
+		leader = w.Leader()
 		roles := map[string]distlock.Role{}
-		for _, m := range leader.cluster().Status().Members {
+		for _, m := range leader.Cluster().Status().Members {
 			roles[m.Name] = m.Role
 		}
-		var voters []*member
-		for _, m := range w.others(leader) {
-			if roles[m.cfg.Name] == distlock.Voter {
+		var voters []*world.Member
+		for _, m := range w.Others(leader) {
+			if roles[m.Config.Name] == distlock.Voter {
 				voters = append(voters, m)
 			}
 		}
 		if len(voters) != 2 {
-			w.fatalf("roles %v", roles)
+			w.Fatalf("roles %v", roles)
 		}
-		held := leader.lock("held")
-		l := (&load{workers: 1, keys: 2, hold: 20 * time.Millisecond, onlyLocks: true}).begin(w)
-		sleepUpTo(w.rng, time.Second)
+		held := leader.Lock("held")
+		l := (&world.Load{Workers: 1, Keys: 2, Hold: 20 * time.Millisecond, OnlyLocks: true}).Begin(w)
+		world.SleepUpTo(w.Rand, time.Second)
 		for _, v := range voters {
-			w.net.Cut(leader.ip, v.ip)
+			w.Net.Cut(leader.IP, v.IP)
 		}
 		time.Sleep(5 * time.Millisecond) // lets messages in flight arrive
-		watched.Store(int32(leader.i) + 1)
+		watched.Store(int32(leader.Index) + 1)
 		cut := time.Now()
-		took := w.within(time.Second, "it steps down", func() bool { return leader.cluster().Status().Leader != leader.cfg.Name })
-		next := w.leader(voters...)
-		w.note("figure: stepped down after %s, %s leads after %s", took, next.cfg.Name, time.Since(cut))
-		took = w.serves(leader, 4*time.Second)
-		w.note("figure: its own process goes on %s later", took)
+		took := w.Within(time.Second, "it steps down", func() bool { return leader.Cluster().Status().Leader != leader.Config.Name })
+		next := w.Leader(voters...)
+		w.Note("figure: stepped down after %s, %s leads after %s", took, next.Config.Name, time.Since(cut))
+		took = serves(w, leader, 4*time.Second)
+		w.Note("figure: its own process goes on %s later", took)
 		time.Sleep(5 * time.Second)
-		w.serves(leader, time.Second) // uses a separate key, because the workers' keys may be blocked
+		serves(w, leader, time.Second) // uses a separate key, because the workers' keys may be blocked
 		if n := applied.Load(); n > 0 {
-			w.errorf("the leader that hears no other voter applied %d entries", n)
+			w.Errorf("the leader that hears no other voter applied %d entries", n)
 		}
 		watched.Store(0)
-		for _, m := range w.running() {
-			if testhook.Inspect(m.cluster()).Sessions.Metrics().SessionsLost != 0 {
-				w.errorf("%s lost its session", m.cfg.Name)
+		for _, m := range w.Running() {
+			if testhook.Inspect(m.Cluster()).Sessions.Metrics().SessionsLost != 0 {
+				w.Errorf("%s lost its session", m.Config.Name)
 			}
 		}
 		if held.Err() != nil {
-			w.errorf("the member's lock was lost: %v", held.Err())
+			w.Errorf("the member's lock was lost: %v", held.Err())
 		}
-		w.unlock(held)
-		w.net.HealAll()
-		l.end()
-		w.recovers(5 * time.Second)
-		w.history.check()
+		w.Unlock(held)
+		w.Net.HealAll()
+		l.End()
+		w.Recovers(5 * time.Second)
+		w.History.Check()
 	})
-}
-
-// setRTT sets the round-trip time between two groups of members.
-func (w *world) setRTT(some, others []*member, rtt time.Duration) {
-	for _, a := range some {
-		for _, b := range others {
-			w.net.SetDelay(a.ip, b.ip, rtt/2, 0)
-			w.net.SetDelay(b.ip, a.ip, rtt/2, 0)
-		}
-	}
 }
 
 // A distant process needs three round trips for the leader's reply, which may exceed one round of
@@ -239,34 +230,34 @@ func TestVirtualFarFromTheLeader(t *testing.T) {
 	} {
 		for _, rtt := range shape.rtts {
 			t.Run(fmt.Sprintf("%s, %s", shape.name, rtt), func(t *testing.T) {
-				virtual(t, 2, func(w *world) {
-					longer := func(m *member) { m.cfg.SessionTTL = 5 * time.Second }
-					w.add(3, longer)
-					w.startVoters(3)
-					leader := w.leader()
-					w.add(1, longer)
-					client := w.members[3]
-					client.cfg.JoinTimeout = 10 * time.Second
-					near := append(w.others(leader)[:shape.near:shape.near], client)
-					far := append(w.others(leader)[shape.near:], leader)
-					w.setRTT(near, far, rtt)
+				world.Run(t, 2, func(w *world.World) {
+					longer := func(m *world.Member) { m.Config.SessionTTL = 5 * time.Second }
+					w.Add(3, longer)
+					w.StartVoters(3)
+					leader := w.Leader()
+					w.Add(1, longer)
+					client := w.Members[3]
+					client.Config.JoinTimeout = 10 * time.Second
+					near := append(w.Others(leader)[:shape.near:shape.near], client)
+					far := append(w.Others(leader)[shape.near:], leader)
+					w.SetRTT(near, far, rtt)
 					began := time.Now()
-					w.start()
+					w.Start()
 					joined := time.Since(began)
-					w.unlock(client.lock("far"))
-					w.within(5*time.Second, "its role is stable", func() bool { return testhook.Inspect(client.cluster()).RoleStable(w.until(time.Minute)) == nil })
+					w.Unlock(client.Lock("far"))
+					w.Within(5*time.Second, "its role is stable", func() bool { return testhook.Inspect(client.Cluster()).RoleStable(w.Until(time.Minute)) == nil })
 					for range 3 {
-						w.unlock(client.lock("far"))
-						loss := w.net.LoseRequests(client.ip, leader.ip, wire.KindCall, 0)
-						w.unlock(client.lock("breaks it"))
+						w.Unlock(client.Lock("far"))
+						loss := w.Net.LoseRequests(client.IP, leader.IP, wire.KindCall, 0)
+						w.Unlock(client.Lock("breaks it"))
 						<-loss.Done()
 					}
-					w.note("figure: joined after %s", joined)
-					if joined > 5*time.Second || testhook.Inspect(client.cluster()).Sessions.Metrics().SessionsLost != 0 {
-						w.errorf("joined after %s, and lost %d sessions", joined, testhook.Inspect(client.cluster()).Sessions.Metrics().SessionsLost)
+					w.Note("figure: joined after %s", joined)
+					if joined > 5*time.Second || testhook.Inspect(client.Cluster()).Sessions.Metrics().SessionsLost != 0 {
+						w.Errorf("joined after %s, and lost %d sessions", joined, testhook.Inspect(client.Cluster()).Sessions.Metrics().SessionsLost)
 					}
-					if w.leader() != leader {
-						w.errorf("there was an election")
+					if w.Leader() != leader {
+						w.Errorf("there was an election")
 					}
 				})
 			})
@@ -278,69 +269,69 @@ func TestVirtualFarFromTheLeader(t *testing.T) {
 // member is marked as failed, and no voter is removed. Gossip then takes up to a minute, but locks
 // do not wait for it: members query each other for the leader.
 func TestLongNoUDP(t *testing.T) {
-	onlyInLongTier(t)
+	world.OnlyInLongTier(t)
 	t.Parallel()
 	for _, c := range []struct {
 		name  string
 		start bool // UDP is blocked before the first member starts
 	}{{"from the beginning", true}, {"from the middle on", false}} {
 		t.Run(c.name, func(t *testing.T) {
-			virtual(t, 1, func(w *world) {
+			world.Run(t, 1, func(w *world.World) {
 				if c.start {
-					w.net.SetLosses(1)
+					w.Net.SetLosses(1)
 				}
-				w.add(3, restarts)
+				w.Add(3, world.Restarts)
 				began := time.Now()
-				w.startVoters(3)
-				w.note("figure: three voters after %s", time.Since(began))
-				w.net.SetLosses(1)
-				w.add(2)
+				w.StartVoters(3)
+				w.Note("figure: three voters after %s", time.Since(began))
+				w.Net.SetLosses(1)
+				w.Add(2)
 				began = time.Now()
-				w.start()
-				if logs := w.logs.String(); strings.Contains(logs, "leader= ") {
-					w.errorf("Join returns before Status names the leader")
+				w.Start()
+				if logs := w.Logs.String(); strings.Contains(logs, "leader= ") {
+					w.Errorf("Join returns before Status names the leader")
 				}
-				clients := w.members[3:]
-				w.note("figure: two clients joined after %s", time.Since(began))
-				w.note("figure: everybody listed everywhere after %s", time.Since(began)+w.within(3*time.Minute, "everybody is listed", func() bool { return w.allAlive() == "" }))
-				held := clients[0].lock("held")
+				clients := w.Members[3:]
+				w.Note("figure: two clients joined after %s", time.Since(began))
+				w.Note("figure: everybody listed everywhere after %s", time.Since(began)+w.Within(3*time.Minute, "everybody is listed", func() bool { return allAlive(w) == "" }))
+				held := clients[0].Lock("held")
 				for range 6 {
 					time.Sleep(10 * time.Second)
-					if why := w.allAlive(); why != "" {
-						w.errorf("got %q, want all members alive", why)
+					if why := allAlive(w); why != "" {
+						w.Errorf("got %q, want all members alive", why)
 					}
 				}
-				if n := w.voterCount(); n != 3 {
-					w.errorf("%d voters are left", n)
+				if n := w.VoterCount(); n != 3 {
+					w.Errorf("%d voters are left", n)
 				}
 
-				leader := w.leader()
-				leader.crash()
+				leader := w.Leader()
+				leader.Crash()
 				crashed := time.Now()
-				others := w.running()
-				w.unlock(others[0].lock("at once"))
-				w.note("figure: the next grant to a voter %s after the leader's crash", time.Since(crashed))
-				w.unlock(clients[1].lock("at once"))
+				others := w.Running()
+				w.Unlock(others[0].Lock("at once"))
+				w.Note("figure: the next grant to a voter %s after the leader's crash", time.Since(crashed))
+				w.Unlock(clients[1].Lock("at once"))
 				took := time.Since(crashed)
-				w.note("figure: the next grant to a client %s after the leader's crash", took)
+				w.Note("figure: the next grant to a client %s after the leader's crash", took)
 				if took > 3*time.Second {
-					w.errorf("the next grant came %s after the crash", took)
+					w.Errorf("the next grant came %s after the crash", took)
 				}
-				if err := leader.join(context.Background()); err != nil {
-					w.fatalf("join: %v", err)
+				if err := leader.Join(context.Background()); err != nil {
+					w.Fatalf("join: %v", err)
 				}
-				w.note("figure: it is back %s after the crash", time.Since(crashed))
-				w.note("figure: three voters again after %s", time.Since(crashed)+w.within(time.Minute, "three voters again", func() bool { return w.voterCount() == 3 }))
-				next := w.leader(others...)
-				w.note("figure: the clients know the next leader after %s", time.Since(crashed)+w.within(2*time.Minute, "the clients know the next leader", func() bool {
-					return clients[0].cluster().Status().Leader == next.cfg.Name && clients[1].cluster().Status().Leader == next.cfg.Name
+				w.Note("figure: it is back %s after the crash", time.Since(crashed))
+				w.Note("figure: three voters again after %s", time.Since(crashed)+w.Within(time.Minute, "three voters again", func() bool { return w.VoterCount() == 3 }))
+				next := w.Leader(others...)
+				w.Note("figure: the clients know the next leader after %s", time.Since(crashed)+w.Within(2*time.Minute, "the clients know the next leader", func() bool {
+					return clients[0].Cluster().Status().Leader == next.Config.Name && clients[1].Cluster().Status().Leader == next.Config.Name
 				}))
-				w.note("figure: everybody listed again after %s", time.Since(crashed)+w.within(2*time.Minute, "all are listed again", func() bool { return w.allAlive() == "" }))
+				w.Note("figure: everybody listed again after %s", time.Since(crashed)+w.Within(2*time.Minute, "all are listed again", func() bool { return allAlive(w) == "" }))
 				if held.Err() != nil {
-					w.errorf("a lock was lost: %v", held.Err())
+					w.Errorf("a lock was lost: %v", held.Err())
 				}
-				w.unlock(held)
-				w.recovers(5 * time.Second)
+				w.Unlock(held)
+				w.Recovers(5 * time.Second)
 			})
 		})
 	}
@@ -348,19 +339,19 @@ func TestLongNoUDP(t *testing.T) {
 
 // allAlive returns "" if all running members list each other and none lists a failed member.
 // Otherwise it describes the first mismatch.
-func (w *world) allAlive() string {
-	for _, m := range w.running() {
-		s := m.cluster().Status()
+func allAlive(w *world.World) string {
+	for _, m := range w.Running() {
+		s := m.Cluster().Status()
 		alive := map[string]bool{}
 		for _, o := range s.Members {
 			if o.State != distlock.Alive && o.State != distlock.Suspect {
-				return m.cfg.Name + " lists " + o.Name + " as " + string(o.State)
+				return m.Config.Name + " lists " + o.Name + " as " + string(o.State)
 			}
 			alive[o.Name] = true
 		}
-		for _, o := range w.running() {
-			if !alive[o.cfg.Name] {
-				return m.cfg.Name + " does not list " + o.cfg.Name
+		for _, o := range w.Running() {
+			if !alive[o.Config.Name] {
+				return m.Config.Name + " does not list " + o.Config.Name
 			}
 		}
 	}

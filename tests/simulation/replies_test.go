@@ -15,6 +15,7 @@ import (
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // breaker disrupts a range of consecutive writes on the call streams from or to one host.
@@ -46,7 +47,7 @@ type grantLog struct {
 	fences map[wire.Origin]uint64
 }
 
-func (g *grantLog) add(_ *member, r *raftfsm.Result) {
+func (g *grantLog) add(_ *world.Member, r *raftfsm.Result) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.fences == nil {
@@ -94,53 +95,53 @@ func TestVirtualRepliesLostAtEveryStep(t *testing.T) {
 		for _, count := range []int64{1, 3} {
 			t.Run(fmt.Sprintf("%s, %d times", name, count), func(t *testing.T) {
 				t.Parallel()
-				inBubble(t, testseed.First(t), func(w *world) {
+				world.InBubble(t, testseed.First(t), func(w *world.World) {
 					var log grantLog
-					w.add(3, whenApplied(log.add))
-					w.startVoters(3)
-					w.add(1, restarts)
-					client, leader := w.members[3], w.leader()
+					w.Add(3, world.WhenApplied(log.add))
+					w.StartVoters(3)
+					w.Add(1, world.Restarts)
+					client, leader := w.Members[3], w.Leader()
 					var grants uint64
-					steps, next := int64(0), byTier[int64](10, 1) // the long tier tries every write
+					steps, next := int64(0), world.ByTier[int64](10, 1) // the long tier tries every write
 					for at, disrupted := int64(0), true; disrupted; at += next {
-						b := &breaker{ip: client.ip, at: at, count: count, disrupt: disrupt}
-						w.net.Tap(b.tap)
-						w.note("write %d is %s", at, name)
-						if err := client.join(context.Background()); err != nil {
-							w.fatalf("write %d: join: %v", at, err)
+						b := &breaker{ip: client.IP, at: at, count: count, disrupt: disrupt}
+						w.Net.Tap(b.tap)
+						w.Note("write %d is %s", at, name)
+						if err := client.Join(context.Background()); err != nil {
+							w.Fatalf("write %d: join: %v", at, err)
 						}
 						asked := time.Now()
-						l := client.lock("k")
+						l := client.Lock("k")
 						if time.Since(asked) >= takeBackAfter {
 							grants += log.takenBack(l)
 						}
 						time.Sleep(700 * time.Millisecond) // two renewals
-						if err := leader.cluster().CheckFence(w.until(time.Minute), "k", l.Fence()); err != nil && l.Err() == nil {
-							w.errorf("write %d: the grant that is held: %v", at, err)
+						if err := leader.Cluster().CheckFence(w.Until(time.Minute), "k", l.Fence()); err != nil && l.Err() == nil {
+							w.Errorf("write %d: the grant that is held: %v", at, err)
 						}
-						if err := l.Unlock(w.until(10 * time.Second)); errors.Is(err, distlock.ErrSessionLost) {
-							time.Sleep(client.cfg.SessionTTL) // the leader ends a session later than its process
+						if err := l.Unlock(w.Until(10 * time.Second)); errors.Is(err, distlock.ErrSessionLost) {
+							time.Sleep(client.Config.SessionTTL) // the leader ends a session later than its process
 						} else if err != nil {
-							w.fatalf("write %d: unlock: %v", at, err)
+							w.Fatalf("write %d: unlock: %v", at, err)
 						}
-						w.nothingHeld(leader, fmt.Sprintf("write %d", at))
+						nothingHeld(w, leader, fmt.Sprintf("write %d", at))
 						grants++
-						leader.wantGrants(grants)
-						if err := client.cluster().Leave(w.until(10 * time.Second)); err != nil {
-							w.fatalf("write %d: leave: %v", at, err)
+						wantGrants(leader, grants)
+						if err := client.Cluster().Leave(w.Until(10 * time.Second)); err != nil {
+							w.Fatalf("write %d: leave: %v", at, err)
 						}
-						client.crash()
-						w.net.Tap(nil)
+						client.Crash()
+						w.Net.Tap(nil)
 						disrupted = b.writes.Load() > at
 						steps = b.writes.Load()
 						if at > 200 {
-							w.fatalf("the conversation has no end: %d writes", steps)
+							w.Fatalf("the conversation has no end: %d writes", steps)
 						}
 					}
-					if client := w.members[3]; steps < 10 {
-						w.errorf("only %d writes from and to %s", steps, client.cfg.Name)
+					if client := w.Members[3]; steps < 10 {
+						w.Errorf("only %d writes from and to %s", steps, client.Config.Name)
 					}
-					w.t.Logf("a conversation of %d writes", steps)
+					w.T.Logf("a conversation of %d writes", steps)
 				})
 			})
 		}
@@ -148,19 +149,19 @@ func TestVirtualRepliesLostAtEveryStep(t *testing.T) {
 }
 
 // nothingHeld checks that the given member lists no keys.
-func (w *world) nothingHeld(from *member, when string) {
-	w.t.Helper()
-	infos, err := from.cluster().Locks(w.until(20*time.Second), "")
+func nothingHeld(w *world.World, from *world.Member, when string) {
+	w.T.Helper()
+	infos, err := from.Cluster().Locks(w.Until(20*time.Second), "")
 	if err != nil || len(infos) > 0 {
-		w.fatalf("%s: left behind: %+v %v", when, infos, err)
+		w.Fatalf("%s: left behind: %+v %v", when, infos, err)
 	}
 }
 
 // wantGrants checks how many grants the cluster has committed since its bootstrap.
-func (m *member) wantGrants(want uint64) {
-	m.w.t.Helper()
-	if s, err := m.cluster().Stats(m.w.until(20 * time.Second)); err != nil || s.Grants != want {
-		m.w.fatalf("the cluster counts %d grants, want %d; error: %v", s.Grants, want, err)
+func wantGrants(m *world.Member, want uint64) {
+	m.World.T.Helper()
+	if s, err := m.Cluster().Stats(m.World.Until(20 * time.Second)); err != nil || s.Grants != want {
+		m.World.Fatalf("the cluster counts %d grants, want %d; error: %v", s.Grants, want, err)
 	}
 }
 
@@ -192,43 +193,43 @@ func TestVirtualLeaderLostBetweenCommitAndAnswer(t *testing.T) {
 	for _, s := range []step{created, granted, ended} {
 		for _, how := range []string{"isolated", "frozen", "closed"} {
 			t.Run(s.name+", "+how, func(t *testing.T) {
-				virtual(t, 2, func(w *world) {
+				world.Run(t, 2, func(w *world.World) {
 					var mu sync.Mutex // guards armed and struck
-					armed, struck := 0, []*member(nil)
-					strike := func(m *member, r *raftfsm.Result) {
+					armed, struck := 0, []*world.Member(nil)
+					strike := func(m *world.Member, r *raftfsm.Result) {
 						mu.Lock()
 						defer mu.Unlock()
-						c := m.cluster()
-						if armed == 0 || c == nil || c.Status().Leader != m.cfg.Name {
+						c := m.Cluster()
+						if armed == 0 || c == nil || c.Status().Leader != m.Config.Name {
 							return
 						}
 						client := uint64(0)
-						if g := w.members[len(w.members)-1].cluster(); g != nil {
+						if g := w.Members[len(w.Members)-1].Cluster(); g != nil {
 							client = testhook.Inspect(g).Sessions.Session()
 						}
 						if !s.is(client, r) {
 							return
 						}
 						armed--
-						w.note("%s: strike %s at entry %d", s.name, m.cfg.Name, r.Index)
+						w.Note("%s: strike %s at entry %d", s.name, m.Config.Name, r.Index)
 						struck = append(struck, m)
 						switch how {
 						case "isolated":
-							w.net.Isolate(m.ip)
+							w.Net.Isolate(m.IP)
 						case "frozen":
-							w.net.Freeze(m.ip)
+							w.Net.Freeze(m.IP)
 						default:
-							m.unplug()
+							m.Unplug()
 						}
 					}
 					// Longer than several elections.
-					long := func(m *member) { m.cfg.SessionTTL = 10 * time.Second }
-					w.add(5, restarts, long, whenApplied(strike), func(m *member) { m.cfg.Voters = 5 })
-					w.startVoters(5)
-					w.add(1, restarts, long)
-					client := w.members[5]
-					first := w.leader().lock("first")
-					w.unlock(first)
+					long := func(m *world.Member) { m.Config.SessionTTL = 10 * time.Second }
+					w.Add(5, world.Restarts, long, world.WhenApplied(strike), func(m *world.Member) { m.Config.Voters = 5 })
+					w.StartVoters(5)
+					w.Add(1, world.Restarts, long)
+					client := w.Members[5]
+					first := w.Leader().Lock("first")
+					w.Unlock(first)
 					arm := func(n int) {
 						mu.Lock()
 						defer mu.Unlock()
@@ -238,54 +239,54 @@ func TestVirtualLeaderLostBetweenCommitAndAnswer(t *testing.T) {
 					if s.name == created.name {
 						arm(times)
 					}
-					if err := client.join(context.Background()); err != nil {
-						w.fatalf("join: %v", err)
+					if err := client.Join(context.Background()); err != nil {
+						w.Fatalf("join: %v", err)
 					}
 					if s.name == granted.name {
 						arm(times)
 					}
-					l := client.lock("k")
+					l := client.Lock("k")
 					if l.Fence() <= first.Fence() {
-						w.errorf("fence %d after %d", l.Fence(), first.Fence())
+						w.Errorf("fence %d after %d", l.Fence(), first.Fence())
 					}
 					if s.name == ended.name {
 						arm(times)
 					}
 					time.Sleep(time.Second)
 					if l.Err() != nil {
-						w.fatalf("the lock was lost: %v", l.Err())
+						w.Fatalf("the lock was lost: %v", l.Err())
 					}
-					if err := l.Unlock(w.until(10 * time.Second)); err != nil {
-						w.fatalf("unlock: %v", err)
+					if err := l.Unlock(w.Until(10 * time.Second)); err != nil {
+						w.Fatalf("unlock: %v", err)
 					}
 					mu.Lock()
 					hit := struck
 					armed = 0
 					mu.Unlock()
 					if len(hit) == 0 {
-						w.fatalf("no fault hit a leader")
+						w.Fatalf("no fault hit a leader")
 					}
-					w.nothingHeld(client, "after the unlock")
-					next := client.lock("k")
+					nothingHeld(w, client, "after the unlock")
+					next := client.Lock("k")
 					if next.Fence() <= l.Fence() {
-						w.errorf("fence %d after %d", next.Fence(), l.Fence())
+						w.Errorf("fence %d after %d", next.Fence(), l.Fence())
 					}
-					client.wantGrants(3) // first, l and next
+					wantGrants(client, 3) // first, l and next
 					for _, m := range hit {
 						if how == "closed" {
-							m.crash()
-							w.within(time.Minute, "a majority lives", func() bool { return m.join(context.Background()) == nil })
+							m.Crash()
+							w.Within(time.Minute, "a majority lives", func() bool { return m.Join(context.Background()) == nil })
 						}
-						w.net.Thaw(m.ip)
+						w.Net.Thaw(m.IP)
 					}
-					w.net.HealAll()
+					w.Net.HealAll()
 					time.Sleep(2 * time.Second)
 					if next.Err() != nil {
-						w.errorf("the lock was lost: %v", next.Err())
+						w.Errorf("the lock was lost: %v", next.Err())
 					}
-					w.unlock(next)
-					w.recovers(10 * time.Second)
-					w.t.Logf("%d leaders struck", len(hit))
+					w.Unlock(next)
+					w.Recovers(10 * time.Second)
+					w.T.Logf("%d leaders struck", len(hit))
 				})
 			})
 		}

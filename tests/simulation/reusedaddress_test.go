@@ -8,94 +8,95 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // In these tests two services have one Group, and each lists only its own processes.
 
 // listedService is the processes of one service. Its last member holds a lock.
 type listedService struct {
-	members []*member
+	members []*world.Member
 	listed  *directory
 	held    *distlock.Lock
 }
 
 // startService starts three processes, with a witness of their own if witnessed is true.
-func (w *world) startService(witnessed bool) *listedService {
-	s := &listedService{members: []*member{w.newMember(), w.newMember(), w.newMember()}}
+func startService(w *world.World, witnessed bool) *listedService {
+	s := &listedService{members: []*world.Member{w.NewMember(), w.NewMember(), w.NewMember()}}
 	s.listed = discover(s.members)
 	s.listed.list(s.members...)
 	if witnessed {
 		store := distlocktest.NewWitness()
 		for _, m := range s.members {
-			m.cfg.Witness = store
+			m.Config.Witness = store
 		}
 	}
-	w.startVoters(len(w.members))
-	s.held = s.members[2].lock("mailer")
+	w.StartVoters(len(w.Members))
+	s.held = s.members[2].Lock("mailer")
 	time.Sleep(6 * time.Second) // the members note each other's addresses
 	return s
 }
 
 // inherit starts a process of s at the address of the stopped member old, and with its name.
-func (s *listedService) inherit(old *member) *member {
+func (s *listedService) inherit(old *world.Member) *world.Member {
 	heir := heirOf(old)
 	s.admit(heir)
 	return heir
 }
 
 // heirOf returns a new member with the address and the name of old.
-func heirOf(old *member) *member {
-	heir := old.w.newMember()
-	unused := heir.ip
-	heir.moveTo(old.ip)
-	old.moveTo(unused) // the sockets at an address count for its member
-	heir.cfg.Name = old.cfg.Name
+func heirOf(old *world.Member) *world.Member {
+	heir := old.World.NewMember()
+	unused := heir.IP
+	heir.MoveTo(old.IP)
+	old.MoveTo(unused) // the sockets at an address count for its member
+	heir.Config.Name = old.Config.Name
 	return heir
 }
 
 // admit starts m as a further process of s.
-func (s *listedService) admit(m *member) {
-	m.cfg.Witness, m.cfg.Discover = s.members[0].cfg.Witness, s.listed.lookUp
+func (s *listedService) admit(m *world.Member) {
+	m.Config.Witness, m.Config.Discover = s.members[0].Config.Witness, s.listed.lookUp
 	s.members = append(s.members, m)
 	s.listed.list(s.members...)
-	m.w.succeeds(m.join(m.w.until(time.Minute)))
+	m.World.Succeeds(m.Join(m.World.Until(time.Minute)))
 }
 
-func (w *world) wantUndisturbed(services ...*listedService) {
-	w.t.Helper()
+func wantUndisturbed(w *world.World, services ...*listedService) {
+	w.T.Helper()
 	for _, s := range services {
-		w.succeeds(s.held.Err())
+		w.Succeeds(s.held.Err())
 		for _, m := range s.members {
-			if m.cluster() != nil && m.clusterID() != s.members[2].clusterID() {
-				w.errorf("%s has left the cluster of its service", m.cfg.Name)
+			if m.Cluster() != nil && m.ClusterID() != s.members[2].ClusterID() {
+				w.Errorf("%s has left the cluster of its service", m.Config.Name)
 			}
 		}
 	}
 }
 
 // withTwoServices runs f with and without witnesses. Staging is older, and so would win a meeting.
-func withTwoServices(t *testing.T, f func(w *world, staging, production *listedService)) {
+func withTwoServices(t *testing.T, f func(w *world.World, staging, production *listedService)) {
 	for _, witnessed := range []bool{false, true} {
 		t.Run(fmt.Sprint("witness=", witnessed), func(t *testing.T) {
-			virtual(t, 1, func(w *world) { f(w, w.startService(witnessed), w.startService(witnessed)) })
+			world.Run(t, 1, func(w *world.World) { f(w, startService(w, witnessed), startService(w, witnessed)) })
 		})
 	}
 }
 
 func TestVirtualAnOldAddressJoinsNoServices(t *testing.T) {
-	withTwoServices(t, func(w *world, staging, production *listedService) {
+	withTwoServices(t, func(w *world.World, staging, production *listedService) {
 		old := production.members[0]
-		w.succeeds(old.cluster().Leave(w.until(time.Minute)))
-		old.crash()
+		w.Succeeds(old.Cluster().Leave(w.Until(time.Minute)))
+		old.Crash()
 		production.listed.list(production.members[1:]...)
 		time.Sleep(50 * time.Second)
 		staging.inherit(old)
 		time.Sleep(50 * time.Second)
-		w.wantUndisturbed(staging, production)
-		w.wantLogged("has the address of an earlier member")
-		for _, m := range w.running() {
-			if conflicts := m.cluster().Status().Conflicts; len(conflicts) > 0 {
-				w.errorf("%s reports the conflicts %v", m.cfg.Name, conflicts)
+		wantUndisturbed(w, staging, production)
+		w.WantLogged("has the address of an earlier member")
+		for _, m := range w.Running() {
+			if conflicts := m.Cluster().Status().Conflicts; len(conflicts) > 0 {
+				w.Errorf("%s reports the conflicts %v", m.Config.Name, conflicts)
 			}
 		}
 	})
@@ -103,190 +104,190 @@ func TestVirtualAnOldAddressJoinsNoServices(t *testing.T) {
 
 // Each process lists only the one before it, and the first one founds a cluster when it returns.
 func TestVirtualAFollowersListEndsASecondCluster(t *testing.T) {
-	virtual(t, 1, func(w *world) {
+	world.Run(t, 1, func(w *world.World) {
 		for i := range 5 {
-			m := w.newMember()
+			m := w.NewMember()
 			if i > 0 {
-				m.cfg.Peers = []string{w.members[i-1].cfg.Bind}
+				m.Config.Peers = []string{w.Members[i-1].Config.Bind}
 			}
-			w.start()
+			w.Start()
 		}
 		time.Sleep(30 * time.Second)
-		first, second := w.members[0], w.members[1]
-		w.succeeds(first.leave(w.until(time.Minute)))
+		first, second := w.Members[0], w.Members[1]
+		w.Succeeds(first.Leave(w.Until(time.Minute)))
 		time.Sleep(30 * time.Second)
-		if w.leader() == second {
-			second.pause()
+		if w.Leader() == second {
+			second.Pause()
 			time.Sleep(5 * time.Second)
-			second.thaw()
+			second.Thaw()
 		}
-		held := w.members[4].lock("mailer")
-		first.callStart()
+		held := w.Members[4].Lock("mailer")
+		first.Start()
 		time.Sleep(3 * time.Minute)
-		w.succeeds(held.Err())
-		w.awaitCluster(time.Second, second.clusterID())
+		w.Succeeds(held.Err())
+		awaitCluster(w, time.Second, second.ClusterID())
 	})
 }
 
 // listBriefly makes the list of s give the address of foreign for as long as a cache of DNS would.
-func (s *listedService) listBriefly(foreign *member) {
+func (s *listedService) listBriefly(foreign *world.Member) {
 	s.listed.list(append(s.members, foreign)...)
 	time.Sleep(rules.StaleFor / 2)
 	s.listed.list(s.members...)
 }
 
 func TestVirtualAnOutdatedListJoinsNoServices(t *testing.T) {
-	withTwoServices(t, func(w *world, staging, production *listedService) {
+	withTwoServices(t, func(w *world.World, staging, production *listedService) {
 		for _, foreign := range staging.members { // together, these last longer than StaleFor
 			production.listBriefly(foreign)
 		}
 		time.Sleep(rules.StaleFor)
-		w.wantUndisturbed(staging, production)
-		w.wantLogged("two clusters with one Group stay apart")
+		wantUndisturbed(w, staging, production)
+		w.WantLogged("two clusters with one Group stay apart")
 	})
 }
 
 func TestVirtualAnOutdatedListJoinsNoLoneProcess(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		staging := w.newMember()
-		staging.cfg.Witness = distlocktest.NewWitness()
-		w.start()
-		held := staging.lock("mailer")
-		production := w.startService(true)
+	world.Run(t, 1, func(w *world.World) {
+		staging := w.NewMember()
+		staging.Config.Witness = distlocktest.NewWitness()
+		w.Start()
+		held := staging.Lock("mailer")
+		production := startService(w, true)
 		production.listBriefly(staging)
 		time.Sleep(rules.StaleFor)
-		w.succeeds(held.Err())
-		w.wantUndisturbed(production)
+		w.Succeeds(held.Err())
+		wantUndisturbed(w, production)
 	})
 }
 
 // Production still lists the address of a process that has crashed, and sends packets there. The
 // first lookups of the heir fail.
 func TestVirtualAnOldAddressCapturesNoStartingProcess(t *testing.T) {
-	withTwoServices(t, func(w *world, staging, production *listedService) {
-		production.members[0].crash()
+	withTwoServices(t, func(w *world.World, staging, production *listedService) {
+		production.members[0].Crash()
 		staging.listed.fail()
 		heir := heirOf(production.members[0])
-		heir.cfg.Witness, heir.cfg.Discover = staging.members[0].cfg.Witness, staging.listed.lookUp
-		heir.callStart()
-		production.admit(w.newMember())
+		heir.Config.Witness, heir.Config.Discover = staging.members[0].Config.Witness, staging.listed.lookUp
+		heir.Start()
+		production.admit(w.NewMember())
 		time.Sleep(3 * time.Second)
 		staging.members = append(staging.members, heir)
 		staging.listed.list(staging.members...)
-		w.succeeds(heir.cluster().WaitReady(w.until(20 * time.Second)))
+		w.Succeeds(heir.Cluster().WaitReady(w.Until(20 * time.Second)))
 		production.listed.list(production.members[1:]...)
 		time.Sleep(rules.StaleFor + rules.EvidenceTTL)
-		w.wantUndisturbed(staging, production)
+		wantUndisturbed(w, staging, production)
 	})
 }
 
 // The process at the outdated address answers first.
 func TestVirtualAnOutdatedListMisleadsNoStartingProcess(t *testing.T) {
-	withTwoServices(t, func(w *world, staging, production *listedService) {
-		m := w.newMember()
-		m.cfg.Witness, m.cfg.Discover = production.members[0].cfg.Witness, production.listed.lookUp
+	withTwoServices(t, func(w *world.World, staging, production *listedService) {
+		m := w.NewMember()
+		m.Config.Witness, m.Config.Discover = production.members[0].Config.Witness, production.listed.lookUp
 		for _, fellow := range production.members {
-			w.net.SetDelay(fellow.ip, m.ip, 100*time.Millisecond, 0)
+			w.Net.SetDelay(fellow.IP, m.IP, 100*time.Millisecond, 0)
 		}
 		production.members = append(production.members, m)
 		production.listed.list(append(production.members, staging.members[0])...)
-		w.succeeds(m.join(w.until(20 * time.Second)))
+		w.Succeeds(m.Join(w.Until(20 * time.Second)))
 		production.listed.list(production.members...)
 		time.Sleep(rules.StaleFor + rules.EvidenceTTL)
-		w.wantUndisturbed(staging, production)
+		wantUndisturbed(w, staging, production)
 	})
 }
 
 func TestVirtualAFailingLookupJoinsNoServices(t *testing.T) {
-	withTwoServices(t, func(w *world, staging, production *listedService) {
+	withTwoServices(t, func(w *world.World, staging, production *listedService) {
 		production.listed.fail()
 		old := production.members[0]
-		w.succeeds(old.cluster().Leave(w.until(time.Minute)))
-		old.crash()
+		w.Succeeds(old.Cluster().Leave(w.Until(time.Minute)))
+		old.Crash()
 		staging.inherit(old)
 		time.Sleep(rules.StaleFor + 2*rules.EvidenceTTL)
-		w.wantUndisturbed(staging, production)
+		wantUndisturbed(w, staging, production)
 	})
 }
 
 func TestVirtualAListedProcessJoinsDespiteALongDeadList(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		s, m := w.startService(false), w.newMember()
+	world.Run(t, 1, func(w *world.World) {
+		s, m := startService(w, false), w.NewMember()
 		for i := range 100 {
-			m.cfg.Peers = append(m.cfg.Peers, fmt.Sprintf("10.77.0.%d:7950", i+1))
+			m.Config.Peers = append(m.Config.Peers, fmt.Sprintf("10.77.0.%d:7950", i+1))
 		}
 		s.listed.list(append(s.members, m)...)
-		w.succeeds(m.join(w.until(rules.NewcomerWait + time.Second)))
+		w.Succeeds(m.Join(w.Until(rules.NewcomerWait + time.Second)))
 	})
 }
 
 func TestVirtualAProcessWithoutALeaderJoinsNoUnlistedCluster(t *testing.T) {
-	withTwoServices(t, func(w *world, staging, production *listedService) {
+	withTwoServices(t, func(w *world.World, staging, production *listedService) {
 		production.listBriefly(staging.members[0])
 		time.Sleep(rules.StaleFor / 2)
-		cut := w.leader(production.members...)
-		own := cut.clusterID()
+		cut := w.Leader(production.members...)
+		own := cut.ClusterID()
 		for _, m := range production.members {
 			if m != cut {
-				w.net.Cut(cut.ip, m.ip)
+				w.Net.Cut(cut.IP, m.IP)
 			}
 		}
 		time.Sleep(20 * time.Second)
-		w.net.HealAll()
+		w.Net.HealAll()
 		time.Sleep(20 * time.Second)
-		w.succeeds(cut.cluster().Err())
-		if cut.clusterID() != own {
-			w.errorf("%s has left the cluster of its service", cut.cfg.Name)
+		w.Succeeds(cut.Cluster().Err())
+		if cut.ClusterID() != own {
+			w.Errorf("%s has left the cluster of its service", cut.Config.Name)
 		}
 	})
 }
 
 // Neither leader lists the other cluster, and gossip tells neither of it.
 func TestVirtualAListBetweenFollowersEndsOneCluster(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		older, younger := w.startService(false), w.startService(false)
-		foreign := w.newMember()
+	world.Run(t, 1, func(w *world.World) {
+		older, younger := startService(w, false), startService(w, false)
+		foreign := w.NewMember()
 		older.admit(foreign)
-		follower := w.newMember()
-		listed := discover([]*member{follower})
+		follower := w.NewMember()
+		listed := discover([]*world.Member{follower})
 		listed.list(younger.members...)
-		w.succeeds(follower.join(w.until(time.Minute)))
+		w.Succeeds(follower.Join(w.Until(time.Minute)))
 		listed.list(append(younger.members, foreign)...)
-		w.within(3*rules.StaleFor, "one cluster ends", func() bool { return younger.held.Err() != nil })
-		w.awaitCluster(time.Minute, foreign.clusterID())
-		w.wantUndisturbed(older)
+		w.Within(3*rules.StaleFor, "one cluster ends", func() bool { return younger.held.Err() != nil })
+		awaitCluster(w, time.Minute, foreign.ClusterID())
+		wantUndisturbed(w, older)
 	})
 }
 
 // A list that keeps a process of the other cluster shows that both are one deployment. The older
 // cluster wins, unless the younger one has a lease and does not list it.
 func TestVirtualALastingListEndsOneCluster(t *testing.T) {
-	withTwoServices(t, func(w *world, older, younger *listedService) {
+	withTwoServices(t, func(w *world.World, older, younger *listedService) {
 		winner, loser := older, younger
-		if younger.members[0].cfg.Witness != nil {
+		if younger.members[0].Config.Witness != nil {
 			winner, loser = younger, older
 		}
 		older.listed.list(append(older.members, younger.members[0])...)
-		w.within(rules.StaleFor+15*time.Second, "one cluster ends", func() bool { return loser.held.Err() != nil })
+		w.Within(rules.StaleFor+15*time.Second, "one cluster ends", func() bool { return loser.held.Err() != nil })
 		time.Sleep(10 * time.Second)
-		w.wantUndisturbed(winner)
+		wantUndisturbed(w, winner)
 		if winner == older {
-			w.awaitCluster(10*time.Second, older.members[0].clusterID())
+			awaitCluster(w, 10*time.Second, older.members[0].ClusterID())
 		}
 	})
 }
 
 func TestVirtualAnOldAddressDelaysNoTakeover(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		staging, production := w.startService(true), w.startService(true)
+	world.Run(t, 1, func(w *world.World) {
+		staging, production := startService(w, true), startService(w, true)
 		for _, m := range production.members {
-			m.crash()
+			m.Crash()
 		}
 		staging.inherit(production.members[0])
 		production.members = production.members[1:]
-		next := w.newMember()
+		next := w.NewMember()
 		production.admit(next)
-		next.lock("mailer")
-		w.wantUndisturbed(staging)
+		next.Lock("mailer")
+		wantUndisturbed(w, staging)
 	})
 }

@@ -11,115 +11,116 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // backUp copies the DataDir of m, which must not run.
-func (m *member) backUp() (backup string) {
-	m.w.t.Helper()
-	backup = filepath.Join(m.w.t.TempDir(), "backup")
-	if err := os.CopyFS(backup, os.DirFS(m.cfg.DataDir)); err != nil {
-		m.w.fatalf("back up %s: %v", m.cfg.Name, err)
+func backUp(m *world.Member) (backup string) {
+	m.World.T.Helper()
+	backup = filepath.Join(m.World.T.TempDir(), "backup")
+	if err := os.CopyFS(backup, os.DirFS(m.Config.DataDir)); err != nil {
+		m.World.Fatalf("back up %s: %v", m.Config.Name, err)
 	}
 	return backup
 }
 
 // startOn starts m, which must not run, on dir.
-func (m *member) startOn(dir string) {
-	m.w.t.Helper()
-	m.cfg.DataDir = dir
-	if err := m.join(m.w.until(time.Minute)); err != nil {
-		m.w.fatalf("%s does not join on %s: %v", m.cfg.Name, dir, err)
+func startOn(m *world.Member, dir string) {
+	m.World.T.Helper()
+	m.Config.DataDir = dir
+	if err := m.Join(m.World.Until(time.Minute)); err != nil {
+		m.World.Fatalf("%s does not join on %s: %v", m.Config.Name, dir, err)
 	}
 }
 
 // longSessionClient makes m a client whose session does not expire during a test.
-func longSessionClient(m *member) { m.cfg.NoVote, m.cfg.SessionTTL = true, time.Minute }
+func longSessionClient(m *world.Member) { m.Config.NoVote, m.Config.SessionTTL = true, time.Minute }
 
 // grantedAgain locks key for m until its fence is greater than that of held.
-func (m *member) grantedAgain(key string, held *distlock.Lock) *distlock.Lock {
-	m.w.t.Helper()
-	l := m.lock(key)
+func grantedAgain(m *world.Member, key string, held *distlock.Lock) *distlock.Lock {
+	m.World.T.Helper()
+	l := m.Lock(key)
 	for l.Fence() <= held.Fence() {
-		m.w.unlock(l)
-		l = m.lock(key)
+		m.World.Unlock(l)
+		l = m.Lock(key)
 	}
 	return l
 }
 
 // noticesRollback waits until a running voter has stopped because its log lacks grants, and until
 // at most one of the two locks counts as held.
-func (w *world) noticesRollback(a, b *distlock.Lock, voters ...*member) {
-	w.t.Helper()
+func noticesRollback(w *world.World, a, b *distlock.Lock, voters ...*world.Member) {
+	w.T.Helper()
 	// A client that was isolated notices after 6 s that its connection is broken.
 	const limit = 8 * time.Second
 	both := fmt.Sprintf("a leader that lacks grants stops; %q is held with fence %d and with fence %d", a.Key(), a.Fence(), b.Fence())
-	w.within(limit, both, func() bool {
+	w.Within(limit, both, func() bool {
 		for _, m := range voters {
-			if err := m.cluster().Err(); err != nil {
+			if err := m.Cluster().Err(); err != nil {
 				if !strings.Contains(err.Error(), "restored from an older copy") {
-					w.fatalf("%s stops for another reason: %v", m.cfg.Name, err)
+					w.Fatalf("%s stops for another reason: %v", m.Config.Name, err)
 				}
 				return true
 			}
 		}
 		return false
 	})
-	w.within(100*time.Millisecond, "one of two holders loses its lock", func() bool { return a.Err() != nil || b.Err() != nil })
+	w.Within(100*time.Millisecond, "one of two holders loses its lock", func() bool { return a.Err() != nil || b.Err() != nil })
 }
 
 // A voter that was restored from a backup helps to elect a leader that lacks grants. This leader
 // grants a held key again. It stops as soon as the first holder connects to it, even if it has
 // given greater fences by then, and the second holder loses its lock at once.
 func TestVirtualVoterRestoredFromABackup(t *testing.T) {
-	virtual(t, 4, func(w *world) {
-		w.add(3, onDisk, restarts)
-		w.add(2, longSessionClient)
-		w.startVoters(3)
-		first, second := w.members[3], w.members[4]
-		leader := w.leader(w.members[:3]...)
-		followers := w.others(leader)[:2]
+	world.Run(t, 4, func(w *world.World) {
+		w.Add(3, world.OnDisk, world.Restarts)
+		w.Add(2, longSessionClient)
+		w.StartVoters(3)
+		first, second := w.Members[3], w.Members[4]
+		leader := w.Leader(w.Members[:3]...)
+		followers := w.Others(leader)[:2]
 		restored, away := followers[0], followers[1]
-		restored.crash()
-		backup := restored.backUp()
-		restored.startOn(restored.cfg.DataDir)
-		w.within(20*time.Second, "the voter is back", func() bool { return restored.cluster().Status().Ready })
+		restored.Crash()
+		backup := backUp(restored)
+		startOn(restored, restored.Config.DataDir)
+		w.Within(20*time.Second, "the voter is back", func() bool { return restored.Cluster().Status().Ready })
 
-		w.net.Isolate(away.ip)
-		w.unlock(first.lock("first")) // entries sent before this one still reach away later
-		held := first.lock("k")       // only leader and restored store this grant
-		restored.crash()
-		leader.crash()
-		w.net.HealAll()
-		w.net.Isolate(first.ip)
-		restored.startOn(backup)
-		again := second.grantedAgain("k", held)
-		w.net.HealAll()
-		w.noticesRollback(held, again, restored, away)
+		w.Net.Isolate(away.IP)
+		w.Unlock(first.Lock("first")) // entries sent before this one still reach away later
+		held := first.Lock("k")       // only leader and restored store this grant
+		restored.Crash()
+		leader.Crash()
+		w.Net.HealAll()
+		w.Net.Isolate(first.IP)
+		startOn(restored, backup)
+		again := grantedAgain(second, "k", held)
+		w.Net.HealAll()
+		noticesRollback(w, held, again, restored, away)
 	})
 }
 
 // The only voter wins the same terms again after it was restored. The term's number must not hide
 // that the fence is another leader's.
 func TestVirtualOnlyVoterRestoredFromABackup(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		alone := func(m *member) { m.cfg.Expect, m.cfg.Voters = 3, 1 }
-		w.add(1, onDisk, restarts, alone)
-		w.add(2, longSessionClient, alone)
-		w.startVoters(1)
-		voter, first, second := w.members[0], w.members[1], w.members[2]
-		voter.crash()
-		backup := voter.backUp()
-		voter.startOn(voter.cfg.DataDir)
-		held := first.lock("k")
-		voter.crash()
-		w.net.Isolate(first.ip)
-		voter.startOn(backup)
-		again := second.grantedAgain("k", held)
-		w.net.HealAll()
-		w.noticesRollback(held, again, voter)
-		voter.crash()
-		if err := voter.join(w.until(time.Minute)); err == nil || !strings.Contains(err.Error(), "must not be used any more") {
-			w.errorf("started again on that directory: %v", err)
+	world.Run(t, 2, func(w *world.World) {
+		alone := func(m *world.Member) { m.Config.Expect, m.Config.Voters = 3, 1 }
+		w.Add(1, world.OnDisk, world.Restarts, alone)
+		w.Add(2, longSessionClient, alone)
+		w.StartVoters(1)
+		voter, first, second := w.Members[0], w.Members[1], w.Members[2]
+		voter.Crash()
+		backup := backUp(voter)
+		startOn(voter, voter.Config.DataDir)
+		held := first.Lock("k")
+		voter.Crash()
+		w.Net.Isolate(first.IP)
+		startOn(voter, backup)
+		again := grantedAgain(second, "k", held)
+		w.Net.HealAll()
+		noticesRollback(w, held, again, voter)
+		voter.Crash()
+		if err := voter.Join(w.Until(time.Minute)); err == nil || !strings.Contains(err.Error(), "must not be used any more") {
+			w.Errorf("started again on that directory: %v", err)
 		}
 	})
 }
@@ -127,13 +128,13 @@ func TestVirtualOnlyVoterRestoredFromABackup(t *testing.T) {
 // stopWatcher is a logger that makes the test fail when a member stops by itself.
 type stopWatcher struct {
 	slog.Handler
-	w *world
+	w *world.World
 }
 
 func (h stopWatcher) Handle(ctx context.Context, r slog.Record) error {
 	if r.Message == "this member stops" {
 		r.Attrs(func(a slog.Attr) bool {
-			h.w.errorf("a member stops: %v", a)
+			h.w.Errorf("a member stops: %v", a)
 			return true
 		})
 	}
@@ -146,29 +147,29 @@ func (h stopWatcher) WithAttrs(attrs []slog.Attr) slog.Handler {
 
 // Restarts, partitions and elections under load never make a leader report a rollback.
 func TestLongRestartsAreNoRollback(t *testing.T) {
-	onlyInLongTier(t)
-	virtual(t, 2, func(w *world) {
-		watched := func(m *member) { m.cfg.Logger = slog.New(stopWatcher{m.cfg.Logger.Handler(), w}) }
-		w.add(3, onDisk, restarts, watched)
-		w.add(2, restarts, watched, func(m *member) { m.cfg.NoVote = true })
-		w.startVoters(3)
-		l := (&load{workers: 3, keys: 3, hold: 20 * time.Millisecond}).begin(w)
+	world.OnlyInLongTier(t)
+	world.Run(t, 2, func(w *world.World) {
+		watched := func(m *world.Member) { m.Config.Logger = slog.New(stopWatcher{m.Config.Logger.Handler(), w}) }
+		w.Add(3, world.OnDisk, world.Restarts, watched)
+		w.Add(2, world.Restarts, watched, func(m *world.Member) { m.Config.NoVote = true })
+		w.StartVoters(3)
+		l := (&world.Load{Workers: 3, Keys: 3, Hold: 20 * time.Millisecond}).Begin(w)
 		for range 6 {
-			cut := w.members[w.rng.IntN(3)]
-			w.net.Isolate(cut.ip)
-			sleepUpTo(w.rng, time.Second)
-			for _, m := range w.members[:3] {
-				if w.rng.IntN(2) == 0 {
-					m.crash()
+			cut := w.Members[w.Rand.IntN(3)]
+			w.Net.Isolate(cut.IP)
+			world.SleepUpTo(w.Rand, time.Second)
+			for _, m := range w.Members[:3] {
+				if w.Rand.IntN(2) == 0 {
+					m.Crash()
 				}
 			}
-			sleepUpTo(w.rng, time.Second)
-			w.net.HealAll()
-			w.start()
-			sleepUpTo(w.rng, time.Second)
+			world.SleepUpTo(w.Rand, time.Second)
+			w.Net.HealAll()
+			w.Start()
+			world.SleepUpTo(w.Rand, time.Second)
 		}
-		l.end()
-		w.recovers(recoverWithin)
-		w.history.check()
+		l.End()
+		w.Recovers(world.RecoverWithin)
+		w.History.Check()
 	})
 }

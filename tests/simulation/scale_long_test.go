@@ -15,6 +15,7 @@ import (
 	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/harness/testseed"
 	"github.com/godistlock/distlock/internal/sim/simnet"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 const (
@@ -29,18 +30,18 @@ const (
 // for each member. DISTLOCK_FLEET sets the number of members.
 func TestLongFleetScales(t *testing.T) {
 	n, work := fleetSize(t, 24), newWorkMeter(t)
-	inBubbleFor(t, testseed.First(t), stuckAfter+time.Duration(n)*3*time.Second, func(w *world) {
+	world.InBubbleFor(t, testseed.First(t), world.StuckAfter+time.Duration(n)*3*time.Second, func(w *world.World) {
 		f := newMeteredFleet(w, n, work)
-		f.spread(w.members[:founders], 0, f.start)
-		f.spread(w.members[founders:mayVote], 0, f.start)
-		w.awaitRoles(30*time.Second, 3, 2, mayVote-5)
-		f.phase("start", func() { f.spread(w.members[mayVote:], changeTime, f.start) })
+		f.spread(w.Members[:founders], 0, f.start)
+		f.spread(w.Members[founders:mayVote], 0, f.start)
+		w.AwaitRoles(30*time.Second, 3, 2, mayVote-5)
+		f.phase("start", func() { f.spread(w.Members[mayVote:], changeTime, f.start) })
 		f.phase("idle", func() {})
 		servers := f.servers()
-		clients := slices.DeleteFunc(w.running(), func(m *member) bool { return slices.Contains(servers, m) })
+		clients := slices.DeleteFunc(w.Running(), func(m *world.Member) bool { return slices.Contains(servers, m) })
 		f.phase("update clients", func() { f.spread(clients, changeTime, f.restart) })
 		f.phase("update servers", func() {
-			leader := w.leader(servers...)
+			leader := w.Leader(servers...)
 			for _, m := range servers {
 				if m != leader {
 					f.restart(m)
@@ -49,8 +50,8 @@ func TestLongFleetScales(t *testing.T) {
 			f.restart(leader)
 		})
 		f.phase("failover", func() {
-			w.leader(f.servers()...).crash()
-			lockEach(w.running(), "after it by ")
+			w.Leader(f.servers()...).Crash()
+			lockEach(w.Running(), "after it by ")
 		})
 	})
 }
@@ -64,7 +65,7 @@ type traffic struct {
 
 // meteredFleet is a world whose members each hold a lock, and whose traffic is counted.
 type meteredFleet struct {
-	w    *world
+	w    *world.World
 	work *workMeter
 	held []*distlock.Lock // by member
 
@@ -72,20 +73,20 @@ type meteredFleet struct {
 	traffic map[string]traffic // of this phase, by host
 }
 
-func newMeteredFleet(w *world, n int, work *workMeter) *meteredFleet {
-	w.add(n, restarts, func(m *member) {
-		m.cfg.SessionTTL, m.cfg.Expect = 0, founders
-		m.cfg.Insecure, m.cfg.Secret = false, fixture.Secret
+func newMeteredFleet(w *world.World, n int, work *workMeter) *meteredFleet {
+	w.Add(n, world.Restarts, func(m *world.Member) {
+		m.Config.SessionTTL, m.Config.Expect = 0, founders
+		m.Config.Insecure, m.Config.Secret = false, fixture.Secret
 	})
-	for _, m := range w.members {
-		m.cfg.Peers = w.peers[:founders]
+	for _, m := range w.Members {
+		m.Config.Peers = w.Peers[:founders]
 	}
 	f := &meteredFleet{w: w, work: work, held: make([]*distlock.Lock, n), traffic: map[string]traffic{}}
-	w.net.Tap(func(write simnet.Write) (int, simnet.Action) {
+	w.Net.Tap(func(write simnet.Write) (int, simnet.Action) {
 		f.count(write.From, write.To, len(write.Data), write.Dialer && write.Offset == 0)
 		return 0, simnet.Deliver
 	})
-	w.net.TapPackets(func(from, to *net.UDPAddr, data []byte) { f.count(from.IP.String(), to.IP.String(), len(data), false) })
+	w.Net.TapPackets(func(from, to *net.UDPAddr, data []byte) { f.count(from.IP.String(), to.IP.String(), len(data), false) })
 	return f
 }
 
@@ -118,78 +119,78 @@ func (f *meteredFleet) phase(name string, do func()) {
 	f.takeTraffic()
 	began := time.Now()
 	var took time.Duration
-	profile := f.work.record(fmt.Sprint(len(f.w.members), " ", name), func() {
+	profile := f.work.record(fmt.Sprint(len(f.w.Members), " ", name), func() {
 		do()
 		took = time.Since(began)
 		time.Sleep(max(phaseTime-took, fixture.DefaultSessionTTL*4/5))
 	})
 	all := f.takeTraffic()
-	for _, m := range f.w.running() {
+	for _, m := range f.w.Running() {
 		f.checkLock(m)
 	}
-	leader, n := f.w.leader(f.servers()...), float64(len(f.w.members))
-	t := all[leader.ip]
+	leader, n := f.w.Leader(f.servers()...), float64(len(f.w.Members))
+	t := all[leader.IP]
 	line := fmt.Sprintf("%4.0f members, %-14s done after %5.2f s; the leader has for each: %5.1f messages, %5.1f KiB, %4.2f handshakes",
 		n, name, took.Seconds(), float64(t.messages)/n, float64(t.bytes)/1024/n, float64(t.handshakes)/n)
 	if profile != "" {
 		line += fmt.Sprintf(", %5.2f ms of work", f.work.of(leader, profile).Seconds()*1000/n)
 	}
-	f.w.t.Log(line)
+	f.w.T.Log(line)
 }
 
 // servers returns the voters and standbys. It asks only one member, because the Status of a client
 // fetches the list of all members from the leader.
-func (f *meteredFleet) servers() []*member {
-	running := f.w.running()
+func (f *meteredFleet) servers() []*world.Member {
+	running := f.w.Running()
 	isServer := map[string]bool{}
-	for _, m := range running[0].cluster().Status().Members {
+	for _, m := range running[0].Cluster().Status().Members {
 		isServer[m.Name] = m.Role != distlock.Client
 	}
-	return slices.DeleteFunc(running, func(m *member) bool { return !isServer[m.cfg.Name] })
+	return slices.DeleteFunc(running, func(m *world.Member) bool { return !isServer[m.Config.Name] })
 }
 
 // spread begins do for the members at even intervals within d, and waits for all.
-func (f *meteredFleet) spread(members []*member, d time.Duration, do func(*member)) {
+func (f *meteredFleet) spread(members []*world.Member, d time.Duration, do func(*world.Member)) {
 	var all sync.WaitGroup
 	for _, m := range members {
 		all.Go(func() { do(m) })
 		time.Sleep(d / time.Duration(len(members)))
 	}
 	all.Wait()
-	if f.w.t.Failed() {
-		f.w.t.FailNow()
+	if f.w.T.Failed() {
+		f.w.T.FailNow()
 	}
 }
 
-func (f *meteredFleet) start(m *member) {
+func (f *meteredFleet) start(m *world.Member) {
 	workAs(m, func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, time.Minute)
 		defer cancel()
-		err := m.join(ctx)
+		err := m.Join(ctx)
 		if err == nil {
-			f.held[m.i], err = m.cluster().Lock(ctx, "held by "+m.cfg.Name)
+			f.held[m.Index], err = m.Cluster().Lock(ctx, "held by "+m.Config.Name)
 		}
 		if err != nil {
-			f.w.errorf("%s: got error %v, want nil", m.cfg.Name, err)
+			f.w.Errorf("%s: got error %v, want nil", m.Config.Name, err)
 		}
 	})
 }
 
-func (f *meteredFleet) restart(m *member) {
+func (f *meteredFleet) restart(m *world.Member) {
 	f.checkLock(m)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	if err := f.held[m.i].Unlock(ctx); err != nil {
-		f.w.errorf("%s: unlock: %v", m.cfg.Name, err)
+	if err := f.held[m.Index].Unlock(ctx); err != nil {
+		f.w.Errorf("%s: unlock: %v", m.Config.Name, err)
 	}
-	if err := m.cluster().Leave(ctx); err != nil {
-		f.w.errorf("%s: leave: %v", m.cfg.Name, err)
+	if err := m.Cluster().Leave(ctx); err != nil {
+		f.w.Errorf("%s: leave: %v", m.Config.Name, err)
 	}
 	f.start(m)
 }
 
-func (f *meteredFleet) checkLock(m *member) {
-	if err := f.held[m.i].Err(); err != nil {
-		f.w.errorf("%s has lost its lock: %v", m.cfg.Name, err)
+func (f *meteredFleet) checkLock(m *world.Member) {
+	if err := f.held[m.Index].Err(); err != nil {
+		f.w.Errorf("%s has lost its lock: %v", m.Config.Name, err)
 	}
 }

@@ -7,22 +7,17 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // A dead machine stays for minutes. In this file, something else happens meanwhile.
 
 // threeOnOwnMachines starts three voters with the default times and the long W, the leader first.
-func (w witnessed) threeOnOwnMachines() []*member {
-	w.t.Helper()
-	all := w.three(onOwnMachine, restarts, defaultSessionTTL)
+func (w witnessed) threeOnOwnMachines() []*world.Member {
+	w.T.Helper()
+	all := w.three(onOwnMachine, world.Restarts, world.DefaultSessionTTL)
 	w.awaitLongTimeout()
 	return all
-}
-
-// dieWithMachine ends m, and leaves its address silent.
-func (m *member) dieWithMachine() {
-	m.w.net.Isolate(m.ip)
-	m.crash()
 }
 
 func TestVirtualAStopBesideADeadMachine(t *testing.T) {
@@ -38,10 +33,10 @@ func TestVirtualAStopBesideADeadMachine(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withWitness(t, func(w witnessed) {
 				all := w.threeOnOwnMachines()
-				held := all[c.stays].lock("held")
-				all[c.dies].dieWithMachine()
+				held := all[c.stays].Lock("held")
+				all[c.dies].DieWithMachine()
 				time.Sleep(c.gap)
-				w.succeeds(all[c.stops].leave(w.until(c.limit)))
+				w.Succeeds(all[c.stops].Leave(w.Until(c.limit)))
 				time.Sleep(defaultTTL)
 				w.wantHeld(held)
 				w.run(time.Second, all[c.stays])
@@ -53,24 +48,24 @@ func TestVirtualAStopBesideADeadMachine(t *testing.T) {
 func TestVirtualAVoterThatAStopHasDemotedNeedsNoWitness(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		all := w.threeOnOwnMachines()
-		w.net.Isolate(all[2].ip)
-		w.succeeds(all[1].leave(w.until(8 * time.Second)))
-		all[0].witnessLine().cut.Store(true)
-		all[2].witnessLine().cut.Store(true)
-		w.net.HealAll()
-		w.within(10*time.Second, "the vote returns", func() bool { return all[0].suffrageOf(all[2]) == wire.Voter })
+		w.Net.Isolate(all[2].IP)
+		w.Succeeds(all[1].Leave(w.Until(8 * time.Second)))
+		all[0].WitnessLine().Cut.Store(true)
+		all[2].WitnessLine().Cut.Store(true)
+		w.Net.HealAll()
+		w.Within(10*time.Second, "the vote returns", func() bool { return suffrageOf(all[0], all[2]) == wire.Voter })
 	})
 }
 
 func TestVirtualAStopWithoutAWitnessSaysWhyItWaits(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(3, defaultSessionTTL)
-		w.startVoters(3)
-		all := w.leaderFirst()
-		all[2].dieWithMachine()
-		w.wantFailure("Leave", all[1].leave(w.until(24*time.Second)), "missing voters: "+all[2].cfg.Name)
-		if n := all[1].countWarnings("the stop waits for a missing voter"); n != 1 {
-			w.errorf("%d warnings say why the stop waits, want 1", n)
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(3, world.DefaultSessionTTL)
+		w.StartVoters(3)
+		all := w.LeaderFirst()
+		all[2].DieWithMachine()
+		w.WantFailure("Leave", all[1].Leave(w.Until(24*time.Second)), "missing voters: "+all[2].Config.Name)
+		if n := countWarnings(all[1], "the stop waits for a missing voter"); n != 1 {
+			w.Errorf("%d warnings say why the stop waits, want 1", n)
 		}
 	})
 }
@@ -79,48 +74,48 @@ func TestVirtualAStopWithoutAWitnessSaysWhyItWaits(t *testing.T) {
 func TestVirtualTheLongTimeoutAwaitsAReplacement(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		all := w.threeOnOwnMachines()
-		held := all[1].lock("held")
-		all[2].dieWithMachine()
-		w.within(30*time.Second, "the record drops the voter", func() bool { return len(w.record().Servers) == 2 })
+		held := all[1].Lock("held")
+		all[2].DieWithMachine()
+		w.Within(30*time.Second, "the record drops the voter", func() bool { return len(w.record().Servers) == 2 })
 		dropped := time.Now()
-		w.succeeds(all[0].leave(w.until(aMoment)))
+		w.Succeeds(all[0].Leave(w.Until(world.AMoment)))
 
 		time.Sleep(4 * time.Minute)
-		all[1].witnessLine().cut.Store(true)
+		all[1].WitnessLine().Cut.Store(true)
 		time.Sleep(2 * time.Minute)
-		all[1].witnessLine().cut.Store(false)
+		all[1].WitnessLine().Cut.Store(false)
 		w.wantHeld(held)
 
 		const falls = 10*time.Minute + witness.LongTimeout
-		w.awaitRecordedTimeout(defaultTimeout, falls)
-		w.wantBetween("the fall of W", time.Since(dropped), falls-aMoment, falls+3*aMoment)
+		w.awaitRecordedTimeout(world.DefaultTimeout, falls)
+		w.WantBetween("the fall of W", time.Since(dropped), falls-world.AMoment, falls+3*world.AMoment)
 	})
 }
 
 // The other two have restarted since, so neither gossip nor their memory knows the third voter.
 func TestVirtualANewFormatBesideADeadMachine(t *testing.T) {
-	for name, use := range map[string]func(*member){
-		"Extend": func(m *member) {
-			l := m.lockWith("document", distlock.Detached(time.Minute))
-			m.w.succeeds(m.cluster().Extend(m.w.until(aMoment), l.Handle(), time.Hour))
+	for name, use := range map[string]func(*world.Member){
+		"Extend": func(m *world.Member) {
+			l := lockWith(m, "document", distlock.Detached(time.Minute))
+			m.World.Succeeds(m.Cluster().Extend(m.World.Until(world.AMoment), l.Handle(), time.Hour))
 		},
-		"a second Limit": func(m *member) {
-			m.lockWith("exports", distlock.Limit(4))
-			m.lockWith("exports", distlock.Limit(8))
+		"a second Limit": func(m *world.Member) {
+			lockWith(m, "exports", distlock.Limit(4))
+			lockWith(m, "exports", distlock.Limit(8))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtual(t, 1, func(w *world) {
-				w.add(3, restarts, onDisk)
-				w.startVoters(3)
-				for _, m := range w.members {
-					m.crash()
+			world.Run(t, 1, func(w *world.World) {
+				w.Add(3, world.Restarts, world.OnDisk)
+				w.StartVoters(3)
+				for _, m := range w.Members {
+					m.Crash()
 				}
-				w.joinAll(w.members[:2]...)
-				use(w.members[0])
-				w.joinAll(w.members[2])
-				w.members[0].crash()
-				w.members[2].lock("needs the third voter")
+				w.JoinAll(w.Members[:2]...)
+				use(w.Members[0])
+				w.JoinAll(w.Members[2])
+				w.Members[0].Crash()
+				w.Members[2].Lock("needs the third voter")
 			})
 		})
 	}

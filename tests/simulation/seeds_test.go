@@ -7,6 +7,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // The first processes of a cluster (the seeds) often have only each other in Peers. When they
@@ -16,111 +17,103 @@ import (
 // startBeyondSeeds starts three seeds and five more processes, and restarts the seeds in turn. The
 // seeds get their votes back only if they alone are listed. peersOf returns Peers for a process
 // that is no seed.
-func (w *world) startBeyondSeeds(peersOf func(m *member) []string) (seeds []*member) {
-	w.net.SetDelays(500*time.Microsecond, 500*time.Microsecond)
-	w.add(8, restarts, func(m *member) { m.cfg.Expect, m.cfg.SessionTTL = 3, fixture.DefaultSessionTTL })
-	seeds = w.members[:3]
-	for _, m := range w.members[3:] {
-		m.cfg.Peers = peersOf(m)
+func startBeyondSeeds(w *world.World, peersOf func(m *world.Member) []string) (seeds []*world.Member) {
+	w.Net.SetDelays(500*time.Microsecond, 500*time.Microsecond)
+	w.Add(8, world.Restarts, func(m *world.Member) { m.Config.Expect, m.Config.SessionTTL = 3, fixture.DefaultSessionTTL })
+	seeds = w.Members[:3]
+	for _, m := range w.Members[3:] {
+		m.Config.Peers = peersOf(m)
 	}
 	for _, m := range seeds {
-		m.cfg.Peers = w.peers[:3]
-		m.begin()
+		m.Config.Peers = w.Peers[:3]
+		m.Begin()
 	}
-	w.within(time.Minute, "the seeds run", func() bool { return len(w.running()) == 3 })
-	w.startVoters(3)
-	w.awaitRoles(time.Minute, 3, 2, 3)
-	w.leaveInTurn(seeds...)
-	w.awaitRoles(time.Minute, 3, 2, 0)
+	w.Within(time.Minute, "the seeds run", func() bool { return len(w.Running()) == 3 })
+	w.StartVoters(3)
+	w.AwaitRoles(time.Minute, 3, 2, 3)
+	w.LeaveInTurn(seeds...)
+	w.AwaitRoles(time.Minute, 3, 2, 0)
 	for _, m := range seeds { // in turn, so that they do not bootstrap a cluster
-		<-m.begin().done
+		<-m.Begin().Done
 	}
-	w.awaitRoles(time.Minute, 3, 2, 3)
-	sleepUpTo(w.rng, 3*time.Second)
+	w.AwaitRoles(time.Minute, 3, 2, 3)
+	world.SleepUpTo(w.Rand, 3*time.Second)
 	return seeds
-}
-
-func (w *world) leaveInTurn(members ...*member) {
-	for _, m := range members {
-		if err := m.leave(w.until(time.Minute)); err != nil {
-			w.fatalf("%s: leave: %v", m.cfg.Name, err)
-		}
-	}
 }
 
 // keepsOneHolder starts all stopped members, and checks that the first does not get the key of held
 // while that lasts. With kept, the cluster of held must continue.
-func (w *world) keepsOneHolder(held *distlock.Lock, kept bool) {
-	w.start()
-	l, err := w.members[0].cluster().Lock(w.until(3*time.Second), held.Key())
+func keepsOneHolder(w *world.World, held *distlock.Lock, kept bool) {
+	w.Start()
+	l, err := w.Members[0].Cluster().Lock(w.Until(3*time.Second), held.Key())
 	switch {
 	case err == nil && held.Err() == nil:
-		w.fatalf("the key has two holders")
+		w.Fatalf("the key has two holders")
 	case err == nil && !kept:
-		w.unlock(l)
+		w.Unlock(l)
 	default:
-		w.unlock(held)
+		w.Unlock(held)
 	}
-	w.recovers(30 * time.Second)
-	if clusters := w.clusters(); len(clusters) != 1 {
-		w.errorf("clusters: %v", clusters)
+	w.Recovers(30 * time.Second)
+	if clusters := w.Clusters(); len(clusters) != 1 {
+		w.Errorf("clusters: %v", clusters)
 	}
 }
 
 // The nine runs combine three kinds of Peers with three kinds of restart.
 func TestVirtualSeedsRestartTogether(t *testing.T) {
-	virtual(t, 9, func(w *world) {
-		seeds := w.startBeyondSeeds(func(m *member) []string {
-			others := slices.Delete(slices.Clone(w.peers), m.i, m.i+1)
-			return [][]string{w.peers[:3], w.peers, others}[w.seed%3]
+	world.Run(t, 9, func(w *world.World) {
+		seeds := startBeyondSeeds(w, func(m *world.Member) []string {
+			others := slices.Delete(slices.Clone(w.Peers), m.Index, m.Index+1)
+			return [][]string{w.Peers[:3], w.Peers, others}[w.Seed%3]
 		})
 		// The holder must stay. A seed is a standby too while it gets its vote back.
-		holder := w.members[len(seeds)]
-		for _, m := range w.withRole(distlock.Standby) {
+		holder := w.Members[len(seeds)]
+		for _, m := range w.WithRole(distlock.Standby) {
 			if !slices.Contains(seeds, m) {
 				holder = m
 			}
 		}
-		held, kept := holder.lock("k"), true
-		switch w.seed / 3 % 3 {
+		held, kept := holder.Lock("k"), true
+		switch w.Seed / 3 % 3 {
 		case 0:
-			kept = w.seed%3 != 0 // otherwise the seeds are the voters
+			kept = w.Seed%3 != 0 // otherwise the seeds are the voters
 			for _, m := range seeds {
-				m.crash()
+				m.Crash()
 			}
-			sleepUpTo(w.rng, 2*time.Second)
+			world.SleepUpTo(w.Rand, 2*time.Second)
 		case 1:
-			w.leaveInTurn(seeds...)
-			sleepUpTo(w.rng, 10*time.Second)
+			w.LeaveInTurn(seeds...)
+			world.SleepUpTo(w.Rand, 10*time.Second)
 		case 2: // the leader leaves while the seeds start
-			w.leaveInTurn(seeds...)
-			sleepUpTo(w.rng, 3*time.Second)
-			leader := w.leader()
+			w.LeaveInTurn(seeds...)
+			world.SleepUpTo(w.Rand, 3*time.Second)
+			leader := w.Leader()
 			if leader == holder { // it has got the vote of a seed, and then the lead
-				w.unlock(held)
-				held = w.others(leader)[0].lock("k")
+				w.Unlock(held)
+				held = w.Others(leader)[0].Lock("k")
 			}
 			for _, m := range seeds {
-				m.begin()
+				m.Begin()
 			}
-			w.leaveInTurn(leader)
-			w.within(time.Minute, "the seeds have joined", func() bool { return len(w.running()) == 7 })
+			w.LeaveInTurn(leader)
+			w.Within(time.Minute, "the seeds have joined", func() bool { return len(w.Running()) == 7 })
 		}
-		w.keepsOneHolder(held, kept)
+		keepsOneHolder(w, held, kept)
 	})
 }
 
 func TestVirtualASingleSeedRestarts(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(4, restarts, func(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL })
-		seed := w.members[0]
-		seed.cfg.Peers, seed.cfg.Expect = w.peers[:1], 1
-		<-seed.begin().done
-		w.startVoters(3)
-		w.awaitRoles(time.Minute, 3, 1, 0)
-		held := w.members[3].lock("k")
-		w.leaveInTurn(seed)
-		sleepUpTo(w.rng, 5*time.Second)
-		w.keepsOneHolder(held, true)
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(4, world.Restarts, func(m *world.Member) { m.Config.SessionTTL = fixture.DefaultSessionTTL })
+		seed := w.Members[0]
+		seed.Config.Peers, seed.Config.Expect = w.Peers[:1], 1
+		<-seed.Begin().Done
+		w.StartVoters(3)
+		w.AwaitRoles(time.Minute, 3, 1, 0)
+		held := w.Members[3].Lock("k")
+		w.LeaveInTurn(seed)
+		world.SleepUpTo(w.Rand, 5*time.Second)
+		keepsOneHolder(w, held, true)
 	})
 }

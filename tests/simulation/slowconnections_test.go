@@ -3,6 +3,8 @@ package simulation_test
 import (
 	"testing"
 	"time"
+
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // Two of three voters restart in place, and only their answers to a probe prove that. Each new
@@ -12,30 +14,32 @@ func TestVirtualARestartBehindSlowConnections(t *testing.T) {
 	// The 15 s of the rule need fast connections. Here the first probes can time out, so the rule's
 	// general limit for a new cluster applies. Starved processes also retry slowly, on purpose.
 	for cause, c := range map[string]struct {
-		slowDown func(*member)
+		slowDown func(*world.Member)
 		limit    time.Duration
 	}{
-		"a proxy":           {func(m *member) { m.w.net.SetDialTime(m.ip, slow) }, afterLoss},
-		"starved processes": {func(m *member) { m.overload(slow / 3) }, time.Minute},
+		"a proxy":           {func(m *world.Member) { m.World.Net.SetDialTime(m.IP, slow) }, world.AfterLoss},
+		"starved processes": {func(m *world.Member) { m.Overload(slow / 3) }, time.Minute},
 	} {
 		for setup, start := range map[string]func(witnessed){
-			"a witness": func(w witnessed) { w.three(restarts, defaultSessionTTL, witnessTimeoutOf(longWitnessTimeout)) },
+			"a witness": func(w witnessed) {
+				w.three(world.Restarts, world.DefaultSessionTTL, witnessTimeoutOf(world.LongWitnessTimeout))
+			},
 			"no witness": func(w witnessed) {
-				w.add(3, restarts, defaultSessionTTL)
-				w.startVoters(3)
+				w.Add(3, world.Restarts, world.DefaultSessionTTL)
+				w.StartVoters(3)
 			},
 		} {
 			t.Run(cause+" and "+setup, func(t *testing.T) {
 				withWitnessSeeds(t, 3, func(w witnessed) {
 					start(w)
-					time.Sleep(aMoment)
-					for _, m := range w.members {
+					time.Sleep(world.AMoment)
+					for _, m := range w.Members {
 						c.slowDown(m)
 					}
-					for _, m := range w.others(w.members[w.seed%3]) {
-						m.crash()
+					for _, m := range w.Others(w.Members[w.Seed%3]) {
+						m.Crash()
 					}
-					w.run(c.limit, w.members...)
+					w.run(c.limit, w.Members...)
 				})
 			})
 		}
@@ -46,23 +50,23 @@ func TestVirtualARestartBehindSlowConnections(t *testing.T) {
 // slow, so the probes of the dead address must stay short.
 func TestVirtualOneSlowMemberDelaysNoRestart(t *testing.T) {
 	withWitnessSeeds(t, 3, func(w witnessed) {
-		all := w.pods(5, restarts, defaultSessionTTL, witnessTimeoutOf(longWitnessTimeout))
+		all := w.pods(5, world.Restarts, world.DefaultSessionTTL, witnessTimeoutOf(world.LongWitnessTimeout))
 		voters, client, dead := all[:3], all[3], all[4]
-		client.cfg.NoVote = true
-		w.net.Isolate(dead.ip)
+		client.Config.NoVote = true
+		w.Net.Isolate(dead.IP)
 		for _, m := range all {
 			for _, listed := range all {
-				m.cfg.Peers = append(m.cfg.Peers, listed.cfg.Bind)
+				m.Config.Peers = append(m.Config.Peers, listed.Config.Bind)
 			}
 		}
 		w.run(time.Minute, all[:4]...)
 		for _, m := range voters {
-			w.net.SetDelay(client.ip, m.ip, 400*time.Millisecond, 0)
-			w.net.SetDelay(m.ip, client.ip, 400*time.Millisecond, 0)
+			w.Net.SetDelay(client.IP, m.IP, 400*time.Millisecond, 0)
+			w.Net.SetDelay(m.IP, client.IP, 400*time.Millisecond, 0)
 		}
 		time.Sleep(20 * time.Second)
-		voters[0].crash()
-		voters[1].crash()
-		w.run(afterReturn, voters...)
+		voters[0].Crash()
+		voters[1].Crash()
+		w.run(world.AfterReturn, voters...)
 	})
 }

@@ -5,9 +5,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/replica/store"
-	"github.com/hashicorp/raft"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // slowDisk delays each write by a time.Duration.
@@ -33,23 +35,23 @@ func (s slowDisk) SetUint64(key []byte, val uint64) error {
 
 // A vote takes three writes. The voters must not campaign against each other meanwhile.
 func TestVirtualSlowDisksNeedOneElection(t *testing.T) {
-	virtual(t, 10, func(w *world) {
+	world.Run(t, 10, func(w *world.World) {
 		var delay atomic.Int64
-		w.add(3, defaultSessionTTL, func(m *member) {
-			m.hooks.Store = func(s store.Store) store.Store { return slowDisk{s, &delay} }
+		w.Add(3, world.DefaultSessionTTL, func(m *world.Member) {
+			m.Hooks.Store = func(s store.Store) store.Store { return slowDisk{s, &delay} }
 		})
-		w.startVoters(3)
-		all := w.leaderFirst()
-		held := all[1].lock("held")
-		server := testhook.Inspect(all[1].cluster()).Node.LocalRaft.Replica().Raft
+		w.StartVoters(3)
+		all := w.LeaderFirst()
+		held := all[1].Lock("held")
+		server := testhook.Inspect(all[1].Cluster()).Node.LocalRaft.Replica().Raft
 		before := server.CurrentTerm()
 		delay.Store(int64(200 * time.Millisecond))
-		w.unlock(all[2].lock("k"))
-		sleepUpTo(w.rng, time.Second)
-		all[0].crash()
-		w.unlock(all[2].lock("k"))
+		w.Unlock(all[2].Lock("k"))
+		world.SleepUpTo(w.Rand, time.Second)
+		all[0].Crash()
+		w.Unlock(all[2].Lock("k"))
 		if terms := server.CurrentTerm() - before; terms != 1 || held.Err() != nil {
-			w.errorf("the election took %d terms; the held lock: %v", terms, held.Err())
+			w.Errorf("the election took %d terms; the held lock: %v", terms, held.Err())
 		}
 		delay.Store(0)
 	})

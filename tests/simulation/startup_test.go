@@ -9,17 +9,18 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // probeStartup asks /startupz each second, as the manifests do, until it passes or limit is over.
-func (m *member) probeStartup(limit time.Duration) (passed bool, reason string) {
+func probeStartup(m *world.Member, limit time.Duration) (passed bool, reason string) {
 	period := time.NewTicker(time.Second)
 	defer period.Stop()
 	for end := time.Now().Add(limit); ; <-period.C {
 		answer, began := httptest.NewRecorder(), time.Now()
-		m.cluster().Handler().ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/startupz", nil))
+		m.Cluster().Handler().ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/startupz", nil))
 		if took := time.Since(began); took > time.Second {
-			m.w.errorf("/startupz took %s", took)
+			m.World.Errorf("/startupz took %s", took)
 		}
 		if answer.Code == http.StatusOK || !time.Now().Before(end) {
 			return answer.Code == http.StatusOK, answer.Body.String()
@@ -28,24 +29,24 @@ func (m *member) probeStartup(limit time.Duration) (passed bool, reason string) 
 }
 
 // wantStartup checks that m passes /startupz within limit, and what /readyz answers then.
-func (w *world) wantStartup(m *member, limit time.Duration, readyz int) {
-	w.t.Helper()
-	if passed, reason := m.probeStartup(limit); !passed {
-		w.fatalf("%s has not started after %s: %s", m.cfg.Name, limit, reason)
+func wantStartup(w *world.World, m *world.Member, limit time.Duration, readyz int) {
+	w.T.Helper()
+	if passed, reason := probeStartup(m, limit); !passed {
+		w.Fatalf("%s has not started after %s: %s", m.Config.Name, limit, reason)
 	}
-	w.wantPage(m.cluster(), "readyz", nil, "", readyz)
+	wantPage(w, m.Cluster(), "readyz", nil, "", readyz)
 }
 
-func (w *world) wantHeldBack(m *member, d time.Duration, because string) {
-	w.t.Helper()
-	if passed, reason := m.probeStartup(d); passed || !strings.Contains(reason, because) {
-		w.fatalf("/startupz of %s says %q; want a failure with %q", m.cfg.Name, reason, because)
+func wantHeldBack(w *world.World, m *world.Member, d time.Duration, because string) {
+	w.T.Helper()
+	if passed, reason := probeStartup(m, d); passed || !strings.Contains(reason, because) {
+		w.Fatalf("/startupz of %s says %q; want a failure with %q", m.Config.Name, reason, because)
 	}
 }
 
-func withWrongAccount(s *podSet, m *member) {
-	m.cfg.Witness = &witnessLine{Witness: s.store}
-	m.witnessLine().cut.Store(true)
+func withWrongAccount(s *podSet, m *world.Member) {
+	m.Config.Witness = &world.WitnessLine{Witness: s.store}
+	m.WitnessLine().Cut.Store(true)
 }
 
 // The first probe after the start passes, so an update is as fast as without the library.
@@ -53,7 +54,7 @@ func TestVirtualStartupDoesNotDelayAnUpdate(t *testing.T) {
 	withWitnessSeeds(t, 3, func(w witnessed) {
 		s := w.deploy(4, withPeers, withStore(w.store), withTimeout(longTimeout))
 		for _, old := range s.all() {
-			w.wantStartup(s.startPod(), 0, http.StatusOK)
+			wantStartup(w.World, s.startPod(), 0, http.StatusOK)
 			s.stopPods(old)
 		}
 	})
@@ -68,11 +69,11 @@ func TestVirtualANewProcessWaitsForNoRoundOfGossip(t *testing.T) {
 		for range starts {
 			time.Sleep(time.Second)
 			began := time.Now()
-			w.wantStartup(s.startPod(), 0, http.StatusOK)
+			wantStartup(w.World, s.startPod(), 0, http.StatusOK)
 			took = append(took, time.Since(began))
 		}
 		slices.Sort(took) // memberlist loses a broadcast now and then, and repeats it later
-		w.wantBetween("the median start", took[starts/2], 0, 150*time.Millisecond)
+		w.WantBetween("the median start", took[starts/2], 0, 150*time.Millisecond)
 	})
 }
 
@@ -80,27 +81,27 @@ func TestVirtualStartupPassesWhenTheBeatsHaveStopped(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		s := w.deploy(3, withPeers, withStore(w.store), withTimeout(longTimeout))
 		for _, m := range s.all() {
-			w.net.Isolate(m.ip)
-			m.crash()
+			w.Net.Isolate(m.IP)
+			m.Crash()
 		}
 		pod := s.startPod()
-		w.wantHeldBack(pod, 9*time.Second, "two heartbeats")
-		w.wantStartup(pod, 3*time.Second, http.StatusServiceUnavailable)
+		wantHeldBack(w.World, pod, 9*time.Second, "two heartbeats")
+		wantStartup(w.World, pod, 3*time.Second, http.StatusServiceUnavailable)
 
 		w.store.Fail() // the result is final
 		time.Sleep(3 * time.Second)
-		w.wantStartup(pod, 0, http.StatusServiceUnavailable)
-		c := pod.cluster()
+		wantStartup(w.World, pod, 0, http.StatusServiceUnavailable)
+		c := pod.Cluster()
 		s.stopPods(pod)
-		w.wantPage(c, "startupz", nil, "closed", http.StatusServiceUnavailable)
+		wantPage(w.World, c, "startupz", nil, "closed", http.StatusServiceUnavailable)
 	})
 }
 
 func TestVirtualStartupHoldsBackAWrongPod(t *testing.T) {
-	type template = []func(*podSet, *member)
+	type template = []func(*podSet, *world.Member)
 	right, wrong := withOwnSecret("a"), withOwnSecret("b")
-	account := func(s *podSet, m *member) { m.cfg.Witness = s.store }
-	cutOff := func(s *podSet, m *member) { s.net.Isolate(m.ip) }
+	account := func(s *podSet, m *world.Member) { m.Config.Witness = s.store }
+	cutOff := func(s *podSet, m *world.Member) { s.Net.Isolate(m.IP) }
 	for _, c := range []struct {
 		name      string
 		old, next template
@@ -109,20 +110,20 @@ func TestVirtualStartupHoldsBackAWrongPod(t *testing.T) {
 		{"secret", template{withPeers, account, right}, template{withPeers, account, wrong}, "two heartbeats"},
 		{"secret without a witness", template{withPeers, right}, template{withPeers, wrong}, "a different Secret"},
 		{"secret while adding the witness", template{withPeers, right}, template{withPeers, account, wrong}, "a different Secret"},
-		{"account", template{withPeers, account}, template{withPeers, withWrongAccount}, errWitnessLine.Error()},
+		{"account", template{withPeers, account}, template{withPeers, withWrongAccount}, world.ErrWitnessLine.Error()},
 		{"account without Peers", template{account}, template{withWrongAccount}, "lists no address"},
 		{"firewall without a witness", template{withPeers}, template{withPeers, cutOff}, "cannot ask"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			withWitness(t, func(w witnessed) {
 				s := w.deploy(3, c.old...)
-				leader := w.leader()
+				leader := w.Leader()
 				s.change(c.next...)
 				pod := s.startPod()
-				w.wantHeldBack(pod, 12*time.Second, c.because)
-				w.net.Isolate(leader.ip) // an election is no outage
-				s.locked(func() { s.pods = w.others(leader) })
-				w.wantHeldBack(pod, 8*time.Second, c.because)
+				wantHeldBack(w.World, pod, 12*time.Second, c.because)
+				w.Net.Isolate(leader.IP) // an election is no outage
+				s.locked(func() { s.pods = w.Others(leader) })
+				wantHeldBack(w.World, pod, 8*time.Second, c.because)
 			})
 		})
 	}
@@ -131,28 +132,28 @@ func TestVirtualStartupHoldsBackAWrongPod(t *testing.T) {
 // The cluster still grants, but can give the new pod no vote.
 func TestVirtualStartupHoldsAnUpdateBackWhileTheLeaseLasts(t *testing.T) {
 	withWitness(t, func(w witnessed) {
-		line := &witnessLine{Witness: w.store}
+		line := &world.WitnessLine{Witness: w.store}
 		s := w.deploy(3, withPeers, withStore(line), withTimeout(time.Minute))
-		line.readOnly.Store(true)
+		line.ReadOnly.Store(true)
 		pod := s.startPod()
-		w.wantHeldBack(pod, 30*time.Second, "has a leader")
-		w.wantStartup(pod, 30*time.Second, 503)
+		wantHeldBack(w.World, pod, 30*time.Second, "has a leader")
+		wantStartup(w.World, pod, 30*time.Second, 503)
 	})
 }
 
 // After an outage of the witness, a pod may read the old beat before the leader beats again.
 func TestVirtualStartupCountsNoBeatsThatItCouldNotRead(t *testing.T) {
 	withWitness(t, func(w witnessed) {
-		line := &witnessLine{Witness: w.store}
+		line := &world.WitnessLine{Witness: w.store}
 		s := w.deploy(3, withPeers, withStore(line), withTimeout(longTimeout), withOwnSecret("a"))
 		s.change(withPeers, withStore(line), withOwnSecret("b"))
-		line.readOnly.Store(true)
+		line.ReadOnly.Store(true)
 		pod := s.startPod()
-		w.wantHeldBack(pod, time.Second, "two heartbeats")
-		line.cut.Store(true)
-		w.wantHeldBack(pod, 12*time.Second, "cannot ask")
-		line.cut.Store(false)
-		w.wantHeldBack(pod, 3*time.Second, "two heartbeats")
+		wantHeldBack(w.World, pod, time.Second, "two heartbeats")
+		line.Cut.Store(true)
+		wantHeldBack(w.World, pod, 12*time.Second, "cannot ask")
+		line.Cut.Store(false)
+		wantHeldBack(w.World, pod, 3*time.Second, "two heartbeats")
 	})
 }
 
@@ -162,18 +163,18 @@ func TestVirtualStartupWhileTheWitnessIsDown(t *testing.T) {
 			s := w.deploy(3, withPeers, withStore(w.store))
 			w.store.Fail()
 			pod := s.startPod()
-			w.wantHeldBack(pod, defaultTimeout/2, "has a leader")
-			w.wantStartup(pod, defaultTimeout, http.StatusServiceUnavailable)
+			wantHeldBack(w.World, pod, world.DefaultTimeout/2, "has a leader")
+			wantStartup(w.World, pod, world.DefaultTimeout, http.StatusServiceUnavailable)
 		})
 	})
 	t.Run("a survivor has a lease and no majority", func(t *testing.T) {
 		withWitness(t, func(w witnessed) {
 			s := w.deploy(3, withPeers, withStore(w.store), withTimeout(longTimeout))
 			w.store.Fail()
-			for _, m := range w.leaderFirst()[:2] {
-				m.crash()
+			for _, m := range w.LeaderFirst()[:2] {
+				m.Crash()
 			}
-			w.wantStartup(s.startPod(), 15*time.Second, http.StatusServiceUnavailable)
+			wantStartup(w.World, s.startPod(), 15*time.Second, http.StatusServiceUnavailable)
 		})
 	})
 	t.Run("at the first start", func(t *testing.T) {
@@ -181,7 +182,7 @@ func TestVirtualStartupWhileTheWitnessIsDown(t *testing.T) {
 			w.store.Hang()
 			s := w.deploy(0, withPeers, withStore(w.store))
 			s.startPod()
-			w.wantStartup(s.startPod(), 8*time.Second, http.StatusServiceUnavailable)
+			wantStartup(w.World, s.startPod(), 8*time.Second, http.StatusServiceUnavailable)
 		})
 	})
 }
@@ -190,17 +191,17 @@ func TestVirtualStartupWithoutAWitness(t *testing.T) {
 	t.Run("the majority is lost", func(t *testing.T) {
 		withWitness(t, func(w witnessed) {
 			s := w.deploy(3, withPeers)
-			for _, m := range w.leaderFirst()[:2] {
-				m.crash()
+			for _, m := range w.LeaderFirst()[:2] {
+				m.Crash()
 			}
-			w.wantStartup(s.startPod(), 15*time.Second, http.StatusServiceUnavailable)
+			wantStartup(w.World, s.startPod(), 15*time.Second, http.StatusServiceUnavailable)
 		})
 	})
 	t.Run("too few for the first start", func(t *testing.T) {
 		withWitness(t, func(w witnessed) {
 			pod := w.deploy(0, withPeers).startPod()
-			w.wantHeldBack(pod, 2*time.Second, "asking the listed addresses")
-			w.wantStartup(pod, 2*time.Second, http.StatusServiceUnavailable)
+			wantHeldBack(w.World, pod, 2*time.Second, "asking the listed addresses")
+			wantStartup(w.World, pod, 2*time.Second, http.StatusServiceUnavailable)
 		})
 	})
 }
@@ -218,8 +219,8 @@ func TestVirtualStartupWaitsForTheGracePeriod(t *testing.T) {
 				s.startPod()
 				s.startPod()
 				pod := s.startPod()
-				w.wantHeldBack(pod, defaultTTL-time.Second, "grants no locks yet")
-				w.wantStartup(pod, 5*time.Second, http.StatusOK)
+				wantHeldBack(w.World, pod, defaultTTL-time.Second, "grants no locks yet")
+				wantStartup(w.World, pod, 5*time.Second, http.StatusOK)
 			})
 		})
 	}
@@ -229,6 +230,6 @@ func TestVirtualStartupWaitsForTheGracePeriod(t *testing.T) {
 func TestVirtualStartupWaitsForTheGracePeriodOfALonePod(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		pod := w.deploy(0, withPeers, withStore(w.store)).startPod()
-		w.wantStartup(pod, 2*defaultTTL, http.StatusOK)
+		wantStartup(w.World, pod, 2*defaultTTL, http.StatusOK)
 	})
 }

@@ -8,36 +8,37 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // These tests cover the time between a process's SIGTERM and its Leave.
 
 // terminate stops m as a service does that has a grace period of 30 s. Its requests need drain to
 // finish, and the last one takes a lock.
-func (m *member) terminate(drain time.Duration) {
+func terminate(m *world.Member, drain time.Duration) {
 	signalled, signal := context.WithCancel(context.Background())
 	signal()
-	c := m.cluster()
+	c := m.Cluster()
 	err := c.LeaveWhenDone(signalled, 25*time.Second, func(ctx context.Context) error {
 		if drain == 0 {
 			return nil
 		}
 		time.Sleep(drain)
-		return c.Do(ctx, "last request of "+m.cfg.Name, func(context.Context, distlock.Fence) error { return nil })
+		return c.Do(ctx, "last request of "+m.Config.Name, func(context.Context, distlock.Fence) error { return nil })
 	})
 	if err != nil {
-		m.w.errorf("%s: got error %v, want nil", m.cfg.Name, err)
+		m.World.Errorf("%s: got error %v, want nil", m.Config.Name, err)
 	}
 }
 
 // addGreen starts n pods beside the running ones, and waits until they are ready.
-func (s *podSet) addGreen(n int) (green []*member) {
+func (s *podSet) addGreen(n int) (green []*world.Member) {
 	for range n {
 		green = append(green, s.startPod())
 	}
 	for _, m := range green {
 		if !s.becomesReady(m, time.Minute) {
-			s.fatalf("%s is not ready", m.cfg.Name)
+			s.Fatalf("%s is not ready", m.Config.Name)
 		}
 	}
 	return green
@@ -48,25 +49,25 @@ func TestVirtualTheVotesGoBeforeTheRequestsHaveDrained(t *testing.T) {
 		s := w.deployRecommended(6)
 		blue := s.all()
 		green := s.addGreen(3)
-		held, elections := holdOneEach(green), w.elections()
-		w.net.SetLosses(1) // the leader must not depend on gossip for this
+		held, elections := holdOneEach(green), electionCount(w.World)
+		w.Net.SetLosses(1) // the leader must not depend on gossip for this
 		var stops sync.WaitGroup
 		defer stops.Wait()
 		for _, m := range blue {
-			stops.Go(func() { m.terminate(10 * time.Second) })
+			stops.Go(func() { terminate(m, 10*time.Second) })
 		}
 		time.Sleep(3 * time.Second)
-		leader := w.leader(green...)
+		leader := w.Leader(green...)
 		for _, m := range blue {
-			if leader.suffrageOf(m) != 0 {
-				w.errorf("%s is still a server", m.cfg.Name)
+			if suffrageOf(leader, m) != 0 {
+				w.Errorf("%s is still a server", m.Config.Name)
 			}
 		}
 		stops.Wait()
-		if more := w.elections() - elections; more != 1 {
-			w.errorf("the leader has changed %d times", more)
+		if more := electionCount(w.World) - elections; more != 1 {
+			w.Errorf("the leader has changed %d times", more)
 		}
-		w.stillHeld(held)
+		stillHeld(w.World, held)
 	})
 }
 
@@ -74,16 +75,16 @@ func TestVirtualTheVotesGoBeforeTheRequestsHaveDrained(t *testing.T) {
 func TestVirtualTheVoteGoesWhileLeaveWaitsForALock(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		w.deployRecommended(4)
-		old := w.leader()
-		rest, l := w.others(old), old.lock("held")
+		old := w.Leader()
+		rest, l := w.Others(old), old.Lock("held")
 		left := make(chan error, 1)
-		go func() { left <- old.cluster().Leave(w.until(time.Minute)) }()
+		go func() { left <- old.Cluster().Leave(w.Until(time.Minute)) }()
 		time.Sleep(2 * time.Second)
-		if w.leader(rest...).suffrageOf(old) != 0 {
-			w.errorf("%s is still a server", old.cfg.Name)
+		if suffrageOf(w.Leader(rest...), old) != 0 {
+			w.Errorf("%s is still a server", old.Config.Name)
 		}
-		w.unlock(l)
-		w.succeeds(<-left)
+		w.Unlock(l)
+		w.Succeeds(<-left)
 	})
 }
 
@@ -91,12 +92,12 @@ func TestVirtualTheVoteGoesWhileLeaveWaitsForALock(t *testing.T) {
 func TestVirtualAStoppingVoterWithoutReplacementKeepsVoting(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		s := w.deployRecommended(3)
-		stopping := w.leader()
+		stopping := w.Leader()
 		var stop sync.WaitGroup
 		defer stop.Wait()
-		stop.Go(func() { stopping.terminate(10 * time.Second) })
+		stop.Go(func() { terminate(stopping, 10*time.Second) })
 		time.Sleep(2 * time.Second)
-		w.leader(w.others(stopping)...).crash()
+		w.Leader(w.Others(stopping)...).Crash()
 		w.run(3*time.Second, stopping)
 		s.startPod() // the last voter could not go on alone
 	})
@@ -109,11 +110,11 @@ func TestVirtualTheLastRequestsOfAFleetGetTheirLocks(t *testing.T) {
 		drains := map[distlock.Role]time.Duration{distlock.Voter: time.Second, distlock.Standby: 5 * time.Second, distlock.Client: 10 * time.Second}
 		var stops sync.WaitGroup
 		for _, m := range s.all() {
-			drain := drains[m.cluster().Status().Role]
+			drain := drains[m.Cluster().Status().Role]
 			stops.Go(func() {
 				began := time.Now()
-				m.terminate(drain)
-				w.wantBetween("the stop of "+m.cfg.Name, time.Since(began), drain, drain+3*time.Second)
+				terminate(m, drain)
+				w.WantBetween("the stop of "+m.Config.Name, time.Since(began), drain, drain+3*time.Second)
 			})
 		}
 		stops.Wait()
@@ -131,22 +132,22 @@ func TestVirtualBusyVotersStopTogether(t *testing.T) {
 				time.Sleep(30 * time.Second)
 				held := holdOneEach(green)
 				for _, m := range s.all() {
-					m.overload(150 * time.Millisecond)
+					m.Overload(150 * time.Millisecond)
 				}
-				time.Sleep(3*time.Second + randomDuration(w.rng, 2*time.Second))
+				time.Sleep(3*time.Second + world.RandomDuration(w.Rand, 2*time.Second))
 				began, before := time.Now(), connectionsOf(s.all())
 				var stops sync.WaitGroup
 				for _, m := range blue {
-					stops.Go(func() { m.terminate(drain) })
+					stops.Go(func() { terminate(m, drain) })
 				}
 				stops.Wait()
 				handshakes := connectionsOf(s.all()) - before
-				w.t.Logf("the stop took %s and %d handshakes", time.Since(began), handshakes)
+				w.T.Logf("the stop took %s and %d handshakes", time.Since(began), handshakes)
 				if handshakes > 100 { // most are the streams between new voters, and gossip
-					w.errorf("the stop took %d handshakes", handshakes)
+					w.Errorf("the stop took %d handshakes", handshakes)
 				}
 				time.Sleep(defaultTTL)
-				w.stillHeld(held)
+				stillHeld(w.World, held)
 			})
 		})
 	}
@@ -160,19 +161,19 @@ func TestVirtualStarvedVotersDoNotStopWithTheirVotes(t *testing.T) {
 		blue := s.all()
 		green := s.addGreen(3)
 		time.Sleep(10 * time.Second)
-		cluster := green[0].clusterID()
+		cluster := green[0].ClusterID()
 		for _, m := range s.all() {
-			m.overload(200 * time.Millisecond)
+			m.Overload(200 * time.Millisecond)
 		}
-		time.Sleep(3*time.Second + randomDuration(w.rng, 2*time.Second))
+		time.Sleep(3*time.Second + world.RandomDuration(w.Rand, 2*time.Second))
 		var stops sync.WaitGroup
 		for _, m := range blue {
-			stops.Go(func() { m.terminate(0) })
+			stops.Go(func() { terminate(m, 0) })
 		}
 		stops.Wait()
 		w.run(defaultTTL, green...)
-		if green[0].clusterID() != cluster {
-			w.errorf("the cluster has been replaced")
+		if green[0].ClusterID() != cluster {
+			w.Errorf("the cluster has been replaced")
 		}
 	})
 }
@@ -185,24 +186,24 @@ func TestVirtualBusyVotersThatStopDoNotPassTheLeadershipAround(t *testing.T) {
 		blue := s.all()
 		s.addGreen(3)
 		time.Sleep(10 * time.Second)
-		first := w.leader()
+		first := w.Leader()
 		for _, m := range s.all() {
-			m.overload(200 * time.Millisecond)
+			m.Overload(200 * time.Millisecond)
 		}
 		time.Sleep(3 * time.Second)
-		elections := w.elections()
+		elections := electionCount(w.World)
 		var stops sync.WaitGroup
 		for _, m := range blue {
 			stops.Go(func() {
-				if m != first && m.cluster().Status().Role == distlock.Voter {
+				if m != first && m.Cluster().Status().Role == distlock.Voter {
 					time.Sleep(time.Second) // in some runs, the leader has chosen it as its successor by then
 				}
-				m.terminate(0)
+				terminate(m, 0)
 			})
 		}
 		stops.Wait()
-		if more := w.elections() - elections; more > 2 {
-			w.errorf("the leader has changed %d times; want once to an old voter, and once to a new one", more)
+		if more := electionCount(w.World) - elections; more > 2 {
+			w.Errorf("the leader has changed %d times; want once to an old voter, and once to a new one", more)
 		}
 	})
 }

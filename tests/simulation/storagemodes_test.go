@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/harness/testhook"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // A rolling update gives each process of an in-memory cluster a DataDir. It kills the processes,
@@ -19,25 +20,25 @@ func TestVirtualAddDirectoriesByKill(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ processes, expect int }{{2, 2}, {3, 2}, {3, 3}} {
 		t.Run(fmt.Sprintf("%d processes, Expect %d", c.processes, c.expect), func(t *testing.T) {
-			virtual(t, 1, func(w *world) {
-				w.add(c.processes, restarts, func(m *member) { m.cfg.Expect = c.expect })
-				w.startVoters(c.processes)
-				for _, i := range w.rng.Perm(c.processes) {
-					m := w.members[i]
-					m.crash()
-					onDisk(m)
-					m.begin()
-					<-m.joining.done
-					if m.joining.err != nil {
-						w.fatalf("%s: join: %v", m.cfg.Name, m.joining.err)
+			world.Run(t, 1, func(w *world.World) {
+				w.Add(c.processes, world.Restarts, func(m *world.Member) { m.Config.Expect = c.expect })
+				w.StartVoters(c.processes)
+				for _, i := range w.Rand.Perm(c.processes) {
+					m := w.Members[i]
+					m.Crash()
+					world.OnDisk(m)
+					m.Begin()
+					<-m.Joining.Done
+					if m.Joining.Err != nil {
+						w.Fatalf("%s: join: %v", m.Config.Name, m.Joining.Err)
 					}
-					w.within(time.Minute, m.cfg.Name+" is ready", func() bool {
-						return testhook.Inspect(m.cluster()).Node.Membership.RoleStable(w.until(time.Second)) == nil
+					w.Within(time.Minute, m.Config.Name+" is ready", func() bool {
+						return testhook.Inspect(m.Cluster()).Node.Membership.RoleStable(w.Until(time.Second)) == nil
 					})
-					w.recovers(time.Minute)
+					w.Recovers(time.Minute)
 				}
-				if !isDurable(testhook.Inspect(w.members[0].cluster()).Node) {
-					w.errorf("the cluster is not durable")
+				if !world.IsDurable(testhook.Inspect(w.Members[0].Cluster()).Node) {
+					w.Errorf("the cluster is not durable")
 				}
 			})
 		})
@@ -48,31 +49,31 @@ func TestVirtualAddDirectoriesByKill(t *testing.T) {
 // one is dead. An in-memory cluster then cannot recover from losing its quorum, so the processes
 // bootstrap the durable cluster earlier.
 func TestLongAddDirectoriesToPodsByKill(t *testing.T) {
-	onlyInLongTier(t)
+	world.OnlyInLongTier(t)
 	t.Parallel()
 	for _, processes := range []int{3, 5} {
 		t.Run(fmt.Sprintf("%d processes", processes), func(t *testing.T) {
-			virtual(t, 1, func(w *world) {
-				w.add(processes)
-				w.startVoters(3)
-				for _, i := range w.rng.Perm(processes) {
-					m := w.members[i]
-					m.crash()
-					m.moveTo(fmt.Sprintf("10.0.1.%d", 1+i))
-					onDisk(m)
-					w.peers[i] = m.cfg.Bind
-					m.begin()
-					<-m.joining.done
-					if m.joining.err != nil {
-						w.fatalf("%s: join: %v", m.cfg.Name, m.joining.err)
+			world.Run(t, 1, func(w *world.World) {
+				w.Add(processes)
+				w.StartVoters(3)
+				for _, i := range w.Rand.Perm(processes) {
+					m := w.Members[i]
+					m.Crash()
+					m.MoveTo(fmt.Sprintf("10.0.1.%d", 1+i))
+					world.OnDisk(m)
+					w.Peers[i] = m.Config.Bind
+					m.Begin()
+					<-m.Joining.Done
+					if m.Joining.Err != nil {
+						w.Fatalf("%s: join: %v", m.Config.Name, m.Joining.Err)
 					}
-					w.within(time.Minute, m.cfg.Name+" is ready", func() bool {
-						return testhook.Inspect(m.cluster()).Node.Membership.RoleStable(w.until(time.Second)) == nil
+					w.Within(time.Minute, m.Config.Name+" is ready", func() bool {
+						return testhook.Inspect(m.Cluster()).Node.Membership.RoleStable(w.Until(time.Second)) == nil
 					})
-					w.recovers(10 * time.Second)
+					w.Recovers(10 * time.Second)
 				}
-				if !isDurable(testhook.Inspect(w.members[0].cluster()).Node) {
-					w.errorf("the cluster is not durable")
+				if !world.IsDurable(testhook.Inspect(w.Members[0].Cluster()).Node) {
+					w.Errorf("the cluster is not durable")
 				}
 			})
 		})
@@ -82,21 +83,21 @@ func TestLongAddDirectoriesToPodsByKill(t *testing.T) {
 // One process has a DataDir by mistake. If a voter in memory is lost, the cluster goes on with its
 // majority and its locks.
 func TestVirtualOneDirectoryByMistakeEndsNoCluster(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
-		w.add(1, onDisk)
-		if err := w.members[3].join(context.Background()); err != nil {
-			w.fatalf("join: %v", err)
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
+		w.Add(1, world.OnDisk)
+		if err := w.Members[3].Join(context.Background()); err != nil {
+			w.Fatalf("join: %v", err)
 		}
-		leader := w.leader()
-		held := leader.lock("held")
-		w.others(leader)[0].crash()
+		leader := w.Leader()
+		held := leader.Lock("held")
+		w.Others(leader)[0].Crash()
 		time.Sleep(time.Minute)
 		if err := held.Err(); err != nil {
-			w.errorf("a lock: %v", err)
+			w.Errorf("a lock: %v", err)
 		}
-		w.unlock(held)
+		w.Unlock(held)
 	})
 }
 
@@ -106,26 +107,26 @@ func TestVirtualKillWhileDirectoriesAreAdded(t *testing.T) {
 	t.Parallel()
 	for _, expect := range []int{2, 3} {
 		t.Run(fmt.Sprintf("Expect %d", expect), func(t *testing.T) {
-			virtual(t, 1, func(w *world) {
-				w.add(3, restarts, func(m *member) { m.cfg.Expect = expect })
-				w.startVoters(3)
-				order := w.rng.Perm(3)
-				first, second := w.members[order[0]], w.members[order[1]]
-				first.crash()
-				onDisk(first)
-				first.begin()
-				<-first.joining.done
-				w.within(time.Minute, "it is ready", func() bool {
-					return testhook.Inspect(first.cluster()).Node.Membership.RoleStable(w.until(time.Second)) == nil
+			world.Run(t, 1, func(w *world.World) {
+				w.Add(3, world.Restarts, func(m *world.Member) { m.Config.Expect = expect })
+				w.StartVoters(3)
+				order := w.Rand.Perm(3)
+				first, second := w.Members[order[0]], w.Members[order[1]]
+				first.Crash()
+				world.OnDisk(first)
+				first.Begin()
+				<-first.Joining.Done
+				w.Within(time.Minute, "it is ready", func() bool {
+					return testhook.Inspect(first.Cluster()).Node.Membership.RoleStable(w.Until(time.Second)) == nil
 				})
-				time.Sleep(time.Duration(w.rng.IntN(60)) * time.Second)
-				second.crash()
-				second.begin()
-				<-second.joining.done
-				if second.joining.err != nil {
-					w.fatalf("join: %v", second.joining.err)
+				time.Sleep(time.Duration(w.Rand.IntN(60)) * time.Second)
+				second.Crash()
+				second.Begin()
+				<-second.Joining.Done
+				if second.Joining.Err != nil {
+					w.Fatalf("join: %v", second.Joining.Err)
 				}
-				w.recovers(time.Minute)
+				w.Recovers(time.Minute)
 			})
 		})
 	}
@@ -134,24 +135,24 @@ func TestVirtualKillWhileDirectoriesAreAdded(t *testing.T) {
 // An update adds DataDir. One updated process dies while the last voters in memory leave. It sends
 // no goodbye, but it cannot have had a vote, so the other updated processes need no Reform.
 func TestVirtualAnUpdatedProcessDiesWithTheLastVoters(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
-		w.add(4, onDisk) // Expect of them survive
-		w.start()
-		voters, updated := w.members[:3], w.members[3:]
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
+		w.Add(4, world.OnDisk) // Expect of them survive
+		w.Start()
+		voters, updated := w.Members[:3], w.Members[3:]
 		time.Sleep(2 * time.Second) // gossip lists all processes
-		oneOf(w.rng, updated...).crash()
+		world.OneOf(w.Rand, updated...).Crash()
 		var leaving sync.WaitGroup
 		for _, m := range voters {
 			leaving.Go(func() {
-				if err := m.leave(w.until(20 * time.Second)); err != nil {
-					w.note("%s: %v", m.cfg.Name, err)
+				if err := m.Leave(w.Until(20 * time.Second)); err != nil {
+					w.Note("%s: %v", m.Config.Name, err)
 				}
 			})
 		}
 		leaving.Wait()
-		w.recovers(10 * time.Second)
+		w.Recovers(10 * time.Second)
 	})
 }
 
@@ -171,35 +172,35 @@ func TestVirtualFirstStartOfBothKinds(t *testing.T) {
 		{1, 3, 3, "the cluster keeps its locks in memory; set DataDir on all processes that can vote"},
 	} {
 		t.Run(fmt.Sprintf("%d with DataDir, Expect %d", c.durable, c.expect), func(t *testing.T) {
-			virtual(t, 1, func(w *world) {
-				w.add(3, func(m *member) { m.cfg.Expect, m.cfg.JoinTimeout = c.expect, 30*time.Second })
-				order := w.rng.Perm(3)
+			world.Run(t, 1, func(w *world.World) {
+				w.Add(3, func(m *world.Member) { m.Config.Expect, m.Config.JoinTimeout = c.expect, 30*time.Second })
+				order := w.Rand.Perm(3)
 				for _, i := range order[:c.durable] {
-					onDisk(w.members[i])
+					world.OnDisk(w.Members[i])
 				}
-				for _, m := range w.members {
-					m.begin()
+				for _, m := range w.Members {
+					m.Begin()
 				}
-				for _, m := range w.members {
-					<-m.joining.done
+				for _, m := range w.Members {
+					<-m.Joining.Done
 				}
 				time.Sleep(time.Second) // another goroutine hands over the records
 				odd := order[0]
 				if c.durable == 2 {
 					odd = order[2]
 				}
-				said := fmt.Sprint(w.members[odd].joining.err)
-				for _, l := range w.logs.take() {
-					if l.member == odd && l.record != nil && l.record.Level >= slog.LevelWarn {
+				said := fmt.Sprint(w.Members[odd].Joining.Err)
+				for _, l := range w.Logs.Take() {
+					if l.Member == odd && l.Record != nil && l.Record.Level >= slog.LevelWarn {
 						said += "\n" + l.String()
 					}
 				}
-				if got := len(w.running()); got != c.joined || !strings.Contains(said, c.says) {
-					w.errorf("%d have joined, want %d; the odd process says:\n%s", got, c.joined, said)
+				if got := len(w.Running()); got != c.joined || !strings.Contains(said, c.says) {
+					w.Errorf("%d have joined, want %d; the odd process says:\n%s", got, c.joined, said)
 				}
-				for _, m := range w.running() {
-					if got := isDurable(testhook.Inspect(m.cluster()).Node); got != (c.durable == 2) && m.i != odd {
-						w.errorf("%s: durable %v", m.cfg.Name, got)
+				for _, m := range w.Running() {
+					if got := world.IsDurable(testhook.Inspect(m.Cluster()).Node); got != (c.durable == 2) && m.Index != odd {
+						w.Errorf("%s: durable %v", m.Config.Name, got)
 					}
 				}
 			})

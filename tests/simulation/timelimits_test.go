@@ -10,18 +10,17 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // In these tests a step must finish before a short time limit ends. Only virtual time ensures that.
 
 // startPair starts three voters. It returns a context for the test and two of the voters.
-func (w *world) startPair() (ctx context.Context, a, b *distlock.Cluster) {
-	w.t.Helper()
-	a = w.startForJobs(3, defaultSessionTTL)
-	return w.until(time.Minute), a, w.members[1].cluster()
+func startPair(w *world.World) (ctx context.Context, a, b *distlock.Cluster) {
+	w.T.Helper()
+	a = startForJobs(w, 3, world.DefaultSessionTTL)
+	return w.Until(time.Minute), a, w.Members[1].Cluster()
 }
-
-func defaultSessionTTL(m *member) { m.cfg.SessionTTL = fixture.DefaultSessionTTL }
 
 // wantHeld checks that both the holder and c consider l held.
 func wantHeld(t *testing.T, ctx context.Context, c *distlock.Cluster, l *distlock.Lock) {
@@ -62,9 +61,9 @@ func eventTypes(t testing.TB, ctx context.Context, events <-chan distlock.Event,
 }
 
 func TestVirtualTTL(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		t := w.t
-		ctx, a, b := w.startPair()
+	world.Run(t, 1, func(w *world.World) {
+		t := w.T
+		ctx, a, b := startPair(w)
 		const ttl = 300 * time.Millisecond
 		events, err := b.Watch(ctx, "k")
 		if err != nil {
@@ -85,7 +84,7 @@ func TestVirtualTTL(t *testing.T) {
 		err = l.Extend(ctx, ttl)
 		fixture.WantError(t, "Extend", err, distlock.ErrNotHeld)
 		fixture.WantError(t, "Extend", err, distlock.ErrExpired)
-		w.unlock(next)
+		w.Unlock(next)
 		if got := eventTypes(t, ctx, events, 5); !slices.Equal(got, []distlock.EventType{distlock.EventGranted, distlock.EventQueued, distlock.EventExpired, distlock.EventGranted, distlock.EventReleased}) {
 			t.Errorf("events %q", got)
 		}
@@ -97,9 +96,9 @@ func TestVirtualTTL(t *testing.T) {
 }
 
 func TestVirtualExtend(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		t := w.t
-		ctx, a, b := w.startPair()
+	world.Run(t, 1, func(w *world.World) {
+		t := w.T
+		ctx, a, b := startPair(w)
 		l := mustLockAs(t, ctx, a, "k", distlock.TTL(500*time.Millisecond))
 		if err := l.Extend(ctx, time.Hour); err != nil {
 			t.Fatal(err)
@@ -110,7 +109,7 @@ func TestVirtualExtend(t *testing.T) {
 		if err := plain.Extend(ctx, short); err != nil { // adds a TTL to a lock without one
 			t.Fatal(err)
 		}
-		w.unlock(mustLockAs(t, ctx, b, "plain"))
+		w.Unlock(mustLockAs(t, ctx, b, "plain"))
 		wantDone(t, plain, distlock.ErrExpired)
 		if took := time.Since(began); took < short {
 			t.Errorf("the lock ended after %v", took)
@@ -118,14 +117,14 @@ func TestVirtualExtend(t *testing.T) {
 		if l.Err() != nil {
 			t.Error(l.Err())
 		}
-		w.unlock(l)
+		w.Unlock(l)
 	})
 }
 
 func TestVirtualDetachedEndsByItsTime(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		t := w.t
-		ctx, a, b := w.startPair()
+	world.Run(t, 1, func(w *world.World) {
+		t := w.T
+		ctx, a, b := startPair(w)
 		const time0 = 500 * time.Millisecond
 		began := time.Now()
 		l := mustLockAs(t, ctx, a, "k", distlock.Detached(time0))
@@ -134,27 +133,27 @@ func TestVirtualDetachedEndsByItsTime(t *testing.T) {
 			t.Errorf("ended after %v", took)
 		}
 		wantDone(t, l, distlock.ErrExpired)
-		w.unlock(next)
+		w.Unlock(next)
 		long := mustLockAs(t, ctx, a, "long", distlock.Detached(time0))
 		if err := long.Extend(ctx, time.Hour); err != nil {
 			t.Fatal(err)
 		}
 		other := mustLockAs(t, ctx, a, "other", distlock.Detached(time0)) // outlasts long's original time
-		w.unlock(mustLockAs(t, ctx, b, "other"))
+		w.Unlock(mustLockAs(t, ctx, b, "other"))
 		wantDone(t, other, distlock.ErrExpired)
 		wantHeld(t, ctx, b, long)
-		w.unlock(long)
-		w.unlock(mustLockAs(t, ctx, b, "long"))
+		w.Unlock(long)
+		w.Unlock(mustLockAs(t, ctx, b, "long"))
 	})
 }
 
 func TestVirtualCooldown(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		t := w.t
-		ctx, a, b := w.startPair()
+	world.Run(t, 1, func(w *world.World) {
+		t := w.T
+		ctx, a, b := startPair(w)
 		const cool = 400 * time.Millisecond
 		l := mustLockAs(t, ctx, a, "k", distlock.Cooldown(cool))
-		w.unlock(l) // Unlock starts no cooldown
+		w.Unlock(l) // Unlock starts no cooldown
 		l, err := b.TryLock(ctx, "k", distlock.Cooldown(cool))
 		if err != nil {
 			t.Fatal(err)
@@ -172,11 +171,11 @@ func TestVirtualCooldown(t *testing.T) {
 		if took := time.Since(began); took < cool {
 			t.Errorf("granted %v after it was lost", took)
 		}
-		w.unlock(next)
+		w.Unlock(next)
 		// Expiry starts a cooldown too.
 		mustLockAs(t, ctx, a, "e", distlock.TTL(100*time.Millisecond), distlock.Cooldown(cool))
 		began = time.Now()
-		w.unlock(mustLockAs(t, ctx, b, "e"))
+		w.Unlock(mustLockAs(t, ctx, b, "e"))
 		if took := time.Since(began); took < cool {
 			t.Errorf("granted %v after its time began", took)
 		}
@@ -196,21 +195,21 @@ func TestVirtualCooldown(t *testing.T) {
 }
 
 func TestVirtualCancelledWaitLeavesNothing(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.startForJobs(3)
-		t, ctx := w.t, w.until(30*time.Second)
-		l := w.members[0].lock("k")
+	world.Run(t, 1, func(w *world.World) {
+		startForJobs(w, 3)
+		t, ctx := w.T, w.Until(30*time.Second)
+		l := w.Members[0].Lock("k")
 		short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 		defer cancel()
-		if _, err := w.members[1].cluster().Lock(short, "k"); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, distlock.ErrNoQuorum) {
+		if _, err := w.Members[1].Cluster().Lock(short, "k"); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, distlock.ErrNoQuorum) {
 			t.Errorf("a wait that timed out: %v", err)
 		}
-		w.within(20*time.Second, "the waiter is gone", func() bool {
-			infos, err := w.members[0].cluster().Locks(ctx, "k")
+		w.Within(20*time.Second, "the waiter is gone", func() bool {
+			infos, err := w.Members[0].Cluster().Locks(ctx, "k")
 			return err == nil && len(infos) == 1 && len(infos[0].Waiters) == 0
 		})
-		w.unlock(l)
-		if infos, err := w.members[0].cluster().Locks(ctx, ""); err != nil || len(infos) != 0 {
+		w.Unlock(l)
+		if infos, err := w.Members[0].Cluster().Locks(ctx, ""); err != nil || len(infos) != 0 {
 			t.Errorf("left behind: %v, %v", infos, err)
 		}
 	})
@@ -219,15 +218,15 @@ func TestVirtualCancelledWaitLeavesNothing(t *testing.T) {
 // When a holder dies, the next waiter gets the lock after the TTL, and never before the holder's
 // Done could have closed.
 func TestVirtualLockOfDeadProcessPassesOn(t *testing.T) {
-	virtual(t, 1, func(w *world) {
+	world.Run(t, 1, func(w *world.World) {
 		const ttl = 2 * time.Second
-		w.startForJobs(3, func(m *member) { m.cfg.SessionTTL = ttl })
-		t := w.t
-		victim := w.leader().i
-		old := w.members[victim].lock("k")
-		w.members[victim].crash()
+		startForJobs(w, 3, func(m *world.Member) { m.Config.SessionTTL = ttl })
+		t := w.T
+		victim := w.Leader().Index
+		old := w.Members[victim].Lock("k")
+		w.Members[victim].Crash()
 		died := time.Now()
-		l := w.members[(victim+1)%3].lock("k")
+		l := w.Members[(victim+1)%3].Lock("k")
 		waited := time.Since(died)
 		// The last acknowledged renewal was sent at most a little over TTL/6 before the crash.
 		if least := ttl*4/5 - ttl/6 - ttl/12; waited < least {
@@ -244,15 +243,15 @@ func TestVirtualLockOfDeadProcessPassesOn(t *testing.T) {
 
 // Without a leader, a call returns ErrNoQuorum as soon as its context ends.
 func TestVirtualNoLeader(t *testing.T) {
-	virtual(t, 1, func(w *world) {
+	world.Run(t, 1, func(w *world.World) {
 		// The session must not expire during the test.
-		w.startForJobs(3, func(m *member) { m.cfg.SessionTTL = fixture.MaxSessionTTL })
-		t, ctx := w.t, w.until(60*time.Second)
-		held := w.members[0].lock("held")
-		w.members[1].crash()
-		w.members[2].crash()
-		a := w.members[0].cluster()
-		w.within(20*time.Second, "it sees that nobody leads", func() bool { return !a.Status().Ready })
+		startForJobs(w, 3, func(m *world.Member) { m.Config.SessionTTL = fixture.MaxSessionTTL })
+		t, ctx := w.T, w.Until(60*time.Second)
+		held := w.Members[0].Lock("held")
+		w.Members[1].Crash()
+		w.Members[2].Crash()
+		a := w.Members[0].Cluster()
+		w.Within(20*time.Second, "it sees that nobody leads", func() bool { return !a.Status().Ready })
 		var calls sync.WaitGroup
 		for name, call := range map[string]func(context.Context) error{
 			"Lock":        func(ctx context.Context) error { _, err := a.Lock(ctx, "k"); return err },

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/harness/verdict"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // These tests cover a voter that reaches all others, but announces an address that they cannot
@@ -19,58 +20,58 @@ const (
 )
 
 // restartWithPublicAddress restarts m while its private network is down, for five seconds.
-func (m *member) restartWithPublicAddress() {
-	w := m.w
-	m.crash()
-	w.net.Isolate(publicIP)
-	for _, other := range w.running() {
-		w.net.Cut(m.ip, other.ip)
+func restartWithPublicAddress(m *world.Member) {
+	w := m.World
+	m.Crash()
+	w.Net.Isolate(publicIP)
+	for _, other := range w.Running() {
+		w.Net.Cut(m.IP, other.IP)
 	}
-	m.cfg.Advertise = publicIP + ":7950"
-	m.callStart()
+	m.Config.Advertise = publicIP + ":7950"
+	m.Start()
 	time.Sleep(5 * time.Second)
-	for _, other := range w.others(m) {
-		w.net.Heal(m.ip, other.ip)
+	for _, other := range w.Others(m) {
+		w.Net.Heal(m.IP, other.IP)
 	}
 }
 
-func undialableFinding(m *member) string {
-	return "\nundialable: " + m.cfg.Name + " is running, but .* cannot dial it at " + publicIP + ".* Set Advertise on " + m.cfg.Name
+func undialableFinding(m *world.Member) string {
+	return "\nundialable: " + m.Config.Name + " is running, but .* cannot dial it at " + publicIP + ".* Set Advertise on " + m.Config.Name
 }
 
 // The leader usually reaches the voter at its old address first, and then keeps those streams.
 func TestVirtualAnUndialableVoterIsAmberUntilItIsRepaired(t *testing.T) {
-	virtual(t, 4, func(w *world) {
-		w.add(3, onDisk, defaultSessionTTL)
-		w.startVoters(3)
-		all := w.leaderFirst()
+	world.Run(t, 4, func(w *world.World) {
+		w.Add(3, world.OnDisk, world.DefaultSessionTTL)
+		w.StartVoters(3)
+		all := w.LeaderFirst()
 		late := all[2]
-		late.restartWithPublicAddress()
+		restartWithPublicAddress(late)
 		for _, m := range all {
-			m.awaitOverview(undialableWithin, "verdict: .*a voter cannot be dialed", undialableFinding(late))
+			awaitOverview(m, undialableWithin, "verdict: .*a voter cannot be dialed", undialableFinding(late))
 		}
-		w.wantPage(all[0].cluster(), "metrics", nil, `distlock_cluster_verdict{group="distlock",member="`+all[0].cfg.Name+`"} 1`, http.StatusOK)
-		w.wantLogged("set its Advertise")
+		wantPage(w, all[0].Cluster(), "metrics", nil, `distlock_cluster_verdict{group="distlock",member="`+all[0].Config.Name+`"} 1`, http.StatusOK)
+		w.WantLogged("set its Advertise")
 
-		late.crash()
-		late.cfg.Advertise = ""
-		late.callStart()
-		w.within(undialableWithin, "the page is green", func() bool { return verdict.Of(all[1].cluster()).Colour == verdict.Green })
+		late.Crash()
+		late.Config.Advertise = ""
+		late.Start()
+		w.Within(undialableWithin, "the page is green", func() bool { return verdict.Of(all[1].Cluster()).Colour == verdict.Green })
 	})
 }
 
 // The leader has no stream to the voter, but four of five voters alone would be green.
 func TestVirtualAnUndialableVoterIsKnownByItsRenewals(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(5, onDisk, defaultSessionTTL, func(m *member) { m.cfg.Voters = 5 })
-		w.startVoters(5)
-		all := w.leaderFirst()
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(5, world.OnDisk, world.DefaultSessionTTL, func(m *world.Member) { m.Config.Voters = 5 })
+		w.StartVoters(5)
+		all := w.LeaderFirst()
 		late := all[4]
-		late.crash()
-		late.moveTo("10.0.1.7")
-		late.restartWithPublicAddress()
-		if o := all[0].awaitOverview(undialableWithin, undialableFinding(late)); o.Voters.Answering != 4 {
-			w.errorf("voters: %+v", o.Voters)
+		late.Crash()
+		late.MoveTo("10.0.1.7")
+		restartWithPublicAddress(late)
+		if o := awaitOverview(all[0], undialableWithin, undialableFinding(late)); o.Voters.Answering != 4 {
+			w.Errorf("voters: %+v", o.Voters)
 		}
 	})
 }
@@ -78,58 +79,58 @@ func TestVirtualAnUndialableVoterIsKnownByItsRenewals(t *testing.T) {
 // Without a DataDir the voter restarts as a new server, which gets no vote because the leader
 // cannot dial it. Gossip calls it failed for most of the time.
 func TestVirtualAnUndialableProcessIsNamedIfItsVoteIsMissing(t *testing.T) {
-	wantNamed := func(all []*member) {
+	wantNamed := func(all []*world.Member) {
 		late := all[2]
-		late.restartWithPublicAddress()
-		all[0].awaitOverview(undialableWithin, undialableFinding(late))
+		restartWithPublicAddress(late)
+		awaitOverview(all[0], undialableWithin, undialableFinding(late))
 		for range 8 { // for longer than gossip remembers the dead
 			time.Sleep(time.Minute)
-			all[0].awaitOverview(0, "verdict: .*a voter cannot be dialed", undialableFinding(late))
+			awaitOverview(all[0], 0, "verdict: .*a voter cannot be dialed", undialableFinding(late))
 		}
 	}
 	t.Run("with a witness", func(t *testing.T) {
-		withWitness(t, func(w witnessed) { wantNamed(w.three(restarts, defaultSessionTTL)) })
+		withWitness(t, func(w witnessed) { wantNamed(w.three(world.Restarts, world.DefaultSessionTTL)) })
 	})
 	t.Run("without", func(t *testing.T) {
-		virtual(t, 1, func(w *world) {
-			w.add(3, restarts, defaultSessionTTL)
-			w.startVoters(3)
-			wantNamed(w.leaderFirst())
+		world.Run(t, 1, func(w *world.World) {
+			w.Add(3, world.Restarts, world.DefaultSessionTTL)
+			w.StartVoters(3)
+			wantNamed(w.LeaderFirst())
 		})
 	})
 }
 
 // The last voter cannot dial the other one, so only that can win the election.
 func TestVirtualAnUndialableLeaderIsNamedByItsFollower(t *testing.T) {
-	virtual(t, 2, func(w *world) {
-		w.add(3, onDisk, defaultSessionTTL)
-		w.startVoters(3)
-		all := w.leaderFirst()
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(3, world.OnDisk, world.DefaultSessionTTL)
+		w.StartVoters(3)
+		all := w.LeaderFirst()
 		late := all[2]
-		late.restartWithPublicAddress()
-		all[0].awaitOverview(undialableWithin, undialableFinding(late))
-		all[0].crash()
-		if leader := w.leader(); leader != late {
-			w.fatalf("%s leads", leader.cfg.Name)
+		restartWithPublicAddress(late)
+		awaitOverview(all[0], undialableWithin, undialableFinding(late))
+		all[0].Crash()
+		if leader := w.Leader(); leader != late {
+			w.Fatalf("%s leads", leader.Config.Name)
 		}
-		for _, m := range w.running() {
-			m.awaitOverview(undialableWithin, undialableFinding(late))
+		for _, m := range w.Running() {
+			awaitOverview(m, undialableWithin, undialableFinding(late))
 		}
 	})
 }
 
 func TestVirtualADeadOrPausedVoterIsNotUndialable(t *testing.T) {
-	virtual(t, 3, func(w *world) {
-		w.add(5, onDisk, defaultSessionTTL, func(m *member) { m.cfg.Voters = 5 })
-		w.startVoters(5)
-		all := w.leaderFirst()
-		all[0].crash()
-		all[1].pause()
+	world.Run(t, 3, func(w *world.World) {
+		w.Add(5, world.OnDisk, world.DefaultSessionTTL, func(m *world.Member) { m.Config.Voters = 5 })
+		w.StartVoters(5)
+		all := w.LeaderFirst()
+		all[0].Crash()
+		all[1].Pause()
 		time.Sleep(undialableWithin)
-		all[1].thaw()
+		all[1].Thaw()
 		time.Sleep(undialableWithin)
-		if strings.Contains(w.logs.String(), "cannot be dialed") {
-			w.errorf("a voter that does not run is blamed on its address")
+		if strings.Contains(w.Logs.String(), "cannot be dialed") {
+			w.Errorf("a voter that does not run is blamed on its address")
 		}
 	})
 }

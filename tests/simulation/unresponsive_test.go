@@ -11,17 +11,18 @@ import (
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // These tests cover processes that do not respond or have run out of a resource.
 
 // answersNoCalls makes members accept connections, follow the log, and answer no call.
-func (w *world) answersNoCalls(silent ...*member) {
-	w.net.Tap(func(x simnet.Write) (int, simnet.Action) {
+func answersNoCalls(w *world.World, silent ...*world.Member) {
+	w.Net.Tap(func(x simnet.Write) (int, simnet.Action) {
 		for _, m := range silent {
 			// The bytes at offset 0 are no reply, because they only accept the connection.
 			isReply := x.Kind == wire.KindCall && !x.Dialer && x.Offset > 0
-			if x.From == m.ip && isReply {
+			if x.From == m.IP && isReply {
 				return 0, simnet.Lose
 			}
 		}
@@ -29,62 +30,52 @@ func (w *world) answersNoCalls(silent ...*member) {
 	})
 }
 
-// withRole returns the running members with role r, oldest first.
-func (w *world) withRole(r distlock.Role) (out []*member) {
-	for _, m := range w.running() {
-		if m.cluster().Status().Role == r {
-			out = append(out, m)
-		}
-	}
-	return out
-}
-
 // A lost voter is replaced in time by the next standby if the first one does not answer.
 func TestLongAnUnresponsiveStandbyIsPassedOver(t *testing.T) {
-	onlyInLongTier(t)
+	world.OnlyInLongTier(t)
 	t.Parallel()
-	for name, fault := range map[string]func(*member, *fixture.Disk) (end func()){
-		"answers no calls": func(m *member, _ *fixture.Disk) func() {
-			m.w.answersNoCalls(m)
-			return func() { m.w.net.Tap(nil) }
+	for name, fault := range map[string]func(*world.Member, *fixture.Disk) (end func()){
+		"answers no calls": func(m *world.Member, _ *fixture.Disk) func() {
+			answersNoCalls(m.World, m)
+			return func() { m.World.Net.Tap(nil) }
 		},
-		"is paused": func(m *member, _ *fixture.Disk) func() {
-			m.pause()
-			return m.thaw
+		"is paused": func(m *world.Member, _ *fixture.Disk) func() {
+			m.Pause()
+			return m.Thaw
 		},
-		"has a disk that hangs": func(m *member, d *fixture.Disk) func() { return d.Hang(m.w.t) },
+		"has a disk that hangs": func(m *world.Member, d *fixture.Disk) func() { return d.Hang(m.World.T) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			virtual(t, 1, func(w *world) {
-				disks := map[*member]*fixture.Disk{}
-				w.add(5, func(m *member) {
+			world.Run(t, 1, func(w *world.World) {
+				disks := map[*world.Member]*fixture.Disk{}
+				w.Add(5, func(m *world.Member) {
 					disks[m] = &fixture.Disk{}
-					m.hooks = disks[m].Under(testhook.Environment{}).Hooks
+					m.Hooks = disks[m].Under(testhook.Environment{}).Hooks
 				})
-				w.start()
-				w.awaitRoles(30*time.Second, 3, 2, 0)
-				bad := w.withRole(distlock.Standby)[0] // it would be the next voter
-				var lost *member
-				for _, m := range w.withRole(distlock.Voter) {
-					if m != w.leader() {
+				w.Start()
+				w.AwaitRoles(30*time.Second, 3, 2, 0)
+				bad := w.WithRole(distlock.Standby)[0] // it would be the next voter
+				var lost *world.Member
+				for _, m := range w.WithRole(distlock.Voter) {
+					if m != w.Leader() {
 						lost = m
 					}
 				}
-				w.note("%s %s, %s crashes", bad.cfg.Name, name, lost.cfg.Name)
+				w.Note("%s %s, %s crashes", bad.Config.Name, name, lost.Config.Name)
 				end := fault(bad, disks[bad])
-				lost.crash()
-				w.within(30*time.Second, "the other standby has the vote", func() bool {
+				lost.Crash()
+				w.Within(30*time.Second, "the other standby has the vote", func() bool {
 					votes := 0
-					for _, m := range w.others(bad) {
-						if m.cluster().Status().Role == distlock.Voter {
+					for _, m := range w.Others(bad) {
+						if m.Cluster().Status().Role == distlock.Voter {
 							votes++
 						}
 					}
 					return votes == 3
 				})
 				end()
-				if bad.cluster().Err() == nil { // a disk that hangs for long stops its member
-					w.recovers(20 * time.Second)
+				if bad.Cluster().Err() == nil { // a disk that hangs for long stops its member
+					w.Recovers(20 * time.Second)
 				}
 			})
 		})
@@ -94,95 +85,95 @@ func TestLongAnUnresponsiveStandbyIsPassedOver(t *testing.T) {
 // Candidates that do not answer do not keep the next one from becoming a standby, however many they
 // are.
 func TestLongUnresponsiveCandidatesArePassedOver(t *testing.T) {
-	onlyInLongTier(t)
-	virtual(t, 1, func(w *world) {
-		w.add(11)
-		w.start()
-		w.awaitRoles(30*time.Second, 3, 2, 6)
-		clients := w.withRole(distlock.Client)
-		var silent []*member
+	world.OnlyInLongTier(t)
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(11)
+		w.Start()
+		w.AwaitRoles(30*time.Second, 3, 2, 6)
+		clients := w.WithRole(distlock.Client)
+		var silent []*world.Member
 		for i := range 5 { // the leader tries the oldest candidates first
 			silent = append(silent, clients[i])
 		}
-		w.answersNoCalls(silent...)
-		w.withRole(distlock.Standby)[0].crash()
-		w.within(40*time.Second, "the last client is a standby", func() bool { return len(w.withRole(distlock.Standby)) == 2 })
+		answersNoCalls(w, silent...)
+		w.WithRole(distlock.Standby)[0].Crash()
+		w.Within(40*time.Second, "the last client is a standby", func() bool { return len(w.WithRole(distlock.Standby)) == 2 })
 	})
 }
 
 // A leader without free file descriptors keeps its connections but cannot accept new ones. It
 // therefore transfers leadership. If it stays unreachable, another process replaces it as a voter.
 func TestVirtualALeaderWithoutFileDescriptorsHandsOver(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(4)
-		w.start()
-		w.awaitRoles(30*time.Second, 3, 1, 0)
-		exhausted, newcomer := w.leader(), w.withRole(distlock.Standby)[0]
-		rest := w.others(exhausted)
-		holder := rest[slices.IndexFunc(rest, func(m *member) bool { return m != newcomer })]
-		held := holder.lock("held")
-		newcomer.crash()
-		w.net.LimitSockets(exhausted.ip, 1)
-		w.note("%s can open no more sockets", exhausted.cfg.Name)
-		if err := newcomer.join(w.until(10 * time.Second)); err != nil {
-			w.fatalf("join: %v", err)
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(4)
+		w.Start()
+		w.AwaitRoles(30*time.Second, 3, 1, 0)
+		exhausted, newcomer := w.Leader(), w.WithRole(distlock.Standby)[0]
+		rest := w.Others(exhausted)
+		holder := rest[slices.IndexFunc(rest, func(m *world.Member) bool { return m != newcomer })]
+		held := holder.Lock("held")
+		newcomer.Crash()
+		w.Net.LimitSockets(exhausted.IP, 1)
+		w.Note("%s can open no more sockets", exhausted.Config.Name)
+		if err := newcomer.Join(w.Until(10 * time.Second)); err != nil {
+			w.Fatalf("join: %v", err)
 		}
-		w.unlock(newcomer.lock("k"))
-		next := w.leader(rest...)
-		term := testhook.Inspect(next.cluster()).Node.Meta().Term
-		w.within(40*time.Second, "another process has its vote", func() bool {
-			return next.sees(newcomer).Role == distlock.Voter && next.sees(exhausted).Role != distlock.Voter
+		w.Unlock(newcomer.Lock("k"))
+		next := w.Leader(rest...)
+		term := testhook.Inspect(next.Cluster()).Node.Meta().Term
+		w.Within(40*time.Second, "another process has its vote", func() bool {
+			return next.Sees(newcomer).Role == distlock.Voter && next.Sees(exhausted).Role != distlock.Voter
 		})
-		if now := testhook.Inspect(next.cluster()).Node.Meta().Term; now != term || next != w.leader(rest...) {
-			w.errorf("the leadership moved again: term %d, then %d", term, now)
+		if now := testhook.Inspect(next.Cluster()).Node.Meta().Term; now != term || next != w.Leader(rest...) {
+			w.Errorf("the leadership moved again: term %d, then %d", term, now)
 		}
 		if err := held.Err(); err != nil {
-			w.errorf("another process lost its lock: %v", err)
+			w.Errorf("another process lost its lock: %v", err)
 		}
-		w.unlock(held)
-		w.note("%s has dialed %d times", exhausted.cfg.Name, exhausted.instance.Dials())
-		w.net.LimitSockets(exhausted.ip, 0)
-		w.awaitRoles(30*time.Second, 3, 1, 0)
-		w.recovers(20 * time.Second)
+		w.Unlock(held)
+		w.Note("%s has dialed %d times", exhausted.Config.Name, exhausted.Instance.Dials())
+		w.Net.LimitSockets(exhausted.IP, 0)
+		w.AwaitRoles(30*time.Second, 3, 1, 0)
+		w.Recovers(20 * time.Second)
 	})
 }
 
 // A leader without free file descriptors keeps its own locks when it transfers leadership.
 func TestVirtualALeaderWithoutFileDescriptorsKeepsItsLocks(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
 		time.Sleep(time.Second)
-		exhausted := w.leader()
-		held := exhausted.lock("held")
-		w.net.LimitSockets(exhausted.ip, w.net.Open(exhausted.ip))
-		w.within(10*time.Second, "another process leads", func() bool { return w.leader() != exhausted })
+		exhausted := w.Leader()
+		held := exhausted.Lock("held")
+		w.Net.LimitSockets(exhausted.IP, w.Net.Open(exhausted.IP))
+		w.Within(10*time.Second, "another process leads", func() bool { return w.Leader() != exhausted })
 		time.Sleep(10 * time.Second)
 		if err := held.Err(); err != nil {
-			w.errorf("the member lost its lock: %v", err)
+			w.Errorf("the member lost its lock: %v", err)
 		}
-		w.unlock(held)
+		w.Unlock(held)
 	})
 }
 
 // If all processes are out of file descriptors, the leader stays, because no process could connect
 // to its successor.
 func TestVirtualALeaderStaysIfNoOtherCanLead(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(3)
-		w.startVoters(3)
-		leader := w.leader()
-		held := w.others(leader)[0].lock("held")
-		term := testhook.Inspect(leader.cluster()).Node.Meta().Term
-		for _, m := range w.members {
-			w.net.LimitSockets(m.ip, 1)
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(3)
+		w.StartVoters(3)
+		leader := w.Leader()
+		held := w.Others(leader)[0].Lock("held")
+		term := testhook.Inspect(leader.Cluster()).Node.Meta().Term
+		for _, m := range w.Members {
+			w.Net.LimitSockets(m.IP, 1)
 		}
 		time.Sleep(time.Minute)
-		if now := testhook.Inspect(leader.cluster()).Node.Meta().Term; now != term || leader != w.leader() {
-			w.errorf("the leadership moved: term %d, then %d", term, now)
+		if now := testhook.Inspect(leader.Cluster()).Node.Meta().Term; now != term || leader != w.Leader() {
+			w.Errorf("the leadership moved: term %d, then %d", term, now)
 		}
 		if err := held.Err(); err != nil {
-			w.errorf("a lock is lost: %v", err)
+			w.Errorf("a lock is lost: %v", err)
 		}
 	})
 }
@@ -190,20 +181,20 @@ func TestVirtualALeaderStaysIfNoOtherCanLead(t *testing.T) {
 // A fleet can need more connections than the leader may open. The next leader would have the same
 // problem, so leadership must not keep moving.
 func TestLongAFleetTooLargeForItsLeaderKeepsIt(t *testing.T) {
-	onlyInLongTier(t)
-	virtual(t, 1, func(w *world) {
-		w.add(11, func(m *member) { m.cfg.NoVote, m.cfg.Expect = m.i >= 3, 3 })
-		w.start()
-		w.awaitRoles(30*time.Second, 3, 0, 8)
-		leader := w.leader()
-		term := testhook.Inspect(leader.cluster()).Node.Meta().Term
-		most := w.net.Open(leader.ip) - 2
-		for _, m := range w.members[:3] {
-			w.net.LimitSockets(m.ip, most)
+	world.OnlyInLongTier(t)
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(11, func(m *world.Member) { m.Config.NoVote, m.Config.Expect = m.Index >= 3, 3 })
+		w.Start()
+		w.AwaitRoles(30*time.Second, 3, 0, 8)
+		leader := w.Leader()
+		term := testhook.Inspect(leader.Cluster()).Node.Meta().Term
+		most := w.Net.Open(leader.IP) - 2
+		for _, m := range w.Members[:3] {
+			w.Net.LimitSockets(m.IP, most)
 		}
 		time.Sleep(time.Minute)
-		if now := testhook.Inspect(w.leader(w.members[:3]...).cluster()).Node.Meta().Term; now > term+1 {
-			w.errorf("the leadership moved %d times in a minute", now-term)
+		if now := testhook.Inspect(w.Leader(w.Members[:3]...).Cluster()).Node.Meta().Term; now > term+1 {
+			w.Errorf("the leadership moved %d times in a minute", now-term)
 		}
 	})
 }
@@ -212,39 +203,39 @@ func TestLongAFleetTooLargeForItsLeaderKeepsIt(t *testing.T) {
 // restart. No new cluster is bootstrapped, because the standby may have become a voter. Status and
 // the log say so, and Reform repairs the cluster.
 func TestLongSilentStandbyIsNamed(t *testing.T) {
-	onlyInLongTier(t)
-	virtual(t, 2, func(w *world) {
-		w.add(4, restarts)
-		w.start()
-		w.awaitRoles(30*time.Second, 3, 1, 0)
-		standby := w.standby()
-		voters := w.others(standby)
+	world.OnlyInLongTier(t)
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(4, world.Restarts)
+		w.Start()
+		w.AwaitRoles(30*time.Second, 3, 1, 0)
+		standby := standby(w)
+		voters := w.Others(standby)
 		survivor, killed := voters[0], voters[1:]
-		standby.crash()
+		standby.Crash()
 		for _, m := range killed {
-			m.crash()
+			m.Crash()
 		}
 		for _, m := range killed {
-			m.begin()
+			m.Begin()
 		}
 		time.Sleep(time.Minute)
-		reason := survivor.cluster().Status().Reason
-		if !strings.Contains(reason, standby.cfg.Name+" ("+standby.cfg.Bind) || !strings.Contains(reason, "Reform") {
-			w.errorf("Status does not say that the silent standby %s is missing: %s", standby.cfg.Name, reason)
+		reason := survivor.Cluster().Status().Reason
+		if !strings.Contains(reason, standby.Config.Name+" ("+standby.Config.Bind) || !strings.Contains(reason, "Reform") {
+			w.Errorf("Status does not say that the silent standby %s is missing: %s", standby.Config.Name, reason)
 		}
-		if !strings.Contains(w.logs.String(), "missing="+killed[0].cfg.Name) || !strings.Contains(w.logs.String(), standby.cfg.Bind+", a process that may have become a voter") {
-			w.errorf("the log does not say that the silent standby %s is missing", standby.cfg.Name)
+		if !strings.Contains(w.Logs.String(), "missing="+killed[0].Config.Name) || !strings.Contains(w.Logs.String(), standby.Config.Bind+", a process that may have become a voter") {
+			w.Errorf("the log does not say that the silent standby %s is missing", standby.Config.Name)
 		}
-		if err := survivor.cluster().Reform(w.until(10 * time.Second)); err != nil {
-			w.fatalf("Reform: %v", err)
+		if err := survivor.Cluster().Reform(w.Until(10 * time.Second)); err != nil {
+			w.Fatalf("Reform: %v", err)
 		}
 		for _, m := range killed {
-			<-m.joining.done
-			if m.joining.err != nil {
-				w.fatalf("%s: join: %v", m.cfg.Name, m.joining.err)
+			<-m.Joining.Done
+			if m.Joining.Err != nil {
+				w.Fatalf("%s: join: %v", m.Config.Name, m.Joining.Err)
 			}
 		}
-		w.recovers(20 * time.Second)
+		w.Recovers(20 * time.Second)
 	})
 }
 
@@ -252,25 +243,25 @@ func TestLongSilentStandbyIsNamed(t *testing.T) {
 // the same time. That process may have become a voter, so bootstrap waits, and the log names the
 // process.
 func TestVirtualSilentCandidateIsNamed(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		w.add(4, restarts, func(m *member) { m.cfg.Voters, m.cfg.Expect = 1, 3 })
-		w.start()
-		w.awaitRoles(30*time.Second, 1, 2, 1)
-		var voter, candidate *member
-		for _, m := range w.members {
-			switch m.cluster().Status().Role {
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(4, world.Restarts, func(m *world.Member) { m.Config.Voters, m.Config.Expect = 1, 3 })
+		w.Start()
+		w.AwaitRoles(30*time.Second, 1, 2, 1)
+		var voter, candidate *world.Member
+		for _, m := range w.Members {
+			switch m.Cluster().Status().Role {
 			case distlock.Voter:
 				voter = m
 			case distlock.Client:
 				candidate = m
 			}
 		}
-		candidate.crash()
-		voter.crash()
-		voter.begin()
+		candidate.Crash()
+		voter.Crash()
+		voter.Begin()
 		time.Sleep(3 * time.Second)
-		if !strings.Contains(w.logs.String(), candidate.cfg.Bind+", a process that may have become a voter") {
-			w.errorf("the log does not say that %s is missing", candidate.cfg.Name)
+		if !strings.Contains(w.Logs.String(), candidate.Config.Bind+", a process that may have become a voter") {
+			w.Errorf("the log does not say that %s is missing", candidate.Config.Name)
 		}
 	})
 }

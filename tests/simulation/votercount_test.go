@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // A rolling update cannot change the number of voters, so each voter and standby warns. The steps
@@ -20,47 +21,47 @@ func TestVirtualRaisingVotersNeedsANewCluster(t *testing.T) {
 		{"disk and witness", true, true},
 	} {
 		t.Run(setup.name, func(t *testing.T) {
-			virtual(t, 2, func(w *world) {
+			world.Run(t, 2, func(w *world.World) {
 				store := distlocktest.NewWitness()
-				w.add(5, func(m *member) {
+				w.Add(5, func(m *world.Member) {
 					if setup.durable {
-						onDisk(m)
+						world.OnDisk(m)
 					}
 					if setup.hasWitness {
-						m.cfg.Witness = store
-						m.cfg.Expect = 0
+						m.Config.Witness = store
+						m.Config.Expect = 0
 					}
 				})
-				w.startVoters(3)
-				for _, m := range w.members {
-					w.awaitRoles(time.Minute, 3, 2, 0)
-					w.leaveInTurn(m)
-					m.cfg.Voters = 5
-					w.start()
-					w.awaitRoles(time.Minute, 3, 2, 0)
+				w.StartVoters(3)
+				for _, m := range w.Members {
+					w.AwaitRoles(time.Minute, 3, 2, 0)
+					w.LeaveInTurn(m)
+					m.Config.Voters = 5
+					w.Start()
+					w.AwaitRoles(time.Minute, 3, 2, 0)
 					time.Sleep(5 * time.Second)
-					if got := m.countWarnings("Config.Voters differs"); got != 1 {
-						w.errorf("%s logged %d warnings about Voters, want 1", m.cfg.Name, got)
+					if got := countWarnings(m, "Config.Voters differs"); got != 1 {
+						w.Errorf("%s logged %d warnings about Voters, want 1", m.Config.Name, got)
 					}
 				}
-				first := w.members[0]
-				before := first.lock("k")
-				w.unlock(before)
+				first := w.Members[0]
+				before := first.Lock("k")
+				w.Unlock(before)
 
-				w.leaveInTurn(w.members...)
-				for _, m := range w.members {
+				w.LeaveInTurn(w.Members...)
+				for _, m := range w.Members {
 					if setup.durable {
-						onDisk(m) // an empty directory
+						world.OnDisk(m) // an empty directory
 					}
-					m.callStart()
+					m.Start()
 				}
 				if setup.durable && setup.hasWitness {
-					first.confirmsGone("every missing process")
+					confirmsGone(first, "every missing process")
 				}
-				w.awaitRoles(time.Minute, 5, 0, 0)
-				w.recovers(30 * time.Second)
-				if got := first.lock("k").Fence(); got <= before.Fence() {
-					w.errorf("the new cluster's token is %d, want more than %d", got, before.Fence())
+				w.AwaitRoles(time.Minute, 5, 0, 0)
+				w.Recovers(30 * time.Second)
+				if got := first.Lock("k").Fence(); got <= before.Fence() {
+					w.Errorf("the new cluster's token is %d, want more than %d", got, before.Fence())
 				}
 			})
 		})

@@ -8,17 +8,18 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // This file has holders that a record with a clean end could hide.
 
 // wantSoleHolder fails the test unless m gets the key of held, and only after held has ended.
-func (w witnessed) wantSoleHolder(held *distlock.Lock, m *member) {
-	w.t.Helper()
-	second, err := m.cluster().Lock(w.until(time.Minute), held.Key())
-	w.succeeds(err)
+func (w witnessed) wantSoleHolder(held *distlock.Lock, m *world.Member) {
+	w.T.Helper()
+	second, err := m.Cluster().Lock(w.Until(time.Minute), held.Key())
+	w.Succeeds(err)
 	if held.Err() == nil || second.Fence() <= held.Fence() {
-		w.errorf("fence %d is granted after %d, whose error is %v", second.Fence(), held.Fence(), held.Err())
+		w.Errorf("fence %d is granted after %d, whose error is %v", second.Fence(), held.Fence(), held.Err())
 	}
 }
 
@@ -27,28 +28,28 @@ func TestVirtualACleanEndCountsTheKeyOfShards(t *testing.T) {
 	for _, hasPeers := range []bool{false, true} {
 		t.Run(fmt.Sprint("Peers ", hasPeers), func(t *testing.T) {
 			withWitness(t, func(w witnessed) {
-				template := []func(*podSet, *member){withStore(w.store)}
+				template := []func(*podSet, *world.Member){withStore(w.store)}
 				if hasPeers {
 					template = append(template, withPeers)
 				}
 				s := w.deploy(1, template...)
-				pod, command := s.all()[0], w.newMember()
-				command.cfg.NoVote, command.cfg.SessionTTL, command.cfg.Peers = true, defaultTTL, []string{pod.cfg.Bind}
-				command.callStart()
-				_ = pod.cluster().RunShards(w.until(aMoment), "orders", 4, func(ctx context.Context, _ int) error {
+				pod, command := s.all()[0], w.NewMember()
+				command.Config.NoVote, command.Config.SessionTTL, command.Config.Peers = true, defaultTTL, []string{pod.Config.Bind}
+				command.Start()
+				_ = pod.Cluster().RunShards(w.Until(world.AMoment), "orders", 4, func(ctx context.Context, _ int) error {
 					<-ctx.Done()
 					return nil
 				})
-				held, next := command.lock("orders"), w.pods(1)[0]
-				w.net.Isolate(command.ip)
+				held, next := command.Lock("orders"), w.pods(1)[0]
+				w.Net.Isolate(command.IP)
 				s.stopPods(pod)
 				if r := w.record(); r.HasEnded() && held.Err() == nil {
-					w.errorf("the record is %+v while a lock is held", r)
+					w.Errorf("the record is %+v while a lock is held", r)
 				}
 				if hasPeers {
-					next.cfg.Peers = []string{next.cfg.Bind}
+					next.Config.Peers = []string{next.Config.Bind}
 				}
-				next.callStart()
+				next.Start()
 				w.wantSoleHolder(held, next)
 			})
 		})
@@ -63,35 +64,35 @@ func TestVirtualAWorkerWithoutTheWitnessStaysTheOnlyHolder(t *testing.T) {
 			withWitness(t, func(w witnessed) {
 				s := w.deploy(1, withPeers, withStore(w.store))
 				s.stopPods(s.all()...)
-				worker := w.newMember()
-				worker.cfg.SessionTTL, worker.cfg.Discover = defaultTTL, s.lookUp
+				worker := w.NewMember()
+				worker.Config.SessionTTL, worker.Config.Discover = defaultTTL, s.lookUp
 				if founds {
-					worker.cfg.Expect = 1
-					s.locked(func() { s.pods = []*member{worker} })
+					worker.Config.Expect = 1
+					s.locked(func() { s.pods = []*world.Member{worker} })
 					w.run(2*defaultTTL, worker)
 				} else {
-					worker.callStart()
+					worker.Start()
 				}
-				pods := []*member{s.startPod(), s.startPod(), s.startPod()}
-				w.run(afterTerminationReports, w.running()...)
+				pods := []*world.Member{s.startPod(), s.startPod(), s.startPod()}
+				w.run(world.AfterTerminationReports, w.Running()...)
 				s.locked(func() { s.pods = pods })
-				time.Sleep(2 * defaultTimeout)
+				time.Sleep(2 * world.DefaultTimeout)
 				if r := w.record(); r.HasEnded() != founds {
-					w.fatalf("the record is %+v", r)
+					w.Fatalf("the record is %+v", r)
 				}
-				if warns := pods[0].countWarnings("runs without its witness") > 0; warns != founds {
-					w.errorf("a pod warns of a cluster without its witness: %v", warns)
+				if warns := countWarnings(pods[0], "runs without its witness") > 0; warns != founds {
+					w.Errorf("a pod warns of a cluster without its witness: %v", warns)
 				}
 
-				held := worker.lock("key")
-				w.net.Isolate(worker.ip)
+				held := worker.Lock("key")
+				w.Net.Isolate(worker.IP)
 				var crashes sync.WaitGroup
 				for _, m := range pods {
-					crashes.Go(m.crash)
+					crashes.Go(m.Crash)
 				}
 				crashes.Wait()
 				for _, m := range pods {
-					m.callStart()
+					m.Start()
 				}
 				w.wantSoleHolder(held, pods[0])
 			})

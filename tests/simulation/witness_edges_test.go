@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // A client has read the record once, when it started. That old read is no reason to skip the
@@ -18,19 +19,19 @@ func TestVirtualAClientIgnoresItsOldReadOfTheWitness(t *testing.T) {
 		clients := w.pods(7)
 		w.run(time.Second, clients...)
 		time.Sleep(witnessedTimeout + time.Second)
-		clients = w.withRole(distlock.Client)
+		clients = w.WithRole(distlock.Client)
 		for _, m := range clients {
-			m.witnessLine().cut.Store(true) // so that each read is logged
+			m.WitnessLine().Cut.Store(true) // so that each read is logged
 		}
-		voters[0].unplug() // crash waits for Close, and the time counts from here
-		voters[1].unplug()
+		voters[0].Unplug() // crash waits for Close, and the time counts from here
+		voters[1].Unplug()
 		time.Sleep(100 * time.Millisecond)
-		if _, text := clients[0].ready(); strings.Contains(text, "seems to have stopped") {
-			w.errorf("/readyz says %q", text)
+		if _, text := clients[0].Ready(); strings.Contains(text, "seems to have stopped") {
+			w.Errorf("/readyz says %q", text)
 		}
 		time.Sleep(850 * time.Millisecond)
-		if n := strings.Count(w.logs.String(), "a call of the witness has failed"); n > 0 {
-			w.errorf("%d of %d clients read in the first second", n, len(clients))
+		if n := strings.Count(w.Logs.String(), "a call of the witness has failed"); n > 0 {
+			w.Errorf("%d of %d clients read in the first second", n, len(clients))
 		}
 	})
 }
@@ -38,14 +39,14 @@ func TestVirtualAClientIgnoresItsOldReadOfTheWitness(t *testing.T) {
 // Only two reads can show that the beat has stopped. The time since one read does not.
 func TestVirtualARunningClusterIsNotCalledStopped(t *testing.T) {
 	withWitness(t, func(w witnessed) {
-		pods := w.pods(2, func(m *member) { m.cfg.WitnessTimeout = 2 * time.Second })
+		pods := w.pods(2, func(m *world.Member) { m.Config.WitnessTimeout = 2 * time.Second })
 		w.run(time.Second, pods[0])
-		w.net.Isolate(pods[1].ip)
-		pods[1].callStart()
+		w.Net.Isolate(pods[1].IP)
+		pods[1].Start()
 		for range 20 {
 			time.Sleep(100 * time.Millisecond)
-			if _, text := pods[1].ready(); !strings.Contains(text, "this process will join it") {
-				w.fatalf("/readyz says %q", text)
+			if _, text := pods[1].Ready(); !strings.Contains(text, "this process will join it") {
+				w.Fatalf("/readyz says %q", text)
 			}
 		}
 	})
@@ -55,14 +56,14 @@ func TestVirtualARunningClusterIsNotCalledStopped(t *testing.T) {
 func TestVirtualAStandbyLeadsWhileTheWitnessFails(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		const timeout = 12 * time.Second
-		pods := w.pods(2, func(m *member) { m.cfg.Voters, m.cfg.WitnessTimeout = 1, timeout })
+		pods := w.pods(2, func(m *world.Member) { m.Config.Voters, m.Config.WitnessTimeout = 1, timeout })
 		w.run(time.Second, pods...)
 		time.Sleep(timeout)
-		pods = w.leaderFirst()
-		held := pods[1].lock("held")
+		pods = w.LeaderFirst()
+		held := pods[1].Lock("held")
 		w.store.Fail()
 		healed := time.Now().Add(timeout / 3)
-		w.succeeds(pods[0].leave(w.until(2 * time.Second)))
+		w.Succeeds(pods[0].Leave(w.Until(2 * time.Second)))
 		w.run(time.Second, pods[1])
 		time.Sleep(time.Until(healed))
 		w.wantHeld(held)
@@ -76,8 +77,8 @@ func TestVirtualLeaveDoesNotWaitForTheWitness(t *testing.T) {
 		w.store.Fail()
 		time.Sleep(2 * witnessedTimeout)
 		began := time.Now()
-		w.wantFailure("Leave", all[1].leave(context.Background()), "there is no leader", distlock.ErrNoQuorum)
-		w.wantBetween("Leave", time.Since(began), 0, 13*time.Second)
+		w.WantFailure("Leave", all[1].Leave(context.Background()), "there is no leader", distlock.ErrNoQuorum)
+		w.WantBetween("Leave", time.Since(began), 0, 13*time.Second)
 	})
 }
 
@@ -86,15 +87,15 @@ func TestVirtualAnIdleClientAllowsACleanEnd(t *testing.T) {
 	for name, holds := range map[string]bool{"idle": false, "holder": true} {
 		t.Run(name, func(t *testing.T) {
 			withWitness(t, func(w witnessed) {
-				voter, client := w.pods(1)[0], w.pods(1, func(m *member) { m.cfg.NoVote = true })[0]
+				voter, client := w.pods(1)[0], w.pods(1, func(m *world.Member) { m.Config.NoVote = true })[0]
 				w.run(time.Second, voter)
 				w.run(time.Second, client)
 				if holds {
-					client.lock("held")
+					client.Lock("held")
 				}
-				w.succeeds(voter.leave(w.until(5 * time.Second)))
+				w.Succeeds(voter.Leave(w.Until(5 * time.Second)))
 				if r := w.record(); r.HasEnded() == holds {
-					w.fatalf("the record is %+v", r)
+					w.Fatalf("the record is %+v", r)
 				}
 				if !holds {
 					w.run(time.Second, w.pods(1)...)
@@ -108,20 +109,20 @@ func TestVirtualAnIdleClientAllowsACleanEnd(t *testing.T) {
 // The record has only the old addresses. The advice must name Peers: Reform loses all locks.
 func TestVirtualDurableVotersThatAllMoveAskForPeers(t *testing.T) {
 	withWitness(t, func(w witnessed) {
-		all := w.three(onDisk)
-		all[0].lockWith("detached", distlock.Detached(time.Hour))
+		all := w.three(world.OnDisk)
+		lockWith(all[0], "detached", distlock.Detached(time.Hour))
 		peers := []string{"10.0.1.1:7950", "10.0.1.2:7950", "10.0.1.3:7950"}
 		for _, m := range all {
-			m.crash()
+			m.Crash()
 		}
 		for i, m := range all {
-			m.moveTo(strings.TrimSuffix(peers[i], ":7950"))
-			m.callStart()
+			m.MoveTo(strings.TrimSuffix(peers[i], ":7950"))
+			m.Start()
 		}
-		w.wantFailure("WaitReady", all[0].cluster().WaitReady(w.until(5*time.Second)), "set Peers", distlock.ErrNoQuorum)
+		w.WantFailure("WaitReady", all[0].Cluster().WaitReady(w.Until(5*time.Second)), "set Peers", distlock.ErrNoQuorum)
 		for _, m := range all {
-			m.crash()
-			m.cfg.Peers = peers
+			m.Crash()
+			m.Config.Peers = peers
 		}
 		w.run(10*time.Second, all...)
 		w.wantDetached(all[0], "detached", true)
@@ -134,13 +135,13 @@ func TestVirtualAProcessFoundsTwice(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		twice, between := w.pods(1, dayBehind)[0], w.pods(1)[0]
 		w.run(time.Second, twice)
-		w.net.Isolate(between.ip)
-		twice.witnessLine().cut.Store(true)
+		w.Net.Isolate(between.IP)
+		twice.WitnessLine().Cut.Store(true)
 		_, old := w.run(witnessedTakeover, between)
-		between.crash()
-		twice.witnessLine().cut.Store(false)
+		between.Crash()
+		twice.WitnessLine().Cut.Store(false)
 		if least, _ := w.run(witnessedTakeover, twice); least <= old {
-			w.errorf("fence %d follows %d", least, old)
+			w.Errorf("fence %d follows %d", least, old)
 		}
 	})
 }
@@ -151,11 +152,11 @@ func TestVirtualAJobOutlivesAPauseAndATakeover(t *testing.T) {
 		all := w.three()
 		var running atomic.Int32
 		for _, m := range all {
-			c, ctx := m.cluster(), w.until(time.Hour)
+			c, ctx := m.Cluster(), w.Until(time.Hour)
 			go func() { // ends with the Cluster
 				_ = c.RunSingleton(ctx, "job", func(ctx context.Context) error {
 					if running.Add(1) > 1 {
-						w.errorf("the job runs twice")
+						w.Errorf("the job runs twice")
 					}
 					<-ctx.Done()
 					running.Add(-1)
@@ -164,15 +165,15 @@ func TestVirtualAJobOutlivesAPauseAndATakeover(t *testing.T) {
 			}()
 		}
 		runs := func(n int32) func() bool { return func() bool { return running.Load() == n } }
-		w.within(time.Second, "the job runs", runs(1))
+		w.Within(time.Second, "the job runs", runs(1))
 		w.store.Fail()
-		w.within(witnessedTimeout+witnessedTTL, "the job stops", runs(0))
+		w.Within(witnessedTimeout+witnessedTTL, "the job stops", runs(0))
 		w.store.Heal()
-		w.within(3*time.Second, "the job runs after the pause", runs(1))
-		all[0].crash()
-		all[1].crash()
-		w.within(witnessedTTL, "the job stops", runs(0))
-		w.within(witnessedTakeover, "the job runs after the takeover", runs(1))
+		w.Within(3*time.Second, "the job runs after the pause", runs(1))
+		all[0].Crash()
+		all[1].Crash()
+		w.Within(witnessedTTL, "the job stops", runs(0))
+		w.Within(witnessedTakeover, "the job runs after the takeover", runs(1))
 		w.wantTakeovers(1)
 	})
 }

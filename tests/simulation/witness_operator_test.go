@@ -12,6 +12,7 @@ import (
 	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // This file tests the steps of an operator that give a process the wrong record, or none.
@@ -19,23 +20,23 @@ import (
 // copyOfStore returns another witness with the present record.
 func (w witnessed) copyOfStore() *distlocktest.Witness {
 	record, _, err := w.store.Load(context.Background(), "distlock")
-	w.succeeds(err)
+	w.Succeeds(err)
 	next := distlocktest.NewWitness()
 	_, _, err = next.Swap(context.Background(), "distlock", "", record)
-	w.succeeds(err)
+	w.Succeeds(err)
 	return next
 }
 
 // wantStopped checks that m soon stops because of its witness, and has never been ready.
-func (s *podSet) wantStopped(m *member, text string) {
-	s.t.Helper()
-	c := m.cluster()
+func (s *podSet) wantStopped(m *world.Member, text string) {
+	s.T.Helper()
+	c := m.Cluster()
 	for end := time.Now().Add(5 * time.Second); c.Err() == nil && time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
-		if code, _ := m.ready(); code == 200 || c.Status().Role != distlock.Client {
-			s.fatalf("%s is ready, or runs Raft", m.cfg.Name)
+		if code, _ := m.Ready(); code == 200 || c.Status().Role != distlock.Client {
+			s.Fatalf("%s is ready, or runs Raft", m.Config.Name)
 		}
 	}
-	s.wantFailure("Err", c.Err(), text, distlock.ErrInvalid)
+	s.WantFailure("Err", c.Err(), text, distlock.ErrInvalid)
 }
 
 func TestVirtualAnUpdateToAnotherWitnessStops(t *testing.T) {
@@ -46,7 +47,7 @@ func TestVirtualAnUpdateToAnotherWitnessStops(t *testing.T) {
 		t.Run(text, func(t *testing.T) {
 			withWitnessSeeds(t, 10, func(w witnessed) {
 				s := w.deploy(3, withPeers, withStore(w.store))
-				held := s.all()[0].lock("held")
+				held := s.all()[0].Lock("held")
 				s.change(withPeers, withStore(store(w)))
 				s.wantStopped(s.startPod(), text)
 				w.wantHeld(held)
@@ -62,21 +63,21 @@ func TestVirtualACopyOfAServiceTakesNoLock(t *testing.T) {
 		clone := w.deploy(0, withPeers, withStore(w.copyOfStore()))
 		results := make(chan error)
 		for range 3 {
-			c := clone.startPod().cluster()
+			c := clone.startPod().Cluster()
 			go func() { // ends with the Cluster
-				_, err := c.Lock(w.until(time.Minute), "key")
+				_, err := c.Lock(w.Until(time.Minute), "key")
 				results <- err
 			}()
 		}
 		for range 3 {
 			if err := <-results; !errors.Is(err, distlock.ErrClosed) {
-				w.errorf("Lock in the copy: %v", err)
+				w.Errorf("Lock in the copy: %v", err)
 			}
 		}
 		for _, m := range clone.all() {
 			clone.wantStopped(m, "it is a copy")
 		}
-		original.all()[0].wantGrants(0)
+		wantGrants(original.all()[0], 0)
 	})
 }
 
@@ -84,15 +85,15 @@ func TestVirtualACopyOfAServiceTakesNoLock(t *testing.T) {
 func TestVirtualNobodyReplacesAClusterThatAnswers(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		s := w.deploy(3, withStore(w.store))
-		copied := witnessed{w.world, w.copyOfStore()}
+		copied := witnessed{w.World, w.copyOfStore()}
 		s.change(withStore(copied.store))
 		next := s.startPod()
-		w.net.Isolate(next.ip)
-		time.Sleep(defaultTimeout - time.Second/10) // its next read is the one for the takeover
-		w.net.HealAll()
-		time.Sleep(defaultTimeout)
+		w.Net.Isolate(next.IP)
+		time.Sleep(world.DefaultTimeout - time.Second/10) // its next read is the one for the takeover
+		w.Net.HealAll()
+		time.Sleep(world.DefaultTimeout)
 		copied.wantTakeovers(0)
-		w.wantFailure("Err", next.cluster().Err(), "it is a copy", distlock.ErrInvalid)
+		w.WantFailure("Err", next.Cluster().Err(), "it is a copy", distlock.ErrInvalid)
 	})
 }
 
@@ -100,33 +101,33 @@ func TestVirtualARollbackOfTheWitnessLosesNoLock(t *testing.T) {
 	for _, replicas := range []int{1, 3, 4} {
 		t.Run(fmt.Sprint(replicas, " replicas"), func(t *testing.T) {
 			withWitnessSeeds(t, 5, func(w witnessed) {
-				expect := func(_ *podSet, m *member) { m.cfg.Expect = min(replicas, 3) }
+				expect := func(_ *podSet, m *world.Member) { m.Config.Expect = min(replicas, 3) }
 				s := w.deploy(replicas, withPeers, expect)
-				s.all()[0].lockWith("detached", distlock.Detached(time.Hour))
-				cluster := w.clusterID()
+				lockWith(s.all()[0], "detached", distlock.Detached(time.Hour))
+				cluster := w.ClusterID()
 				for range 2 {
 					s.change(withPeers, withStore(w.store))
 					s.update(s.all()...)
-					w.within(15*time.Second, "the record names the cluster", func() bool { return w.record().Cluster == cluster })
+					w.Within(15*time.Second, "the record names the cluster", func() bool { return w.record().Cluster == cluster })
 
 					old := s.all()
 					s.change(withPeers, expect)
 					s.update(old[0])
-					held := s.all()[replicas-1].lock("held")
+					held := s.all()[replicas-1].Lock("held")
 					s.update(old[1:]...)
-					s.keepsGranting(s.all()[0], defaultTimeout)
+					s.keepsGranting(s.all()[0], world.DefaultTimeout)
 					w.wantHeld(held)
-					w.unlock(held)
-					if r := w.record(); r.State != witness.Released || w.voterCount() != min(replicas, 3) {
-						w.fatalf("%d voters, and the record is %+v", w.voterCount(), r)
+					w.Unlock(held)
+					if r := w.record(); r.State != witness.Released || w.VoterCount() != min(replicas, 3) {
+						w.Fatalf("%d voters, and the record is %+v", w.VoterCount(), r)
 					}
 				}
 				w.wantDetached(s.all()[0], "detached", true)
 
 				s.locked(func() { s.hidden = true })
 				s.change(withStore(w.store)) // it has no Peers, and the cluster does not find it either
-				_, err := s.startPod().cluster().Lock(w.until(defaultTimeout+2*defaultTTL), "detached")
-				w.wantFailure("Lock", err, "has released the witness", distlock.ErrNoQuorum)
+				_, err := s.startPod().Cluster().Lock(w.Until(world.DefaultTimeout+2*defaultTTL), "detached")
+				w.WantFailure("Lock", err, "has released the witness", distlock.ErrNoQuorum)
 			})
 		})
 	}
@@ -138,17 +139,17 @@ func TestVirtualAddingTheWitnessAgainAdvisesNoReform(t *testing.T) {
 		s := w.deploy(3, withPeers, withStore(w.store))
 		s.change(withPeers)
 		s.update(s.all()...)
-		w.within(time.Minute, "the record is released", func() bool { return w.record().State == witness.Released })
+		w.Within(time.Minute, "the record is released", func() bool { return w.record().State == witness.Released })
 
 		s.change(withStore(w.store))
 		next := s.startPod()
-		w.net.Isolate(next.ip)
+		w.Net.Isolate(next.IP)
 		time.Sleep(12 * time.Second)
-		next.explains("has released the witness")
-		w.wantNoReformAdvised()
+		explains(next, "has released the witness")
+		wantNoReformAdvised(w.World)
 		time.Sleep(advice.GoneAfter)
-		next.explains("confirm that with Reform")
-		w.net.HealAll()
+		explains(next, "confirm that with Reform")
+		w.Net.HealAll()
 		w.run(time.Minute, next)
 	})
 }
@@ -159,13 +160,13 @@ func TestVirtualAddingAWitnessWithAnEmptyListStalls(t *testing.T) {
 		s.locked(func() { s.hidden = true })
 		s.change(withPeers, withStore(w.store))
 		next := s.startPod()
-		_, err := next.cluster().Lock(w.until(10*time.Second), "key")
-		w.wantFailure("Lock", err, "Peers and Discover list no process", distlock.ErrNoQuorum)
+		_, err := next.Cluster().Lock(w.Until(10*time.Second), "key")
+		w.WantFailure("Lock", err, "Peers and Discover list no process", distlock.ErrNoQuorum)
 		if strings.Contains(err.Error(), "Reform") {
-			w.t.Errorf("DNS may only be late, and the advice is already: %v", err)
+			w.T.Errorf("DNS may only be late, and the advice is already: %v", err)
 		}
-		_, err = next.cluster().Lock(w.until(50*time.Second), "key")
-		w.wantFailure("Lock", err, "confirm with Reform that none does", distlock.ErrNoQuorum)
+		_, err = next.Cluster().Lock(w.Until(50*time.Second), "key")
+		w.WantFailure("Lock", err, "confirm with Reform that none does", distlock.ErrNoQuorum)
 		s.locked(func() { s.hidden = false })
 		w.run(5*time.Second, next)
 	})
@@ -183,14 +184,14 @@ func TestVirtualAnEndedRecordNeedsARollCall(t *testing.T) {
 		w.run(time.Minute, s.startPod(), s.startPod(), s.startPod())
 		s.change(withPeers, withStore(w.store))
 		next := s.startPod()
-		w.net.Isolate(next.ip)
-		_, err := next.cluster().Lock(w.until(defaultTTL-3*time.Second), "key")
-		w.wantFailure("Lock", err, "once the listed addresses respond", distlock.ErrNoQuorum)
-		w.net.HealAll()
+		w.Net.Isolate(next.IP)
+		_, err := next.Cluster().Lock(w.Until(defaultTTL-3*time.Second), "key")
+		w.WantFailure("Lock", err, "once the listed addresses respond", distlock.ErrNoQuorum)
+		w.Net.HealAll()
 		w.run(defaultTTL, next)
-		time.Sleep(3 * defaultTimeout)
+		time.Sleep(3 * world.DefaultTimeout)
 		if r := w.record(); !r.HasEnded() {
-			w.errorf("the pod has replaced the record: %+v", r)
+			w.Errorf("the pod has replaced the record: %+v", r)
 		}
 	})
 }
@@ -199,16 +200,16 @@ func TestVirtualAClusterGoesOnBesideAnotherServicesRecord(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		other := w.deploy(1, withStore(w.store), withOwnSecret("a"))
 		s := w.deploy(3, withPeers, withOwnSecret("b"))
-		s.all()[0].lockWith("detached", distlock.Detached(time.Hour))
-		held := other.all()[0].lock("held")
+		lockWith(s.all()[0], "detached", distlock.Detached(time.Hour))
+		held := other.all()[0].Lock("held")
 		s.change(withPeers, withStore(w.store), withOwnSecret("b"))
 		s.update(s.all()...)
-		time.Sleep(2 * defaultTimeout)
-		w.leader(s.all()...).crash()
-		time.Sleep(2 * defaultTimeout)
-		w.wantDetached(w.leader(w.running()[1:]...), "detached", true)
+		time.Sleep(2 * world.DefaultTimeout)
+		w.Leader(s.all()...).Crash()
+		time.Sleep(2 * world.DefaultTimeout)
+		w.wantDetached(w.Leader(w.Running()[1:]...), "detached", true)
 		w.wantHeld(held)
-		w.wantLogged("another cluster uses the record of the witness")
+		w.WantLogged("another cluster uses the record of the witness")
 	})
 }
 
@@ -226,12 +227,12 @@ func TestVirtualAnotherServiceLetsTheOwnerOfTheRecordRestart(t *testing.T) {
 				time.Sleep(time.Minute)
 				s.stopPods(s.all()...)
 				time.Sleep(3 * time.Second)
-				foreign.explains("may belong to another service")
+				explains(foreign, "may belong to another service")
 				owner := s.startPod()
 				if listed {
 					time.Sleep(defaultTTL) // its grace period
 				}
-				s.keepsGranting(owner, 2*defaultTimeout)
+				s.keepsGranting(owner, 2*world.DefaultTimeout)
 			})
 		})
 	}
@@ -244,13 +245,13 @@ func TestVirtualDataDirIsRemovedWithAWitness(t *testing.T) {
 		s.stopPods(s.all()...)
 
 		empty := s.startPod() // a volume that is missing is no reason to drop the locks
-		_, err := empty.cluster().Lock(w.until(2*defaultTimeout), "key")
-		w.wantFailure("Lock", err, "Reform", distlock.ErrNoQuorum)
-		empty.crash()
+		_, err := empty.Cluster().Lock(w.Until(2*world.DefaultTimeout), "key")
+		w.WantFailure("Lock", err, "Reform", distlock.ErrNoQuorum)
+		empty.Crash()
 
 		s.change(withStore(w.store))
-		if least, _ := w.run(defaultTimeout+defaultTTL+5*time.Second, s.startPod()); least <= old {
-			w.errorf("fence %d follows %d", least, old)
+		if least, _ := w.run(world.DefaultTimeout+defaultTTL+5*time.Second, s.startPod()); least <= old {
+			w.Errorf("fence %d follows %d", least, old)
 		}
 	})
 }
@@ -259,14 +260,14 @@ func TestVirtualDataDirIsRemovedWithAWitness(t *testing.T) {
 func TestVirtualTwoClustersWithWitnessesMeet(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		s := w.deploy(1, withPeers, withStore(w.store))
-		held := s.all()[0].lock("key")
+		held := s.all()[0].Lock("key")
 		s.change(withStore(distlocktest.NewWitness()))
 		younger := s.startPod() // it has no Peers, but the name of the other one lists it
-		w.net.Isolate(younger.ip)
+		w.Net.Isolate(younger.IP)
 		w.run(time.Second, younger)
-		w.net.HealAll()
-		w.within(15*time.Second, "the younger cluster ends", func() bool { return younger.cluster().Err() != nil })
-		w.wantLogged("two clusters of one group have met")
+		w.Net.HealAll()
+		w.Within(15*time.Second, "the younger cluster ends", func() bool { return younger.Cluster().Err() != nil })
+		w.WantLogged("two clusters of one group have met")
 		w.wantHeld(held)
 	})
 }
@@ -276,7 +277,7 @@ func TestVirtualARollbackWaitsForTheRelease(t *testing.T) {
 	for reason, before := range map[string]func(s *podSet){
 		"the fencing tokens are ahead of the clock": func(s *podSet) {
 			for _, m := range s.all() {
-				m.crash()
+				m.Crash()
 			}
 			s.run(defaultTTL+2*time.Second, s.all()...)
 		},
@@ -291,15 +292,15 @@ func TestVirtualARollbackWaitsForTheRelease(t *testing.T) {
 				s := w.deploy(1, withPeers, withStore(w.store), withTimeout(time.Minute))
 				before(s)
 				old := s.all()[0]
-				old.lockWith("detached", distlock.Detached(time.Hour))
+				lockWith(old, "detached", distlock.Detached(time.Hour))
 				s.change(withPeers)
 				next := s.startPod()
 				time.Sleep(5 * time.Second)
-				if _, text := next.ready(); !strings.Contains(text, reason) {
-					w.errorf("/readyz says %q", text)
+				if _, text := next.Ready(); !strings.Contains(text, reason) {
+					w.Errorf("/readyz says %q", text)
 				}
 				if !s.becomesReady(next, time.Minute) {
-					w.fatalf("the rollback stalls")
+					w.Fatalf("the rollback stalls")
 				}
 				s.stopPods(old)
 				w.wantDetached(next, "detached", true)
@@ -315,13 +316,13 @@ func TestVirtualOneProcessStartsAfterACleanEnd(t *testing.T) {
 			withWitness(t, func(w witnessed) {
 				pods := w.pods(2)
 				for _, m := range pods {
-					m.cfg.Peers, m.cfg.Voters, m.cfg.Expect = []string{pods[0].cfg.Bind, pods[1].cfg.Bind}, c.voters, c.expect
+					m.Config.Peers, m.Config.Voters, m.Config.Expect = []string{pods[0].Config.Bind, pods[1].Config.Bind}, c.voters, c.expect
 				}
 				w.run(time.Minute, pods...)
 				time.Sleep(5 * time.Second)
-				w.succeeds(pods[1].leave(w.until(20 * time.Second)))
-				w.net.Isolate(pods[1].ip)
-				w.succeeds(pods[0].leave(w.until(20 * time.Second)))
+				w.Succeeds(pods[1].Leave(w.Until(20 * time.Second)))
+				w.Net.Isolate(pods[1].IP)
+				w.Succeeds(pods[0].Leave(w.Until(20 * time.Second)))
 				w.run(15*time.Second, pods[0])
 			})
 		})

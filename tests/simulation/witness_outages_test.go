@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // This file tests what a witness in trouble costs a healthy cluster, and how soon a cluster comes
@@ -23,11 +24,11 @@ func TestVirtualAnUpdateEndsDuringAnOutageOfTheWitness(t *testing.T) {
 		t.Run(fmt.Sprint(replicas, " replicas"), func(t *testing.T) {
 			withWitness(t, func(w witnessed) {
 				s := w.deploy(replicas, withStore(w.store), withTimeout(longTimeout))
-				old, next := w.leader(), s.startPod()
+				old, next := w.Leader(), s.startPod()
 				if !s.becomesReady(next, time.Minute) {
-					w.fatalf("the new pod is not ready")
+					w.Fatalf("the new pod is not ready")
 				}
-				held := next.lock("held")
+				held := next.Lock("held")
 				w.store.Fail()
 				s.stopPods(old)
 				s.keepsGranting(next, 2*time.Minute)
@@ -69,10 +70,10 @@ func TestVirtualTheLogHasTheErrorOfACallThatHangs(t *testing.T) {
 			return errors.New("the pool is exhausted")
 		}}))
 		hangs.Store(true)
-		time.Sleep(2 * defaultTimeout)
-		w.wantLogged("this process will retry; if this persists, fix the witness, because locks work only until the cluster's lease expires " +
+		time.Sleep(2 * world.DefaultTimeout)
+		w.WantLogged("this process will retry; if this persists, fix the witness, because locks work only until the cluster's lease expires " +
 			"distlock=distlock error=the witness does not work: its Swap has failed: the pool is exhausted")
-		s.all()[0].explains("the pool is exhausted")
+		explains(s.all()[0], "the pool is exhausted")
 	})
 }
 
@@ -87,12 +88,12 @@ func TestVirtualTheLeaderOutlastsDeadConnections(t *testing.T) {
 			case connected.Load():
 			case dead.Add(1) <= 2:
 				<-ctx.Done()
-			case sleepWithin(ctx, 4*time.Second):
+			case world.SleepWithin(ctx, 4*time.Second):
 				connected.Store(true)
 			}
 			return ctx.Err()
 		}}))
-		time.Sleep(randomDuration(w.rng, 10*time.Second))
+		time.Sleep(world.RandomDuration(w.Rand, 10*time.Second))
 		connected.Store(false)
 		s.keepsGranting(s.all()[0], time.Minute)
 	})
@@ -111,14 +112,14 @@ func TestVirtualALockedTableCostsNoDetachedLock(t *testing.T) {
 			}
 			return ctx.Err()
 		}}))
-		s.all()[0].lockWith("detached", distlock.Detached(time.Hour))
-		time.Sleep(randomDuration(w.rng, 10*time.Second))
+		lockWith(s.all()[0], "detached", distlock.Detached(time.Hour))
+		time.Sleep(world.RandomDuration(w.Rand, 10*time.Second))
 		unlocked := make(chan struct{})
 		table.Store("lock", unlocked)
-		time.Sleep(defaultTimeout + randomDuration(w.rng, 2*defaultTimeout))
+		time.Sleep(world.DefaultTimeout + world.RandomDuration(w.Rand, 2*world.DefaultTimeout))
 		close(unlocked)
 		w.run(10*time.Second, s.all()...)
-		time.Sleep(defaultTimeout)
+		time.Sleep(world.DefaultTimeout)
 		w.wantDetached(s.all()[1], "detached", true)
 		w.wantTakeovers(0)
 	})
@@ -127,13 +128,13 @@ func TestVirtualALockedTableCostsNoDetachedLock(t *testing.T) {
 // Two voters restart, but the third is only cut off, and may have the other two in another network.
 func TestVirtualOneSilentServerPreventsTheProofOfDeath(t *testing.T) {
 	withWitness(t, func(w witnessed) {
-		w.deploy(3, func(_ *podSet, m *member) { m.cfg.Witness = &witnessLine{Witness: w.store} }, withTimeout(time.Minute))
-		all := w.leaderFirst()
-		w.net.Isolate(all[0].ip)
-		all[0].witnessLine().cut.Store(true) // otherwise it would read their marks, and give up
+		w.deploy(3, func(_ *podSet, m *world.Member) { m.Config.Witness = &world.WitnessLine{Witness: w.store} }, withTimeout(time.Minute))
+		all := w.LeaderFirst()
+		w.Net.Isolate(all[0].IP)
+		all[0].WitnessLine().Cut.Store(true) // otherwise it would read their marks, and give up
 		for _, m := range all[1:] {
-			m.crash()
-			m.callStart()
+			m.Crash()
+			m.Start()
 		}
 		time.Sleep(50 * time.Second)
 		w.wantTakeovers(0)
@@ -144,13 +145,13 @@ func TestVirtualOneSilentServerPreventsTheProofOfDeath(t *testing.T) {
 // A client holds a lock, so the voters cannot record a clean end. They record that they have left.
 func TestVirtualServersThatLeaveSaveTheWitnessTimeout(t *testing.T) {
 	withWitnessSeeds(t, 10, func(w witnessed) {
-		template := []func(*podSet, *member){withStore(w.store), withTimeout(longTimeout)}
+		template := []func(*podSet, *world.Member){withStore(w.store), withTimeout(longTimeout)}
 		s := w.deploy(3, template...)
 		voters := s.all()
-		s.change(append(template, func(_ *podSet, m *member) { m.cfg.NoVote = true })...)
+		s.change(append(template, func(_ *podSet, m *world.Member) { m.Config.NoVote = true })...)
 		client := s.startPod()
 		w.run(time.Second, client)
-		held := client.lock("probe")
+		held := client.Lock("probe")
 		var wg sync.WaitGroup
 		for _, m := range voters {
 			wg.Go(func() { s.stopPods(m) })
@@ -158,7 +159,7 @@ func TestVirtualServersThatLeaveSaveTheWitnessTimeout(t *testing.T) {
 		wg.Wait()
 		s.change(template...)
 		if w.run(defaultTTL+2*time.Second, s.startPod()); held.Err() == nil {
-			w.errorf("two holders")
+			w.Errorf("two holders")
 		}
 	})
 }
@@ -169,9 +170,9 @@ func TestVirtualARollingUpdateLowersTheWitnessTimeout(t *testing.T) {
 		s.change(withStore(w.store))
 		s.update(s.all()...)
 		if got := w.record().Timeout; got != time.Minute {
-			w.errorf("the record has %v while a longer lease lasts", got)
+			w.Errorf("the record has %v while a longer lease lasts", got)
 		}
-		w.within(time.Minute+5*time.Second, "the record has the new timeout", func() bool { return w.record().Timeout == defaultTimeout })
+		w.Within(time.Minute+5*time.Second, "the record has the new timeout", func() bool { return w.record().Timeout == world.DefaultTimeout })
 	})
 }
 
@@ -181,17 +182,17 @@ func TestVirtualAStepOfTheClockLeavesNoTrace(t *testing.T) {
 		t.Run(lasts.String(), func(t *testing.T) {
 			withWitness(t, func(w witnessed) {
 				var ahead atomic.Int64
-				s := w.deploy(3, withPeers, func(_ *podSet, m *member) {
-					m.hooks.Wall = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+				s := w.deploy(3, withPeers, func(_ *podSet, m *world.Member) {
+					m.Hooks.Wall = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
 				})
 				ahead.Store(int64(24 * time.Hour))
-				s.stopPods(w.leader())
+				s.stopPods(w.Leader())
 				time.Sleep(lasts)
 				ahead.Store(0)
 				_, old := w.run(time.Second, s.all()...)
 				s.stopPods(s.all()...)
 				if least, _ := w.run(time.Minute, s.startPod(), s.startPod(), s.startPod()); least <= old {
-					w.errorf("fence %d follows %d", least, old)
+					w.Errorf("fence %d follows %d", least, old)
 				}
 			})
 		})
@@ -201,12 +202,12 @@ func TestVirtualAStepOfTheClockLeavesNoTrace(t *testing.T) {
 // Reads are fast, and each commit of the store takes 4 s.
 func TestVirtualAWitnessWithSlowWritesIsTakenIntoUse(t *testing.T) {
 	for _, reads := range []time.Duration{time.Millisecond, 4 * time.Second} {
-		slow := func(w witnessed) func(*podSet, *member) {
+		slow := func(w witnessed) func(*podSet, *world.Member) {
 			return withStore(delayedWitness{w.store, func(ctx context.Context, isSwap bool) error {
 				if isSwap {
-					sleepWithin(ctx, 4*time.Second-reads)
+					world.SleepWithin(ctx, 4*time.Second-reads)
 				}
-				sleepWithin(ctx, reads)
+				world.SleepWithin(ctx, reads)
 				return ctx.Err()
 			}})
 		}
@@ -220,7 +221,7 @@ func TestVirtualAWitnessWithSlowWritesIsTakenIntoUse(t *testing.T) {
 				s.update(s.all()...)
 				s.keepsGranting(s.all()[0], 45*time.Second)
 				if r := w.record(); r.Cluster.IsZero() {
-					w.errorf("the record is %+v", r)
+					w.Errorf("the record is %+v", r)
 				}
 			})
 		})
@@ -230,11 +231,11 @@ func TestVirtualAWitnessWithSlowWritesIsTakenIntoUse(t *testing.T) {
 // Neither a server that has just been removed nor a client that has died can lead.
 func TestVirtualOnlyServersCountForAProofOfDeath(t *testing.T) {
 	for name, before := range map[string]func(s *podSet){
-		"a voter leaves": func(s *podSet) { s.stopPods(s.leaderFirst()[0]) },
+		"a voter leaves": func(s *podSet) { s.stopPods(s.LeaderFirst()[0]) },
 		"a client dies": func(s *podSet) {
-			client := s.withRole(distlock.Client)[0]
-			s.net.Isolate(client.ip)
-			client.crash()
+			client := s.WithRole(distlock.Client)[0]
+			s.Net.Isolate(client.IP)
+			client.Crash()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -242,12 +243,12 @@ func TestVirtualOnlyServersCountForAProofOfDeath(t *testing.T) {
 				s := w.deploy(6, withStore(w.store), withTimeout(longTimeout))
 				before(s)
 				time.Sleep(time.Second / 2)
-				voters := w.withRole(distlock.Voter)[:2]
+				voters := w.WithRole(distlock.Voter)[:2]
 				for _, m := range voters {
-					m.unplug()
+					m.Unplug()
 				}
 				for _, m := range voters {
-					m.crash()
+					m.Crash()
 				}
 				w.run(defaultTTL+3*time.Second, voters...) // the probe of the dead client takes its time
 			})
@@ -261,8 +262,8 @@ func TestVirtualALeaderLeavesAtTheStartOfAnOutage(t *testing.T) {
 		s := w.deploy(7, withStore(w.store), withTimeout(longTimeout))
 		w.store.Fail()
 		began := time.Now()
-		s.stopPods(w.leader())
-		w.wantBetween("Leave", time.Since(began), 0, 3*time.Second)
+		s.stopPods(w.Leader())
+		w.WantBetween("Leave", time.Since(began), 0, 3*time.Second)
 	})
 }
 
@@ -278,8 +279,8 @@ func TestVirtualLockNamesAWitnessThatIsDown(t *testing.T) {
 					w.store.Fail()
 				}
 				var callers sync.WaitGroup
-				for _, m := range w.members {
-					callers.Go(func() { m.wantErrorsNameWitness(3 * defaultTimeout) })
+				for _, m := range w.Members {
+					callers.Go(func() { wantErrorsNameWitness(m, 3*world.DefaultTimeout) })
 				}
 				callers.Wait()
 			})
@@ -288,20 +289,20 @@ func TestVirtualLockNamesAWitnessThatIsDown(t *testing.T) {
 }
 
 // wantErrorsNameWitness takes locks for so long. Some calls must fail, and each must say why.
-func (m *member) wantErrorsNameWitness(lasts time.Duration) {
+func wantErrorsNameWitness(m *world.Member, lasts time.Duration) {
 	failures := 0
 	for began := time.Now(); time.Since(began) < lasts; time.Sleep(100 * time.Millisecond) {
-		_, err := m.cluster().Lock(m.w.until(time.Second), fmt.Sprint(m.cfg.Name, time.Since(began)))
+		_, err := m.Cluster().Lock(m.World.Until(time.Second), fmt.Sprint(m.Config.Name, time.Since(began)))
 		if err == nil {
 			continue
 		}
 		failures++
 		if !errors.Is(err, distlock.ErrNoQuorum) || !strings.Contains(err.Error(), "witness") {
-			m.w.errorf("%s: got error %v, want ErrNoQuorum that mentions the witness", m.cfg.Name, err)
+			m.World.Errorf("%s: got error %v, want ErrNoQuorum that mentions the witness", m.Config.Name, err)
 		}
 	}
 	if failures == 0 {
-		m.w.errorf("%s gets locks without the witness", m.cfg.Name)
+		m.World.Errorf("%s gets locks without the witness", m.Config.Name)
 	}
 }
 
@@ -309,35 +310,35 @@ func (m *member) wantErrorsNameWitness(lasts time.Duration) {
 func TestVirtualTheLogHasTheLengthOfAPauseForTheWitness(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		s := w.deploy(1, withStore(w.store))
-		old, next := w.leader(), s.startPod()
+		old, next := w.Leader(), s.startPod()
 		if !s.becomesReady(next, time.Minute) {
-			w.fatalf("the new pod is not ready")
+			w.Fatalf("the new pod is not ready")
 		}
 		s.stopPods(old)
 		time.Sleep(2 * time.Minute)
 		w.store.Fail()
 		time.Sleep(time.Minute)
 		w.store.Heal()
-		w.recovers(30 * time.Second)
-		lines := regexp.MustCompile(`became leader.* took=(\S+)`).FindAllStringSubmatch(w.logs.String(), -1)
+		w.Recovers(30 * time.Second)
+		lines := regexp.MustCompile(`became leader.* took=(\S+)`).FindAllStringSubmatch(w.Logs.String(), -1)
 		took, err := time.ParseDuration(lines[len(lines)-1][1])
-		w.succeeds(err)
-		w.wantBetween("the logged pause", took, time.Minute-defaultTimeout, time.Minute)
+		w.Succeeds(err)
+		w.WantBetween("the logged pause", took, time.Minute-world.DefaultTimeout, time.Minute)
 	})
 }
 
 // The lead goes to another voter, and back. That voter's last link has led to the first leader.
 func TestVirtualALeaderThatHandsBackFindsItsSuccessorAtOnce(t *testing.T) {
 	withWitness(t, func(w witnessed) {
-		all := w.three(func(m *member) { m.cfg.SessionTTL = defaultTTL })
+		all := w.three(func(m *world.Member) { m.Config.SessionTTL = defaultTTL })
 		first, second := all[0], all[1]
-		for _, next := range []*member{second, first} {
+		for _, next := range []*world.Member{second, first} {
 			for _, m := range all {
-				m.witnessLine().cut.Store(m != next)
+				m.WitnessLine().Cut.Store(m != next)
 			}
-			w.leader(next)
+			w.Leader(next)
 			w.run(500*time.Millisecond, all...)
-			time.Sleep(defaultTimeout)
+			time.Sleep(world.DefaultTimeout)
 		}
 	})
 }

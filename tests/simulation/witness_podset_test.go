@@ -8,28 +8,28 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // The default times, and a WitnessTimeout that covers an outage of two minutes.
 const (
-	defaultTTL     = 10 * time.Second
-	defaultTimeout = 2 * defaultTTL
-	longTimeout    = 3 * time.Minute
+	defaultTTL  = 10 * time.Second
+	longTimeout = 3 * time.Minute
 )
 
 // podSet is a Deployment with the default times, and with a name that lists all its pods.
 type podSet struct {
 	witnessed
-	template []func(*member) // the settings of the next pod
+	template []func(*world.Member) // the settings of the next pod
 
 	mu     sync.Mutex // guards the next two fields
-	pods   []*member
+	pods   []*world.Member
 	hidden bool // the name lists nothing
 }
 
 // deploy starts n pods, and waits until their roles have settled.
-func (w witnessed) deploy(n int, template ...func(*podSet, *member)) *podSet {
-	w.t.Helper()
+func (w witnessed) deploy(n int, template ...func(*podSet, *world.Member)) *podSet {
+	w.T.Helper()
 	s := &podSet{witnessed: w}
 	s.change(template...)
 	for range n {
@@ -37,7 +37,7 @@ func (w witnessed) deploy(n int, template ...func(*podSet, *member)) *podSet {
 	}
 	for _, m := range s.all() {
 		if !s.becomesReady(m, time.Minute) {
-			w.fatalf("%s is not ready", m.cfg.Name)
+			w.Fatalf("%s is not ready", m.Config.Name)
 		}
 	}
 	return s
@@ -45,31 +45,31 @@ func (w witnessed) deploy(n int, template ...func(*podSet, *member)) *podSet {
 
 // The parts of a template.
 
-func withPeers(s *podSet, m *member) { m.cfg.Discover = s.lookUp }
+func withPeers(s *podSet, m *world.Member) { m.Config.Discover = s.lookUp }
 
-func withStore(store distlock.Witness) func(*podSet, *member) {
-	return func(_ *podSet, m *member) { m.cfg.Witness = store }
+func withStore(store distlock.Witness) func(*podSet, *world.Member) {
+	return func(_ *podSet, m *world.Member) { m.Config.Witness = store }
 }
 
-func withTimeout(timeout time.Duration) func(*podSet, *member) {
-	return func(_ *podSet, m *member) { m.cfg.WitnessTimeout = timeout }
+func withTimeout(timeout time.Duration) func(*podSet, *world.Member) {
+	return func(_ *podSet, m *world.Member) { m.Config.WitnessTimeout = timeout }
 }
 
-func withOwnSecret(word string) func(*podSet, *member) {
-	return func(_ *podSet, m *member) { m.cfg.Secret, m.cfg.Insecure = strings.Repeat(word, 32), false }
+func withOwnSecret(word string) func(*podSet, *world.Member) {
+	return func(_ *podSet, m *world.Member) { m.Config.Secret, m.Config.Insecure = strings.Repeat(word, 32), false }
 }
 
-func withDataDir(_ *podSet, m *member) { onDisk(m) }
+func withDataDir(_ *podSet, m *world.Member) { world.OnDisk(m) }
 
 // change sets the template of the pods that start from now on.
-func (s *podSet) change(template ...func(*podSet, *member)) {
+func (s *podSet) change(template ...func(*podSet, *world.Member)) {
 	s.template = nil
 	for _, part := range template {
-		s.template = append(s.template, func(m *member) { part(s, m) })
+		s.template = append(s.template, func(m *world.Member) { part(s, m) })
 	}
 }
 
-func (s *podSet) all() []*member {
+func (s *podSet) all() []*world.Member {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.pods)
@@ -80,7 +80,7 @@ func (s *podSet) lookUp(context.Context) (addrs []string, err error) {
 	defer s.mu.Unlock()
 	for _, m := range s.pods {
 		if !s.hidden {
-			addrs = append(addrs, m.cfg.Bind)
+			addrs = append(addrs, m.Config.Bind)
 		}
 	}
 	return addrs, nil
@@ -92,31 +92,31 @@ func (s *podSet) locked(change func()) {
 	change()
 }
 
-func (s *podSet) startPod() *member {
-	m := s.newMember()
-	m.cfg.SessionTTL = defaultTTL
-	restarts(m)
+func (s *podSet) startPod() *world.Member {
+	m := s.NewMember()
+	m.Config.SessionTTL = defaultTTL
+	world.Restarts(m)
 	for _, set := range s.template {
 		set(m)
 	}
 	s.locked(func() { s.pods = append(s.pods, m) })
-	m.callStart()
+	m.Start()
 	return m
 }
 
-func (s *podSet) stopPods(some ...*member) {
-	s.t.Helper()
+func (s *podSet) stopPods(some ...*world.Member) {
+	s.T.Helper()
 	for _, m := range some {
-		s.succeeds(m.leave(s.until(20 * time.Second)))
-		s.locked(func() { s.pods = slices.DeleteFunc(s.pods, func(o *member) bool { return o == m }) })
+		s.Succeeds(m.Leave(s.Until(20 * time.Second)))
+		s.locked(func() { s.pods = slices.DeleteFunc(s.pods, func(o *world.Member) bool { return o == m }) })
 	}
 }
 
 // becomesReady asks /readyz each second.
-func (s *podSet) becomesReady(m *member, limit time.Duration) bool {
+func (s *podSet) becomesReady(m *world.Member, limit time.Duration) bool {
 	for end := time.Now().Add(limit); time.Now().Before(end); {
 		time.Sleep(time.Second)
-		if code, _ := m.ready(); code == 200 {
+		if code, _ := m.Ready(); code == 200 {
 			return true
 		}
 	}
@@ -124,20 +124,20 @@ func (s *podSet) becomesReady(m *member, limit time.Duration) bool {
 }
 
 // update replaces each of old, and starts the new pod first.
-func (s *podSet) update(old ...*member) {
-	s.t.Helper()
+func (s *podSet) update(old ...*world.Member) {
+	s.T.Helper()
 	for _, m := range old {
 		if next := s.startPod(); !s.becomesReady(next, time.Minute) {
-			_, text := next.ready()
-			s.fatalf("the update stops at %s: %s", next.cfg.Name, text)
+			_, text := next.Ready()
+			s.Fatalf("the update stops at %s: %s", next.Config.Name, text)
 		}
 		s.stopPods(m)
 	}
 }
 
 // keepsGranting checks for d that m gets a lock at once.
-func (s *podSet) keepsGranting(m *member, d time.Duration) {
-	s.t.Helper()
+func (s *podSet) keepsGranting(m *world.Member, d time.Duration) {
+	s.T.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Second / 2) {
 		s.run(time.Second, m)
 	}

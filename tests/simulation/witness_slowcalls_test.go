@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // slowDatabase makes each call of the witness take a time that the test can change.
@@ -19,11 +20,11 @@ type slowDatabase struct {
 }
 
 // connect is a part of a podSet's template.
-func (d *slowDatabase) connect(s *podSet, m *member) {
-	m.cfg.Witness = delayedWitness{s.store, func(ctx context.Context, _ bool) error {
-		d.open[m.i].Add(1)
-		defer d.open[m.i].Add(-1)
-		sleepWithin(ctx, time.Duration(d.callTime.Load()))
+func (d *slowDatabase) connect(s *podSet, m *world.Member) {
+	m.Config.Witness = delayedWitness{s.store, func(ctx context.Context, _ bool) error {
+		d.open[m.Index].Add(1)
+		defer d.open[m.Index].Add(-1)
+		world.SleepWithin(ctx, time.Duration(d.callTime.Load()))
 		return ctx.Err()
 	}}
 }
@@ -34,21 +35,21 @@ func TestVirtualAStalledDatabaseGetsFewConnections(t *testing.T) {
 		var database slowDatabase
 		pods := w.deploy(len(database.open), database.connect).all()
 		database.callTime.Store(int64(time.Hour))
-		hasLed := map[*member]bool{}
-		for end := time.Now().Add(3 * defaultTimeout); time.Now().Before(end); time.Sleep(time.Second / 4) {
+		hasLed := map[*world.Member]bool{}
+		for end := time.Now().Add(3 * world.DefaultTimeout); time.Now().Before(end); time.Sleep(time.Second / 4) {
 			for _, m := range pods {
-				hasLed[m] = hasLed[m] || m.ownNode().Term() != nil
+				hasLed[m] = hasLed[m] || m.Node().Term() != nil
 				most := int32(1)
 				if hasLed[m] {
 					most = 4
 				}
-				if open := database.open[m.i].Load(); open > most {
-					w.fatalf("%s has %d calls open, want at most %d", m.cfg.Name, open, most)
+				if open := database.open[m.Index].Load(); open > most {
+					w.Fatalf("%s has %d calls open, want at most %d", m.Config.Name, open, most)
 				}
 			}
 		}
 		database.callTime.Store(0)
-		w.run(servedWithin, pods...)
+		w.run(world.ServedWithin, pods...)
 	})
 }
 
@@ -57,22 +58,22 @@ func TestVirtualLeaveRecordsItsEndInASlowWitness(t *testing.T) {
 		t.Run(fmt.Sprintf("%d of %d leave", c.size-c.killed, c.size), func(t *testing.T) {
 			withWitness(t, func(w witnessed) {
 				var database slowDatabase
-				w.deploy(c.size, database.connect, withTimeout(longWitnessTimeout))
+				w.deploy(c.size, database.connect, withTimeout(world.LongWitnessTimeout))
 				database.callTime.Store(int64(3 * time.Second))
-				time.Sleep(defaultTTL + randomDuration(w.rng, aMoment))
-				pods := w.leaderFirst()
+				time.Sleep(defaultTTL + world.RandomDuration(w.Rand, world.AMoment))
+				pods := w.LeaderFirst()
 				for _, m := range pods[:c.killed] {
-					m.crash()
+					m.Crash()
 				}
 				var leaves sync.WaitGroup
 				for _, m := range pods[c.killed:] {
-					leaves.Go(func() { w.note("%s has left: %v", m.cfg.Name, m.leave(w.until(25*time.Second))) })
+					leaves.Go(func() { w.Note("%s has left: %v", m.Config.Name, m.Leave(w.Until(25*time.Second))) })
 				}
 				leaves.Wait()
 				r := w.record()
 				for _, m := range pods[c.killed:] {
-					if slices.ContainsFunc(r.Servers, func(s witness.Server) bool { return s.Name == m.cfg.Name && !s.Left }) {
-						w.errorf("%s has recorded neither the end nor its mark: %+v", m.cfg.Name, r)
+					if slices.ContainsFunc(r.Servers, func(s witness.Server) bool { return s.Name == m.Config.Name && !s.Left }) {
+						w.Errorf("%s has recorded neither the end nor its mark: %+v", m.Config.Name, r)
 					}
 				}
 			})

@@ -16,6 +16,7 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/harness/testhook"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // The times of these tests, and the promised time until a takeover grants locks.
@@ -29,7 +30,7 @@ const (
 
 // witnessed is a Deployment with a witness: no Peers, no Expect, and a new name for each process.
 type witnessed struct {
-	*world
+	*world.World
 	store *distlocktest.Witness
 }
 
@@ -41,38 +42,14 @@ func withWitness(t *testing.T, f func(witnessed)) {
 // withWitnessSeeds is withWitness with n seeds in the long tier.
 func withWitnessSeeds(t *testing.T, n int, f func(witnessed)) {
 	t.Helper()
-	virtual(t, n, func(w *world) { f(witnessed{w, distlocktest.NewWitness()}) })
+	world.Run(t, n, func(w *world.World) { f(witnessed{w, distlocktest.NewWitness()}) })
 }
-
-// witnessLine is the connection of one process to the witness.
-type witnessLine struct {
-	distlock.Witness
-	cut, readOnly atomic.Bool
-}
-
-var errWitnessLine = errors.New("the line is cut")
-
-func (l *witnessLine) Load(ctx context.Context, group string) ([]byte, string, error) {
-	if l.cut.Load() {
-		return nil, "", errWitnessLine
-	}
-	return l.Witness.Load(ctx, group)
-}
-
-func (l *witnessLine) Swap(ctx context.Context, group, version string, record []byte) (string, bool, error) {
-	if l.cut.Load() || l.readOnly.Load() {
-		return "", false, errWitnessLine
-	}
-	return l.Witness.Swap(ctx, group, version, record)
-}
-
-func (m *member) witnessLine() *witnessLine { return m.cfg.Witness.(*witnessLine) }
 
 // pods adds n processes without starting them.
-func (w witnessed) pods(n int, opts ...func(*member)) (added []*member) {
+func (w witnessed) pods(n int, opts ...func(*world.Member)) (added []*world.Member) {
 	for range n {
-		m := w.newMember()
-		m.cfg.Witness = &witnessLine{Witness: w.store}
+		m := w.NewMember()
+		m.Config.Witness = &world.WitnessLine{Witness: w.store}
 		for _, o := range opts {
 			o(m)
 		}
@@ -83,77 +60,70 @@ func (w witnessed) pods(n int, opts ...func(*member)) (added []*member) {
 
 // run starts members, and fails the test unless each one has taken a lock within limit. It returns
 // the least and the greatest fence.
-func (w witnessed) run(limit time.Duration, members ...*member) (least, greatest distlock.Fence) {
-	w.t.Helper()
-	ctx := w.until(limit)
+func (w witnessed) run(limit time.Duration, members ...*world.Member) (least, greatest distlock.Fence) {
+	w.T.Helper()
+	ctx := w.Until(limit)
 	for _, m := range members {
-		if m.cluster() == nil {
-			m.callStart()
+		if m.Cluster() == nil {
+			m.Start()
 		}
 	}
 	for _, m := range members {
-		l, err := m.cluster().Lock(ctx, "probe")
+		l, err := m.Cluster().Lock(ctx, "probe")
 		for errors.Is(err, distlock.ErrSessionLost) && ctx.Err() == nil {
-			l, err = m.cluster().Lock(ctx, "probe")
+			l, err = m.Cluster().Lock(ctx, "probe")
 		}
 		if err != nil {
-			w.fatalf("%s has no lock within %s: %v", m.cfg.Name, limit, err)
+			w.Fatalf("%s has no lock within %s: %v", m.Config.Name, limit, err)
 		}
 		greatest = l.Fence()
 		if least == 0 {
 			least = greatest
 		}
-		w.unlock(l)
+		w.Unlock(l)
 	}
 	return least, greatest
 }
 
 // three starts three voters, and returns them with the leader first.
-func (w witnessed) three(opts ...func(*member)) []*member {
-	w.t.Helper()
+func (w witnessed) three(opts ...func(*world.Member)) []*world.Member {
+	w.T.Helper()
 	w.run(time.Second, w.pods(3, opts...)...)
-	w.within(20*time.Second, "three voters", func() bool { return w.voterCount() == 3 })
+	w.Within(20*time.Second, "three voters", func() bool { return w.VoterCount() == 3 })
 	time.Sleep(witnessedTimeout / 2) // the new voters get their lease
-	return w.leaderFirst()
+	return w.LeaderFirst()
 }
 
 func (w witnessed) record() witness.Record {
-	w.t.Helper()
-	data, version, err := w.store.Load(context.Background(), "distlock")
-	w.succeeds(err)
-	if version == "" {
-		return witness.Record{}
-	}
-	r, err := witness.Decode(data)
-	w.succeeds(err)
-	return r
+	w.T.Helper()
+	return w.ReadRecord(w.store)
 }
 
 func (w witnessed) wantTakeovers(want uint64) {
-	w.t.Helper()
+	w.T.Helper()
 	if got := w.record().Takeovers; got != want {
-		w.errorf("%d takeovers, want %d", got, want)
+		w.Errorf("%d takeovers, want %d", got, want)
 	}
 }
 
 func (w witnessed) wantHeld(l *distlock.Lock) {
-	w.t.Helper()
+	w.T.Helper()
 	if err := l.Err(); err != nil {
-		w.errorf("the lock on %q has ended: %v", l.Key(), err)
+		w.Errorf("the lock on %q has ended: %v", l.Key(), err)
 	}
 }
 
-func (w witnessed) wantDetached(m *member, key string, want bool) {
-	w.t.Helper()
-	holders, err := m.cluster().Holders(w.until(time.Second), key)
-	w.succeeds(err)
+func (w witnessed) wantDetached(m *world.Member, key string, want bool) {
+	w.T.Helper()
+	holders, err := m.Cluster().Holders(w.Until(time.Second), key)
+	w.Succeeds(err)
 	if len(holders) > 0 != want {
-		w.errorf("%q has the holders %v; held should be %v", key, holders, want)
+		w.Errorf("%q has the holders %v; held should be %v", key, holders, want)
 	}
 }
 
-func dayBehind(m *member) {
-	m.hooks.Wall = func() time.Time { return time.Now().Add(-24 * time.Hour) }
+func dayBehind(m *world.Member) {
+	m.Hooks.Wall = func() time.Time { return time.Now().Add(-24 * time.Hour) }
 }
 
 // The only voter restarts in place after its wall clock has gone back, and takes over. Its dead
@@ -162,18 +132,18 @@ func dayBehind(m *member) {
 // client joins at once even if only the start times decide.
 func TestVirtualAClientFollowsAVoterWhoseClockWentBack(t *testing.T) {
 	withWitnessSeeds(t, 2, func(w witnessed) {
-		voter := w.pods(1, restarts)[0]
-		client := w.pods(1, func(m *member) { m.cfg.NoVote = true })[0]
+		voter := w.pods(1, world.Restarts)[0]
+		client := w.pods(1, func(m *world.Member) { m.Config.NoVote = true })[0]
 		w.run(5*time.Second, voter, client)
-		view := testhook.Inspect(client.cluster()).Node.Peers.Gossip
+		view := testhook.Inspect(client.Cluster()).Node.Peers.Gossip
 		for round := range 8 {
 			time.Sleep(10 * time.Second) // gossip reports the failure of the previous instance
-			dead := testhook.Inspect(voter.cluster()).Node.Config.Instance
-			voter.crash()
+			dead := testhook.Inspect(voter.Cluster()).Node.Config.Instance
+			voter.Crash()
 			behind := time.Duration(round+1) * time.Hour
-			voter.hooks.Wall = func() time.Time { return time.Now().Add(-behind) }
+			voter.Hooks.Wall = func() time.Time { return time.Now().Add(-behind) }
 			w.run(witnessedTakeover, voter)
-			w.within(20*time.Second, "the dead instance has missed a probe", func() bool {
+			w.Within(20*time.Second, "the dead instance has missed a probe", func() bool {
 				return !slices.ContainsFunc(view.Members(), func(m gossip.Member) bool {
 					return m.Instance == dead && m.State == gossip.Alive
 				})
@@ -190,16 +160,16 @@ func TestFeatureAWitnessHealsAnyLoss(t *testing.T) {
 			withWitness(t, func(w witnessed) {
 				w.run(time.Second, w.pods(c.size)...)
 				time.Sleep(5 * time.Second)
-				all := w.leaderFirst()
+				all := w.LeaderFirst()
 				if c.size > 5 {
-					all = append(append(w.withRole(distlock.Voter), w.withRole(distlock.Standby)...), w.withRole(distlock.Client)...)
+					all = append(append(w.WithRole(distlock.Voter), w.WithRole(distlock.Standby)...), w.WithRole(distlock.Client)...)
 				}
-				old := all[0].lock("held").Fence()
+				old := all[0].Lock("held").Fence()
 				for _, m := range all[:c.killed] {
-					m.crash()
+					m.Crash()
 				}
 				if least, _ := w.run(witnessedTakeover, append(w.pods(c.replaced, dayBehind), all[c.killed:]...)...); least <= old {
-					w.errorf("fence %d follows %d", least, old)
+					w.Errorf("fence %d follows %d", least, old)
 				}
 				w.wantTakeovers(1)
 			})
@@ -215,17 +185,17 @@ func TestVirtualAWitnessRecordsACleanEnd(t *testing.T) {
 				_, old := w.run(time.Second, all...)
 				var wg sync.WaitGroup
 				for _, m := range all {
-					wg.Go(func() { w.succeeds(m.leave(w.until(20 * time.Second))) })
+					wg.Go(func() { w.Succeeds(m.Leave(w.Until(20 * time.Second))) })
 					if inTurn {
 						wg.Wait()
 					}
 				}
 				wg.Wait()
 				if r := w.record(); !r.HasEnded() || r.Ceiling < uint64(old) || r.Ceiling > uint64(time.Now().UnixMicro()) {
-					w.errorf("the record is %+v after fence %d", r, old)
+					w.Errorf("the record is %+v after fence %d", r, old)
 				}
 				if least, _ := w.run(time.Second, w.pods(2, dayBehind)...); least <= old {
-					w.errorf("fence %d follows %d", least, old)
+					w.Errorf("fence %d follows %d", least, old)
 				}
 				w.wantTakeovers(0)
 			})
@@ -238,13 +208,13 @@ func TestVirtualAWitnessRecordsNoEndDuringAGracePeriod(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		pods := w.pods(2)
 		w.run(time.Second, pods[0])
-		pods[0].crash()
-		pods[1].callStart()
-		w.within(witnessedTakeover, "a takeover", func() bool { return pods[1].cluster().Status().Leader != "" })
+		pods[0].Crash()
+		pods[1].Start()
+		w.Within(witnessedTakeover, "a takeover", func() bool { return pods[1].Cluster().Status().Leader != "" })
 		time.Sleep(witnessedTTL / 4)
-		w.succeeds(pods[1].leave(w.until(time.Second)))
+		w.Succeeds(pods[1].Leave(w.Until(time.Second)))
 		if r := w.record(); r.HasEnded() {
-			w.errorf("the record is %+v", r)
+			w.Errorf("the record is %+v", r)
 		}
 	})
 }
@@ -253,20 +223,20 @@ func TestVirtualAWitnessRecordsNoEndDuringAGracePeriod(t *testing.T) {
 func TestFeatureAWitnessEndsAClusterThatIsCutOff(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		old := w.three()
-		held := old[1].lock("probe")
+		held := old[1].Lock("probe")
 		newcomer := w.pods(1, dayBehind)[0]
-		w.net.Isolate(newcomer.ip)
+		w.Net.Isolate(newcomer.IP)
 		for _, m := range old {
-			m.witnessLine().cut.Store(true)
+			m.WitnessLine().Cut.Store(true)
 		}
 		if least, _ := w.run(witnessedTakeover, newcomer); held.Err() == nil || least <= held.Fence() {
-			w.fatalf("fence %d is granted after %d, whose error is %v", least, held.Fence(), held.Err())
+			w.Fatalf("fence %d is granted after %d, whose error is %v", least, held.Fence(), held.Err())
 		}
-		w.net.HealAll()
+		w.Net.HealAll()
 		for _, m := range old {
-			m.witnessLine().cut.Store(false)
+			m.WitnessLine().Cut.Store(false)
 		}
-		w.run(5*time.Second, w.running()...)
+		w.run(5*time.Second, w.Running()...)
 		w.wantTakeovers(1)
 	})
 }
@@ -274,21 +244,21 @@ func TestFeatureAWitnessEndsAClusterThatIsCutOff(t *testing.T) {
 func TestVirtualAClusterResumesWithItsWitness(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		all := w.three()
-		all[1].lockWith("detached", distlock.Detached(time.Hour))
-		held := all[2].lock("held")
+		lockWith(all[1], "detached", distlock.Detached(time.Hour))
+		held := all[2].Lock("held")
 		w.store.Fail()
 		time.Sleep(3 * witnessedTimeout)
-		_, err := all[1].cluster().Lock(w.until(time.Second), "key")
-		w.wantFailure("Lock", err, "the witness does not work: its Load has failed", distlock.ErrNoQuorum)
+		_, err := all[1].Cluster().Lock(w.Until(time.Second), "key")
+		w.WantFailure("Lock", err, "the witness does not work: its Load has failed", distlock.ErrNoQuorum)
 		if held.Err() == nil {
-			w.errorf("a lock is held without a lease")
+			w.Errorf("a lock is held without a lease")
 		}
 		w.store.Heal()
 		w.run(witnessedResume, all...)
 		w.wantDetached(all[0], "detached", true)
 		w.wantTakeovers(0)
-		w.wantLogged("the cluster pauses until its leader reaches the witness")
-		w.wantLogged("the witness works again")
+		w.WantLogged("the cluster pauses until its leader reaches the witness")
+		w.WantLogged("the witness works again")
 	})
 }
 
@@ -298,14 +268,14 @@ func TestVirtualAWitnessMayLoseReplies(t *testing.T) {
 		w.store.LoseReplies()
 		pods := w.pods(3)
 		for _, m := range pods {
-			m.callStart()
+			m.Start()
 		}
-		_, err := pods[0].cluster().Lock(w.until(2*witnessedTimeout), "key")
-		w.wantFailure("Lock", err, "", distlock.ErrNoQuorum)
+		_, err := pods[0].Cluster().Lock(w.Until(2*witnessedTimeout), "key")
+		w.WantFailure("Lock", err, "", distlock.ErrNoQuorum)
 		w.store.Heal()
 		w.run(witnessedResume, pods...)
 
-		held := pods[0].lock("held")
+		held := pods[0].Lock("held")
 		w.store.LoseReplies()
 		time.Sleep(witnessedTimeout / 3)
 		w.store.Heal()
@@ -314,7 +284,7 @@ func TestVirtualAWitnessMayLoseReplies(t *testing.T) {
 		w.store.LoseReplies()
 		time.Sleep(2 * witnessedTimeout)
 		if held.Err() == nil {
-			w.errorf("reads have kept the lease alive")
+			w.Errorf("reads have kept the lease alive")
 		}
 		w.wantTakeovers(0)
 	})
@@ -323,19 +293,19 @@ func TestVirtualAWitnessMayLoseReplies(t *testing.T) {
 func TestVirtualALeaderWithoutItsWitnessHandsOver(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		all := w.three()
-		held := all[0].lock("held")
-		all[0].witnessLine().cut.Store(true)
+		held := all[0].Lock("held")
+		all[0].WitnessLine().Cut.Store(true)
 		time.Sleep(3 * witnessedTimeout)
 		w.wantHeld(held)
-		if w.leader() == all[0] {
-			w.errorf("the leader has stayed")
+		if w.Leader() == all[0] {
+			w.Errorf("the leader has stayed")
 		}
 		for _, m := range all {
-			m.witnessLine().readOnly.Store(true)
+			m.WitnessLine().ReadOnly.Store(true)
 		}
 		time.Sleep(10 * witnessedTimeout)
-		if n := strings.Count(w.logs.String(), "it is transferring leadership"); n > 3 {
-			w.errorf("%d handovers among three voters", n)
+		if n := strings.Count(w.Logs.String(), "it is transferring leadership"); n > 3 {
+			w.Errorf("%d handovers among three voters", n)
 		}
 	})
 }
@@ -352,42 +322,42 @@ func TestVirtualClientsDoNotCallTheWitness(t *testing.T) {
 		few := calls()
 		w.run(2*time.Second, w.pods(7)...)
 		if many := calls(); few == 0 || many > few+3 {
-			w.errorf("12 processes make %d calls, and 5 make %d", many, few)
+			w.Errorf("12 processes make %d calls, and 5 make %d", many, few)
 		}
 	})
 }
 
 func TestVirtualADurableClusterNeedsReformForATakeover(t *testing.T) {
 	withWitness(t, func(w witnessed) {
-		all := w.three(onDisk)
-		old := all[0].lockWith("detached", distlock.Detached(time.Hour)).Fence()
+		all := w.three(world.OnDisk)
+		old := lockWith(all[0], "detached", distlock.Detached(time.Hour)).Fence()
 		for _, m := range all {
-			m.crash()
+			m.Crash()
 		}
-		fresh := w.pods(1, onDisk, dayBehind)[0]
-		err := fresh.callStart().WaitReady(w.until(4 * witnessedTimeout))
-		w.wantFailure("WaitReady", err, "keeps its locks on disk and has no leader", distlock.ErrNoQuorum)
+		fresh := w.pods(1, world.OnDisk, dayBehind)[0]
+		err := fresh.Start().WaitReady(w.Until(4 * witnessedTimeout))
+		w.WantFailure("WaitReady", err, "keeps its locks on disk and has no leader", distlock.ErrNoQuorum)
 		w.run(10*time.Second, append(all, fresh)...)
 		w.wantDetached(fresh, "detached", true)
 
 		// Reform is a mistake while the cluster runs.
-		held := all[0].lock("held")
-		mistaken := w.pods(1, onDisk, dayBehind)[0]
-		w.net.Isolate(mistaken.ip)
-		w.succeeds(mistaken.callStart().Reform(w.until(5 * time.Second)))
+		held := all[0].Lock("held")
+		mistaken := w.pods(1, world.OnDisk, dayBehind)[0]
+		w.Net.Isolate(mistaken.IP)
+		w.Succeeds(mistaken.Start().Reform(w.Until(5 * time.Second)))
 		time.Sleep(3 * witnessedTimeout)
 		w.wantHeld(held)
 		for _, m := range append(all, fresh) {
-			m.crash()
+			m.Crash()
 		}
 		time.Sleep(3 * witnessedTimeout)
 		w.wantTakeovers(0)
 
-		w.succeeds(mistaken.cluster().Reform(w.until(5 * time.Second)))
+		w.Succeeds(mistaken.Cluster().Reform(w.Until(5 * time.Second)))
 		if least, _ := w.run(witnessedTakeover, mistaken); least <= old {
-			w.errorf("fence %d follows %d", least, old)
+			w.Errorf("fence %d follows %d", least, old)
 		}
-		w.net.HealAll()
+		w.Net.HealAll()
 		w.run(20*time.Second, all...)
 		w.wantDetached(all[0], "detached", false)
 		w.wantTakeovers(1)
@@ -397,34 +367,34 @@ func TestVirtualADurableClusterNeedsReformForATakeover(t *testing.T) {
 // A rolling update adds a witness. Restarts without it remove it from a durable cluster.
 func TestVirtualAWitnessIsAddedAndRemoved(t *testing.T) {
 	withWitness(t, func(w witnessed) {
-		w.add(3, onDisk)
-		w.startVoters(3)
-		w.members[0].lockWith("detached", distlock.Detached(time.Hour))
-		for _, m := range w.members {
+		w.Add(3, world.OnDisk)
+		w.StartVoters(3)
+		lockWith(w.Members[0], "detached", distlock.Detached(time.Hour))
+		for _, m := range w.Members {
 			if r := w.record(); r.Beat != 0 {
-				w.fatalf("the record is %+v before %s has a witness", r, m.cfg.Name)
+				w.Fatalf("the record is %+v before %s has a witness", r, m.Config.Name)
 			}
-			w.succeeds(m.leave(w.until(time.Minute)))
-			m.cfg.Witness = &witnessLine{Witness: w.store}
-			m.witnessLine().readOnly.Store(true)
+			w.Succeeds(m.Leave(w.Until(time.Minute)))
+			m.Config.Witness = &world.WitnessLine{Witness: w.store}
+			m.WitnessLine().ReadOnly.Store(true)
 			w.run(10*time.Second, m)
 			time.Sleep(3 * time.Second)
 		}
-		held := w.members[0].lock("held")
+		held := w.Members[0].Lock("held")
 		time.Sleep(2 * witnessedTimeout) // a witness that refuses writes does no harm
-		for _, m := range w.members {
-			m.witnessLine().readOnly.Store(false)
+		for _, m := range w.Members {
+			m.WitnessLine().ReadOnly.Store(false)
 		}
-		w.within(5*time.Second, "the record names the cluster", func() bool { return w.record().Cluster == w.clusterID() && w.record().IsDurable() })
+		w.Within(5*time.Second, "the record names the cluster", func() bool { return w.record().Cluster == w.ClusterID() && w.record().IsDurable() })
 		time.Sleep(witnessedTimeout)
 		w.wantHeld(held)
 
-		for _, m := range w.members {
-			m.crash()
-			m.cfg.Witness = nil
+		for _, m := range w.Members {
+			m.Crash()
+			m.Config.Witness = nil
 		}
-		w.run(20*time.Second, w.members...)
-		w.wantDetached(w.members[0], "detached", true)
+		w.run(20*time.Second, w.Members...)
+		w.wantDetached(w.Members[0], "detached", true)
 	})
 }
 
@@ -432,11 +402,11 @@ func TestVirtualAProcessWithoutAWitnessDoesNotVote(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		pods := w.pods(2)
 		w.run(time.Second, pods[0])
-		pods[1].cfg.Witness, pods[1].cfg.Peers = nil, []string{pods[0].cfg.Bind}
+		pods[1].Config.Witness, pods[1].Config.Peers = nil, []string{pods[0].Config.Bind}
 		w.run(5*time.Second, pods[1])
 		time.Sleep(5 * time.Second)
-		if role := pods[1].cluster().Status().Role; role != distlock.Client {
-			w.errorf("its role is %v", role)
+		if role := pods[1].Cluster().Status().Role; role != distlock.Client {
+			w.Errorf("its role is %v", role)
 		}
 	})
 }
@@ -444,23 +414,23 @@ func TestVirtualAProcessWithoutAWitnessDoesNotVote(t *testing.T) {
 // Two first clusters pass their roll calls, because their Peers are wrong. Only one ever grants.
 func TestVirtualAWitnessAdmitsOneOfTwoFirstClusters(t *testing.T) {
 	withWitness(t, func(w witnessed) {
-		pods := w.pods(2, func(m *member) { m.cfg.Peers = []string{m.cfg.Bind} })
-		w.net.Isolate(pods[0].ip)
+		pods := w.pods(2, func(m *world.Member) { m.Config.Peers = []string{m.Config.Bind} })
+		w.Net.Isolate(pods[0].IP)
 		var granted atomic.Int32
 		var wg sync.WaitGroup
 		for _, m := range pods {
-			c := m.callStart()
+			c := m.Start()
 			wg.Go(func() {
-				if _, err := c.Lock(w.until(20*time.Second), "key"); err == nil {
+				if _, err := c.Lock(w.Until(20*time.Second), "key"); err == nil {
 					granted.Add(1)
 				}
 			})
 		}
 		wg.Wait()
 		if granted.Load() != 1 {
-			w.errorf("%d processes hold the lock", granted.Load())
+			w.Errorf("%d processes hold the lock", granted.Load())
 		}
-		w.net.HealAll()
+		w.Net.HealAll()
 		w.run(10*time.Second, pods...)
 	})
 }
@@ -468,23 +438,23 @@ func TestVirtualAWitnessAdmitsOneOfTwoFirstClusters(t *testing.T) {
 // The first cluster of processes with Peers reaches the record only after its grace period.
 func TestVirtualAWitnessHealsALossBeforeTheFirstRecord(t *testing.T) {
 	withWitness(t, func(w witnessed) {
-		pods := w.pods(3, func(m *member) { m.cfg.SessionTTL, m.cfg.WitnessTimeout = 6*time.Second, witnessedTimeout })
+		pods := w.pods(3, func(m *world.Member) { m.Config.SessionTTL, m.Config.WitnessTimeout = 6*time.Second, witnessedTimeout })
 		for _, m := range pods {
-			m.cfg.Peers = []string{pods[0].cfg.Bind, pods[1].cfg.Bind, pods[2].cfg.Bind}
-			m.callStart()
+			m.Config.Peers = []string{pods[0].Config.Bind, pods[1].Config.Bind, pods[2].Config.Bind}
+			m.Start()
 		}
 		// Processes that start at the same moment may each found a cluster, and these then meet.
-		w.within(6*time.Second, "three voters in one cluster", func() bool {
-			leader := pods[0].cluster().Status().Leader
-			return w.voterCount() == 3 && leader != "" &&
-				!slices.ContainsFunc(pods, func(m *member) bool { return m.cluster().Status().Leader != leader })
+		w.Within(6*time.Second, "three voters in one cluster", func() bool {
+			leader := pods[0].Cluster().Status().Leader
+			return w.VoterCount() == 3 && leader != "" &&
+				!slices.ContainsFunc(pods, func(m *world.Member) bool { return m.Cluster().Status().Leader != leader })
 		})
 		time.Sleep(time.Second)
 		if !w.record().Cluster.IsZero() {
-			w.fatalf("the record names a cluster already")
+			w.Fatalf("the record names a cluster already")
 		}
-		pods[0].crash()
-		pods[1].crash()
+		pods[0].Crash()
+		pods[1].Crash()
 		w.run(30*time.Second, pods[2])
 	})
 }
@@ -500,7 +470,7 @@ func (b brokenWitness) Swap(context.Context, string, string, []byte) (string, bo
 }
 
 func TestVirtualABrokenWitnessIsNamed(t *testing.T) {
-	virtual(t, 1, func(w *world) {
+	world.Run(t, 1, func(w *world.World) {
 		release := make(chan struct{})
 		defer close(release)
 		record := func(text string) brokenWitness {
@@ -514,22 +484,22 @@ func TestVirtualABrokenWitnessIsNamed(t *testing.T) {
 			"has format 2":                        record(`{"format":2,"beat":"many"}`),
 			"its Swap refuses the version":        func() ([]byte, string, error) { return nil, "", nil },
 		} {
-			m := w.newMember()
-			m.cfg.Witness = b
-			w.wantFailure("WaitReady", m.callStart().WaitReady(w.until(10*time.Second)), text, distlock.ErrNoQuorum)
+			m := w.NewMember()
+			m.Config.Witness = b
+			w.WantFailure("WaitReady", m.Start().WaitReady(w.Until(10*time.Second)), text, distlock.ErrNoQuorum)
 			began := time.Now()
-			m.crash()
-			w.wantBetween("Close", time.Since(began), 0, time.Second)
+			m.Crash()
+			w.WantBetween("Close", time.Since(began), 0, time.Second)
 		}
 	})
 }
 
 func TestVirtualAnInvalidWitnessFailsJoinAtOnce(t *testing.T) {
-	virtual(t, 1, func(w *world) {
-		m := w.newMember()
-		m.cfg.Witness = distlock.SQLWitness{Dialect: distlock.Postgres}
-		w.wantFailure("Join", m.join(context.Background()), "SQLWitness.DB", distlock.ErrInvalid)
-		w.wantBetween("Join", time.Since(w.began), 0, time.Second)
+	world.Run(t, 1, func(w *world.World) {
+		m := w.NewMember()
+		m.Config.Witness = distlock.SQLWitness{Dialect: distlock.Postgres}
+		w.WantFailure("Join", m.Join(context.Background()), "SQLWitness.DB", distlock.ErrInvalid)
+		w.WantBetween("Join", time.Since(w.Began), 0, time.Second)
 	})
 }
 
@@ -537,21 +507,21 @@ func TestVirtualAnInvalidWitnessFailsJoinAtOnce(t *testing.T) {
 func TestVirtualAFounderTakesOverAboveTheCeiling(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		var behind atomic.Int64
-		founder := w.pods(1, func(m *member) {
-			m.hooks.Wall = func() time.Time { return time.Now().Add(-time.Duration(behind.Load())) }
+		founder := w.pods(1, func(m *world.Member) {
+			m.Hooks.Wall = func() time.Time { return time.Now().Add(-time.Duration(behind.Load())) }
 		})[0]
 		w.run(time.Second, founder)
 		others := w.pods(2)
 		w.run(time.Second, others...)
-		w.within(20*time.Second, "three voters", func() bool { return w.voterCount() == 3 })
-		w.net.Isolate(founder.ip)
+		w.Within(20*time.Second, "three voters", func() bool { return w.VoterCount() == 3 })
+		w.Net.Isolate(founder.IP)
 		behind.Store(int64(24 * time.Hour))
 		_, old := w.run(10*time.Second, others...)
 		for _, m := range others {
-			m.crash()
+			m.Crash()
 		}
 		if least, _ := w.run(witnessedTakeover, founder); least <= old {
-			w.errorf("fence %d follows %d", least, old)
+			w.Errorf("fence %d follows %d", least, old)
 		}
 	})
 }
@@ -560,19 +530,19 @@ func TestVirtualAFounderTakesOverAboveTheCeiling(t *testing.T) {
 // leader comes first, even if it notices that three beats after the others.
 func TestVirtualAClusterResumesAfterItsWitnessWasReadOnly(t *testing.T) {
 	withWitness(t, func(w witnessed) {
-		pods := w.pods(3, func(m *member) { m.cfg.Voters = 1 })
+		pods := w.pods(3, func(m *world.Member) { m.Config.Voters = 1 })
 		w.run(time.Second, pods...)
-		all := w.leaderFirst()
-		all[0].lockWith("detached", distlock.Detached(time.Hour))
+		all := w.LeaderFirst()
+		lockWith(all[0], "detached", distlock.Detached(time.Hour))
 		for _, m := range all {
-			m.witnessLine().readOnly.Store(true)
+			m.WitnessLine().ReadOnly.Store(true)
 		}
 		time.Sleep(3 * witnessedTimeout)
 		for _, m := range all[1:] {
-			m.witnessLine().readOnly.Store(false)
+			m.WitnessLine().ReadOnly.Store(false)
 		}
 		time.Sleep(3 * witness.BeatEvery(witnessedTimeout))
-		all[0].witnessLine().readOnly.Store(false)
+		all[0].WitnessLine().ReadOnly.Store(false)
 		w.run(witnessedResume, all...)
 		w.wantDetached(all[1], "detached", true)
 		w.wantTakeovers(0)
@@ -583,8 +553,8 @@ func TestVirtualAClusterResumesAfterItsWitnessWasReadOnly(t *testing.T) {
 func TestVirtualAHangingCallOfTheWitnessIsRepeated(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		var calls atomic.Int32
-		m := w.pods(1, func(m *member) { m.cfg.WitnessTimeout = time.Hour })[0]
-		m.cfg.Witness = slowStart{m.cfg.Witness, &calls}
+		m := w.pods(1, func(m *world.Member) { m.Config.WitnessTimeout = time.Hour })[0]
+		m.Config.Witness = slowStart{m.Config.Witness, &calls}
 		w.run(15*time.Second, m)
 	})
 }

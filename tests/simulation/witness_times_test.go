@@ -7,25 +7,23 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // This file is about the two times in the record: W and SessionTTL.
 
-// longTimeoutAfter is how old the voters must be before a leader chooses the long W.
-const longTimeoutAfter = time.Minute
-
 // awaitLongTimeout waits until voters that have just started on three machines have the long W.
 func (w witnessed) awaitLongTimeout() {
-	w.t.Helper()
-	w.awaitRecordedTimeout(longWitnessTimeout, longTimeoutAfter+2*aMoment)
+	w.T.Helper()
+	w.awaitRecordedTimeout(world.LongWitnessTimeout, world.LongTimeoutAfter+2*world.AMoment)
 }
 
 func (w witnessed) awaitRecordedTimeout(want, limit time.Duration) time.Duration {
-	w.t.Helper()
+	w.T.Helper()
 	began := time.Now()
 	for ; w.record().Timeout != want; time.Sleep(time.Second / 4) {
 		if time.Since(began) >= limit {
-			w.fatalf("the record's W is %s after %s, want %s", w.record().Timeout, limit, want)
+			w.Fatalf("the record's W is %s after %s, want %s", w.record().Timeout, limit, want)
 		}
 	}
 	return time.Since(began)
@@ -37,7 +35,7 @@ func TestVirtualAPlatformKeepsAnExplicitTimeout(t *testing.T) {
 		t.Run(fmt.Sprint(size, " machines"), func(t *testing.T) {
 			withWitness(t, func(w witnessed) {
 				w.run(time.Second, w.pods(size, onOwnMachine, witnessTimeoutOf(timeout))...)
-				time.Sleep(longTimeoutAfter + 3*timeout)
+				time.Sleep(world.LongTimeoutAfter + 3*timeout)
 				w.awaitRecordedTimeout(timeout, 0)
 			})
 		})
@@ -47,34 +45,34 @@ func TestVirtualAPlatformKeepsAnExplicitTimeout(t *testing.T) {
 // A third machine comes, and is drained. Then the machine that has got two voters dies.
 func TestVirtualTheTimeoutFollowsTheMachines(t *testing.T) {
 	withWitness(t, func(w witnessed) {
-		pods := w.pods(4, onOwnMachine, func(m *member) { m.cfg.SessionTTL = defaultTTL })
-		pods[3].stubPlatform().machine = pods[0].stubPlatform().machine
+		pods := w.pods(4, onOwnMachine, func(m *world.Member) { m.Config.SessionTTL = defaultTTL })
+		platformOf(pods[3]).machine = platformOf(pods[0]).machine
 		w.run(time.Second, pods[:2]...)
-		time.Sleep(aMoment)
-		w.awaitRecordedTimeout(defaultTimeout, 0)
+		time.Sleep(world.AMoment)
+		w.awaitRecordedTimeout(world.DefaultTimeout, 0)
 		w.run(time.Second, pods[2])
-		time.Sleep(longTimeoutAfter - aMoment)
-		w.awaitRecordedTimeout(defaultTimeout, 0)
-		w.awaitRecordedTimeout(longWitnessTimeout, 2*aMoment)
+		time.Sleep(world.LongTimeoutAfter - world.AMoment)
+		w.awaitRecordedTimeout(world.DefaultTimeout, 0)
+		w.awaitRecordedTimeout(world.LongWitnessTimeout, 2*world.AMoment)
 
 		w.run(time.Second, pods[3])
-		held := pods[1].lock("held")
+		held := pods[1].Lock("held")
 		time.Sleep(time.Minute) // the term's time with the long W must not count
-		w.succeeds(pods[2].leave(w.until(aMoment)))
-		took := w.awaitRecordedTimeout(defaultTimeout, 2*longWitnessTimeout)
-		w.wantBetween("the fall of W", took, longWitnessTimeout-aMoment, longWitnessTimeout+3*aMoment)
-		for _, m := range w.running() {
-			if left := m.ownNode().Witness.Lease.Left(w.record().Cluster); left > defaultTimeout {
-				w.errorf("%s still has a lease of %s", m.cfg.Name, left)
+		w.Succeeds(pods[2].Leave(w.Until(world.AMoment)))
+		took := w.awaitRecordedTimeout(world.DefaultTimeout, 2*world.LongWitnessTimeout)
+		w.WantBetween("the fall of W", took, world.LongWitnessTimeout-world.AMoment, world.LongWitnessTimeout+3*world.AMoment)
+		for _, m := range w.Running() {
+			if left := m.Node().Witness.Lease.Left(w.record().Cluster); left > world.DefaultTimeout {
+				w.Errorf("%s still has a lease of %s", m.Config.Name, left)
 			}
 		}
 		w.wantHeld(held)
 
-		for _, m := range []*member{pods[0], pods[3]} {
-			w.net.Isolate(m.ip)
-			m.crash()
+		for _, m := range []*world.Member{pods[0], pods[3]} {
+			w.Net.Isolate(m.IP)
+			m.Crash()
 		}
-		w.run(defaultTimeout+defaultTTL+takeoverSlack, pods[1])
+		w.run(world.DefaultTimeout+defaultTTL+world.TakeoverSlack, pods[1])
 	})
 }
 
@@ -83,17 +81,17 @@ func TestVirtualTheRecordedSessionTTLFalls(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		const long = 20 * time.Second
 		pods := w.pods(3, witnessTimeoutOf(witnessedTimeout))
-		pods[0].cfg.SessionTTL = long
+		pods[0].Config.SessionTTL = long
 		w.run(time.Second, pods[0])
-		pods[0].crash()
-		pods[1].callStart()
+		pods[0].Crash()
+		pods[1].Start()
 		time.Sleep(witnessedTimeout + long - time.Second)
 		if r := w.record(); r.Takeovers != 1 || r.SessionTTL != long {
-			w.fatalf("the record is %+v during the grace period", r)
+			w.Fatalf("the record is %+v during the grace period", r)
 		}
-		w.run(takeoverSlack+time.Second, pods[1])
-		w.within(2*witnessedTimeout, "the SessionTTL falls", func() bool { return w.record().SessionTTL == witnessedTTL })
-		pods[1].crash()
+		w.run(world.TakeoverSlack+time.Second, pods[1])
+		w.Within(2*witnessedTimeout, "the SessionTTL falls", func() bool { return w.record().SessionTTL == witnessedTTL })
+		pods[1].Crash()
 		w.run(witnessedTakeover, pods[2])
 	})
 }
@@ -101,18 +99,18 @@ func TestVirtualTheRecordedSessionTTLFalls(t *testing.T) {
 // All pods have vanished, and the operator removes WitnessTimeout to shorten the wait.
 func TestVirtualJoinWaitsForTheRecordedTimeout(t *testing.T) {
 	withWitness(t, func(w witnessed) {
-		old := w.pods(1, witnessTimeoutOf(longWitnessTimeout))[0]
+		old := w.pods(1, witnessTimeoutOf(world.LongWitnessTimeout))[0]
 		w.run(time.Second, old)
-		old.crash()
+		old.Crash()
 
-		impatient := w.pods(1, func(m *member) { m.cfg.JoinTimeout = aMoment })[0]
+		impatient := w.pods(1, func(m *world.Member) { m.Config.JoinTimeout = world.AMoment })[0]
 		began := time.Now()
-		w.wantFailure("Join", impatient.join(context.Background()), "", distlock.ErrNoQuorum)
-		w.wantBetween("a Join with a JoinTimeout", time.Since(began), aMoment, aMoment+time.Second)
+		w.WantFailure("Join", impatient.Join(context.Background()), "", distlock.ErrNoQuorum)
+		w.WantBetween("a Join with a JoinTimeout", time.Since(began), world.AMoment, world.AMoment+time.Second)
 
 		began = time.Now()
-		w.succeeds(w.pods(1)[0].join(context.Background()))
-		w.wantBetween("Join", time.Since(began), longWitnessTimeout, longWitnessTimeout+witnessedTTL+takeoverSlack)
+		w.Succeeds(w.pods(1)[0].Join(context.Background()))
+		w.WantBetween("Join", time.Since(began), world.LongWitnessTimeout, world.LongWitnessTimeout+witnessedTTL+world.TakeoverSlack)
 		w.awaitRecordedTimeout(witnessedTimeout, 0)
 	})
 }
@@ -121,18 +119,18 @@ func TestVirtualJoinWaitsForTheRecordedTimeout(t *testing.T) {
 // machine would then cost minutes.
 func TestVirtualARolloutOfTwoReplicasKeepsTheShortTimeout(t *testing.T) {
 	withWitness(t, func(w witnessed) {
-		pods := w.pods(4, onOwnMachine, defaultSessionTTL)
+		pods := w.pods(4, onOwnMachine, world.DefaultSessionTTL)
 		w.run(time.Second, pods[:2]...)
-		time.Sleep(longTimeoutAfter)
+		time.Sleep(world.LongTimeoutAfter)
 		for i, old := range pods[:2] {
 			w.run(time.Second, pods[2+i])
-			w.within(aMoment, "three voters", func() bool { return w.voterCount() == 3 })
-			time.Sleep(aMoment)
-			w.succeeds(old.leave(w.until(aMoment)))
+			w.Within(world.AMoment, "three voters", func() bool { return w.VoterCount() == 3 })
+			time.Sleep(world.AMoment)
+			w.Succeeds(old.Leave(w.Until(world.AMoment)))
 		}
 		time.Sleep(2 * time.Minute)
-		pods[2].dieWithMachine()
-		w.run(defaultTimeout+defaultTTL+takeoverSlack, pods[3])
+		pods[2].DieWithMachine()
+		w.run(world.DefaultTimeout+defaultTTL+world.TakeoverSlack, pods[3])
 	})
 }
 
@@ -142,16 +140,16 @@ func TestVirtualAFastCrashLoopKeepsTheShortTimeout(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		all := w.threeOnOwnMachines()
 		for _, m := range all {
-			m.crash()
+			m.Crash()
 		}
 		for _, m := range all {
-			m.callStart()
+			m.Start()
 		}
-		w.within(aMoment, "three new voters", func() bool { return w.record().Takeovers == 1 && w.voterCount() == 3 })
+		w.Within(world.AMoment, "three new voters", func() bool { return w.record().Takeovers == 1 && w.VoterCount() == 3 })
 		time.Sleep(time.Second)
 		for _, m := range all {
-			m.crash()
+			m.Crash()
 		}
-		w.run(defaultTimeout+defaultTTL+takeoverSlack, w.pods(1, onOwnMachine, defaultSessionTTL)...)
+		w.run(world.DefaultTimeout+defaultTTL+world.TakeoverSlack, w.pods(1, onOwnMachine, world.DefaultSessionTTL)...)
 	})
 }

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
 // workMeter measures the processor time of single members, which share one process. It samples
@@ -43,8 +45,8 @@ func newWorkMeter(t *testing.T) *workMeter {
 }
 
 // workAs counts do, and all goroutines that descend from it, as work of m.
-func workAs(m *member, do func(context.Context)) {
-	pprof.Do(context.Background(), pprof.Labels("member", m.cfg.Name), do)
+func workAs(m *world.Member, do func(context.Context)) {
+	pprof.Do(context.Background(), pprof.Labels("member", m.Config.Name), do)
 }
 
 func (wm *workMeter) outside(call func() error) {
@@ -73,10 +75,10 @@ var sampledTime = regexp.MustCompile(`accounting for (\w+),`)
 
 // of returns the processor time of m in a profile. It leaves out the garbage collector, whose work
 // depends on the heap of all members.
-func (wm *workMeter) of(m *member, profile string) (d time.Duration) {
+func (wm *workMeter) of(m *world.Member, profile string) (d time.Duration) {
 	wm.outside(func() error {
 		out, err := exec.CommandContext(wm.t.Context(), "go", "tool", "pprof", "-top", "-unit=ms", "-nodefraction=0",
-			"-ignore=gcAssistAlloc|sweep", "-tagfocus=member=^"+m.cfg.Name+"$", profile).Output()
+			"-ignore=gcAssistAlloc|sweep", "-tagfocus=member=^"+m.Config.Name+"$", profile).Output()
 		if err != nil {
 			return err
 		}

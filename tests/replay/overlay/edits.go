@@ -1,7 +1,8 @@
 package overlay
 
-// knownVersion is the release of Go for whose source the edits are written.
-const knownVersion = "go1.26"
+// Release is the Go release that the edits were written for. They also apply to the other patch
+// releases of its version.
+const Release = "go1.26.8"
 
 // edits connect Go's source with the files in _goroot. The keys are package directories.
 var edits = map[string][]edit{

@@ -23,7 +23,7 @@
 // still meanwhile, so both sides of a race must happen at the same instant. Nothing preempts
 // between two atomic operations.
 //
-// To move to a new release of Go, change knownVersion in edits.go, and adapt the edits and the
+// To move to a new release of Go, change Release in edits.go, and adapt the edits and the
 // files in _goroot. Then run:
 //
 //	go test -tags long ./tests/replay/...
@@ -54,6 +54,12 @@ var additions embed.FS
 // Toolchain describes an installation of Go, with the names that "go env" uses.
 type Toolchain struct {
 	GOROOT, GOVERSION, GOMODCACHE string
+}
+
+// IsSupported reports whether the overlay applies to this version of Go.
+func (t Toolchain) IsSupported() bool {
+	release, _, _ := strings.Cut(t.GOVERSION, " ") // experiments follow after a space
+	return version.Lang(release) == version.Lang(Release)
 }
 
 // Overlay tells the go command how to build with the deterministic runtime.
@@ -121,9 +127,8 @@ func (o Overlay) Save(file string) error {
 
 // sources returns the changed and the added files, by their paths below GOROOT/src.
 func sources(toolchain Toolchain) (map[string][]byte, error) {
-	release, _, _ := strings.Cut(toolchain.GOVERSION, " ") // experiments follow after a space
-	if version.Lang(release) != knownVersion {
-		return nil, unknownSource(toolchain, fmt.Errorf("it is not %s", knownVersion))
+	if !toolchain.IsSupported() {
+		return nil, unknownSource(toolchain, fmt.Errorf("it is not %s", version.Lang(Release)))
 	}
 	files := map[string][]byte{}
 	for pkg, list := range edits {
@@ -146,7 +151,7 @@ func sources(toolchain Toolchain) (map[string][]byte, error) {
 
 func unknownSource(toolchain Toolchain, cause error) error {
 	return fmt.Errorf("exact replay does not know the source of %s: %w; use a release of %s, or adapt tests/replay/overlay",
-		toolchain.GOVERSION, cause, knownVersion)
+		toolchain.GOVERSION, cause, version.Lang(Release))
 }
 
 func digest(goroot string, files map[string][]byte) string {

@@ -1,0 +1,327 @@
+package swarm
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/testhook"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/simulation/world"
+)
+
+// Checker decides which checks apply (see condition), and passes the grants to the history. It
+// has the checks that hold only within one cluster. All goroutines may use it.
+type Checker struct {
+	swarm *Swarm
+
+	mu       sync.Mutex // guards the fields below
+	broken   []condition
+	granting []wire.UUID // the clusters that have granted, in the order of their first grants
+	endedBy  condition   // the broken condition that has ended the checks, or ""
+	reserved map[keyOfCluster]time.Time
+	servers  map[wire.UUID]*servers
+	revoked  []distlock.Fence // Revoke was called for them
+	greatest distlock.Fence   // of all grants, also after the checks have ended
+}
+
+type keyOfCluster struct {
+	cluster wire.UUID
+	key     string
+}
+
+// Hold is a lock that a process has received.
+type Hold struct {
+	history *world.History
+	Lock    *distlock.Lock
+	call    *lockCall   // nil for a job
+	hold    *world.Hold // nil if no check applies
+	cluster wire.UUID   // zero if the lock was lost before its cluster was known
+}
+
+// releasing is called before Unlock.
+func (h *Hold) releasing() {
+	if h.hold != nil {
+		h.history.Releasing(h.hold)
+	}
+}
+
+func newSwarmChecker(s *Swarm) *Checker {
+	ch := &Checker{swarm: s, reserved: map[keyOfCluster]time.Time{}, servers: map[wire.UUID]*servers{}}
+	if s.Plan.Expect == 1 {
+		ch.breaks(expectIsLargeEnough)
+	}
+	if s.Plan.wallsDiffer {
+		ch.breaks(wallClocksAgree)
+	}
+	return ch
+}
+
+// breaks records that the run no longer keeps to c.
+func (ch *Checker) breaks(c condition) {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	if !slices.Contains(ch.broken, c) {
+		ch.broken = append(ch.broken, c)
+	}
+}
+
+func (ch *Checker) hasBroken(c condition) bool {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	return slices.Contains(ch.broken, c)
+}
+
+// hasEndedChecks reports whether the history gets no more grants.
+func (ch *Checker) hasEndedChecks() bool {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	return ch.endedBy != ""
+}
+
+func (ch *Checker) hasGranted(cluster wire.UUID) bool {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	return slices.Contains(ch.granting, cluster)
+}
+
+// hasGrantedAfter reports whether another cluster has begun to grant after old.
+func (ch *Checker) hasGrantedAfter(old wire.UUID) bool {
+	return ch.hasGranted(old) && ch.LatestCluster() != old
+}
+
+func (ch *Checker) greatestFence() distlock.Fence {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	return ch.greatest
+}
+
+// LatestCluster returns the last cluster that has begun to grant. One must have.
+func (ch *Checker) LatestCluster() wire.UUID {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	return ch.granting[len(ch.granting)-1]
+}
+
+func (ch *Checker) summary() string {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	return fmt.Sprintf("%d clusters have granted%s", len(ch.granting), world.IfTrue(ch.endedBy != "", "; the checks ended, because this did not hold: "+string(ch.endedBy)))
+}
+
+// granted checks a lock that p has just received.
+func (ch *Checker) granted(p *Process, c world.Claim, asked world.CallStart, lock *distlock.Lock) *Hold {
+	w := ch.swarm.World
+	h := &Hold{history: w.History, Lock: lock, cluster: world.ClusterOf(p.Cluster)}
+	if lock.Err() != nil { // the process may be in another cluster by now
+		h.cluster = wire.UUID{}
+	}
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	if !p.WouldRun() {
+		return h
+	}
+	ch.greatest = max(ch.greatest, lock.Fence())
+	if p.Host.service == copiedService {
+		w.Errorf("a copy of the record is in use: m%d has taken %q", p.Host.Index, lock.Key())
+	}
+	if !h.cluster.IsZero() && !slices.Contains(ch.granting, h.cluster) {
+		ch.beginClusterLocked(h.cluster)
+	}
+	if ch.hasResumedBlindlyLocked(p, h.cluster) {
+		ch.excuseLocked(resumerReachesAll)
+	}
+	if ch.endedBy != "" || w.T.Failed() {
+		return h
+	}
+	if lock.Key() == keptKey {
+		w.Note("m%d holds %q with fence %d", p.Host.Index, keptKey, lock.Fence())
+	}
+	h.hold = w.History.GrantedAs(c, p.Host.Index, asked, lock)
+	if early := time.Until(ch.reserved[keyOfCluster{h.cluster, lock.Key()}]); early > 0 && !h.cluster.IsZero() {
+		w.Errorf("a reserved key was granted %s early: %v", early, h.hold)
+	}
+	return h
+}
+
+// beginClusterLocked records the first grant of a cluster.
+func (ch *Checker) beginClusterLocked(id wire.UUID) {
+	s, broken := ch.swarm, ch.broken
+	s.World.Note("cluster %v grants", id)
+	if ch.hasLoneVoterLocked() {
+		broken = append(slices.Clone(broken), twoVoters)
+	}
+	ch.granting = append(ch.granting, id)
+	if len(ch.granting) > 1 {
+		ch.excuseLocked(broken...)
+	}
+}
+
+// hasResumedBlindlyLocked reports whether cluster is durable, and grants after a later one although
+// a fault may hide that from its leader. That is no excuse for the start of the later one.
+func (ch *Checker) hasResumedBlindlyLocked(p *Process, cluster wire.UUID) bool {
+	if cluster.IsZero() || cluster == ch.granting[len(ch.granting)-1] {
+		return false
+	}
+	isHidden := time.Since(ch.swarm.ledger.calmSince()) < time.Duration(ch.swarm.longestTTL.Load())
+	return isHidden && testhook.Inspect(p.Cluster).Node.Durability.ExpectsLogs()
+}
+
+// excuseLocked ends the checks that depend on broken, unless a witness replaces those conditions.
+func (ch *Checker) excuseLocked(broken ...condition) {
+	s := ch.swarm
+	if s.reliesOnWitness() || s.Plan.keepsLocks {
+		return
+	}
+	for _, c := range broken {
+		s.allow(c.allowance())
+		s.World.History.AllowFallingFences()
+		if c != wallClocksAgree {
+			ch.endedBy = c
+		}
+	}
+}
+
+// hasLoneVoterLocked reports whether a cluster that has granted runs with a single voter. A plan
+// cannot know that, because a cluster moves its votes itself.
+func (ch *Checker) hasLoneVoterLocked() bool {
+	return ch.swarm.Plan.Voters > 1 && slices.ContainsFunc(ch.swarm.AllHosts(), func(h *Host) bool {
+		c := h.Cluster()
+		if c == nil || !slices.Contains(ch.granting, world.ClusterOf(c)) {
+			return false
+		}
+		voters, _ := testhook.Inspect(c).Node.LocalRaft.VoterSet()
+		return len(voters) == 1
+	})
+}
+
+// countsAnswer reports whether the history gets an answer that p has just received. A new cluster
+// does not know the locks of an earlier one, so only the latest cluster that has granted counts.
+func (ch *Checker) countsAnswer(p *Process) bool {
+	id := world.ClusterOf(p.Cluster)
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	return p.WouldRun() && ch.endedBy == "" && slices.Contains(ch.granting, id)
+}
+
+// reserve records that the cluster of h must not grant its key again before until.
+func (ch *Checker) reserve(h *Hold, until time.Time) {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	if h.hold != nil {
+		ch.reserved[keyOfCluster{h.cluster, h.Lock.Key()}] = until
+	}
+}
+
+// serversOf returns the comparison of the logs of one cluster. The logs must agree even if the run
+// has broken a condition.
+func (ch *Checker) serversOf(cluster wire.UUID) *servers {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	if ch.servers[cluster] == nil {
+		ch.servers[cluster] = &servers{
+			w: ch.swarm.World, stored: map[entryPlace]entryContent{}, before: map[entryPlace]uint64{}, committed: map[uint64]entryContent{},
+		}
+	}
+	return ch.servers[cluster]
+}
+
+// stoppedByItself checks that a fault explains the end of a Cluster that nobody has stopped.
+func (ch *Checker) stoppedByItself(h *Host, err error) {
+	lostItsName := errors.Is(err, distlock.ErrNameTaken) && h.nameClashed.Load()
+	lacksProof := errors.Is(err, distlock.ErrInvalid) && h.sawOtherRecord.Load()
+	ch.swarm.ledger.noteFault(time.Second, h.Replica) // it restarts after that
+	switch {
+	case lostItsName:
+		ch.swarm.allow(nameWasTaken)
+	case lacksProof:
+		ch.swarm.allow(recordWasWrong)
+	case h.disk.mayHaveFailed.Load():
+		ch.swarm.allow(diskHasFailed)
+	default:
+		ch.swarm.World.Errorf("%s has stopped without a cause: %v", h.Name, err)
+	}
+}
+
+// lostSession checks that a fault explains why p has lost its session, and with it the lock of h.
+func (ch *Checker) lostSession(p *Process, h *Hold) {
+	s := ch.swarm
+	if !p.WouldRun() || p.Wanted.Err() != nil || s.Plan.ChecksLossesItself {
+		return
+	}
+	switch cause := s.ledger.explainLoss(p.Host, h.cluster); {
+	case s.Plan.keepsLocks && p.Host.sawOtherRecord.Load():
+		s.allow(recordWasWrong)
+	case s.Plan.keepsLocks:
+		s.World.Errorf("a lock is lost, although the steps should cost none: %v", h.hold)
+	case cause != "":
+		s.allow(cause)
+	case ch.hasEndedChecks():
+		s.allow(secondClusterRan)
+	default:
+		s.World.Errorf("a lock is lost, and no fault explains that: %v", h.hold)
+	}
+}
+
+// revoking is called before Revoke.
+func (ch *Checker) revoking(fence distlock.Fence) {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	ch.revoked = append(ch.revoked, fence)
+}
+
+// forced checks that somebody has asked for the end of h.
+func (ch *Checker) forced(h *Hold) {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	forcesKeys := slices.ContainsFunc(ch.swarm.Plan.Calls, func(c Call) bool { return c.Name == "ForceUnlock" })
+	if !forcesKeys && !slices.Contains(ch.revoked, h.Lock.Fence()) {
+		ch.swarm.World.Errorf("Revoke has ended another grant: %v", h.hold)
+	}
+}
+
+// Anchor is a detached lock that lasts for the whole run.
+type Anchor struct {
+	Cluster wire.UUID
+	Fence   distlock.Fence
+}
+
+// TakeAnchor takes the lock that shows at the end whether the cluster has kept its state.
+func (s *Swarm) TakeAnchor() {
+	c := s.Replicas[0].Cluster()
+	lock, err := c.Lock(s.World.Until(world.ServedWithin), AnchorKey, distlock.Detached(24*time.Hour), distlock.Wait(world.ServedWithin))
+	if err != nil {
+		s.World.Fatalf("the anchor: %v", err)
+	}
+	s.Anchor = Anchor{world.ClusterOf(c), lock.Fence()}
+}
+
+// checkAnchor checks that the first cluster has kept its anchor. Only Reform or the removal of
+// DataDir ends a durable cluster, or without a witness the loss of its directories.
+func (s *Swarm) checkAnchor() {
+	c := s.Replicas[0].Cluster()
+	mayBeReplaced := !s.reliesOnWitness() && (s.Shrunk || s.Checker.hasEndedChecks())
+	staysDurable := s.Plan.isDurable() && s.Durable
+	resumes := staysDurable && !s.reformed && !mayBeReplaced
+	mustLast := resumes || s.Plan.keepsLocks
+	hasEnded := world.ClusterOf(c) != s.Anchor.Cluster
+	switch {
+	case s.Anchor.Fence == 0:
+		return
+	case hasEnded && !mustLast && s.Plan.isDurable():
+		s.allow(disksWereGivenUp)
+		return
+	case hasEnded && !mustLast:
+		s.allow(memoryClusterEnds)
+		return
+	}
+	switch err := c.CheckFence(s.World.Until(world.ServedWithin), AnchorKey, s.Anchor.Fence); {
+	case errors.Is(err, distlock.ErrStaleFence):
+		s.World.Errorf("an acknowledged grant is lost: %v", err)
+	case err != nil:
+		s.World.Errorf("the anchor: %v", err)
+	}
+}

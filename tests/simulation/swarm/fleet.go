@@ -1,0 +1,260 @@
+package swarm
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/raftfsm"
+	"github.com/godistlock/distlock/tests/simulation/world"
+)
+
+// swarmService says to which service a process belongs.
+type swarmService uint8
+
+const (
+	ownService    swarmService = iota
+	copiedService              // it has the same secret, and a copy of the record
+	otherService               // it has the same Group and witness, and another secret
+)
+
+// Host is what the swarm knows of a replica. All goroutines may use it.
+type Host struct {
+	*world.Replica
+	service     swarmService
+	noVote      bool
+	unlisted    bool // discovery never gives its address
+	Machine     string
+	clockRate   float64
+	disk        *swarmDisk
+	skew        atomic.Int64 // of the wall clock, a time.Duration
+	Gone        atomic.Bool  // it has stopped for good
+	CreatedAt   time.Time
+	goneAt      time.Time    // valid once gone is set
+	vanished    atomic.Bool  // it has gone with its DataDir, or its goodbye may be lost
+	StaysListed atomic.Bool  // although it has gone
+	unready     atomic.Int32 // the number of faults that keep it out of discovery
+	holding     atomic.Bool  // it holds keptKey
+	nameClashed atomic.Bool  // it has had the name of another process, or another process had its name
+	// sawOtherRecord says that it has had a copy of the record, or the old primary of the store.
+	sawOtherRecord atomic.Bool
+
+	application   atomic.Pointer[Process]     // nil while none runs
+	state         atomic.Pointer[raftfsm.FSM] // of its latest server, also during Join
+	hasHadDataDir atomic.Bool
+	Off           atomic.Int32                   // the number of faults that keep its machine off
+	Exited        atomic.Pointer[world.Instance] // the last process that the orchestrator has stopped
+	timeouts      sync.Map                       // the set of its processes' configuredTimeouts
+
+	// Only the test's goroutine uses these.
+	dead        bool // its machine never answers again
+	lostAddress bool // a later host has it
+	IsOutdated  bool // it is to be replaced, so new pods are spread without regard to it
+}
+
+// Host returns the host of r.
+func (s *Swarm) Host(r *world.Replica) *Host { return s.AllHosts()[r.Index] }
+
+// AllHosts returns every host created so far, including removed ones.
+func (s *Swarm) AllHosts() []*Host {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.hosts
+}
+
+// create returns a new replica, and starts its application. An empty name means a new
+// one. The caller configures the replica.
+func (s *Swarm) create(rng *rand.Rand, name, dir string, noVote bool) *world.Replica {
+	return s.createIn(ownService, rng, name, dir, noVote)
+}
+
+// createIn is create for any service.
+func (s *Swarm) createIn(service swarmService, rng *rand.Rand, name, dir string, noVote bool) *world.Replica {
+	p := s.Plan
+	if name == "" {
+		// The first letter is random, because the process with the lowest name founds a cluster.
+		name = fmt.Sprintf("%c-%d", 'a'+rng.IntN(26), len(s.Created))
+	}
+	r := s.NewReplica(name, dir)
+	machine := s.assignMachine(rng, r)
+	s.reuseAddress(r, service)
+	r.Config.NoVote, r.Config.JoinTimeout = noVote, p.joinTimeout
+	r.Config.MaxState, r.Config.Defaults = p.maxState, p.defaults.options()
+	if p.zones {
+		r.Config.Zone = world.OneOf(rng, "east", "west", "north")
+	}
+	h := &Host{Replica: r, service: service, noVote: noVote, Machine: machine, clockRate: 1, CreatedAt: time.Now()}
+	h.unlisted = p.hidesClients && noVote || p.discovery == BySeeds && r.Index >= p.Size
+	h.disk = newSwarmDisk(s, h)
+	if p.slowestClock != 0 { // Go's timers have the rate 1, which is in each range
+		h.clockRate = p.slowestClock * world.OneOf(rng, 1, 1, 1.1, 1.2)
+		r.Clock.SetRate(h.clockRate)
+	}
+	if p.wallsDiffer {
+		// No clock is behind, because virtual time begins in 2000, as gossip.Millis does. All starts
+		// before that would get the same time. onClocksThatGoBack plays that.
+		h.skew.Store(int64(world.OneOf[time.Duration](rng, 48, 24, 0) * time.Hour))
+	}
+	r.Hooks.Wall = func() time.Time { return time.Now().Add(time.Duration(h.skew.Load())) }
+	s.World.Note("m%d is %s on %s", r.Index, name, machine)
+
+	s.mu.Lock()
+	s.hosts = append(s.hosts, h)
+	s.mu.Unlock()
+	s.rewire()
+	if service != otherService { // the keys of two services are independent
+		s.workers.Go(func() { s.work.follow(h) }) // ends with the host or the run
+	}
+	return r
+}
+
+// use makes next the settings of the processes that start from now on.
+func (s *Swarm) use(next Settings) {
+	if next.TTL < s.longest.TTL {
+		s.Checker.breaks(ttlIsNotShortened)
+	}
+	s.previous, s.Settings, s.Durable = s.Settings, next, next.Durable
+	s.longest.TTL, s.longest.witnessTimeout = max(s.longest.TTL, next.TTL), max(s.longest.witnessTimeout, s.Plan.longestTimeout(next))
+	s.longestTTL.Store(int64(s.longest.TTL))
+}
+
+// configuration returns a function that gives r the present settings of the fleet. It also undoes
+// each mistake of the operator.
+func (s *Swarm) configuration(r *world.Replica) func(*distlock.Config) {
+	settings, dir := s.Settings, s.Directory()
+	var peers []string
+	var discover func(context.Context) ([]string, error)
+	switch s.Plan.discovery {
+	case ByList, BySeeds:
+		for _, o := range s.Created[:s.Plan.Size] {
+			peers = append(peers, o.Config.Bind)
+		}
+	case ByEditedList:
+		for _, o := range append(world.Without(s.Replicas, r), r) {
+			peers = append(peers, o.Config.Bind)
+		}
+	case ByName:
+		peers = world.FleetPeers
+	case ByDiscover:
+		discover = s.discoverFor(r)
+	case ByWrongPeers:
+		peers = wrongPeers
+	}
+	return func(cfg *distlock.Config) {
+		cfg.Name, cfg.Group, cfg.Peers, cfg.Discover, cfg.SessionTTL = r.Name, "", peers, discover, settings.TTL
+		cfg.Secret, cfg.Insecure = world.IfTrue(settings.Secret, strings.Repeat("secret", 8)), !settings.Secret
+		if cfg.DataDir == "" || !settings.Durable {
+			cfg.DataDir = dir
+		}
+		if cfg.DataDir != "" {
+			s.Host(r).hasHadDataDir.Store(true)
+		}
+		if settings.noExpect {
+			cfg.Expect = 0
+		}
+		cfg.Witness, cfg.WitnessTimeout, cfg.Platform = nil, 0, nil
+		if settings.witness {
+			s.giveWitness(s.Host(r), cfg, settings)
+		}
+	}
+}
+
+// giveWitness sets the fields of cfg that concern the witness.
+func (s *Swarm) giveWitness(h *Host, cfg *distlock.Config, settings Settings) {
+	access := faultyAccess{cmp.Or(settings.copied, s.Witness), h.Replica}
+	line := &world.WitnessLine{Witness: access}
+	line.ReadOnly.Store(settings.readOnly)
+	cfg.Witness = line
+	if !settings.timeoutIsUnset {
+		cfg.WitnessTimeout = settings.witnessTimeout
+	}
+	h.timeouts.Store(settings.configuredTimeout(), true)
+	if settings.platform {
+		cfg.Platform = swarmPlatform{s, access}
+	}
+	if settings.copied != nil {
+		h.sawOtherRecord.Store(true)
+	}
+}
+
+// noteSwap logs the swaps that are no beats, or that arrive after their caller has timed out.
+func (s *Swarm) noteSwap(r *world.Replica, record witness.Record, late bool) {
+	if late || record.Vacant() || record.Challenged {
+		s.World.Note("m%d swaps%s: %+v", r.Index, world.IfTrue(late, " late"), record)
+	}
+}
+
+// StoredRecord returns the record, or zero if there is none.
+func (s *Swarm) StoredRecord() witness.Record { return s.World.ReadRecord(s.Witness.store) }
+
+// choose returns the targets of step, and records the step. The result is not empty.
+func (s *Swarm) choose(step swarmStep) []*world.Replica {
+	all := s.Pick(step.rng, len(s.Replicas))
+	count := 1 + step.rng.IntN(len(all))
+	holds := func(r *world.Replica) bool { return s.Host(r).holding.Load() }
+	runsJob := func(r *world.Replica) bool {
+		p := s.Host(r).application.Load()
+		return p != nil && p.ownRuns.Load() > 0
+	}
+	isAffected := func(r *world.Replica) bool { return slices.Contains(s.Affected, r) }
+	var some []*world.Replica
+	switch step.whom {
+	case theLeader:
+		some, _ = Split(all, Leads)
+	case aHolder:
+		some, _ = Split(all, holds)
+	case aRunner:
+		some, _ = Split(all, runsJob)
+		some = some[:min(len(some), 1)]
+	case anySome:
+		some = all[:count]
+	case allButOne:
+		some = all[1:]
+	case allButHolder:
+		_, some = Split(all, holds)
+	case everyOne:
+		some = all
+	case theSame:
+		some, _ = Split(all, isAffected)
+	case theOthers:
+		_, some = Split(all, isAffected)
+	}
+	if len(some) == 0 {
+		some = all[:1]
+	}
+	s.Record("%s: %s", step, world.Names(some))
+	return some
+}
+
+// Split returns the replicas that match, and the others.
+func Split(all []*world.Replica, matches func(*world.Replica) bool) (matching, others []*world.Replica) {
+	for _, r := range all {
+		if matches(r) {
+			matching = append(matching, r)
+		} else {
+			others = append(others, r)
+		}
+	}
+	return matching, others
+}
+
+// Leads reports whether r considers itself the leader.
+func Leads(r *world.Replica) bool {
+	c := r.Cluster()
+	if c == nil {
+		return false
+	}
+	status := c.Status()
+	return status.Leader == status.Name
+}
+
+// Answers reports whether the host's machine is on and its process isn't paused.
+func (h *Host) Answers() bool { return h.Off.Load() == 0 && !h.Clock.Stopped() }

@@ -1,0 +1,247 @@
+package swarm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/jobs"
+	"github.com/godistlock/distlock/tests/simulation/world"
+)
+
+// swarmJob is a job that every process runs. Its name is its key.
+type swarmJob struct {
+	name    string
+	kind    jobs.Kind
+	keys    int           // how many of its locks are held while all is well
+	stopsIn time.Duration // how long it runs on after its cancellation
+	cronHabits
+}
+
+func (j swarmJob) String() string {
+	if j.kind == jobs.Cron {
+		return fmt.Sprintf("%s (%s, stops in %s)", j.name, j.cronHabits, j.stopsIn)
+	}
+	return fmt.Sprintf("%s (%d keys, stops in %s)", j.name, j.keys, j.stopsIn)
+}
+
+var (
+	singletonJob = swarmJob{name: "singleton", kind: jobs.Singleton, keys: 1}
+	shardedJob   = swarmJob{name: "shards", kind: jobs.Shards}
+	frequentJob  = swarmJob{name: "cron", kind: jobs.Cron, cronHabits: cronHabits{schedule: distlock.Every(2 * time.Second)}}
+
+	// swarmJobs lack the details that drawJobDetails adds.
+	swarmJobs = []swarmJob{singletonJob, shardedJob, frequentJob}
+)
+
+// Singletons and shards move if a fault hits the process that runs them.
+var onMovingJobs = swarmFocus{
+	name: "jobs that move",
+	fleet: func(p *Plan, rng *rand.Rand) {
+		p.Size, p.Voters, p.troubledStart = max(p.Size, 3), max(p.Voters, 3), false
+		p.jobs = someOf(rng, 1, 2, []swarmJob{singletonJob, shardedJob})
+	},
+	steps: func(p *Plan, rng *rand.Rand) {
+		kinds := p.fitting(kindsNamed("restart gracefully", "kill", "scale up", "scale down", "isolate each", "pause", "pause a job",
+			"cut single links", "cut in one direction", "overload", "freeze the network", "delay", "lose packets", "break streams"))
+		p.addSteps(rng, someOf(rng, 3, 6, kinds), []targets{aRunner, aRunner, theLeader, anyOne}, stepTiming{
+			count: 4 + rng.IntN(6), gaps: []time.Duration{2 * time.Second}, lengths: []time.Duration{5 * time.Second}, inTurn: !world.OneIn(rng, 3),
+		})
+	},
+}
+
+// drawJobDetails decides how the jobs of p behave. It needs the steps of p.
+func (p *Plan) drawJobDetails(rng *rand.Rand) {
+	if slices.ContainsFunc(p.jobs, swarmJob.isCron) {
+		p.jobs = append(p.jobs, p.drawNightlyJobs(rng)...)
+	}
+	for i := range p.jobs {
+		job := &p.jobs[i]
+		job.stopsIn = world.OneOf(rng, 0, 0, 50*time.Millisecond, 500*time.Millisecond)
+		switch job.kind {
+		case jobs.Shards:
+			job.keys = 2 + rng.IntN(world.OneOf(rng, 3, 15))
+		case jobs.Cron:
+			job.drawRuns(rng, p.Settings.TTL)
+		}
+	}
+}
+
+func (j swarmJob) isCron() bool { return j.kind == jobs.Cron }
+
+// offer runs job whenever the cluster gives it to p. It returns when p or the run ends.
+func (p *Process) offer(job swarmJob) {
+	var err error
+	// The context is not that of the process, because Leave must end the job.
+	switch job.kind {
+	case jobs.Singleton:
+		err = p.Cluster.RunSingleton(p.ctx, job.name, func(ctx context.Context) error { return p.runUntilCancelled(ctx, job) })
+	case jobs.Shards:
+		err = p.Cluster.RunShards(p.ctx, job.name, job.keys, func(ctx context.Context, _ int) error {
+			p.shardStarts.Add(1)
+			p.ownShards.Add(1)
+			defer p.ownShards.Add(-1)
+			return p.runUntilCancelled(ctx, job)
+		})
+	case jobs.Cron:
+		err = p.Cluster.RunCron(p.ctx, job.name, job.schedule, func(ctx context.Context, tick time.Time) error { return p.runTick(ctx, job, tick) })
+	}
+	p.expect(job.name, err)
+	if isStopping := p.ctx.Err() != nil || p.Wanted.Err() != nil; err == nil && !isStopping {
+		p.swarm.World.Errorf("the call of the job %s has returned in m%d, which runs on", job.name, p.Host.Index)
+	}
+}
+
+// runUntilCancelled is the body of a singleton or a shard.
+func (p *Process) runUntilCancelled(ctx context.Context, job swarmJob) error {
+	lock := distlock.LockFrom(ctx)
+	// A job keeps its lock through a short pause.
+	_, again := p.jobFences.LoadOrStore(lock.Fence(), true)
+	h := p.swarm.Checker.granted(p, world.Claim{Adopted: again}, world.CallStart{}, lock)
+	p.runningJobs.Add(1)
+	defer p.runningJobs.Add(-1)
+	err := p.work(ctx, job, longerThanAnyRun)
+	if errors.Is(lock.Err(), distlock.ErrExpired) {
+		p.swarm.World.Errorf("the lock of a job has got the default TTL: %v", lock.Err())
+	}
+	h.releasing()
+	return err
+}
+
+const longerThanAnyRun = 1000 * time.Hour
+
+// work takes d, or returns the error of ctx when job has stopped.
+func (p *Process) work(ctx context.Context, job swarmJob, d time.Duration) error {
+	p.ownRuns.Add(1)
+	defer p.ownRuns.Add(-1)
+	if p.isFaulty(ctx) {
+		p.faultyRuns.Add(1)
+		defer p.faultyRuns.Add(-1)
+	}
+	if world.SleepWithin(ctx, d) {
+		return nil
+	}
+	p.hang()
+	if !p.Instance.Stopped() { // a killed process needs no time
+		time.Sleep(job.stopsIn)
+	}
+	return ctx.Err()
+}
+
+// jobControl is a method of Cluster with which an operator controls a job.
+type jobControl func(c *distlock.Cluster, ctx context.Context, key string) error
+
+// controlJob calls control on r in the background. Any fault may make it fail.
+func (s *Swarm) controlJob(r *world.Replica, control jobControl, job swarmJob) {
+	const limit = 2 * time.Second
+	if c := r.Cluster(); c != nil {
+		ctx := s.World.Until(limit)
+		s.workers.Go(func() { s.World.Note("m%d controls %s: %v", r.Index, job.name, control(c, ctx, job.name)) })
+		s.postponeRecovery(limit)
+	}
+}
+
+// chooseJob returns the job that step is about. A cron job is mostly one that runs now.
+func (s *Swarm) chooseJob(step swarmStep) swarmJob {
+	running := slices.DeleteFunc(slices.Clone(s.Plan.jobs), func(job swarmJob) bool { return !s.ticks.isRunning(job) })
+	if len(running) > 0 && world.OneIn(step.rng, 2) {
+		return world.OneOf(step.rng, running...)
+	}
+	return world.OneOf(step.rng, s.Plan.jobs...)
+}
+
+func (s *Swarm) pauseJob(step swarmStep) {
+	job := s.chooseJob(step)
+	s.pausedJobs = append(s.pausedJobs, job)
+	s.controlJob(s.choose(step)[0], (*distlock.Cluster).PauseJob, job)
+	s.Later(step.lasts, func() { s.controlJob(s.Pick(step.rng, 1)[0], (*distlock.Cluster).ResumeJob, job) })
+}
+
+func (s *Swarm) triggerJob(step swarmStep) {
+	job := s.chooseJob(step)
+	s.ticks.noteTrigger(job)
+	s.controlJob(s.choose(step)[0], (*distlock.Cluster).TriggerJob, job)
+}
+
+// forceJob ends a run as an operator ends one that hangs.
+func (s *Swarm) forceJob(step swarmStep) {
+	s.controlJob(s.choose(step)[0], func(c *distlock.Cluster, ctx context.Context, key string) error {
+		(&world.Load{World: s.World}).Force(ctx, c, key)
+		return ctx.Err()
+	}, s.chooseJob(step))
+}
+
+// resumeJobs repeats each ResumeJob after the recovery. A new cluster may not list the job yet.
+func (s *Swarm) resumeJobs() {
+	for _, job := range s.pausedJobs {
+		if err := s.Replicas[0].Cluster().ResumeJob(s.World.Until(world.ServedWithin), job.name); err != nil && !errors.Is(err, distlock.ErrInvalid) {
+			s.World.Fatalf("resume %s: %v", job.name, err)
+		}
+	}
+}
+
+// pauseAllJobs pauses the jobs of a cluster that works.
+func (s *Swarm) pauseAllJobs() {
+	for _, job := range s.Plan.jobs {
+		s.pausedJobs = append(s.pausedJobs, job)
+		if err := s.Replicas[0].Cluster().PauseJob(s.World.Until(world.ServedWithin), job.name); err != nil {
+			s.World.Fatalf("pause %s: %v", job.name, err)
+		}
+	}
+}
+
+// checkJobsArePaused checks that the cluster after a clean end knows the pauses of pauseAllJobs.
+func (s *Swarm) checkJobsArePaused() {
+	s.Wait(time.Second) // the application registers its jobs
+	all, err := s.Replicas[0].Cluster().Jobs(s.World.Until(world.ServedWithin))
+	runs := func(job distlock.JobInfo) bool { return !job.Paused || len(job.Running) > 0 }
+	if err != nil || len(all) != len(s.Plan.jobs) || slices.ContainsFunc(all, runs) {
+		s.World.Errorf("a saved job is lost: %+v, %v", all, err)
+	}
+}
+
+// awaitJobs waits until all jobs run, and the shards have come to rest in even shares.
+func (s *Swarm) awaitJobs() {
+	keys, ticks, wantsTick := 0, s.work.ticks.Load(), false
+	for _, job := range s.Plan.jobs {
+		keys += job.keys
+		// A process whose clock was ahead has run the ticks of the future already.
+		wantsTick = wantsTick || job.isCron() && !s.Checker.hasBroken(wallClocksAgree)
+	}
+	limit := longestJobPause + s.longest.TTL + world.EvenWithin
+	if !s.eventually(limit, func() bool {
+		return int(s.work.runningJobs.Load()) == keys && (!wantsTick || s.work.ticks.Load() > ticks) && s.shardsStayEven()
+	}) {
+		s.World.Fatalf("the jobs do not run within %s: %d of %d keys, %d ticks, and the shards are spread as %v",
+			limit, s.work.runningJobs.Load(), keys, s.work.ticks.Load()-ticks, s.sharesOfShards())
+	}
+}
+
+// shardsStayEven reports whether the shares differ by at most one, and no shard moves for a while.
+// The first even spread may not be final, because a session can expire after the last fault.
+func (s *Swarm) shardsStayEven() bool {
+	shares, starts := s.sharesOfShards(), s.work.shardStarts.Load()
+	switch most := slices.Max(shares); {
+	case most == 0: // the plan has no shards
+		return true
+	case most-slices.Min(shares) > 1:
+		return false
+	}
+	time.Sleep(world.EvenWithin)
+	return s.work.shardStarts.Load() == starts && slices.Equal(s.sharesOfShards(), shares)
+}
+
+// sharesOfShards returns how many shards each process runs.
+func (s *Swarm) sharesOfShards() []int32 {
+	shares := make([]int32, len(s.Replicas))
+	for i, r := range s.Replicas {
+		if p := s.Host(r).application.Load(); p != nil {
+			shares[i] = p.ownShards.Load()
+		}
+	}
+	return shares
+}

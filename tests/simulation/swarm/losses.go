@@ -1,0 +1,254 @@
+package swarm
+
+import (
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/simulation/world"
+)
+
+// This file has the promised events in which a cluster with a witness ends. Each limit counts from
+// the first process that can act.
+
+// afterSilence returns the limit of a takeover that must wait for W.
+func (s *Swarm) afterSilence() time.Duration {
+	return s.longest.witnessTimeout + s.Settings.TTL + world.TakeoverSlack
+}
+
+// afterUnprovenEnd returns the limit of a takeover that only a Platform can hasten.
+func (s *Swarm) afterUnprovenEnd() time.Duration {
+	if s.Plan.HasPlatform() {
+		return world.AfterTerminationReports
+	}
+	return s.afterSilence()
+}
+
+// afterCleanEnd returns the limit for pods that start now, after all others have left.
+func (s *Swarm) afterCleanEnd() time.Duration {
+	switch {
+	case !s.Plan.listsWhatRuns():
+		return world.AMoment
+	case s.deadBlockTheRollCall():
+		return s.afterUnprovenEnd()
+	case len(s.listed()) > 0:
+		return withOldPodsInDNS
+	}
+	return afterARestart
+}
+
+func (s *Swarm) crashMostVoters(step swarmStep) {
+	s.crash(mostOf(step.rng, s.beginEvent(step)), world.RandomDuration(step.rng, 10*time.Second))
+	s.keepsPromise(s.Replicas, afterARestart)
+}
+
+// restartTwoVoters is crashMostVoters with no time between the crash and the restart.
+func (s *Swarm) restartTwoVoters(step swarmStep) {
+	voters, before := s.beginEvent(step), s.StoredRecord().Takeovers
+	s.crash(voters[:2], 0)
+	s.keepsPromise(s.Replicas, s.Settings.TTL+restartSlack)
+	if takeovers := s.StoredRecord().Takeovers - before; takeovers != 1 {
+		s.World.Errorf("the restart has caused %d takeovers, want 1", takeovers)
+	}
+}
+
+// restartBesideDeadMachine restarts one of two voters, when the record no longer names the third.
+func (s *Swarm) restartBesideDeadMachine(step swarmStep) {
+	voters := s.beginEvent(step)
+	dead := s.Host(voters[0])
+	dead.dead = true
+	dead.StaysListed.Store(true)
+	s.rewire()
+	s.deletePods(voters[:1], false)
+	s.Wait(world.DeadVoterGoesWithin)
+	s.crash(voters[1:2], 0)
+	s.keepsPromise(s.Replicas, afterARestart)
+}
+
+func (s *Swarm) crashMostVotersInOutage(step swarmStep) {
+	voters, rest := s.beginEvent(step), world.RandomDuration(step.rng, 10*time.Second)
+	s.setWitness(everyReplica, time.Second+rest, WitnessIsDown, 0)
+	s.crash(mostOf(step.rng, voters), time.Second)
+	s.Wait(rest)
+	s.keepsPromise(s.Replicas, afterAnOutage)
+}
+
+func (s *Swarm) killMostVoters(step swarmStep) {
+	s.killMachines(step.rng, s.beginEvent(step)[:2])
+	s.keepsPromise(s.Replicas, s.afterSilence())
+}
+
+// killCrowdedNode kills the node that has most voters, with all its pods.
+func (s *Swarm) killCrowdedNode(step swarmStep) {
+	s.ageVoters()
+	voters := s.beginEvent(step)
+	node := s.Host(voters[0]).Machine
+	if node != s.Host(voters[1]).Machine {
+		node = s.Host(voters[2]).Machine
+	}
+	pods, _ := Split(s.Replicas, func(r *world.Replica) bool { return s.Host(r).Machine == node })
+	s.DeadNodes = append(s.DeadNodes, node)
+	s.killMachines(step.rng, pods)
+	s.keepsPromise(s.Replicas, s.afterSilence())
+}
+
+// crashAll returns when all pods have restarted in place. That can take seconds, because the
+// goroutines of a killed Join must end first.
+func (s *Swarm) crashAll() {
+	s.crash(s.Replicas, time.Second)
+	s.Actions.Wait()
+}
+
+// crashUntilATakeover restarts all pods in place. It returns in the moment of their takeover, or
+// during the grace period that follows.
+func (s *Swarm) crashUntilATakeover(rng *rand.Rand) {
+	was := s.StoredRecord().Cluster
+	s.crashAll()
+	s.World.Within(world.AMoment, "a takeover", func() bool { return s.StoredRecord().Cluster != was })
+	s.Wait(world.OneOf(rng, 0, world.RandomDuration(rng, 100*time.Millisecond), world.RandomDuration(rng, 3*time.Second)))
+}
+
+func (s *Swarm) crashInALoop(step swarmStep) {
+	s.beginEvent(step)
+	for range 3 {
+		s.crashUntilATakeover(step.rng)
+	}
+	s.crashAll()
+	s.keepsPromise(s.Replicas, afterProofs)
+	// The first takeover puts the fences up to W ahead, and the others must not add to that.
+	lead := time.Until(time.UnixMicro(int64(s.Checker.greatestFence())))
+	if s.Plan.hasLongTimeout() && lead > world.LongWitnessTimeout {
+		s.World.Errorf("the fences are %s ahead of the clock", lead)
+	}
+}
+
+// repairCrashLoop starts one new pod while the old ones wait for their next restart. The Deployment
+// replaces those only when that pod is ready.
+func (s *Swarm) repairCrashLoop(step swarmStep) {
+	s.beginEvent(step)
+	s.crashUntilATakeover(step.rng)
+	old := slices.Clone(s.Replicas)
+	for _, r := range old {
+		s.Background(r, func() { s.Stop(r, false, 0) })
+	}
+	s.Settle()
+	s.keepsPromise([]*world.Replica{s.AddProcess(step.rng)}, s.afterUnprovenEnd())
+	s.retire(old[0])
+	for _, r := range old[1:] {
+		s.renew(step.rng, r, false, 0)
+	}
+}
+
+func (s *Swarm) leaveWhileVotersRestart(step swarmStep) {
+	leaders, followers := Split(s.beginEvent(step), Leads)
+	standbys, _ := Split(s.Replicas, HasRole(distlock.Standby))
+	s.Later(time.Second, func() { s.renew(step.rng, standbys[0], true, 0) })
+	s.crash(append(leaders, followers[0]), 20*time.Second) // it has left by then
+	s.keepsPromise(s.Replicas, afterProofs)
+}
+
+// renewSandboxes restarts two voters in new network namespaces, so the kernel proves nothing. They
+// keep their names, and perhaps their addresses.
+func (s *Swarm) renewSandboxes(step swarmStep) {
+	for _, r := range s.beginEvent(step)[:2] {
+		down := world.RandomDuration(step.rng, 3*time.Second)
+		if s.Plan.reusesAddresses {
+			s.restartWith(r, false, down, func(*distlock.Config) { r.Proof.NetNS += "+" })
+		} else {
+			s.replaceWith(r, s.create(step.rng, r.Name, "", false), false, down)
+		}
+	}
+	s.keepsPromise(s.Replicas, s.afterUnprovenEnd())
+}
+
+// exitMostVoters kills voters that nothing replaces, as the end of a blue-green deployment does.
+func (s *Swarm) exitMostVoters(step swarmStep) {
+	blue := mostOf(step.rng, s.beginEvent(step))
+	s.deletePods(blue[:min(len(blue), len(s.Replicas)-1)], false)
+	s.keepsPromise(s.Replicas, s.afterUnprovenEnd())
+}
+
+// deletePods stops some together and for good, and waits for that.
+func (s *Swarm) deletePods(some []*world.Replica, graceful bool) {
+	for _, r := range some {
+		s.Replicas, s.Shrunk = world.Without(s.Replicas, r), true
+		s.StopForGood(r, graceful, func() {})
+	}
+	s.Settle()
+}
+
+// replaceAll stops all pods together, calls between, and starts as many new ones.
+func (s *Swarm) replaceAll(rng *rand.Rand, graceful bool, between func()) {
+	old := s.Replicas
+	s.deletePods(old, graceful)
+	s.Wait(swarmPollEvery)
+	between()
+	for range old {
+		s.AddProcess(rng)
+	}
+}
+
+func (s *Swarm) deleteAllByForce(step swarmStep) {
+	s.beginEvent(step)
+	s.replaceAll(step.rng, false, func() {})
+	s.keepsPromise(s.Replicas, s.afterUnprovenEnd())
+}
+
+// redeploy also checks that a paused job stays paused.
+func (s *Swarm) redeploy(step swarmStep) {
+	s.beginEvent(step)
+	// The lock of a dead pod prevents a clean end until its session has expired.
+	s.WaitFor(world.ServedWithin, func() bool { return time.Since(s.ledger.calmSince()) > s.Settings.TTL+anElection })
+	s.pauseAllJobs()
+	var limit time.Duration
+	s.replaceAll(step.rng, true, func() {
+		if r := s.StoredRecord(); !r.HasEnded() {
+			s.World.Errorf("a graceful stop has recorded no clean end: %+v", r)
+		}
+		limit = s.afterCleanEnd()
+	})
+	s.keepsPromise(s.Replicas, limit)
+	s.checkJobsArePaused()
+	s.resumeJobs()
+}
+
+func (s *Swarm) redeployBesideDeadPods(step swarmStep) {
+	s.killVotersInTurn(step, 2)
+	s.redeploy(step)
+}
+
+// redeployWithTheAccount is "kubectl delete -f", which deletes the pods' rights before they stop.
+func (s *Swarm) redeployWithTheAccount(step swarmStep) {
+	s.beginEvent(step)
+	s.Witness.Set(WitnessIsDown, 0, everyReplica)
+	s.replaceAll(step.rng, true, s.Witness.heal)
+	s.keepsPromise(s.Replicas, s.afterUnprovenEnd())
+}
+
+// failATakeover lets new pods hear of a cluster from its last survivor. That one then dies, and so
+// does the machine of a candidate that has just written the record.
+func (s *Swarm) failATakeover(step swarmStep) {
+	survivors, _ := Split(s.beginEvent(step), Leads)
+	for _, r := range world.Without(s.Replicas, survivors[0]) {
+		s.renew(step.rng, r, false, 3*time.Second) // the survivor knows no leader by then
+	}
+	s.Wait(3500 * time.Millisecond)
+	s.deletePods(survivors, false)
+	candidate := witness.Settings{
+		Timeout: s.Settings.configuredTimeout(), SessionTTL: s.Settings.TTL,
+		Server: witness.Server{Name: "candidate", Addr: survivors[0].Config.Bind},
+	}
+	claim, err := witness.Claim{Cluster: wire.NewUUID(), Server: wire.NewUUID()}.Record(s.StoredRecord(), candidate).Encode()
+	s.World.Succeeds(err)
+	for swapped := false; !swapped; {
+		_, version, err := s.Witness.store.Load(s.Ctx, fixture.DefaultGroup)
+		s.World.Succeeds(err)
+		_, swapped, err = s.Witness.store.Swap(s.Ctx, fixture.DefaultGroup, version, claim)
+		s.World.Succeeds(err)
+	}
+	s.keepsPromise(s.Replicas, candidate.Timeout+s.Settings.TTL+world.TakeoverSlack)
+}

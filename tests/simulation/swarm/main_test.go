@@ -1,0 +1,9 @@
+package swarm
+
+import (
+	"testing"
+
+	"github.com/godistlock/distlock/tests/simulation/world"
+)
+
+func TestMain(m *testing.M) { world.Main(m) }

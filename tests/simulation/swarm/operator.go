@@ -1,0 +1,358 @@
+package swarm
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/tests/simulation/world"
+)
+
+const (
+	mostSwarmProcesses = 8
+	wrongGroup         = "other"
+	// An operator goes on with a rolling update after this time, even if a process is not ready.
+	updateReadyTimeout = 6 * time.Second
+)
+
+var operatorActions = []stepKind{
+	{name: "restart gracefully", do: func(s *Swarm, step swarmStep) { s.stopEach(step, true, s.RestartInPlace) }},
+	{name: "kill", do: func(s *Swarm, step swarmStep) { s.stopEach(step, false, s.RestartInPlace) }},
+	{name: "reboot", do: func(s *Swarm, step swarmStep) { s.stopEach(step, world.OneIn(step.rng, 2), s.Reboot) }},
+	{name: "replace", do: func(s *Swarm, step swarmStep) {
+		s.stopEach(step, world.OneIn(step.rng, 2), func(r *world.Replica, graceful bool, down time.Duration) { s.renew(step.rng, r, graceful, down) })
+	}},
+	{name: "lose with the disk", fits: Plan.canScale, do: func(s *Swarm, step swarmStep) {
+		s.stopEach(step, false, func(r *world.Replica, graceful bool, down time.Duration) {
+			s.ReplaceWithoutDisk(step.rng, r, graceful, down)
+		})
+	}},
+	{name: "scale up", fits: Plan.canScale, do: (*Swarm).scaleUp},
+	{name: "scale down", fits: Plan.canScale, do: (*Swarm).scaleDown},
+	{name: "pause a job", fits: Plan.hasJobs, do: (*Swarm).pauseJob},
+	{name: "trigger a job", fits: Plan.hasJobs, do: (*Swarm).triggerJob},
+	{name: "update the timeouts", do: (*Swarm).updateTimeouts},
+	{name: "update the timeouts, and roll back", do: func(s *Swarm, step swarmStep) {
+		s.updateTimeouts(step)
+		s.Later(step.lasts, func() { s.rollBack(step) })
+	}},
+	{name: "add directories", fits: func(p Plan) bool { return !p.isDurable() && p.platform != world.Deployment && p.discovery != "" }, do: func(s *Swarm, step swarmStep) {
+		s.update(step, func(next *Settings) { next.Durable = true })
+		s.ledger.noteFault(step.lasts) // the cluster in memory ends with its last voter
+	}},
+	{name: "add the witness", fits: func(p Plan) bool { return !p.HasWitness() }, do: func(s *Swarm, step swarmStep) {
+		s.update(step, func(next *Settings) { next.witness = true })
+	}},
+	// A rollback must wait until the leader's clock has passed the fences. With clocks that are days
+	// apart, this operator would stop the last voter long before that.
+	{name: "add the witness, and roll back", fits: func(p Plan) bool { return !p.HasWitness() && !p.wallsDiffer }, do: func(s *Swarm, step swarmStep) {
+		s.update(step, func(next *Settings) { next.witness = true })
+		s.Later(2*step.lasts, func() { s.removeWitness(step) })
+	}},
+}
+
+var operatorMistakes = []stepKind{
+	{name: "use the name of another process", do: (*Swarm).useWrongName},
+	{name: "use another Group", do: func(s *Swarm, step swarmStep) {
+		// An empty DataDir would belong to the other Group for good.
+		if r := s.choose(step)[0]; !s.Durable || s.Plan.isDurable() && r.Cluster() != nil {
+			s.misconfigure(r, step, func(cfg *distlock.Config) { cfg.Group = wrongGroup })
+		}
+	}},
+	{name: "use another Secret", do: func(s *Swarm, step swarmStep) {
+		s.misconfigure(s.choose(step)[0], step, useWrongSecret)
+	}},
+	// Another service could take the record of a durable cluster that has stopped.
+	{name: "give another service the same Group", fits: func(p Plan) bool { return p.HasWitness() && !p.isDurable() }, do: (*Swarm).runOtherService},
+	{name: "use Peers where nothing runs", do: func(s *Swarm, step swarmStep) {
+		s.Checker.breaks(votersAreListed)
+		for _, r := range s.choose(step) {
+			s.misconfigure(r, step, func(cfg *distlock.Config) { cfg.Peers, cfg.Discover = wrongPeers, nil })
+		}
+	}},
+	{name: "list only the processes that are ready", fits: Plan.listsWhatRuns, do: func(s *Swarm, step swarmStep) {
+		s.Checker.breaks(votersAreListed)
+		for _, r := range s.beginIsland(step) {
+			unready := &s.Host(r).unready
+			unready.Add(1)
+			s.Later(step.lasts, func() { unready.Add(-1) })
+		}
+		s.scaleUp(step)
+	}},
+	{name: "call Reform during a partition", do: func(s *Swarm, step swarmStep) {
+		r := s.beginIsland(step)[0]
+		if world.OneIn(step.rng, 2) {
+			r = s.Pick(step.rng, 1)[0]
+		}
+		s.Later(step.lasts/3, func() {
+			s.Checker.breaks(reformIsTrue)
+			s.reform(r)
+		})
+	}},
+}
+
+// stopEach calls stop for each target of step, with the time for which the process stays down.
+func (s *Swarm) stopEach(step swarmStep, graceful bool, stop func(r *world.Replica, graceful bool, down time.Duration)) {
+	s.Record("the next processes %s", map[bool]string{true: "leave", false: "are killed"}[graceful])
+	some, longest := s.choose(step), world.OneOf(step.rng, 50*time.Millisecond, 500*time.Millisecond, step.lasts)
+	for _, r := range some {
+		stop(r, graceful, world.RandomDuration(step.rng, longest))
+	}
+}
+
+// restartWith restarts r in place with the settings that it has, except for changes.
+func (s *Swarm) restartWith(r *world.Replica, graceful bool, down time.Duration, changes ...func(*distlock.Config)) {
+	s.Background(r, func() {
+		if s.Host(r).Gone.Load() {
+			return
+		}
+		s.Stop(r, graceful, down)
+		time.Sleep(down)
+		for _, change := range changes {
+			change(&r.Config)
+		}
+		r.Run()
+	})
+}
+
+// RestartInPlace stops r and restarts it on the same host after down.
+func (s *Swarm) RestartInPlace(r *world.Replica, graceful bool, down time.Duration) {
+	s.restartWith(r, graceful, down)
+}
+
+// restartEmpty kills r, and starts it with an empty DataDir.
+func (s *Swarm) restartEmpty(r *world.Replica) {
+	s.Record("%s restarts with an empty DataDir", r.Name)
+	dir := s.World.T.TempDir()
+	s.restartWith(r, false, 0, func(cfg *distlock.Config) {
+		r.Problem.Store("")
+		cfg.DataDir = dir
+	})
+}
+
+// Reboot restarts r with its machine, so nothing proves the death of the earlier process.
+func (s *Swarm) Reboot(r *world.Replica, graceful bool, down time.Duration) {
+	boot := fmt.Sprintf("boot of %s at %s", r.IP, time.Since(s.World.Began))
+	s.restartWith(r, graceful, down, func(*distlock.Config) { r.Proof.Boot = boot })
+}
+
+// renew replaces r as its platform does, and returns the replica that has the present settings.
+func (s *Swarm) renew(rng *rand.Rand, r *world.Replica, graceful bool, down time.Duration) *world.Replica {
+	if s.Platform == world.Machines {
+		s.restartWith(r, graceful, down, s.configuration(r))
+		return r
+	}
+	next := s.create(rng, world.IfTrue(s.Platform == world.StatefulSet, r.Name), "", s.Host(r).noVote)
+	s.Shrunk = s.Shrunk || !s.Plan.isDurable()
+	s.replaceWith(r, next, graceful, down, func(cfg *distlock.Config) { cfg.DataDir = r.Config.DataDir })
+	return next
+}
+
+// ReplaceWithoutDisk replaces r by a process with another name and an empty DataDir.
+func (s *Swarm) ReplaceWithoutDisk(rng *rand.Rand, r *world.Replica, graceful bool, down time.Duration) {
+	s.Shrunk = true
+	s.replaceWith(r, s.create(rng, "", "", s.Host(r).noVote), graceful, down)
+}
+
+// Stop ends the process of r, which then stays down for a while. A graceful stop counts as a fault
+// only if too few processes stay for a majority. All goroutines may call Stop.
+func (s *Swarm) Stop(r *world.Replica, graceful bool, down time.Duration) {
+	noteFault := func() {
+		staying := slices.DeleteFunc(slices.Clone(s.AllHosts()), func(h *Host) bool {
+			return h.noVote || len(h.Busy) > 0 || h.Cluster() == nil
+		})
+		if !graceful || len(staying) < 2 {
+			s.ledger.noteFault(down, r)
+		}
+	}
+	noteFault()
+	r.End(graceful)
+	s.Host(r).Exited.Store(r.Present.Load())
+	noteFault() // others may have begun to stop meanwhile
+}
+
+// replaceWith stops r for good, and starts next in its place after down.
+func (s *Swarm) replaceWith(r, next *world.Replica, graceful bool, down time.Duration, inherit ...func(*distlock.Config)) {
+	s.Record("%s (m%d) replaces %s", next.Name, next.Index, r.Name)
+	s.Replicas[slices.Index(s.Replicas, r)] = next
+	changes := append(inherit, s.configuration(next))
+	s.Host(next).nameClashed.Store(s.Host(r).nameClashed.Load())
+	next.Busy <- struct{}{} // later actions on next wait for its start
+	s.StopForGood(r, graceful, func() {
+		defer func() { <-next.Busy }()
+		time.Sleep(down)
+		for _, change := range changes {
+			change(&next.Config)
+		}
+		next.Run()
+	})
+}
+
+// StopForGood stops r, which never starts again, and then calls next.
+func (s *Swarm) StopForGood(r *world.Replica, graceful bool, next func()) {
+	keepsDisk := s.Plan.isDurable() && slices.ContainsFunc(s.Replicas, func(o *world.Replica) bool { return o.Name == r.Name })
+	h := s.Host(r)
+	began := time.Now() // the goodbye that matters may be that of a restart which is still under way
+	s.Background(r, func() {
+		s.Stop(r, graceful, 0)
+		h.vanished.Store(!keepsDisk && s.ledger.calmSince().After(began))
+		h.goneAt = time.Now()
+		h.Gone.Store(true)
+		next()
+	})
+	if s.Plan.SilencesPods {
+		s.silenceWhenGone(h)
+	}
+}
+
+func (s *Swarm) scaleUp(step swarmStep) { s.addEnoughForACluster(step.rng) }
+
+// addEnoughForACluster starts Expect processes, or sometimes one less.
+func (s *Swarm) addEnoughForACluster(rng *rand.Rand, changes ...func(*distlock.Config)) (added []*world.Replica) {
+	for range min(max(1, s.Expect-rng.IntN(4)/3), mostSwarmProcesses-len(s.Replicas)) {
+		added = append(added, s.AddProcess(rng, changes...))
+	}
+	s.Record("added: %s", world.Names(added))
+	return added
+}
+
+// AddProcess starts one more process that may vote.
+func (s *Swarm) AddProcess(rng *rand.Rand, changes ...func(*distlock.Config)) *world.Replica {
+	r := s.create(rng, "", "", false)
+	s.configuration(r)(&r.Config)
+	for _, change := range changes {
+		change(&r.Config)
+	}
+	s.Start(r, world.RandomDuration(rng, 300*time.Millisecond))
+	s.Replicas = append(s.Replicas, r)
+	return r
+}
+
+func (s *Swarm) scaleDown(step swarmStep) {
+	s.stopEach(step, !world.OneIn(step.rng, 3), func(r *world.Replica, graceful bool, _ time.Duration) { s.removeUnlessNeeded(r, graceful) })
+}
+
+// removeUnlessNeeded stops r for good, but keeps as many processes that may vote as a new cluster
+// needs.
+func (s *Swarm) removeUnlessNeeded(r *world.Replica, graceful bool) {
+	_, mayVote := Split(world.Without(s.Replicas, r), func(o *world.Replica) bool { return s.Host(o).noVote })
+	if len(mayVote) < max(1, s.Expect) {
+		s.Record("%s stays", r.Name)
+		return
+	}
+	s.Replicas, s.Shrunk = world.Without(s.Replicas, r), true
+	s.StopForGood(r, graceful, func() {})
+}
+
+func (s *Swarm) updateTimeouts(step swarmStep) {
+	s.update(step, func(next *Settings) { next.drawTimeouts(step.rng) })
+}
+
+// rollBack returns to the previous timeouts.
+func (s *Swarm) rollBack(step swarmStep) {
+	s.update(step, func(next *Settings) {
+		next.TTL, next.witnessTimeout, next.timeoutIsUnset = s.previous.TTL, s.previous.witnessTimeout, s.previous.timeoutIsUnset
+	})
+}
+
+// update begins a rolling update, which replaces one that is in progress. Other steps go on
+// meanwhile.
+func (s *Swarm) update(step swarmStep, change func(*Settings)) {
+	next, graceful, waits := s.Settings, !world.OneIn(step.rng, 4), !world.OneIn(step.rng, 4)
+	change(&next)
+	s.use(next)
+	s.Record("a rolling update to %+v begins (graceful: %v, waits until ready: %v)", next, graceful, waits)
+	s.updates++
+	u := &swarmUpdate{swarm: s, number: s.updates, rng: step.rng, graceful: graceful, waits: waits, outdated: slices.Clone(s.Replicas)}
+	u.proceed()
+}
+
+// swarmUpdate is a rolling update in progress.
+type swarmUpdate struct {
+	swarm           *Swarm
+	number          int
+	rng             *rand.Rand
+	graceful, waits bool
+	outdated        []*world.Replica
+	latest          *world.Replica // nil before the first
+	began           time.Time
+}
+
+// proceed replaces the next process if that is due, and comes back later.
+func (u *swarmUpdate) proceed() {
+	s := u.swarm
+	u.outdated, _ = Split(u.outdated, func(r *world.Replica) bool { return slices.Contains(s.Replicas, r) })
+	if u.number != s.updates || len(u.outdated) == 0 {
+		return
+	}
+	isReady := u.latest == nil || isInService(u.latest)
+	if isReady || !u.waits || time.Since(u.began) > updateReadyTimeout {
+		u.renewNext()
+	}
+	s.Later(500*time.Millisecond, u.proceed)
+}
+
+func (u *swarmUpdate) renewNext() {
+	r := u.outdated[0]
+	u.swarm.Record("the update reaches %s", r.Name)
+	u.outdated, u.began = u.outdated[1:], time.Now()
+	u.latest = u.swarm.renew(u.rng, r, u.graceful, world.RandomDuration(u.rng, 300*time.Millisecond))
+}
+
+// misconfigure restarts r with a wrong configuration, and later with the right one.
+func (s *Swarm) misconfigure(r *world.Replica, step swarmStep, mistake func(*distlock.Config)) {
+	s.correctLater(r, step.lasts)
+	s.restartWith(r, !world.OneIn(step.rng, 4), 0, mistake)
+}
+
+// correctLater counts the configuration of r as a fault for d, and then restarts r without it.
+func (s *Swarm) correctLater(r *world.Replica, d time.Duration) {
+	s.ledger.noteFault(d, r)
+	s.Later(d, func() {
+		s.Record("the mistake of %s is corrected", r.Name)
+		s.restartWith(r, true, 0, s.configuration(r))
+	})
+}
+
+func useWrongSecret(cfg *distlock.Config) {
+	cfg.Secret, cfg.Insecure = strings.Repeat("wrong", 8), false
+}
+
+func (s *Swarm) useWrongName(step swarmStep) {
+	r, other := s.choose(step)[0], s.Pick(step.rng, 1)[0]
+	s.Record("%s takes the name of %s", r.Name, other.Name)
+	s.Host(r).nameClashed.Store(true)
+	s.Host(other).nameClashed.Store(true)
+	s.misconfigure(r, step, func(cfg *distlock.Config) { cfg.Name = other.Name })
+}
+
+// reform asks r to reform the cluster, and reports whether it could ask.
+func (s *Swarm) reform(r *world.Replica, gone ...string) bool {
+	select {
+	case r.Busy <- struct{}{}: // a restart would change its Config
+		defer func() { <-r.Busy }()
+	default:
+		return false
+	}
+	var err error
+	switch c := r.Cluster(); {
+	case r.Clock.Stopped() || s.Host(r).Gone.Load():
+		return false
+	case c != nil:
+		s.reformed = true // also a call that fails may have an effect
+		err = c.Reform(s.World.Until(2*time.Second), gone...)
+	case r.Config.DataDir != "" && !r.Config.NoVote && r.Present.Load() != nil:
+		// A DataDir that was never used would refuse the file.
+		s.reformed = true
+		err = os.WriteFile(filepath.Join(r.Config.DataDir, "reform"), []byte(strings.Join(gone, "\n")), 0o600)
+	default:
+		return false
+	}
+	s.Record("Reform on %s: %v", r.Name, err)
+	return err == nil
+}

@@ -1,0 +1,204 @@
+package swarm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/tests/simulation/world"
+)
+
+// This file has the place in which a fleet runs: its machines, its addresses and its DNS.
+
+var wrongPeers = []string{"10.9.9.9:7950"}
+
+// Site describes the machines, addresses and DNS that a fleet runs on.
+type Site struct {
+	Nodes           int           // the pods share so many kernels; 0: each has its own
+	SpreadsPods     bool          // a new pod gets the emptiest of them, and not a random one
+	DNSLag          time.Duration // discovery is so far behind
+	SilencesPods    bool          // the address of a deleted pod is silent; otherwise it refuses
+	reusesAddresses bool          // a new pod gets such an address
+
+	hidesClients      bool // discovery does not list processes with NoVote
+	unreliableLookups bool // see discoverFor
+}
+
+func (p *Plan) drawSite(rng *rand.Rand) {
+	if p.platform == world.Deployment {
+		p.Nodes = world.OneOf(rng, 0, 0, 1, 2, 3)
+	}
+	// Without a witness, a lag can break the condition that voters are listed.
+	if p.listsWhatRuns() && (p.HasWitness() || !p.keepsLocks) {
+		p.DNSLag = world.OneOf(rng, 0, 0, time.Second, 5*time.Second)
+	}
+	if p.platform != world.Machines {
+		p.SilencesPods, p.reusesAddresses = world.OneIn(rng, 2), world.OneIn(rng, 3)
+	}
+}
+
+// assignMachine gives a new replica its kernel, and returns the name of its machine.
+func (s *Swarm) assignMachine(rng *rand.Rand, r *world.Replica) (machine string) {
+	if s.Plan.Nodes == 0 {
+		return fmt.Sprint("machine ", r.Index)
+	}
+	machine = fmt.Sprint("node ", rng.IntN(s.Plan.Nodes))
+	if s.Plan.SpreadsPods {
+		machine = s.emptiestNode()
+	}
+	for slices.Contains(s.DeadNodes, machine) {
+		machine += "+"
+	}
+	r.Proof.Boot = "boot of " + machine
+	r.Clock.Jump(time.Since(s.World.Began)) // a proof has the time since that boot
+	return machine
+}
+
+// emptiestNode returns the living node that has the fewest current pods.
+func (s *Swarm) emptiestNode() (emptiest string) {
+	pods := map[string]int{}
+	for _, h := range s.AllHosts() {
+		if !h.IsOutdated && !h.Gone.Load() {
+			pods[h.Machine]++
+		}
+	}
+	for i := range s.Plan.Nodes {
+		node := fmt.Sprint("node ", i)
+		if !slices.Contains(s.DeadNodes, node) && (emptiest == "" || pods[node] < pods[emptiest]) {
+			emptiest = node
+		}
+	}
+	return emptiest
+}
+
+// crowdsVoters reports whether some node always has two of three voters.
+func (p Plan) crowdsVoters() bool { return p.Nodes == 1 || p.Nodes == 2 }
+
+// reuseAddress may give a new replica the address of a deleted one.
+func (s *Swarm) reuseAddress(r *world.Replica, service swarmService) {
+	if !s.Plan.reusesAddresses || service != ownService {
+		return
+	}
+	for _, old := range s.AllHosts() {
+		isFree := old.Gone.Load() && !old.dead && !old.lostAddress
+		if isFree && !s.ledger.isTroubled(old.Replica) { // the end of that fault would hit r
+			s.Record("%s gets the address of %s", r.Name, old.Name)
+			old.lostAddress = true
+			r.IP, r.Config.Bind = old.IP, old.Config.Bind
+			return
+		}
+	}
+}
+
+// isSilent reports whether nothing answers at the address of r any more.
+func (s *Swarm) isSilent(r *world.Replica) bool {
+	h := s.Host(r)
+	return h.dead || s.Plan.SilencesPods && h.Gone.Load()
+}
+
+// silenceWhenGone takes the network of h away soon after its process has stopped.
+func (s *Swarm) silenceWhenGone(h *Host) {
+	s.Later(swarmPollEvery, func() {
+		if h.Gone.Load() {
+			s.rewire()
+		} else {
+			s.silenceWhenGone(h)
+		}
+	})
+}
+
+// killMachines ends some with their machines, which stay dead and listed. New processes start
+// elsewhere.
+func (s *Swarm) killMachines(rng *rand.Rand, some []*world.Replica) {
+	s.Record("the machines of %s die for good", world.Names(some))
+	for _, r := range some {
+		s.Host(r).dead = true
+		s.Host(r).StaysListed.Store(true)
+	}
+	s.rewire()
+	for _, r := range some {
+		s.ReplaceWithoutDisk(rng, r, false, world.RandomDuration(rng, time.Second))
+	}
+}
+
+// deadBlockTheRollCall reports whether the listed dead machines could hide a cluster.
+func (s *Swarm) deadBlockTheRollCall() bool {
+	dead, _ := Split(s.Created, func(r *world.Replica) bool { return s.Host(r).StaysListed.Load() })
+	return s.Plan.listsWhatRuns() && len(dead) >= min(2, s.Plan.Voters)
+}
+
+// unlistDead is what the runbook tells an operator to do about them.
+func (s *Swarm) unlistDead() {
+	s.Record("the dead machines are removed from discovery")
+	for _, h := range s.AllHosts() {
+		h.StaysListed.Store(false)
+	}
+}
+
+// isListed reports whether discovery gives the address of h, if it is lag behind.
+func (h *Host) isListed(lag time.Duration) bool {
+	if h.service != ownService || h.unlisted || h.unready.Load() > 0 || time.Since(h.CreatedAt) < lag {
+		return false
+	}
+	return !h.Gone.Load() || h.StaysListed.Load() || time.Since(h.goneAt) < lag
+}
+
+// listed returns the addresses that DNS and Discover give now.
+func (s *Swarm) listed() []netip.Addr { return s.listedWithLag(s.Plan.DNSLag) }
+
+func (s *Swarm) listedWithLag(lag time.Duration) (ips []netip.Addr) {
+	if s.listsNothing.Load() {
+		return nil
+	}
+	for _, h := range s.AllHosts() {
+		if ip := netip.MustParseAddr(h.IP); h.isListed(lag) && !slices.Contains(ips, ip) {
+			ips = append(ips, ip)
+		}
+	}
+	return ips
+}
+
+// discoverFor returns Config.Discover for r. With unreliableLookups, each process has a lag of its
+// own, and its lookups may be slow, or fail at first.
+func (s *Swarm) discoverFor(r *world.Replica) func(context.Context) ([]string, error) {
+	lag, takes, worksFrom := s.Plan.DNSLag, time.Duration(0), time.Now()
+	if s.Plan.unreliableLookups {
+		rng := s.World.RandFor(r.Index, -4)
+		lag, takes = world.OneOf(rng, lag, lag/2, 0), world.OneOf(rng, 0, 0, 0, 400*time.Millisecond)
+		if world.OneIn(rng, 8) {
+			worksFrom = worksFrom.Add(world.RandomDuration(rng, 6*time.Second))
+			s.Record("the lookups of %s fail for %s", r.Name, time.Until(worksFrom))
+			s.postponeRecovery(time.Until(worksFrom))
+		}
+	}
+	return func(ctx context.Context) (peers []string, _ error) {
+		if takes > 0 && !world.SleepWithin(ctx, takes) {
+			return nil, ctx.Err()
+		}
+		if time.Now().Before(worksFrom) {
+			return nil, errors.New("the registry does not answer")
+		}
+		for _, ip := range s.listedWithLag(lag) {
+			peers = append(peers, ip.String()+":7950")
+		}
+		return peers, nil
+	}
+}
+
+// swarmResolver resolves every name to the fleet.
+type swarmResolver struct {
+	*fixture.Resolver
+	swarm *Swarm
+}
+
+func (z swarmResolver) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
+	if ips := z.swarm.listed(); len(ips) > 0 {
+		return ips, nil
+	}
+	return z.Resolver.LookupNetIP(ctx, network, host) // no such host
+}

@@ -1,0 +1,159 @@
+package swarm
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/tests/simulation/world"
+)
+
+// Swarm is one run. Only the test's goroutine uses its fields, except as noted.
+type Swarm struct {
+	*world.Fleet
+	Plan     Plan            // does not change
+	Ctx      context.Context // ends with the run
+	workers  sync.WaitGroup
+	Witness  *FaultyWitness
+	Checker  *Checker
+	records  *recordChecker
+	refusals *refusalChecker
+	ticks    *tickChecker
+	ledger   *faultLedger
+	work     *Workload
+
+	schedule  []timedAction    // the actions that are due later, by time
+	Affected  []*world.Replica // the targets of the latest fault
+	links     swarmLinks
+	DeadNodes []string // new pods avoid them
+	Anchor    Anchor   // zero after a troubled start
+
+	Settings Settings // for processes that start now
+	previous Settings // before the last update
+	updates  int      // a rolling update goes on only while it is the latest
+	longest  Settings // has the longest timeouts of the run
+
+	Shrunk         bool // a process has gone for good, with its name and its DataDir
+	reformed       bool // Reform was called
+	reformAccepted bool // tryRepair has called it without an error
+
+	pausedJobs []swarmJob // PauseJob was called for them
+
+	// Other goroutines use these too.
+	listsNothing      atomic.Bool  // discovery gives no address
+	hasAdoptedWitness atomic.Bool  // see adoptWitness
+	isFilled          atomic.Bool  // a step fills MaxState
+	longestTTL        atomic.Int64 // longest.ttl
+	processes         sync.Map     // each platformProcess, by its ID
+	allowed           sync.Map     // the allowances that have applied
+
+	mu    sync.Mutex // guards hosts, which other goroutines read too
+	hosts []*Host    // by the number of the member
+}
+
+func playSwarm(w *world.World, p Plan) {
+	ctx, cancel := context.WithCancel(context.Background())
+	s := New(ctx, w, p)
+	defer s.End(cancel)
+	s.Record("%s", p)
+	s.workers.Go(s.ledger.follow)
+	if p.firstStart != nil {
+		p.firstStart(s)
+	} else {
+		s.startAll()
+	}
+	if !p.troubledStart {
+		s.AwaitRecovery()
+		s.TakeAnchor()
+		s.startTimer()
+	}
+	for _, step := range p.steps {
+		s.Wait(step.after)
+		if w.T.Failed() {
+			return // later failures would only follow from the first
+		}
+		if w.Inject("%s", step) {
+			step.kind.do(s, step)
+		}
+	}
+	for len(s.schedule) > 0 && !w.T.Failed() {
+		s.Wait(time.Until(s.schedule[0].at))
+	}
+	s.CheckEnd()
+}
+
+// New creates the fleet, workload and checkers for p, without starting any process. The caller must
+// pass ctx's cancel function to [Swarm.End].
+func New(ctx context.Context, w *world.World, p Plan) *Swarm {
+	s := &Swarm{
+		Fleet: &world.Fleet{World: w, Names: &fixture.Resolver{}, Load: &world.Load{}, Platform: p.platform, Voters: p.Voters, Expect: p.Expect},
+		Plan:  p, Ctx: ctx, links: swarmLinks{state: map[[2]string]linkState{}},
+	}
+	w.Names = swarmResolver{s.Names, s}
+	w.Net.SetDelays(p.Latency, 0)
+	s.records, s.ledger = newRecordChecker(s), newFaultLedger(s)
+	s.Witness = &FaultyWitness{ctx: ctx, store: distlocktest.NewWitness(), swapped: s.noteSwap, replaced: s.records.check, rng: w.RandFor(0, -2)}
+	s.Checker, s.work = newSwarmChecker(s), newSwarmWorkload(s)
+	s.refusals, s.ticks = &refusalChecker{swarm: s}, newTickChecker(s)
+	s.use(p.Settings)
+	s.previous = p.Settings
+	for i := range p.Size + p.clients {
+		s.Replicas = append(s.Replicas, s.create(w.Rand, "", s.Directory(), i >= p.Size))
+	}
+	for _, r := range s.Replicas {
+		s.configuration(r)(&r.Config)
+	}
+	return s
+}
+
+func (s *Swarm) startAll() {
+	for _, r := range s.Replicas {
+		s.Start(r, world.RandomDuration(s.World.Rand, s.Plan.startsWithin))
+	}
+}
+
+// timedAction is something that the test's goroutine does later, such as the repair of a fault.
+type timedAction struct {
+	at time.Time
+	do func()
+}
+
+// Later schedules do to run on the test's goroutine after d. do may itself call Later.
+func (s *Swarm) Later(d time.Duration, do func()) {
+	s.schedule = append(s.schedule, timedAction{time.Now().Add(d), do})
+	slices.SortStableFunc(s.schedule, func(a, b timedAction) int { return a.at.Compare(b.at) })
+}
+
+// Wait sleeps for d, running scheduled actions as they come due.
+func (s *Swarm) Wait(d time.Duration) {
+	end := time.Now().Add(d)
+	for len(s.schedule) > 0 && !s.schedule[0].at.After(end) {
+		next := s.schedule[0]
+		s.schedule = s.schedule[1:]
+		time.Sleep(time.Until(next.at))
+		next.do()
+	}
+	time.Sleep(time.Until(end))
+}
+
+// End kills all processes, calls cancel to stop the workers, and checks the complete history.
+func (s *Swarm) End(cancel context.CancelFunc) {
+	s.Actions.Wait()
+	for _, r := range s.Created {
+		r.End(false)
+	}
+	cancel()
+	s.workers.Wait()
+	if !s.World.T.Failed() {
+		s.World.History.Check()
+	}
+	if s.World.T.Failed() {
+		s.World.T.Logf("sequence:\n%s", strings.Join(s.Sequence, "\n"))
+	}
+	s.World.T.Logf("%d grants in %s; %s", s.World.History.Count(), time.Since(s.World.Began).Round(time.Second), s.Checker.summary())
+}

@@ -1,0 +1,323 @@
+package swarm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/simulation/world"
+)
+
+// The checks of cron jobs compare the calls of a job with what its cluster shows:
+//
+//   - No tick runs twice, unless its last run has asked for a retry, or a graceful stop has
+//     interrupted it.
+//   - Each tick that was due has succeeded, or its job has shown a failure, a miss or a pause
+//     before its next success. Without such a success, it still shows that at the end of the run.
+//   - A retry runs if its cluster has stored it, or if its process and its cluster both last.
+//   - A job shows no fault before its first tick, and runs a tick that comes after the recovery.
+//
+// They hold within one cluster, and from one cluster to the next if a witness carries the state of
+// the job. Otherwise they begin anew in the next cluster, which costs an allowance.
+
+// beatsToSave is the number of beats after which the witness has the state of a new job. The leader
+// may have prepared the first one before the job began.
+const beatsToSave = 2
+
+// runOutcome is the end of a run, as far as it decides about another run of its tick.
+type runOutcome string
+
+const (
+	stillRuns      runOutcome = "still runs"
+	succeeded      runOutcome = "has succeeded"
+	failedForGood  runOutcome = "has failed for good"
+	wantsRetry     runOutcome = "has asked for a retry"
+	wasInterrupted runOutcome = "was interrupted"
+)
+
+// outcomeOf classifies a run of job that returns err. cause is that of its context.
+func outcomeOf(job swarmJob, err, cause error) runOutcome {
+	switch {
+	case err == nil:
+		return succeeded
+	case errors.Is(cause, distlock.ErrLeaving), errors.Is(cause, context.Canceled):
+		return wasInterrupted
+	case job.retryAfter > 0 && (cause == nil || errors.Is(cause, distlock.ErrSessionLost)):
+		return wantsRetry
+	}
+	return failedForGood // also if the run was paused or forced
+}
+
+// tickRun is one call of a cron job.
+type tickRun struct {
+	number  int // counts the calls of the job in all processes, from 0
+	tick    time.Time
+	process *Process
+	cluster wire.UUID // zero if the lock was lost before the call
+	counts  bool      // the history has its lock; see Checker.granted
+	began   time.Time
+
+	// tickChecker.mu guards these.
+	ended   time.Time
+	outcome runOutcome
+}
+
+// cronLedger is all that tickChecker knows of one job.
+type cronLedger struct {
+	swarmJob
+	calls     int
+	runs      []*tickRun // in the order of their starts
+	triggered bool       // an operator has tried to trigger the job
+
+	since time.Time // the ticks after it are checked; zero until the job has started
+	// unsaved is why the next cluster need not know the job, or "" if it must.
+	unsaved allowance
+	beats   int // that the witness has stored since the job has started
+
+	records   map[wire.UUID]*shownRecord
+	newest    wire.UUID   // the last cluster that has begun to list the job
+	reported  []time.Time // when a cluster has shown a failure, a miss or a pause
+	lastPause time.Time   // when a cluster has last shown a pause
+}
+
+// tickChecker has the checks of cron jobs. All goroutines may use it.
+type tickChecker struct {
+	swarm   *Swarm
+	ledgers []*cronLedger // the list does not change
+
+	mu      sync.Mutex           // guards the ledgers, and the fields below
+	applied map[wire.UUID]uint64 // the last index of each cluster that was observed
+	skew    time.Duration        // bounds the error of each wall clock
+}
+
+func newTickChecker(s *Swarm) *tickChecker {
+	ch := &tickChecker{swarm: s, applied: map[wire.UUID]uint64{}}
+	for _, job := range s.Plan.jobs {
+		if job.isCron() {
+			ch.ledgers = append(ch.ledgers, &cronLedger{swarmJob: job, records: map[wire.UUID]*shownRecord{}})
+		}
+	}
+	return ch
+}
+
+// ledgerOf returns nil for a singleton or shards.
+func (ch *tickChecker) ledgerOf(job swarmJob) *cronLedger {
+	for _, l := range ch.ledgers {
+		if l.name == job.name {
+			return l
+		}
+	}
+	return nil
+}
+
+// noteTrigger records that an operator is about to trigger job.
+func (ch *tickChecker) noteTrigger(job swarmJob) {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	if l := ch.ledgerOf(job); l != nil {
+		l.triggered = true
+	}
+}
+
+// noteClockStep records that wall clocks are set wrong by size.
+func (ch *tickChecker) noteClockStep(size time.Duration) {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	ch.skew += size.Abs()
+}
+
+// noteSwap follows whether the witness has the state of each job.
+func (ch *tickChecker) noteSwap(c recordChange) {
+	if len(ch.ledgers) == 0 || !ch.swarm.reliesOnWitness() {
+		return
+	}
+	isForeign := ch.swarm.Host(c.writer).service != ownService
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	for _, l := range ch.ledgers {
+		switch owner := c.now.OwningCluster(); {
+		case isForeign && owner != c.was.OwningCluster():
+			l.beats, l.unsaved = 0, recordWasTaken
+		case !l.since.IsZero() && owner == l.newest && !c.now.SameBeat(c.was):
+			l.beats++
+			if l.beats == beatsToSave {
+				l.unsaved = ""
+			}
+		}
+	}
+}
+
+// isRunning reports whether job is a cron job with a run in progress.
+func (ch *tickChecker) isRunning(job swarmJob) bool {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	l := ch.ledgerOf(job)
+	return l != nil && l.isRunning()
+}
+
+func (l *cronLedger) isRunning() bool {
+	return slices.ContainsFunc(l.runs, func(run *tickRun) bool { return run.outcome == stillRuns })
+}
+
+// begin records a call of job under the lock of h, and checks that tick may run.
+func (ch *tickChecker) begin(p *Process, job swarmJob, tick time.Time, h *Hold) *tickRun {
+	s := ch.swarm
+	run := &tickRun{
+		tick: tick, process: p, cluster: h.cluster, began: time.Now(), outcome: stillRuns,
+		counts: h.hold != nil && !s.Checker.hasBroken(wallClocksAgree),
+	}
+	s.World.Note("m%d runs the tick %s of %s", p.Host.Index, tick.Sub(s.World.Began), job.name)
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	l := ch.ledgerOf(job)
+	if last := l.lastRunOf(tick); run.counts && last != nil && last.outcome != wantsRetry && last.outcome != wasInterrupted {
+		s.World.Errorf("a tick ran twice: %s of %s, under %v; its run in m%d %s", tick.Sub(s.World.Began), job.name, h.hold, last.process.Host.Index, last.outcome)
+	}
+	run.number = l.calls
+	l.calls++
+	l.runs = append(l.runs, run)
+	return run
+}
+
+// lastRunOf returns the last run of tick that counts, or nil.
+func (l *cronLedger) lastRunOf(tick time.Time) *tickRun {
+	for _, run := range slices.Backward(l.runs) {
+		if run.counts && run.tick.Equal(tick) {
+			return run
+		}
+	}
+	return nil
+}
+
+// end records that run is about to return.
+func (ch *tickChecker) end(run *tickRun, outcome runOutcome) {
+	if run.process.Instance.Stopped() { // a real process would not have got here
+		outcome = failedForGood
+	}
+	ch.swarm.World.Note("m%d: the run of the tick %s %s", run.process.Host.Index, run.tick.Sub(ch.swarm.World.Began), outcome)
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	run.ended, run.outcome = time.Now(), outcome
+}
+
+// beginClusterLocked records that cluster lists the job of l for the first time.
+func (ch *tickChecker) beginClusterLocked(l *cronLedger, cluster wire.UUID) *shownRecord {
+	isFirst := len(l.records) == 0
+	if !isFirst && l.unsaved != "" {
+		ch.swarm.allow(l.unsaved)
+	}
+	if isFirst || l.unsaved != "" {
+		l.since, l.runs, l.beats, l.unsaved = time.Time{}, nil, 0, jobHadNoWitness
+		if ch.swarm.reliesOnWitness() {
+			l.unsaved = jobWasNew
+		}
+	}
+	l.newest, l.records[cluster] = cluster, &shownRecord{}
+	return l.records[cluster]
+}
+
+// awaitTicks waits until each tick has ended in a way that its job shows. The fleet has recovered.
+func (s *Swarm) awaitTicks() {
+	if len(s.ticks.ledgers) == 0 || s.Checker.hasEndedChecks() || s.Checker.hasBroken(wallClocksAgree) {
+		return
+	}
+	recovered := time.Now()
+	// A dead process may still have the turn of a job. Its successor must keep the job's report.
+	s.Wait(s.longest.TTL + time.Second)
+	until := time.Now()
+	for _, l := range s.ticks.ledgers {
+		var problem error
+		if !s.eventually(longestJobPause+l.succeedsWithin()+world.AMoment, func() bool {
+			problem = s.ticks.check(l, s.lookAt(l.swarmJob), recovered, until)
+			return problem == nil
+		}) {
+			s.World.Fatalf("%v; the job is %v", problem, l.swarmJob)
+		}
+	}
+}
+
+// check returns the first fault of a job in the ticks up to until. seen is what the job shows now.
+func (ch *tickChecker) check(l *cronLedger, seen userView, recovered, until time.Time) error {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	if l.since.IsZero() {
+		return errors.New("a job has not started")
+	}
+	for tick := l.schedule.Next(l.since.Add(ch.skew)); !tick.After(until); tick = l.schedule.Next(tick) {
+		if err := ch.checkTickLocked(l, tick, seen); err != nil {
+			return err
+		}
+		hasRun := slices.ContainsFunc(l.runs, func(run *tickRun) bool { return run.tick.Equal(tick) })
+		if l.isNightly() && !hasRun && tick.After(recovered.Add(ch.skew)) {
+			return fmt.Errorf("a tick after the recovery does not run: %s", tick.Sub(ch.swarm.World.Began))
+		}
+	}
+	if !l.isNightly() { // its next tick replaces a retry
+		return nil
+	}
+	wasNeverDue := l.schedule.Next(ch.swarm.World.Began).After(time.Now().Add(ch.skew))
+	if wasNeverDue && !l.triggered && seen.anyShowsFault() {
+		return fmt.Errorf("a job shows a fault before its first tick: %v", seen)
+	}
+	return ch.checkRetryLocked(l, seen.cluster)
+}
+
+// checkTickLocked checks that tick has succeeded, or that its job has reported it.
+func (ch *tickChecker) checkTickLocked(l *cronLedger, tick time.Time, seen userView) error {
+	var nextSuccess time.Time
+	for _, run := range l.runs {
+		switch {
+		case run.outcome != succeeded:
+		case run.tick.Equal(tick):
+			return nil
+		case run.tick.After(tick) && nextSuccess.IsZero():
+			nextSuccess = run.ended
+		}
+	}
+	earliest, at := tick.Add(-ch.skew), tick.Sub(ch.swarm.World.Began)
+	isInTime := func(report time.Time) bool { return !report.Before(earliest) && !report.After(nextSuccess) }
+	switch {
+	case !nextSuccess.IsZero() && slices.ContainsFunc(l.reported, isInTime):
+		return nil
+	case !nextSuccess.IsZero():
+		return fmt.Errorf("a tick is lost unseen: %s, until the success at %s", at, nextSuccess.Sub(ch.swarm.World.Began))
+	case !l.lastPause.Before(earliest):
+		return nil
+	case l.isRunning() || !seen.listed.Next.After(tick):
+		return fmt.Errorf("a tick does not end: %s; %v", at, seen)
+	case !seen.allShowFault():
+		return fmt.Errorf("a tick is lost unseen: %s; %v", at, seen)
+	}
+	return nil
+}
+
+// checkRetryLocked checks that the last run of a job does not wait for a retry that cluster owes.
+func (ch *tickChecker) checkRetryLocked(l *cronLedger, cluster wire.UUID) error {
+	record := l.records[cluster]
+	if len(l.runs) == 0 || record == nil {
+		return nil
+	}
+	run := l.runs[len(l.runs)-1]
+	wasStored := record.lastRetry.After(run.began)
+	canBeStored := run.cluster == cluster && run.process.Host.application.Load() == run.process
+	switch {
+	case run.outcome == stillRuns, record.info.Runs > 0:
+		return fmt.Errorf("a run does not end: that of %s", run.tick.Sub(ch.swarm.World.Began))
+	case run.outcome != wantsRetry:
+	case l.schedule.Next(run.tick).Before(time.Now()): // it has replaced the retry of a triggered run
+	case l.lastPause.After(run.began):
+		ch.swarm.allow(retryWasPaused)
+	case !wasStored && !canBeStored:
+		ch.swarm.allow(retryHadNoKeeper)
+	case record.lastStart.After(run.ended):
+		ch.swarm.allow(retryMayHaveRun)
+	default:
+		return fmt.Errorf("a retry is lost: m%d has asked for it at %s", run.process.Host.Index, run.ended.Sub(ch.swarm.World.Began))
+	}
+	return nil
+}

@@ -1,5 +1,0 @@
-//go:build long
-
-package simulation_test
-
-const longTier = true

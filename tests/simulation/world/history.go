@@ -1,0 +1,357 @@
+package world
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/anishathalye/porcupine"
+
+	"github.com/godistlock/distlock"
+)
+
+// History records what lock holders observe, and checks mutual exclusion and fencing tokens. It
+// sees only the calls that are reported to it, as those of a [Load] are.
+//
+// Each grant is checked immediately: the previous holder must have called Unlock or had its Done
+// channel closed, and the token must exceed all earlier ones. [History.Check] then uses Porcupine
+// to verify that the grants and the results of CheckFence and Locks are linearizable, for each key
+// that has only had exclusive locks.
+type History struct {
+	w *World
+
+	mu       sync.Mutex // guards the fields below
+	moment   int64      // a logical clock that orders the events within one instant of virtual time
+	holds    map[string][]*Hold
+	last     map[string]*Hold // the hold with the greatest fence, by key
+	fences   map[distlock.Fence]*Hold
+	floor    distlock.Fence   // the greatest fence seen
+	isPaused map[int]bool     // by member: its process is paused now
+	forcing  map[string]int   // ForceUnlock calls in progress
+	forced   map[string]int64 // when the last ForceUnlock ended; neverReturned if unknown
+	ops      map[string][]porcupine.Operation
+	mixed    map[string]bool // the key has had a grant that virtualModel does not know
+	grants   int
+	Lost     int // holds that ended by Done and not by Unlock
+	expired  int // lost holds that ended with ErrSessionLost
+
+	fencesMayFall bool // see AllowFallingFences
+}
+
+// Claim describes how a grant holds each of its keys. The zero value is an exclusive lock.
+type Claim struct {
+	Shared        bool
+	Weight, Limit int  // of a semaphore
+	Adopted       bool // the grant has moved here with its fence
+}
+
+// IsExclusive reports whether c is neither a shared lock nor a semaphore.
+func (c Claim) IsExclusive() bool { return !c.Shared && c.Limit == 0 }
+
+// Hold is one grant, starting when Lock returns.
+type Hold struct {
+	Claim
+	member    int
+	Lock      *distlock.Lock
+	done      <-chan struct{}
+	at        time.Duration
+	callStart int64
+	granted   int64
+	released  int64          // when Unlock was called; 0 before
+	paused    bool           // the process was paused, so only the fence protects the resource
+	dead      bool           // the process has crashed
+	ends      map[string]int // the index of its end in the ops of each key
+}
+
+func (h *Hold) String() string {
+	return fmt.Sprintf("%q of m%d, fence %d, granted at %s (err %v, released %v, paused %v, dead %v)", h.Lock.Keys(), h.member, h.Lock.Fence(), h.at, h.Lock.Err(), h.released != 0, h.paused, h.dead)
+}
+
+// ended reports whether the hold no longer excludes other holders.
+func (h *Hold) ended() bool {
+	return h.released != 0 || h.dead || h.paused || h.isDone()
+}
+
+func (h *Hold) isDone() bool {
+	select {
+	case <-h.done:
+		return true
+	default:
+		return false
+	}
+}
+
+func newHistory(w *World) *History {
+	return &History{w: w, holds: map[string][]*Hold{}, last: map[string]*Hold{}, fences: map[distlock.Fence]*Hold{}, isPaused: map[int]bool{},
+		forcing: map[string]int{}, forced: map[string]int64{}, ops: map[string][]porcupine.Operation{}, mixed: map[string]bool{}}
+}
+
+// CallStart records the moment before a call and the greatest fence seen until then.
+type CallStart struct {
+	moment int64
+	floor  distlock.Fence
+}
+
+// tick advances the logical clock. The caller holds mu.
+func (h *History) tick() int64 {
+	h.moment++
+	return h.moment
+}
+
+// BeginCall is called before a call whose result goes into the history.
+func (h *History) BeginCall() CallStart {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return CallStart{h.tick(), h.floor}
+}
+
+// Granted records and checks an exclusive lock that Lock has just returned.
+func (h *History) Granted(member int, a CallStart, l *distlock.Lock) *Hold {
+	return h.GrantedAs(Claim{}, member, a, l)
+}
+
+// GrantedAs is like [History.Granted], for any kind of lock.
+func (h *History) GrantedAs(c Claim, member int, a CallStart, l *distlock.Lock) *Hold {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	n := &Hold{
+		Claim: c, member: member, Lock: l, done: l.Done(), at: time.Since(h.w.Began),
+		callStart: a.moment, granted: h.tick(), paused: h.isPaused[member], ends: map[string]int{},
+	}
+	h.grants++
+	for _, key := range l.Keys() {
+		if !n.isDone() { // a slow process may get a lock that is lost already
+			h.checkHoldersLocked(key, n)
+		}
+		h.mixed[key] = h.mixed[key] || c != Claim{}
+	}
+	if !c.Adopted && !h.fencesMayFall {
+		h.checkFenceLocked(a, n)
+		h.addOperationsLocked(n)
+	}
+	return n
+}
+
+// checkHoldersLocked checks that n can hold key beside the present holders, and adds n to them.
+func (h *History) checkHoldersLocked(key string, n *Hold) {
+	living := h.holds[key][:0]
+	for _, o := range h.holds[key] {
+		if o.ended() {
+			continue
+		}
+		living = append(living, o)
+		if o.IsExclusive() || n.IsExclusive() {
+			h.w.T.Errorf("a key has two holders at %s: %v and %v", n.at, o, n)
+		}
+	}
+	h.holds[key] = append(living, n)
+	h.checkUnits(n.at, h.holds[key])
+}
+
+// checkUnits checks that each of holders fits into its own limit, beside the older ones. Grants may
+// be recorded in any order, so the fences give their age.
+func (h *History) checkUnits(at time.Duration, holders []*Hold) {
+	byAge := func(a, b *Hold) int { return cmp.Compare(a.Lock.Fence(), b.Lock.Fence()) }
+	units := 0
+	for _, n := range slices.SortedFunc(slices.Values(holders), byAge) {
+		units += n.Weight
+		if units > n.Limit {
+			h.w.T.Errorf("a semaphore is over its limit at %s: %d of %d units in %v", at, units, n.Limit, holders)
+		}
+	}
+}
+
+// checkFenceLocked checks that the fence of n is new, and above those of the earlier grants.
+func (h *History) checkFenceLocked(a CallStart, n *Hold) {
+	fence := n.Lock.Fence()
+	if twice := h.fences[fence]; twice != nil {
+		h.w.T.Errorf("a fence was given twice: %v and %v", twice, n)
+	}
+	h.fences[fence] = n
+	if fence <= a.floor {
+		h.w.T.Errorf("fence %d was asked for when %d had been given: %v", fence, a.floor, n)
+	}
+	h.floor = max(h.floor, fence)
+	for _, key := range n.Lock.Keys() {
+		last := h.last[key]
+		if last == nil || fence > last.Lock.Fence() {
+			h.last[key] = n
+			continue
+		}
+		// Later grants may be recorded first if n is already lost, or holds the key beside them.
+		excludeEachOther := n.IsExclusive() || last.IsExclusive()
+		if excludeEachOther && !n.isDone() && !n.paused {
+			h.w.T.Errorf("fence not above that of the grant before: %v and %v", last, n)
+		}
+	}
+}
+
+// addOperationsLocked adds the grant n and its end, which may come at any later time.
+func (h *History) addOperationsLocked(n *Hold) {
+	fence, endsFrom := n.Lock.Fence(), n.granted
+	if n.isDone() { // it has ended before Lock returned
+		endsFrom = n.callStart
+	}
+	for _, key := range n.Lock.Keys() {
+		h.ops[key] = append(h.ops[key], porcupine.Operation{Input: virtualEvent{kind: evGrant, fence: fence}, Call: n.callStart, Return: n.granted})
+		n.ends[key] = len(h.ops[key])
+		h.ops[key] = append(h.ops[key], porcupine.Operation{Input: virtualEvent{kind: evEnd, fence: fence}, Call: endsFrom, Return: neverReturned})
+	}
+}
+
+// AllowFallingFences stops checking fencing tokens, so later grants are only checked for mutual
+// exclusion. They aren't passed to Porcupine either, because its model orders grants by token.
+func (h *History) AllowFallingFences() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.fencesMayFall = true
+}
+
+// Downgrading is called before Downgrade.
+func (h *History) Downgrading(n *Hold) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	n.Shared, h.mixed[n.Lock.Key()] = true, true
+}
+
+// neverReturned is later than every moment of the logical clock.
+const neverReturned = int64(1<<62 - 1)
+
+// Releasing is called before Unlock, unless Done is closed already.
+func (h *History) Releasing(n *Hold) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	n.released = h.tick()
+}
+
+// Released records the result of Unlock.
+func (h *History) Released(n *Hold, err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if err != nil {
+		return
+	}
+	now := h.tick()
+	forced := slices.ContainsFunc(n.Lock.Keys(), func(key string) bool { return h.wasForcedLocked(key, n) })
+	for key, end := range n.ends {
+		op := &h.ops[key][end]
+		op.Return = now
+		if !forced { // a ForceUnlock may have ended the grant before Unlock was called
+			op.Call = n.released
+		}
+	}
+}
+
+// wasForcedLocked reports whether a ForceUnlock of key may have revoked n.
+func (h *History) wasForcedLocked(key string, n *Hold) bool {
+	return h.forcing[key] > 0 || h.forced[key] >= n.granted
+}
+
+// BeginForce is called before ForceUnlock. CheckFence may report a forced grant as stale before its
+// holder knows.
+func (h *History) BeginForce(key string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.forcing[key]++
+}
+
+// EndForce records the result of ForceUnlock. known is false if the call may still take effect.
+func (h *History) EndForce(key string, known bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.forcing[key]--
+	h.forced[key] = max(h.forced[key], h.tick())
+	if !known {
+		h.forced[key] = neverReturned
+	}
+}
+
+// wasLost counts a hold whose Done closed without Unlock.
+func (h *History) wasLost(expired bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.Lost++
+	if expired {
+		h.expired++
+	}
+}
+
+// Read records a reply that key is held with this fence. Fence 0 means that no recorded grant holds
+// it.
+func (h *History) Read(a CallStart, key string, fence distlock.Fence) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.fencesMayFall {
+		return
+	}
+	h.ops[key] = append(h.ops[key], porcupine.Operation{Input: virtualEvent{kind: evRead, fence: fence}, Call: a.moment, Return: h.tick()})
+}
+
+// Stale records a reply that the grant with this fence is not held.
+func (h *History) Stale(a CallStart, key string, fence distlock.Fence) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	n := h.fences[fence]
+	if h.fencesMayFall || slices.ContainsFunc(n.Lock.Keys(), func(key string) bool { return h.wasForcedLocked(key, n) }) {
+		return // a revoked grant is stale at once, but stays listed until its holder releases it
+	}
+	h.ops[key] = append(h.ops[key], porcupine.Operation{Input: virtualEvent{kind: evStale, fence: fence}, Call: a.moment, Return: h.tick()})
+}
+
+// LatestFence returns the latest recorded fence of key, or 0.
+func (h *History) LatestFence(key string) distlock.Fence {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if l := h.last[key]; l != nil {
+		return l.Lock.Fence()
+	}
+	return 0
+}
+
+// Holder returns a hold of key that has not ended, and otherwise nil.
+func (h *History) Holder(key string) *Hold {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, n := range h.holds[key] {
+		if !n.ended() {
+			return n
+		}
+	}
+	return nil
+}
+
+// crashed ends all holds of a member.
+func (h *History) crashed(member int) {
+	h.each(member, func(n *Hold) { n.dead = true })
+}
+
+// setPaused records that a pause of a member begins or ends. A hold that has met a pause no longer
+// excludes other holders, because a paused process cannot close Done in time.
+func (h *History) setPaused(member int, on bool) {
+	h.each(member, func(n *Hold) { n.paused = true })
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.isPaused[member] = on
+}
+
+// each calls f for each hold of a member that may not have ended.
+func (h *History) each(member int, f func(*Hold)) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, holds := range h.holds {
+		for _, n := range holds {
+			if n.member == member {
+				f(n)
+			}
+		}
+	}
+}
+
+// Count returns the number of recorded grants.
+func (h *History) Count() int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.grants
+}

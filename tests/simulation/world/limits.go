@@ -1,0 +1,40 @@
+package world
+
+import "time"
+
+// Witness timeouts, as the manual documents them.
+const (
+	// DefaultTimeout is the default WitnessTimeout.
+	DefaultTimeout = 20 * time.Second
+	// LongWitnessTimeout is the timeout that a leader selects once its voters are stable.
+	LongWitnessTimeout = 3 * time.Minute
+	// LongTimeoutAfter is how long the voters must have been running to count as stable.
+	LongTimeoutAfter = time.Minute
+	// BridgedOutage is the longest witness outage that the long timeout must ride out.
+	BridgedOutage = 2 * time.Minute
+)
+
+// Recovery limits that more than one suite checks. They come from docs/guarantees.md, so change
+// them only together with that page.
+const (
+	// AMoment bounds a recovery that doesn't have to wait for a session or a lease to expire.
+	AMoment = 5 * time.Second
+	// ServedWithin bounds the time from the end of the last fault until every process gets a lock.
+	// It includes 20 s to replace a lost voter and 10 s to expire a session.
+	ServedWithin = 40 * time.Second
+	// RecoverWithin is the same limit with a short SessionTTL, provided that a majority survived.
+	RecoverWithin = 20 * time.Second
+	// AfterReturn bounds the wait after the witness, a majority or a single process comes back.
+	AfterReturn = 15 * time.Second
+	// AfterLoss bounds the time from the loss of a cluster until its successor grants locks.
+	AfterLoss = 35 * time.Second
+	// AfterTerminationReports is that limit when the Platform reports that the servers have exited.
+	AfterTerminationReports = 25 * time.Second
+	// TakeoverSlack is how long a takeover may take beyond WitnessTimeout and SessionTTL.
+	TakeoverSlack = 5 * time.Second
+	// DeadVoterGoesWithin bounds the removal of a dead voter, given a witness, or a DataDir and a
+	// spare process.
+	DeadVoterGoesWithin = 30 * time.Second
+	// EvenWithin bounds the time from a membership change until shards are balanced again.
+	EvenWithin = 2 * time.Second
+)

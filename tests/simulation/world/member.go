@@ -1,0 +1,166 @@
+package world
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/testhook"
+	"github.com/godistlock/distlock/internal/node"
+	"github.com/godistlock/distlock/internal/sim/simhost"
+	"github.com/godistlock/distlock/internal/transport/discovery"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+// Member is a host and the process on it, if one runs.
+type Member struct {
+	World    *World
+	Index    int
+	IP       string
+	Config   distlock.Config
+	Proof    wire.Proof     // zero: a restart proves nothing
+	Clock    *simhost.Clock // the host's clock, which survives restarts
+	Hooks    node.Hooks
+	Lag      atomic.Int64 // a time.Duration for which its goroutines wait; see Overload
+	Instance *Instance    // the current or last run of the process
+
+	mu      sync.Mutex        // guards c
+	c       *distlock.Cluster // nil while no process has joined
+	Joining *Joining          // the last Begin, until Crash; used only by the test's goroutine
+}
+
+// Joining is a Join that runs in the background.
+type Joining struct {
+	Cancel context.CancelFunc
+	Done   chan struct{} // closed when Join has returned
+	Err    error         // the result of Join; valid after Done is closed
+}
+
+// Instance is one run of a member's process, from start to exit.
+type Instance = simhost.Instance
+
+// Restarts is an option for [World.Add] that lets a restarted m prove that its previous instance is
+// dead, as it can on a machine that hasn't rebooted.
+func Restarts(m *Member) { m.Proof = m.host().Proof() }
+
+// OnDisk is an option for [World.Add] that gives m a fresh DataDir.
+func OnDisk(m *Member) { m.Config.DataDir = m.World.T.TempDir() }
+
+// DefaultSessionTTL is an option for [World.Add] that restores the library's default SessionTTL.
+// Members otherwise use 2 s, to keep runs short.
+func DefaultSessionTTL(m *Member) { m.Config.SessionTTL = fixture.DefaultSessionTTL }
+
+// WhenApplied returns an option for [World.Add] that calls f for each log entry that a member
+// applies.
+func WhenApplied(f func(m *Member, r *raftfsm.Result)) func(*Member) {
+	return func(m *Member) { m.Hooks.Applied = func(r *raftfsm.Result) { f(m, r) } }
+}
+
+func (m *Member) host() simhost.Host { return simhost.Host{Net: m.World.Net, IP: m.IP, Clock: m.Clock} }
+
+// Cluster returns the member's Cluster, or nil if it isn't running or is still in Join.
+func (m *Member) Cluster() *distlock.Cluster {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.c
+}
+
+// SetCluster records that c is the member's running process, or that none is running if c is nil.
+func (m *Member) SetCluster(c *distlock.Cluster) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.c = c
+}
+
+// Begin starts the member's process and does not wait for it.
+func (m *Member) Begin() *Joining {
+	ctx, cancel := context.WithCancel(context.Background())
+	j := &Joining{Cancel: cancel, Done: make(chan struct{})}
+	m.Joining = j
+	process := m.NewInstance()
+	go func() { // ends with Join
+		defer close(j.Done)
+		j.Err = m.JoinAs(ctx, process)
+	}()
+	return j
+}
+
+// Join starts a new instance of the member and waits for it to join.
+func (m *Member) Join(ctx context.Context) error { return m.JoinAs(ctx, m.NewInstance()) }
+
+// Start runs the member's process with distlock.Start, which must take no time.
+func (m *Member) Start() *distlock.Cluster {
+	m.World.T.Helper()
+	cfg, l, began := m.Config, m.NewInstance(), time.Now()
+	cfg.Logger = l.Logger(cfg.Logger)
+	c, err := testhook.Start(cfg, testhook.Environment{Network: l, Clock: m.Clock, Proof: m.proofAt(cfg.DataDir), Names: m.World.Names, Hooks: m.Hooks})
+	if err != nil {
+		m.World.Fatalf("%s: start: %v", m.Config.Name, err)
+	}
+	if took := time.Since(began); took > 0 {
+		m.World.Errorf("%s: Start took %s", m.Config.Name, took)
+	}
+	m.SetCluster(c)
+	return c
+}
+
+// NewInstance creates the member's next instance without starting it.
+func (m *Member) NewInstance() *Instance {
+	m.Instance = m.host().NewInstance()
+	return m.Instance
+}
+
+// JoinAs is like [Member.Join], for an instance that the caller has created.
+func (m *Member) JoinAs(ctx context.Context, process *Instance) error {
+	cfg := m.Config
+	cfg.Logger = process.Logger(cfg.Logger)
+	hooks := m.Hooks
+	if cfg.DataDir != "" {
+		hooks.Store = mortalIn(process, hooks.Store)
+	}
+	c, err := testhook.Join(ctx, cfg, testhook.Environment{Network: process, Clock: m.Clock, Proof: m.proofAt(cfg.DataDir), Machine: discovery.Machine{}, Names: m.World.Names, Hooks: hooks})
+	if err != nil {
+		return err
+	}
+	m.SetCluster(c)
+	return nil
+}
+
+// proofAt returns the proof of a process that uses the DataDir dir. It names the directory by a
+// number, because the inode of its lock file differs from run to run.
+func (m *Member) proofAt(dir string) wire.Proof {
+	w, proof := m.World, m.Proof
+	if dir == "" {
+		return proof
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !slices.Contains(w.directories, dir) {
+		w.directories = append(w.directories, dir)
+	}
+	proof.Dir = fmt.Sprint("directory ", slices.Index(w.directories, dir))
+	return proof
+}
+
+// Leave calls Leave and marks the member as not running.
+func (m *Member) Leave(ctx context.Context) error {
+	err := m.Cluster().Leave(ctx)
+	m.SetCluster(nil)
+	return err
+}
+
+// Lock takes a lock and fails the test on an error.
+func (m *Member) Lock(key string) *distlock.Lock {
+	m.World.T.Helper()
+	l, err := m.Cluster().Lock(m.World.Until(20*time.Second), key)
+	if err != nil {
+		m.World.Fatalf("%s: lock %q: %v", m.Config.Name, key, err)
+	}
+	return l
+}

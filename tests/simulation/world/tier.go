@@ -1,0 +1,75 @@
+package world
+
+import (
+	"flag"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/godistlock/distlock/internal/harness/testseed"
+)
+
+// Main is the TestMain of every simulation package. In the short tier, it skips the TestVirtual
+// functions unless -run is set, because together they take minutes.
+func Main(m *testing.M) {
+	flag.Parse()
+	if !longTier && flag.Lookup("test.run").Value.String() == "" {
+		skip := "^TestVirtual"
+		if given := flag.Lookup("test.skip").Value.String(); given != "" {
+			skip += "|" + given
+		}
+		flag.Set("test.skip", skip)
+	}
+	m.Run()
+}
+
+// OnlyInLongTier skips t unless the long build tag is set.
+func OnlyInLongTier(t *testing.T) {
+	t.Helper()
+	if !longTier {
+		t.Skip("needs -tags long")
+	}
+}
+
+// ByTier returns long under the long build tag, and short otherwise.
+func ByTier[T any](short, long T) T {
+	if longTier {
+		return long
+	}
+	return short
+}
+
+// seedsOfTier returns one seed in the short tier and n in the long tier, unless DISTLOCK_SEEDS sets
+// their number.
+func seedsOfTier(t *testing.T, n int) []uint64 {
+	t.Helper()
+	if os.Getenv("DISTLOCK_SEEDS") != "" {
+		return testseed.Sweep(t, n)
+	}
+	seeds := make([]uint64, ByTier(1, n))
+	for i := range seeds {
+		seeds[i] = testseed.First(t) + uint64(i)
+	}
+	return seeds
+}
+
+// commandFor returns the shell command that runs only t, in this tier and with this seed.
+func commandFor(t testing.TB, seed uint64) string {
+	command := testseed.Command(t, seed, packageDir())
+	if longTier && !testseed.Long(t) { // the command of a TestLong function has the tag already
+		command += " -tags long"
+	}
+	return command
+}
+
+// packageDir returns the directory of the running tests, relative to the repository root.
+func packageDir() string {
+	const parent = "/tests/simulation"
+	dir, _ := os.Getwd() // on an error, the parent is the best guess
+	dir = filepath.ToSlash(dir)
+	if i := strings.LastIndex(dir, parent); i >= 0 {
+		return "." + dir[i:]
+	}
+	return "." + parent
+}

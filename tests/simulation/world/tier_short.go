@@ -1,0 +1,5 @@
+//go:build !long
+
+package world
+
+const longTier = false
