@@ -28,6 +28,9 @@ func TestAPI(t *testing.T) {
 			}
 			for _, change := range apidiff.Changes(pkg, today[name]).Changes {
 				switch {
+				case change.Compatible && release.newest && name == library+"/raftfsm":
+					// The package is public only because of its path, but each export is a permanent promise.
+					t.Errorf("raftfsm: %s; want no new exports, so move it to an internal package", change.Message)
 				case change.Compatible, name == library+"/raftfsm" && raisesVersion(change.Message):
 				case !release.newest && addsOnlyVariadic(change.Message):
 					// The newest release fixes the exact type, and no function can have both types.
