@@ -138,11 +138,15 @@ var faults = []fault{
 	{"w-rises-at-once", "internal/bootstrap/witness/times.go", "l.YoungestVoterAge >= minVoterAge", "l.YoungestVoterAge >= minVoterAge || PLANTED"},
 }
 
-// cellOf has the faults that the table of pairs must find, each with a cell of its sample.
-var cellOf = map[string]string{
-	"dead-voter-is-never-dropped":     "kubernetes/3/1m0s/dead-node/restart",
-	"silent-voter-is-dropped-at-once": "kubernetes/3/1m0s/broken-link/restart",
-	"votes-never-spread-again":        "kubernetes/6/1m0s/cut-off/dead-node",
-	"standby-waits-for-a-lost-voter":  "database/6/2s/cut-off/scale-down",
-	"w-rises-at-once":                 "kubernetes/3/1m0s/stop-all/outage-5s",
+// finders names the simulation that must find a fault, if that isn't TestVirtualSwarm. A pair must
+// be part of the default sample.
+var finders = map[string]string{
+	"dead-voter-is-never-dropped":     "TestVirtualPairs/kubernetes/3/1m0s/dead-node/restart",
+	"silent-voter-is-dropped-at-once": "TestVirtualPairs/kubernetes/3/1m0s/broken-link/restart",
+	"votes-never-spread-again":        "TestVirtualPairs/kubernetes/6/1m0s/cut-off/dead-node",
+	"standby-waits-for-a-lost-voter":  "TestVirtualPairs/database/6/2s/cut-off/scale-down",
+	"w-rises-at-once":                 "TestVirtualPairs/kubernetes/3/1m0s/stop-all/outage-5s",
+
+	"hung-job-stays-green":        "TestVirtualJobsUnderFaults/faulty",
+	"takeover-resets-the-backoff": "TestVirtualJobsUnderFaults/faulty",
 }

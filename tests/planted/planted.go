@@ -4,6 +4,7 @@
 package planted
 
 import (
+	"cmp"
 	"fmt"
 	"go/parser"
 	"go/token"
@@ -35,10 +36,7 @@ func Names() []string {
 
 // Finder returns the name of the simulation that must find a fault.
 func Finder(fault string) string {
-	if cell, isOfTheTable := cellOf[fault]; isOfTheTable {
-		return "TestVirtualPairs/" + cell
-	}
-	return "TestVirtualSwarm"
+	return cmp.Or(finders[fault], "TestVirtualSwarm")
 }
 
 // Sources returns the changed and the added files of the library, by their paths below root. They

@@ -23,8 +23,8 @@ func TestAllFaultsApply(t *testing.T) {
 func TestOnlyABreachOfSafetyCounts(t *testing.T) {
 	for output, want := range map[string]string{
 		"history.go:140: a key has two holders at 3s": "a key has two holders",
-		"recovery.go:66: served late, 2s":       "",
-		"panic: runtime error":                             "",
+		"recovery.go:66: served late, 2s":             "",
+		"panic: runtime error":                        "",
 	} {
 		if got := Breach(output); got != want {
 			t.Errorf("Breach(%q) = %q, want %q", output, got, want)
