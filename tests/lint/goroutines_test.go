@@ -74,7 +74,9 @@ func TestPanicsFailTheTests(t *testing.T) {
 	}
 	// The tests of a published module import only the public API, so that they run with any version.
 	published := regexp.MustCompile(`^(contrib|cmd/distlock-convert)(/|$)`)
-	starters := []string{module + ".Join", module + ".JoinContext", module + ".Start", module + "/internal/harness/testhook"}
+	starters := []string{
+		module + ".Join", module + ".JoinContext", module + ".Start", module + "/internal/harness/testhook", module + "/tests/simulation/world",
+	}
 	found := 0
 	for dir, used := range uses {
 		startsClusters := slices.ContainsFunc(starters, func(name string) bool { return used[name] != "" })

@@ -3,6 +3,7 @@ package swarm
 import (
 	"testing"
 
+	_ "github.com/godistlock/distlock/internal/harness/fatalpanics"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 

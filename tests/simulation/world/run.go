@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	_ "github.com/godistlock/distlock/internal/harness/fatalpanics" // a panic fails the simulation
 	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/harness/replay"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
