@@ -98,7 +98,7 @@ func TestLongPartitionLongerThanGossipRemembers(t *testing.T) {
 }
 
 // allCanLock waits until every running member has locked and unlocked one key, and returns the
-// elapsed time. Unlike recovers, it allows other locks to be held.
+// elapsed time. Unlike World.Recovers, it allows other locks to be held.
 func allCanLock(w *world.World, limit time.Duration) time.Duration {
 	w.T.Helper()
 	began := time.Now()

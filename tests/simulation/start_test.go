@@ -25,7 +25,7 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// Every test here also checks that no goroutine and no socket is left: see world.end.
+// Every test here also checks that no goroutine and no socket is left: see World.end.
 
 func waitReady(w *world.World, c *distlock.Cluster) {
 	w.T.Helper()

@@ -23,8 +23,8 @@
 // still meanwhile, so both sides of a race must happen at the same instant. Nothing preempts
 // between two atomic operations.
 //
-// To move to a new release of Go, change Release in edits.go, and adapt the edits and the
-// files in _goroot. Then run:
+// To move to a new release of Go, change Release in edits.go and the toolchain in tools/go.mod, and
+// adapt the edits and the files in _goroot. Then run:
 //
 //	go test -tags long ./tests/replay/...
 //	go run ./tests/replay sweep -twice -time 10m

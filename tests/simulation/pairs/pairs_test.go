@@ -145,7 +145,7 @@ type pairRun struct {
 
 func (c pairCell) play(w *world.World) {
 	plan, meter := c.plan(), newPairMeter()
-	plan.Calls, plan.Alongside = []swarm.Call{{"probe", meter.probe}}, meter.holdAndWatch
+	plan.Calls, plan.Alongside = []swarm.Call{{Name: "probe", Do: meter.probe}}, meter.holdAndWatch
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &pairRun{Swarm: swarm.New(ctx, w, plan), meter: meter}
 	defer p.End(cancel)

@@ -13,14 +13,14 @@ const (
 	secondClusterRan allowance = "lost lock: a broken condition has allowed another cluster"
 )
 
-// These call the operator. See swarm.needForOperator.
+// These call the operator. See Swarm.needForOperator.
 const (
 	votersAreLost   allowance = "operator: most voters are gone, some without a goodbye or their DataDir"
 	deadAreListed   allowance = "operator: dead machines are listed, so no roll call passes"
 	reformWasCalled allowance = "operator: an earlier Reform has left processes behind"
 )
 
-// These give a recovery more time. See swarm.awaitService.
+// These give a recovery more time. See Swarm.awaitService.
 const (
 	reformMustWait   allowance = "more time: Reform wants names, or all processes are still in Join"
 	founderMayBeDead allowance = "more time: a first start with a witness waits for a dead founder"

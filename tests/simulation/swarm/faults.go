@@ -318,7 +318,7 @@ func (s *Swarm) freezeNetwork(step swarmStep) {
 	}
 }
 
-// overload is member.overload for faults that overlap.
+// overload is Member.Overload for faults that overlap.
 func (s *Swarm) overload(step swarmStep) {
 	some, lag := s.beginTrouble(step), time.Millisecond+world.RandomDuration(step.rng, world.OneOf(step.rng, 100*time.Millisecond, time.Second))
 	for _, r := range some {

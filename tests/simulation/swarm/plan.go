@@ -71,7 +71,7 @@ type Plan struct {
 	ChecksLossesItself bool // the test judges each lost lock, in place of the faultLedger
 
 	joinTimeout time.Duration // 0: the default
-	firstStart  func(*Swarm)  // nil: swarm.startAll
+	firstStart  func(*Swarm)  // nil: Swarm.startAll
 	demands     recoveryDemands
 
 	Calls     []Call
@@ -129,7 +129,7 @@ type swarmStep struct {
 	rng          *rand.Rand
 }
 
-// targets says which processes a step is about. swarm.choose finds them when the step begins.
+// targets says which processes a step is about. Swarm.choose finds them when the step begins.
 type targets string
 
 const (

@@ -9,7 +9,7 @@ import (
 )
 
 // This file has the rolling update of a careful orchestrator. It stops each process gracefully, and
-// goes on only when the new one is ready. Unlike with swarm.update, no other step begins meanwhile.
+// goes on only when the new one is ready. Unlike with Swarm.update, no other step begins meanwhile.
 
 // Renewal is the replacement of one process.
 type Renewal struct {

@@ -48,7 +48,7 @@ type Swarm struct {
 	listsNothing      atomic.Bool  // discovery gives no address
 	hasAdoptedWitness atomic.Bool  // see adoptWitness
 	isFilled          atomic.Bool  // a step fills MaxState
-	longestTTL        atomic.Int64 // longest.ttl
+	longestTTL        atomic.Int64 // longest.TTL
 	processes         sync.Map     // each platformProcess, by its ID
 	allowed           sync.Map     // the allowances that have applied
 

@@ -1,7 +1,7 @@
 // Package world runs whole clusters in virtual time. All members share one testing/synctest bubble
 // and a simulated network, so a minute of cluster time passes in a fraction of a second.
 //
-// A scenario adds members, injects faults and checks the outcome:
+// A scenario is a test in tests/simulation that adds members, injects faults and checks the result:
 //
 //	func TestVirtualLeaderCrashUnderLoad(t *testing.T) {
 //		world.Run(t, 10, func(w *world.World) {
@@ -18,9 +18,10 @@
 //	}
 //
 // A [World] owns the network and the members. A [Member] is one host, which can be crashed, paused
-// or overloaded. For network faults, use the methods of World.Net. A [Fleet] adds an orchestrator
-// that restarts and replaces processes, as systemd or Kubernetes would. A [Load] generates lock
-// calls, and [History] checks their results. Any leaked socket or goroutine fails the run.
+// or overloaded. For network faults, use World.Net, as in w.Net.Isolate(m.IP) and w.Net.HealAll().
+// A [Fleet] adds an orchestrator that restarts and replaces processes, as systemd or Kubernetes
+// would. A [Load] generates lock calls, and [History] checks their results. Any leaked socket or
+// goroutine fails the run.
 //
 // # Tiers
 //

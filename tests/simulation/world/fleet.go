@@ -52,7 +52,7 @@ type Replica struct {
 	Name    string
 	Busy    chan struct{}                   // cap 1: full during a start or a stop
 	Present atomic.Pointer[Instance]        // the current or last run of the process
-	Wanted  atomic.Pointer[context.Context] // ends with stop; nil before the first start
+	Wanted  atomic.Pointer[context.Context] // cancelled by End; nil before the first start
 	stop    context.CancelFunc              // ends the supervisor; nil while nothing should run
 	ended   chan struct{}
 	Problem atomic.Value // string: see LastProblem

@@ -14,8 +14,8 @@ const (
 	BridgedOutage = 2 * time.Minute
 )
 
-// Recovery limits that more than one suite checks. They come from docs/guarantees.md, so change
-// them only together with that page.
+// Recovery limits that more than one suite checks. Some quote docs/guarantees.md, and the others
+// are the tests' own. Never raise one above what that page promises.
 const (
 	// AMoment bounds a recovery that doesn't have to wait for a session or a lease to expire.
 	AMoment = 5 * time.Second

@@ -39,7 +39,7 @@ func (l *Load) Begin(w *World) *Load {
 func (l *Load) add(m *Member) {
 	for k := range l.Workers {
 		rng := l.World.RandFor(m.Index, k)
-		l.wg.Go(func() { l.work(m, rng) }) // ends after stop, when its current call returns
+		l.wg.Go(func() { l.work(m, rng) }) // ends after Stop closes, when its current call returns
 	}
 }
 

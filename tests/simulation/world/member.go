@@ -27,7 +27,7 @@ type Member struct {
 	Proof    wire.Proof     // zero: a restart proves nothing
 	Clock    *simhost.Clock // the host's clock, which survives restarts
 	Hooks    node.Hooks
-	Lag      atomic.Int64 // a time.Duration for which its goroutines wait; see Overload
+	Lag      atomic.Int64 // scheduling delay, as a time.Duration; see Overload
 	Instance *Instance    // the current or last run of the process
 
 	mu      sync.Mutex        // guards c

@@ -19,7 +19,7 @@ func Main(m *testing.M) {
 		if given := flag.Lookup("test.skip").Value.String(); given != "" {
 			skip += "|" + given
 		}
-		flag.Set("test.skip", skip)
+		_ = flag.Set("test.skip", skip) // a string flag accepts any value
 	}
 	m.Run()
 }
