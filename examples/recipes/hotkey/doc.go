@@ -1,8 +1,8 @@
-// Package hotkey sells a heavily contended product in batches. Copy it and adapt stock.go to your
+// Package hotkey batches orders for a product in high demand. Copy it and adapt stock.go to your
 // schema; it is not part of the library's API.
 //
 // A lock has one holder at a time, so adding buyers to a hot key only makes its queue longer. Here
-// each process queues its orders locally, acquires the lock once, and sells the waiting orders in a
+// each process queues its orders locally, acquires the lock once, and fills the waiting orders in a
 // single fenced transaction. An order never waits for a batch to fill up, so batching adds no
 // latency when there is no contention.
 //
@@ -14,6 +14,6 @@
 // Orders are served in FIFO order within a process, but not across processes. Any other code that
 // changes the stock, such as restocking, must use the same lock and guard.
 //
-// Apply Schema and call guard.CreateTable first, and pass only canonical SKUs, since they are the
+// Apply Schema and call guard.CreateTable first, and normalize SKUs, because they are used as
 // lock keys. If a process crashes mid-batch, orders for that SKU fail until its session expires.
 package hotkey

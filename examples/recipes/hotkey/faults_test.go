@@ -19,7 +19,7 @@ import (
 	"github.com/godistlock/distlock/distlocktest"
 )
 
-// hookedLocker calls around in place of each critical section.
+// hookedLocker runs its around hook instead of each critical section.
 type hookedLocker struct {
 	distlock.Locker
 	around func(section func() error) error

@@ -26,7 +26,7 @@ var (
 
 // Order is a request to buy some units of one SKU. It is filled completely or not at all.
 type Order struct {
-	ID       int64 // the idempotency key: an ID is sold at most once per SKU
+	ID       int64 // the idempotency key: an order is filled at most once per SKU
 	Quantity int
 }
 
@@ -53,9 +53,9 @@ func NewSeller(transact Transact) *Seller {
 // Sell blocks until the order's batch has finished or ctx is done. It returns nil only after the
 // sale has committed, whether in this call or in an earlier one with the same ID.
 //
-// Check for ErrUnknownOutcome first. It means that the commit was not acknowledged, or that ctx was
-// cancelled while the batch was running. Retry the order, in any process, until Sell returns nil or
-// ErrSoldOut. Any other error means that this call sold nothing.
+// Check for ErrUnknownOutcome first. It means that the commit was not acknowledged, or that ctx
+// ended while the batch was running. Retry the order, in any process, until Sell returns nil or
+// ErrSoldOut. Any other error means that this call sold nothing, though an earlier one may have.
 func (s *Seller) Sell(ctx context.Context, sku string, order Order) error {
 	if order.Quantity <= 0 {
 		return ErrQuantity
@@ -86,10 +86,10 @@ func (s *Seller) Close() {
 	s.workers.Wait()
 }
 
-// work sells batches until the queue of sku is empty.
+// work processes batches until sku's queue is empty.
 func (s *Seller) work(sku string) {
 	for !s.retireIfIdle(sku) {
-		// One buyer's cancellation must not abort the orders of the others.
+		// One buyer's cancellation must not abort other buyers' orders.
 		s.sellBatch(context.Background(), sku)
 	}
 }
@@ -138,7 +138,7 @@ func ordersOf(batch []*request) []Order {
 	return orders
 }
 
-// enqueue adds r to the queue of sku, and starts a worker if the queue is new.
+// enqueue adds r to sku's queue, and starts a worker if the queue is new.
 func (s *Seller) enqueue(sku string, r *request) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -178,7 +178,7 @@ func (s *Seller) withdraw(sku string, r *request) bool {
 	return true
 }
 
-// retireIfIdle deletes the queue of sku if it is empty, and reports whether it did.
+// retireIfIdle deletes sku's queue if it is empty, and reports whether it did.
 func (s *Seller) retireIfIdle(sku string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -12,7 +12,7 @@ const Schema = `
 CREATE TABLE stock (sku TEXT PRIMARY KEY, units BIGINT NOT NULL);
 CREATE TABLE orders (id BIGINT, sku TEXT, quantity BIGINT NOT NULL, PRIMARY KEY (id, sku))`
 
-// fill sells the orders that the stock covers, and returns nil or ErrSoldOut for each order. It has
+// fill accepts orders while the stock lasts, and returns nil or ErrSoldOut for each order. It has
 // no effects outside tx, so it is safe to retry.
 //
 // Keep the number of statements independent of the batch size, because round trips under the lock
@@ -50,7 +50,7 @@ func fill(ctx context.Context, tx *sql.Tx, sku string, orders []Order) ([]error,
 	return results, nil
 }
 
-// readStock returns the units in stock, and which of the orders are already sold. It returns
+// readStock returns the units in stock, and which of the orders are already filled. It returns
 // sql.ErrNoRows for an unknown SKU.
 func readStock(ctx context.Context, tx *sql.Tx, sku string, orders []Order) (units int, sold map[int64]bool, err error) {
 	args := []any{sku}
