@@ -410,7 +410,7 @@ func repeatedWrite(t *testing.T, n namespace) {
 	version := ""
 	for range 2 { // create and patch
 		lose.Store(true)
-		wantError(t, swapError(t.Context(), w, version), "repeated")
+		wantError(t, swapError(t.Context(), w, version), "retried")
 		old := version
 		if version = holds(t, w, "new"); version == old {
 			t.Fatal("the first attempt had no effect")
