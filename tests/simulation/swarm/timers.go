@@ -59,18 +59,25 @@ var onTimers = swarmFocus{
 // handTimerOver checks both ends of the time that Detached or Cluster.Extend has set. The leader
 // makes the call, so that it returns at the moment of the commit.
 func (s *Swarm) handTimerOver(step swarmStep) {
-	const slowFor, lasts = 2 * time.Second, 5 * time.Second
+	const slowFor = 2 * time.Second
+	lasts, handOverAfter := 5*time.Second, slowFor
 	leaders, followers := Split(s.beginEvent(step), Leads)
 	leader, key := leaders[0], s.work.FreshKey()
 	delay := 50*time.Millisecond + world.RandomDuration(step.rng, 100*time.Millisecond)
 	s.disturbLinks(slowFor, func(_, _ *world.Replica, state *linkState) { state.delay += delay })
 	request := LockRequest{Keys: Only(key), wait: world.ServedWithin, detached: world.OneOf(step.rng, lasts, lasts, lasts/2, time.Hour)}
+	if world.OneIn(step.rng, 3) {
+		// The leader also saves each timer after every eighth of its length, so a handover can lose
+		// more than timerSlack only from a long one.
+		lasts, handOverAfter = 32*time.Second, timerSlack+time.Second
+		request.detached = lasts
+	}
 	lock := s.mustLock(leader, request)
 	if request.detached != lasts {
 		s.World.Succeeds(leader.Cluster().Extend(s.World.Until(world.ServedWithin), lock.Handle(), lasts))
 	}
 	ends := time.Now().Add(lasts)
-	s.Wait(slowFor)
+	s.Wait(handOverAfter)
 	s.RestartInPlace(leader, true, 0)
 	next := s.mustLock(followers[0], lastingRequest(key))
 	switch late := time.Since(ends); {
