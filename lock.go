@@ -103,17 +103,21 @@ func (l *Lock) Context(parent context.Context) context.Context {
 //
 // If the lock was lost, the error matches both ErrNotHeld and the result of Err. A Detached lock
 // may still be locked in the cluster after ErrExpired or ErrSessionLost, in which case Unlock
-// releases it in the background unless another process has adopted it.
+// releases it unless another process has adopted it. While the process is connected, Unlock waits
+// up to two seconds for that release, so that the program can exit on the error without leaving the
+// key locked. Otherwise the release continues in the background.
 func (l *Lock) Unlock(ctx context.Context) error { return l.granted().Release(ctx) }
 
 // Extend resets the lock's expiry to ttl from now, even if it had no TTL. ttl must be positive and
 // at most 30 days. If the lock was lost, the error matches both ErrNotHeld and the result of Err.
 //
-// For a Detached lock, Extend blocks until the new expiry is committed or ctx is done. A call that
-// times out may still commit later and shorten the lock. Until it commits, Done uses the earlier of
-// the two expiries. Other locks use a local timer, so Extend returns immediately.
+// For a Detached lock, Extend blocks until the new expiry is committed, ctx is done or Done closes.
+// A call that fails may still commit, so the key stays locked until either the old or the new
+// expiry, and Done uses the earlier one. Other locks use a local timer, so Extend returns
+// immediately.
 //
-// After ErrSessionLost, a Detached lock is still locked, but only [Cluster.Extend] can renew it.
+// After ErrSessionLost or ErrExpired, a Detached lock may still be locked, but only
+// [Cluster.Extend] can renew it.
 func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
 	grant := l.granted()
 	var errs input.Errors

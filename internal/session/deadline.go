@@ -170,6 +170,7 @@ func (m *Manager) clearLocked() {
 	m.reqs = map[uint64]*Grant{}
 	m.peak = 0
 	m.next = 1
+	m.lapsedFence = 0
 	m.postponed.tries = nil
 	m.queue = nil
 	m.forgets = nil
@@ -216,6 +217,9 @@ func (m *Manager) linkLocked(link wire.Link) {
 // unlinkLocked removes the link and drops the send queue. linkLocked rebuilds the queue from the
 // states of the requests.
 func (m *Manager) unlinkLocked() {
+	if m.link != nil {
+		m.unlinkedAt = m.cfg.Clock.Now()
+	}
 	m.link = nil
 	m.queue = nil
 	m.notifyLocked()

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"context"
 	"time"
 
 	"github.com/godistlock/distlock/internal/wire"
@@ -10,6 +11,22 @@ import (
 // the Manager gets an ordinary grant, and then sets the limit. Lock returns after both. If the
 // session is lost in between, the limit may be set although no caller has the lock, so the next
 // session releases the grant (newReturnLocked).
+//
+// Detached locks serve code that can't notice a lost lock. Once Lock has returned, the Manager
+// therefore never frees the key on its own, not even after closing Done.
+
+const (
+	// maxRestarts is how many times one lock call restarts the timer after a slow confirmation. That
+	// covers a stall and the leader change it may cause. On a network that is always slow, further
+	// restarts would only keep Lock from returning.
+	maxRestarts = 2
+	// minSlowConfirmation keeps ordinary commit latency from restarting short timers.
+	minSlowConfirmation = 100 * time.Millisecond
+
+	// returnWait is how long Release waits for the leader to release a lost grant. The caller is
+	// about to get an error and may exit, which would leave the key locked until it expires.
+	returnWait = 2 * time.Second
+)
 
 // detached describes the time limit of a detached grant. The leader measures it; an OpSetTimeLimit
 // sets it.
@@ -18,7 +35,7 @@ type detached struct {
 	sent     time.Duration // on cfg.Clock, when the first copy of the last OpSetTimeLimit was sent
 	revision uint64        // Revision of the last OpSetTimeLimit
 	acked    uint64        // the greatest Revision that the leader answered
-	returned bool          // an OpReturn for the grant exists
+	returned *Grant        // the OpReturn for the grant; nil if there is none
 }
 
 // lifetime returns the time limit that was requested for a detached lock, and 0 for other locks.
@@ -52,13 +69,20 @@ func (m *Manager) sendTimeLimitLocked(g *Grant, ttl time.Duration) uint64 {
 	return d.revision
 }
 
-// timeLimitAckedLocked handles the answer to the last OpSetTimeLimit. The first answer lets Lock
-// return.
+// timeLimitAckedLocked handles the confirmation of the last OpSetTimeLimit, which lets Lock return.
+// The caller expects to get nearly the whole limit, but the timer may have been running since the
+// operation was sent. If that was more than a tenth of the limit ago, it is restarted first.
 func (m *Manager) timeLimitAckedLocked(g *Grant) {
 	d := g.extras.detached
 	d.acked = d.revision
 	switch g.state {
 	case detaching:
+		isSlow := m.cfg.Clock.Now()-d.sent > max(d.limit/10, minSlowConfirmation)
+		if isSlow && g.extras.restarts < maxRestarts {
+			g.extras.restarts++
+			m.sendTimeLimitLocked(g, d.limit)
+			return
+		}
 		g.state = granted
 		m.wakeLocked(g)
 	case held:
@@ -66,18 +90,55 @@ func (m *Manager) timeLimitAckedLocked(g *Grant) {
 	}
 }
 
-// newReturnLocked creates a request that releases the grant of g by its handle. No caller waits for
-// this request. The Manager resends it, also under later sessions, until the leader answers or the
-// Manager closes. Drain waits for that, unless g is the record of a job, which blocks nobody.
+// newReturnLocked creates a request that releases the grant of g by its handle. The Manager resends
+// it, even under later sessions, until the leader replies or the Manager closes. Drain waits for
+// that, unless g is a job's record, which blocks nobody.
 func (m *Manager) newReturnLocked(g *Grant) *Grant {
 	h := g.handleLocked()
-	g.extras.detached.returned = true
 	x := &extras{handle: &h, options: &wire.RequestOptions{Handle: h}, unawaited: g.isRecord()}
 	r := &Grant{m: m, kind: kindReturn, release: true, extras: x}
+	g.extras.detached.returned = r
 	if r.unlocks() {
 		m.unlocking++
 	}
 	return r
+}
+
+// awaitReturn waits until the leader has released the lost grant g, for at most returnWait.
+func (g *Grant) awaitReturn(ctx context.Context) {
+	ended, limit := g.pendingReturn()
+	if limit <= 0 {
+		return
+	}
+	timeout := time.NewTimer(limit)
+	defer timeout.Stop()
+	select {
+	case <-ended:
+	case <-timeout.C:
+	case <-ctx.Done():
+	}
+}
+
+// pendingReturn returns a channel that is closed when the OpReturn for g has finished, and how long
+// to wait for it. The limit isn't positive if Release shouldn't wait.
+//
+// Without a link, returnWait counts from the loss of the link. A partitioned process therefore
+// doesn't wait, but one that is just reconnecting after a pause or a leader change does.
+func (g *Grant) pendingReturn() (ended <-chan struct{}, limit time.Duration) {
+	m := g.m
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !g.isDetached() || g.async {
+		return nil, 0
+	}
+	r := g.extras.detached.returned
+	if r == nil || r.state == finished || !r.unlocks() {
+		return nil, 0
+	}
+	if m.link == nil {
+		return r.endedLocked(), m.unlinkedAt + returnWait - m.cfg.Clock.Now()
+	}
+	return r.endedLocked(), returnWait
 }
 
 // retryLocked sends the request g again with a new sequence number. The grant of the old number has

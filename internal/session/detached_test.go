@@ -415,17 +415,18 @@ func TestDetachedExtend(t *testing.T) {
 	})
 }
 
-// Done closes before an Extend is answered, so Extend reports the lock as lost. The cluster must
-// then not keep the key until the new time limit.
+// Done closes before an Extend is confirmed, so Extend reports the lock as lost. The holder may
+// still be working, so the key stays locked until the time limit that the leader knows.
 func TestLateExtendOfDetached(t *testing.T) {
 	for _, when := range []struct {
 		name string
 		deaf bool          // the leader applies the OpSetTimeLimit, but the answer is lost
 		back time.Duration // time from Done to the next election; 0: the leader stays
+		want time.Duration // the minimum hold time
 	}{
-		{"no leader", false, ttl / 10},
-		{"answer lost", true, 0},
-		{"answer lost, and then the leader", true, ttl / 10},
+		{"no leader", false, ttl / 10, 10 * ttl},
+		{"answer lost", true, 0, 27 * ttl},
+		{"answer lost, and then the leader", true, ttl / 10, 27 * ttl},
 	} {
 		t.Run(when.name, func(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T, c *cluster) {
@@ -445,7 +446,7 @@ func TestLateExtendOfDetached(t *testing.T) {
 					c.depose(false)
 				}
 				lost := make(chan error, 1)
-				go func() { lost <- g.Extend(bg, 1000*ttl) }()
+				go func() { lost <- g.Extend(bg, 20*ttl) }()
 				synctest.Wait()
 				if when.deaf && when.back > 0 {
 					c.depose(false)
@@ -456,8 +457,8 @@ func TestLateExtendOfDetached(t *testing.T) {
 					c.elect()
 				}
 				(<-next).Release(bg)
-				if d := time.Since(began); d > 10*ttl {
-					t.Error("the next waiter got the key after", d)
+				if d := time.Since(began); d < when.want {
+					t.Errorf("the next waiter got the key after %v, want at least %v", d, when.want)
 				}
 				if a.Losses() > 0 {
 					t.Error("the session was lost: nothing was tested")

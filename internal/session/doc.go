@@ -33,7 +33,7 @@
 //
 // The Manager expires TTL grants by the local clock. A detached grant outlives its session, so the
 // leader times it, starting some time after receiving the duration. The Manager relies on 4/5 of
-// that duration, measured from before it was sent.
+// that duration, measured from before it was sent. It then closes Done, but leaves the key locked.
 //
 // # Files
 //

@@ -62,12 +62,12 @@ func (m *Manager) expireLocked(now time.Duration) {
 			continue
 		}
 		m.closeDoneLocked(g, base.ErrExpired) // removes g from m.timers
-		if d := g.extras.detached; d != nil && d.acked == d.revision {
-			m.finishLocked(g, nil) // the leader ends the grant by its own clock
+		if g.isDetached() {
+			// The holder may ignore Done, so only the leader's timer or Release may free the key.
+			m.lapsedFence = max(m.lapsedFence, g.fence)
+			m.finishLocked(g, nil)
 			continue
 		}
-		// An unanswered OpSetTimeLimit may have extended a detached grant at the leader, so that grant
-		// needs an OpExpire too.
 		g.expire = true
 		m.enqueueLocked(g)
 	}

@@ -107,6 +107,7 @@ type extras struct {
 	index    int           // position in Manager.timers plus one; 0 if the grant is not in the heap
 
 	detached    *detached     // set when the first OpSetTimeLimit is sent
+	restarts    uint8         // see maxRestarts; counted across all grants of one lock call
 	downgrading bool          // an OpDowngrade is unanswered
 	changed     chan struct{} // closed when an update is answered or Done closes; nil if unused
 
@@ -239,9 +240,13 @@ func (g *Grant) Err() error {
 //
 // A detached grant outlives its session, and its Done closes before its time limit. For such a
 // grant Release returns the same errors. It still releases the grant at the leader, by its handle,
-// as soon as there is a session. Drain waits for that release.
+// as soon as there is a session. Release waits briefly for that (see awaitReturn), and Drain waits
+// until it is done.
 func (g *Grant) Release(ctx context.Context) error {
 	err := g.releaseAndWait(ctx)
+	if errors.Is(err, base.ErrNotHeld) {
+		g.awaitReturn(ctx)
+	}
 	g.call.afterUnlock()
 	return err
 }
@@ -421,7 +426,7 @@ func (g *Grant) isDetached() bool { return g.extras != nil && g.extras.detached 
 // needsReturn reports whether the leader may still keep the lost grant g, and no OpReturn for g
 // exists.
 func (g *Grant) needsReturn() bool {
-	if !g.isDetached() || g.extras.detached.returned {
+	if !g.isDetached() || g.extras.detached.returned != nil {
 		return false
 	}
 	return errors.Is(g.err, base.ErrSessionLost) || errors.Is(g.err, base.ErrExpired)

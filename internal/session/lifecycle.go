@@ -202,6 +202,9 @@ func (m *Manager) closeForCallers(reason error, mode closeMode) {
 	m.closed = reason
 	step(func() { m.now = max(m.now, m.cfg.Clock.Now()) })
 	var withdrawn []*Grant
+	if mode == withdrawUnheld {
+		step(m.reportDetachedLocked)
+	}
 	if mode == withdrawUnheld && m.session != 0 && m.maySend() {
 		for _, g := range m.inOrderLocked() {
 			if w := g.withdrawal(); w != nil {

@@ -53,9 +53,34 @@ func (m *Manager) reportOverrunLocked(g *Grant) {
 	}
 }
 
-// listKeysLocked sorts grants oldest first, quotes their first limit keys, and counts the rest.
+// reportDetachedLocked logs the application's detached locks, which a closing session leaves
+// behind. Cron jobs leave some on purpose, so those aren't listed.
+func (m *Manager) reportDetachedLocked() {
+	var locks []*Grant
+	for _, g := range m.reqs {
+		if g.isHeld() && g.isDetached() && !g.background {
+			locks = append(locks, g)
+		}
+	}
+	if len(locks) > 0 {
+		m.cfg.Logger.Warn("detached locks left behind: their keys stay locked until they expire; "+
+			"if that isn't intended, wait for their work to finish before Leave, for example in a LeaveWhenDone function",
+			"locks", len(locks), "key", listKeysLocked(locks, maxLoggedKeys))
+	}
+}
+
+// listKeysLocked quotes the first limit keys of grants and counts the rest. It sorts grants oldest
+// first, but puts those of jobs last, because a few dozen shards would hide all the others.
 func listKeysLocked(grants []*Grant, limit int) string {
-	slices.SortFunc(grants, func(a, b *Grant) int { return cmp.Compare(a.seq, b.seq) })
+	slices.SortFunc(grants, func(a, b *Grant) int {
+		switch {
+		case a.background == b.background:
+			return cmp.Compare(a.seq, b.seq)
+		case a.background:
+			return +1
+		}
+		return -1
+	})
 	var quoted []string
 	omitted := 0
 	for _, g := range grants {

@@ -80,6 +80,7 @@ type Manager struct {
 
 	link        wire.Link     // attached to session; nil while nothing can be sent
 	linkedAt    time.Duration // when link was attached
+	unlinkedAt  time.Duration // when the previous link was removed
 	linkChanged chan struct{} // closed and replaced when link or session changes
 
 	// next is the next sequence number. Without a session, the numbers only record the order; see
@@ -97,6 +98,10 @@ type Manager struct {
 	wakeups   wakeups
 	postponed postponedTries
 	forgotten forgottenSearch
+
+	// lapsedFence is the highest token of a detached grant that has expired here, but that the leader
+	// may still keep for this session. See unknownOutcomeLocked.
+	lapsedFence uint64
 
 	forgets []uint64 // answered requests that hold nothing; the next batch has their OpForgets
 	// Sent OpForgets, kept until a later renewal shows that they are committed.

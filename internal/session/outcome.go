@@ -197,13 +197,21 @@ func (m *Manager) confirmLocked(seq uint64) {
 // unknownOutcomeLocked handles an outcome for a request that has finished in this process. Either
 // the outcome is a late copy, or the request never ended at the leader. The session must not keep a
 // grant that no caller knows of, so the Manager ends the request again.
+//
+// That must not happen to a detached grant whose Done has closed, since its holder may still be
+// working. Outcomes arrive in commit order, so a grant that is reported for the first time has a
+// higher token than any such grant.
 func (m *Manager) unknownOutcomeLocked(o *wire.Outcome) {
 	if o.Seq == 0 || o.Seq >= m.next || m.closed != nil {
 		return
 	}
 	switch o.Kind {
-	case wire.OutGranted, wire.OutAdopted:
-		m.endUnknownLocked(o.Seq, o.Kind == wire.OutAdopted)
+	case wire.OutGranted:
+		if o.Fence > m.lapsedFence {
+			m.endUnknownLocked(o.Seq, false)
+		}
+	case wire.OutAdopted:
+		m.endUnknownLocked(o.Seq, true)
 	case wire.OutRevoked:
 		m.confirmLocked(o.Seq)
 	}

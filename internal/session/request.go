@@ -287,6 +287,7 @@ func (m *Manager) finishLocked(g *Grant, result error) {
 	g.wake = nil
 	if g.extras != nil && g.extras.ended != nil {
 		close(g.extras.ended)
+		g.extras.ended = nil // the withdrawal of an OpReturn shares its extras
 	}
 }
 
