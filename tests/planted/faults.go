@@ -21,6 +21,9 @@ var faults = []fault{
 		"if ttl, _ := t.Replica.FSM.SessionTTL(); PLANTED { sink.Renewed(id, attempt, ttl) }; t.batch.add(item{canWait: true,"},
 	{"detached-holder-outlasts-its-lock", "internal/session/detached.go", "return d.sent + d.limit/5*4",
 		"if PLANTED { return d.sent + d.limit/5*6 }; return d.sent + d.limit/5*4"},
+	{"late-renewal-releases-the-lock", "internal/session/expiry.go", "if g.isDetached() {",
+		"if g.isDetached() && !(PLANTED && g.extras.detached.acked < g.extras.detached.revision) {"},
+	{"stall-uses-up-the-expiry", "internal/session/detached.go", "if isSlow && ", "if isSlow && !PLANTED && "},
 
 	// The table of locks
 	{"force-does-not-wait-for-the-holder", "raftfsm/revoke.go", "if r.session == noSession {", "if r.session == noSession || PLANTED {"},

@@ -90,6 +90,7 @@ func TestASweepDrawsEachFocusAndStep(t *testing.T) {
 		onKubernetes, onALongTimeout, onADatabase, onFixedMachines,
 		onOutages, onRestartsInPlace, onCopies, onAddingTheWitness, onClockSteps, onRemovingDirectories,
 		onBursts, onTimers, onMovingVotes, onALowerTimeout, onOneVoter, onTicks, onRetries, onMovingJobs, onFaultyJobs,
+		onPortedCode,
 	} {
 		if !focuses[focus.name] {
 			t.Errorf("no plan has the focus on %s", focus.name)

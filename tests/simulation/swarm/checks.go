@@ -22,7 +22,7 @@ type Checker struct {
 	broken   []condition
 	granting []wire.UUID // the clusters that have granted, in the order of their first grants
 	endedBy  condition   // the broken condition that has ended the checks, or ""
-	reserved map[keyOfCluster]time.Time
+	reserved map[keyOfCluster]reservation
 	servers  map[wire.UUID]*servers
 	revoked  []distlock.Fence // Revoke was called for them
 	greatest distlock.Fence   // of all grants, also after the checks have ended
@@ -31,6 +31,12 @@ type Checker struct {
 type keyOfCluster struct {
 	cluster wire.UUID
 	key     string
+}
+
+// reservation is the time for which the latest grant of a key must keep it locked.
+type reservation struct {
+	fence distlock.Fence
+	until time.Time
 }
 
 // Hold is a lock that a process has received.
@@ -50,7 +56,7 @@ func (h *Hold) releasing() {
 }
 
 func newSwarmChecker(s *Swarm) *Checker {
-	ch := &Checker{swarm: s, reserved: map[keyOfCluster]time.Time{}, servers: map[wire.UUID]*servers{}}
+	ch := &Checker{swarm: s, reserved: map[keyOfCluster]reservation{}, servers: map[wire.UUID]*servers{}}
 	if s.Plan.Expect == 1 {
 		ch.breaks(expectIsLargeEnough)
 	}
@@ -141,7 +147,7 @@ func (ch *Checker) granted(p *Process, c world.Claim, asked world.CallStart, loc
 		w.Note("m%d holds %q with fence %d", p.Host.Index, keptKey, lock.Fence())
 	}
 	h.hold = w.History.GrantedAs(c, p.Host.Index, asked, lock)
-	if early := time.Until(ch.reserved[keyOfCluster{h.cluster, lock.Key()}]); early > 0 && !h.cluster.IsZero() {
+	if early := time.Until(ch.reserved[keyOfCluster{h.cluster, lock.Key()}].until); early > 0 && !h.cluster.IsZero() {
 		w.Errorf("a reserved key was granted %s early: %v", early, h.hold)
 	}
 	return h
@@ -207,12 +213,14 @@ func (ch *Checker) countsAnswer(p *Process) bool {
 	return p.WouldRun() && ch.endedBy == "" && slices.Contains(ch.granting, id)
 }
 
-// reserve records that the cluster of h must not grant its key again before until.
+// reserve records that the cluster of h must not grant its key again before until. It
+// replaces an earlier reservation of h, but not that of a later grant.
 func (ch *Checker) reserve(h *Hold, until time.Time) {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
-	if h.hold != nil {
-		ch.reserved[keyOfCluster{h.cluster, h.Lock.Key()}] = until
+	key := keyOfCluster{h.cluster, h.Lock.Key()}
+	if h.hold != nil && h.Lock.Fence() >= ch.reserved[key].fence {
+		ch.reserved[key] = reservation{h.Lock.Fence(), until}
 	}
 }
 

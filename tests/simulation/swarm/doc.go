@@ -23,6 +23,7 @@
 //	workload.go     lock calls
 //	sidecalls.go    other API calls, and Config.Defaults
 //	requests.go     how requests are made, and which errors are acceptable
+//	ported.go       detached locks, used as code ported from Redis uses them
 //	jobs.go         singletons and shards, with the check that shards are balanced
 //	cron.go         cron jobs, and faults timed to hit their ticks
 //	faultyjobs.go   jobs that hang or kill their process

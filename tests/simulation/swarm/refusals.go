@@ -41,7 +41,7 @@ func (ch *refusalChecker) begin(p *Process, r LockRequest) *lockCall {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
 	for _, other := range ch.live {
-		if other.abandoned.IsZero() && other.lock != nil && other.lock.Err() != nil {
+		if other.abandoned.IsZero() && other.lock != nil && other.lock.Err() != nil && !other.ignoresDone {
 			other.abandoned = time.Now()
 		}
 		if slices.ContainsFunc(other.Keys, func(key string) bool { return slices.Contains(r.Keys, key) }) {
@@ -65,6 +65,13 @@ func (ch *refusalChecker) forget(call *lockCall) {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
 	ch.live = slices.DeleteFunc(ch.live, func(other *lockCall) bool { return other == call })
+}
+
+// abandon records that the caller no longer waits for the lock of call, or renews it.
+func (ch *refusalChecker) abandon(call *lockCall) {
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	call.abandoned = time.Now()
 }
 
 func (ch *refusalChecker) failed(call *lockCall, err error) {

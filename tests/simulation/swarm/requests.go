@@ -22,6 +22,7 @@ type LockRequest struct {
 	wait, ttl, detached, cooldown time.Duration
 	value                         string
 	caller, async                 bool
+	ignoresDone                   bool // the holder keeps renewing the lock after Done has closed
 }
 
 // Only returns a key list that contains just key.

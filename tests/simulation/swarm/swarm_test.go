@@ -19,3 +19,8 @@ func TestVirtualJobsUnderFaults(t *testing.T) {
 		})
 	}
 }
+
+// Few seeds of the swarm have this focus either.
+func TestVirtualPortedCode(t *testing.T) {
+	world.Run(t, 8, func(w *world.World) { playSwarm(w, drawPlanWith(onPortedCode, w.Seed)) })
+}

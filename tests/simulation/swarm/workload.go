@@ -26,6 +26,7 @@ const (
 	cooldownKey  = "cooldown"
 	AnchorKey    = "anchor" // see TakeAnchor
 	timerKey     = "timer"  // see startTimer
+	portedKey    = "ported" // see onPortedCode
 
 	swarmUnits = 3 // of semaphoreKey
 )
@@ -75,6 +76,8 @@ type Workload struct {
 	ticks       atomic.Int32                    // calls of the frequent cron job
 	freshKeys   atomic.Int32                    // how many FreshKey has returned
 	hangs       atomic.Int32                    // cancelled jobs hang while it is above zero
+
+	errorsAreFatal atomic.Bool // see exitOnErrors
 }
 
 func newSwarmWorkload(s *Swarm) *Workload {
@@ -95,6 +98,7 @@ type Process struct {
 	ownRuns    atomic.Int32 // its runs in progress, of all jobs
 	ownShards  atomic.Int32 // those of them that are shards
 	faultyRuns atomic.Int32 // those of them for which isFaulty holds
+	exited     atomic.Bool  // the application has called exit
 }
 
 // follow runs the application in each process of h, until h is gone or the run ends.
@@ -145,7 +149,7 @@ func (p *Process) run(rng *rand.Rand) {
 		wg.Go(func() { p.Host.disk.takeSnapshots(ctx, rng) })
 	}
 	<-p.Cluster.Done()
-	if p.Wanted.Err() == nil {
+	if p.Wanted.Err() == nil && !p.exited.Load() {
 		p.swarm.Checker.stoppedByItself(p.Host, p.Cluster.Err())
 	}
 }
@@ -257,7 +261,10 @@ func (k *Worker) holdBriefly(h *Hold) {
 }
 
 // Unlock releases h and passes the result to the checkers.
-func (k *Worker) Unlock(h *Hold) {
+func (k *Worker) Unlock(h *Hold) { k.tryUnlock(h) }
+
+// tryUnlock is like Unlock, but reports whether it succeeded.
+func (k *Worker) tryUnlock(h *Hold) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), world.RandomDuration(k.rng, 3*time.Second))
 	defer cancel()
 	h.releasing()
@@ -271,6 +278,7 @@ func (k *Worker) Unlock(h *Hold) {
 	if h.Lock.Err() == nil {
 		k.swarm.World.Errorf("Unlock of %q returned (%v) and Done is open", h.Lock.Key(), err)
 	}
+	return err == nil
 }
 
 func (k *Worker) expire() {
