@@ -43,7 +43,7 @@
 // If processes get a new name and address on every start, as in a Kubernetes Deployment, also set a
 // [Witness]: an external record of whether the old cluster has stopped. The cluster then recovers
 // automatically from losing any number of processes, without split brain. All locks are lost in
-// such a recovery, and in a long witness outage.
+// such a recovery, even [Detached] ones. Holders also lose their locks in a long witness outage.
 //
 // # Guarantees
 //

@@ -92,7 +92,8 @@ func (c *Cluster) Release(ctx context.Context, h Handle) error {
 // key is granted again, so if its process has crashed, the lock lasts at least as long as its
 // session.
 //
-// The error matches ErrNotHeld if the lock is no longer held, and ErrInvalid if it is not detached.
+// The error matches ErrNotHeld if the lock is no longer held or its holder is being asked to give
+// it up, even by an Adopt that has since failed. It matches ErrInvalid if the lock is not detached.
 // If a voter or standby may be running a version without Extend, the error names it and matches
 // errors.ErrUnsupported.
 //
@@ -117,8 +118,9 @@ func (c *Cluster) Extend(ctx context.Context, h Handle, d time.Duration) error {
 // holder has closed Done (with ErrMoved) or lost its session. If the lock is no longer held, the
 // error matches ErrNotHeld.
 //
-// If ctx is done first, a lock that was already transferred is released. A Detached lock that was
-// not transferred stays locked until it expires.
+// If ctx is done first or this process loses its session, the outcome is unknown. The transfer may
+// still happen, even after Adopt has returned, and the lock is then released because nobody holds
+// it. So don't rely on a lock after a failed Adopt, even if it was Detached.
 func (c *Cluster) Adopt(ctx context.Context, h Handle) (_ *Lock, err error) {
 	call := c.observers.Begin(ctx)
 	defer c.observers.End(call, &err)

@@ -71,7 +71,7 @@ func (c *Cluster) LeaveWhenDone(ctx context.Context, timeout time.Duration, befo
 //
 // ctx bounds the wait for locks. Shortly before its deadline, contexts from Do and Lock.Context are
 // cancelled with cause ErrLeaving. Once ctx is done, Leave releases the remaining locks and returns
-// within ten seconds, with an error naming some of them. Always set a deadline: without a quorum,
+// within 15 seconds, with an error naming some of them. Always set a deadline: without a quorum,
 // unlocking a Detached lock or interrupting a RunCron tick blocks Leave until ctx is done.
 //
 // A voter also waits up to 45 seconds for the other voters to have a quorum without it or, failing
@@ -217,8 +217,8 @@ func (c *Cluster) callInOrder(ctx context.Context, timedOut <-chan struct{}, fun
 	return all
 }
 
-// leaveBy implements Leave. After ctx has ended, it takes at most leaveStepsTimeout, or what plan
-// allows. Before that, a voter may wait up to maxLeaveWait for permission to leave.
+// leaveBy implements Leave. Once ctx is done, it takes at most leaveStepsTimeout plus the goodbyes,
+// or what plan allows. Before that, a voter may wait up to maxLeaveWait for permission to leave.
 func (c *Cluster) leaveBy(ctx context.Context, plan stopPlan) (err error) {
 	if err := c.usable(); err != nil {
 		return err
@@ -321,7 +321,8 @@ func (c *Cluster) leaveStepsContext(ctx, limit context.Context) (context.Context
 const maxLeaveWait = 45 * time.Second
 
 // leaveStepsTimeout limits the last steps of Leave: closing the session, transferring leadership
-// and leaving the Raft configuration. The documentation of Leave promises this value.
+// and leaving the Raft configuration. The limit in the documentation of Leave also covers the three
+// goodbyes that follow (to the witness, the servers and gossip), of membership.GoodbyeTimeout each.
 const leaveStepsTimeout = 10 * time.Second
 
 // stop closes Done of every lock. Then it stops Raft, closes the port and unlocks the directory.

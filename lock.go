@@ -130,7 +130,7 @@ func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error {
 
 // Downgrade atomically converts an exclusive lock to a shared one with the same fencing token, and
 // grants waiting shared requests in the same step. It blocks until the change is committed. If ctx
-// is done first, the downgrade still takes effect.
+// is done first, the outcome is unknown, so treat the lock as shared and call Downgrade again.
 //
 // Downgrade returns nil for a shared lock and ErrInvalid for a semaphore. If the lock was lost, the
 // error matches both ErrNotHeld and the result of Err.
@@ -162,9 +162,11 @@ func (h Handle) parse() (wire.Handle, error) {
 // If ctx is done or Wait times out, Lock withdraws the request and returns immediately. The error
 // matches the context's error, plus ErrNoQuorum if no leader was known, or else ErrBusy if the key
 // was in use. It names the holder as of just before the deadline or, on cancellation, as of the
-// start of the wait. A request is requeued if the process loses its session, or if it has been
-// disconnected for 250 ms when its turn comes, so that a dead waiter cannot block the key. A call
-// yields at most one grant, even if a reply is lost.
+// start of the wait. A call yields at most one grant, even if a reply is lost.
+//
+// A request is requeued if the process loses its session, or if the leader has seen it disconnected
+// for 250 ms when its turn comes. A dead machine closes no connections, so its request can still be
+// granted. It then blocks the key until its session expires, followed by its Cooldown.
 //
 // A request made with a context from Lock.Context or Do is nested. If that context already holds
 // key exclusively, Lock immediately returns ErrDeadlock. If nested requests form a cycle, the
@@ -293,8 +295,9 @@ func (c *Cluster) enclosing(l *Lock) *session.Grant {
 
 // LockAll acquires all keys atomically, under one fencing token. It blocks until they are granted
 // or ctx is done. It holds none of them while waiting, so key order cannot cause a deadlock. Other
-// callers may acquire the free keys in the meantime, but the request gets priority after 32 such
-// grants.
+// callers may acquire the free keys in the meantime. A request that keeps being overtaken gets
+// priority, but only for a limited time, so it can starve behind long holders. Set [Wait] to bound
+// the wait.
 //
 // Options apply to every key. Duplicates are ignored, and more than 64 keys return ErrLimit. Other
 // errors are the same as for Lock.
@@ -383,7 +386,8 @@ func distinctKeys(keys []string) (named, sorted []string, err error) {
 //
 // If Do cannot acquire the key, it returns Lock's error without calling fn. If the lock is still
 // held when fn returns, Do returns fn's result even if the release fails. Otherwise the error also
-// matches ErrNotHeld and the reason for the loss.
+// matches ErrNotHeld and the reason for the loss: fn may have overlapped with another holder,
+// whether or not it ran to completion.
 //
 // fn should return its guard's error. A guard that has admitted a higher token while the exclusive
 // lock is still held suggests that another cluster is using the resource, so Do logs a warning and

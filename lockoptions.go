@@ -113,8 +113,9 @@ func Detached(d time.Duration) LockOption {
 // after Adopt. An Unlock that never reaches the cluster counts as session loss. d must be at most
 // 30 days; zero disables the cooldown.
 //
-// If a process loses its session just as its TryLock is granted, the cooldown applies even though
-// the caller never received the lock, and that same call may return ErrBusy.
+// The cooldown also applies to a grant that never reached its caller, because the cluster cannot
+// tell the difference. A waiter on a dead machine can therefore block the key for d, and a TryLock
+// that loses its session can get ErrBusy from its own cooldown.
 func Cooldown(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.cooldown = d

@@ -18,8 +18,8 @@ import (
 // A request that has moved or been overtaken movesToDue times is "due". It then has a privilege:
 // its keys are reserved, and no younger request gets them. The exception is a request made under a
 // lock that the due request waits for. The leader ends the privilege after a timeout (EndDue), and
-// the count starts again. So no request starves, and a request waits for a free key only while an
-// older request is due.
+// the count starts again. So a request waits for a free key only while an older request is due. The
+// price is that a multi-key request can starve behind holders that outlast its privilege.
 //
 // Freed keys are served after all commands of an entry, or earlier if a new request names them. One
 // entry grants or moves requests with at most maxServed keys in total. Beyond that budget, a key

@@ -76,7 +76,7 @@ func statusOf(err error, began bool) int {
 	case !began:
 		return http.StatusServiceUnavailable // 503: locks are unavailable; nothing was sold
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, distlock.ErrNotHeld):
-		return http.StatusGatewayTimeout // 504: the sale was interrupted and may be half done
+		return http.StatusGatewayTimeout // 504: some or all of the sale may have happened
 	}
 	return http.StatusInternalServerError
 }
