@@ -7,4 +7,5 @@
 //   - world provides the simulated hosts, faults and history checker. Start reading there.
 //   - swarm generates a random fleet, workload and fault schedule from each seed.
 //   - pairs runs every pair of routine events, and checks what each pair costs.
+//   - midcall starts a fault at each step of every lock call, and checks the call's doc comment.
 package simulation
