@@ -395,7 +395,8 @@ func distinctKeys(keys []string) (named, sorted []string, err error) {
 // contrib, but not across HTTP or gRPC.
 //
 // Do waits for the release until ctx is done or the session expires, or for 100 ms if ctx was
-// already done. The release then continues in the background, as with AsyncUnlock.
+// already done. The release then continues in the background, as with AsyncUnlock. For a lost
+// Detached lock, it waits no longer than [Lock.Unlock] does.
 //
 // For work that runs for the life of the process, use RunSingleton.
 func (c *Cluster) Do(ctx context.Context, key string, fn func(ctx context.Context, fence Fence) error, opts ...LockOption) (err error) {
