@@ -101,11 +101,13 @@ func (l *Lock) Context(parent context.Context) context.Context {
 // the background; calling Unlock again waits for the same release. Once Unlock has succeeded,
 // further calls return nil, so it is safe to both defer it and call it early.
 //
-// If the lock was lost, the error matches both ErrNotHeld and the result of Err. A Detached lock
-// may still be locked in the cluster after ErrExpired or ErrSessionLost, in which case Unlock
-// releases it unless another process has adopted it. While the process is connected, Unlock waits
-// up to two seconds for that release, so that the program can exit on the error without leaving the
-// key locked. Otherwise the release continues in the background.
+// If the lock was lost, the error matches both ErrNotHeld and the result of Err. If the session is
+// lost before the release is confirmed, it matches ErrNotHeld and ErrSessionLost.
+//
+// A Detached lock may still be locked in the cluster after ErrExpired or ErrSessionLost, in which
+// case Unlock releases it unless another process has adopted it. While the process is connected,
+// Unlock waits up to two seconds for that release, so that the program can exit on the error
+// without leaving the key locked. Otherwise the release continues in the background.
 func (l *Lock) Unlock(ctx context.Context) error { return l.granted().Release(ctx) }
 
 // Extend resets the lock's expiry to ttl from now, even if it had no TTL. ttl must be positive and

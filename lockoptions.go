@@ -84,8 +84,8 @@ func TTL(d time.Duration) LockOption {
 // Detached keeps the key locked for d, even if the process is paused, is partitioned or exits. Use
 // it for work that cannot notice a lost lock, or for a lock that must outlive its process. The lock
 // can still be unlocked early, or released or adopted through its Handle. A process that dies while
-// waiting leaves no lock behind, but one that dies just before Lock returns may leave the key
-// locked for d. The duration must be positive and at most 30 days.
+// waiting leaves no detached lock behind, but one that dies just before Lock returns may leave the
+// key locked for d. The duration must be positive and at most 30 days.
 //
 // The expiry counts from a moment during Lock, after the key is granted. If the cluster is slow to
 // confirm the timer, Lock restarts it up to twice, so that a brief stall doesn't use up d. However
@@ -96,10 +96,10 @@ func TTL(d time.Duration) LockOption {
 // matching ErrNotHeld. When memory is low, detached locks fail with ErrLimit before others do (see
 // Config.MaxState). A cluster without DataDir forgets them when it loses its state.
 //
-// The leader does not use the wall clock to measure d, so the key is never freed early. It is freed
-// half a second late after a leader change, and up to 15s later per leader crash. Time without a
-// leader may not count. The same applies to Cooldown. Starting the timer takes a second commit,
-// which doubles Lock's latency.
+// The leader does not use the wall clock to measure d, so a clock step can't free the key early. It
+// is freed half a second late after a leader change, and up to 15s later per leader crash. Time
+// without a leader may not count. The same applies to Cooldown. Starting the timer takes a second
+// commit, which doubles Lock's latency.
 func Detached(d time.Duration) LockOption {
 	return func(o *lockOptions) {
 		o.detached = d
