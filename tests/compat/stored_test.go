@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -22,6 +23,8 @@ import (
 //	record-durable.json  the witness's record of that cluster
 //	record-memory.json   the witness's record of a killed cluster in memory
 //	record-ended.json    the record after a clean end, with saved jobs; v0.2.0 has none
+//	record-crashed.json  the last heartbeat of a killed cluster, with a failed job and crash counts;
+//	                     from v1.0.0-rc.3 on
 //	told.json            what the release has told its callers
 //
 // Never change these files. Only a new release adds a directory:
@@ -54,7 +57,7 @@ func TestStoredData(t *testing.T) {
 		writeStoredData(t, *storeRelease)
 	}
 	dirs := slices.DeleteFunc(must(filepath.Glob("testdata/*")), func(dir string) bool { return dir == recordsDir })
-	for _, name := range []string{"4798e0a", "e7b3aaa7", "dcdfb27b", "5c2c4a1c", "dc2db6e0", "bdf663bf"} {
+	for _, name := range []string{"4798e0a", "e7b3aaa7", "dcdfb27b", "5c2c4a1c", "dc2db6e0", "bdf663bf", "05b1761d"} {
 		if !slices.Contains(dirs, filepath.Join("testdata", name)) {
 			t.Fatalf("the data of %s is not among %q", name, dirs)
 		}
@@ -68,9 +71,13 @@ func TestStoredData(t *testing.T) {
 		})
 	}
 	savesNoJobs := func(dir string) bool { return filepath.Base(dir) == "4798e0a" }
+	savesNoCrashes := func(dir string) bool {
+		return slices.Contains([]string{"4798e0a", "e7b3aaa7", "dcdfb27b", "5c2c4a1c", "dc2db6e0", "bdf663bf"}, filepath.Base(dir))
+	}
 	check("DataDirs", dirs, openDataDirs)
 	check("takeover", dirs, takeRecordOver)
 	check("saved jobs", slices.DeleteFunc(slices.Clone(dirs), savesNoJobs), restoreSavedJobs)
+	check("crash counts", slices.DeleteFunc(slices.Clone(dirs), savesNoCrashes), restoreCrashCounts)
 	check("records", dirs, decodeRecords)
 }
 
@@ -133,6 +140,19 @@ func restoreSavedJobs(t *testing.T, dir string) {
 		if got := m.jobs(job.Key); len(got) != 1 || !got[0].Paused || got[0].Kind != job.Kind {
 			t.Errorf("%+v is restored as %+v", job, got)
 		}
+	}
+}
+
+// restoreCrashCounts takes over from the last heartbeat of a cluster whose jobs were failing.
+func restoreCrashCounts(t *testing.T, dir string) {
+	w := serveWitness(t)
+	w.put(withYoungJobs(read(dir, "record-crashed.json")))
+	m := startCluster(t, working, 1, setup{ttl: shortTTL, witness: w})[0]
+	if got := m.jobs("crashing"); len(got) != 1 || !strings.Contains(got[0].Last.Err, "died") {
+		t.Errorf("got %+v, want a job whose process died", got)
+	}
+	if got := m.jobs("failing"); len(got) != 1 || got[0].Last.Err == "" {
+		t.Errorf("got %+v, want a failed job", got)
 	}
 }
 
@@ -205,6 +225,7 @@ func writeStoredData(t *testing.T, name string) {
 	}()
 	all := writeDurableCluster(t, releases[index], dir)
 	writeMemoryCluster(t, releases[index], dir)
+	writeCrashedCluster(t, releases[index], dir)
 	all.SavedJobs, all.SavedRetry = writeCleanEnd(t, releases[index], dir)
 	write(t, filepath.Join(dir, "told.json"), fmt.Sprintf("%s\n", must(json.MarshalIndent(all, "", "\t"))))
 }
@@ -251,6 +272,29 @@ func writeMemoryCluster(t *testing.T, release *tree, dir string) {
 	m.await("a record with proofs", func() bool { return w.record().Complete })
 	m.kill()
 	write(t, filepath.Join(dir, "record-memory.json"), string(w.load()))
+}
+
+// writeCrashedCluster lets a cron job fail and kills a worker that is running shards. It kills the
+// only voter once a heartbeat has saved both.
+func writeCrashedCluster(t *testing.T, release *tree, dir string) {
+	w := serveWitness(t)
+	members := newMembersAt(t, "memory-", slices.Concat(storedMemory, ports.Pick(t, 1)), setup{ttl: updateTTL, witness: w})
+	voter, worker := members[0], members[1]
+	voter.args = append(voter.args, "-expect", "1")
+	worker.args = append(worker.args, "-novote", "-expect", "0")
+	start(t, release, voter, worker)
+	newPendingRetry(voter, "failing")
+
+	worker.call("shards", "key=crashing", nil)
+	voter.await("a running shard", func() bool {
+		list := voter.jobs("crashing")
+		return len(list) == 1 && len(list[0].Running) > 0
+	})
+	worker.kill()
+	voter.call("shards", "key=crashing", nil)
+	voter.await("a heartbeat with crash counts", func() bool { return strings.Contains(string(w.load()), `"deaths"`) })
+	voter.kill()
+	write(t, filepath.Join(dir, "record-crashed.json"), string(w.load()))
 }
 
 func writeCleanEnd(t *testing.T, release *tree, dir string) (*pausedJobs, pendingRetry) {
