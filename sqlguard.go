@@ -18,7 +18,11 @@ import (
 //	})
 //
 // All code that writes a key's data must use a guard with the same Table, and each Group needs its
-// own table. A SQLGuard is stateless and safe for concurrent use.
+// own table. On MySQL and MariaDB, all writers also need the same character sets and the same
+// interpolateParams setting, or a non-ASCII key may use different rows; see
+// https://github.com/godistlock/distlock/blob/main/docs/upgrading.md#non-ascii-keys-on-mysql-and-mariadb.
+//
+// A SQLGuard is stateless and safe for concurrent use.
 type SQLGuard struct {
 	Dialect Dialect
 
@@ -206,7 +210,7 @@ func StaleIfNone(res sql.Result, err error) error {
 // Tx works behind PgBouncer, except with statement pooling. Set pgx's default_query_exec_mode=exec
 // unless PgBouncer tracks prepared statements. On MySQL and MariaDB, Tx sets session variables
 // before the transaction and restores them afterwards, so a proxy must pin the server connection
-// throughout. It also sends keys as hexadecimal literals, which query logs will show.
+// throughout.
 func (g SQLGuard) Tx(ctx context.Context, db *sql.DB, lock *Lock, fn func(tx *sql.Tx) error) error {
 	table, err := g.table()
 	switch {

@@ -51,18 +51,12 @@ func (t Table) Admit(ctx context.Context, tx Tx, keys []string, fence int64) err
 }
 
 // AdmitManaged is Admit for a transaction that the guard began itself, and must run before anything
-// else locks a row. It saves round trips in two ways that would harm an application's transaction:
-//
-//   - In PostgreSQL, the statement that locks the rows also sets the idle timeout. If it fails, the
-//     server releases the locks, so a client is never idle with a row lock and no timeout.
-//   - In MySQL, keys and tokens are sent as literals. An ORM that caches prepared statements by
-//     their text would keep a new one for every token.
+// else locks a row. In PostgreSQL, the statement that locks the rows also sets the idle timeout,
+// which saves a round trip. If it fails, the server releases the locks, so a client is never idle
+// with a row lock and no timeout.
 func (t Table) AdmitManaged(ctx context.Context, tx Tx, keys []string, fence int64) error {
 	if err := CheckArguments(ctx, keys, uint64(fence)); err != nil {
 		return err
-	}
-	if t.dialect == MySQL {
-		tx = literalTx{tx}
 	}
 	return admission{Table: t, tx: tx, fence: fence, setsTimeout: t.dialect == Postgres}.admit(ctx, keys)
 }
@@ -79,7 +73,8 @@ func (a admission) admit(ctx context.Context, keys []string) error {
 	return err
 }
 
-// admission is one call of Admit.
+// admission is one call of Admit. It always sends keys as parameters. MySQL converts parameters
+// between character sets but not binary literals, so a literal could select a different row.
 type admission struct {
 	Table
 	tx    Tx

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -86,11 +87,12 @@ func (p *pruning) deleteSQL() string {
 // change runs an UPDATE or a DELETE on the rows that meet a condition, in batches, and returns
 // their number. It skips the floor.
 func (p *pruning) change(ctx context.Context, statement, condition string) (changed int64, err error) {
-	next := fmt.Sprintf("%s > %s AND %s ORDER BY %[1]s LIMIT %[4]d", p.key(), p.placeholder(1), condition, pruneBatch)
-	for after := any([]byte{}); ; {
-		var keys []any
+	for after := []byte(""); ; {
+		value, args := p.storedKeys(after)
+		next := fmt.Sprintf("%s > %s AND %s ORDER BY %[1]s LIMIT %[4]d", p.key(), value, condition, pruneBatch)
+		var keys [][]byte
 		err := p.Retry(ctx, func() (err error) {
-			keys, err = p.selectKeys(ctx, next, after)
+			keys, err = p.selectKeys(ctx, next, args)
 			if err != nil || len(keys) == 0 {
 				return err
 			}
@@ -107,22 +109,45 @@ func (p *pruning) change(ctx context.Context, statement, condition string) (chan
 
 // changeBatch changes the rows of keys, except those in use. A statement that waits for one row
 // would keep the other rows locked.
-func (p *pruning) changeBatch(ctx context.Context, statement, condition string, keys []any) (changed int64, err error) {
+func (p *pruning) changeBatch(ctx context.Context, statement, condition string, keys [][]byte) (changed int64, err error) {
 	if p.dialect != SQLite {
-		keys, err = p.selectKeys(ctx, p.keyIn(len(keys))+" FOR UPDATE SKIP LOCKED", keys...)
+		list, args := p.storedKeys(keys...)
+		keys, err = p.selectKeys(ctx, p.key()+" IN ("+list+") FOR UPDATE SKIP LOCKED", args)
 		if err != nil || len(keys) == 0 {
 			return 0, err
 		}
 	}
-	result, err := p.db.ExecContext(ctx, statement+" WHERE "+p.keyIn(len(keys))+" AND "+condition, keys...)
+	list, args := p.storedKeys(keys...)
+	result, err := p.db.ExecContext(ctx, statement+" WHERE "+p.key()+" IN ("+list+") AND "+condition, args...)
 	if err != nil {
 		return 0, err
 	}
 	return result.RowsAffected()
 }
 
-func (p *pruning) selectKeys(ctx context.Context, where string, args ...any) (keys []any, err error) {
-	rows, err := p.db.QueryContext(ctx, "SELECT "+p.key()+" FROM "+p.byKey()+" WHERE "+where, args...)
+// storedKeys returns a comma-separated SQL list of keys that selectKeys has read, and its
+// arguments. MySQL gets binary literals, because it may convert a parameter to another character
+// set. The key would then miss its own row, and change could select the same batch forever.
+func (p *pruning) storedKeys(keys ...[]byte) (list string, args []any) {
+	values := make([]string, len(keys))
+	for i, key := range keys {
+		if p.dialect == MySQL {
+			values[i] = fmt.Sprintf("x'%x'", key)
+		} else {
+			values[i] = p.placeholder(i + 1)
+			args = append(args, key)
+		}
+	}
+	return strings.Join(values, ", "), args
+}
+
+// selectKeys returns the keys of the matching rows, exactly as they are stored.
+func (p *pruning) selectKeys(ctx context.Context, where string, args []any) (keys [][]byte, err error) {
+	column := p.key()
+	if p.dialect == MySQL { // a text column would be converted to the connection's character set
+		column = "CAST(" + column + " AS BINARY)"
+	}
+	rows, err := p.db.QueryContext(ctx, "SELECT "+column+" FROM "+p.byKey()+" WHERE "+where, args...)
 	if err != nil {
 		return nil, err
 	}

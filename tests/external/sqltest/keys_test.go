@@ -49,11 +49,16 @@ func checkKeysInTx(t *testing.T, d database, db, plain *sql.DB) {
 
 func TestTxTreatsKeysAsDataInEveryMySQLSession(t *testing.T) {
 	only(t, distlock.MySQL, func(t *testing.T, d database) {
-		for _, setting := range []string{
-			"NAMES utf8mb4", "NAMES latin1", "NAMES gbk", "NAMES sjis", "NAMES big5", "NAMES binary",
+		settings := []string{
+			"NAMES utf8mb4", "NAMES latin1", "NAMES binary",
 			"sql_mode = ''", "sql_mode = 'NO_BACKSLASH_ESCAPES'", "sql_mode = 'ANSI,TRADITIONAL'",
 			"sql_mode = 'ANSI' /*M! , sql_mode = 'ORACLE,EMPTY_STRING_IS_NULL' */", "sql_safe_updates = 1",
-		} {
+		}
+		// The driver forbids interpolateParams with these character sets, because it cannot escape them.
+		if !strings.Contains(d.dsn(t, ""), "interpolateParams=true") {
+			settings = append(settings, "NAMES gbk", "NAMES sjis", "NAMES big5")
+		}
+		for _, setting := range settings {
 			t.Run(setting, func(t *testing.T) {
 				db := d.openBy(t, d.dsn(t, ""))
 				db.SetMaxOpenConns(1)

@@ -135,8 +135,8 @@ func TestRoundTripsOnMySQL(t *testing.T) {
 		}
 		db := sql.OpenDB(connector)
 		defer db.Close()
-		want := int64(12)
-		if config.InterpolateParams { // the sale's own two statements are not prepared
+		want := int64(14)
+		if config.InterpolateParams { // saves preparing two statements of the guard and two of the sale
 			want = 10
 		}
 		c.check(t, want, sale(t, d, db))
