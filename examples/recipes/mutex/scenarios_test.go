@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/scenario"
 )
 
@@ -14,7 +15,11 @@ func TestScenarios(t *testing.T) {
 	scenario.Run(t, func(_ *testing.T, s *scenario.Scenario) {
 		s.Once(expiry, func(ctx context.Context, p *scenario.Pod, task scenario.Func) error {
 			m := New(p.Cluster, s.Key, expiry, 2*time.Minute)
-			if err := m.Lock(ctx); err != nil {
+			err := m.TryLock(ctx)
+			if errors.Is(err, distlock.ErrBusy) {
+				err = m.Lock(ctx)
+			}
+			if err != nil {
 				return err
 			}
 			return errors.Join(task(ctx), m.Unlock(ctx))
