@@ -32,19 +32,21 @@ type keeper struct {
 }
 
 // start sets the first time limit, and keeps extending it until finish. ctx limits only the former.
+//
+// A time limit counts from a moment during Extend, so a slow reply uses up part of it. That is why
+// the second extension follows immediately, and the others on a ticker rather than after a sleep.
 func (k *keeper) start(ctx context.Context) error {
-	end := k.clock.Now() + k.atLeast
-	if err := k.extend(ctx, end); err != nil {
+	if err := k.extend(ctx, k.clock.Now()+k.atLeast); err != nil {
 		return err
 	}
+	end := k.clock.Now() + k.atLeast // the command starts only now
 	ctx, k.stopExtending = context.WithCancel(context.WithoutCancel(ctx))
 	k.extending.Go(func() {
-		for {
+		ticker := time.NewTicker(k.leastLimit / 4)
+		defer ticker.Stop()
+		for k.extend(ctx, end) == nil { // extend waits through an outage, so an error is final
 			select {
-			case <-time.After(k.leastLimit / 4):
-				if k.extend(ctx, end) != nil { // extend waits through an outage, so the lock has ended
-					return
-				}
+			case <-ticker.C:
 			case <-ctx.Done():
 				return
 			}
