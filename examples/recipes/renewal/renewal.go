@@ -1,0 +1,92 @@
+// Package renewal keeps a Detached lock for as long as its work takes, so that the expiry can be
+// short and a crash doesn't block the key for long:
+//
+//	lock, err := cluster.Lock(ctx, key, distlock.Detached(expiry), distlock.Wait(wait))
+//	if err != nil {
+//		return err
+//	}
+//	defer lock.Unlock(context.WithoutCancel(ctx))
+//	defer renewal.Start(cluster, lock, expiry).Stop()
+//	return work()
+//
+// Nothing can be renewed during a pause, a partition or a witness outage, but the lock keeps
+// expiring. Choose an expiry of at least twice the longest outage that the work must survive.
+package renewal
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/godistlock/distlock"
+)
+
+// Renewer renews one lock in the background.
+type Renewer struct {
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+
+	mu    sync.Mutex // guards until
+	until time.Time
+}
+
+// Start renews lock, which must be Detached, until Stop is called, the lock is gone or the cluster
+// stops. It takes no context, because work that ignores cancellation still needs its lock.
+func Start(cluster *distlock.Cluster, lock *distlock.Lock, expiry time.Duration) *Renewer {
+	ctx, cancel := context.WithCancel(context.Background())
+	r := &Renewer{cancel: cancel}
+	r.running.Go(func() { r.run(ctx, cluster, lock, expiry) })
+	return r
+}
+
+// Stop stops the renewals. It doesn't release the lock.
+func (r *Renewer) Stop() {
+	r.cancel()
+	r.running.Wait()
+}
+
+// Until returns how long the last confirmed renewal can be relied on. Unlike Lock.Done, it remains
+// useful after an outage. It returns the zero time before the first renewal, and once a renewal has
+// found the lock gone.
+func (r *Renewer) Until() time.Time {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.until
+}
+
+func (r *Renewer) setUntil(until time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.until = until
+}
+
+// run renews immediately, and then on a ticker instead of sleeping between calls. An expiry counts
+// from a moment during the call that set it, so a slow reply has already used up part of it.
+func (r *Renewer) run(ctx context.Context, cluster *distlock.Cluster, lock *distlock.Lock, expiry time.Duration) {
+	ticker := time.NewTicker(expiry / 4)
+	defer ticker.Stop()
+	for {
+		began := time.Now()
+		err := lock.Extend(ctx, expiry)
+		if errors.Is(err, distlock.ErrNotHeld) {
+			// After a lost session or a late renewal, the key may well be locked still, but only the
+			// handle can extend it.
+			err = cluster.Extend(ctx, lock.Handle(), expiry)
+		}
+		switch {
+		case err == nil:
+			r.setUntil(began.Add(expiry / 5 * 4)) // the rest allows for clock drift
+		case errors.Is(err, distlock.ErrNotHeld):
+			r.setUntil(time.Time{})
+			return
+		}
+		select {
+		case <-ticker.C: // also retries after any other error
+		case <-ctx.Done():
+			return
+		case <-cluster.Done():
+			return
+		}
+	}
+}
