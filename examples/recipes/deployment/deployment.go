@@ -21,10 +21,13 @@ func Lock(ctx context.Context, config distlock.Config) (distlock.Handle, error) 
 		return "", err
 	}
 	lock, err := cluster.Lock(ctx, "deploy", distlock.Detached(time.Hour), distlock.Wait(time.Minute))
+	// An interrupted Lock may have a lock to give back, so Leave needs time even if ctx is done.
+	leaveCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
+	defer cancel()
 	if err != nil {
-		return "", errors.Join(err, cluster.Leave(ctx))
+		return "", errors.Join(err, cluster.Leave(leaveCtx))
 	}
-	return lock.Handle(), cluster.Leave(ctx) // the key stays locked
+	return lock.Handle(), cluster.Leave(leaveCtx) // logs that the key stays locked, as intended
 }
 
 // Wait blocks until the key is free. It uses a shared lock, so all waiters proceed together. The
