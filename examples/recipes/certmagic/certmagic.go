@@ -5,8 +5,9 @@
 // would be long enough, because certmagic keeps its lock while it retries a failed order for up to
 // 30 days. Each lock is therefore renewed in the background.
 //
-// If a process can't renew its lock before it expires, a second process may order the same
-// certificate, which counts against your certificate authority's rate limit.
+// If a pause, a partition or a witness outage keeps a process from renewing its lock before it
+// expires, a second process may order the same certificate, which counts against your certificate
+// authority's rate limit.
 package certmagic
 
 import (
@@ -77,7 +78,7 @@ func (s *Storage) TryLock(ctx context.Context, name string) (bool, error) {
 }
 
 // Unlock releases name. If the process lost its session in the meantime, the error matches
-// distlock.ErrNotHeld and the release continues in the background.
+// distlock.ErrNotHeld, but the name is still released once the cluster is reachable.
 func (s *Storage) Unlock(ctx context.Context, name string) error {
 	if unlock, ok := s.unlocks.LoadAndDelete(keyOf(name)); ok {
 		return unlock.(unlockFunc)(ctx)
@@ -113,8 +114,8 @@ func (s *Storage) renew(ctx context.Context, lock *distlock.Lock) {
 		case <-time.After(renewInterval):
 		}
 		if err := lock.Extend(ctx, expiry); errors.Is(err, distlock.ErrNotHeld) {
-			// The key stays locked after a lost session, but only the handle can extend it. If this
-			// fails too, the next round tries again.
+			// The key stays locked after a lost session or a late renewal, but only the handle can
+			// extend it. If this fails too, the next round tries again.
 			_ = s.cluster.Extend(ctx, lock.Handle(), expiry)
 		}
 	}

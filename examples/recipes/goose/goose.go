@@ -27,11 +27,11 @@ type Locker struct {
 
 // NewLocker returns a Locker that excludes other processes until the migrations finish or expiry
 // elapses, even if this process is paused or partitioned. A crash blocks them until the lock
-// expires.
+// expires, and so does calling Cluster.Leave before Up has returned.
 //
 // Choose expiry so that your longest call to Up finishes within 80% of it. If Up takes longer, or
-// the process loses its session, Up's error matches distlock.ErrNotHeld even though the migrations
-// were applied.
+// the process loses its session, Up's error matches distlock.ErrNotHeld. The migrations were still
+// applied, but may have overlapped with another process's.
 func NewLocker(cluster *distlock.Cluster, expiry time.Duration) *Locker {
 	return &Locker{cluster: cluster, expiry: expiry}
 }

@@ -33,10 +33,12 @@ func Run(ctx context.Context, cluster *distlock.Cluster, up func(context.Context
 // context or because the database keeps executing a statement after its client disconnects.
 //
 // The key stays locked until up returns or expiry elapses, even if this process is paused or
-// partitioned. A crash blocks the other processes until the lock expires.
+// partitioned. A crash blocks the other processes until the lock expires, and so does calling
+// Cluster.Leave before RunDetached has returned.
 //
 // Choose expiry so that your longest migration finishes within 80% of it. If up takes longer, or
-// the process loses its session, the error matches distlock.ErrNotHeld even if up succeeded.
+// the process loses its session, the error matches distlock.ErrNotHeld. That doesn't mean that up
+// was interrupted, only that it may have overlapped with another process's migration.
 func RunDetached(ctx context.Context, cluster *distlock.Cluster, expiry time.Duration, up func() error) error {
 	return cluster.Do(ctx, key, func(context.Context, distlock.Fence) error {
 		return up()

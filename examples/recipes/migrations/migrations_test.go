@@ -41,3 +41,19 @@ func TestRunDetachedKeepsTheKeyDuringPartition(t *testing.T) {
 		recipetest.WantErr(t, err, distlock.ErrNotHeld)
 	})
 }
+
+func TestExitAfterRunDetachedReportsALossLeavesTheKeyFree(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := distlocktest.New(t, 3)
+		err := RunDetached(t.Context(), c.Member(0), time.Hour, func() error {
+			recipetest.WantErr(t, tryDuringPartition(t, c), distlock.ErrHeld)
+			c.Heal()
+			time.Sleep(30 * time.Second)
+			return nil
+		})
+		recipetest.WantErr(t, err, distlock.ErrNotHeld)
+		c.Kill(0)
+		_, err = c.Member(1).TryLock(t.Context(), key)
+		recipetest.Must(t, err)
+	})
+}
