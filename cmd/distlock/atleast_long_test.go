@@ -31,6 +31,11 @@ func TestLongOneCrontabLineRunsOnce(t *testing.T) {
 	m.run("k", "echo", "forced").ends(0, "forced")
 }
 
+// Cron mails all output, and the key is left locked on purpose.
+func TestLongAtLeastIsSilent(t *testing.T) {
+	newMachine(t).run("-n", "--at-least", "1h", "k", "true").ends(0, "")
+}
+
 func TestLongAtLeastCountsFromTheStart(t *testing.T) {
 	const slack = 3 * time.Second
 	for name, c := range map[string]struct {

@@ -43,6 +43,7 @@ type member struct {
 	cluster     *distlock.Cluster
 	sessions    *session.Manager // knows the session's deadline, which a Lock does not tell
 	joinTimeout time.Duration
+	logLevel    slog.LevelVar
 }
 
 func startMember(o runOptions) (*member, error) {
@@ -59,11 +60,11 @@ func startMember(o runOptions) (*member, error) {
 		m.joinTimeout = max(o.wait, leastJoinTimeout)
 	}
 	m.joinTimeout = cmp.Or(cfg.JoinTimeout, m.joinTimeout)
-	level := slog.LevelWarn
+	m.logLevel.Set(slog.LevelWarn)
 	if o.verbose {
-		level = slog.LevelInfo
+		m.logLevel.Set(slog.LevelInfo)
 	}
-	cfg.Logger = slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: level}))
+	cfg.Logger = slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: &m.logLevel}))
 	for range portAttempts {
 		port := o.port
 		if port == 0 && cfg.Advertise != "" { // Advertise needs the port before it is open

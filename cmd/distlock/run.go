@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"os"
 	"os/signal"
 	"slices"
@@ -198,7 +199,11 @@ func (t *task) keep(ctx context.Context, atLeast time.Duration) error {
 // release unlocks the key, unless --at-least keeps it.
 func (t *task) release(ctx context.Context) {
 	kept := t.keeper != nil && t.keeper.finish(t.started, t.signals)
-	if t.lock != nil && !kept {
+	switch {
+	case kept:
+		// Leave would warn that the key stays locked, and cron would mail that after every run.
+		t.member.logLevel.Set(slog.LevelError)
+	case t.lock != nil:
 		t.lock.Unlock(ctx)
 	}
 }
