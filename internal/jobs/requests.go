@@ -8,9 +8,6 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// gocronSuffix ends the detached lock with which contrib/gocronlock records the start of a job.
-const gocronSuffix = "@gocron"
-
 // IsOwnRequest reports whether the OpAcquire or OpRequest o asks for a key that a job needs. A
 // request does not say who has made it, so the key and the job's record decide.
 func IsOwnRequest(v *raftfsm.View, o *wire.Op) bool {
@@ -28,7 +25,7 @@ func isOwnKey(v *raftfsm.View, key string) bool {
 	if strings.HasPrefix(key, Prefix) || hasRecord(v, key) || shardsOf(v, key) > 0 {
 		return true
 	}
-	return isMarkerKey(v, key) || isShardKey(v, key) || strings.HasSuffix(key, gocronSuffix)
+	return isMarkerKey(v, key) || isShardKey(v, key) || strings.HasSuffix(key, wire.GocronSuffix)
 }
 
 func isMarkerKey(v *raftfsm.View, key string) bool {

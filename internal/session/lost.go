@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // A critical section that outlives its lock may overlap with the next holder's, so the log has to
@@ -54,11 +55,11 @@ func (m *Manager) reportOverrunLocked(g *Grant) {
 }
 
 // reportDetachedLocked logs the application's detached locks, which a closing session leaves
-// behind. Cron jobs leave some on purpose, so those aren't listed.
+// behind. Cron jobs and gocronlock leave some on purpose, so those aren't listed.
 func (m *Manager) reportDetachedLocked() {
 	var locks []*Grant
 	for _, g := range m.reqs {
-		if g.isHeld() && g.isDetached() && !g.background {
+		if g.isHeld() && g.isDetached() && !g.background && !strings.HasSuffix(g.key, wire.GocronSuffix) {
 			locks = append(locks, g)
 		}
 	}

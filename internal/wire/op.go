@@ -4,6 +4,9 @@ package wire
 // that the numbers of locks for an operator leave them out.
 const RecordPrefix = "distlock.job/"
 
+// GocronSuffix ends the detached lock with which contrib/gocronlock records the start of a job.
+const GocronSuffix = "@gocron"
+
 // These constants bound the sizes that a peer controls.
 const (
 	MaxKey   = 1024    // bytes in a key
