@@ -78,6 +78,9 @@ func (c *call) unlock() error {
 	if !slices.ContainsFunc(page.Keys, func(k diagnose.Key) bool { return mayHold(k, key, fence) }) {
 		return errors.New("no grant matches this key and fencing token")
 	}
+	if slices.ContainsFunc(page.Keys[0].Holders, func(h diagnose.Holder) bool { return h.Fence == fence && h.Name() == "" }) {
+		fmt.Fprintln(c.dialog(), diagnose.UnknownHolder)
+	}
 	fmt.Fprintln(c.dialog(), "Force-unlocking cancels the holder's context but does not wait for its code to return.\n"+
 		"A holder that is paused or ignores its context may still write; only fencing prevents that.")
 	if !c.confirmed(fmt.Sprintf("Force-unlock %q with fence %d?", key, fence)) {

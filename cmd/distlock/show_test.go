@@ -67,3 +67,30 @@ func TestListsWithoutALeaderShowTheLastKnownState(t *testing.T) {
 		check("unlock --exit-codes voter sku-1 1", exitNoMajority, "503", mark)
 	})
 }
+
+func TestDetachedHolderIsShownBeforeAForceUnlock(t *testing.T) {
+	defer func(before http.RoundTripper) { http.DefaultTransport = before }(http.DefaultTransport)
+	synctest.Test(t, func(t *testing.T) {
+		c := distlocktest.New(t, 2, func(i int, cfg *distlock.Config) { cfg.NoVote = i == 1 })
+		http.DefaultTransport = inProcess{"voter": c.Member(0).Handler()}
+		l, err := c.Member(1).Lock(t.Context(), "payouts", distlock.Detached(time.Hour))
+		if err != nil {
+			t.Fatal(err)
+		}
+		unlock := fmt.Sprint("unlock voter payouts ", uint64(l.Fence()))
+		check := func(args, want string) {
+			t.Helper()
+			if out, err := try(args, "n\n"); !strings.Contains(out, want) {
+				t.Errorf("%s: got %q and error %v, want %q", args, out, err, want)
+			}
+		}
+		check("ls voter", " m1(detached) ")
+		check("ls --json voter", `"process":"m1"`)
+		check(unlock, " m1(detached) ")
+
+		c.Kill(1)
+		time.Sleep(15 * time.Second)
+		check("ls voter", " unknown(detached) ")
+		check(unlock, "work may still be running")
+	})
+}

@@ -1,6 +1,7 @@
 // Keys and names may contain any bytes, so all data enters the page as text nodes.
 const POLL_MS = 2000, TIMEOUT_MS = 3000, MAX_RETRY_MS = 8000, MAX_OPEN = 8, POINTS = 180;
 const SYMBOLS = { ok: '●', info: '●', warn: '▲', bad: '■' };
+const UNKNOWN_HOLDER = 'The holder of this detached lock is unknown, but its work may still be running.';
 
 let view; // the last overview
 let failure; // set while requests fail
@@ -58,13 +59,14 @@ const printable = (text, base64) => base64
 const keyName = k => printable(k.key.replaceAll('\\', '\\\\'), k.key_base64);
 const keyID = k => `${k.key_base64} ${k.key}`;
 const keyParam = (name, k) => k.key_base64 ? { [`${name}_base64`]: k.key_base64 } : { [name]: k.key };
-const holderName = h => h.member || 'detached';
+const holderName = h => h.member || h.process;
 const small = (...text) => el('small', {}, text);
 const shorten = text => text.replace(/^(.{24}).{2,}(.{24})$/su, '$1…$2');
 const breakable = text => text.split(/(?<=\/)/).map((part, i) => [i && el('wbr', {}), part]);
 const code = text => text && el('code', {}, breakable(text));
 // A name that does not fit loses its beginning, because pods differ at the end.
 const member = text => el('span', { class: 'name', title: text }, el('bdi', {}, text));
+const heldBy = h => [member(holderName(h) ?? 'unknown'), h.detached && [' ', small('(detached)')]];
 // A line does not end at a hyphen inside a name.
 const prose = text => printable(text).split(' ').map((word, i) => [i && ' ', word.includes('-') ? el('span', { class: 'word' }, word) : word]);
 const symbol = level => el('i', { class: level, 'aria-hidden': true }, SYMBOLS[level]);
@@ -211,7 +213,7 @@ function keyRow(k) {
   const id = keyID(k), detail = opened.get(id), [first] = k.holders;
   const others = k.holders.length - 1 + (k.more_holders ?? 0);
   const cells = [
-    first ? [member(holderName(first)), others && small(` +${number(others)}`), el('p', {}, small(code(first.where)))] : small('nobody'),
+    first ? [heldBy(first), others && small(` +${number(others)}`), el('p', {}, small(code(first.where)))] : small('nobody'),
     first && age(first.since),
     k.unserved ? state('warn', number(k.waiters)) : number(k.waiters),
     k.stuck && !k.unserved ? state('warn', number(k.gave_up)) : small(number(k.gave_up)),
@@ -240,8 +242,9 @@ function row(k, columns, cells, warn, detail, toggle) {
 
 function keyDetail({ key: k, canForce, error }) {
   const holder = h => el('li', { class: 'holder', key: h.fence }, el('div', {},
-    el('p', {}, el('b', {}, member(holderName(h))), ' ', small(`since ${clock(h.since)}`, h.weight && `, ${count(h.weight, 'unit')}`), ' ',
+    el('p', {}, el('b', {}, heldBy(h)), ' ', small(`since ${clock(h.since)}`, h.weight && `, ${count(h.weight, 'unit')}`), ' ',
       h.revoked && state('warn', 'revoked, not yet acknowledged')),
+    !holderName(h) && el('p', {}, small(UNKNOWN_HOLDER)),
     el('dl', {}, field('Fence', code(`${h.fence}`)),
       h.expires_in_s && field('Expires', `in ${duration(h.expires_in_s)}`),
       field('Where', code(h.where) || small('Pass distlock.Caller() to Lock to see the line of code.')),
@@ -348,11 +351,11 @@ function members() {
 
 // askForce sends the fence that the page shows now, even if the page changes behind the dialog.
 function askForce(k, h) {
-  const who = h.member || 'the holder';
+  const name = holderName(h), who = name ?? 'the holder';
   const next = k.holders.length > 1 ? 'Only this grant is revoked' : k.next.length ? `${k.next[0]} is next` : 'The key becomes free';
-  const when = h.detached ? '' : `, at the latest when ${who}'s session expires (${view.session_ttl_s} s)`;
+  const when = name ? `, at the latest when ${name}'s session expires (${view.session_ttl_s} s)` : '';
   ask(`Force-unlock ${shorten(keyName(k))}`, 'unlock', { ...keyParam('key', k), fence: h.fence },
-    el('p', {}, prose(`${h.member || 'The holder'} must stop using the lock. ${next}${when}.`)),
+    el('p', {}, prose(`${name ? `${name} must stop using the lock.` : UNKNOWN_HOLDER} ${next}${when}.`)),
     el('p', {}, prose(`If ${who} is paused or ignores its context, it may still write later; only a fencing token check can reject that write.`)));
 }
 

@@ -152,7 +152,7 @@ func writeKeys(w io.Writer, now time.Time, keys []diagnose.Key) {
 		}
 		for _, h := range k.Holders {
 			age := max(now.Sub(h.Since), 0).Truncate(time.Second)
-			row(cmp.Or(h.Member, "(detached)"), age.String(), strconv.FormatUint(h.Fence, 10), h.Where, expiryText(h))
+			row(holderCell(h), age.String(), strconv.FormatUint(h.Fence, 10), h.Where, expiryText(h))
 		}
 		if k.MoreHolders > 0 {
 			row(fmt.Sprintf("(%d more)", k.MoreHolders), "", "", "", "")
@@ -161,6 +161,14 @@ func writeKeys(w io.Writer, now time.Time, keys []diagnose.Key) {
 		}
 	}
 	writeTable(w, rows)
+}
+
+// holderCell returns h as one word, so that scripts can split a row at spaces.
+func holderCell(h diagnose.Holder) string {
+	if h.Detached {
+		return cmp.Or(h.Process, "unknown") + "(detached)"
+	}
+	return h.Member
 }
 
 // expiryText returns the time that is left of h, rounded up to seconds, or "" if no end is known.

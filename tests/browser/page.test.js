@@ -153,6 +153,16 @@ const fakeTimers = page => page.addInitScript(() => {
   AbortSignal.timeout = ms => { window.timeout = ms; };
 });
 
+// changeOverview makes a page with fakeTimers show an edited overview.
+async function changeOverview(page, edit) {
+  await page.route('**/overview', async route => {
+    const json = await (await route.fetch()).json();
+    edit(json);
+    await route.fulfill({ json });
+  }, { times: 1 });
+  await page.evaluate('timer.run()');
+}
+
 scene('large', 'a hidden tab sends no request, and retries back off', async page => {
   const hide = hidden => page.evaluate(value => {
     Object.defineProperty(document, 'hidden', { value, configurable: true });
@@ -193,6 +203,22 @@ scene('large', 'different keys look different, and the answer says which are stu
   await page.evaluate('timer.run()');
   assert.deepEqual([await page.locator('#keys .row button').allInnerTexts(), await page.locator('#keys .row.warn').count()],
     [['\\u{20}', 'a\\u{20} b\\u{20}', 'a\\u{a0}b\\u{3164}', 'a\\n', 'a\\\\n'], 1]);
+}, fakeTimers);
+
+scene('invented', 'a detached lock names its holder, or warns that it is unknown', async page => {
+  for (const [process, cell, warning] of [
+    ['shop-4', /^shop-4 \(detached\)/, 'shop-4 must stop using the lock'], [undefined, /^unknown \(detached\)/, 'its work may still be running'],
+  ]) {
+    await changeOverview(page, json => {
+      json.can_operate = true;
+      Object.assign(json.waiting[0].holders[0], { member: '', detached: true, process });
+    });
+    assert.match(await page.textContent('[data-label="Held by"]'), cell);
+    await button(page, 'Force-unlock…').click();
+    await see(page, 'dialog', warning);
+    await button(page, 'Cancel').click();
+  }
+  await inspect(page, 'detached');
 }, fakeTimers);
 
 scene('actions', 'an operator forces a lock by keyboard', async page => {

@@ -270,7 +270,7 @@ func addLocks(v *diagnose.Facts, state *raftfsm.View, now time.Time) {
 		if isRecord(k.Key) || k.AllWaiters+k.GaveUp == 0 || len(v.Waiting) == maxWaitingKeys {
 			continue
 		}
-		key := keyOf(k, now)
+		key := keyOf(state, k, now)
 		key.Queue = nil
 		key.Unserved = isUnserved(state, k, now)
 		v.Waiting = append(v.Waiting, key)

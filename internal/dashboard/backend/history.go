@@ -199,7 +199,7 @@ var sessionEnds = map[raftfsm.NoticeKind]string{
 
 func noticeText(n raftfsm.Notice) string {
 	if n.Kind == raftfsm.LockForced {
-		return fmt.Sprintf("lock %s force-unlocked; holder was %s (requested on %s)", diagnose.KeyText(n.Key), cmp.Or(n.Member, "detached"), n.By)
+		return fmt.Sprintf("lock %s force-unlocked; holder was %s (requested on %s)", diagnose.KeyText(n.Key), cmp.Or(n.Member, "unknown"), n.By)
 	}
 	locks := diagnose.Count(n.Locks, "lock", "locks")
 	if n.Locks == raftfsm.MaxCounted {

@@ -117,7 +117,7 @@ func pageOf(state *raftfsm.View, q diagnose.KeyQuery, now time.Time) diagnose.Ke
 		}
 		summary := summaryOf(state, k.Key, diagnose.MaxListed)
 		shown := withoutJobs(summary, ofSingletons[k.Key])
-		key := keyOf(shown, now)
+		key := keyOf(state, shown, now)
 		if q.Values {
 			for i, g := range shown.Holders {
 				h := &key.Holders[i]
@@ -149,14 +149,14 @@ func isUnserved(state *raftfsm.View, k raftfsm.Summary, now time.Time) bool {
 	if len(k.Holders) == 0 || k.AllWaiters == 0 || now.Sub(lastGrant) < diagnose.LongHold {
 		return false
 	}
-	key := keyOf(summaryOf(state, k.Key, queueSample), now)
+	key := keyOf(state, summaryOf(state, k.Key, queueSample), now)
 	return diagnose.HasGrown(key.Queue, key.Waiters, state.Counters().Sessions, lastGrant)
 }
 
 func sizeOf(k diagnose.Key) int {
 	size := rowBytes + len(k.Key) + len(k.KeyBase64)
 	for _, h := range k.Holders {
-		size += rowBytes + len(h.Member) + len(h.Where) + len(h.Value) + len(h.ValueBase64)
+		size += rowBytes + len(h.Name()) + len(h.Where) + len(h.Value) + len(h.ValueBase64)
 	}
 	for _, w := range k.Queue {
 		size += rowBytes + len(w.Member)
@@ -164,21 +164,27 @@ func sizeOf(k diagnose.Key) int {
 	return size
 }
 
-func holderOf(g raftfsm.GrantInfo) diagnose.Holder {
-	return diagnose.Holder{
+func holderOf(state *raftfsm.View, g raftfsm.GrantInfo) diagnose.Holder {
+	h := diagnose.Holder{
 		Member: g.Member, Since: time.UnixMicro(g.Since), Fence: g.Fence, Where: g.Where, Weight: int(g.Weight),
 		Detached: g.Detached, Revoked: g.Revoked,
 	}
+	if g.Detached {
+		if session, isLive := state.Session(g.Session); isLive {
+			h.Process = session.Name
+		}
+	}
+	return h
 }
 
-func keyOf(k raftfsm.Summary, now time.Time) diagnose.Key {
+func keyOf(state *raftfsm.View, k raftfsm.Summary, now time.Time) diagnose.Key {
 	key := diagnose.Key{
 		Mode: modes[k.Mode], Limit: int(k.Limit), Waiters: k.AllWaiters, GaveUp: k.GaveUp, MoreHolders: k.MoreHolders,
 		Next: []string{}, Holders: []diagnose.Holder{},
 	}
 	key.Key, key.KeyBase64 = diagnose.Readable(k.Key)
 	for _, g := range k.Holders {
-		h := holderOf(g)
+		h := holderOf(state, g)
 		h.ExpiresIn = float64(g.LeftAt(now.UnixMicro())) / 1000
 		key.Holders = append(key.Holders, h)
 	}

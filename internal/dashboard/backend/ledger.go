@@ -160,7 +160,7 @@ func (l *ledger) sum(state *raftfsm.View, now time.Time) *diagnose.Reports {
 			continue
 		}
 		if g, held := state.Grant(string(h.OldestKey), h.OldestFence); held { // otherwise h is outdated
-			r.NoteForgotten(h.Forgotten, diagnose.HeldKey{Key: h.OldestKey, Holder: holderOf(g)})
+			r.NoteForgotten(h.Forgotten, diagnose.HeldKey{Key: h.OldestKey, Holder: holderOf(state, g)})
 		}
 	}
 	return r
@@ -170,7 +170,7 @@ func (l *ledger) sum(state *raftfsm.View, now time.Time) *diagnose.Reports {
 func soleHolder(state *raftfsm.View, key string) (h diagnose.Holder) {
 	state.EachSummary(key, "", 1, func(k raftfsm.Summary) bool {
 		if k.Key == key && len(k.Holders) == 1 && k.MoreHolders == 0 {
-			h = holderOf(k.Holders[0])
+			h = holderOf(state, k.Holders[0])
 		}
 		return false
 	})

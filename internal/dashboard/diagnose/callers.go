@@ -263,7 +263,8 @@ const (
 	hotKeyHelp      = "A holder was slow, or calls arrived faster than holders could finish. Shorten the critical section, or split the key."
 	overtakenHelp   = "Another cluster has probably written to the same store. Look for a process with a different Group or witness, and stop it. The callers' logs show the key."
 	interruptedHelp = "Waiting used up too much of the deadline. Limit it with the Wait option, so that callers who acquire the lock have time to finish."
-	detachedHelp    = "If the holder of a detached lock has crashed, wait for the expiry or force-unlock the key. Otherwise, hold it for less time or split the key."
+	detachedHelp    = "If the holder of a detached lock has crashed or hangs, wait for the expiry, or force-unlock the key once the work has stopped. " +
+		"Otherwise, hold it for less time or split the key."
 )
 
 // worstOf returns the end of a sentence that names the key with the greatest measure, or "".

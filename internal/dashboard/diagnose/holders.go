@@ -75,21 +75,35 @@ func (v *Facts) stuck() {
 
 func stuckText(n int) string { return plural(n, "one key is stuck", Number(n)+" keys are stuck") }
 
+// UnknownHolder is the warning about a detached lock whose Holder has no name.
+const UnknownHolder = "The holder of this detached lock is unknown, but its work may still be running."
+
+// holderText returns h for use in a sentence.
+func holderText(h Holder) string {
+	if h.Detached {
+		return cmp.Or(h.Process, "an unknown process") + " (detached)"
+	}
+	return h.Member
+}
+
 func (v *Facts) stuckKey(k Key) Finding {
 	h := k.Holders[0]
-	holder := h.Member
-	help := "Check " + h.Member + ", or force-unlock the key."
+	suspect := h.Name()
+	if h.Where != "" {
+		suspect = h.Where + " on " + suspect
+	}
+	help := "Check " + suspect + ", or force-unlock the key."
 	fence := h.Fence
 	switch {
 	case h.Revoked:
 		help = "The lock has been revoked. It will be released when the holder acknowledges this or its session expires."
 		fence = 0
-	case h.Member == "":
-		help = "Wait until the lock expires, or force-unlock it."
-	case h.Where != "":
-		help = "Check " + h.Where + " on " + h.Member + ", or force-unlock the key."
+	case h.Name() == "":
+		help = UnknownHolder + " Wait until the lock expires, or force-unlock it once the work has stopped."
+	case h.Detached:
+		help = "Check " + suspect + ", and any process that it passed the handle to. Force-unlock the key once the work has stopped."
 	}
-	holder = cmp.Or(holder, "a detached lock")
+	holder := holderText(h)
 	if others := len(k.Holders) - 1 + k.MoreHolders; others > 0 {
 		holder += " and " + Number(others) + " more"
 	}
@@ -133,7 +147,7 @@ func (v *Facts) refusing() {
 	named := 0
 	for _, k := range v.Reports.Hour {
 		h := k.Holder
-		isOld := h.Member != "" && v.At.Sub(h.Since) >= LongHold
+		isOld := h.Name() != "" && v.At.Sub(h.Since) >= LongHold
 		refuses := k.Refused >= minRefused && v.At.Sub(k.Last) < LongHold && !k.isElection()
 		if !isOld || !refuses || named == maxStuck {
 			continue
@@ -142,14 +156,14 @@ func (v *Facts) refusing() {
 		f := Finding{ID: "refusing", Since: h.Since, Help: "If the work should have finished by now, check it " + placeOf(h) + "."}
 		f.Key, _ = Readable(string(k.Key))
 		f.Text = fmt.Sprintf("%s: held by %s for %s. %s TryLock calls were refused in the last hour.",
-			KeyText(string(k.Key)), h.Member, Age(v.At.Sub(h.Since)), Number(k.Refused))
+			KeyText(string(k.Key)), holderText(h), Age(v.At.Sub(h.Since)), Number(k.Refused))
 		v.inform(f)
 	}
 }
 
 func placeOf(h Holder) string {
 	if h.Where == "" {
-		return "on " + h.Member
+		return "on " + h.Name()
 	}
-	return "on " + h.Member + " at " + h.Where
+	return "on " + h.Name() + " at " + h.Where
 }

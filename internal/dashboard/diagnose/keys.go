@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"cmp"
 	"errors"
 	"strings"
 	"time"
@@ -58,7 +59,11 @@ type Key struct {
 
 // Holder is a grant of a key.
 type Holder struct {
-	Member      string    `json:"member"` // "" if the grant is detached
+	Member string `json:"member"` // "" if the grant is detached
+	// Process names the process that acquired a detached lock, for as long as its session holds the
+	// lock. Leaders of older releases omit it. Its absence doesn't mean that the work has stopped.
+	Process string `json:"process,omitempty"`
+
 	Since       time.Time `json:"since"`
 	Fence       uint64    `json:"fence"`
 	Where       string    `json:"where,omitempty"`
@@ -69,6 +74,9 @@ type Holder struct {
 	Value       string    `json:"value,omitempty"`
 	ValueBase64 []byte    `json:"value_base64,omitempty"` // only if the value is not valid UTF-8
 }
+
+// Name returns the name of the holder's process, or "" if it is unknown.
+func (h Holder) Name() string { return cmp.Or(h.Member, h.Process) }
 
 // Waiter is a request in the queue of a key.
 type Waiter struct {
