@@ -110,6 +110,8 @@ const align = name => /Waiting|Gave up|Timed out|Refused|wait|Latest|Log/.test(n
 const table = (caption, columns, bodies) => el('table', {}, el('caption', {}, caption),
   el('thead', {}, el('tr', {}, columns.map(name => el('th', { scope: 'col', class: align(name) }, name)))), bodies);
 
+const knowsLocks = () => view.proven || !!view.stale;
+
 function render() {
   const { level, text } = failure
     ? { level: 'warn', text: `No answer${view ? ` since ${clock(view.at)}` : ''}, retrying` } : view.verdict;
@@ -124,8 +126,8 @@ function render() {
   patch($('keys-title'), searching() ? 'Keys in use' : 'Waiting');
   patch($('key-list'), keys());
   patch($('call-list'), view.calls ? calls() : empty('unknown'));
-  $('jobs').hidden = !view.jobs?.length;
-  patch($('job-list'), view.jobs && jobs());
+  $('jobs').hidden = knowsLocks() && !view.jobs?.length;
+  patch($('job-list'), knowsLocks() ? view.jobs && jobs() : empty('unknown'));
   patch($('facts'), facts());
   patch($('graphs'), graphs());
   patch($('event-list'), events());
@@ -156,15 +158,16 @@ const offer = (allowed, ...buttons) => el('div', { class: 'offer' }, allowed ? b
 function facts() {
   const { leader, voters, witness: w, now } = view, spare = voters.answering - voters.needed;
   const lease = () => [w.lease_left_s, w.lease_s].filter(Boolean).map(s => `${Math.floor(s)} s`).join(' of ');
+  const unused = () => view.proven || w.last_success ? 'not in use' : 'unknown';
   const margin = spare > 0 ? state('ok', `tolerates ${count(spare, 'failure')}`)
     : spare < 0 ? state('bad', 'no majority') : state(voters.all > 1 ? 'warn' : 'info', 'tolerates no failure');
   return [
-    fact('Leader', leader ? member(leader.name) : 'none', leader?.since && `since ${clock(leader.since, 5)}`),
+    fact('Leader', leader ? member(leader.name) : 'unknown', leader?.since && `since ${clock(leader.since, 5)}`),
     voters.all ? fact('Voters', `${voters.answering} of ${Math.max(voters.all, voters.wanted ?? 0)}`, `quorum ${voters.needed}`, el('p', {}, margin)) : fact('Voters', 'unknown'),
-    w && fact('Witness', w.in_use ? `lease ${w.lease_left_s ? lease() : 'expired'}` : 'not in use', count(w.takeovers, 'takeover').replace(' ', '\u00a0'),
+    w && fact('Witness', w.in_use ? `lease ${w.lease_left_s ? lease() : 'expired'}` : unused(), count(w.takeovers, 'takeover').replace(' ', '\u00a0'),
       el('p', {}, state(w.error ? 'warn' : w.in_use ? 'ok' : 'info',
         `${w.error ? 'failing, ' : ''}${w.last_success ? `last success ${duration(seconds(w.last_success))} ago` : 'no success yet'}`))),
-    view.proven || view.stale
+    knowsLocks()
       ? fact('Held', count(now.holders, 'lock'), view.proven ? count(now.sessions, 'session') : `at ${clock(view.stale)}`) : fact('Held', 'unknown'),
   ];
 }
@@ -363,7 +366,8 @@ function askReform() {
   const { gone } = view, many = gone.length > 1;
   ask(`Reform ${view.group}`, 'reform', {},
     el('p', {}, `You confirm that ${join(gone)} ${many ? 'are' : 'is'} gone for good. `,
-      view.witness?.in_use ? 'All locks will be lost.' : `If ${many ? 'one of them' : 'it'} is still running, two processes may hold the same lock.`),
+      'All locks will be lost, including detached ones.',
+      !view.witness?.in_use && ` If ${many ? 'one of them' : 'it'} is still running, two processes may hold the same lock.`),
     el('p', {}, el('b', {}, `${view.from} cannot tell a dead process from a broken network. `),
       'Check each machine first. If the dashboard on any process says that locks are granted, fix the network instead.'),
     gone.map(value => el('label', {}, el('input', { type: 'checkbox', name: 'gone', value, required: '' }), `${value} is gone for good`)));

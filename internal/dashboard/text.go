@@ -42,10 +42,11 @@ func writeAdvised(w io.Writer, o diagnose.Overview, address string) {
 	if o.Witness.Timeout > 0 {
 		line("%s", witnessText(o))
 	}
+	if !o.KnowsLocks() {
+		line("Held locks, waiters and jobs are unknown.")
+		return
+	}
 	if !o.Proven {
-		if o.Stale.IsZero() {
-			return
-		}
 		line("Last known state as of %s:", o.Stale.In(o.At.Location()).Format(time.TimeOnly))
 	}
 	line("Held %d, waiting %d.", o.Now.Holders, o.Now.Waiters)
@@ -123,6 +124,9 @@ func witnessText(o diagnose.Overview) string {
 	last := "no success yet"
 	if !w.LastSuccess.IsZero() {
 		last = "last success " + diagnose.Age(o.At.Sub(w.LastSuccess)) + " ago"
+	}
+	if !w.InUse && !o.Proven && w.LastSuccess.IsZero() { // this process has never read the record
+		return "Witness unknown, " + last + "."
 	}
 	if !w.InUse && w.Error != "" {
 		return "Witness not in use while its calls fail, " + last + "."

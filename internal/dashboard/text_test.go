@@ -9,7 +9,7 @@ import (
 func TestTextOfAProcessThatStartsWhileTheWitnessIsDown(t *testing.T) {
 	var o diagnose.Overview
 	o.Witness.Error = "connection refused"
-	const want = "Voters unknown. Witness not in use while its calls fail, no success yet."
+	const want = "Voters unknown. Witness unknown, no success yet."
 	if got := votersText(o) + " " + witnessText(o); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

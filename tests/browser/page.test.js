@@ -205,6 +205,15 @@ scene('large', 'different keys look different, and the answer says which are stu
     [['\\u{20}', 'a\\u{20} b\\u{20}', 'a\\u{a0}b\\u{3164}', 'a\\n', 'a\\\\n'], 1]);
 }, fakeTimers);
 
+scene('witness', 'a process that knows nothing says so', async page => {
+  await changeOverview(page, json => Object.assign(json, {
+    proven: false, leader: undefined, waiting: [], jobs: [], now: { keys: 0, holders: 0, waiters: 0, sessions: 0 },
+    witness: { in_use: false, takeovers: 0, error: 'connection refused' },
+  }));
+  assert.match(await page.innerText('#facts'), /Leader\s+unknown.*Witness\s+unknown.*Held\s+unknown/s);
+  assert.equal(await page.innerText('#job-list'), 'unknown');
+}, fakeTimers);
+
 scene('invented', 'a detached lock names its holder, or warns that it is unknown', async page => {
   for (const [process, cell, warning] of [
     ['shop-4', /^shop-4 \(detached\)/, 'shop-4 must stop using the lock'], [undefined, /^unknown \(detached\)/, 'its work may still be running'],
@@ -377,7 +386,7 @@ scene('no-majority', 'reform needs the right names', async page => {
   await checkFirstScreen(page);
   await inspect(page, 'no-majority');
   await button(page, 'Reform…').click();
-  await see(page, 'dialog', 'You confirm that shop-2 and shop-3 are gone for good.');
+  await see(page, 'dialog', 'You confirm that shop-2 and shop-3 are gone for good. All locks will be lost, including detached ones.');
   assert.match(await page.innerText('dialog'), /shop-1 cannot tell a dead process from a broken network/);
   for (const name of ['shop-2', 'shop-3']) {
     assert.equal(await page.locator('form:invalid').count(), 1);

@@ -328,3 +328,38 @@ func TestVirtualOverviewOfADroppedVoter(t *testing.T) {
 		awaitOverview(survivor, time.Minute, "voters: The cluster has 2 of 3 voters. "+all[2].Config.Name+" is missing")
 	})
 }
+
+// Until it hears from a leader, a restarted replica has only its last snapshot, if it has one.
+func TestVirtualOverviewAfterARestartShowsLocksAsUnknown(t *testing.T) {
+	for name, takesSnapshots := range map[string]bool{"without a snapshot": false, "with an old snapshot": true} {
+		t.Run(name, func(t *testing.T) {
+			world.Run(t, 1, func(w *world.World) {
+				w.Add(3, world.OnDisk)
+				w.StartVoters(3)
+				all := w.Running()
+				if takesSnapshots {
+					w.Unlock(all[0].Lock("earlier"))
+					time.Sleep(time.Second)
+					w.Succeeds(all[0].RaftServer().Raft.Snapshot().Error())
+				}
+				_, err := all[0].Cluster().Lock(w.Until(time.Minute), "payouts", distlock.Detached(time.Hour))
+				w.Succeeds(err)
+				w.LeaveInTurn(all...)
+
+				all[0].Start()
+				all[1].Start()
+				o := awaitOverview(all[0], 2*advice.GoneAfter,
+					"no-majority: .*last had only 1 voter", "gone: .*including detached ones.*doesn't know which locks are held")
+				if o.Proven || !o.Stale.IsZero() {
+					w.Errorf("got %+v as of %v, want unknown locks", o.Now, o.Stale)
+				}
+				if page, err := all[0].Node().Dashboard.LastKeys(w.Until(time.Second), diagnose.KeyQuery{Limit: 1}); err == nil {
+					w.Errorf("LastKeys() = %+v, want an error", page)
+				}
+
+				w.JoinAll(all[2])
+				w.Within(time.Minute, "the detached lock is shown", func() bool { return overview(all[0]).Now.Holders == 1 })
+			})
+		})
+	}
+}

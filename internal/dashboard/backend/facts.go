@@ -230,20 +230,21 @@ func (b *Backend) localFacts(probed advice.Outage) diagnose.Facts {
 	v.At = time.Now()
 	v.Voters = votersOf(probed.Voters, probed.Answering)
 	v.Witness = b.bootstrap.witness()
-	if rep := b.bootstrap.replica(); rep != nil {
-		state := rep.FSM.View()
-		v.Stale = b.onWall(cmp.Or(v.LeaderLost, v.At))
-		addLocks(&v, state, v.Stale)
+	last := b.lastFromLeader
+	v.Events = last.Events
+	if b.bootstrap.replica() != nil {
 		b.history.addTo(&v)
+	}
+	if state, at := b.ownCopy(); state != nil {
+		v.Stale = at
+		addLocks(&v, state, v.Stale)
 		v.LastGrants = nil // stale data shows no stuck key
 		addJobs(&v, state, v.Stale)
 	} else {
-		last := b.lastFromLeader
 		v.Stale = last.At
 		v.Now = last.Now
 		v.History = last.History
 		v.Waiting = last.Waiting
-		v.Events = last.Events
 		v.Jobs, v.MoreJobs = last.Jobs, last.MoreJobs
 	}
 	for _, m := range probed.Missing { // gossip takes seconds to detect a death

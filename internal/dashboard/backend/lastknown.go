@@ -66,14 +66,17 @@ func (b *Backend) LastJobs(ctx context.Context) (known diagnose.KnownJobs, _ err
 }
 
 // ownCopy returns the state of this process's replica, and when it last followed a leader. The
-// state is nil on a client, and on a replica that has applied nothing of its cluster.
+// state is nil on a client, and on a replica that has not caught up since this process started.
+//
+// A restarted replica has only its last snapshot, or nothing, until a leader tells it how much of
+// its log is committed. Once it has applied the session of this process, it is past that point.
 func (b *Backend) ownCopy() (state *raftfsm.View, at time.Time) {
 	rep := b.bootstrap.replica()
 	if rep == nil {
 		return nil, time.Time{}
 	}
 	state = rep.FSM.View()
-	if !state.Open() {
+	if session, _ := state.SessionNamed(b.cfg.Name); session.Instance != b.cfg.Instance {
 		return nil, time.Time{}
 	}
 	return state, b.onWall(cmp.Or(b.leaderLost(), time.Now()))
@@ -86,7 +89,7 @@ func (b *Backend) lastOverview(ctx context.Context) (o diagnose.Overview, at tim
 	switch {
 	case o.Proven:
 		return o, o.At, nil
-	case o.Stale.IsZero(), b.bootstrap.replica() != nil: // the overview shows the empty replica
+	case o.Stale.IsZero():
 		return o, time.Time{}, errKnowsNothing
 	}
 	return o, o.Stale, nil

@@ -54,10 +54,11 @@ func (v *Facts) noMajority() {
 		f.Text += fmt.Sprintf(" %s %s again, but without the old data.", advice.Names(restarted), plural(n, "is running", "are running"))
 	}
 	if v.LocksEnd.After(v.At) {
-		f.Text += " Held locks expire at " + v.clock(v.LocksEnd) + "."
+		f.Text += " Held locks expire at " + v.clock(v.LocksEnd) + ", unless they are detached."
 	} else if !v.LocksEnd.IsZero() {
-		f.Text += " Held locks expired by " + v.clock(v.LocksEnd) + "."
+		f.Text += " Held locks expired by " + v.clock(v.LocksEnd) + ", unless they are detached."
 	}
+	f.Text += v.whyFewVoters()
 	if v.ShutOut {
 		gone = nil
 	}
@@ -79,6 +80,18 @@ func (v *Facts) noMajority() {
 	}
 	v.alarm(headline, f)
 	v.offerReform(f.Since, append(gone, v.Unaccounted...))
+}
+
+// whyFewVoters explains a count such as "Voters 0 of 1" after a restart, which surprises an
+// operator who can see most of the processes running. It returns "" if there is nothing to explain.
+func (v *Facts) whyFewVoters() string {
+	n := v.Voters
+	hasRestarted := v.Durable && !v.KnowsLocks()
+	if !hasRestarted || n.All == 0 || n.All >= 3 || n.Answering >= n.Needed {
+		return ""
+	}
+	return " The cluster last had only " + Count(n.All, "voter", "voters") + ". This is normal if its processes were stopped one at a time: " +
+		"each gives up its vote, so the last to stop has the latest locks."
 }
 
 // reformElsewhere says where Reform works, for a process that reaches no voter and is not one

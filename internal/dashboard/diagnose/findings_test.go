@@ -18,7 +18,7 @@ func TestFindings(t *testing.T) {
 		v.Proven = false
 		v.Voters.Answering = 1
 		v.Missing = []advice.Missing{two, three}
-		v.LeaderLost, v.LocksEnd = ago(seconds), ago(seconds-8)
+		v.LeaderLost, v.Stale, v.LocksEnd = ago(seconds), ago(seconds), ago(seconds-8)
 		v.Advice = "start them"
 	}
 	waiting := func(v *Facts, gaveUp int, lastGrant time.Duration) {
@@ -44,8 +44,10 @@ func TestFindings(t *testing.T) {
 		none  = "bad No locks can be granted.\nno-majority bad No locks can be granted. Voters missing since "
 		alone = "bad No locks can be granted.\n" +
 			"no-majority bad shop-1 cannot reach any other process. Check their dashboards first. No locks can be granted. " +
-			"Voters missing since 14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks expired by 14:01:49."
-		risk         = " If they are still running, a lock can have two holders after Reform."
+			"Voters missing since 14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks expired by 14:01:49, unless they are detached."
+		drops        = " Reform drops all locks, including detached ones."
+		risk         = " If they are still running, a lock can have two holders after Reform." + drops
+		unknown      = " shop-1 doesn't know which locks are held."
 		noSpareVoter = but + "one more voter failure would lose quorum.\none-left warn 2 of 3 voters are responding. If one more fails, no locks can be granted. | "
 		gone         = " | They may only be disconnected from shop-1, so check their dashboards first." + risk
 		nextStep     = " | Start them."
@@ -63,9 +65,9 @@ func TestFindings(t *testing.T) {
 		"stopped by a failure": {func(v *Facts) { v.Stopped, v.Failure = true, "the disk hangs" },
 			"bad shop-1 has stopped: the disk hangs. Ask another process."},
 		"no majority": {func(v *Facts) { outage(v, 2) },
-			none + "14:02:09: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks expire at 14:02:17." + nextStep},
+			none + "14:02:09: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks expire at 14:02:17, unless they are detached." + nextStep},
 		"gone": {func(v *Facts) { outage(v, 30); v.Missing[0].Dead = true },
-			none + "14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks expired by 14:01:49." + nextStep +
+			none + "14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks expired by 14:01:49, unless they are detached." + nextStep +
 				"\ngone bad Missing since 14:01:41, but possibly still running: shop-3." + gone},
 		"an isolated voter": {func(v *Facts) { outage(v, 30); v.Alone = true },
 			alone + nextStep + "\ngone bad Missing since 14:01:41, but possibly still running: shop-2, shop-3." + gone},
@@ -74,7 +76,7 @@ func TestFindings(t *testing.T) {
 				"If there is none, " +
 				"list every missing process in a file named reform in the DataDir of shop-1, one per line, or pass their names to Cluster.Reform." + risk},
 		"a voter has restarted": {func(v *Facts) { outage(v, 29); v.Missing[0].Restarted = true },
-			none + "14:01:42: shop-3 (10.0.0.3:7950). shop-2 is running again, but without the old data. Held locks expired by 14:01:50." + nextStep},
+			none + "14:01:42: shop-3 (10.0.0.3:7950). shop-2 is running again, but without the old data. Held locks expired by 14:01:50, unless they are detached." + nextStep},
 		"no cluster yet": {func(v *Facts) {
 			v.Proven = false
 			v.LeaderLost = ago(30)
@@ -82,7 +84,16 @@ func TestFindings(t *testing.T) {
 			v.Unaccounted = []string{"b:1", "a:1"}
 		},
 			"bad No locks can be granted.\nno-majority bad No locks can be granted." + nextStep +
-				"\ngone bad Missing since 14:01:41, but possibly still running: a:1, b:1." + gone},
+				"\ngone bad Missing since 14:01:41, but possibly still running: a:1, b:1." + gone + unknown},
+		"the last voter to stop has not restarted": {func(v *Facts) {
+			outage(v, 30)
+			v.Stale, v.LocksEnd = time.Time{}, time.Time{}
+			v.Voters, v.WantedVoters = Voters{All: 1, Needed: 1}, 0
+			v.Missing = []advice.Missing{three}
+		},
+			none + "14:01:41: shop-3 (10.0.0.3:7950). The cluster last had only 1 voter. " +
+				"This is normal if its processes were stopped one at a time: each gives up its vote, so the last to stop has the latest locks." +
+				nextStep + "\ngone bad Missing since 14:01:41, but possibly still running: shop-3." + gone + unknown},
 		"the worst finding is the headline": {func(v *Facts) { v.Conflicts, v.Rejected = []string{"shop-8", "shop-9"}, "Fix it." },
 			"bad Two clusters may grant the same locks.\n" +
 				"two-clusters bad shop-8 and shop-9 form another cluster of the same group. | " +
@@ -201,7 +212,7 @@ func TestFindings(t *testing.T) {
 		"a takeover needs no Reform": {func(v *Facts) { outage(v, 30); witness(v, 0, ""); v.Alone = true }, alone + nextStep},
 		"a durable cluster with a witness needs Reform": {func(v *Facts) { outage(v, 30); witness(v, 0, ""); v.Alone, v.Durable = true, true },
 			alone + nextStep + "\ngone bad Missing since 14:01:41, but possibly still running: shop-2, shop-3." + strings.TrimSuffix(gone, risk) +
-				" Reform drops all locks. The witness allows it only if the missing processes have no leader."},
+				" The witness allows Reform only if the missing processes have no leader." + drops},
 		"a witness prevents a split": {func(v *Facts) {
 			v.Setup = &Setup{Witness: true, Voters: 3, Unlisted: []string{"a"}, Expect: 1, Fixed: 3, NoPeers: true}
 		}, ok},

@@ -20,7 +20,7 @@ type Overview struct {
 	// Proven reports whether the data is from a leader that has just committed an entry.
 	Proven bool `json:"proven"`
 	// Stale is set if Proven is false. It is the time at which Now, History, Waiting and Jobs were
-	// last known to be true. It is zero if the process has no such data.
+	// last known to be true. It is zero if the process has no such data; those fields are then empty.
 	Stale      time.Time `json:"stale,omitzero"`
 	SessionTTL float64   `json:"session_ttl_s"`
 	Verdict    Verdict   `json:"verdict"`
@@ -45,6 +45,9 @@ type Overview struct {
 	// NoOperator reports that the serving process has no Config.Operator, and so refuses actions.
 	NoOperator bool `json:"no_operator,omitempty"`
 }
+
+// KnowsLocks reports whether o has data about locks and jobs, even if that data is stale.
+func (o Overview) KnowsLocks() bool { return o.Proven || !o.Stale.IsZero() }
 
 // Verdict is the headline. Its level is OK, Warn or Bad.
 type Verdict struct {

@@ -52,12 +52,17 @@ func outage(takesOver bool) string {
 	return "no locks can be granted."
 }
 
-// reformRisk says what a mistaken Reform does.
+// reformRisk says what a mistaken Reform does, and what any Reform costs.
 func (v *Facts) reformRisk() string {
+	risk := "If they are still running, a lock can have two holders after Reform."
 	if v.Witness.InUse {
-		return "Reform drops all locks. The witness allows it only if the missing processes have no leader."
+		risk = "The witness allows Reform only if the missing processes have no leader."
 	}
-	return "If they are still running, a lock can have two holders after Reform."
+	risk += " Reform drops all locks, including detached ones."
+	if !v.KnowsLocks() {
+		risk += " " + v.From + " doesn't know which locks are held."
+	}
+	return risk
 }
 
 // witness adds the findings about a witness that the processes have.
