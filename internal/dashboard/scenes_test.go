@@ -42,6 +42,8 @@ var scenes = []scene{
 	{"locks have leaked", (*stage).leaks, verdict.Amber, "forgotten", []string{`5 locks are forgotten`, `sku-0.* m0.*scenes_test.go:\d+`}},
 	{"the leader is throttled", (*stage).throttledLeader, verdict.Amber, "slow-cluster", []string{`cluster [12]\d\d ms`, `queue 0 ms`, `!disk`}},
 	{"the leader is paused", (*stage).pausedLeader, verdict.Amber, "one-left", nil},
+	{"a dead follower has been dropped", deadVoter(1), verdict.Amber, "voters", []string{`2 of 3 voters\. m\d is missing`}},
+	{"a dead leader has been dropped", deadVoter(0), verdict.Amber, "voters", []string{`2 of 3 voters\. m\d is missing`}},
 	{"a key was hot a moment ago", hotKey(30*time.Second, distlock.Wait(time.Second)), verdict.Amber, "failing", []string{"sku-1"}},
 	{"a guard refused one held lock", foreignFence(1, 30*time.Second), verdict.Amber, "failing", []string{"1 of 2 calls", "Another cluster"}},
 
@@ -200,6 +202,21 @@ func death(locks int) func(*stage) {
 		time.Sleep(12 * time.Second)
 		s.client = s.Start(3)
 		wantAnswer(s.t, s.client, "overview", "session of m3 expired")
+	}
+}
+
+// deadVoter kills the nth voter after the leader, and waits until the cluster has dropped it. Like
+// processes on loopback, those of a stage have no findings about their setup.
+func deadVoter(n int) func(*stage) {
+	return func(s *stage) {
+		time.Sleep(time.Second)
+		victim := (s.Leader() + n) % 3
+		s.Kill(victim)
+		s.repair = func() { s.restart(victim) }
+		for range 10 {
+			time.Sleep(4 * time.Second)
+			wantAnswer(s.t, s.client, "", "!^●")
+		}
 	}
 }
 

@@ -333,11 +333,13 @@ func (v *Facts) fewVoters() {
 		f.Help = "Start another process that can vote."
 	}
 	growsSoon := !lasts && v.Candidate != "" && n < v.WantedVoters
+	// Few voters are normal on a developer's machine, but losing one is an incident anywhere.
 	isDeployed := v.Setup != nil && !v.Setup.Loopback
-	expectsOthers := len(missing) > 0 || isDeployed && !v.Setup.RunsAlone()
+	hasLostVoter := len(missing) > 0
+	expectsOthers := hasLostVoter || isDeployed && !v.Setup.RunsAlone()
 	switch {
 	case v.MeantAlone && !expectsOthers:
-	case isDeployed && n < 3 && !growsSoon:
+	case (isDeployed || hasLostVoter) && n < 3 && !growsSoon:
 		f.Text += " If one fails, " + outage(v.takesOver())
 		if v.takesOver() {
 			v.warn("a single failure would lose them all", f)

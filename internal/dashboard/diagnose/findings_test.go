@@ -139,6 +139,12 @@ func TestFindings(t *testing.T) {
 				"lost warn Session of shop-3 expired; 4 locks released. | " +
 				"The process was killed, disconnected, or paused for longer than SessionTTL. " +
 				"Restart it if it is down; otherwise look for overload or a partition."},
+		"a dropped voter on loopback": {func(v *Facts) {
+			v.Voters, v.VotersSince = Voters{All: 2, Answering: 2, Needed: 2}, now
+			v.FormerVoters = []string{"shop-3"}
+		},
+			fragile + "2 of 3 voters. shop-3 is missing. If one fails, no locks can be granted. | " +
+				"Start shop-3 again, or another process that can vote."},
 		"Voters is 1": {func(v *Facts) {
 			v.Voters = Voters{All: 1, Answering: 1, Needed: 1}
 			v.WantedVoters = 1
