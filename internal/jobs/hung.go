@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -36,13 +37,38 @@ func canceller(cause error) string {
 	return "its caller"
 }
 
-// reportLostLock shows that the job runs on without its lock. It blocks the call, so the job cannot
-// restart unless another process offers it. The state belongs to the next holder by now, so the
-// report goes into the registration.
-func (s *singleton) reportLostLock(ctx context.Context) {
-	s.registration.describe(entry{state: state{Stopping: true}})
-	_ = s.registration.keep(ctx, s.store) // fails only if the job returns or the process stops
-	s.registration.describe(entry{})      // published before the next run
+// reportLostLock shows that run continues without its lock, until ctx is cancelled. The run blocks
+// the call, so the job cannot restart unless another process offers it. The state belongs to the
+// next holder by now, or was lost in a takeover, so the report goes into the registration. That
+// ends with its session, so each new session repeats the report.
+func (s *singleton) reportLostLock(ctx context.Context, run Run) {
+	s.registration.describe(entry{state: state{Current: run, Stopping: true}})
+	defer s.registration.describe(entry{}) // Singleton publishes it
+	for ctx.Err() == nil {
+		if err := s.registration.keep(ctx, s.store); err != nil {
+			return // the job has returned, or the process is stopping
+		}
+		select {
+		case <-ctx.Done():
+		case <-s.registration.lock.Done():
+		}
+	}
+}
+
+// locklessRun returns the registration of a singleton that is still running without its lock. It
+// ignores those without a run, because older releases don't withdraw them when the job returns.
+func (r record) locklessRun() (_ entry, found bool) {
+	for _, e := range r {
+		if strings.HasPrefix(e.part, alivePart) && e.Stopping && e.Current.Process != "" {
+			return e, true
+		}
+	}
+	return entry{}, false
+}
+
+// hangWithoutLock returns the hang that a registration reports.
+func hangWithoutLock(registration entry) *hang {
+	return &hang{registration.written(), "the job lost its lock and has not returned; if it hangs, restart its process"}
 }
 
 // hang describes a run that should have returned.
@@ -55,7 +81,7 @@ type hang struct {
 func (r record) hangOf(e entry, lockKey string, now time.Time) *hang {
 	if e.Kind == Singleton {
 		if registration := r.latest(alivePart + e.Owner); registration.Stopping {
-			return &hang{registration.written(), "the job lost its lock and has not returned; if it hangs, restart its process"}
+			return hangWithoutLock(registration)
 		}
 	}
 	deadline := e.written().Add(hungAfter)

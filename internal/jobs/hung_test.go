@@ -3,7 +3,9 @@ package jobs_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -80,6 +82,60 @@ func TestOnlySingletonHangsAfterAForceUnlock(t *testing.T) {
 		f.wantNoWarning("its process died")
 		if got := runs.Load(); got != 2 {
 			f.t.Errorf("got %d runs, want 2", got)
+		}
+	})
+}
+
+// The new cluster has no state for the run, so only the hung process can report it.
+func TestHungSingletonShowsAfterEachTakeover(t *testing.T) {
+	withWitness(t, 3, func(f *fleet) {
+		stuck, release := context.WithCancel(f.t.Context())
+		defer release()
+		go f.Member(2).RunSingleton(f.t.Context(), key, func(ctx context.Context) error {
+			<-stuck.Done()
+			return untilCancelled(ctx)
+		})
+		time.Sleep(beat)
+		for range 2 {
+			var restarts sync.WaitGroup
+			f.Kill(0)
+			f.Kill(1)
+			restarts.Go(func() { f.Start(0) })
+			restarts.Go(func() { f.Start(1) })
+			restarts.Wait()
+			f.wantFinding("job-failing", "lost its lock and has not returned")
+			if got := f.onlyJob(); !slices.Equal(got.Running, []string{"m2"}) || !strings.Contains(got.Last.Err, "has not returned") {
+				f.t.Errorf("got Running = %q and the error %q, want a hung run on m2", got.Running, got.Last.Err)
+			}
+		}
+		release()
+		f.wantNoFinding("job-failing")
+	})
+}
+
+// The first process waits behind the second one, so it has no other reason to register again.
+func TestSingletonThatReturnsLateIsNoLongerHung(t *testing.T) {
+	withFleet(t, 2, func(f *fleet) {
+		stuck, release := context.WithCancel(f.t.Context())
+		defer release()
+		go f.Member(0).RunSingleton(f.t.Context(), key, func(ctx context.Context) error {
+			<-stuck.Done()
+			return untilCancelled(ctx)
+		})
+		time.Sleep(moment)
+		for range 2 { // one runs the job next, and one is the best candidate
+			go f.Member(1).RunSingleton(f.t.Context(), key, untilCancelled)
+		}
+		time.Sleep(moment)
+		f.must(f.Member(1).ForceUnlock(f.t.Context(), key))
+		time.Sleep(time.Second)
+		f.must(f.Member(1).PauseJob(f.t.Context(), key))
+		f.wantFinding("job-failing", "lost its lock and has not returned")
+
+		release()
+		f.wantNoFinding("job-failing")
+		if got := f.onlyJob().Running; len(got) > 0 {
+			f.t.Errorf("got Running = %q, want none", got)
 		}
 	})
 }

@@ -89,6 +89,9 @@ func (r record) info(key string, now time.Time) Info {
 			info.add(e, now, liveOwners[e.Owner], r.hangOf(e, info.lockKey(unit), now))
 		}
 	}
+	if e, found := r.locklessRun(); found && len(info.Running) == 0 { // no state has this run
+		info.add(e, now, true, hangWithoutLock(e))
+	}
 	slices.Sort(info.Running)
 	info.Running = slices.Compact(info.Running)
 	if info.Kind != Cron {

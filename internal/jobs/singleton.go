@@ -66,7 +66,8 @@ func (r *Runner) Singleton(ctx context.Context, key string, request session.Requ
 	}
 	s := &singleton{listener: listener{store: st}, request: request, rank: r.rank()}
 	defer s.endCall()
-	run := s.unit(key, 0, &s.listener).restarting(job, s.reportLostLock)
+	u := s.unit(key, 0, &s.listener)
+	run := u.restarting(job, func(ctx context.Context) { s.reportLostLock(ctx, u.Current) })
 	return r.untilLeaving(ctx, func(ctx context.Context) error {
 		defer s.registration.end(ctx)
 		defer s.close(ctx)
@@ -75,6 +76,9 @@ func (r *Runner) Singleton(ctx context.Context, key string, request session.Requ
 			if l != nil {
 				err = r.runOnce(ctx, l, run)
 				s.rank = 0 // a job that has failed here tries the other processes first
+			}
+			if err == nil && s.registration.outdated { // withdraw the report of reportLostLock
+				err = s.registration.keep(ctx, s.store)
 			}
 			if err != nil {
 				return err

@@ -116,19 +116,34 @@ func firstGrant(v *raftfsm.View, prefix string) (first raftfsm.GrantInfo, found 
 }
 
 // readOutline replaces x by the outline of a record, with the registration of each call that has a
-// run.
+// run. For a singleton without one, it looks for a run that has lost its lock.
 func (x *excerpt) readOutline(prefix string) {
 	x.prefix = prefix
 	x.entries = x.entries[:0]
 	eachOfOutline(x.view, prefix, x.decode)
+	isRunning := false
 	for _, e := range x.entries {
 		if e.Current.Process == "" {
 			continue
 		}
 		if registration, found := firstGrant(x.view, prefix+alivePart+e.Owner); found {
 			x.add(registration)
+			isRunning = true
 		}
 	}
+	if !isRunning && slices.ContainsFunc(x.entries, func(e entry) bool { return e.Kind == Singleton }) {
+		x.addLocklessRuns()
+	}
+}
+
+// addLocklessRuns adds the registrations in which reportLostLock has described a run.
+func (x *excerpt) addLocklessRuns() {
+	x.view.EachHolder(x.prefix+alivePart, true, func(g raftfsm.GrantInfo) bool {
+		if bytes.Contains(g.Value, []byte(`"current":`)) {
+			x.add(g)
+		}
+		return true
+	})
 }
 
 // sampleParticipants adds the locks that stand for all participants: the oldest and the newest of
@@ -219,7 +234,7 @@ func ListView(v *raftfsm.View, now time.Time) (all []Info) {
 func byKey(a, b Info) int { return strings.Compare(a.Key, b.Key) }
 
 // Metrics returns the jobs of v in the order of their keys. No metric describes the participants,
-// so the cost does not depend on the number of processes.
+// so the cost depends on the number of processes only for a singleton that isn't running.
 func Metrics(v *raftfsm.View, now time.Time) (all []metrics.Job) {
 	x := excerpt{view: v}
 	for prefix := range recordPrefixes(v, "") {
