@@ -67,8 +67,10 @@ const code = text => text && el('code', {}, breakable(text));
 // A name that does not fit loses its beginning, because pods differ at the end.
 const member = text => el('span', { class: 'name', title: text }, el('bdi', {}, text));
 const heldBy = h => [member(holderName(h) ?? 'unknown'), h.detached && [' ', small('(detached)')]];
+// Whitespace is significant in a key, but in a sentence or an error it only separates words.
+const readable = text => printable(text.replace(/\s+/g, ' ').trim());
 // A line does not end at a hyphen inside a name.
-const prose = text => printable(text).split(' ').map((word, i) => [i && ' ', word.includes('-') ? el('span', { class: 'word' }, word) : word]);
+const prose = text => readable(text).split(' ').map((word, i) => [i && ' ', word.includes('-') ? el('span', { class: 'word' }, word) : word]);
 const symbol = level => el('i', { class: level, 'aria-hidden': true }, SYMBOLS[level]);
 const state = (level, text) => el('span', { class: `tone ${level}` }, symbol(level), ' ', text);
 const mark = level => el('i', { class: level, role: 'img', 'aria-label': level }, SYMBOLS[level]);
@@ -323,7 +325,7 @@ function jobDetail(j) {
     el('p', {}, code(keyName(j)), small(' · ', j.shards ? `${j.runs ?? 0} of ${count(j.shards, 'shard')} running` : j.kind)),
     el('dl', {}, j.running.length && field('Runs on', prose(`${j.running.join(', ')}${j.more_running ? ', …' : ''} since ${clock(j.since)}`)),
       last?.process && field('Last run', prose(`${moment(last.started)} on ${last.process}, for ${duration((new Date(last.ended) - new Date(last.started)) / 1000)}`)),
-      last?.error && field('Error', code(printable(last.error))),
+      last?.error && field('Error', code(readable(last.error))),
       j.retry && field('Retry', moment(j.retry)), j.next && field('Next tick', moment(j.next))),
     view.asked && offer(view.can_operate, j.paused ? action('Resume', 'resume', 'The job can run again. Ticks that were due while it was paused are skipped.') : [
       cron && !j.unattended && action('Run', 'trigger', 'The job runs once, on one process, and never overlaps another run.'),

@@ -106,7 +106,7 @@ scene('invented', 'times and ages come from the answer, not from the browser', a
 scene('witness', 'the page shows the lease, and the error as text', async page => {
   assert.match(await page.innerText('#facts'), /Witness\s+lease 11 s of 16 s 1\stakeover\s+▲ failing, last success 4 s ago/);
   await see(page, '#findings', 'the cluster pauses in 11 s, at 14:02:22');
-  await see(page, '#findings', '<img src=x onerror=alert(1)>\\n\\u{202e}');
+  await see(page, '#findings', '<img src=x onerror=alert(1)> \\u{202e}');
   assert.equal(await page.locator('img').count(), 0);
   await checkFirstScreen(page);
   await inspect(page, 'witness');
@@ -159,7 +159,7 @@ async function changeOverview(page, edit) {
     const json = await (await route.fetch()).json();
     edit(json);
     await route.fulfill({ json });
-  }, { times: 1 });
+  });
   await page.evaluate('timer.run()');
 }
 
@@ -203,6 +203,16 @@ scene('large', 'different keys look different, and the answer says which are stu
   await page.evaluate('timer.run()');
   assert.deepEqual([await page.locator('#keys .row button').allInnerTexts(), await page.locator('#keys .row.warn').count()],
     [['\\u{20}', 'a\\u{20} b\\u{20}', 'a\\u{a0}b\\u{3164}', 'a\\n', 'a\\\\n'], 1]);
+}, fakeTimers);
+
+scene('large', 'errors with several lines read as sentences', async page => {
+  await changeOverview(page, json => {
+    json.findings[0].help = 'Failed to connect to `user=shop`:  127.0.0.1:5432: dial error ';
+    json.events[0].text = json.jobs[1].last.error = 'failed to connect:\n\t127.0.0.1:5432: dial error\n';
+  });
+  await button(page, 'mailer').click();
+  for (const selector of ['#findings', '#events', '#jobs .detail']) await see(page, selector, ': 127.0.0.1:5432: dial error');
+  assert.doesNotMatch(await page.innerText('main'), /\\[un]/);
 }, fakeTimers);
 
 scene('witness', 'a process that knows nothing says so', async page => {
