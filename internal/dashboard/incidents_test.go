@@ -48,7 +48,7 @@ func TestAHotKeyIsNamedAndRemembered(t *testing.T) {
 		})
 		time.Sleep(reported)
 		const row = `(?m)^"sku-\\xff" +14\d `
-		wantAnswer(t, c.Member(3), "", `^■ 7\d% of lock calls failed`, `14\d of 200 calls failed.*sku-\\xff`, `queue 9\d\d ms`, row)
+		wantAnswer(t, c.Member(3), "", `^■ 7\d% of lock calls failed`, `14\d of 200 calls failed.*sku-\\xff`, `queue 1 s\.`, row)
 		time.Sleep(time.Minute)
 		wantAnswer(t, c.Member(3), "", green, row)
 		c.Kill(c.Leader())

@@ -268,7 +268,9 @@ function calls() {
   const { all, failed, cluster, queue } = view.calls, columns = ['Worst keys of the last hour', 'Timed out', 'Refused', 'Longest wait', 'Latest'];
   const [shown, more] = fold('busy key', view.worst_keys ?? [], (k, i) => i < 3);
   const ms = n => n < 1000 ? `${number(n)} ms` : `${number(n / 1000)} s`;
-  const time = (name, t) => fact(`Median in the ${name}`, all ? ms(t.median_ms) : '–', all && el('span', { class: 'word' }, `p99 ${ms(t.p99_ms)}`));
+  const time = (name, t) => all && !t.unknown
+    ? fact(`Median in the ${name}`, ms(t.median_ms), el('span', { class: 'word' }, `p99 ${ms(t.p99_ms)}`))
+    : fact(`Median in the ${name}`, '–');
   const line = k => {
     const cells = [number(k.gave_up + (k.interrupted ?? 0)), number(k.refused), ms(k.longest_wait_ms), clock(k.last)];
     return el('tr', { key: keyID(k) },

@@ -51,7 +51,7 @@ var scenes = []scene{
 	{"a key is hot", hotKey(reported, distlock.Wait(time.Second)), verdict.Red, "failing", []string{"gave up in a queue, especially for sku-1"}},
 	{"sales run out of time inside Do", hotKey(reported), verdict.Red, "failing", []string{`^■ [5-9]\d%`, "inside Do.* sku-1", "Wait option"}},
 	// The holder watches its lock like the winner of an election, but the callers do not poll.
-	{"work hangs", hangingWork(20, 700*time.Millisecond), verdict.Red, "failing stuck", []string{"one key is stuck"}},
+	{"work hangs", hangingWork(20, 700*time.Millisecond), verdict.Red, "failing stuck", []string{"one key is stuck", `queue 2 s\. 99th percentile: .* ms, 2 s`}},
 	{"work hangs, and requests are rare", hangingWork(8, 6*time.Second), verdict.Red, "failing stuck", []string{"!election"}},
 	{"the majority is lost", (*stage).lostMajority, verdict.Red, "no-majority", nil},
 }

@@ -51,9 +51,10 @@ func writeAdvised(w io.Writer, o diagnose.Overview, address string) {
 	}
 	line("Held %d, waiting %d.", o.Now.Holders, o.Now.Waiters)
 	if c := o.Calls; c != nil && c.All > 0 {
-		ms := diagnose.Millis
 		line("Last minute: %s, %s failed.", diagnose.Count(c.All, "lock call", "lock calls"), diagnose.Number(c.Failed))
-		line("Median time: cluster %s, queue %s. 99th percentile: %s, %s.", ms(c.Cluster.Median), ms(c.Queue.Median), ms(c.Cluster.P99), ms(c.Queue.P99))
+		clusterMedian, clusterP99 := latencyTexts(c.Cluster)
+		queueMedian, queueP99 := latencyTexts(c.Queue)
+		line("Median time: cluster %s, queue %s. 99th percentile: %s, %s.", clusterMedian, queueMedian, clusterP99, queueP99)
 	}
 	if len(o.Waiting) > 0 {
 		line("")
@@ -105,6 +106,13 @@ func actionText(o diagnose.Overview, f diagnose.Finding, address string) string 
 // commandLine returns a call of the command distlock with those words that are not empty.
 func commandLine(words ...string) string {
 	return "distlock " + strings.Join(slices.DeleteFunc(words, func(word string) bool { return word == "" }), " ")
+}
+
+func latencyTexts(l diagnose.Latency) (median, p99 string) {
+	if l.Unknown {
+		return "unknown", "unknown"
+	}
+	return diagnose.Millis(l.Median), diagnose.Millis(l.P99)
 }
 
 func votersText(o diagnose.Overview) string {

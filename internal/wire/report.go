@@ -58,10 +58,13 @@ func (c *Tally) Add(o *Tally) {
 type Spread [200]uint32
 
 // Add counts d.
-func (s *Spread) Add(d time.Duration) {
+func (s *Spread) Add(d time.Duration) { s.AddN(d, 1) }
+
+// AddN counts d n times.
+func (s *Spread) AddN(d time.Duration, n int) {
 	micros := uint64(max(0, d.Microseconds()))
 	shift := max(0, bits.Len64(micros)-4)
-	s[min(8*shift+int(micros>>shift), len(s)-1)]++
+	s[min(8*shift+int(micros>>shift), len(s)-1)] += uint32(n)
 }
 
 // Count returns the number of durations.

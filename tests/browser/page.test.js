@@ -215,6 +215,12 @@ scene('large', 'errors with several lines read as sentences', async page => {
   assert.doesNotMatch(await page.innerText('main'), /\\[un]/);
 }, fakeTimers);
 
+scene('invented', 'a latency without measurements is not zero', async page => {
+  const unknown = { median_ms: 0, p99_ms: 0, unknown: true };
+  await changeOverview(page, json => { json.calls = { all: 20, failed: 20, cluster: unknown, queue: unknown }; });
+  assert.match(await page.textContent('#calls dl'), /cluster–\s*Median in the queue–\s*$/);
+}, fakeTimers);
+
 scene('witness', 'a process that knows nothing says so', async page => {
   await changeOverview(page, json => Object.assign(json, {
     proven: false, leader: undefined, waiting: [], jobs: [], now: { keys: 0, holders: 0, waiters: 0, sessions: 0 },

@@ -45,13 +45,15 @@ type Calls struct {
 	All     int     `json:"all"`
 	Failed  int     `json:"failed"`
 	Cluster Latency `json:"cluster"` // until the leader's first answer
-	Queue   Latency `json:"queue"`   // from then until the grant
+	Queue   Latency `json:"queue"`   // from then until the grant, or until the caller gave up
 }
 
 // Latency describes one part of the time of lock calls, in milliseconds.
 type Latency struct {
 	Median float64 `json:"median_ms"`
 	P99    float64 `json:"p99_ms"`
+	// Unknown means that no call was measured, so the zeros above mean nothing.
+	Unknown bool `json:"unknown,omitempty"`
 }
 
 // WorstKey describes the calls that found one key held in the last hour.
@@ -136,15 +138,35 @@ func (v *Facts) callers() {
 		return
 	}
 	c := v.Reports.withoutPolls(&v.Reports.Minute)
-	v.Calls = &Calls{All: c.All, Failed: c.Failed(), Cluster: latencyOf(&c.Cluster), Queue: latencyOf(&c.Queue)}
+	v.Calls = &Calls{All: c.All, Failed: c.Failed(), Cluster: latencyOf(&c.Cluster), Queue: latencyOf(queueTimes(&c))}
 	v.WorstKeys = v.Reports.worstKeys()
 	v.failing(&c)
 	v.slowCluster(&c)
 	v.slowQueue(&c)
 }
 
+// queueTimes returns how long calls waited in a queue, including those that gave up. Processes
+// report the waits of those only as totals for their worst keys, so each counts with its key's
+// average. That also leaves out the polls of elections, which only the leader can recognize.
+func queueTimes(c *wire.Tally) *wire.Spread {
+	times := c.Queue
+	listed := 0
+	for _, k := range c.Keys {
+		listed += k.GaveUp
+	}
+	for _, k := range c.Keys {
+		if k.GaveUp == 0 {
+			continue
+		}
+		average := min(seconds(k.Waited/float64(k.GaveUp)), k.Longest) // Waited includes granted calls
+		// The listed keys also stand in for those that didn't fit into the reports.
+		times.AddN(average, int(float64(k.GaveUp)*max(1, float64(c.GaveUp)/float64(listed))))
+	}
+	return &times
+}
+
 func latencyOf(s *wire.Spread) Latency {
-	return Latency{Median: millis(s.Quantile(0.5)), P99: millis(s.Quantile(0.99))}
+	return Latency{Median: millis(s.Quantile(0.5)), P99: millis(s.Quantile(0.99)), Unknown: s.Count() == 0}
 }
 
 func millis(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }

@@ -72,3 +72,29 @@ func TestAnEarlierCrashDoesNotHideAHotKey(t *testing.T) {
 		t.Errorf("help = %q, want %q", got, hotKeyHelp)
 	}
 }
+
+func TestQueueTimeIncludesCallsThatGaveUp(t *testing.T) {
+	now := time.Date(2026, 12, 17, 14, 2, 11, 0, time.UTC)
+	timeouts := wire.KeyCalls{GaveUp: 10, Waited: 20, Longest: 2 * time.Second}
+	polls := timeouts
+	polls.Repeated, polls.Last, polls.Watched = 9, now, now
+	for name, c := range map[string]struct {
+		granted, gaveUp int
+		key             wire.KeyCalls
+		want            string // the median and the 99th percentile
+	}{
+		"every call times out":     {0, 10, timeouts, "2 s, 2 s"},
+		"other keys are free":      {100, 10, timeouts, "0 ms, 2 s"},
+		"most keys are not listed": {100, 10_000, timeouts, "2 s, 2 s"},
+		"an election polls":        {100, 10, polls, "0 ms, 0 ms"},
+	} {
+		r := Reports{Minute: wire.Tally{All: c.granted + c.gaveUp, GaveUp: c.gaveUp, Keys: wire.WorstKeys{c.key}}, Hour: []ReportedKey{{KeyCalls: c.key}}}
+		for range c.granted {
+			r.Minute.Queue.Add(0)
+		}
+		queue := Diagnose(Facts{Overview: Overview{At: now, Proven: true}, Reports: &r}).Calls.Queue
+		if got := Millis(queue.Median) + ", " + Millis(queue.P99); got != c.want {
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
+	}
+}
