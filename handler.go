@@ -26,10 +26,12 @@ import (
 //   - livez returns 200 until the Cluster has stopped.
 //   - readyz returns 200 if this process can acquire locks and its role is not about to change, and
 //     otherwise explains why not. It fails as soon as LeaveWhenDone starts shutting down.
-//   - startupz returns 200 once this process has been ready, or has found that locks are down for
-//     all processes. From then on, it fails only on shutdown. Gate rolling updates on it: a process
-//     that cannot join stalls the update, but a lock outage does not keep the application down. A
-//     wrong port in Peers looks like such an outage, so check readyz when you change the port.
+//   - startupz returns 200 once this process is ready and, if it may vote, the leader has dialed it.
+//     It also passes if locks are down for all processes, or if the cluster's only voter advertises
+//     an address that does not work. From then on, it fails only on shutdown. Gate rolling updates
+//     on it: a process that cannot join or replace a voter stalls the update, but a lock outage does
+//     not keep the application down. A wrong port in Peers looks like such an outage, so also check
+//     readyz when you change the port.
 //   - unlock, reform, trigger, pause and resume require Config.Operator. The dashboard uses login
 //     to prompt for credentials.
 //
@@ -68,17 +70,25 @@ func (c *Cluster) newHandler() http.Handler {
 
 // checkReady is the check of readyz.
 func (c *Cluster) checkReady(ctx context.Context) error {
+	if err := c.checkReadyWith(ctx, c.roleStable); err != nil {
+		return err
+	}
+	if !c.node.Membership.NeedsDialBack() { // startupz has no further condition
+		c.node.Startup.Pass()
+	}
+	return nil
+}
+
+// checkReadyWith returns nil if this process can acquire locks, is not shutting down, and passes
+// roleCheck.
+func (c *Cluster) checkReadyWith(ctx context.Context, roleCheck func(context.Context) error) error {
 	if err := c.unready(); err != nil {
 		return err
 	}
 	if c.draining.Load() { // locks still work, but a load balancer should send no more requests
 		return ErrLeaving
 	}
-	if err := c.roleStable(ctx); err != nil {
-		return err
-	}
-	c.node.Startup.Pass()
-	return nil
+	return roleCheck(ctx)
 }
 
 const (
@@ -116,8 +126,13 @@ func (c *Cluster) checkStarted(ctx context.Context) error {
 	case c.node.Startup.HasPassed():
 		return nil
 	}
-	unready := c.checkReady(ctx)
+	roleCheck := c.roleStable
+	if c.node.Membership.NeedsDialBack() {
+		roleCheck = c.dialedBack
+	}
+	unready := c.checkReadyWith(ctx, roleCheck)
 	if unready == nil {
+		c.node.Startup.Pass()
 		return nil
 	}
 	if err := c.node.Startup.Check(); err != nil {

@@ -67,9 +67,19 @@ const roleStableTimeout = 700 * time.Millisecond
 
 // roleStable returns an error if this process's role is about to change.
 func (c *Cluster) roleStable(ctx context.Context) error {
+	return c.checkRole(ctx, c.node.Membership.RoleStable)
+}
+
+// dialedBack is roleStable, but also requires that the leader has dialed this process.
+func (c *Cluster) dialedBack(ctx context.Context) error {
+	return c.checkRole(ctx, c.node.Membership.DialedBack)
+}
+
+// checkRole runs a check that may call the leader, and adds a suspected network fault to its error.
+func (c *Cluster) checkRole(ctx context.Context, check func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, roleStableTimeout)
 	defer cancel()
-	if err := c.node.Membership.RoleStable(ctx); err != nil {
+	if err := check(ctx); err != nil {
 		return c.node.Dashboard.WithNetworkFault(err)
 	}
 	return nil

@@ -23,6 +23,7 @@ func FuzzCalls(f *testing.F) {
 		Voters: map[wire.UUID]wire.Peer{{1}: {}, {2}: {}, {3}: {}},
 	}.Encode())
 	f.Add(membership.RoleCall{Server: wire.UUID{1}, Instance: wire.UUID{2}, First: true}.Encode())
+	f.Add(membership.RoleCall{Server: wire.UUID{1}, Instance: wire.UUID{2}, DialBack: "10.0.0.1:7950"}.Encode())
 	f.Add(membership.RaftRole{Suffrage: planner.Nonvoter, Pending: "it is about to become a voter", Risk: "another voter is about to be added"}.Encode())
 	now := time.Now()
 	decodeDelayNow := func(b []byte) (GraceStatus, error) { return decodeGraceStatus(b, now) }

@@ -21,8 +21,10 @@ import (
 type Config struct {
 	Name       string
 	Instance   wire.UUID
-	Durable    bool // this process has a DataDir
-	HasPeers   bool // this process has Peers or Discover
+	Addr       string // the address that this process advertises
+	MayVote    bool   // this process does not have NoVote
+	Durable    bool   // this process has a DataDir
+	HasPeers   bool   // this process has Peers or Discover
 	Expect     int
 	SessionTTL time.Duration
 	Spawner    *base.Spawner
@@ -86,6 +88,7 @@ type termState struct {
 	// Servers that asked to leave, with the instance if it is known.
 	leaving   map[wire.UUID]gossip.Meta
 	backoff   map[wire.UUID]backoffState // candidates that did not answer
+	dialBacks map[wire.UUID]dialBack     // by instance
 	listed    events                     // when the roll call last found each server
 	listKnown bool                       // a roll call has ended, so listed is complete
 	assumed   wire.UUID                  // the leader, while it only assumes that it is listed
@@ -118,7 +121,7 @@ func (e events) has(id wire.UUID) bool { return !e[id].IsZero() }
 
 // plannedRoles holds the current and the planned role of each server at one moment.
 type plannedRoles struct {
-	at      time.Time
+	at      time.Time     // before the facts were gathered
 	of      []raft.Server // the configuration
 	now     map[wire.UUID]planner.Suffrage
 	planned map[wire.UUID]planner.Suffrage
@@ -127,6 +130,7 @@ type plannedRoles struct {
 	awaitsWitness map[wire.UUID]bool
 	lacksWitness  map[wire.UUID]bool // those that can get a role only after its release
 	cannotRead    map[wire.UUID]bool // those that may vote, but cannot read the log
+	cannotVote    map[wire.UUID]bool // those that the plan bars from voting
 	hasSpare      bool               // see planner.HasSpare
 }
 
@@ -144,7 +148,7 @@ func (mg *Manager) stateOf(term *leader.Term) *termState {
 		maps.DeleteFunc(mg.terms, func(old *leader.Term, _ *termState) bool { return old.HasEnded() })
 		mg.terms[term] = &termState{
 			ttlSince: term.Began,
-			leaving:  make(map[wire.UUID]gossip.Meta), backoff: make(map[wire.UUID]backoffState),
+			leaving:  make(map[wire.UUID]gossip.Meta), backoff: make(map[wire.UUID]backoffState), dialBacks: make(map[wire.UUID]dialBack),
 			listed: make(events), stopping: make(events), added: make(events), wasSilent: make(events),
 		}
 	}

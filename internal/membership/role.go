@@ -55,6 +55,9 @@ func (r RaftRole) HasRisk() bool { return r.Risk != "" }
 type RoleCall struct {
 	Server, Instance wire.UUID
 	First            bool // the caller has never been ready, and needs RaftRole.Risk
+	// DialBack is the caller's advertised address, or "". If it is set and the caller may vote, the
+	// role is pending until the leader has dialed it. It needs wire.DialBackRevision.
+	DialBack string
 }
 
 // RoleOf answers a RoleCall. A barrier ensures that this process was still the leader after the
@@ -63,6 +66,7 @@ func (mg *Manager) RoleOf(ctx context.Context, term *leader.Term, call RoleCall)
 	ts := mg.stateOf(term)
 	began := time.Now()
 	server := call.Server
+	mg.beginDialBack(term, call)
 	if err := term.Barrier(ctx); err != nil {
 		return RaftRole{}, err
 	}
@@ -72,9 +76,12 @@ func (mg *Manager) RoleOf(ctx context.Context, term *leader.Term, call RoleCall)
 		return RaftRole{}, err
 	}
 	s := RaftRole{Suffrage: p.now[server]}
+	undialed := ts.pendingDialBack(call, p)
 	switch planned := p.planned[server]; {
 	case term.View().InGracePeriod():
 		s.Pending = term.GraceText()
+	case undialed != "": // first, because it would also be the cause of most cases below
+		s.Pending = undialed
 	case changing:
 		s.Pending = "its role in the Raft group is being changed"
 	case p.servers[call.Instance] != server: // an instance announces its server ID with a delay
@@ -161,12 +168,13 @@ func (mg *Manager) plannedRoles(term *leader.Term) (plannedRoles, error) {
 	if p := ts.plannedRoles; time.Since(p.at) < cachedFor && slices.Equal(p.of, conf.Servers) {
 		return p, nil
 	}
+	at := time.Now()
 	v := mg.situation(term, conf, index)
 	p := plannedRoles{
-		at: time.Now(), of: conf.Servers, now: make(map[wire.UUID]planner.Suffrage), planned: make(map[wire.UUID]planner.Suffrage),
+		at: at, of: conf.Servers, now: make(map[wire.UUID]planner.Suffrage), planned: make(map[wire.UUID]planner.Suffrage),
 		servers:       instancesOf(mg.host.Facts().Cluster, mg.peers.Gossip.Members()),
 		awaitsWitness: make(map[wire.UUID]bool), lacksWitness: make(map[wire.UUID]bool),
-		cannotRead: make(map[wire.UUID]bool), hasSpare: planner.HasSpare(v),
+		cannotRead: make(map[wire.UUID]bool), cannotVote: make(map[wire.UUID]bool), hasSpare: planner.HasSpare(v),
 	}
 	for _, c := range v.Members {
 		if c.Alive {
@@ -174,6 +182,7 @@ func (mg *Manager) plannedRoles(term *leader.Term) (plannedRoles, error) {
 			p.lacksWitness[c.Server] = c.LacksWitness
 			mayVote := c.MayVote || c.LacksWitness && mg.cfg.HasPeers // the leader could release it
 			p.cannotRead[c.Server] = mayVote && c.Format < v.Format
+			p.cannotVote[c.Server] = !mayVote
 		}
 	}
 	for _, s := range v.Config {
@@ -271,6 +280,11 @@ func (mg *Manager) RoleStable(ctx context.Context) error {
 	if fresh {
 		return nil
 	}
+	return mg.checkRole(ctx, first, mg.AskRole)
+}
+
+// checkRole is RoleStable without its cache. It asks the leader through ask.
+func (mg *Manager) checkRole(ctx context.Context, first bool, ask func(context.Context, bool) (RaftRole, error)) error {
 	switch self := mg.host.Facts(); {
 	case self.DiskErr != nil:
 		return self.DiskErr
@@ -280,7 +294,7 @@ func (mg *Manager) RoleStable(ctx context.Context) error {
 	if err := mg.awaitLink(ctx); err != nil {
 		return fmt.Errorf("%w: this process looks for its leader: %w", base.ErrNoQuorum, err)
 	}
-	s, err := mg.AskRole(ctx, first)
+	s, err := ask(ctx, first)
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w: the leader has not reported whether this process's role is stable: %w", base.ErrNoQuorum, err)
@@ -317,6 +331,9 @@ func (c RoleCall) Encode() []byte {
 	w.UUID(c.Server)
 	w.UUID(c.Instance)
 	w.Bool(c.First)
+	if c.DialBack != "" {
+		w.String(c.DialBack)
+	}
 	return w.Bytes()
 }
 
@@ -324,6 +341,9 @@ func (c RoleCall) Encode() []byte {
 func DecodeRoleCall(body []byte) (RoleCall, error) {
 	r := wire.NewReader(body)
 	c := RoleCall{Server: r.UUID(), Instance: r.UUID(), First: r.Bool()}
+	if r.More() {
+		c.DialBack = r.Text(wire.MaxText)
+	}
 	return c, r.End()
 }
 

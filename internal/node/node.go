@@ -194,7 +194,7 @@ func compose(cfg Config) *Node {
 	n.Peers.Lag.Yield = cfg.Hooks.Yield
 	n.Membership = membership.NewManager(n.ctx, membershipHost{n}, membership.Config{
 		Name: cfg.Name, Instance: cfg.Instance, Durable: cfg.Dir != "", Expect: cfg.Expect, SessionTTL: cfg.SessionTTL,
-		HasPeers: !cfg.Alone, Spawner: cfg.Spawner, Logger: cfg.Logger,
+		Addr: cfg.Addr, MayVote: cfg.MayVote, HasPeers: !cfg.Alone, Spawner: cfg.Spawner, Logger: cfg.Logger,
 	}, n.Peers)
 	n.Parts = bootstrap.New(n.ctx, cfg.Config, bootstrap.Node{
 		Host: n, RaftHost: n, Session: n, Peers: n.Peers, Membership: n.Membership, FenceClock: n.fenceClock, Started: n.started,

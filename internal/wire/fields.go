@@ -10,7 +10,11 @@ package wire
 //	4  answers CallLease, CallInquire and CallTryWitness
 //	5  answers CallExtend, CallSubscribe, CallRoster, CallJobs, CallListKey and CallFollowGrant
 //	6  reads the time that is left of a grant, in a page of locks, and RequestOptions.Detaches
-const Revision = 6
+//	7  reads RoleCall.DialBack
+const Revision = 7
+
+// DialBackRevision is the first Revision that reads membership.RoleCall.DialBack.
+const DialBackRevision = 7
 
 // TimeLeftRevision is the first Revision that reads the time that is left of a grant.
 const TimeLeftRevision = 6
