@@ -10,13 +10,15 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/bootstrap/witnessio"
 )
 
 // A startup probe that waits for the locks would keep the application down during their outage. One
 // that always passes would let a broken update replace a working cluster.
 //
-// This file looks for evidence that the locks are down. rules/startup.go decides.
+// This file looks for evidence that the locks are down, or that nobody can dial the leader.
+// rules/startup.go decides.
 
 // Startup knows whether the application of this process may start. The result is final once it is
 // positive, because an orchestrator does not ask again either.
@@ -32,44 +34,53 @@ type Startup struct {
 
 	mu       sync.Mutex     // guards obstacle
 	obstacle rules.Sighting // the address that may hide a leader, or zero
+
+	leaderAt string // the listed address at which the only server answered last; only watch uses it
 }
 
-// Pass records that the process is ready.
+// Pass records that the process is ready, and that the leader has dialed it if necessary.
 func (s *Startup) Pass() { s.passed.Store(true) }
 
-// HasPassed reports whether the process has been ready, or has found the locks down.
+// HasPassed reports whether the application may start.
 func (s *Startup) HasPassed() bool { return s.passed.Load() }
 
 // Check returns nil if the application may start, and otherwise the reason. It does not block. Only
 // its first call begins to watch the listed addresses, so an unused route costs no dial.
 func (s *Startup) Check() error {
-	verdict := s.decide(s.gather())
+	facts, seen := s.gather()
+	verdict := s.decide(facts)
 	if s.HasPassed() {
 		return nil
 	}
 	if s.watching.CompareAndSwap(false, true) {
 		s.host.Go(s.watch)
 	}
-	return errors.New(advice.HeldBack(verdict, s.lastObstacle()))
+	return errors.New(advice.HeldBack(verdict, s.lastObstacle(), seen))
 }
 
 // decide returns the verdict on facts, and carries it out.
 func (s *Startup) decide(facts rules.Startup) rules.StartupVerdict {
 	verdict := facts.Verdict()
-	if verdict == rules.LocksAreDown && s.passed.CompareAndSwap(false, true) {
+	switch {
+	case verdict == rules.LocksAreDown && s.passed.CompareAndSwap(false, true):
 		s.cfg.Logger.Info("startupz passes although this process is not ready, because the locks are down")
+	case verdict == rules.LeaderIsUndialable && s.passed.CompareAndSwap(false, true):
+		s.cfg.Logger.Warn("startupz passes although this process is not ready, because the cluster's only voter cannot be dialed "+
+			"at the address that it advertises; replace it with a process that has the right Advertise", "leader", s.leaderAt)
 	}
 	return verdict
 }
 
-// gather returns the facts without LeaderlessFor, which only watch knows.
-func (s *Startup) gather() rules.Startup {
+// gather returns the facts without the two durations that only watch knows, and the record on which
+// they are based.
+func (s *Startup) gather() (rules.Startup, witness.Seen) {
 	facts := rules.Startup{HasLeader: s.peers.EverConnected() && s.contact.LeaderLostAt().IsZero()}
 	facts.AwaitsGraceEnd = s.grace.Status().End.After(time.Now())
 	if !s.witness.IsConfigured() {
-		return facts
+		return facts, witness.Seen{}
 	}
 	f := s.witness.Facts()
+	facts.Servers = len(f.Seen.Servers)
 	facts.BeatEvery = f.Seen.WritersBeatEvery(f.Timeout())
 	// No leader can beat during an outage of the witness, so the time before a failure does not count.
 	facts.NoBeatFor = min(f.Seen.UnchangedFor(), f.Seen.At.Sub(f.Seen.WorksSince))
@@ -83,30 +94,68 @@ func (s *Startup) gather() rules.Startup {
 	default:
 		facts.Record = rules.RecordInUse
 	}
-	return facts
+	return facts, f.Seen
 }
 
 // watch asks the listed addresses whenever the verdict depends on them. It blocks until the
 // application may start, or the node stops.
 func (s *Startup) watch() {
-	var leaderlessSince time.Time // zero unless the last round has shown no leader
+	var leaderless, undialable streak
 	for !s.HasPassed() {
 		began := time.Now()
-		facts := s.gather()
-		isLeaderless := s.decide(facts) == rules.AwaitAddresses && s.showsNoLeader(facts)
-		switch {
-		case !isLeaderless:
-			leaderlessSince = time.Time{}
-		case leaderlessSince.IsZero():
-			leaderlessSince = time.Now()
-		default:
-			facts.LeaderlessFor = began.Sub(leaderlessSince)
-			s.decide(facts)
-		}
+		facts, seen := s.gather()
+		verdict := s.decide(facts)
+		isLeaderless := verdict == rules.AwaitAddresses && s.showsNoLeader(facts)
+		isUndialable := verdict == rules.AwaitRecord && facts.HasSoleServer() && s.showsUndialableLeader(seen.Record)
+		facts.LeaderlessFor = leaderless.note(isLeaderless, began)
+		facts.UndialableFor = undialable.note(isUndialable, began)
+		s.decide(facts)
 		if base.Sleep(s.ctx, base.RefreshInterval, nil) != nil {
 			return
 		}
 	}
+}
+
+// streak measures how long every round of watch has shown a condition.
+type streak struct {
+	since time.Time // the end of the first such round; zero if the last round did not show it
+}
+
+// note records the result of a round that has just ended, and returns the length of the streak.
+func (s *streak) note(holds bool, roundBegan time.Time) time.Duration {
+	switch {
+	case !holds:
+		s.since = time.Time{}
+	case s.since.IsZero():
+		s.since = time.Now()
+	default:
+		return roundBegan.Sub(s.since)
+	}
+	return 0
+}
+
+// showsUndialableLeader reports whether the only server of record fails at its advertised address,
+// but answers as the leader at a listed one.
+func (s *Startup) showsUndialableLeader(record witness.Record) bool {
+	server := record.Servers[0]
+	advertised := s.prober.Ask(s.ctx, whoLeads(), rules.Target{Addr: server.Addr, Server: server.ID})[0]
+	if advertised.Outcome == rules.Accepted {
+		return false
+	}
+	listed, _ := s.peers.LookUpSeeds(s.ctx) // gossip logs the errors
+	if advertised.Outcome == rules.OtherSecret && slices.Contains(listed, server.Addr) {
+		return false // no address would answer, so don't ask them all in every round
+	}
+	listed = slices.DeleteFunc(slices.Clone(listed), func(addr string) bool { return addr == server.Addr })
+	for _, batch := range s.inBatches(listed, s.leaderAt) {
+		for _, answer := range s.prober.Ask(s.ctx, whoLeads(), anyoneAt(batch)...) {
+			if answer.LeadsOpenCluster() && answer.Leader.Cluster == record.Cluster {
+				s.leaderAt = answer.Addr
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // showsNoLeader asks the listed addresses, and reports whether none of them may hide a leader.
@@ -124,8 +173,7 @@ func (s *Startup) lastObstacle() rules.Sighting {
 	return s.obstacle
 }
 
-// findObstacle returns a listed address that may hide a leader. It tries the last such address
-// first, so a process that is held back for hours asks one process in each round, not all.
+// findObstacle returns a listed address that may hide a leader.
 func (s *Startup) findObstacle(facts rules.Startup) (_ rules.Sighting, found bool) {
 	_, err := s.peers.LookUpSeeds(s.ctx)
 	listing, _ := s.peers.Listing()
@@ -138,12 +186,7 @@ func (s *Startup) findObstacle(facts rules.Startup) (_ rules.Sighting, found boo
 			return unknown, true
 		}
 	}
-	addrs := slices.DeleteFunc(inFamily(listing.Addrs, s.peers.Gossip.Advertised()), s.isOwnAddr)
-	batches := slices.Collect(slices.Chunk(addrs, slowDials))
-	if last := s.lastObstacle().Addr; slices.Contains(addrs, last) {
-		batches = slices.Insert(batches, 0, []string{last})
-	}
-	for _, batch := range batches {
+	for _, batch := range s.inBatches(listing.Addrs, s.lastObstacle().Addr) {
 		answers := s.prober.Ask(s.ctx, whoLeads(), anyoneAt(batch)...)
 		statements := s.prober.Ask(s.ctx, whoRuns(), anyoneAt(rules.KnowALeader(answers))...)
 		sightings := rules.Sightings(answers, statements)
@@ -152,4 +195,16 @@ func (s *Startup) findObstacle(facts rules.Startup) (_ rules.Sighting, found boo
 		}
 	}
 	return rules.Sighting{}, false
+}
+
+// inBatches returns the listed addresses of other processes, in the order in which to ask them. The
+// result of the last search comes first and alone, so a process that is held back for hours asks
+// one process in each round, not all.
+func (s *Startup) inBatches(listed []string, last string) [][]string {
+	addrs := slices.DeleteFunc(inFamily(listed, s.peers.Gossip.Advertised()), s.isOwnAddr)
+	batches := slices.Collect(slices.Chunk(addrs, slowDials))
+	if slices.Contains(addrs, last) {
+		batches = slices.Insert(batches, 0, []string{last})
+	}
+	return batches
 }

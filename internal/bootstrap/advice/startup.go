@@ -2,19 +2,21 @@ package advice
 
 import (
 	"cmp"
+	"strconv"
 
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
 )
 
 // HeldBack says why the application does not start without the locks. obstacle is the last address
-// that may have hidden a leader, or zero.
-func HeldBack(verdict rules.StartupVerdict, obstacle rules.Sighting) string {
+// that may have hidden a leader, or zero. seen is zero without a witness.
+func HeldBack(verdict rules.StartupVerdict, obstacle rules.Sighting, seen witness.Seen) string {
 	const mayWork = "locking may be working without this process: "
 	switch {
 	case verdict == rules.AwaitReadiness:
 		return "the cluster has a leader"
 	case verdict == rules.AwaitRecord:
-		return mayWork + "it has not seen the witness miss two heartbeats"
+		return join(mayWork+"it has not seen the witness miss two heartbeats", stopRecordedServers(seen))
 	case obstacle.Answer.Outcome == rules.NotYet:
 		return mayWork + "it is asking the listed addresses for a leader"
 	case obstacle.Answer.Outcome == rules.LookupFailed:
@@ -22,5 +24,37 @@ func HeldBack(verdict rules.StartupVerdict, obstacle rules.Sighting) string {
 	case obstacle.HasLeader:
 		return mayWork + obstacle.Addr + " has a leader"
 	}
-	return mayWork + "it cannot ask " + obstacle.Addr + " (" + cmp.Or(Answer(obstacle.Answer), "it is in another cluster") + ")"
+	cause := cmp.Or(Answer(obstacle.Answer), "it is in another cluster")
+	return join(mayWork+"it cannot ask "+obstacle.Addr+" ("+cause+")", stopRejectingProcesses(obstacle))
+}
+
+// A process cannot tell whether its own settings are wrong or those of the running release, and an
+// update cannot correct the latter. So the next two functions leave that decision to the operator.
+
+// stopRecordedServers says which processes to stop, if the recorded cluster has been seen running.
+func stopRecordedServers(seen witness.Seen) string {
+	if seen.Vacant() || seen.Advanced != seen.Cluster || len(seen.Servers) == 0 {
+		return ""
+	}
+	var names []string
+	for _, s := range seen.Servers {
+		names = append(names, strconv.Quote(s.Name))
+	}
+	return stopRelease("Advertise or Secret", Names(names))
+}
+
+// stopRejectingProcesses says which processes to stop, if the one at obstacle has other settings.
+func stopRejectingProcesses(obstacle rules.Sighting) string {
+	switch obstacle.Answer.Outcome {
+	case rules.OtherSecret, rules.OneSidedTLS:
+		return stopRelease("Secret", obstacle.Addr)
+	case rules.OtherGroup:
+		return stopRelease("Group", obstacle.Addr)
+	}
+	return ""
+}
+
+func stopRelease(setting, processes string) string {
+	return "only if this process is correct and the running release has the wrong " + setting +
+		", stop all processes of that release, including " + processes + ", which frees their locks"
 }

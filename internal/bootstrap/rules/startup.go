@@ -8,10 +8,19 @@ import "time"
 // process that cannot join must therefore wait: with a wrong secret, the update would replace the
 // whole cluster. If the locks are down, waiting protects nothing, and keeps the application down
 // too. So the process starts only with evidence of an outage. No lock's safety depends on this.
+//
+// There is one more case. If a first install has a wrong Advertise, one process leads alone, and
+// nobody can join it. Waiting would protect that leader from the update that corrects it. So the
+// process also starts if the only recorded server answers at a listed address, but keeps failing at
+// its advertised one. Several servers have dialed each other, so then the fault is more likely here.
 
 // LeaderlessAfter is how long the listed addresses must show no leader. It is longer than an
 // election, because a process that waits for hours will see one.
 const LeaderlessAfter = 3 * time.Second
+
+// UndialableAfter is how long the only server must fail at its advertised address. It outlasts the
+// time that routes and firewall rules need to take effect for a new process.
+const UndialableAfter = 10 * time.Second
 
 // RecordState is what a process can read from a witness.
 type RecordState uint8
@@ -54,7 +63,7 @@ func Sightings(answers, statements []Answer) (all []Sighting) {
 	return all
 }
 
-// Startup is a snapshot of a process that has never been ready.
+// Startup is a snapshot of a process whose application has not started.
 type Startup struct {
 	HasLeader      bool
 	AwaitsGraceEnd bool // the leader has said when its grace period ends, and that is still to come
@@ -62,8 +71,12 @@ type Startup struct {
 	Record    RecordState
 	BeatEvery time.Duration // the interval at which a working leader writes the record
 	NoBeatFor time.Duration // for so long, all reads have succeeded and shown the same beat
+	Servers   int           // the voters and standbys in the record
 
 	LeaderlessFor time.Duration // for so long, MayHideLeader has been false for each listed address
+	// UndialableFor is how long the recorded leader has answered at a listed address, and failed at
+	// its advertised one.
+	UndialableFor time.Duration
 }
 
 // StartupVerdict says whether the application starts, or else what it waits for.
@@ -71,10 +84,11 @@ type StartupVerdict uint8
 
 // The verdicts.
 const (
-	AwaitReadiness StartupVerdict = iota // the process has a leader, so it will be ready
-	AwaitRecord                          // a cluster may be beating
-	AwaitAddresses                       // a cluster may run at the listed addresses
-	LocksAreDown                         // the application starts without them
+	AwaitReadiness     StartupVerdict = iota // the process has a leader, so it will be ready
+	AwaitRecord                              // a cluster may be beating
+	AwaitAddresses                           // a cluster may run at the listed addresses
+	LocksAreDown                             // the application starts without them
+	LeaderIsUndialable                       // the application starts, so that an update can replace the leader
 )
 
 // Verdict decides.
@@ -86,6 +100,8 @@ func (s Startup) Verdict() StartupVerdict {
 		return AwaitReadiness
 	case s.HasLeader && s.AwaitsGraceEnd: // a first cluster writes the record only then
 		return AwaitReadiness
+	case s.HasSoleServer() && s.UndialableFor >= UndialableAfter:
+		return LeaderIsUndialable
 	case s.Record == RecordAwaited, isReadable && !missesTwoBeats:
 		return AwaitRecord
 	case s.Record == RecordInUse:
@@ -95,6 +111,9 @@ func (s Startup) Verdict() StartupVerdict {
 	}
 	return LocksAreDown
 }
+
+// HasSoleServer reports whether the record names a cluster with only one server.
+func (s Startup) HasSoleServer() bool { return s.Record == RecordInUse && s.Servers == 1 }
 
 // MayHideLeader reports whether a cluster that works may be behind the address of at.
 func (s Startup) MayHideLeader(at Sighting) bool {
