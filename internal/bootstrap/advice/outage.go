@@ -42,6 +42,9 @@ func (p Process) Advise(o *Outage) {
 	if !o.Durable && p.witnessDecides() { // the witness ends the outage
 		return
 	}
+	if p.OnlyNoVote {
+		o.Advice = join(onlyNoVote+", unless this one is partitioned from the others", o.Advice)
+	}
 	rejections := p.relevantRejections()
 	if o.Voters > 0 {
 		// A rejection does not name its process, so any listed address may be a voter that has moved.

@@ -31,6 +31,7 @@ type Process struct {
 	HasCluster, Open bool
 	ExpectsLogs      bool // missing voters can return with their logs
 	DiskHangs        bool
+	OnlyNoVote       bool          // it has no leader, and all live processes that it knows have NoVote
 	WaitedFor        time.Duration // for how long it has had no link to a leader
 
 	Listed       []string // the addresses of Peers and Discover
@@ -62,7 +63,11 @@ func (p Process) NoCluster() string {
 	case waitsForWitness:
 		return join(rejections.advice(), p.witnessText(), p.NetworkFault())
 	}
-	return join(rejections.advice(), Founding(p.Founding), p.NetworkFault(), p.missingAddresses(len(rejections) > 0))
+	founding := Founding(p.Founding)
+	if p.OnlyNoVote && p.Founding.Cause == protocol.TooFewProcesses {
+		founding = join(founding, "the processes that it sees all have NoVote, so start one without NoVote")
+	}
+	return join(rejections.advice(), founding, p.NetworkFault(), p.missingAddresses(len(rejections) > 0))
 }
 
 // seesTooFew reports whether the process has no cluster, and too few others to found one. That does

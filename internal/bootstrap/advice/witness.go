@@ -12,6 +12,8 @@ import (
 // maxRecordedServers bounds the servers of the record that a text names.
 const maxRecordedServers = 3
 
+const onlyNoVote = "only processes with NoVote are left"
+
 func (p Process) witnessDecides() bool { return p.Witness != nil && p.Witness.Decides() }
 
 func (p Process) witnessNeedsReform() bool { return p.Witness != nil && p.Witness.NeedsReform() }
@@ -31,6 +33,9 @@ func (p Process) witnessText() string {
 	case witness.ForFirstRead:
 		return "this process is reading the witness"
 	case witness.ForVoter:
+		if p.OnlyNoVote && p.Witness.Seen.HasEnded() {
+			return "the cluster recorded in the witness has shut down; " + onlyNoVote + ": start one without NoVote"
+		}
 		return "the witness names no cluster, and this process has NoVote: start one without NoVote"
 	case witness.ForFounder:
 		return "the witness names no cluster; this process or another one will form a new one"
@@ -57,6 +62,9 @@ func (p Process) witnessText() string {
 		}
 		return text
 	case witness.ForOtherTakeover:
+		if p.OnlyNoVote {
+			return p.recordedCluster() + ", which seems to have stopped; " + onlyNoVote + ": start one without NoVote"
+		}
 		return p.recordedCluster() + ", which seems to have stopped; a process that can vote will take over"
 	case witness.ForContact:
 		return p.recordedCluster() + "; this process will join it, or take over if it has stopped; " +

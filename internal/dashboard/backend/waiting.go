@@ -2,6 +2,7 @@ package backend
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -59,6 +60,7 @@ func (b *Backend) gatherProcess() advice.Process {
 	}
 	if lost := parts.Contact.LeaderLostAt(); !lost.IsZero() {
 		p.WaitedFor = time.Since(lost)
+		p.OnlyNoVote = !slices.ContainsFunc(b.peers.Gossip.Members(), func(m gossip.Member) bool { return m.MayVote && gossip.IsLive(m) })
 	}
 	// An election after the pause of a leader also begins with stalls.
 	p.Stalls = b.peers.StreamsStall() && (!b.peers.EverConnected() || p.WaitedFor >= base.GossipDelay)
