@@ -148,7 +148,7 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 		ts.noteAdded(change.Server)
 		f = term.Replica.Raft.AddNonvoter(id, addr, change.Index, changeTimeout)
 	case planner.Promote:
-		if err := ts.noteAnswer(change.Server, mg.checkStandby(ctx, term, change.Server)); err != nil {
+		if err := mg.preparePromotion(ctx, term, change.Server); err != nil {
 			return fmt.Errorf("a standby is not promoted, because it does not answer: %w", err)
 		}
 		if !planner.MayPromote(mg.situation(term, conf, index), change.Server) {
@@ -189,14 +189,8 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 // prepareServer names a new server in the witness, and asks it to run Raft. Both can hang for
 // seconds, so it gives up when a change of the voters becomes due.
 func (mg *Manager) prepareServer(ctx context.Context, term *leader.Term, server wire.UUID) error {
-	var watcher base.WaitGroup
-	defer watcher.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	mg.cfg.Spawner.GoIn(&watcher, func() { // ends with ctx
-		defer cancel()
-		mg.awaitDueVoteChange(ctx, term)
-	})
+	ctx, stop := mg.cancelWhen(ctx, term, isVoteChangeDue)
+	defer stop()
 	if err := mg.host.Record().NameServers(ctx, term); err != nil {
 		return fmt.Errorf("server %s is not added before the witness has its name: %w", server, err)
 	}
@@ -207,22 +201,37 @@ func (mg *Manager) prepareServer(ctx context.Context, term *leader.Term, server 
 	return mg.stateOf(term).noteAnswer(server, err)
 }
 
-// awaitDueVoteChange blocks until the planner's next change gives or takes a vote, or ctx ends.
-func (mg *Manager) awaitDueVoteChange(ctx context.Context, term *leader.Term) {
-	for {
-		select {
-		case <-time.After(reconcileInterval):
-		case <-ctx.Done():
-			return
+// isVoteChangeDue reports whether the planner's next change gives or takes a vote.
+func isVoteChangeDue(v planner.Situation) bool {
+	next, _ := planner.Next(v)
+	return next.Kind == planner.Promote || planner.SuffrageOf(v.Config, next.Server) == planner.Voter
+}
+
+// preparePromotion checks that standby answers. That takes seconds under overload, so it gives up
+// when the standby turns out to be shutting down, as it often is together with the leader.
+func (mg *Manager) preparePromotion(ctx context.Context, term *leader.Term, standby wire.UUID) error {
+	ctx, stop := mg.cancelWhen(ctx, term, func(v planner.Situation) bool { return planner.IsShuttingDown(v, standby) })
+	defer stop()
+	return mg.stateOf(term).noteAnswer(standby, mg.checkStandby(ctx, term, standby))
+}
+
+// cancelWhen returns a context that is cancelled when the situation meets a condition, or Raft has
+// stopped. The caller must call stop.
+func (mg *Manager) cancelWhen(ctx context.Context, term *leader.Term, condition func(planner.Situation) bool) (_ context.Context, stop func()) {
+	var watcher base.WaitGroup
+	ctx, cancel := context.WithCancel(ctx)
+	mg.cfg.Spawner.GoIn(&watcher, func() { // ends with ctx
+		defer cancel()
+		for base.Sleep(ctx, reconcileInterval, nil) == nil {
+			conf, index, err := term.Replica.Configuration()
+			if err != nil || condition(mg.situation(term, conf, index)) {
+				return
+			}
 		}
-		conf, index, err := term.Replica.Configuration()
-		if err != nil {
-			return // Raft has stopped
-		}
-		v := mg.situation(term, conf, index)
-		if next, _ := planner.Next(v); next.Kind == planner.Promote || planner.SuffrageOf(v.Config, next.Server) == planner.Voter {
-			return
-		}
+	})
+	return ctx, func() {
+		cancel()
+		watcher.Wait()
 	}
 }
 

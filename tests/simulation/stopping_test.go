@@ -178,6 +178,28 @@ func TestVirtualStarvedVotersDoNotStopWithTheirVotes(t *testing.T) {
 	})
 }
 
+// The leader's check of the first standby hangs, as it does under overload.
+func TestVirtualAStandbyThatBeginsToStopDelaysNoPromotion(t *testing.T) {
+	withWitnessSeeds(t, 3, func(w witnessed) {
+		s := w.deployRecommended(3)
+		voter := w.LeaderFirst()[1]
+		stays := s.addGreen(1)[0]
+		first := s.addGreen(1)[0] // a handover prefers the youngest standby
+		w.AwaitRoles(10*time.Second, 3, 2, 0)
+		time.Sleep(5 * time.Second)
+		w.Net.SetAcceptTime(first.IP, 10*time.Second)
+		var stops sync.WaitGroup
+		defer stops.Wait()
+		stops.Go(func() { terminate(voter, 5*time.Second) })
+		time.Sleep(500 * time.Millisecond)
+		if role := stays.Cluster().Status().Role; role != distlock.Standby {
+			w.Fatalf("%s is a %v, want it to wait for the check of %s", stays.Config.Name, role, first.Config.Name)
+		}
+		stops.Go(func() { terminate(first, 5*time.Second) })
+		w.Within(time.Second, "the other standby votes", func() bool { return stays.Cluster().Status().Role == distlock.Voter })
+	})
+}
+
 // A new leader does not know who has told the previous one of a stop. Each change of the leader
 // costs busy processes seconds of their grace period.
 func TestVirtualBusyVotersThatStopDoNotPassTheLeadershipAround(t *testing.T) {

@@ -188,14 +188,15 @@ type rule func(*plan) (Change, bool)
 
 // rules returns the rules in the order of their urgency. A leader that stops has little time, and
 // in an update the standbys change all the time. So it moves the votes first, and leaves the
-// standbys to its successor.
+// standbys to its successor. Until it has one, it adds servers that stay before it removes standbys
+// that don't, because each change takes seconds under overload.
 func (p *plan) rules() []rule {
 	moveVotes := []rule{(*plan).promote, (*plan).shrink, (*plan).removeLost, (*plan).removeDeparting, (*plan).removeSurplus}
 	switch {
 	case !p.members[p.Leader].Stopping:
 		return slices.Concat([]rule{(*plan).removeDead, (*plan).dropNonvoter}, moveVotes, []rule{(*plan).dropSilent, (*plan).addNonvoter})
 	case p.successor().IsZero():
-		return slices.Concat([]rule{(*plan).removeDead}, moveVotes, []rule{(*plan).dropNonvoter, (*plan).addNonvoter})
+		return slices.Concat([]rule{(*plan).removeDead}, moveVotes, []rule{(*plan).addNonvoter, (*plan).dropNonvoter})
 	}
 	return slices.Concat([]rule{(*plan).removeDead}, moveVotes)
 }
@@ -510,6 +511,12 @@ func (p *plan) promotable() []wire.UUID {
 // MayPromote reports whether server could fill a vacancy now.
 func MayPromote(v Situation, server wire.UUID) bool {
 	return slices.Contains(newPlan(v).promotable(), server)
+}
+
+// IsShuttingDown reports whether server gets no role because it is stopping or leaving.
+func IsShuttingDown(v Situation, server wire.UUID) bool {
+	c := newPlan(v).members[server]
+	return c.Stopping || c.Leaving
 }
 
 // promote fills a vacancy with a nonvoter that has caught up. It adds a living voter to a living

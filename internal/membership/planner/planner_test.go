@@ -85,6 +85,17 @@ func TestHasSpare(t *testing.T) {
 	}
 }
 
+func TestIsShuttingDown(t *testing.T) {
+	for group, want := range map[string]bool{
+		"a:Ls b:N": false, "a:Ls b:Nq": false, "a:Ls b:Ns c": true, "a:Ls b:Nl c": true,
+		"a:Ls b:Ns": false, // nobody stays, so the last requests need its vote
+	} {
+		if got := IsShuttingDown(view(3, 2, group), id("b")); got != want {
+			t.Errorf("%s: IsShuttingDown(b) = %t, want %t", group, got, want)
+		}
+	}
+}
+
 func TestNext(t *testing.T) {
 	for _, c := range []struct {
 		name     string
@@ -97,6 +108,7 @@ func TestNext(t *testing.T) {
 		{"full", 3, 0, "a:L b:V c:V d e", ""},
 		{"voters below one means one", 0, 0, "a:L b", ""},
 
+		{"a stopping leader adds a successor before it removes stopping standbys", 3, 2, "a:Ls b:Vs c:Vs d:Ns e:Ns f", "add nonvoter f"},
 		{"a voter is needed", 3, 0, "a:L b", "add nonvoter b"},
 		{"the one that is here longest first", 3, 0, "a:L b c", "add nonvoter b"},
 		{"not one that may not vote", 3, 0, "a:L b:x c", "add nonvoter c"},
