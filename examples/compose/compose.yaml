@@ -28,7 +28,7 @@ x-shop: &shop
   environment:
     DISTLOCK_SECRET: "${DISTLOCK_SECRET:?make one with openssl rand -base64 32}"
   healthcheck:
-    test: [CMD, /shop, "-check=http://127.0.0.1:8090/readyz"] # the image has no curl
+    test: [CMD, /shop, "-check=http://127.0.0.1:8090/startupz,http://127.0.0.1:8090/readyz"] # the image has no curl
     interval: 5s
     timeout: 3s
     retries: 3

@@ -27,6 +27,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -57,15 +58,17 @@ func run(order func(distlock.Locker) http.Handler) {
 	web := flag.String("http", "127.0.0.1:8081", "listen address for the shop; also serves /startupz, /livez and /readyz")
 	status := flag.String("status", "127.0.0.1:0", "private listen address for /startupz, /livez, /readyz and /status; port 0 picks a free port")
 	grace := flag.Duration("grace", 20*time.Second, "time to drain in-flight requests on SIGTERM; shutdown takes up to 15s longer")
-	check := flag.String("check", "", "fetch this URL and exit, failing unless it returns 200 (a health check for images without curl)")
+	check := flag.String("check", "", "fetch these comma-separated URLs and exit, failing unless all return 200 (a health check for images without curl)")
 	flag.Parse()
 	if flag.NArg() > 0 {
 		// Parsing stopped at this argument. A shop that missed -peers would form a separate cluster.
 		log.Fatalf("%q is not a flag", flag.Arg(0))
 	}
 	if *check != "" {
-		if err := get(*check); err != nil {
-			log.Fatal(err)
+		for url := range strings.SplitSeq(*check, ",") {
+			if err := get(url); err != nil {
+				log.Fatal(err)
+			}
 		}
 		return
 	}

@@ -67,6 +67,8 @@ func TestCheck(t *testing.T) {
 	for url, good := range map[string]bool{
 		shop.status + "/readyz": true, shop.status + "/livez": true, shop.status + "/status": true, shop.status + "/nowhere": false,
 		shop.web + "/readyz": true, shop.web + "/livez": true,
+		shop.status + "/startupz,http://" + shop.status + "/readyz": true,
+		shop.status + "/startupz,http://" + shop.web + "/status":    false,
 		// Customers do not see the cluster.
 		shop.web + "/status": false, shop.web + "/keys": false, shop.web + "/": false,
 	} {

@@ -51,6 +51,7 @@ func TestCompose(t *testing.T) {
 		{"127.0.0.1:8090/readyz", "127.0.0.1:8080/readyz", "health"},
 		{"-status=127.0.0.1:8090", "-status=:8090", "other containers"},
 		{"/readyz", "/livez", "health"},
+		{"http://127.0.0.1:8090/startupz,", "", "health"},
 		{"CMD, /shop", "CMD, /bin/shop", "health"},
 		{"-check=", "-get=", "does not know"},
 		{"-join=10m", "-wait=10m", "does not know"},
@@ -153,17 +154,22 @@ func checkService(s types.ServiceConfig, c command, img *image) (faults []string
 	return append(faults, checkHealth(s, c, img)...)
 }
 
-// checkHealth checks that the health check runs the image's program against the shop's /readyz, and
-// that failures count only after -join.
+// checkHealth checks that the health check runs the image's program against the shop's /startupz and
+// /readyz, and that failures count only after -join.
 func checkHealth(s types.ServiceConfig, c command, img *image) []string {
 	h := s.HealthCheck
 	if h == nil || len(h.Test) != 3 || h.Test[0] != "CMD" || h.Test[1] != img.name {
 		return []string{s.Name + ": no health check by " + img.name}
 	}
 	check, faults := img.parse(h.Test[2:])
-	u, err := url.Parse(check["check"])
-	if err != nil || u.Path != "/readyz" || u.Port() != strconv.Itoa(c.port("status")) {
-		faults = append(faults, fmt.Sprintf("%s: the health check gets %s; want /readyz of -status=%s", s.Name, check["check"], c["status"]))
+	var paths []string
+	for text := range strings.SplitSeq(check["check"], ",") {
+		if u, err := url.Parse(text); err == nil && u.Port() == strconv.Itoa(c.port("status")) {
+			paths = append(paths, u.Path)
+		}
+	}
+	if !slices.Equal(paths, []string{"/startupz", "/readyz"}) {
+		faults = append(faults, fmt.Sprintf("%s: the health check gets %s; want /startupz and /readyz of -status=%s", s.Name, check["check"], c["status"]))
 	}
 	if h.StartPeriod == nil || time.Duration(*h.StartPeriod) < c.seconds("join")+margin {
 		faults = append(faults, fmt.Sprintf("%s: health waits %v, the program %s", s.Name, h.StartPeriod, c["join"]))
