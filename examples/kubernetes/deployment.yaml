@@ -70,7 +70,7 @@ spec:
               containerPort: 8080
             - name: status
               containerPort: 8090
-          startupProbe: # locks: a pod that cannot join stalls the rollout
+          startupProbe: # locks: a pod that cannot join or be dialed stalls the rollout
             httpGet: {path: /startupz, port: 8090} # locks
             periodSeconds: 1 # locks: a pod joins within a second
             failureThreshold: 86400 # locks: one day, since restarting would not help

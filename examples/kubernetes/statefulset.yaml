@@ -144,8 +144,8 @@ spec:
               containerPort: 8080
             - name: status
               containerPort: 8090
-          # Passes once the pod can acquire locks, so a pod that cannot join stalls the rollout. If
-          # locking is down for every pod, it starts anyway.
+          # Passes once the pod can acquire locks and the leader has dialed it, so a misconfigured
+          # pod stalls the rollout. If locking is down for every pod, it starts anyway.
           startupProbe:
             httpGet:
               path: /startupz
