@@ -101,17 +101,23 @@ const (
 
 // awaitStarted is the check of startupz.
 func (c *Cluster) awaitStarted(ctx context.Context) error {
-	for began := time.Now(); ; {
+	ctx, cancel := context.WithTimeout(ctx, startupWait)
+	defer cancel()
+	var reason error
+	for {
 		err := c.checkStarted(ctx)
-		if err == nil || c.draining.Load() || time.Since(began) >= startupWait {
+		if err == nil || c.draining.Load() {
 			return err
+		}
+		if reason == nil || ctx.Err() == nil { // a check that was cut short has no useful reason
+			reason = err
 		}
 		select {
 		case <-time.After(startupRetry):
 		case <-c.leaving.Done():
-			return err
+			return reason
 		case <-ctx.Done():
-			return err
+			return reason
 		}
 	}
 }
