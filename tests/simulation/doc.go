@@ -8,4 +8,5 @@
 //   - swarm generates a random fleet, workload and fault schedule from each seed.
 //   - pairs runs every pair of routine events, and checks what each pair costs.
 //   - midcall starts a fault at each step of every lock call, and checks the call's doc comment.
+//   - mistakes rolls out a wrong value for each setting, and then rolls it back.
 package simulation

@@ -83,7 +83,9 @@ func (h *Hold) isDone() bool {
 	}
 }
 
-func newHistory(w *World) *History {
+// NewHistory returns an empty History for a second group, whose keys and fencing tokens are
+// unrelated to those in World.History. It isn't told about crashes and pauses.
+func (w *World) NewHistory() *History {
 	return &History{w: w, holds: map[string][]*Hold{}, last: map[string]*Hold{}, fences: map[distlock.Fence]*Hold{}, isPaused: map[int]bool{},
 		forcing: map[string]int{}, forced: map[string]int64{}, ops: map[string][]porcupine.Operation{}, mixed: map[string]bool{}}
 }

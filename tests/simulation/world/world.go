@@ -37,7 +37,7 @@ type World struct {
 
 func newWorld(t *testing.T, seed uint64, run *replay.Run) *World {
 	w := &World{T: t, Seed: seed, Replay: run, Rand: rand.New(rand.NewPCG(seed, 0)), Net: simnet.New(seed), Began: time.Now(), Logs: newLogRing()}
-	w.History = newHistory(w)
+	w.History = w.NewHistory()
 	return w
 }
 
