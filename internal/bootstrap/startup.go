@@ -106,7 +106,7 @@ func (s *Startup) watch() {
 		facts, seen := s.gather()
 		verdict := s.decide(facts)
 		isLeaderless := verdict == rules.AwaitAddresses && s.showsNoLeader(facts)
-		isUndialable := verdict == rules.AwaitRecord && facts.HasSoleServer() && s.showsUndialableLeader(seen.Record)
+		isUndialable := verdict == rules.AwaitRecord && facts.HasSoleServer() && s.canDialItself() && s.showsUndialableLeader(seen.Record)
 		facts.LeaderlessFor = leaderless.note(isLeaderless, began)
 		facts.UndialableFor = undialable.note(isUndialable, began)
 		s.decide(facts)
@@ -132,6 +132,11 @@ func (s *streak) note(holds bool, roundBegan time.Time) time.Duration {
 		return roundBegan.Sub(s.since)
 	}
 	return 0
+}
+
+// canDialItself reports whether this process answers at the address that it advertises.
+func (s *Startup) canDialItself() bool {
+	return s.prober.askAt(s.ctx, whoIsThere(), s.cfg.Addr).Welcome.Instance == s.cfg.Instance
 }
 
 // showsUndialableLeader reports whether the only server of record fails at its advertised address,

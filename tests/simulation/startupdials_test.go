@@ -213,6 +213,12 @@ func TestVirtualStartupHoldsBackAPodWithItsOwnNetworkFault(t *testing.T) {
 			wantHeldBack(w.World, s.startPod(), 4*rules.UndialableAfter, "two heartbeats")
 		})
 	})
+	t.Run("it has the leader's mistake", func(t *testing.T) {
+		withWitness(t, func(w witnessed) {
+			s := w.deploy(1, withPeers, withStore(w.store), advertisingAClosedPort)
+			wantHeldBack(w.World, s.startPod(), 4*rules.UndialableAfter, "two heartbeats")
+		})
+	})
 	t.Run("the evidence is intermittent", func(t *testing.T) {
 		withWitness(t, func(w witnessed) {
 			s := w.deploy(1, withPeers, withStore(w.store), advertisingAClosedPort)

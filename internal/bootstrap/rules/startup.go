@@ -12,7 +12,9 @@ import "time"
 // There is one more case. If a first install has a wrong Advertise, one process leads alone, and
 // nobody can join it. Waiting would protect that leader from the update that corrects it. So the
 // process also starts if the only recorded server answers at a listed address, but keeps failing at
-// its advertised one. Several servers have dialed each other, so then the fault is more likely here.
+// its advertised one. With several servers, locks may work for them, and the fault is more likely
+// here. The process's own advertised address must work. Otherwise it has the leader's mistake, and
+// would look healthy enough to outlive that leader in the update and become the next one.
 
 // LeaderlessAfter is how long the listed addresses must show no leader. It is longer than an
 // election, because a process that waits for hours will see one.
@@ -75,7 +77,7 @@ type Startup struct {
 
 	LeaderlessFor time.Duration // for so long, MayHideLeader has been false for each listed address
 	// UndialableFor is how long the recorded leader has answered at a listed address, and failed at
-	// its advertised one.
+	// its advertised one, while this process's own advertised address has worked.
 	UndialableFor time.Duration
 }
 
