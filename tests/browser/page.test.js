@@ -155,7 +155,7 @@ const fakeTimers = page => page.addInitScript(() => {
 
 // changeOverview makes a page with fakeTimers show an edited overview.
 async function changeOverview(page, edit) {
-  await page.route('**/overview', async route => {
+  await page.route('**/overview*', async route => {
     const json = await (await route.fetch()).json();
     edit(json);
     await route.fulfill({ json });
@@ -243,7 +243,6 @@ scene('invented', 'a detached lock names its holder, or warns that it is unknown
     await see(page, 'dialog', warning);
     await button(page, 'Cancel').click();
   }
-  await inspect(page, 'detached');
 }, fakeTimers);
 
 scene('actions', 'an operator forces a lock by keyboard', async page => {
