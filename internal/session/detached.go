@@ -35,6 +35,7 @@ type detached struct {
 	sent     time.Duration // on cfg.Clock, when the first copy of the last OpSetTimeLimit was sent
 	revision uint64        // Revision of the last OpSetTimeLimit
 	acked    uint64        // the greatest Revision that the leader answered
+	reliable time.Duration // the deadline of the last confirmed OpSetTimeLimit; 0 before the first
 	returned *Grant        // the OpReturn for the grant; nil if there is none
 }
 
@@ -75,6 +76,7 @@ func (m *Manager) sendTimeLimitLocked(g *Grant, ttl time.Duration) uint64 {
 func (m *Manager) timeLimitAckedLocked(g *Grant) {
 	d := g.extras.detached
 	d.acked = d.revision
+	d.reliable = d.deadline()
 	switch g.state {
 	case detaching:
 		isSlow := m.cfg.Clock.Now()-d.sent > max(d.limit/10, minSlowConfirmation)
@@ -86,8 +88,21 @@ func (m *Manager) timeLimitAckedLocked(g *Grant) {
 		g.state = granted
 		m.wakeLocked(g)
 	case held:
-		m.setDeadlineLocked(g, d.deadline())
+		m.setDeadlineLocked(g, d.reliable)
 	}
+}
+
+// stopAwaitingRestart lets the caller take g under its earlier timer, if only a restart is pending
+// and that timer can still be relied on. It reports whether that is so. A restart must not turn a
+// call that had already succeeded into a timeout.
+func (m *Manager) stopAwaitingRestart(g *Grant) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if g.state != detaching || m.cfg.Clock.Now() >= g.extras.detached.reliable {
+		return false
+	}
+	g.state = granted
+	return true
 }
 
 // newReturnLocked creates a request that releases the grant of g by its handle. The Manager resends

@@ -12,6 +12,18 @@ import (
 
 // These tests cover holders that ignore Done, for whom only the leader's timer counts.
 
+func openManualInVirtualTime(t *testing.T) (*Manager, *manual) {
+	link := &manual{instant: instant{done: make(chan struct{})}, sent: make(chan wire.Op, 64)}
+	cfg := instantConfig(link, &link.instant, time.Minute)
+	cfg.Clock = base.MonotonicClock()
+	m, err := Open(bg, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(m.Close)
+	return m, link
+}
+
 func TestSlowConfirmationRestartsTheTimer(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -25,14 +37,7 @@ func TestSlowConfirmationRestartsTheTimer(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				link := &manual{instant: instant{done: make(chan struct{})}, sent: make(chan wire.Op, 64)}
-				cfg := instantConfig(link, &link.instant, time.Minute)
-				cfg.Clock = base.MonotonicClock()
-				m, err := Open(bg, cfg)
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer m.Close()
+				m, link := openManualInVirtualTime(t)
 				locked := make(chan *Grant, 1)
 				go func() { locked <- mustRequest(t, m, detach(c.limit, of("k"))) }()
 				seq := link.wait(t, wire.OpRequest, 0).Seq
@@ -54,6 +59,39 @@ func TestSlowConfirmationRestartsTheTimer(t *testing.T) {
 				<-(<-locked).Done()
 				if got, want := time.Since(lastSent), c.limit/5*4; got != want {
 					t.Errorf("Done closed %v after the last timer was sent, want %v", got, want)
+				}
+			})
+		})
+	}
+}
+
+// The first timer is confirmed after a second, and the call times out while it awaits the restart.
+func TestTimeoutDuringARestart(t *testing.T) {
+	const limit, reliableFor = 5 * time.Second, 4 * time.Second
+	for name, timeout := range map[string]time.Duration{"the first timer is still reliable": 2 * time.Second, "it isn't": reliableFor} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m, link := openManualInVirtualTime(t)
+				go func() {
+					seq := link.wait(t, wire.OpRequest, 0).Seq
+					link.sink.Outcomes(1, []wire.Outcome{{Kind: wire.OutGranted, Seq: seq, Fence: 7}})
+					time.Sleep(time.Second)
+					link.sink.Outcomes(1, []wire.Outcome{{Kind: wire.OutUpdated, Seq: seq, Fence: 1}})
+				}()
+				ctx, cancel := context.WithTimeout(bg, timeout)
+				defer cancel()
+				began := time.Now()
+				g, err := m.Lock(ctx, detach(limit, of("k")))
+				if timeout >= reliableFor {
+					wantErr(t, err, context.DeadlineExceeded)
+					return
+				}
+				if err != nil {
+					t.Fatalf("Lock() = %v, want the lock", err)
+				}
+				<-g.Done()
+				if got := time.Since(began); got != reliableFor {
+					t.Errorf("Done closed after %v, want %v", got, reliableFor)
 				}
 			})
 		})
