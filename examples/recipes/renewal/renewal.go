@@ -11,6 +11,8 @@
 //
 // Nothing can be renewed during a pause, a partition or a witness outage, but the lock keeps
 // expiring. Choose an expiry of at least twice the longest outage that the work must survive.
+// After an outage, Unlock returns ErrNotHeld even if the key stayed locked, so use Until to tell
+// whether the work may have overlapped. Work that hangs keeps its lock until the process exits.
 package renewal
 
 import (
@@ -24,6 +26,7 @@ import (
 
 // Renewer renews one lock in the background.
 type Renewer struct {
+	lock    *distlock.Lock
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 
@@ -35,8 +38,8 @@ type Renewer struct {
 // stops. It takes no context, because work that ignores cancellation still needs its lock.
 func Start(cluster *distlock.Cluster, lock *distlock.Lock, expiry time.Duration) *Renewer {
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &Renewer{cancel: cancel}
-	r.running.Go(func() { r.run(ctx, cluster, lock, expiry) })
+	r := &Renewer{lock: lock, cancel: cancel}
+	r.running.Go(func() { r.run(ctx, cluster, expiry) })
 	return r
 }
 
@@ -46,10 +49,13 @@ func (r *Renewer) Stop() {
 	r.running.Wait()
 }
 
-// Until returns how long the last confirmed renewal can be relied on. Unlike Lock.Done, it remains
-// useful after an outage. It returns the zero time before the first renewal, and once a renewal has
-// found the lock gone.
+// Until returns the time until which the last confirmed renewal can be relied on. Unlike Lock.Done,
+// it remains useful after an outage. It returns the zero time before the first renewal, and once
+// the lock is known to be gone.
 func (r *Renewer) Until() time.Time {
+	if err := r.lock.Err(); errors.Is(err, distlock.ErrUnlocked) || errors.Is(err, distlock.ErrForced) || errors.Is(err, distlock.ErrMoved) {
+		return time.Time{}
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.until
@@ -63,16 +69,16 @@ func (r *Renewer) setUntil(until time.Time) {
 
 // run renews immediately, and then on a ticker instead of sleeping between calls. An expiry counts
 // from a moment during the call that set it, so a slow reply has already used up part of it.
-func (r *Renewer) run(ctx context.Context, cluster *distlock.Cluster, lock *distlock.Lock, expiry time.Duration) {
+func (r *Renewer) run(ctx context.Context, cluster *distlock.Cluster, expiry time.Duration) {
 	ticker := time.NewTicker(expiry / 4)
 	defer ticker.Stop()
 	for {
 		began := time.Now()
-		err := lock.Extend(ctx, expiry)
+		err := r.lock.Extend(ctx, expiry)
 		if errors.Is(err, distlock.ErrNotHeld) {
 			// After a lost session or a late renewal, the key may well be locked still, but only the
 			// handle can extend it.
-			err = cluster.Extend(ctx, lock.Handle(), expiry)
+			err = cluster.Extend(ctx, r.lock.Handle(), expiry)
 		}
 		switch {
 		case err == nil:

@@ -131,3 +131,14 @@ func TestRenewalsStopWithTheCluster(t *testing.T) {
 		c.wantFreedWithin(t, expiry+time.Second)
 	})
 }
+
+func TestUntilDoesNotWaitForTheNextRenewalAfterAForceUnlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newContest(t, time.Hour)
+		time.Sleep(time.Second)
+		recipetest.Must(t, c.Member(c.Leader()).ForceUnlock(t.Context(), "k"))
+		if got := c.renewer.Until(); !got.IsZero() {
+			t.Errorf("Until() = %v, want the zero time", got)
+		}
+	})
+}

@@ -39,7 +39,7 @@ type Task struct {
 
 // Run processes tasks until ctx (typically from signal.NotifyContext) is cancelled or the cluster
 // stops. It then finishes the running tasks and leaves the cluster. Tasks that are still waiting
-// for their key fail without running.
+// for their key fail without running. Closing tasks doesn't make Run return.
 func Run(ctx context.Context, cluster *distlock.Cluster, tasks <-chan Task) error {
 	ctx, stopConsuming := context.WithCancel(ctx)
 	defer stopConsuming()
