@@ -63,8 +63,8 @@ func (c *Cluster) LeaveWhenDone(ctx context.Context, timeout time.Duration, befo
 // rejects new locks with ErrLeaving, waits for held locks (except Detached ones) to be released or
 // expire, and leaves the cluster. Meanwhile, it hands over its vote and leadership to the remaining
 // processes. Code that holds a lock can still acquire nested locks using the context from Do or
-// Lock.Context. Detached locks that are still held stay locked until they expire, and Config.Logger
-// receives a warning that names them.
+// Lock.Context. Detached locks stay locked until they expire, and Config.Logger receives a warning
+// that names those whose Done channel was still open.
 //
 // Use Leave in programs that run to completion or have their own shutdown sequence. Others should
 // use [Cluster.LeaveWhenDone], which documents the timeline. The Cluster is stopped when Leave

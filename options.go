@@ -123,7 +123,8 @@ type Config struct {
 	// was created with, and a voter or standby with a different one logs a warning. To change it, see
 	// https://github.com/godistlock/distlock/blob/main/docs/upgrading.md#changing-the-number-of-voters
 	Voters int
-	// NoVote prevents this process from ever becoming a voter. It may differ between processes.
+	// NoVote prevents this process from ever becoming a voter or standby, so startupz doesn't require
+	// that the leader can dial it. It may differ between processes.
 	NoVote bool
 	// Zone optionally names this process's failure domain, such as an availability zone, in up to 64
 	// bytes of printable UTF-8. It may differ between processes. The leader spreads voters across
