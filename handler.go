@@ -26,12 +26,12 @@ import (
 //   - livez returns 200 until the Cluster has stopped.
 //   - readyz returns 200 if this process can acquire locks and its role is not about to change, and
 //     otherwise explains why not. It fails as soon as LeaveWhenDone starts shutting down.
-//   - startupz returns 200 once this process is ready and, if it may vote, the leader has dialed it.
-//     It also passes if locks are down for all processes, or if Peers and the Witness show that the
-//     cluster's only voter advertises an address that does not work. From then on, it fails only on
-//     shutdown. Gate rolling updates on it: a process that cannot join or replace a voter stalls the
-//     update, but a lock outage does not keep the application down. A wrong port in Peers looks like
-//     such an outage, so also check readyz when you change the port.
+//   - startupz returns 200 once this process is ready and, if it may vote, the leader has dialed
+//     it. It also passes if locks are down for all processes, or if Peers and the Witness show that
+//     the cluster's only voter advertises an address that does not work. From then on, it fails
+//     only on shutdown. Gate rolling updates on it: a process that cannot join or replace a voter
+//     stalls the update, but a lock outage does not keep the application down. A wrong port in
+//     Peers looks like such an outage, so also check readyz when you change the port.
 //   - unlock, reform, trigger, pause and resume require Config.Operator. The dashboard uses login
 //     to prompt for credentials.
 //

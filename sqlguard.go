@@ -20,7 +20,7 @@ import (
 // All code that writes a key's data must use a guard with the same Table, and each Group needs its
 // own table. On MySQL and MariaDB, all writers also need the same character sets and the same
 // interpolateParams setting, or a non-ASCII key may use different rows; see
-// https://github.com/godistlock/distlock/blob/main/docs/upgrading.md#non-ascii-keys-on-mysql-and-mariadb.
+// https://github.com/godistlock/distlock/blob/main/docs/upgrading.md.
 //
 // A SQLGuard is stateless and safe for concurrent use.
 type SQLGuard struct {

@@ -12,9 +12,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A process needs only outgoing connections to acquire locks, but it can vote only if the leader can
-// dial it. A process with a wrong Advertise address therefore looks like a settled client, and a
-// rolling update would replace every voter with one. So the startup probe asks the leader to dial
+// A process needs only outgoing connections to acquire locks, but it can vote only if the leader
+// can dial it. A process with a wrong Advertise address therefore looks like a settled client, and
+// a rolling update would replace every voter with one. So the startup probe asks the leader to dial
 // back, even if there is no vacancy: the next step of the update may open one.
 //
 // A dial can outlast a probe, so it runs in the background, and a later RoleCall gets the result.

@@ -31,8 +31,9 @@ type Process struct {
 	HasCluster, Open bool
 	ExpectsLogs      bool // missing voters can return with their logs
 	DiskHangs        bool
-	OnlyNoVote       bool          // it has no leader, and all live processes that it knows have NoVote
-	WaitedFor        time.Duration // for how long it has had no link to a leader
+	// it has no leader, and all live processes that it knows have NoVote
+	OnlyNoVote bool
+	WaitedFor  time.Duration // for how long it has had no link to a leader
 
 	Listed       []string // the addresses of Peers and Discover
 	ListsOwnAddr bool     // one of them is an address that it announces

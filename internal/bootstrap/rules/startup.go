@@ -86,11 +86,12 @@ type StartupVerdict uint8
 
 // The verdicts.
 const (
-	AwaitReadiness     StartupVerdict = iota // the process has a leader, so it will be ready
-	AwaitRecord                              // a cluster may be beating
-	AwaitAddresses                           // a cluster may run at the listed addresses
-	LocksAreDown                             // the application starts without them
-	LeaderIsUndialable                       // the application starts, so that an update can replace the leader
+	AwaitReadiness StartupVerdict = iota // the process has a leader, so it will be ready
+	AwaitRecord                          // a cluster may be beating
+	AwaitAddresses                       // a cluster may run at the listed addresses
+	LocksAreDown                         // the application starts without them
+	// the application starts, so that an update can replace the leader
+	LeaderIsUndialable
 )
 
 // Verdict decides.

@@ -154,8 +154,8 @@ func checkService(s types.ServiceConfig, c command, img *image) (faults []string
 	return append(faults, checkHealth(s, c, img)...)
 }
 
-// checkHealth checks that the health check runs the image's program against the shop's /startupz and
-// /readyz, and that failures count only after -join.
+// checkHealth checks that the health check runs the image's program against the shop's /startupz
+// and /readyz, and that failures count only after -join.
 func checkHealth(s types.ServiceConfig, c command, img *image) []string {
 	h := s.HealthCheck
 	if h == nil || len(h.Test) != 3 || h.Test[0] != "CMD" || h.Test[1] != img.name {

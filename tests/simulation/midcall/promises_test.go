@@ -286,8 +286,8 @@ func unlocks(opts ...distlock.LockOption) func(*trial) {
 	}
 }
 
-// Unlock returns nil only once the release is committed, and then no cooldown applies. A second call
-// waits for the same release.
+// Unlock returns nil only once the release is committed, and then no cooldown applies. A second
+// call waits for the same release.
 func unlockSkipsCooldown(t *trial) {
 	lock := t.hold(t.victim, heldAt, t.options(distlock.Cooldown(time.Hour))...)
 	first := t.call(func() error { return lock.Unlock(t.ctx) }, distlock.ErrSessionLost)
@@ -347,8 +347,8 @@ func clusterExtend(ctx context.Context, caller *distlock.Cluster, lock *distlock
 	return caller.Extend(ctx, lock.Handle(), d)
 }
 
-// A detached lock lasts until its new expiry. If Extend fails, it lasts until the earlier of the old
-// and the new one.
+// A detached lock lasts until its new expiry. If Extend fails, it lasts until the earlier of the
+// old and the new one.
 func extends(extend extendFunc, s side, d time.Duration) func(*trial) {
 	return func(t *trial) {
 		holder, caller := t.parties(s)
@@ -412,8 +412,8 @@ func revoke(ctx context.Context, caller *distlock.Cluster, lock *distlock.Lock) 
 	return caller.Revoke(ctx, lock.Key(), lock.Fence())
 }
 
-// A call that ends another process's lock returns nil only after Done has closed. It spares the next
-// holder, who has to wait for the whole cooldown. The lock is held when the call starts, so
+// A call that ends another process's lock returns nil only after Done has closed. It spares the
+// next holder, who has to wait for the whole cooldown. The lock is held when the call starts, so
 // ErrNotHeld would be wrong even if the request is repeated.
 func ends(end endFunc, s side, reason error) func(*trial) {
 	const cooldown = 2 * time.Second

@@ -68,7 +68,8 @@ var (
 	}
 )
 
-// These exceptions are changes that the manual doesn't support as a rolling update that keeps locks.
+// These exceptions are changes that the manual doesn't support as a rolling update that keeps
+// locks.
 var (
 	separateGroups = exception{
 		cause:      "a group with its own Lease is a separate cluster, so its pods pass their probe",

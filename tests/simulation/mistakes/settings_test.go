@@ -81,7 +81,8 @@ var mistakes = []mistake{
 		except: undialableLeader,
 	},
 	{
-		setting: "Advertise", name: "unreachable", // such as the cluster IP of a Service without that port
+		// such as the cluster IP of a Service without that port
+		setting: "Advertise", name: "unreachable",
 		apply:  func(_ *pod, c *distlock.Config) { c.Advertise = blackHole + ":7950" },
 		except: undialableLeader,
 	},
