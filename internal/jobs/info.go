@@ -20,37 +20,39 @@ const (
 // Info describes a job. For shards, it sums up all of them. Its JSON is part of wire.CallJobs, so
 // a field keeps its name, also in ScheduleGroup.
 type Info struct {
-	Key        string `json:"-"`
-	Kind       Kind
-	Shards     int       // 0 for other kinds
-	Running    []string  // the processes that run the job now, sorted, each once
-	Runs       int       // the runs in progress, except hung ones: at most 1, or Shards
-	Since      time.Time // start of the oldest run in progress
-	HasProcess bool      // some process runs the job or waits to run it
-	Paused     bool
-	Triggered  bool      // a run was requested and has not started
-	Next       time.Time // zero unless a cron job is not paused and has a next tick
-	Last       Run       // the run that ended last; the latest failure while Failing
-	LastOK     time.Time // end of the last run that succeeded
+	Key     string   `json:"-"`
+	Kind    Kind     `json:"Kind"`
+	Shards  int      `json:"Shards"`  // 0 for other kinds
+	Running []string `json:"Running"` // the processes that run the job now, sorted, each once
+	// the runs in progress, except hung ones: at most 1, or Shards
+	Runs       int       `json:"Runs"`
+	Since      time.Time `json:"Since"`      // start of the oldest run in progress
+	HasProcess bool      `json:"HasProcess"` // some process runs the job or waits to run it
+	Paused     bool      `json:"Paused"`
+	Triggered  bool      `json:"Triggered"` // a run was requested and has not started
+	Next       time.Time `json:"Next"`      // zero unless a cron job is not paused and has a next tick
+	// the run that ended last; the latest failure while Failing
+	Last   Run       `json:"Last"`
+	LastOK time.Time `json:"LastOK"` // end of the last run that succeeded
 
 	// Failures counts the consecutive runs that failed. It is 0 again after a success, and after a
 	// singleton or shard has run for a minute.
-	Failures int
+	Failures int `json:"Failures"`
 	// Failing says that Failures needs attention. A singleton or shard that has lost its process or
 	// its lock once, and runs again, has only failed over.
-	Failing bool
+	Failing bool `json:"Failing"`
 	// Retry is when the failed tick of a cron job runs again, or zero.
-	Retry time.Time
+	Retry time.Time `json:"Retry"`
 	// Manual says that a cron job waits for triggers if it has no next tick.
-	Manual bool
+	Manual bool `json:"Manual"`
 	// Schedules is nil unless the calls of a cron job may have different ticks.
-	Schedules []ScheduleGroup
+	Schedules []ScheduleGroup `json:"Schedules"`
 	// Missed is a tick that was skipped before the last run, or that is a minute overdue now.
-	Missed time.Time
+	Missed time.Time `json:"Missed"`
 	// NeverDue says that the schedule of a cron job has had no tick and has no next one.
-	NeverDue bool
+	NeverDue bool `json:"NeverDue"`
 	// Blocked says that processes have waited for two minutes to run a singleton or shards, in vain.
-	Blocked bool
+	Blocked bool `json:"Blocked"`
 }
 
 // List returns the jobs whose records are among grants, in the order of their keys. It is pure.

@@ -97,8 +97,8 @@ func (p profile) standsFor(current profile) bool {
 
 // ScheduleGroup is the processes whose calls of a cron job have one schedule.
 type ScheduleGroup struct {
-	Processes []string // sorted, each once
-	Random    bool
+	Processes []string `json:"Processes"` // sorted, each once
+	Random    bool     `json:"Random"`
 }
 
 // scheduleGroups returns the first groups of the calls in r, if their ticks may differ. That is so

@@ -15,21 +15,22 @@ const MaxReported = 64
 
 // Tally describes the lock calls that have ended in some period. The zero value is empty.
 type Tally struct {
-	All      int
-	GaveUp   int // ended in the queue of a key
-	NoAnswer int // ended before the leader had answered
-	Rejected int // by a limit, or to end a deadlock
+	All      int `json:"All"`
+	GaveUp   int `json:"GaveUp"`   // ended in the queue of a key
+	NoAnswer int `json:"NoAnswer"` // ended before the leader had answered
+	Rejected int `json:"Rejected"` // by a limit, or to end a deadlock
 	// Interrupted calls of Do were granted, but spent most of their deadline in the queue, and the
 	// rest was too short for their work.
-	Interrupted int `json:",omitempty"`
+	Interrupted int `json:"Interrupted,omitempty"`
 	// Overtaken calls were granted, but a guard had admitted a greater fence of the held key.
-	Overtaken int `json:",omitempty"`
+	Overtaken int `json:"Overtaken,omitempty"`
 	// Expired calls were granted, but the lock expired before the work finished.
-	Expired int `json:",omitempty"`
+	Expired int `json:"Expired,omitempty"`
 
-	Cluster Spread // from the call to the leader's first answer, unless it waited for a leader
-	Queue   Spread // from that answer to the grant; of granted calls only
-	Keys    WorstKeys
+	// from the call to the leader's first answer, unless it waited for a leader
+	Cluster Spread    `json:"Cluster"`
+	Queue   Spread    `json:"Queue"` // from that answer to the grant; of granted calls only
+	Keys    WorstKeys `json:"Keys"`
 }
 
 // Failed returns the number of calls that have failed.
@@ -92,20 +93,22 @@ func (s *Spread) Quantile(q float64) time.Duration {
 
 // KeyCalls describes the calls that found one key held.
 type KeyCalls struct {
-	Key         []byte // JSON would change a string that is not UTF-8
-	GaveUp      int
-	Refused     int // calls of TryLock
-	Interrupted int `json:",omitempty"` // as in Tally
+	Key         []byte `json:"Key"` // JSON would change a string that is not UTF-8
+	GaveUp      int    `json:"GaveUp"`
+	Refused     int    `json:"Refused"`               // calls of TryLock
+	Interrupted int    `json:"Interrupted,omitempty"` // as in Tally
 
 	// Of the calls that gave up or were refused, Repeated followed another one in their process, as in
 	// a loop. Crowded overlapped another one, or came from the holder's process.
-	Repeated, Crowded int
+	Repeated int `json:"Repeated"`
+	Crowded  int `json:"Crowded"`
 
-	Waited  float64       // seconds in the queue, of all calls together
-	Longest time.Duration // in the queue
+	Waited  float64       `json:"Waited"`  // seconds in the queue, of all calls together
+	Longest time.Duration `json:"Longest"` // in the queue
 
 	// The leader sets these: when it last got calls, and last saw the holder watch its lock.
-	Last, Watched time.Time `json:",omitzero"`
+	Last    time.Time `json:"Last,omitzero"`
+	Watched time.Time `json:"Watched,omitzero"`
 
 	rank float64 // see WorstKeys.Add
 }
@@ -163,12 +166,13 @@ func (ks *WorstKeys) slotFor(key []byte) *KeyCalls {
 // has called Done or Err, or if a context of the lock is still open. Code that holds a lock on
 // purpose must watch it, because any lock can be lost.
 type Holdings struct {
-	Watched []uint64 // the lowest fences, sorted
+	Watched []uint64 `json:"Watched"` // the lowest fences, sorted
 
-	Forgotten   int // old locks without a time limit that the program can no longer reach
-	OldestKey   []byte
-	OldestFence uint64
+	// old locks without a time limit that the program can no longer reach
+	Forgotten   int    `json:"Forgotten"`
+	OldestKey   []byte `json:"OldestKey"`
+	OldestFence uint64 `json:"OldestFence"`
 	// Unreachable is set with Forgotten. Old releases lack it, and count each lock that nothing
 	// watches.
-	Unreachable bool `json:",omitempty"`
+	Unreachable bool `json:"Unreachable,omitempty"`
 }

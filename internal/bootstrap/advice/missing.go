@@ -24,16 +24,18 @@ func lastResort(waited time.Duration, reform string) string {
 
 // Missing is a voter that takes no part in elections.
 type Missing struct {
-	Name, Addr string
-	Since      time.Time
-	ReplacedAt time.Time // when a standby may take its place
-	Restarted  bool      // the process runs again, without the old data
-	DiskHangs  bool
-	Rejects    bool // the process runs, but has another secret or group
-	Left       bool // the process has called Leave
-	Dead       bool // the death of the server is proven
-	Mapped     bool // a NAT or proxy keeps its restart from proving its death
-	Candidate  bool // the process is not known as a voter, but may have become one
+	Name       string    `json:"Name"`
+	Addr       string    `json:"Addr"`
+	Since      time.Time `json:"Since"`
+	ReplacedAt time.Time `json:"ReplacedAt"` // when a standby may take its place
+	Restarted  bool      `json:"Restarted"`  // the process runs again, without the old data
+	DiskHangs  bool      `json:"DiskHangs"`
+	Rejects    bool      `json:"Rejects"` // the process runs, but has another secret or group
+	Left       bool      `json:"Left"`    // the process has called Leave
+	Dead       bool      `json:"Dead"`    // the death of the server is proven
+	Mapped     bool      `json:"Mapped"`  // a NAT or proxy keeps its restart from proving its death
+	// the process is not known as a voter, but may have become one
+	Candidate bool `json:"Candidate"`
 }
 
 // String returns name and address of m, and why m is missing.

@@ -154,14 +154,14 @@ func votersOf(all, answering int) diagnose.Voters {
 
 // serverFacts is what only a voter or standby itself knows. Gossip has only a hash of its zone.
 type serverFacts struct {
-	Member  string `json:"-"`
-	Zone    string
-	Slowest time.Duration // its slowest recent log write
+	Member  string        `json:"-"`
+	Zone    string        `json:"Zone"`
+	Slowest time.Duration `json:"Slowest"` // its slowest recent log write
 
-	Mistakes    []string `json:",omitempty"` // as in OwnSetup
-	Certificate string   `json:",omitempty"` // from Host.CertificateWarning
+	Mistakes    []string `json:"Mistakes,omitempty"`    // as in OwnSetup
+	Certificate string   `json:"Certificate,omitempty"` // from Host.CertificateWarning
 
-	Undialable []diagnose.Undialable `json:",omitempty"`
+	Undialable []diagnose.Undialable `json:"Undialable,omitempty"`
 }
 
 func (b *Backend) ownFacts() serverFacts {

@@ -36,9 +36,9 @@ type recentStep struct {
 
 // A period is a part of the last hour. A list of them is the body of wire.CallWorstKeys.
 type period struct {
-	Began time.Time
-	Keys  wire.WorstKeys
-	Usual time.Duration // as in diagnose.Reports
+	Began time.Time      `json:"Began"`
+	Keys  wire.WorstKeys `json:"Keys"`
+	Usual time.Duration  `json:"Usual"` // as in diagnose.Reports
 }
 
 func (l *ledger) add(r *report, state *raftfsm.View, now time.Time) {

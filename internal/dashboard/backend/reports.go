@@ -34,9 +34,9 @@ type Session interface {
 
 // A report is the body of wire.CallReport.
 type report struct {
-	Member   string
-	Calls    wire.Tally `json:",omitzero"`
-	Holdings wire.Holdings
+	Member   string        `json:"Member"`
+	Calls    wire.Tally    `json:"Calls,omitzero"`
+	Holdings wire.Holdings `json:"Holdings"`
 }
 
 // A route leads to one leadership term. It is zero without a leader.

@@ -71,26 +71,28 @@ type WorstKey struct {
 
 // Reports is the sum of what the processes have reported to the leader.
 type Reports struct {
-	Minute wire.Tally
-	Latest *wire.Tally   `json:",omitempty"` // the end of Minute; nil from a leader of an old release
-	Hour   []ReportedKey // the worst first
-	Usual  time.Duration // the median time in the cluster in the best minute; 0 if not known
+	Minute wire.Tally `json:"Minute"`
+	// the end of Minute; nil from a leader of an old release
+	Latest *wire.Tally   `json:"Latest,omitempty"`
+	Hour   []ReportedKey `json:"Hour"` // the worst first
+	// the median time in the cluster in the best minute; 0 if not known
+	Usual time.Duration `json:"Usual"`
 
-	Forgotten       int
-	OldestForgotten []HeldKey // at most one of each process
-	Unreachable     bool      `json:",omitempty"` // as in wire.Holdings
+	Forgotten       int       `json:"Forgotten"`
+	OldestForgotten []HeldKey `json:"OldestForgotten"`       // at most one of each process
+	Unreachable     bool      `json:"Unreachable,omitempty"` // as in wire.Holdings
 }
 
 // ReportedKey is a key that callers found held.
 type ReportedKey struct {
 	wire.KeyCalls
-	Holder Holder `json:",omitzero"` // set if the key has exactly one now
+	Holder Holder `json:"Holder,omitzero"` // set if the key has exactly one now
 }
 
 // HeldKey is a key with one of its holders.
 type HeldKey struct {
-	Key    []byte
-	Holder Holder
+	Key    []byte `json:"Key"`
+	Holder Holder `json:"Holder"`
 }
 
 // NoteForgotten adds the n forgotten locks of one process.

@@ -21,61 +21,77 @@ type Facts struct {
 	LocksEnd   time.Time `json:"-"` // when held locks end without a leader
 	Advice     string    `json:"-"` // the next step without a leader
 
-	Durable    bool
-	Missing    []advice.Missing
-	Standbys   []string  // standbys that answer
-	Conflicts  []string  // processes of another cluster that answer
-	Rejected   string    // the text of the first rejected peer
-	RejectedAt time.Time `json:",omitzero"` // when that peer was last rejected
-	Old        []string  // processes with an older version
+	Durable  bool             `json:"Durable"`
+	Missing  []advice.Missing `json:"Missing"`
+	Standbys []string         `json:"Standbys"` // standbys that answer
+	// processes of another cluster that answer
+	Conflicts  []string  `json:"Conflicts"`
+	Rejected   string    `json:"Rejected"`            // the text of the first rejected peer
+	RejectedAt time.Time `json:"RejectedAt,omitzero"` // when that peer was last rejected
+	Old        []string  `json:"Old"`                 // processes with an older version
 
-	NoWitness   []string // processes that may vote and lack the witness that others have
-	WitnessDown []string // voters whose calls of the witness fail
-	AwaitProof  []string // processes that cannot verify yet that they have the cluster's witness
+	// processes that may vote and lack the witness that others have
+	NoWitness   []string `json:"NoWitness"`
+	WitnessDown []string `json:"WitnessDown"` // voters whose calls of the witness fail
+	// processes that cannot verify yet that they have the cluster's witness
+	AwaitProof []string `json:"AwaitProof"`
 
-	WitnessOutage *WitnessOutage `json:",omitempty"` // the last one that has paused the cluster
-	OmittedJobs   int            `json:",omitempty"` // the jobs that the record of the witness lacks
+	// the last one that has paused the cluster
+	WitnessOutage *WitnessOutage `json:"WitnessOutage,omitempty"`
+	// the jobs that the record of the witness lacks
+	OmittedJobs int `json:"OmittedJobs,omitempty"`
 
-	Replaced time.Time `json:",omitzero"` // when the cluster opened in place of one that had failed
+	// when the cluster opened in place of one that had failed
+	Replaced time.Time `json:"Replaced,omitzero"`
 
-	Grace    bool      // a new or resumed cluster grants no locks yet
-	GraceEnd time.Time // zero if it is not known
-	Resumes  bool      // the cluster is not new
-	Obstacle string    // why Grace does not end, and what to do; "" if it ends by itself
+	Grace    bool      `json:"Grace"`    // a new or resumed cluster grants no locks yet
+	GraceEnd time.Time `json:"GraceEnd"` // zero if it is not known
+	Resumes  bool      `json:"Resumes"`  // the cluster is not new
+	// why Grace does not end, and what to do; "" if it ends by itself
+	Obstacle string `json:"Obstacle"`
 	// Unaccounted has the addresses that keep a new cluster from forming or granting, if Reform helps.
-	Unaccounted []string
+	Unaccounted []string `json:"Unaccounted"`
 
-	Setup    *Setup    // nil without a leader, in distlocktest, and on loopback unless NoPeers is set
-	Mistakes []Mistake // of the voters, the standbys and the serving process
+	// nil without a leader, in distlocktest, and on loopback unless NoPeers is set
+	Setup    *Setup    `json:"Setup"`
+	Mistakes []Mistake `json:"Mistakes"` // of the voters, the standbys and the serving process
 
-	Certificates map[string]string `json:",omitempty"` // see AddCertificate; of the same processes
-	Undialable   []Undialable      `json:",omitempty"` // from the same processes; may have duplicates
+	// see AddCertificate; of the same processes
+	Certificates map[string]string `json:"Certificates,omitempty"`
+	// from the same processes; may have duplicates
+	Undialable []Undialable `json:"Undialable,omitempty"`
 
-	LastGrants []time.Time // raftfsm.Summary.BlockedSince, for each key in Waiting
-	Expired    []Note      // the latest sessions that expired with locks, the oldest first
-	Exhausted  []string    // the processes that have lately lacked file descriptors
-	Disks      []Disk
-	Usage      []Usage
-	Memory     Memory
+	LastGrants []time.Time `json:"LastGrants"` // raftfsm.Summary.BlockedSince, for each key in Waiting
+	// the latest sessions that expired with locks, the oldest first
+	Expired   []Note   `json:"Expired"`
+	Exhausted []string `json:"Exhausted"` // the processes that have lately lacked file descriptors
+	Disks     []Disk   `json:"Disks"`
+	Usage     []Usage  `json:"Usage"`
+	Memory    Memory   `json:"Memory"`
 
-	Reports *Reports `json:",omitempty"` // nil without a leader, or if its release takes no reports
+	// nil without a leader, or if its release takes no reports
+	Reports *Reports `json:"Reports,omitempty"`
 
-	WantedVoters int
-	VotersSince  time.Time // when the number of voters last changed
-	Candidate    string    // a process that can become a voter
-	FormerVoters []string  `json:",omitempty"` // those that no longer run, the latest first
-	MeantAlone   bool      `json:",omitempty"` // the leader is the only process, and has Expect 1
+	WantedVoters int       `json:"WantedVoters"`
+	VotersSince  time.Time `json:"VotersSince"` // when the number of voters last changed
+	Candidate    string    `json:"Candidate"`   // a process that can become a voter
+	// those that no longer run, the latest first
+	FormerVoters []string `json:"FormerVoters,omitempty"`
+	// the leader is the only process, and has Expect 1
+	MeantAlone bool `json:"MeantAlone,omitempty"`
 }
 
 // Disk describes the disk of a voter or standby.
 type Disk struct {
-	Member  string
-	Slowest time.Duration // the slowest log write of the last minute
-	Hangs   bool
+	Member  string        `json:"Member"`
+	Slowest time.Duration `json:"Slowest"` // the slowest log write of the last minute
+	Hangs   bool          `json:"Hangs"`
 }
 
 // Usage says how much of a limit is in use. Name is the name of the constant that sets the limit.
 type Usage struct {
-	Used, Limit int
-	What, Name  string
+	Used  int    `json:"Used"`
+	Limit int    `json:"Limit"`
+	What  string `json:"What"`
+	Name  string `json:"Name"`
 }

@@ -10,11 +10,13 @@ const refusingPercent = 99
 
 // Memory describes the voter or standby that is nearest to its MaxState.
 type Memory struct {
-	Member      string
-	Used, Limit int64 // bytes; Limit is 0 if no voter or standby has one
+	Member string `json:"Member"`
+	Used   int64  `json:"Used"` // bytes; Limit is 0 if no voter or standby has one
+	Limit  int64  `json:"Limit"`
 
-	RefusesDetached, RefusesAll bool     // the leader does so with new locks
-	Prefixes                    []Prefix // only if IsNearLimit
+	RefusesDetached bool     `json:"RefusesDetached"` // the leader does so with new locks
+	RefusesAll      bool     `json:"RefusesAll"`
+	Prefixes        []Prefix `json:"Prefixes"` // only if IsNearLimit
 }
 
 // IsNearLimit reports whether m causes a finding.

@@ -8,8 +8,8 @@ import (
 
 // Mistake is a setting of a process that works, but is probably not what its author meant.
 type Mistake struct {
-	Member string
-	Text   string // begins with the name of the setting
+	Member string `json:"Member"`
+	Text   string `json:"Text"` // begins with the name of the setting
 }
 
 // mistyped adds one finding for each mistake, because processes often share their settings.

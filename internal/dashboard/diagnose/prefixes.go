@@ -22,8 +22,8 @@ const (
 
 // A Prefix is a key, or the start of keys up to a separator, with its share of the locks' memory.
 type Prefix struct {
-	Text    string
-	Percent int
+	Text    string `json:"Text"`
+	Percent int    `json:"Percent"`
 }
 
 // LargestPrefixes returns the prefixes that take the most memory, the largest first. sizes yields

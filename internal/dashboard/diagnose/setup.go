@@ -9,17 +9,20 @@ import (
 // Setup is what the leader sees of the deployment. Its faults do no harm until a process or the
 // network fails.
 type Setup struct {
-	Voters      int
-	Unlisted    []string // voters that Peers and Discover have not listed for a while
-	Expect      int
-	Fixed       int      // the number of fixed addresses in Peers
-	NoPeers     bool     // the only process has neither Peers nor Discover
-	Together    []string // the largest group of voters on one machine
-	Misdirected []string // listed addresses at which another program answers
-	Witness     bool     // the witness keeps the cluster from splitting; on loopback, it is configured
-	UDPBlocked  bool     // probes of the leader fail over UDP, and work over TCP
-	Durable     bool
-	Loopback    bool // other machines cannot reach the process, so only NoPeers and Witness are set
+	Voters int `json:"Voters"`
+	// voters that Peers and Discover have not listed for a while
+	Unlisted    []string `json:"Unlisted"`
+	Expect      int      `json:"Expect"`
+	Fixed       int      `json:"Fixed"`       // the number of fixed addresses in Peers
+	NoPeers     bool     `json:"NoPeers"`     // the only process has neither Peers nor Discover
+	Together    []string `json:"Together"`    // the largest group of voters on one machine
+	Misdirected []string `json:"Misdirected"` // listed addresses at which another program answers
+	// the witness keeps the cluster from splitting; on loopback, it is configured
+	Witness    bool `json:"Witness"`
+	UDPBlocked bool `json:"UDPBlocked"` // probes of the leader fail over UDP, and work over TCP
+	Durable    bool `json:"Durable"`
+	// other machines cannot reach the process, so only NoPeers and Witness are set
+	Loopback bool `json:"Loopback"`
 }
 
 // riskHeadlines continues the headline, for those IDs of Risks that leave the cluster one fault

@@ -10,9 +10,9 @@ import (
 
 // Undialable is a voter that runs, but that one process cannot dial.
 type Undialable struct {
-	Name string
-	Addr string // the address that the voter announces
-	From string // the process that has dialed
+	Name string `json:"Name"`
+	Addr string `json:"Addr"` // the address that the voter announces
+	From string `json:"From"` // the process that has dialed
 }
 
 // undialable adds one finding for each such voter.

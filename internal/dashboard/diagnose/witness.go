@@ -28,7 +28,10 @@ type Witness struct {
 }
 
 // WitnessOutage is a time in which the cluster had no lease, because its witness failed.
-type WitnessOutage struct{ From, To time.Time }
+type WitnessOutage struct {
+	From time.Time `json:"From"`
+	To   time.Time `json:"To"`
+}
 
 // LeaseText returns what is left of the lease, and its length. It counts seconds, because minutes
 // would hide most of an outage.
