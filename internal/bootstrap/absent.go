@@ -10,16 +10,17 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Gossip lists a dead process as alive for seconds, and a deployment that fails leaves many behind.
-// A process that founds a cluster would wait for their invitations, and invite them. So it probes
-// the processes that discovery no longer lists, and leaves out those that do not answer. A mistake
-// costs nothing, because a process that was left out joins afterwards.
+// Gossip keeps reporting a dead process as alive for several seconds, and a failed deployment
+// leaves many of them behind. A process that wants to bootstrap a cluster would waste time inviting
+// them or waiting for their invitations. To avoid that, it probes the gossip members that are no
+// longer in the seed list and ignores those that don't respond. A false positive is harmless,
+// because the ignored process simply joins later.
 
-// maxUnlistedProbes bounds the processes that a founder asks in one round.
+// maxUnlistedProbes limits how many processes are probed in one round.
 const maxUnlistedProbes = 32
 
-// absentees are the processes that gossip lists as alive, and that have not answered.
-// Only the driver loop uses it.
+// unresponsivePeers tracks the processes that gossip considers alive but that failed a probe. Only
+// the driver loop uses it.
 type absentees struct {
 	answers map[wire.UUID]probeResult // by instance
 	asking  bool
@@ -31,8 +32,9 @@ type probeResult struct {
 	at       time.Time
 }
 
-// askUnlisted begins to ask the processes without an open cluster that are not listed, each once in
-// the time that gossip needs to notice a death.
+// askUnlisted starts probing the gossip members that are neither in the seed list nor in a formed
+// cluster. Each is probed at most once per base.GossipDelay, the time gossip needs to detect a
+// failure.
 func (dr *Driver) askUnlisted() {
 	a := &dr.absentees
 	listing, _ := dr.peers.Listing()
@@ -40,7 +42,7 @@ func (dr *Driver) askUnlisted() {
 	isWaiting := dr.rollCall != nil && time.Since(dr.rollCall.began) >= callEvery && !dr.witness.Decides()
 	isDue := !a.asking && time.Since(a.askedAt) >= callEvery
 	if !listFollowsProcesses || !isWaiting {
-		clear(a.answers) // nothing would correct them
+		clear(a.answers) // they would go stale without further probes
 		return
 	}
 	if !isDue {
@@ -60,9 +62,9 @@ func (dr *Driver) askUnlisted() {
 		}
 	}
 	a.asking, a.askedAt = true, time.Now()
-	dr.host.Go(func() { // ends with the timeout of the probes
+	dr.host.Go(func() { // exits when the probes time out
 		answers := dr.prober.Ask(dr.ctx, Question{Limit: base.CallTimeout}, anyoneAt(addrsOf(unlisted))...)
-		_ = dr.onLoop(dr.ctx, func() error { // fails only with the node
+		_ = dr.onLoop(dr.ctx, func() error { // only fails during shutdown
 			for i, m := range unlisted {
 				a.answers[m.Instance] = probeResult{isAbsent: !answers[i].IsFrom(m.Instance), at: time.Now()}
 			}
@@ -72,5 +74,5 @@ func (dr *Driver) askUnlisted() {
 	})
 }
 
-// has reports whether m has not answered.
+// has reports whether m failed its last probe and isn't in a formed cluster.
 func (a *absentees) has(m gossip.Member) bool { return a.answers[m.Instance].isAbsent && !m.Open }

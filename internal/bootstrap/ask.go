@@ -15,43 +15,47 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Gossip can be seconds out of date, so a decision about a cluster needs direct answers. A probe is
-// a short connection that asks who is at an address. How it fails matters too: a refused connection
-// shows that no process has the port, while a timeout shows nothing.
+// Gossip can be seconds out of date, so decisions about a cluster are based on probes. A probe is a
+// short-lived connection that identifies the process at an address. How it fails matters too: a
+// refused connection shows that nothing is listening on the port, while a timeout proves nothing.
 //
-// This file is the one way to ask who is at an address. It returns all answers, and judges none.
+// Every probe goes through this file. It classifies the responses, and package rules draws the
+// conclusions.
 
-// Question says what a probe asks.
+// ProbeRequest describes a probe.
 type Question struct {
 	Topic Topic
-	// Limit bounds the dial and the handshake in a healthy network. Peers.DialDelay extends it.
+	// Limit is the timeout for the dial and handshake on a healthy network. Peers.DialDelay is added
+	// to it.
 	Limit time.Duration
-	// AsOutsider names no cluster and no server, so the members of another cluster accept the probe.
+	// AsNonMember omits our cluster and server IDs from the handshake, so that members of another
+	// cluster accept the probe.
 	AsOutsider bool
 }
 
-// Topic is what a probe asks after the handshake.
+// ProbeKind selects the RPC that a probe makes after the handshake, if any.
 type Topic uint8
 
-// The topics.
+// Each kind but the first fills in one more field of the response.
 const (
 	OnlyHandshake Topic = iota
 	ItsLeader           // rules.Answer.Leader
 	ItsStatement        // rules.Answer.Statement
 )
 
-// whoIsThere is the usual question.
+// identityProbe returns the usual request, which only performs the handshake.
 func whoIsThere() Question { return Question{Limit: base.ProbeTimeout} }
 
-// whoLeads is the question for a process that may be busy.
+// leaderProbe returns a request for the target's leader. Its timeout allows for a busy process.
 func whoLeads() Question { return Question{Topic: ItsLeader, Limit: base.CallTimeout} }
 
-// whoRuns is the question before a takeover. Its limit is short, so dead addresses cost little.
+// takeoverProbe returns the request for a pre-takeover probe. Its timeout is short so that dead
+// addresses don't hold up the takeover.
 func whoRuns() Question {
 	return Question{Topic: ItsStatement, Limit: base.ProbeTimeout, AsOutsider: true}
 }
 
-// Ask probes all targets concurrently. It returns one answer for each, in their order.
+// Ask probes all targets concurrently and returns their results in the same order.
 func (pr *Prober) Ask(ctx context.Context, q Question, targets ...rules.Target) []rules.Answer {
 	answers := make([]rules.Answer, len(targets))
 	pr.peers.ForEachIndex(len(targets), func(i int) {
@@ -64,12 +68,12 @@ func (pr *Prober) Ask(ctx context.Context, q Question, targets ...rules.Target) 
 	return answers
 }
 
-// askAt is Ask for any server at one address.
+// askAt probes a single address, accepting whichever server is there.
 func (pr *Prober) askAt(ctx context.Context, q Question, addr string) rules.Answer {
 	return pr.Ask(ctx, q, rules.Target{Addr: addr})[0]
 }
 
-// anyoneAt returns the targets that accept any server at addrs.
+// anyoneAt returns a target for each address that accepts whichever server is there.
 func anyoneAt(addrs []string) (targets []rules.Target) {
 	for _, addr := range addrs {
 		targets = append(targets, rules.Target{Addr: addr})
@@ -77,7 +81,7 @@ func anyoneAt(addrs []string) (targets []rules.Target) {
 	return targets
 }
 
-// TargetsOf returns the targets that accept only the servers of members.
+// TargetsOf returns a target for each member that only accepts that member's server ID.
 func TargetsOf(members ...gossip.Member) (targets []rules.Target) {
 	for _, m := range members {
 		targets = append(targets, rules.Target{Addr: m.Addr, Server: m.Server})
@@ -92,7 +96,8 @@ func addrsOf(members []gossip.Member) (addrs []string) {
 	return addrs
 }
 
-// probe asks one target. If that has answered a Topic, the caller gets the open connection.
+// probe probes one target. If it made an RPC after the handshake and that succeeded, it also
+// returns the connection, which the caller must close.
 func (pr *Prober) probe(ctx context.Context, q Question, t rules.Target) (rules.Answer, *rpc.Conn) {
 	answer, stream := pr.handshake(ctx, q, t)
 	answer.Addr = t.Addr
@@ -103,7 +108,8 @@ func (pr *Prober) probe(ctx context.Context, q Question, t rules.Target) (rules.
 		stream.Close()
 		return answer, nil
 	}
-	// A process that has answered gets more time, because its silence may allow a takeover.
+	// The process is clearly alive, so allow more time for the RPC. Mistaking it for unresponsive
+	// could permit a takeover.
 	ctx, cancel := context.WithTimeout(ctx, base.CallTimeout+pr.peers.Backoff())
 	defer cancel()
 	conn := rpc.New(stream, peers.NoHandler{}, pr.cfg.Spawner)
@@ -152,14 +158,14 @@ func callForStatement(ctx context.Context, conn *rpc.Conn) (rules.Statement, err
 	if err == nil {
 		return decodeStatement(body)
 	}
-	// An earlier release does not know that call, and tells only whether it leads.
+	// Older releases don't implement CallInquire, so fall back to asking whether the process leads.
 	reply, err := callForLeader(ctx, conn)
 	leads := rules.Answer{Leader: reply}.LeadsOpenCluster()
 	return rules.Statement{Cluster: reply.Cluster, Runs: leads, IsLed: leads}, err
 }
 
-// answerOf classifies the result of a dial. connected says that the machine has accepted the
-// connection.
+// answerOf classifies the result of a dial. connected reports whether the TCP connection was
+// established.
 func answerOf(w wire.Welcome, connected bool, err error) rules.Answer {
 	var refused *mux.RefusedError
 	if !errors.As(err, &refused) {
@@ -179,7 +185,7 @@ func answerOf(w wire.Welcome, connected bool, err error) rules.Answer {
 	return a
 }
 
-// outcomeOf classifies a dial that no process has refused.
+// outcomeOf classifies a dial that didn't get an explicit refusal in the handshake.
 func outcomeOf(connected bool, err error) rules.Outcome {
 	var rejected *mux.RejectedPeerError
 	timedOut := errors.Is(err, context.DeadlineExceeded)

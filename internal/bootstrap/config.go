@@ -19,7 +19,7 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// Config holds the settings of this process that decide which cluster it is in.
+// Config holds the settings that determine which cluster this process belongs to.
 type Config struct {
 	Name     string
 	Group    string
@@ -28,7 +28,7 @@ type Config struct {
 	SelfAddr string // where this process reaches its own port
 
 	Dir      string         // the DataDir; "" keeps the state in memory
-	Identity store.Identity // as stored in Dir; zero for a newcomer
+	Identity store.Identity // as stored in Dir; zero on first start
 	Expect   int
 	Voters   int
 	MayVote  bool
@@ -39,10 +39,10 @@ type Config struct {
 	WitnessTimeout time.Duration
 	Platform       witnessio.Platform // nil if there is none
 	ChoosesTimeout bool               // see witness.Settings
-	Proof          wire.Proof         // where this process runs
-	Clock          base.Clock         // measures the lease of the witness
+	Proof          wire.Proof         // lets others prove that this process has died
+	Clock          base.Clock         // times the witness lease
 
-	Alone     bool // no Peers and no Discover
+	Alone     bool // neither Peers nor Discover is set
 	Loopback  bool // bound to loopback
 	OnlyLocal bool // Peers names other machines, but they cannot reach Addr
 
@@ -51,14 +51,14 @@ type Config struct {
 	Hooks   replica.Hooks
 }
 
-// Host is the node that runs the bootstrap. Package node documents the methods of the interfaces in
-// this file.
+// Host is the node that this package runs in. Package node documents the methods of the interfaces
+// in this file.
 type Host interface {
 	witnessio.Node
 	Failure() error
 }
 
-// RaftHost connects the local replica with the port and with the leadership terms.
+// RaftHost connects the local replica to the node's listener and its leadership terms.
 type RaftHost interface {
 	Mux() *mux.Mux
 	PauseTerms() (resume func())
@@ -67,13 +67,13 @@ type RaftHost interface {
 	FreeOldState(raftfsm.Size)
 }
 
-// Session is the session of this process, which ends with its cluster.
+// Session is this process's session, which is closed when the process abandons its cluster.
 type Session interface {
 	HasSession() bool
 	EndSession()
 }
 
-// Node is what the bootstrap uses of the rest of the process.
+// Node holds this package's dependencies on the rest of the process.
 type Node struct {
 	Host       Host
 	RaftHost   RaftHost
@@ -81,13 +81,13 @@ type Node struct {
 	Peers      *peers.Peers
 	Membership *membership.Manager
 	FenceClock *leader.FenceClock
-	Started    uint64 // the start time of this process, as in gossip.Meta
+	Started    uint64 // this process's start time, as in gossip.Meta
 }
 
-// env is what most parts need from outside the package. It does not change, and holds no state of
-// this package.
+// env holds the external dependencies that most components share. It is immutable and contains none
+// of this package's state.
 type env struct {
-	ctx        context.Context // ends when the node closes
+	ctx        context.Context // cancelled when the node closes
 	cfg        Config
 	host       Host
 	peers      *peers.Peers
@@ -95,15 +95,15 @@ type env struct {
 	fenceClock *leader.FenceClock
 }
 
-// isOwnAddr reports whether addr is an address of this process.
+// isOwnAddr reports whether addr is one of this process's addresses.
 func (e *env) isOwnAddr(addr string) bool { return addr == e.cfg.SelfAddr || e.announces(addr) }
 
-// announces reports whether addr is where this process tells the others to reach it.
+// announces reports whether this process advertises addr to its peers.
 func (e *env) announces(addr string) bool {
 	return addr == e.cfg.Addr || addr == e.peers.Gossip.Advertised().String()
 }
 
-// isOtherLive reports whether gossip lists m as alive, and m is not this process.
+// isOtherLive reports whether m is another process that gossip considers alive.
 func (e *env) isOtherLive(m gossip.Member) bool {
 	return gossip.IsLive(m) && m.Instance != e.cfg.Instance
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witnessio"
 )
 
-// Contact knows since when this process has had no leader.
+// LeaderContact tracks how long this process has been without a leader.
 type Contact struct {
 	host     Host
 	identity *Identity
@@ -16,7 +16,7 @@ type Contact struct {
 
 	mu       sync.Mutex // guards the fields below
 	lostAt   time.Time
-	silentAt time.Time // raftSilentSince at lostAt; it outlasts the replica
+	silentAt time.Time // raftSilentSince as of lostAt, kept in case the replica stops
 }
 
 // SetLeaderLost records when the session lost the leader, unless a loss is already recorded. The
@@ -30,14 +30,15 @@ func (c *Contact) SetLeaderLost(at time.Time) {
 	}
 }
 
-// LeaderLostAt returns when the session lost the leader; zero while it is connected.
+// LeaderLostAt returns when the session lost the leader, or zero while it is connected.
 func (c *Contact) LeaderLostAt() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.lostAt
 }
 
-// leaderSilentSince returns witness.Facts.LeaderSilent.
+// leaderSilentSince returns when the local Raft last heard from a leader that has since become
+// unresponsive, or zero. It supplies witness.Facts.LeaderSilent.
 func (c *Contact) leaderSilentSince() time.Time {
 	c.mu.Lock()
 	lostAt, silentAt := c.lostAt, c.silentAt
@@ -48,7 +49,8 @@ func (c *Contact) leaderSilentSince() time.Time {
 	return silentAt
 }
 
-// raftSilentSince returns the last contact of the local Raft if that knows no leader, or zero.
+// raftSilentSince returns when the local Raft last heard from a leader. It returns zero if Raft
+// isn't running or currently has a leader.
 func (c *Contact) raftSilentSince() time.Time {
 	if rep := c.raft.Replica(); rep != nil && rep.Leader().IsZero() {
 		return rep.Raft.LastContact()
@@ -59,7 +61,7 @@ func (c *Contact) raftSilentSince() time.Time {
 // Leaderless reports whether neither the session nor the local Raft knows a leader.
 func (c *Contact) Leaderless() bool { return c.leaderlessFor() > 0 }
 
-// leaderlessFor returns for how long this process has known no leader; 0 if it knows one.
+// leaderlessFor returns how long this process has been without a leader, or 0 if it has one.
 func (c *Contact) leaderlessFor() time.Duration {
 	lost := c.LeaderLostAt()
 	if lost.IsZero() || c.raftHasLeader() {
@@ -68,8 +70,9 @@ func (c *Contact) leaderlessFor() time.Duration {
 	return max(1, time.Since(lost))
 }
 
-// raftHasLeader reports whether the local Raft knows a leader that can serve. With a witness that
-// needs a lease, because a cluster that was replaced may still elect leaders.
+// raftHasLeader reports whether the local Raft knows of a leader that can serve requests. With a
+// witness, that also requires a valid lease, because a cluster that was replaced can still elect
+// leaders.
 func (c *Contact) raftHasLeader() bool {
 	rep := c.raft.Replica()
 	isLed := c.host.Term() != nil || rep != nil && !rep.Leader().IsZero()

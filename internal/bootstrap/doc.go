@@ -8,13 +8,13 @@
 // on the result.
 //
 //	question                                   decided in            carried out in
-//	How do free processes form one cluster?    protocol              driver.go
-//	Why does a process give up its cluster?    giveup                giveup.go
-//	Has a cluster without a leader ended?      rules/survey.go       recovery.go, survey.go
-//	May an operator end it?                    rules/reform.go       reform.go
+//	How do new processes form one cluster?     protocol              driver.go
+//	Why does a process abandon its cluster?    giveup                abandon.go
+//	Is a leaderless cluster gone for good?     rules/survey.go       recovery.go, quorumloss.go
+//	May an operator terminate it?              rules/reform.go       reform.go
 //	Can another cluster be granting locks?     rules/roll.go         rollcall.go
 //	When does a new cluster begin to grant?    rules/grace.go        grace.go
-//	Which of two clusters ends?                rules/meeting.go      meeting.go
+//	Which of two clusters terminates?          rules/meeting.go      splitbrain.go
 //	Does a process belong to this service?     rules/service.go      service.go
 //	When does a process take over?             witness/takeover.go   witnessio/watch.go
 //	Does a process have the right witness?     witness/follow.go     witnessio/follow.go
@@ -22,41 +22,82 @@
 //	What does a leader write to the witness?   witness/lead.go       witnessio/lead.go
 //	May the application start without locks?   rules/startup.go      startup.go
 //
-// All probes go through Prober.Ask (ask.go), and all writes to the record through Witness.replace
+// All probes go through probe_rpc.go, and all writes to the witness record through Witness.replace
 // (witnessio/write.go). rules.Wait.Next checks every precondition for the first grant. Parts
 // (parts.go) lists the stateful types. Operator-facing messages are in package advice.
 //
 // # A new cluster
 //
 // Of the processes that may vote, the one with the lowest name invites Expect processes that have
-// no cluster, and is the only one to bootstrap Raft. The cluster opens once these founders have
-// committed their confirmations. From then on members reject streams from other clusters, even
-// after a restart if they have a DataDir.
+// no cluster, and is the only one to bootstrap Raft. The cluster is then forming. It has formed
+// (Open, in identifiers) once these founders have committed their confirmations. From then on
+// members reject streams from other clusters, even after a restart if they have a DataDir.
 //
 // Founders that may vote either all have a DataDir or all lack one (durability.go). If both kinds
 // are present after a loss of quorum, the larger set bootstraps (the durable one in a tie) and the
 // rest become clients. This lets a rolling update add DataDir even if it kills processes.
 //
+// # Why only one cluster grants locks
+//
+// Invariant: a cluster makes its first grant only when no other cluster of the group can grant
+// locks and every lock granted by an earlier cluster has expired.
+//
+// Two clusters may well exist at the same time, for example on both sides of a partition. What we
+// control is the first grant. A new cluster starts in a grace period, during which its state
+// machine grants nothing, and only leadership.beginGrants (grace.go) lifts that. To get there, the
+// leader has to establish two things, in this order:
+//
+//  1. No other cluster is granting. Without a witness, the evidence is a roll call, which probes
+//     the seed list (every address from Peers or Discover). A granting cluster needs a quorum, and
+//     keeps its voters in the seed list, so the roll call either reaches one of them or finds too
+//     many addresses unresponsive. It fails in both cases. With a witness, the evidence is the
+//     record. A leader only serves requests while it holds the witness lease, and a successor only
+//     replaces the record, by compare-and-swap, once that lease has expired or the old servers are
+//     proven gone. Package witness has the timeline.
+//  2. The old locks have expired. A cluster that has lost its quorum or lease can't renew sessions,
+//     so its holders drop their locks within one SessionTTL. The leader waits that long, counting
+//     from the moment step 1 first held, and starts over if it stops holding. The wait is only
+//     shortened when no old holder can exist, as on a first start on loopback (rules/grace.go).
+//
+// Two new clusters can't slip past each other. Each only counts roll calls that started after it
+// formed, so whichever formed later is sure to look while the other is already visible. With a
+// witness, only one compare-and-swap can succeed on a given version of the record.
+//
+// An old cluster can't come back unnoticed. An in-memory server never returns, because a restart or
+// an abandoned cluster gives the process a new server ID (identity.go). A durable cluster can
+// return, so its members first ask whether it was replaced (checkStoredCluster), and its leader
+// needs either the witness lease or a roll call in which no other cluster responds. That roll call
+// doesn't wait for unresponsive addresses, so it relies on the successor being reachable.
+//
+// Abandoning a cluster by mistake is therefore not a safety problem in itself. The process loses
+// its locks, but the cluster it bootstraps next still has to pass both steps. The exception is
+// Reform, which substitutes the operator's word for step 1.
+//
+// The argument depends on the assumptions in docs/guarantees.md, such as a complete seed list or an
+// intact witness record. If they are violated, rules 4 and 5 below limit the damage.
+//
 // # The five rules
 //
 // These rules stop a new cluster from granting a lock already granted by another. None relies on
-// timely delivery, so an unresponsive process can only delay a new cluster. docs/guarantees.md
-// lists the assumptions, and tests/model checks the rules under them.
+// timely delivery, so an unresponsive process can only delay a new cluster. tests/model checks them
+// under the assumptions in docs/guarantees.md.
 //
-//  1. Roll call. An active cluster has two voters at listed addresses, or one if Voters is 1. A
-//     roll call therefore passes if no member of another cluster responds and fewer than that many
-//     addresses are unaccounted for. It fails if a lookup has never succeeded. If Expect processes
-//     from a fixed list respond, the other machines may be down and lookups may fail. The inviter
-//     runs a roll call before bootstrapping, and the leader repeats it every second.
+//  1. Roll call. An active cluster has two voters in the seed list, or one if Voters is 1. A roll
+//     call therefore passes if no member of another cluster responds and fewer than that many
+//     addresses are unaccounted for, meaning that they neither identify themselves nor refuse the
+//     connection. It fails if a lookup has never succeeded. If Expect processes from a fixed list
+//     respond, the other machines may be down and lookups may fail. The inviter runs a roll call
+//     before bootstrapping, and the leader repeats it every second.
 //  2. Grace period. A new cluster grants no locks until the leader's roll calls have passed for one
-//     SessionTTL. Only those started after it opened count, because two clusters may open
+//     SessionTTL. Only those started after it formed count, because two clusters may form
 //     simultaneously. The leader also waits out any locks reported by other clusters.
-//  3. Voters are listed (membership/listed.go and membership/planner). The leader's roll call tells
-//     the planner which processes are listed, and it prefers them as voters.
-//  4. When two clusters of the same service meet, one ends. Their peer lists show whether they are
-//     the same service (rules/service.go). Both leaders compare the same two summaries, and the
-//     loser commits its end. An in-memory process that has been leaderless for a SessionTTL joins a
-//     cluster with a leader. A resuming durable cluster waits while any foreign process responds.
+//  3. Voters are in the seed list (membership/listed.go and membership/planner). The leader's roll
+//     call tells the planner which processes are at seed addresses, and it prefers them as voters.
+//  4. Split-brain resolution. When two clusters of the same service find each other, one
+//     terminates. Their seed lists show whether they are the same service (rules/service.go). Both
+//     leaders compare the same two summaries, and the loser commits its own termination. An
+//     in-memory process that has been leaderless for a SessionTTL joins a cluster with a leader. A
+//     resuming durable cluster waits while any process of another cluster responds.
 //  5. Fencing tokens track the clock (leader.Term.RaiseFences). The leader advances them at the
 //     start of its term, before the first grant after a wait, and when they fall maxFenceLag
 //     behind. It also advances them past any foreign token it learns of. See leader.FenceClock for
@@ -65,17 +106,17 @@
 // A witness is an external record that supports compare-and-swap. While it names a cluster, it
 // replaces rules 1 and 3. See package witness.
 //
-// # The end of a cluster
+// # Terminating a cluster
 //
-// The survivors of an in-memory cluster end it once a majority of voters is provably gone.
-// rules/liveness.go explains what counts as proof, and why.
+// The survivors of an in-memory cluster terminate it once a majority of voters is provably gone.
+// rules/liveness.go explains what we accept as proof, and why.
 //
 // Reform replaces that proof with the operator's word that the unreachable members have stopped.
 // Roll calls then ignore unresponsive addresses until the first grant. Without a witness, only rule
-// 4 or Reform can end a durable cluster. Its missing voters may come back with a quorum for the old
-// log, so the new cluster commits its predecessors' IDs. A process that starts with a log asks
-// every known address whether its cluster has ended, and if so, archives the log and joins the new
-// one.
+// 4 or Reform can terminate a durable cluster. Its missing voters may come back with a quorum for
+// the old log, so the new cluster commits its predecessors' IDs. A process that starts with a log
+// asks the addresses it knows whether its cluster has terminated, and if so, archives the log and
+// joins the new one.
 //
 // An operator might mistakenly call Reform in a minority partition, so a durable member ignores
 // another cluster's report if any member has seen a leader within SessionTTL.

@@ -22,19 +22,20 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// Gossip, messages, timers and Raft all affect which cluster this process is in, and they arrive
-// concurrently. One event loop puts them in order for the pure state machine of package protocol.
+// Gossip, messages, timers and Raft all affect which cluster this process is in, and their events
+// arrive concurrently. A single event loop serializes them for the pure state machine in package
+// protocol.
 
 const (
-	idleTick = base.RefreshInterval // tick of the loop in an open cluster with a leader
+	idleTick = base.RefreshInterval // tick interval in a formed cluster with a leader
 
-	maxStatusSteps  = 4   // consecutive calls of reportRaftStatus
+	maxStatusSteps  = 4   // limit on consecutive calls to reportRaftStatus
 	maxQueuedEvents = 256 // capacity of the event queue
 )
 
-// Driver passes events to the protocol.Machine of this process and carries out its actions. The
-// goroutine that calls Run, the driver loop, owns the mutable fields. Only that goroutine changes
-// the Identity, and starts and stops the local replica.
+// Driver feeds events to this process's protocol.Machine and carries out the resulting actions. The
+// goroutine that calls Run, the driver loop, owns the mutable fields. It is the only goroutine that
+// changes the Identity or starts and stops the local replica.
 type Driver struct {
 	env
 	raftHost RaftHost
@@ -55,46 +56,46 @@ type Driver struct {
 	witness      *witnessio.Witness
 	grace        *Grace
 
-	// Other goroutines use these.
+	// These fields are shared with other goroutines.
 	resumed chan struct{}                 // see Resumed
 	wait    atomic.Pointer[protocol.Wait] // see Wait
-	events  chan protocol.Input           // events that wait for the loop
-	calls   chan func()                   // functions that are passed to onLoop
+	events  chan protocol.Input           // events waiting for the loop
+	calls   chan func()                   // functions passed to onLoop
 
 	machine   *protocol.Machine
 	clock     base.Clock
-	sender    sender // of the last bootstrap message
+	sender    sender // who sent the last bootstrap message
 	rumors    rumors
 	absentees absentees
 
-	polling     bool                     // a call of pollRaftStatus is in progress
-	pollResults chan protocol.RaftStatus // its result
+	polling     bool                     // a pollRaftStatus request is in flight
+	pollResults chan protocol.RaftStatus // delivers that request's result
 
 	rollCall *rollCall  // nil while this process has a cluster
 	roll     rules.Roll // the latest result of rollCall
-	calledAt time.Time  // when the roll was last called with slowDials
+	calledAt time.Time  // when the last throttled roll call ran; see slowDials
 
 	// See identity.go and duplicates.go.
-	stored            store.Identity // the content of the identity file
+	stored            store.Identity // the identity file's contents
 	storedAt          time.Time
 	nameProbedAt      time.Time // when a process with the same name was last probed
 	duplicateProbedAt time.Time // when a process with the same identity was last probed
-	votersComparedIn  wire.UUID // the last cluster that compareVoters has checked
+	votersComparedIn  wire.UUID // the last cluster checked by compareVoters
 
 	// See driver_raft.go.
 	replica            *replica.Replica  // nil while this process runs no Raft
-	memory             *replica.Memory   // the Raft storage of this server; unused with a DataDir
+	memory             *replica.Memory   // in-memory Raft storage; unused with a DataDir
 	wroteConfiguration bool              // this process wrote the first Raft configuration
-	ledAt              time.Time         // when the replica last knew a leader, or started
-	startRequests      uint64            // how often the leader has asked this process to run Raft
-	checkingRole       bool              // a call of checkRole is in progress
-	roleReplies        chan roleReply    // its result
-	startFailureLog    base.KeyedRepeats // limits the warning that Raft does not start
+	ledAt              time.Time         // when the replica started or last had a leader
+	startRequests      uint64            // number of start requests from the leader
+	checkingRole       bool              // a checkRole request is in flight
+	roleReplies        chan roleReply    // delivers that request's result
+	startFailureLog    base.KeyedRepeats // rate-limits the warning that Raft failed to start
 
 	// See recovery.go and reform.go.
 	recovery      recoveryState
-	latecomers    *latecomers       // nil until this process has found the end of a cluster
-	reformFileLog base.KeyedRepeats // limits the warning about an unreadable file "reform"
+	latecomers    *latecomers       // nil until we have a termination to pass on
+	reformFileLog base.KeyedRepeats // rate-limits the unreadable "reform" file warning
 }
 
 func newDriver(e env, n Node, p Parts) *Driver {
@@ -110,8 +111,8 @@ func newDriver(e env, n Node, p Parts) *Driver {
 	}
 }
 
-// Restore restores the stored identity of this process. It must be called once, before the process
-// opens its port, and before Run.
+// Restore loads this process's stored identity. It must be called once, before the process starts
+// listening and before Run.
 func (dr *Driver) Restore() error {
 	saved, err := dr.restoreIdentity()
 	if err != nil {
@@ -146,8 +147,8 @@ func (dr *Driver) Run() {
 	leads := false
 	for {
 		changed := dr.host.Changed()
-		// A leader that resigns has already waited twice as long as a follower does. An idle tick would
-		// delay its recovery by as much again.
+		// By the time a leader steps down, it has already waited twice as long as a follower would. Tick
+		// soon, because waiting for an idle tick would double the delay before recovery again.
 		hasLed := leads
 		leads = dr.host.Term() != nil
 		if hasLed && !leads {
@@ -157,7 +158,7 @@ func (dr *Driver) Run() {
 		if dr.rollCall != nil && dr.awaitsRoll() {
 			answered = dr.rollCall.changed
 		}
-		for range maxStatusSteps { // initializing, confirming and opening trigger one another
+		for range maxStatusSteps { // each of init, confirm and form can trigger the next
 			acted := dr.reportRaftStatus()
 			if !acted {
 				break
@@ -190,15 +191,15 @@ func (dr *Driver) Run() {
 	}
 }
 
-// onGossip handles a change in gossip. An open cluster waits for the next tick, because gossip
-// changes all the time in a large fleet.
+// onGossip handles a change in gossip. Once the cluster has formed, changes wait for the next tick
+// instead, because gossip changes constantly in a large fleet.
 func (dr *Driver) onGossip() {
 	if !dr.machine.Open() {
 		dr.checkNameConflict()
 		wasFree := dr.machine.Cluster().IsZero()
 		dr.step(dr.view())
 		dr.peers.NoteAddresses()
-		if wasFree { // it may have found its cluster, and each step of an update waits for the join
+		if wasFree { // poll now, because a rolling update is waiting for us to join
 			dr.pollRaftStatus()
 		}
 		dr.ttl.updateLongest()
@@ -206,7 +207,7 @@ func (dr *Driver) onGossip() {
 	dr.host.Notify()
 }
 
-// tick does the periodic work, and returns the time until the next tick.
+// tick does the periodic work and returns the time until the next tick.
 func (dr *Driver) tick() time.Duration {
 	dr.checkForEnd()
 	if !dr.machine.Open() {
@@ -234,11 +235,11 @@ func (dr *Driver) tick() time.Duration {
 	return time.Until(base.NextTick(interval))
 }
 
-// Resumed returns a channel that is closed when the driver has resumed from the stored state, and
-// has opened the log if there is one. The channel stays open if that fails.
+// Resumed returns a channel that is closed once the driver has restored its state and opened the
+// Raft log, if there is one. The channel stays open if that fails.
 func (dr *Driver) Resumed() <-chan struct{} { return dr.resumed }
 
-// Wait returns what this process waits for before its cluster is open. It does not block.
+// Wait reports what this process is waiting for until its cluster has formed. It does not block.
 func (dr *Driver) Wait() protocol.Wait { return *dr.wait.Load() }
 
 func (dr *Driver) publishWait() {
@@ -246,12 +247,12 @@ func (dr *Driver) publishWait() {
 	dr.wait.Store(&wait)
 }
 
-// awaitsRoll reports whether this process would found a cluster if its roll call passed.
+// awaitsRoll reports whether this process would bootstrap a cluster if its roll call passed.
 func (dr *Driver) awaitsRoll() bool { return dr.machine.HasTurn() && dr.witness.HeedsRollCall() }
 
-// callRoll returns the roll call of a process without a cluster, and otherwise a zero Roll. Only a
-// process that awaits the result hurries. The others make roll calls to tell an operator what is
-// wrong, and so slowly that all of them together make few dials.
+// callRoll advances the roll call and returns its result, or a zero Roll if this process has a
+// cluster. Only a process that is waiting on the result dials at full speed. The others just need
+// it for diagnostics, so they are throttled to keep the fleet's total dial rate low.
 func (dr *Driver) callRoll() rules.Roll {
 	if !dr.machine.Cluster().IsZero() {
 		if dr.rollCall != nil {
@@ -261,7 +262,8 @@ func (dr *Driver) callRoll() rules.Roll {
 		return rules.Roll{}
 	}
 	if dr.rollCall == nil {
-		// The first slow call comes early, so that the first log line can name the missing addresses.
+		// Schedule the first throttled round early, so that the first log line can name the missing
+		// addresses.
 		dr.rollCall = dr.rollCalls.begin()
 		dr.roll = rules.Roll{}
 		dr.calledAt = time.Now().Add(-callEvery * 3 / 4)
@@ -284,7 +286,7 @@ func (dr *Driver) callRoll() rules.Roll {
 	hadPassed := dr.roll.Passed()
 	dr.roll = dr.rollCall.call(dr.ctx, limit, nil)
 	if !hadPassed && dr.roll.Passed() && dr.witness.Decides() {
-		dr.host.Notify() // Witness.Watch may wait for this
+		dr.host.Notify() // Witness.Watch may be waiting for this
 	}
 	return dr.roll
 }
@@ -296,13 +298,14 @@ func (dr *Driver) view() protocol.View {
 	if own := dr.machine.Cluster(); !own.IsZero() && !dr.machine.Joined() && !dr.machine.Open() {
 		members = dr.confirmedOnly(members, own)
 	}
-	// This precedes withoutEnded, because otherwise a dead instance could count as the latest one.
+	// Do this before withoutEnded, or a dead instance could be taken for the latest one at its
+	// address.
 	latest := gossip.LatestByAddr(members)
 	if !dr.machine.Open() {
 		members = dr.withoutEnded(members)
 	}
 	if _, tookOver := dr.witness.BootstrappedClaim(dr.machine.Cluster()); tookOver {
-		members = nil // gossip still lists the clusters that this one replaces
+		members = nil // gossip still advertises the clusters that ours replaces
 	}
 	members, awaitsList := dr.withoutUnrecognized(members, roll)
 	v := protocol.View{
@@ -328,13 +331,13 @@ func (dr *Driver) step(ev protocol.Input) (acted bool) {
 	wasOpen := dr.machine.Open()
 	hadTurn := dr.machine.HasTurn()
 	if _, isView := ev.(protocol.View); isView && dr.membership.LeavesAlone() {
-		// This process would bootstrap or wait for a cluster, and then leave it without a leader.
+		// We're shutting down. Don't bootstrap or join a cluster only to leave it without a leader.
 		return false
 	}
 	server := dr.machine.Server()
 	for _, a := range dr.machine.Step(dr.clock.Now(), ev) {
 		if err := dr.do(a); err != nil {
-			if dr.ctx.Err() == nil { // otherwise Close has interrupted the action
+			if dr.ctx.Err() == nil { // otherwise Close interrupted the action
 				dr.host.Fail(err)
 			}
 			return false
@@ -345,7 +348,7 @@ func (dr *Driver) step(ev protocol.Input) (acted bool) {
 		dr.identity.givenUp.Add(server)
 	}
 	if !hadTurn && dr.machine.HasTurn() && dr.rollCall != nil {
-		base.Wake(dr.rollCall.changed) // the loop then makes a roll call
+		base.Wake(dr.rollCall.changed) // makes the loop run a roll call
 	}
 	dr.publishWait()
 	if dr.machine.Cluster() != was || dr.machine.Open() != wasOpen {
@@ -355,8 +358,8 @@ func (dr *Driver) step(ev protocol.Input) (acted bool) {
 }
 
 // compareVoters warns, once per cluster, if Config.Voters differs from the committed value, which
-// takes precedence. A process learns that value only when its replica has applied the log, which
-// can be long after it has joined.
+// takes precedence. A process only learns that value when its replica applies the log, which can be
+// long after it joined.
 func (dr *Driver) compareVoters() {
 	if dr.replica == nil || dr.votersComparedIn == dr.machine.Cluster() {
 		return
@@ -411,7 +414,8 @@ func (dr *Driver) do(a protocol.Action) error {
 
 // initCluster commits the first entry of the cluster that spec describes.
 func (dr *Driver) initCluster(ctx context.Context, term *leader.Term, spec wire.ClusterSpec) error {
-	// After a takeover the witness is committed first, because the record names the cluster already.
+	// After a takeover, the witness record already names this cluster. Commit SetWitness first, so
+	// that the cluster needs the witness lease from its very first entry.
 	if _, tookOver := dr.witness.BootstrappedClaim(spec.Cluster); tookOver {
 		if err := witnessio.SetWitness(ctx, term, true); err != nil {
 			return err
@@ -424,10 +428,11 @@ func (dr *Driver) initCluster(ctx context.Context, term *leader.Term, spec wire.
 	return err
 }
 
-// foundAlone bootstraps the cluster that this process has swapped into the record of the witness.
+// bootstrapSingleNode bootstraps the cluster that this process wrote to the witness record,
+// abandoning its current cluster first if it has one.
 func (dr *Driver) foundAlone(claim witness.Claim) error {
 	ev := protocol.ClusterEnded{Cluster: dr.machine.Cluster(), Reason: giveup.TakesOver, NextCluster: claim.Cluster, NextServer: claim.Server}
-	if ev.Cluster.IsZero() { // there is nothing to give up
+	if ev.Cluster.IsZero() { // nothing to abandon
 		dr.step(ev)
 		return nil
 	}
@@ -442,8 +447,8 @@ func (dr *Driver) post(ev protocol.Input) {
 	}
 }
 
-// onLoop runs call on the driver loop and returns its error. If ctx ends or the node stops, onLoop
-// returns early, and call may still be running.
+// onLoop runs call on the driver loop and returns its error. If ctx is done or the node stops,
+// onLoop returns early, and call may still be running.
 func (dr *Driver) onLoop(ctx context.Context, call func() error) error {
 	done := make(chan error, 1)
 	select {
@@ -482,16 +487,17 @@ func (dr *Driver) propose(do func(context.Context, *leader.Term) error) {
 func (dr *Driver) confirm(cluster wire.UUID) {
 	call := wire.ConfirmCall{
 		Cluster: cluster, Server: dr.machine.Server(), Instance: dr.cfg.Instance, Name: dr.cfg.Name,
-		// The fences of the new cluster must be above both values.
+		// The new cluster's fencing tokens must start above both our clock and the highest token we have
+		// seen.
 		Clock:        max(dr.cfg.Hooks.FirstFence(dr.fenceClock.Now()), int64(dr.peers.Fences.Greatest())),
 		Predecessors: dr.ended.Latest(raftfsm.MaxPredecessors),
 	}
-	dr.host.Go(func() { // ends with the timeout of the call
+	dr.host.Go(func() { // exits when the call times out
 		ctx, cancel := context.WithTimeout(dr.ctx, base.CallTimeout)
 		defer cancel()
 		body, err := dr.host.AskLeader(ctx, wire.CallConfirm, call.Encode())
 		if err != nil {
-			return // the machine asks again
+			return // the machine will retry
 		}
 		if ok, open, err := decodeConfirmReply(body); err == nil && ok {
 			dr.post(protocol.Confirmed{Cluster: cluster, Open: open})
@@ -499,8 +505,8 @@ func (dr *Driver) confirm(cluster wire.UUID) {
 	})
 }
 
-// reportRaftStatus passes the status of the local replica to the machine while the cluster is not
-// open. It reports whether the machine acted, in which case the status may have changed again.
+// reportRaftStatus passes the local replica's status to the machine until the cluster has formed.
+// It reports whether the machine acted, in which case the status may have changed again.
 func (dr *Driver) reportRaftStatus() bool {
 	rep := dr.replica
 	if rep == nil || dr.machine.Open() {
@@ -520,9 +526,9 @@ func (dr *Driver) reportRaftStatus() bool {
 	})
 }
 
-// pollRaftStatus asks other processes for the progress of the bootstrap if no leader replicates to
-// this process. Either this process runs no Raft, or it started Raft and the leader added another
-// server instead. At most one request is in progress.
+// pollRaftStatus asks other processes how far the bootstrap has progressed when no leader is
+// replicating to this one. That happens if this process doesn't run Raft, or if it started Raft but
+// the leader added another server instead. At most one request is in flight.
 func (dr *Driver) pollRaftStatus() {
 	cluster := dr.machine.Cluster()
 	hearsLeader := dr.replica != nil && time.Since(dr.ledAt) < membership.SilentReplicaAfter
@@ -530,7 +536,7 @@ func (dr *Driver) pollRaftStatus() {
 		return
 	}
 	dr.polling = true
-	dr.host.Go(func() { // ends with the timeouts of the calls
+	dr.host.Go(func() { // exits when the calls time out
 		status := protocol.RaftStatus{Cluster: cluster}
 		ctx, cancel := context.WithTimeout(dr.ctx, base.CallTimeout)
 		defer cancel()

@@ -10,21 +10,22 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// sender is a process that has sent a bootstrap message.
+// sender identifies the process that sent a bootstrap message.
 type sender struct {
 	instance wire.UUID
 	addr     string
 }
 
-// received is protocol.Received with the address of the sender.
+// received is a protocol.Received plus the sender's address.
 type received struct {
 	protocol.Received
 	sender
 }
 
-// send delivers a message in the background, and posts protocol.SendFailed on failure. It falls
-// back on the address of the last sender, because the gossip of a client may not list that process.
-// While gossip lists dead voters as alive, a process that replaces them counts as one more client.
+// send delivers a message in the background and posts protocol.SendFailed on failure. If gossip
+// doesn't know the recipient, it falls back to the address of the last sender. A client's gossip
+// may omit other clients, and as long as dead voters still appear alive, their replacements are
+// treated as clients too.
 func (dr *Driver) send(to wire.UUID, msg wire.Bootstrap) {
 	addr := ""
 	if dr.sender.instance == to {
@@ -38,7 +39,7 @@ func (dr *Driver) send(to wire.UUID, msg wire.Bootstrap) {
 	w := wire.NewWriter()
 	w.String(dr.cfg.Addr)
 	msg.Encode(w)
-	dr.host.Go(func() { // ends with the timeout of the call
+	dr.host.Go(func() { // exits when the call times out
 		err := errors.New("its address is not known")
 		if addr != "" {
 			_, err = dr.peers.CallAddr(dr.ctx, addr, wire.UUID{}, wire.CallBootstrap, w.Bytes())
@@ -77,8 +78,8 @@ func (dr *Driver) HandleMessage(ctx context.Context, from wire.Hello, body []byt
 	}
 }
 
-// ConfirmFounder commits that a process belongs to the cluster permanently. The encoded reply says
-// whether the founder was accepted and whether the cluster has opened.
+// ConfirmFounder commits a process's permanent membership in the cluster. The encoded reply
+// indicates whether the founder was accepted and whether the cluster has formed.
 func ConfirmFounder(ctx context.Context, term *leader.Term, c wire.ConfirmCall) ([]byte, error) {
 	reply, err := term.Propose(ctx, raftfsm.ConfirmFounder{
 		Cluster: c.Cluster, Server: c.Server, Instance: c.Instance, Name: c.Name, Clock: c.Clock, Predecessors: c.Predecessors,

@@ -16,18 +16,23 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Only some members run Raft, and the leader changes which ones. This file starts and stops the
-// local replica. A server keeps its log for as long as it keeps its ID, or it could vote twice.
+// Only some members run Raft, and the leader decides which. This file starts and stops the local
+// replica.
+//
+// Invariant: a server keeps its log and votes for as long as it keeps its ID, even while its
+// replica is stopped. Otherwise it could vote twice in one term, and the cluster could elect two
+// leaders.
 
 const (
 	// awaitRaftTimeout is how long the first election waits for the other voters to start Raft. It is
 	// longer than their start, and shorter than an election that fails without them.
 	awaitRaftTimeout = replica.SuspectAfter / 3
-	// awaitRaftPause separates the dials of that wait. It is short, because it delays the election.
+	// awaitRaftPause is the interval between dials during that wait. It is short because it delays the
+	// election.
 	awaitRaftPause = 5 * time.Millisecond
 
-	// removalTimeout bounds the wait for the removal of this process's earlier server ID from the Raft
-	// configuration. Other changes of the voters may come first.
+	// removalTimeout limits how long we wait for this process's previous server ID to be removed from
+	// the Raft configuration. Other membership changes may be ahead of it.
 	removalTimeout = 30 * time.Second
 )
 
@@ -54,7 +59,7 @@ func (dr *Driver) startReplica(a protocol.StartRaft) error {
 	dr.ledAt = time.Now()
 	dr.host.Notify()
 	if a.Bootstrap || dr.isOnlyServer(rep) {
-		dr.host.Go(func() { // ends within awaitRaftTimeout plus the timeout of the call
+		dr.host.Go(func() { // exits within awaitRaftTimeout plus the call's timeout
 			dr.awaitRaft(a.Voters)
 			if err := rep.CampaignNow(); err != nil {
 				dr.cfg.Logger.Debug("the first election waits for its timeout", "error", err)
@@ -64,7 +69,7 @@ func (dr *Driver) startReplica(a protocol.StartRaft) error {
 	return nil
 }
 
-// awaitRaft waits until the other voters accept Raft streams, at most for awaitRaftTimeout.
+// awaitRaft waits up to awaitRaftTimeout for the other voters to accept Raft streams.
 func (dr *Driver) awaitRaft(voters []wire.UUID) {
 	ctx, cancel := context.WithTimeout(dr.ctx, awaitRaftTimeout)
 	defer cancel()
@@ -123,7 +128,7 @@ func (dr *Driver) stopReplica() error {
 	dr.raft.replica.Store(nil)
 	dr.identity.setRaftCluster(wire.UUID{})
 	dr.host.Notify()
-	// End the term first: Raft never answers a proposal that it receives while it stops.
+	// Stop the term first, because Raft never responds to a proposal it receives while shutting down.
 	if term := dr.host.Term(); term != nil && term.Replica == rep {
 		defer dr.raftHost.PauseTerms()()
 		term.End()
@@ -137,7 +142,7 @@ func (dr *Driver) stopReplica() error {
 // with that log.
 func (dr *Driver) join(a protocol.Join) error {
 	if server := a.Renounced; !server.IsZero() {
-		dr.host.Go(func() { // ends within removalTimeout
+		dr.host.Go(func() { // exits within removalTimeout
 			ctx, cancel := context.WithTimeout(dr.ctx, removalTimeout)
 			defer cancel()
 			if err := dr.membership.RequestLeave(ctx, server); err != nil {
@@ -152,7 +157,7 @@ func (dr *Driver) join(a protocol.Join) error {
 }
 
 // HandleStartRaft handles the leader's request to start a replica of cluster. It blocks until the
-// driver loop has done so, or ctx ends.
+// driver loop has done so or ctx is done.
 func (dr *Driver) HandleStartRaft(ctx context.Context, cluster wire.UUID) error {
 	return dr.onLoop(ctx, func() error { return dr.startFollower(cluster) })
 }
@@ -164,7 +169,8 @@ func (dr *Driver) startFollower(cluster wire.UUID) error {
 	case cluster.IsZero() || cluster != dr.machine.Cluster():
 		return fmt.Errorf("this process does not belong to cluster %s", cluster)
 	case dr.membership.MayGo():
-		// The leader's gossip may still list an earlier instance of this server, which is not leaving.
+		// The leader may still see an earlier instance of this server in gossip, and not know that we
+		// left.
 		return errors.New("this process has left")
 	case dr.replica != nil:
 		return nil
@@ -187,8 +193,8 @@ func (dr *Driver) startFollower(cluster wire.UUID) error {
 
 // openReplica starts and publishes the local replica. It runs on the driver loop.
 func (dr *Driver) openReplica(bootstrap bool, voters []wire.UUID) (*replica.Replica, error) {
-	// The previous replica may have stopped while its disk hung. The new replica detects a hang
-	// itself.
+	// The previous replica may have stopped while its disk was hung. Clear that state, since the new
+	// replica does its own detection.
 	if dr.raft.diskHangs.CompareAndSwap(true, false) {
 		dr.raft.mute(false)
 	}
@@ -209,8 +215,8 @@ func (dr *Driver) openReplica(bootstrap bool, voters []wire.UUID) (*replica.Repl
 // DataDir.
 func (dr *Driver) replicaConfig(memory *replica.Memory) replica.Config {
 	server := dr.identity.ServerID()
-	// These errors cause no warning, because the failure of a store was logged before, and its release
-	// belongs to an orderly stop.
+	// Don't warn about these errors: a poisoned store was already logged when it failed, and a
+	// released store is part of an orderly shutdown.
 	log := base.NewRaftLog(dr.cfg.Logger, replica.ErrPoisoned, replica.ErrReleased)
 	fsm := raftfsm.New()
 	fsm.OnRestore(func(error) { dr.raftHost.FreeOldState(fsm.Size()) })
@@ -228,11 +234,10 @@ func (dr *Driver) replicaConfig(memory *replica.Memory) replica.Config {
 	}
 }
 
-// roleReply is the leader's reply to the question whether this process is in the Raft
-// configuration.
+// roleReply is the leader's response to checkRole.
 type roleReply struct {
-	replica       *replica.Replica // the replica that ran when the question was sent
-	startRequests uint64           // the number of requests to start Raft until then
+	replica       *replica.Replica // the replica that was running when we asked
+	startRequests uint64           // Driver.startRequests when we asked
 	role          membership.RaftRole
 	err           error
 }
@@ -251,7 +256,7 @@ func (dr *Driver) checkRole() {
 	}
 	dr.checkingRole = true
 	d := roleReply{replica: rep, startRequests: dr.startRequests}
-	dr.host.Go(func() { // ends with the timeout of the call
+	dr.host.Go(func() { // exits when the call times out
 		ctx, cancel := context.WithTimeout(dr.ctx, base.CallTimeout)
 		defer cancel()
 		const first = false
@@ -260,9 +265,9 @@ func (dr *Driver) checkRole() {
 	})
 }
 
-// stopIfRemoved stops the local replica if the leader replied that this process has no role in Raft
-// and none is planned. The log and the recorded votes stay, on disk or in memory. If the leader
-// adds this process again, Raft resumes with them as the same server.
+// stopIfRemoved stops the local replica if the leader replied that this process has no Raft role
+// and none is planned. The log and recorded votes are kept, on disk or in memory. If the leader
+// adds this process again, Raft resumes from them under the same server ID.
 func (dr *Driver) stopIfRemoved(d roleReply) {
 	dr.checkingRole = false
 	isRemoved := d.err == nil && d.role.Suffrage == 0 && !d.role.IsChanging()

@@ -10,21 +10,21 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Before the bootstrap, processes that have the same Config.Name find each other by gossip. Each of
-// them stops with an error that names the address of the other process. After the bootstrap, the
-// leader rejects a second session with the same name.
+// Before the bootstrap, processes with the same Config.Name discover each other through gossip, and
+// each stops with an error that includes the other's address. After the bootstrap, the leader
+// rejects a second session with the same name.
 
 const (
-	// nameProbeEvery is the least time between two probes, so that not each event costs a dial.
+	// nameProbeEvery is the minimum interval between probes, so that we don't dial on every event.
 	nameProbeEvery = 500 * time.Millisecond
-	// shortProbeTimeout bounds a probe for a duplicate. It is short, because the suspect is usually a
-	// dead instance of this process, and the start waits for the probe.
+	// shortProbeTimeout is the timeout for probing a suspected duplicate. It is short because the
+	// suspect is usually a dead instance of this process, and startup waits for the probe.
 	shortProbeTimeout = 300 * time.Millisecond
 )
 
-// checkNameConflict stops this process if another process has the same name. It probes that process
-// first, because gossip lists dead processes as alive for seconds. An earlier instance of this
-// process is not a conflict.
+// checkNameConflict stops this process if another one has the same name. It probes that process
+// first, because gossip reports dead processes as alive for several seconds. An earlier instance of
+// this process is not a conflict.
 func (dr *Driver) checkNameConflict() {
 	if dr.machine.Joined() || time.Since(dr.nameProbedAt) < nameProbeEvery {
 		return
@@ -36,7 +36,7 @@ func (dr *Driver) checkNameConflict() {
 			continue
 		}
 		dr.nameProbedAt = time.Now()
-		dr.host.Go(func() { // ends with the timeout of the probe
+		dr.host.Go(func() { // exits when the probe times out
 			answer := dr.prober.askAt(dr.ctx, Question{Limit: shortProbeTimeout}, m.Addr)
 			if answer.IsFrom(m.Instance) {
 				dr.host.Fail(fmt.Errorf("%w: the process at %s is also named %q; give each process a unique name",
@@ -48,19 +48,19 @@ func (dr *Driver) checkNameConflict() {
 }
 
 // A copied DataDir gives two processes the same server ID, and both could vote as that server. If
-// the duplicates can see each other, the later process stops. A process with a stored identity
-// therefore first listens for a duplicate. Meanwhile it does not announce the identity, so that no
-// peer takes its address for the new address of the server.
+// the duplicates can see each other, the one that started later stops. A process with a stored
+// identity therefore begins by listening for a duplicate. It doesn't advertise the identity during
+// that time, so that peers don't mistake its address for the server's new address.
 
 const (
 	duplicateWait  = base.ProbeTimeout // how long to listen if gossip shows no member
-	duplicateEvery = 2 * time.Second   // between later checks, because each dials the suspects
+	duplicateEvery = 2 * time.Second   // interval between later checks, which dial the suspects
 	maxDuplicates  = 4                 // suspects to probe; any peer can pose as one
 )
 
 // tryUseIdentity blocks until this process may act as the stored server. It returns false if
-// another process acts as that server, or if the node stops. This process then gets no session
-// either.
+// another process is using that server ID or the node stops, in which case this process doesn't get
+// a session either.
 func (dr *Driver) tryUseIdentity() bool {
 	if !dr.findsNoDuplicate() {
 		return false
@@ -71,7 +71,7 @@ func (dr *Driver) tryUseIdentity() bool {
 	return true
 }
 
-// findsNoDuplicate listens for another process that acts as the stored server. If it finds one, it
+// findsNoDuplicate listens for another process that uses the stored server ID. If it finds one, it
 // stops the node.
 func (dr *Driver) findsNoDuplicate() bool {
 	t := time.NewTimer(duplicateWait)
@@ -80,7 +80,7 @@ func (dr *Driver) findsNoDuplicate() bool {
 		heard := slices.ContainsFunc(dr.peers.Gossip.Members(), func(m gossip.Member) bool {
 			return m.Instance != dr.cfg.Instance && m.State == gossip.Alive && m.Cluster == dr.identity.ClusterID()
 		})
-		// After an exchange, this process knows every member that its peer knows.
+		// After a full state sync, this process knows every member that its peer knows.
 		if heard && dr.peers.Gossip.Exchanged() {
 			if m, ok := dr.findDuplicate(dr.suspectedDuplicates()); ok {
 				dr.host.Fail(duplicateError(dr.cfg.Dir, m))
@@ -98,8 +98,8 @@ func (dr *Driver) findsNoDuplicate() bool {
 	}
 }
 
-// suspectedDuplicates returns the processes that gossip lists with this server ID at other
-// addresses. They may be earlier instances of this process that have stopped.
+// suspectedDuplicates returns the gossip members that have our server ID but a different address.
+// They may just be earlier instances of this process that have exited.
 func (dr *Driver) suspectedDuplicates() []gossip.Member {
 	return duplicatesOf(dr.identity.ServerID(), dr.cfg.Instance, dr.cfg.Addr, dr.peers.Gossip.Members())
 }
@@ -116,8 +116,9 @@ func duplicatesOf(server, instance wire.UUID, addr string, members []gossip.Memb
 	return out
 }
 
-// findDuplicate returns the first of suspects at whose address another instance answers as this
-// server. It probes them, because gossip takes seconds to notice that a process has stopped.
+// findDuplicate returns the first suspect at whose address another instance responds with our
+// server ID. It has to probe them, because gossip takes seconds to notice that a process has
+// exited.
 func (dr *Driver) findDuplicate(suspects []gossip.Member) (gossip.Member, bool) {
 	answers := dr.prober.Ask(dr.ctx, Question{Limit: shortProbeTimeout}, TargetsOf(suspects...)...)
 	for i, m := range suspects {
@@ -144,7 +145,7 @@ func (dr *Driver) checkDuplicate() {
 		return
 	}
 	dr.duplicateProbedAt = time.Now()
-	dr.host.Go(func() { // ends with the timeouts of the probes
+	dr.host.Go(func() { // exits when the probes time out
 		m, ok := dr.findDuplicate(suspects)
 		if !ok {
 			return

@@ -9,20 +9,20 @@ import (
 
 var errMemoryVoter = errors.New("this cluster keeps its locks on disk, and this process has no DataDir: set DataDir, or NoVote if it should never vote")
 
-// Durability compares this process's DataDir with its cluster. Either all voters of a cluster have
-// a DataDir or none has one, because durable voters rely on the others to remember their votes
-// after a restart.
+// Durability checks this process's DataDir setting against its cluster. Either all of a cluster's
+// voters have a DataDir or none does, because durable voters rely on the others to remember their
+// votes after a restart.
 type Durability struct {
 	env
 	identity *Identity
 
 	mu        sync.Mutex // guards otherKind
-	otherKind wire.UUID  // the last cluster that stores its locks in another way than this process
+	otherKind wire.UUID  // the last cluster whose durability differed from ours
 }
 
-// Check returns an error if this process must not join cluster because it has no DataDir. A process
-// that has had a session continues as a client, with a warning. So does a process with
-// a DataDir in a cluster that keeps its locks in memory.
+// Check returns an error if this process must not join cluster because it has no DataDir. If the
+// process has already had a session, it logs a warning and carries on as a client instead. The same
+// goes for a process with a DataDir in an in-memory cluster.
 func (d *Durability) Check(cluster wire.UUID, durable, hadSession bool) error {
 	if !d.cfg.MayVote || durable == (d.cfg.Dir != "") {
 		return nil

@@ -12,10 +12,10 @@ import (
 
 var errHasLeader = errors.New("this process knows a leader of that cluster")
 
-// giveUp is the only place at which this process gives up an open cluster. Package giveup lists the
-// reasons. It returns errHasLeader if a leader disproves ev.Reason. Otherwise the Done channel of
-// every lock of ev.Cluster is closed when giveUp returns, unless the reason was outdated. giveUp
-// must run on the driver loop.
+// abandon is the only place where this process abandons a formed cluster. Package giveup lists the
+// reasons. It returns errHasLeader if ev.Reason assumes that the cluster is leaderless but we know
+// of a leader. Otherwise, unless the reason no longer applies, the Done channels of all our locks
+// in ev.Cluster are closed by the time it returns. It must run on the driver loop.
 func (dr *Driver) giveUp(ev protocol.ClusterEnded) error {
 	p := giveup.Process{Belongs: ev.Cluster == dr.machine.Cluster(), Open: dr.machine.Open(), HasLeader: !dr.contact.Leaderless()}
 	switch ev.Reason.Check(p) {
@@ -28,10 +28,10 @@ func (dr *Driver) giveUp(ev protocol.ClusterEnded) error {
 		dr.keepForSuccessor()
 		dr.logGivingUp(ev)
 	}
-	// This precedes the step, which ends the session and stores the ended clusters. A session that
-	// attaches meanwhile then finds the cluster here (node.sessionLink.Attach).
+	// Record the termination before calling step, which closes the session and persists this set. A
+	// session that attaches concurrently then finds the cluster in the set (node.sessionLink.Attach).
 	dr.ended.Add(ev.Cluster)
-	dr.peers.Gossip.Rediscover() // finds the next cluster
+	dr.peers.Gossip.Rediscover() // look for the successor
 	dr.step(ev)
 	if ev.Expect > 0 && !dr.machine.Open() { // only Reform sets Expect
 		dr.identity.setReformConfirmed(true)
@@ -42,13 +42,13 @@ func (dr *Driver) giveUp(ev protocol.ClusterEnded) error {
 	return nil
 }
 
-// requestGiveUp calls giveUp from another goroutine, and waits for it.
+// requestAbandon runs abandon on the driver loop and waits for the result.
 func (dr *Driver) requestGiveUp(ctx context.Context, ev protocol.ClusterEnded) error {
 	return dr.onLoop(ctx, func() error { return dr.giveUp(ev) })
 }
 
-// keepForSuccessor takes from the log what the next cluster needs: its fences must be greater, and
-// it must know the clusters that have ended before.
+// keepForSuccessor saves what the next cluster needs before the log is deleted: the last fencing
+// token, which its own tokens must exceed, and the IDs of earlier terminated clusters.
 func (dr *Driver) keepForSuccessor() {
 	if dr.replica == nil {
 		return
@@ -58,8 +58,8 @@ func (dr *Driver) keepForSuccessor() {
 	dr.ended.Add(state.Predecessors()...)
 }
 
-// logGivingUp warns if this process loses locks. It keeps a copy of a stored log, in case the
-// operator has made a mistake.
+// logAbandonment warns if this process is losing locks. It also archives any on-disk log, in case
+// the operator made a mistake.
 func (dr *Driver) logGivingUp(ev protocol.ClusterEnded) {
 	switch {
 	case dr.cfg.Dir != "" && store.HasLog(dr.cfg.Dir):

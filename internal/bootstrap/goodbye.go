@@ -12,38 +12,42 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A process that leaves sends a goodbye: its server will never vote or lead again, and its locks
-// have ended. A goodbye proves that the server is gone, so other processes need not wait for it.
-// See recovery.go.
+// A process that shuts down gracefully sends a leave notice (wire.CallGoodbye). The notice promises
+// that its server will never vote or lead again and that it no longer holds any locks. It proves
+// that the server is gone, so other processes don't have to wait for it. See recovery.go.
 
 const (
-	maxNotified = 64  // processes that SayGoodbye or checkStoredCluster calls
-	maxAsked    = 256 // calls in one round, summed over the whole fleet
-	minAsked    = 2   // minimum number of calls of one process in a round
+	maxNotified = 64  // processes contacted by SendLeaveNotice or checkStoredCluster
+	maxAsked    = 256 // calls per round, across the whole fleet
+	minAsked    = 2   // minimum calls per process and round
 )
 
-// Departure says in which state a process leaves its cluster. That decides who needs its goodbye.
+// Departure describes the state in which a process leaves its cluster, which determines who needs
+// its leave notice.
 type Departure uint8
 
-// The departures.
+// The two ways of leaving a cluster.
 const (
-	ClusterMayEnd Departure = iota // the founders of a next cluster may need the goodbye
-	ClusterGoesOn                  // the cluster has a leader, and does not need this process
+	ClusterMayEnd Departure = iota // a successor's founders may need the notice
+	ClusterGoesOn                  // the cluster has a leader and doesn't need this process
 )
 
-// SayGoodbye stops this process's Raft traffic permanently. Then it sends its own goodbye, and the
-// goodbyes that it has received, to the members that run Raft and to the configured addresses. It
-// does nothing with a DataDir, because only an in-memory server never comes back.
+// SendLeaveNotice permanently stops this process's Raft traffic. It then sends its own leave
+// notice, along with those it has received, to the members that run Raft and to the configured
+// addresses. It does nothing with a DataDir, because only an in-memory server is sure never to
+// return.
 func (pr *Prober) SayGoodbye() { pr.SayGoodbyeWithin(membership.GoodbyeTimeout, ClusterMayEnd) }
 
-// SayGoodbyeWithin is SayGoodbye with a timeout and a Departure that the caller chooses.
+// SendLeaveNoticeWithin is like SendLeaveNotice, but the caller chooses the timeout and Departure.
 func (pr *Prober) SayGoodbyeWithin(timeout time.Duration, departure Departure) {
 	if pr.cfg.Dir != "" {
 		return
 	}
+	// Invariant: Raft is muted before the notice is sent. Recipients count this server as gone, so a
+	// later vote could give a quorum to a cluster that they have already written off.
 	pr.raft.mute(true)
 	pr.goodbyes.Add(pr.identity.ServerID())
-	// The goodbye is sent even if the context of Leave has ended.
+	// Send the notice even if the context passed to Leave is done.
 	ctx, cancel := context.WithTimeout(pr.ctx, timeout)
 	defer cancel()
 	body := pr.goodbyes.Encode()
@@ -54,11 +58,11 @@ func (pr *Prober) SayGoodbyeWithin(timeout time.Duration, departure Departure) {
 		}
 	}
 	staying := slices.DeleteFunc(slices.Clone(to), func(m gossip.Member) bool { return m.Leaving })
-	// With a witness, no recovery depends on the goodbye of a process without a role.
+	// With a witness, recovery never depends on a notice from a process that has no Raft role.
 	if departure == ClusterGoesOn && pr.cfg.Witness != nil && len(staying) > 0 {
 		to = staying
 	} else {
-		to = pr.addFounders(ctx, to, timeout/2) // a process that stops has little time
+		to = pr.addFounders(ctx, to, timeout/2) // we have little time left
 	}
 	pr.peers.ForEach(to[:min(len(to), maxNotified)], func(m gossip.Member) {
 		if _, err := pr.peers.CallAddr(ctx, m.Addr, wire.UUID{}, wire.CallGoodbye, body); err != nil {
@@ -67,8 +71,8 @@ func (pr *Prober) SayGoodbyeWithin(timeout time.Duration, departure Departure) {
 	})
 }
 
-// addFounders adds the addresses at which a next cluster may start to members. It waits at most
-// limit for their lookup.
+// addFounders appends to members the addresses at which a successor cluster may start. It waits up
+// to limit for them to be resolved.
 func (pr *Prober) addFounders(ctx context.Context, members []gossip.Member, limit time.Duration) []gossip.Member {
 	pr.peers.RefreshSeeds(ctx, limit)
 	for _, addr := range pr.peers.FounderAddresses() {
@@ -79,8 +83,8 @@ func (pr *Prober) addFounders(ctx context.Context, members []gossip.Member, limi
 	return members
 }
 
-// askForGoodbyes asks some live processes which servers have said goodbye. This process may have
-// missed a goodbye while it was partitioned or paused.
+// askForLeaveNotices asks a sample of live processes for the leave notices they have received. This
+// process may have missed one while it was partitioned or paused.
 func (pr *Prober) askForGoodbyes() {
 	live := slices.DeleteFunc(slices.Clone(pr.peers.Gossip.Members()), func(m gossip.Member) bool { return !pr.isOtherLive(m) })
 	ctx, cancel := context.WithTimeout(pr.ctx, base.ProbeTimeout+pr.peers.DialDelay())
@@ -96,8 +100,8 @@ func (pr *Prober) askForGoodbyes() {
 	})
 }
 
-// sample shuffles members and returns a few of them. The sample is smaller in a large fleet,
-// because all processes ask at once when they lose their leader.
+// sample shuffles members and returns a few of them. The larger the fleet, the smaller the sample,
+// because all processes probe simultaneously when they lose their leader.
 func (pr *Prober) sample(members []gossip.Member) []gossip.Member {
 	rand.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
 	return members[:min(len(members), max(minAsked, maxAsked/pr.peers.Gossip.Size()))]

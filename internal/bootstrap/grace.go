@@ -16,22 +16,24 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// A new cluster does not know the locks of an earlier one, whose holders may still be working. So
-// its leader grants nothing during a grace period: until it has found no other cluster at the
-// listed addresses for so long that all old locks have expired.
+// A new cluster knows nothing about its predecessor's locks, whose holders may still be working.
+// Its leader therefore starts with a grace period, in which it grants nothing. The grace period
+// lasts until no other cluster has been found for long enough that all old locks have expired.
 //
-// An address is listed if Peers or Discover gives it, and a roll call dials all of these. If it
-// finds another cluster, the two leaders meet to decide which cluster ends; see meeting.go.
+// The leader looks for other clusters with a roll call, which dials the seed list (every address
+// from Peers or Discover). If it finds one, the two leaders decide which cluster terminates; see
+// splitbrain.go.
 //
-// This file is the leader's loop around rules/grace.go.
+// This file is the leader's loop around the decisions in rules/grace.go.
 
 const (
-	// maxFenceLag is how far the fences may be behind the leader's clock. With the interval of the
-	// check, it stays below the minute that docs/guarantees.md promises.
+	// maxFenceLag is how far fencing tokens may fall behind the leader's clock. Even with the check
+	// interval added, it stays below the one minute that docs/guarantees.md promises.
 	maxFenceLag = time.Minute - 5*callEvery
-	// logObstacleAfter is how long an obstacle lasts before it is logged.
+	// logObstacleAfter is how long the first grant must be blocked before we log the cause.
 	logObstacleAfter = 2 * callEvery
-	// meetReportedFor is how long a leader tries to meet a cluster after a report of it.
+	// resolveReportedFor is how long the leader keeps trying to contact another cluster after it was
+	// reported.
 	meetReportedFor = 3 * callEvery
 )
 
@@ -48,27 +50,27 @@ type Grace struct {
 	witness      *witnessio.Witness
 	grants       *grantsReport
 
-	meeting    atomic.Bool       // a call of meet is in progress
-	meetingLog base.KeyedRepeats // by the other cluster
+	meeting    atomic.Bool       // a split-brain resolution is in progress
+	meetingLog base.KeyedRepeats // keyed by the other cluster
 }
 
-// leadership is the state of one call of Lead.
+// leadership holds the state of one call to Lead.
 type leadership struct {
 	*Grace
 	term      *leader.Term
 	connected func() map[wire.UUID]bool
 	rollCall  *rollCall
-	metAt     time.Time // when the last meeting began
+	metAt     time.Time // when the last split-brain resolution started
 
 	granting bool
-	wait     rules.Wait // until granting is set
+	wait     rules.Wait // only used until granting is set
 	log      waitLog
 }
 
-// Lead repeats roll calls for as long as term lasts. It ends the grace period of a new cluster and
-// the wait of one that resumes from its disks. It also meets other clusters, tells the planner
-// which processes are listed, and keeps the fences near the clock. connected returns the instances
-// that have a connection to term.
+// Lead runs roll calls for the duration of term. It decides when a new cluster, or one resuming
+// from disk, may start granting locks. It also resolves split brain, tells the planner which
+// processes are in the seed list, and keeps fencing tokens close to the clock. connected returns
+// the instances that are connected to term.
 func (gr *Grace) Lead(term *leader.Term, connected func() map[wire.UUID]bool) {
 	ctx, end, ok := term.Context(gr.ctx)
 	defer end()
@@ -83,15 +85,19 @@ func (gr *Grace) Lead(term *leader.Term, connected func() map[wire.UUID]bool) {
 	l.granting = !l.gather(rules.Roll{}, gr.witness.LastSeen()).MustWait()
 	if l.granting {
 		term.AllowSessions()
-		if base.Sleep(ctx, callEvery, nil) != nil { // members connect meanwhile, and then need no dial
+		if base.Sleep(ctx, callEvery, nil) != nil { // connected members won't need a dial
 			return
 		}
 	}
+	// Invariant: the grace period only counts roll calls that started after the cluster formed, which
+	// is why this one begins after awaitOpen. Of two clusters that form at about the same time, the
+	// later one is then sure to probe while the other exists. With older results, each could have
+	// missed the other.
 	l.rollCall = gr.rollCalls.begin()
 	for !term.View().Dissolved() {
 		pause, wake, err := l.round(ctx)
 		if err != nil {
-			return // the term has ended
+			return // the term is over
 		}
 		if base.Sleep(ctx, pause, wake) != nil {
 			return
@@ -99,8 +105,7 @@ func (gr *Grace) Lead(term *leader.Term, connected func() map[wire.UUID]bool) {
 	}
 }
 
-// awaitOpen blocks until the cluster has opened or ctx ends. It reports whether the cluster is
-// open.
+// awaitOpen blocks until the cluster has formed or ctx is done, and reports whether it has formed.
 func (gr *Grace) awaitOpen(ctx context.Context, term *leader.Term) bool {
 	for {
 		changed := gr.host.Changed()
@@ -115,19 +120,20 @@ func (gr *Grace) awaitOpen(ctx context.Context, term *leader.Term) bool {
 	}
 }
 
-// round makes one roll call, and acts on it. The next round is due after pause, or at wake.
+// round runs one roll call and acts on the result. The next round should start after pause, or
+// earlier if wake fires.
 func (l *leadership) round(ctx context.Context) (pause time.Duration, wake <-chan struct{}, err error) {
 	roll := l.callRoll(ctx)
 	l.meetIfDue(ctx, roll.Others)
 	if l.granting {
-		if !roll.Fresh { // the planner waits to learn which servers are listed
+		if !roll.Fresh { // the planner is waiting to learn which servers are in the seed list
 			wake = l.rollCall.changed
 		}
 		return callEvery, wake, l.followClock(ctx)
 	}
 
 	if l.term.View().InGracePeriod() {
-		l.term.AllowSessions() // the state machine of a new cluster withholds the grants itself
+		l.term.AllowSessions() // safe, because the FSM withholds grants during the grace period
 		l.ttl.updateLongest()
 	}
 	record := l.witness.LastSeen()
@@ -155,7 +161,8 @@ func (l *leadership) round(ctx context.Context) (pause time.Duration, wake <-cha
 	return callEvery, l.rollCall.changed, l.beginGrants(ctx)
 }
 
-// meetIfDue begins to meet the cluster of one of others, or one that a member has reported.
+// resolveIfDue starts split-brain resolution with a cluster found in others or reported by a
+// member, at most once per callEvery.
 func (l *leadership) meetIfDue(ctx context.Context, others []rules.Entry) {
 	if time.Since(l.metAt) < callEvery {
 		return
@@ -169,7 +176,8 @@ func (l *leadership) meetIfDue(ctx context.Context, others []rules.Entry) {
 	}
 }
 
-// callRoll returns the latest roll call. With a witness it serves only to meet other clusters.
+// callRoll advances the roll call and returns its result. With a witness, the result is only used
+// to detect split brain.
 func (l *leadership) callRoll(ctx context.Context) rules.Roll {
 	connected := l.connected()
 	if l.term.View().Witnessed() {
@@ -189,7 +197,7 @@ func (l *leadership) callRoll(ctx context.Context) rules.Roll {
 	return roll
 }
 
-// noteListed tells the planner which processes roll has found at listed addresses.
+// reportListed tells the planner which processes roll found at seed addresses.
 func (l *leadership) noteListed(roll rules.Roll) {
 	if !roll.Fresh {
 		return
@@ -201,13 +209,13 @@ func (l *leadership) noteListed(roll rules.Roll) {
 	for _, e := range roll.Entries {
 		servers = append(servers, e.Server())
 	}
-	l.membership.NoteListed(l.term, servers) // at once, because a dead address takes seconds
+	l.membership.NoteListed(l.term, servers) // don't wait for dead addresses to time out
 	if !roll.IsPending() {
 		l.membership.NoteRollCallEnded(l.term, roll.Assumed)
 	}
 }
 
-// gather collects the facts about a leader that grants no locks yet.
+// gather collects the inputs for deciding whether this leader may start granting locks.
 func (l *leadership) gather(roll rules.Roll, record witness.Seen) rules.Leader {
 	now := time.Now()
 	view := l.term.View()
@@ -224,15 +232,15 @@ func (l *leadership) gather(roll rules.Roll, record witness.Seen) rules.Leader {
 	}
 }
 
-// waitLog limits the log lines about one wait.
+// waitLog rate-limits the log messages about one grace period.
 type waitLog struct {
-	blockedSince time.Time // zero while there is no obstacle
+	blockedSince time.Time // zero while nothing is blocking the first grant
 	repeats      base.Repeats
 	logged       bool
 }
 
-// publish sets the Delay of the term, and logs a wait that lasts. end is zero if it is not known.
-// blocked says that the wait does not end by itself.
+// publish updates the term's Delay, and logs the wait if it is a long one. end is zero if unknown.
+// blocked means that the wait won't finish just by letting time pass.
 func (l *leadership) publish(text string, end time.Time, blocked bool) {
 	now := time.Now()
 	log := &l.log
@@ -258,10 +266,12 @@ func (l *leadership) publish(text string, end time.Time, blocked bool) {
 	}
 }
 
-// beginGrants ends the wait. An error means that the term has ended.
+// beginGrants lets the cluster start granting locks. An error means that the term is over.
 func (l *leadership) beginGrants(ctx context.Context) error {
 	term := l.term
-	// The fences rise again, because another cluster may have granted locks since the term began.
+	// Invariant: fencing tokens are advanced before the first grant. They were already advanced at the
+	// start of the term, but another cluster may have issued higher ones since, and a guard that saw
+	// those would reject our holders and accept the old ones.
 	if err := term.RaiseFences(ctx, 0); err != nil {
 		return err
 	}
@@ -279,7 +289,7 @@ func (l *leadership) beginGrants(ctx context.Context) error {
 	return nil
 }
 
-// followClock raises the fences if they are too far behind the clock.
+// followClock advances the fencing tokens if they have fallen too far behind the clock.
 func (l *leadership) followClock(ctx context.Context) error {
 	if !rules.FencesLag(l.term.View().Counters().LastFence, l.fenceClock.Now(), maxFenceLag) {
 		return nil
@@ -287,8 +297,8 @@ func (l *leadership) followClock(ctx context.Context) error {
 	return l.term.RaiseFences(ctx, 0)
 }
 
-// ConfirmGone answers wire.CallConfirmReform: an operator confirms that the unaccounted
-// addresses, which keep the grace period from ending, have no running process.
+// ConfirmGone handles wire.CallConfirmReform, with which an operator confirms that no process is
+// running at the unaccounted-for addresses that are holding up the grace period.
 func (gr *Grace) ConfirmGone(term *leader.Term) error {
 	roll := gr.rollCalls.Latest()
 	switch {

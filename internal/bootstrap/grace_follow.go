@@ -14,24 +14,23 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// A member is not ready while its new cluster waits for old locks to expire. Only the leader knows
-// when that grace period ends, so the member long-polls it.
-//
-// This file tells each member whether its leader grants locks yet.
+// A member isn't ready while its new cluster is waiting for old locks to expire. Only the leader
+// knows when that grace period is over, so each member long-polls it. This file implements both
+// sides of the poll.
 
-// GraceStatus says whether a cluster has begun to grant locks.
+// GraceStatus reports whether a cluster has started granting locks.
 type GraceStatus struct {
 	Grants bool
-	Reason string    // why it does not, for an operator; "" if it does
-	End    time.Time // when it will; zero if that is not known
+	Reason string    // why it hasn't, for operators; "" if it has
+	End    time.Time // when it will start; zero if unknown
 }
 
-// grantsReport holds the leader's last answer to wire.CallGrace.
+// grantsReport caches the leader's latest response to wire.CallGrace.
 type grantsReport struct {
 	host     Host
 	identity *Identity
 
-	last atomic.Pointer[clusterStatus] // nil before the first answer
+	last atomic.Pointer[clusterStatus] // nil until the first response
 }
 
 type clusterStatus struct {
@@ -46,8 +45,8 @@ func (g *grantsReport) status() GraceStatus {
 	return GraceStatus{Reason: advice.GraceUnknown}
 }
 
-// record stores s. It drops a late answer over an earlier link: one about another cluster, or about
-// a grace period that has ended.
+// record stores s, unless it is a stale response from an earlier connection. A response is stale if
+// it is about another cluster, or if we already know that the grace period is over.
 func (g *grantsReport) record(s clusterStatus) {
 	for {
 		was := g.last.Load()
@@ -62,12 +61,12 @@ func (g *grantsReport) record(s clusterStatus) {
 	}
 }
 
-// Status returns whether the cluster of this process grants locks, as its leader has said last.
-// Host.Changed signals each new result.
+// Status reports whether this process's cluster grants locks, according to the leader's latest
+// response. Host.Changed signals each update.
 func (gr *Grace) Status() GraceStatus { return gr.grants.status() }
 
-// Follow keeps Status up to date. It returns when cluster grants locks, or when ended, the Done
-// channel of the session's link, is closed.
+// Follow keeps Status up to date. It returns when cluster starts granting locks or when ended, the
+// Done channel of the session's link, is closed.
 func (gr *Grace) Follow(cluster wire.UUID, ended <-chan struct{}) {
 	conn := gr.peers.LeaderConn()
 	leaderCanHold := conn == nil || conn.PeerRevision() >= wire.MeetRevision
@@ -78,7 +77,7 @@ func (gr *Grace) Follow(cluster wire.UUID, ended <-chan struct{}) {
 		}
 		hold = err == nil && leaderCanHold
 		pause := base.PollInterval
-		if hold { // the leader delays its next answer instead
+		if hold { // the leader holds the next request open instead
 			pause = 0
 		}
 		select {
@@ -101,7 +100,7 @@ func (gr *Grace) askForStatus(conn *rpc.Conn, hold bool) (GraceStatus, error) {
 	switch {
 	case conn == nil:
 		return GraceStatus{}, errors.New("the leadership term has ended")
-	case conn.PeerRevision() < wire.MeetRevision: // only a local replica can tell
+	case conn.PeerRevision() < wire.MeetRevision: // older leader: rely on the local replica
 		if fsm := gr.raft.fsm.Load(); fsm != nil && (!fsm.View().Open() || fsm.View().InGracePeriod()) {
 			return GraceStatus{Reason: raftfsm.GracePeriodText, End: time.Now().Add(gr.ttl.longest())}, nil
 		}
@@ -116,7 +115,7 @@ func (gr *Grace) askForStatus(conn *rpc.Conn, hold bool) (GraceStatus, error) {
 	return decodeGraceStatus(body, time.Now())
 }
 
-// AnswerGrace answers wire.CallGrace.
+// HandleGrace handles wire.CallGrace.
 func (gr *Grace) AnswerGrace(ctx context.Context, term *leader.Term, body []byte) ([]byte, error) {
 	r := wire.NewReader(body)
 	hold := r.Bool()
@@ -127,8 +126,7 @@ func (gr *Grace) AnswerGrace(ctx context.Context, term *leader.Term, body []byte
 	return status.encode(time.Now()), nil
 }
 
-// awaitStatus returns the status of term. With hold it first waits for a change, at most for
-// callEvery.
+// awaitStatus returns term's status. If hold is set, it first waits up to callEvery for a change.
 func (gr *Grace) awaitStatus(ctx context.Context, term *leader.Term, hold bool) GraceStatus {
 	ctx, cancel := context.WithTimeout(ctx, callEvery)
 	defer cancel()
@@ -157,7 +155,7 @@ func statusOf(term *leader.Term) GraceStatus {
 	return status
 }
 
-// encode sends the end as a duration from now, so the clocks need not agree.
+// encode encodes End as a duration from now, so that the two clocks don't have to agree.
 func (s GraceStatus) encode(now time.Time) []byte {
 	w := wire.NewWriter()
 	w.Array(3)
@@ -171,7 +169,7 @@ func decodeGraceStatus(body []byte, now time.Time) (GraceStatus, error) {
 	r := wire.NewReader(body)
 	f := r.Fields("delay", 3)
 	s := GraceStatus{Reason: r.Text(wire.MaxReason)}
-	s.Grants = s.Reason == "" // released builds send no other sign of it
+	s.Grants = s.Reason == "" // existing releases have no separate flag
 	if known, left := r.Bool(), wire.DecodeTTL(r); known {
 		s.End = now.Add(left)
 	}

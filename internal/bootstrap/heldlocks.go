@@ -8,8 +8,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// HeldLocks knows until when the processes of each cluster may rely on their locks. Every handshake
-// carries that time, so that a new cluster can wait for the holders of an earlier one.
+// HeldLocks tracks how long each cluster's processes may still be relying on their locks. Every
+// handshake carries that duration, so that a new cluster can wait out its predecessor's holders.
 type HeldLocks struct {
 	host     Host
 	session  Session
@@ -18,12 +18,12 @@ type HeldLocks struct {
 	ttl      *TTL
 
 	mu    sync.Mutex              // guards until
-	until map[wire.UUID]time.Time // by cluster, as handshakes have reported it
+	until map[wire.UUID]time.Time // by cluster, as reported in handshakes
 }
 
-// HeldFor returns for how long any process of this cluster may still rely on a lock. It is the
-// SessionTTL, minus the time since this process lost its leader. A process that neither leads nor
-// has had a session reports no locks, because it has only heard of its cluster.
+// HeldFor returns how much longer any process in this cluster may rely on a lock: the SessionTTL,
+// minus the time since this process lost its leader. A process that isn't the leader and never had
+// a session reports 0, because it only knows of its cluster secondhand.
 func (h *HeldLocks) HeldFor() time.Duration {
 	switch lost := h.contact.LeaderLostAt(); {
 	case !h.identity.Open():
@@ -36,7 +36,7 @@ func (h *HeldLocks) HeldFor() time.Duration {
 	return 0
 }
 
-// Note records the HeldFor of a handshake with a process of cluster.
+// Note records the HeldFor value that a member of cluster sent in a handshake.
 func (h *HeldLocks) Note(cluster wire.UUID, heldFor time.Duration) {
 	if heldFor <= 0 || cluster.IsZero() {
 		return
@@ -46,15 +46,15 @@ func (h *HeldLocks) Note(cluster wire.UUID, heldFor time.Duration) {
 	defer h.mu.Unlock()
 	maps.DeleteFunc(h.until, func(_ wire.UUID, until time.Time) bool { return now.Sub(until) > wire.MaxHeldFor })
 	if _, known := h.until[cluster]; !known && len(h.until) >= MaxRecent {
-		cluster = wire.UUID{} // all further clusters share one record
+		cluster = wire.UUID{} // the map is full, so use a shared overflow entry
 	}
 	if until := now.Add(heldFor); until.After(h.until[cluster]) {
 		h.until[cluster] = until
 	}
 }
 
-// elsewhere returns until when the locks of other clusters may be held. It is zero if no handshake
-// has named such locks lately.
+// elsewhere returns the latest time at which another cluster's locks may still be held. It returns
+// zero if no recent handshake reported any.
 func (h *HeldLocks) elsewhere() (last time.Time) {
 	own := h.identity.ClusterID()
 	h.mu.Lock()

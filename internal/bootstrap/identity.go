@@ -14,9 +14,10 @@ import (
 // driver loop, and a rollout changes many addresses.
 const storeEvery = 5 * time.Second
 
-// restoreIdentity loads the stored identity, or creates a new server ID. Without a DataDir each
-// start is a new server: a server that came back with its old ID but without its log could vote
-// twice in a term.
+// restoreIdentity loads the stored identity or creates a new server ID.
+//
+// Invariant: without a DataDir, every start gets a new server ID. A server that came back with its
+// old ID but without its log could vote twice in a term.
 func (dr *Driver) restoreIdentity() (protocol.Saved, error) {
 	var saved protocol.Saved
 	if len(dr.stored.Bootstrap) > 0 {
@@ -44,8 +45,8 @@ func (dr *Driver) restoreIdentity() (protocol.Saved, error) {
 	return saved, nil
 }
 
-// saveIdentity publishes the IDs of this process. With a DataDir, it also stores them together with
-// the bootstrap promises.
+// saveIdentity publishes this process's IDs. With a DataDir, it also persists them along with the
+// bootstrap protocol's state.
 func (dr *Driver) saveIdentity(saved protocol.Saved) error {
 	dr.identity.set(saved.Server, saved.Cluster)
 	if dr.cfg.Dir == "" {
@@ -72,7 +73,7 @@ func (dr *Driver) storeAddresses() {
 	if maps.Equal(known, dr.stored.Peers) && dr.stored.Name == dr.cfg.Name {
 		return
 	}
-	ident := dr.stored // keep the stored bootstrap promises unchanged
+	ident := dr.stored // leave the stored protocol state unchanged
 	ident.Peers = known
 	dr.storedAt = time.Now()
 	if err := dr.store(ident); err != nil { // not fatal: the previous file is still there

@@ -8,21 +8,21 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// IDs says which server of which cluster this process is.
+// IDs identifies this process's Raft server and cluster.
 type IDs struct {
 	Server      wire.UUID
 	Cluster     wire.UUID // zero if the process knows no cluster
 	RaftCluster wire.UUID // the cluster whose Raft streams it accepts; zero while Raft is stopped
-	Open        bool      // the cluster is known to have opened
+	Open        bool      // the cluster is known to have formed
 }
 
-// Identity publishes the IDs of this process. Only the Driver changes them.
+// Identity publishes this process's IDs to other goroutines. Only the Driver changes them.
 type Identity struct {
 	host  Host
 	ended *EndedClusters
 
-	unique  atomic.Bool // no other process was found that uses the stored server ID
-	givenUp IDSet       // the earlier server IDs of this process; their Raft has stopped
+	unique  atomic.Bool // we found no other process using the stored server ID
+	givenUp IDSet       // our previous server IDs, whose replicas have stopped
 
 	mu              sync.Mutex // guards the fields below
 	ids             IDs
@@ -45,7 +45,7 @@ func (id *Identity) ClusterID() wire.UUID { return id.IDs().Cluster }
 // RaftClusterID returns the cluster whose Raft streams this process accepts, or zero.
 func (id *Identity) RaftClusterID() wire.UUID { return id.IDs().RaftCluster }
 
-// Open reports whether the cluster is known to have opened.
+// Open reports whether the cluster is known to have formed.
 func (id *Identity) Open() bool { return id.IDs().Open }
 
 // MayConnect reports whether this process may have a session.
@@ -63,18 +63,18 @@ func (id *Identity) set(server, cluster wire.UUID) {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	if id.ids.Open && id.ids.Cluster != cluster {
-		// Open ends at once, because stopping Raft takes a while, and gossip would announce an open
-		// cluster without an ID meanwhile.
+		// Clear Open right away. Stopping Raft takes a while, and until then gossip would advertise a
+		// formed cluster with no ID.
 		id.ids.Open = false
 		id.reformConfirmed = false
 	}
 	id.ids.Server, id.ids.Cluster = server, cluster
 }
 
-// SetCluster records and announces the cluster of this process.
+// SetCluster records this process's cluster and announces it to gossip.
 func (id *Identity) SetCluster(cluster wire.UUID, open bool) {
 	if open {
-		id.ended.Drop(cluster) // otherwise this process would refuse the calls of its own cluster
+		id.ended.Drop(cluster) // or we would reject calls from our own cluster
 	}
 	id.mu.Lock()
 	id.ids.Cluster = cluster
@@ -91,9 +91,9 @@ func (id *Identity) setRaftCluster(cluster wire.UUID) {
 	id.ids.RaftCluster = cluster
 }
 
-// setReformConfirmed records whether an operator has confirmed with Reform that no process runs at
-// the unaccounted addresses, and that the cluster in the record of the witness has stopped. That
-// holds for the open cluster of this process, or else for the next one.
+// setReformConfirmed records whether an operator has confirmed, through Reform, that no process is
+// running at the unaccounted-for addresses and that the cluster in the witness record has stopped.
+// The confirmation applies to this process's formed cluster or, if it has none, to the next one.
 func (id *Identity) setReformConfirmed(confirmed bool) {
 	id.mu.Lock()
 	defer id.mu.Unlock()
@@ -106,14 +106,14 @@ func (id *Identity) isReformConfirmed() bool {
 	return id.reformConfirmed
 }
 
-// EndedClusters holds the clusters that this process has given up, or whose end it has heard of.
+// EndedClusters holds the clusters that this process abandoned or knows to have terminated.
 type EndedClusters struct {
 	IDSet
 	raft *LocalRaft
 }
 
-// HasEnded reports whether cluster, which is not this process's own, is known to have ended. That
-// includes the predecessors that the own cluster has committed.
+// HasEnded reports whether cluster is known to have terminated, which includes the predecessors
+// recorded in our own cluster's log. cluster must not be this process's own.
 func (e *EndedClusters) HasEnded(cluster wire.UUID) bool {
 	fsm := e.raft.fsm.Load()
 	return e.Has(cluster) || fsm != nil && slices.Contains(fsm.View().Predecessors(), cluster)

@@ -7,10 +7,10 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// MaxRecent bounds the UUIDs in an IDSet and in one message.
+// MaxRecent limits the number of UUIDs in an IDSet, and in a message that carries one.
 const MaxRecent = 256
 
-// IDSet holds the last MaxRecent UUIDs that were added. It is safe for concurrent use.
+// IDSet holds the MaxRecent most recently added UUIDs. It is safe for concurrent use.
 type IDSet struct {
 	mu  sync.Mutex  // guards ids
 	ids []wire.UUID // oldest first
@@ -42,14 +42,14 @@ func (set *IDSet) Drop(id wire.UUID) {
 	set.ids = slices.DeleteFunc(slices.Clone(set.ids), func(o wire.UUID) bool { return o == id })
 }
 
-// Latest returns the newest UUIDs, at most n, oldest first.
+// Latest returns up to n of the most recently added UUIDs, oldest first.
 func (set *IDSet) Latest(n int) []wire.UUID {
 	set.mu.Lock()
 	defer set.mu.Unlock()
 	return slices.Clone(set.ids[max(0, len(set.ids)-n):])
 }
 
-// Encode returns the set in the form that DecodeGoodbyes reads.
+// Encode returns the set in the format that DecodeLeaveNotices reads.
 func (set *IDSet) Encode() []byte {
 	set.mu.Lock()
 	defer set.mu.Unlock()
@@ -61,7 +61,7 @@ func (set *IDSet) Encode() []byte {
 	return w.Bytes()
 }
 
-// DecodeGoodbyes decodes the server IDs in a wire.CallGoodbye or its reply.
+// DecodeLeaveNotices decodes the server IDs in a wire.CallGoodbye or its reply.
 func DecodeGoodbyes(body []byte) ([]wire.UUID, error) {
 	r := wire.NewReader(body)
 	var out []wire.UUID

@@ -10,13 +10,16 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A record of the witness that does not change may be a copy, while its cluster still runs. So the
-// record alone never allows a takeover, the start of a new cluster in place of the recorded one.
+// A witness record that has stopped changing may just be a copy, while its cluster is still
+// running. The record alone is therefore never enough for a takeover, in which a new cluster
+// replaces the recorded one. The candidate first probes the other processes.
 //
-// This file asks the other processes before a takeover. witness/inquiry.go judges the answers.
+// This file implements both sides of that pre-takeover probe. Package witness evaluates the
+// responses.
 
-// Inquire returns the answers of this process, and of those at the addresses in r, in Peers and in
-// gossip. It introduces the processes of a running cluster to gossip.
+// Inquire runs the pre-takeover probe. It returns this process's own status, plus those of the
+// processes at the addresses in r, Peers and gossip. If one of them belongs to a running cluster,
+// it also starts a gossip sync with that process.
 func (h *witnessHost) Inquire(r witness.Record) (answers []rules.Statement) {
 	if !h.cfg.Alone {
 		h.peers.RefreshSeeds(h.ctx, base.ProbeTimeout)
@@ -38,13 +41,17 @@ func (h *witnessHost) Inquire(r witness.Record) (answers []rules.Statement) {
 	if own, err := h.ownStatement(h.ctx); err == nil {
 		answers = append(answers, own)
 	}
-	// The recovery uses the proof too, so that the survivors give up their cluster sooner.
+	// Share any proof of death with quorum-loss recovery, so that the survivors abandon their cluster
+	// sooner.
 	h.prober.goodbyes.Add(r.Disproved(answers)...)
 	return answers
 }
 
-// ownStatement returns what this process says to a candidate. It runs on the driver loop, because a
-// process takes its next server ID shortly before its Raft has stopped.
+// ownStatement returns this process's response to a pre-takeover probe.
+//
+// Invariant: the response never shows a new server ID while the old server's Raft is still running,
+// because the candidate takes a new ID as proof that the old server can't lead again. The driver
+// loop changes the ID shortly before it stops Raft, so we read the state on that loop.
 func (dr *Driver) ownStatement(ctx context.Context) (rules.Statement, error) {
 	answer := make(chan rules.Statement, 1)
 	err := dr.onLoop(ctx, func() error {
@@ -58,9 +65,9 @@ func (dr *Driver) ownStatement(ctx context.Context) (rules.Statement, error) {
 	return <-answer, nil
 }
 
-// AnswerInquiry answers wire.CallInquire. A process without a witness does so too.
+// HandleTakeoverProbe handles wire.CallInquire. Processes without a witness respond too.
 func (dr *Driver) AnswerInquiry(ctx context.Context) ([]byte, error) {
-	// The candidate waits for this process to give up its cluster.
+	// The candidate is waiting for us to abandon our cluster, so check now whether we should.
 	if err := dr.requestRecovery(ctx); err != nil {
 		return nil, err
 	}
@@ -68,12 +75,12 @@ func (dr *Driver) AnswerInquiry(ctx context.Context) ([]byte, error) {
 	return encodeStatement(a), err
 }
 
-// requestRecovery calls hurryRecovery from another goroutine, and waits for it.
+// requestRecovery runs expediteRecovery on the driver loop and waits for it.
 func (dr *Driver) requestRecovery(ctx context.Context) error {
 	return dr.onLoop(ctx, func() error { dr.hurryRecovery(); return nil })
 }
 
-// statementFields counts the fields of release v0.3.0. IsLed follows them.
+// statementFields is the number of fields that release v0.3.0 sends. IsLed comes after them.
 const statementFields = 4
 
 func encodeStatement(a rules.Statement) []byte {

@@ -11,29 +11,29 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// tellEndedFor is how long latecomers are told that a cluster has ended. It outlasts the time for
-// which gossip lists the dead members as alive.
+// notifyStaleFor is how long we keep notifying stale joiners that a cluster has terminated. It is
+// longer than gossip takes to notice that the cluster's members are dead.
 const tellEndedFor = 3 * base.GossipDelay
 
-// latecomers are processes that try to join a cluster after its end, because gossip still lists its
-// dead members. A process that has found the end tells them.
+// staleJoiners tracks the processes that may try to join a terminated cluster because gossip still
+// reports its dead members as alive. A process that knows of the termination notifies them.
 type latecomers struct {
 	ended protocol.ClusterEnded
 	since time.Time
-	busy  atomic.Bool // calls are under way
+	busy  atomic.Bool // notifications are in flight
 
 	mu   sync.Mutex              // guards told
-	told map[wire.UUID]time.Time // by instance
+	told map[wire.UUID]time.Time // time of the last notification, by instance
 }
 
 func newLatecomers(ev protocol.ClusterEnded) *latecomers {
-	// Expect is only for the founders of the next cluster. With it, a latecomer would bootstrap
-	// another cluster alone.
+	// The reduced Expect is only meant for the successor's founders. A stale joiner that received it
+	// might bootstrap yet another cluster on its own.
 	ev.Expect = 0
 	return &latecomers{ended: ev, since: time.Now(), told: make(map[wire.UUID]time.Time)}
 }
 
-// isDue reports whether m has to be told now.
+// isDue reports whether m should be notified now.
 func (l *latecomers) isDue(m gossip.Member) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -47,7 +47,8 @@ func (l *latecomers) note(instance wire.UUID) {
 	l.told[instance] = time.Now()
 }
 
-// tellLatecomers begins the calls that are due. It runs on the driver loop.
+// notifyStaleJoiners sends the notifications that are due, in the background. It runs on the driver
+// loop.
 func (dr *Driver) tellLatecomers() {
 	l := dr.latecomers
 	if l == nil || l.busy.Load() {
@@ -66,10 +67,11 @@ func (dr *Driver) tellLatecomers() {
 		return
 	}
 	l.busy.Store(true)
-	dr.host.Go(func() { // ends with the timeouts of the calls
+	dr.host.Go(func() { // exits when the calls time out
 		defer l.busy.Store(false)
 		dr.peers.ForEach(due, func(m gossip.Member) {
-			// The call names no server, because a process that has this address now has to know too.
+			// Don't require a particular server ID, because whichever process has this address now needs to
+			// know too.
 			if _, err := dr.peers.CallAddr(dr.ctx, m.Addr, wire.UUID{}, wire.CallClusterEnded, EncodeClusterEnded(l.ended)); err == nil {
 				l.note(m.Instance)
 			}

@@ -12,17 +12,18 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// LocalRaft publishes the replica of this process. Only the Driver starts and stops replicas.
+// LocalRaft gives other goroutines access to this process's replica. Only the Driver starts and
+// stops replicas.
 type LocalRaft struct {
 	env
 	raftHost RaftHost
 
-	LogWrites metrics.Timer // of all replicas that this process has run
+	LogWrites metrics.Timer // cumulative over all of this process's replicas
 
-	// The first two are nil while this process runs no Raft.
+	// replica and fsm are nil while this process isn't running Raft.
 	replica   atomic.Pointer[replica.Replica]
 	fsm       atomic.Pointer[raftfsm.FSM] // set before the replica opens its first stream
-	diskHangs atomic.Bool                 // Raft's state may be stale
+	diskHangs atomic.Bool                 // if set, Raft's state may be stale
 }
 
 // Replica returns the local replica, or nil while this process runs no Raft.
@@ -31,12 +32,12 @@ func (r *LocalRaft) Replica() *replica.Replica { return r.replica.Load() }
 // Runs reports whether this process has a replica.
 func (r *LocalRaft) Runs() bool { return r.replica.Load() != nil }
 
-// Locks estimates the memory of the locks in the local replica.
+// Locks estimates the memory used by the locks in the local replica.
 func (r *LocalRaft) Locks() hostmemory.Locks {
 	if rep := r.replica.Load(); rep != nil {
 		return rep.Locks(r.cfg.Name)
 	}
-	return hostmemory.Locks{Restoring: r.fsm.Load() != nil} // a replica starts with its last snapshot
+	return hostmemory.Locks{Restoring: r.fsm.Load() != nil} // still loading its last snapshot
 }
 
 // Close stops the local replica for good. The Driver must have stopped.
@@ -49,7 +50,7 @@ func (r *LocalRaft) Close() error {
 	return rep.Shutdown()
 }
 
-// Leader returns the leader and the term that the local Raft knows, or zeros.
+// Leader returns the leader and term according to the local Raft, or zeros if there is no leader.
 func (r *LocalRaft) Leader() (wire.UUID, uint64) {
 	if rep := r.replica.Load(); rep != nil && !r.diskHangs.Load() {
 		if u := rep.Leader(); !u.IsZero() {
@@ -89,7 +90,7 @@ func (r *LocalRaft) View() *raftfsm.View {
 	return nil
 }
 
-// Witnessed reports whether the local replica knows that its cluster has committed the witness.
+// Witnessed reports whether the local replica has applied the entry that enables the witness.
 func (r *LocalRaft) Witnessed() bool {
 	fsm := r.fsm.Load()
 	if fsm == nil {
@@ -99,19 +100,19 @@ func (r *LocalRaft) Witnessed() bool {
 	return witnessed
 }
 
-// CampaignEarly reports that the process of server is gone. If it was the leader, the voters need
-// not wait for its silence.
+// CampaignEarly reports that server's process is gone. If it was the leader, the voters can start
+// an election without waiting for a timeout.
 func (r *LocalRaft) CampaignEarly(server wire.UUID) {
 	if rep := r.replica.Load(); rep != nil {
 		rep.SuspectGone(server)
 	}
 }
 
-// DiskHangs reports whether a write of the local replica takes too long.
+// DiskHangs reports whether one of the local replica's writes is taking too long.
 func (r *LocalRaft) DiskHangs() bool { return r.diskHangs.Load() }
 
-// setDiskHangs stops Raft's traffic while the disk hangs, so that the other voters elect a leader.
-// Meanwhile this process does not lead.
+// setDiskHangs mutes Raft's traffic while the disk is hung, so that the other voters elect a
+// leader. If this process is the leader, it steps down.
 func (r *LocalRaft) setDiskHangs(on bool) {
 	r.diskHangs.Store(on)
 	r.mute(on)

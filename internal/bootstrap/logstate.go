@@ -10,10 +10,10 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// LogState describes the last entry and the Raft configuration in a server's log. Among the servers
-// that answer, only the server with the newest log is sure to be able to win an election. So its
-// configuration decides which votes count. A server that was partitioned may have an old
-// configuration, and a client has none.
+// LogState describes the last entry and the Raft configuration in a server's log. Of the servers
+// that respond, only the one with the newest log is sure to be electable, so its configuration
+// determines which votes count. A server that was partitioned may have an outdated configuration,
+// and a client has none.
 type LogState struct {
 	Term, Index uint64                         // identify the last entry
 	Roles       map[wire.UUID]planner.Suffrage // empty if the process runs no Raft
@@ -33,7 +33,7 @@ func (pr *Prober) LogState() (s LogState) {
 	}
 	stats := rep.Raft.Stats()
 	for _, last := range []string{"last_log_", "last_snapshot_"} {
-		term, _ := strconv.ParseUint(stats[last+"term"], 10, 64) // Raft has written both numbers
+		term, _ := strconv.ParseUint(stats[last+"term"], 10, 64) // Raft formatted both, so they parse
 		index, _ := strconv.ParseUint(stats[last+"index"], 10, 64)
 		if e := (LogState{Term: term, Index: index}); e.newer(s) {
 			s = e
@@ -44,14 +44,14 @@ func (pr *Prober) LogState() (s LogState) {
 	return s
 }
 
-// newestLog asks members for the states of their logs. It returns the newest of these and own.
+// newestLog fetches each member's LogState and returns the newest, which may be own.
 func (pr *Prober) newestLog(own LogState, members []gossip.Member) LogState {
 	var mu sync.Mutex // guards newest
 	newest := own
 	pr.peers.ForEach(members, func(m gossip.Member) {
 		body, err := pr.peers.CallAddr(pr.ctx, m.Addr, m.Server, wire.CallLog, nil)
 		if err != nil {
-			return // the next attempt asks again
+			return // retried on the next attempt
 		}
 		s, err := DecodeLogState(body)
 		mu.Lock()

@@ -16,14 +16,16 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// A partition or a wrong list can leave one service with two clusters: split brain. To heal it, the
-// two leaders exchange summaries of their clusters in a meeting, and the loser ends its own.
+// A partition or an incorrect seed list can leave one service with two clusters: split brain. To
+// resolve it, the two leaders exchange summaries of their clusters, and the loser terminates its
+// own.
 //
-// This file brings the leaders of two clusters together. rules/meeting.go says which cluster ends.
+// This file implements the exchange. Package rules picks the loser (rules.Summary.EndsFor).
 
 var errNoCluster = errors.New("no leader of another open cluster answers")
 
-// summarize describes the cluster of term to other. The barrier proves that this process leads.
+// summarize builds our cluster's summary for comparison with other. It first commits a barrier, so
+// that a deposed leader can't speak for the cluster with stale state.
 func (gr *Grace) summarize(ctx context.Context, term *leader.Term, other rules.Summary) (rules.Summary, error) {
 	if err := term.Barrier(ctx); err != nil {
 		return rules.Summary{}, err
@@ -41,14 +43,14 @@ func (gr *Grace) summarize(ctx context.Context, term *leader.Term, other rules.S
 		Evidence: gr.foreignPeers.evidenceFor(other.Cluster),
 	}
 	listing, _ := gr.peers.Listing()
-	if slices.Contains(listing.Addrs, other.Addr) { // even if no probe gets there
+	if slices.Contains(listing.Addrs, other.Addr) { // even if our probes can't reach it
 		own.Evidence = max(own.Evidence, rules.NewlyListed)
 	}
 	return own, nil
 }
 
-// tryMeetOneOf begins to meet the cluster at a random one of addrs, unless a meeting is in
-// progress.
+// tryResolveWithOneOf starts split-brain resolution with the cluster at a random one of addrs,
+// unless a resolution is already in progress.
 func (gr *Grace) tryMeetOneOf(ctx context.Context, term *leader.Term, addrs []string) (begun bool) {
 	if len(addrs) == 0 {
 		return false
@@ -57,7 +59,7 @@ func (gr *Grace) tryMeetOneOf(ctx context.Context, term *leader.Term, addrs []st
 		return false
 	}
 	addr := addrs[rand.IntN(len(addrs))]
-	return gr.host.Go(func() { // ends with the timeouts of the calls
+	return gr.host.Go(func() { // exits when the calls time out
 		defer gr.meeting.Store(false)
 		if err := gr.meet(ctx, term, addr); err != nil {
 			gr.cfg.Logger.Debug("another cluster was not met; the leader will retry", "addr", addr, "error", err)
@@ -65,9 +67,10 @@ func (gr *Grace) tryMeetOneOf(ctx context.Context, term *leader.Term, addrs []st
 	})
 }
 
-// meet exchanges summaries with the leader of the process at addr, and acts on the result.
+// resolveSplitBrain exchanges summaries with the leader of the cluster at addr, and acts on the
+// result.
 func (gr *Grace) meet(ctx context.Context, term *leader.Term, addr string) error {
-	const calls = 3 // to that process, to its leader, and the meeting
+	const calls = 3 // find the leader, connect to it, exchange summaries
 	ctx, cancel := context.WithTimeout(ctx, calls*(base.CallTimeout+gr.peers.Backoff()))
 	defer cancel()
 	conn, other, err := gr.prober.connectToOtherLeader(ctx, addr)
@@ -92,7 +95,7 @@ func (gr *Grace) meet(ctx context.Context, term *leader.Term, addr string) error
 	return gr.endOrOvertake(ctx, term, own, other)
 }
 
-// AnswerMeeting answers wire.CallMeet.
+// HandleSplitBrain handles wire.CallMeet, the other side of resolveSplitBrain.
 func (gr *Grace) AnswerMeeting(ctx context.Context, term *leader.Term, body []byte) ([]byte, error) {
 	other, err := decodeSummary(body)
 	if err != nil {
@@ -105,8 +108,12 @@ func (gr *Grace) AnswerMeeting(ctx context.Context, term *leader.Term, body []by
 	return encodeSummary(own), gr.endOrOvertake(ctx, term, own, other)
 }
 
-// endOrOvertake commits the end of the own cluster if it loses; its members then give it up
-// (giveup.EndCommitted). The winner raises its fences above those of the loser.
+// endOrOvertake acts on a pair of summaries. If our cluster loses, it commits its own termination,
+// and the members then abandon it (giveup.EndCommitted). If it wins, it advances its fencing tokens
+// past the loser's, so that guards prefer its holders.
+//
+// Invariant: at most one of the two clusters terminates, because both leaders evaluate the same
+// pair of summaries with the same deterministic rule. Otherwise the service could lose both.
 func (gr *Grace) endOrOvertake(ctx context.Context, term *leader.Term, own, other rules.Summary) error {
 	if own.Cluster == other.Cluster {
 		return errNoCluster
@@ -126,13 +133,14 @@ func (gr *Grace) endOrOvertake(ctx context.Context, term *leader.Term, own, othe
 	if wins {
 		return term.RaiseFences(ctx, other.LastFence)
 	}
-	gr.peers.Remember(other.Leader, other.Addr) // gossip finds the winner there
+	gr.peers.Remember(other.Leader, other.Addr) // so that gossip can find the winner
 	_, err := term.Propose(ctx, raftfsm.Retire{Term: term.Number})
 	return err
 }
 
-// logMeeting logs which cluster ends. That is an error only if the cluster has granted a lock:
-// processes that start at the same moment can found two clusters, which merge without harm.
+// logResolution logs which cluster terminates. This is only an error if the loser has granted a
+// lock. Processes that start simultaneously can bootstrap two clusters, which then merge
+// harmlessly.
 func (gr *Grace) logMeeting(own, other rules.Summary) {
 	if own.LoserHasGranted(other) {
 		gr.cfg.Logger.Error(advice.Meeting(own, other), "member", other.Name, "addr", other.Addr)
@@ -141,7 +149,7 @@ func (gr *Grace) logMeeting(own, other rules.Summary) {
 	gr.cfg.Logger.Info(advice.Meeting(own, other), "member", other.Name, "addr", other.Addr)
 }
 
-// findOtherLeader is connectToOtherLeader for a caller that needs no connection.
+// findOtherLeader is like connectToOtherLeader, but closes the connection.
 func (pr *Prober) findOtherLeader(addr string) (_ rules.Summary, found bool) {
 	ctx, cancel := context.WithTimeout(pr.ctx, base.CallTimeout)
 	defer cancel()
@@ -153,12 +161,12 @@ func (pr *Prober) findOtherLeader(addr string) (_ rules.Summary, found bool) {
 	return other, true
 }
 
-// connectToOtherLeader connects to the leader of the process at addr, if that leads another open
-// cluster. Of the Summary, only the cluster, the leader and CannotEnd are set.
+// connectToOtherLeader connects to the leader of the process at addr, provided it leads a formed
+// cluster other than ours. The returned Summary only has the cluster, the leader and CannotEnd set.
 func (pr *Prober) connectToOtherLeader(ctx context.Context, addr string) (*rpc.Conn, rules.Summary, error) {
 	q := whoLeads()
 	q.AsOutsider = true
-	for range 2 { // a member, and the leader that it names
+	for range 2 { // follow at most one referral to the leader
 		a, conn := pr.probe(ctx, q, rules.Target{Addr: addr})
 		if conn == nil {
 			break

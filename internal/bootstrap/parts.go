@@ -11,31 +11,31 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Parts names the parts of the bootstrap. Each part is one idea, owns its state, and is safe for
-// concurrent use. A part points only to the parts that it needs, which are listed before it. The
-// exception is the Witness, which calls back into the Driver through witnessHost.
+// Parts holds this package's components. Each has one responsibility, owns its state, and is safe
+// for concurrent use. A component only depends on those listed before it. The exception is the
+// Witness, which calls back into the Driver through witnessHost.
 type Parts struct {
 	LocalRaft     *LocalRaft         // the replica that this process runs
-	Witness       *witnessio.Witness // reads and writes the record of the witness
-	EndedClusters *EndedClusters     // the clusters that are known to have ended
-	Identity      *Identity          // which server of which cluster this process is
+	Witness       *witnessio.Witness // reads and writes the witness record
+	EndedClusters *EndedClusters     // clusters known to have terminated
+	Identity      *Identity          // this process's server and cluster IDs
 	Durability    *Durability        // whether this process and its cluster both use disks
-	Goodbyes      *IDSet             // the servers that will never vote again
-	TTL           *TTL               // the SessionTTL of the cluster
-	Contact       *Contact           // since when this process has had no leader
-	HeldLocks     *HeldLocks         // until when the locks of each cluster may be held
-	Voters        *Voters            // the voters, also after gossip has dropped them
+	Goodbyes      *IDSet             // servers that will never vote again
+	TTL           *TTL               // the cluster's SessionTTL
+	Contact       *Contact           // how long this process has been without a leader
+	HeldLocks     *HeldLocks         // how long each cluster's locks may still be held
+	Voters        *Voters            // the voters, even after gossip has dropped them
 
-	Prober       *Prober       // asks other processes
-	RollCalls    *RollCalls    // asks the listed addresses
-	ForeignPeers *ForeignPeers // knows the other clusters at listed addresses
-	Grace        *Grace        // decides when a leader begins to grant
-	Driver       *Driver       // founds, joins and gives up clusters
-	Startup      *Startup      // says whether the application may start
+	Prober       *Prober       // probes other processes
+	RollCalls    *RollCalls    // probes the seed list
+	ForeignPeers *ForeignPeers // tracks other clusters found at seed addresses
+	Grace        *Grace        // decides when a leader may start granting locks
+	Driver       *Driver       // bootstraps, joins and abandons clusters
+	Startup      *Startup      // decides whether the application may start
 }
 
-// New returns the parts of a process that knows no cluster. It starts nothing and reads no file.
-// The background work of the parts ends with ctx.
+// New returns the components for a process that has no cluster yet. It doesn't start goroutines or
+// read files. Background work that the components start later stops when ctx is done.
 func New(ctx context.Context, cfg Config, n Node) Parts {
 	e := env{ctx: ctx, cfg: cfg, host: n.Host, peers: n.Peers, membership: n.Membership, fenceClock: n.FenceClock}
 	host := &witnessHost{introductions: newIntroductions()}
@@ -72,7 +72,7 @@ func New(ctx context.Context, cfg Config, n Node) Parts {
 	return p
 }
 
-// Describe fills in what gossip publishes about the IDs and the role of this process.
+// Describe fills in the IDs and role that this process publishes through gossip.
 func (p Parts) Describe(m *gossip.Meta, hasSession bool) {
 	roles, _ := p.LocalRaft.Roles()
 	if rep := p.LocalRaft.Replica(); rep != nil {
@@ -91,7 +91,7 @@ func (p Parts) Describe(m *gossip.Meta, hasSession bool) {
 	m.Unverified = p.Witness.Unverified()
 	m.PlatformZone = p.Witness.PlatformZone(m.Zone)
 	m.OmitsSelf = p.RollCalls.omitsSelf()
-	if !hasSession { // the leader of the next cluster must wait for the longer time
+	if !hasSession { // make the next cluster's leader wait out the longer TTL
 		m.SessionTTL = max(m.SessionTTL, p.TTL.fromLeader())
 	}
 	m.Voter = roles[id.Server] == planner.Voter

@@ -7,10 +7,10 @@ import (
 	"github.com/godistlock/distlock/internal/gossip"
 )
 
-// maxForeign bounds the members of other clusters that are asked at a time.
+// maxForeign limits how many members of other clusters we contact at a time.
 const maxForeign = 8
 
-// Prober asks other processes who they are, and finds out whether missing voters are gone for good.
+// Prober identifies other processes and determines whether missing voters are gone for good.
 type Prober struct {
 	env
 	identity  *Identity
@@ -21,14 +21,14 @@ type Prober struct {
 	voters    *Voters
 	witness   *witnessio.Witness
 
-	// The last survey leaves these for the operator. No decision reads them.
-	candidates atomic.Pointer[[]gossip.Member] // see SilentCandidates
+	// Diagnostics from the last quorum-loss probe. They never affect a decision.
+	candidates atomic.Pointer[[]gossip.Member] // see UnresponsiveCandidates
 	unproven   atomic.Pointer[[]gossip.Member] // see NeededByReform
 	newerLog   atomic.Pointer[LogState]        // see NewestVoters
 	mapped     IDSet                           // see IsMapped
 }
 
-// foreignMembers returns some processes that gossip has seen in another open cluster.
+// foreignMembers returns up to maxForeign processes that gossip has seen in another formed cluster.
 func (pr *Prober) foreignMembers() []gossip.Member {
 	own := pr.identity.ClusterID()
 	all := pr.peers.Gossip.ForeignMembers()
@@ -41,16 +41,17 @@ func (pr *Prober) foreignMembers() []gossip.Member {
 	return all[:min(len(all), maxForeign)]
 }
 
-// introductions makes gossip exchange its members with other addresses, at most maxForeign at once.
-type introductions chan struct{} // has an element for each exchange that runs
+// syncLimiter starts gossip state syncs with other addresses, at most maxForeign at a time.
+type introductions chan struct{} // a semaphore
 
 func newIntroductions() introductions { return make(introductions, maxForeign) }
 
-// begin starts an exchange with addr, unless too many run. The caller tries again later anyway.
+// begin starts a sync with addr in the background. It does nothing if too many are running, since
+// callers retry anyway.
 func (in introductions) begin(e *env, addr string) {
 	select {
 	case in <- struct{}{}:
-		e.host.Go(func() { // ends with the timeout of the exchange
+		e.host.Go(func() { // exits when the sync times out
 			_ = e.peers.Gossip.SyncWith(addr)
 			<-in
 		})

@@ -17,32 +17,35 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// The survivors of a memory cluster that has lost most of its voters end it in these steps:
+// When an in-memory cluster loses most of its voters, the survivors terminate it in these steps:
 //
-//  1. A process that has lost its leader probes whether the voters are gone for good (survey.go).
-//  2. If a majority is gone, it probes every member that may have become a voter since the last
-//     contact with the leader. If such a member does not answer, the recovery stops, because the
-//     member may be on the other side of a partition, with a majority.
-//  3. It tells all live members that the cluster has ended (recovery_notify.go). The members probe
-//     the voters too, so that one mistaken process cannot end a cluster. Then each member gives up
-//     the cluster and replies.
-//  4. It gives up the cluster itself, and tells the processes that come later (latecomers.go).
+//  1. A process that has lost its leader checks whether the voters are gone for good
+//     (quorumloss.go).
+//  2. If a majority is gone, it probes every member that may have become a voter since it last
+//     heard from the leader. If one of them doesn't respond, recovery stops, because that member
+//     may be part of a majority on the other side of a partition.
+//  3. It notifies all live members that the cluster has terminated (recovery_notify.go). They
+//     probe the voters too, so that one mistaken process can't terminate a cluster. Each member
+//     then abandons the cluster and replies.
+//  4. It abandons the cluster itself, and notifies processes that try to join it later
+//     (stalejoiners.go).
 
 const (
-	// recoverEvery is the base pause between two attempts. It is short, because no lock is granted
-	// meanwhile. A large fleet waits longer.
+	// recoverEvery is the base interval between attempts. It is short because no locks can be granted
+	// until recovery succeeds. Large fleets wait longer.
 	recoverEvery = 250 * time.Millisecond
-	// recoverEach is the extra pause per member, so that a whole fleet makes only a few hundred
-	// attempts in a second. It also delays the first attempt.
+	// recoverEach is added to the interval for each member, so that the whole fleet makes only a few
+	// hundred attempts per second. It also delays the first attempt.
 	recoverEach = 5 * time.Millisecond
-	// recoverBackoff times the duration of the last attempt is added to the pause, because more probes
-	// would make slow replies slower.
+	// recoverBackoff is multiplied by the last attempt's duration and added to the interval, because
+	// more probes would only make slow replies slower.
 	recoverBackoff = 2
 )
 
-// recoveryState is the state of the recovery. Only the driver loop uses it.
+// recoveryState tracks quorum-loss recovery. Only the driver loop uses it.
 type recoveryState struct {
-	// members is the gossip list from when a leader was last known, plus the Raft servers seen since.
+	// members is the gossip member list from when we last had a leader, plus any Raft servers seen
+	// since.
 	members []gossip.Member
 	probing bool      // an attempt is under way
 	next    time.Time // when the next attempt may begin
@@ -50,11 +53,11 @@ type recoveryState struct {
 	nextCorrection time.Time // see correctEnded
 }
 
-// gatherMember takes a snapshot of this process. It must run on the driver loop.
+// gatherMember collects this process's state for package rules. It must run on the driver loop.
 func (dr *Driver) gatherMember() rules.Member {
 	const backoffsPerAttempt = 4 // an attempt probes several members
 	spread := max(time.Duration(dr.peers.Gossip.Size())*recoverEach, dr.peers.HandoverDelay())
-	if dr.replica == nil { // the servers are few, so they need not wait
+	if dr.replica == nil { // only clients wait, since there are few Raft servers
 		spread = max(spread, dr.peers.QueueDelay())
 	}
 	return rules.Member{
@@ -67,15 +70,15 @@ func (dr *Driver) gatherMember() rules.Member {
 	}
 }
 
-// checkForEnd runs on every tick, and finds out whether this process's cluster has ended.
+// checkForEnd runs on every tick and checks whether this process's cluster has terminated.
 func (dr *Driver) checkForEnd() {
 	dr.voters.remember()
 	m := dr.gatherMember()
 	if m.State() == rules.Ending {
-		// The log does not say why the cluster has ended. If it has granted, that may have been in favor
-		// of processes with a DataDir.
+		// The log doesn't record why the cluster terminated. If it got as far as granting locks, it may
+		// have been making way for processes with a DataDir, so let those bootstrap the successor.
 		hasGranted := !dr.replica.FSM.View().InGracePeriod()
-		// giveUp cannot fail, because this reason counts despite a leader.
+		// abandon can't fail here, because this reason applies even if there is a leader.
 		_ = dr.giveUp(protocol.ClusterEnded{Cluster: dr.machine.Cluster(), Reason: giveup.EndCommitted, Durable: hasGranted})
 		m = dr.gatherMember()
 	}
@@ -87,7 +90,7 @@ func (dr *Driver) checkForEnd() {
 	}
 }
 
-// stepRecovery takes the next step of the recovery of m.
+// stepRecovery takes the next recovery step, given this process's state m.
 func (dr *Driver) stepRecovery(m rules.Member) {
 	r := &dr.recovery
 	switch m.Recovery() {
@@ -101,13 +104,13 @@ func (dr *Driver) stepRecovery(m rules.Member) {
 		r.probing = true
 		cluster := dr.machine.Cluster()
 		before := r.members
-		dr.host.Go(func() { dr.attemptRecovery(m, cluster, before) }) // ends with its timeouts
+		dr.host.Go(func() { dr.attemptRecovery(m, cluster, before) }) // exits when its probes time out
 	}
 }
 
-// hurryRecovery probes the voters now, if this process has no leader. Probes normally wait, so that
-// a fleet does not dial the voters at once. A takeover asks only a few processes, so these may
-// probe immediately. It must run on the driver loop.
+// expediteRecovery probes the voters immediately if this process has no leader. Probes are normally
+// staggered so that the whole fleet doesn't dial the voters simultaneously. A takeover only
+// contacts a few processes, so those can skip the delay. It must run on the driver loop.
 func (dr *Driver) hurryRecovery() {
 	dr.voters.remember()
 	m := dr.gatherMember()
@@ -116,8 +119,8 @@ func (dr *Driver) hurryRecovery() {
 	dr.stepRecovery(m)
 }
 
-// addServers adds the voters, standbys and leaders among members to r.members, because gossip no
-// longer lists them after they restart.
+// addServers adds the voters, standbys and leaders among members to r.members. We need our own
+// record, because gossip forgets them once they restart.
 func (r *recoveryState) addServers(members []gossip.Member) {
 	r.members = slices.Clip(r.members) // gossip and a running attempt share the array
 	for _, m := range members {
@@ -131,12 +134,14 @@ func hasInstance(members []gossip.Member, instance wire.UUID) bool {
 	return slices.ContainsFunc(members, func(m gossip.Member) bool { return m.Instance == instance })
 }
 
-// attemptRecovery makes one attempt to leave the leaderless state m, in cluster.
+// attemptRecovery makes one attempt to get this process out of the leaderless cluster, either by
+// joining another cluster or by establishing that this one is gone for good. m is the process's
+// state when the attempt started.
 func (dr *Driver) attemptRecovery(m rules.Member, cluster wire.UUID, before []gossip.Member) {
 	r := &dr.recovery
 	if m.MayJoinOtherCluster() {
 		if dr.tryJoinOtherCluster(cluster) {
-			_ = dr.onLoop(dr.ctx, func() error { r.probing = false; return nil }) // fails only with the node
+			_ = dr.onLoop(dr.ctx, func() error { r.probing = false; return nil }) // fails on shutdown
 			return
 		}
 	}
@@ -166,8 +171,8 @@ func (dr *Driver) attemptRecovery(m rules.Member, cluster wire.UUID, before []go
 	}
 }
 
-// tryJoinOtherCluster gives up cluster if the leader of another one of this service answers. It
-// reports whether it has done so.
+// tryJoinOtherCluster abandons cluster if another cluster of the same service has a reachable
+// leader. It reports whether it did.
 func (dr *Driver) tryJoinOtherCluster(cluster wire.UUID) bool {
 	foreign := slices.DeleteFunc(dr.prober.foreignMembers(), func(m gossip.Member) bool { return !dr.mayFollow(m) })
 	if len(foreign) == 0 {
@@ -177,27 +182,28 @@ func (dr *Driver) tryJoinOtherCluster(cluster wire.UUID) bool {
 	if !ok {
 		return false
 	}
-	dr.peers.Remember(other.Leader, other.Addr) // gossip finds the other cluster there
+	dr.peers.Remember(other.Leader, other.Addr) // so that gossip can find the other cluster
 	err := dr.requestGiveUp(dr.ctx, protocol.ClusterEnded{Cluster: cluster, Reason: giveup.OtherClusterLeads})
 	return err == nil
 }
 
-// checkStoredCluster asks the known addresses whether the cluster in the DataDir has ended, before
-// Raft resumes it. Otherwise restarted voters could elect a leader while a successor is running.
+// checkStoredCluster asks the known addresses whether the cluster in the DataDir has terminated. It
+// runs before Raft resumes, because otherwise restarted voters could elect a leader while a
+// successor is running.
 func (dr *Driver) checkStoredCluster() {
 	dr.peers.RefreshSeeds(dr.ctx, discovery.MaxLookup)
 	addrs := dr.peers.KnownAddresses()
 	answers := dr.prober.Ask(dr.ctx, Question{Limit: roundTimeout}, anyoneAt(addrs[:min(len(addrs), maxNotified)])...)
 	if rules.EndedWhileStopped(answers, dr.heldLocks.inUse()) {
-		// giveUp cannot fail, because this reason counts despite a leader.
+		// abandon can't fail here, because this reason applies even if there is a leader.
 		_ = dr.giveUp(protocol.ClusterEnded{Cluster: dr.machine.Cluster(), Reason: giveup.EndedWhileStopped})
-		// The members of the next cluster have refused to gossip with a member of the old one.
+		// Try gossip again. The successor's members rejected us while we belonged to the old cluster.
 		dr.peers.Gossip.Rediscover()
 	}
 }
 
-// HandleClusterEnded handles the report of the process reporter that a cluster has ended. It
-// returns an error if this process keeps that cluster.
+// HandleClusterEnded handles reporter's notification that a cluster has terminated. It returns an
+// error if this process disagrees and stays in that cluster.
 func (dr *Driver) HandleClusterEnded(ctx context.Context, ev protocol.ClusterEnded, reporter wire.Hello) error {
 	var before []gossip.Member
 	isMember := false
@@ -223,8 +229,8 @@ func (dr *Driver) HandleClusterEnded(ctx context.Context, ev protocol.ClusterEnd
 	return dr.requestGiveUp(ctx, ev)
 }
 
-// withoutEnded returns members except those of clusters that this process has given up, also before
-// a restart. Gossip lists dead processes as alive for seconds.
+// withoutEnded filters out the members of clusters that this process has abandoned, including
+// before a restart. Gossip keeps reporting dead processes as alive for several seconds.
 func (dr *Driver) withoutEnded(members []gossip.Member) []gossip.Member {
 	ended := dr.ended.Latest(MaxRecent)
 	if len(ended) == 0 {
@@ -233,8 +239,8 @@ func (dr *Driver) withoutEnded(members []gossip.Member) []gossip.Member {
 	return slices.DeleteFunc(slices.Clone(members), func(m gossip.Member) bool { return slices.Contains(ended, m.Cluster) })
 }
 
-// correctEnded lets this process join a cluster again that it has given up by mistake. The proof
-// is that its leader answers a call.
+// correctEnded lets this process rejoin a cluster that it abandoned by mistake. A response from
+// that cluster's leader proves that it hasn't terminated.
 func (dr *Driver) correctEnded() {
 	r := &dr.recovery
 	if dr.machine.Open() || time.Now().Before(r.nextCorrection) {
@@ -245,7 +251,7 @@ func (dr *Driver) correctEnded() {
 		if !m.Leader || !gossip.IsLive(m) || !dr.ended.Has(m.Cluster) {
 			continue
 		}
-		dr.host.Go(func() { // ends with the timeout of the call
+		dr.host.Go(func() { // exits when the call times out
 			if other, ok := dr.prober.findOtherLeader(m.Addr); ok {
 				dr.ended.Drop(other.Cluster)
 			}

@@ -17,10 +17,11 @@ import (
 // a second batch of probes.
 const roundTimeout = 2 * base.ProbeTimeout
 
-// notifyMembers tells all live members of a cluster that the cluster has ended. It reports whether
-// all of them that may vote have given it up. It skips those of them that are silent or gone in s,
-// because gossip lists dead processes as alive for seconds. It includes all that have answered, in
-// s or in more, because gossip may not list live processes yet after a partition.
+// notifyMembers notifies all of a cluster's live members that it has terminated, and reports
+// whether every one that may vote has abandoned it. Gossip isn't a reliable list of recipients: it
+// reports dead processes as alive for several seconds, and may miss live ones after a partition. We
+// therefore skip the members that s found gone and the potential voters that it found unresponsive,
+// and add everyone who responded, whether in s or in more.
 func (pr *Prober) notifyMembers(ev protocol.ClusterEnded, s survey, more ...gossip.Member) (allAgree bool) {
 	live := append(s.membersFor(s.Running()), more...)
 	silent := s.membersFor(rules.Having(rules.Unproven, s.Voters, s.Others))
@@ -32,8 +33,8 @@ func (pr *Prober) notifyMembers(ev protocol.ClusterEnded, s survey, more ...goss
 			live = append(live, m)
 		}
 	}
-	// Before a member answers, it probes the voters and then asks them for their logs. With the call
-	// itself, that is three new connections in a row.
+	// Before replying, a member probes the voters and then fetches their log states. Including our own
+	// call, that makes three sequential dials.
 	limit := base.CallTimeout + 3*pr.peers.DialDelay()
 	var objects atomic.Bool
 	pr.peers.ForEach(live, func(m gossip.Member) {

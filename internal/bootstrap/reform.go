@@ -20,24 +20,25 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A cluster can lose its majority without any proof, as when machines vanish. An operator then
-// confirms with Reform that the silent members have stopped, and the others found a new cluster.
+// A cluster can lose its majority without leaving any proof, for example when machines vanish. An
+// operator then calls Reform to confirm that the unresponsive members have stopped, and the rest
+// bootstrap a new cluster.
 //
-// Reform is a sequence of calls, because an operator waits for its result. rules/reform.go has
-// its checks.
+// Reform is written as a sequence of blocking calls, because an operator is waiting for the result.
+// Its checks are in rules/reform.go.
 
 var errNothingToRepair = errors.New("the cluster has a leader, so there is nothing to fix")
 
-// Reform ends this process's cluster although the loss of its majority is not proven. The operator
-// guarantees that the members named in gone have stopped. An empty list stands for all members that
-// do not answer.
+// Reform terminates this process's cluster without proof that its majority is lost. The operator
+// guarantees that the members named in gone have stopped. An empty list means all unresponsive
+// members.
 func (dr *Driver) Reform(ctx context.Context, gone []string) error {
 	return dr.despiteOldHeartbeat(ctx, errNothingToRepair, func() error { return dr.reform(ctx, gone) })
 }
 
-// despiteOldHeartbeat repeats step once if it fails with errLed, although the session has no
-// leader. A network that has just healed may deliver an old heartbeat, but only a real leader sends
-// another.
+// despiteOldHeartbeat runs step, and retries it once after a delay if it fails with errLed even
+// though the session has no leader. A network that has just healed may deliver a stale Raft
+// heartbeat, but only a live leader keeps sending them.
 func (dr *Driver) despiteOldHeartbeat(ctx context.Context, errLed error, step func() error) error {
 	err := step()
 	if !errors.Is(err, errLed) || dr.contact.LeaderLostAt().IsZero() {
@@ -78,8 +79,8 @@ func (dr *Driver) reform(ctx context.Context, gone []string) error {
 	return dr.reformLeaderless(ctx, cluster, before, gone)
 }
 
-// lastEndedCluster returns the cluster that has ended last. If none has, it invents one, because
-// the messages of Reform must name a cluster.
+// lastEndedCluster returns the most recently terminated cluster. If there is none, it makes up an
+// ID, because Reform's messages must name a cluster.
 func (dr *Driver) lastEndedCluster() wire.UUID {
 	if last := dr.ended.Latest(1); len(last) > 0 {
 		return last[0]
@@ -87,8 +88,8 @@ func (dr *Driver) lastEndedCluster() wire.UUID {
 	return wire.NewUUID()
 }
 
-// confirmAtLeader lets the grace period of a new cluster end although addresses are unaccounted
-// for.
+// confirmAtLeader tells a new cluster's leader that its grace period may finish even though some
+// addresses are unaccounted for.
 func (dr *Driver) confirmAtLeader(ctx context.Context, gone []string) error {
 	if dr.grace.Status().Grants {
 		return errNothingToRepair
@@ -100,10 +101,10 @@ func (dr *Driver) confirmAtLeader(ctx context.Context, gone []string) error {
 	return err
 }
 
-// reformLeaderless ends cluster, which has no leader.
+// reformLeaderless implements Reform for a cluster that has no leader.
 func (dr *Driver) reformLeaderless(ctx context.Context, cluster wire.UUID, before []gossip.Member, gone []string) error {
 	s := dr.prober.surveyForReform(cluster, before)
-	if s.EndReported() || dr.identity.ClusterID() != cluster { // it may have ended during the survey
+	if s.EndReported() || dr.identity.ClusterID() != cluster { // it may have just terminated
 		return dr.reformAfterEnd(ctx, cluster, gone)
 	}
 	if s.Count().All == 0 && len(gone) == 0 {
@@ -120,9 +121,9 @@ func (dr *Driver) reformLeaderless(ctx context.Context, cluster wire.UUID, befor
 	return dr.foundWithReachable(ctx, cluster, s)
 }
 
-// checkRememberedServers is the check of a process that has started after the voters stopped, and
-// so does not know who they were. It returns an error unless this process remembers Raft servers,
-// and each of them answers or is provably gone.
+// checkRememberedServers validates a Reform in a process that started after the voters stopped, and
+// so doesn't know who they were. It returns an error unless this process remembers some Raft
+// servers and each of them either responds or is provably gone.
 func (dr *Driver) checkRememberedServers() error {
 	var servers []gossip.Member
 	for server, p := range dr.peers.KnownServers() {
@@ -136,8 +137,8 @@ func (dr *Driver) checkRememberedServers() error {
 	return advice.UnknownVoters(slices.Compact(silent))
 }
 
-// reformAfterEnd founds the successor of cluster, which has already ended. It fails if a successor
-// exists, or may exist among silent processes that the operator has not named.
+// reformAfterEnd bootstraps a successor to cluster, which has already terminated. It fails if a
+// successor exists, or could exist among unresponsive processes that the operator didn't name.
 func (dr *Driver) reformAfterEnd(ctx context.Context, cluster wire.UUID, gone []string) error {
 	if name, found := dr.findSuccessor(ctx, cluster); found {
 		return advice.SuccessorExists(name)
@@ -148,7 +149,7 @@ func (dr *Driver) reformAfterEnd(ctx context.Context, cluster wire.UUID, gone []
 	return dr.foundWithReachable(ctx, cluster, survey{})
 }
 
-// findSuccessor looks for a process that may hold locks in another cluster than ended.
+// findSuccessor looks for a process that may hold locks in a cluster other than ended.
 func (dr *Driver) findSuccessor(ctx context.Context, ended wire.UUID) (name string, found bool) {
 	dr.peers.RefreshSeeds(ctx, roundTimeout)
 	addrs := append(addrsOf(dr.prober.foreignMembers()), dr.peers.FounderAddresses()...)
@@ -158,8 +159,8 @@ func (dr *Driver) findSuccessor(ctx context.Context, ended wire.UUID) (name stri
 	return dr.recognizeAll(answers).Successor(answers, ended)
 }
 
-// checkUnnamed returns an error if the silent addresses that gone does not name can be the majority
-// of another cluster.
+// checkUnnamed returns an error if enough addresses missing from gone are unresponsive to hide
+// another cluster's majority.
 func (dr *Driver) checkUnnamed(ctx context.Context, gone []string) error {
 	if len(gone) == 0 {
 		return nil
@@ -174,8 +175,8 @@ func (dr *Driver) checkUnnamed(ctx context.Context, gone []string) error {
 	return advice.UnnamedAddresses(silent)
 }
 
-// splitByNames returns the listed processes that may vote and that gone does not name, and the
-// names in gone that belong to no listed address.
+// splitByNames matches gone against the seed list. It returns the potential voters that aren't
+// named in gone, and the names in gone that match no seed address.
 func (dr *Driver) splitByNames(gone []string) (unnamed []gossip.Member, unplaced []string) {
 	members := dr.peers.Gossip.Members()
 	unplaced = slices.Clone(gone)
@@ -193,19 +194,19 @@ func (dr *Driver) splitByNames(gone []string) (unnamed []gossip.Member, unplaced
 	return unnamed, unplaced
 }
 
-// foundWithReachable makes the reachable processes give up cluster and found the next one,
-// regardless of their Config.Expect. These are the members that have answered and the processes
-// that belong to no cluster. Each of them must receive the new Expect, because this process may be
-// unable to found a cluster itself.
+// bootstrapWithReachable makes the reachable processes abandon cluster and bootstrap a successor,
+// regardless of their Config.Expect. Those are the members that responded, plus the processes with
+// no cluster. All of them must receive the new Expect, because this process may not be able to
+// bootstrap a cluster itself.
 func (dr *Driver) foundWithReachable(ctx context.Context, cluster wire.UUID, s survey) error {
 	running := s.membersFor(s.Running())
 	more := dr.findReachable(cluster, running)
 	ev := protocol.ClusterEnded{Cluster: cluster, Reason: giveup.Reformed, Expect: 1 + len(running) + more.all}
 	allAgree := dr.prober.notifyMembers(ev, s, more.members...)
 	if !allAgree {
-		// Some members have given up the cluster by now, so one more try is worthwhile. A voter may have
-		// answered too late, because its Raft waits for dials to stop. A new member that knows only the
-		// surviving voter refuses until that voter has given up the cluster.
+		// Some members have abandoned the cluster by now, so it's worth one retry. A voter may have
+		// replied too late because its Raft shutdown was waiting for dials to finish. And a new member
+		// that only knows the surviving voter refuses until that voter has abandoned the cluster.
 		allAgree = dr.prober.notifyMembers(ev, s, more.members...)
 	}
 	if !allAgree {
@@ -218,27 +219,30 @@ func (dr *Driver) foundWithReachable(ctx context.Context, cluster wire.UUID, s s
 	if err := dr.despiteOldHeartbeat(ctx, errHasLeader, func() error { return dr.requestGiveUp(ctx, ev) }); err != nil {
 		return err
 	}
-	// A process that has given up the cluster takes calls only from those that have done so too.
+	// Processes that had already abandoned the cluster rejected our call while we were still a member.
+	// Now that we have abandoned it too, try them again.
 	_, err = dr.notifyFree(ctx, ev, refused)
 	return err
 }
 
-// reachable holds processes that answer, and that a survey has not counted.
+// reachable holds responsive processes that the quorum-loss probe didn't count.
 type reachable struct {
-	members []gossip.Member // the processes of the cluster that ends
-	free    []gossip.Member // the processes of no cluster
-	// all also counts the founders of the next cluster. Those need no message, but the others must not
-	// found a second cluster without them.
+	members []gossip.Member // members of the terminating cluster
+	free    []gossip.Member // processes with no cluster
+	// all also counts processes that are already forming the successor. They need no notification, but
+	// the others must not bootstrap a second cluster without them.
 	all int
 }
 
-// findReachable probes the live processes except counted. Their answers decide, and not gossip,
-// because a process may be joining cluster, or a concurrent Reform may just have freed it.
+// findReachable probes the live processes that aren't in counted. It classifies them by their
+// responses rather than by gossip, because a process may be joining cluster, or a concurrent Reform
+// may have just released it.
 func (dr *Driver) findReachable(cluster wire.UUID, counted []gossip.Member) (r reachable) {
 	others := slices.DeleteFunc(slices.Clone(dr.peers.Gossip.Members()), func(m gossip.Member) bool {
 		return !dr.isOtherLive(m) || hasInstance(counted, m.Instance)
 	})
-	// The caller's context does not count here, because its end would make Expect too small.
+	// Don't use the caller's context. If it were cancelled, we would undercount and set Expect too
+	// low.
 	answers := dr.prober.Ask(dr.ctx, whoIsThere(), anyoneAt(addrsOf(others))...)
 	for i, m := range others {
 		p := answers[i].Process()
@@ -257,8 +261,7 @@ func (dr *Driver) findReachable(cluster wire.UUID, counted []gossip.Member) (r r
 	return r
 }
 
-// notifyFree sends ev to processes that belong to no cluster. It returns those that have refused
-// the call.
+// notifyFree sends ev to processes that have no cluster, and returns those that rejected the call.
 func (dr *Driver) notifyFree(ctx context.Context, ev protocol.ClusterEnded, free []gossip.Member) (refused []gossip.Member, failed error) {
 	var mu sync.Mutex // guards both results
 	dr.peers.ForEach(free, func(m gossip.Member) {
@@ -291,7 +294,7 @@ func (dr *Driver) reformByFile() {
 	if !ok {
 		return
 	}
-	dr.host.Go(func() { // ends with the timeouts of the calls
+	dr.host.Go(func() { // exits when the calls time out
 		if err := dr.Reform(dr.ctx, gone); err != nil {
 			dr.cfg.Logger.Warn(`the file "reform" in DataDir has changed nothing; fix the error, then write the file again`, "error", err)
 		}

@@ -16,33 +16,33 @@ import (
 )
 
 // A new cluster must not grant locks while another one does. A roll call looks for that other
-// cluster: it probes every listed address, which is one that Peers or Discover gives.
+// cluster by probing the seed list, which is every address from Peers or Discover.
 //
-// This file dials the listed addresses. rules/rollcall.go and rules/roll.go judge the answers.
+// This file does the dialing. rules/rollcall.go and rules/roll.go evaluate the responses.
 
-// callEvery is the interval at which a roll call dials an address again.
+// callEvery is how often a roll call redials each address.
 const callEvery = base.RefreshInterval
 
 // rateLimit limits the work of a roll call.
 type rateLimit struct {
 	dials  int           // concurrent dials
-	lookUp time.Duration // interval between two lookups, and two dials of a member that leaves
+	lookUp time.Duration // interval between lookups, and between dials to a leaving member
 }
 
 var (
-	// hurried is the rate limit of a process that the cluster waits for. The address that has waited
-	// longest is dialed next, so each 256 silent addresses delay a new or resumed cluster by 2 s.
+	// urgent is the rate limit when the cluster is waiting on the result. Addresses are dialed least
+	// recently used first, so every 256 unresponsive ones delay a new or resuming cluster by 2 s.
 	hurried = rateLimit{dials: 256, lookUp: callEvery}
-	// steady is the rate limit of a leader that grants locks.
+	// steady is the rate limit for a leader that is already granting locks.
 	steady = rateLimit{dials: 32, lookUp: 5 * callEvery}
-	// collectOnly begins no dial and no further lookup.
+	// collectOnly gathers results without starting dials or repeating the lookup.
 	collectOnly = rateLimit{lookUp: base.Idle}
 )
 
-// slowDials bounds the dials of a process that waits for an invitation.
+// slowDials limits the concurrent dials of a process that is only waiting for an invitation.
 const slowDials = 8
 
-// RollCalls begins the roll calls of this process, and publishes the latest result.
+// RollCalls starts this process's roll calls and publishes the latest result.
 type RollCalls struct {
 	env
 	identity *Identity
@@ -53,7 +53,8 @@ type RollCalls struct {
 	latest atomic.Pointer[rules.Roll]
 }
 
-// Latest returns the latest roll call. It is zero unless the process has no cluster or leads.
+// Latest returns the latest roll call result. It is zero unless this process is the leader or has
+// no cluster.
 func (rs *RollCalls) Latest() rules.Roll {
 	if r := rs.latest.Load(); r != nil {
 		return *r
@@ -61,10 +62,10 @@ func (rs *RollCalls) Latest() rules.Roll {
 	return rules.Roll{}
 }
 
-// discard removes the latest result, because nobody makes roll calls any more.
+// discard clears the latest result, which would go stale once roll calls stop.
 func (rs *RollCalls) discard() { rs.latest.Store(nil) }
 
-// ListsSelf reports whether Peers or Discover gives an address that this process announces.
+// ListsSelf reports whether the seed list contains an address that this process advertises.
 func (rs *RollCalls) ListsSelf() bool {
 	listing, _ := rs.peers.Listing()
 	if len(listing.Addrs) == 0 { // gossip may not have started either
@@ -73,25 +74,28 @@ func (rs *RollCalls) ListsSelf() bool {
 	return slices.Contains(listing.Addrs, rs.cfg.Addr) || slices.Contains(listing.Addrs, rs.peers.Gossip.Advertised().String())
 }
 
-// omitsSelf reports whether Peers and Discover give only other addresses.
+// omitsSelf reports whether the seed list is nonempty but doesn't include this process.
 func (rs *RollCalls) omitsSelf() bool {
 	listing, _ := rs.peers.Listing()
 	return len(listing.Addrs) > 0 && !rs.ListsSelf()
 }
 
-// begin returns a roll call that knows no answers yet.
+// begin starts a new roll call with no results.
 func (rs *RollCalls) begin() *rollCall {
 	return &rollCall{RollCalls: rs, began: time.Now(), introductions: newIntroductions(), changed: make(chan struct{}, 1)}
 }
 
-// rollCall dials the listed addresses again and again. Each address has its own dial, so a silent
-// one delays no other. All answers are younger than the rollCall, and belong to one state of this
-// process, because its owner begins a new one when the cluster or the leadership changes.
+// rollCall repeatedly dials the seed list. Each address is dialed independently, so an unresponsive
+// one doesn't delay the others.
+//
+// Invariant: every result comes from a dial that started after the rollCall was created. Its owner
+// creates a new one whenever the cluster or the leadership changes, so an old "nobody here" can't
+// be used to rule out a cluster that has appeared since.
 type rollCall struct {
 	*RollCalls
 	began         time.Time
 	introductions introductions
-	changed       chan struct{} // has an element when a dial or a lookup has ended
+	changed       chan struct{} // signaled when a dial or lookup finishes
 
 	mu          sync.Mutex        // guards the fields below
 	visits      map[string]*visit // by address
@@ -102,24 +106,24 @@ type rollCall struct {
 	waking      bool // a timer will call wake
 }
 
-// visit is the latest dial of one address.
+// visit tracks the latest dial to one address.
 type visit struct {
 	addr    string
-	answer  rules.Answer // of the last dial that has ended
+	answer  rules.Answer // result of the last completed dial
 	at      time.Time    // when the last dial began
 	dialing bool
-	leaves  bool // a member has answered that has closed its session, and is about to stop
+	leaves  bool // the member there has closed its session and is about to exit
 }
 
-// call is collect, and publishes the result.
+// call runs collect and publishes the result.
 func (rc *rollCall) call(ctx context.Context, limit rateLimit, connected map[wire.UUID]bool) rules.Roll {
 	roll := rc.collect(ctx, limit, connected)
 	rc.latest.Store(&roll)
 	return roll
 }
 
-// collect starts the lookup and the dials that are due, and returns what is known now. It does not
-// block. connected has the instances that are connected to this leader.
+// collect starts any lookups and dials that are due, and returns the results so far. It does not
+// block. connected holds the instances that are connected to this leader.
 func (rc *rollCall) collect(ctx context.Context, limit rateLimit, connected map[wire.UUID]bool) rules.Roll {
 	facts, members := rc.gatherAddresses()
 	facts.Connected = connected
@@ -132,8 +136,8 @@ func (rc *rollCall) collect(ctx context.Context, limit rateLimit, connected map[
 	return roll
 }
 
-// gatherAddresses returns the facts of a roll call without the answers, and the members of gossip
-// by their addresses.
+// gatherAddresses returns a roll call's inputs, except for the dial results, along with the gossip
+// members indexed by address.
 func (rc *rollCall) gatherAddresses() (rules.RollCall, map[string]gossip.Member) {
 	listing, listedAt := rc.peers.Listing()
 	facts := rules.RollCall{
@@ -160,8 +164,8 @@ func (rc *rollCall) gatherAddresses() (rules.RollCall, map[string]gossip.Member)
 	return facts, members
 }
 
-// addAnswers completes facts with the results of the dials, and with what gossip knows of their
-// processes. It drops the visits of addresses that are no longer listed. rc.mu must be held.
+// addAnswers adds the dial results to facts, along with what gossip knows about each responder. It
+// forgets addresses that are no longer part of the roll call. rc.mu must be held.
 func (rc *rollCall) addAnswers(facts *rules.RollCall, members map[string]gossip.Member) {
 	byInstance := make(map[wire.UUID]gossip.Member, len(members))
 	for _, m := range members {
@@ -180,7 +184,7 @@ func (rc *rollCall) addAnswers(facts *rules.RollCall, members map[string]gossip.
 		a.Answer = v.answer
 		p := v.answer.Process()
 		m, known := members[a.Addr]
-		if !known { // it may announce a host name
+		if !known { // it may advertise a hostname
 			m, known = byInstance[p.Instance]
 		}
 		v.leaves = m.Leaving && gossip.IsLive(m) && m.Instance == p.Instance
@@ -192,7 +196,8 @@ func (rc *rollCall) addAnswers(facts *rules.RollCall, members map[string]gossip.
 	rc.visits = visits
 }
 
-// inFamily returns the sorted addresses of the family of own, or all if none has that family.
+// inFamily returns the sorted addresses that are in the same IP family as own. If there are none,
+// it returns all of them.
 func inFamily(addrs []string, own netip.AddrPort) []string {
 	addrs = slices.Compact(slices.Sorted(slices.Values(addrs)))
 	inOtherFamily := func(addr string) bool {
@@ -211,7 +216,7 @@ func (rc *rollCall) lookUpIfDue(limit rateLimit) {
 		return
 	}
 	rc.lookedUp, rc.looking = time.Now(), true
-	rc.host.Go(func() { // ends with discovery.MaxLookup
+	rc.host.Go(func() { // exits within discovery.MaxLookup
 		_, err := rc.peers.LookUpSeeds(rc.ctx)
 		rc.record(func() {
 			rc.looking = false
@@ -220,7 +225,8 @@ func (rc *rollCall) lookUpIfDue(limit rateLimit) {
 	})
 }
 
-// dialIfDue dials those of addrs that have waited longest. rc.mu must be held.
+// dialIfDue dials the addresses that are due, longest-waiting first, up to the rate limit. rc.mu
+// must be held.
 func (rc *rollCall) dialIfDue(ctx context.Context, limit rateLimit, addrs []string) {
 	var due []*visit
 	for _, addr := range addrs {
@@ -237,7 +243,7 @@ func (rc *rollCall) dialIfDue(ctx context.Context, limit rateLimit, addrs []stri
 	for _, v := range due[:max(0, min(len(due), limit.dials-rc.dialing))] {
 		v.at, v.dialing = time.Now(), true
 		rc.dialing++
-		rc.host.Go(func() { // ends with the timeout of the dial
+		rc.host.Go(func() { // exits when the dial times out
 			answer := rc.dial(ctx, v.addr)
 			rc.record(func() {
 				v.answer = answer
@@ -248,8 +254,8 @@ func (rc *rollCall) dialIfDue(ctx context.Context, limit rateLimit, addrs []stri
 	}
 }
 
-// record calls store with rc.mu held, and signals rc.changed soon. The delay collects many answers,
-// because a call costs as much as the list is long.
+// record calls store with rc.mu held and signals rc.changed after a short delay. The delay batches
+// results, because each evaluation takes time proportional to the length of the seed list.
 func (rc *rollCall) record(store func()) {
 	const delayPerAddress = time.Millisecond / 16
 	rc.mu.Lock()
@@ -268,8 +274,8 @@ func (rc *rollCall) wake() {
 	base.Wake(rc.changed)
 }
 
-// dial probes addr. It introduces a process outside this cluster to gossip, which then leads the
-// process without a cluster to the one with a cluster.
+// dial probes addr. If the process there isn't in our cluster and gossip doesn't know it, dial
+// starts a gossip sync with it, so that whichever of us has no cluster discovers the other's.
 func (rc *rollCall) dial(ctx context.Context, addr string) rules.Answer {
 	a := rc.prober.askAt(ctx, Question{Limit: base.CallTimeout}, addr)
 	isKnown := func(m gossip.Member) bool {

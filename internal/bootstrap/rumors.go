@@ -11,14 +11,15 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Gossip is only a hint, because a packet may be late. A founder gives up its unopened cluster for
-// another cluster that is open or has a leader. So such a rumor counts only after its sender has
-// confirmed it in a call. Other processes give up nothing: they wait, and ask the leader
-// (pollRaftStatus).
+// Gossip is only a hint, because packets can be delayed. A founder abandons its forming cluster if
+// it hears of another one that has formed or has a leader, so it only acts on such a rumor after
+// the source has confirmed it over RPC. Other processes have nothing to abandon: they simply wait
+// and ask the leader (pollRaftStatus).
 
 const (
 	confirmEvery = base.PollInterval // minimum interval between two calls
-	// confirmedFor is how long a confirmation is valid. It is short, because the cluster may end.
+	// confirmedFor is how long a confirmation stays valid. It is short because the other cluster may
+	// terminate.
 	confirmedFor = 3 * time.Second
 )
 
@@ -28,8 +29,8 @@ type rumors struct {
 	asked     time.Time
 }
 
-// confirmedOnly returns a copy of members without the unconfirmed rumors about clusters other than
-// own. It begins to ask one of the processes that spread such rumors.
+// confirmedOnly returns a copy of members in which unconfirmed rumors about clusters other than own
+// are cleared. It also asks one of the rumors' sources for confirmation, in the background.
 func (dr *Driver) confirmedOnly(members []gossip.Member, own wire.UUID) (out []gossip.Member) {
 	r := &dr.rumors
 	maps.DeleteFunc(r.confirmed, func(_ rules.Rumor, at time.Time) bool { return time.Since(at) >= confirmedFor })
@@ -47,18 +48,18 @@ func (dr *Driver) confirmedOnly(members []gossip.Member, own wire.UUID) (out []g
 	if len(sources) > 0 && time.Since(r.asked) >= confirmEvery {
 		r.asked = time.Now()
 		m := sources[rand.IntN(len(sources))]
-		dr.host.Go(func() { dr.confirmRumor(m) }) // ends with the timeout of the call
+		dr.host.Go(func() { dr.confirmRumor(m) }) // exits when the call times out
 	}
 	return out
 }
 
-// confirmRumor records the rumor of m if m confirms it.
+// confirmRumor probes m, and records what it gossiped as confirmed if the response agrees.
 func (dr *Driver) confirmRumor(m gossip.Member) {
 	answer := dr.prober.askAt(dr.ctx, whoLeads(), m.Addr)
 	if !rumorOf(m).IsConfirmed(m.Instance, answer) {
 		return
 	}
-	_ = dr.onLoop(dr.ctx, func() error { // fails only when the node ends
+	_ = dr.onLoop(dr.ctx, func() error { // only fails during shutdown
 		dr.rumors.confirmed[rumorOf(m)] = time.Now()
 		dr.step(dr.view())
 		return nil

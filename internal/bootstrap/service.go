@@ -15,19 +15,19 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Another service can have the same Group and secret, and can get an address that ours has used. So
-// before this process gossips with another one, merges with its cluster or joins it, it must know
-// whether both belong to the same service. This file gathers the evidence, and rules/service.go
-// explains and makes the decisions.
+// Another service may have the same Group and secret, and may be assigned an address that ours once
+// used. Before this process gossips with a peer, merges with its cluster or joins it, it must
+// therefore know that both belong to the same service. This file gathers the evidence.
+// rules/service.go makes and explains the decisions.
 
 var errUnknownService = errors.New("the process at this address is neither listed nor known")
 
-// CheckGossipPartner returns an error if this process must not exchange members with p, which has
-// answered at addr. Gossip must have started.
+// CheckGossipPartner returns an error if this process must not sync gossip state with p, the
+// process that responded at addr. Gossip must have started.
 func (dr *Driver) CheckGossipPartner(addr string, p wire.Welcome) error {
 	inOwnCluster := !p.Cluster.IsZero() && p.Cluster == dr.identity.ClusterID()
 	if inOwnCluster {
-		return nil // the usual case needs no search through a fleet
+		return nil // fast path: avoid scanning the member list
 	}
 	if relation := dr.recognize(addr, p); relation != rules.SameService {
 		return errUnknownService
@@ -40,16 +40,17 @@ func (dr *Driver) CheckGossipPartner(addr string, p wire.Welcome) error {
 	return nil
 }
 
-// mayFollow reports whether this process, which has lost its leader, may join the cluster of m.
-// Without a list and a witness, it has nothing to tell its service from another.
+// mayFollow reports whether this process, having lost its leader, may join m's cluster. With
+// neither a seed list nor a witness it can't tell services apart, so it accepts any cluster.
 func (dr *Driver) mayFollow(m gossip.Member) bool {
 	r := dr.gatherResponder(m.Addr, wire.Welcome{Cluster: m.Cluster, Server: m.Server, Instance: m.Instance, Name: m.Name})
 	r.Listed = r.Listed || dr.foreignPeers.evidenceFor(m.Cluster) != rules.Unlisted
 	return r.Relation() == rules.SameService || dr.cfg.Alone && !r.HasWitness
 }
 
-// recognize judges p, which has answered at addr. If an unrelated cluster has the address, this
-// process stops looking there, because each handshake extends the grace period of a new cluster.
+// recognize classifies p, the process that responded at addr. If the address now belongs to an
+// unrelated cluster, this process stops dialing it, because every handshake would extend a new
+// cluster's grace period.
 func (dr *Driver) recognize(addr string, p wire.Welcome) rules.Relation {
 	r := dr.gatherResponder(addr, p)
 	relation := r.Relation()
@@ -64,7 +65,7 @@ func (dr *Driver) recognize(addr string, p wire.Welcome) rules.Relation {
 	return relation
 }
 
-// recognizeAll is recognize for each process that has identified itself in answers.
+// recognizeAll calls recognize for each process that identified itself in answers.
 func (dr *Driver) recognizeAll(answers []rules.Answer) rules.Relations {
 	relations := make(rules.Relations)
 	for _, a := range answers {
@@ -97,8 +98,8 @@ func (dr *Driver) gatherResponder(addr string, p wire.Welcome) rules.Responder {
 	}
 }
 
-// ForeignPeers knows which other clusters have processes at listed addresses. Members can have
-// different lists, so each tells its leader what it finds.
+// ForeignPeers tracks the other clusters that have processes at seed addresses. Members can have
+// different seed lists, so each reports its findings to the leader.
 type ForeignPeers struct {
 	env
 	identity *Identity
@@ -126,8 +127,8 @@ func (fp *ForeignPeers) addrsSince(since time.Time) []string {
 	return fp.found.AddrsSince(since)
 }
 
-// noteRoll records the foreign peers in a leader's roll call. The instances in connected have
-// joined its cluster since they answered.
+// noteRoll records the foreign peers found by a leader's roll call. It skips the instances in
+// connected, which joined our cluster after they responded.
 func (fp *ForeignPeers) noteRoll(roll rules.Roll, connected map[wire.UUID]bool) {
 	own := fp.identity.ClusterID()
 	listing, _ := fp.peers.Listing()
@@ -145,22 +146,24 @@ func foreignPeerAt(addr string, p wire.Welcome, l discovery.Listing) rules.Forei
 	return rules.ForeignPeer{Cluster: p.Cluster, Instance: p.Instance, Addr: addr, Literal: l.Literal[addr], FromFailedLookup: l.FromFailedLookup[addr]}
 }
 
-// report records a foreign peer that gossip has dialed, and tells the leader. It does not block.
+// report records a foreign peer that gossip dialed, and forwards it to the leader. It does not
+// block.
 func (fp *ForeignPeers) report(s rules.ForeignPeer) {
 	fp.note(s)
 	conn := fp.peers.LeaderConn()
 	if conn == nil {
 		return
 	}
-	fp.host.Go(func() { // ends with the timeout
+	fp.host.Go(func() { // exits when the call times out
 		ctx, cancel := context.WithTimeout(fp.ctx, base.CallTimeout)
 		defer cancel()
-		// Gossip's next dial repeats the call. A leader whose release does not know it needs no report.
+		// Ignore errors: gossip's next dial triggers another report, and a leader too old to know this
+		// RPC has no use for one.
 		_, _ = conn.Call(ctx, wire.CallForeignPeer, encodeForeignPeer(s))
 	})
 }
 
-// AnswerForeignPeer answers wire.CallForeignPeer.
+// HandleForeignPeer handles wire.CallForeignPeer, a member's report of a foreign peer.
 func (fp *ForeignPeers) AnswerForeignPeer(body []byte) error {
 	s, err := decodeForeignPeer(body)
 	if err != nil {
@@ -191,9 +194,9 @@ func decodeForeignPeer(body []byte) (rules.ForeignPeer, error) {
 	return s, r.End()
 }
 
-// withoutUnrecognized hides from a new process the open clusters to which its list does not lead
-// yet. awaitsList reports that there are any. The process must not found a cluster then, because
-// one of them may belong to its service.
+// withoutUnrecognized hides from a newly started process any formed clusters that it hasn't yet
+// matched to its seed list. awaitsList reports whether there are any. If so, the process must not
+// bootstrap a cluster, because one of them may turn out to be its own service's.
 func (dr *Driver) withoutUnrecognized(members []gossip.Member, roll rules.Roll) (_ []gossip.Member, awaitsList bool) {
 	isNewcomer := dr.machine.Cluster().IsZero() && !dr.peers.EverConnected() && !dr.cfg.Alone
 	isOpen := func(m gossip.Member) bool { return m.Open && gossip.IsLive(m) }

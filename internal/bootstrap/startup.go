@@ -14,14 +14,14 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witnessio"
 )
 
-// A startup probe that waits for the locks would keep the application down during their outage. One
-// that always passes would let a broken update replace a working cluster.
+// A startup probe that waits for locking to work would keep the application down during a lock
+// outage. One that always passes would let a broken rollout replace a working cluster.
 //
-// This file looks for evidence that the locks are down, or that nobody can dial the leader.
-// rules/startup.go decides.
+// This file looks for evidence that locking is down anyway, or that nobody can dial the leader.
+// rules/startup.go makes the decision.
 
-// Startup knows whether the application of this process may start. The result is final once it is
-// positive, because an orchestrator does not ask again either.
+// Startup decides whether the application may start. Once it has passed it never fails again, just
+// as an orchestrator stops running a startup probe after the first success.
 type Startup struct {
 	env
 	contact *Contact
@@ -35,7 +35,7 @@ type Startup struct {
 	mu       sync.Mutex     // guards obstacle
 	obstacle rules.Sighting // the address that may hide a leader, or zero
 
-	leaderAt string // the listed address at which the only server answered last; only watch uses it
+	leaderAt string // seed address where the sole server last responded; only used by watch
 }
 
 // Pass records that the process is ready, and that the leader has dialed it if necessary.
@@ -44,8 +44,8 @@ func (s *Startup) Pass() { s.passed.Store(true) }
 // HasPassed reports whether the application may start.
 func (s *Startup) HasPassed() bool { return s.passed.Load() }
 
-// Check returns nil if the application may start, and otherwise the reason. It does not block. Only
-// its first call begins to watch the listed addresses, so an unused route costs no dial.
+// Check returns nil if the application may start, and otherwise the reason. It does not block. We
+// only start watching the seed list on the first call, so an unused endpoint costs no dials.
 func (s *Startup) Check() error {
 	facts, seen := s.gather()
 	verdict := s.decide(facts)
@@ -58,7 +58,7 @@ func (s *Startup) Check() error {
 	return errors.New(advice.HeldBack(verdict, s.lastObstacle(), seen))
 }
 
-// decide returns the verdict on facts, and carries it out.
+// decide evaluates facts, and marks startup as passed if the verdict allows it.
 func (s *Startup) decide(facts rules.Startup) rules.StartupVerdict {
 	verdict := facts.Verdict()
 	switch {
@@ -71,8 +71,8 @@ func (s *Startup) decide(facts rules.Startup) rules.StartupVerdict {
 	return verdict
 }
 
-// gather returns the facts without the two durations that only watch knows, and the record on which
-// they are based.
+// gather returns the inputs for decide, except for the two durations that watch measures, along
+// with the witness record they are based on.
 func (s *Startup) gather() (rules.Startup, witness.Seen) {
 	facts := rules.Startup{HasLeader: s.peers.EverConnected() && s.contact.LeaderLostAt().IsZero()}
 	facts.AwaitsGraceEnd = s.grace.Status().End.After(time.Now())
@@ -82,7 +82,8 @@ func (s *Startup) gather() (rules.Startup, witness.Seen) {
 	f := s.witness.Facts()
 	facts.Servers = len(f.Seen.Servers)
 	facts.BeatEvery = f.Seen.WritersBeatEvery(f.Timeout())
-	// No leader can beat during an outage of the witness, so the time before a failure does not count.
+	// No leader can write a heartbeat during a witness outage, so only count the time since the
+	// witness last recovered.
 	facts.NoBeatFor = min(f.Seen.UnchangedFor(), f.Seen.At.Sub(f.Seen.WorksSince))
 	switch {
 	case f.Failing:
@@ -97,8 +98,8 @@ func (s *Startup) gather() (rules.Startup, witness.Seen) {
 	return facts, f.Seen
 }
 
-// watch asks the listed addresses whenever the verdict depends on them. It blocks until the
-// application may start, or the node stops.
+// watch probes the seed list whenever the verdict depends on it. It blocks until the application
+// may start or the node stops.
 func (s *Startup) watch() {
 	var leaderless, undialable streak
 	for !s.HasPassed() {
@@ -116,12 +117,12 @@ func (s *Startup) watch() {
 	}
 }
 
-// streak measures how long every round of watch has shown a condition.
+// streak measures how long a condition has held in consecutive rounds of watch.
 type streak struct {
-	since time.Time // the end of the first such round; zero if the last round did not show it
+	since time.Time // when the streak's first round finished; zero if there is no streak
 }
 
-// note records the result of a round that has just ended, and returns the length of the streak.
+// note records the result of the round that just finished, and returns the streak's duration.
 func (s *streak) note(holds bool, roundBegan time.Time) time.Duration {
 	switch {
 	case !holds:
@@ -134,13 +135,13 @@ func (s *streak) note(holds bool, roundBegan time.Time) time.Duration {
 	return 0
 }
 
-// canDialItself reports whether this process answers at the address that it advertises.
+// canDialItself reports whether this process can reach itself at its advertised address.
 func (s *Startup) canDialItself() bool {
 	return s.prober.askAt(s.ctx, whoIsThere(), s.cfg.Addr).Welcome.Instance == s.cfg.Instance
 }
 
-// showsUndialableLeader reports whether the only server of record fails at its advertised address,
-// but answers as the leader at a listed one.
+// showsUndialableLeader reports whether the only server in record is unreachable at its advertised
+// address, but responds as the leader at a seed address.
 func (s *Startup) showsUndialableLeader(record witness.Record) bool {
 	server := record.Servers[0]
 	advertised := s.prober.Ask(s.ctx, whoLeads(), rules.Target{Addr: server.Addr, Server: server.ID})[0]
@@ -149,7 +150,7 @@ func (s *Startup) showsUndialableLeader(record witness.Record) bool {
 	}
 	listed, _ := s.peers.LookUpSeeds(s.ctx) // gossip logs the errors
 	if advertised.Outcome == rules.OtherSecret && slices.Contains(listed, server.Addr) {
-		return false // no address would answer, so don't ask them all in every round
+		return false // every address would reject us, so don't bother probing them
 	}
 	listed = slices.DeleteFunc(slices.Clone(listed), func(addr string) bool { return addr == server.Addr })
 	for _, batch := range s.inBatches(listed, s.leaderAt) {
@@ -163,7 +164,7 @@ func (s *Startup) showsUndialableLeader(record witness.Record) bool {
 	return false
 }
 
-// showsNoLeader asks the listed addresses, and reports whether none of them may hide a leader.
+// showsNoLeader probes the seed list and reports whether it rules out a working leader.
 func (s *Startup) showsNoLeader(facts rules.Startup) bool {
 	obstacle, found := s.findObstacle(facts)
 	s.mu.Lock()
@@ -178,7 +179,7 @@ func (s *Startup) lastObstacle() rules.Sighting {
 	return s.obstacle
 }
 
-// findObstacle returns a listed address that may hide a leader.
+// findObstacle returns a seed address whose response, or lack of one, doesn't rule out a leader.
 func (s *Startup) findObstacle(facts rules.Startup) (_ rules.Sighting, found bool) {
 	_, err := s.peers.LookUpSeeds(s.ctx)
 	listing, _ := s.peers.Listing()
@@ -202,9 +203,9 @@ func (s *Startup) findObstacle(facts rules.Startup) (_ rules.Sighting, found boo
 	return rules.Sighting{}, false
 }
 
-// inBatches returns the listed addresses of other processes, in the order in which to ask them. The
-// result of the last search comes first and alone, so a process that is held back for hours asks
-// one process in each round, not all.
+// inBatches splits the other processes' seed addresses into batches, in probing order. The previous
+// search's result, last, gets the first batch to itself. A process that is held back for hours then
+// probes just one address per round instead of all of them.
 func (s *Startup) inBatches(listed []string, last string) [][]string {
 	addrs := slices.DeleteFunc(inFamily(listed, s.peers.Gossip.Advertised()), s.isOwnAddr)
 	batches := slices.Collect(slices.Chunk(addrs, slowDials))

@@ -12,19 +12,22 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A member without a leader cannot tell an election or a partition from the permanent loss of its
-// majority, and may give up its cluster only in the last case. A survey finds out.
+// A member without a leader can't tell an election or a partition from the permanent loss of its
+// majority, and only the last of these justifies abandoning the cluster. The quorum-loss probe
+// finds out which it is.
 //
-// This file probes the members of a cluster that has no leader. rules/survey.go judges the answers.
+// This file probes the members of a leaderless cluster. Package rules evaluates the responses
+// (rules.Survey).
 
-// survey is a rules.Survey, with what gossip knows of its servers.
+// quorumProbe is the result of a quorum-loss probe, plus what gossip knows about the probed
+// servers.
 type survey struct {
 	rules.Survey
 	members map[wire.UUID]gossip.Member // by server
 }
 
-// membersFor returns the members that some stands for. It takes the instances from the answers,
-// because gossip may still list an earlier one.
+// membersFor returns the gossip members for the given probe results. It takes instance IDs from the
+// responses, because gossip may still have an earlier instance.
 func (s survey) membersFor(some []rules.Probed) (members []gossip.Member) {
 	for _, p := range some {
 		m := s.members[p.ID]
@@ -36,10 +39,10 @@ func (s survey) membersFor(some []rules.Probed) (members []gossip.Member) {
 	return members
 }
 
-// survey probes the members of cluster. before holds the members that gossip listed when a leader
-// was last known.
+// probeQuorum runs a quorum-loss probe of cluster. before is the gossip member list from when we
+// last had a leader.
 func (pr *Prober) survey(cluster wire.UUID, before []gossip.Member) survey {
-	if !pr.raft.Runs() { // one voter that runs is enough for a client
+	if !pr.raft.Runs() { // a client only needs to find one live voter
 		first := rules.Survey{Cluster: cluster, Voters: pr.probeMembers(pr.anyVoter(cluster))}
 		if len(first.Running()) > 0 {
 			return survey{Survey: first}
@@ -48,14 +51,15 @@ func (pr *Prober) survey(cluster wire.UUID, before []gossip.Member) survey {
 	return pr.completeSurvey(pr.probeVoters(cluster, before))
 }
 
-// surveyForReform is survey for an operator who wants to end cluster, so it asks all members.
+// probeQuorumForReform is like probeQuorum, but probes every member, because an operator wants to
+// terminate cluster.
 func (pr *Prober) surveyForReform(cluster wire.UUID, before []gossip.Member) survey {
 	s, others := pr.probeVoters(cluster, before)
 	s.ForReform = true
 	return pr.completeSurvey(s, others)
 }
 
-// completeSurvey probes the further processes that s needs after the answers of the voters.
+// completeProbe probes any further processes that s needs, given the voters' responses.
 func (pr *Prober) completeSurvey(s survey, others []gossip.Member) survey {
 	if !s.NeedsOthers() {
 		pr.candidates.Store(nil)
@@ -77,7 +81,7 @@ func (pr *Prober) completeSurvey(s survey, others []gossip.Member) survey {
 	return s
 }
 
-// anyVoter returns a random one of the voters of cluster that gossip sees alive, or none.
+// anyVoter returns one random voter of cluster that gossip considers alive, or nil.
 func (pr *Prober) anyVoter(cluster wire.UUID) []gossip.Member {
 	members := pr.peers.Gossip.Members()
 	for _, i := range rand.Perm(len(members)) {
@@ -88,8 +92,9 @@ func (pr *Prober) anyVoter(cluster wire.UUID) []gossip.Member {
 	return nil
 }
 
-// probeVoters begins a survey with the voters of cluster. It also returns the other members. If a
-// voter has a newer Raft configuration than this process, probeVoters starts again with that.
+// probeVoters starts a quorum-loss probe with cluster's voters, and also returns the remaining
+// members. If a voter has a newer Raft configuration than this process, it starts over with that
+// configuration.
 func (pr *Prober) probeVoters(cluster wire.UUID, before []gossip.Member) (survey, []gossip.Member) {
 	own := pr.LogState()
 	for log := own; ; {
@@ -104,7 +109,7 @@ func (pr *Prober) probeVoters(cluster wire.UUID, before []gossip.Member) (survey
 		s.Voters = pr.probeMembers(voters)
 		newest := pr.newestLog(log, s.membersFor(s.Running()))
 		if maps.Equal(newest.Roles, log.Roles) {
-			s.InUse = pr.heldLocks.inUse() // the handshakes have reported that
+			s.InUse = pr.heldLocks.inUse() // just updated by the probes' handshakes
 			pr.keepNewerLog(own, log)
 			return s, others
 		}
@@ -133,15 +138,15 @@ func (pr *Prober) splitMembers(roles map[wire.UUID]planner.Suffrage, cluster wir
 	return voters, others
 }
 
-// runsRaft reports whether m announces a role in Raft.
+// runsRaft reports whether m advertises a Raft role.
 func runsRaft(m gossip.Member) bool { return m.Voter || m.Standby || m.Leader }
 
-// isUnlisted reports whether server is neither this process nor among listed.
+// isUnlisted reports whether server is neither this process nor in listed.
 func (pr *Prober) isUnlisted(server wire.UUID, listed []gossip.Member) bool {
 	return server != pr.identity.ServerID() && !slices.ContainsFunc(listed, func(m gossip.Member) bool { return m.Server == server })
 }
 
-// unlistedVoters returns the voters in roles that gossip does not list.
+// unlistedVoters returns the voters in roles that gossip doesn't know about.
 func (pr *Prober) unlistedVoters(roles map[wire.UUID]planner.Suffrage, listed []gossip.Member) (out []gossip.Member) {
 	for server, role := range roles {
 		if role == planner.Voter && pr.isUnlisted(server, listed) {
@@ -152,7 +157,7 @@ func (pr *Prober) unlistedVoters(roles map[wire.UUID]planner.Suffrage, listed []
 }
 
 // unlistedStandbys returns the standbys in roles that a durable process knows only from its
-// directory, for example after a restart. They may have become voters behind a partition.
+// DataDir, for example after a restart. They may have been promoted to voters behind a partition.
 func (pr *Prober) unlistedStandbys(roles map[wire.UUID]planner.Suffrage, listed []gossip.Member) (out []gossip.Member) {
 	if pr.cfg.Dir == "" {
 		return nil
@@ -167,9 +172,10 @@ func (pr *Prober) unlistedStandbys(roles map[wire.UUID]planner.Suffrage, listed 
 	return out
 }
 
-// membersOf returns the past and present members of cluster, with the latest instance of each
-// server. A process counts as a voter if it is a voter in before or in now. A process that has just
-// started and announces no server ID yet is omitted: that process runs checkStoredCluster.
+// membersOf returns cluster's past and present members, with the latest instance of each server. A
+// process is marked as a voter if it is one in either before or now. A process that has just
+// started and doesn't advertise a server ID yet is omitted, since it will run checkStoredCluster
+// itself.
 func membersOf(cluster wire.UUID, before, now []gossip.Member) []gossip.Member {
 	var out []gossip.Member
 	listed := make(map[wire.UUID]int) // instance or server -> index in out, plus 1
@@ -193,7 +199,7 @@ func membersOf(cluster wire.UUID, before, now []gossip.Member) []gossip.Member {
 	return out
 }
 
-// probeMembers probes the servers of members.
+// probeMembers probes each member's server and returns the results in the same order.
 func (pr *Prober) probeMembers(members []gossip.Member) (all []rules.Probed) {
 	answers := pr.Ask(pr.ctx, whoIsThere(), TargetsOf(members...)...)
 	presumedGone := pr.witness.PresumedGone()
@@ -204,7 +210,7 @@ func (pr *Prober) probeMembers(members []gossip.Member) (all []rules.Probed) {
 		}
 		switch liveness, mapped := server.Judge(answers[i]); {
 		case liveness == rules.Replaced:
-			pr.goodbyes.Add(m.Server) // keeps the proof, in case the new process stops too
+			pr.goodbyes.Add(m.Server) // remember the proof, in case the replacement exits too
 		case mapped:
 			pr.mapped.Add(m.Server)
 		}
@@ -213,10 +219,10 @@ func (pr *Prober) probeMembers(members []gossip.Member) (all []rules.Probed) {
 	return all
 }
 
-// keepForOperator stores the silent members of s, so that the advice can name them.
+// keepForOperator saves the unresponsive members in s, so that operator messages can name them.
 func (pr *Prober) keepForOperator(s survey) {
 	candidates := s.membersFor(s.Candidates())
-	if s.Count().Durable { // only Reform ends that outage, so the candidates block nothing
+	if s.Count().Durable { // recovery needs Reform anyway, so they aren't the blocker
 		candidates = nil
 	}
 	slices.SortFunc(candidates, func(a, b gossip.Member) int { return cmp.Compare(a.Name, b.Name) })
@@ -236,9 +242,10 @@ func (pr *Prober) keepNewerLog(own, newest LogState) {
 	pr.newerLog.Store(&newest)
 }
 
-// NewestVoters is like Voters.Others, but uses the newest configuration that the last survey found,
-// as Reform does. A voter that was shut down first has missed the later changes. By its own log, a
-// majority may be running although all the votes belong to a missing process.
+// NewestVoters is like Voters.Others, but uses the newest configuration found by the last
+// quorum-loss probe, as Reform does. A voter that was shut down first has missed later changes.
+// Going by its own log, a majority might seem to be running when in fact all the votes belong to a
+// missing process.
 func (pr *Prober) NewestVoters() (others []gossip.Member, all int) {
 	log := pr.newerLog.Load()
 	if log == nil {
@@ -257,7 +264,7 @@ func (pr *Prober) NewestVoters() (others []gossip.Member, all int) {
 	return pr.voters.LatestInstances(servers), all
 }
 
-// addNeededByReform adds silent addresses to NeededByReform, with the address in place of the name.
+// addNeededByReform adds unresponsive addresses to NeededByReform, using each address as the name.
 func (pr *Prober) addNeededByReform(addrs []string) {
 	all := pr.NeededByReform()
 	for _, addr := range addrs {
@@ -268,21 +275,23 @@ func (pr *Prober) addNeededByReform(addrs []string) {
 	pr.unproven.Store(&all)
 }
 
-// discardSurvey discards what the last survey has left for the operator.
+// discardDiagnostics clears the diagnostics saved by the last quorum-loss probe.
 func (pr *Prober) discardSurvey() {
 	pr.candidates.Store(nil)
 	pr.unproven.Store(nil)
 	pr.newerLog.Store(nil)
 }
 
-// SilentCandidates returns the processes that block the recovery although they are not known as
-// voters, sorted by name. They do not answer, and this process may have missed their promotion.
+// UnresponsiveCandidates returns the processes that block recovery even though they aren't known to
+// be voters, sorted by name. They don't respond, and this process may have missed their promotion.
 func (pr *Prober) SilentCandidates() []gossip.Member { return cloneOf(pr.candidates.Load()) }
 
-// NeededByReform returns the members that the last Reform has required the operator to name.
+// NeededByReform returns the members that the operator must name, according to the last Reform
+// attempt.
 func (pr *Prober) NeededByReform() []gossip.Member { return cloneOf(pr.unproven.Load()) }
 
-// IsMapped reports whether a NAT or proxy has kept the restart of server from proving its death.
+// IsMapped reports whether server appears to have restarted, but a NAT or proxy keeps us from
+// treating that as proof of death.
 func (pr *Prober) IsMapped(server wire.UUID) bool { return pr.mapped.Has(server) }
 
 func cloneOf(members *[]gossip.Member) []gossip.Member {

@@ -9,26 +9,26 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// SessionTTL is a committed value of the cluster. Bootstrap sets it to the value of the founder
-// that initializes the cluster. The leader sends it with every answer to a session, and members
-// with another Config.SessionTTL use it too. When all live members that may vote agree on a new
-// value, as after a rolling update, the leader commits that value.
+// SessionTTL is part of the cluster's replicated state. It starts out as the value of the founder
+// that initializes the cluster. The leader includes it in every response to a session, and members
+// use it even if their Config.SessionTTL differs. When all live members that may vote agree on a
+// new value, as after a rolling update, the leader commits it.
 //
-// So a new cluster knows how long a silent member of an earlier cluster may rely on its locks: for
-// the SessionTTL of the founders. Only processes that may vote are founders.
+// A new cluster relies on that agreement. It can't ask its predecessor's unresponsive members how
+// long their locks last, so it waits for the longest SessionTTL that its own members advertise.
 
 // TTL holds the cluster's SessionTTL as received from the leader.
 type TTL struct {
 	env
 
 	current, previous atomic.Int64              // time.Duration values; 0 if not received yet
-	previousEnd       atomic.Pointer[time.Time] // when no process relies on previous any more, or nil
+	previousEnd       atomic.Pointer[time.Time] // when nobody relies on previous anymore, or nil
 	receivedAt        atomic.Pointer[time.Time] // when the session was last created or renewed, or nil
 	announced         atomic.Int64              // see updateLongest; 0 if not known yet
 	logged            time.Duration             // see warnOfDifference
 }
 
-// Set takes the cluster's SessionTTL from an answer of the leader. It does not block.
+// Set records the cluster's SessionTTL from a leader's response. It does not block.
 func (t *TTL) Set(ttl time.Duration) {
 	now := time.Now()
 	t.receivedAt.Store(&now)
@@ -60,7 +60,11 @@ func (t *TTL) OfCluster() time.Duration {
 	return t.longest()
 }
 
-// fromLeader is OfCluster according to a leader, or 0.
+// fromLeader returns the SessionTTL received from the leader, or 0 if there is none yet.
+//
+// Invariant: after a change, the previous value still applies for one previous TTL if it was
+// longer. Sessions renewed just before the change last that long, and reporting less would let a
+// successor cluster grant their locks too early.
 func (t *TTL) fromLeader() time.Duration {
 	ttl := t.current.Load()
 	if end := t.previousEnd.Load(); end != nil && time.Now().Before(*end) {
@@ -69,12 +73,12 @@ func (t *TTL) fromLeader() time.Duration {
 	return time.Duration(ttl)
 }
 
-// longest returns the longest SessionTTL that a member announces.
+// longest returns the longest SessionTTL that any member advertises.
 func (t *TTL) longest() time.Duration {
 	if ttl := t.announced.Load(); ttl > 0 {
 		return time.Duration(ttl)
 	}
-	return wire.MaxHeldFor // gossip has not begun yet
+	return wire.MaxHeldFor // gossip hasn't started, so assume the maximum
 }
 
 // updateLongest updates longest from gossip. A member that failed long ago does not count, because
@@ -90,16 +94,17 @@ func (t *TTL) updateLongest() {
 	t.announced.Store(int64(longest))
 }
 
-// WasStalled reports whether no leader has renewed this process's session for half a SessionTTL.
-// The shortest value counts, because another cluster may wait only that long. Raft's last contact
-// is no measure, because it also counts leaders that have committed nothing.
+// WasStalled reports whether no leader has renewed this process's session for half a SessionTTL. It
+// uses the shorter of the cluster's value and our own, because another cluster might only wait that
+// long. Raft's last contact time wouldn't do, because it includes leaders that never committed
+// anything.
 func (t *TTL) WasStalled() bool {
 	at := t.receivedAt.Load()
 	return at == nil || time.Since(*at) >= min(time.Duration(t.current.Load()), t.cfg.SessionTTL)/2
 }
 
-// SessionDeadline returns when this process gives up its locks at the latest, unless a leader
-// renews its session. It is zero if the process has had no session.
+// SessionDeadline returns the time by which this process drops its locks unless a leader renews its
+// session. It is zero if the process never had a session.
 func (t *TTL) SessionDeadline() time.Time {
 	if at := t.receivedAt.Load(); at != nil {
 		return at.Add(time.Duration(t.current.Load()) / 5 * 4)

@@ -12,8 +12,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Voters knows the names and addresses of the voters. Gossip drops dead processes after some
-// minutes, but a cluster must name its missing voters for as long as it has no majority.
+// Voters remembers the voters' names and addresses. Gossip drops dead processes after a few
+// minutes, but a cluster has to be able to name its missing voters for as long as it lacks a
+// majority.
 type Voters struct {
 	env
 	identity *Identity
@@ -29,7 +30,7 @@ func (v *Voters) remember() {
 	voters := make(map[wire.UUID]gossip.Member)
 	roles, known := v.raft.Roles()
 	votes := func(m gossip.Member) bool {
-		announcesVote := !known && (m.Voter || m.Leader) // counts only where no Raft runs
+		announcesVote := !known && (m.Voter || m.Leader) // only trust gossip if we don't run Raft
 		return m.Cluster == cluster && (roles[m.Server] == planner.Voter || announcesVote)
 	}
 	if old := v.records.Load(); old != nil && (known || v.contact.Leaderless()) {
@@ -50,8 +51,8 @@ func (v *Voters) remember() {
 	v.records.Store(&voters)
 }
 
-// remembered returns the saved record of a voter that gossip does not list. If the name is
-// unknown, the address serves as the name, or else the server ID.
+// remembered returns the saved record for a voter that gossip doesn't know about. If its name is
+// unknown, the address is used instead, or failing that the server ID.
 func (v *Voters) remembered(server wire.UUID) gossip.Member {
 	if voters := v.records.Load(); voters != nil {
 		if m, ok := (*voters)[server]; ok {
@@ -82,8 +83,8 @@ func (v *Voters) Peers() map[wire.UUID]wire.Peer {
 	return peers
 }
 
-// Others returns the voters except this process, sorted by name. all counts this process too.
-// A process without Raft knows only the voters that gossip has seen.
+// Others returns the other voters, sorted by name, and the total number of voters including this
+// process. A process that doesn't run Raft only knows the voters it has seen in gossip.
 func (v *Voters) Others() (others []gossip.Member, all int) {
 	voters, known := v.raft.VoterSet()
 	if remembered := v.records.Load(); !known && remembered != nil {
@@ -96,7 +97,7 @@ func (v *Voters) Others() (others []gossip.Member, all int) {
 	return v.LatestInstances(slices.Collect(maps.Keys(voters))), all
 }
 
-// LatestInstances returns the latest instance of each of servers, sorted by name. It omits this
+// LatestInstances returns the latest instance of each server, sorted by name. It omits this
 // process.
 func (v *Voters) LatestInstances(servers []wire.UUID) (instances []gossip.Member) {
 	members := v.peers.Gossip.Members()
@@ -109,7 +110,7 @@ func (v *Voters) LatestInstances(servers []wire.UUID) (instances []gossip.Member
 				m.Since = time.Time{}
 			}
 		}
-		if m.Instance == v.cfg.Instance { // this process has just given up that cluster
+		if m.Instance == v.cfg.Instance { // our own old server, from a cluster we just abandoned
 			continue
 		}
 		instances = append(instances, m)
@@ -118,17 +119,17 @@ func (v *Voters) LatestInstances(servers []wire.UUID) (instances []gossip.Member
 	return instances
 }
 
-// Missing returns the voters that gossip does not see alive, sorted by name.
+// Missing returns the voters that gossip doesn't consider alive, sorted by name.
 func (v *Voters) Missing() []gossip.Member {
 	others, _ := v.Others()
 	return slices.DeleteFunc(others, gossip.IsLive)
 }
 
-// IsRestartOf reports whether later is the process of earlier, restarted as another server.
+// IsRestartOf reports whether later is a restart of earlier under a new server ID.
 func IsRestartOf(later, earlier gossip.Member) bool {
 	isOtherServer := later.Server != earlier.Server && !later.Server.IsZero()
-	// The address and the start time count too, because gossip lists a dead process as alive for
-	// some seconds.
+	// Also compare addresses and start times, because gossip reports a dead process as alive for
+	// several seconds.
 	hasStopped := !gossip.IsLive(earlier) || later.Addr == earlier.Addr && later.Started > earlier.Started
 	isNamesake := gossip.IsLive(later) && later.Name == earlier.Name
 	return isNamesake && isOtherServer && hasStopped

@@ -14,12 +14,12 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// The record of the witness can require this process to give up its cluster, or to found one. But
-// only the Driver may change the cluster. So package witnessio reports what it has read, and this
-// file and inquiry.go act on that.
+// The witness record can require this process to abandon its cluster or bootstrap a new one, but
+// only the Driver may change clusters. Package witnessio therefore just reports what it read, and
+// this file and takeover_probe.go act on it.
 
-// witnessHost implements witnessio.Host, which documents the methods. They run on the goroutines of
-// the Witness, so they use the mutable fields of the Driver only through onLoop.
+// witnessHost implements witnessio.Host, which documents the methods. They run on the Witness's
+// goroutines, so they may only access the Driver's mutable fields through onLoop.
 type witnessHost struct {
 	*Driver
 	introductions introductions
@@ -55,9 +55,9 @@ func (h *witnessHost) AddFacts(f *witness.Facts) {
 	f.FleetSize = h.peers.Gossip.Size()
 }
 
-// Reconcile gives up the cluster of this process if the record shows that it has been replaced.
+// Reconcile abandons this process's cluster if the witness record shows that it was replaced.
 func (h *witnessHost) Reconcile(ctx context.Context, f witness.Facts) error {
-	if f.HasJustSeenBeat() { // an operator or a probe was wrong if it has declared that cluster dead
+	if f.HasJustSeenBeat() { // the recorded cluster is alive, whatever an operator or probe claimed
 		h.ended.Drop(f.Seen.Cluster)
 		h.identity.setReformConfirmed(false)
 	}
@@ -67,7 +67,7 @@ func (h *witnessHost) Reconcile(ctx context.Context, f witness.Facts) error {
 	return h.requestGiveUp(ctx, protocol.ClusterEnded{Cluster: f.Seen.Before.Cluster, Reason: giveup.ReplacedInWitness})
 }
 
-// gossipShows reports whether gossip knows a process of cluster, which is not that of this process.
+// gossipShows reports whether gossip knows a member of cluster, which must not be our own.
 func (h *witnessHost) gossipShows(cluster wire.UUID) bool {
 	return slices.ContainsFunc(h.prober.foreignMembers(), func(m gossip.Member) bool { return m.Cluster == cluster })
 }
@@ -82,13 +82,14 @@ func (h *witnessHost) GiveUpUnrecorded(cluster wire.UUID) error {
 	return h.requestGiveUp(h.ctx, protocol.ClusterEnded{Cluster: cluster, Reason: giveup.NeverRecorded})
 }
 
-// FindServers makes gossip meet two of the servers in r, unless it lists their leader.
+// FindServers starts a gossip sync with up to two of the servers in r, unless gossip already knows
+// their leader.
 func (h *witnessHost) FindServers(r witness.Record) {
 	leads := func(m gossip.Member) bool { return m.Leader && m.Cluster == r.Cluster && gossip.IsLive(m) }
 	if len(r.Servers) == 0 || slices.ContainsFunc(h.peers.Gossip.Members(), leads) {
 		return
 	}
-	// The search for the leader asks the voters that gossip lists, so these need no further handshake.
+	// Skip voters that gossip already knows. The leader search contacts them anyway.
 	votes := func(m gossip.Member) bool { return m.Voter && m.Cluster == h.identity.ClusterID() && gossip.IsLive(m) }
 	writer := r.Servers[0]
 	random := r.Servers[rand.IntN(len(r.Servers))]

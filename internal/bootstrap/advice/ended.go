@@ -2,7 +2,7 @@ package advice
 
 import "github.com/godistlock/distlock/internal/bootstrap/protocol"
 
-// LogGivenUp says that a process gives up the cluster in its DataDir.
+// LogGivenUp returns the warning for a process that abandons the cluster stored in its DataDir.
 func LogGivenUp(ev protocol.ClusterEnded) string {
 	if ev.Expect > 0 {
 		return "cluster reformed: all locks in this DataDir are lost, and a new cluster is bootstrapping; " +
@@ -14,7 +14,8 @@ func LogGivenUp(ev protocol.ClusterEnded) string {
 const locksAreLost = ": all locks are lost, including detached locks and cooldowns; " +
 	"this process recovers automatically, but check any work that lost its lock"
 
-// LocksGivenUp says that a process without a stored log gives up a cluster that has granted locks.
+// LocksGivenUp returns the warning for a process with no on-disk log that abandons a cluster that
+// has granted locks.
 func LocksGivenUp(ev protocol.ClusterEnded) string {
 	switch {
 	case ev.Expect > 0:

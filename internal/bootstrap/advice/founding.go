@@ -6,8 +6,8 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 )
 
-// Founding says why a process belongs to no open cluster yet. It returns "" if it does. A new
-// cluster is open once enough processes, its founders, have confirmed it.
+// Founding explains why a process isn't in a formed cluster yet, or returns "" if it is. A new
+// cluster has formed once enough processes, its founders, have confirmed it.
 func Founding(w protocol.Wait) string {
 	var stranded, failure string
 	if len(w.Stranded) > 0 {
@@ -60,7 +60,7 @@ func foundingCause(w protocol.Wait) string {
 	return NotOpen(w)
 }
 
-// NotOpen says why the cluster of a founder has not opened.
+// NotOpen explains why a founder's cluster is still forming.
 func NotOpen(w protocol.Wait) string {
 	return fmt.Sprintf("cluster %v is not open yet: %s", w.Cluster, whyNotOpen(w))
 }
@@ -94,7 +94,7 @@ func missingFirstVoters(w protocol.Wait) string {
 	case w.Unnamed > 0:
 		names = fmt.Sprintf("%d with unknown names", w.Unnamed)
 	}
-	// Starting a voter helps only with a DataDir, because without one it returns as another server.
+	// Restarting a voter only helps with a DataDir. Without one, it comes back as a different server.
 	action := "reconnect the missing voters: " + names + "; if they have exited, restart this process"
 	if w.Durable {
 		action = "start or reconnect the missing voters: " + names + "; if they are lost for good, restart this process with an empty DataDir"

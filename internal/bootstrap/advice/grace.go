@@ -8,10 +8,11 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// GraceUnknown is the state of a process whose leader has not said yet whether it grants locks.
+// GraceUnknown is the status message of a process that hasn't yet heard from its leader whether the
+// cluster grants locks.
 const GraceUnknown = "this process is asking the leader whether the cluster grants locks"
 
-// Delay says why the leader l grants no locks yet. witnessFailure may be nil.
+// Delay explains why the leader l isn't granting locks yet. witnessFailure may be nil.
 func Delay(l rules.Leader, d rules.Delay, c Clock, witnessFailure error) string {
 	text := wire.GracePeriodText
 	if !l.IsNew {
@@ -28,13 +29,13 @@ func Delay(l rules.Leader, d rules.Delay, c Clock, witnessFailure error) string 
 	return text + ": " + Obstacle(d.Obstacle, l.Roll, l.Now.Sub(l.TermBegan))
 }
 
-// DelayByWitness says that the grace period goes on, because err keeps the leader from writing the
-// record of the witness.
+// DelayByWitness explains that the grace period is continuing because err prevents the leader from
+// writing the witness record.
 func DelayByWitness(err error) string { return wire.GracePeriodText + ": " + err.Error() }
 
 const preventSplit = "; to prevent another split, check Peers, Expect and Witness, and that no other service has this Group"
 
-// Meeting says what follows from a meeting of the own cluster with another one.
+// SplitBrain describes the outcome of split-brain resolution between our cluster and another.
 func Meeting(own, other rules.Summary) string {
 	outcome := "this cluster is dissolving, and its processes will join the other one"
 	switch {

@@ -6,15 +6,16 @@ import (
 	"time"
 )
 
-// GoneAfter is how long a cluster is without a leader before the dashboard offers Reform.
+// GoneAfter is how long a cluster must be leaderless before the dashboard offers Reform.
 const GoneAfter = 30 * time.Second
 
-// namesReformAfter is how long a process waits for silent processes before its advice names Reform.
-// They are silent in a normal start too, and Reform could then give a lock two holders. It is less
-// than GoneAfter, so that the error of a Join with the default timeout has the advice.
+// suggestReformAfter is how long a process waits for unresponsive peers before its advice mentions
+// Reform. Peers are also unresponsive during a normal startup, when Reform could give a lock two
+// holders. It is shorter than GoneAfter so that the advice appears in the error of a Join with the
+// default timeout.
 const namesReformAfter = GoneAfter - 5*time.Second
 
-// lastResort returns reform, an advice that names Reform, or "" if the wait is too short for that.
+// lastResort returns reform, a message that suggests Reform, or "" if it's too early to suggest it.
 func lastResort(waited time.Duration, reform string) string {
 	if waited < namesReformAfter {
 		return ""
@@ -22,23 +23,23 @@ func lastResort(waited time.Duration, reform string) string {
 	return reform
 }
 
-// Missing is a voter that takes no part in elections.
+// Missing describes a voter that isn't taking part in elections.
 type Missing struct {
 	Name       string    `json:"Name"`
 	Addr       string    `json:"Addr"`
 	Since      time.Time `json:"Since"`
 	ReplacedAt time.Time `json:"ReplacedAt"` // when a standby may take its place
-	Restarted  bool      `json:"Restarted"`  // the process runs again, without the old data
+	Restarted  bool      `json:"Restarted"`  // it is running again, without its old data
 	DiskHangs  bool      `json:"DiskHangs"`
-	Rejects    bool      `json:"Rejects"` // the process runs, but has another secret or group
-	Left       bool      `json:"Left"`    // the process has called Leave
-	Dead       bool      `json:"Dead"`    // the death of the server is proven
-	Mapped     bool      `json:"Mapped"`  // a NAT or proxy keeps its restart from proving its death
-	// the process is not known as a voter, but may have become one
+	Rejects    bool      `json:"Rejects"` // it is running, but with a different secret or group
+	Left       bool      `json:"Left"`    // it called Leave
+	Dead       bool      `json:"Dead"`    // we have proof that the server is dead
+	Mapped     bool      `json:"Mapped"`  // a NAT or proxy hides whether the old server died
+	// Candidate means that the process isn't known to be a voter, but may have become one.
 	Candidate bool `json:"Candidate"`
 }
 
-// String returns name and address of m, and why m is missing.
+// String returns m's name and address, and why it is missing.
 func (m Missing) String() string {
 	addr := cmp.Or(m.Addr, "address unknown")
 	switch {

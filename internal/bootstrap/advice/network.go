@@ -7,8 +7,8 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 )
 
-// NetworkFault says why this process and the others may not reach each other, or returns "". Such a
-// fault can cause every kind of wait.
+// NetworkFault describes a problem that may keep this process and its peers from reaching each
+// other, or returns "". Such a problem can be the cause of any kind of wait.
 func (p Process) NetworkFault() string {
 	if p.NoFiles {
 		return "this process has run out of file descriptors, so it cannot connect: find the leak in the application, or raise its limit"
@@ -21,7 +21,7 @@ func (p Process) NetworkFault() string {
 	return join(p.wrongAddress(), p.wrongLeaderAddress(), stalls)
 }
 
-// wrongLeaderAddress says why this process may not reach its leader, or returns "".
+// wrongLeaderAddress explains why this process may be unable to reach its leader, or returns "".
 func (p Process) wrongLeaderAddress() string {
 	isUnlisted := p.LeaderAddr != "" && !slices.Contains(p.Listed, p.LeaderAddr)
 	if !isUnlisted || p.WaitedFor < stuckAfter || p.LeaderAddr == p.Addr {
@@ -30,13 +30,13 @@ func (p Process) wrongLeaderAddress() string {
 	return "the leader advertises " + p.LeaderAddr + ": if it is running but unreachable at that address from this machine, set Advertise there"
 }
 
-// wrongAddress says why other processes may not find or reach this one, or returns "".
+// wrongAddress explains why peers may be unable to find or reach this process, or returns "".
 func (p Process) wrongAddress() string {
 	roll := p.Roll
 	isStuck := roll.Answering() > 0 && len(roll.Others) == 0 && p.WaitedFor >= stuckAfter
 	setAdvertise := "this process advertises " + p.Addr + ": if its peers cannot reach that address, set Advertise"
 	alias, err := netip.ParseAddrPort(roll.Alias)
-	hasAlias := err == nil && !alias.Addr().IsLoopback() // a machine's own name often means 127.0.1.1
+	hasAlias := err == nil && !alias.Addr().IsLoopback() // a hostname often resolves to 127.0.1.1
 	if hasAlias {
 		setAdvertise += " to " + roll.Alias
 	}

@@ -12,18 +12,18 @@ import (
 type Outage struct {
 	Voters, Answering int
 	Durable           bool
-	Alone             bool // no other process answers
+	Alone             bool // no other process responds
 	Missing           []Missing
 
 	// Process.Advise and Process.BeforeOpening set these.
-	Rejected    bool     // needed processes reject this one; Advice begins with that
-	Unaccounted []string // see Gone; set in place of Missing if the cluster is not open
+	Rejected    bool     // processes we need are rejecting us; Advice starts with that
+	Unaccounted []string // see Gone; replaces Missing until the cluster has formed
 	Advice      string   // the operator's next step
 
-	WitnessDown bool // a voter that answers cannot use the witness
+	WitnessDown bool // a reachable voter can't use the witness
 }
 
-// BeforeOpening returns the Outage of a process whose cluster is not open.
+// BeforeOpening returns the Outage for a process that isn't in a formed cluster yet.
 func (p Process) BeforeOpening() Outage {
 	o := Outage{Advice: p.NoCluster(), Rejected: len(p.rejectionsOutside()) > 0}
 	switch {
@@ -39,7 +39,7 @@ func (p Process) BeforeOpening() Outage {
 // Advise adds the next step to o, and marks the voters that only seem to be missing.
 func (p Process) Advise(o *Outage) {
 	o.Advice = join(p.NetworkFault(), p.nextStep(*o))
-	if !o.Durable && p.witnessDecides() { // the witness ends the outage
+	if !o.Durable && p.witnessDecides() { // a takeover will resolve the outage
 		return
 	}
 	if p.OnlyNoVote {
@@ -47,7 +47,7 @@ func (p Process) Advise(o *Outage) {
 	}
 	rejections := p.relevantRejections()
 	if o.Voters > 0 {
-		// A rejection does not name its process, so any listed address may be a voter that has moved.
+		// A rejection doesn't identify the process, so any seed address could be a voter that has moved.
 		rejections = slices.DeleteFunc(rejections, func(x Rejection) bool {
 			mayBe := func(m Missing) bool {
 				return !m.Restarted && m.Addr == x.Addr || slices.Contains(p.Listed, x.Addr)
@@ -64,7 +64,7 @@ func (p Process) Advise(o *Outage) {
 	}
 }
 
-// NoLeader says why an open cluster has no leader. o has been passed to Advise.
+// NoLeader explains why a formed cluster has no leader. o must have been passed to Advise.
 func (p Process) NoLeader(o Outage) string {
 	text := "the cluster has no leader"
 	if p.DiskHangs {
@@ -75,7 +75,7 @@ func (p Process) NoLeader(o Outage) string {
 		return join(o.Advice, text+" that this process can reach")
 	case o.Voters == 0:
 		return join(text, o.Advice)
-	case len(o.Missing) == 0 && o.WitnessDown: // this process has yet to read the witness itself
+	case len(o.Missing) == 0 && o.WitnessDown: // we haven't seen the witness fail ourselves yet
 		return join(text, "a voter reports that its witness calls are failing")
 	case len(o.Missing) == 0:
 		return join(text, p.NetworkFault())
@@ -83,7 +83,7 @@ func (p Process) NoLeader(o Outage) string {
 	return join(text, "missing voters: "+o.NameMissing(Missing.String), o.Advice)
 }
 
-// NameMissing lists the processes of o.Missing that need an action.
+// NameMissing lists the processes in o.Missing that need the operator's attention.
 func (o Outage) NameMissing(describe func(Missing) string) string {
 	var texts []string
 	for _, m := range o.needAction() {
@@ -92,8 +92,8 @@ func (o Outage) NameMissing(describe func(Missing) string) string {
 	return strings.Join(texts, ", ")
 }
 
-// needAction returns o.Missing without the voters of a memory cluster that have restarted in place.
-// If no other voter is missing, it returns the whole list.
+// needAction returns o.Missing without the in-memory voters that restarted in place. If that would
+// leave nothing, it returns the whole list.
 func (o Outage) needAction() []Missing {
 	rest := slices.DeleteFunc(slices.Clone(o.Missing), func(m Missing) bool { return m.Restarted && m.Dead })
 	if len(rest) == 0 {
@@ -125,7 +125,7 @@ func (p Process) nextStep(o Outage) string {
 	}
 	ifGone := lastResort(p.WaitedFor, "if they are gone for good, "+reform)
 	switch {
-	case o.Voters == 0 && p.WaitedFor < namesReformAfter: // it may still open its log
+	case o.Voters == 0 && p.WaitedFor < namesReformAfter: // it may still be opening its log
 		return "this process does not yet know who the voters are"
 	case o.Voters == 0:
 		return join("this process does not know who the voters are: start or reconnect them", ifGone)

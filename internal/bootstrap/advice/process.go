@@ -10,54 +10,54 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 )
 
-// stuckAfter is how long processes that answer each other take at most to bootstrap a cluster.
+// stuckAfter is the longest that mutually reachable processes should take to bootstrap a cluster.
 const stuckAfter = 5 * time.Second
 
-// Process is a snapshot of a process that may be unable to take locks.
+// Process is a snapshot of a process that may be unable to acquire locks.
 type Process struct {
 	Clock Clock
 
-	Addr      string // the address that the process announces
+	Addr      string // the advertised address
 	Dir       string // the DataDir, or ""
 	Expect    int
-	Alone     bool // the process has no Peers and no Discover
+	Alone     bool // neither Peers nor Discover is set
 	OnlyLocal bool // Peers names other machines, but they cannot reach Addr
 	Unreached bool // the process reaches others, but no packet has ever arrived at Addr
-	NoFiles   bool // the process has no free file descriptor
-	Stalls    bool // there is no leader, and connections open but get no answer
+	NoFiles   bool // the process is out of file descriptors
+	Stalls    bool // there is no leader, and connections open but then hang
 
-	LeaderAddr string // the address of the leader, if this process has never reached a leader
+	LeaderAddr string // the leader's address, if this process has never reached a leader
 
 	HasCluster, Open bool
 	ExpectsLogs      bool // missing voters can return with their logs
 	DiskHangs        bool
-	// it has no leader, and all live processes that it knows have NoVote
+	// OnlyNoVote means that there is no leader, and every known live process has NoVote.
 	OnlyNoVote bool
-	WaitedFor  time.Duration // for how long it has had no link to a leader
+	WaitedFor  time.Duration // how long it has been without a connection to a leader
 
-	Listed       []string // the addresses of Peers and Discover
-	ListsOwnAddr bool     // one of them is an address that it announces
+	Listed       []string // the seed list, from Peers and Discover
+	ListsOwnAddr bool     // the seed list includes an address that the process advertises
 	Rejections   Rejections
 
 	Witness      *witness.Facts // nil without a witness
-	WitnessError error          // why the calls of the witness fail, if Witness.Failing is set
+	WitnessError error          // why witness calls are failing, if Witness.Failing is set
 
-	// The remaining fields are needed only while the cluster is not open.
+	// The remaining fields are only needed until the cluster has formed.
 	Founding   protocol.Wait
 	Roll       rules.Roll
 	GossipSize int
-	LiveAddrs  map[string]bool // the addresses at which gossip lists a live process
+	LiveAddrs  map[string]bool // addresses that have a live process, according to gossip
 }
 
-// WaitsForCluster reports whether the process waits for a cluster to open, or for its witness.
-// Otherwise it can only wait for a leader.
+// WaitsForCluster reports whether the process is waiting for a cluster to form or for its witness.
+// If not, the only thing it can be waiting for is a leader.
 func (p Process) WaitsForCluster() bool { return !p.Open || p.witnessWait() != witness.NoWait }
 
-// NoCluster says what a process waits for if WaitsForCluster is true.
+// NoCluster explains what the process is waiting for when WaitsForCluster is true.
 func (p Process) NoCluster() string {
 	rejections := p.rejectionsOutside()
 	switch waitsForWitness := p.witnessWait() != witness.NoWait; {
-	case len(rejections) > 0 && p.witnessNeedsReform(): // the text of the witness would name Reform
+	case len(rejections) > 0 && p.witnessNeedsReform(): // the witness message would suggest Reform
 		return rejections.advice()
 	case waitsForWitness && p.OnlyLocal:
 		return join(p.witnessText(), p.wrongAddress())
@@ -71,21 +71,22 @@ func (p Process) NoCluster() string {
 	return join(rejections.advice(), founding, p.NetworkFault(), p.missingAddresses(len(rejections) > 0))
 }
 
-// seesTooFew reports whether the process has no cluster, and too few others to found one. That does
-// not hold if gossip misses processes that answer, because Reform would leave those out.
+// seesTooFew reports whether the process has no cluster and sees too few peers to bootstrap one. It
+// returns false if gossip is missing processes that responded to the roll call, because Reform
+// would leave those out.
 func (p Process) seesTooFew() bool {
 	needsFounders := !p.HasCluster && !p.witnessDecides()
 	return needsFounders && p.GossipSize < p.Expect && p.Roll.Answering() < p.GossipSize
 }
 
-// missingAddresses names the listed addresses that a process without a cluster waits for, with
-// advice. rejected says that running processes reject this one.
+// missingAddresses lists the seed addresses that a process with no cluster is waiting for, along
+// with advice. rejected indicates that running processes are rejecting this one.
 func (p Process) missingAddresses(rejected bool) string {
 	roll := p.Roll
 	obstacle := p.Roll.Obstacle()
 	tooFew := p.seesTooFew()
 	if rejected && !roll.HasOtherSecret() && obstacle == rules.UnaccountedAddresses {
-		obstacle = rules.NoObstacle // its text would name Reform
+		obstacle = rules.NoObstacle // its message would suggest Reform
 	}
 	rejected = rejected || roll.HasOtherSecret()
 	blocked := obstacle != rules.NoObstacle
@@ -117,7 +118,7 @@ func (p Process) missingAddresses(rejected bool) string {
 	return join(named, lookup, Obstacle(obstacle, roll, p.WaitedFor), remedy, reform)
 }
 
-// DiskHangs explains why a process neither votes nor leads while a write to dir takes too long.
+// DiskHangs explains that a process can't vote or lead because a write to dir is taking too long.
 func DiskHangs(dir string) string {
 	return "this process's disk is unresponsive: a write to " + dir + " is taking too long"
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 )
 
-// This file has the errors with which Reform refuses.
+// This file builds the errors that Reform returns when it refuses to act.
 
-// ReformRefused returns the error for r, or nil if r is no refusal.
+// ReformRefused returns the error for r, or nil if r isn't a refusal.
 func ReformRefused(r rules.ReformRefusal, voters rules.VoterCount) error {
 	switch r.Kind {
 	case rules.VotersCanElect:
@@ -26,29 +26,31 @@ func ReformRefused(r rules.ReformRefusal, voters rules.VoterCount) error {
 	return nil
 }
 
-// NotOpened refuses Reform in a cluster that has a leader, and waits for w.
+// NotOpened returns Reform's error for a cluster that has a leader but is still forming. w
+// describes what it is waiting for.
 func NotOpened(w protocol.Wait) error {
 	return fmt.Errorf("the cluster has a leader, but has not opened: %s", Founding(w))
 }
 
-// SuccessorExists refuses Reform, because the process called name is in the next cluster.
+// SuccessorExists returns Reform's error for when the named process is already in a new cluster.
 func SuccessorExists(name string) error {
 	return fmt.Errorf("%q already belongs to a new cluster, so there is nothing to fix: this process will join that cluster", name)
 }
 
-// OtherClusterAnswers refuses Reform, because the roll call r has found another cluster.
+// OtherClusterAnswers returns Reform's error for when the roll call r found another cluster.
 func OtherClusterAnswers(r rules.Roll) error {
 	return fmt.Errorf("a process that answers has not stopped: %s", Obstacle(rules.OtherCluster, r, 0))
 }
 
-// UnnamedAddresses refuses Reform, because the operator has not named the silent addresses.
+// UnnamedAddresses returns Reform's error for when the operator didn't name the given unresponsive
+// addresses.
 func UnnamedAddresses(silent []string) error {
 	return fmt.Errorf("another cluster may be running at these unreachable addresses: %s; "+
 		"stop those processes and list each one by name or address", strings.Join(silent, ", "))
 }
 
-// UnknownVoters refuses a Reform without names. silent has the remembered servers that do not
-// answer.
+// UnknownVoters returns the error for a Reform that names no members, in a process that doesn't
+// know who the voters were. silent lists the remembered servers that aren't responding.
 func UnknownVoters(silent []string) error {
 	const text = "this process does not know who the voters were: name the members that have stopped"
 	if len(silent) == 0 {

@@ -6,18 +6,19 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 )
 
-// Rejection is a recent dial of this process that a running process has rejected. Such a process is
-// not missing, and a Reform without it would start a second cluster.
+// Rejection records that a running process recently rejected a dial from this one. Such a process
+// isn't missing, and a Reform that left it out would start a second cluster.
 type Rejection struct {
 	Addr       string
-	OtherGroup bool // otherwise it has another secret
-	Expired    bool // the certificate of this process has expired
+	OtherGroup bool // if false, it has a different secret
+	Expired    bool // our own certificate has expired
 }
 
-// ExpiredCertificate explains why a process can open no connection.
+// ExpiredCertificate is the message for a process that can't connect to anyone because its
+// certificate has expired.
 const ExpiredCertificate = "this process's certificate has expired, so the others reject it: renew it"
 
-// Rejections is a list of rejections.
+// Rejections holds the recent rejections of this process's dials.
 type Rejections []Rejection
 
 func (r Rejections) has(addr string) bool {
@@ -49,8 +50,8 @@ func (r Rejections) advice() string {
 	return Names(addrs) + verbs + " a different " + setting + "; correct that setting or Peers, and restart the misconfigured process"
 }
 
-// relevantRejections returns a copy of p.Rejections. It returns none if no listed address is among
-// them, because another service may have got the address of a dead member.
+// relevantRejections returns a copy of p.Rejections. It returns nil if none came from a seed
+// address, because another service may have inherited a dead member's address.
 func (p Process) relevantRejections() Rejections {
 	if len(p.Listed) > 0 && !slices.ContainsFunc(p.Listed, p.Rejections.has) {
 		return nil

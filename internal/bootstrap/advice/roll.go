@@ -10,10 +10,10 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 )
 
-// maxNamed bounds the names or addresses in one text.
+// maxNamed limits how many names or addresses appear in one message.
 const maxNamed = 8
 
-// unnamed stands for the missing processes whose addresses are not known.
+// unnamed is a placeholder for missing processes whose addresses are unknown.
 const unnamed = "every missing process"
 
 var outcomes = map[rules.Outcome]string{
@@ -28,7 +28,7 @@ var outcomes = map[rules.Outcome]string{
 	rules.NoFiles:        "this process has no file descriptor to dial it",
 }
 
-// Answer says why a probe has found no process of this group. It returns "" for an answer that
+// Answer explains why a probe didn't find a process of this group. It returns "" for a result that
 // needs no explanation.
 func Answer(a rules.Answer) string { return cmp.Or(outcomes[a.Outcome], a.Detail) }
 
@@ -56,8 +56,8 @@ func entries(all []rules.Entry) string {
 const nothingListed = "Peers and Discover list no processes, not even this one, " +
 	"so there may be a running cluster that this process cannot find"
 
-// Obstacle explains o, an obstacle of r, and says what an operator can do. waited is how long the
-// process has been waiting. It returns "" for rules.NoObstacle.
+// Obstacle explains o, the reason why the roll call r is failing, and what an operator can do about
+// it. waited is how long the process has been waiting. It returns "" for rules.NoObstacle.
 func Obstacle(o rules.Obstacle, r rules.Roll, waited time.Duration) string {
 	switch o {
 	case rules.OtherCluster:
@@ -80,8 +80,9 @@ func Obstacle(o rules.Obstacle, r rules.Roll, waited time.Duration) string {
 	return ""
 }
 
-// Gone returns what an operator must confirm as gone, so that Reform ends the wait for r. tooFew
-// says that fewer than Expect processes see each other. The result is nil if Reform does not help.
+// Gone returns the addresses that an operator must confirm as gone for Reform to unblock the roll
+// call r. tooFew indicates that fewer than Expect processes can see each other. It returns nil if
+// Reform wouldn't help.
 func Gone(r rules.Roll, tooFew bool) (gone []string) {
 	var waitedFor []rules.Entry
 	switch obstacle := r.Obstacle(); {

@@ -8,8 +8,9 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 )
 
-// HeldBack says why the application does not start without the locks. obstacle is the last address
-// that may have hidden a leader, or zero. seen is zero without a witness.
+// HeldBack explains why the application isn't allowed to start before locking works. obstacle is
+// the last address at which a leader couldn't be ruled out, or zero. seen is zero without a
+// witness.
 func HeldBack(verdict rules.StartupVerdict, obstacle rules.Sighting, seen witness.Seen) string {
 	const mayWork = "locking may be working without this process: "
 	switch {
@@ -28,10 +29,12 @@ func HeldBack(verdict rules.StartupVerdict, obstacle rules.Sighting, seen witnes
 	return join(mayWork+"it cannot ask "+obstacle.Addr+" ("+cause+")", stopRejectingProcesses(obstacle))
 }
 
-// A process cannot tell whether its own settings are wrong or those of the running release, and an
-// update cannot correct the latter. So the next two functions leave that decision to the operator.
+// A process can't tell whether its own settings are wrong or the running release's are, and a
+// rolling update can't fix the latter. The next two functions therefore leave that decision to the
+// operator.
 
-// stopRecordedServers says which processes to stop, if the recorded cluster has been seen running.
+// stopRecordedServers advises which processes to stop, if we have seen the recorded cluster
+// running.
 func stopRecordedServers(seen witness.Seen) string {
 	if seen.Vacant() || seen.Advanced != seen.Cluster || len(seen.Servers) == 0 {
 		return ""
@@ -43,7 +46,8 @@ func stopRecordedServers(seen witness.Seen) string {
 	return stopRelease("Advertise or Secret", Names(names))
 }
 
-// stopRejectingProcesses says which processes to stop, if the one at obstacle has other settings.
+// stopRejectingProcesses advises which processes to stop, if the one at obstacle has different
+// settings.
 func stopRejectingProcesses(obstacle rules.Sighting) string {
 	switch obstacle.Answer.Outcome {
 	case rules.OtherSecret, rules.OneSidedTLS:

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// join joins the texts that are not empty.
+// join joins the nonempty messages with semicolons.
 func join(texts ...string) string {
 	return strings.Join(slices.DeleteFunc(texts, func(s string) bool { return s == "" }), "; ")
 }
@@ -20,7 +20,7 @@ func quoteAll(names []string) string {
 	return strings.Join(quoted, ", ")
 }
 
-// Clock converts the times of the rules to the wall clock that the operator sees.
+// Clock converts the times computed by package rules to the wall-clock times that operators see.
 type Clock struct{ Now, Wall time.Time }
 
 func (c Clock) text(t time.Time) string {

@@ -9,7 +9,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// maxRecordedServers bounds the servers of the record that a text names.
+// maxRecordedServers limits how many servers from the witness record appear in a message.
 const maxRecordedServers = 3
 
 const onlyNoVote = "only processes with NoVote are left"
@@ -25,7 +25,7 @@ func (p Process) witnessWait() witness.Wait {
 	return p.Witness.Wait()
 }
 
-// witnessText says what the witness has to do with the wait of the process, or returns "".
+// witnessText explains why the process is waiting on the witness, or returns "" if it isn't.
 func (p Process) witnessText() string {
 	switch p.witnessWait() {
 	case witness.ForRepair:
@@ -81,8 +81,8 @@ func (p Process) recordedCluster() string {
 	return RecordedCluster(p.Witness.Seen.Record)
 }
 
-// AwaitsVerification says why a process waits that has not yet seen a beat of its cluster. failure
-// says why its calls of the witness fail, or is nil.
+// AwaitsVerification explains the wait of a process that hasn't yet seen one of its cluster's
+// witness heartbeats. failure is the error from its witness calls, or nil.
 func AwaitsVerification(failure error) string {
 	text := "this process has not yet verified that it has the same witness as its cluster and can use it"
 	if failure != nil {
@@ -91,8 +91,8 @@ func AwaitsVerification(failure error) string {
 	return text
 }
 
-// OtherWitness says why a process stops that sees no beats of its cluster, although the witness
-// acknowledges them to the leader.
+// OtherWitness explains why a process is stopping: it never sees its cluster's witness heartbeats,
+// even though the leader's writes are being acknowledged.
 func OtherWitness(s witness.Seen, cluster wire.UUID) string {
 	found := "its record belongs to another cluster"
 	switch {
@@ -106,7 +106,7 @@ func OtherWitness(s witness.Seen, cluster wire.UUID) string {
 		"if this service is a copy of another one, delete its record and give it its own Secret"
 }
 
-// RecordedCluster names some servers of the cluster in r.
+// RecordedCluster describes the cluster in r by naming a few of its servers.
 func RecordedCluster(r witness.Record) string {
 	var texts []string
 	servers := r.Servers

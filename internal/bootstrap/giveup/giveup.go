@@ -4,110 +4,113 @@
 // discards its Raft log, picks a new server ID, and joins or forms another cluster. This needs a
 // good reason, because the new cluster could grant locks that the old one is still granting.
 //
-// Each Reason documents its condition and the pure function that evaluates it. For an open cluster,
-// only bootstrap.Driver.giveUp acts on a Reason: it calls Check, then passes the Reason to
+// Each Reason documents its condition and the pure function that evaluates it. For a formed
+// cluster, only bootstrap.Driver.giveUp acts on a Reason: it calls Check, then passes the Reason to
 // protocol.Machine, which sequences the steps. This package has no side effects.
 //
 // A restart needs no Reason. An in-memory process loses its membership when it restarts, and so
 // does a process that had not finished joining.
 package giveup
 
-// Reason says why a process gives up its cluster.
+// Reason is why a process abandons its cluster.
 type Reason uint8
 
-// The reasons to give up an open cluster. A founder whose cluster has not opened can have some of
-// them too.
+// The reasons to abandon a formed cluster. Some of them also apply to a founder whose cluster is
+// still forming.
 const (
 	// None means that the process keeps its cluster.
 	None Reason = iota
 
-	// EndCommitted means that the local log holds the end of the cluster. A leader commits the end if
-	// its cluster loses a meeting with another one (rules.Summary.Beats), if the last processes leave
-	// (witness.Cluster.MayEndCleanly), or if only processes with a DataDir can replace the lost
-	// voters of a memory cluster (membership/adddatadir.go). See rules.Member.State.
+	// EndCommitted means that the cluster's termination is in the local log. A leader commits it if
+	// its cluster loses split-brain resolution (rules.Summary.Outranks), if the last processes are
+	// leaving (witness.Cluster.MayEndCleanly), or if only processes with a DataDir are available to
+	// replace an in-memory cluster's lost voters (membership/adddatadir.go). See rules.Member.State.
 	EndCommitted
 
-	// MajorityGone means that this process has proof that most voters of a memory cluster are gone
-	// for good. All other processes that may vote have answered, and have given the cluster up. See
-	// rules.Survey.Next.
+	// MajorityGone means that this process has proof that most of an in-memory cluster's voters are
+	// permanently gone. All other processes that may vote have responded and abandoned the cluster.
+	// See rules.QuorumProbe.Next.
 	MajorityGone
 
-	// EndFoundByProbe means that this process has no leader, no majority of the voters answers it,
-	// and a process that it has probed says that the cluster has ended. A durable cluster must also
-	// be unable to grant. See rules.Survey.Next and rules.VoterCount.MayStillGrant.
+	// EndFoundByProbe means that this process has no leader and can't reach a majority of the voters,
+	// and that a process it probed reported that the cluster has terminated. A durable cluster must
+	// also be unable to grant locks. See rules.QuorumProbe.Next and rules.VoterCount.MayStillGrant.
 	EndFoundByProbe
 
-	// EndReported means that another process has called to say that the cluster has ended, and no
-	// majority of the voters answers this process either. A durable cluster that may still grant
-	// believes only its own members. See rules.VoterCount.CheckReport.
+	// EndReported means that another process notified us that the cluster has terminated, and we can't
+	// reach a majority of the voters either. A durable cluster that may still be granting only accepts
+	// this from its own members. See rules.VoterCount.CheckReport.
 	EndReported
 
-	// EndedWhileStopped means that this process has just started with a DataDir, a known address says
-	// that the stored cluster has ended, and no lock of that cluster may still be held. See
-	// rules.EndedWhileStopped.
+	// EndedWhileStopped means that this process just started with a DataDir, a peer at a known address
+	// reported that the stored cluster has terminated, and none of that cluster's locks can still be
+	// held. See rules.EndedWhileStopped.
 	EndedWhileStopped
 
-	// OtherClusterLeads means that this process expects no voter to return with a log, it has had no
-	// leader for a SessionTTL, and the leader of another cluster answers. See
+	// OtherClusterLeads means that this process has had no leader for a SessionTTL, doesn't expect any
+	// voter to come back with a log, and has reached another cluster's leader. See
 	// rules.Member.MayJoinOtherCluster.
 	OtherClusterLeads
 
-	// Reformed means that an operator has called Reform in this process, to confirm that the silent
-	// members have stopped. See rules.Survey.CheckReform.
+	// Reformed means that an operator called Reform on this process to confirm that the unresponsive
+	// members have stopped. See rules.QuorumProbe.CheckReform.
 	Reformed
 
-	// ReplacedInWitness means that the record of the witness belongs to another cluster, and that this
-	// process leads or has no leader. Unless it knows that its own cluster has committed the witness,
-	// it must also have seen the other one beat, and a member of it. See witness.Facts.IsReplaced.
+	// ReplacedInWitness means that the witness record belongs to another cluster, and that this
+	// process either is the leader or has none. Unless it knows that its own cluster has committed the
+	// witness, it must also have seen the other cluster's heartbeats and one of its members. See
+	// witness.Facts.IsReplaced.
 	ReplacedInWitness
 
-	// TakesOver means that this process has written a new cluster into the record of the witness,
-	// and now bootstraps that one. See witness.Facts.MayTakeOver.
+	// TakesOver means that this process swapped a new cluster into the witness record, and is about to
+	// bootstrap it. See witness.Facts.MayTakeOver.
 	TakesOver
 
-	// NeverRecorded means that a memory cluster has lost its leader before its first grant, and the
-	// record of the witness does not name it a WitnessTimeout later. See witness.Facts.AfterRead.
+	// NeverRecorded means that an in-memory cluster lost its leader before its first grant, and the
+	// witness record still doesn't name it one witness timeout later. See witness.Facts.AfterRead.
 	NeverRecorded
 
-	// The remaining reasons apply only while this process does not know that its cluster has opened.
-	// It has no session then, so it loses no locks. protocol.Machine decides them, in bound.go.
+	// The remaining reasons only apply until this process learns that its cluster has formed. It has
+	// no session before then, so it loses no locks. protocol.Machine evaluates them.
 
-	// OtherClusterOpened means that gossip shows another open cluster, and not this one.
+	// OtherClusterOpened means that gossip shows another formed cluster, but not this one.
 	OtherClusterOpened
 
-	// MembersVanished means that this process has tried to join an open cluster, and has seen no
-	// member of it for Timeouts.Joining.
+	// MembersVanished means that this process tried to join a formed cluster, but hasn't seen any of
+	// its members for Timeouts.Joining.
 	MembersVanished
 
-	// EndedBeforeOpening means that the leader has committed the end, because it competes for
-	// founders with a cluster that has a lower ID.
+	// EndedBeforeOpening means that the leader terminated the forming cluster, because it was
+	// competing for founders with a cluster that has a lower ID.
 	EndedBeforeOpening
 
-	// VotersRefuse means that so many of the first voters have refused the cluster for good that it
-	// can never have a majority.
+	// VotersRefuse means that so many of the initial voters have permanently refused the cluster that
+	// it can never have a majority.
 	VotersRefuse
 
-	// Abandoned means that this process has no DataDir and has not confirmed the cluster, that it
-	// has had no leader for twice Timeouts.GiveUp, and that it sees Expect processes but no member.
+	// Abandoned means that this process has no DataDir, hasn't confirmed the cluster, and has had no
+	// leader for twice Timeouts.GiveUp. It also sees Expect processes, none of which is a member.
 	Abandoned
 
-	// NothingStored means that this process has not confirmed the cluster, has had no leader for
+	// NothingStored means that this process hasn't confirmed the cluster, has had no leader for
 	// Timeouts.GiveUp, and has an empty log.
 	NothingStored
 
 	numReasons
 )
 
-// rule says how a process acts on a Reason.
+// rule describes how a process acts on a Reason.
 type rule struct {
-	// despiteLeader means that the process gives up its cluster even if it knows a leader of it. The
-	// other reasons rest on silence or on a report, and a leader disproves both.
+	// despiteLeader means that the process abandons its cluster even if it knows of a leader. The
+	// other reasons are based on missing responses or second-hand reports, and a live leader refutes
+	// both.
 	despiteLeader bool
-	// hasSuccessor means that the next cluster exists. The process looks for it before it founds one.
+	// hasSuccessor means that the next cluster already exists, so the process looks for it before it
+	// bootstraps one.
 	hasSuccessor bool
-	// tellsOthers means that the process then tells the members that gossip still lists.
+	// notifiesMembers means that the process then notifies the members that gossip still knows about.
 	tellsOthers bool
-	// text is for the debug log.
+	// text describes the reason in the debug log.
 	text string
 }
 
@@ -131,38 +134,38 @@ var table = [numReasons]rule{
 	NothingStored:      {text: "it has no leader, and the local log is empty"},
 }
 
-// HasSuccessor reports whether r shows that the next cluster exists.
+// HasSuccessor reports whether r implies that the next cluster already exists.
 func (r Reason) HasSuccessor() bool { return table[r].hasSuccessor }
 
-// TellsOthers reports whether a process that has acted on r passes the news on.
+// NotifiesMembers reports whether a process that acted on r should notify the other members.
 func (r Reason) TellsOthers() bool { return table[r].tellsOthers }
 
-// LogText returns the words for r in the debug log.
+// LogText returns the description of r for the debug log.
 func (r Reason) LogText() string { return table[r].text }
 
-// Process is the state of a process at the moment at which it would give up a cluster.
+// Process is a process's state at the moment when it is about to abandon a cluster.
 type Process struct {
-	Belongs   bool // the process is in the cluster that the Reason is about
-	Open      bool // the process knows that its own cluster has opened
+	Belongs   bool // the process is in the cluster that the Reason refers to
+	Open      bool // the process knows that its own cluster has formed
 	HasLeader bool // the process knows a leader of its own cluster
 }
 
 // Verdict is the result of Check.
 type Verdict uint8
 
-// The verdicts.
+// The possible results of Reason.Check.
 const (
-	// Proceed means that the process gives the cluster up. If it does not belong to the cluster, it
-	// only remembers that the cluster has ended.
+	// Proceed means that the process abandons the cluster. If it isn't a member, it only remembers
+	// that the cluster has terminated.
 	Proceed Verdict = iota
-	// HasLeader means that the process keeps its cluster, because a leader disproves the Reason.
+	// HasLeader means that the process keeps its cluster, because a live leader refutes the Reason.
 	HasLeader
-	// Outdated means that the Reason no longer applies, and nothing is to be done.
+	// Outdated means that the Reason no longer applies, so there is nothing to do.
 	Outdated
 )
 
-// Check is the last check before p acts on r. It is needed because the evidence for r comes from
-// calls that take time, and p may have found a leader or another cluster meanwhile.
+// Check revalidates r just before p acts on it. Collecting the evidence for r takes time, and p may
+// have found a leader or joined another cluster since.
 func (r Reason) Check(p Process) Verdict {
 	switch {
 	case r == None:

@@ -8,23 +8,24 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// This file handles a process that belongs to an unopened cluster. The process helps the cluster to
-// open, or finds out that the cluster never can. Package giveup lists the reasons to give it up.
+// This file handles a process whose cluster is still forming. The process either helps the cluster
+// form or discovers that it never can. Package giveup lists the reasons for abandoning a cluster.
 
-// bound is the state of a process that belongs to a cluster. It need not survive a restart.
+// formingState tracks a process that belongs to a cluster but doesn't yet know it to be formed.
+// None of it has to survive a restart.
 type bound struct {
 	at       time.Duration // when the process joined the cluster
 	status   RaftStatus    // the latest status
 	leaderAt time.Duration // when the cluster last had a leader; initially equal to at
-	openAt   time.Duration // when a peer last reported the cluster as open
-	refused  []wire.UUID   // initial voters that will never act in the cluster
-	kept     bool          // the log has entries: it is too late to give up
+	openAt   time.Duration // when a peer last reported the cluster as formed
+	refused  []wire.UUID   // initial voters that will never participate in the cluster
+	kept     bool          // checkLeaderless decided to keep the cluster; don't check again
 	stopping bool          // StopRaft is in progress
 
-	announce, confirm, initCluster, commitEnd time.Duration // earliest time to repeat each action
+	announce, confirm, initCluster, commitEnd time.Duration // earliest retry of each action
 
-	losingSince time.Duration // since when a cluster with a leader and a lower UUID is seen, or -1
-	endedAt     time.Duration // since when the end of the cluster is known to be committed, or -1
+	losingSince time.Duration // when we first saw a leader with a lower cluster UUID, or -1
+	endedAt     time.Duration // when we learned that termination was committed, or -1
 }
 
 func newBound(now time.Duration) bound {
@@ -35,8 +36,8 @@ func newBound(now time.Duration) bound {
 func (m *Machine) onRaftStatus(ev RaftStatus) {
 	b := &m.bound
 	if ev.Cluster != m.s.Cluster || m.s.Open || b.stopping {
-		// While Raft is stopping, the status must wait: the Stopped event decides whether Raft starts
-		// again.
+		// Ignore updates about another cluster or one that has already formed. Also ignore them while
+		// Raft is stopping, because the Stopped event decides whether it starts again.
 		return
 	}
 	b.status = ev
@@ -61,8 +62,8 @@ func (m *Machine) onRaftStatus(ev RaftStatus) {
 	}
 }
 
-// hasLeader reports whether the cluster has a leader according to Raft, or according to gossip if
-// Raft does not run here.
+// hasLeader reports whether the cluster has a leader. An initial voter relies on its local Raft,
+// while other members also trust gossip.
 func (m *Machine) hasLeader() bool {
 	if m.bound.status.Leader || m.s.Spec.Has(m.s.Server) {
 		return m.bound.status.Leader
@@ -71,15 +72,15 @@ func (m *Machine) hasLeader() bool {
 	return ok
 }
 
-// seenOpen reports whether a living peer knows that cluster is open.
+// seenOpen reports whether any live peer advertises cluster as formed.
 func (m *Machine) seenOpen(cluster wire.UUID) bool {
 	return slices.ContainsFunc(m.peers, func(p Member) bool { return p.Open && p.Cluster == cluster })
 }
 
-// driveJoining gives up the cluster if no living peer knows that it is open, because the cluster
-// has then died with its members. If another open cluster is visible, this process joins that one
-// at once. Otherwise it first waits for a timeout, because it may only be partitioned from the
-// cluster, and must not bootstrap another one.
+// driveJoining abandons the cluster if no live peer advertises it as formed, which suggests that it
+// died with its members. If another formed cluster is visible, this process joins that one
+// immediately. Otherwise it first waits for Timeouts.Joining, because it may only be partitioned
+// from the cluster and shouldn't bootstrap a second one.
 func (m *Machine) driveJoining() {
 	seen := m.seenOpen(m.s.Cluster)
 	if seen {
@@ -95,7 +96,7 @@ func (m *Machine) driveJoining() {
 	}
 }
 
-// driveBound takes the next steps for a member of an unopened cluster.
+// driveForming takes the next steps for a member of a forming cluster.
 func (m *Machine) driveBound() {
 	b := &m.bound
 	cluster := m.s.Cluster
@@ -108,7 +109,7 @@ func (m *Machine) driveBound() {
 		return
 	}
 	if b.endedAt >= 0 {
-		// A leader waits, so that its followers learn of the commit.
+		// The leader stays a little longer so that its followers learn of the commit.
 		if !b.status.Leading || m.now-b.endedAt >= m.t.Retry {
 			m.giveUp(giveup.EndedBeforeOpening)
 		}
@@ -124,23 +125,29 @@ func (m *Machine) driveBound() {
 	m.checkLeaderless()
 }
 
-// dead reports whether the voters that have not refused are too few for a majority. A voter refuses
-// only if it never stored an entry of this cluster, or if the cluster has ended. So no entry was or
-// will be committed.
+// dead reports whether so many initial voters have refused the cluster that the rest can't make a
+// quorum. Refusals are permanent, so such a cluster can't commit the confirmations it still needs.
+// A voter refuses only if it never stored one of the cluster's entries, or if it abandoned the
+// cluster for a reason listed in package giveup.
 func (m *Machine) dead() bool {
 	v := len(m.s.Spec.Voters)
 	return v-len(m.bound.refused) < v/2+1
 }
 
-// initAndConfirm proposes InitCluster if this process is the leader. It requests this process's
-// confirmation once InitCluster is committed.
+// initAndConfirm proposes InitCluster if this process is the leader. Once InitCluster is committed,
+// it asks the leader to commit this process's confirmation.
 func (m *Machine) initAndConfirm() {
 	b := &m.bound
 	if b.status.Leading && !b.status.Initialized && m.now >= b.initCluster {
 		b.initCluster = m.now + m.t.Retry
 		m.act(InitCluster{Spec: m.s.Spec})
 	}
-	// The confirmation waits for a commit, because a committed entry survives the loss of one voter.
+	// Confirm only after a first entry is committed, because a committed entry survives the loss of
+	// one voter.
+	//
+	// Invariant: Saved.Confirmed is stored before the confirmation is sent. Otherwise a restarted
+	// process could forget that it had confirmed, abandon this cluster in checkLeaderless, and be
+	// counted as a founder of two clusters.
 	hasCommitted := b.status.Leader && b.status.Initialized
 	if !hasCommitted || b.status.Confirmed || m.now < b.confirm {
 		return
@@ -153,8 +160,8 @@ func (m *Machine) initAndConfirm() {
 	m.act(ConfirmFounder{Cluster: m.s.Cluster})
 }
 
-// announce tells the peers outside the cluster that the cluster is bootstrapped. Peers that refuse
-// the cluster say so in their answers.
+// announce notifies peers outside the cluster that it has been bootstrapped. Their replies reveal
+// which initial voters have refused it.
 func (m *Machine) announce() {
 	b := &m.bound
 	leaderless := m.now-b.leaderAt >= m.t.Leaderless
@@ -178,7 +185,8 @@ func (m *Machine) announce() {
 	}
 }
 
-// onBound records the voters that will never act in the cluster.
+// onBound handles a reply to an announcement. It records the initial voters that will never
+// participate in the cluster.
 func (m *Machine) onBound(msg wire.Bootstrap) {
 	b := &m.bound
 	voterRefuses := msg.Cluster == m.s.Cluster && msg.Verdict == wire.VerdictRefused && m.s.Spec.Has(msg.Target)
@@ -187,8 +195,8 @@ func (m *Machine) onBound(msg wire.Bootstrap) {
 	}
 }
 
-// breakTie makes the leader end this cluster if another cluster has a leader and a lower UUID.
-// Otherwise both clusters could lack confirmations for ever.
+// breakTie makes the leader terminate this cluster if another cluster has a leader and a lower
+// UUID. Otherwise each could hold founders that the other needs, and neither would ever form.
 func (m *Machine) breakTie() {
 	b := &m.bound
 	other, ok := m.lowestClusterLeader()
@@ -207,9 +215,10 @@ func (m *Machine) breakTie() {
 	}
 }
 
-// checkLeaderless checks whether this process may give up a cluster that it has not confirmed. It
+// checkLeaderless checks whether this process may abandon a cluster that it hasn't confirmed. It
 // may if the cluster has no leader and the local log is empty, because then no commit ever depended
-// on this server. This also holds if a leader existed and died before it sent its first entry.
+// on this server. That is true even if there was a leader that died before sending its first entry.
+// Raft is stopped first so that the log can't change, and onStopped makes the decision.
 func (m *Machine) checkLeaderless() {
 	b := &m.bound
 	if m.s.Confirmed || b.stopping {
@@ -231,9 +240,10 @@ func (m *Machine) checkLeaderless() {
 	m.act(StopRaft{Cluster: m.s.Cluster})
 }
 
-// abandoned reports whether Expect processes are visible and no other process belongs to this
-// cluster. The rule applies only without a DataDir, where dead servers never return. Giving up is
-// then like a restart: if the cluster runs behind a partition, the roll call stops the next one.
+// isDeserted reports whether the cluster has long been leaderless and has no other visible member,
+// even though Expect processes are visible. It only applies without a DataDir, where dead servers
+// never return. Abandoning the cluster is then equivalent to a restart: if it is still running
+// behind a partition, the roll call blocks the next one.
 func (m *Machine) abandoned() bool {
 	if m.cfg.Durable || m.now-m.bound.leaderAt < 2*m.t.GiveUp || len(m.peers)+1 < m.cfg.Expect {
 		return false
@@ -241,7 +251,7 @@ func (m *Machine) abandoned() bool {
 	return !slices.ContainsFunc(m.peers, func(p Member) bool { return p.Cluster == m.s.Cluster })
 }
 
-// onStopped completes checkLeaderless: it gives up the cluster or restarts Raft.
+// onStopped completes checkLeaderless by either abandoning the cluster or restarting Raft.
 func (m *Machine) onStopped(ev Stopped) {
 	b := &m.bound
 	if ev.Cluster != m.s.Cluster || !b.stopping {

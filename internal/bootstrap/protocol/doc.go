@@ -1,80 +1,86 @@
 // Package protocol lets processes that have no cluster form exactly one. It is a pure state machine
 // that turns events and timestamps into actions, with no clock, I/O, goroutines or randomness.
-// free.go and bound.go implement the states below, receive.go handles messages, and ended.go
-// returns to the initial state.
+// unjoined.go and forming.go implement the states below, receive.go handles messages, and
+// abandon.go returns to the initial state.
 //
-// A cluster is open once Expect servers have confirmed it. A process is in one of four states:
+// A cluster is forming from the moment it is bootstrapped, and formed once Expect servers have
+// confirmed it. Identifiers call a formed cluster Open. Only a formed cluster can grant locks. A
+// process is in one of four states:
 //
-//   - free: it belongs to no cluster. It may invite others or hold an invitation.
-//   - bound: it belongs to a cluster that is bootstrapped but not open yet.
-//   - joining: gossip reports an open cluster, and the process waits to hear from that cluster.
-//   - open: the cluster's own log or leader has reported that the cluster is open.
+//   - unjoined: it belongs to no cluster. It may invite others or hold an invitation.
+//   - forming: it belongs to a cluster that is bootstrapped but hasn't formed yet.
+//   - joining: gossip reports a formed cluster, and the process waits to hear from that cluster.
+//   - formed: the cluster's own log or leader has reported that the cluster has formed.
 //
 // # The protocol
 //
-//  1. The inviter is a process that sees Expect free processes, itself included, and has the lowest
-//     name among those that may vote. It generates a cluster UUID, accepts it and invites the
-//     others, but waits while the caller's roll call is failing (View.Blocked). A process accepts
-//     one UUID at a time.
+//  1. The inviter is a process that sees Expect unjoined processes, itself included, and has the
+//     lowest name among those that may vote. It generates a cluster UUID, accepts it and invites
+//     the others, but waits while the caller's roll call is failing (View.Blocked). A process
+//     accepts one UUID at a time.
 //  2. Once all have accepted, the inviter alone bootstraps Raft with the first Voters of them and
-//     announces the cluster. Processes still holding the invitation become bound, and the voters
-//     start Raft.
+//     announces the cluster. Processes still holding the invitation become members, and the
+//     voters start Raft.
 //  3. The leader proposes InitCluster.
-//  4. Each bound process waits for a leader and for InitCluster to commit. It then persists its
+//  4. Each member waits for a leader and for InitCluster to commit. It then persists its
 //     confirmation before asking the leader to commit it.
-//  5. The cluster opens when Expect confirmations are committed.
+//  5. The cluster has formed when Expect confirmations are committed.
 //
 // These rules handle conflicts and failures:
 //
-//   - An inviter aborts its round and releases its acceptors if a lower name invites or any process
-//     fails to respond in time, but never after bootstrapping. An acceptor withdraws after a
-//     timeout and rejects further invitations with that UUID.
+//   - An inviter aborts its round and releases its acceptors if a process with a lower name sends
+//     it an invitation or an invitee fails to respond in time, but never after bootstrapping. An
+//     acceptor withdraws after a timeout and rejects further invitations with that UUID.
 //   - A process holding an invitation tells other inviters who sent it. An inviter therefore yields
 //     even to a lower name it cannot see, and two inviters never deadlock.
-//   - Before inviting, a process waits up to Timeouts.Settle for every listed address to respond,
-//     in case there is a lower name it hasn't heard of yet.
-//   - Initial voters either all have a DataDir or all lack one. Given free processes of both kinds,
-//     the more numerous kind votes and the other only confirms. The durable kind wins in a tie or
-//     if ClusterEnded.Durable is set. However, a process without a DataDir rejects a durable
-//     cluster unless it has previously belonged to an open one.
+//   - Before inviting, a process waits up to Timeouts.Settle for every seed address (one from Peers
+//     or Discover) to respond, in case there is a lower name it hasn't heard of yet.
+//   - Initial voters either all have a DataDir or all lack one. Given unjoined processes of both
+//     kinds, the more numerous kind votes and the other only confirms. The durable kind wins in a
+//     tie or if ClusterEnded.Durable is set. However, a process without a DataDir rejects a durable
+//     cluster unless it has previously belonged to a formed one.
 //   - An inviter does not bootstrap if two founders have the same name.
 //   - If the lowest name does not invite, the next name takes over after Timeouts.NextInviter.
-//   - A free process joins an open cluster if it sees one. Otherwise it joins and confirms an
-//     unopened cluster that has a leader, even if it once refused that cluster's invitation.
-//   - A process abandons an unopened cluster if it sees an open one or its own is dead. A cluster
-//     is dead if so many voters have permanently refused it that no quorum remains, or if it has
-//     committed its end (RaftStatus.Ended). A leader proposes that when another cluster has a
-//     leader and a lower UUID, and neither has enough confirmations.
+//   - An unjoined process joins a formed cluster if it sees one. Otherwise it joins and confirms a
+//     forming cluster that has a leader, even if it once refused that cluster's invitation.
+//   - A process abandons a forming cluster if it sees a formed one or its own is dead. A cluster is
+//     dead if so many voters have permanently refused it that no quorum remains, or if it has
+//     committed its own termination (RaftStatus.Ended). A leader proposes termination when another
+//     cluster has a leader and a lower UUID, and neither has enough confirmations.
 //   - A process that abandons a cluster wipes its log and generates a new server UUID, and a server
 //     never participates in a cluster it has refused, so no voter ever returns without its log.
 //   - Before confirming, a process may abandon a leaderless cluster if its log is empty or, when
 //     running in memory, a cluster with no other members. After confirming, it only abandons a
-//     cluster that is provably dead. Package giveup lists every reason.
+//     cluster that is provably dead or that lost to a formed one. Package giveup lists every
+//     reason.
 //
 // While a witness is authoritative (witness.Facts.Decides), the caller blocks all invitations. The
-// process that wins the record skips the first two steps and becomes the sole founder (found.go).
-// If the record names no cluster, as on first startup, processes with Peers or Discover invite as
-// usual and add the witness afterwards.
+// process that wins the record skips the first two steps and becomes the sole founder
+// (takeover.go). If the record names no cluster, as on first startup, processes with Peers or
+// Discover invite as usual and add the witness afterwards.
 //
 // # Guarantees
 //
 // The following hold even without a roll call, provided any two sets of Expect processes overlap. A
-// process that crashes and restarts without a DataDir counts as a new one. In larger fleets,
-// package bootstrap's five rules keep a second cluster from granting locks.
+// process that crashes and restarts without a DataDir is a new process for this purpose. In larger
+// fleets, package bootstrap's five rules keep a second cluster from granting locks.
 //
-//   - At most one cluster ever opens. Two open clusters would share a process that confirmed both.
-//     But a process confirms a second cluster only if the first is dead, or if another cluster had
-//     already opened. By the same argument, that other cluster is the second one.
+//   - Invariant: at most one cluster ever forms. Two formed clusters would share a process that
+//     confirmed both. But a process only confirms a second cluster if its first is dead, and so
+//     never forms, or if another cluster had already formed. By the same argument, that other
+//     cluster is the second one, so the process wasn't needed to form it.
 //   - A UUID is bootstrapped at most once, by the server that created it.
-//   - Once faults stop and all processes are up and connected, they all join one open cluster,
+//   - Once faults stop and all processes are up and connected, they all join one formed cluster,
 //     provided that no process without a DataDir crashes.
 //
-// When an open cluster ends, the caller sends ClusterEnded and the members restart the protocol.
+// When a formed cluster terminates, the caller sends ClusterEnded and the members restart the
+// protocol.
 //
 // A process without a DataDir forgets its promises when it crashes. Three such processes can
-// tolerate one crash during first startup. More than that may leave a confirmed or open cluster
+// tolerate one crash during first startup. More than that may leave a confirmed or formed cluster
 // permanently without a quorum, and no other may form, because the missing voters might just be
-// unreachable. The bound processes log that they are waiting and that a restart will unblock them.
+// unreachable. The remaining members log that they are waiting and that a restart will unblock
+// them.
 //
 // # Design notes
 //
@@ -83,5 +89,5 @@
 //   - A process that refuses an invitation can still join later. Otherwise three processes that
 //     must all confirm would be stuck if one withdrew just as the cluster bootstrapped.
 //   - Confirmation waits for the first committed entry, so a single crash without a DataDir can't
-//     leave behind a confirmation for a cluster that never opens.
+//     leave behind a confirmation for a cluster that never forms.
 package protocol

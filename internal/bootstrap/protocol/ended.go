@@ -6,7 +6,8 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/giveup"
 )
 
-// onClusterEnded forgets the cluster that has ended, and then founds the next one if ev names it.
+// onClusterEnded abandons the terminated cluster, if any, and then bootstraps the successor if ev
+// names one.
 func (m *Machine) onClusterEnded(ev ClusterEnded) {
 	if !ev.Cluster.IsZero() {
 		m.forgetEnded(ev)
@@ -16,8 +17,8 @@ func (m *Machine) onClusterEnded(ev ClusterEnded) {
 	}
 }
 
-// forgetEnded gives up the cluster of ev if this process belongs to it. The first start then runs
-// again. The caller leaves the members of that cluster out of each later View.
+// forgetEnded abandons ev.Cluster if this process belongs to it, which restarts the protocol. The
+// caller must omit that cluster's members from every later View.
 func (m *Machine) forgetEnded(ev ClusterEnded) {
 	m.peers = slices.DeleteFunc(slices.Clone(m.peers), func(p Member) bool { return p.Cluster == ev.Cluster })
 	if ev.Expect > 0 && (m.s.Cluster == ev.Cluster || m.s.Cluster.IsZero()) {
@@ -35,8 +36,12 @@ func (m *Machine) forgetEnded(ev ClusterEnded) {
 	}
 }
 
-// giveUp wipes the local state of the cluster, and takes a new server ID. The old ID is never used
-// again, because a server without its log could vote twice.
+// abandon leaves the current cluster permanently. It wipes the local Raft state and takes a new
+// server ID.
+//
+// Invariant: a server ID never outlives its Raft log. The new ID is saved before the wipe, so a
+// crash in between can't bring back the old ID with an empty log. Such a server would have
+// forgotten its votes and could vote twice in one term.
 func (m *Machine) giveUp(why giveup.Reason) {
 	cluster := m.s.Cluster
 	m.refuse()

@@ -8,7 +8,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Process identifies a process during the first start.
+// Process identifies a participant in the bootstrap protocol.
 type Process struct {
 	Server   wire.UUID // its Raft identity
 	Instance wire.UUID // identifies this run of the process
@@ -16,7 +16,7 @@ type Process struct {
 	MayVote  bool
 }
 
-// compare orders processes by their names, and by their instances if the names are equal.
+// compare orders processes by name, breaking ties by instance.
 func (p Process) compare(q Process) int {
 	return cmp.Or(cmp.Compare(p.Name, q.Name), slices.Compare(p.Instance[:], q.Instance[:]))
 }
@@ -33,7 +33,7 @@ type Member struct {
 	Memory  bool      // the peer has no DataDir
 }
 
-// Input is something that has happened to a Machine.
+// Input is an event to pass to Machine.Step.
 type Input interface{ input() }
 
 type (
@@ -43,10 +43,10 @@ type (
 	// View is gossip's current list of members. It may include this process.
 	View struct {
 		Members    []Member
-		Unanswered bool // some listed address has not answered that it knows no cluster
-		Blocked    bool // another cluster may run: the roll call has not passed, or a witness decides
-		// EndedCleanly says that the witness has recorded the end of the last cluster. The next one then
-		// needs only the roll call, and not Expect processes.
+		Unanswered bool // some seed address hasn't yet reported that it has no cluster
+		Blocked    bool // don't invite: the roll call hasn't passed, or the witness decides
+		// EndedCleanly is set if the witness recorded a clean shutdown of the previous cluster. The next
+		// cluster then only needs a passing roll call, not Expect processes.
 		EndedCleanly bool
 	}
 
@@ -59,44 +59,45 @@ type (
 	// SendFailed reports that a Send to Instance failed.
 	SendFailed struct{ Instance wire.UUID }
 
-	// RaftStatus is the status of Cluster's Raft group. It comes from the local Raft, or from the
-	// leader if Raft does not run here. Send it whenever a field may have changed.
+	// RaftStatus is the status of Cluster's Raft group. It comes from the local Raft instance, or from
+	// the leader if this process doesn't run Raft. Send it whenever a field may have changed.
 	RaftStatus struct {
 		Cluster     wire.UUID
 		Leader      bool // there is a leader
 		Leading     bool // this process leads and has applied all entries of earlier terms
 		Initialized bool // InitCluster is applied
-		Open        bool // the opening of the cluster is committed
+		Open        bool // the cluster has formed
 		Confirmed   bool // this server's confirmation is committed
-		Ended       bool // the end of the cluster is committed: it will never open
-		Memory      bool // a member has said that the voters have no DataDir
+		Ended       bool // termination is committed, so the cluster will never form
+		Memory      bool // a member reported that the voters have no DataDir
 	}
 
-	// Confirmed answers ConfirmFounder: the confirmation is committed.
+	// Confirmed is the response to ConfirmFounder. It reports that the confirmation was committed.
 	Confirmed struct {
 		Cluster wire.UUID
 		Open    bool
 	}
 
-	// ClusterEnded reports that Cluster has ended, so that a member must give it up.
+	// ClusterEnded reports that Cluster has terminated, so its members must abandon it.
 	ClusterEnded struct {
 		Cluster wire.UUID
 		Reason  giveup.Reason
-		// Expect, if not 0, replaces a greater Config.Expect until the next cluster has opened. Only
-		// Reform sets it.
+		// Expect, if nonzero, caps Config.Expect until the next cluster has formed. Only Reform sets it.
 		Expect int
-		// Durable means that processes with a DataDir bootstrap the next cluster, even if they are fewer.
+		// Durable makes the processes with a DataDir bootstrap the next cluster, even if they are
+		// outnumbered by those without one.
 		Durable bool
-		// NextCluster, if not zero, is the cluster that this process has swapped into the witness, and
-		// now founds alone (found.go). Cluster is then zero if the process belongs to none.
+		// NextCluster, if nonzero, is the cluster that this process wrote to the witness record and must
+		// now bootstrap alone (takeover.go). In that case Cluster is zero if the process doesn't belong
+		// to a cluster.
 		NextCluster wire.UUID
-		// NextServer is the new Raft ID of this process in NextCluster. The record has it already.
+		// NextServer is this process's Raft ID in NextCluster. The witness record already lists it.
 		NextServer wire.UUID
 	}
 
-	// Stopped answers a StopRaft without Wipe, after the local Raft has stopped. Empty means that
-	// there is no snapshot and no log entry, except for a configuration that this process bootstrapped
-	// itself. Empty is also true if Raft was not running.
+	// Stopped is the response to a StopRaft without Wipe, sent once the local Raft has stopped. Empty
+	// means that there is no snapshot and no log entry, other than a configuration that this process
+	// bootstrapped itself. Empty is also true if Raft wasn't running.
 	Stopped struct {
 		Cluster wire.UUID
 		Empty   bool
@@ -116,8 +117,10 @@ func (Stopped) input()      {}
 type Action interface{ action() }
 
 type (
-	// EndSession ends this process's session and closes Done of all its locks. It precedes the Save
-	// that changes the server ID, because from then on other members treat this process as a new one.
+	// EndSession closes this process's session and the Done channels of all its locks.
+	//
+	// Invariant: EndSession precedes the Save that changes the server ID. From then on, other members
+	// treat this process as a new one that holds no locks, and a successor may grant them again.
 	EndSession struct{}
 
 	// Save stores Saved, durably if there is a DataDir. Later actions must wait until it is stored. If
@@ -139,24 +142,24 @@ type (
 		Bootstrap bool
 	}
 
-	// StopRaft stops Raft for Cluster if it runs. With Wipe, it also removes the log, votes and
-	// snapshots, and closes the cluster's sessions. Without Wipe, the log stays, even in memory,
-	// because the same server may start again; the caller then answers with Stopped.
+	// StopRaft stops Raft for Cluster if it is running. With Wipe, it also deletes the log, votes and
+	// snapshots, and closes the cluster's sessions. Without Wipe, the log is kept, even an in-memory
+	// one, because the same server may start again. The caller must then send Stopped.
 	StopRaft struct {
 		Cluster wire.UUID
 		Wipe    bool
 	}
 
 	// InitCluster makes this process, the leader, propose the InitCluster command for Spec. It is
-	// repeated until RaftStatus.Initialized is true.
+	// retried until RaftStatus.Initialized is true.
 	InitCluster struct{ Spec wire.ClusterSpec }
 
-	// ConfirmFounder asks Cluster's leader to commit this server's confirmation. It is repeated until
+	// ConfirmFounder asks Cluster's leader to commit this server's confirmation. It is retried until
 	// RaftStatus or Confirmed reports the commit.
 	ConfirmFounder struct{ Cluster wire.UUID }
 
-	// CommitEnd makes this process, the leader of the unopened Cluster, propose a command after which
-	// Cluster can never open. A caller without such a command ignores the action.
+	// CommitEnd makes this process, the leader of the forming Cluster, propose a command that prevents
+	// Cluster from ever forming. A caller that has no such command may ignore the action.
 	CommitEnd struct{ Cluster wire.UUID }
 
 	// Join reports that this process now belongs to Cluster, as a new or returning member. The leader
@@ -173,7 +176,7 @@ type (
 		Warn bool
 	}
 
-	// WarnOfWait asks for a warning in the log, because the cluster has long had no leader.
+	// WarnOfWait requests a log warning that the cluster has been leaderless for a long time.
 	WarnOfWait struct{ Wait Wait }
 )
 

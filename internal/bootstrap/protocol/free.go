@@ -8,10 +8,11 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// This file handles a process that belongs to no cluster. The process joins a cluster that it sees,
-// holds an invitation, or invites others.
+// This file handles an unjoined process, one that belongs to no cluster. The process joins a
+// cluster if it sees one, and otherwise either holds an invitation or invites others.
 
-// maxTurns is how many processes have their turn at once while the roll call fails.
+// maxTurns limits how many processes can be next in line to invite (see HasTurn) while the roll
+// call is failing.
 const maxTurns = 4
 
 // round is one attempt to gather acceptances. Its cluster is m.s.Accepted.
@@ -32,7 +33,7 @@ func (r *round) missing() (names []string) {
 	return names
 }
 
-// driveFree takes the next step for a process that belongs to no cluster.
+// driveUnjoined takes the next step for a process that belongs to no cluster.
 func (m *Machine) driveFree() {
 	if open, ok := m.openCluster(); ok {
 		m.joinOpen(open)
@@ -68,8 +69,8 @@ func (m *Machine) holdInvitation() {
 	}
 }
 
-// idle asks to join an unopened cluster that has a leader and needs confirmations. If there is
-// none, idle starts a round when it is this process's turn.
+// idle asks to join a forming cluster that has a leader and needs confirmations. If there is none,
+// it starts a round of invitations once this process is next in line.
 func (m *Machine) idle() {
 	if leader, ok := m.lowestClusterLeader(); ok {
 		m.eligible = -1
@@ -79,7 +80,7 @@ func (m *Machine) idle() {
 		}
 		return
 	}
-	seeksPeers := m.cfg.Expect == 1 && !m.cfg.Alone // it needs no others, but they may exist
+	seeksPeers := m.cfg.Expect == 1 && !m.cfg.Alone // no peers needed, but some may exist
 	if !m.mayVote || seeksPeers && !m.viewed {
 		return
 	}
@@ -94,14 +95,14 @@ func (m *Machine) idle() {
 	if c.duplicateName() != "" && m.now-m.eligible < m.t.Settle {
 		return // give the processes time to detect their name conflict and stop
 	}
-	// A process with a lower name may be paused or see too few peers. It must not block the others for
-	// ever.
+	// Lower names go first, but each only delays us by NextInviter. A process that is paused or sees
+	// too few peers must not block the others forever.
 	wait := time.Duration(c.lower) * m.t.NextInviter
 	m.turn = m.now-m.eligible >= wait && (c.lower < maxTurns || !m.blocked)
 	switch {
 	case len(c.bound) > 0 || seeksPeers && m.unanswered:
-		// A process with Expect 1 must not bootstrap a second cluster if its peers have one or are about
-		// to open one. Gossip is out of date, and may show an open cluster as not yet open.
+		// With Expect 1, don't rush to bootstrap a second cluster when the peers may already have one.
+		// Gossip lags, so it can show a formed cluster as still forming.
 		wait = max(wait, m.t.NextInviter)
 	case m.cfg.Expect > 1 && m.unanswered:
 		wait = max(wait, m.t.Settle) // a process with a lower name may be about to invite others
@@ -113,8 +114,8 @@ func (m *Machine) idle() {
 	}
 }
 
-// invite starts a round with all free processes. It omits processes in backoff if there are enough
-// others.
+// invite starts a round with all unjoined processes. It omits processes in backoff if there are
+// enough others.
 func (m *Machine) invite() {
 	var invited []Process
 	candidates := 1
@@ -174,7 +175,7 @@ func (m *Machine) configuration(invited []Process) []wire.UUID {
 	return voters
 }
 
-// driveRound resends unanswered invitations, and ends the round when it has succeeded or failed.
+// driveRound resends unacknowledged invitations, and finishes the round once it succeeds or fails.
 func (m *Machine) driveRound() {
 	r := m.round
 	if _, led := m.lowestClusterLeader(); led {
@@ -182,7 +183,7 @@ func (m *Machine) driveRound() {
 		return
 	}
 	if len(r.accepted) == len(r.invited) {
-		// All invited processes have answered, so a duplicate name can't be a dead instance.
+		// Every invitee has responded, so a duplicate name can't belong to a dead instance.
 		if name := duplicateName(m.cfg.Self, r.invited); name != "" {
 			m.abort(fmt.Sprintf("two processes have the name %q", name), nil)
 		} else {
@@ -213,7 +214,8 @@ func (m *Machine) driveRound() {
 	}
 }
 
-// duplicateName returns a name that two of the processes have, or "". others are sorted by name.
+// duplicateName returns a name shared by two of the processes, or "". others must be sorted by
+// name.
 func duplicateName(self Process, others []Process) string {
 	for i, p := range others {
 		if p.Name == self.Name || i > 0 && p.Name == others[i-1].Name {
@@ -223,8 +225,8 @@ func duplicateName(self Process, others []Process) string {
 	return ""
 }
 
-// abort ends the round and releases all invited processes. It backs off from blamed or, after a
-// timeout, from the processes that did not accept.
+// abort cancels the round and releases all invitees. It puts blamed into backoff or, after a
+// timeout, every process that didn't accept.
 func (m *Machine) abort(why string, blamed *Process) {
 	r := m.round
 	cluster := m.s.Accepted
@@ -244,8 +246,10 @@ func (m *Machine) abort(why string, blamed *Process) {
 	}
 }
 
-// bootstrap starts the cluster that all processes have accepted. It saves first, so that this
-// server never bootstraps a second cluster.
+// bootstrap starts the cluster that all invitees accepted.
+//
+// Invariant: the cluster ID is saved before Raft starts. A restarted inviter therefore resumes this
+// cluster instead of bootstrapping a second one under the same server ID.
 func (m *Machine) bootstrap() {
 	r := m.round
 	m.round = nil
@@ -284,8 +288,8 @@ func (m *Machine) bind(spec wire.ClusterSpec) {
 	m.enter(renounced)
 }
 
-// enter starts Raft if this server is an initial voter. Otherwise it joins the unopened cluster
-// without Raft.
+// enter starts Raft if this server is an initial voter. Otherwise it joins the forming cluster
+// without running Raft.
 func (m *Machine) enter(renounced wire.UUID) {
 	if c := m.s.Spec; c.Has(m.s.Server) {
 		m.act(StartRaft{Cluster: c.Cluster, Voters: c.Voters, Bootstrap: m.s.Bootstrap})
@@ -294,8 +298,8 @@ func (m *Machine) enter(renounced wire.UUID) {
 	}
 }
 
-// joinOpen starts to join an open cluster. The process becomes a member when the cluster itself
-// reports that it is open.
+// joinOpen starts joining a formed cluster. Gossip isn't proof, so the process only becomes a
+// member when the cluster itself reports that it has formed.
 func (m *Machine) joinOpen(cluster wire.UUID) {
 	if m.s.Accepted == cluster {
 		m.bind(m.s.Spec)
@@ -318,10 +322,10 @@ func (m *Machine) joinOpen(cluster wire.UUID) {
 	m.act(Join{Cluster: cluster, Renounced: renounced})
 }
 
-// peerCounts counts the living processes that this process sees, itself included.
+// peerCounts summarizes the live processes that this process sees, including itself.
 type peerCounts struct {
 	free, bound []string // names of the processes without and with a cluster
-	candidates  int      // number of free processes that may vote
+	candidates  int      // number of unjoined processes that may vote
 	lower       int      // candidates with a lower name; all if this process may not vote
 	lowest      string   // the lowest name counted in lower
 }
@@ -352,7 +356,7 @@ func (m *Machine) countPeers() peerCounts {
 	return c
 }
 
-// duplicateName returns a name that two free processes have, or "".
+// duplicateName returns a name shared by two unjoined processes, or "".
 func (c peerCounts) duplicateName() string {
 	for i := range len(c.free) - 1 {
 		if c.free[i] == c.free[i+1] {

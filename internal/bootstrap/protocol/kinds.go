@@ -6,18 +6,18 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Either all voters of a cluster have a DataDir or none has. Free processes of both kinds meet
-// while a rolling update adds directories, or by mistake. The processes of one kind then bootstrap
-// the next cluster, and the others become its clients.
+// A cluster's voters are all of one kind: durable (with a DataDir) or in-memory. Unjoined processes
+// of both kinds can coexist during a rolling update that adds DataDir, or through misconfiguration.
+// One kind then bootstraps the next cluster, and the other kind joins as clients.
 
 // durableFor is how long ClusterEnded.Durable applies. If no durable cluster starts in that time,
 // the kind with more processes bootstraps one.
 const durableFor = 15 * time.Second
 
-// chooseKind decides which kind of free process may vote in the next bootstrap, if both kinds are
-// present. The kind with more processes votes, because the other kind could not bootstrap a second
-// cluster during a partition. Processes with a DataDir win a tie. They also win if a memory cluster
-// has ended because only they could replace its lost voters (ClusterEnded.Durable).
+// chooseKind decides which kind of unjoined process may vote in the next bootstrap when both are
+// present. The more numerous kind votes, because the smaller one couldn't bootstrap a second
+// cluster during a partition. Durable processes win a tie. They also win if an in-memory cluster
+// terminated because only they could replace its lost voters (ClusterEnded.Durable).
 func (m *Machine) chooseKind() {
 	memory, durable := 0, 0
 	count := func(p Member) {
@@ -45,9 +45,10 @@ func (m *Machine) chooseKind() {
 	}
 }
 
-// refusesKind reports whether this process must not confirm c because their kinds differ. A new
-// process without a DataDir does not help to bootstrap a durable cluster, because that cluster
-// would reject it. A survivor of a memory cluster does help, and continues as a client.
+// refusesKind reports whether this process must not confirm c because one is durable and the other
+// isn't. A new process without a DataDir doesn't help bootstrap a durable cluster, because that
+// cluster would reject it. A survivor of an in-memory cluster does help, and carries on as a
+// client.
 func (m *Machine) refusesKind(c wire.ClusterSpec) bool {
 	return c.Durable != m.cfg.Durable && (c.Has(m.s.Server) || c.Durable && m.cfg.Self.MayVote && !m.survivor)
 }

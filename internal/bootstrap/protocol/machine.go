@@ -8,24 +8,24 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// TickEvery is how often a Machine needs a Tick until its cluster is open.
+// TickEvery is how often a Machine needs a Tick until its cluster has formed.
 const TickEvery = 100 * time.Millisecond
 
-// Timeouts holds the timeouts of the first start. They must be the same on all members, also on
-// those of other releases, so they follow from no base value. Invite must be well below
-// WithdrawDead.
+// Timeouts holds the bootstrap protocol's timeouts. They must match on all members, including those
+// running other releases, so they aren't derived from the constants in package base. Invite must be
+// well below WithdrawDead.
 type Timeouts struct {
-	Retry        time.Duration // interval for resending an unanswered message
-	Settle       time.Duration // wait for late processes while fewer than Voters may vote
+	Retry        time.Duration // interval for resending an unacknowledged message
+	Settle       time.Duration // wait for late starters while fewer than Voters may vote
 	NextInviter  time.Duration // wait per lower name before this process invites instead
-	Invite       time.Duration // limit for all invited processes to accept
-	WithdrawDead time.Duration // an acceptor withdraws after this if the inviter is not seen alive
-	Withdraw     time.Duration // an acceptor withdraws after this in any case
-	Leaderless   time.Duration // time without a leader until a bound process queries its peers
-	GiveUp       time.Duration // time without a leader until a bound process tries to give up
-	Joining      time.Duration // a joining process gives up after this if it sees no member
-	TieBreak     time.Duration // wait before the greater UUID of two competing clusters ends
-	BackOff      time.Duration // how long an unresponsive process is omitted, if others suffice
+	Invite       time.Duration // time allowed for all invitees to accept
+	WithdrawDead time.Duration // an acceptor withdraws after this long if the inviter looks dead
+	Withdraw     time.Duration // an acceptor withdraws after this long regardless
+	Leaderless   time.Duration // leaderless time before a forming member queries its peers
+	GiveUp       time.Duration // leaderless time before it tries to abandon the cluster
+	Joining      time.Duration // how long a joining process waits without seeing a member
+	TieBreak     time.Duration // wait before the competitor with the higher UUID terminates
+	BackOff      time.Duration // how long to skip an unresponsive process, if others suffice
 }
 
 // DefaultTimeouts returns the timeouts that apply if Config.Timeouts is zero.
@@ -37,8 +37,8 @@ func DefaultTimeouts() Timeouts {
 	}
 }
 
-// MaxInvited bounds the number of processes in a round, unless Expect is greater. The other
-// processes join afterwards.
+// MaxInvited limits the number of processes in a round, unless Expect is higher. The rest join
+// afterwards.
 const MaxInvited = 64
 
 // Config configures a Machine.
@@ -46,13 +46,13 @@ type Config struct {
 	Self     Process
 	Expect   int
 	Voters   int  // size of the Raft group
-	Alone    bool // there are no Peers and no Discover, so Expect 1 need not wait
+	Alone    bool // no Peers or Discover, so with Expect 1 there is nobody to wait for
 	Durable  bool // the process has a DataDir
 	NewID    func() wire.UUID
 	Timeouts Timeouts // zero means DefaultTimeouts
 }
 
-// Machine is one process's part in the first start. It is not safe for concurrent use.
+// Machine runs the bootstrap protocol for one process. It is not safe for concurrent use.
 type Machine struct {
 	cfg Config // Expect can change; see ClusterEnded
 	t   Timeouts
@@ -63,27 +63,27 @@ type Machine struct {
 	configured int // the original Config.Expect
 	begun      bool
 	viewed     bool     // a View has arrived
-	peers      []Member // the other living processes, sorted by name
+	peers      []Member // the other live processes, sorted by name
 	unanswered bool
 	blocked    bool
 	mayVote    bool                        // Config.Self.MayVote, restricted by chooseKind
-	diskUntil  time.Duration               // until when ClusterEnded.Durable applies
-	survivor   bool                        // this process has belonged to an open cluster
-	backoff    map[wire.UUID]time.Duration // instance -> end of its backoff
+	diskUntil  time.Duration               // when ClusterEnded.Durable stops applying
+	survivor   bool                        // this process once belonged to a formed cluster
+	backoff    map[wire.UUID]time.Duration // backoff expiry, by instance
 
 	warnedOfWait, warnedOfConfig reminder
 
 	differs   string // describes the last Config mismatch with a peer
 	differsAt time.Duration
 
-	// State of a free process.
+	// State of an unjoined process.
 	round    *round
-	rounds   uint64        // numbers the rounds of this instance
-	eligible time.Duration // since when this process could invite, or -1
+	rounds   uint64        // number of rounds this instance has started
+	eligible time.Duration // when this process became able to invite, or -1
 	turn     bool          // see HasTurn
 	nextTry  time.Duration // earliest start of the next round
 	failures int           // number of aborted rounds
-	failure  string        // why the last round was aborted, for Waiting
+	failure  string        // why the last round was aborted, for JoinStatus
 	asked    time.Duration // when a cluster spec was last requested
 
 	// State of a process that has accepted another process's invitation.
@@ -93,7 +93,7 @@ type Machine struct {
 
 	// State of a process that belongs to a cluster.
 	bound  bound
-	memory wire.UUID            // the open cluster that is known to be in memory
+	memory wire.UUID            // the formed cluster known to be in-memory, if any
 	names  map[wire.UUID]string // the known names of the initial voters
 }
 
@@ -111,7 +111,7 @@ func New(cfg Config, saved Saved) *Machine {
 	return m
 }
 
-// expect limits the effective Expect to n. An n of 0 restores Config.Expect.
+// expect caps the effective Expect at n. Zero restores Config.Expect.
 func (m *Machine) expect(n int) {
 	m.s.Expect = n
 	m.cfg.Expect = m.configured
@@ -130,21 +130,22 @@ func (m *Machine) Server() wire.UUID { return m.s.Server }
 // advertise this value.
 func (m *Machine) Cluster() wire.UUID { return m.s.Cluster }
 
-// Joined reports whether this process belongs to a cluster that has opened, as far as it knows.
+// Joined reports whether this process belongs to a cluster that is reported to have formed. Unlike
+// Open, it is already true in the joining state, where gossip is the only source.
 func (m *Machine) Joined() bool { return !m.s.Cluster.IsZero() && m.s.Spec.IsZero() }
 
-// Open reports whether the cluster's own log or leader has shown that the cluster is open.
+// Open reports whether the cluster's own log or leader has shown that the cluster has formed.
 func (m *Machine) Open() bool { return m.s.Open }
 
-// HasTurn reports whether this process is among the first to invite, as soon as the roll call and
-// its timeouts allow that.
+// HasTurn reports whether this process is next in line to invite, and will do so as soon as the
+// roll call and its timeouts allow.
 func (m *Machine) HasTurn() bool { return m.turn }
 
 // Step handles one event and returns the actions to perform. now must come from a monotonic clock
-// that counts suspension.
+// that keeps running while the machine is suspended.
 func (m *Machine) Step(now time.Duration, ev Input) []Action {
-	// A long gap means that this process was paused. The pause does not count as time without a leader
-	// or peers.
+	// A long gap means that this process was paused. Shift the timestamps so that the pause isn't
+	// mistaken for time without a leader or peers.
 	if gap := now - m.now; gap > m.t.Leaderless {
 		m.bound.at += gap
 		m.bound.leaderAt += gap
@@ -155,7 +156,7 @@ func (m *Machine) Step(now time.Duration, ev Input) []Action {
 	m.turn = false
 	if !m.begun {
 		m.begun = true
-		// Raft must not restart for a cluster that has ended.
+		// Don't restart Raft for a cluster that has terminated.
 		if ended, ok := ev.(ClusterEnded); !ok || ended.Cluster != m.s.Cluster {
 			m.begin()
 		}
@@ -202,7 +203,7 @@ func (m *Machine) begin() {
 	case !m.s.Cluster.IsZero():
 		m.bound = newBound(m.now)
 		m.enter(wire.UUID{})
-	case m.s.Spec.Inviter == m.s.Server: // this process's round ended with its previous instance
+	case m.s.Spec.Inviter == m.s.Server: // we were inviting, and that round died with the restart
 		m.refuse()
 		m.save()
 	default:
@@ -212,8 +213,8 @@ func (m *Machine) begin() {
 
 func (m *Machine) act(a Action) { m.out = append(m.out, a) }
 
-// save emits a Save. A member of a memory cluster is saved as only joining, because such a cluster
-// may have ended when the process restarts.
+// save emits a Save. A process with a DataDir records its membership of an in-memory cluster as
+// merely joining, because that cluster may be gone by the time the process restarts.
 func (m *Machine) save() {
 	s := m.s.clone()
 	if c := s.Spec; m.cfg.Durable && !c.IsZero() && !c.Durable {
@@ -229,8 +230,8 @@ func (m *Machine) save() {
 	m.act(Save{Saved: s})
 }
 
-// inMemory reports whether this process has a DataDir but belongs to a memory cluster. A leader
-// without a DataDir identifies such a cluster.
+// inMemory reports whether this process has a DataDir but belongs to an in-memory cluster. We
+// recognize such a cluster by its leader, which has no DataDir.
 func (m *Machine) inMemory() bool {
 	leader, _ := m.leaderOf(m.s.Cluster)
 	return m.cfg.Durable && (leader.Memory || m.memory == m.s.Cluster)
@@ -240,10 +241,10 @@ func (m *Machine) send(to wire.UUID, msg wire.Bootstrap) { m.act(Send{To: to, Me
 
 func (m *Machine) log(format string, args ...any) { m.act(Log{Text: fmt.Sprintf(format, args...)}) }
 
-// remindEvery is the pause between two warnings about one cause.
+// remindEvery is the minimum interval between warnings with the same cause.
 const remindEvery = time.Minute
 
-// reminder limits the warnings about one cause.
+// reminder rate-limits the warnings for one cause.
 type reminder struct{ next time.Duration }
 
 // remind emits warning, unless r has emitted one within remindEvery.
@@ -254,13 +255,13 @@ func (m *Machine) remind(r *reminder, warning Action) {
 	}
 }
 
-// noteDifference records that the Config of a peer differs, as text describes.
+// recordMismatch records and logs that a peer's Config differs from ours, as described by text.
 func (m *Machine) noteDifference(text string) {
 	m.differs, m.differsAt = text, m.now
 	m.remind(&m.warnedOfConfig, Log{Text: "Config differs: " + text, Warn: true})
 }
 
-// onView stores the other living processes of v, sorted by name and with each instance once.
+// onView stores the other live processes in v, sorted by name and deduplicated by instance.
 func (m *Machine) onView(v View) {
 	m.viewed = true
 	m.unanswered = v.Unanswered
@@ -297,12 +298,12 @@ func (m *Machine) self() Process {
 	return p
 }
 
-// sees reports whether gossip lists instance as alive.
+// sees reports whether gossip considers instance alive.
 func (m *Machine) sees(instance wire.UUID) bool {
 	return slices.ContainsFunc(m.peers, func(p Member) bool { return p.Instance == instance })
 }
 
-// openCluster returns the cluster that the most living peers report as open. The lowest UUID wins a
+// openCluster returns the cluster that the most live peers report as formed. The lowest UUID wins a
 // tie.
 func (m *Machine) openCluster() (wire.UUID, bool) {
 	count := make(map[wire.UUID]int)
@@ -361,9 +362,9 @@ func (m *Machine) refuse() {
 	m.recordRefusal(cluster)
 }
 
-// recordRefusal adds cluster to the refused clusters. If the list is full, it drops the older half
-// and takes a new server ID. An old invitation to a dropped cluster then addresses a server that no
-// longer exists.
+// recordRefusal adds cluster to the list of refused clusters. If the list is full, it drops the
+// older half and takes a new server ID. A delayed invitation to a dropped cluster is then addressed
+// to a server that no longer exists, so it is still refused.
 func (m *Machine) recordRefusal(cluster wire.UUID) {
 	if _, ok := m.s.refusal(cluster); ok {
 		return

@@ -26,15 +26,15 @@ func (m *Machine) receive(from Process, msg wire.Bootstrap) {
 	}
 }
 
-// onInvite answers an invitation. An acceptance is always saved before it is sent.
+// onInvite replies to an invitation. An acceptance is always saved before it is sent.
 func (m *Machine) onInvite(from Process, msg wire.Bootstrap) {
 	c := msg.Spec
 	if from.Server != c.Inviter || !c.Has(c.Inviter) {
 		return // only the cluster's inviter may invite
 	}
 	answer := wire.Bootstrap{Kind: wire.BootstrapAnswer, Cluster: c.Cluster, Verdict: wire.VerdictAccepted}
-	// The inviter may not know yet that this process has a new server ID. Refuse, so that the inviter
-	// does not wait.
+	// The inviter may not know yet that this process has a new server ID. Refuse explicitly so that it
+	// doesn't have to wait for a timeout.
 	if msg.Target != m.s.Server {
 		answer.Verdict = wire.VerdictRefused
 		m.send(from.Instance, answer)
@@ -76,7 +76,7 @@ func (m *Machine) onInvite(from Process, msg wire.Bootstrap) {
 }
 
 // describeDifference describes the Config mismatch that keeps this process from accepting c. The
-// text goes to the inviter, which logs it too.
+// message is also sent to the inviter, so both sides log it.
 func (m *Machine) describeDifference(from Process, c wire.ClusterSpec) string {
 	if !m.expects(c) {
 		return fmt.Sprintf("%q has Expect %d, the inviting %q has %d: set the same value on all processes", m.cfg.Self.Name, m.cfg.Expect, from.Name, c.Expect)
@@ -88,15 +88,15 @@ func (m *Machine) describeDifference(from Process, c wire.ClusterSpec) string {
 	return fmt.Sprintf("%q has a DataDir, %q has none: set one on all processes that can vote, or on none", with, without)
 }
 
-// expects reports whether c has this process's Expect, or a smaller one that Reform or the end in a
-// witness's record allows.
+// expects reports whether c's Expect is acceptable. It must equal ours, but may be smaller after
+// Reform or after a clean shutdown recorded in the witness.
 func (m *Machine) expects(c wire.ClusterSpec) bool {
 	return c.Expect == m.cfg.Expect || c.ReformConfirmed && c.Expect < m.cfg.Expect
 }
 
-// mayAccept reports whether this process may accept an invitation by from. It may if it holds no
-// invitation, holds an earlier one from the same inviter, or runs its own round and from has a
-// lower name.
+// mayAccept reports whether this process may accept an invitation sent by from. It may if it holds
+// no invitation, holds an earlier one from the same inviter, or is running its own round and from
+// has a lower name.
 func (m *Machine) mayAccept(from Process) bool {
 	if m.s.Accepted.IsZero() {
 		return true
@@ -109,7 +109,7 @@ func (m *Machine) mayAccept(from Process) bool {
 	return m.s.Spec.Inviter == from.Server
 }
 
-// onAnswer handles the answer to an invitation.
+// onAnswer handles an invitee's reply.
 func (m *Machine) onAnswer(from Process, msg wire.Bootstrap) {
 	if m.round == nil || msg.Cluster != m.s.Accepted {
 		if msg.Verdict != wire.VerdictAccepted {
@@ -132,8 +132,9 @@ func (m *Machine) onAnswer(from Process, msg wire.Bootstrap) {
 				m.round.accepted[p.Instance] = true
 			}
 		case wire.VerdictBusy:
-			// Two inviters may not see each other, and each may hold a process that the other needs. The
-			// higher name releases its processes, and leaves the rest of its round's time to the competitor.
+			// Two inviters may not see each other, and each may hold a process that the other needs. The one
+			// with the higher name releases its invitees and stays out of the way until its round would have
+			// timed out.
 			if competitor := msg.Text; competitor != "" && competitor < m.cfg.Self.Name {
 				deadline := m.round.deadline
 				m.abort(fmt.Sprintf("the lower name %q invites", competitor), &p)
@@ -164,7 +165,7 @@ func (m *Machine) onRelease(from Process, cluster wire.UUID) {
 	}
 }
 
-// onSendFailed aborts the round at once if instance is invited and has not accepted.
+// onSendFailed aborts the round immediately if instance is an invitee that hasn't accepted yet.
 func (m *Machine) onSendFailed(instance wire.UUID) {
 	if m.round == nil || m.round.accepted[instance] {
 		return
@@ -177,8 +178,8 @@ func (m *Machine) onSendFailed(instance wire.UUID) {
 	}
 }
 
-// onBegun handles the announcement that a cluster was bootstrapped. It answers that this server
-// belongs to the cluster, or that it never will.
+// onBegun handles an announcement that a cluster was bootstrapped. The reply states either that
+// this server belongs to the cluster or that it never will.
 func (m *Machine) onBegun(from Process, c wire.ClusterSpec) {
 	answer := wire.Bootstrap{Kind: wire.BootstrapBound, Cluster: c.Cluster, Target: m.s.Server, Verdict: wire.VerdictAccepted}
 	if m.s.Accepted == c.Cluster && m.round == nil {
@@ -186,8 +187,8 @@ func (m *Machine) onBegun(from Process, c wire.ClusterSpec) {
 	}
 	if m.s.Cluster.IsZero() && m.s.Accepted.IsZero() {
 		if _, led := m.leaderOf(c.Cluster); led && m.expects(c) {
-			// A cluster with a leader may need this process to open, even after a refusal. In that case bind
-			// takes a new server ID.
+			// A cluster with a leader may need our confirmation to form, so join it even if we refused it
+			// earlier. In that case bind takes a new server ID.
 			m.bind(c)
 		}
 	}
@@ -198,7 +199,8 @@ func (m *Machine) onBegun(from Process, c wire.ClusterSpec) {
 	}
 	f, ok := m.s.refusal(c.Cluster)
 	if !ok {
-		// A full list takes a new server ID, which a process that has made a promise must not do.
+		// Adding to a full refusal list would change the server ID, which isn't allowed while we hold an
+		// invitation or belong to a cluster.
 		hasPromised := !m.s.Accepted.IsZero() || !m.s.Cluster.IsZero()
 		if !c.Has(m.s.Server) || len(m.s.Refused) >= MaxRefused && hasPromised {
 			return

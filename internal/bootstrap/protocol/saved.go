@@ -9,26 +9,26 @@ import (
 // MaxRefused bounds how many refused clusters are remembered.
 const MaxRefused = 1024
 
-// Saved is the state that must be stored before an answer is sent. With a DataDir it survives a
+// Saved is the state that must be persisted before a reply is sent. With a DataDir it survives a
 // restart, together with the log. A process without a DataDir starts from the zero Saved, as a new
 // server. If a Raft log exists while Cluster is zero, a wipe was interrupted and the caller must
-// remove the log.
+// delete the log.
 type Saved struct {
 	Server wire.UUID // this process's Raft identity; a wipe changes it
-	// Accepted is the cluster of the accepted or sent invitation; zero if Cluster is set.
+	// Accepted is the cluster whose invitation we accepted or sent. It is zero if Cluster is set.
 	Accepted  wire.UUID
 	Cluster   wire.UUID        // the cluster that this process belongs to
-	Spec      wire.ClusterSpec // describes Accepted or Cluster, until the cluster is open
+	Spec      wire.ClusterSpec // describes Accepted or Cluster, until the cluster has formed
 	Bootstrap bool             // this server bootstraps Cluster
-	// Confirmed means that this server may have confirmed Cluster. Only proof that Cluster can't open
-	// resets it.
+	// Confirmed means that this server may have confirmed Cluster. While Cluster is forming, it is
+	// only reset on proof that Cluster is dead or that another cluster has formed.
 	Confirmed bool
-	Open      bool      // Cluster has opened
-	Expect    int       // if not 0, limits Config.Expect until the next cluster has opened
+	Open      bool      // Cluster has formed
+	Expect    int       // if nonzero, caps Config.Expect until the next cluster has formed
 	Refused   []Refusal // oldest first
 }
 
-// Refusal records that Server will never act in Cluster again.
+// Refusal records that Server will never participate in Cluster again.
 type Refusal struct{ Cluster, Server wire.UUID }
 
 func (s Saved) clone() Saved {
@@ -36,7 +36,7 @@ func (s Saved) clone() Saved {
 	return s // Spec.Voters is never changed in place
 }
 
-// refusal returns the refusal of cluster, if there is one.
+// refusal returns the recorded refusal for cluster, if any.
 func (s Saved) refusal(cluster wire.UUID) (Refusal, bool) {
 	for _, r := range s.Refused {
 		if r.Cluster == cluster {
@@ -70,7 +70,7 @@ func (s Saved) Encode(w *wire.Writer) {
 	}
 }
 
-// DecodeSaved reads a Saved.
+// DecodeSaved reads a Saved written by Encode. Errors are reported through r.
 func DecodeSaved(r *wire.Reader) Saved {
 	if n := r.Array(9); n != 9 {
 		r.Fail("first start's state with %d fields", n)

@@ -9,52 +9,52 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// This file says why this process belongs to no open cluster yet. Package advice has the
-// sentences, which users read in the error of Join, in the log and in Status.
+// This file works out why this process isn't in a formed cluster yet. Package advice turns the
+// result into the messages that users see in Join's error, the log and Status.
 
-// maxNamed bounds how many processes a text names.
+// maxNamed limits how many process names appear in one message.
 const maxNamed = 7
 
-// Cause says what a process waits for. The comments name the fields of Wait that belong to it.
+// Cause identifies what a process is waiting for.
 type Cause uint8
 
-// The causes.
+// The comment on each cause mentions the JoinStatus fields that are set for it.
 const (
-	NoCause Cause = iota // the cluster is open
+	NoCause Cause = iota // the cluster has formed
 
 	// The process belongs to no cluster.
 
-	Starting        // the process has no View yet
-	TooFewProcesses // the process sees the free processes Names, and needs Needed
-	DuplicateName   // two free processes have Name
-	NoneMayVote     // the free processes Names all have NoVote
+	Starting        // no View has arrived yet
+	TooFewProcesses // only the unjoined processes in Names are visible; Needed are required
+	DuplicateName   // two unjoined processes are both called Name
+	NoneMayVote     // the unjoined processes in Names all have NoVote
 	RollCall        // the caller's roll call has not passed
-	Invitation      // Name is to invite it
-	SilentAddress   // the process waits at most Limit for a listed address
-	OwnTurn         // the process is about to invite the others
-	Acceptances     // the process has invited Count processes, and waits at most Limit for Names
-	Inviter         // the process has accepted the invitation of Name, and waits at most Limit
-	Admission       // the process asks Name, the leader of an unopened Cluster, to let it join
+	Invitation      // waiting for an invitation from Name
+	SilentAddress   // waiting up to Limit for a seed address to respond
+	OwnTurn         // about to invite the others
+	Acceptances     // invited Count processes; waiting up to Limit for Names to accept
+	Inviter         // accepted Name's invitation; waiting up to Limit for the bootstrap
+	Admission       // asking to join the forming Cluster, whose leader is Name
 
-	// The process joins an open Cluster.
+	// The process is joining Cluster, which has formed.
 
-	LeaderOfOpen   // the process waits for the leader Name
-	NoLeaderOfOpen // the process sees the members Names, but no leader
-	NoMemberOfOpen // the process sees no member, and gives up after Limit
+	LeaderOfOpen   // waiting for a response from the leader, Name
+	NoLeaderOfOpen // the members in Names are visible, but no leader is
+	NoMemberOfOpen // no member is visible; the cluster is abandoned after Limit
 
-	// The process belongs to an unopened Cluster.
+	// The process belongs to Cluster, which is still forming.
 
-	EndIsCommitted     // the process is about to give the cluster up
-	CheckingLog        // the process stops Raft, to see whether it may give the cluster up
-	Election           // Count of Voters are alive, which is a majority
-	MissingVoters      // Count of Voters are alive; Names and Unnamed others are missing
-	FirstEntry         // InitCluster is not committed
-	TooFewFounders     // the cluster has Names, and needs Needed
-	OwnConfirmation    // as before, but there are enough, and this process is not committed
-	OtherConfirmations // as before, but others are not committed
+	EndIsCommitted     // the cluster has terminated and is about to be abandoned
+	CheckingLog        // stopping Raft to check whether the cluster may be abandoned
+	Election           // Count of Voters are alive, enough to elect a leader
+	MissingVoters      // only Count of Voters are alive; Names and Unnamed more are missing
+	FirstEntry         // InitCluster isn't committed yet
+	TooFewFounders     // the members are Names, but Needed are required
+	OwnConfirmation    // there are enough members, but our confirmation isn't committed
+	OtherConfirmations // our confirmation is committed, but some of the others aren't
 )
 
-// Wait says why a process belongs to no open cluster.
+// JoinStatus describes why a process isn't in a formed cluster yet.
 type Wait struct {
 	Cause                          Cause
 	Cluster                        wire.UUID
@@ -64,13 +64,13 @@ type Wait struct {
 	Limit                          time.Duration
 	Durable                        bool // this process has a DataDir
 
-	// These may accompany the cause.
-	Stranded    []string // members of a cluster that is not open and has no leader
+	// Optional details that may accompany the cause.
+	Stranded    []string // members of a forming cluster that has no leader
 	LastFailure string   // why the last round was aborted, or ""
-	Difference  string   // how the Config of a peer has differed lately, or ""
+	Difference  string   // describes a recent Config mismatch with a peer, or ""
 }
 
-// Wait returns what this process waits for before its cluster is open.
+// Wait reports what this process is waiting for until its cluster has formed.
 func (m *Machine) Wait() (w Wait) {
 	switch {
 	case m.s.Open:
@@ -88,7 +88,7 @@ func (m *Machine) Wait() (w Wait) {
 	return w
 }
 
-// waitFree is Wait for a process that belongs to no cluster.
+// waitUnjoined implements Wait for a process that belongs to no cluster.
 func (m *Machine) waitFree() Wait {
 	leader, isLed := m.lowestClusterLeader()
 	switch {
@@ -108,7 +108,8 @@ func (m *Machine) waitFree() Wait {
 	return w
 }
 
-// waitIdle is Wait for a free process that has sent no invitation and has accepted none.
+// waitIdle implements Wait for an unjoined process that has neither sent nor accepted an
+// invitation.
 func (m *Machine) waitIdle(c peerCounts) Wait {
 	switch {
 	case len(c.free) < m.cfg.Expect:
@@ -129,7 +130,7 @@ func (m *Machine) waitIdle(c peerCounts) Wait {
 	return Wait{Cause: OwnTurn}
 }
 
-// waitJoining is Wait for a process that has found an open cluster and is not a member yet.
+// waitJoining implements Wait for a process that has seen a formed cluster but isn't a member yet.
 func (m *Machine) waitJoining() Wait {
 	if leader, led := m.leaderOf(m.s.Cluster); led {
 		return Wait{Cause: LeaderOfOpen, Cluster: m.s.Cluster, Name: leader.Name}
@@ -146,7 +147,7 @@ func (m *Machine) waitJoining() Wait {
 	return Wait{Cause: NoMemberOfOpen, Cluster: m.s.Cluster, Limit: m.t.Joining}
 }
 
-// waitBound is Wait for a member of a cluster that is not open yet.
+// waitForming implements Wait for a member of a forming cluster.
 func (m *Machine) waitBound() Wait {
 	b := &m.bound
 	switch {
@@ -171,7 +172,7 @@ func (m *Machine) waitBound() Wait {
 	return w
 }
 
-// waitForLeader says which voters are missing for an election.
+// waitForLeader reports whether enough voters are alive for an election, and which are missing.
 func (m *Machine) waitForLeader() Wait {
 	voters := m.s.Spec.Voters
 	w := Wait{Cause: MissingVoters, Cluster: m.s.Cluster, Voters: len(voters), Needed: len(voters)/2 + 1, Durable: m.cfg.Durable}
@@ -192,7 +193,7 @@ func (m *Machine) waitForLeader() Wait {
 	return w
 }
 
-// namesIn returns the names of the other living processes that belong to cluster.
+// namesIn returns the names of the other live processes that belong to cluster.
 func (m *Machine) namesIn(cluster wire.UUID) []string {
 	var out []string
 	for _, p := range m.peers {
@@ -203,8 +204,7 @@ func (m *Machine) namesIn(cluster wire.UUID) []string {
 	return out
 }
 
-// learnNames records the names of the initial voters. Gossip forgets them some time after their
-// death.
+// learnNames records the initial voters' names, because gossip eventually forgets dead members.
 func (m *Machine) learnNames() {
 	c := m.s.Spec
 	if len(m.names) >= len(c.Voters) {
@@ -224,7 +224,8 @@ func (m *Machine) learnNames() {
 	}
 }
 
-// QuoteNames returns the quoted names, at most maxNamed and the number of the others.
+// QuoteNames formats names as a quoted, comma-separated list. A long list is cut off after maxNamed
+// entries, followed by a count of the rest.
 func QuoteNames(names []string) string {
 	var b strings.Builder
 	for i, name := range names {

@@ -2,73 +2,75 @@ package rules
 
 import "github.com/godistlock/distlock/internal/wire"
 
-// Target is where a probe goes.
+// Target is the destination of a probe.
 type Target struct {
-	Addr   string    // "" if it is not known
-	Server wire.UUID // unless it is zero, only this server accepts
+	Addr   string    // "" if unknown
+	Server wire.UUID // if nonzero, only this server accepts the probe
 }
 
-// Answer is the result of a probe. It says who is at an address.
+// ProbeResult is the result of probing an address. It identifies the process there, if any.
 type Answer struct {
 	Addr    string
 	Outcome Outcome
 	Welcome wire.Welcome // zero unless Replied is true
-	Direct  bool         // a refusal shows that no NAT or proxy lies before the process
-	Detail  string       // why the process has refused, for an operator
+	Direct  bool         // a refusal shows that there is no NAT or proxy in between
+	Detail  string       // why the process refused, for operators
 
-	// Each of these is zero unless the probe has asked for it, and the Outcome is Accepted.
+	// Each of these is zero unless the probe requested it and the Outcome is Accepted.
 	Leader    wire.LeaderReply
 	Statement Statement
 }
 
-// Statement is what a process says about itself to a candidate for a takeover.
+// TakeoverStatus is a process's response to a pre-takeover probe.
 type Statement struct {
 	Server  wire.UUID
 	Cluster wire.UUID
-	Proof   wire.Proof // where the process runs; zero from an earlier release
+	Proof   wire.Proof // where the process runs; zero if it runs an older release
 	Runs    bool       // Cluster has a leader, or the process could lead it with a lease
-	IsLed   bool       // the process has a link to a leader of Cluster
+	IsLed   bool       // the process has a link to Cluster's leader
 }
 
-// Outcome says how a probe has ended.
+// Outcome classifies the result of a probe.
 type Outcome uint8
 
-// The outcomes.
+// The outcomes, grouped by how far the probe got. Replied depends on their order.
 const (
-	NotYet Outcome = iota // the probe has not ended
+	NotYet Outcome = iota // the probe is still running
 
-	// A process of this library has replied.
+	// A process running this library replied.
 
-	Accepted    // the responder has accepted the stream
-	Declined    // the responder is not the wanted server, or is not in the caller's cluster
-	OtherGroup  // the responder has another Group
+	Accepted    // the responder accepted the stream
+	Declined    // the responder isn't the target server, or isn't in the caller's cluster
+	OtherGroup  // the responder has a different Group
 	OneSidedTLS // only one of the two processes has a Secret or TLS
-	Refused     // any other refusal, as for the protocol version or too many connections
+	Refused     // any other refusal, such as a version mismatch or too many connections
 
-	// The machine has accepted the connection, but nothing has identified itself.
+	// The connection was accepted, but the peer didn't identify itself.
 
-	OtherSecret  // the other side has another Secret or certificate
-	OtherProgram // the other side speaks another protocol
-	Hangs        // the other side sends nothing
-	Disconnects  // the other side closes the connection
+	OtherSecret  // the peer has a different Secret or certificate
+	OtherProgram // the peer speaks a different protocol
+	Hangs        // the peer sent nothing
+	Disconnects  // the peer closed the connection
 
-	// There was no connection.
+	// No connection was established.
 
-	NothingListens // the machine refuses the connection
-	TimedOut       // the machine does not answer
-	NoRoute        // the network reports an error
-	NoFiles        // this process has no file descriptor left
-	LookupFailed   // the address is not known
+	NothingListens // the connection was refused
+	TimedOut       // the dial timed out
+	NoRoute        // the network reported an error
+	NoFiles        // this process is out of file descriptors
+	LookupFailed   // the address couldn't be resolved
 )
 
-// Replied reports whether a process of this library has sent a Welcome, even one that refuses.
+// Replied reports whether a process running this library sent a Welcome, even one that refuses the
+// probe.
 func (a Answer) Replied() bool { return a.Outcome >= Accepted && a.Outcome <= Refused }
 
-// Identified reports whether a process of this group has said which cluster it belongs to.
+// Identified reports whether a process in this group responded, and so revealed which cluster it
+// belongs to.
 func (a Answer) Identified() bool { return a.Outcome == Accepted || a.Outcome == Declined }
 
-// MissesTarget reports whether the address leads nowhere, or to something else than the wanted
-// server. A connection that hangs or ends does not count, because the server may only be busy.
+// MissesTarget reports whether the address leads nowhere, or to something other than the target
+// server. A connection that hangs or closes doesn't count, because the server may just be busy.
 func (a Answer) MissesTarget() bool {
 	switch a.Outcome {
 	case Declined, OtherGroup, OtherProgram, NothingListens, TimedOut, NoRoute:
@@ -77,7 +79,7 @@ func (a Answer) MissesTarget() bool {
 	return false
 }
 
-// Process returns the Welcome if the process has identified itself, and otherwise zero.
+// Process returns the Welcome if the responder identified itself, and the zero value otherwise.
 func (a Answer) Process() wire.Welcome {
 	if !a.Identified() {
 		return wire.Welcome{}
@@ -85,14 +87,15 @@ func (a Answer) Process() wire.Welcome {
 	return a.Welcome
 }
 
-// ReportsEnd reports whether the process says that the cluster of the caller has ended.
+// ReportsEnd reports whether the responder claims that the caller's cluster has terminated.
 func (a Answer) ReportsEnd() bool { return a.Welcome.Refusal == wire.RefusedClusterEnded }
 
-// LeadsOpenCluster reports whether the process leads a cluster that has opened and not ended.
+// LeadsOpenCluster reports whether the responder leads a cluster that has formed and hasn't
+// terminated.
 func (a Answer) LeadsOpenCluster() bool { return a.Leader.Leads && a.Leader.Open && !a.Leader.Ended }
 
-// Referral returns the address of the leader that a follower names, or "". That may be out of date,
-// so only the leader's own answer counts.
+// Referral returns the leader address that a follower reported, or "". The address may be stale, so
+// callers should only trust the leader's own response.
 func (a Answer) Referral() string {
 	if a.Leader.Leads {
 		return ""
@@ -100,10 +103,10 @@ func (a Answer) Referral() string {
 	return a.Leader.Addr
 }
 
-// IsFrom reports whether this instance has replied, even with a refusal.
+// IsFrom reports whether the given instance replied, even with a refusal.
 func (a Answer) IsFrom(instance wire.UUID) bool { return a.Replied() && a.Welcome.Instance == instance }
 
-// ShowsDuplicate reports whether another instance than own acts as server.
+// ShowsDuplicate reports whether an instance other than own is using the given server ID.
 func (a Answer) ShowsDuplicate(server, own wire.UUID) bool {
 	return a.Outcome == Accepted && a.Welcome.Server == server && a.Welcome.Instance != own
 }

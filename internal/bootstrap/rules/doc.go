@@ -2,22 +2,22 @@
 // bootstrap supplies the inputs, including the time, and acts on the results, and package advice
 // turns them into messages.
 //
-// Each member decides whether its cluster has ended:
+// Each member decides whether its cluster has terminated:
 //
 //   - member.go defines its states and when it probes the voters.
-//   - liveness.go evaluates one server's response, and survey.go those of all members.
+//   - liveness.go evaluates one server's response, and quorumprobe.go those of all members.
 //   - reform.go checks an operator's assurance that members have stopped.
 //
 // The leader decides whether its cluster may grant locks:
 //
-//   - rollcall.go collects responses from the listed addresses into a Roll, and roll.go decides
-//     whether it passes. Founders use both too.
+//   - rollcall.go collects responses from the seed addresses (Peers and Discover) into a Roll, and
+//     roll.go decides whether it passes. Founders use both too.
 //   - grace.go defines its states and how long it waits before the first grant.
-//   - meeting.go decides which of two clusters ends.
+//   - splitbrain.go decides which of two clusters terminates.
 //
 // service.go decides whether another process belongs to the same service.
 //
 // startup.go decides whether the application may start before the process is ready.
 //
-// All of them learn about other processes through a single type, Answer (answer.go).
+// All of them learn about other processes through a single type, ProbeResult (probe.go).
 package rules

@@ -2,112 +2,120 @@ package rules
 
 import "time"
 
-// This file decides when a new cluster, or one that resumes from its disks, may begin to grant
-// locks. Wait.Next has every condition.
+// This file decides when a new cluster, or one that resumes from disk, may start granting locks.
+// All of the conditions are in GraceState.Next.
 //
-// A roll call dials all addresses of Peers and Discover. It passes if the results show that no
-// other cluster grants locks now. The holders of an earlier cluster may still rely on theirs, for
-// one SessionTTL. So a leader grants only after its roll calls have passed for that long.
+// A roll call probes every seed address, and passes if the results show that no other cluster is
+// granting locks right now. With a witness, the record establishes that instead.
+//
+// Invariant: a new cluster grants nothing until every session of an earlier cluster has expired.
+// Holders may rely on their locks for up to one SessionTTL after their cluster's last renewal, so
+// roll calls must have passed continuously for that long. Otherwise the new cluster, which knows
+// nothing about those locks, could grant them again. See rollcall.pml and takeover.pml in
+// tests/model.
 
 const (
-	// LoopbackGrace replaces the SessionTTL on loopback if all listed addresses answer. Every process
-	// is listed there, so a holder would have answered and reported its locks.
+	// LoopbackGrace replaces the SessionTTL as the grace period on loopback, if every seed address
+	// responds. On loopback every process is in the seed list, so any holder would have responded and
+	// reported its locks.
 	LoopbackGrace = 300 * time.Millisecond
 
-	// lookupWait is how long a durable cluster that resumes waits for its first lookup.
+	// lookupWait is how long a resuming durable cluster waits for its first seed lookup.
 	lookupWait = time.Second
 
-	// pausedAfter is the time between two checks that shows a pause of the leader.
+	// pausedAfter is the gap between two checks above which we assume that the leader's process was
+	// paused.
 	pausedAfter = 5 * time.Second
 )
 
-// HasGracePeriod reports whether a new cluster begins with a grace period. A process on loopback
-// without Peers needs none, because it can have no predecessor with other members. With a witness
-// there is always one, because its end prepares the witness's record.
+// HasGracePeriod reports whether a new cluster starts with a grace period. A process on loopback
+// without a seed list doesn't need one, because no earlier cluster can have had other members. With
+// a witness there is always a grace period, because the record is prepared at its end.
 func HasGracePeriod(alone, loopback, hasWitness bool) bool {
 	return !alone || !loopback || hasWitness
 }
 
-// LeaderState says whether a leader grants locks.
+// LeaderState is a leader's progress toward granting locks.
 type LeaderState uint8
 
-// The states of a leader. It returns to CallingRoll if a roll call fails before it grants.
+// The leader's states. If a roll call fails before it starts granting, it goes back to CallingRoll.
 const (
 	CallingRoll    LeaderState = iota // another cluster may be granting locks
-	AwaitingExpiry                    // no other cluster grants, but earlier locks may be held
-	AwaitingRecord                    // the leader has yet to read how long those locks may last
+	AwaitingExpiry                    // no other cluster is granting, but old locks may be held
+	AwaitingRecord                    // the leader hasn't yet read how long those locks may last
 	Granting
 )
 
-// Preparation is what a leader writes to its witness before its first grant. If that fails, it
-// checks again.
+// WitnessAction is what a leader must write to the witness before its first grant. If the write
+// fails, the leader repeats the grace period check.
 type Preparation uint8
 
-// The preparations.
+// The possible witness actions. witnessio.Witness.PrepareFirstGrant performs them.
 const (
 	NoPreparation Preparation = iota
-	// CoverFences raises the fences above the ceiling, the record's bound for all granted fences, and
-	// then the ceiling above the fences.
+	// CoverFences advances the fencing tokens past the record's ceiling, which bounds all earlier
+	// tokens, and then moves the ceiling above the new tokens.
 	CoverFences
-	// AddWitness first replaces the very version of the record from which the wait was computed.
-	// Another version may show a cluster that has run since.
+	// AddWitness adds the witness before doing the same. It replaces exactly the record version that
+	// the wait was computed from, because a later version may show a cluster that has run since.
 	AddWitness
 )
 
-// Leader has the facts about a leader that grants no locks yet.
+// GraceInputs is the state of a leader that isn't granting locks yet.
 type Leader struct {
 	Now, TermBegan time.Time
 
-	IsNew           bool // the cluster has never granted
-	Resumes         bool // the cluster is durable, and may have had no leader for any time
-	HasPredecessors bool // the founders have belonged to an earlier cluster
+	IsNew           bool // the cluster has never granted a lock
+	Resumes         bool // the cluster is durable, and may have been down for any length of time
+	HasPredecessors bool // its founders belonged to an earlier cluster
 	OnLoopback      bool // only this machine can reach this process
-	Alone           bool // this process has no Peers and no Discover
+	Alone           bool // this process has neither Peers nor Discover
 	Roll            Roll
 
-	LongestTTL time.Duration // the longest SessionTTL that a member announces
-	HeldUntil  time.Time     // when the locks end that other clusters have reported, or zero
+	LongestTTL time.Duration // the longest SessionTTL that any member announces
+	HeldUntil  time.Time     // when the locks reported by other clusters expire, or zero
 
 	HasWitness      bool // this process has a Config.Witness
 	SomeLackWitness bool // a member that may vote has no Config.Witness
 	Witnessed       bool // the cluster has committed the witness
-	// CleanStart means that this process has founded the cluster over a missing record or a clean
-	// end, so no recorded cluster has left a lock behind.
+	// CleanStart means that this process bootstrapped the cluster over a missing record or a clean
+	// shutdown, so no recorded cluster left any locks behind.
 	CleanStart  bool
-	RecordInUse bool          // the record names a cluster that has not ended
+	RecordInUse bool          // the record names a cluster that hasn't shut down
 	RecordIsOwn bool          // the record belongs to this cluster
 	RecordTTL   time.Duration // the SessionTTL in the record, or 0
 }
 
-// MustWait reports whether the term of l begins with a Wait. A witness has kept other clusters from
-// starting while a durable one was down.
+// MustWait reports whether the leader has to go through GraceState.Next before it grants locks. A
+// resuming durable cluster with a witness doesn't, because the record kept other clusters from
+// starting while it was down.
 func (l Leader) MustWait() bool { return l.IsNew || l.Resumes && !l.Witnessed }
 
-// Wait is what a leader remembers from one check to the next. It begins as the zero value.
+// GraceState is what a leader remembers between checks. The zero value is the initial state.
 type Wait struct {
 	CheckedAt   time.Time
-	PassedSince time.Time     // since when all roll calls have passed; zero if the last has failed
+	PassedSince time.Time     // start of the current run of passing roll calls, or zero
 	LongestTTL  time.Duration // the longest SessionTTL that the wait must outlast
 }
 
-// Delay is the result of Wait.Next.
+// GraceDecision is the result of GraceState.Next.
 type Delay struct {
 	State       LeaderState
 	Obstacle    Obstacle    // for CallingRoll
-	StartsOver  bool        // for CallingRoll: all answers so far are too old
+	StartsOver  bool        // for CallingRoll: all responses so far are stale
 	End         time.Time   // for AwaitingExpiry
 	Preparation Preparation // for Granting
 }
 
-// Next applies the latest facts to w.
+// Next returns the updated state and the leader's decision, given the latest inputs.
 func (w Wait) Next(l Leader) (Wait, Delay) {
 	wasPaused := !w.CheckedAt.IsZero() && l.Now.Sub(w.CheckedAt) > pausedAfter
 	w.CheckedAt = l.Now
-	if wasPaused { // another cluster may have granted meanwhile
+	if wasPaused { // another cluster may have granted locks while we were paused
 		w.PassedSince = time.Time{}
 		return w, Delay{State: CallingRoll, StartsOver: true}
 	}
-	if l.Witnessed { // the record decides in place of the roll call
+	if l.Witnessed { // the record takes the place of the roll call
 		l.Roll = Roll{Fresh: true}
 	}
 	roll := l.Roll
@@ -116,16 +124,17 @@ func (w Wait) Next(l Leader) (Wait, Delay) {
 		passed = roll.Passed()
 		w.LongestTTL = max(w.LongestTTL, l.LongestTTL)
 	} else {
-		// A durable cluster needs only its majority, so silent addresses and lookups do not stop it.
+		// A durable cluster only needs its own majority, so unresponsive addresses and failed lookups
+		// don't block it.
 		roll.ReformConfirmed = true
 		lookedUp := roll.Fresh || l.Now.Sub(l.TermBegan) >= lookupWait
 		passed = len(roll.Foreign()) == 0 && !roll.IsPending() && lookedUp
-		if len(roll.Foreign()) > 0 { // only then may locks exist that this cluster does not know
+		if len(roll.Foreign()) > 0 { // only then can there be locks that we don't know about
 			w.LongestTTL = l.LongestTTL
 		}
 	}
 	if !passed {
-		// A new address delays the end until it answers, but does not restart the wait.
+		// A new address holds up the first grant until its probe finishes, but doesn't restart the wait.
 		if !roll.withoutPending().Passed() {
 			w.PassedSince = time.Time{}
 		}
@@ -137,7 +146,10 @@ func (w Wait) Next(l Leader) (Wait, Delay) {
 	if end := w.end(l); end.After(l.Now) {
 		return w, Delay{State: AwaitingExpiry, End: end}
 	}
-	if l.preparation() == CoverFences && !l.RecordIsOwn { // its lease comes from an earlier leader
+	// The lease was inherited from an earlier leader, so we may not have read our cluster's record
+	// yet. Wait until we have, because the grace period depends on its SessionTTL, and the first token
+	// on its ceiling.
+	if l.preparation() == CoverFences && !l.RecordIsOwn {
 		return w, Delay{State: AwaitingRecord}
 	}
 	return w, Delay{State: Granting, Preparation: l.preparation()}
@@ -155,17 +167,18 @@ func (l Leader) preparation() Preparation {
 	return AddWitness
 }
 
-// end returns when all locks of other clusters have expired.
+// expiry returns the time by which all locks granted by other clusters will have expired.
 func (w Wait) end(l Leader) time.Time {
 	var length time.Duration
 	switch {
 	case !l.IsNew:
 		length = w.LongestTTL
-	case l.CleanStart && l.Alone: // with Peers, a cluster may have run without the witness since
+	case l.CleanStart && l.Alone: // with seeds, a cluster may have run without the witness since
 		return w.PassedSince
 	case l.Witnessed && l.RecordInUse:
-		// HeldUntil does not count, because the handshakes of a replaced cluster may report locks for
-		// ever. The record bounds those locks.
+		// This is the grace period after a takeover. It starts after the swap, when the old cluster can
+		// no longer renew sessions, and the record's SessionTTL bounds every earlier renewal. HeldUntil
+		// is ignored, because the replaced cluster's handshakes may keep reporting locks forever.
 		return w.PassedSince.Add(l.RecordTTL)
 	case l.isFirstOnLoopback():
 		length = LoopbackGrace
@@ -178,14 +191,16 @@ func (w Wait) end(l Leader) time.Time {
 	return l.HeldUntil
 }
 
-// isFirstOnLoopback reports whether all processes answer, and none knows of an earlier cluster.
+// isFirstOnLoopback reports whether this is a loopback cluster in which every seed address
+// responded, and nothing points to an earlier cluster.
 func (l Leader) isFirstOnLoopback() bool {
 	knowsEarlierCluster := l.RecordInUse || l.HasPredecessors || !l.HeldUntil.IsZero()
 	return l.OnLoopback && l.Roll.AllPresent() && !knowsEarlierCluster
 }
 
-// FencesLag reports whether lastFence is more than maxLag behind wall, the leader's clock. The
-// leader raises its fences then, so that it overtakes those of a cluster that it has never met.
+// FencesLag reports whether lastFence is at least maxLag behind wall, the leader's clock. If so,
+// the leader advances its fencing tokens, so that they overtake those of any earlier cluster that
+// it never had contact with.
 func FencesLag(lastFence uint64, wall time.Time, maxLag time.Duration) bool {
 	limit := wall.Add(-maxLag).UnixMicro()
 	return limit > 0 && lastFence <= uint64(limit)

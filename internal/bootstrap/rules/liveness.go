@@ -2,56 +2,61 @@ package rules
 
 import "github.com/godistlock/distlock/internal/wire"
 
-// Silence does not prove that a server has stopped, and neither does a closed port, because a
-// firewall can cause both. This file says which answers do, and whether the voters that are left
-// can be a majority. There are two kinds of proof of death, and the weaker one allows less.
+// This file decides which probe results prove that a server has stopped, and whether the remaining
+// voters can still form a majority. Neither a timeout nor a refused connection is proof, because a
+// firewall can cause both. There are two kinds of proof of death.
 //
-// By the address (Server.Judge): another server with the same name answers at the old address. Only
-// a member of the same cluster may use this, because for others the name and the address may belong
-// to another network. It allows only giving up the cluster. A mistake then costs locks, but gives
-// no second holder, because the next cluster still needs the roll call or the witness. The goodbye
-// of a server that leaves counts like this kind.
+// The weaker kind is address-based (Server.Classify): a different server with the same name
+// responds at the old address. Only a member of the same cluster may rely on it, because for anyone
+// else that name and address may belong to another network. A server's leave notice carries the
+// same weight.
 //
-// By the kernel (wire.Proof): in the same boot, a later process has the same port in the same
-// network namespace, or the same DataDir. Any process may use this, also from the record of the
-// witness. It also allows skipping the wait for a session or for a lease, where a mistake would
-// give a lock two holders. The mark that a leaving server writes into the record counts like this
-// kind.
+// The stronger kind is kernel-based (wire.Proof): since the same boot, a later process holds the
+// same port in the same network namespace, or the same DataDir. Any process may rely on it, even if
+// it got the old server's details from the witness record. The tombstone that a departing server
+// writes to the record carries the same weight.
 //
-// For example, systemd and a container of a pod keep the network namespace in a restart, so both
-// proofs work. Docker and ECS make a new one, unless they use the host's network. If most voters
-// restart there with their names and addresses, their memory cluster ends. Without a witness, the
-// roll call then passes at once. With one, the takeover waits for the WitnessTimeout, or for the
-// termination reports of a platform.
+// Invariant: address-based proof is only ever used to abandon a cluster, never to skip the wait for
+// a session or a lease. Abandoning a cluster by mistake loses its locks but can't create a second
+// holder, because the next cluster still needs the roll call or the witness. Skipping a wait by
+// mistake would give a lock two holders, so that takes kernel-based proof or a platform's
+// termination report.
+//
+// For example, a restart under systemd or within a pod keeps the network namespace, so both kinds
+// work. Docker and ECS create a new namespace unless they use host networking. If most voters
+// restart there with the same names and addresses, their in-memory cluster terminates. Without a
+// witness, the roll call then passes immediately. With one, the takeover has to wait for the
+// witness timeout or for the platform's termination reports.
 
-// Liveness is what a probe proves about a server of a cluster.
+// Liveness is what a probe proves about one of a cluster's servers.
 type Liveness uint8
 
-// The kinds of liveness.
+// The possible results of Server.Classify.
 const (
-	Unproven Liveness = iota // the server is silent, so it may be dead or behind a partition
-	Running                  // the server answers, and still belongs to the cluster
-	Gone                     // the server has stopped, or has given up the cluster
-	Replaced                 // a new server with the same name answers at the address
+	Unproven Liveness = iota // no response, so the server may be dead or partitioned
+	Running                  // the server responded, and still belongs to the cluster
+	Gone                     // the server has stopped, or has abandoned the cluster
+	Replaced                 // a new server with the same name responded at its address
 )
 
-// Server is a server of a cluster that is probed.
+// Server describes a cluster member to be probed.
 type Server struct {
 	ID   wire.UUID
 	Name string
-	// ReportedGone means that a goodbye, the record or the platform says that the server has ended.
+	// ReportedGone means that a leave notice, the witness record or the platform indicates that the
+	// server is gone.
 	ReportedGone bool
 
-	// Gossip says these.
+	// These fields come from gossip.
 	Alive, MayVote, Standby, Durable bool
 }
 
-// Judge returns what a, the answer at the address of s, proves about s.
+// Classify returns what a, the result of probing s's address, proves about s.
 //
-// If another server with the same name answers, s has stopped or has taken a new server ID, because
-// two processes cannot have one port. That does not hold behind a NAT or a proxy, where one address
-// may lead to several processes; mapped reports that case. A goodbye counts only if s does not
-// answer, because another process may have reported it by mistake.
+// If a different server with the same name responds, s has stopped or taken a new server ID,
+// because two processes can't share a port. That doesn't hold behind a NAT or a proxy, where one
+// address may lead to several processes, and mapped reports this case. A leave notice only counts
+// if s doesn't respond, because another process may have passed it on by mistake.
 func (s Server) Judge(a Answer) (l Liveness, mapped bool) {
 	sameServer := a.Replied() && a.Welcome.Server == s.ID
 	sameName := a.Outcome == Declined && a.Welcome.Name == s.Name
@@ -68,47 +73,50 @@ func (s Server) Judge(a Answer) (l Liveness, mapped bool) {
 	return Unproven, sameName
 }
 
-// VoterCount sums up the probes of the voters of a cluster.
+// VoterCount summarizes the results of probing a cluster's voters.
 type VoterCount struct {
 	All      int  // 0 if no voter is known
 	Running  int  // including this process, if it votes
-	Unproven int  // voters that do not answer, and may still run
+	Unproven int  // voters that didn't respond, but may still be running
 	Durable  bool // at least one voter has a DataDir
 }
 
 func (v VoterCount) majority() int { return v.All/2 + 1 }
 
-// MajorityRuns reports whether a majority of the voters still runs in the cluster.
+// MajorityRuns reports whether a majority of the voters is still running in the cluster.
 func (v VoterCount) MajorityRuns() bool { return v.Running >= v.majority() }
 
-// MajorityGone reports whether the cluster lacks a majority even if all silent voters run.
+// MajorityGone reports whether the cluster lacks a majority even if every unresponsive voter is
+// still running.
 func (v VoterCount) MajorityGone() bool { return v.Running+v.Unproven < v.majority() }
 
-// MayStillGrant reports whether the cluster is durable and may still grant locks, whatever another
-// cluster reports. inUse says that a member has had a leader within the last SessionTTL. The report
-// may be wrong then, because an operator may have called Reform in a minority partition.
+// MayStillGrant reports whether the cluster is durable and may still be granting locks, even if
+// another cluster claims that it has terminated. inUse means that some member had a leader within
+// the last SessionTTL. In that case the claim may be wrong, because an operator may have called
+// Reform in a minority partition.
 func (v VoterCount) MayStillGrant(inUse bool) bool { return v.Durable && !v.MajorityGone() && inUse }
 
-// LeavesRecoveryToVoters reports whether a process that is not doing a Reform stops its survey. A
-// client stops if a voter answers, because the voters know better who votes.
+// LeavesRecoveryToVoters reports whether a process should stop its quorum-loss probe, unless it is
+// running Reform. A client stops as soon as a voter responds, because the voters have a more
+// accurate view of the configuration.
 func (v VoterCount) LeavesRecoveryToVoters(runsRaft bool) bool {
 	return v.All == 0 || v.Running > 0 && !runsRaft
 }
 
-// Objection says why a member does not believe that its cluster has ended.
+// RejectReason is why a member rejects a report that its cluster has terminated.
 type Objection uint8
 
-// The objections.
+// The possible results of VoterCount.CheckReport.
 const (
 	NoObjection     Objection = iota
-	MajorityAnswers           // most voters answer this process
+	MajorityAnswers           // a majority of the voters responds to this process
 	LocksMayBeHeld            // see MayStillGrant
 )
 
-// CheckReport decides whether a member believes another process that says that their cluster has
-// ended (giveup.EndReported). v comes from the member's own probes, so that one mistaken process
-// cannot end a cluster. fromMember says that the reporter still belongs to the cluster, as it does
-// during Reform.
+// CheckReport decides whether a member should accept another process's report that their cluster
+// has terminated (giveup.EndReported). v comes from the member's own probes, so that one mistaken
+// process can't terminate a cluster. fromMember means that the reporter still belongs to the
+// cluster, as it does during Reform.
 func (v VoterCount) CheckReport(fromMember, inUse bool) Objection {
 	switch {
 	case v.MajorityRuns():

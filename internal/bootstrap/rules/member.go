@@ -2,45 +2,46 @@ package rules
 
 import "time"
 
-// A voter in memory restarts as a new server. So a memory cluster that has lost most of its voters
-// can never elect a leader again, and its survivors must find that out and found the next one.
+// An in-memory voter restarts as a new server, so an in-memory cluster that has lost most of its
+// voters can never elect a leader again. Its survivors have to detect this and bootstrap a new
+// cluster.
 
-// firstProbeAfter delays the first probe of a process that has never found the leader, because many
-// processes may start at once and keep each other busy.
+// firstProbeAfter delays the first probe of a process that has never reached the leader, because
+// many processes may be starting simultaneously and keeping each other busy.
 const firstProbeAfter = 2 * time.Second
 
-// Member is a snapshot of a process, as the recovery needs it.
+// Member holds the inputs to a process's recovery decisions.
 type Member struct {
 	Now time.Time
 
 	HasCluster   bool // the process belongs to a cluster
-	Joined       bool // that cluster has opened, as far as the process knows
-	EndCommitted bool // the cluster was open, and the local log holds its end
+	Joined       bool // that cluster has formed, as far as the process knows
+	EndCommitted bool // the cluster had formed, and its termination is in the local log
 	HasDataDir   bool
-	ExpectsLogs  bool // missing voters can return with their logs
+	ExpectsLogs  bool // missing voters can come back with their logs
 
 	LeaderlessFor time.Duration // 0 if the process knows a leader
-	EverConnected bool          // the session of the process has had a leader
-	SessionTTL    time.Duration // of the cluster
+	EverConnected bool          // the process's session has reached a leader before
+	SessionTTL    time.Duration // the cluster's TTL
 
-	Probing    bool          // the last probes of the voters have not ended
-	NextProbe  time.Time     // the earliest time of the next probes
-	FleetDelay time.Duration // spreads the probes of a large or busy fleet
+	Probing    bool          // the previous round of voter probes is still running
+	NextProbe  time.Time     // the earliest time for the next round
+	FleetDelay time.Duration // spreads out the probes of a large or busy fleet
 }
 
-// MemberState says how a process stands to its cluster.
+// MemberState is a process's relationship to its cluster.
 type MemberState uint8
 
-// The states of a member.
+// The possible results of Member.State.
 const (
 	Free       MemberState = iota // the process belongs to no cluster
-	Founding                      // the cluster has not opened
-	Joined                        // the cluster is open, and a leader is known
-	Leaderless                    // the cluster is open, and no leader is known
-	Ending                        // the cluster has committed its end: giveup.EndCommitted
+	Founding                      // the cluster is still forming
+	Joined                        // the cluster has formed, and a leader is known
+	Leaderless                    // the cluster has formed, but no leader is known
+	Ending                        // the cluster committed its termination: giveup.EndCommitted
 )
 
-// State returns the state of m.
+// State classifies m's relationship to its cluster.
 func (m Member) State() MemberState {
 	switch {
 	case !m.HasCluster:
@@ -55,21 +56,21 @@ func (m Member) State() MemberState {
 	return Joined
 }
 
-// RecoveryStep is what a member does about its leader in one tick.
+// RecoveryStep is what a member does on each tick to detect and recover from quorum loss.
 type RecoveryStep uint8
 
-// The steps of the recovery.
+// The possible results of Member.Recovery.
 const (
 	NoRecovery      RecoveryStep = iota
-	RememberMembers              // a leader is known, so the list of members is up to date
-	AwaitElection                // no leader is known, but it is too early for probes
-	ProbeVoters                  // find out whether the cluster has ended
+	RememberMembers              // a leader is known, so the member list is up to date
+	AwaitElection                // no leader is known, but it is too early to probe
+	ProbeVoters                  // find out whether the cluster has terminated
 )
 
-// Recovery returns the next step of m.
+// Recovery returns the member's next recovery step.
 func (m Member) Recovery() RecoveryStep {
-	// A founder in memory recovers too, because the other founders may have died before the cluster
-	// opened. Founders with a DataDir can return.
+	// In-memory founders run recovery too, because the other founders may have died before the cluster
+	// formed. Founders with a DataDir wait instead, because the others can come back.
 	waitsForFounders := m.State() == Founding && m.HasDataDir
 	switch {
 	case m.State() == Free, waitsForFounders, m.Probing:
@@ -84,17 +85,19 @@ func (m Member) Recovery() RecoveryStep {
 	return ProbeVoters
 }
 
-// MayJoinOtherCluster reports whether m gives up its cluster for another one whose leader answers
-// (giveup.OtherClusterLeads). It loses nothing then, because its locks have expired after a
-// SessionTTL without a leader. A durable cluster stays, because it can resume with its locks.
+// MayJoinOtherCluster reports whether m may abandon its cluster for another one whose leader
+// responds (giveup.OtherClusterLeads). It has nothing to lose, because after a SessionTTL without a
+// leader its locks have expired. A member of a durable cluster stays, because that cluster can
+// resume with its locks.
 func (m Member) MayJoinOtherCluster() bool {
 	return !m.ExpectsLogs && m.LeaderlessFor >= m.SessionTTL
 }
 
-// EndedWhileStopped reports whether a process that starts with a log gives up the stored cluster
-// (giveup.EndedWhileStopped). answers are those of the known addresses. inUse says that a lock of
-// the stored cluster may still be held. A report of the end does not count then, because an
-// operator may have called Reform by mistake in a minority partition.
+// EndedWhileStopped reports whether a process that starts with a log should abandon the stored
+// cluster (giveup.EndedWhileStopped). answers holds the results of probing the known addresses.
+// inUse means that one of the stored cluster's locks may still be held. In that case reports of its
+// termination are ignored, because an operator may have mistakenly called Reform in a minority
+// partition.
 func EndedWhileStopped(answers []Answer, inUse bool) bool {
 	for _, a := range answers {
 		if a.ReportsEnd() {

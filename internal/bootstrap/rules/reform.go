@@ -6,21 +6,21 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// With Reform, an operator replaces the proof that silent members have stopped. The rules in this
-// file refuse an assurance that is visibly wrong or incomplete.
+// By calling Reform, an operator vouches that the unresponsive members have stopped, in place of a
+// proof. The rules in this file reject an assurance that is evidently wrong or incomplete.
 
-// ReformPlan says what Reform has to repair.
+// ReformPlan identifies the problem that Reform has to fix.
 type ReformPlan uint8
 
-// The plans of Reform.
+// The possible results of Member.PlanReform.
 const (
-	FoundWithFewer   ReformPlan = iota // there is no cluster, and the next one waits for processes
-	AwaitOpening                       // the cluster has a leader and has not opened; nothing helps
-	ConfirmAddresses                   // the grace period may wait for silent addresses
+	FoundWithFewer   ReformPlan = iota // no cluster yet; too few processes to bootstrap one
+	AwaitOpening                       // the cluster has a leader but is still forming; just wait
+	ConfirmAddresses                   // unresponsive addresses may be blocking the grace period
 	EndCluster                         // the cluster has no leader
 )
 
-// PlanReform returns what Reform does in m.
+// PlanReform returns what Reform should do in m's state.
 func (m Member) PlanReform() ReformPlan {
 	switch {
 	case !m.HasCluster:
@@ -33,27 +33,27 @@ func (m Member) PlanReform() ReformPlan {
 	return ConfirmAddresses
 }
 
-// ReformRefusal says why Reform changes nothing. It is zero if Reform may go on.
+// ReformRefusal explains why Reform was refused. The zero value means that it may proceed.
 type ReformRefusal struct {
 	Kind    RefusalKind
 	Running wire.Peer // for NamedButRunning
 	Silent  []string  // for SilentButUnnamed
 }
 
-// RefusalKind is the kind of a ReformRefusal.
+// RefusalKind classifies a ReformRefusal.
 type RefusalKind uint8
 
-// The kinds of refusal.
+// The reasons for refusing a Reform.
 const (
 	NoRefusal        RefusalKind = iota
-	VotersCanElect               // a majority of the voters answers
-	LeaderAnswers                // see Survey.FindsLeader
-	NamedButRunning              // a member that the operator has named answers
-	SilentButUnnamed             // the operator has named some silent members, but not all
+	VotersCanElect               // a majority of the voters responds
+	LeaderAnswers                // see QuorumProbe.FindsLeader
+	NamedButRunning              // a member that the operator named is responding
+	SilentButUnnamed             // the operator named only some of the unresponsive members
 )
 
-// CheckReform decides whether Reform may end the cluster (giveup.Reformed). gone has the names that
-// the operator gives; none stands for all silent members.
+// CheckReform decides whether Reform may terminate the cluster (giveup.Reformed). gone holds the
+// names that the operator passed. An empty list stands for all unresponsive members.
 func (s Survey) CheckReform(gone []string) ReformRefusal {
 	switch {
 	case s.VotersRun():
@@ -61,8 +61,8 @@ func (s Survey) CheckReform(gone []string) ReformRefusal {
 	case s.FindsLeader():
 		return ReformRefusal{Kind: LeaderAnswers}
 	}
-	// The name of a process that answers may also stand for a stopped voter, because a voter that has
-	// lost its data can run again under its old name.
+	// A responding process may share its name with a stopped voter, because a voter that lost its data
+	// can come back under its old name.
 	stopped := NamesOf(s.Unproven(), Having(Replaced, s.Voters))
 	for _, p := range s.Running() {
 		if slices.Contains(gone, p.Name) && !slices.Contains(stopped, p.Name) {
@@ -76,7 +76,7 @@ func (s Survey) CheckReform(gone []string) ReformRefusal {
 	return ReformRefusal{}
 }
 
-// NamesOf returns the names of all.
+// NamesOf returns the names of the servers in all of the lists.
 func NamesOf(all ...[]Probed) (names []string) {
 	for _, p := range slices.Concat(all...) {
 		names = append(names, p.Name)
@@ -84,16 +84,17 @@ func NamesOf(all ...[]Probed) (names []string) {
 	return names
 }
 
-// UnnamedAddresses has the listed addresses that the operator has not named in Reform.
+// UnnamedAddresses holds the probe results for the seed addresses that the operator didn't name in
+// Reform.
 type UnnamedAddresses struct {
 	Answers  []Answer
-	Unplaced int // names of the operator whose addresses are not known
+	Unplaced int // how many of the operator's names have no known address
 	Voters   int // Config.Voters
 }
 
-// MayHideCluster reports whether the silent addresses can be the majority of another cluster. Each
-// unplaced name may stand for any one address. The closed addresses use such names up first,
-// because the operator most likely means those.
+// MayHideCluster reports whether the unresponsive addresses could hold a majority of another
+// cluster. Each unplaced name may account for any one address. Such names are matched to addresses
+// that refused the connection first, because the operator most likely meant those.
 func (u UnnamedAddresses) MayHideCluster() (silent []string, mayHide bool) {
 	closed := 0
 	for _, a := range u.Answers {

@@ -6,59 +6,64 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Before a new cluster grants, it must rule out that another one does. A roll call probes every
-// address that Peers or Discover lists. Some may be silent, so this file decides whether those are
-// enough to hide a quorum.
+// Before a new cluster grants locks, it must rule out that another cluster is doing so. A roll call
+// probes every seed address, that is, every address from Peers or Discover. Some may not respond,
+// and this file decides whether those could be hiding a quorum.
 
-// AddressState is what a roll call has found at an address.
+// AddressState is what a roll call found at an address.
 type AddressState uint8
 
-// The states. Those from Pending on leave the address unaccounted for.
+// The address states. The order matters: Pending and later leave the address unaccounted for.
 const (
-	Present AddressState = iota // a process of no, this or an ended cluster, or of another group
-	Foreign                     // a process of another cluster of this group
-	Closed                      // the machine refuses the connection, so no process has the port
-	Pending                     // the first probe has not ended
-	Off                         // the machine accepts no connection
-	Unclear                     // the connection or the lookup has given no usable answer
+	Present AddressState = iota // a process in no, this or a terminated cluster, or in another group
+	Foreign                     // a process in another cluster of this group
+	Closed                      // the connection was refused, so no process has the port
+	Pending                     // the first probe is still running
+	Off                         // the machine is unreachable
+	Unclear                     // the connection or the lookup gave no usable result
 )
 
-// Entry is the result of a roll call for one address.
+// Entry is a roll call's result for one address.
 type Entry struct {
-	Addr   string // "" for a lookup that has failed
-	Fixed  bool   // an entry of Peers stands for this address alone
+	Addr   string // "" for a failed lookup
+	Fixed  bool   // the address has its own entry in Peers
 	State  AddressState
 	Answer Answer // the reason for State
 }
 
-// Server returns the server of this group that is at the address, or zero.
+// Server returns the ID of the server at the address, or zero if no process in this group
+// responded.
 func (e Entry) Server() wire.UUID { return e.Answer.Process().Server }
 
-// IsFailedLookup reports whether e stands for a lookup that has never worked.
+// IsFailedLookup reports whether e represents a lookup that has never succeeded.
 func (e Entry) IsFailedLookup() bool { return e.Answer.Outcome == LookupFailed }
 
-// Roll is the result of a roll call. It decides whether another cluster can be granting locks.
+// Roll is the result of a roll call. It determines whether another cluster could be granting locks.
 type Roll struct {
-	Entries []Entry // the listed addresses without this process; failed lookups come first
-	Others  []Entry // processes of other clusters that have answered, listed or not
+	Entries []Entry // the seed addresses, except our own; failed lookups come first
+	Others  []Entry // responders from other clusters, whether or not they are seeds
 
 	Fresh           bool   // the addresses were looked up for this roll call
-	Listed          bool   // this process is listed itself
-	Assumed         bool   // this process is not Listed, but each list seems to omit its owner
-	AtFixed         bool   // this process is listed with a fixed address
-	Alias           string // a listed address of this process other than the one it announces, or ""
-	ReformConfirmed bool   // an operator has confirmed that no process runs at silent addresses
-	// EmptyList says that Peers lists nothing, and the process has a witness that knows no earlier
-	// cluster. Without a witness, Expect would keep this process from founding a cluster alone.
+	Listed          bool   // this process is in its own seed list
+	Assumed         bool   // not Listed, but every process's list seems to omit that process
+	AtFixed         bool   // this process has a fixed seed address
+	Alias           string // our seed address, if it differs from the advertised one; or ""
+	ReformConfirmed bool   // an operator confirmed that nothing runs at unresponsive addresses
+	// EmptyList means that the seed list is empty, and that the process has a witness with no record
+	// of an earlier cluster. Without a witness, Expect would keep this process from bootstrapping a
+	// cluster alone.
 	EmptyList   bool
-	LookupError error // of the last lookup, such as a name that does not exist
+	LookupError error // from the last lookup, such as an unknown host name
 
 	Expect, Voters int
 }
 
-// Passed reports whether no other cluster can grant locks. Such a cluster has a majority of its
-// voters at listed addresses, and a majority is at least two unless Voters is 1. So one of its
-// voters answers, or two addresses are unaccounted for.
+// Passed reports whether the roll call shows that no other cluster can be granting locks.
+//
+// Invariant: a cluster that can grant locks has a majority of its voters at seed addresses. A
+// majority is at least two unless Voters is 1, so either one of those voters responds, or two
+// addresses are unaccounted for. That is why a single unresponsive address can be tolerated. See
+// mayHideCluster for the exceptions, and tests/model/rollcall.pml.
 func (r Roll) Passed() bool {
 	asksSomebody := r.Fresh && !r.needsList()
 	return asksSomebody && len(r.Foreign()) == 0 && !r.mayHideCluster()
@@ -66,20 +71,21 @@ func (r Roll) Passed() bool {
 
 func (r Roll) needsList() bool { return r.EmptyList && !r.ReformConfirmed }
 
-// mayHideCluster reports whether another cluster can have its majority at the addresses that are
-// unaccounted for.
+// mayHideCluster reports whether the addresses that are unaccounted for could hold a majority of
+// another cluster.
 func (r Roll) mayHideCluster() bool {
 	unaccounted := r.Unaccounted()
 	if r.ReformConfirmed || len(unaccounted) == 0 {
 		return false
 	}
-	// A lookup that has never worked may stand for any number of addresses.
+	// A lookup that has never succeeded could stand for any number of addresses.
 	hasFailedLookup := unaccounted[0].IsFailedLookup()
 	if len(unaccounted) == 1 && r.Voters > 1 && !hasFailedLookup {
 		return false
 	}
-	// A fixed list may name machines that are off or unknown. If Expect of its processes are here,
-	// the rest is too few for another cluster, because Expect is nearly the whole list.
+	// A fixed seed list may include machines that are powered off or don't resolve. If Expect of its
+	// processes are present, the rest are too few to form another cluster, because Expect is nearly
+	// the whole list.
 	present := len(r.filter(func(e Entry) bool { return e.Fixed && e.State == Present }))
 	if r.AtFixed || r.Expect == 1 && !hasFailedLookup {
 		present++ // this process
@@ -88,18 +94,18 @@ func (r Roll) mayHideCluster() bool {
 	return present < r.Expect || slices.ContainsFunc(unaccounted, mayRun)
 }
 
-// Obstacle says why a roll call fails until somebody acts.
+// RollCallBlocker is a reason why a roll call will keep failing until someone intervenes.
 type Obstacle uint8
 
-// The obstacles.
+// The possible results of Roll.Blocker.
 const (
-	NoObstacle           Obstacle = iota // the roll call passes, or it still waits for first answers
+	NoObstacle           Obstacle = iota // it passes, or is waiting for first responses
 	OtherCluster                         // see Roll.Foreign
 	UnaccountedAddresses                 // see Roll.Failed
 	NothingListed                        // see Roll.EmptyList
 )
 
-// Obstacle returns why r fails.
+// Blocker returns the reason why r fails, if there is a persistent one.
 func (r Roll) Obstacle() Obstacle {
 	switch {
 	case len(r.Foreign()) > 0:
@@ -112,27 +118,27 @@ func (r Roll) Obstacle() Obstacle {
 	return NoObstacle
 }
 
-// Unaccounted returns the addresses at which a voter of another cluster may run unseen.
+// Unaccounted returns the addresses at which another cluster's voter could be running undetected.
 func (r Roll) Unaccounted() []Entry {
 	return r.filter(func(e Entry) bool { return e.State >= Pending })
 }
 
-// Failed returns those of Unaccounted whose probe or lookup has ended.
+// Failed returns the Unaccounted addresses whose probe or lookup has finished.
 func (r Roll) Failed() []Entry {
 	return r.filter(func(e Entry) bool { return e.State > Pending })
 }
 
-// Foreign returns the processes of other clusters that have not ended.
+// Foreign returns the processes of other clusters that aren't known to have terminated.
 func (r Roll) Foreign() []Entry {
 	return slices.DeleteFunc(slices.Clone(r.Others), func(e Entry) bool { return e.State != Foreign })
 }
 
-// Missing returns the addresses at which no process has answered, and the lookups that have failed.
+// Missing returns the addresses at which no process responded, and the failed lookups.
 func (r Roll) Missing() []Entry {
 	return r.filter(func(e Entry) bool { return e.State >= Closed })
 }
 
-// Misdirected returns the addresses at which another program answers.
+// Misdirected returns the addresses at which some other program responded.
 func (r Roll) Misdirected() (addrs []string) {
 	for _, e := range r.filter(func(e Entry) bool { return e.Answer.Outcome == OtherProgram }) {
 		addrs = append(addrs, e.Addr)
@@ -140,7 +146,8 @@ func (r Roll) Misdirected() (addrs []string) {
 	return addrs
 }
 
-// Fixed returns the number of fixed addresses. This process counts if all others are fixed.
+// Fixed returns the number of fixed addresses. It includes this process's own only if all the
+// others are fixed too.
 func (r Roll) Fixed() int {
 	n := len(r.filter(func(e Entry) bool { return e.Fixed }))
 	if r.AtFixed && n == len(r.Entries) {
@@ -149,18 +156,18 @@ func (r Roll) Fixed() int {
 	return n
 }
 
-// HasOtherSecret reports whether a process answers with another secret, or with none. Reform is no
-// remedy then, because that process has not stopped.
+// HasOtherSecret reports whether some process responded with a different secret, or with none.
+// Reform won't help in that case, because the process is still running.
 func (r Roll) HasOtherSecret() bool {
 	return slices.ContainsFunc(r.Entries, func(e Entry) bool { return e.Answer.Outcome == OtherSecret || e.Answer.Outcome == OneSidedTLS })
 }
 
-// AllPresent reports whether a process has answered at every listed address.
+// AllPresent reports whether every seed address is Present.
 func (r Roll) AllPresent() bool {
 	return r.Fresh && !slices.ContainsFunc(r.Entries, func(e Entry) bool { return e.State != Present })
 }
 
-// Answering counts the other processes of this group at listed addresses.
+// Answering returns the number of other processes in this group that were found at seed addresses.
 func (r Roll) Answering() int {
 	servers := make(map[wire.UUID]bool)
 	for _, e := range r.Entries {
@@ -171,7 +178,7 @@ func (r Roll) Answering() int {
 	return len(servers)
 }
 
-// IsPending reports whether the first probe of some listed address has not ended.
+// IsPending reports whether the first probe of some seed address is still running.
 func (r Roll) IsPending() bool {
 	return slices.ContainsFunc(r.Entries, func(e Entry) bool { return e.State == Pending })
 }

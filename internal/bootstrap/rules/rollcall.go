@@ -2,53 +2,53 @@ package rules
 
 import "github.com/godistlock/distlock/internal/wire"
 
-// A roll call must account for every listed address, but a large fleet cannot dial them all each
-// second. This file combines probes with gossip and the leader's connections, and says which
-// addresses still need a probe. roll.go judges the result.
+// A roll call must account for every seed address, but a large fleet can't dial them all every
+// second. This file combines probe results with gossip and the leader's existing connections, and
+// determines which addresses still need a probe. roll.go evaluates the result.
 
-// leastExpect is the default of Config.Expect for a process with Peers and without a witness.
+// leastExpect is the default Config.Expect for a process that has Peers but no witness.
 const leastExpect = 3
 
-// RollCall is a snapshot of all that a process knows about the listed addresses.
+// RollCall holds everything that a process knows about its seed addresses.
 type RollCall struct {
-	Cluster, Instance wire.UUID // of this process; Cluster may be zero
+	Cluster, Instance wire.UUID // this process's IDs; Cluster may be zero
 	Expect, Voters    int
 	HasWitness        bool
-	IsFirstStart      bool // there are a witness and Peers, and the record shows no clean end
+	IsFirstStart      bool // it has a witness and seeds, and no clean shutdown is recorded
 	ReformConfirmed   bool
 
 	Fresh         bool     // the addresses were looked up for this roll call
-	FixedAddrs    int      // the number of fixed addresses, in all address families
-	FailedLookups []string // the error of each lookup that has never worked
-	LookupError   error    // of the last lookup
+	FixedAddrs    int      // the number of fixed addresses, across all address families
+	FailedLookups []string // one error for each lookup that has never succeeded
+	LookupError   error    // from the last lookup
 
 	Addresses []Address
-	Connected map[wire.UUID]bool // the instances that have a connection to this leader
-	Ended     map[wire.UUID]bool // those clusters in the answers that are known to have ended
+	Connected map[wire.UUID]bool // the instances that are connected to this leader
+	Ended     map[wire.UUID]bool // the responders' clusters that are known to have terminated
 }
 
-// Address is a listed address, or that of a member of another cluster.
+// Address is a seed address, or the address of another cluster's member.
 type Address struct {
 	Addr          string
 	Listed, Fixed bool
 	Own           bool   // Addr leads to this process
-	Announced     bool   // this process tells the others to reach it there
-	Answer        Answer // of the last probe that has ended
+	Announced     bool   // Addr is this process's advertised address
+	Answer        Answer // the result of the last finished probe
 	Gossip        Gossip
 }
 
-// Gossip is what gossip knows of the process at an address. It is zero if gossip knows none.
+// Gossip is what gossip knows about the process at an address. It is zero if gossip knows of none.
 type Gossip struct {
 	Known                     bool
 	Instance, Server, Cluster wire.UUID
-	Open                      bool // Cluster has opened
-	OmitsSelf                 bool // the list of that process has only other addresses
+	Open                      bool // Cluster has formed
+	OmitsSelf                 bool // that process isn't in its own seed list
 }
 
-// Evaluate returns the Roll of c, and the addresses that only a probe can account for.
+// Evaluate returns the resulting Roll, and the addresses that only a probe can account for.
 func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 	roll = Roll{Fresh: c.Fresh, ReformConfirmed: c.ReformConfirmed, LookupError: c.LookupError, Expect: c.Expect, Voters: c.Voters}
-	if c.HasWitness { // Expect is 1 by default then, which is too few for a fixed list
+	if c.HasWitness { // Expect then defaults to 1, which is too low for a fixed list
 		roll.Expect = max(c.Expect, c.FixedAddrs-1)
 	}
 	if c.IsFirstStart {
@@ -79,7 +79,7 @@ func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 			roll.Others = append(roll.Others, e)
 		}
 	}
-	// If each list names only the other processes, this process is in their lists.
+	// If every process omits itself from its own seed list, assume that we are in the others' lists.
 	if !roll.Listed && listsOmitOwners {
 		roll.Assumed = true
 		roll.AtFixed = c.FixedAddrs > 0
@@ -88,7 +88,7 @@ func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 	return roll, needProbe
 }
 
-// entryOf judges the address of another process.
+// entryOf evaluates another process's address.
 func (c RollCall) entryOf(a Address) (e Entry, needsProbe bool) {
 	e = Entry{Addr: a.Addr, Fixed: a.Fixed, State: c.stateAt(a), Answer: a.Answer}
 	ownMember := Entry{Addr: a.Addr, Fixed: a.Fixed, State: Present, Answer: Answer{Outcome: Accepted, Welcome: wire.Welcome{Server: a.Gossip.Server}}}
@@ -96,16 +96,16 @@ func (c RollCall) entryOf(a Address) (e Entry, needsProbe bool) {
 	switch {
 	case inOwnCluster && (c.Cluster.IsZero() || c.Connected[a.Gossip.Instance]):
 		return ownMember, false
-	case c.Connected[a.Answer.Process().Instance]: // it has joined this cluster since it answered
+	case c.Connected[a.Answer.Process().Instance]: // it joined this cluster after it responded
 		e.State = Present
 		return e, false
-	case inOwnCluster && e.State > Foreign: // it may be reachable only for other members
+	case inOwnCluster && e.State > Foreign: // perhaps only other members can reach it
 		return ownMember, true
 	}
 	return e, true
 }
 
-// stateAt returns what the last probe of a has shown.
+// stateAt classifies the result of a's last probe.
 func (c RollCall) stateAt(a Address) AddressState {
 	switch a.Answer.Outcome {
 	case Accepted, Declined:
@@ -125,10 +125,10 @@ func (c RollCall) stateAt(a Address) AddressState {
 	return Unclear
 }
 
-// isForeign reports whether the process that has answered with w belongs to a cluster that may
-// grant locks. A process without a cluster ignores a cluster that has not opened, because package
-// protocol makes it join or outlive that one. A leader does not, because the process may just not
-// know of the opening yet.
+// isForeign reports whether the process that responded with w belongs to another cluster that may
+// be granting locks. A process without a cluster ignores clusters that are still forming, because
+// package protocol makes it either join or outlive them. A leader doesn't ignore them, because the
+// responder may simply not have heard yet that its cluster has formed.
 func (c RollCall) isForeign(w wire.Welcome, g Gossip) bool {
 	knownAsUnopened := g.Instance == w.Instance && g.Cluster == w.Cluster && !g.Open
 	if c.Cluster.IsZero() && knownAsUnopened {

@@ -8,51 +8,52 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Does another process belong to our service? Its Group and secret do not tell, because a copy of
-// the service, such as staging, can have the same. Its address does not tell either, because a
-// platform gives a free IP address to any service. A wrong yes merges two services, and one loses
-// its locks. A wrong no leaves one service with two clusters, so a lock can have two holders.
+// This file decides whether another process belongs to our service. Its Group and secret don't
+// settle that, because a copy of the service, such as staging, may have the same ones. Neither does
+// its address, because a platform can reassign an IP address to any service. A false positive
+// merges two services, and one of them loses its locks. A false negative leaves one service with
+// two clusters, so a lock can have two holders.
 //
-// The best evidence is that our own discovery, Peers or Discover, lists the process. This file
-// weighs that evidence at three moments:
+// The best evidence is that the process is in our own seed list (Peers or Discover). We weigh that
+// evidence in three situations:
 //
-//   - Responder: a process has answered at an address from our memory, our DataDir or the record of
-//     the witness. Such an address says where to look, and never who belongs.
-//   - ListingEvidence: two running clusters have met, and must decide whether to merge.
-//   - Newcomer: a new process sees open clusters, and must choose one.
+//   - Responder: a process responded at an address that came from memory, from our DataDir or from
+//     the witness record. Such an address only tells us where to look, not who belongs.
+//   - ListingEvidence: two running clusters found each other, and must decide whether to merge.
+//   - Newcomer: a new process sees formed clusters, and must choose one.
 
-// Responder is what a process knows of another one, which has answered a dial with the same Group.
+// Responder is what a process knows about a peer that responded to a probe with the same Group.
 type Responder struct {
-	Listed        bool // Peers or Discover gives the responder's address now
+	Listed        bool // the responder's address is currently in the seed list
 	KnownCluster  bool // the responder is in our cluster, an earlier one, or the recorded one
-	KnownProcess  bool // gossip lists the responder, or its server ID is remembered
-	SeenAsForeign bool // gossip has seen the responder's cluster beside ours
+	KnownProcess  bool // gossip knows the responder, or we remember its server ID
+	SeenAsForeign bool // gossip has seen the responder's cluster alongside ours
 	HasCluster    bool // the responder belongs to some cluster
 
-	RememberedName bool // the responder has the name that is remembered for its address
-	RecordedName   bool // the responder has the name that the record gives for its address
+	RememberedName bool // the responder has the name that we remember for its address
+	RecordedName   bool // the responder has the name that the record lists for its address
 
-	// These describe the process that has dialed.
+	// These fields describe the local process.
 	HasWitness  bool
-	UnknownList bool // a lookup has never worked, so any address may be listed
-	FixedList   bool // all listed addresses are fixed, or there is neither Peers nor Discover
+	UnknownList bool // a lookup has never succeeded, so any address could be a seed
+	FixedList   bool // all seed addresses are fixed, or there is no seed list
 }
 
-// Relation says whether a responder belongs to the service of this process.
+// Relation indicates whether a responder belongs to this process's service.
 type Relation uint8
 
-// The relations.
+// The possible results of Responder.Relation.
 const (
-	// OtherService means that only the address connects the two, so the responder is ignored.
+	// OtherService means that nothing but the address connects the responder to us, so it is ignored.
 	OtherService Relation = iota
-	// MaybeSameService means that the evidence is incomplete. The responder can forbid a takeover
-	// and Reform, but this process does not gossip with it.
+	// MaybeSameService means that the evidence is inconclusive. The responder can block a takeover or
+	// Reform, but this process doesn't gossip with it.
 	MaybeSameService
 	// SameService means that this process may gossip with the responder, and join its cluster.
 	SameService
 )
 
-// Relation judges r.
+// Relation classifies the responder.
 func (r Responder) Relation() Relation {
 	isKnown := r.KnownCluster || r.KnownProcess
 	switch {
@@ -64,24 +65,24 @@ func (r Responder) Relation() Relation {
 	return OtherService
 }
 
-// hasRestartedInPlace reports whether the name of r shows that it belongs. Two copies of a service
-// can have the same names, so a name counts only where nothing better would find a restarted
-// process.
+// hasRestartedInPlace reports whether the responder's name shows that it belongs to our service.
+// Two copies of a service can use the same names, so names only count when there is no better way
+// to find a restarted process.
 func (r Responder) hasRestartedInPlace() bool {
 	switch {
-	case !r.FixedList: // the list would have it
+	case !r.FixedList: // a dynamic seed list would contain it
 		return false
-	case r.HasWitness: // the record may be older than the cluster that runs on these machines
+	case r.HasWitness: // the record may predate the cluster now running on these machines
 		return r.RecordedName
 	}
 	return r.RememberedName && !r.HasCluster
 }
 
-// Relations has the Relation to each process that has identified itself, by its address.
+// Relations maps the address of each process that identified itself to its Relation.
 type Relations map[string]Relation
 
-// Relevant returns those answers to an inquiry whose Statement counts. A process without a cluster
-// always does, because it forbids nothing, and may have a proof of death.
+// Relevant returns the pre-takeover probe results whose TakeoverStatus counts. A process without a
+// cluster always counts, because it can't block the takeover and may supply a proof of death.
 func (r Relations) Relevant(answers []Answer) []Answer {
 	return slices.DeleteFunc(slices.Clone(answers), func(a Answer) bool {
 		isOtherService := r[a.Addr] == OtherService && !a.Welcome.Cluster.IsZero()
@@ -89,7 +90,8 @@ func (r Relations) Relevant(answers []Answer) []Answer {
 	})
 }
 
-// Successor returns a process of this service that may hold locks in another cluster than ended.
+// Successor returns the name of a process in this service that may hold locks in a cluster other
+// than ended.
 func (r Relations) Successor(answers []Answer, ended wire.UUID) (name string, found bool) {
 	for _, a := range answers {
 		if p := a.Process(); p.HeldFor > 0 && p.Cluster != ended && r[a.Addr] != OtherService {
@@ -99,49 +101,49 @@ func (r Relations) Successor(answers []Answer, ended wire.UUID) (name string, fo
 	return "", false
 }
 
-// StaleFor is how long a list may still give the address of a process that has stopped. Caches keep
-// the DNS records of Kubernetes for 30 s.
+// StaleFor is how long a seed list may keep returning a stopped process's address. Kubernetes DNS
+// records are cached for 30 s.
 const StaleFor = time.Minute
 
-// ListingEvidence says how long our discovery has returned a member of a foreign cluster. Two
-// clusters may be halves of one service, or two services that have reused an IP address. Only
-// halves may merge, and stale DNS lists another service only briefly. The values are sent in a
-// Summary, so they must not change.
+// ListingEvidence grades how long our seed list has contained a member of a foreign cluster. Two
+// clusters may be halves of one service, or different services that reused an IP address. Only the
+// former may merge, and stale DNS only points to another service briefly. These values are sent in
+// a Summary, so they must not change.
 type ListingEvidence uint8
 
-// The levels of evidence, from the weakest to the strongest.
+// The levels of evidence, from weakest to strongest.
 const (
-	UnknownListing ListingEvidence = iota // the leader's release decides by Summary.Beats alone
-	Unlisted                              // no listed address has a process of that cluster
-	NewlyListed                           // a process is listed, but the list may be out of date
-	ListedAsFixed                         // a process is at an IP address that Peers names
-	LongListed                            // one process has been listed for StaleFor
+	UnknownListing ListingEvidence = iota // an older leader, which decides by Summary.Outranks alone
+	Unlisted                              // no seed address leads to that cluster
+	NewlyListed                           // a seed address does, but the list may be stale
+	ListedAsFixed                         // a literal IP address in Peers does
+	LongListed                            // the same process has been a seed for StaleFor
 )
 
 const (
-	// EvidenceTTL is how long a lookup or a sighting says what is listed now.
+	// EvidenceTTL is how long a lookup or a sighting is considered current.
 	EvidenceTTL = 10 * time.Second
-	// foreignPeerKeptFor spans the pauses of gossip, which looks at a listed address only now and
-	// then.
+	// foreignPeerKeptFor is how long a sighting is remembered. It has to span the gaps between
+	// sightings, because gossip only visits each seed address occasionally.
 	foreignPeerKeptFor = 10 * time.Minute
 )
 
-// ForeignPeer is a process of another cluster that has answered at a listed address.
+// ForeignPeer is a member of another cluster that responded at a seed address.
 type ForeignPeer struct {
 	Cluster, Instance wire.UUID
 	Addr              string
-	Literal           bool // Peers gives Addr without a lookup
+	Literal           bool // Addr appears literally in Peers, without a lookup
 	FromFailedLookup  bool // Addr is a cached result, and may be arbitrarily old
 }
 
-// ForeignPeers records when each foreign peer was first and last found. The times are per process,
-// because during a long update the list is out of date again and again, but never long for one
-// process.
+// ForeignPeers records when each foreign peer was first and last seen. The times are per process,
+// because during a long rollout the seed list is stale again and again, but never for long about
+// any one process.
 type ForeignPeers map[ForeignPeer]sightings
 
 type sightings struct{ first, last time.Time }
 
-// Note records that these foreign peers are listed now.
+// Observe records that the given foreign peers are in the seed list at the time now.
 func (fp ForeignPeers) Note(now time.Time, found ...ForeignPeer) {
 	maps.DeleteFunc(fp, func(_ ForeignPeer, seen sightings) bool { return now.Sub(seen.last) >= foreignPeerKeptFor })
 	for _, s := range found {
@@ -171,7 +173,7 @@ func (fp ForeignPeers) EvidenceFor(cluster wire.UUID, now time.Time) ListingEvid
 	return evidence
 }
 
-// AddrsSince returns the sorted addresses of the foreign peers that were found after since.
+// AddrsSince returns the sorted addresses of the foreign peers that were last seen after since.
 func (fp ForeignPeers) AddrsSince(since time.Time) (addrs []string) {
 	for s, seen := range fp {
 		if seen.last.After(since) {
@@ -182,26 +184,29 @@ func (fp ForeignPeers) AddrsSince(since time.Time) (addrs []string) {
 	return addrs
 }
 
-// A new process may see another service before its own: that one still sends to the address, or the
-// own list has one address that is out of date. So it joins the cluster that its list leads to.
+// A new process may see another service before it sees its own, either because that service is
+// still sending to the address, or because the seed list has a stale entry. It therefore prefers
+// the cluster that most of its seed addresses lead to.
 
-// NewcomerWait is how long a new process waits for its list. It covers a slow lookup and a dial.
-// After that it joins any cluster, because founding another could give a lock two holders.
+// NewcomerWait is how long a new process waits for evidence from its seed list, which is enough for
+// a slow lookup and a dial. After that it joins any cluster, because bootstrapping another could
+// give a lock two holders.
 const NewcomerWait = 8 * time.Second
 
-// enoughAddresses is the number of listed addresses that show a cluster as the own one.
+// enoughAddresses is how many seed addresses must lead to a cluster for a newcomer to accept it as
+// its own.
 const enoughAddresses = 2
 
-// Newcomer is a snapshot of a process that has a list, and has never been in a cluster.
+// Newcomer describes a process that has a seed list and has never been in a cluster.
 type Newcomer struct {
-	Age      time.Duration     // how long the process has looked for a cluster
+	Age      time.Duration     // how long the process has been looking for a cluster
 	Recorded wire.UUID         // the cluster that its witness names, or zero
-	Listed   int               // the addresses of other processes
-	Found    map[wire.UUID]int // at how many of those each cluster has a process
-	TriedAll bool              // all lookups have worked, and each address has had its probe
+	Listed   int               // the number of seed addresses, excluding its own
+	Found    map[wire.UUID]int // how many of those lead to each cluster
+	TriedAll bool              // all lookups succeeded, and every address was probed
 }
 
-// MayJoin reports whether n may join an open cluster now.
+// MayJoin reports whether n may join the given formed cluster now.
 func (n Newcomer) MayJoin(cluster wire.UUID) bool {
 	if cluster == n.Recorded || n.Age >= NewcomerWait {
 		return true

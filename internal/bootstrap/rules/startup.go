@@ -2,47 +2,51 @@ package rules
 
 import "time"
 
-// This file decides whether the application may start in a process that is not ready.
+// This file decides whether the application may start in a process that isn't ready. Lock safety
+// doesn't depend on it.
 //
-// An orchestrator stops an old process for each new one that has started. If the locks work, a
-// process that cannot join must therefore wait: with a wrong secret, the update would replace the
-// whole cluster. If the locks are down, waiting protects nothing, and keeps the application down
-// too. So the process starts only with evidence of an outage. No lock's safety depends on this.
+// During a rolling update, the orchestrator stops an old process for each new one that starts. If
+// locks are working, a process that can't join must therefore wait, or an update with the wrong
+// secret would replace the whole cluster. If locks are already down, waiting protects nothing and
+// keeps the application down as well. The process therefore only starts when it has evidence of an
+// outage.
 //
-// There is one more case. If a first install has a wrong Advertise, one process leads alone, and
-// nobody can join it. Waiting would protect that leader from the update that corrects it. So the
-// process also starts if the only recorded server answers at a listed address, but keeps failing at
-// its advertised one. With several servers, locks may work for them, and the fault is more likely
-// here. The process's own advertised address must work. Otherwise it has the leader's mistake, and
-// would look healthy enough to outlive that leader in the update and become the next one.
+// There is one exception. If a first install has the wrong Advertise address, one process leads
+// alone and nobody can join it. Waiting would shield that leader from the very update that fixes
+// it. The process therefore also starts if the only recorded server responds at a seed address, but
+// keeps failing at its advertised one. With several servers, locks may be working for them, and the
+// problem is more likely on our side. Our own advertised address must work too. Otherwise we share
+// the leader's mistake, and would look healthy enough to outlast it in the update and become the
+// next leader.
 
-// LeaderlessAfter is how long the listed addresses must show no leader. It is longer than an
-// election, because a process that waits for hours will see one.
+// LeaderlessAfter is how long the seed addresses must show no leader before we assume an outage. It
+// is longer than an election, because a process that waits for hours is bound to see one.
 const LeaderlessAfter = 3 * time.Second
 
-// UndialableAfter is how long the only server must fail at its advertised address. It outlasts the
-// time that routes and firewall rules need to take effect for a new process.
+// UndialableAfter is how long the only server must be unreachable at its advertised address before
+// we assume that the address is wrong. It is longer than routes and firewall rules need to take
+// effect for a new process.
 const UndialableAfter = 10 * time.Second
 
-// RecordState is what a process can read from a witness.
+// RecordState summarizes what a starting process has read from the witness.
 type RecordState uint8
 
-// The states of the record.
+// The record's states, as far as startup is concerned.
 const (
 	RecordUnreadable RecordState = iota // the process has no witness, or its calls fail
-	RecordAwaited                       // the first call has not ended
-	RecordVacant                        // it is missing, or names no cluster that may run
+	RecordAwaited                       // the first call hasn't returned yet
+	RecordVacant                        // it is missing, or names no cluster that may be running
 	RecordInUse                         // it names a cluster
 )
 
-// Sighting is what one listed address shows of a leader.
+// Sighting is what one seed address revealed about a leader.
 type Sighting struct {
-	Addr      string // "" if nothing is listed, or a lookup has never worked
+	Addr      string // "" if the seed list is empty, or a lookup has never succeeded
 	Answer    Answer
 	HasLeader bool
 }
 
-// KnowALeader returns the addresses in answers whose Raft has a leader.
+// KnowALeader returns the addresses of the responders whose Raft server has a leader.
 func KnowALeader(answers []Answer) (addrs []string) {
 	for _, a := range answers {
 		if !a.Leader.Leader.IsZero() {
@@ -52,8 +56,9 @@ func KnowALeader(answers []Answer) (addrs []string) {
 	return addrs
 }
 
-// Sightings combines answers with the statements of those that KnowALeader. A statement can deny
-// the leader, because Raft also elects leaders that have no lease, and those serve nobody.
+// Sightings combines answers with statements, the TakeoverStatus responses from the addresses that
+// KnowALeader returned. A status can override a reported leader, because Raft also elects leaders
+// that have no lease, and those can't serve anyone.
 func Sightings(answers, statements []Answer) (all []Sighting) {
 	hasLeader := make(map[string]bool)
 	for _, a := range statements {
@@ -65,43 +70,44 @@ func Sightings(answers, statements []Answer) (all []Sighting) {
 	return all
 }
 
-// Startup is a snapshot of a process whose application has not started.
+// Startup describes a process whose application hasn't started yet.
 type Startup struct {
 	HasLeader      bool
-	AwaitsGraceEnd bool // the leader has said when its grace period ends, and that is still to come
+	AwaitsGraceEnd bool // the leader announced the end of its grace period, which is still ahead
 
 	Record    RecordState
-	BeatEvery time.Duration // the interval at which a working leader writes the record
-	NoBeatFor time.Duration // for so long, all reads have succeeded and shown the same beat
-	Servers   int           // the voters and standbys in the record
+	BeatEvery time.Duration // the interval at which a healthy leader writes the record
+	NoBeatFor time.Duration // how long all reads have succeeded with the same heartbeat
+	Servers   int           // the number of voters and standbys in the record
 
-	LeaderlessFor time.Duration // for so long, MayHideLeader has been false for each listed address
-	// UndialableFor is how long the recorded leader has answered at a listed address, and failed at
-	// its advertised one, while this process's own advertised address has worked.
+	LeaderlessFor time.Duration // how long MayHideLeader has been false for every seed address
+	// UndialableFor is how long the recorded leader has been responding at a seed address but not at
+	// its advertised one, while this process's own advertised address worked.
 	UndialableFor time.Duration
 }
 
-// StartupVerdict says whether the application starts, or else what it waits for.
+// StartupVerdict indicates whether the application may start, or else what it is waiting for.
 type StartupVerdict uint8
 
-// The verdicts.
+// The possible results of Startup.Verdict.
 const (
-	AwaitReadiness StartupVerdict = iota // the process has a leader, so it will be ready
-	AwaitRecord                          // a cluster may be beating
-	AwaitAddresses                       // a cluster may run at the listed addresses
-	LocksAreDown                         // the application starts without them
-	// the application starts, so that an update can replace the leader
+	AwaitReadiness StartupVerdict = iota // the process has a leader, so it will become ready
+	AwaitRecord                          // a cluster may be writing heartbeats
+	AwaitAddresses                       // a cluster may be running at the seed addresses
+	LocksAreDown                         // start the application without locks
+	// LeaderIsUndialable means start the application, so that an update can replace the leader.
 	LeaderIsUndialable
 )
 
-// Verdict decides.
+// Verdict decides whether the application may start now.
 func (s Startup) Verdict() StartupVerdict {
 	isReadable := s.Record != RecordUnreadable
 	missesTwoBeats := s.NoBeatFor >= 2*s.BeatEvery
 	switch {
-	case s.HasLeader && s.Record != RecordVacant: // also without beats, because its lease still lasts
+	// Wait for readiness even if heartbeats have stopped, because the leader's lease is still valid.
+	case s.HasLeader && s.Record != RecordVacant:
 		return AwaitReadiness
-	case s.HasLeader && s.AwaitsGraceEnd: // a first cluster writes the record only then
+	case s.HasLeader && s.AwaitsGraceEnd: // a first cluster leaves the record vacant until then
 		return AwaitReadiness
 	case s.HasSoleServer() && s.UndialableFor >= UndialableAfter:
 		return LeaderIsUndialable
@@ -109,7 +115,7 @@ func (s Startup) Verdict() StartupVerdict {
 		return AwaitRecord
 	case s.Record == RecordInUse:
 		return LocksAreDown
-	case s.LeaderlessFor < LeaderlessAfter: // a cluster may also run beside a vacant record
+	case s.LeaderlessFor < LeaderlessAfter: // a cluster may be running despite a vacant record
 		return AwaitAddresses
 	}
 	return LocksAreDown
@@ -118,7 +124,7 @@ func (s Startup) Verdict() StartupVerdict {
 // HasSoleServer reports whether the record names a cluster with only one server.
 func (s Startup) HasSoleServer() bool { return s.Record == RecordInUse && s.Servers == 1 }
 
-// MayHideLeader reports whether a cluster that works may be behind the address of at.
+// MayHideLeader reports whether a working cluster could be behind at's address.
 func (s Startup) MayHideLeader(at Sighting) bool {
 	switch at.Answer.Outcome {
 	case Accepted:
@@ -126,7 +132,8 @@ func (s Startup) MayHideLeader(at Sighting) bool {
 	case NothingListens:
 		return false
 	case TimedOut, NoRoute, LookupFailed:
-		// A firewall looks like a dead machine, so silence needs the record as a second sign.
+		// A firewall looks just like a dead machine, so an unreachable address only rules out a leader if
+		// the record is vacant too.
 		return s.Record != RecordVacant
 	}
 	return true

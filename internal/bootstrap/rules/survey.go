@@ -6,17 +6,18 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A cluster in memory that has lost most of its voters never elects a leader again, so its
-// survivors must end it. But silent voters may be granting locks behind a partition. This file
-// decides from the probes of the members whether the end is certain.
+// This file evaluates a quorum-loss probe, in which a leaderless process probes the members of its
+// cluster. An in-memory cluster that has lost most of its voters can never elect a leader again, so
+// its survivors must terminate it. But unresponsive voters may be granting locks behind a
+// partition, so the survivors only do that when the loss is certain.
 
-// Probed is a server, and the answer at its address.
+// Probed is a server together with the result of probing its address.
 type Probed struct {
 	Server
 	Answer Answer
 }
 
-// Having returns those of all whose answers prove l.
+// WithLiveness returns the servers in the given lists that are classified as l.
 func Having(l Liveness, all ...[]Probed) []Probed {
 	return slices.DeleteFunc(slices.Concat(all...), func(p Probed) bool {
 		liveness, _ := p.Judge(p.Answer)
@@ -24,24 +25,26 @@ func Having(l Liveness, all ...[]Probed) []Probed {
 	})
 }
 
-// Survey has all that a process has heard from the members of its cluster, which has no leader.
-// A whole fleet may be asking, so each list is filled only if the ones before it leave a need.
+// QuorumProbe holds everything that a process has heard from the members of its leaderless cluster.
+// The whole fleet may be probing at the same time, so each list is only filled in if the earlier
+// ones are inconclusive.
 type Survey struct {
 	Cluster   wire.UUID
-	ForReform bool // an operator wants to end the cluster, so all members are asked
+	ForReform bool // an operator wants to terminate the cluster, so probe all members
 
-	RunsRaft, Votes, HasDataDir bool // this process
+	RunsRaft, Votes, HasDataDir bool // these describe this process
 	Witnessed                   bool // the cluster has committed the witness
-	InUse                       bool // a member has had a leader within the last SessionTTL
+	InUse                       bool // some member had a leader within the last SessionTTL
 
-	Voters  []Probed // without this process
+	Voters  []Probed // excluding this process
 	Others  []Probed // the other members; see NeedsOthers
-	Foreign []Probed // members of other clusters, which may know of the end
-	// Replacements has the processes in the places of Replaced voters, and the leaders that they name.
+	Foreign []Probed // members of other clusters, which may know that ours has terminated
+	// Replacements holds the processes found in place of Replaced voters, and the leaders that they
+	// refer to.
 	Replacements []Answer
 }
 
-// Count sums up the voters.
+// Count summarizes the voters' probe results, including this process if it votes.
 func (s Survey) Count() VoterCount {
 	count := VoterCount{All: len(s.Voters), Running: len(Having(Running, s.Voters)), Unproven: len(Having(Unproven, s.Voters))}
 	count.Durable = s.RunsRaft && s.HasDataDir || slices.ContainsFunc(s.Voters, func(p Probed) bool { return p.Durable })
@@ -52,37 +55,40 @@ func (s Survey) Count() VoterCount {
 	return count
 }
 
-// VotersRun reports whether a majority of the voters answers, or this process leaves the recovery
-// to the voters.
+// VotersRun reports whether a majority of the voters responded, or this process should leave
+// recovery to the voters.
 func (s Survey) VotersRun() bool {
 	count := s.Count()
 	return count.MajorityRuns() || !s.ForReform && count.LeavesRecoveryToVoters(s.RunsRaft)
 }
 
-// EndReported reports whether a process says that the cluster has ended, and that is believable.
+// EndReported reports whether some process claims that the cluster has terminated, and the claim is
+// credible.
 func (s Survey) EndReported() bool {
 	isReported := slices.ContainsFunc(slices.Concat(s.Voters, s.Others, s.Foreign), func(p Probed) bool { return p.Answer.ReportsEnd() })
 	const fromMember = false
 	return isReported && s.Count().CheckReport(fromMember, s.InUse) == NoObjection
 }
 
-// NeedsOthers reports whether the answers so far leave the fate of the cluster open.
+// NeedsOthers reports whether the results so far are inconclusive, so that non-voters have to be
+// probed too.
 func (s Survey) NeedsOthers() bool { return !s.VotersRun() && !s.EndReported() }
 
-// NeedsAllOthers reports whether s may end the cluster. Otherwise a few others are enough, which
-// may know more.
+// NeedsAllOthers reports whether every non-voter must be probed, because s may terminate the
+// cluster. Otherwise it is enough to probe a few, in case they know more than we do.
 func (s Survey) NeedsAllOthers() bool { return s.ForReform || s.Count().MajorityGone() }
 
-// NeedsReplacements reports whether only a leader would still keep the cluster from ending.
+// NeedsReplacements reports whether Replacements must be filled in, because finding a leader there
+// is the only thing that could still keep the cluster from being terminated.
 func (s Survey) NeedsReplacements() bool { return s.ForReform || s.Next() == EndWithAllOthers }
 
-// Running returns the members that answer and still belong to the cluster.
+// Running returns the members that responded and still belong to the cluster.
 func (s Survey) Running() []Probed { return Having(Running, s.Voters, s.Others) }
 
-// Candidates returns the silent members that may have got a vote behind a partition. The others
-// can only hold locks, and the next grace period outlasts those. With a witness none counts,
-// because the record keeps a next cluster from granting beside this one. A memory cluster gives no
-// role to a process with a DataDir.
+// Candidates returns the unresponsive non-voters that may have been promoted behind a partition.
+// Other members can only hold locks, and the next grace period outlasts those. With a witness there
+// are no candidates, because the record keeps a new cluster from granting alongside this one. An
+// in-memory cluster never promotes a process that has a DataDir.
 func (s Survey) Candidates() []Probed {
 	count := s.Count()
 	isInMemory := count.All > 0 && !count.Durable
@@ -93,16 +99,17 @@ func (s Survey) Candidates() []Probed {
 	})
 }
 
-// Unproven returns the silent members that may have a majority on the other side of a partition.
+// Unproven returns the unresponsive members that could be part of a majority on the other side of a
+// partition.
 func (s Survey) Unproven() []Probed { return append(Having(Unproven, s.Voters), s.Candidates()...) }
 
-// FindsLeader reports whether the cluster goes on with other voters. They have all restarted, one
-// at a time, while this process was cut off.
+// FindsLeader reports whether the cluster is still running with different voters. This happens if
+// they all restarted, one at a time, while this process was partitioned.
 func (s Survey) FindsLeader() bool {
 	return slices.ContainsFunc(s.Replacements, func(a Answer) bool { return a.Leader.Leads && a.Welcome.Cluster == s.Cluster })
 }
 
-// Referrals returns the addresses at which the Replacements presume the leader of the cluster.
+// Referrals returns the addresses at which the Replacements believe the cluster's leader to be.
 func (s Survey) Referrals() (addrs []string) {
 	for _, a := range s.Replacements {
 		if a.Welcome.Cluster == s.Cluster {
@@ -112,23 +119,23 @@ func (s Survey) Referrals() (addrs []string) {
 	return addrs
 }
 
-// SurveyStep is what a member does after a Survey.
+// QuorumProbeStep is what a member does after a quorum-loss probe.
 type SurveyStep uint8
 
-// The steps after a Survey.
+// The possible results of QuorumProbe.Next.
 const (
 	KeepCluster      SurveyStep = iota
-	AskForGoodbyes              // a missed goodbye may be the proof that the next Survey needs
-	BelieveEnd                  // give up the cluster: giveup.EndFoundByProbe
-	EndWithAllOthers            // tell all members, and if all agree: giveup.MajorityGone
+	AskForGoodbyes              // a missed leave notice may be the proof that we lack
+	BelieveEnd                  // abandon the cluster: giveup.EndFoundByProbe
+	EndWithAllOthers            // notify all members, and if they agree: giveup.MajorityGone
 )
 
-// Next returns the step that follows s.
+// Next returns what the member should do, given the results in s.
 func (s Survey) Next() SurveyStep {
 	switch {
 	case s.EndReported():
 		return BelieveEnd
-	case s.Count().Durable: // only an operator can know that the voters never return with their logs
+	case s.Count().Durable: // only an operator can know that the voters won't return with their logs
 		return KeepCluster
 	case s.VotersRun(), s.FindsLeader():
 		return KeepCluster

@@ -4,42 +4,49 @@ import (
 	"time"
 )
 
-// The record may name a cluster only while its leaders need a lease. Otherwise a process would take
-// a silent record over while that cluster grants. So a cluster adds the witness in three steps: a
-// blank record, the commit that its leaders need a lease, and the first beat. It releases the
-// witness in the opposite order: a blank record, and then the commit.
+// This file decides how a running cluster starts or stops using the witness. The record and the
+// Raft log can't be updated atomically, so the order of the writes matters.
+//
+// Invariant: the record names a cluster only while that cluster's leaders need a lease. Otherwise a
+// candidate could see no heartbeats and take over while the cluster is still granting locks. To add
+// the witness, a leader therefore writes a blank record, then commits that leaders need a lease,
+// and only then writes the first heartbeat. To release the witness, it blanks the record first and
+// commits afterwards. See adding.pml and release.pml in tests/model.
 
-// maxProvisional bounds the timeout of a provisional lease. That covers three calls of a slow
-// witness, and does not last long if another cluster has replaced the blank record.
+// maxProvisional caps the timeout of a provisional lease. It is long enough for three calls to a
+// slow witness, but short enough that the lease soon expires if another cluster has replaced the
+// blank record.
 const maxProvisional = 20 * time.Second
 
-// ReadyToAdd reports whether a running cluster adds the witness now. A new cluster does that at the
-// end of its grace period instead, because until then it needs the roll call.
+// ReadyToAdd reports whether a running cluster should add the witness now. A new cluster adds it at
+// the end of its grace period instead, because it relies on the roll call until then.
 func (c Cluster) ReadyToAdd(allHaveWitness bool) bool {
 	return allHaveWitness && c.Open && !c.InGracePeriod
 }
 
-// Adding says how a leader adds the witness.
+// AddStep is what a leader should do next to add the witness.
 type Adding uint8
 
-// The ways to add the witness.
+// The possible results of Cluster.AddStep.
 const (
-	// AwaitOtherCluster changes nothing, because the recorded cluster may still have holders, or may
-	// belong to another service that restarts.
+	// AwaitOtherCluster means do nothing for now. The recorded cluster may still have holders, or may
+	// belong to another service that is restarting.
 	AwaitOtherCluster Adding = iota
-	// JoinOtherCluster commits the witness although the record names another cluster. All members
-	// then give up this cluster, which costs nothing, because it has granted no lock.
+	// JoinOtherCluster means commit the witness even though the record names another cluster. All
+	// members then abandon this cluster, which is harmless because it hasn't granted any locks.
 	JoinOtherCluster
-	// WriteBlank writes a record without a cluster before the commit. That shows that this process
-	// may write. If it may not, the cluster keeps working as before.
+	// WriteBlank means write a record that names no cluster, and then commit. The write proves that
+	// this process has write access. If it doesn't, the cluster keeps running as before.
 	WriteBlank
-	// UseOwn commits, because the record names this cluster already.
+	// UseOwn means just commit, because the record already names this cluster.
 	UseOwn
 )
 
-// Adding returns how the leader of c adds the witness. It has just read s.
+// AddStep returns what c's leader should do to add the witness, given the record s that it just
+// read.
 func (c Cluster) Adding(s Seen) Adding {
-	// The other leader may have been unable to write while the calls of this one failed.
+	// Don't count time during which our own calls failed, because the other leader may have been
+	// unable to write then too.
 	silentFor := s.At.Sub(later(s.UnchangedSince, s.WorksSince))
 	otherMayRun := !s.Vacant()
 	otherHasExpired := !s.IsDurable() && silentFor >= s.Timeout+s.SessionTTL
@@ -55,52 +62,64 @@ func (c Cluster) Adding(s Seen) Adding {
 	return WriteBlank
 }
 
-// Clashes reports whether the leader of c has seen the recorded cluster beat, which is another one.
+// Clashes reports whether the record belongs to a cluster other than c, and c's leader has seen
+// that cluster's heartbeat advance.
 func (c Cluster) Clashes(s Seen) bool {
 	return !s.Cluster.IsZero() && s.Cluster != c.ID && s.Advanced == s.Cluster
 }
 
-// Blank returns the record without a cluster with which the leader of c replaces was.
+// Blank returns the record that c's leader writes over was to reserve it. The new record is owned
+// by c, but names no cluster.
 func (c Cluster) Blank(was Record, own Settings) Record {
 	r := was.successor(own)
 	r.Owner = c.ID
-	if was.State == Released { // until the first beat, because its last owner may still grant
+	// A released record stays released until the first heartbeat, because its previous owner may still
+	// be granting locks.
+	if was.State == Released {
 		r.State = Released
 	}
 	return r
 }
 
-// Provisional returns the lease that carries the leader of c from the commit to its first beat. It
-// counts from the start of the swap of the blank record. It is safe, because each record of c is
-// written later, with at least these values. timeout is that of the leader.
+// Provisional returns the lease that covers c's leader between committing the witness and writing
+// its first heartbeat. timeout is the leader's witness timeout. The lease counts from the start of
+// the swap that wrote the blank record.
+//
+// Invariant: every record that names c is written after this lease starts, with at least these
+// timeouts and this ceiling. A candidate that waits out such a record has therefore waited out this
+// lease too.
 func (c Cluster) Provisional(timeout, sessionTTL time.Duration) Lease {
 	r := Record{Cluster: c.ID, Ceiling: c.LastFence + micros(MinTimeout)}
 	return r.Lease(Times{Timeout: min(timeout, maxProvisional), SessionTTL: sessionTTL})
 }
 
-// MayRelease reports whether c may go on without the witness. clock is that of its leader. It must
-// have passed the fences, because without a witness only the clock carries them to a next cluster.
+// MayRelease reports whether c may stop using the witness. clock is the leader's current time.
+//
+// Invariant: the clock has caught up with the last fencing token before the record is released.
+// Without a witness, the next cluster derives its tokens from the clock alone, and would otherwise
+// start too low.
 func (c Cluster) MayRelease(clock time.Time) bool {
 	grants := c.Open && !c.InGracePeriod && !c.Ended
 	return c.Witnessed && grants && uint64(max(0, clock.UnixMicro())) >= c.LastFence
 }
 
-// Released returns the record with which the leader of c gives was up.
+// Released returns the record that c's leader writes over was to stop using the witness.
 func (c Cluster) Released(was Record, own Settings) Record {
 	r := c.Blank(was, own)
 	r.State = Released
-	r.RecentJobs, r.OmittedJobs = nil, 0 // no beat keeps them up to date any more
+	r.RecentJobs, r.OmittedJobs = nil, 0 // no heartbeat will keep them up to date
 	return r
 }
 
-// MayRemove reports whether a leader without a witness commits that c no longer uses one. That is
-// safe for a durable cluster that grants, because no process with a DataDir takes its record over
-// without Reform.
+// MayRemove reports whether a leader that has no witness configured may commit that c no longer
+// uses one. This is safe for a durable cluster that is past its grace period, because a process
+// with a DataDir never takes over its record without Reform.
 func (c Cluster) MayRemove(noVoterHasWitness bool) bool {
 	return c.Durable && !c.InGracePeriod && noVoterHasWitness
 }
 
-// RunsWithout reports whether the process knows that its cluster grants locks without the witness.
+// RunsWithout reports whether the process knows that its cluster is granting locks without using
+// the witness.
 func (f Facts) RunsWithout() bool {
 	isInformed := f.Leads || f.HasReport() && !f.Report.OldLeader
 	return isInformed && f.HasGranted && !f.Witnessed

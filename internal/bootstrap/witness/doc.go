@@ -1,33 +1,131 @@
-// Package witness defines how an external record answers one question: has the old cluster stopped?
+// Package witness defines how an external record settles one question: has the old cluster stopped?
 // Processes with dynamic addresses need this because they cannot tell a dead majority from a
 // partitioned one. The record has no other authority, and never overrules a cluster that is
 // reachable and granting locks.
 //
-// The record is changed only by compare-and-swap. W is the WitnessTimeout.
+// The record is changed only by compare-and-swap (a "swap"). A server is a voter or a standby, and
+// a candidate is a leaderless process that may take over. In formulas, W is the witness timeout and
+// TTL is the SessionTTL.
 //
 //   - Heartbeat (lead.go). Every W/8, and at least every 5 s, the leader commits an entry and then
-//     writes a heartbeat ("beat") with a fencing token ceiling and the list of servers.
+//     writes a heartbeat with a fencing token ceiling and the list of servers.
 //   - Lease (lease.go). A leader serves requests for only 0.8 W from the start of an acknowledged
 //     swap. Reads never confer a lease, because they may return a write that a failover loses. The
 //     leader shares the remaining lease with voters and standbys, so elections don't wait for the
 //     witness.
 //   - Takeover (takeover.go). A process that has seen no leader and no new heartbeat for W swaps in
-//     a new cluster and bootstraps it alone. After the grace period, tokens jump above the ceiling.
-//     The wait for W is skipped if every named server is known to be gone, through a proof
-//     (inquiry.go), a mark (marks.go) or a platform's termination report (platform.go).
-//   - Timeouts (times.go). With a platform, the leader chooses W. The record's W and SessionTTL are
+//     a new cluster and bootstraps it alone. See the timeline below.
+//   - Timeouts (timeouts.go). With a platform, the leader chooses W. The record's W and TTL are
 //     only lowered when no lease depends on them.
 //   - Replacement (watch.go). A process abandons a cluster that needs a lease if the record belongs
 //     to a different one.
 //   - Verification (follow.go). A new process may be pointed at a copy of the record, so it cannot
 //     vote or become ready until it has read one of its cluster's heartbeats itself. It also proves
 //     that it has write access.
-//   - Clean shutdown (lead.go). The last processes to leave commit and record the cluster's end, so
-//     the next cluster can skip W. With Peers, it still needs a roll call and a grace period.
-//   - Adding and releasing (adding.go). With Peers, the roll call is authoritative while the record
-//     is blank, because a cluster may be running without the witness. The record only names a
-//     cluster while that cluster has raftfsm.SetWitness committed.
+//   - Clean shutdown (lead.go). The last processes to leave terminate the cluster and record that
+//     they did, so the next cluster can skip W.
+//   - Adding and releasing (adding.go). With a seed list (Peers or Discover), the roll call is
+//     authoritative while the record is blank, because a cluster may be running without the
+//     witness. The record only names a cluster while that cluster has raftfsm.SetWitness committed.
 //
 // state.go defines the record's states and legal transitions, facts.go the inputs, and schedule.go
 // when calls are due. The package is pure: witnessio.Witness gathers the inputs and does the I/O.
+//
+// # Takeover timeline
+//
+// Assume the worst case: the old cluster is only partitioned, and keeps granting for as long as it
+// is allowed to. Each side measures elapsed time on its own clocks. The old side stops by itself:
+//
+//	t0                    The leader starts the swap of its last acknowledged heartbeat.
+//	t0 + 0.8 W            The lease expires, on the leader and on every server that shares it.
+//	                      No further grant or session renewal is acknowledged.
+//	t0 + 0.8 W + 0.8 TTL  The last holder's session deadline passes, and its locks are lost.
+//
+// The new side waits, using values of W and TTL that it reads from the record. H is the heartbeat
+// interval, min(W/8, 5 s).
+//
+//	t1 > t0        The candidate has lost its leader, and a read has returned that heartbeat
+//	               (or a later, unacknowledged one). Any new heartbeat restarts the wait.
+//	t1 + W - 4 H   It writes a challenge. The leader gets 4 H to clear it with a heartbeat.
+//	t2 >= t1 + W   It probes every address it knows, and backs off if a cluster is running.
+//	               Otherwise it swaps in a new cluster ID, over the version that it evaluated.
+//	t3 > t2        It has bootstrapped the new cluster, and the grace period starts.
+//	t3 + TTL       The new leader advances its tokens past the old ceiling, writes a heartbeat
+//	               with a higher ceiling, ends the grace period, and grants its first lock.
+//
+// # Why there are never two holders
+//
+//   - The old lease has expired by t2. It counts from before the heartbeat was written, whereas the
+//     candidate counts from after it was read, so delays on either side only widen the gap
+//     (Record.Lease, Facts.leaseExpiry). The leader checks the lease before it reports the result
+//     of any commit (leader.Lease).
+//   - The old cluster can't get another lease. A heartbeat that lands before the takeover changes
+//     the version, so the candidate's swap fails. After the takeover, the old leader's swap fails
+//     instead, and it never overwrites another cluster's record (Cluster.mayHeartbeat). The same
+//     comparison lets only one of several candidates win.
+//   - The old locks have expired by t3 + TTL. A holder trusts its session for 0.8 TTL from when it
+//     sent the last renewal that was acknowledged (package session). It sent that renewal before
+//     the lease expired, and therefore before t2. The grace period lasts a full TTL
+//     (rules.GraceState), and starts over if the new cluster is itself taken over.
+//   - The candidate waits long enough even if it is configured differently, because the record's W
+//     and TTL are upper bounds for every outstanding lease and session (timeouts.go).
+//   - Tokens keep increasing. The old cluster never reports a token above its lease's ceiling, the
+//     takeover preserves the record's ceiling, and the new cluster starts above it. A holder that
+//     was paused past its deadline may still believe that it holds the lock, but a guard that has
+//     seen a new token rejects its writes.
+//
+// The two factors of 0.8 are the margin for clock drift. 0.8 W on the old leader's clock is at most
+// W on the candidate's, provided that the former runs at least 80% as fast as the latter. The same
+// goes for TTL, on the clocks of the holder and the new leader. Clocks never need to be
+// synchronized.
+//
+// The challenge and the probe can only delay a takeover on this path. The challenge spares a
+// healthy cluster after a witness outage, and the probe is a best-effort defense against a
+// candidate that reads the wrong record.
+//
+// # Fast paths
+//
+// Waiting for W only establishes that the old cluster can no longer use a lease. A candidate skips
+// that wait, and the challenge, if it knows this by other means: the record is Complete, meaning
+// that it lists every server that could lead, and each of those servers is gone (Facts.allGone).
+// No server can be missing from the list, because it must appear in an acknowledged heartbeat
+// before it is added to Raft, and a heartbeat that the candidate hasn't read makes its swap fail.
+// There are three kinds of evidence that a server is gone, and they can be mixed:
+//
+//   - Proof of death (probe.go). A process with a different server ID now holds the server's port
+//     or DataDir lock on the same kernel. Either the old process exited, or it stopped Raft and
+//     took a new ID.
+//   - Tombstone (tombstones.go). A process recorded that the server will never lead again. It does
+//     so for itself only after permanently closing its lease, for its own earlier IDs only after
+//     their Raft has stopped, and for a predecessor only with a proof of death.
+//   - Termination report (platform.go). The platform reports that the server's process has
+//     terminated, two heartbeats are missing, and the server doesn't respond to the probe. Unlike
+//     the other two, this is trusted rather than proven. If the platform is wrong about a cluster
+//     that is also unreachable and missing heartbeats, two holders are possible until the old lease
+//     and its sessions expire. Even then, every old token is below every new one, so guarded
+//     writes stay safe.
+//
+// The evidence is collected before the swap, so the last renewal still precedes t2, and the rest of
+// the argument is unchanged. In particular, the full grace period still applies, because holders
+// can outlive every server.
+//
+// A clean shutdown needs no wait for W either. The leader records it only after committing the
+// cluster's termination, and only if no session holds a lock (Cluster.hasEndedCleanly), so no
+// lock is held and none can be granted. A process without a seed list therefore skips the grace
+// period too, as it does if it has never seen a record. With a seed list, it still needs a roll
+// call and a grace period, because a cluster may have run without the witness since.
+//
+// Reform is not a fast path: it permits the takeover of a durable or released record, but shortens
+// neither wait.
+//
+// # Assumptions and models
+//
+// The argument assumes that the store compares versions atomically and never loses an acknowledged
+// write, that all processes use the same record, and that nobody edits, restores or deletes it. It
+// covers locks that belong to a session. Detached locks are lost with their cluster, and the grace
+// period doesn't wait for them.
+//
+// The Spin models in tests/model check these rules, and cases.txt shows what breaks without each
+// one. See takeover.pml and lease.pml for the timeline, passing.pml for shared leases,
+// challenge.pml for the challenge, and names.pml, marks.pml and founder.pml for the fast paths.
 package witness

@@ -6,71 +6,72 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Settings are the values of a process that the rules need.
+// Settings is the part of a process's configuration that this package needs.
 type Settings struct {
 	Server              Server
 	Timeout, SessionTTL time.Duration
 	MayVote             bool
-	Alone               bool // the process has no Peers and no Discover
+	Alone               bool // neither Peers nor Discover is set
 	HasDataDir          bool
 	HasPlatform         bool
-	ChoosesTimeout      bool // Timeout is only the default, and a platform allows a longer one
+	ChoosesTimeout      bool // Timeout is the default; a platform allows a longer one
 }
 
-// Facts is a snapshot of a process that has a witness.
+// Facts holds the inputs to this package's decisions: one process's state at the time Now.
 type Facts struct {
 	Now      time.Time
 	Settings Settings
 
-	Seen Seen // the record, as the process has seen it last
-	// Failing means that the last read has failed, or that the last swap has failed and no other
-	// process has written since.
+	Seen Seen // the record as last observed
+	// Failing means that the last read failed, or that the last swap failed and no other process has
+	// written since.
 	Failing      bool
-	Claim        Claim  // the last attempt of the process to take over
-	Report       Report // the last answer of a leader, maybe of an earlier cluster
+	Claim        Claim  // this process's latest takeover attempt
+	Report       Report // the latest report from a leader, possibly of an earlier cluster
 	Terminations TerminationReports
 
-	MayWrite   bool        // the witness has answered one of its swaps without an error
-	GivenUp    []wire.UUID // earlier server IDs of the process, whose Raft has stopped
-	RollPassed bool        // NeedsRollCall is true, and its latest roll call has passed
+	MayWrite   bool        // one of its swaps has returned without an error
+	GivenUp    []wire.UUID // its earlier server IDs, whose Raft has stopped
+	RollPassed bool        // NeedsRollCall is true, and the latest roll call passed
 
 	Membership
-	Open            bool // the cluster of the process has opened
-	HasGranted      bool // a leader has said that the grace period is over
-	ExpectsLogs     bool // missing voters can return with their logs
-	ReformConfirmed bool // an operator has confirmed that the recorded cluster has stopped
+	Open            bool // the process's cluster has formed
+	HasGranted      bool // a leader has reported that the grace period is over
+	ExpectsLogs     bool // missing voters can come back with their logs
+	ReformConfirmed bool // an operator confirmed that the recorded cluster has stopped
 
-	Configuration []wire.UUID // the servers that its own Raft knows
+	Configuration []wire.UUID // the servers in the local Raft configuration
 
 	Leads   bool
 	MayLead bool // the process is a voter or a standby, so it can become the leader
 	Leaving bool
-	// LeaderLost says since when its session has had no link to a leader, or is zero. Raft's leader
-	// does not count, because that one may have no lease.
+	// LeaderLost is when the session lost its link to the leader, or zero if it has one. Having a Raft
+	// leader isn't enough, because that leader may have no lease.
 	LeaderLost time.Time
-	// LeaderSilent says since when its Raft has heard no leader, or is zero. If a leader's machine
-	// dies, that is seconds before LeaderLost.
+	// LeaderSilent is when the local Raft server stopped hearing from a leader, or zero if it hasn't.
+	// If the leader's machine dies, this is several seconds earlier than LeaderLost.
 	LeaderSilent time.Time
-	FleetSize    int // the processes that gossip knows
+	FleetSize    int // number of processes known to gossip
 }
 
-// State says how a process stands to the record.
+// State is a process's relationship to the record.
 type State uint8
 
-// The states of a process.
+// The possible results of Facts.State.
 const (
 	Unread   State = iota // no call has succeeded yet
-	Watching              // the record names no cluster, another one, or one that has ended
+	Watching              // the record names no cluster, another one, or a terminated one
 	Claiming              // the record names a cluster that this process has yet to bootstrap
-	Holding               // the record names the cluster of this process
+	Holding               // the record names this process's cluster
 )
 
-// State returns the state of the process.
+// State returns the process's relationship to the record that it last observed.
 func (f Facts) State() State {
 	switch {
 	case !f.Seen.IsRead():
 		return Unread
-	case f.Claim.isOpen() && f.Claim.Cluster == f.Seen.Cluster: // also if the swap's reply was lost
+	// This also matches if our swap succeeded but its reply was lost.
+	case f.Claim.isOpen() && f.Claim.Cluster == f.Seen.Cluster:
 		return Claiming
 	case !f.Seen.Vacant() && f.namesOwnCluster():
 		return Holding
@@ -78,33 +79,36 @@ func (f Facts) State() State {
 	return Watching
 }
 
-// Decides reports whether only the witness lets a process found a cluster. With Peers, the roll
-// call decides while the record names no cluster, because one may run that has no witness.
+// Decides reports whether the witness alone determines if this process may bootstrap a cluster.
+// With a seed list, the roll call decides instead while the record names no cluster, because a
+// cluster may be running without the witness.
 func (f Facts) Decides() bool {
 	isInUse := f.Seen.namesCluster() || f.Now.Before(f.Seen.UnchangedSince.Add(f.foreignRecordDelay()))
 	return f.Settings.Alone || !f.Seen.IsRead() || isInUse
 }
 
-// NeedsRollCall reports whether a takeover follows a clean end, after which a cluster may have
-// begun without the witness.
+// NeedsRollCall reports whether a takeover also requires a roll call. It does after a clean
+// shutdown if the process has a seed list, because a cluster may have started without the witness
+// since then.
 func (f Facts) NeedsRollCall() bool {
 	return f.Seen.ShowsCleanEnd() && !f.Settings.Alone && !f.namesOwnCluster()
 }
 
-// SeesForeignCluster reports whether the process has seen another cluster beat, and has not been
-// able to join it. The record may then belong to another service with the same Group.
+// SeesForeignCluster reports whether the process has seen heartbeats from another cluster but
+// hasn't been able to join it. The record may then belong to another service with the same Group.
 func (f Facts) SeesForeignCluster() bool {
 	return !f.hasLeader() && !f.Seen.ForeignRanAfter.Before(f.LeaderLost)
 }
 
-// HasJustSeenBeat reports whether the last call has shown that the recorded cluster has run since
-// the process lost its leader.
+// HasJustSeenHeartbeat reports whether the last call showed that the recorded cluster was still
+// running after this process lost its leader.
 func (f Facts) HasJustSeenBeat() bool {
 	return !f.Seen.RanAfter.IsZero() && !f.Seen.RanAfter.Before(f.LeaderLost)
 }
 
-// foreignRecordDelay returns how much longer than others the process waits for the record. So the
-// service that has used the record gets it back after a restart.
+// foreignRecordDelay returns the extra time that this process waits before taking over a record
+// that another service may be using. The delay lets that service reclaim the record after a
+// restart.
 func (f Facts) foreignRecordDelay() time.Duration {
 	if f.SeesForeignCluster() {
 		return f.Settings.SessionTTL

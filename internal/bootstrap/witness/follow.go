@@ -4,43 +4,45 @@ import (
 	"time"
 )
 
-// A follower may be elected while the witness is down, and then needs a lease at once. It may also
-// have been configured with another witness than its cluster.
-//
-// This file says what a process with a leader does. It asks that leader for the lease, and verifies
-// that both have the same witness.
+// This file decides what a process does while it has a leader. It fetches the leader's lease,
+// because it may be elected during a witness outage and would then need a lease immediately. It
+// also verifies that it uses the same witness as the leader, in case it was misconfigured.
 
-// VerifyAttempts is how often a process misses a beat that the witness has acknowledged to the
-// leader, before it stops. One miss may come from a takeover between the beat and the read.
+// VerifyAttempts is how many times a process may fail to see a heartbeat that the witness
+// acknowledged to the leader before it shuts down. A single miss isn't conclusive, because a
+// takeover may have happened between the heartbeat and the read.
 const VerifyAttempts = 3
 
-// Report is what a leader tells a member about the witness.
+// Report is the leader's response to a member's lease request.
 type Report struct {
-	Lease     Lease // what is left of the leader's lease; Cluster is set also without one
+	Lease     Lease // the leader's remaining lease; Cluster is set even if there is none
 	Witnessed bool  // the cluster has committed the witness
-	Beaten    bool  // the witness has acknowledged a beat that began after the request
+	Beaten    bool  // a heartbeat that started after the request was acknowledged
 
-	// These are for the operator.
-	Timeout     time.Duration // in the record
+	// These fields are only shown to operators.
+	Timeout     time.Duration // the record's witness timeout
 	Takeovers   uint64
 	LastSuccess time.Time
 	Error       string // why the leader's calls fail, or ""
 
-	// OldLeader says that the leader runs a release that sends no Report, so Witnessed is a guess.
+	// OldLeader means that the leader runs a release that doesn't send reports, so Witnessed is a
+	// guess.
 	OldLeader bool
 }
 
-// HasReport reports whether f.Report is about the cluster of the process.
+// HasReport reports whether f.Report is about the process's current cluster.
 func (f Facts) HasReport() bool { return !f.Cluster.IsZero() && f.Report.Lease.Cluster == f.Cluster }
 
-// Unverified reports whether the process has still to show that it can use its cluster's record.
+// Unverified reports whether the process has yet to prove that it can use its cluster's record.
 func (f Facts) Unverified() bool { return f.LacksBeat() || f.LacksWrite() }
 
-// LacksBeat reports whether the process may have another record than its cluster, such as a copy.
-// It would take that record over at its first loss of the leader, and the cluster would go on.
+// LacksHeartbeat reports whether the process has yet to see its cluster's heartbeat advance. Until
+// it does, it may be reading a different record, such as a copy. It would take that record over the
+// first time it lost its leader, while the real cluster kept running.
 func (f Facts) LacksBeat() bool { return f.mustVerify() && f.Seen.Advanced != f.Cluster }
 
-// LacksWrite reports whether the process may become a leader that cannot beat.
+// LacksWrite reports whether the process has yet to prove that it has write access. Without it, the
+// process could become a leader that can't write heartbeats.
 func (f Facts) LacksWrite() bool { return f.mustVerify() && f.Settings.MayVote && !f.MayWrite }
 
 func (f Facts) mustVerify() bool {
@@ -48,9 +50,10 @@ func (f Facts) mustVerify() bool {
 	return !f.Cluster.IsZero() && !needsNone
 }
 
-// NextAsk returns when the process asks its leader again. ok is false if it has no reason to.
+// NextLeaseRequest returns when the process should next request a Report from its leader. ok is
+// false if it doesn't need one.
 func (f Facts) NextAsk(last Attempt) (next time.Time, ok bool) {
-	mayHaveLeader := f.hasLeader() || f.Leaving && f.MayLead // Leave has ended its session
+	mayHaveLeader := f.hasLeader() || f.Leaving && f.MayLead // Leave has closed its session
 	if f.Leads || !f.Open || !mayHaveLeader {
 		return next, false
 	}

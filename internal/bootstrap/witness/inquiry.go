@@ -7,27 +7,29 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Before a takeover, a process asks all addresses that it knows. The answers can forbid the
-// takeover, or allow it early.
+// Before a takeover, the candidate probes every address that it knows. The responses can either
+// block the takeover or allow it early.
 //
-// A process of a running cluster forbids it, because the record may be a copy, or may be left from
-// an earlier use. That check needs an answer. So a process with the wrong record can still found a
-// second cluster, if it knows no address of the running one, or if that one is cut off or paused.
-// The same holds for a deleted record: the leader writes it again, but a process without Peers that
-// starts before that founds a second cluster.
+// A response from a running cluster blocks it, because the record may be a copy or a leftover from
+// an earlier use. This check only works if someone responds. A process with the wrong record can
+// still bootstrap a second cluster if it knows no address of the running one, or if that cluster is
+// partitioned or paused. A deleted record has the same risk: the leader recreates it, but a process
+// without a seed list that starts before then bootstraps a second cluster.
 //
-// Waiting for the WitnessTimeout protects the leases, and only the servers in a Complete record can
-// lead with one. So no wait is needed if all of these are gone. Only a mark or the kernel proves
-// that (see rules/liveness.go). The termination report of a platform can stand in for a proof.
+// The responses allow an early takeover if they help to show that every server is gone (see
+// Facts.allGone). Only a tombstone or a kernel-level proof of death establishes that (see
+// rules/liveness.go), although a platform's termination report is accepted in place of a proof.
 
-// disproves reports whether a shows that s can never lead again. Either the process of s has died,
-// or it has given up its cluster, and has taken another server ID. a must be younger than the read
-// that has shown s, because otherwise s might be the later of the two IDs.
+// provesGone reports whether the response a proves that s can never lead again: its process either
+// died, or abandoned the cluster and took a new server ID.
+//
+// Invariant: a was obtained after the read that returned s. Otherwise a could carry the process's
+// old ID, and we would declare its current one dead.
 func disproves(a rules.Statement, s Server) bool {
 	return a.Server != s.ID && a.Proof.ProvesDead(s.Proof)
 }
 
-// Disproved returns the servers of r that answers show to be gone.
+// ProvenGone returns the servers in r that the probe responses prove to be gone.
 func (r Record) Disproved(answers []rules.Statement) (gone []wire.UUID) {
 	for _, s := range r.Servers {
 		if slices.ContainsFunc(answers, func(a rules.Statement) bool { return disproves(a, s) }) {
@@ -37,10 +39,11 @@ func (r Record) Disproved(answers []rules.Statement) (gone []wire.UUID) {
 	return gone
 }
 
-// withoutLease is for a Statement that serves only as a proof of death, where no lease matters.
+// withoutLease is the hasLease argument for a status that only serves as a proof of death, where
+// the lease is irrelevant.
 const withoutLease = false
 
-// Statement returns what the process says to a candidate.
+// TakeoverStatus returns the process's response to a pre-takeover probe.
 func (f Facts) Statement(hasLease bool) rules.Statement {
 	couldLead := f.MayLead && hasLease
 	runs := f.Open && (f.hasLeader() || couldLead)
@@ -48,7 +51,8 @@ func (f Facts) Statement(hasLease bool) rules.Statement {
 	return rules.Statement{Server: own.ID, Cluster: f.Cluster, Proof: own.Proof, Runs: runs, IsLed: f.hasLeader()}
 }
 
-// MustInquire reports whether the process asks the others now. It has just read the record.
+// MustProbe reports whether the process should run a pre-takeover probe now. The caller must have
+// just read the record.
 func (f Facts) MustInquire() bool {
 	if f.veto() != NoVeto || f.State() == Claiming {
 		return f.owesMarks()
@@ -56,13 +60,20 @@ func (f Facts) MustInquire() bool {
 	return f.isOverdue() || f.disprovesOne() || f.allGone(nil)
 }
 
-// disprovesOne reports whether the process itself is a part of a proof of death. Only such a
-// process looks for the rest, because a fleet can be large.
+// provesOneGone reports whether this process can prove by itself that at least one recorded server
+// is gone. Only such processes probe for the remaining proofs, which keeps a large fleet from
+// probing all at once.
 func (f Facts) disprovesOne() bool {
 	return f.Seen.Complete && len(f.gone([]rules.Statement{f.Statement(withoutLease)})) > 0
 }
 
-// MayTakeOver reports whether the process takes over, after an inquiry that has got these answers.
+// MayTakeOver reports whether the process may take over, given the responses to its pre-takeover
+// probe.
+//
+// Invariant: it returns true only if the recorded cluster can no longer use a lease, either because
+// the lease has expired (isOverdue) or because no server is left to use it (allGone). Otherwise the
+// old cluster could renew sessions during the new one's grace period, and those locks would outlast
+// it.
 func (f Facts) MayTakeOver(answers []rules.Statement) bool {
 	if f.veto() != NoVeto || slices.ContainsFunc(answers, f.forbids) {
 		return false
@@ -70,20 +81,27 @@ func (f Facts) MayTakeOver(answers []rules.Statement) bool {
 	return f.isOverdue() || f.allGone(answers)
 }
 
-// forbids reports whether a comes from a cluster that must not be replaced. The last processes of a
-// cluster that has ended may still have their lease.
+// forbids reports whether the response a comes from a running cluster, which must not be replaced.
+// A cluster whose clean shutdown is recorded is exempt, because its last processes may still have a
+// lease and so appear to be running.
 func (f Facts) forbids(a rules.Statement) bool {
 	hasEnded := f.Seen.HasEnded() && a.Cluster == f.Seen.Cluster
 	return a.Runs && !hasEnded
 }
 
-// gone returns the servers whose end the process knows, or answers prove.
+// gone returns the servers that this process knows to be gone, plus those that the responses prove
+// to be.
 func (f Facts) gone(answers []rules.Statement) []wire.UUID {
 	return append(f.KnownGone(), f.Seen.Disproved(answers)...)
 }
 
-// allGone reports whether no server of the recorded cluster can lead again. It stays false during
-// the foreignRecordDelay.
+// allGone reports whether no server of the recorded cluster can ever lead again, in which case a
+// takeover needn't wait for the lease. It returns false until foreignRecordDelay has passed.
+//
+// Invariant: the record is Complete, and every server in it is accounted for. A majority isn't
+// enough: a tombstone only promises that a server won't lead, and its Raft may still be running and
+// forming a quorum with one that does. A termination report is ignored if the server itself
+// responded to the probe. See MAJORITY_SUFFICES and DESPITE_ANSWER in tests/model/marks.pml.
 func (f Facts) allGone(answers []rules.Statement) bool {
 	gone := f.gone(answers)
 	mayLead := func(s Server) bool {

@@ -7,16 +7,18 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Other processes take a record over when it stops changing. So the leader rewrites it
-// periodically: each such heartbeat, a beat, renews its lease. A beat also has what a next cluster
-// needs: a bound for the fences (the ceiling), the longest lock time, the servers that could lead,
-// and the state of the jobs.
+// This file decides what a leader writes: its heartbeats, and the clean-shutdown record, which lets
+// the next cluster know that this one stopped with no locks held.
 //
-// The leader first reads the record, then commits an entry, and only then writes the beat. In this
-// order, a deposed leader cannot write over its successor.
+// Other processes take over once the record stops changing, so the leader rewrites it periodically.
+// Each of these heartbeats renews its lease. A heartbeat also carries what a successor cluster
+// needs: an upper bound on the fencing tokens (the ceiling), the longest SessionTTL, the servers
+// that could lead, and the job state.
 //
-// This file says what a leader writes: its beats, and the clean end, which tells the next cluster
-// that this one has shut down with no lock held.
+// Invariant: the leader reads the record, then commits an entry, and only then swaps in the
+// heartbeat. This keeps a deposed leader from overwriting its successor's record with stale
+// contents. If the successor wrote before the read, the commit fails, and if it wrote after the
+// read, the swap fails.
 
 // Cluster is the committed state of a cluster, as its leader sees it.
 type Cluster struct {
@@ -28,20 +30,20 @@ type Cluster struct {
 
 	LastFence  uint64
 	Sessions   int
-	HoldsLocks bool // a session has a grant; it is gathered only for the end
+	HoldsLocks bool // some session holds a lock; only computed for a clean shutdown
 }
 
-// Duty is what a leader does with the record in one round.
+// LeaderAction is what a leader does with the record in one round.
 type Duty uint8
 
-// The duties.
+// The possible results of Cluster.NextAction.
 const (
-	NoDuty Duty = iota // the cluster has not begun, or has ended
-	Add                // read the record, and add the witness if that is possible; see adding.go
+	NoDuty Duty = iota // the cluster has no ID yet, or has terminated
+	Add                // read the record and try to add the witness; see adding.go
 	Beat
 )
 
-// Duty returns what the leader of c does next.
+// NextAction returns what c's leader should do in its next round.
 func (c Cluster) Duty() Duty {
 	switch {
 	case c.ID.IsZero() || c.Ended:
@@ -52,9 +54,11 @@ func (c Cluster) Duty() Duty {
 	return Beat
 }
 
-// successor returns the record that follows r, without a cluster. It keeps the ceiling. It lowers
-// Timeout and SessionTTL only after a clean end, because until then a lease or a lock may rely on
-// them.
+// successor returns the starting point for the record that replaces r. It names no cluster yet.
+//
+// Invariant: the ceiling carries over, or a later cluster could reuse fencing tokens. Timeout and
+// SessionTTL don't decrease unless r is a clean shutdown, because a lease or a lock may still
+// depend on them.
 func (r Record) successor(own Settings) Record {
 	next := Record{
 		Ceiling: r.Ceiling, Timeout: own.Timeout, SessionTTL: own.SessionTTL,
@@ -68,46 +72,50 @@ func (r Record) successor(own Settings) Record {
 	return next
 }
 
-// MustRaiseFences reports whether the leader of c raises its fences before it beats in r. A blank
-// record may have got its ceiling from another cluster since c last raised them.
+// MustRaiseFences reports whether c's leader must advance its fencing tokens before it writes a
+// heartbeat over r. A blank record may have inherited a higher ceiling from another cluster since c
+// last advanced them.
 func (c Cluster) MustRaiseFences(r Record) bool {
 	return c.mayBeat(r) && r.Cluster.IsZero() && r.Ceiling > c.LastFence
 }
 
-// mayBeat reports whether the leader of c may replace r with a beat. It must not write over another
-// cluster, because that one may be granting locks.
+// mayHeartbeat reports whether c's leader may replace r with a heartbeat.
+//
+// Invariant: a leader never writes a heartbeat over another cluster's record. This is what makes a
+// takeover final. Otherwise the old cluster could regain a lease while its successor is granting
+// locks.
 func (c Cluster) mayBeat(r Record) bool {
 	isOwnOrUnused := r.OwningCluster() == c.ID || r.OwningCluster().IsZero()
 	needsLease := c.Witnessed && !c.Ended
 	return isOwnOrUnused && !r.HasEnded() && needsLease
 }
 
-// Leader is what a beat needs to know of the leader.
+// HeartbeatInputs is the leader state that goes into a heartbeat.
 type Leader struct {
 	Settings     Settings
-	Clock        time.Time     // the clock that its fences follow
-	SessionTTL   time.Duration // the longest that a session of its cluster may have
-	OtherServers []Peer        // the Raft configuration, and a server that is about to enter it
-	AboutToGrant bool          // the grace period is over, and the fences are above the ceiling
-	Jobs         Jobs          // does not count in a grace period
-	IsLast       bool          // the leader leaves, and no process stays that may vote
+	Clock        time.Time     // the current time on the clock that tokens follow
+	SessionTTL   time.Duration // the longest TTL that any of the cluster's sessions may have
+	OtherServers []Peer        // the Raft configuration, plus any server about to be added
+	AboutToGrant bool          // the grace period has elapsed; tokens are above the ceiling
+	Jobs         Jobs          // ignored during the grace period
+	IsLast       bool          // the leader is leaving, and no potential voter remains
 
 	WantedVoters int       // the cluster's Config.Voters
-	ShrunkAt     time.Time // when this term took the vote of a silent voter, by Clock; or zero
-	// YoungestVoterAge is the time for which the leader has known all voters, and itself, to be alive.
+	ShrunkAt     time.Time // when this term demoted an unresponsive voter, on Clock; or zero
+	// YoungestVoterAge is how long the leader has known every voter, including itself, to be alive.
 	YoungestVoterAge time.Duration
 
-	// SteadyFor says for how long its term has wanted the same Times. It counts from the first
-	// acknowledgement of such a beat.
+	// TimeoutsStableFor is how long this term has been asking for the same Timeouts, measured from the
+	// first acknowledged heartbeat that did.
 	SteadyFor time.Duration
-	// HasOldMember says that a member runs a release that may keep a lease with longer Times: v0.2.0
-	// takes one from each read, and v0.3.0 never lowers its SessionTTL.
+	// HasOldMember means that some member runs a release that may hold on to a lease with longer
+	// Timeouts: v0.2.0 derives a lease from every read, and v0.3.0 never lowers its SessionTTL.
 	HasOldMember bool
 }
 
-// Jobs is what a leader has read of the jobs of its cluster.
+// Jobs is the cluster's job state, as last read by the leader.
 type Jobs struct {
-	IsPending bool   // the leader still restores or reads them; the other fields are zero
+	IsPending bool   // still being restored or read; the other fields are zero
 	HasState  bool   // see Record.UnsavedJobs
 	Data      []byte // see Record.RecentJobs
 	Omitted   int    // see Record.OmittedJobs
@@ -117,12 +125,12 @@ type Jobs struct {
 type Peer struct {
 	Server
 	Votes bool
-	// SharesLease says that the server's version of the library gets the lease from the leader. As a
-	// leader, such a version writes a new server into the record before it adds that server to Raft.
+	// SharesLease means that the server runs a library version that gets its lease from the leader.
+	// When such a version leads, it lists each new server in the record before adding it to Raft.
 	SharesLease bool
 }
 
-// NextBeat returns the record with which l, the leader of c, replaces was.
+// NextHeartbeat returns the heartbeat that c's leader writes over was.
 func (c Cluster) NextBeat(was Record, l Leader) Record {
 	r := was.successor(l.Settings)
 	r.State, r.Cluster = InMemory, c.ID
@@ -131,9 +139,12 @@ func (c Cluster) NextBeat(was Record, l Leader) Record {
 	r.Timeout, r.SessionTTL = times.Timeout, times.SessionTTL
 	r.ShrunkAt = l.voterMissingSince(was)
 	r.Servers, r.Complete = l.servers(was)
-	r.Complete = r.Complete && !c.Durable // a server with a log can return in another process
+	// A durable server can come back in another process, so the death of its current one proves
+	// nothing.
+	r.Complete = r.Complete && !c.Durable
 	if c.InGracePeriod && !l.AboutToGrant {
-		// Until the first grant, the record still describes the locks of the earlier clusters.
+		// Until the first grant, the record must keep describing the earlier clusters' locks, so leave
+		// the ceiling and the durability as they are.
 		if was.IsDurable() {
 			r.State = Durable
 		}
@@ -149,16 +160,17 @@ func (c Cluster) NextBeat(was Record, l Leader) Record {
 	return c.withJobs(r, l.Jobs)
 }
 
-// withJobs returns the beat r of a cluster that grants or is about to, with the state of its jobs.
-// The state of a clean end is deleted before any job runs, because a second restore could repeat a
-// scheduled run.
+// withJobs adds the job state to r, a heartbeat of a cluster that is granting locks or about to. It
+// deletes the state saved at a clean shutdown before any job runs, because restoring that state
+// twice could repeat a scheduled run.
 func (c Cluster) withJobs(r Record, jobs Jobs) Record {
 	switch {
 	case c.InGracePeriod && r.Jobs != nil:
-		// The restored state is not granted yet, and must survive if this cluster fails too.
+		// The locks that hold the restored state aren't granted yet, so keep a copy in case this cluster
+		// fails too.
 		r.RecentJobs, r.OmittedJobs = r.Jobs, 0
 		r.UnsavedJobs = true
-	case c.InGracePeriod: // likewise, so RecentJobs stays
+	case c.InGracePeriod: // keep RecentJobs, for the same reason
 	case jobs.IsPending:
 		r.UnsavedJobs = true
 	default:
@@ -169,12 +181,13 @@ func (c Cluster) withJobs(r Record, jobs Jobs) Record {
 	return r
 }
 
-// ceiling returns a bound that the fences do not reach during the lease. Fences follow the clock,
-// and no cluster grants one each µs.
+// ceiling returns a bound that the fencing tokens aren't expected to reach during the lease. Tokens
+// track the clock in microseconds, and no cluster grants a lock every microsecond. Safety doesn't
+// depend on this estimate, because the lease doesn't cover tokens above the ceiling.
 //
-// After a takeover the fences are ahead of the clock. They get less room then, about the time that
-// a takeover needs. Otherwise each crash of a crash loop would put them further ahead by w, the
-// WitnessTimeout.
+// After a takeover, the tokens are ahead of the clock. They then get less headroom, roughly the
+// duration of a takeover. Otherwise every crash in a crash loop would push them another witness
+// timeout, w, ahead.
 func (l Leader) ceiling(lastFence uint64, w time.Duration) uint64 {
 	clock := uint64(max(0, l.Clock.UnixMicro()))
 	return max(clock+micros(w), lastFence+micros(max(l.SessionTTL, BeatEvery(w))))
@@ -182,8 +195,9 @@ func (l Leader) ceiling(lastFence uint64, w time.Duration) uint64 {
 
 func micros(d time.Duration) uint64 { return uint64(max(0, d.Microseconds())) }
 
-// peers returns all servers, the leader first. It adds what was says of them, because gossip and
-// the sessions may have dropped a server that is still in the configuration.
+// peers returns all servers, starting with the leader. It fills in missing details from was,
+// because gossip and the session table may have forgotten a server that is still in the Raft
+// configuration.
 func (l Leader) peers(was Record) (all []Peer) {
 	for _, p := range append([]Peer{{Server: l.Settings.Server, Votes: true, SharesLease: true}}, l.OtherServers...) {
 		earlier, wasNamed := was.server(p.ID)
@@ -196,8 +210,9 @@ func (l Leader) peers(was Record) (all []Peer) {
 	return all
 }
 
-// servers returns the servers of the beat that replaces was. The list is complete unless one of
-// them could, as the next leader, add a server without naming it.
+// servers returns the server list for the heartbeat that replaces was. The list is complete unless
+// one of the servers runs an old release that, as the next leader, could add a server without
+// listing it first.
 func (l Leader) servers(was Record) (servers []Server, complete bool) {
 	complete = true
 	for _, p := range l.peers(was) {
@@ -210,23 +225,27 @@ func (l Leader) servers(was Record) (servers []Server, complete bool) {
 	return servers, complete
 }
 
-// MayEndCleanly reports whether the last processes of c may record a clean end, once no lock is
-// held. A durable cluster may not, because it resumes from its disks. A cluster in its grace period
-// may not, because the locks of its predecessor may still be held.
+// MayEndCleanly reports whether c's last processes may record a clean shutdown once no lock is
+// held. A durable cluster may not, because it will resume from disk. Neither may a cluster in its
+// grace period, because its predecessor's locks may still be held.
 func (c Cluster) MayEndCleanly() bool {
 	grants := c.Open && !c.InGracePeriod
 	return c.Witnessed && grants && !c.Durable
 }
 
-// MayRecordStop reports whether the last processes of c write a beat that says Stopped.
+// MayRecordStop reports whether c's last processes should write a heartbeat with the state Stopped.
 func (c Cluster) MayRecordStop() bool { return c.Witnessed && c.Durable && !c.InGracePeriod }
 
-// hasEndedCleanly reports whether the end of c may go into the record. The end must be committed,
-// because otherwise another leader could still grant. The locks count again, because one may have
-// been granted just before that commit.
+// hasEndedCleanly reports whether c's termination may be recorded as a clean shutdown.
+//
+// Invariant: a clean shutdown is recorded only if the termination is committed and no session holds
+// a lock, because the next cluster may skip every wait. Without the commit, another leader could
+// still grant. The locks must be checked again after the commit, because one may have been granted
+// just before it.
 func (c Cluster) hasEndedCleanly() bool { return c.Ended && !c.HoldsLocks }
 
-// EndRecord returns the record of the clean end of c.
+// EndRecord returns the record of c's clean shutdown. No more tokens will be issued, so the ceiling
+// drops to the last one.
 func (c Cluster) EndRecord(was Record, own Settings) Record {
 	r := was.successor(own)
 	r.State, r.Cluster = Ended, c.ID

@@ -6,22 +6,26 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Lease allows the leaders of one cluster to answer, because no other cluster can take the record
-// over meanwhile.
+// Lease permits a cluster's leaders to serve requests. It is a period during which no other cluster
+// can take over the record.
 //
-// If the witness is down until the lease ends, the cluster pauses. Its leader answers no renewal,
-// so holders lose their locks within 0.8 SessionTTL. The cluster resumes, with its detached locks,
-// when the witness returns. A lease is not stored, so a voter that restarts meanwhile has none.
+// If a witness outage outlasts the lease, the cluster stalls. Its leader stops acknowledging
+// session renewals, so holders lose their locks within 0.8 SessionTTL. When the witness recovers,
+// the cluster resumes with its detached locks intact. Leases aren't persisted, so a voter that
+// restarts during the outage has none.
 type Lease struct {
 	Cluster    wire.UUID
 	Length     time.Duration
-	Ceiling    uint64        // the greatest fence that they may grant
-	SessionTTL time.Duration // the longest time for which they may renew a session
+	Ceiling    uint64        // the highest fencing token that may be granted
+	SessionTTL time.Duration // the longest TTL for which a session may be renewed
 }
 
-// Lease returns what the acknowledged swap of r gives to its writer, from the start of that swap.
-// t is the writer's choice, and r has at least that. A candidate waits for r.Timeout after it
-// has read r. The lease is a fifth shorter, because clocks differ in rate.
+// Lease returns the lease that the writer of r earns once the swap is acknowledged. It counts from
+// the start of the swap. t holds the timeouts that the writer chose, which never exceed those in r.
+//
+// Invariant: the lease expires before any candidate finishes waiting. A candidate waits r.Timeout
+// from reading r, which can only happen after the swap started, and the lease is 20% shorter than
+// that to allow for clock drift.
 func (r Record) Lease(t Times) Lease {
 	return Lease{Cluster: r.Cluster, Length: leaseLength(t.Timeout), Ceiling: r.Ceiling, SessionTTL: t.SessionTTL}
 }

@@ -7,14 +7,18 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A takeover need not wait for the lease if all servers of the old cluster are gone. But often no
-// single process knows that of all of them.
+// A takeover needn't wait for the lease if all of the old cluster's servers are gone, but often no
+// single process knows that about all of them. Each process therefore writes a tombstone
+// (Server.Left) for the servers that it knows about first-hand. Tombstones accumulate in the
+// record, so their writers don't have to be running at the same time.
 //
-// A mark says that a server will never lead again. Each process marks the servers of which it knows
-// that itself. The marks add up in the record, so these processes need not run at the same time.
+// Invariant: a server with a tombstone never serves requests as leader again. Candidates trust
+// tombstones without checking, so a wrong one could let a takeover start while that server still
+// uses its lease. The only sources are KnownGone and GoneAfterLeaving, never a probe response or a
+// termination report. See marks.pml and founder.pml in tests/model.
 
-// MarkAsLeft returns the change that marks the servers ids. It is zero if r names none of them
-// without a mark.
+// MarkAsLeft returns the change that adds tombstones for the given servers. It returns the zero
+// Change if each of them either has one already or isn't listed in r.
 func (r Record) MarkAsLeft(ids ...wire.UUID) (c Change) {
 	r.Servers = slices.Clone(r.Servers)
 	for i, s := range r.Servers {
@@ -26,11 +30,12 @@ func (r Record) MarkAsLeft(ids ...wire.UUID) (c Change) {
 	return c
 }
 
-// KnownGone returns the servers of the record that the process has given up, and those of the
-// processes before it in its place.
+// KnownGone returns the recorded servers that this process knows first-hand to be gone: its own
+// abandoned server IDs, and earlier processes whose port or DataDir it now holds.
 func (f Facts) KnownGone() (gone []wire.UUID) {
 	for _, s := range f.Seen.Servers {
-		// The kernel cannot tell the IDs of one process apart, and the next one may be in the record.
+		// Skip servers with our own Proof. It is the same for all of this process's server IDs, and the
+		// record may already list the one that we are about to take.
 		isPredecessor := s.Proof != f.Settings.Server.Proof && disproves(f.Statement(withoutLease), s)
 		if isPredecessor || slices.Contains(f.GivenUp, s.ID) {
 			gone = append(gone, s.ID)
@@ -39,18 +44,21 @@ func (f Facts) KnownGone() (gone []wire.UUID) {
 	return gone
 }
 
-// GoneAfterLeaving is KnownGone for a process that has closed its lease for good.
+// GoneAfterLeaving is like KnownGone, but adds the process's current server ID and the one in its
+// Claim. The process must have closed its lease permanently before it writes tombstones for them.
 func (f Facts) GoneAfterLeaving() []wire.UUID {
 	return append(f.KnownGone(), f.Settings.Server.ID, f.Claim.Server)
 }
 
-// MayBeNamed reports whether the record may name one of GoneAfterLeaving without a mark.
+// MayBeNamed reports whether the record may list one of the GoneAfterLeaving servers without a
+// tombstone.
 func (f Facts) MayBeNamed() bool {
 	return f.Claim.Fits(f.Seen) || f.Seen.MarkAsLeft(f.GoneAfterLeaving()...).Transition != NoTransition
 }
 
-// Marks returns the marks that the process writes after an inquiry with these answers. It writes
-// none while the cluster has a leader, which removes the server, because each write fails a beat.
+// Tombstones returns the tombstones to write after a pre-takeover probe with these responses. It
+// returns none while the cluster has a leader, because the leader will remove those servers anyway,
+// and every write makes one of its heartbeat swaps fail.
 func (f Facts) Marks(answers []rules.Statement) Change {
 	isLed := func(a rules.Statement) bool { return a.IsLed && a.Cluster == f.Seen.Cluster }
 	if !f.Seen.namesAllServers() || slices.ContainsFunc(answers, isLed) {
@@ -59,15 +67,15 @@ func (f Facts) Marks(answers []rules.Statement) Change {
 	return f.Seen.MarkAsLeft(f.KnownGone()...)
 }
 
-// owesMarks reports whether the process may have to write Marks. A Veto does not excuse it, because
-// the takeover of another process waits for them.
+// owesTombstones reports whether the process may have tombstones to write. This applies even if it
+// can't take over itself, because another process's takeover may be waiting for them.
 func (f Facts) owesMarks() bool {
 	return f.Settings.MayVote && f.isLeaderless() && f.Marks(nil).Transition != NoTransition
 }
 
-// PresumedGone returns the servers with a mark or a termination report, and those whose removal the
-// process has missed. A survivor gives its cluster up if these leave no majority, and do not
-// answer.
+// PresumedGone returns the servers that have a tombstone or a termination report, and those that
+// were removed without this process noticing. A survivor abandons its cluster if these servers
+// don't respond and no majority is left without them.
 func (f Facts) PresumedGone() (gone []wire.UUID) {
 	for _, id := range f.Configuration {
 		if _, isNamed := f.Seen.server(id); !isNamed && f.namesOwnCluster() && f.hasMissedTwoBeats() {

@@ -9,22 +9,27 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A takeover normally waits for the whole WitnessTimeout, because a silent server may still lead. A
-// platform such as Kubernetes can shorten that wait: it reports that the process of a server has
-// terminated. The platform can be wrong, as after a forced deletion. So a report is never stored in
-// the record, and a beat or an answer of that server overrules it.
+// A takeover normally waits for the full witness timeout, because an unresponsive server may still
+// be leading. A platform such as Kubernetes can shorten the wait by reporting that a server's
+// process has terminated.
+//
+// The platform can be wrong, for example after a pod is force-deleted. To limit the damage, a
+// report is never stored in the record and only counts after two missed heartbeats. A new heartbeat
+// or a probe response from that server overrules it. If none of these safeguards catches a false
+// report, a lock can have two holders, although the old cluster's fencing tokens still stay below
+// the new one's. See the WRONG cases of tests/model/marks.pml.
 
-// Bounds of a PlatformIdentity, in bytes. A process with a longer one logs a warning, and counts as
-// unknown to its platform.
+// Size limits for a PlatformIdentity, in bytes. A process that exceeds them logs a warning and is
+// treated as unknown to its platform.
 const (
 	MaxPlatformID = 512
 	MaxMachine    = 253
 )
 
-// PlatformIdentity is what the platform calls a process and its machine.
+// PlatformIdentity holds the platform's names for a process and its machine.
 type PlatformIdentity struct{ ID, Machine string }
 
-// Check returns why the record cannot have p, or nil.
+// Check returns an error if p can't be stored in the record.
 func (p PlatformIdentity) Check() error {
 	if err := checkText("ID", p.ID, MaxPlatformID); err != nil {
 		return err
@@ -39,20 +44,21 @@ func checkText(name, text string, most int) error {
 	return nil
 }
 
-// Lacks reports whether r names the server s with another PlatformIdentity.
+// Lacks reports whether r lists s, but with a missing or outdated PlatformIdentity.
 func (r Record) Lacks(s Server) bool {
 	named, isNamed := r.server(s.ID)
 	return isNamed && named.Platform != s.Platform
 }
 
-// TerminationReports has the servers that the platform has reported as terminated. The reports
-// count only while the record still shows Beat.
+// TerminationReports holds the servers that the platform reported as terminated. The reports are
+// only valid while the record still shows the heartbeat in Beat.
 type TerminationReports struct {
 	Beat  Record
 	Ended []wire.UUID
 }
 
-// With returns t with a termination report about a server of r.
+// With returns t plus a termination report for one of r's servers. It drops any reports that were
+// collected for a different heartbeat.
 func (t TerminationReports) With(r Record, server wire.UUID) TerminationReports {
 	if !t.Beat.SameBeat(r) {
 		t = TerminationReports{Beat: r}
@@ -61,14 +67,14 @@ func (t TerminationReports) With(r Record, server wire.UUID) TerminationReports 
 	return t
 }
 
-// terminationsCountAt returns when the leader has missed two beats. A time in which the calls of
-// the process have failed does not count, because those of the leader may have failed too.
+// terminationsCountAt returns the time at which the leader will have missed two heartbeats. Periods
+// in which this process's calls failed don't count, because the leader's may have failed too.
 func (f Facts) terminationsCountAt() time.Time {
 	return later(f.silentSince(), f.Seen.WorksSince).Add(2 * BeatEvery(f.Timeout()))
 }
 
-// hasMissedTwoBeats reports whether the process has no leader, and has read at terminationsCountAt
-// or later that a complete record is unchanged.
+// hasMissedTwoHeartbeats reports whether the process is leaderless, and a read at or after
+// terminationsCountAt found a Complete record unchanged.
 func (f Facts) hasMissedTwoBeats() bool {
 	return f.isLeaderless() && f.Seen.namesAllServers() && !f.Seen.At.Before(f.terminationsCountAt())
 }
@@ -79,9 +85,10 @@ func (f Facts) isReportedTerminated(s Server) bool {
 	return f.terminationsCount() && f.Terminations.Beat.SameBeat(f.Seen.Record) && slices.Contains(f.Terminations.Ended, s.ID)
 }
 
-// ServersToCheck returns the servers about which the process asks the platform now. A survivor
-// needs each answer. Any other process needs a yes for all, so it stops at the first no, which
-// spares the platform in a large fleet.
+// ServersToCheck returns the servers that the process should query the platform about now.
+// needsEach is true for a survivor of the recorded cluster, which can use every result. Any other
+// process needs all of the servers to be gone, so it stops at the first one that isn't. This
+// reduces the load that a large fleet puts on the platform.
 func (f Facts) ServersToCheck() (servers []Server, needsEach bool) {
 	if !f.terminationsCount() {
 		return nil, false

@@ -10,20 +10,20 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Format is the version of the record's JSON. A reader ignores fields that it does not know, so
-// only a change of meaning needs a new version. A process that finds a later version waits. An
-// earlier release drops the fields that it does not know when it writes, so each new field must be
-// safe if it is missing.
+// Format is the version of the record's JSON encoding. Readers ignore unknown fields, so it only
+// needs to change when a field's meaning does. A process that finds a newer version waits. Older
+// releases drop unknown fields when they write, so it must be safe for any new field to go missing.
 const Format = 1
 
-// Bounds of a record. A witness that returns a larger one counts as failing. Servers beyond
-// MaxServers are left out, so the record is not Complete, and a takeover always waits for W.
+// Limits on a record. A witness that returns an oversized record is treated as failing. Servers
+// beyond MaxServers are omitted, in which case the record isn't Complete and a takeover always
+// waits for the witness timeout.
 const (
 	MaxRecord  = 16 << 10 // bytes
 	MinTimeout = 2 * time.Second
 	MaxTimeout = time.Hour
 	MaxServers = 9 // seven voters and two standbys
-	// maxCeiling is below the greatest value to which raftfsm raises the fences.
+	// maxCeiling is below the highest value that raftfsm will advance fencing tokens to.
 	maxCeiling = wire.MaxFence - 1<<50
 )
 
@@ -31,57 +31,59 @@ const (
 type Record struct {
 	State   RecordState
 	Cluster wire.UUID // zero if the record is Blank or Released
-	// Owner is the cluster that has written a blank record. No other cluster may beat in it, because
-	// the owner grants without a lease.
+	// Owner is the cluster that wrote a blank record. No other cluster may write heartbeats to it,
+	// because the owner is granting locks without a lease.
 	Owner   wire.UUID
-	Ceiling uint64 // no greater fence has been granted
+	Ceiling uint64 // upper bound on all fencing tokens granted so far
 
-	// Beat grows with each compare-and-swap of the record, unless Transition.KeepsBeat. Stamp is
-	// random, because a failover of the witness that loses an unacknowledged write lets two swaps have
-	// the same Beat.
+	// Beat and Nonce identify a heartbeat. Beat is incremented by every swap, except for those where
+	// Transition.KeepsHeartbeat is true. Nonce is random. It is needed because two swaps can have the
+	// same Beat if a witness failover loses an unacknowledged write.
 	Beat  uint64
 	Stamp uint32
 
-	// Timeout, the WitnessTimeout, bounds each lease of a leader. SessionTTL bounds how long a session
-	// keeps its locks after a renewal.
+	// Timeout is the witness timeout, an upper bound on every leader's lease. SessionTTL is an upper
+	// bound on how long a session keeps its locks after a renewal.
 	Timeout, SessionTTL time.Duration
 
-	// ShrunkAt is when a silent voter lost its vote. For up to maxVacancy, the leader counts on a
-	// replacement, so that it can keep LongTimeout. ShrunkAt is zero otherwise. It is stored in
-	// seconds of a wall clock, and no safety depends on it.
+	// ShrunkAt is when an unresponsive voter was demoted. For up to maxVacancy, the leader assumes
+	// that a replacement is coming, which lets it keep LongTimeout. At other times ShrunkAt is zero.
+	// It is stored as wall-clock seconds, and safety doesn't depend on it.
 	ShrunkAt time.Time
 
-	Challenged bool // a mark: a process has announced a takeover since the last beat
+	Challenged bool // a candidate has announced a takeover since the last heartbeat
 
 	Takeovers uint64
-	Processes int      // about how many processes the cluster has
-	Servers   []Server // voters and standbys, the writer first
-	Complete  bool     // only these servers can lead the cluster, and each one has its ID
+	Processes int      // the cluster's approximate size
+	Servers   []Server // voters and standbys, starting with the writer
+	Complete  bool     // only these servers can lead the cluster, and all have an ID
 
-	// Jobs is the state of the jobs at a clean end, as JSON of package jobs. It stays until the next
-	// cluster has restored it.
+	// Jobs is the job state saved at a clean shutdown, in package jobs' JSON format. It is kept until
+	// the next cluster has restored it.
 	Jobs []byte
-	// RecentJobs is the state of the jobs at the last beat, in the same form. The cluster may have
-	// run jobs since. It is not stored in Jobs, because an earlier release would repeat those runs.
+	// RecentJobs is the job state as of the last heartbeat, in the same format. More jobs may have run
+	// since. It is separate from Jobs because an older release would take it for final and repeat
+	// those runs.
 	RecentJobs []byte
-	// OmittedJobs counts the jobs that RecentJobs has no room for.
+	// OmittedJobs is the number of jobs that didn't fit in RecentJobs.
 	OmittedJobs int
-	// UnsavedJobs says that the jobs have a state which is not in Jobs. It lets an earlier release
-	// warn of the loss.
+	// UnsavedJobs means that there is job state that isn't in Jobs. It lets an older release warn that
+	// the state was lost.
 	UnsavedJobs bool
 }
 
-// Server is a process that can lead the cluster, and through which others find it.
+// Server is a process that can lead the cluster. Other processes also use its address to find the
+// cluster.
 type Server struct {
 	Name, Addr string
-	ID         wire.UUID        // zero if it may run an earlier release
+	ID         wire.UUID        // zero if it may be running an older release
 	Proof      wire.Proof       // where it runs, so that a successor can prove it dead; or zero
-	Platform   PlatformIdentity // zero if it is not known
-	Left       bool             // a mark: the server will never lead again
+	Platform   PlatformIdentity // zero if unknown
+	Left       bool             // tombstone: the server will never lead again
 }
 
-// stored is the JSON form of a Record. Release v0.2.0 knows only the fields without omitzero. It
-// drops the others when it writes, and each of them is safe if it is missing.
+// stored is the JSON form of a Record. Release v0.2.0 only knows the fields without omitzero. It
+// drops the others when it writes, so it must be safe for each of them to go missing.
 type stored struct {
 	Format     int            `json:"format"`
 	Cluster    string         `json:"cluster"`
@@ -118,13 +120,13 @@ type storedServer struct {
 	Left     bool           `json:"left,omitzero"`
 }
 
-// storedPlatform has the fields of PlatformIdentity. Release v0.3.0 drops it when it writes.
+// storedPlatform is the JSON form of a PlatformIdentity. Release v0.3.0 drops it when it writes.
 type storedPlatform struct {
 	ID      string `json:"id"`
 	Machine string `json:"machine"`
 }
 
-// storedProof has the fields of wire.Proof.
+// storedProof is the JSON form of a wire.Proof.
 type storedProof struct {
 	Boot    string `json:"boot"`
 	NetNS   string `json:"netns"`
@@ -136,12 +138,13 @@ type storedProof struct {
 // OwningCluster returns the cluster that r belongs to, or zero.
 func (r Record) OwningCluster() wire.UUID { return cmp.Or(r.Cluster, r.Owner) }
 
-// SameBeat reports whether r and o differ at most in their marks.
+// SameHeartbeat reports whether r and o come from the same heartbeat, and so differ at most in
+// their challenge flag and tombstones.
 func (r Record) SameBeat(o Record) bool {
 	return r.Cluster == o.Cluster && r.Beat == o.Beat && r.Stamp == o.Stamp
 }
 
-// server returns the server with this ID, if r names it.
+// server returns the server with the given ID, if r lists it.
 func (r Record) server(id wire.UUID) (_ Server, found bool) {
 	for _, s := range r.Servers {
 		if s.ID == id && !id.IsZero() {
@@ -151,8 +154,9 @@ func (r Record) server(id wire.UUID) (_ Server, found bool) {
 	return Server{}, false
 }
 
-// Encode returns r as JSON of at most MaxRecord bytes. If r does not fit, it shortens RecentJobs,
-// and then leaves out servers. A missing server can make a takeover wait for W.
+// Encode returns r as at most MaxRecord bytes of JSON. If r doesn't fit, Encode first truncates
+// RecentJobs and then omits servers. Omitting a server clears Complete, so a takeover has to wait
+// for the witness timeout.
 func (r Record) Encode() ([]byte, error) {
 	if r.Ceiling > maxCeiling {
 		return nil, fmt.Errorf("the fencing token ceiling would be %d, above the limit of %d: check the clock", r.Ceiling, uint64(maxCeiling))
@@ -185,15 +189,16 @@ func (r Record) Encode() ([]byte, error) {
 			s.dropRecentJobs(len(data) - MaxRecord)
 			continue
 		}
-		if len(s.Servers) <= 1 && s.Jobs != nil { // only another writer can have made them so large
+		if len(s.Servers) <= 1 && s.Jobs != nil { // only another writer could make Jobs so big
 			s.Jobs, s.UnsavedJobs = nil, true
 			continue
 		}
-		s.Servers = s.Servers[:len(s.Servers)-1] // JSON can need six bytes for one character
+		s.Servers = s.Servers[:len(s.Servers)-1] // escaping can take six bytes per character
 	}
 }
 
-// dropRecentJobs frees excess bytes from the end of RecentJobs, where the least important jobs are.
+// dropRecentJobs trims at least excess bytes from the end of RecentJobs, where the least important
+// jobs are.
 func (s *stored) dropRecentJobs(excess int) {
 	var items []json.RawMessage
 	_ = json.Unmarshal(s.RecentJobs, &items) // anything but an array is dropped entirely
@@ -228,7 +233,8 @@ func parseID(field, text string) (wire.UUID, error) {
 	return id, nil
 }
 
-// Decode is the inverse of Encode. Its error says what is wrong, and what an operator can do.
+// Decode is the inverse of Encode. Its errors explain what is wrong and what an operator can do
+// about it.
 func Decode(data []byte) (Record, error) {
 	var head struct {
 		Format int `json:"format"`
@@ -287,7 +293,7 @@ func decode(data []byte) (r Record, err error) {
 	return r, err
 }
 
-// state returns the state that the flags of s stand for, in a record that names cluster.
+// state derives the RecordState from the flags in s and the cluster that the record names.
 func (s stored) state(cluster wire.UUID) RecordState {
 	switch {
 	case cluster.IsZero() && s.Released:

@@ -7,45 +7,46 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A leader must call the witness often enough to keep its lease, and a large fleet must not
-// overload it. This file has the intervals and the timeouts of all calls.
+// This file defines the intervals and timeouts for all witness calls. A leader must call often
+// enough to keep its lease, but a large fleet must not overload the witness.
 
-// The times of the witness are parts of its timeout, W, but they do not grow without a bound. So a
-// longer W adds all its time to the outage that goes unnoticed. That is the lease of 0.8 W, less
-// one beat, one request of the voter that leads next, and one call that hangs. Each of the three
-// takes up to one interval between beats. With W = 20 s, that leaves 16 s − 3 × 2.5 s = 8.5 s.
+// Intervals are fractions of the witness timeout, W, up to a cap. Beyond the cap, a longer W goes
+// entirely toward riding out longer witness outages. The longest outage that goes unnoticed is the
+// 0.8 W lease minus three delays of up to one heartbeat interval each: the age of the last
+// heartbeat, the age of the next leader's copy of the lease, and one hung call. With W = 20 s, that
+// is 16 s − 3 × 2.5 s = 8.5 s.
 const (
-	beatPart  = 8  // interval between two beats
-	retryPart = 32 // pause after a failed call
+	beatPart  = 8  // the heartbeat interval is W/8
+	retryPart = 32 // the backoff after a failed call is W/32
 	maxBeat   = 5 * time.Second
 
-	// noticeBeats is how many beats a leader must miss after a challenge. They cover a call that
-	// hangs, the pause after it, a read and a swap.
+	// challengeHeartbeats is how many heartbeat intervals a leader gets to respond to a challenge.
+	// That is enough for a hung call, the backoff after it, a read and a swap.
 	noticeBeats = 4
 
-	// RequestedBeatPause is the least time between two beats that new processes have asked for.
+	// MinRequestedInterval is the minimum interval between heartbeats that members request.
 	RequestedBeatPause = time.Second / 4
 )
 
 const (
-	// waitingPause is the pause between two calls of a process that waits for a change. It does not
-	// grow with W, because the change can come at any time.
+	// pollInterval is the delay between calls while a process waits for something to change. It
+	// doesn't scale with the witness timeout, because the change can happen at any time.
 	waitingPause = time.Second
-	// proofPause replaces it for the few processes that collect a proof of death, until that seems
-	// to fail. The survivors need about a second to give up their cluster.
+	// proofInterval replaces pollInterval for the few processes that are collecting proofs of death,
+	// until that looks unlikely to succeed. Survivors take about a second to abandon their cluster.
 	proofPause = 250 * time.Millisecond
-	// searchEach spreads the reads of processes without a leader. Together they make at most 50 reads
-	// a second, until each one waits for half of W.
+	// jitterPerProcess spreads out the reads of leaderless processes. Together they make at most 50
+	// reads per second, until the jitter reaches its cap of half the witness timeout.
 	searchEach = 20 * time.Millisecond
-	// maxLifetime ends a call that hangs. It allows a driver to try several hosts.
+	// maxLifetime is when a hung call is cancelled. It leaves a driver time to try several hosts.
 	maxLifetime = 30 * time.Second
 )
 
-// BeatEvery returns the interval between two beats, if W is w.
+// HeartbeatInterval returns the interval between heartbeats for the witness timeout w.
 func BeatEvery(w time.Duration) time.Duration { return min(w/beatPart, maxBeat) }
 
-// WritersBeatEvery is BeatEvery for the leader that has written r. Release v0.2.0, which writes no
-// stamp, does not bound the interval.
+// WriterInterval returns the heartbeat interval of the leader that wrote r. Release v0.2.0,
+// recognizable by its missing nonce, doesn't cap the interval.
 func (r Record) WritersBeatEvery(w time.Duration) time.Duration {
 	if r.Stamp == 0 && !r.Vacant() {
 		return w / beatPart
@@ -55,7 +56,8 @@ func (r Record) WritersBeatEvery(w time.Duration) time.Duration {
 
 func retryPause(w time.Duration) time.Duration { return min(w/retryPart, waitingPause) }
 
-// Timeout returns W: that of the recorded cluster, or else that of the process.
+// Timeout returns the witness timeout in effect: the recorded cluster's, or this process's own if
+// the record is vacant.
 func (f Facts) Timeout() time.Duration {
 	if f.Seen.Vacant() {
 		return f.Settings.Timeout
@@ -63,35 +65,37 @@ func (f Facts) Timeout() time.Duration {
 	return f.Seen.Timeout
 }
 
-// MaxCalls bounds the calls of a process that may overlap them. A further call replaces the newest
-// one.
+// MaxCalls limits the concurrent calls of a process that is allowed to overlap them. At the limit,
+// a new call replaces the most recent one.
 const MaxCalls = 4
 
-// MayOverlap reports whether the process begins a call while an earlier one runs. Most do not,
-// because each call holds a connection of a store that is in trouble. But the lease of a leader
-// runs out, and so does the time of a server that leaves.
+// MayOverlap reports whether the process may start a call while an earlier one is still running.
+// Most processes may not, because each call ties up a connection to a store that is already
+// struggling. Leaders and departing servers may, because they are racing against a deadline.
 func (f Facts) MayOverlap() bool { return f.Leads || f.Leaving }
 
-// Limits bound one call. They differ because a process cannot tell a dead connection from a slow
-// one. After Wait the call counts as failed, but an answer within Lifetime is still taken.
+// Limits holds the two timeouts for a call. There are two because a process can't tell a dead
+// connection from a slow one. After Wait, the call is treated as failed, but a response that
+// arrives within Lifetime is still used.
 type Limits struct{ Wait, Lifetime time.Duration }
 
-// CallLimits returns the limits of the next call. lastTook is the duration of the last call that
-// has succeeded, so that a witness that is only slow does not count as failing.
+// CallLimits returns the limits for the next call. lastTook is the duration of the last successful
+// call. The wait scales with it, so that a witness that is merely slow isn't treated as failing.
 //
-// A slow server may die, so the wait keeps half of leaseLeft for further attempts, unless the
-// witness needs that time for one call. leaseLeft is 0 without a lease.
+// A slow database server may also die, so the wait leaves half of leaseLeft for retries, unless a
+// single call needs that time. leaseLeft is 0 if there is no lease.
 //
-// A call may outlive its wait, and a late acknowledgement still counts. So with W = 20 s, a leader
-// keeps its lease although calls take 4 s. Its successor may need four calls for its first beat, so
-// it can bear only 2 s. A dead idle connection costs the leader one wait, which is about one beat.
-// But if calls took over 6 s just before, the wait is so long that grants may pause for a few
-// seconds.
+// A call may outlive its wait, and a late acknowledgement still counts. With W = 20 s, a leader
+// therefore keeps its lease even if calls take 4 s. A newly elected leader may need four calls for
+// its first heartbeat, so it can only tolerate 2 s. A dead idle connection costs the leader one
+// wait, or about one heartbeat interval. However, if calls were taking over 6 s just before, the
+// wait is so long that grants may stall for a few seconds.
 func CallLimits(w, lastTook, leaseLeft time.Duration) Limits {
 	lifetime := min(2*w, maxLifetime)
 	patience := 2 * lastTook
 	if leaseLeft > 0 {
-		// The call may hold the only connection, which the next one needs in time.
+		// This call may be holding the only connection. Free it in time for the next call to renew the
+		// lease.
 		lifetime = min(w/5*3, maxLifetime)
 		patience = min(patience, max(leaseLeft/2, lastTook+lastTook/4))
 	}
@@ -99,8 +103,9 @@ func CallLimits(w, lastTook, leaseLeft time.Duration) Limits {
 	return Limits{Wait: min(wait, lifetime), Lifetime: lifetime}
 }
 
-// Single returns l for a call that no other may overlap. It ends sooner, so that a dead connection
-// is replaced. Each of the expired calls before it doubles its time, so that a slow witness works.
+// Single adjusts l for a call that must not overlap with others. It shortens the lifetime, so that
+// a dead connection is replaced sooner. expired is the number of preceding calls that timed out.
+// Each one doubles the lifetime, so that calls to a slow witness eventually succeed.
 func (l Limits) Single(expired int) Limits {
 	lifetime := 2 * l.Wait
 	for range expired {
@@ -109,42 +114,45 @@ func (l Limits) Single(expired int) Limits {
 	return Limits{Wait: l.Wait, Lifetime: min(lifetime, l.Lifetime)}
 }
 
-// Watches reports whether the process follows the state of the witness. A standby does so too,
-// because it can be promoted and elected while the witness is down.
+// Watches reports whether the process monitors the witness. Standbys do, as well as voters, because
+// they can be promoted and elected during a witness outage.
 func (f Facts) Watches() bool { return f.MayLead || !f.hasLeader() }
 
-// Attempt describes the last round of a process that does not lead.
+// Attempt describes a non-leader's most recent round of calls.
 type Attempt struct {
-	Cluster      wire.UUID        // of the process, when the round began
-	Platform     PlatformIdentity // likewise
-	RollPassed   bool             // likewise
+	Cluster      wire.UUID        // the process's cluster when the round started
+	Platform     PlatformIdentity // as of the start of the round
+	RollPassed   bool             // as of the start of the round
 	Began, Ended time.Time
 	Failed       bool
 	Jitter       float64 // random, from 0 to 1
 }
 
-// waitingPause returns the pause of a process that waits for a change, as its whole fleet may do.
+// pollDelay returns pollInterval plus a jitter that grows with the fleet size, because the whole
+// fleet may be polling.
 func (f Facts) waitingPause(last Attempt) time.Duration {
 	spread := min(time.Duration(max(f.FleetSize, f.Seen.Processes))*searchEach, f.Timeout()/2)
 	return waitingPause + time.Duration(last.Jitter*float64(spread))
 }
 
-// NextRead returns when the process reads again. ok is false if no read is planned.
+// NextRead returns when the process should next read the record. ok is false if no read is needed.
 func (f Facts) NextRead(last Attempt) (next time.Time, ok bool) {
 	w := f.Settings.Timeout
 	switch {
 	case f.Leads || !f.Watches():
 		return next, false
-	case last.Began.Before(f.LeaderSilent): // a takeover counts from this read
+	case last.Began.Before(f.LeaderSilent): // the wait for a takeover starts with this read
 		return f.LeaderSilent.Add(proofPause), true
 	case f.hasLeader() && f.Failing:
 		return last.Ended.Add(BeatEvery(w)), true
-	case f.hasLeader(): // this read only tells the operator of a voter that could not lead for long
+	// This read only serves to warn the operator about a voter that couldn't renew the lease if it
+	// were elected.
+	case f.hasLeader():
 		return last.Ended.Add(w), true
 	}
-	// It waits first, because most elections are over within the pause.
+	// Wait before the first read, because most elections finish within the delay.
 	due := []time.Time{later(f.LeaderLost, last.Ended).Add(f.waitingPause(last))}
-	if f.MayLead && last.Ended.Before(f.LeaderLost) { // its last read may not show it as a server
+	if f.MayLead && last.Ended.Before(f.LeaderLost) { // its last read may predate its own listing
 		due = append(due, f.LeaderLost.Add(proofPause))
 	}
 	if f.RollPassed && !last.RollPassed {
@@ -164,12 +172,12 @@ func (f Facts) NextRead(last Attempt) (next time.Time, ok bool) {
 	return slices.MinFunc(due, time.Time.Compare), true
 }
 
-// Round describes the last round of a leader.
+// Round describes a leader's most recent round of calls.
 type Round struct {
 	Cluster       Cluster
 	Timeout, Took time.Duration
-	Failed        bool // the round has ended with an error
-	WitnessFails  bool // the cause lies in the calls of the witness
+	Failed        bool // the round returned an error
+	WitnessFails  bool // calls to the witness are failing
 	LeaseLeft     time.Duration
 }
 
@@ -177,10 +185,10 @@ type Round struct {
 type AfterRound struct {
 	Pause    time.Duration
 	Stalled  bool // the cluster grants nothing until the witness works again
-	HandOver bool // another voter should lead, if it reaches the witness
+	HandOver bool // transfer leadership to a voter that can reach the witness, if any
 }
 
-// Next returns what follows r.
+// Next returns what the leader should do after r.
 func (r Round) Next() AfterRound {
 	w := r.Timeout
 	switch {
@@ -192,7 +200,7 @@ func (r Round) Next() AfterRound {
 	return AfterRound{
 		Pause:   retryPause(w),
 		Stalled: r.WitnessFails && r.LeaseLeft == 0,
-		// A handover interrupts the cluster, so the leader first waits until half of its lease is over.
+		// A handover disrupts the cluster, so wait until half of the lease is used up.
 		HandOver: r.WitnessFails && r.LeaseLeft < w*2/5,
 	}
 }

@@ -7,72 +7,77 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Clocks of different machines need not agree, so the record has no time at which its lease ends.
-// Each process instead measures with its own clock how long the record has stayed unchanged.
+// Clocks on different machines needn't agree, so the record contains no expiry time. Instead, each
+// process uses its own clock to measure how long the record has gone unchanged.
 
-// Membership says which cluster a process belongs to.
+// Membership identifies the cluster that a process belongs to.
 type Membership struct {
 	Cluster   wire.UUID // zero if the process has no cluster
 	Witnessed bool      // the process knows that Cluster has committed the witness
 }
 
-// Result is what a call that has succeeded shows of the record.
+// Result is what a successful call revealed about the record.
 type Result struct {
 	Record  Record
 	Version string     // "" if the witness has no record
-	At      time.Time  // the end of the call
-	Before  Membership // when the call began
+	At      time.Time  // when the call returned
+	Before  Membership // the membership when the call started
 }
 
-// Seen is the record as a process has seen it last.
+// ObservedRecord is the record as a process last saw it, along with the timing of its observations.
 type Seen struct {
-	// Record is zero if there has never been one. A record that was deleted stays here, so that the
-	// process still respects its times and its ceiling.
+	// Record is zero if the process has never seen one. If the record is deleted, its last value stays
+	// here, so that the process still honors its timeouts and ceiling.
 	Record
 	Version string // "" if the witness has no record
-	// Outdated is a version that the witness has had before, or "".
+	// Outdated is an earlier version of the record, or "" if none is known.
 	Outdated string
-	// Before is the membership when the last call began. The record may be older than a cluster that
-	// the process has joined since.
+	// Before is the process's membership when the last call started. The record says nothing about a
+	// cluster that the process joined after that.
 	Before Membership
 
-	// Each time is the end of a call that has succeeded.
-	At              time.Time // the last one; zero before the first
-	UnchangedSince  time.Time // the first one that has shown this beat
-	ChallengedSince time.Time // the first one that has shown this beat as Challenged, or zero
-	WorksSince      time.Time // the first one after the last failure; zero until there is one
+	// Each of these is the time at which a successful call returned.
+	//
+	// Invariant: an observation is never dated earlier than the write that it observed, so a wait that
+	// counts from it outlasts the writer's lease. Using the start of the call would break this,
+	// because a slow read can return a heartbeat that was written in the meantime.
+	At              time.Time // the latest call; zero before the first
+	UnchangedSince  time.Time // the first call that returned this heartbeat
+	ChallengedSince time.Time // the first call that returned it as Challenged, or zero
+	WorksSince      time.Time // the first call since the last failure, or zero
 
-	// Advanced is the last cluster for which a call has shown another beat than the call before. That
-	// cluster was running then, and it writes to this very record.
+	// Advanced is the last cluster whose heartbeat changed between two consecutive calls. This proves
+	// that the cluster was running, and that it writes to this very record rather than to a copy.
 	Advanced wire.UUID
-	// TookOver is the last cluster with which the count of takeovers has risen between two calls.
+	// TookOver is the last cluster that appeared together with an increase in Takeovers.
 	TookOver wire.UUID
-	// RanAfter is the end of the call before the last one, if the last one has shown a new beat.
+	// RanAfter is a time after which the recorded cluster is known to have been running. It is when
+	// the previous call returned if the latest call showed a new heartbeat, and zero otherwise.
 	RanAfter time.Time
-	// ForeignRanAfter is the last RanAfter at which both calls showed one cluster, and the process was
-	// not its member.
+	// ForeignRanAfter is the latest RanAfter for which both calls showed the same cluster and this
+	// process wasn't a member of it.
 	ForeignRanAfter time.Time
 }
 
-// IsRead reports whether a call has succeeded.
+// IsRead reports whether any call has succeeded yet.
 func (s Seen) IsRead() bool { return !s.At.IsZero() }
 
-// NeverExisted reports whether the witness has had no record since the process started.
+// NeverExisted reports whether the process has never seen a record in the witness.
 func (s Seen) NeverExisted() bool { return s.isZero() }
 
-// ShowsCleanEnd reports whether the witness still has the record of a clean end.
+// ShowsCleanEnd reports whether the record shows a clean shutdown and hasn't been deleted.
 func (s Seen) ShowsCleanEnd() bool { return s.HasEnded() && s.Version != "" }
 
-// namesCluster reports whether a cluster has the record, or has ended in it.
+// namesCluster reports whether the record names a cluster, even one that shut down cleanly.
 func (s Seen) namesCluster() bool { return !s.Vacant() || s.ShowsCleanEnd() }
 
-// namesAllServers reports whether the witness still has a Complete record.
+// namesAllServers reports whether the record is Complete and hasn't been deleted.
 func (s Seen) namesAllServers() bool { return s.Complete && s.Version != "" }
 
-// UnchangedFor returns the time between the first and the last call that have shown this beat.
+// UnchangedFor returns the time between the first and the latest call that returned this heartbeat.
 func (s Seen) UnchangedFor() time.Duration { return s.At.Sub(s.UnchangedSince) }
 
-// Next returns s after one more call.
+// Observe returns s updated with the result of a successful call.
 func (s Seen) Next(r Result) Seen {
 	if r.Version == "" {
 		r.Record = s.Record
@@ -111,14 +116,15 @@ func (s Seen) Next(r Result) Seen {
 	return next
 }
 
-// AfterFailure returns s after a call that has failed.
+// AfterFailure returns s updated for a failed call.
 func (s Seen) AfterFailure() Seen {
 	s.WorksSince = time.Time{}
 	return s
 }
 
-// showsBeat reports whether r proves that its cluster runs. The first record proves nothing,
-// because it may be old, or come from a backup that is being restored.
+// showsHeartbeat reports whether r proves that the recorded cluster is running. The first record
+// that a process sees proves nothing, because it may be old or come from a backup that is being
+// restored.
 func (s Seen) showsBeat(r Result) bool {
 	return s.Version != "" && !r.Record.SameBeat(s.Record) && !r.Record.Vacant()
 }

@@ -2,59 +2,61 @@ package witness
 
 import "slices"
 
-// The witness stores one record outside the cluster, which names the cluster that may grant locks.
-// The leader of that cluster renews its lease by rewriting the record: a beat. Other processes may
-// set a flag in the record without renewing the lease: a mark.
+// This file defines the record's states and all transitions between them.
 //
-// This file has the states of the record, and all transitions between them.
+// The witness stores a single record outside the cluster, naming the cluster that may grant locks.
+// That cluster's leader renews its lease by rewriting the record, which is called a heartbeat.
+// Other processes may add a challenge or a tombstone, neither of which renews the lease.
 
-// RecordState says what a record allows to the next cluster.
+// RecordState describes the recorded cluster, and so determines what a successor may do.
 type RecordState uint8
 
-// The states of a record.
+// The record's states. Change.IsLegal defines the transitions between them.
 const (
 	Blank    RecordState = iota // no cluster is named; the Owner, if any, is adding the witness
-	Released                    // no cluster is named, and the Owner goes on without the witness
-	InMemory                    // the named cluster has granted no lock that is on a disk
-	Durable                     // the named cluster has granted locks that are on disks
-	Stopped                     // like Durable, and all processes of its cluster are leaving
-	Ended                       // all processes of its cluster have left, and no lock is held
+	Released                    // no cluster is named; the Owner runs without the witness
+	InMemory                    // the named cluster has no locks on disk
+	Durable                     // the named cluster has granted locks that are on disk
+	Stopped                     // like Durable, but all of the cluster's processes are leaving
+	Ended                       // clean shutdown: all processes left, and no lock is held
 )
 
 // IsOneOf reports whether s is among states.
 func (s RecordState) IsOneOf(states ...RecordState) bool { return slices.Contains(states, s) }
 
-// isZero reports whether r stands for no record. Each stored one has at least MinTimeout.
+// isZero reports whether r represents the absence of a record. A stored record always has a Timeout
+// of at least MinTimeout.
 func (r Record) isZero() bool { return r.Timeout == 0 }
 
-// Vacant reports whether no cluster can have a lease from r.
+// Vacant reports whether r gives no cluster a lease.
 func (r Record) Vacant() bool { return r.State.IsOneOf(Blank, Released, Ended) }
 
-// IsDurable reports whether the cluster of r can bring its locks back from disks.
+// IsDurable reports whether the recorded cluster can recover its locks from disk.
 func (r Record) IsDurable() bool { return r.State.IsOneOf(Durable, Stopped) }
 
-// HasEnded reports whether r shows a clean end: its cluster has shut down with no lock held.
+// HasEnded reports whether r records a clean shutdown: its cluster terminated with no locks held.
 func (r Record) HasEnded() bool { return r.State == Ended }
 
 // Transition is a reason to write the record.
 type Transition uint8
 
-// The transitions.
+// The kinds of write. Where a comment names a method, that method builds the new record.
 const (
 	NoTransition Transition = iota // nothing is written
 
-	Reserving  // a cluster begins to add the witness: Cluster.Blank
-	Beating    // Cluster.NextBeat
+	Reserving  // a cluster starts adding the witness: Cluster.Blank
+	Beating    // Cluster.NextHeartbeat
 	Releasing  // Cluster.Released
 	Ending     // Cluster.EndRecord
 	TakingOver // Claim.Record
 
-	Challenging   // a process announces a takeover, which the next beat cancels
-	MarkingAsLeft // a process notes that a server will never lead again; see marks.go
-	TestingAccess // a process writes the record unchanged, to test its write access
+	Challenging   // a candidate announces a takeover; the next heartbeat cancels it
+	MarkingAsLeft // a process adds tombstones; see tombstones.go
+	TestingAccess // a process rewrites the record unchanged, to test its write access
 )
 
-// KeepsBeat reports whether t changes at most a mark. It then gives no lease, and restarts no wait.
+// KeepsHeartbeat reports whether t changes at most the challenge flag or the tombstones. Such a
+// write confers no lease, and doesn't restart any candidate's wait.
 func (t Transition) KeepsBeat() bool {
 	return t == Challenging || t == MarkingAsLeft || t == TestingAccess
 }
@@ -62,14 +64,15 @@ func (t Transition) KeepsBeat() bool {
 // Change is one write of the record.
 type Change struct {
 	Transition Transition
-	By         Cluster // of the writer; unused by TakingOver, Challenging and MarkingAsLeft
-	Record     Record  // the writer sets Beat and Stamp, unless the Transition keeps them
+	By         Cluster // the writer's cluster; unused by TakingOver, Challenging and MarkingAsLeft
+	Record     Record  // the writer sets Beat and Nonce, unless the Transition keeps them
 }
 
-// IsLegal reports whether c may replace was. The rules in the other files say when it is due.
+// IsLegal reports whether c may replace was. It only checks the state transition. The other files
+// in this package decide when a change is due.
 func (c Change) IsLegal(was Seen) bool {
 	from, to := was.State, c.Record.State
-	isMark := was.Version != "" && to == from // it must not bring a deleted record back
+	isMark := was.Version != "" && to == from // must not recreate a deleted record
 	switch c.Transition {
 	case Reserving:
 		staysReleased := from == Released && to == Released
@@ -78,7 +81,7 @@ func (c Change) IsLegal(was Seen) bool {
 		return c.By.mayBeat(was.Record) && to.IsOneOf(InMemory, Durable, Stopped)
 	case Releasing:
 		return c.By.mayBeat(was.Record) && to == Released
-	case Ending: // the end of one cluster says nothing about the locks of another
+	case Ending: // one cluster's shutdown implies nothing about another's locks
 		isOwnEnd := c.By.hasEndedCleanly() && was.Cluster == c.By.ID
 		return isOwnEnd && from == InMemory && to == Ended
 	case TakingOver:

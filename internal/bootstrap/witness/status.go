@@ -5,32 +5,32 @@ import (
 	"time"
 )
 
-// Status is what one process knows of its witness. It is zero if the process has none.
+// Status is a process's view of its witness, for operators. It is zero if the process has none.
 type Status struct {
-	Timeout time.Duration // the WitnessTimeout that counts; not zero if the process has a witness
-	// InUse says that the record names the cluster of this process. That is not so during a rolling
-	// update that adds the witness, or while the process has no cluster.
+	Timeout time.Duration // the witness timeout in effect; nonzero if there is a witness
+	// InUse means that the record names this process's cluster. It is false during a rolling update
+	// that adds the witness, and while the process has no cluster.
 	InUse bool
-	// Watching says that the fields below are up to date: this process leads, has no leader, or is a
-	// voter or a standby that gets them from its leader.
+	// Watching means that the fields below are up to date: this process is the leader, has no leader,
+	// or is a voter or standby that gets them from its leader.
 	Watching    bool
-	LastSuccess time.Time     // the end of the last call that has succeeded, or zero
-	LeaseLeft   time.Duration // for how long this process could lead without another call
-	LeaseLength time.Duration // of the lease that one beat of this process gives
-	Takeovers   uint64        // of the group
-	Failing     bool          // the calls of the witness fail, here or at the leader
-	Error       string        // why the witness fails, as a whole sentence; "" if it works
+	LastSuccess time.Time     // when the last successful call returned, or zero
+	LeaseLeft   time.Duration // how long this process could lead without another call
+	LeaseLength time.Duration // the length of the lease that one of its heartbeats earns
+	Takeovers   uint64        // the number of takeovers in the group's history
+	Failing     bool          // witness calls are failing, here or on the leader
+	Error       string        // why they fail, as a full sentence; "" if they don't
 
-	// TakeoverAt says when a takeover is due, if the beats have stopped. A proof of death makes it
-	// earlier.
+	// TakeoverAt is when a takeover is due, if heartbeats have stopped. A proof of death can bring it
+	// forward.
 	TakeoverAt time.Time
-	// OtherCluster has the servers of a cluster that beats in the record, and that this process does
-	// not join. It may belong to another service with the same Group.
+	// OtherCluster lists the servers of a cluster that is writing heartbeats to the record, but that
+	// this process hasn't joined. It may belong to another service with the same Group.
 	OtherCluster []Server
 }
 
-// Status returns the state of the process for an operator. failure says why its own calls fail, or
-// is "".
+// Status summarizes f for an operator. failure is the error from the process's own witness calls,
+// or "" if they are succeeding.
 func (f Facts) Status(failure string, leaseLeft time.Duration) Status {
 	s := Status{
 		Timeout: f.Timeout(), InUse: f.namesOwnCluster(), Watching: f.Watches(),
@@ -64,20 +64,21 @@ func (f Facts) Status(failure string, leaseLeft time.Duration) Status {
 	return s
 }
 
-// expectedTakeover returns when this process or another one takes over, or zero if none will.
+// expectedTakeover returns when this process or another is expected to take over, or zero if none
+// is.
 func (f Facts) expectedTakeover() time.Time {
 	switch wait := f.Wait(); {
 	case wait == ForOwnTakeover:
 		at, _ := f.TakeoverAt()
 		return at
-	case wait == ForOtherTakeover && !f.recordNeedsReform(): // the others have read the same beats
+	case wait == ForOtherTakeover && !f.recordNeedsReform(): // others saw the same heartbeats
 		return f.leaseEnd()
 	}
 	return time.Time{}
 }
 
-// sharesRecord reports whether the process has seen another cluster beat in the record, and either
-// leads its own without the witness or cannot join that one.
+// sharesRecord reports whether the process has seen another cluster's heartbeats in the record, and
+// either leads its own cluster without the witness or can't join the other one.
 func (f Facts) sharesRecord() bool {
 	if f.Leads {
 		goesOnWithout := f.HasGranted && !f.Witnessed

@@ -7,54 +7,59 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// If the recorded cluster has died, a new one must take its place: a takeover. But the old one may
-// only be cut off, and then grants until its lease ends. W, the WitnessTimeout, outlasts that.
+// This file defines the conditions for a takeover, in which a new cluster replaces the recorded
+// one. The old cluster may be merely partitioned, in which case it keeps granting until its lease
+// expires. The package comment has the timeline and the safety argument.
 //
-// This file has the conditions of a takeover. A process swaps a new cluster into the record if
+// A process swaps a new cluster into the record if all of the following hold:
 //
-//  1. no Veto applies (Facts.veto),
-//  2. the record has stayed unchanged for long enough (Facts.TakeoverAt), or each of its servers
-//     has a proof of death, a mark or a termination report (inquiry.go),
-//  3. no process of a running cluster answers (inquiry.go), and
-//  4. the witness still has the version that the process has read. The witness checks that.
+//   - No TakeoverBlocker applies (Facts.blocker).
+//   - The record has gone unchanged for long enough (Facts.TakeoverAt), or each of its servers has
+//     a proof of death, a tombstone or a termination report (probe.go).
+//   - No member of a running cluster responds to the pre-takeover probe (probe.go).
+//   - The record still has the version that the process read. The store checks this.
 //
-// The process then gives up its own cluster (giveup.TakesOver), and bootstraps the new one alone.
-// That one grants after its grace period (rules.Wait), with fences above the ceiling.
+// The process then abandons its own cluster (giveup.TakesOver) and bootstraps the new one alone.
+// The new cluster starts granting after its grace period (rules.GraceState), with fencing tokens
+// above the ceiling.
 //
-// So grants resume within W + SessionTTL + 5 s. If all servers have a proof of death, W is saved,
-// and they resume after the SessionTTL and about 2 s. With termination reports, that time counts
-// from the second missing beat. A candidate that restarts begins its wait again.
+// Grants resume within W + SessionTTL + 5 s, where W is the witness timeout. If every server has a
+// proof of death, they resume after SessionTTL plus about 2 s. With termination reports, that
+// shorter time counts from the second missed heartbeat. A candidate that restarts has to wait all
+// over again.
 //
-// A leader may have missed its beats only because the witness took no writes. So a candidate first
-// challenges it: it writes the same beat again, with a mark. If the leader stays silent for a few
-// more beats, the fault is not that of the witness.
+// A healthy leader may have missed its heartbeats only because the witness wasn't accepting writes.
+// The candidate therefore challenges it first, by rewriting the same heartbeat with Challenged set.
+// That proves that writes work, so if several more heartbeats are missed, the witness isn't to
+// blame.
 //
-// Only one other write replaces the record of another cluster: that of a running cluster which adds
-// the witness, if the other one has ended or expired. See adding.go.
+// Only one other write can replace another cluster's record: a running cluster that is adding the
+// witness may do so if the other one has shut down or expired. See adding.go.
 
-// Veto says why a process must not take over, however long it waits.
+// TakeoverBlocker is a reason why a process must not take over, no matter how long it waits.
 type Veto uint8
 
-// The vetoes.
+// The blockers, in the order in which they are checked.
 const (
 	NoVeto Veto = iota
-	// MayNotVote means that the process has NoVote, so it cannot found a cluster.
+	// MayNotVote means that the process has NoVote set, so it can't bootstrap a cluster.
 	MayNotVote
-	// Leaving means that the process would leave the new cluster at once.
+	// Leaving means that the process is shutting down, and would leave the new cluster immediately.
 	Leaving
-	// HasLeader means that the process leads, or has a link to a leader.
+	// HasLeader means that the process is the leader, or has a link to one.
 	HasLeader
 	// NotObserved means that the process has never read the record.
 	NotObserved
-	// RollCallDecides means that a cluster may run that uses no witness: the record is vacant and the
-	// process has a cluster, or the record names no cluster and the process has Peers.
+	// RollCallDecides means that a cluster may be running without the witness. Either the record is
+	// vacant and the process belongs to a cluster, or the record names no cluster and the process has
+	// a seed list.
 	RollCallDecides
-	// NamesOtherCluster means that the process belongs to another cluster than the recorded one. The
-	// record then says nothing about the cluster that the process would leave behind. A process that
-	// is only joining leaves nothing behind.
+	// NamesOtherCluster means that the process belongs to a cluster other than the recorded one. The
+	// record then says nothing about the cluster that the process would leave behind. This doesn't
+	// apply to a process that is still joining, because it leaves nothing behind.
 	NamesOtherCluster
-	// NeedsReform means that only an operator can know that the earlier cluster has stopped for good.
-	// See Facts.recordNeedsReform.
+	// NeedsReform means that only an operator can know whether the earlier cluster has stopped
+	// permanently. See Facts.recordNeedsReform.
 	NeedsReform
 )
 
@@ -82,20 +87,26 @@ func (f Facts) veto() Veto {
 	return NoVeto
 }
 
-// recordNeedsReform reports whether the record protects a cluster that needs no beats to keep its
-// locks. A durable cluster can bring them back from its disks, and a cluster that has released the
-// record grants without it.
+// recordNeedsReform reports whether a takeover needs an operator's confirmation, because the record
+// protects a cluster that keeps its locks even without heartbeats. A durable cluster can recover
+// them from disk, and a cluster that released the record keeps granting without it.
 func (f Facts) recordNeedsReform() bool {
-	// Reform makes a process give up its cluster, so it allows nothing to a process in an open one.
+	// Reform makes a process abandon its cluster, so a confirmation doesn't apply to a process that is
+	// in a formed one.
 	isConfirmed := f.ReformConfirmed && !f.Open
-	// An operator removes the DataDir in this way, and means to lose the locks.
+	// Stopping every process and restarting without a DataDir is how an operator switches to in-memory
+	// mode, so losing the locks is intended.
 	dropsDataDir := f.Seen.State == Stopped && !f.Settings.HasDataDir && f.Cluster.IsZero()
 	isProtected := f.Seen.State == Released || f.Seen.IsDurable() && !dropsDataDir
 	return isProtected && !isConfirmed
 }
 
-// leaseEnd returns when no lease of the recorded cluster is left, if the record stays as it is. A
-// lease lasts 0.8 W from a time before its beat, and the process has read the beat after that.
+// leaseExpiry returns the time by which all of the recorded cluster's leases will have expired,
+// provided that the record doesn't change.
+//
+// Invariant: the wait uses the record's Timeout rather than our own, and starts no earlier than our
+// first read of the current heartbeat. Every lease started before that read and lasts at most 0.8
+// of that Timeout, so it expires first. See tests/model/lease.pml.
 func (f Facts) leaseEnd() time.Time {
 	s := f.Seen
 	if s.NeverExisted() || s.HasEnded() {
@@ -104,31 +115,35 @@ func (f Facts) leaseEnd() time.Time {
 	return f.silentSince().Add(s.Timeout)
 }
 
-// silentSince returns when a wait for the next beat has begun. That is no sooner than the loss of
-// the leader, because a process with a copy of the record has read an unchanged beat all along.
+// waitingSince returns when the process started waiting for the next heartbeat. This is never
+// earlier than when it lost its leader, because a process that reads a copy of the record has been
+// seeing an unchanged heartbeat all along.
 func (f Facts) silentSince() time.Time {
 	return later(f.Seen.UnchangedSince, cmp.Or(f.LeaderSilent, f.LeaderLost))
 }
 
-// rollCallEnd returns when the process stops waiting for silent addresses, which would not stop it
-// after a crash either. A long W does not count, because no lease is left. So after a clean end,
-// silent addresses cost at most one more SessionTTL.
+// rollCallDeadline returns when the process stops waiting for unresponsive seed addresses after a
+// clean shutdown. Such addresses wouldn't block a takeover after a crash either. No lease is
+// outstanding, so there is no need to sit out a long witness timeout, and the delay is capped at
+// one SessionTTL.
 func (f Facts) rollCallEnd() time.Time {
 	return f.silentSince().Add(min(f.Settings.Timeout, f.Settings.SessionTTL))
 }
 
-// needsChallenge reports whether the record may have a leader that only waits for the witness.
+// needsChallenge reports whether the recorded cluster may have a healthy leader that is just
+// waiting for the witness to recover.
 func (f Facts) needsChallenge() bool { return !f.Seen.Vacant() && f.Seen.Version != "" }
 
 func (f Facts) notice() time.Duration { return noticeBeats * BeatEvery(f.Timeout()) }
 
-// challengeTime returns when a challenge is due, so that it does not delay the takeover.
+// challengeTime returns when to write the challenge, so that the leader's time to respond runs out
+// just as the takeover becomes due.
 func (f Facts) challengeTime() time.Time {
 	return f.leaseEnd().Add(f.foreignRecordDelay() - f.notice())
 }
 
-// TakeoverAt returns when the process may take over if the record stays as it is, or the Veto. A
-// proof of death makes it earlier, and a challenge that is late makes it later.
+// TakeoverAt returns when the process may take over if the record doesn't change, or else what
+// blocks it. A proof of death can bring the takeover forward, and a late challenge delays it.
 func (f Facts) TakeoverAt() (time.Time, Veto) {
 	if veto := f.veto(); veto != NoVeto {
 		return time.Time{}, veto
@@ -138,39 +153,40 @@ func (f Facts) TakeoverAt() (time.Time, Veto) {
 		at = later(at, f.rollCallEnd())
 	}
 	if s := f.Seen; f.needsChallenge() && s.Challenged {
-		// After a failed call the leader gets its time again, because its calls may have failed too.
+		// If one of our calls failed, restart the leader's time to respond, because its calls may have
+		// failed too.
 		at = later(at, later(s.ChallengedSince, s.WorksSince).Add(f.notice()))
 	}
 	return at, NoVeto
 }
 
-// isOverdue reports whether the process has waited for long enough.
+// isOverdue reports whether TakeoverAt has passed and any required challenge has been written.
 func (f Facts) isOverdue() bool {
 	at, veto := f.TakeoverAt()
 	isChallenged := f.Seen.Challenged || !f.needsChallenge()
 	return veto == NoVeto && isChallenged && !at.After(f.Now)
 }
 
-// MustChallenge reports whether the process writes the record again as Challenged. It has just read
-// the record.
+// MustChallenge reports whether the process should rewrite the record with Challenged set. The
+// caller must have just read the record.
 func (f Facts) MustChallenge() bool {
 	isCandidate := f.veto() == NoVeto && f.State() != Claiming
 	isDue := f.needsChallenge() && !f.Seen.Challenged && !f.challengeTime().After(f.Now)
 	return isCandidate && isDue
 }
 
-// Challenge returns the change that challenges the leader of r.
+// Challenge returns the change that challenges the leader that wrote r.
 func (r Record) Challenge() Change {
 	r.Challenged = true
 	return Change{Transition: Challenging, Record: r}
 }
 
-// Claim is the last attempt of a process to swap a new cluster in.
+// Claim is a process's latest attempt to swap a new cluster into the record.
 type Claim struct {
 	Cluster      wire.UUID // zero before the first attempt
-	Server       wire.UUID // the ID with which the process founds that cluster
-	Over         string    // the version that it replaces
-	Clean        bool      // that version allows no lock to be held
+	Server       wire.UUID // the server ID under which the process will bootstrap it
+	Over         string    // the record version that the swap replaces
+	Clean        bool      // that version guarantees that no lock is held
 	Bootstrapped bool
 }
 
@@ -181,13 +197,20 @@ func NewClaim(cluster, server wire.UUID, s Seen) Claim {
 
 func (c Claim) isOpen() bool { return !c.Cluster.IsZero() && !c.Bootstrapped }
 
-// Fits reports whether the next attempt to replace s must use c again. The ID stays the same for
-// one version, because an earlier swap over that version may still arrive. Each other version needs
-// a new ID, because it may need another grace period.
+// ReusableFor reports whether the next attempt to replace s must reuse c.
+//
+// Invariant: a cluster ID is tied to exactly one base version. Retries over the same version keep
+// the ID, because an earlier swap may still be applied. A different version needs a new ID, because
+// it may need a different grace period: a claim over a clean shutdown must not be mistaken for one
+// over a cluster that has granted locks since.
 func (c Claim) Fits(s Seen) bool { return c.isOpen() && c.Over == s.Version }
 
-// Record returns the record with which c replaces was. It is complete, so a founder that dies at
-// once costs no W either. It has the founder's W, because no earlier lease is left.
+// Record returns the record that c writes over was. Unless the founder has a DataDir, the record is
+// Complete, so the next takeover can use a fast path even if the founder dies right away.
+//
+// Timeout drops to the founder's own, because no earlier lease is left. SessionTTL and the ceiling
+// carry over, because earlier locks may still be held, and this cluster may itself be replaced
+// during its grace period.
 func (c Claim) Record(was Record, own Settings) Record {
 	own.Server.ID = c.Server
 	r := was.successor(own)

@@ -4,33 +4,37 @@ import (
 	"time"
 )
 
-// The record tells a next cluster how long to wait: for the WitnessTimeout, W, until the lease has
-// ended, and for the SessionTTL until the locks have. If one of them fell too early, the next
-// cluster would grant a lock that is still held.
+// This file decides when the record's two timeouts increase and decrease. A successor cluster waits
+// for the record's Timeout, so that the old lease expires, and then for its SessionTTL, so that the
+// old locks do.
 //
-// This file says how the two times of the record rise and fall.
+// Invariant: both recorded values are at least as large as those used by any outstanding lease or
+// session. They can be increased immediately, but decreasing either too soon would let a successor
+// grant a lock that is still held. See lowering.pml and renewal.pml in tests/model.
 
-// LongTimeout is the W that bridges an outage of the witness of two minutes.
+// LongTimeout is a witness timeout long enough to ride out a two-minute witness outage.
 const LongTimeout = 3 * time.Minute
 
-// minVoterAge is how long all voters must have run before W rises to LongTimeout. W takes minutes
-// to fall again, so it must not rise for voters that are about to go: the extra pod in a rollout of
-// two replicas, or the pods of a crash loop. A long W stays beside new voters, because otherwise
-// each rollout would end the bridge over an outage of the witness.
+// minVoterAge is how long every voter must have been running before the witness timeout increases
+// to LongTimeout. Lowering it again takes minutes, so it must not increase on account of
+// short-lived voters, such as the extra pod in a two-replica rollout or pods in a crash loop. Once
+// the timeout is long, new voters don't shorten it, or every rollout would remove the protection
+// against witness outages.
 const minVoterAge = time.Minute
 
-// maxVacancy is how long a voter that was dropped for its silence still counts for LongTimeout.
-// Kubernetes replaces the pod of a dead node after five minutes, and the locks must outlast an
-// outage of the witness meanwhile.
+// maxVacancy is how long a voter that was demoted for being unresponsive still counts toward
+// LongTimeout. Kubernetes takes five minutes to replace the pod on a dead node, and locks must
+// survive a witness outage during that time too.
 const maxVacancy = 10 * time.Minute
 
-// Times are the bounds of one lease. The record has at least these for as long as it lasts.
+// Timeouts holds the limits of one lease. For as long as the lease lasts, the record's values are
+// at least this large.
 type Times struct{ Timeout, SessionTTL time.Duration }
 
-// Times returns the bounds that the process has configured.
+// Timeouts returns the process's configured timeouts.
 func (s Settings) Times() Times { return Times{Timeout: s.Timeout, SessionTTL: s.SessionTTL} }
 
-// Times returns the bounds that l wants for the beat that replaces was.
+// Timeouts returns the timeouts that the leader wants for the heartbeat that replaces was.
 func (l Leader) Times(was Record) Times {
 	t := Times{Timeout: l.Settings.Timeout, SessionTTL: max(l.Settings.SessionTTL, l.SessionTTL)}
 	mayBeLong := was.Timeout >= LongTimeout || l.YoungestVoterAge >= minVoterAge
@@ -40,9 +44,10 @@ func (l Leader) Times(was Record) Times {
 	return t
 }
 
-// affordsLongTimeout reports whether no single failure makes a takeover wait for W. The platform
-// must know each server. It cannot speak for a dead machine, so the majority must outlive any one.
-// A replacement that is awaited counts as a voter on a machine of its own. Zones play no part.
+// affordsLongTimeout reports whether no single failure could force a takeover to wait for the full
+// witness timeout. The platform must know every server. It can't vouch for processes on a dead
+// machine, so a majority of the voters must also survive the loss of any one machine. An expected
+// replacement is counted as a voter on a machine of its own. Zones are ignored.
 func (l Leader) affordsLongTimeout(was Record) bool {
 	mostOnOne := 0
 	byMachine := make(map[string]int)
@@ -62,7 +67,7 @@ func (l Leader) affordsLongTimeout(was Record) bool {
 	return voters-mostOnOne > voters/2
 }
 
-// voters counts the leader and the other voters.
+// voters returns the number of voters, including the leader.
 func (l Leader) voters() int {
 	count := 1
 	for _, p := range l.OtherServers {
@@ -73,8 +78,8 @@ func (l Leader) voters() int {
 	return count
 }
 
-// voterMissingSince returns ShrunkAt for the beat that replaces was. A vacancy only keeps the long
-// W, and never causes it.
+// voterMissingSince returns ShrunkAt for the heartbeat that replaces was. A vacancy can preserve
+// LongTimeout, but never causes a switch to it.
 func (l Leader) voterMissingSince(was Record) time.Time {
 	since := later(was.ShrunkAt, l.ShrunkAt)
 	isRecent := l.Clock.Sub(since).Abs() < maxVacancy // an earlier leader's clock may be ahead
@@ -84,8 +89,10 @@ func (l Leader) voterMissingSince(was Record) time.Time {
 	return since
 }
 
-// recordedTimes returns the times of the beat with which l replaces was. They rise at once. They
-// fall when all leases with other times have ended, and the locks of earlier clusters too.
+// recordedTimeouts returns the timeouts to store in the heartbeat that replaces was. Increases take
+// effect immediately. A decrease waits until this term has used the lower values for a full
+// was.Timeout, by which time every lease with the old values has expired. It also waits for the end
+// of the grace period, when earlier clusters' locks have expired.
 func (c Cluster) recordedTimes(was Record, l Leader) Times {
 	t := l.Times(was)
 	if l.SteadyFor >= was.Timeout && !c.InGracePeriod && !l.HasOldMember {

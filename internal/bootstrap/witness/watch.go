@@ -1,13 +1,12 @@
 package witness
 
-// A process that was cut off may find that the record names another cluster, and a new process may
-// know no address except those in the record.
-//
-// This file says what a read of the record means for the process, apart from a takeover.
+// This file decides how a process reacts to reading the record, other than by taking over. A
+// partitioned process may find that its cluster has been replaced, and a new process may have no
+// addresses to contact except those in the record.
 
-// IsReplaced reports whether the process must give up Seen.Before.Cluster, the cluster that it had
-// when its last call began (giveup.ReplacedInWitness). gossipShowsOther says that gossip knows a
-// member of the recorded cluster.
+// IsReplaced reports whether the process must abandon Seen.Before.Cluster, the cluster that it
+// belonged to when its last call started (giveup.ReplacedInWitness). gossipShowsOther means that
+// gossip knows a member of the recorded cluster.
 func (f Facts) IsReplaced(gossipShowsOther bool) bool {
 	own := f.Seen.Before
 	user := f.Seen.OwningCluster()
@@ -15,28 +14,30 @@ func (f Facts) IsReplaced(gossipShowsOther bool) bool {
 	switch {
 	case !belongsToOther:
 		return false
-	case f.hasLeader() && !f.Leads: // its leader has a lease, so this is not the leader's record
+	// Our leader has a lease, so it must be using a different record than the one we read.
+	case f.hasLeader() && !f.Leads:
 		return false
 	case own.Witnessed: // its cluster can never get a lease again
 		return true
 	}
-	// A process that has restarted with a log may not know that its cluster needs a lease. But the
-	// record may also be left from an earlier use, or belong to another service with another secret.
+	// A process that restarted from its log may not know that its cluster needs a lease. But the
+	// record could also be a leftover from an earlier use, or belong to another service with a
+	// different secret, so require evidence that the other cluster is both running and reachable.
 	return f.SeesForeignCluster() && !f.Leads && gossipShowsOther
 }
 
-// Step says what a process does after a read and a possible swap.
+// Step is what a process does after reading the record and possibly swapping it.
 type Step uint8
 
-// The steps.
+// The possible results of Facts.AfterRead.
 const (
 	Stay        Step = iota
-	Bootstrap        // found the cluster of the Claim: giveup.TakesOver
+	Bootstrap        // bootstrap the claimed cluster: giveup.TakesOver
 	FindServers      // contact the servers in the record
-	StartAgain       // give up the cluster: giveup.NeverRecorded
+	StartAgain       // abandon the cluster: giveup.NeverRecorded
 )
 
-// AfterRead returns the next step of the process.
+// AfterRead returns the process's next step.
 func (f Facts) AfterRead() Step {
 	switch {
 	case f.State() == Claiming:
@@ -44,8 +45,9 @@ func (f Facts) AfterRead() Step {
 	case f.hasLeader():
 		return Stay
 	case f.neverReachedRecord() && f.Now.Sub(f.LeaderLost) >= f.Timeout():
-		// No takeover frees this process, because the record does not name its cluster. Giving that
-		// up is as safe as a restart, because the roll call or the record decides about the next one.
+		// The record doesn't name our cluster, so no takeover will ever unblock us. Abandoning the
+		// cluster is as safe as restarting, because the next one is still subject to the roll call or the
+		// record.
 		return StartAgain
 	case !f.Seen.Vacant():
 		return FindServers
@@ -53,40 +55,41 @@ func (f Facts) AfterRead() Step {
 	return Stay
 }
 
-// neverReachedRecord reports whether the process is in a first memory cluster that has neither
-// granted a lock nor written the record.
+// neverReachedRecord reports whether the process is in an in-memory cluster that formed, but has
+// neither granted a lock nor been named in the record.
 func (f Facts) neverReachedRecord() bool {
 	inMemoryCluster := f.Open && !f.ExpectsLogs
 	return inMemoryCluster && !f.namesOwnCluster() && !f.HasGranted
 }
 
-// NeedsReform reports whether only Reform lets the process take over, and no cluster beats.
+// NeedsReform reports whether heartbeats have stopped, but the process can't take over until an
+// operator calls Reform.
 func (f Facts) NeedsReform() bool {
 	return f.recordNeedsReform() && (f.Seen.State == Released || f.Seen.UnchangedFor() >= f.notice())
 }
 
-// Wait says what the witness has to do with the wait of a process for a leader.
+// WaitReason explains how the witness is involved in a process's wait for a leader.
 type Wait uint8
 
-// The waits.
+// The possible results of Facts.WaitReason.
 const (
 	NoWait           Wait = iota // the witness is not the cause
-	ForRepair                    // the calls of the witness fail
-	ForFirstRead                 // no call has ended yet
+	ForRepair                    // witness calls are failing
+	ForFirstRead                 // no call has returned yet
 	ForVoter                     // the record is vacant, and this process has NoVote
-	ForFounder                   // the record is vacant, and some process founds the next cluster
+	ForFounder                   // the record is vacant; some process will bootstrap
 	ForRollCall                  // see NeedsRollCall
 	ForReform                    // see NeedsReform
-	ForOwnTakeover               // the beats have stopped, and this process will take over
-	ForOtherTakeover             // the beats have stopped, and this process has a Veto
-	ForOwner                     // the record is vacant, but a foreign cluster may return to it
-	ForContact                   // the recorded cluster may run, and this process has not reached it
+	ForOwnTakeover               // heartbeats stopped, and this process will take over
+	ForOtherTakeover             // heartbeats stopped, but this process can't take over
+	ForOwner                     // the record is vacant, but a foreign cluster may return
+	ForContact                   // the recorded cluster may be up, but hasn't been reached
 )
 
-// Wait returns what the process waits for.
+// WaitReason returns what the process is waiting for.
 func (f Facts) Wait() Wait {
 	s := f.Seen
-	beatsStopped := s.UnchangedFor() >= 2*BeatEvery(f.Timeout()) // two beats are missing
+	beatsStopped := s.UnchangedFor() >= 2*BeatEvery(f.Timeout()) // two missed heartbeats
 	switch {
 	case !f.Decides() || f.hasLeader():
 		return NoWait

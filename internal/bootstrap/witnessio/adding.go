@@ -14,12 +14,12 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// A rolling update can add a witness to a running cluster, or remove it. The record and the Raft
-// log cannot change atomically, so the order of the two writes is what keeps that safe.
-//
-// This file commits whether a cluster uses its witness. witness/adding.go decides.
+// This file commits whether a cluster uses its witness, which a rolling update can add or remove.
+// The record and the Raft log can't be updated atomically, so safety depends on the order of the
+// two writes. witness/adding.go explains that order and makes the decisions.
 
-// addIfReady is the round of a leader whose cluster does not use the witness yet.
+// addIfReady runs one round for a leader whose cluster doesn't use the witness yet, and adds the
+// witness if it can.
 func (w *Witness) addIfReady(ctx context.Context, term *leader.Term, clashLog *base.Repeats) (added bool, err error) {
 	if err := w.readAndReconcile(ctx); err != nil {
 		return false, err
@@ -41,16 +41,18 @@ func (w *Witness) addIfReady(ctx context.Context, term *leader.Term, clashLog *b
 	return err == nil, err
 }
 
-// warnOfUnusedAfter is much longer than a cluster needs to add a witness that all its members have.
+// warnOfUnusedAfter is how long a cluster may run without its witness before we log a warning. It
+// is much longer than it takes to add a witness that every member has configured.
 const warnOfUnusedAfter = 10 * time.Second
 
-// unusedLog limits the warnings of warnIfUnused.
+// unusedLog rate-limits warnIfUnused.
 type unusedLog struct {
 	since   time.Time // zero while the witness is in use
 	repeats base.Repeats
 }
 
-// warnIfUnused warns if the cluster of this process has been running without the witness.
+// warnIfUnused logs a warning if this process's cluster has been running without the witness for
+// warnOfUnusedAfter.
 func (w *Witness) warnIfUnused() {
 	f := w.Facts()
 	w.mu.Lock()
@@ -68,7 +70,8 @@ func (w *Witness) warnIfUnused() {
 	}
 }
 
-// add commits the witness in a cluster that has begun without it. It replaces only seen.
+// add commits the witness in a cluster that started without it. If it has to write the record, it
+// only replaces the version in seen.
 func (w *Witness) add(ctx context.Context, term *leader.Term, seen witness.Seen) error {
 	c := clusterOf(term.View())
 	began := w.cfg.Clock.Now()
@@ -104,14 +107,16 @@ func SetWitness(ctx context.Context, term *leader.Term, on bool) error {
 	return err
 }
 
-// PrepareFirstGrant carries out p. judged is the record from which p has followed.
+// PrepareFirstGrant performs the action p before a new cluster's first grant. judged is the record
+// that the grace period and p were computed from.
 func (w *Witness) PrepareFirstGrant(ctx context.Context, term *leader.Term, p rules.Preparation, judged witness.Seen) error {
 	if p == rules.NoPreparation {
 		return nil
 	}
 	return w.withCallLock(ctx, func() error {
 		if p == rules.AddWitness {
-			// If the record has changed, the next check judges that.
+			// Replace judged, not the result of this read. If the record has changed, the swap fails, and
+			// the next grace period check evaluates the new version.
 			if err := w.readAndReconcile(ctx); err != nil {
 				return err
 			}
@@ -123,8 +128,13 @@ func (w *Witness) PrepareFirstGrant(ctx context.Context, term *leader.Term, p ru
 	})
 }
 
-// coverFences raises the fences of a new cluster above those of all earlier clusters, restores
-// their jobs, and beats.
+// coverFences advances a new cluster's fencing tokens past those of all earlier clusters, restores
+// their jobs, and writes a heartbeat.
+//
+// Invariant: both the advance and the heartbeat precede the first grant. The old ceiling bounds
+// every earlier token, so starting above it keeps tokens increasing across clusters. The heartbeat
+// then moves the ceiling above the new tokens, so that the next takeover can do the same. See the
+// FENCES cases of tests/model/takeover.pml.
 func (w *Witness) coverFences(ctx context.Context, term *leader.Term) error {
 	if !w.beats.isAboutToGrant(term.Leadership()) {
 		if err := term.RaiseFences(ctx, w.LastSeen().Ceiling); err != nil {
@@ -140,13 +150,14 @@ func (w *Witness) coverFences(ctx context.Context, term *leader.Term) error {
 	if err := w.beat(ctx, term); err != nil {
 		return err
 	}
-	return w.node.CheckRestoreJobs(w.LastSeen().Record) // Leave may have cancelled the requests since
+	// Check again, because Leave may have cancelled the restore requests in the meantime.
+	return w.node.CheckRestoreJobs(w.LastSeen().Record)
 }
 
-// CheckRelease returns why Release would fail now, or nil.
+// CheckRelease returns the reason why Release would fail right now, or nil.
 func (w *Witness) CheckRelease(term *leader.Term) error {
 	switch {
-	case w.hasOldMember(): // as a deposed leader it would beat in the released record
+	case w.hasOldMember(): // as a deposed leader, it could overwrite the released record
 		return errors.New("a member with a witness runs an earlier release")
 	case !clusterOf(term.View()).MayRelease(w.fenceClock.Now()):
 		return errors.New("the fencing tokens are ahead of the clock, which is normal for up to WitnessTimeout after a takeover")
@@ -154,8 +165,12 @@ func (w *Witness) CheckRelease(term *leader.Term) error {
 	return w.Failure()
 }
 
-// Release lets the cluster of term go on without the witness, so that processes without one may
-// vote. ctx must last as long as term, because no beat may come between the swap and the commit.
+// Release makes term's cluster stop using the witness, so that processes without one may vote.
+//
+// Invariant: the release is acknowledged before the commit, and no heartbeat is written between the
+// two. Otherwise the record would name a cluster that needs no lease, and a candidate could take
+// over while it is granting. The call lock keeps heartbeats out, and ctx must last as long as term
+// so that we don't drop that lock with the commit still in flight.
 func (w *Witness) Release(ctx context.Context, term *leader.Term) error {
 	if err := w.CheckRelease(term); err != nil {
 		return err
@@ -177,11 +192,13 @@ func (w *Witness) Release(ctx context.Context, term *leader.Term) error {
 	})
 }
 
-// handOverPause separates the attempts of leadWithoutWitness. It is short, because the cluster
-// grants nothing meanwhile.
+// handOverPause is the delay between leadWithoutWitness's attempts. It is short, because the
+// cluster can't grant locks until one succeeds.
 const handOverPause = 250 * time.Millisecond
 
-// leadWithoutWitness finds a way out if the cluster needs a lease that this process cannot get.
+// leadWithoutWitness handles a leader whose cluster needs a lease, but that has no witness
+// configured. It removes the witness from the cluster if that is safe, and otherwise tries to hand
+// leadership to a voter that has one.
 func (w *Witness) leadWithoutWitness(ctx context.Context, term *leader.Term) {
 	for term.View().Witnessed() {
 		if clusterOf(term.View()).MayRemove(w.membership.NoVoterHasWitness()) {

@@ -9,30 +9,31 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// This file has what a leader remembers from one beat to the next.
+// This file holds the state that a leader keeps between heartbeats.
 
-// beats numbers the beats of this process, so that a goroutine can wait for one that begins later.
+// heartbeatState numbers this process's heartbeats, so that a goroutine can wait for one that
+// starts after a given point.
 type beats struct {
-	// Each of these asks Lead for a beat, and has room for one element.
-	urgent    chan struct{} // at once
-	requested chan struct{} // after witness.RequestedBeatPause
+	// A send on either channel asks Lead for an early heartbeat. Both have a buffer of one.
+	urgent    chan struct{} // immediately
+	requested chan struct{} // rate-limited by witness.MinRequestedInterval
 
 	mu           sync.Mutex // guards the fields below
 	begun, acked uint64
-	onAck        chan struct{}   // closed and replaced by each acknowledgement
-	aboutToGrant wire.Leadership // the term that ends the grace period
-	series       series          // of the last beat
+	onAck        chan struct{}   // closed and replaced on each acknowledgement
+	aboutToGrant wire.Leadership // the term that is ending the grace period
+	series       series          // the series that the latest heartbeat belongs to
 }
 
-// series is a run of beats that have the same term and the same Times.
+// series is a run of consecutive heartbeats with the same term and the same Timeouts.
 type series struct {
 	term    wire.Leadership
 	times   witness.Times
-	first   uint64    // the number of its first beat
-	ackedAt time.Time // its first acknowledgement, or zero
+	first   uint64    // the number of its first heartbeat
+	ackedAt time.Time // when one of them was first acknowledged, or zero
 }
 
-// begin returns the number of a beat that begins now.
+// begin assigns a number to a heartbeat that is starting now.
 func (b *beats) begin() uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -40,8 +41,12 @@ func (b *beats) begin() uint64 {
 	return b.begun
 }
 
-// choose notes the term and the times of the beat number. It returns witness.Leader.SteadyFor at
-// began. That must precede the commit of the beat, after which another leader may renew sessions.
+// choose records the term and timeouts of the given heartbeat, and returns
+// witness.HeartbeatInputs.TimeoutsStableFor as of began.
+//
+// Invariant: began precedes the heartbeat's barrier commit. The commit only proves that this term
+// was still leading up to that point. Afterwards, another leader may be renewing sessions with
+// longer timeouts, so counting that time could lower the record's timeouts too soon.
 func (b *beats) choose(number uint64, began time.Time, term wire.Leadership, times witness.Times) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -54,7 +59,7 @@ func (b *beats) choose(number uint64, began time.Time, term wire.Leadership, tim
 	return began.Sub(b.series.ackedAt)
 }
 
-// acknowledge notes that the witness has stored the beat number.
+// acknowledge records that the witness stored the given heartbeat.
 func (b *beats) acknowledge(number uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -66,7 +71,7 @@ func (b *beats) acknowledge(number uint64) {
 	b.onAck = make(chan struct{})
 }
 
-// timeout returns the WitnessTimeout of the last beat, or 0.
+// timeout returns the witness timeout chosen for the latest heartbeat, or 0 if there was none.
 func (b *beats) timeout() time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -79,7 +84,7 @@ func (b *beats) state() (begun, acked uint64, onAck <-chan struct{}) {
 	return b.begun, b.acked, b.onAck
 }
 
-// isAboutToGrant returns witness.Leader.AboutToGrant.
+// isAboutToGrant returns the value of witness.HeartbeatInputs.AboutToGrant for term.
 func (b *beats) isAboutToGrant(term wire.Leadership) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -92,12 +97,12 @@ func (b *beats) setAboutToGrant(term wire.Leadership) {
 	b.aboutToGrant = term
 }
 
-// describedFor is how long a leader keeps a description. A server repeats its own with each request
-// for the lease, and the record keeps it.
+// describedFor is how long a leader caches a description. It can be short, because a server resends
+// its description with every lease request, and the record retains it.
 const describedFor = time.Minute
 
-// descriptions has the Proof and the PlatformIdentity that members have lately sent. So the first
-// beat that names a new server can say how its end shows.
+// descriptions caches the Proof and PlatformIdentity recently reported by each member, so that the
+// first heartbeat to list a new server already carries what a takeover needs to prove it dead.
 type descriptions struct {
 	mu       sync.Mutex // guards byServer
 	byServer map[wire.UUID]description
@@ -117,7 +122,7 @@ func (d *descriptions) add(s witness.Server) {
 	d.byServer[s.ID] = description{Server: s, at: time.Now()}
 }
 
-// of returns the description of server, or zero.
+// of returns the cached description of server, or the zero value.
 func (d *descriptions) of(server wire.UUID) witness.Server {
 	d.mu.Lock()
 	defer d.mu.Unlock()

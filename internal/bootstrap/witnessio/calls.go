@@ -13,35 +13,36 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A process cannot tell a slow store from a dead connection. If it waits too long, the lease runs
-// out. If it abandons each call early, a slow store never works.
+// This file makes the calls to the witness's store. A process can't tell a slow store from a dead
+// connection. If it waits too long, the lease expires, but if it cancels every call early, a slow
+// store never works.
 //
-// This file calls the store of the witness. One goroutine at a time waits for a call, and only for
-// witness.Limits.Wait. The call lives on after that, and its result still counts, unless a newer
-// one has come in. So a slow witness works, and a connection that hangs is replaced in time.
+// Only one goroutine at a time waits for a call, and only for witness.Limits.Wait. The call keeps
+// running after that, and its result is still used unless a newer one has arrived. This way a slow
+// witness works, and a hung connection is still replaced in time.
 
-// callState is what the calls so far have shown.
+// callState is what the process has learned from its calls so far.
 type callState struct {
 	seen     witness.Seen
-	results  uint64 // counts the changes of seen
-	upToDate bool   // seen has the stored version, as far as this process knows
-	// These are the durations of the last calls that have succeeded. A swap often takes much longer.
+	results  uint64 // the number of times seen was updated
+	upToDate bool   // seen is the current version, as far as this process knows
+	// The durations of the last successful load and swap. Swaps often take much longer.
 	loadTook, swapTook time.Duration
-	late               chan struct{} // closed by the next result, or nil if no read waits for that
-	ownStamp           uint32        // of the last beat that this process has tried to write
+	late               chan struct{} // closed by the next result; nil if no read is waiting
+	ownStamp           uint32        // the nonce of the last heartbeat that we tried to write
 
-	expired int // the calls that have outlived their context since the witness last worked
+	expired int // the number of calls that timed out since the witness last worked
 
 	mayWrite        bool          // see witness.Facts
 	longestTakeover time.Duration // see Witness.LongestTakeover
 
-	loadErr error // of the last call, if that was a Load
-	swapErr error // of the last Swap, until some swap is known to work
-	// cause is the last error that the store has returned while the calls fail. It says more than
-	// the end of a wait, but may come much later.
+	loadErr error // set if the last call was a Load that failed
+	swapErr error // the last Swap's error, until some swap is known to have worked
+	// cause is the last error that the store returned during the current failure. It is more
+	// informative than our own timeout, but may arrive much later.
 	cause   error
 	repeats base.Repeats
-	warned  bool // the log has a failure, and not yet its end
+	warned  bool // a failure was logged, but the recovery hasn't been yet
 }
 
 func (s *callState) failure() error {
@@ -51,30 +52,32 @@ func (s *callState) failure() error {
 	return s.swapErr
 }
 
-// call describes one call of the store.
+// call describes one call to the store.
 type call struct {
 	isSwap  bool
 	began   time.Time
-	results uint64 // callState.results when it began
+	results uint64 // callState.results when the call started
 	before  witness.Membership
 	limits  witness.Limits
-	// mayOverlap means that the call has the long lifetime of one that others may overlap.
+	// mayOverlap means that other calls may overlap this one, so it has the longer lifetime.
 	mayOverlap bool
 
-	ctx    context.Context // of the store; it also ends when the result has been recorded
+	ctx    context.Context // passed to the store; also cancelled once the result is recorded
 	cancel context.CancelFunc
 
-	// acknowledged is called if the store acknowledges the swap, also if nobody waits any more.
+	// acknowledged is called if the store acknowledges the swap, even if nobody is waiting any more.
 	acknowledged func()
-	ended        chan error // gets the result; it has room for that
+	ended        chan error // receives the result; buffered
 
-	// callList.mu guards these once the call is listed. The call stays listed while a flag is set.
-	number  uint64 // a later call has a greater one
-	inStore bool   // the method of the store has not returned, whether or not ctx has ended
-	pending bool   // a Witness has made the call, and has not yet noticed the end of ctx
+	// Once the call is in a callList, callList.mu guards these fields. It stays in the list while
+	// either flag is set.
+	number  uint64 // increases with each call
+	inStore bool   // the store's method hasn't returned, whether or not ctx is done
+	pending bool   // a Witness made the call, and hasn't yet noticed that ctx is done
 }
 
-// withCallLock runs calls while no other goroutine waits for the witness.
+// withCallLock runs calls while holding the call lock, so that no other goroutine is waiting on the
+// witness.
 func (w *Witness) withCallLock(ctx context.Context, calls func() error) error {
 	select {
 	case w.callLock <- struct{}{}:
@@ -85,7 +88,7 @@ func (w *Witness) withCallLock(ctx context.Context, calls func() error) error {
 	}
 }
 
-// callKind says which method of the store a call uses.
+// callKind identifies the Store method that a call uses.
 type callKind uint8
 
 const (
@@ -93,7 +96,8 @@ const (
 	swapCall
 )
 
-// newCall returns a call that begins now, and a channel that the next result closes.
+// newCall returns a call that starts now, and a channel that is closed when any call next updates
+// the observed record.
 func (w *Witness) newCall(kind callKind) (_ *call, nextResult <-chan struct{}) {
 	isSwap := kind == swapCall
 	f := w.Facts()
@@ -118,8 +122,8 @@ func (w *Witness) newCall(kind callKind) (_ *call, nextResult <-chan struct{}) {
 	return c, w.calls.late
 }
 
-// readAndReconcile reads the record, and passes it to the Host, which gives up the cluster of this
-// process if another one has replaced it. A process must not act on a record before that check.
+// readAndReconcile reads the record and passes it to the Host, which abandons this process's
+// cluster if another one has replaced it. A process must not act on a record before that check.
 func (w *Witness) readAndReconcile(ctx context.Context) error {
 	if err := w.read(ctx); err != nil {
 		return err
@@ -127,8 +131,8 @@ func (w *Witness) readAndReconcile(ctx context.Context) error {
 	return w.host.Reconcile(ctx, w.Facts())
 }
 
-// read loads the record into LastSeen. It returns nil when a call has shown the record. That may be
-// an earlier one that ends late.
+// read loads the record into LastSeen. It returns nil as soon as any call returns the record, even
+// an earlier call that finishes late.
 func (w *Witness) read(ctx context.Context) error {
 	results := w.results()
 	if err := w.makeRoom(ctx); err != nil || w.results() != results {
@@ -151,14 +155,15 @@ func (w *Witness) isUpToDate() bool {
 	return w.calls.upToDate
 }
 
-// distrustSeen makes the next update read the record.
+// invalidateSeen forces the next update to read the record first.
 func (w *Witness) distrustSeen() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.calls.upToDate = false
 }
 
-// await waits for the end of c, or until enough is closed.
+// await blocks until c finishes, enough is closed, ctx is done or c's wait limit passes. In the
+// last case, it records the call as failed but leaves it running.
 func (w *Witness) await(ctx context.Context, c *call, enough <-chan struct{}) error {
 	timer := time.NewTimer(c.limits.Wait)
 	defer timer.Stop()
@@ -180,10 +185,11 @@ func (w *Witness) await(ctx context.Context, c *call, enough <-chan struct{}) er
 	return w.fail(c, fmt.Errorf("its %s has not returned within %v", name, c.limits.Wait), callStillRuns)
 }
 
-// forgetDurations gives the next calls the short wait again, after a longer one was in vain. A slow
-// server may have died, and a pool then offers each dead idle connection before it opens a new one.
-// If the server is only slow, its late answer restores the duration. A wait that was shorter than
-// a duration says nothing against it.
+// forgetDurations resets later calls to the short wait after a longer wait timed out. The slow
+// database server may have died, and a connection pool then hands out each of its dead idle
+// connections before it opens a new one. If the server is merely slow, its late response restores
+// the duration. A duration is kept if we waited less than that, because the timeout then doesn't
+// contradict it.
 func (w *Witness) forgetDurations(waited time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -195,11 +201,12 @@ func (w *Witness) forgetDurations(waited time.Duration) {
 	}
 }
 
-// ending returns the function that takes the reply of c.
+// replyHandler returns the callback that handles c's reply.
 func (w *Witness) ending(c *call) func(Reply) {
 	return func(reply Reply) {
-		// Host.Go does nothing once the node stops, and the caller's context has ended then.
-		w.node.Go(func() { // ends at once
+		// Node.Go does nothing once the node is shutting down, but by then the caller's context is done,
+		// so nobody is left waiting.
+		w.node.Go(func() { // exits promptly
 			err := w.end(c, reply)
 			c.cancel()
 			c.ended <- err
@@ -207,11 +214,11 @@ func (w *Witness) ending(c *call) func(Reply) {
 	}
 }
 
-// end records the reply of c.
+// recordReply updates the call state with c's reply, and returns the call's result.
 func (w *Witness) end(c *call, reply Reply) error {
 	isRefused := c.isSwap && reply.Version == ""
 	switch {
-	case w.ctx.Err() != nil, errors.Is(c.ctx.Err(), context.Canceled): // by this process
+	case w.ctx.Err() != nil, errors.Is(c.ctx.Err(), context.Canceled): // we cancelled the call
 		return context.Canceled
 	case reply.Err != nil:
 		return w.fail(c, reply.Err, callHasEnded)
@@ -242,8 +249,8 @@ func (w *Witness) end(c *call, reply Reply) error {
 	return nil
 }
 
-// storeRefusal stores that a swap has found another version. The first such answer shows that this
-// process may write.
+// storeRefusal records that a swap found a different version. The first such response also proves
+// that this process has write access.
 func (w *Witness) storeRefusal() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -255,7 +262,7 @@ func (w *Witness) storeRefusal() {
 	s.upToDate = false
 }
 
-// storeSuccess stores the record that c has shown.
+// storeSuccess saves the record that c returned.
 func (w *Witness) storeSuccess(c *call, reply Reply) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -270,7 +277,8 @@ func (w *Witness) storeSuccess(c *call, reply Reply) {
 	if r := reply.Record; !r.HasEnded() {
 		s.longestTakeover = max(s.longestTakeover, r.Timeout+r.SessionTTL)
 	}
-	// The beat of another process shows that swaps work. An own one may lack its acknowledgement.
+	// A new heartbeat from another process shows that writes work again, so clear swapErr. Reading
+	// back our own isn't enough: the store may apply our writes without ever acknowledging them.
 	isOthersBeat := !reply.Record.SameBeat(s.seen.Record) && reply.Record.Stamp != s.ownStamp
 	if c.isSwap || isOthersBeat {
 		s.swapErr = nil
@@ -287,7 +295,8 @@ func (w *Witness) storeSuccess(c *call, reply Reply) {
 	}
 }
 
-// endFailure forgets a failure that is over. It reports whether the log has warned of it.
+// clearFailure resets the failure state if the witness is working again. It reports whether a
+// warning was logged for that failure.
 func (w *Witness) endFailure() (hadWarned bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -302,23 +311,24 @@ func (w *Witness) endFailure() (hadWarned bool) {
 	return hadWarned
 }
 
-// printableText returns the text of err, which comes from the user's code, for messages and pages.
+// printableText truncates and sanitizes the message of err, which comes from user code, for use in
+// logs and on the dashboard.
 func printableText(err error) string {
 	text := err.Error()
 	return wire.Printable(strings.ToValidUTF8(text[:min(len(text), 2*wire.MaxReason)], "?"))
 }
 
-// failureKind says why a call counts as failed.
+// failureKind is the reason why a call is treated as failed.
 type failureKind uint8
 
 const (
-	callHasEnded  failureKind = iota // the call has returned an error
-	callStillRuns                    // only the wait for the call is over
+	callHasEnded  failureKind = iota // the call returned an error
+	callStillRuns                    // we stopped waiting, but the call is still running
 )
 
-// fail records the error of c, and returns it.
+// fail records that c failed with err, and returns the error for the caller.
 func (w *Witness) fail(c *call, err error, kind failureKind) error {
-	if errors.Is(err, base.ErrInvalid) && !w.LastSeen().IsRead() { // no retry helps
+	if errors.Is(err, base.ErrInvalid) && !w.LastSeen().IsRead() { // retrying won't help
 		w.node.Fail(fmt.Errorf("Config.Witness: %w", err))
 		return err
 	}
@@ -336,8 +346,8 @@ func (w *Witness) fail(c *call, err error, kind failureKind) error {
 	return err
 }
 
-// storeFailure stores err, unless a call of its kind has succeeded since c began. It reports
-// whether a warning is due.
+// storeFailure saves err, unless a call of the same kind has succeeded since c started. It reports
+// whether a warning should be logged.
 func (w *Witness) storeFailure(c *call, err error, hasEnded bool) (warningDue bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -350,7 +360,7 @@ func (w *Witness) storeFailure(c *call, err error, hasEnded bool) (warningDue bo
 	if isOutdated && *field == nil {
 		return false
 	}
-	// The log has only said so far that calls do not return.
+	// If we have only warned about timeouts so far, log the first real error right away.
 	explainsWarning := hasEnded && s.warned && s.cause == nil
 	if hasEnded {
 		s.cause = err

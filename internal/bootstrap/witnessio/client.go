@@ -12,14 +12,14 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 )
 
-// Store is distlock.Witness.
+// Store mirrors the public distlock.Witness interface.
 type Store interface {
 	Load(ctx context.Context, group string) (record []byte, version string, err error)
 	Swap(ctx context.Context, group, version string, record []byte) (next string, swapped bool, err error)
 }
 
-// Client calls a Store, which is the user's code. A Store that hangs or panics only causes an
-// error. Client is safe for concurrent use.
+// Client wraps a Store, which is user code, and turns its hangs and panics into errors. It is safe
+// for concurrent use.
 type Client struct {
 	Store   Store
 	Group   string
@@ -32,16 +32,16 @@ type Client struct {
 	risk string
 }
 
-// Reply is the end of one call.
+// Reply is the result of one call.
 type Reply struct {
-	Record witness.Record // as the Store has it after the call
-	// Version is "" if a Load has found no record, or if a Swap has found another version.
+	Record witness.Record // the stored record after the call
+	// Version is "" if a Load found no record, or if a Swap found a different version.
 	Version string
-	Err     error // the outcome of a Swap is unknown then
+	Err     error // if set, a Swap may or may not have been applied
 }
 
-// Load begins to read the record. The Store's context ends after lifetime. done gets the Reply on
-// another goroutine, unless the Store never returns.
+// Load starts reading the record. The context passed to the Store expires after lifetime. done is
+// called with the Reply on another goroutine, unless the Store never returns.
 func (c *Client) Load(ctx context.Context, lifetime time.Duration, done func(Reply)) {
 	c.load(&call{ctx: ctx, limits: witness.Limits{Lifetime: lifetime}}, done)
 }
@@ -62,7 +62,8 @@ func (c *Client) load(cl *call, done func(Reply)) {
 	})
 }
 
-// Swap begins to store r if the stored version is still version. It is like Load otherwise.
+// Swap starts writing r, on the condition that the stored version still equals version. In other
+// respects it works like Load.
 func (c *Client) Swap(ctx context.Context, lifetime time.Duration, version string, r witness.Record, done func(Reply)) {
 	c.swap(&call{isSwap: true, ctx: ctx, limits: witness.Limits{Lifetime: lifetime}}, version, r, done)
 }
@@ -76,7 +77,7 @@ func (c *Client) swap(cl *call, version string, r witness.Record, done func(Repl
 		risk := c.Risk()
 		next, swapped, err := c.Store.Swap(base.WithRiskReport(ctx, func(text string) { risk = text }), c.Group, version, data)
 		isRefused := err == nil && !swapped
-		if !isRefused { // or each new process would warn
+		if !isRefused { // otherwise every new process would log the warning
 			c.noteRisk(risk)
 		}
 		switch {
@@ -91,23 +92,25 @@ func (c *Client) swap(cl *call, version string, r witness.Record, done func(Repl
 	})
 }
 
-// begin runs invoke on a goroutine of its own. Close does not wait for it, because it may never
-// return.
+// begin runs invoke on its own goroutine. Close doesn't wait for that goroutine, because the Store
+// may never return.
 func (c *Client) begin(cl *call, name string, done func(Reply), invoke func(context.Context) Reply) {
 	ok := c.calls.enter(cl)
 	if !ok {
-		c.Spawner.Go(func() { // ends at once
+		c.Spawner.Go(func() { // exits promptly
 			done(Reply{Err: errTooManyHang})
 		})
 		return
 	}
 	lifetime := cl.limits.Lifetime
 	ctx, cancel := context.WithTimeout(base.WithEarlierCalls(cl.ctx, func() int { return c.calls.earlier(cl) }), lifetime)
-	c.Spawner.Go(func() { // ends with ctx, if the Store keeps its contract
+	c.Spawner.Go(func() { // exits when ctx is done, if the Store honors its contract
 		var reply Reply
 		guard(name, func() error {
 			reply = invoke(ctx)
-			// PostgreSQL answers a commit that is cancelled while it waits for the replicas as a success.
+			// Invariant: a swap that returns after its context is done confers no lease. PostgreSQL reports
+			// success for a commit that was cancelled while waiting for its replicas, and a failover could
+			// still lose that write.
 			if reply.Err == nil && ctx.Err() != nil {
 				return fmt.Errorf("its %s has not returned within %v", name, lifetime)
 			}

@@ -15,16 +15,17 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// After a crash, the next cluster must wait until the lease and the locks of the old one have
-// expired. An orderly stop can spare it that wait.
-//
-// This file has what the last processes of a cluster write, so that the next cluster waits less.
+// This file contains the writes that a cluster's last processes make on their way out. After a
+// crash, the next cluster has to wait for the old lease and locks to expire. A graceful shutdown
+// can spare it some or all of that wait.
 
-// lastAttempts allows all servers to write at once, because each round has one winner.
+// lastAttempts is enough attempts for every server to make its final write at the same time,
+// because one swap wins in each round.
 const lastAttempts = witness.MaxServers
 
-// EndCleanly asks the leader to end the cluster, because no process stays that may vote. It blocks
-// for at most base.CallTimeout. Without a clean end, the next start is a takeover.
+// EndCleanly asks the leader to terminate the cluster, because no process that may vote is staying.
+// It blocks for at most base.CallTimeout. If no clean shutdown gets recorded, the next start is a
+// takeover.
 func (w *Witness) EndCleanly(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, base.CallTimeout)
 	defer cancel()
@@ -44,13 +45,13 @@ func (w *Witness) EndCleanly(ctx context.Context) {
 			return
 		}
 		if err := w.peers.WaitRetry(ctx, was, peers.RetryPause(round)); err != nil {
-			return // ctx has ended, or the node
+			return // ctx is done, or the node is shutting down
 		}
 	}
 }
 
-// endingCluster is clusterOf with HoldsLocks. A grant that has outlived its session is detached,
-// and ends with its cluster.
+// endingCluster is like clusterOf, but also sets HoldsLocks. Detached locks don't count, because
+// they have no session and are lost with their cluster.
 func endingCluster(view *raftfsm.View) witness.Cluster {
 	c := clusterOf(view)
 	view.EachHolder("", true, func(g raftfsm.GrantInfo) bool {
@@ -60,14 +61,16 @@ func endingCluster(view *raftfsm.View) witness.Cluster {
 	return c
 }
 
-// cleanEnd is an end that this process has committed, and that may go into the record.
+// cleanEnd is a cluster termination that this process committed, and may record as a clean
+// shutdown.
 type cleanEnd struct {
 	cluster witness.Cluster
 	jobs    []byte
 }
 
-// AnswerEnd answers wire.CallEnd. It ends the cluster if this process leaves too and no process
-// holds a lock, and then records the end. A durable cluster only records that it stops.
+// HandleEnd handles wire.CallEnd. If this process is leaving too and no process holds a lock, it
+// terminates the cluster and records a clean shutdown. A durable cluster only records that it is
+// stopping.
 func (w *Witness) AnswerEnd(ctx context.Context, term *leader.Term) error {
 	if err := term.Barrier(ctx); err != nil {
 		return err
@@ -80,7 +83,7 @@ func (w *Witness) AnswerEnd(ctx context.Context, term *leader.Term) error {
 		return w.withCallLock(ctx, func() error { return w.beat(ctx, term) })
 	case !c.MayEndCleanly() || c.HoldsLocks:
 		return nil
-	case w.node.IsRestoringJobs(): // the end would replace the saved jobs with a part of them
+	case w.node.IsRestoringJobs(): // we would overwrite the saved jobs with a subset
 		return nil
 	}
 	if _, err := term.Propose(ctx, raftfsm.Retire{Term: term.Number}); err != nil {
@@ -92,7 +95,8 @@ func (w *Witness) AnswerEnd(ctx context.Context, term *leader.Term) error {
 	return w.withCallLock(ctx, func() error { return w.recordEnd(ctx) })
 }
 
-// recordEnd writes the clean end, if there is one that the record can take.
+// recordEnd writes the clean-shutdown record, if this process committed a termination and the
+// transition is still legal.
 func (w *Witness) recordEnd(ctx context.Context) error {
 	end := w.cleanEnd.Load()
 	if end == nil || w.LastSeen().HasEnded() {
@@ -109,9 +113,10 @@ func (w *Witness) recordEnd(ctx context.Context) error {
 	return nil
 }
 
-// WriteLast is the last write of a process that leaves without a removal, so that a takeover need
-// not wait for its lease. It records the clean end, or else its marks. It waits for a slow witness
-// until ctx ends, and at least for the time least. An error of the store ends it at once.
+// WriteLast makes the final write for a process that leaves without being removed from the cluster,
+// so that a takeover needn't wait for its lease. It records the clean shutdown if there is one, and
+// tombstones otherwise. It waits for a slow witness until ctx is done, but for no less than least.
+// If the store returns an error, it stops trying.
 func (w *Witness) WriteLast(ctx context.Context, least time.Duration) {
 	if !w.IsConfigured() || w.cfg.HasDataDir {
 		return
@@ -136,6 +141,8 @@ func (w *Witness) writeLastBy(ctx context.Context) error {
 	}
 	return w.withCallLock(ctx, func() error {
 		w.beatLast(ctx)
+		// Invariant: the lease is closed before this server's tombstone is written. A candidate that sees
+		// the tombstone no longer waits for our lease, so we must not serve another request as leader.
 		w.Lease.Close()
 		for {
 			err := w.recordEnd(ctx)
@@ -150,22 +157,23 @@ func (w *Witness) writeLastBy(ctx context.Context) error {
 	})
 }
 
-// beatLast drops the servers from the record that this leader has just removed. It waits only
-// briefly, because the other voters may have gone.
+// finalHeartbeat removes from the record the servers that this leader just removed from Raft. It
+// only waits briefly, because the other voters may be gone already.
 func (w *Witness) beatLast(ctx context.Context) {
 	if term := w.node.Term(); term != nil && term.IsReady() && w.cleanEnd.Load() == nil {
 		ctx, cancel := context.WithTimeout(ctx, base.ProbeTimeout)
 		defer cancel()
-		_ = w.beat(ctx, term) // the mark helps without it
+		_ = w.beat(ctx, term) // best effort: the tombstone helps even without it
 	}
 }
 
-// markAsLeft marks this server, and those whose end this process knows. The lease must be closed.
+// markAsLeft writes tombstones for this server and for those that it knows to be gone. The lease
+// must already be closed.
 func (w *Witness) markAsLeft(ctx context.Context) error {
 	if end := w.cleanEnd.Load(); end != nil && w.LastSeen().HasEnded() {
 		return nil
 	}
-	w.distrustSeen() // the last read may not name this server yet
+	w.distrustSeen() // the last read may predate this server's listing
 	return w.update(ctx, lastAttempts, func(was witness.Seen) (write, error) {
 		return write{Change: was.MarkAsLeft(w.Facts().GoneAfterLeaving()...)}, nil
 	})

@@ -15,16 +15,18 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A follower may be elected while the witness is down, so it keeps a copy of the leader's lease.
-// And a process with the wrong witness could found a second cluster, so it first checks its own.
+// This file contains the loop that a process runs while it has a leader, and the leader's handler
+// for its requests. witness/follow.go makes the decisions.
 //
-// This file is the loop of a process with a leader, and the leader's answer to it.
-// witness/follow.go decides.
+// A follower may be elected during a witness outage, so it keeps a copy of the leader's lease. It
+// also verifies its own witness first, because a process with the wrong one could bootstrap a
+// second cluster.
 
 var errNoLink = errors.New("this process has no link to a leader")
 
-// Follow asks the leader for its lease, and verifies that this process has the leader's witness. It
-// blocks until the node stops. It is apart from Watch, whose calls of the witness may hang.
+// Follow fetches the leader's lease, and verifies that this process uses the same witness as the
+// leader. It blocks until the node shuts down. It runs separately from Watch, whose witness calls
+// may hang.
 func (w *Witness) Follow() {
 	if w.IsConfigured() {
 		w.repeat(w.followOnce, witness.Facts.NextAsk, witness.Attempt{})
@@ -43,7 +45,8 @@ func (w *Witness) followOnce() error {
 	return w.verifyWriting()
 }
 
-// verifyRecord reads the record until that shows a beat of the leader that has sent report.
+// verifyRecord reads the record until it sees a new heartbeat from the cluster that sent report. If
+// it misses too many, this process has the wrong witness, and verifyRecord fails the node.
 func (w *Witness) verifyRecord(report witness.Report) (err error) {
 	for misses := 0; err == nil && w.Facts().LacksBeat(); misses++ {
 		if err := w.withCallLock(w.ctx, func() error { return w.readAndReconcile(w.ctx) }); err != nil {
@@ -57,17 +60,17 @@ func (w *Witness) verifyRecord(report witness.Report) (err error) {
 			return nil
 		}
 		report, err = w.askLeader(afterNewBeat)
-		if !report.Beaten { // the next read may show no beat, and that would be no miss
+		if !report.Beaten { // with no new heartbeat, the next read wouldn't be a real miss
 			break
 		}
 	}
 	return err
 }
 
-// verifyWriting swaps a version that a beat has replaced. A store refuses that only after it has
-// checked the right to write. Nothing changes, so no beat fails even if a whole fleet starts. The
-// price is that a rule which applies only to real changes, such as row-level security, goes
-// unnoticed.
+// verifyWriting tests write access by attempting a swap over an outdated version. The store checks
+// permissions before it rejects the swap, and because nothing changes, no heartbeat is disturbed
+// even if a whole fleet starts at once. The drawback is that it misses restrictions that only apply
+// to actual changes, such as row-level security.
 func (w *Witness) verifyWriting() error {
 	f := w.Facts()
 	if f.LacksBeat() || !f.LacksWrite() {
@@ -76,7 +79,8 @@ func (w *Witness) verifyWriting() error {
 	outdated := f.Seen
 	outdated.Version = f.Seen.Outdated
 	err := w.withCallLock(w.ctx, func() error {
-		if err := w.makeRoom(w.ctx); err != nil || !w.Facts().LacksWrite() { // a slow swap has ended
+		// Check again, because an earlier, slow swap may have finished while we waited.
+		if err := w.makeRoom(w.ctx); err != nil || !w.Facts().LacksWrite() {
 			return err
 		}
 		return w.replace(w.ctx, outdated, writeOf(witness.TestingAccess, witness.Cluster{ID: f.Cluster}, outdated.Record))
@@ -87,7 +91,7 @@ func (w *Witness) verifyWriting() error {
 	return err
 }
 
-// Unverified reports whether this process has still to show that it can use its cluster's record.
+// Unverified reports whether this process has yet to prove that it can use its cluster's record.
 func (w *Witness) Unverified() bool {
 	if !w.IsConfigured() {
 		return false
@@ -96,7 +100,8 @@ func (w *Witness) Unverified() bool {
 	return f.Unverified()
 }
 
-// VerificationError returns why this process is not ready if Unverified is true, and otherwise nil.
+// VerificationError explains why this process isn't ready while Unverified is true. Otherwise it
+// returns nil.
 func (w *Witness) VerificationError() error {
 	if !w.Unverified() {
 		return nil
@@ -104,16 +109,16 @@ func (w *Witness) VerificationError() error {
 	return errors.New(advice.AwaitsVerification(w.Failure()))
 }
 
-// MayOpenSession reports whether this process may take locks in its cluster. If only the record has
-// led it there, it must verify that record first, because it may belong to a copy of the whole
-// service.
+// MayOpenSession reports whether this process may acquire locks in its cluster. If it found the
+// cluster only through the record, it must verify the record first, because the process may be part
+// of a clone of the service that has a copy of the record.
 func (w *Witness) MayOpenSession() bool {
 	return !w.Unverified() || w.raft.Runs() || w.listsVerifiedMember()
 }
 
-// listsVerifiedMember reports whether Peers or Discover gives a member of this process's cluster
-// that has verified the record. The other members of a copy do not count, because they are
-// unverified too.
+// listsVerifiedMember reports whether the seed list contains another member of this process's
+// cluster that has verified the record. Other processes of a cloned service never qualify, because
+// they are unverified too.
 func (w *Witness) listsVerifiedMember() bool {
 	listed := w.peers.ConfiguredAddresses()
 	own := w.host.Identity().Cluster
@@ -124,7 +129,7 @@ func (w *Witness) listsVerifiedMember() bool {
 	})
 }
 
-// replyTime says when the leader answers a request for its lease.
+// replyTime specifies when the leader should respond to a lease request.
 type replyTime uint8
 
 const (
@@ -132,8 +137,11 @@ const (
 	afterNewBeat
 )
 
-// askLeader asks the leader for a report, and takes the lease in it. That counts from before the
-// question, because the answer may take any time.
+// requestLease fetches a report from the leader, and adopts the lease in it.
+//
+// Invariant: a shared lease expires no later than the leader's own. The leader sends only its
+// remaining time, and we count that from before we sent the request. Counting from the response
+// would extend the lease by the network delay, which is unbounded. See tests/model/passing.pml.
 func (w *Witness) askLeader(when replyTime) (witness.Report, error) {
 	asked := w.cfg.Clock.Now()
 	report, err := w.callForReport(when)
@@ -178,8 +186,8 @@ func (w *Witness) callForReport(when replyTime) (witness.Report, error) {
 	return decodeReport(body, time.Now())
 }
 
-// guessReport stands in for the report of a leader of an earlier release. Its cluster has committed
-// the witness if the record names it.
+// guessReport synthesizes a report for a leader whose release is too old to send one. It assumes
+// that the cluster has committed the witness if the record names it.
 func (w *Witness) guessReport(ctx context.Context) (witness.Report, error) {
 	if !w.LastSeen().IsRead() {
 		if err := w.withCallLock(ctx, func() error { return w.readAndReconcile(ctx) }); err != nil {
@@ -190,7 +198,7 @@ func (w *Witness) guessReport(ctx context.Context) (witness.Report, error) {
 	return witness.Report{Lease: witness.Lease{Cluster: own}, Witnessed: w.LastSeen().Cluster == own, OldLeader: true}, nil
 }
 
-// AnswerLease answers wire.CallLease of the server from.
+// HandleLease handles a wire.CallLease request from the given server.
 func (w *Witness) AnswerLease(ctx context.Context, term *leader.Term, from wire.UUID, body []byte) ([]byte, error) {
 	wantsBeat, caller, err := decodeLeaseRequest(body)
 	if err != nil {

@@ -2,14 +2,14 @@ package witnessio
 
 import "fmt"
 
-// maxHanging bounds the calls that have ignored the end of their context, and still run. Further
-// calls fail at once.
+// maxHanging limits the calls that may be inside user code at the same time. It is only reached if
+// calls ignore their context. Further calls then fail immediately.
 const maxHanging = 64
 
 var errTooManyHang = fmt.Errorf("%d of its calls hang although their contexts have ended", maxHanging)
 
-// guard runs call, which calls the user's method name. done gets its error, also if it panics or
-// ends its goroutine.
+// guard runs call, which invokes the named method of a user's type, and passes its error to done.
+// If call panics or exits its goroutine, done receives an error that says so.
 func guard(name string, call func() error, done func(error)) {
 	err := fmt.Errorf("its %s has ended its goroutine", name)
 	defer func() {

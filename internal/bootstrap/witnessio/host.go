@@ -16,13 +16,14 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// Config holds the settings of this process that concern its witness.
+// Config holds this process's witness-related settings.
 type Config struct {
 	Store    Store    // nil if the process has no witness
 	Platform Platform // nil if there is none
-	Group    string   // the key of the record
+	Group    string   // the record's key in the store
 
-	// These describe this process in the record and to the rules. See witness.Settings.
+	// These fields describe this process, both in the record and to package witness. See
+	// witness.Settings.
 	Name, Addr                 string
 	Proof                      wire.Proof
 	WitnessTimeout, SessionTTL time.Duration
@@ -31,12 +32,12 @@ type Config struct {
 
 	Instance  wire.UUID        // identifies this process in gossip
 	Clock     base.Clock       // measures the lease
-	WallClock func() time.Time // dates the saved jobs
+	WallClock func() time.Time // timestamps the saved jobs
 	Spawner   *base.Spawner
 	Logger    *slog.Logger
 }
 
-// Deps is what a Witness uses of the rest of the process.
+// Deps holds the other components that a Witness depends on.
 type Deps struct {
 	Host       Host
 	Node       Node
@@ -46,42 +47,43 @@ type Deps struct {
 	FenceClock *leader.FenceClock
 }
 
-// Host owns the membership of this process in a cluster. A Witness never changes that itself.
+// Host owns this process's cluster membership. A Witness never changes the membership itself.
 //
-// Identity and AddFacts do not block. The other methods are called while the Witness holds its call
-// lock, so they must not wait for a call of the store.
+// Identity and AddFacts don't block. The other methods are called while the Witness holds its call
+// lock, so they must not wait for a call to the store.
 type Host interface {
-	// Identity returns the current IDs of this process.
+	// Identity returns this process's current IDs.
 	Identity() Identity
-	// AddFacts completes f with what the process knows of its cluster, its leader and its roll call.
+	// AddFacts fills in what the process knows about its cluster, its leader and its roll call.
 	AddFacts(f *witness.Facts)
 
-	// Reconcile acts on a record that has just been read. It gives up the cluster of this process if
-	// f shows that another cluster has replaced it.
+	// Reconcile acts on a record that was just read. It abandons this process's cluster if f shows
+	// that another cluster has replaced it.
 	Reconcile(ctx context.Context, f witness.Facts) error
-	// Inquire asks all known processes, with the servers of r and this one, whether a cluster runs.
+	// Inquire runs the pre-takeover probe. It returns the responses from all known processes,
+	// including r's servers and this process itself.
 	Inquire(r witness.Record) []rules.Statement
-	// HurryRecovery makes a process without a leader probe its voters now.
+	// HurryRecovery makes a leaderless process probe its voters immediately.
 	HurryRecovery(ctx context.Context) error
 
-	// Bootstrap founds the cluster that useClaim returns. It calls useClaim just before that, on the
+	// Bootstrap starts the cluster that useClaim returns. It calls useClaim just beforehand, on the
 	// goroutine that changes the Identity.
 	Bootstrap(useClaim func() witness.Claim) error
-	// FindServers introduces servers of r to gossip, so that this process can join their cluster.
+	// FindServers introduces some of r's servers to gossip, so that this process can join their
+	// cluster.
 	FindServers(r witness.Record)
-	// GiveUpUnrecorded gives up cluster, which lost its leader before the record named it.
+	// GiveUpUnrecorded abandons cluster, which lost its leader before the record named it.
 	GiveUpUnrecorded(cluster wire.UUID) error
 }
 
-// Identity says which server of which cluster this process is.
+// Identity holds this process's server ID and cluster ID.
 type Identity struct {
 	Server  wire.UUID
 	Cluster wire.UUID // zero if the process knows no cluster
-	Open    bool      // Cluster is known to have opened
+	Open    bool      // Cluster is known to have formed
 }
 
-// Node owns the goroutines and the leadership term of this process. Package node documents the
-// methods.
+// Node owns this process's goroutines and leadership term. Package node documents the methods.
 type Node interface {
 	Go(func()) bool
 	Fail(error)
@@ -98,7 +100,8 @@ type Node interface {
 	IsRestoringJobs() bool
 }
 
-// Replica reads the local Raft server, if one runs. bootstrap.LocalRaft documents the methods.
+// Replica gives read access to the local Raft server, if one is running. bootstrap.LocalRaft
+// documents the methods.
 type Replica interface {
 	Runs() bool
 	Roles() (map[wire.UUID]planner.Suffrage, bool)

@@ -10,29 +10,30 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Each beat carries the state of the jobs. A new leader must decode all of them for that, and so
-// must any leader when they all run at midnight. With thousands of jobs in a busy process that
-// takes seconds, and the lease cannot wait so long.
+// Every heartbeat carries the job state. To produce it, a new leader has to decode every job, as
+// does any leader when all jobs run at midnight. With thousands of jobs in a busy process this
+// takes seconds, and the lease can't wait that long.
 //
-// So another goroutine reads the jobs. If it is slow, the beat carries an older state. That is
-// safe, because the next cluster treats each such state as out of date.
+// The jobs are therefore read on a separate goroutine. If it is slow, the heartbeat carries an
+// older state. This is safe because the next cluster always treats this state as possibly stale.
 
-// maxJobsWait is how long a beat waits for the jobs. It is a tenth of the shortest interval between
-// two beats, and enough to compare the keys of thousands of jobs.
+// maxJobsWait is how long a heartbeat waits for the job state. It is a tenth of the shortest
+// heartbeat interval, and long enough to compare the keys of thousands of jobs.
 const maxJobsWait = witness.MinTimeout / 80
 
-// jobReader reads the jobs for the beats of one term. The call lock guards its fields.
+// jobReader reads the job state for one term's heartbeats. The call lock guards its fields.
 type jobReader struct {
 	term    *leader.Term
-	tracker jobs.Tracker      // belongs to the read while one runs
-	result  chan jobs.Summary // of the read that runs; nil if none does
+	tracker jobs.Tracker      // owned by the read goroutine while one is running
+	result  chan jobs.Summary // the running read's result; nil if none is running
 	last    witness.Jobs
 }
 
-// jobsForBeat returns the latest state of the jobs that the leader has read in term. The caller
-// holds the call lock.
+// jobsForHeartbeat returns the latest job state that the leader has read in term. The caller must
+// hold the call lock.
 func (w *Witness) jobsForBeat(term *leader.Term) witness.Jobs {
-	isRestoring := w.node.IsRestoringJobs() // first, because a later view has what is restored
+	// Check this before taking the view, so that if the restore has finished, the view includes it.
+	isRestoring := w.node.IsRestoringJobs()
 	view := term.View()
 	if isRestoring || view.InGracePeriod() {
 		return witness.Jobs{IsPending: true}
@@ -45,10 +46,10 @@ func (w *Witness) jobsForBeat(term *leader.Term) witness.Jobs {
 	return r.read(w.node.Go, func() jobs.Summary { return r.tracker.Update(view, w.cfg.WallClock()) })
 }
 
-// read runs update with spawn, unless an earlier call still runs. It returns the latest result
-// after at most maxJobsWait.
+// read starts update using spawn, unless an earlier update is still running. It waits up to
+// maxJobsWait, and returns the most recent result.
 func (r *jobReader) read(spawn func(func()) bool, update func() jobs.Summary) witness.Jobs {
-	if len(r.result) > 0 { // a slow read has ended since the last beat
+	if len(r.result) > 0 { // a slow read finished since the last heartbeat
 		r.keep(<-r.result)
 	}
 	if r.result == nil {
@@ -64,14 +65,14 @@ func (r *jobReader) read(spawn func(func()) bool, update func() jobs.Summary) wi
 	return r.last
 }
 
-// keep ends a read with its result.
+// keep saves a finished read's result, which allows the next read to start.
 func (r *jobReader) keep(s jobs.Summary) {
 	r.result = nil
 	r.last = witness.Jobs{HasState: s.HasState, Data: s.Data, Omitted: s.Omitted}
 }
 
-// RequestBeats asks the leader for an early heartbeat each time wanted delivers, so that the record
-// gets the state of the jobs. It blocks until the node stops.
+// RequestHeartbeats asks the leader for an early heartbeat whenever it receives from wanted, so
+// that job state reaches the record sooner. It blocks until the node shuts down.
 func (w *Witness) RequestBeats(wanted <-chan struct{}) {
 	for {
 		select {
@@ -80,13 +81,13 @@ func (w *Witness) RequestBeats(wanted <-chan struct{}) {
 			return
 		}
 		ctx, cancel := context.WithTimeout(w.ctx, maxBeatWait)
-		// After an error, the state waits for the next regular heartbeat.
+		// If this fails, the next regular heartbeat will carry the state.
 		_, _ = w.node.AskLeader(ctx, wire.CallLease, encodeLeaseRequest(true, w.settings().Server))
 		cancel()
 	}
 }
 
-// forgetJobs frees what the leader has read in term, which has ended.
+// forgetJobs frees the job state that was cached for term, once that term is over.
 func (w *Witness) forgetJobs(term *leader.Term) {
 	if r := w.jobReader.Load(); r != nil && r.term == term {
 		w.jobReader.CompareAndSwap(r, nil)

@@ -17,19 +17,20 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// A leader may answer only while it has the lease of the witness. It renews the lease with a
-// periodic write of the record: a heartbeat, or beat.
-//
-// This file is the leader's loop of beats. witness/lead.go decides what it writes.
+// This file contains the leader's heartbeat loop. A leader may only serve requests while it holds
+// the witness lease, which it renews by periodically rewriting the record. witness/lead.go decides
+// what it writes.
 
 const (
-	// beatAttempts allows a swap to be refused once, because a mark changes the version.
+	// heartbeatAttempts allows one retry, because a challenge or a tombstone changes the version and
+	// so makes the first swap fail.
 	beatAttempts = 2
-	// maxBeatWait bounds the wait for the next beat. It covers two calls of a slow witness.
+	// maxHeartbeatWait limits the wait for the next heartbeat. It allows for two calls to a slow
+	// witness.
 	maxBeatWait = 10 * time.Second
 )
 
-// clusterOf returns the facts in view that the rules need.
+// clusterOf extracts the cluster state that package witness needs from view.
 func clusterOf(view *raftfsm.View) witness.Cluster {
 	n := view.Counters()
 	return witness.Cluster{
@@ -38,8 +39,8 @@ func clusterOf(view *raftfsm.View) witness.Cluster {
 	}
 }
 
-// Lead keeps the lease of term, which need not be ready. It returns when the term ends. It needs a
-// goroutine of its own, so that a slow disk cannot delay a beat.
+// Lead keeps renewing the lease for term, which doesn't have to be ready yet. It returns when the
+// term is over. It needs its own goroutine, so that a slow disk can't delay a heartbeat.
 func (w *Witness) Lead(term *leader.Term) {
 	ctx, end, ok := term.Context(w.ctx)
 	defer end()
@@ -53,7 +54,7 @@ func (w *Witness) Lead(term *leader.Term) {
 		w.leadWithoutWitness(ctx, term)
 		return
 	}
-	w.distrustSeen() // another leader has written since
+	w.distrustSeen() // another leader may have written since our last read
 	defer w.forgetJobs(term)
 	var handingOver atomic.Bool
 	var clashLog base.Repeats
@@ -78,7 +79,7 @@ func (w *Witness) Lead(term *leader.Term) {
 		}
 		if next.HandOver && !handingOver.Load() {
 			handingOver.Store(true)
-			w.node.Go(func() { // ends with the term, or with the timeouts of its calls
+			w.node.Go(func() { // exits when the term is over or its calls time out
 				defer handingOver.Store(false)
 				w.membership.HandOverToWitness(ctx, term, func() bool { return w.Failure() != nil })
 			})
@@ -89,8 +90,8 @@ func (w *Witness) Lead(term *leader.Term) {
 	}
 }
 
-// pauseBeats waits for pause, or until a beat is asked for. began is the start of the last round.
-// It fails if ctx has ended.
+// awaitNextRound sleeps for pause, or until an early heartbeat is requested. began is when the last
+// round started. It returns an error if ctx is done.
 func (w *Witness) pauseBeats(ctx context.Context, began time.Time, pause time.Duration) error {
 	end := time.Now().Add(pause)
 	select {
@@ -103,8 +104,8 @@ func (w *Witness) pauseBeats(ctx context.Context, began time.Time, pause time.Du
 	return ctx.Err()
 }
 
-// awaitBeat asks for a beat through request, and waits until the witness has acknowledged one that
-// begins after this call. It fails as soon as the witness does.
+// awaitHeartbeat signals request, and waits until the witness acknowledges a heartbeat that started
+// after this call. It returns an error as soon as witness calls start failing.
 func (w *Witness) awaitBeat(ctx context.Context, term *leader.Term, request chan struct{}) error {
 	if err := w.Failure(); err != nil {
 		return err
@@ -132,9 +133,13 @@ func (w *Witness) awaitBeat(ctx context.Context, term *leader.Term, request chan
 	}
 }
 
-// NameServers returns when the record names the servers of term, with the one that the leader is
-// about to add. A server without a name could lead on after a takeover that has proven all named
-// ones dead.
+// NameServers blocks until the record lists all of term's servers, including the one that the
+// leader is about to add.
+//
+// Invariant: a server is listed in an acknowledged heartbeat before it is added to Raft. Otherwise
+// a candidate could prove all listed servers dead and take over early, while the unlisted one goes
+// on leading. An earlier heartbeat doesn't count, because it may have collected its servers before
+// the leader chose this one. See tests/model/names.pml.
 func (w *Witness) NameServers(ctx context.Context, term *leader.Term) error {
 	if !term.View().Witnessed() {
 		return nil
@@ -142,11 +147,12 @@ func (w *Witness) NameServers(ctx context.Context, term *leader.Term) error {
 	return w.awaitBeat(ctx, term, w.beats.urgent)
 }
 
-// BeatSoon makes a leader beat without its pause, because its servers have changed. A name that is
-// out of date would keep a proof of death from being complete.
+// TriggerHeartbeat makes a leader write its next heartbeat without delay, because its servers have
+// changed. A stale entry in the record could keep a candidate from proving that all servers are
+// gone.
 func (w *Witness) BeatSoon() { base.Wake(w.beats.urgent) }
 
-// leadOnce does what is due in one round of Lead.
+// leadOnce runs one round of Lead.
 func (w *Witness) leadOnce(ctx context.Context, term *leader.Term, clashLog *base.Repeats) error {
 	switch clusterOf(term.View()).Duty() {
 	case witness.NoDuty:
@@ -159,7 +165,7 @@ func (w *Witness) leadOnce(ctx context.Context, term *leader.Term, clashLog *bas
 	return w.beat(ctx, term)
 }
 
-// beat swaps the next beat in.
+// heartbeat builds the next heartbeat and swaps it into the record.
 func (w *Witness) beat(ctx context.Context, term *leader.Term) error {
 	return w.update(ctx, beatAttempts, func(was witness.Seen) (write, error) {
 		if clusterOf(term.View()).MustRaiseFences(was.Record) {
@@ -174,7 +180,9 @@ func (w *Witness) beat(ctx context.Context, term *leader.Term) error {
 		if err != nil {
 			return write{}, err
 		}
-		// This follows gatherLeader, so the removal of each server that is missing there is committed.
+		// Invariant: a server stays in the record until its removal is committed, because until then it
+		// could still lead. The barrier comes after gatherLeader, so any removal that gatherLeader saw is
+		// committed by the time we write.
 		c, err := confirmedCluster(ctx, term)
 		if err != nil {
 			return write{}, err
@@ -190,14 +198,16 @@ func (w *Witness) beat(ctx context.Context, term *leader.Term) error {
 	})
 }
 
-// confirmedCluster returns the cluster of term after a commit. A leader calls it between its read
-// and its write, so a deposed one cannot write over its successor.
+// confirmedCluster commits a barrier, and returns the state of term's cluster. A leader calls it
+// between reading and writing the record, so that a deposed leader can't overwrite its successor's
+// heartbeat.
 func confirmedCluster(ctx context.Context, term *leader.Term) (witness.Cluster, error) {
 	err := term.Barrier(ctx)
 	return clusterOf(term.View()), err
 }
 
-// gatherLeader takes the snapshot for a beat, without Jobs, SessionTTL and SteadyFor.
+// gatherLeader collects the inputs for a heartbeat, except for Jobs, SessionTTL and
+// TimeoutsStableFor.
 func (w *Witness) gatherLeader(term *leader.Term) (witness.Leader, error) {
 	l := witness.Leader{Settings: w.settings(), Clock: w.fenceClock.Now(), IsLast: w.membership.Leaving() && !w.membership.OthersStay()}
 	l.AboutToGrant = w.beats.isAboutToGrant(term.Leadership())
@@ -211,7 +221,9 @@ func (w *Witness) gatherLeader(term *leader.Term) (witness.Leader, error) {
 	roles, _ := w.raft.Roles()
 	l.WantedVoters = view.Voters()
 	l.YoungestVoterAge = youngestVoterAge(roles, members)
-	if at := w.membership.ShrunkAt(term); !at.IsZero() { // after the roles, which change later
+	// Read this after the roles. It changes before they do, so we never see a demotion without its
+	// timestamp.
+	if at := w.membership.ShrunkAt(term); !at.IsZero() {
 		l.ShrunkAt = l.Clock.Add(-time.Since(at))
 	}
 	for _, server := range servers {
@@ -220,7 +232,7 @@ func (w *Witness) gatherLeader(term *leader.Term) (witness.Leader, error) {
 		}
 		m, _ := gossip.LatestInstance(server, members)
 		addr, _ := w.peers.AddrOf(server)
-		name := w.peers.NameOf(server) // an address may stand in for it
+		name := w.peers.NameOf(server) // may fall back to an address
 		s := w.descriptions.of(server)
 		s.Name = name[:min(len(name), wire.MaxName)]
 		s.Addr = addr
@@ -231,8 +243,8 @@ func (w *Witness) gatherLeader(term *leader.Term) (witness.Leader, error) {
 	return l, nil
 }
 
-// youngestVoterAge returns witness.Leader.YoungestVoterAge. It uses the times at which gossip has
-// told this process of the voters, because their own clocks may be wrong.
+// youngestVoterAge computes witness.HeartbeatInputs.YoungestVoterAge. It uses the times at which
+// this process learned of the voters through gossip, because their own clocks may be wrong.
 func youngestVoterAge(roles map[wire.UUID]planner.Suffrage, members []gossip.Member) time.Duration {
 	var ages []time.Duration
 	for server, role := range roles {
@@ -251,20 +263,20 @@ func youngestVoterAge(roles map[wire.UUID]planner.Suffrage, members []gossip.Mem
 	return slices.Min(ages)
 }
 
-// keepsLongerTimes reports whether m could lead with release v0.3.0 or an earlier one, which its
-// log format shows. See witness.Leader.HasOldMember.
+// keepsLongerTimes reports whether m could become leader and runs v0.3.0 or earlier, judging by its
+// log format. See witness.HeartbeatInputs.HasOldMember.
 func keepsLongerTimes(m gossip.Member) bool {
 	couldLead := gossip.IsLive(m) && m.Witness && m.MayVote
 	return couldLead && m.Format < raftfsm.LimitsVersion
 }
 
-// hasOldMember reports whether a process uses the witness by the rules of release v0.2.0.
+// hasOldMember reports whether any live process follows the witness protocol of release v0.2.0.
 func (w *Witness) hasOldMember() bool {
 	return slices.ContainsFunc(w.peers.Gossip.Members(), func(m gossip.Member) bool { return gossip.IsLive(m) && m.Witness && !m.SharesLease })
 }
 
-// AnswerTry answers wire.CallTryWitness. It writes the record again as it is, which shows that this
-// voter could beat if it led.
+// HandleTryWitness handles wire.CallTryWitness. It rewrites the record unchanged, to prove that
+// this voter could write heartbeats if it were the leader.
 func (w *Witness) AnswerTry(ctx context.Context) error {
 	if !w.IsConfigured() {
 		return errors.New("this process has no witness")

@@ -10,13 +10,13 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Lease keeps the witness.Lease of a process, and measures its time. It is safe for concurrent use.
+// Lease holds a process's witness.Lease and tracks its expiry. It is safe for concurrent use.
 type Lease struct {
-	Clock base.Clock // counts the time of a suspension too
+	Clock base.Clock // keeps running while the machine is suspended
 
-	mu     sync.Mutex // serializes the writers of held, and guards closed
+	mu     sync.Mutex // serializes writes to held, and guards closed
 	closed bool
-	held   atomic.Pointer[lease] // nil without a lease; each commit reads it
+	held   atomic.Pointer[lease] // nil if there is no lease; read on every commit
 }
 
 type lease struct {
@@ -24,8 +24,12 @@ type lease struct {
 	since, end time.Duration // on Clock
 }
 
-// Extend adds more, which counts from since, a time of Clock. Leases may arrive in any order.
-// Two of them add up only if they have the same SessionTTL, because that of the record can fall.
+// Extend adds the lease more, which counts from the Clock time since. Leases may arrive out of
+// order.
+//
+// Invariant: two leases are only merged if they have the same cluster and SessionTTL. The record's
+// SessionTTL can decrease, and pairing an old, longer TTL with a newer expiry would allow renewals
+// that outlast a successor's grace period. See tests/model/renewal.pml.
 func (l *Lease) Extend(since time.Duration, more witness.Lease) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -38,13 +42,14 @@ func (l *Lease) Extend(since time.Duration, more witness.Lease) {
 		next.since = max(since, was.since)
 		next.end = max(next.end, was.end)
 		next.Ceiling = max(next.Ceiling, was.Ceiling)
-	case was != nil && since < was.since: // a late answer
+	case was != nil && since < was.since: // a late response, superseded by the lease we hold
 		return
 	}
 	l.held.Store(next)
 }
 
-// Close ends the lease for good. This process then answers no call as a leader.
+// Close drops the lease permanently, and makes later calls to Extend no-ops. The process can then
+// no longer serve requests as a leader.
 func (l *Lease) Close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -52,7 +57,7 @@ func (l *Lease) Close() {
 	l.held.Store(nil)
 }
 
-// Rest returns what is left of the lease of cluster. Its Length is 0 if nothing is.
+// Remaining returns the unexpired part of cluster's lease. Its Length is 0 if there is none.
 func (l *Lease) Rest(cluster wire.UUID) witness.Lease {
 	h := l.held.Load()
 	if h == nil || h.Cluster != cluster {
@@ -63,10 +68,15 @@ func (l *Lease) Rest(cluster wire.UUID) witness.Lease {
 	return rest
 }
 
-// Left returns how long the lease of cluster lasts, or 0.
+// Left returns the time until cluster's lease expires, or 0 if there is none.
 func (l *Lease) Left(cluster wire.UUID) time.Duration { return l.Rest(cluster).Length }
 
-// Covers reports whether the leader of cluster may now grant fence, and renew sessions for ttl.
+// Covers reports whether cluster's leader may currently grant the fencing token fence and renew
+// sessions for ttl.
+//
+// Invariant: a leader that needs a lease reports nothing that this check doesn't cover (see
+// leader.Lease). Each comparison matches one step of a takeover: the successor waits out the
+// expiry, then waits out SessionTTL, and then starts its tokens above the ceiling.
 func (l *Lease) Covers(cluster wire.UUID, fence uint64, ttl time.Duration) bool {
 	h := l.held.Load()
 	if h == nil || h.Cluster != cluster {

@@ -10,15 +10,15 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 )
 
-// Each call that hangs holds a connection of a store that is already in trouble.
-//
-// This file limits the calls of the store that run at once. witness.Facts.MayOverlap decides.
+// This file limits concurrent calls to the store, because every hung call ties up a connection to a
+// store that is already struggling. witness.Facts.MayOverlap decides who may overlap calls.
 
-// makeRoom returns nil when the next call may begin. It fails if an earlier one still hangs.
+// awaitCallSlot returns nil once the next call may start. It returns an error if the process may
+// not overlap calls and an earlier one is still hanging.
 func (w *Witness) makeRoom(ctx context.Context) error {
 	running := w.runningCalls()
 	if w.Facts().MayOverlap() {
-		if len(running) >= witness.MaxCalls { // the older ones stay, because the store may be only slow
+		if len(running) >= witness.MaxCalls { // keep the older ones, in case the store is just slow
 			running[len(running)-1].cancel()
 		}
 		return nil
@@ -33,8 +33,8 @@ func (w *Witness) makeRoom(ctx context.Context) error {
 	return nil
 }
 
-// cancelOverlapping ends the calls that are left from a leadership. Their lifetime is too long for
-// a process that can begin no other call meanwhile.
+// cancelOverlapping cancels calls left over from when this process was the leader. Their lifetime
+// is too long for a process that can't start another call until they finish.
 func cancelOverlapping(calls []*call) {
 	for _, c := range calls {
 		if c.mayOverlap {
@@ -43,7 +43,7 @@ func cancelOverlapping(calls []*call) {
 	}
 }
 
-// runningCalls returns the calls that have neither ended nor outlived their context.
+// runningCalls returns the calls that haven't finished or timed out.
 func (w *Witness) runningCalls() []*call {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -52,15 +52,16 @@ func (w *Witness) runningCalls() []*call {
 	return running
 }
 
-// callList has the unfinished calls of one Client. A call finishes in two steps, in either order:
-// the store returns, and the context ends. A store that ignores its context may never return.
+// callList tracks a Client's unfinished calls. A call is finished once the store has returned and
+// its context is done, in either order. A store that ignores its context may never return.
 type callList struct {
-	mu    sync.Mutex // guards the fields below, and those that call names
-	begun uint64     // numbers the calls
-	calls []*call    // the oldest first
+	mu    sync.Mutex // guards the fields below, and some fields of each call
+	begun uint64     // the number of calls started so far
+	calls []*call    // oldest first
 }
 
-// enter lists c, and reports whether it may call the store. It may not if too many calls hang.
+// enter adds c to the list, and reports whether it may call the store. It may not if too many calls
+// are hanging.
 func (l *callList) enter(c *call) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -72,7 +73,7 @@ func (l *callList) enter(c *call) bool {
 	return c.inStore
 }
 
-// leave records that the store has returned from c.
+// leave records that c's call to the store returned.
 func (l *callList) leave(c *call) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -80,7 +81,7 @@ func (l *callList) leave(c *call) {
 	l.dropFinished()
 }
 
-// earlier counts the calls that have begun before c, and from which the store has not returned.
+// earlier returns the number of calls that started before c and are still inside the store.
 func (l *callList) earlier(c *call) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -88,8 +89,8 @@ func (l *callList) earlier(c *call) int {
 	return countInStore(l.calls[:end])
 }
 
-// collectPending returns the pending calls whose context lasts. It also counts those that have
-// reached their deadline since the last collection.
+// collectPending returns the pending calls whose context isn't done yet, and the number of calls
+// that have hit their deadline since it last ran.
 func (l *callList) collectPending() (running []*call, expired int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -110,7 +111,7 @@ func (l *callList) collectPending() (running []*call, expired int) {
 	return running, expired
 }
 
-// dropFinished removes the calls that have taken both steps. l.mu must be held.
+// dropFinished removes the calls that are neither in the store nor pending. l.mu must be held.
 func (l *callList) dropFinished() {
 	l.calls = slices.DeleteFunc(l.calls, func(c *call) bool { return !c.inStore && !c.pending })
 }

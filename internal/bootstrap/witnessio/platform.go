@@ -11,23 +11,23 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A takeover need not wait for the lease if a platform, such as Kubernetes, reports that all old
-// servers have terminated. For that, the record must have each server's ID on the platform.
+// This file queries the platform for this process's identity, and for servers that have terminated.
+// witness/platform.go interprets the results.
 //
-// This file asks the platform where this process is, and which servers have ended.
-// witness/platform.go says what the answers mean.
+// A takeover needn't wait for the lease if a platform such as Kubernetes reports that all of the
+// old servers have terminated. For that to work, the record must contain each server's platform ID.
 
-// maxLocatePause bounds the pause after a failed call of Self, which doubles. So a process soon
-// learns its location when the platform works again.
+// maxLocatePause caps the exponential backoff after a failed call to Self, so that a process learns
+// its location soon after the platform recovers.
 const maxLocatePause = 30 * time.Second
 
-// platform is the state of the calls of Config.Platform.
+// platform tracks the calls to Config.Platform.
 type platform struct {
 	PlatformClient
 	locating sync.Once
-	tried    chan struct{} // closed when the first call of Self has ended
-	asking   atomic.Bool   // a call of collectTerminations is in progress
-	askLog   base.Repeats  // belongs to that call
+	tried    chan struct{} // closed once the first call to Self has returned
+	asking   atomic.Bool   // collectTerminations is running
+	askLog   base.Repeats  // owned by collectTerminations
 }
 
 func newPlatform(cfg Config) *platform {
@@ -37,14 +37,15 @@ func newPlatform(cfg Config) *platform {
 	return &platform{PlatformClient: PlatformClient{Platform: cfg.Platform, Spawner: cfg.Spawner}, tried: make(chan struct{})}
 }
 
-// beginLocating starts locate once. The record must exist, because an ID may refer to it.
+// beginLocating starts locate, at most once. The record must already exist, because a platform ID
+// may refer to it.
 func (w *Witness) beginLocating() {
 	if w.platform != nil {
-		w.platform.locating.Do(func() { w.node.Go(w.locate) }) // ends with the node
+		w.platform.locating.Do(func() { w.node.Go(w.locate) }) // exits at node shutdown, if not before
 	}
 }
 
-// locate asks for the PlatformIdentity of this process until it has one, and then passes that on.
+// locate queries the platform until it learns this process's Location, and then publishes it.
 func (w *Witness) locate() {
 	var log base.Repeats
 	hasTried := sync.OnceFunc(func() { close(w.platform.tried) })
@@ -56,7 +57,7 @@ func (w *Witness) locate() {
 			w.location = location
 			w.mu.Unlock()
 			w.BeatSoon()
-			w.node.Announce() // the zone
+			w.node.Announce() // gossip the zone
 			w.node.Notify()
 			return
 		}
@@ -68,8 +69,9 @@ func (w *Witness) locate() {
 	}
 }
 
-// PlatformZone returns gossip.Meta.PlatformZone for a process with this Config.Zone. A Zone that
-// says more than the name of the machine is the user's choice, and overrules the platform.
+// PlatformZone returns the gossip.Meta.PlatformZone for a process with the given Config.Zone. If
+// that Zone is anything other than the machine's name, the user chose it, and it overrides the
+// platform's.
 func (w *Witness) PlatformZone(configured gossip.FailureDomain) gossip.FailureDomain {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -79,9 +81,9 @@ func (w *Witness) PlatformZone(configured gossip.FailureDomain) gossip.FailureDo
 	return gossip.FailureDomainOf(w.location.Zone)
 }
 
-// awaitLocation waits briefly for the first call of Self. A process that restarts in place takes
-// over at once, and if it then dies without a PlatformIdentity in the record, the next takeover
-// must wait for the WitnessTimeout.
+// awaitLocation briefly waits for the first call to Self. A process that restarts in place takes
+// over immediately. If it then died before its PlatformIdentity reached the record, the next
+// takeover would have to wait for the full witness timeout.
 func (w *Witness) awaitLocation() {
 	if w.platform != nil && !w.LastSeen().Vacant() {
 		_ = base.Sleep(w.ctx, base.ProbeTimeout, w.platform.tried)
@@ -98,8 +100,8 @@ func (w *Witness) warnOfPlatform(log *base.Repeats, err error) {
 	}
 }
 
-// askPlatform asks whether the ServersToCheck have terminated. It waits only briefly, so that a
-// slow platform delays no takeover. Later answers count in the next round.
+// queryPlatform checks whether the ServersToCheck have terminated. It only waits briefly, so that a
+// slow platform doesn't hold up a takeover. Results that arrive later are used in the next round.
 func (w *Witness) askPlatform() {
 	f := w.Facts()
 	servers, needsEach := f.ServersToCheck()
@@ -110,7 +112,7 @@ func (w *Witness) askPlatform() {
 		return
 	}
 	done := make(chan struct{})
-	w.node.Go(func() { // ends with the timeouts of its calls
+	w.node.Go(func() { // exits once its calls return or time out
 		defer close(done)
 		defer w.platform.asking.Store(false)
 		w.collectTerminations(f.Seen.Record, servers, needsEach)
@@ -118,7 +120,8 @@ func (w *Witness) askPlatform() {
 	_ = base.Sleep(w.ctx, base.ProbeTimeout, done)
 }
 
-// collectTerminations asks about these servers of r. See witness.Facts.ServersToCheck.
+// collectTerminations queries the platform about the given servers of r, and saves the termination
+// reports. See witness.Facts.ServersToCheck for needsEach.
 func (w *Witness) collectTerminations(r witness.Record, servers []witness.Server, needsEach bool) {
 	for _, s := range servers {
 		isGone, err := w.platform.Gone(w.ctx, s.Platform)
@@ -140,7 +143,7 @@ func (w *Witness) addTermination(r witness.Record, server wire.UUID) {
 	w.terminations = w.terminations.With(r, server)
 }
 
-// PresumedGone returns the servers that have ended according to the record or the platform.
+// PresumedGone returns the servers that are gone according to the record or the platform.
 func (w *Witness) PresumedGone() []wire.UUID {
 	if !w.IsConfigured() {
 		return nil

@@ -10,31 +10,31 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 )
 
-// platformTimeout bounds one call of a Platform, which may make several requests.
+// platformTimeout limits one call to a Platform, which may involve several requests.
 const platformTimeout = 10 * time.Second
 
-// Platform is distlock.Platform.
+// Platform mirrors the public distlock.Platform interface.
 type Platform interface {
 	Self(ctx context.Context) (id, machine string, err error)
 	Gone(ctx context.Context, id string) (bool, error)
 }
 
-// PlatformClient calls a Platform, which is the user's code. A Platform that hangs or panics only
-// causes an error. PlatformClient is safe for concurrent use.
+// PlatformClient wraps a Platform, which is user code, and turns its hangs and panics into errors.
+// It is safe for concurrent use.
 type PlatformClient struct {
 	Platform Platform
 	Spawner  *base.Spawner
 
-	open atomic.Int32 // the calls that run
+	open atomic.Int32 // the number of calls in progress
 }
 
-// Location is what a Platform says of this process.
+// Location is where this process runs, according to the Platform.
 type Location struct {
 	witness.PlatformIdentity
-	Zone string // "" if it is not known
+	Zone string // "" if unknown
 }
 
-// Self returns the Location of this process.
+// Self returns this process's Location.
 func (c *PlatformClient) Self(ctx context.Context) (Location, error) {
 	return callPlatform(ctx, c, "Self", func(ctx context.Context) (Location, error) {
 		id, machine, err := c.Platform.Self(ctx)
@@ -49,12 +49,12 @@ func (c *PlatformClient) Self(ctx context.Context) (Location, error) {
 	})
 }
 
-// Gone reports whether the process p has ended. It is false after an error.
+// Gone reports whether the process p has terminated. It returns false on error.
 func (c *PlatformClient) Gone(ctx context.Context, p witness.PlatformIdentity) (bool, error) {
 	return callPlatform(ctx, c, "Gone", func(ctx context.Context) (bool, error) { return c.Platform.Gone(ctx, p.ID) })
 }
 
-// callPlatform runs call on a goroutine of its own, because it may never return.
+// callPlatform runs call on its own goroutine, because it may never return.
 func callPlatform[T any](ctx context.Context, c *PlatformClient, name string, call func(context.Context) (T, error)) (none T, _ error) {
 	if c.open.Load() >= maxHanging {
 		return none, errTooManyHang
@@ -64,7 +64,7 @@ func callPlatform[T any](ctx context.Context, c *PlatformClient, name string, ca
 	defer cancel()
 	var result T
 	ended := make(chan error, 1)
-	c.Spawner.Go(func() { // ends with ctx, if the Platform keeps its contract
+	c.Spawner.Go(func() { // exits when ctx is done, if the Platform honors its contract
 		guard(name, func() (err error) {
 			result, err = call(ctx)
 			if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// This file has the request and the answer of wire.CallLease.
+// This file encodes and decodes the request and response of wire.CallLease.
 
 func encodeLeaseRequest(wantsBeat bool, caller witness.Server) []byte {
 	w := wire.NewWriter()
@@ -19,8 +19,8 @@ func encodeLeaseRequest(wantsBeat bool, caller witness.Server) []byte {
 	return w.Bytes()
 }
 
-// decodeLeaseRequest returns the Proof and the PlatformIdentity of the caller. Release v0.3.0 sends
-// neither.
+// decodeLeaseRequest decodes a request. Only the Proof and the PlatformIdentity are set in caller,
+// and release v0.3.0 sends neither.
 func decodeLeaseRequest(body []byte) (wantsBeat bool, caller witness.Server, _ error) {
 	r := wire.NewReader(body)
 	wantsBeat = r.Bool()
@@ -33,10 +33,11 @@ func decodeLeaseRequest(body []byte) (wantsBeat bool, caller witness.Server, _ e
 
 const reportFields = 10
 
-// maxReportedAge bounds the age of the last success. A leader without one sends this.
+// maxReportedAge caps the reported age of the last successful call. A leader that has had no
+// successful call sends this value.
 const maxReportedAge = 365 * 24 * time.Hour
 
-// encodeReport sends times as durations, so the clocks need not agree.
+// encodeReport encodes times as durations, so that clocks needn't be synchronized.
 func encodeReport(report witness.Report, now time.Time) []byte {
 	w := wire.NewWriter()
 	millis := func(d time.Duration) { w.Int(max(0, d.Milliseconds())) } // rounded down

@@ -1,14 +1,15 @@
 package witnessio
 
-// Risk returns the setting with which the Store can lose writes, as its latest write has reported
-// it, or "".
+// Risk describes the setting that could make the Store lose writes, as reported by its latest
+// write. It returns "" if there is none.
 func (c *Client) Risk() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.risk
 }
 
-// noteRisk warns only of a new risk, because each beat reports it again.
+// recordRisk saves risk, and logs a warning only if it is new, because every heartbeat reports it
+// again.
 func (c *Client) noteRisk(risk string) {
 	c.mu.Lock()
 	isNew := risk != "" && risk != c.risk

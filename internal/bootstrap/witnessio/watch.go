@@ -7,14 +7,15 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A process without a leader does not know whether a cluster runs where it cannot see it. The
-// record tells: it keeps changing for as long as a leader renews its lease.
+// This file contains the loop that a process runs while it has no leader. It watches the record,
+// uses it to find the cluster, and takes over if that cluster is gone. witness/takeover.go and
+// witness/watch.go make the decisions.
 //
-// This file is the loop of a process without a leader. It watches the record, finds the cluster
-// through it, and takes it over. witness/takeover.go and witness/watch.go decide.
+// A leaderless process can't tell whether a cluster is running somewhere out of reach, but the
+// record can: it keeps changing for as long as a leader renews its lease.
 
-// Watch reads the record at the start, and whenever witness.Facts.NextRead says so. It blocks until
-// the node stops.
+// Watch reads the record at startup, and then whenever witness.Facts.NextRead is due. It blocks
+// until the node shuts down.
 func (w *Witness) Watch() {
 	if !w.IsConfigured() {
 		return
@@ -29,7 +30,8 @@ func (w *Witness) watchOnce() error {
 		return err
 	}
 	w.askPlatform()
-	if f := w.Facts(); f.MayLead && len(f.PresumedGone()) > 0 { // a takeover waits for each survivor
+	// A fast takeover needs every survivor to abandon the old cluster, so check now whether we should.
+	if f := w.Facts(); f.MayLead && len(f.PresumedGone()) > 0 {
 		if err := w.host.HurryRecovery(w.ctx); err != nil {
 			return err
 		}
@@ -49,9 +51,13 @@ func (w *Witness) watchOnce() error {
 	return nil
 }
 
-// planTakeover returns the takeover of was, or else the marks or the challenge that are due.
+// planTakeover returns the change to write over was: a takeover if one is allowed, and otherwise
+// any tombstones or challenge that are due.
 func (w *Witness) planTakeover(was witness.Seen) witness.Change {
-	// The rules judge the version that the swap replaces, even if a late result changes Seen.
+	// Invariant: the decision is based on the very version that the swap replaces, even if a late
+	// result updates the observed record in the meantime. The swap then fails if any heartbeat was
+	// written that we didn't take into account. The probe also runs after that version was read, as
+	// proofs of death require.
 	facts := func() witness.Facts {
 		f := w.Facts()
 		f.Seen = was
@@ -73,8 +79,8 @@ func (w *Witness) planTakeover(was witness.Seen) witness.Change {
 	return witness.Change{}
 }
 
-// claimOver returns the attempt to replace was. It is stored before the swap, because the swap may
-// succeed although its reply is lost.
+// claimOver returns the Claim with which to replace was. It saves the claim before the swap,
+// because the swap may succeed even if its reply is lost.
 func (w *Witness) claimOver(was witness.Seen) witness.Claim {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -84,7 +90,7 @@ func (w *Witness) claimOver(was witness.Seen) witness.Claim {
 	return w.claim
 }
 
-// useClaim returns the claim that this process has swapped in, and marks it as bootstrapped.
+// useClaim returns the claim that this process swapped in, and marks it as bootstrapped.
 func (w *Witness) useClaim() witness.Claim {
 	w.mu.Lock()
 	w.claim.Bootstrapped = true
@@ -102,7 +108,8 @@ func (w *Witness) SawTakeoverBy(cluster wire.UUID) bool {
 	return w.IsConfigured() && !cluster.IsZero() && w.Facts().Seen.TookOver == cluster
 }
 
-// BootstrappedClaim returns the Claim with which this process has founded cluster, if it has.
+// BootstrappedClaim returns the Claim with which this process bootstrapped cluster. ok is false if
+// it didn't.
 func (w *Witness) BootstrappedClaim(cluster wire.UUID) (_ witness.Claim, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -14,9 +14,10 @@ import (
 	"github.com/godistlock/distlock/internal/peers"
 )
 
-// Witness reads and writes the record of the witness. Without Config.Store it makes no calls.
+// Witness reads and writes the witness record on behalf of one process. If Config.Store is nil, it
+// makes no calls.
 type Witness struct {
-	ctx        context.Context // ends when the node closes
+	ctx        context.Context // cancelled when the node closes
 	cfg        Config
 	host       Host
 	node       Node
@@ -27,30 +28,30 @@ type Witness struct {
 
 	client   *Client   // nil without a witness
 	platform *platform // nil without a platform
-	began    time.Time // the start of this process
+	began    time.Time // when this process started
 
-	// Lease belongs to the cluster of the last beat or report.
+	// Lease is the lease from this process's latest heartbeat, or from its leader's latest report.
 	Lease *Lease
 
-	// callLock is held while a goroutine waits for calls of the witness. Unlike a mutex, a channel
-	// lets virtual time advance.
+	// callLock is held while a goroutine waits for witness calls. It is a channel because blocking on
+	// a mutex would keep virtual time from advancing in tests.
 	callLock     chan struct{}
 	beats        beats
 	descriptions descriptions
 	cleanEnd     atomic.Pointer[cleanEnd]  // nil until this process has committed one
-	jobReader    atomic.Pointer[jobReader] // of the term that has beaten last, or nil
+	jobReader    atomic.Pointer[jobReader] // for the last term to write a heartbeat, or nil
 
 	mu           sync.Mutex     // guards the fields below
-	calls        callState      // what the calls of the store have shown
-	claim        witness.Claim  // the last attempt to take over
-	report       witness.Report // the last answer of a leader
-	location     Location       // zero until the platform has answered
+	calls        callState      // what calls to the store have shown
+	claim        witness.Claim  // the latest takeover attempt
+	report       witness.Report // the latest report from a leader
+	location     Location       // zero until the platform has responded
 	terminations witness.TerminationReports
 	unused       unusedLog
 }
 
-// New returns the Witness of a process. It starts nothing: the node runs Watch, Follow and Lead.
-// The background work ends with ctx.
+// New returns a Witness. It starts no goroutines: the node runs Watch, Follow and Lead. Background
+// work stops when ctx is done.
 func New(ctx context.Context, cfg Config, d Deps) *Witness {
 	return &Witness{
 		ctx: ctx, cfg: cfg, host: d.Host, node: d.Node, raft: d.Replica, peers: d.Peers, membership: d.Membership, fenceClock: d.FenceClock,
@@ -82,19 +83,22 @@ func (w *Witness) settings() witness.Settings {
 	}
 }
 
-// Gather takes a snapshot for the rules. failure says why f.Failing is set. The clock is read
-// first, so that a pause of this process cannot make a takeover seem due too early.
+// Gather collects the inputs for package witness. If f.Failing is set, failure is the cause.
+//
+// It reads the clock before anything else. If the process is paused partway through, f.Now is then
+// too early rather than too late, so a takeover can't appear due before it is.
 func (w *Witness) Gather() (f witness.Facts, failure error) {
 	f, failure = w.gatherOwn()
 	w.host.AddFacts(&f)
-	if f.LeaderLost.IsZero() && !w.peers.EverConnected() { // the session has not begun to search yet
+	// The session hasn't started looking for a leader yet, so we have been leaderless since startup.
+	if f.LeaderLost.IsZero() && !w.peers.EverConnected() {
 		f.LeaderLost = w.began
 	}
 	return f, failure
 }
 
-// gatherOwn is the part of Gather that says what this process has seen, and in which cluster it is.
-// It does not need gossip, which asks for these facts before it starts.
+// gatherOwn is the part of Gather that covers what this process has observed and which cluster it
+// is in. It doesn't use gossip, because gossip needs these values before it starts.
 func (w *Witness) gatherOwn() (f witness.Facts, failure error) {
 	f.Now = time.Now()
 	f.Settings = w.settings()
@@ -108,7 +112,7 @@ func (w *Witness) gatherOwn() (f witness.Facts, failure error) {
 	return f, failure
 }
 
-// addState adds the fields that mu guards to f.
+// addState copies the fields that mu guards into f.
 func (w *Witness) addState(f *witness.Facts) (failure error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -120,41 +124,42 @@ func (w *Witness) addState(f *witness.Facts) (failure error) {
 	return w.calls.failure()
 }
 
-// Facts is Gather without the failure.
+// Facts is like Gather, but doesn't return the failure.
 func (w *Witness) Facts() witness.Facts {
 	f, _ := w.Gather()
 	return f
 }
 
-// LastSeen returns the record as the latest successful call has shown it.
+// LastSeen returns the record as of the latest successful call.
 func (w *Witness) LastSeen() witness.Seen {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.calls.seen
 }
 
-// Failure returns why the witness does not work for this process, or nil.
+// Failure returns the error that this process's witness calls are failing with, or nil if they
+// work.
 func (w *Witness) Failure() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.calls.failure()
 }
 
-// Decides reports whether only the witness lets this process found a cluster.
+// Decides reports whether the witness alone determines if this process may bootstrap a cluster.
 func (w *Witness) Decides() bool { return w.IsConfigured() && w.Facts().Decides() }
 
-// HeedsRollCall reports whether a passed roll call lets this process found a cluster.
+// HeedsRollCall reports whether a passing roll call lets this process bootstrap a cluster.
 func (w *Witness) HeedsRollCall() bool { return !w.Decides() || w.Facts().NeedsRollCall() }
 
-// LongestTakeover returns the longest time that a takeover of a record needs, among those that this
-// process has read.
+// LongestTakeover returns the longest takeover time, Timeout plus SessionTTL, of any record that
+// this process has seen.
 func (w *Witness) LongestTakeover() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.calls.longestTakeover
 }
 
-// Status returns what this process knows of its witness. It does not block.
+// Status returns this process's view of its witness. It doesn't block.
 func (w *Witness) Status() witness.Status {
 	if !w.IsConfigured() {
 		return witness.Status{}
@@ -163,8 +168,8 @@ func (w *Witness) Status() witness.Status {
 	return f.Status(textOf(failure), w.Lease.Left(f.Cluster))
 }
 
-// Risk returns the setting with which the store can lose writes, or "". Only the leader knows,
-// because the others rarely write.
+// Risk describes the setting that could make the store lose writes, or returns "". Only the leader
+// reports one, because other processes rarely write.
 func (w *Witness) Risk() string {
 	if !w.IsConfigured() || w.node.Term() == nil {
 		return ""
@@ -179,12 +184,12 @@ func textOf(err error) string {
 	return err.Error()
 }
 
-// repeat calls round, and again whenever due says so, until the node stops.
+// repeat calls round at each time that due returns, until the node shuts down.
 func (w *Witness) repeat(round func() error, due func(witness.Facts, witness.Attempt) (time.Time, bool), last witness.Attempt) {
 	for {
 		changed := w.node.Changed()
 		f := w.Facts()
-		wait := base.RefreshInterval // at most, because Changed does not report the loss of the leader
+		wait := base.RefreshInterval // upper bound, because Changed doesn't signal a lost leader
 		if next, ok := due(f, last); ok {
 			wait = min(wait, time.Until(next))
 		}
@@ -197,7 +202,7 @@ func (w *Witness) repeat(round func() error, due func(witness.Facts, witness.Att
 	}
 }
 
-// attempt calls round, and describes that call.
+// attempt calls round, and returns its timing and outcome.
 func attempt(f witness.Facts, round func() error) witness.Attempt {
 	err := round()
 	return witness.Attempt{

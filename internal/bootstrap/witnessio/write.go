@@ -10,10 +10,9 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 )
 
-// Several processes write the record, and a write can give a lease. So each write is a
-// compare-and-swap of the version that its writer has judged.
-//
-// This file is the only writer of the record. witness/state.go says which changes are legal.
+// This file contains the only code that writes the record. Several processes may write
+// concurrently, and a write can confer a lease, so every write is a compare-and-swap against the
+// version that its decision was based on. witness/state.go defines which changes are legal.
 
 var (
 	errRecordChanged = errors.New("another process has changed the record of the witness")
@@ -23,21 +22,23 @@ var (
 // write is a change that a process wants to make. The zero value changes nothing.
 type write struct {
 	witness.Change
-	times        witness.Times // of the lease; zero for those of the Config
+	times        witness.Times // for the resulting lease; zero means the Config's
 	acknowledged func()        // may be nil; see call
 }
 
-// replace makes the change next if it is legal, and the witness still has was. It returns nil only
-// if the store has acknowledged that in time.
+// replace writes next if it is a legal change and the stored record is still was. It returns nil
+// only if there is nothing to write, or the store acknowledged the swap in time.
 //
-// A new beat that names a running cluster gives a lease. That counts from before the call, because
-// others may read the beat before the call returns.
+// Invariant: a write confers a lease only if it is a new heartbeat, names a running cluster, and is
+// acknowledged. The lease counts from before the call, because a candidate may read the heartbeat
+// and start its wait before the call returns. A challenge or a tombstone confers none, because it
+// doesn't restart that wait. See tests/model/lease.pml.
 func (w *Witness) replace(ctx context.Context, was witness.Seen, next write) error {
 	if next.Transition == witness.NoTransition {
 		return nil
 	}
 	if !next.IsLegal(was) {
-		w.distrustSeen() // the next round must read, so that the Host learns of the other cluster
+		w.distrustSeen() // make the next round read, so the Host learns of the other cluster
 		return errOtherCluster
 	}
 	if err := w.makeRoom(ctx); err != nil {
@@ -70,11 +71,11 @@ func (w *Witness) newStamp() uint32 {
 	return w.calls.ownStamp
 }
 
-// update makes the change that plan returns for the stored record. Unless that is known, update
-// first calls readAndReconcile. If another process writes meanwhile, update tries again, at most
-// attempts times in all.
+// update applies the change that plan returns for the current record. If our copy of the record may
+// be stale, it calls readAndReconcile first. If another process writes in between, it retries, for
+// at most attempts tries in total.
 func (w *Witness) update(ctx context.Context, attempts int, plan func(was witness.Seen) (write, error)) error {
-	var refused []string // versions
+	var refused []string // the versions over which a swap was rejected
 	for {
 		if !w.isUpToDate() {
 			if err := w.readAndReconcile(ctx); err != nil {
@@ -99,7 +100,7 @@ func (w *Witness) update(ctx context.Context, attempts int, plan func(was witnes
 	}
 }
 
-// writeOf returns the write with which a process of the cluster by stores r.
+// writeOf returns a write of r by a member of the cluster by.
 func writeOf(t witness.Transition, by witness.Cluster, r witness.Record) write {
 	return write{Change: witness.Change{Transition: t, By: by, Record: r}}
 }
