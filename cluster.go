@@ -101,32 +101,32 @@ type Cluster struct {
 	jobs        *jobs.Runner
 	observers   *session.Observers
 	watchMu     sync.Mutex     // guards watchClosed, and orders watchers.Go before watchers.Wait
-	watchClosed bool           // stop waits for watchers, so no more may be added
-	watchers    base.WaitGroup // the goroutines of Watch, and followJoin
+	watchClosed bool           // set once stop is waiting for watchers; no more may be added
+	watchers    base.WaitGroup // the goroutines behind Watch, plus followJoin
 
 	makeHandler sync.Once
-	handler     http.Handler // one for all mounts, because it bounds concurrent requests
+	handler     http.Handler // shared by all mounts, because it limits concurrent requests
 
-	*cancels // behind a pointer, because a Cluster is comparable
+	*cancels // a pointer, so that Cluster stays comparable
 
-	joined   chan struct{} // closed when the process has had a session, and its stored log is open
+	joined   chan struct{} // closed once there has been a session and the stored log is open
 	wasReady atomic.Bool   // the process has been able to acquire locks at least once
 
-	draining  atomic.Bool // LeaveWhenDone or LeaveOnSignal has begun the stop
+	draining  atomic.Bool // LeaveWhenDone or LeaveOnSignal has started shutting down
 	stopBegun atomic.Bool
-	leaving   context.Context // ends when Leave (ErrLeaving) or stop (ErrClosed) begins
+	leaving   context.Context // cancelled when Leave (ErrLeaving) or stop (ErrClosed) begins
 	stopping  chan struct{}   // closed when stop begins
 	reason    error           // written before stopping is closed
-	failure   error           // the cause in reason; nil after Close and Leave
+	failure   error           // the cause wrapped in reason; nil after Close or Leave
 	done      chan struct{}
 	err       error // written before done is closed
 	failed    chan error
 	owner     base.WaitGroup // the goroutine that waits for failed
 }
 
-// cancels holds the functions that end the contexts of a Cluster.
+// cancels holds the cancel functions for a Cluster's contexts.
 type cancels struct {
-	cancelLookups context.CancelFunc      // ends a running call of Config.Discover
+	cancelLookups context.CancelFunc      // cancels any running Config.Discover call
 	leave         context.CancelCauseFunc // cancels Cluster.leaving
 }
 
@@ -142,7 +142,8 @@ func (c *Cluster) Done() <-chan struct{} { return c.done }
 // the panic without the stack trace.
 func (c *Cluster) Err() error { return base.WithStack(c.stopped()) }
 
-// stopped is Err without the stack of a panic, for answers that may leave the process.
+// stopped is like Err, but omits a panic's stack trace, so the result is safe to send outside the
+// process.
 func (c *Cluster) stopped() error {
 	select {
 	case <-c.done:
@@ -185,15 +186,15 @@ func (c *Cluster) Reform(ctx context.Context, gone ...string) (err error) {
 	if err := c.usable(); err != nil {
 		return err
 	}
-	defer c.spawner.Catch(&err) // Peers.ForEach passes the panics of its goroutines on
+	defer c.spawner.Catch(&err) // Peers.ForEach propagates panics from its goroutines
 	if err := c.node.Dashboard.Reform(ctx, gone); err != nil {
 		return fmt.Errorf("distlock: reform: %w", err)
 	}
 	return nil
 }
 
-// watch runs f, which ends with the Cluster, on a goroutine that stop waits for. When stop waits
-// already, f ends at once, so watch calls it directly.
+// watch runs f on a goroutine that stop waits for. f must return when the Cluster stops. If stop is
+// already waiting, f will return immediately, so watch calls it directly.
 func (c *Cluster) watch(f func()) {
 	c.watchMu.Lock()
 	defer c.watchMu.Unlock()
@@ -213,7 +214,7 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// start implements Start. ctx limits only the search for the own address.
+// start implements Start. ctx only bounds the search for this process's own address.
 func start(ctx context.Context, cfg Config, env environment) (*Cluster, error) {
 	c, err := open(ctx, cfg, env, false)
 	if err != nil {
@@ -232,18 +233,19 @@ func join(ctx context.Context, cfg Config, env environment) (*Cluster, error) {
 	if err := c.awaitJoin(ctx, began); err != nil {
 		hasSession := isClosed(c.joined) && c.sessions.Ready()
 		isCancelledMember := errors.Is(ctx.Err(), context.Canceled) && !c.node.Identity.ClusterID().IsZero()
-		if hasSession || isCancelledMember { // this process may be a voter that the others need
+		if hasSession || isCancelledMember { // we may be a voter that the others depend on
 			c.leaveBriefly(context.WithoutCancel(ctx), time.Time{})
 		}
 		c.stop(err)
 		c.owner.Wait()
-		// c.failure is err, unless a failure of the node has ended the wait.
+		// c.failure is err, unless the wait was cut short because the node failed.
 		return nil, fmt.Errorf("distlock: join group %q as %q: %w", c.settings.Group, c.settings.Name, base.WithStack(c.failure))
 	}
 	return c, nil
 }
 
-// awaitJoin is awaitReady within JoinTimeout, which counts from began.
+// awaitJoin is awaitReady with a deadline of JoinTimeout after began. It keeps waiting if the
+// default timeout grows in the meantime.
 func (c *Cluster) awaitJoin(ctx context.Context, began time.Time) error {
 	for {
 		timeout := c.joinTimeout()
@@ -257,8 +259,9 @@ func (c *Cluster) awaitJoin(ctx context.Context, began time.Time) error {
 	}
 }
 
-// joinTimeout returns JoinTimeout. Its default covers a takeover of each record that this process
-// has read, because the record's times count then.
+// joinTimeout returns the effective JoinTimeout. The default is extended to cover a takeover of any
+// witness record that this process has read, because a takeover waits for the record's timeouts
+// rather than ours.
 func (c *Cluster) joinTimeout() time.Duration {
 	if !c.settings.HasDefaultJoinTimeout {
 		return c.settings.JoinTimeout
@@ -266,7 +269,7 @@ func (c *Cluster) joinTimeout() time.Duration {
 	return max(c.settings.JoinTimeout, settings.DefaultJoinTimeout+c.node.Witness.LongestTakeover())
 }
 
-// open returns a Cluster that joins in the background. joining says that the caller is Join.
+// open returns a Cluster that joins in the background. joining is true if the caller is Join.
 func open(ctx context.Context, cfg Config, env environment, joining bool) (*Cluster, error) {
 	c, err := newCluster(ctx, cfg, env.Machine)
 	if err != nil {
@@ -288,8 +291,8 @@ func open(ctx context.Context, cfg Config, env environment, joining bool) (*Clus
 	return c, nil
 }
 
-// newCluster validates cfg, and returns a Cluster whose parts have not started. Its error lists all
-// invalid fields, and matches ErrInvalid.
+// newCluster validates cfg, and returns a Cluster whose components haven't been started. Its error
+// lists all invalid fields, and matches ErrInvalid.
 func newCluster(ctx context.Context, cfg Config, m discovery.Machine) (*Cluster, error) {
 	s, errs := settings.Resolve(ctx, cfg.internal(), m)
 	defaults := buildDefaults(&errs, cfg.Defaults)
@@ -358,21 +361,21 @@ func (c *Cluster) startParts(ctx context.Context, env environment, joining bool)
 	c.jobs.Acquire = c.lockForJob
 	c.jobs.Force = c.sessions.Force
 	c.node.AttachJobs(c.jobs)
-	c.watch(func() { // ends when the process has joined or begins to stop
-		// Join gets the same error and returns it, so it needs no line in the log.
+	c.watch(func() { // returns once the process has joined or starts shutting down
+		// Join gets the same error and returns it to the caller, so there is no need to log it.
 		if err := c.followJoin(began); err != nil && !joining {
 			c.node.Fail(err)
 		}
 	})
-	c.node.Go(func() { c.node.Dashboard.Report(c.sessions) }) // ends with the node
+	c.node.Go(func() { c.node.Dashboard.Report(c.sessions) }) // exits when the node stops
 	c.watch(c.settleRole)
-	c.spawner.GoIn(&c.owner, c.watchFailure) // ends with the Cluster
+	c.spawner.GoIn(&c.owner, c.watchFailure) // exits when the Cluster stops
 	return nil
 }
 
-// startLog moves the log handler to its own goroutine, so that the handler may block and call the
-// Cluster. It adds the group to each record, and logs the warnings. The caller must call endLog
-// later.
+// startLog moves the log handler to its own goroutine, so that the handler can safely block or call
+// the Cluster. It adds the group to each record, and logs any configuration warnings. The caller
+// must call endLog later.
 func (c *Cluster) startLog() {
 	if h := c.settings.Logger.Handler(); h != slog.DiscardHandler {
 		c.log = base.NewLogQueue(c.spawner, h.WithAttrs([]slog.Attr{slog.String("distlock", c.settings.Group)}))
@@ -381,7 +384,7 @@ func (c *Cluster) startLog() {
 	c.settings.LogWarnings()
 }
 
-// endLog waits up to logFlushTimeout until the handler has received the remaining records.
+// endLog waits up to logFlushTimeout for the handler to receive the remaining records.
 func (c *Cluster) endLog() {
 	if c.log != nil {
 		c.log.Close(logFlushTimeout)
@@ -392,8 +395,8 @@ func (c *Cluster) endLog() {
 // this value.
 const logFlushTimeout = time.Second
 
-// followJoin logs what the process waits for, and closes c.joined when the wait is over. It returns
-// an error if the process can never get a session.
+// followJoin logs what the process is waiting for until it has joined, and then closes c.joined. It
+// returns an error if the process can never get a session.
 func (c *Cluster) followJoin(began time.Time) error {
 	s := c.settings
 	var last string
@@ -422,8 +425,9 @@ func (c *Cluster) followJoin(began time.Time) error {
 	}
 }
 
-// awaitSessionAndLog waits for the first session, and until the node has opened its stored log. A
-// session needs no log, but a process with a damaged one must fail before it takes a lock.
+// awaitSessionAndLog waits for the first session, and for the node to open its stored log. A
+// session doesn't need the log, but a process whose log is corrupt must fail before it acquires a
+// lock.
 func (c *Cluster) awaitSessionAndLog(ctx context.Context) error {
 	switch err := c.sessions.AwaitFirstSession(ctx); {
 	case errors.Is(err, ErrNoQuorum):
@@ -441,7 +445,8 @@ func (c *Cluster) awaitSessionAndLog(ctx context.Context) error {
 	}
 }
 
-// joinProgress says what the process waits for. The node does not know how a secret was written.
+// joinProgress describes what the process is waiting for. If a peer was rejected over the secret,
+// it adds any warning about how ours was written, which the node doesn't know about.
 func (c *Cluster) joinProgress() string {
 	progress := c.node.JoinProgress()
 	if c.settings.SecretWarning != "" {
@@ -458,8 +463,8 @@ func (c *Cluster) logNotOpen() string {
 	return fmt.Sprintf("the log in DataDir %q is not open yet", c.settings.DataDir)
 }
 
-// explainJoin adds what the process waits for to an error that matches ErrNoQuorum, until the
-// process has joined.
+// explainJoin adds the join's progress to an error that matches ErrNoQuorum, unless the process has
+// already joined.
 func (c *Cluster) explainJoin(err error) error {
 	if !errors.Is(err, ErrNoQuorum) || isClosed(c.joined) {
 		return err
@@ -473,7 +478,7 @@ func (c *Cluster) explainJoin(err error) error {
 	return fmt.Errorf("%w; %s", err, c.joinProgress())
 }
 
-// awaitJoined blocks until the process has joined. It fails if ctx ends or the Cluster stops.
+// awaitJoined blocks until the process has joined. It fails if ctx is done or the Cluster stops.
 func (c *Cluster) awaitJoined(ctx context.Context) error {
 	if isClosed(c.joined) {
 		return nil
@@ -488,8 +493,9 @@ func (c *Cluster) awaitJoined(ctx context.Context) error {
 	}
 }
 
-// awaitReady is the wait of WaitReady, or of Join if joining is true. It also fails when the
-// Cluster begins to leave or stop; the caller then reports that instead of the error.
+// awaitReady implements the wait in WaitReady, or in Join if joining is true. It also fails if the
+// Cluster starts to leave or stop, in which case the caller reports that instead of the returned
+// error.
 func (c *Cluster) awaitReady(ctx context.Context, joining bool) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -501,7 +507,7 @@ func (c *Cluster) awaitReady(ctx context.Context, joining bool) error {
 		return err
 	}
 	select {
-	case <-c.joined: // followJoin needs no more than a moment
+	case <-c.joined: // followJoin is about to close it
 	case <-c.leaving.Done():
 		return context.Cause(c.leaving)
 	}
@@ -516,8 +522,9 @@ func (c *Cluster) awaitReady(ctx context.Context, joining bool) error {
 	}
 }
 
-// awaitGrants blocks until the grace period has ended. The process has had a session. If joining is
-// true, the caller is Join, which does not wait for a grace period that outlasts its deadline.
+// awaitGrants blocks until the grace period is over. The process must already have had a session.
+// joining is true if the caller is Join, which doesn't wait for a grace period that would outlast
+// its deadline.
 func (c *Cluster) awaitGrants(ctx context.Context, joining bool) error {
 	deadline, _ := ctx.Deadline()
 	for {
@@ -543,8 +550,9 @@ func (c *Cluster) awaitGrants(ctx context.Context, joining bool) error {
 	}
 }
 
-// A process first logs why it waits after slowJoin, which is longer than a normal start. After each
-// stillJoining it logs the reason again if that has changed, and otherwise at growing intervals.
+// A process first logs what it is waiting for after slowJoin, which is longer than a normal start
+// takes. It then rechecks every stillJoining, and logs again if the reason has changed, or
+// otherwise at increasing intervals.
 const (
 	slowJoin     = time.Second
 	stillJoining = 10 * time.Second

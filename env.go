@@ -89,7 +89,7 @@ func configFromEnv(logger *slog.Logger) (Config, error) {
 	c.readSecretFile(&errs)
 	if given := os.Getenv("DISTLOCK_DATA_DIR"); c.DataDir != "" && given != c.DataDir {
 		if _, err := os.Stat(given); err == nil {
-			c.DataDir = given // not trimmed, because this directory may have a log; Start warns
+			c.DataDir = given // untrimmed, since this directory may hold a log; Start warns
 		}
 	}
 	c.checkVariables(&errs)
@@ -112,7 +112,8 @@ func configFromEnv(logger *slog.Logger) (Config, error) {
 	return c, nil
 }
 
-// isValidAlone reports whether the variable name may have value, whatever the others have.
+// isValidAlone reports whether value is valid for the named variable, regardless of the other
+// variables.
 func isValidAlone(name, value string) bool {
 	var c Config
 	var errs input.Errors
@@ -123,7 +124,7 @@ func isValidAlone(name, value string) bool {
 	return len(errs) == 0
 }
 
-// checkVariables finds the errors that no further field of c can repair.
+// checkVariables reports the errors that the caller couldn't fix by setting more fields of c.
 func (c Config) checkVariables(errs *input.Errors) {
 	variable := func(field string) string {
 		if field == "Secret" && discovery.Trim(os.Getenv(secretVariable)) == "" {
@@ -131,12 +132,13 @@ func (c Config) checkVariables(errs *input.Errors) {
 		}
 		return "DISTLOCK_" + strings.ToUpper(regexp.MustCompile(`([a-z])([A-Z])`).ReplaceAllString(field, "${1}_$2"))
 	}
-	// The caller may add a witness for WitnessTimeout. A real one here would be in every binary.
+	// WitnessTimeout needs a witness, which the caller may add later, so validate with a stub. Using a
+	// real one would link it into every binary.
 	c.Witness = struct{ Witness }{}
 	settings.Check(errs, c.internal(), variable)
 }
 
-// variables returns a pointer to the field of each environment variable.
+// variables maps each environment variable to a pointer to its field.
 func (c *Config) variables() map[string]any {
 	return map[string]any{
 		"DISTLOCK_NAME": &c.Name, "DISTLOCK_BIND": &c.Bind, "DISTLOCK_ADVERTISE": &c.Advertise, "DISTLOCK_PEERS": &c.Peers,
@@ -149,8 +151,8 @@ func (c *Config) variables() map[string]any {
 	}
 }
 
-// isOtherVariable reports whether name is no setting, and no mistake either. The command distlock
-// and tests have variables of their own, and Kubernetes sets some for a Service named distlock.
+// isOtherVariable reports whether name is a legitimate DISTLOCK_ variable that isn't a setting. The
+// CLI and the tests have their own, and Kubernetes sets some for a Service named distlock.
 func isOtherVariable(name string) bool {
 	switch rest := strings.TrimPrefix(name, "DISTLOCK_"); rest {
 	case "AUTHORIZATION", "URL", "FENCE", "KEY":
@@ -214,12 +216,12 @@ const (
 var (
 	quotedEntry   = regexp.MustCompile(`"[^"]*"|'[^']*'`)
 	quotedEntries = regexp.MustCompile(`^((` + quotedEntry.String() + `)([,\s]+|$))+$`)
-	// punctuation matches what no encoding of random bytes has. A generator of passwords that uses it
-	// also uses commas.
+	// punctuation matches characters that don't occur in the usual encodings of random bytes. They
+	// suggest a password generator, whose output may contain commas too.
 	punctuation = regexp.MustCompile(`[^\w+/=,\s-]`)
 )
 
-// parseSecrets sets Secrets from value. Its errors contain no secret.
+// parseSecrets sets Secrets from value. Its errors never include a secret.
 func (c *Config) parseSecrets(errs *input.Errors, value string) {
 	if quotedEntries.MatchString(value) {
 		for _, entry := range quotedEntry.FindAllString(value, -1) {
@@ -241,7 +243,7 @@ func (c *Config) parseSecrets(errs *input.Errors, value string) {
 		c.secretsMayBeSplit = strings.Contains(value, ",") && punctuation.MatchString(entries)
 		return
 	}
-	// An error about each piece would hide the cause.
+	// Report a single error, because one per fragment would obscure the cause.
 	mistake := cmp.Or(mistyped.SecretList(value), mistyped.Secret(value), "may contain a secret with a comma or space; "+settings.QuoteEachSecret)
 	short := fmt.Sprintf("%s[%d]", secretsVariable, slices.IndexFunc(c.Secrets, isShort))
 	errs.Invalid(short, fmt.Sprintf("of fewer than %d characters", settings.MinSecret), "the variable %s", mistake)
@@ -253,7 +255,7 @@ func mayBeSecret(text string) bool {
 	return len(text) >= settings.MinSecret && (strings.HasSuffix(text, "=") || !strings.ContainsAny(text, `/\.`))
 }
 
-// readSecretFile sets Secret from the file that the environment names, if it names one.
+// readSecretFile sets Secret from the file named by DISTLOCK_SECRET_FILE, if that is set.
 func (c *Config) readSecretFile(errs *input.Errors) {
 	path := discovery.Trim(os.Getenv(secretFileVariable))
 	if path == "" {
@@ -283,7 +285,7 @@ func (c *Config) readSecretFile(errs *input.Errors) {
 	}
 }
 
-// readSecret returns the one line of text in r.
+// readSecret reads a secret from r, which must contain exactly one line of text.
 func readSecret(r io.Reader) (string, error) {
 	content, err := io.ReadAll(io.LimitReader(r, maxSecretFile+1))
 	if err != nil {

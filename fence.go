@@ -20,16 +20,17 @@ import (
 // tokens jump ahead by the same amount, and correcting the clock does not bring them back.
 type Fence uint64
 
-// grantKey is the context key of the grant that a context of Lock.Context or Do carries.
+// grantKey is the context key under which Lock.Context and Do store a contextGrant.
 type grantKey struct{}
 
 type contextGrant struct {
 	fence Fence
 	lock  *Lock
-	ctx   context.Context // ends with lock
+	ctx   context.Context // cancelled when lock is released or lost
 }
 
-// withLock returns a context that carries l and its fence. The context does not end with l.
+// withLock returns a context that carries l and its fencing token. It doesn't arrange for the
+// context to be cancelled when l is released.
 func withLock(parent context.Context, l *Lock) context.Context {
 	return withGrant(parent, l.Fence(), l)
 }
@@ -124,7 +125,7 @@ func (g *memoryGuard) Admit(ctx context.Context, key string, fence Fence) error 
 	return fmt.Errorf("key %q: %w: fence %d is older than an admitted or evicted fence", key, ErrStaleFence, fence)
 }
 
-// maxFence is the greatest fence that is exact as a JSON number.
+// maxFence is the highest token that a JSON number can represent exactly.
 const maxFence = 1<<53 - 1
 
 func checkAdmit(ctx context.Context, key string, fence Fence) error {

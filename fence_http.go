@@ -83,33 +83,34 @@ func RequireFence(g Guard, key func(*http.Request) string, next http.Handler) ht
 			http.Error(w, err.Error(), http.StatusBadRequest)
 		default:
 			w.Header().Set("Retry-After", "1")
-			// The cause may contain internal details, so the client does not get it.
+			// The cause may contain internal details, so don't send it to the client.
 			http.Error(w, "the fence could not be checked", http.StatusServiceUnavailable)
 		}
 	})
 }
 
-// removeUploads removes the temporary files of a form. The server does that only for its own
-// request.
+// removeUploads deletes a multipart form's temporary files. The server only does that for the
+// original request, not for our copy.
 func removeUploads(r *http.Request) {
 	if r.MultipartForm != nil {
 		_ = r.MultipartForm.RemoveAll()
 	}
 }
 
-// recheckInterval is the least time between two checks inside a body, because a check may cost a
-// round trip. RequireFence promises this value.
+// recheckInterval is the minimum time between token checks while a body is being read, because each
+// check may cost a round trip. RequireFence documents this value.
 const recheckInterval = time.Second
 
-// fencedBody is a request body that checks the fence at its end, and after recheckInterval. Any
-// Read may be the last one before the handler writes, so the check comes before it gets the data.
+// fencedBody is a request body that rechecks the fencing token at the end of the body, and whenever
+// recheckInterval has passed. Any Read may be the last one before the handler writes, so the check
+// runs before the data is returned.
 type fencedBody struct {
 	io.ReadCloser
 	admit   func() error
-	length  int64     // the announced number of bytes, or -1
-	read    int64     // the number of bytes so far
-	checked time.Time // when the last check ended
-	ended   bool      // the end was checked, and no byte has come since
+	length  int64     // the Content-Length, or -1 if unknown
+	read    int64     // bytes read so far
+	checked time.Time // when the last check finished
+	ended   bool      // the end-of-body check ran, and nothing was read since
 	err     error     // the error of the first check that failed
 }
 
@@ -120,7 +121,7 @@ func (b *fencedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	b.read += int64(n)
 	b.ended = b.ended && n == 0
-	// A handler that has all announced bytes need not wait for io.EOF.
+	// A handler that has read Content-Length bytes may never read on to io.EOF.
 	atEnd := errors.Is(err, io.EOF) || n > 0 && b.read == b.length
 	if atEnd && !b.ended || time.Since(b.checked) >= recheckInterval {
 		b.err = b.admit()
@@ -163,7 +164,7 @@ func (t FenceTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return base.RoundTrip(r)
 }
 
-// hasFence reports whether h contains FenceHeader. Like a server, it ignores the case.
+// hasFence reports whether h contains FenceHeader, ignoring case as a server would.
 func hasFence(h http.Header) bool {
 	for name := range h {
 		if strings.EqualFold(name, FenceHeader) {

@@ -49,7 +49,7 @@ func (c *Cluster) Revoke(ctx context.Context, key string, fence Fence) error {
 	return err
 }
 
-// revoke commits the revocation of a grant, and then waits for the end of the grant.
+// revoke commits a grant's revocation, and then waits for the grant to be released.
 func (c *Cluster) revoke(ctx context.Context, key string, fence uint64) error {
 	cluster := c.node.Identity.ClusterID()
 	switch err := c.sessions.Revoke(ctx, key, fence); {
@@ -61,7 +61,8 @@ func (c *Cluster) revoke(ctx context.Context, key string, fence uint64) error {
 	if err := c.node.AwaitGrantEnd(ctx, key, fence); err != nil {
 		return fmt.Errorf("wait for the holder of %q: %w", key, err)
 	}
-	// A new cluster knows no earlier grant, although its holder may still rely on it.
+	// A new cluster knows nothing about earlier grants, so it reports this one as gone even though its
+	// holder may still be relying on it.
 	if c.node.Identity.ClusterID() != cluster {
 		return fmt.Errorf("%w: the cluster was lost before the holder of %q responded", ErrSessionLost, key)
 	}

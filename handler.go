@@ -68,12 +68,12 @@ func (c *Cluster) newHandler() http.Handler {
 	}
 }
 
-// checkReady is the check of readyz.
+// checkReady implements readyz.
 func (c *Cluster) checkReady(ctx context.Context) error {
 	if err := c.checkReadyWith(ctx, c.roleStable); err != nil {
 		return err
 	}
-	if !c.node.Membership.NeedsDialBack() { // startupz has no further condition
+	if !c.node.Membership.NeedsDialBack() { // then startupz requires nothing beyond readyz
 		c.node.Startup.Pass()
 	}
 	return nil
@@ -85,21 +85,22 @@ func (c *Cluster) checkReadyWith(ctx context.Context, roleCheck func(context.Con
 	if err := c.unready(); err != nil {
 		return err
 	}
-	if c.draining.Load() { // locks still work, but a load balancer should send no more requests
+	if c.draining.Load() { // locks still work, but load balancers should stop sending requests
 		return ErrLeaving
 	}
 	return roleCheck(ctx)
 }
 
 const (
-	// startupWait is how long startupz waits before it fails. A probe comes at most once a second, so
-	// an early failure would delay each step of an update. A kubelet waits for a second by default.
+	// startupWait is how long startupz waits before it fails. Probes come at most once a second, so
+	// failing early would slow down every step of a rolling update. The kubelet's default timeout is
+	// one second.
 	startupWait = 900 * time.Millisecond
-	// startupRetry is the pause between its checks. Each may cost the leader a commit.
+	// startupRetry is the interval between startupz's checks. Each may cost the leader a commit.
 	startupRetry = 50 * time.Millisecond
 )
 
-// awaitStarted is the check of startupz.
+// awaitStarted implements startupz.
 func (c *Cluster) awaitStarted(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startupWait)
 	defer cancel()
@@ -147,16 +148,15 @@ func (c *Cluster) checkStarted(ctx context.Context) error {
 	return nil
 }
 
-// Pauses between the questions of settleRole. They grow, because each question may cost the leader
-// a commit.
+// These bound the backoff between settleRole's checks, each of which may cost the leader a commit.
 const (
 	minSettlePause = 100 * time.Millisecond
 	maxSettlePause = 5 * time.Second
 )
 
-// settleRole runs the check of readyz until its first success, or until the process leaves. Only a
-// process that has never passed the check is unready while a voter is missing. Without settleRole,
-// that would include an old process that nobody has asked yet.
+// settleRole runs the readyz check in the background until it first succeeds, or the process
+// leaves. While a voter is missing, only processes that have never passed the check report unready.
+// Without settleRole, that would include a long-running process that simply hadn't been probed yet.
 func (c *Cluster) settleRole() {
 	if err := c.awaitReady(c.leaving, false); err != nil {
 		return

@@ -120,7 +120,7 @@ func (c *Cluster) Watch(ctx context.Context, prefix string) (<-chan Event, error
 		return nil, err
 	}
 	out := make(chan Event)
-	c.watch(func() { // ends when in is closed: with ctx or with the Cluster
+	c.watch(func() { // returns when in closes, on cancellation or shutdown
 		defer close(out)
 		for e := range in {
 			if e.Type == wire.EventDetached || jobs.Hidden(e.Key, prefix) {
@@ -160,8 +160,8 @@ func (c *Cluster) query(ctx context.Context, what string, q wire.Query) (leader.
 	return read(ctx, c, what, func() (leader.Answer, error) { return c.node.Query(ctx, q) })
 }
 
-// read calls ask once the process has joined, and wraps its error. If the Cluster stops, read
-// returns that reason instead.
+// read calls ask once the process has joined, and wraps its error. If the Cluster is stopping, read
+// returns the reason for that instead.
 func read[T any](ctx context.Context, c *Cluster, what string, ask func() (T, error)) (none T, _ error) {
 	if err := c.usable(); err != nil {
 		return none, err

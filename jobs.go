@@ -255,8 +255,9 @@ func (c *Cluster) controlJob(ctx context.Context, key string, do func(*jobs.Runn
 	return c.explainJoin(do(c.jobs, ctx, key))
 }
 
-// jobRequest checks the arguments of a Run method, and returns the options for the job's lock. errs
-// has the errors that the caller found. key must leave room for suffix more bytes.
+// jobRequest validates a Run method's arguments, and returns the request for the job's lock. errs
+// holds any errors that the caller already found. key must be short enough to append suffix bytes
+// to it.
 func (c *Cluster) jobRequest(errs input.Errors, key string, suffix int, hasJob bool, opts []LockOption) (session.Request, error) {
 	if err := checkKey(key); err != nil {
 		errs = append(errs, err)

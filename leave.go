@@ -127,8 +127,8 @@ func (c *Cluster) watchFailure() {
 	}
 }
 
-// shutDown calls the functions of before and then Leave, all within timeout. Only the values of ctx
-// count.
+// shutDown calls each function in before and then Leave, all within timeout. It uses ctx's values,
+// but ignores its cancellation.
 func (c *Cluster) shutDown(ctx context.Context, timeout time.Duration, before []func(context.Context) error) error {
 	c.draining.Store(true)
 	c.node.BeginStop()
@@ -142,7 +142,7 @@ func (c *Cluster) shutDown(ctx context.Context, timeout time.Duration, before []
 	err := c.callInOrder(calls, wait.Done(), before)
 
 	left := make(chan error, 1)
-	c.spawner.Go(func() { // ends with the Cluster
+	c.spawner.Go(func() { // exits when the Cluster stops
 		if c.usable() != nil {
 			<-c.done
 			left <- c.Err()
@@ -159,32 +159,34 @@ func (c *Cluster) shutDown(ctx context.Context, timeout time.Duration, before []
 	case leaveErr := <-left:
 		return errors.Join(err, leaveErr)
 	case <-timedOut:
-		// The plan bounds each wait for another process, but not one for this process's own parts.
+		// The plan bounds every wait for another process, but not waits for our own components.
 		return errors.Join(err, fmt.Errorf("distlock: leave: shutdown did not finish within %s; the disk, the logger or an observer may be stuck: %w",
 			timeout, context.DeadlineExceeded))
 	}
 }
 
-// stopPlan has the latest end of each step of a stop. The zero value sets no limits.
+// stopPlan holds the deadline for each step of a shutdown. The zero value sets no deadlines.
 type stopPlan struct {
-	calls    time.Time // the context of the functions before Leave
-	returns  time.Time // the wait for these functions, which need a moment to return
-	locks    time.Time // the wait for jobs and held locks
+	calls    time.Time // the context passed to the functions that run before Leave
+	returns  time.Time // waiting for those functions, which need a moment to return
+	locks    time.Time // waiting for jobs and held locks
 	handover time.Time // closing the session, and leaving the Raft configuration
-	goodbye  time.Time // telling the other processes
+	goodbye  time.Time // sending leave notices
 	end      time.Time
 }
 
-// The timeline in the documentation of LeaveWhenDone follows from these values.
+// The timeline in LeaveWhenDone's documentation is derived from these values.
 const (
-	// stopReserve is the part of a timeout that jobs and locks do not get. The steps after them take
-	// milliseconds in a healthy cluster. In any other, failure detection does their work later.
+	// stopReserve is the part of the timeout that is held back for the steps after jobs and locks. In
+	// a healthy cluster those take milliseconds, and in an unhealthy one, failure detection eventually
+	// does their work instead.
 	stopReserve = 2 * time.Second
-	// maxLeaveShare is the most time that the functions before Leave must leave to it.
+	// maxLeaveShare caps the part of the timeout that is reserved for Leave itself, rather than for
+	// the functions that run before it.
 	maxLeaveShare = 15 * time.Second
 )
 
-// planStop divides timeout among the steps of a stop that begins now.
+// planStop divides timeout among the steps of a shutdown that starts at now.
 func planStop(now time.Time, timeout time.Duration) stopPlan {
 	end := now.Add(timeout)
 	share := min(timeout/2, maxLeaveShare)
@@ -199,7 +201,7 @@ func planStop(now time.Time, timeout time.Duration) stopPlan {
 // timedOut is closed, and the calls then continue in the background.
 func (c *Cluster) callInOrder(ctx context.Context, timedOut <-chan struct{}, functions []func(context.Context) error) (all error) {
 	results := make(chan error, len(functions))
-	// The goroutine ends when the user's functions return, which the Cluster cannot force.
+	// The goroutine exits when the user's functions return, which the Cluster can't force.
 	c.spawner.GoForApplication(new(base.WaitGroup), func(own func(func())) {
 		for _, fn := range functions {
 			own(func() { results <- fn(ctx) })
@@ -218,16 +220,17 @@ func (c *Cluster) callInOrder(ctx context.Context, timedOut <-chan struct{}, fun
 	return all
 }
 
-// leaveBy implements Leave. Once ctx is done, it takes at most leaveStepsTimeout plus the goodbyes,
-// or what plan allows. Before that, a voter may wait up to maxLeaveWait for permission to leave.
+// leaveBy implements Leave. Once ctx is done, it takes at most leaveStepsTimeout plus the time to
+// send leave notices, or whatever plan allows. Until then, a voter may wait up to maxLeaveWait for
+// permission to leave.
 func (c *Cluster) leaveBy(ctx context.Context, plan stopPlan) (err error) {
 	if err := c.usable(); err != nil {
 		return err
 	}
 	defer c.spawner.Catch(&err)                     // as in Reform
-	cause := fmt.Errorf("distlock: %w", ErrLeaving) // a new value in each call
+	cause := fmt.Errorf("distlock: %w", ErrLeaving) // unique to this call; see the check below
 	c.leave(cause)
-	if !errors.Is(context.Cause(c.leaving), cause) { // another call of Leave or Close came first
+	if !errors.Is(context.Cause(c.leaving), cause) { // another Leave or Close got there first
 		select {
 		case <-c.done:
 			return nil
@@ -237,8 +240,8 @@ func (c *Cluster) leaveBy(ctx context.Context, plan stopPlan) (err error) {
 	}
 	c.node.BeginStop()
 	c.sessions.Refuse()
-	// The steps after the wait for locks run even if ctx has ended. Otherwise the other processes
-	// would have to wait until this session expires.
+	// The steps after the wait for locks run even if ctx is done. Otherwise the other processes would
+	// have to wait for this session to expire.
 	handover := context.WithoutCancel(ctx)
 	if !plan.handover.IsZero() {
 		var cancel context.CancelFunc
@@ -268,12 +271,13 @@ func (c *Cluster) leaveBy(ctx context.Context, plan stopPlan) (err error) {
 	return nil
 }
 
-// leaveBriefly is Leave for a process that has never been ready. It has no locks. Without a session
-// it may have no leader that could agree either, so it then asks only briefly before its goodbye.
+// leaveBriefly is Leave for a process that has never been ready, and so holds no locks. If it has
+// no session, there may be no leader to approve its departure either, so it only tries briefly
+// before sending its leave notice.
 func (c *Cluster) leaveBriefly(ctx context.Context, goodbyeBy time.Time) {
 	defer c.spawner.Catch(nil) // as in Reform
 	select {
-	case <-c.node.Driver.Resumed(): // only the stored log says whether this process votes
+	case <-c.node.Driver.Resumed(): // only the stored log shows whether we are a voter
 	case <-time.After(base.CallTimeout):
 	case <-ctx.Done():
 	}
@@ -283,12 +287,12 @@ func (c *Cluster) leaveBriefly(ctx context.Context, goodbyeBy time.Time) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	_ = c.sessions.CloseSession(ctx)   // otherwise the session, if there is one, expires
-	_ = c.node.LeaveBy(ctx, goodbyeBy) // otherwise the leader removes a voter that is gone
+	_ = c.sessions.CloseSession(ctx)   // on failure, any session simply expires
+	_ = c.node.LeaveBy(ctx, goodbyeBy) // on failure, the leader removes the missing voter later
 }
 
-// drain waits until the locks are unlocked. Before ctx's deadline it cancels the functions that
-// still hold locks.
+// drain waits for the locks to be released. Shortly before ctx's deadline, it cancels the contexts
+// of any that are still held.
 func (c *Cluster) drain(ctx context.Context) error {
 	deadline, ok := ctx.Deadline()
 	if !ok {
@@ -305,12 +309,13 @@ func (c *Cluster) drain(ctx context.Context) error {
 	return c.sessions.Drain(ctx)
 }
 
-// maxLeaveNotice is how long before the end of Leave's context the contexts of locks end, at most.
-// It is also at most a quarter of the time. The timeline of LeaveWhenDone follows from it.
+// maxLeaveNotice caps how long before Leave's deadline the contexts of held locks are cancelled.
+// The lead time is also limited to a quarter of the time remaining. LeaveWhenDone's documented
+// timeline depends on it.
 const maxLeaveNotice = 5 * time.Second
 
-// leaveStepsContext returns the context for the last steps of Leave. It ends leaveStepsTimeout
-// after ctx, after maxLeaveWait, or with limit, whichever comes first.
+// leaveStepsContext returns the context for Leave's final steps. It is cancelled leaveStepsTimeout
+// after ctx is, after maxLeaveWait, or when limit is, whichever comes first.
 func (c *Cluster) leaveStepsContext(ctx, limit context.Context) (context.Context, context.CancelFunc) {
 	later, cancel := context.WithTimeout(limit, maxLeaveWait)
 	stop := c.spawner.AfterDone(ctx, func() { c.spawner.AfterFunc(leaveStepsTimeout, cancel) })
@@ -321,16 +326,21 @@ func (c *Cluster) leaveStepsContext(ctx, limit context.Context) (context.Context
 // The documentation of Leave promises this value.
 const maxLeaveWait = 45 * time.Second
 
-// leaveStepsTimeout limits the last steps of Leave: closing the session, transferring leadership
-// and leaving the Raft configuration. The limit in the documentation of Leave also covers the three
-// goodbyes that follow (to the witness, the servers and gossip), of membership.GoodbyeTimeout each.
+// leaveStepsTimeout limits Leave's final steps: closing the session, transferring leadership and
+// leaving the Raft configuration. The limit in Leave's documentation also includes the three leave
+// notices that follow (to the witness, the servers and gossip), each of which may take
+// membership.GoodbyeTimeout.
 const leaveStepsTimeout = 10 * time.Second
 
-// stop closes Done of every lock. Then it stops Raft, closes the port and unlocks the directory.
-// The next process that gets the port or the directory relies on this order. failure is nil for
-// Close and Leave.
+// stop shuts the Cluster down. failure is nil for Close and Leave.
+//
+// Invariant: every lock's Done is closed, and Raft is stopped, before the port is closed and the
+// directory unlocked. The next process to get that port or directory takes it as proof that this
+// one is dead (see provenAt), so in any other order, our keys could be granted again while their
+// holders were still running.
 func (c *Cluster) stop(failure error) {
-	// No sync.Once: a second caller that waits for its mutex would stop the time in a synctest bubble.
+	// We avoid sync.Once, because a second caller blocked on its mutex would keep time from advancing
+	// in a synctest bubble.
 	if c.stopBegun.CompareAndSwap(false, true) {
 		reason := ErrClosed
 		if failure != nil {
@@ -352,8 +362,8 @@ func (c *Cluster) stop(failure error) {
 	c.observers.Flush() // after done is closed, because an observer may call Close
 }
 
-// awaitStopOfParts calls stopParts. After a panic it waits only for stopAfterPanic, because a part
-// may wait for the goroutine that has panicked.
+// awaitStopOfParts calls stopParts. After a panic it waits for at most stopAfterPanic, because a
+// component may be waiting for the goroutine that panicked.
 func (c *Cluster) awaitStopOfParts() error {
 	stopped := make(chan error, 1)
 	c.spawner.Go(func() { stopped <- c.stopParts() })
@@ -370,11 +380,11 @@ func (c *Cluster) awaitStopOfParts() error {
 	}
 }
 
-// stopAfterPanic outlasts the waits with which the parts themselves bound their stop.
+// stopAfterPanic is longer than the components' own shutdown timeouts.
 const stopAfterPanic = 2 * leaveStepsTimeout
 
-// stopParts stops the parts in the order that stop describes. Each step runs also if an earlier one
-// has panicked.
+// stopParts stops the components in the order that stop requires. Each step runs even if an earlier
+// one panicked.
 func (c *Cluster) stopParts() (err error) {
 	step := c.spawner.Run
 	step(func() { c.sessions.Stop(c.reason) })

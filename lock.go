@@ -41,8 +41,9 @@ type Lock struct {
 	taker   session.Taker
 }
 
-// granted returns the grant of l. It panics if no lock call has made l, because methods such as
-// Fence have no error, and an invented result would let a test pass that takes no lock.
+// granted returns l's grant. It panics if l didn't come from a lock call, because methods such as
+// Fence can't return an error, and a made-up result would let a test pass without ever acquiring a
+// lock.
 func (l *Lock) granted() *session.Grant {
 	if l == nil || l.grant == nil {
 		panic("distlock: this Lock is nil or empty: check the error returned by the lock call; " +
@@ -199,8 +200,8 @@ func (c *Cluster) TryLock(ctx context.Context, key string, opts ...LockOption) (
 	return tracked(ctx, l), err
 }
 
-// tracked returns l, which may be nil, and arranges the warning for a forgotten Unlock. The method
-// that the application has called must call it directly.
+// tracked enables leak detection for l, which may be nil, and returns it. It must be called
+// directly from the method that the application called, so that it records the right call site.
 func tracked(ctx context.Context, l *Lock) *Lock {
 	if l != nil {
 		l.grant.Track(ctx, &l.taker, 2)
@@ -239,8 +240,9 @@ func (c *Cluster) acquire(ctx context.Context, key string, try bool, opts []Lock
 	return &Lock{cluster: c, grant: grant, outer: outer}, nil
 }
 
-// explainLock is explain for a lock call. If the call timed out during startup, it also says how to
-// avoid that: a service that exits on this error restarts the grace period each time it comes back.
+// explainLock is explain for a lock call. If the call timed out during startup, it also suggests
+// how to avoid that, because a service that exits on this error restarts the grace period each time
+// it comes back.
 func (c *Cluster) explainLock(err error) error {
 	isStarting := c.node != nil && !c.wasReady.Load()
 	if isStarting && errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, ErrBusy) {
@@ -263,8 +265,7 @@ func (c *Cluster) explain(err error) error {
 	return c.node.Dashboard.WithNetworkFault(err)
 }
 
-// request builds a request from opts and Config.Defaults. wait is the value of the option Wait, or
-// 0.
+// request builds a request from opts and Config.Defaults. wait is the Wait option's value, or 0.
 func (c *Cluster) request(try bool, opts []LockOption) (r session.Request, wait time.Duration, err error) {
 	o, err := buildLockOptions(opts)
 	if err != nil {
@@ -277,7 +278,8 @@ func (c *Cluster) request(try bool, opts []LockOption) (r session.Request, wait 
 	return o.request(c.sessions), o.wait, nil
 }
 
-// nest tells r the lock whose context ctx is, and returns that lock, or nil.
+// nest sets r's parent from the lock that ctx carries. It returns that lock, or nil if there is
+// none.
 func (c *Cluster) nest(ctx context.Context, r *session.Request) *Lock {
 	outer, _ := ctx.Value(grantKey{}).(contextGrant)
 	r.Under = c.enclosing(outer.lock)
@@ -285,7 +287,8 @@ func (c *Cluster) nest(ctx context.Context, r *session.Request) *Lock {
 	return outer.lock
 }
 
-// enclosing returns the innermost grant of c among l and the locks in which l is nested, or nil.
+// enclosing returns the innermost grant that belongs to c, searching outwards from l, or nil if
+// there is none.
 func (c *Cluster) enclosing(l *Lock) *session.Grant {
 	for ; l != nil; l = l.outer {
 		if l.cluster == c {
@@ -342,7 +345,7 @@ func (c *Cluster) acquireAll(ctx context.Context, keys []string, try bool, opts 
 	return &Lock{cluster: c, grant: grant, keys: &named, outer: outer}, nil
 }
 
-// take blocks until r is granted or ctx ends. A positive wait is an additional timeout.
+// take blocks until r is granted or ctx is done. If wait is positive, it is an additional timeout.
 func (c *Cluster) take(ctx context.Context, r session.Request, wait time.Duration) (*session.Grant, error) {
 	if wait > 0 {
 		var cancel context.CancelFunc

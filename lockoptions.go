@@ -15,7 +15,7 @@ import (
 // invalid or conflicts with another, and with ErrLimit if a value exceeds its maximum.
 type LockOption func(*lockOptions)
 
-// lockOptions collects the LockOptions of a request. A zero field was not set.
+// lockOptions collects a request's LockOptions. A zero field means that the option wasn't given.
 type lockOptions struct {
 	try      bool // the call is TryLock or TryLockAll
 	shared   bool
@@ -31,7 +31,7 @@ type lockOptions struct {
 	errs     input.Errors
 }
 
-// Upper bounds of a request.
+// Limits on a single request.
 const (
 	maxLimit    = wire.MaxUnits
 	maxLockTime = wire.MaxTime * time.Millisecond // for TTL, Detached, Cooldown and Wait
@@ -220,11 +220,12 @@ func buildDefaults(errs *input.Errors, defaults []LockOption) *lockOptions {
 	return &o
 }
 
-// fillFrom sets the options that o lacks to their defaults.
+// fillFrom fills in o's unset options from defaults.
 func (o *lockOptions) fillFrom(defaults *lockOptions) {
 	o.wait = cmp.Or(o.wait, defaults.wait)
 	o.caller = o.caller || defaults.caller
-	// An exit can lose a queued release, and a try of another process can overtake it.
+	// AsyncUnlock isn't a safe default for every lock: a queued release is lost if the process exits,
+	// and another process's TryLock can overtake it.
 	needsCommittedRelease := o.detached > 0 || o.cooldown > 0 || o.try
 	if !needsCommittedRelease {
 		o.async = o.async || defaults.async

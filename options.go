@@ -282,12 +282,13 @@ type Config struct {
 	// credentials, not just the client's address.
 	Operator func(*http.Request) (name string, err error)
 
-	secretsMayBeSplit bool // ConfigFromEnv has split Secrets at a comma that may belong to a secret
+	secretsMayBeSplit bool // ConfigFromEnv split Secrets at a comma that may be part of a secret
 
 	hiddenSimulator //nolint:unused // see simulator
 }
 
-// internal returns c for package settings. It omits Defaults, which only this package can read.
+// internal converts c to a settings.Config. It omits Defaults, which only this package can
+// interpret.
 func (c Config) internal() settings.Config {
 	return settings.Config{
 		Name:              c.Name,

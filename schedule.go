@@ -81,7 +81,7 @@ func (manual) Next(time.Time) time.Time { return time.Time{} }
 // use Every instead.
 func AnyOf(schedules ...Schedule) Schedule { return &anyOf{slices.Clone(schedules)} }
 
-// anyOf is used as a pointer, so that callers can compare any two Schedules of this package.
+// anyOf is always used as a pointer, so that comparing two of this package's Schedules can't panic.
 type anyOf struct{ schedules []Schedule }
 
 func (a *anyOf) Next(t time.Time) (first time.Time) {
@@ -96,7 +96,7 @@ func (a *anyOf) Next(t time.Time) (first time.Time) {
 	return first
 }
 
-// checkSchedule returns what is wrong with s.
+// checkSchedule validates s, including any schedules nested in it.
 func checkSchedule(s Schedule) (errs input.Errors) {
 	switch s := s.(type) {
 	case nil:

@@ -47,8 +47,8 @@ func roleOf(m gossip.Member) Role {
 	}
 }
 
-// unready returns why this process cannot take locks now, or nil. It does not detect reasons that
-// only the leader knows.
+// unready returns why this process can't acquire locks right now, or nil. It can't detect reasons
+// that only the leader knows about.
 func (c *Cluster) unready() error {
 	switch {
 	case c.stopped() != nil:
@@ -61,8 +61,8 @@ func (c *Cluster) unready() error {
 	return nil
 }
 
-// roleStableTimeout limits the call to the leader for /readyz. Orchestrators commonly wait one
-// second for the answer.
+// roleStableTimeout limits the call that /readyz makes to the leader. Orchestrators commonly time
+// out after one second.
 const roleStableTimeout = 700 * time.Millisecond
 
 // roleStable returns an error if this process's role is about to change.
@@ -70,7 +70,7 @@ func (c *Cluster) roleStable(ctx context.Context) error {
 	return c.checkRole(ctx, c.node.Membership.RoleStable)
 }
 
-// dialedBack is roleStable, but also requires that the leader has dialed this process.
+// dialedBack is like roleStable, but also requires that the leader has dialed this process.
 func (c *Cluster) dialedBack(ctx context.Context) error {
 	return c.checkRole(ctx, c.node.Membership.DialedBack)
 }

@@ -29,7 +29,7 @@ func machine() environment {
 	}
 }
 
-// transport holds the exclusive resources of a Cluster: its open port and its locked directory.
+// transport holds a Cluster's exclusive resources: its open port and its locked directory.
 type transport struct {
 	listener net.Listener
 	packets  net.PacketConn // nil if gossip runs over streams
@@ -37,8 +37,8 @@ type transport struct {
 	identity store.Identity
 }
 
-// openTransport opens one TCP listener and one UDP socket, then locks DataDir. On an error nothing
-// stays open.
+// openTransport opens one TCP listener and one UDP socket, then locks DataDir. If it fails, nothing
+// is left open.
 func openTransport(s *settings.Settings, env environment) (*transport, error) {
 	t := &transport{}
 	if err := t.open(s, env); err != nil {
@@ -121,17 +121,17 @@ func (t *transport) close() {
 	t.abandon()
 }
 
-// abandon unlocks the directory of a process that has not joined. It removes an unused one.
+// abandon unlocks the directory of a process that never joined, and removes it if it is unused.
 func (t *transport) abandon() {
 	if t.dir != nil {
-		_ = t.dir.Abandon() // the lock ends with the process, and a leftover directory is harmless
+		_ = t.dir.Abandon() // the OS unlocks it on exit, and a leftover directory is harmless
 	}
 }
 
-// release unlocks the directory. It must run last, after Done of every lock is closed.
+// release unlocks the directory. It must run last, after every lock's Done is closed; see stop.
 func (t *transport) release() {
 	if t.dir != nil {
-		_ = t.dir.Release() // the lock ends with the process at the latest
+		_ = t.dir.Release() // on failure, the OS unlocks it when the process exits
 	}
 }
 
@@ -143,7 +143,7 @@ func (c *Cluster) nodeConfig(env environment, seeds func(context.Context) (disco
 	proof := env.Proof
 	proof.Bound = t.listener.Addr().String()
 	proof.Started = env.Clock.Now().Microseconds() // after binding the port and locking the directory
-	// A simulation names its directories itself.
+	// Simulations supply their own directory IDs.
 	if t.dir != nil && proof.Dir == "" {
 		proof.Dir = t.dir.ID()
 	}
@@ -164,20 +164,21 @@ func (c *Cluster) nodeConfig(env environment, seeds func(context.Context) (disco
 	}
 }
 
-// provenAt returns p for a process that advertises addr. The result matches only proofs for the
-// same address, because machines that were cloned from one memory snapshot agree in everything
-// else, and must not prove each other's death.
+// provenAt binds p to addr, the address that this process advertises, so that it only matches
+// proofs for the same address. Machines cloned from one memory snapshot are identical in every
+// other respect, and must not be able to prove each other dead.
 //
-// The address becomes a part of the identifiers that wire.Proof.ProvesDead compares. That rule is
-// applied to the log, so it must be the same in all releases. An identifier stays as it is where it
-// can, so that it also matches the proof of a release that adds no address.
+// We fold the address into the identifiers that wire.Proof.ProvesDead compares, rather than
+// changing that rule, because the rule is applied to the log and so must be the same in all
+// releases. Where possible an identifier is left unchanged, so that it still matches proofs from
+// releases that don't add the address.
 func provenAt(p wire.Proof, addr string) wire.Proof {
 	if own, err := netip.ParseAddrPort(addr); err == nil && discovery.Loopback(own.Addr()) {
 		return p // the cluster is on one machine
 	}
 	sum := sha256.Sum256([]byte(addr)) // addr itself could exceed wire.MaxID
 	suffix := fmt.Sprintf(" at %x", sum[:12])
-	if p.NetNS != "" && p.Bound != addr { // NetNS counts only together with Bound
+	if p.NetNS != "" && p.Bound != addr { // NetNS is only compared together with Bound
 		p.NetNS += suffix
 	}
 	if p.Dir != "" {

@@ -9,42 +9,48 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// A session without a link is absent: its process is dead, or it reconnects. Its requests keep
-// their places. If one gets a key, the key would stand still until the session expires. So the
-// leader takes the grant back, by an OpFinish in the name of the session. That is safe only if the
-// process never learns of the grant:
+// A session without a link is disconnected: its process is either dead or reconnecting. Its
+// requests keep their queue positions, but if one of them is granted, the key would be stuck until
+// the session expires. To avoid that, the leader reclaims the grant by proposing an OpFinish on the
+// session's behalf.
 //
-//   - No earlier term has sent it. Its fence is greater than all that this term has inherited.
-//   - This term has not sent it. The session was absent at the first OutGranted, and ever since.
-//   - This term does not send it later. It drops each OutGranted until the OpFinish is applied.
-//   - No later term sends it before the OpFinish. A term has links only after a commit of its own,
-//     and no entry of this term can follow that commit (replica.Proposer).
+// Invariant: a process never learns of a grant that the leader reclaims. Otherwise it would use the
+// lock while the next waiter also held it. This holds because:
 //
-// A process that returns resends the request, and the state machine ignores it. The leader answers
-// with a revocation, and the process joins the end of the queue with a new request.
+//   - No earlier term sent the grant, since its token is higher than any that this term inherited.
+//   - This term hasn't sent it, since the session has been disconnected ever since the first
+//     OutGranted.
+//   - This term won't send it, since it drops every OutGranted for the request until the OpFinish
+//     is applied.
+//   - No later term can send it ahead of the OpFinish. A term only accepts links after committing
+//     an entry of its own, and none of this term's entries can follow that one (replica.Proposer).
 //
-// The process never had the lock, so no cooldown runs. But watchers see the grant and its release,
-// and its fence is used up.
+// If the process reconnects, it resends the request, which the state machine ignores. The leader
+// responds with a revocation, and the process joins the back of the queue with a new request.
+//
+// Since the process never had the lock, no cooldown runs. Watchers do see the grant and its
+// release, and the token is used up.
 
 const (
-	// reconnectGrace is how long a session must be absent before the leader takes a grant back. A live
-	// process needs several round trips for a new connection and its handshakes.
+	// reconnectGrace is how long a session must be disconnected before the leader reclaims its grants.
+	// A live process needs several round trips to reconnect and complete its handshakes.
 	reconnectGrace = 10 * base.RoundTrip
-	// failoverGrace replaces it when a term begins, because a process may wait up to 3.3 s for an
-	// answer of the previous leader, and must then find this one. The session of the previous leader
-	// does not get it, because that process has most likely failed.
+	// failoverGrace replaces reconnectGrace at the start of a term, because a process may wait up to
+	// 3.3 s for the previous leader to respond, and then still has to find this one. It doesn't apply
+	// to the previous leader's own session, since that process has most likely failed.
 	failoverGrace = 4 * time.Second
 )
 
-// maxWithdrawals is the number of requests that one command ends. Each may have wire.MaxKeys keys.
+// maxWithdrawals is the most requests that one command withdraws. Each may have wire.MaxKeys keys.
 const maxWithdrawals = 64
 
-// KeepUnsentGrants sets whether the term leaves all grants to absent sessions. It must do so while
-// a server of release v0.1.0 may become the leader. That server would not answer the resend.
+// KeepUnsentGrants sets whether disconnected sessions keep their grants instead of having them
+// reclaimed. It must be on while a v0.1.0 server could become the leader, because that release
+// wouldn't respond when the process resends a reclaimed request.
 func (t *Term) KeepUnsentGrants(keep bool) { t.keepsUnsent.Store(keep) }
 
-// noteUnsentLocked records the new grants of absent sessions. Fences rise in the order of outcomes,
-// so an outcome with a known fence is a repetition.
+// recordUnsentLocked records new grants to disconnected sessions. Tokens increase in outcome order,
+// so a grant whose token isn't above lastFence is a duplicate, and may already have been sent.
 func (t *Term) noteUnsentLocked(outs []raftfsm.Routed) {
 	for i := range outs {
 		o := &outs[i]
@@ -66,13 +72,13 @@ func (t *Term) noteUnsentLocked(outs []raftfsm.Routed) {
 	}
 }
 
-// isGoneLocked reports whether session id is absent, and its grace has ended.
+// isGoneLocked reports whether session id is disconnected and has run out of time to reconnect.
 func (t *Term) isGoneLocked(id uint64) bool {
 	s := t.sessions[id]
 	return s != nil && t.sinks[id] == nil && time.Until(s.graceEnds) <= 0
 }
 
-// takeBack proposes the end of the unsent grants of session id, unless the session has returned.
+// reclaimUnsent proposes releasing session id's unsent grants, unless the session has reconnected.
 func (t *Term) takeBack(id uint64) {
 	for session, ops := range t.withdraw(id) {
 		for part := range slices.Chunk(ops, 2*maxWithdrawals) {
@@ -90,9 +96,9 @@ func (t *Term) takeBack(id uint64) {
 	}
 }
 
-// withdraw marks the unsent grants of session id as withdrawn, and returns the operations that end
-// them, by session. It adds the absent waiters that are next in line. Otherwise each of them would
-// stop the key for one more commit.
+// withdraw marks session id's unsent grants as withdrawn, and returns the operations that release
+// them, by session. It also withdraws any disconnected waiters that are next in line, because each
+// of them would otherwise block the key for another commit.
 func (t *Term) withdraw(id uint64) map[uint64][]wire.Op {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -110,12 +116,12 @@ func (t *Term) withdraw(id uint64) map[uint64][]wire.Op {
 			return false
 		}
 		t.withdrawn[r] = true
-		// With the OpForget, a waiter does not count as one that gave up.
+		// The OpForget keeps the statistics from counting this as a waiter that timed out.
 		ops[r.Session] = append(ops[r.Session], wire.Op{Kind: wire.OpForget, Seq: r.Seq}, wire.Op{Kind: wire.OpFinish, Seq: r.Seq, Keys: keys})
 		return true
 	}
-	// No grant of a waiter in this view was sent, because the view is at least as new as the last
-	// Deliver.
+	// A request that is still waiting in this view can't have been sent a grant, because the view is
+	// at least as recent as the last Deliver.
 	view := t.View()
 	for _, seq := range unsent {
 		view.EachInLine(wire.Origin{Session: id, Seq: seq}, end)
@@ -123,9 +129,9 @@ func (t *Term) withdraw(id uint64) map[uint64][]wire.Op {
 	return ops
 }
 
-// appendOutcomeLocked appends what the session learns of o. It drops the grant of a withdrawn
-// request. It puts askAgain before the end of such a request, because the session may have resent
-// the request, and then waits for an answer.
+// appendOutcomeLocked appends what the session should see of o. For a withdrawn request, it drops
+// OutGranted, and inserts a retryOutcome before OutEnded, because the session may have resent the
+// request and be waiting for a response.
 func (t *Term) appendOutcomeLocked(outs []wire.Outcome, o *raftfsm.Routed) []wire.Outcome {
 	if len(t.withdrawn) > 0 && t.withdrawn[wire.Origin{Session: o.Session, Seq: o.Seq}] {
 		switch o.Kind {
@@ -138,8 +144,9 @@ func (t *Term) appendOutcomeLocked(outs []wire.Outcome, o *raftfsm.Routed) []wir
 	return append(outs, o.Outcome)
 }
 
-// answerIgnoredLocked answers the resends of finished requests. A process waits for such a request
-// only if a leader has ended it. In any other case the process ignores the answer, or confirms it.
+// replyToIgnoredLocked responds to resent requests that have already finished. A process can only
+// still be waiting for such a request if a leader withdrew it. In every other case, the process
+// harmlessly ignores or confirms the response.
 func (t *Term) answerIgnoredLocked(ignored []wire.Origin) {
 	outs := make([]raftfsm.Routed, len(ignored))
 	for i, r := range ignored {
@@ -148,8 +155,8 @@ func (t *Term) answerIgnoredLocked(ignored []wire.Origin) {
 	t.pushLocked(outs)
 }
 
-// askAgain returns the outcome on which a process of any release repeats a waiting request, with a
-// new sequence number.
+// retryOutcome returns an outcome that makes a process of any release retry a waiting request under
+// a new sequence number.
 func askAgain(seq uint64) wire.Outcome {
 	return wire.Outcome{Kind: wire.OutRevoked, Seq: seq, Code: wire.CodeForced}
 }

@@ -11,32 +11,34 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// Each log entry costs a round trip to the followers, and with a DataDir a disk write. One entry
-// for each operation would limit the throughput, so concurrent operations share an entry.
+// Each log entry costs a round trip to the followers and, with a DataDir, a disk write. One entry
+// per operation would limit throughput, so concurrent operations share an entry.
 
 const (
-	// entriesInFlight bounds the entries that are proposed and not applied. Raft sends a follower all
-	// new entries as soon as that has answered the previous request. An item that still waits here
-	// then loses a round trip, so the bound must cover two requests.
+	// entriesInFlight bounds the entries that have been proposed but not yet applied. As soon as a
+	// follower acknowledges one replication request, Raft sends it all new entries. An item that is
+	// still waiting here at that point loses a round trip, so the bound must cover two requests' worth
+	// of entries.
 	entriesInFlight = 8
 
-	// maxRenewalDelay is how long a renewal waits to share an entry. A thousand idle processes renew
-	// 600 times per second, and all voters write each entry to disk. The delay does not shorten a
-	// session: its process counts from when it sent the renewal, and the leader from when the renewal
-	// arrived. It makes the answer one round trip later.
+	// maxRenewalDelay is how long a renewal may wait in order to share an entry. A thousand idle
+	// processes renew 600 times per second, and every voter writes each entry to disk. The delay
+	// doesn't shorten the session, because the process counts from when it sent the renewal, and the
+	// leader from when it arrived. It only delays the acknowledgement by one round trip.
 	maxRenewalDelay = base.RoundTrip
 )
 
-// maxCommandBytes bounds one command. An entry takes its first command regardless of the cost.
+// maxCommandBytes bounds the size of one command. The batcher doesn't enforce it: an entry always
+// accepts its first command, whatever the cost.
 const maxCommandBytes = wire.MaxBatchOps * wire.BytesPerOp
 
-// item is a command that waits for an entry. An item without a command is a barrier: it only waits
-// for the commit of an entry that is proposed after it.
+// item is a command that is waiting to be proposed. An item without a command is a barrier, which
+// only waits for an entry proposed after it to commit.
 type item struct {
 	cmd  raftfsm.Command
 	size wire.Cost // the operations and bytes in cmd
 
-	raiseTo int64 // for raftfsm.RaiseFences, which reads it from the Wall of its entry; else 0
+	raiseTo int64 // the entry's Wall, which raftfsm.RaiseFences reads; otherwise 0
 	canWait bool  // the item may wait up to maxRenewalDelay to share an entry
 
 	lastResent uint64 // see Term.lastResent
@@ -47,9 +49,10 @@ type item struct {
 	done func(raftfsm.Reply, error)
 }
 
-// cost returns how much of an entry the item uses, in operations. No member could read an entry
-// above raftfsm.MaxEntry. So a command without operations counts as one (thousands of sessions may
-// be created at once), and bytes count too (a request may have 64 keys of 1 KiB).
+// cost returns how much of an entry the item takes up, measured in operations. No member could read
+// an entry larger than raftfsm.MaxEntry, so everything has to be accounted for: a command without
+// operations costs one (thousands of sessions may be created simultaneously), and bytes add to the
+// cost (a request may have 64 keys of 1 KiB each).
 func (it item) cost() int {
 	if it.cmd == nil {
 		return 0
@@ -57,30 +60,31 @@ func (it item) cost() int {
 	return max(1, it.size.Ops) + it.size.Bytes/wire.BytesPerOp
 }
 
-// batcher collects the items that arrive while entries are in flight, and proposes them as the next
-// entry. Under light load it proposes an item at once, unless the item has canWait. Under heavy
-// load the entries grow.
+// batcher collects the items that arrive while entries are in flight, and proposes them together as
+// the next entry. Under light load it proposes each item immediately, unless canWait is set. Under
+// heavy load the entries grow.
 //
-// An entry first takes all barriers, so renewals never wait behind operations. Then it takes the
-// commands of the leader and of calls, and then the operations of the client queues in turn.
+// An entry takes all barriers first, so renewals never wait behind operations. Next come standalone
+// commands, from the leader itself or from RPCs, and finally operations from the client queues,
+// round-robin.
 type batcher struct {
 	spawner   *base.Spawner
 	term      uint64
 	propose   func([]byte) proposal
 	wall      func() time.Time
-	endTerm   func()        // ends the term; called when a proposal fails
-	leaseLost func() bool   // reports that a commit must not be answered; see Lease
-	prepare   func(*item)   // sees each item before its entry is encoded, in the order of the log
-	format    atomic.Uint64 // the version of the entries; it only rises
+	endTerm   func()        // called when a proposal fails
+	leaseLost func() bool   // if true, a commit must not be acknowledged; see Lease
+	prepare   func(*item)   // called for each item before it is encoded, in log order
+	format    atomic.Uint64 // the entries' format version; never decreases
 	stopwatch stopwatch
-	incoming  atomic.Int64 // item.memory of all that was submitted and is not applied yet
+	incoming  atomic.Int64 // total item.memory of items submitted but not yet applied
 
 	mu       sync.Mutex     // guards the fields below
 	waiting  []item         // commands
 	barriers []item         // items without a command
 	turns    []*clientQueue // non-empty queues, in round-robin order
 	queued   wire.Cost      // total of all client queues
-	proposed []int64        // the share of incoming of each entry in flight, in order
+	proposed []int64        // each in-flight entry's share of incoming, oldest first
 	activity activity
 	due      bool // the waiting items must be proposed now
 	timed    bool // a running timer will set due
@@ -108,7 +112,7 @@ func (b *batcher) add(it item) {
 	}
 }
 
-// tryToAdd reports false if the batcher is closed.
+// tryToAdd queues an item, or returns false if the batcher is closed.
 func (b *batcher) tryToAdd(it item) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -133,7 +137,8 @@ func (b *batcher) tryToAdd(it item) bool {
 	return true
 }
 
-// flushDelayed makes the waiting items due after maxRenewalDelay.
+// flushDelayed runs when maxRenewalDelay has elapsed, and triggers a proposal for any waiting
+// items.
 func (b *batcher) flushDelayed() {
 	b.mu.Lock()
 	b.timed = false
@@ -148,10 +153,10 @@ func (b *batcher) flushDelayed() {
 // run proposes entries until done is closed. Then it fails the queued items and waits for the
 // entries in flight.
 func (b *batcher) run(done <-chan struct{}) {
-	inOrder := make(chan struct{}, 1) // a lock that keeps the entries in the order of their items
+	inOrder := make(chan struct{}, 1) // a mutex, so that entries are proposed in item order
 	var workers base.WaitGroup
 	for range entriesInFlight {
-		b.spawner.GoIn(&workers, func() { // ends with done, once Raft has answered
+		b.spawner.GoIn(&workers, func() { // exits once done is closed and Raft has responded
 			for {
 				select {
 				case <-done:
@@ -193,7 +198,7 @@ func (b *batcher) proposeNext(inOrder chan struct{}) ([]item, proposal) {
 	return items, b.propose(b.encode(items))
 }
 
-// noteProposed remembers the memory of the next entry, for noteApplied.
+// recordProposed remembers how much memory the next entry accounts for; see recordApplied.
 func (b *batcher) noteProposed(items []item) {
 	var bytes int64
 	for _, it := range items {
@@ -204,8 +209,9 @@ func (b *batcher) noteProposed(items []item) {
 	b.proposed = append(b.proposed, bytes)
 }
 
-// noteApplied takes the oldest entry in flight out of incoming, because the state counts it now.
-// That cannot wait for finish: a caller may have its grant, and ask again, before finish runs.
+// recordApplied subtracts the oldest in-flight entry from incoming, because the state machine now
+// accounts for it. This can't be left to finish, since a caller may receive its grant and send
+// another request before finish runs.
 func (b *batcher) noteApplied() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -215,7 +221,7 @@ func (b *batcher) noteApplied() {
 	}
 }
 
-// take removes the items of the next entry: as many as fit.
+// take dequeues as many items as fit into the next entry.
 func (b *batcher) take() []item {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -225,7 +231,7 @@ func (b *batcher) take() []item {
 	items := b.barriers
 	room := wire.MaxBatchOps
 	b.barriers = nil
-	most := room          // room for commands
+	most := room          // the share available to commands
 	if len(b.turns) > 0 { // the client queues get at least half of the entry
 		most = room / 2
 	}
@@ -252,7 +258,8 @@ func (b *batcher) take() []item {
 
 func (b *batcher) encode(items []item) []byte {
 	e := raftfsm.Entry{Version: b.format.Load(), Term: b.term}
-	if elapsed := b.stopwatch.beginEntry(); elapsed > 0 { // first, so that it spares new timers
+	// PassTime goes first, so that it doesn't shorten the timers that this entry starts.
+	if elapsed := b.stopwatch.beginEntry(); elapsed > 0 {
 		e.Commands = append(e.Commands, raftfsm.PassTime{Term: b.term, Elapsed: elapsed})
 	}
 	for _, it := range items {

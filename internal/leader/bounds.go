@@ -7,15 +7,16 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// These limits bound the state of the whole cluster, and so the memory and the snapshots of every
-// replica. Without a DataDir, snapshots are in memory too. The leader checks the limits before it
-// proposes, so requests in flight can exceed them. The effect of an entry never depends on them.
+// These limits bound the cluster-wide state, and with it every replica's memory use and snapshot
+// size. (Without a DataDir, snapshots are kept in memory too.) The leader checks them before
+// proposing, so requests in flight can overshoot. They never affect how an entry is applied.
 const (
-	// maxWaiting bounds the requests that wait. A further one that would wait gets ErrLimit, but free
-	// keys are still granted.
+	// maxWaiting bounds the number of waiting requests. Beyond it, a request that would have to wait
+	// gets ErrLimit, but free keys are still granted.
 	maxWaiting = 1_000_000
-	// MaxState bounds the bytes of all requests in a snapshot. It is half the limit of a snapshot in
-	// memory. The size is estimated from the last snapshot, so the state can exceed the bound.
+	// MaxState bounds the total size of all requests in a snapshot, in bytes. It is half the limit for
+	// an in-memory snapshot. The size is estimated from the last snapshot, so the state can exceed the
+	// bound.
 	MaxState = 512 << 20
 )
 
@@ -27,16 +28,17 @@ type bounds struct {
 // defaultBounds holds the limits above. Tests use smaller limits.
 var defaultBounds = bounds{waiting: maxWaiting, state: MaxState}
 
-// fullness says which bounds are reached.
+// fullness records which bounds have been reached.
 type fullness struct{ waiting, state bool }
 
 func (b bounds) full(s raftfsm.Size) fullness {
 	return fullness{waiting: s.Waiting >= b.waiting, state: s.Bytes >= b.state}
 }
 
-// withinBounds returns ops without the requests that would exceed a limit. It rejects those through
-// sink, and they never reach the log. Resent requests always pass, and so do operations that end,
-// shorten or adopt a grant. The requests of jobs need no room, because jobs must go on.
+// withinBounds filters out the requests in ops that would exceed a limit. It rejects them through
+// sink, and they never reach the log. Resent requests always pass, as do operations that release,
+// shorten or adopt a grant. Jobs' requests are exempt from the members' memory limits, because jobs
+// have to keep running.
 func (t *Term) withinBounds(id uint64, ops []wire.Op, sink wire.Sink, size raftfsm.Size, rooms memoryRooms) []wire.Op {
 	full := t.bounds.full(size)
 	var outs []wire.Outcome
@@ -69,13 +71,13 @@ func refusal(seq uint64, text string) wire.Outcome {
 	return wire.Outcome{Kind: wire.OutFailed, Seq: seq, Code: wire.CodeLimit, Text: text}
 }
 
-// Usage says how much of a limit is in use. Name is the name of the constant that sets the limit.
+// Usage reports how much of a limit is in use. Name is the constant that sets the limit.
 type Usage struct {
 	Used, Limit int
 	What, Name  string
 }
 
-// Usage returns how much of each limit of the whole cluster is in use.
+// Usage returns the current usage of each cluster-wide limit.
 func (t *Term) Usage(v *raftfsm.View) []Usage {
 	size := t.Replica.FSM.Size()
 	t.mu.Lock()

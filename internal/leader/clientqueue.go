@@ -10,54 +10,54 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// In a single queue, a process that sends thousands of operations would delay all other processes.
-// So each connection has a bounded queue of its own, and the batcher fills an entry from them in
-// turn. A request of a quiet process is thus in one of the next two entries. Renewals and reads
-// need only a commit, so they bypass the queues.
+// With a single queue, a process that sends thousands of operations would delay everyone else.
+// Instead, each connection has its own bounded queue, and the batcher fills entries from them
+// round-robin, so a request from a quiet process makes it into one of the next two entries.
+// Renewals and reads only need a commit, and bypass the queues.
 
 const (
-	// maxShare bounds one queue's part of an entry while other queues are active. Their operations
-	// wait for the entries in flight, and larger entries take longer. So a process gets full entries
-	// only while it is the only active process.
+	// maxShare bounds one queue's share of an entry while other queues are active. Their operations
+	// have to wait for the entries in flight, and larger entries take longer to commit, so a process
+	// only gets full-sized entries while no other process is active.
 	maxShare = 64
 
-	// activeFor is the length of an activity period. A queue counts as active for one to two periods
-	// after its last operation. The period is much longer than a commit, because a process that only
-	// waits for its answers must stay active.
+	// activeFor is the length of an activity period. A queue stays active for one to two periods after
+	// its last operation. The period is much longer than a commit, so that a process doesn't look idle
+	// while it is merely waiting for responses.
 	activeFor = 500 * time.Millisecond
 )
 
-// clientQueue holds the operations of one connection until they are proposed, in order of arrival.
-// Queues take turns, so a busy process delays only itself (deficit round robin: Shreedhar and
-// Varghese 1995).
+// clientQueue holds one connection's operations, in arrival order, until they are proposed. Queues
+// are served by deficit round robin (Shreedhar and Varghese 1995), so a busy process only delays
+// itself.
 type clientQueue struct {
 	batch *batcher
-	gone  <-chan struct{} // closed when the connection ends; unblocks submit
+	gone  <-chan struct{} // closed when the connection closes; unblocks submit
 
 	hasNewRequest atomic.Bool // see Term.lastResent
 
 	// Guarded by batch.mu:
 	parts     []item // made by opsItem
 	queued    wire.Cost
-	credit    int           // left over from earlier turns; negative if they took too much
+	credit    int           // carried over from earlier rounds; negative if overdrawn
 	scheduled bool          // the queue is in batch.turns
 	active    int64         // the last activity period in which operations arrived
 	taken     uint64        // operations that were proposed or rejected
-	progress  chan struct{} // closed when taken grows; nil if no goroutine waits
+	progress  chan struct{} // closed when taken increases; nil if nobody is waiting
 }
 
-// opsItem returns the item for some operations of one session.
+// opsItem returns an item that carries ops for one session.
 func opsItem(session uint64, ops []wire.Op, done func(raftfsm.Reply, error)) item {
 	return item{cmd: raftfsm.Ops{Session: session, Ops: ops}, size: wire.CostOf(ops), done: done}
 }
 
-// newQueue returns the queue for a connection. gone is closed when the connection ends, and may be
+// newQueue returns a queue for a connection. gone is closed when the connection closes, and may be
 // nil.
 func (b *batcher) newQueue(gone <-chan struct{}) *clientQueue {
 	return &clientQueue{batch: b, gone: gone}
 }
 
-// submit queues operations. It blocks until the queue has room, or the connection or the term ends.
+// submit adds p to q. It blocks until q has capacity, the connection closes or the term ends.
 func (b *batcher) submit(q *clientQueue, p item) {
 	if p.size.Ops == 0 {
 		return
@@ -78,8 +78,8 @@ func (b *batcher) submit(q *clientQueue, p item) {
 	}
 }
 
-// tryToSubmit queues p unless the batcher is closed. If q has no room, it returns a channel that is
-// closed when that may have changed.
+// tryToSubmit queues p unless the batcher is closed. If q is full, it returns a channel that is
+// closed when it is worth trying again.
 func (b *batcher) tryToSubmit(q *clientQueue, p item) (progress <-chan struct{}, closed bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -103,7 +103,8 @@ func (b *batcher) tryToSubmit(q *clientQueue, p item) (progress <-chan struct{},
 	return nil, false
 }
 
-// skip counts operations that need no entry.
+// skip counts rejected operations as having passed through q, so that the send window still
+// advances.
 func (b *batcher) skip(q *clientQueue, ops int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -111,7 +112,8 @@ func (b *batcher) skip(q *clientQueue, ops int) {
 	q.signalProgress()
 }
 
-// hasRoom reports whether q can take operations of cost c. An empty queue accepts any message.
+// hasCapacity reports whether q can accept operations of cost c. An empty queue accepts any
+// message.
 func (b *batcher) hasRoom(q *clientQueue, c wire.Cost) bool {
 	switch waits := q.queued.Total(); {
 	case waits == 0:
@@ -130,8 +132,9 @@ func (q *clientQueue) progressLocked() <-chan struct{} {
 	return q.progress
 }
 
-// takeTurns appends operations up to a cost of room. Each queue gets one turn and at most its
-// share. Queues that get no turn are first in the next call.
+// takeTurns appends queued operations to items, up to a total cost of room. It makes one
+// round-robin pass, giving each queue at most its share. Queues that it doesn't reach go first next
+// time.
 func (b *batcher) takeTurns(items []item, room int) []item {
 	n := len(b.turns)
 	if n == 0 || room <= 0 {
@@ -158,8 +161,8 @@ func (b *batcher) takeTurns(items []item, room int) []item {
 	return items
 }
 
-// take adds share to the credit, and removes operations while the credit is positive. Any excess
-// counts against later turns.
+// take adds share to q's credit, and dequeues operations while the credit is positive. Any
+// overdraft is deducted from later rounds.
 func (q *clientQueue) take(items []item, share int) (_ []item, took int) {
 	q.credit += share
 	for len(q.parts) > 0 && q.credit > 0 {
@@ -181,8 +184,8 @@ func (q *clientQueue) take(items []item, share int) (_ []item, took int) {
 	return items, took
 }
 
-// pop removes the first item. If that costs more than credit, pop removes only its first
-// operations.
+// pop dequeues the first item. If it costs more than credit, pop splits it and returns only the
+// leading operations.
 func (q *clientQueue) pop(credit int) item {
 	first := q.parts[0]
 	cmd := first.cmd.(raftfsm.Ops)
@@ -203,7 +206,7 @@ func (q *clientQueue) pop(credit int) item {
 	return part
 }
 
-// signalProgress wakes the goroutines that wait for operations to leave q.
+// signalProgress wakes the goroutines that are waiting for operations to leave q.
 func (q *clientQueue) signalProgress() {
 	if q.progress != nil {
 		close(q.progress)
@@ -220,7 +223,7 @@ func (q *clientQueue) end() {
 }
 
 // awaitWindow waits until ops operations have passed through q. It returns the send window, which
-// is q's share of the room in all queues.
+// is q's share of the total capacity of all queues.
 func (b *batcher) awaitWindow(ctx context.Context, q *clientQueue, ops uint64, ended <-chan struct{}) (window int, err error) {
 	for {
 		window, progress := b.windowAfter(q, ops)
@@ -271,7 +274,7 @@ func (a *activity) advance() {
 	a.now = 0
 }
 
-// note counts q as active in the current period.
+// markActive counts q as active in the current period.
 func (a *activity) note(q *clientQueue) {
 	a.advance()
 	if q.active != a.period {

@@ -11,15 +11,15 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// maxSessionsPerConn bounds the sessions that one connection may attach. A process has one session
-// at a time, and few in total.
+// maxSessionsPerConn bounds the sessions that one connection may attach. A process only has one
+// session at a time, and rarely replaces it.
 const maxSessionsPerConn = 1024
 
 // Conn is the leader's end of a connection from another process. It carries that process's
 // session, or its watches. The zero value is ready for use.
 type Conn struct {
-	// mu guards the fields below. A term pushes while it holds its own mutex, so no method of the
-	// term may be called under mu.
+	// mu guards the fields below. Don't call Term methods while holding it: the Term holds its own
+	// mutex when it pushes to a Conn, so that could deadlock.
 	mu       sync.Mutex
 	conn     *rpc.Conn
 	term     *Term // set by Bind
@@ -35,19 +35,20 @@ func (p *Conn) InUse() bool {
 	return p.term != nil || p.watching != nil
 }
 
-// Bind assigns the connection to term. The peer gets a message when the term ends.
+// Bind assigns the connection to term. The peer is notified when the term ends.
 func (p *Conn) Bind(c *rpc.Conn, term *Term) error {
 	if !p.bindOnce(c, term) {
 		return fmt.Errorf("%w: this connection belongs to a term that has ended", ErrNotLeader)
 	}
-	// Closed runs only after this call. If Send fails, the peer sees the connection end instead.
+	// Closed can't run until this call returns, so it will find the callback and remove it. If Send
+	// fails, the peer sees the connection close instead.
 	if !term.tryCallOnEnd(p, func() { _ = c.Send(wire.MsgTermEnded, term.endMessage()) }) {
 		return ErrNotLeader
 	}
 	return nil
 }
 
-// Call answers CallCloseSession, CallWindow and CallFollowGrant.
+// Call handles CallCloseSession, CallWindow and CallFollowGrant.
 func (p *Conn) Call(ctx context.Context, _ *rpc.Conn, kind uint8, body []byte) ([]byte, error) {
 	switch kind {
 	case wire.CallWindow:
@@ -69,7 +70,7 @@ func (p *Conn) Call(ctx context.Context, _ *rpc.Conn, kind uint8, body []byte) (
 	return nil, ErrUnknownMessage
 }
 
-// serveWindow answers CallWindow. It returns the send window once the given number of operations
+// serveWindow handles CallWindow. It returns the send window once the given number of operations
 // have left the client queue.
 func (p *Conn) serveWindow(ctx context.Context, body []byte) ([]byte, error) {
 	r := wire.NewReader(body)
@@ -115,7 +116,7 @@ func (p *Conn) bindOnce(c *rpc.Conn, term *Term) bool {
 	return p.term == term
 }
 
-// Message handles a message from the peer. An invalid message ends the connection.
+// Message handles a message from the peer. An invalid message closes the connection.
 func (p *Conn) Message(c *rpc.Conn, kind uint8, body []byte) {
 	if kind == wire.MsgEventsAck || kind == wire.MsgUnsubscribe {
 		if err := p.streamMessage(kind, body); err != nil {
@@ -135,7 +136,8 @@ func (p *Conn) Message(c *rpc.Conn, kind uint8, body []byte) {
 		ops := wire.DecodeOps(r)
 		wire.DecodeDetaches(r, ops)
 		if r.End() == nil {
-			// While submit blocks, the connection is not read, so TCP slows down a peer that sends too much.
+			// While submit blocks, we stop reading from the connection, so TCP applies backpressure to a
+			// peer that sends too much.
 			term.submit(id, ops, p, q)
 			return
 		}
@@ -159,7 +161,8 @@ func (p *Conn) Message(c *rpc.Conn, kind uint8, body []byte) {
 	c.Fail(ErrUnknownMessage)
 }
 
-// tryAddSession records session id for Closed. It returns false if the connection has too many.
+// tryAddSession records session id so that Closed can detach it. It returns false if the connection
+// already has too many sessions.
 func (p *Conn) tryAddSession(id uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -192,7 +195,7 @@ func (p *Conn) Outcomes(id uint64, outs []wire.Outcome) {
 	}
 }
 
-// Renewed pushes the answer to a renewal.
+// Renewed sends the acknowledgement of a renewal.
 func (p *Conn) Renewed(id, attempt uint64, ttl time.Duration) {
 	w := wire.NewWriter()
 	w.Uint(id)
@@ -209,14 +212,13 @@ func (p *Conn) send(kind uint8, body []byte) {
 		return
 	}
 	if err := c.Send(kind, body); err != nil {
-		// The connection must end, because the peer would wait for the lost message. The peer resends its
+		// Close the connection, or the peer would keep waiting for the lost message. It will resend its
 		// requests on the next connection.
 		c.Fail(err)
 	}
 }
 
-// superseded ends the connection because another connection now serves its session. It does not
-// block.
+// superseded closes the connection because another one now serves its session. It doesn't block.
 func (p *Conn) superseded() {
 	p.mu.Lock()
 	c := p.conn
@@ -226,7 +228,7 @@ func (p *Conn) superseded() {
 	}
 }
 
-// Closed detaches the connection's sessions and ends its watches.
+// Closed detaches the connection's sessions and cancels its watches.
 func (p *Conn) Closed(*rpc.Conn) {
 	p.mu.Lock()
 	term := p.term

@@ -7,30 +7,31 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// The leader resolves contention between waiters: it ends the privilege of due requests
-// (raftfsm.Due), and it searches for deadlocks. Both jobs read a View and do not block the log.
+// The leader has two tasks that resolve contention between waiters: timing out the priority of
+// starving requests (raftfsm.Due), and detecting deadlocks. Both work on a View, so they don't hold
+// up the log.
 
-// ContentionTick is the interval between two calls of Contention.Tick.
+// ContentionTick is the interval between calls to Contention.Tick.
 const ContentionTick = base.PollInterval
 
 const (
-	dueFor        = 2 * ContentionTick // length of the first privilege; then it doubles
-	maxDoublings  = 10                 // how often dueFor is doubled
-	deadlockSteps = 50_000             // steps of one search: a few milliseconds
-	maxSteps      = 16 * deadlockSteps // the longest search: it delays Term.End by 0.5 s
+	dueFor        = 2 * ContentionTick // length of a request's first period of priority
+	maxDoublings  = 10                 // each later period is twice as long, up to this often
+	deadlockSteps = 50_000             // initial budget of a search: a few milliseconds
+	maxSteps      = 16 * deadlockSteps // largest budget, which can delay Term.End by 0.5 s
 	restFactor    = 20                 // searches use at most 1/20 of a core
 )
 
-// Contention is the state of both jobs. Reset it to zero while the state machine needs neither.
+// Contention holds the state of both tasks. Reset it to the zero value whenever neither is needed.
 type Contention struct {
-	due     map[raftfsm.Due]time.Time // when the leader first saw each due request
-	tickets [2]uint64                 // the last ticket one tick ago and two ticks ago
+	due     map[raftfsm.Due]time.Time // when the leader first saw each starving request
+	tickets [2]uint64                 // View.LastTicket as of one and two ticks ago
 	steps   int                       // step limit of the next search
 	next    time.Time                 // earliest start of the next search
-	calmAt  uint64                    // the last ticket when no nested request waited
+	calmAt  uint64                    // the latest ticket at which no nested request was waiting
 }
 
-// contentionLoop runs until the term ends. It has no timer while neither job is needed.
+// contentionLoop runs until the term ends. While neither task is needed, it sleeps without a timer.
 func (t *Term) contentionLoop() {
 	for {
 		select {
@@ -42,7 +43,7 @@ func (t *Term) contentionLoop() {
 	}
 }
 
-// resolveContention ticks until neither job is needed, or the term ends.
+// resolveContention ticks until neither task is needed, or the term ends.
 func (t *Term) resolveContention() {
 	ticker := time.NewTicker(ContentionTick)
 	defer ticker.Stop()
@@ -62,13 +63,14 @@ func (t *Term) resolveContention() {
 	}
 }
 
-// Tick passes the commands that are due in view to propose.
+// Tick runs both tasks against view, and passes any resulting commands to propose.
 func (c *Contention) Tick(view *raftfsm.View, propose func(raftfsm.Command)) {
 	c.endPrivileges(view.Due(), propose)
 	c.rejectDeadlocks(view, propose)
 }
 
-// endPrivileges ends the privileges of requests that have been due for long enough.
+// expirePriorities proposes taking priority away from the starving requests that have had it long
+// enough.
 func (c *Contention) endPrivileges(due []raftfsm.Due, propose func(raftfsm.Command)) {
 	now := time.Now()
 	known := c.due
@@ -85,9 +87,9 @@ func (c *Contention) endPrivileges(due []raftfsm.Due, propose func(raftfsm.Comma
 	}
 }
 
-// rejectDeadlocks searches for a deadlock cycle and proposes to reject one of its requests. The
-// search starts from requests that have waited for two ticks, and restFactor limits its processor
-// time. If a search runs out of steps, the next search gets twice as many.
+// rejectDeadlocks searches for a deadlock cycle, and proposes rejecting one of its requests. The
+// search starts from requests that have been waiting for two ticks, and restFactor limits its CPU
+// use. If a search runs out of steps, the next one gets twice as many.
 func (c *Contention) rejectDeadlocks(view *raftfsm.View, propose func(raftfsm.Command)) {
 	last := c.tickets[1]
 	c.tickets[0], c.tickets[1] = view.LastTicket(), c.tickets[0]
@@ -95,7 +97,8 @@ func (c *Contention) rejectDeadlocks(view *raftfsm.View, propose func(raftfsm.Co
 	if began.Before(c.next) || view.LastTicket() == c.calmAt {
 		return
 	}
-	// Nested locks that are only held, like those of jobs, need no search until a request waits.
+	// There can't be a deadlock until a nested request is waiting. Nested locks that are merely held,
+	// like those of jobs, don't need a search.
 	if !view.HasNestedWaiter() {
 		c.calmAt = view.LastTicket()
 		c.next = began.Add(restFactor * time.Since(began))
@@ -117,6 +120,6 @@ func (t *Term) proposeAsync(c raftfsm.Command) {
 	t.batch.add(item{cmd: c, done: func(raftfsm.Reply, error) {}})
 }
 
-// serveBacklog requests another entry, so that the state machine continues with the keys that the
-// last entry left unserved.
+// serveBacklog proposes an empty entry, so that the state machine can continue with the keys that
+// the last entry didn't get to.
 func (t *Term) serveBacklog() { t.batch.add(item{done: func(raftfsm.Reply, error) {}}) }

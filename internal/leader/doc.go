@@ -16,8 +16,8 @@
 // SessionTTL after receiving its last renewal. While there are detached grants or cooldowns,
 // entries record elapsed time so that the next leader can resume the timers (stopwatch.go).
 //
-// Dead waiters (absent.go). If a grant could not be sent because its session has been disconnected
-// for a short while, the leader withdraws it and the key goes to the next waiter.
+// Dead waiters (disconnected.go). If a grant could not be sent because its session has been
+// disconnected for a short while, the leader reclaims it and the key goes to the next waiter.
 //
 // Deadlocks (contention.go). As in PostgreSQL, detection is deferred. It runs on an immutable view,
 // outside the state machine. The leader commits the cycle, and the state machine rejects its

@@ -4,9 +4,9 @@ import (
 	"errors"
 )
 
-// ErrNotLeader means that this process is not the leader, or that its term has ended. Operations
-// that were already proposed have an unknown outcome. The session resends them to the next leader
-// with the same sequence numbers.
+// ErrNotLeader means that this process is not the leader, or that its term has ended. The outcome
+// of any operations that were already proposed is unknown, so the session resends them to the next
+// leader with the same sequence numbers.
 var ErrNotLeader = errors.New("this process is not the leader")
 
 var errSuperseded = errors.New("another connection now serves the session")

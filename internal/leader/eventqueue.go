@@ -11,24 +11,25 @@ import (
 )
 
 const (
-	// MaxEvents bounds the events queued for a watcher. The watcher misses further events.
+	// MaxEvents bounds the events queued for a watcher. Any beyond that are dropped.
 	MaxEvents  = 4096
-	maxUnacked = 4 // unacknowledged messages of events per stream
-	// maxLeaderWatches bounds the watches of prefixes at one leader. A further one gets ErrLimit.
+	maxUnacked = 4 // unacknowledged event messages per stream
+	// maxLeaderWatches bounds the prefix watches on one leader. Any beyond that get ErrLimit.
 	maxLeaderWatches = 1024
 
-	// maxRosterEvents is MaxEvents for the watch of a roster. It is small, because a leader has such a
-	// watch for each job in each process, and one read replaces any number of events.
+	// maxRosterEvents replaces MaxEvents for roster watches. It is small because the leader has one
+	// such watch per job per process, and rereading the roster makes up for any number of missed
+	// events.
 	maxRosterEvents = 16
 )
 
-// An EventSink takes events in commit order. It doesn't block, and doesn't keep the slice.
+// An EventSink receives events in commit order. Push must not block or retain the slice.
 type EventSink interface {
 	Push([]wire.Event)
 }
 
-// EventQueue holds the events that a watcher has not read yet. The writer never blocks: a full
-// queue replaces the dropped events by one EventMissed.
+// EventQueue holds the events that a watcher hasn't read yet. The writer never blocks: when the
+// queue is full, it drops events and leaves a single EventMissed in their place.
 type EventQueue struct {
 	Wake  chan struct{} // signals that events may be available; cap 1
 	limit int
@@ -41,7 +42,7 @@ type EventQueue struct {
 // NewEventQueue returns an empty queue.
 func NewEventQueue() *EventQueue { return &EventQueue{Wake: make(chan struct{}, 1), limit: MaxEvents} }
 
-// NewEventQueueFor returns an empty queue of the right size for a watch of keys.
+// NewEventQueueFor returns an empty queue, sized for a watch on keys.
 func NewEventQueueFor(keys wire.Selection) *EventQueue {
 	q := NewEventQueue()
 	if !keys.Prefix {
@@ -96,7 +97,7 @@ func missed(e wire.Event) wire.Event {
 	return wire.Event{Type: wire.EventMissed, Index: e.Index, Time: e.Time}
 }
 
-// eventsOf converts the events of r for watchers.
+// eventsOf converts r's events to the form that watchers receive.
 func eventsOf(r *raftfsm.Result) []wire.Event {
 	all := make([]wire.Event, len(r.Events))
 	at := time.UnixMicro(r.Wall)

@@ -12,22 +12,27 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The locks of a dead process must become free, but the state machine has no clock. So the leader
-// measures the time since each session's last renewal, and proposes the session's end. A late end
-// only delays the waiters, while an early one could give a key two holders.
+// A dead process's locks have to be freed, but the state machine has no clock, so the leader tracks
+// the time since each session's last renewal and proposes its expiry.
+//
+// Invariant: a session expires no sooner than a full TTL after the arrival of any renewal that its
+// process still relies on. Term.renew restarts the TTL before acknowledging, and a new leader
+// starts every session with a full TTL (see Term.Begin). The process drops its locks after only 4/5
+// of the TTL. Expiring a session late merely delays the waiters, but expiring it early could give a
+// key two holders.
 
 const (
-	// expiryTick is the longest sleep of the expiry loop while sessions exist. It bounds how late a
-	// session expires, and lets the loop notice a pause of this process. It equals the interval of the
-	// heartbeats, so that an idle leader wakes once for both.
+	// expiryTick is the longest that the expiry loop sleeps while there are sessions. It bounds how
+	// late a session can expire, and lets the loop notice when this process was paused. It equals
+	// Raft's heartbeat interval, so that an idle leader wakes only once for both.
 	expiryTick = replica.HeartbeatInterval
-	// timerTick is the shortest interval between two checks of the timers. Timers that become due
-	// within it are proposed together, because each commit takes a round trip anyway.
+	// timerTick is the minimum interval between timer checks. Timers that come due within it are
+	// proposed together, since each commit takes a round trip anyway.
 	timerTick = base.RoundTrip
 )
 
-// expireLoop expires the sessions that were not renewed within their TTL, and proposes the
-// remaining time of running timers. It uses one time.Timer for all of them.
+// expireLoop expires sessions that weren't renewed within their TTL, and proposes updates for
+// running timers. A single time.Timer serves all of them.
 func (t *Term) expireLoop() {
 	select {
 	case <-t.ready:
@@ -37,7 +42,7 @@ func (t *Term) expireLoop() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	due := time.Now()
-	sessions := due // when the sessions are checked next
+	sessions := due // when to check the sessions next
 	for {
 		fired := false
 		select {
@@ -47,8 +52,8 @@ func (t *Term) expireLoop() {
 		case <-timer.C:
 			fired = true
 			now := time.Now()
-			// If the loop wakes late, this process was paused or starved, and renewals may be unread in the
-			// sockets. So all sessions are extended by the delay.
+			// Waking late means that this process was paused or starved of CPU, so there may be unread
+			// renewals in its sockets. Extend every session by the delay.
 			if late := now.Sub(due); late > expiryTick {
 				t.extendSessions(late)
 			}
@@ -75,8 +80,8 @@ func (t *Term) extendSessions(d time.Duration) {
 	}
 }
 
-// nextCheck returns when the expiry loop must run again. sessions is the time of the next check of
-// the sessions, if any exist.
+// nextCheck returns when the expiry loop must run again. sessions is when the sessions are next due
+// to be checked, if there are any.
 func (t *Term) nextCheck(sessions time.Time) time.Time {
 	now := time.Now()
 	next := now.Add(base.Idle)
@@ -99,9 +104,14 @@ func (t *Term) nextCheck(sessions time.Time) time.Time {
 	return next
 }
 
-// expire proposes an Expire for each session whose TTL has run out. The command names the last
-// renewing entry that this term knows. If the state machine has applied a later renewal, the
-// session survives.
+// expire proposes an Expire for each session whose TTL has run out. The command carries the index
+// of the last entry that this term saw create or renew the session. (Only a resent CreateSession
+// renews a session through the log.) If the state machine has applied a later one, the session
+// survives.
+//
+// An ordinary renewal can still arrive after we decide, and even be acknowledged before the Expire
+// commits. That is safe: the process's own deadline has passed by then, and it ignores late
+// acknowledgements.
 func (t *Term) expire() {
 	now := time.Now()
 	due := make(map[uint64]uint64) // session ID to the last known entry that renewed the session
@@ -132,8 +142,8 @@ func (t *Term) expire() {
 	}
 }
 
-// logExpired logs that a process has lost its session. The message says that the voters have a
-// majority, because they have just committed the end of the session.
+// logExpired logs that a process has lost its session. The message can safely claim that the voters
+// have a majority, because they just committed the expiry.
 func (t *Term) logExpired(member string, locks int) {
 	voters, answering, standbys := t.Answering()
 	text := "session expired: the process was killed, disconnected, or paused for longer than SessionTTL; the voters still have a majority"
@@ -149,7 +159,8 @@ func (t *Term) logExpired(member string, locks int) {
 	t.logger.Warn(text, "member", member, "locks", locks, "voters", VotersText(voters, answering))
 }
 
-// Answering counts all voters, and the voters and standbys that answer the leader.
+// CountResponsive returns the total number of voters, and how many voters and standbys are
+// responding to the leader.
 func (t *Term) Answering() (all, voters, standbys int) {
 	r := t.Replica.Raft
 	if r == nil {

@@ -6,38 +6,39 @@ import (
 )
 
 const (
-	// StepLasts is how long a step of the wall clock must last before the fences follow it.
+	// StepLasts is how long a forward jump in the wall clock must persist before fencing tokens follow
+	// it.
 	StepLasts = 10 * time.Minute
-	// maxDrift is the greatest change of the wall clock between two readings that is no step.
-	// A gradual correction of the clock stays far below it.
+	// maxDrift is how far the wall clock may move relative to the monotonic clock, between two
+	// readings, before we treat it as a jump. Gradual clock corrections stay far below it.
 	maxDrift = time.Second
 )
 
-// FenceClock is the clock that fences follow. It is the wall clock, except that a step forward
-// counts only after StepLasts. Fences never fall, so they would keep the lead of a clock that was
-// wrong for a moment. The next cluster starts from the right clock again, and guards would reject
-// all its writes.
+// FenceClock is the clock that fencing tokens follow. It is the wall clock, except that a forward
+// jump is ignored until it has persisted for StepLasts. Tokens never decrease, so a clock that was
+// briefly wrong would leave them far in the future. The next cluster would start from the correct
+// time again, and guards would reject all its writes.
 //
-// A step back counts at once, because the process may have started with the wrong time. It does no
-// harm if it is undone. A FenceClock is safe for concurrent use.
+// A backward jump takes effect immediately, because the process may have started with the wrong
+// time, and it does no harm if the jump is later undone. A FenceClock is safe for concurrent use.
 type FenceClock struct {
 	wall  func() time.Time
-	start time.Time // on Go's monotonic clock, which makes no steps
+	start time.Time // on Go's monotonic clock, which never jumps
 
 	mu      sync.Mutex    // guards the fields below
-	trusted time.Time     // the wall time of start, by the wall clock that counts
-	latest  time.Time     // the same, by the last reading
-	stepped time.Duration // when the last step was seen, since start
+	trusted time.Time     // the wall time at start, according to the clock we trust
+	latest  time.Time     // the same, according to the latest reading
+	stepped time.Duration // when the last jump was seen, relative to start
 }
 
-// NewFenceClock returns a FenceClock that trusts the present time of wall. Now must be called about
-// once a second, because only a reading notices a step.
+// NewFenceClock returns a FenceClock that trusts wall's current time. Call Now about once a second,
+// because jumps are only detected when the clock is read.
 func NewFenceClock(wall func() time.Time) *FenceClock {
 	now := wall().Round(0)
 	return &FenceClock{wall: wall, start: time.Now(), trusted: now, latest: now}
 }
 
-// Now returns the time, which is never later than that of the wall clock.
+// Now returns the current time, which is never ahead of the wall clock.
 func (c *FenceClock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()

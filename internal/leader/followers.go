@@ -8,14 +8,15 @@ import (
 )
 
 const (
-	// HeardWithin is how recently a voter or standby must have answered the leader to count as
-	// reachable. It spans several heartbeats, because a single one may be late.
+	// HeardWithin is how recently a voter or standby must have responded to the leader to be
+	// considered reachable. It spans several Raft heartbeats, because any single one may be late.
 	HeardWithin = 5 * replica.HeartbeatInterval
 
-	caughtUpLag = 256 // entries that a server may lack and still count as caught up
+	caughtUpLag = 256 // how many entries behind a caught-up server may be
 )
 
-// SilentFor returns for how long server has not answered in this term.
+// UnresponsiveFor returns the time since server last responded, or since the term began if it
+// hasn't responded yet.
 func (t *Term) SilentFor(server wire.UUID, now time.Time) time.Duration {
 	heard, _ := t.Replica.LastContact(server, t.Number)
 	if heard.Before(t.Began) {
@@ -24,22 +25,22 @@ func (t *Term) SilentFor(server wire.UUID, now time.Time) time.Duration {
 	return now.Sub(heard)
 }
 
-// Answers reports whether server has answered in this term, and within HeardWithin. Unlike
-// SilentFor, it does not count the start of the term as an answer.
+// IsResponsive reports whether server has responded in this term, and within HeardWithin. Unlike
+// UnresponsiveFor, it doesn't treat the start of the term as a response.
 func (t *Term) Answers(server wire.UUID, now time.Time) bool {
 	heard, _ := t.Replica.LastContact(server, t.Number)
 	return !heard.IsZero() && now.Sub(heard) <= HeardWithin
 }
 
-// CaughtUp reports whether the log of server is close to the leader's log.
+// CaughtUp reports whether server's log is within caughtUpLag entries of the leader's.
 func (t *Term) CaughtUp(server wire.UUID) bool {
 	heard, matched := t.Replica.LastContact(server, t.Number)
 	return !heard.IsZero() && matched > 0 && matched+caughtUpLag >= t.Replica.Raft.LastIndex()
 }
 
-// LastHeard returns when the process of server last answered Raft or renewed its session, in this
-// term. It is zero if there was neither. A renewal also comes from a process that the leader cannot
-// dial.
+// LastHeard returns when server's process last responded to Raft or renewed its session in this
+// term, or zero if it has done neither. Renewals matter because they arrive even from a process
+// that the leader can't dial.
 func (t *Term) LastHeard(server wire.UUID, name string) time.Time {
 	heard, _ := t.Replica.LastContact(server, t.Number)
 	session, _ := t.View().SessionNamed(name)

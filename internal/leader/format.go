@@ -8,16 +8,17 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// The format of the log never falls, and a library version that does not read it can no longer
-// vote. So a term raises the format as late as it can: for raftfsm.LimitsVersion, in the first
-// entry that would give one semaphore two limits, and for raftfsm.ExtendVersion, at the first
-// Extend.
+// The log format can never be downgraded, and a release that can't read it can no longer vote, so a
+// term upgrades the format as late as possible. It moves to raftfsm.LimitsVersion with the first
+// entry that would give one semaphore two different limits, and to raftfsm.ExtendVersion on the
+// first Extend.
 
-// Format returns the version of the entries that the term writes.
+// Format returns the format version of the entries that the term writes.
 func (t *Term) Format() uint64 { return t.batch.format.Load() }
 
-// StillWrites reports whether Format is format, after it has waited for a running decision to raise
-// it. A caller that adds a server first lets ServersRead count that server, and then asks this.
+// StillWrites waits for any upgrade decision in progress, and then reports whether Format is still
+// format. To add a server without racing an upgrade, first make ServersRead take that server into
+// account, and then call StillWrites.
 func (t *Term) StillWrites(format uint64) bool {
 	t.formatMu.Lock()
 	defer t.formatMu.Unlock()
@@ -37,8 +38,9 @@ func (t *Term) raiseFormatIf(format uint64, allowed func(format uint64) bool) {
 	}
 }
 
-// prepareLimits raises the format if a request in it meets another limit, in the state or in an
-// entry that is not applied yet. If a server cannot read that format, the request fails.
+// prepareLimits upgrades the format if the item requests a semaphore with a different limit than
+// another request, either in the state or in an entry that hasn't been applied yet. If some server
+// can't read the new format, the request fails instead.
 func (t *Term) prepareLimits(it *item) {
 	c, ok := it.cmd.(raftfsm.Ops)
 	if !ok || t.Format() >= raftfsm.LimitsVersion {
@@ -47,7 +49,8 @@ func (t *Term) prepareLimits(it *item) {
 	hasLimits, needsVersion := false, false
 	for key, limit := range flexibleLimits(c.Ops) {
 		hasLimits = true
-		// The state comes second, because a request leaves proposed after it has reached the state.
+		// Check proposed before the state. A request is only removed from proposed after it reaches the
+		// state, so in this order we can't miss it.
 		differs := t.proposed.add(key, limit)
 		needsVersion = needsVersion || differs || t.Replica.FSM.NeedsLimitsVersion(key, limit)
 	}
@@ -63,7 +66,7 @@ func (t *Term) prepareLimits(it *item) {
 	}
 }
 
-// flexibleLimits yields the key and the limit of each semaphore that ops request.
+// flexibleLimits yields the key and limit of each semaphore requested in ops.
 func flexibleLimits(ops []wire.Op) iter.Seq2[string, uint32] {
 	return func(yield func(string, uint32) bool) {
 		for _, o := range ops {
@@ -79,7 +82,7 @@ func flexibleLimits(ops []wire.Op) iter.Seq2[string, uint32] {
 	}
 }
 
-// proposedLimits holds the limits of the requests in the entries in flight.
+// proposedLimits tracks the semaphore limits requested in entries that are still in flight.
 type proposedLimits struct {
 	mu    sync.Mutex // guards byKey
 	byKey map[string]proposedLimit
@@ -90,7 +93,7 @@ type proposedLimit struct {
 	requests int
 }
 
-// add records a request, and reports whether its limit differs from the previous one of key.
+// add records a request, and reports whether its limit differs from the previous one for key.
 func (p *proposedLimits) add(key string, limit uint32) (differs bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -102,7 +105,7 @@ func (p *proposedLimits) add(key string, limit uint32) (differs bool) {
 	return found && old.latest != limit
 }
 
-// remove forgets the requests of ops.
+// remove undoes add for the requests in ops.
 func (p *proposedLimits) remove(ops []wire.Op) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -6,22 +6,22 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A revoked grant lasts until its holder confirms the revocation or loses its session. This file
-// tells a waiting caller of that moment, so that the caller need not poll.
+// A revoked grant remains until its holder confirms the revocation or loses its session. This file
+// notifies callers when that happens, so that they don't have to poll.
 
-// An EndSink learns that revoked grants have ended. It does not block.
+// An EndSink is notified when a revoked grant is finally released. GrantEnded must not block.
 type EndSink interface {
 	GrantEnded(fence uint64)
 }
 
-// FollowGrant is Query for a revoked grant. If the grant still exists, sink learns of its end,
-// unless the term ends first. That needs no cancellation, because a revoked grant ends with the
-// next answer of its holder, or with that holder's session.
+// FollowGrant is like Query, for a revoked grant. If the grant still exists, sink is notified when
+// it is released, unless the term ends first. There is no need to unsubscribe, because a revoked
+// grant only lasts until its holder confirms or its session expires.
 func (t *Term) FollowGrant(ctx context.Context, q wire.Query, sink EndSink) (Answer, error) {
 	if err := t.Barrier(ctx); err != nil {
 		return Answer{}, err
 	}
-	// The sink is added before the read, so that no end falls between the two.
+	// Register the sink before reading the state, so that we can't miss a release between the two.
 	t.addEndSink(q.Fence, sink)
 	a := grantAnswer(t.View(), q)
 	if a.Fence != q.Fence {
@@ -44,7 +44,7 @@ func (t *Term) addEndSink(fence uint64, sink EndSink) {
 	t.endSinks[fence][sink] = true
 }
 
-// reportEndsLocked tells and forgets the sinks of the grants that have ended.
+// reportEndsLocked notifies and removes the sinks that are following the given grants.
 func (t *Term) reportEndsLocked(fences ...uint64) {
 	for _, fence := range fences {
 		for sink := range t.endSinks[fence] {
@@ -54,7 +54,7 @@ func (t *Term) reportEndsLocked(fences ...uint64) {
 	}
 }
 
-// followGrant answers CallFollowGrant.
+// followGrant handles CallFollowGrant.
 func (p *Conn) followGrant(ctx context.Context, body []byte) ([]byte, error) {
 	q, err := wire.DecodeQuery(body)
 	if err != nil {

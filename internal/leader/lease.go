@@ -7,16 +7,22 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Lease is the permission of a witness to lead. A cluster that has committed raftfsm.SetWitness may
-// be replaced when its lease has run out, although it still has a majority.
+// Lease is the witness's permission to lead. Once a cluster has committed raftfsm.SetWitness, it
+// may be replaced when its lease expires, even if it still has a majority.
 //
-// So a term becomes ready only with a lease, and ends at the first commit that the lease does not
-// cover. That is enough, because each answer follows a commit that began after its call arrived.
+// Invariant: a term only reports a commit while the lease covers it, which includes the highest
+// token issued so far and the SessionTTL. A term doesn't become ready without a lease, and
+// Term.Deliver and batcher.finish end it at the first commit that isn't covered. Checking at
+// commits is enough, because every grant, renewal acknowledgement and read follows a commit that
+// was proposed after its request arrived. Without the check, a replaced cluster could keep its
+// holders' locks alive past its successor's grace period, or hand out tokens above the ceiling from
+// which the successor starts.
 type Lease interface {
 	Covers(cluster wire.UUID, fence uint64, ttl time.Duration) bool
 }
 
-// covers reports whether the term may answer, after the fences have risen to at least fence.
+// covers reports whether the lease would allow the term to respond once tokens have advanced to at
+// least fence.
 func (t *Term) covers(fence uint64) bool {
 	need, witnessed := t.Replica.FSM.NeedsLease()
 	if !witnessed {
@@ -24,12 +30,13 @@ func (t *Term) covers(fence uint64) bool {
 	}
 	fence = max(fence, need.LastFence)
 	if need.InGracePeriod {
-		fence = 0 // the lease needs to cover no fence, because none is granted
+		fence = 0 // no tokens are handed out yet, so none need to be covered
 	}
 	return t.Lease != nil && t.Lease.Covers(need.Cluster, fence, need.SessionTTL)
 }
 
-// hasLostLease reports whether the term is ready, and has lost its lease. It must end then.
+// hasLostLease reports whether the term became ready and has since lost its lease. If so, the term
+// must end.
 func (t *Term) hasLostLease() bool {
 	select {
 	case <-t.ready:
@@ -51,8 +58,8 @@ func (t *Term) awaitLease() error {
 	return nil
 }
 
-// CheckLease makes the term ready if it waits for a lease that it has now. It ends a term whose
-// lease has run out.
+// CheckLease makes the term reexamine its lease. A term that was waiting for one can become ready,
+// and a term whose lease has expired ends.
 func (t *Term) CheckLease() {
 	base.Wake(t.leaseChanged)
 	if t.hasLostLease() {

@@ -12,25 +12,24 @@ import (
 )
 
 const (
-	// MaxListings is how many listings one process reads at a time, and how many the leader answers
-	// at a time. Each keeps the whole state of one moment in the leader's memory until it has been
-	// sent. The others wait for their turn.
+	// MaxListings bounds both the listings that one process reads concurrently and those that the
+	// leader serves concurrently. Each one pins a complete copy of the state in the leader's memory
+	// until it has been sent. Further listings wait for a slot.
 	MaxListings = 2
 
-	// listingTime is how long one listing may take at the leader, after it has its turn. It is limited
-	// because a reader on a slow network would keep the others waiting. That reader then loses its
-	// turn, and tries again until its context ends.
+	// listingTime is how long a listing may occupy one of the leader's slots, so that a reader on a
+	// slow network can't keep the others waiting. Such a reader loses its slot, and retries until its
+	// context is done.
 	listingTime = time.Minute
 
-	// pageBytes is the size at which a page of a listing is full. It is well below the limit of a
-	// frame.
+	// pageBytes is the size at which a listing page is full. It is well below the frame size limit.
 	pageBytes = 1 << 20
 )
 
 var errSlowListing = fmt.Errorf("the listing was not read within %v (listingTime); use a longer prefix to match fewer keys", listingTime)
 
-// List calls take for each page of a listing. It waits while MaxListings other listings run. Then
-// it passes a Barrier and reads all pages from the state of that moment.
+// List calls take for each page of a listing. It waits for one of the MaxListings slots and then
+// for a Barrier, and reads all pages from a single view of the state.
 func (t *Term) List(ctx context.Context, s wire.Selection, take func(context.Context, []raftfsm.LockInfo) error) error {
 	if err := t.listings.Acquire(ctx, t.done); err != nil {
 		return err
@@ -55,7 +54,8 @@ func (t *Term) List(ctx context.Context, s wire.Selection, take func(context.Con
 	return p.flush()
 }
 
-// setTimeLeft sets Left also for the grants with a TTL. now is the leader's wall clock.
+// setTimeLeft fills in Left for each grant, including those with a TTL. now is the leader's wall
+// clock.
 func setTimeLeft(grants []raftfsm.GrantInfo, now time.Time) {
 	for i := range grants {
 		grants[i].Left = grants[i].LeftAt(now.UnixMicro())
@@ -119,7 +119,7 @@ func EncodePage(page []raftfsm.LockInfo, revision uint8) []byte {
 func DecodePage(body []byte) (page []raftfsm.LockInfo, err error) {
 	r := wire.NewReader(body)
 	keys := r.Array(wire.MaxFrame)
-	page = slices.Grow(page, min(keys, r.Len()/keyOverhead)) // the peer may declare any number
+	page = slices.Grow(page, min(keys, r.Len()/keyOverhead)) // don't trust the peer's count
 	for range keys {
 		k := decodeLock(r)
 		if r.Err() != nil {
@@ -202,7 +202,7 @@ func decodeWaiters(r *wire.Reader) (all []raftfsm.WaiterInfo) {
 	return all
 }
 
-// AppendPage appends the locks of a page, which may begin with the rest of the last key before it.
+// AppendPage appends a page's locks to all. If a key was split across pages, it merges the parts.
 func AppendPage(all, page []raftfsm.LockInfo) []raftfsm.LockInfo {
 	if len(all) > 0 && len(page) > 0 && all[len(all)-1].Key == page[0].Key {
 		last := &all[len(all)-1]
@@ -213,12 +213,12 @@ func AppendPage(all, page []raftfsm.LockInfo) []raftfsm.LockInfo {
 	return append(all, page...)
 }
 
-// maxShortReply bounds the bytes of the reply to a CallHolders or CallInspect. These replies share
-// the connection of a session, and a long one would delay its grants and renewals. For a longer
-// reply, the reader asks for a listing, which has its own connection.
+// maxShortReply bounds the size of a CallHolders or CallInspect reply. These share a session's
+// connection, where a long reply would delay grants and renewals. If the result doesn't fit, the
+// reader requests a listing instead, which has its own connection.
 const maxShortReply = 64 << 10
 
-// Holders answers a CallHolders. The page has one element for each grant. See shortReply.
+// Holders handles a CallHolders. The page has one element per grant. See shortReply.
 func (t *Term) Holders(ctx context.Context, revision uint8, body []byte) ([]byte, error) {
 	return t.shortReply(ctx, revision, body, func(s wire.Selection, add func(raftfsm.LockInfo) bool) {
 		t.View().EachHolder(s.Key, s.Prefix, func(h raftfsm.GrantInfo) bool {
@@ -227,17 +227,17 @@ func (t *Term) Holders(ctx context.Context, revision uint8, body []byte) ([]byte
 	})
 }
 
-// Inspect answers a CallInspect. The page has one element for each key. See shortReply.
+// Inspect handles a CallInspect. The page has one element per key. See shortReply.
 func (t *Term) Inspect(ctx context.Context, revision uint8, body []byte) ([]byte, error) {
-	const tooMany = maxShortReply/waiterOverhead + 1 // so a key that EachLock cuts off never fits
+	const tooMany = maxShortReply/waiterOverhead + 1 // a key that EachLock truncates never fits
 	return t.shortReply(ctx, revision, body, func(s wire.Selection, add func(raftfsm.LockInfo) bool) {
 		t.View().EachLock(s.Key, s.Prefix, tooMany, add)
 	})
 }
 
-// shortReply passes a Barrier, and returns one page with all that collect adds for the Selection in
-// body. If that exceeds maxShortReply, the reply has no bytes, and the caller asks for a listing.
-// revision is the wire.Revision of the caller.
+// shortReply waits for a Barrier, and returns a single page with everything that collect adds for
+// the Selection in body. If that exceeds maxShortReply, it returns an empty reply, which makes the
+// caller request a listing. revision is the caller's wire.Revision.
 func (t *Term) shortReply(ctx context.Context, revision uint8, body []byte, collect func(s wire.Selection, add func(raftfsm.LockInfo) bool)) ([]byte, error) {
 	selection, err := wire.DecodeSelection(body)
 	if err != nil {
@@ -261,7 +261,7 @@ func (t *Term) shortReply(ctx context.Context, revision uint8, body []byte, coll
 	return EncodePage(page, revision), nil
 }
 
-// These constants estimate the bytes that an element of a page needs beside its texts.
+// These constants estimate the encoded size of a page element, excluding its strings and value.
 const (
 	keyOverhead    = 20
 	holderOverhead = 40

@@ -9,13 +9,14 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// localLink connects a session to a leader in the same process, by function calls. Answers pass
-// through a queue, as on a connection, so the term never waits for the session or calls into it.
+// localLink connects a session to a leader in the same process, using function calls. Responses go
+// through a queue, as they would on a connection, so the term never blocks on the session or calls
+// into it.
 type localLink struct {
 	term     *Term
 	opsQueue *clientQueue
 	sink     wire.Sink
-	record   func([]wire.Outcome, *wire.Leadership) // records the fences of grants
+	record   func([]wire.Outcome, *wire.Leadership) // records the tokens of grants
 	from     wire.Leadership                        // identifies term
 	done     chan struct{}                          // closed by Close or when the term ends
 	once     sync.Once
@@ -43,13 +44,13 @@ func NewLocalLink(term *Term, sink wire.Sink, record func([]wire.Outcome, *wire.
 		return nil, false
 	}
 	k.opsQueue = term.batch.newQueue(k.done)
-	term.spawner.GoIn(&k.wg, k.deliver) // ends with done
+	term.spawner.GoIn(&k.wg, k.deliver) // exits when done is closed
 	return k, true
 }
 
 func (k *localLink) finish() { k.once.Do(func() { close(k.done) }) }
 
-// superseded ends the link because another link now serves its session.
+// superseded closes the link because another one now serves its session.
 func (k *localLink) superseded() { k.finish() }
 
 func (k *localLink) deliver() {
@@ -84,7 +85,7 @@ func (k *localLink) Outcomes(id uint64, outs []wire.Outcome) {
 	})
 }
 
-// Renewed queues the answer to a renewal.
+// Renewed queues the acknowledgement of a renewal.
 func (k *localLink) Renewed(id, attempt uint64, ttl time.Duration) {
 	k.enqueue(func() { k.sink.Renewed(id, attempt, ttl) })
 }

@@ -12,20 +12,22 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// Each voter and standby has all locks in its memory, so too many locks would end all of them at
-// once. Each of them therefore announces how much the locks may take, and the leader refuses new
-// requests while one of them has no room. Requests on their way into the log count too, because a
-// burst would otherwise pass before the state shows any of it.
+// Every voter and standby keeps all locks in memory, so too many locks would make them all run out
+// simultaneously. Each one therefore advertises how much memory the locks may use, and the leader
+// rejects new requests while any of them is at its limit. Requests that are still on their way into
+// the log are counted too, because otherwise a whole burst could be admitted before any of it
+// showed up in the state.
 //
-// Detached locks can stay for days, and no restart ends them. So they are refused first, and the
-// other locks have a reserve. They keep it even if the detached locks alone exceed the limit, as
-// after an update that lowers it.
+// Detached locks can last for days and survive restarts, so they are rejected first, which leaves a
+// reserve for other locks. That reserve remains available even if detached locks alone exceed the
+// limit, as they can after an update lowers it.
 
 const (
-	reservePercent = 10 // of a limit
-	warningPercent = 80 // of a limit; the dashboard and the alert warn at the same share
+	reservePercent = 10 // share of a limit that detached locks may not use
+	warningPercent = 80 // the dashboard and the alert use the same threshold
 
-	// notableJobPercent is the share of the locks' memory from which a refusal blames the jobs.
+	// notableJobPercent is the share of lock memory that jobs must use for a rejection message to
+	// point at them.
 	notableJobPercent = 25
 	// jobShareFor is how long that share is cached, because computing it visits every request.
 	jobShareFor = 10 * time.Second
@@ -39,7 +41,7 @@ type MemoryLimit struct {
 
 func (l MemoryLimit) percent(n int64) int64 { return l.Limit / 100 * n }
 
-// MemoryUse says how many bytes the locks take in a member.
+// MemoryUse reports how many bytes the locks occupy on one member.
 type MemoryUse struct {
 	MemoryLimit // zero if no voter or standby has a limit
 	Used        int64
@@ -47,7 +49,7 @@ type MemoryUse struct {
 
 func (u MemoryUse) share() float64 { return float64(u.Used) / float64(u.Limit) }
 
-// limitCache keeps the result of Term.MemoryLimits, which searches the list of members.
+// limitCache caches the result of Term.MemoryLimits, which has to scan the member list.
 type limitCache struct {
 	mu     sync.Mutex // guards the fields below
 	limits []MemoryLimit
@@ -67,8 +69,8 @@ func (t *Term) memoryLimits() []MemoryLimit {
 	return c.limits
 }
 
-// Memory returns the use of the member that has filled the greatest share of its limit. If none has
-// a limit, it returns the use of a replica that holds no locks itself.
+// Memory returns the usage of the member that is closest to its limit, as a fraction. If no member
+// has a limit, it returns the usage of a replica that holds no locks itself.
 func (t *Term) Memory() MemoryUse {
 	fullest := MemoryUse{Used: t.Replica.FSM.MemoryIn("")}
 	for i, l := range t.memoryLimits() {
@@ -80,17 +82,17 @@ func (t *Term) Memory() MemoryUse {
 	return fullest
 }
 
-// memoryRoom is the room that a member has left for new requests.
+// headroom is how much memory a member has left for new requests.
 type memoryRoom struct {
 	MemoryLimit
-	free int64 // bytes; negative beyond the limit
+	free int64 // bytes; negative if over the limit
 }
 
-// isUsedUp reports whether requests are refused. It is true slightly before the room ends, because
-// requests on their way count with the most that they can take.
+// isUsedUp reports whether requests are being rejected. It turns true slightly before the headroom
+// reaches zero, because in-flight requests are counted at their worst-case size.
 func (r memoryRoom) isUsedUp() bool { return r.free <= r.percent(1) }
 
-// memoryRooms holds the least room among the members, for detached locks and for all others.
+// headrooms holds the smallest headroom of any member, separately for detached and other locks.
 type memoryRooms struct{ detached, attached memoryRoom }
 
 func (r *memoryRooms) of(o *wire.Op) memoryRoom {
@@ -105,9 +107,9 @@ func (r *memoryRooms) take(bytes int64) {
 	r.attached.free -= bytes
 }
 
-// leastRooms returns the rooms of the members that the wanted bytes may bring near their limits,
-// and warns of those that are. Usually size rules that out for all, which spares the mutex of the
-// state machine.
+// minHeadroom returns the smallest headroom among the members that wanted more bytes could bring
+// near their limits, and warns about those that are already there. Usually size alone shows that no
+// member is close, which keeps the FSM's mutex off the hot path.
 func (t *Term) leastRooms(size raftfsm.Size, wanted int64) memoryRooms {
 	unlimited := memoryRoom{free: math.MaxInt64}
 	least := memoryRooms{unlimited, unlimited}
@@ -130,7 +132,7 @@ func (t *Term) leastRooms(size raftfsm.Size, wanted int64) memoryRooms {
 	return least
 }
 
-// Refuses reports whether memory is lacking for new detached locks, and for all new locks.
+// Refuses reports whether there is too little memory for new detached locks, and for any new locks.
 func (t *Term) Refuses() (detached, all bool) {
 	rooms := t.leastRooms(t.Replica.FSM.Size(), 0)
 	return rooms.detached.isUsedUp(), rooms.attached.isUsedUp()
@@ -145,7 +147,8 @@ func (t *Term) warnIfNear(u MemoryUse) {
 	}
 }
 
-// refuseForMemory returns the answer to the request o, which lacks room. It logs that now and then.
+// refuseForMemory returns the outcome that rejects o for lack of memory, and logs a rate-limited
+// warning.
 func (t *Term) refuseForMemory(o *wire.Op, room memoryRoom) wire.Outcome {
 	problem := "the locks of the whole cluster fill"
 	if o.Detaches() {
@@ -164,7 +167,7 @@ func (t *Term) refuseForMemory(o *wire.Op, room memoryRoom) wire.Outcome {
 	return refusal(o.Seq, text)
 }
 
-// jobShare caches the percentage of the locks' memory that the records of jobs take.
+// jobShare caches the percentage of lock memory that is used by job records.
 type jobShare struct {
 	mu      sync.Mutex // guards the fields below
 	percent int64
@@ -192,9 +195,9 @@ func (s *jobShare) get(view func() *raftfsm.View) int64 {
 // mebibytes converts bytes to the nearest number of MiB.
 func mebibytes(bytes int64) int64 { return (bytes>>19 + 1) / 2 }
 
-// lastResent returns the sequence number up to which the state has the requests in ops, or 0. A
-// session resends its requests in order at the start of a connection. So the first new request ends
-// the search for good, which spares the mutex of the state machine.
+// lastResent returns the highest sequence number in ops that the FSM already knows, or 0. Those
+// requests need no additional memory. Resends come first on a connection, so after the first new
+// request we stop checking, which keeps the FSM's mutex off the hot path.
 func (t *Term) lastResent(id uint64, ops []wire.Op, q *clientQueue) (seq uint64) {
 	for i := 0; i < len(ops) && !q.hasNewRequest.Load(); i++ {
 		if isNew, _ := t.Replica.FSM.Adds(id, &ops[i]); isNew {
@@ -206,7 +209,7 @@ func (t *Term) lastResent(id uint64, ops []wire.Op, q *clientQueue) (seq uint64)
 	return seq
 }
 
-// memory returns the bytes that the new requests of the item will take.
+// memory returns how many bytes the item's new requests will occupy.
 func (it item) memory() (bytes int64) {
 	c, _ := it.cmd.(raftfsm.Ops)
 	for i := range c.Ops {

@@ -9,21 +9,21 @@ import (
 )
 
 const (
-	// answerFields is the number of fields of an encoded Answer.
+	// queryResultFields is the number of fields in an encoded QueryResult.
 	answerFields = 3
 
 	// maxCount bounds a decoded counter, so that it fits an int.
 	maxCount = 1<<31 - 1
 )
 
-// Answer is the result of a Query.
+// QueryResult is the response to a wire.Query. Which fields are set depends on the query's kind.
 type Answer struct {
 	Found bool   // QueryGrant: the grant is held, and not revoked
-	Fence uint64 // QueryGrant: the grant's fence, or the oldest holder's if there is no such grant
+	Fence uint64 // QueryGrant: the grant's token or, if it is gone, the oldest holder's
 	Stats raftfsm.Counters
 }
 
-// Query passes a Barrier and then answers q from the state.
+// Query waits for a Barrier and then evaluates q against the state.
 func (t *Term) Query(ctx context.Context, q wire.Query) (Answer, error) {
 	if err := t.Barrier(ctx); err != nil {
 		return Answer{}, err
@@ -38,7 +38,7 @@ func (t *Term) Query(ctx context.Context, q wire.Query) (Answer, error) {
 	return Answer{}, fmt.Errorf("query %d is not known", q.Kind)
 }
 
-// grantAnswer answers a QueryGrant.
+// queryGrant evaluates a wire.QueryGrant.
 func grantAnswer(v *raftfsm.View, q wire.Query) Answer {
 	g, ok := v.Grant(q.Key, q.Fence)
 	if !ok && q.Fence != 0 {
@@ -58,7 +58,7 @@ func (a Answer) Encode() []byte {
 	return w.Bytes()
 }
 
-// DecodeAnswer decodes the reply to a CallQuery.
+// DecodeQueryResult decodes the reply to a CallQuery.
 func DecodeAnswer(body []byte) (Answer, error) {
 	r := wire.NewReader(body)
 	f := r.Fields("answer", answerFields)

@@ -6,15 +6,15 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Leadership returns the identity of the term. Its Cluster is zero until the cluster is
-// initialized, which happens before any session exists.
+// Leadership returns the term's identity. Its Cluster is zero until the cluster is initialized,
+// which happens before any session exists.
 func (t *Term) Leadership() wire.Leadership {
 	return wire.Leadership{Cluster: t.View().Cluster(), ID: t.id}
 }
 
-// LacksFence reports whether the leader's state has never reached the fence seen. A fence of an
-// earlier term is compared with the inherited state, because this term may have issued greater
-// fences since. The term must be ready.
+// LacksFence reports whether a process has seen a token from this cluster that the leader's state
+// doesn't account for. A token from an earlier term is compared with the state that this term
+// inherited, because tokens issued since then could hide the gap. The term must be ready.
 func (t *Term) LacksFence(seen wire.SeenFence) bool {
 	view := t.View()
 	switch {
@@ -26,8 +26,9 @@ func (t *Term) LacksFence(seen wire.SeenFence) bool {
 	return seen.Fence > t.inherited || view.SkippedFence(seen.Fence)
 }
 
-// RevokeSessions tells all attached processes that their sessions have ended. If this term has
-// granted keys that another process holds, those locks are lost at once and not only on expiry.
+// RevokeSessions notifies all attached processes that their sessions are gone. If this term granted
+// keys that another process still holds, the new holders then stop immediately instead of when
+// their sessions expire.
 func (t *Term) RevokeSessions() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -36,11 +37,11 @@ func (t *Term) RevokeSessions() {
 	}
 }
 
-// HasLostFence reports whether the log has lost the grant with the fence seen.
+// HasLostFence reports whether the grant with the token in seen has been lost from the log.
 //
-// A leader that was deposed and does not know it yet lacks the grants of its successor, and has
-// lost nothing. So the leader first commits an entry in its own term. No leader of a later term can
-// then have sent the fence, because none was elected before the report arrived.
+// A deposed leader that hasn't noticed yet also lacks its successor's grants, although nothing was
+// lost. To rule that out, we first commit an entry in our own term. That proves that no later
+// leader had been elected when the report arrived, so the token can't have come from one.
 func (t *Term) HasLostFence(ctx context.Context, seen wire.SeenFence) (bool, error) {
 	if !t.LacksFence(seen) {
 		return false, nil
@@ -48,13 +49,13 @@ func (t *Term) HasLostFence(ctx context.Context, seen wire.SeenFence) (bool, err
 	if err := t.Barrier(ctx); err != nil {
 		return false, err
 	}
-	if t.View().Term() != t.Number { // Raft has lost and won the leadership since the term began
+	if t.View().Term() != t.Number { // Raft lost and regained leadership since the term began
 		return false, ErrNotLeader
 	}
 	return true, nil
 }
 
-// Overtake raises the fences above a fence that a process has received from another cluster.
+// Overtake advances this cluster's tokens past one that a process received from another cluster.
 func (t *Term) Overtake(ctx context.Context, seen wire.SeenFence) error {
 	if view := t.View(); seen.From.Cluster == view.Cluster() || seen.Fence <= view.Counters().LastFence {
 		return nil

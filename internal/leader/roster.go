@@ -8,14 +8,14 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// Each process of a sharded job follows the roster of the job's key. So a roster has as many
-// watches as holders, and they all read it at the same moments, such as after an election. The
-// leader therefore encodes it once for all of them.
+// Every process that runs a sharded job watches the roster of the job's key, which is the list of
+// its holders. A roster therefore has as many watchers as holders, and they all read it at the same
+// time, for example after an election. The leader encodes it once and shares the result.
 
-// watchedRoster is a key whose roster has watches. Term.mu guards its fields.
+// watchedRoster holds the watchers of one key's roster. Term.mu guards its fields.
 type watchedRoster struct {
 	sinks  map[EventSink]struct{}
-	encode func() encodedRoster // does its work only once; nil after each change
+	encode func() encodedRoster // memoized; reset to nil when the roster changes
 }
 
 type encodedRoster struct {
@@ -43,8 +43,8 @@ func (t *Term) removeRosterWatchLocked(sink EventSink) {
 	}
 }
 
-// pushToRostersLocked passes on the events that change a watched roster. Any other event costs one
-// lookup, however many watches there are.
+// pushToRostersLocked forwards the events that change a watched roster. Any other event costs a
+// single lookup, no matter how many watches there are.
 func (t *Term) pushToRostersLocked(all []wire.Event) {
 	changes := map[string][]wire.Event{}
 	for _, e := range all {
@@ -61,15 +61,16 @@ func (t *Term) pushToRostersLocked(all []wire.Event) {
 	}
 }
 
-// Roster passes a Barrier and answers a CallRoster. Callers share the reply, and must not change
-// it.
+// Roster handles a CallRoster, after waiting for a Barrier. The reply is shared between callers and
+// must not be modified.
 func (t *Term) Roster(ctx context.Context, body []byte) ([]byte, error) {
 	call, err := wire.DecodeRosterCall(body)
 	if err != nil {
 		return nil, err
 	}
 	encode := func() encodedRoster { return encodeRoster(t.View(), call.Key) }
-	// Only a roster that was watched before the barrier has an event for each change after it.
+	// The cached encoding is only safe to use if the roster was already watched before the barrier.
+	// Otherwise a change might not produce the event that invalidates it.
 	watched := t.watchedRoster(call.Key)
 	if err := t.Barrier(ctx); err != nil {
 		return nil, err
@@ -87,8 +88,8 @@ func (t *Term) watchedRoster(key string) *watchedRoster {
 	return t.rosters[key]
 }
 
-// shareEncoding returns a form of encode that runs once until the next change, if roster is still
-// watched.
+// shareEncoding returns a memoized encode that is shared until the roster next changes. If roster
+// is no longer watched, it returns encode itself.
 func (t *Term) shareEncoding(key string, roster *watchedRoster, encode func() encodedRoster) func() encodedRoster {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -11,11 +11,11 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// sessionWait is how long one Create waits for AllowSessions. The answer must arrive within
-// base.ProbeTimeout, because the caller may then take the leader for failed.
+// sessionWait is how long Create waits for AllowSessions. The reply has to arrive within
+// base.ProbeTimeout, or the caller may conclude that the leader has failed.
 const sessionWait = base.ProbeTimeout / 2
 
-// pushLocked hands the outcomes to their sessions' sinks, one call per session and entry. Sinks
+// pushLocked passes one entry's outcomes to their sessions' sinks, with one call per session. Sinks
 // don't block.
 func (t *Term) pushLocked(outs []raftfsm.Routed) {
 	if len(outs) == 0 || len(t.sinks) == 0 {
@@ -49,11 +49,12 @@ func (t *Term) pushLocked(outs []raftfsm.Routed) {
 	}
 }
 
-// attach routes the outcomes of session id to sink, and resends the revocations that the owner may
-// have missed. The owner gets the outcomes of open requests when it resends them.
+// attach routes session id's outcomes to sink, and resends any revocations that the owner may have
+// missed. The owner recovers the outcomes of its outstanding requests by resending them.
 //
-// attach ends the session's previous link. If another process has replayed the owner's message, the
-// owner then reconnects at once and does not wait for outcomes that go elsewhere.
+// attach also closes the session's previous link. That way, if another process replays the owner's
+// attach message, the owner reconnects immediately instead of waiting for outcomes that are going
+// elsewhere.
 func (t *Term) attach(id uint64, sink wire.Sink) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -82,14 +83,15 @@ func (t *Term) detach(id uint64, sink wire.Sink) {
 	}
 }
 
-// submit queues a session's operations for the next entries. It blocks while q is full. submit
-// handles only the reply to the proposal, and Deliver sends the outcomes. See "Why an operation has
-// two answers" at wire.Link.
+// submit queues a session's operations for upcoming entries, blocking while q is full. It only
+// handles the reply to the proposal, while Deliver sends the outcomes. See wire.Link for why there
+// are both.
 func (t *Term) submit(id uint64, ops []wire.Op, sink wire.Sink, q *clientQueue) {
 	size := t.Replica.FSM.Size()
 	wanted := size.MemoryOf(ops)
 	rooms := t.leastRooms(size, wanted)
-	if t.bounds.full(size) != (fullness{}) || rooms.detached.free < wanted { // the smaller room
+	// Detached locks have the smaller headroom, so if they fit, everything does.
+	if t.bounds.full(size) != (fullness{}) || rooms.detached.free < wanted {
 		all := len(ops)
 		ops = t.withinBounds(id, ops, sink, size, rooms)
 		t.batch.skip(q, all-len(ops))
@@ -104,8 +106,13 @@ func (t *Term) submit(id uint64, ops []wire.Op, sink wire.Sink, q *clientQueue) 
 	t.batch.submit(q, it)
 }
 
-// renew extends the session at once, and answers after a barrier. The answer has a TTL of 0 if the
-// session no longer exists then.
+// renew restarts the session's TTL immediately, and acknowledges the renewal after a barrier. If
+// the session no longer exists by then, the acknowledgement carries a TTL of 0.
+//
+// Invariant: a renewal is only acknowledged after an entry proposed since its arrival has
+// committed. Any later leader therefore takes office after the renewal was sent, and its full TTL
+// outlasts the process's deadline. Without the barrier, a deposed leader could keep extending a
+// session that its successor had already expired.
 func (t *Term) renew(id, attempt uint64, sink wire.Sink) {
 	t.mu.Lock()
 	if s := t.sessions[id]; s != nil {
@@ -116,7 +123,7 @@ func (t *Term) renew(id, attempt uint64, sink wire.Sink) {
 	t.mu.Unlock()
 	t.batch.add(item{canWait: true, done: func(_ raftfsm.Reply, err error) {
 		if err != nil {
-			return // this process may no longer be the leader, so it must not answer
+			return // we may no longer be the leader, so don't acknowledge
 		}
 		ttl, _ := t.Replica.FSM.SessionTTL()
 		if _, exists := t.Replica.FSM.Session(id); !exists {
@@ -126,8 +133,9 @@ func (t *Term) renew(id, attempt uint64, sink wire.Sink) {
 	}})
 }
 
-// Create creates a session, or reports which session has its name. If Term.Resumes is set, it
-// creates none before AllowSessions, because another cluster may have replaced this one meanwhile.
+// Create creates a session, or reports which session already has that name. If Term.Resumes is set,
+// it creates none until AllowSessions is called, because another cluster may have replaced this one
+// while it was down.
 func (t *Term) Create(ctx context.Context, c wire.CreateSession) (wire.SessionReply, error) {
 	if !t.awaitSessions(ctx) {
 		why := "the leader checks whether another cluster still holds locks"
@@ -152,7 +160,8 @@ func (t *Term) Create(ctx context.Context, c wire.CreateSession) (wire.SessionRe
 	return reply, nil
 }
 
-// awaitSessions reports whether sessions may be created. It waits up to sessionWait for that.
+// awaitSessions waits up to sessionWait for session creation to be allowed, and reports whether it
+// is.
 func (t *Term) awaitSessions(ctx context.Context) bool {
 	if !t.Resumes || !t.View().Open() {
 		return true
@@ -162,7 +171,7 @@ func (t *Term) awaitSessions(ctx context.Context) bool {
 	select {
 	case <-t.sessionsAllowed:
 		return true
-	case <-t.done: // the proposal fails
+	case <-t.done: // let the proposal fail with ErrNotLeader
 		return true
 	case <-timer.C:
 	case <-ctx.Done():
@@ -170,20 +179,21 @@ func (t *Term) awaitSessions(ctx context.Context) bool {
 	return false
 }
 
-// closeSession ends a session at its owner's request. It succeeds if the session has already ended.
+// closeSession closes a session at its owner's request. It succeeds even if the session is already
+// gone.
 func (t *Term) closeSession(ctx context.Context, id uint64) error {
 	_, err := t.Propose(ctx, raftfsm.Close{Session: id})
 	return err
 }
 
-// Delay says why a cluster that has a leader grants no locks yet. The zero Delay means that the
-// cluster grants locks.
+// Delay explains why a cluster that has a leader isn't granting locks yet. The zero Delay means
+// that it is granting them.
 type Delay struct {
-	Reason string    // for people, but wire.Outcome.ClusterWaits reads its beginning
-	End    time.Time // zero while the end is not known
+	Reason string    // human-readable, but wire.Outcome.ClusterWaits parses its prefix
+	End    time.Time // when the delay will be over; zero if not yet known
 }
 
-// GraceText returns why a new cluster grants no locks yet.
+// GraceText explains why a new cluster isn't granting locks yet.
 func (t *Term) GraceText() string {
 	if d := t.Delay.Load(); d != nil {
 		return d.Reason
@@ -191,8 +201,9 @@ func (t *Term) GraceText() string {
 	return raftfsm.GracePeriodText
 }
 
-// explainGracePeriod puts GraceText, which says when the grace period ends, into the outcomes. The
-// state machine writes only the placeholder raftfsm.GracePeriodText, because it has no clock.
+// explainGracePeriod substitutes GraceText, which includes when the grace period will be over, into
+// the outcomes. The state machine has no clock, so it can only write the placeholder
+// raftfsm.GracePeriodText.
 func (t *Term) explainGracePeriod(outs []raftfsm.Routed) {
 	if t.Delay.Load() == nil {
 		return
@@ -203,5 +214,5 @@ func (t *Term) explainGracePeriod(outs []raftfsm.Routed) {
 	}
 }
 
-// AllowSessions lets Create proceed in a cluster that resumes.
+// AllowSessions unblocks Create in a cluster that is resuming; see Term.Resumes.
 func (t *Term) AllowSessions() { t.allowOnce.Do(func() { close(t.sessionsAllowed) }) }

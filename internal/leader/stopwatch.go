@@ -8,27 +8,30 @@ import (
 )
 
 const (
-	// slowCommit is how long the stopwatch keeps running while an entry waits for its commit. It
-	// covers a slow disk and a round trip between continents.
+	// slowCommit is how long the stopwatch keeps running while an entry waits to commit. It allows for
+	// a slow disk and an intercontinental round trip.
 	slowCommit = 500 * time.Millisecond
 
-	// resumeMargin is what a new leader adds to the timers that it resumes: slowCommit, and the
-	// rounding to ms. The margin never enters the state, so it does not add up over many leaders.
+	// resumeMargin is what a new leader adds to the timers that it resumes: slowCommit, plus a
+	// millisecond for rounding. The margin is never written to the state, so it doesn't accumulate
+	// across leader changes.
 	resumeMargin = slowCommit + time.Millisecond
 )
 
-// A stopwatch measures the time between two entries of a term, on Go's monotonic clock. While
-// timers run, each entry begins with that time (raftfsm.PassTime). So the next leader knows what is
-// left of all timers, and misses only the time since the last entry.
+// A stopwatch measures the time between a term's entries, on Go's monotonic clock. While any timer
+// is running, each entry starts with the elapsed time (raftfsm.PassTime). The next leader therefore
+// knows how much is left of every timer, except for the time since the last entry.
 //
-// The state machine thus counts a timer from the proposal of its entry, but the caller counts from
-// the commit. The stopwatch keeps that difference below resumeMargin: it stands still while a
-// commit is slow.
+// Invariant: the state machine never runs a timer down by more than resumeMargin beyond the time
+// that has really passed since its commit. The two can differ because the state machine counts from
+// when the timer's entry was proposed. We bound the difference by pausing the stopwatch whenever a
+// commit takes longer than slowCommit. Otherwise a slow commit followed by a leader change could
+// expire a timer early.
 type stopwatch struct {
 	mu       sync.Mutex // guards the fields below
 	runs     bool
-	measured time.Time     // the end of the time that elapsed covers
-	elapsed  time.Duration // not yet part of an entry
+	measured time.Time     // elapsed accounts for the time up to this instant
+	elapsed  time.Duration // time not yet recorded in an entry
 	inFlight []time.Time   // when the unfinished entries were proposed, oldest first
 }
 
@@ -40,7 +43,7 @@ func (s *stopwatch) setRunning(runs bool) {
 	s.runs = runs
 }
 
-// beginEntry records a proposal, and returns the ms that its entry lets pass.
+// beginEntry records a proposal, and returns the elapsed milliseconds to put in its entry.
 func (s *stopwatch) beginEntry() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -51,7 +54,7 @@ func (s *stopwatch) beginEntry() int64 {
 	return min(whole, wire.MaxTime)
 }
 
-// finishEntry records that the oldest entry in flight has its result.
+// finishEntry records that the oldest in-flight entry has committed or failed.
 func (s *stopwatch) finishEntry() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

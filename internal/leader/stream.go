@@ -10,21 +10,21 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// stream serves the watches of another process. It sends on its own goroutine, so the goroutine
-// that applies the log only queues events. Each watch has its own queue, and the queues take turns,
-// so a busy watch makes no other one miss events.
+// stream serves another process's watches. It sends from its own goroutine, so the goroutine that
+// applies the log only has to queue events. Each watch has its own queue, and the queues are served
+// round-robin, so a busy watch can't make the others miss events.
 type stream struct {
 	conn   *rpc.Conn
 	term   *Term
-	single bool          // an earlier release has opened it with CallWatch, for one watch
+	single bool          // opened by an older release with CallWatch, for a single watch
 	wake   chan struct{} // signals that due may have a watch; cap 1
 	acks   chan struct{} // acknowledgements from the peer; cap maxUnacked
 
-	// mu guards the fields below. A term pushes while it holds its own mutex, so no method of the
-	// term may be called under mu.
+	// mu guards the fields below. Don't call Term methods while holding it: the Term holds its own
+	// mutex when it pushes events, so that could deadlock.
 	mu      sync.Mutex
 	watches map[uint64]*peerWatch
-	due     []*peerWatch // the watches that may have events, in the order of their turns
+	due     []*peerWatch // watches that may have events, in round-robin order
 }
 
 // peerWatch is one watch of a stream.
@@ -49,9 +49,9 @@ func (w *peerWatch) Push(all []wire.Event) {
 	}
 }
 
-// Watch answers CallSubscribe and CallWatch: it adds a watch and returns the encoded term number.
-// The connection then serves only watches. term is nil if this process is not the leader. spawn
-// starts the goroutine that sends the events.
+// Watch handles CallSubscribe and CallWatch: it adds a watch and returns the encoded term number.
+// From then on, the connection only serves watches. term is nil if this process is not the leader.
+// spawn starts the goroutine that sends the events.
 func (p *Conn) Watch(ctx context.Context, c *rpc.Conn, term *Term, kind uint8, body []byte, spawn func(func()) bool) ([]byte, error) {
 	call, err := decodeWatch(kind, body)
 	if err != nil {
@@ -62,7 +62,7 @@ func (p *Conn) Watch(ctx context.Context, c *rpc.Conn, term *Term, kind uint8, b
 	}
 	s, isNew := p.openStream(c, term, kind == wire.CallWatch)
 	if isNew {
-		if !spawn(s.send) { // ends with the connection or the term
+		if !spawn(s.send) { // exits when the connection closes or the term ends
 			return nil, ErrNotLeader
 		}
 	} else if s.single || kind == wire.CallWatch {
@@ -93,7 +93,8 @@ func watchError(err error) error {
 	return err
 }
 
-// openStream returns the stream of the connection. A later term needs a new connection.
+// openStream returns the connection's stream, creating it if necessary. A stream is tied to one
+// term, so a later term needs a new connection.
 func (p *Conn) openStream(c *rpc.Conn, term *Term, single bool) (_ *stream, isNew bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -130,7 +131,8 @@ func (p *Conn) streamMessage(kind uint8, body []byte) error {
 
 func (s *stream) subscribe(ctx context.Context, call wire.SubscribeCall) error {
 	w := &peerWatch{stream: s, id: call.ID, queue: NewEventQueueFor(call.Keys)}
-	if err := s.term.Subscribe(ctx, w, call.Keys, func() {}); err != nil { // send reports the end
+	// No callback is needed, because send notifies the peer when the term ends.
+	if err := s.term.Subscribe(ctx, w, call.Keys, func() {}); err != nil {
 		return err
 	}
 	if err := s.keep(ctx, w); err != nil {
@@ -140,8 +142,9 @@ func (s *stream) subscribe(ctx context.Context, call wire.SubscribeCall) error {
 	return nil
 }
 
-// keep records w for unsubscribe. A peer that gives up cancels its call, and then sends
-// MsgUnsubscribe. So either ctx has ended here, or that message finds w.
+// keep records w so that unsubscribe can find it. A peer that stops waiting cancels its call before
+// it sends MsgUnsubscribe, so w can't leak: either ctx is already done here, or that message will
+// find w.
 func (s *stream) keep(ctx context.Context, w *peerWatch) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -169,7 +172,7 @@ func (s *stream) forget(id uint64) *peerWatch {
 	return w
 }
 
-// close ends all watches. It runs after the last call of the connection.
+// close cancels all watches. It runs after the connection's last call has returned.
 func (s *stream) close() {
 	s.mu.Lock()
 	watches := s.watches
@@ -228,7 +231,7 @@ func (s *stream) send() {
 		case <-s.conn.Done():
 			return
 		case <-s.term.done:
-			_ = s.conn.Send(wire.MsgTermEnded, nil) // otherwise the peer sees the connection end
+			_ = s.conn.Send(wire.MsgTermEnded, nil) // on failure, the peer sees the connection close
 			return
 		}
 	}

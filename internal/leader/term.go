@@ -17,17 +17,17 @@ import (
 )
 
 const (
-	// enqueueTimeout bounds the wait to hand an entry to Raft, whose queue is only full when its main
-	// loop is stuck.
+	// enqueueTimeout bounds how long we wait to hand an entry to Raft. Raft's queue only fills up if
+	// its main loop is stuck.
 	enqueueTimeout = base.CallTimeout
 
 	// endTimeout bounds how long End waits for the term's goroutines, which may wait for a commit.
 	endTimeout = base.CallTimeout
 )
 
-// Term is one leadership term of this process. It owns the batcher, the liveness of the sessions
-// and their sinks. A Term starts when this process wins an election. It ends permanently when the
-// process steps down or a later term begins.
+// Term is one of this process's leadership terms. It owns the batcher, and tracks each session's
+// liveness and sink. A Term starts when this process wins an election, and ends permanently when
+// the process steps down or a later term begins.
 type Term struct {
 	Replica *replica.Replica
 	Number  uint64 // the Raft term
@@ -35,28 +35,28 @@ type Term struct {
 	logger  *slog.Logger
 	batch   *batcher
 	bounds  bounds
-	ready   chan struct{} // closed by Begin, when the state holds all earlier commits
+	ready   chan struct{} // closed by Begin, once the state includes all earlier commits
 	done    chan struct{} // closed by EndAsync
 
-	Clock        func() time.Time // the fences follow this clock; may be replaced before Begin
+	Clock        func() time.Time // fencing tokens follow it; may be replaced before Begin
 	Lease        Lease            // set before Begin; nil if this process has no witness
 	leaseChanged chan struct{}    // wakes awaitLease; cap 1
 
-	Resumes         bool          // the cluster is durable, and may have been down for long
+	Resumes         bool          // the cluster is durable, and may have been down for a long time
 	sessionsAllowed chan struct{} // closed by AllowSessions
 	allowOnce       sync.Once
-	Delay           atomic.Pointer[Delay] // nil if the term has not said why it grants no locks
+	Delay           atomic.Pointer[Delay] // why no locks are granted yet; nil if not reported
 
-	Predecessor wire.UUID // the server that led before, or zero; set before Begin
+	Predecessor wire.UUID // the previous leader's server ID, or zero; set before Begin
 
-	// ServersRead reports whether all voters and standbys read a format of the log. It is set before
-	// Begin, and must not block.
+	// ServersRead reports whether every voter and standby can read the given log format. It is set
+	// before Begin, and must not block.
 	ServersRead func(format uint64) bool
-	formatMu    sync.Mutex // guards each decision to raise the format
+	formatMu    sync.Mutex // serializes decisions to upgrade the format
 	proposed    proposedLimits
 
-	// MemoryLimits returns the limits of the voters and standbys, and IsOfJob reports whether a job
-	// has made a request. Both are set before Begin, and must not block. MemoryLimits may be nil.
+	// MemoryLimits returns the voters' and standbys' limits, and IsJobRequest reports whether a
+	// request came from a job. Both are set before Begin, and must not block. MemoryLimits may be nil.
 	MemoryLimits   func() []MemoryLimit
 	IsOfJob        func(*raftfsm.View, *wire.Op) bool
 	limitCache     limitCache
@@ -66,12 +66,12 @@ type Term struct {
 	Began    time.Time
 	once     sync.Once
 	wg       base.WaitGroup // the goroutines that End waits for
-	listings Semaphore      // bounds concurrent calls of List
+	listings Semaphore      // bounds concurrent calls to List
 
 	contended chan struct{} // wakes contentionLoop; cap 1
 
 	id        wire.UUID // random; see wire.Leadership
-	inherited uint64    // at least the last fence of earlier terms; set before ready is closed
+	inherited uint64    // at least the highest token of earlier terms; set before ready is closed
 
 	successor   atomic.Pointer[wire.Successor] // see EndFor
 	keepsUnsent atomic.Bool                    // see KeepUnsentGrants
@@ -79,33 +79,34 @@ type Term struct {
 	mu       sync.Mutex // guards the fields below
 	sessions map[uint64]*liveness
 	sinks    map[uint64]wire.Sink // by session; sinks never block
-	onEnd    map[any]func()       // callbacks for the end of the term, by owner
+	onEnd    map[any]func()       // called when the term ends; keyed by owner
 	watches  map[EventSink]string // the prefix of each watch
 	timers   timers               // timers of detached grants and cooldowns
 	wake     chan struct{}        // signals a new session or timer; cap 1
 
 	rosters       map[string]*watchedRoster // by key
-	rosterWatches map[EventSink]string      // the key of each watch of a roster
+	rosterWatches map[EventSink]string      // the key of each roster watch
 
-	lastFence uint64               // the greatest fence that the term has inherited or delivered
-	withdrawn map[wire.Origin]bool // the requests whose end the term has proposed; see absent.go
+	lastFence uint64               // the highest token inherited or delivered so far
+	withdrawn map[wire.Origin]bool // requests being reclaimed; see disconnected.go
 
-	endSinks map[uint64]map[EndSink]bool // by the fence of a revoked grant
+	endSinks map[uint64]map[EndSink]bool // keyed by the revoked grant's token
 }
 
-// liveness records a session's renewals. It is not replicated: a new leader starts with a full TTL.
+// liveness tracks a session's renewals. It isn't replicated, so a new leader gives every session a
+// full TTL.
 type liveness struct {
-	last      time.Time // when the last renewal came in, on Go's monotonic clock
-	seen      uint64    // index of the last entry known here that created the session or renewed it
+	last      time.Time // when the current TTL started, on Go's monotonic clock
+	seen      uint64    // index of the last entry seen here that created or renewed the session
 	renewals  uint64
-	renewedAt time.Time // when the last of them arrived; last also moves without one
+	renewedAt time.Time // when the latest renewal arrived; unlike last, nothing else moves it
 
-	graceEnds time.Time // until when the session may be without a link; see absent.go
-	unsent    []uint64  // the requests that were granted since it lost its link
+	graceEnds time.Time // the session's deadline for reconnecting; see disconnected.go
+	unsent    []uint64  // requests granted since it lost its link
 }
 
-// Start starts the term that the local Raft has just won. The caller then calls Begin. commits
-// measures each entry from its proposal to its result.
+// Start starts the term that the local Raft server has just won. The caller must then call Begin.
+// commits records each entry's latency, from proposal to result.
 func Start(rep *replica.Replica, spawner *base.Spawner, commits *metrics.Timer, logger *slog.Logger) *Term {
 	number := rep.Raft.CurrentTerm()
 	proposer := rep.NewProposer(number)
@@ -133,16 +134,19 @@ func startWith(rep *replica.Replica, spawner *base.Spawner, number uint64, propo
 	term.IsOfJob = func(*raftfsm.View, *wire.Op) bool { return false }
 	term.Began = time.Now()
 	term.timers.began = term.Began
-	// All three goroutines end with the term.
+	// All three goroutines exit when the term ends.
 	spawner.GoIn(&term.wg, func() { term.batch.run(term.done) })
 	spawner.GoIn(&term.wg, term.expireLoop)
 	spawner.GoIn(&term.wg, term.contentionLoop)
 	return term
 }
 
-// Begin commits an entry of this term and makes the term ready. Every session gets a full TTL,
-// because the previous leader may have answered a renewal at its last moment.
-// Begin also waits for the Lease, and raises the fences.
+// Begin commits an entry in this term, waits for the Lease, advances the fencing tokens, and then
+// marks the term ready.
+//
+// Invariant: every inherited session gets a full TTL, counted from after this term's first commit.
+// Renewals aren't replicated, and the previous leader may have acknowledged one just before it lost
+// leadership. With any less, we could expire a session whose process still relies on its locks.
 func (t *Term) Begin() error {
 	if err := t.Barrier(context.Background()); err != nil {
 		return err
@@ -163,7 +167,7 @@ func (t *Term) Begin() error {
 	return nil
 }
 
-// inherit takes over the last fence and the sessions of earlier terms.
+// inherit adopts the highest token and the sessions from earlier terms.
 func (t *Term) inherit(sessions []raftfsm.SessionInfo, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -179,9 +183,9 @@ func (t *Term) inherit(sessions []raftfsm.SessionInfo, now time.Time) {
 	}
 }
 
-// End ends the term and its links. It waits up to endTimeout for the proposals in flight, which
-// Raft answers when it steps down. If the disk hangs, Raft does not answer, and the waiting
-// goroutines end when the disk recovers.
+// End ends the term and closes its links. It waits up to endTimeout for in-flight proposals, which
+// Raft resolves when it steps down. If the disk hangs, Raft can't do that, and the waiting
+// goroutines only exit once the disk recovers.
 func (t *Term) End() {
 	t.EndAsync()
 	gone := make(chan struct{})
@@ -211,7 +215,7 @@ func (t *Term) EndAsync() {
 	})
 }
 
-// EndFor is EndAsync for a leader that hands over. It tells the sessions where to go.
+// EndFor is EndAsync for a leadership transfer. It also points the sessions to the next leader.
 func (t *Term) EndFor(next wire.Successor) {
 	t.successor.Store(&next)
 	t.EndAsync()
@@ -256,16 +260,16 @@ func (t *Term) IsReady() bool {
 	}
 }
 
-// Propose puts one command into the log and waits for its reply. An empty entry follows the commit,
-// because Raft tells the followers of a commit only in its next request. So they apply the command
-// at once.
+// Propose appends one command to the log and waits for its reply. Raft only notifies followers of a
+// commit in its next request, so we follow up with an empty entry to make them apply the command
+// promptly.
 func (t *Term) Propose(ctx context.Context, c raftfsm.Command) (raftfsm.Reply, error) {
 	return t.propose(ctx, item{cmd: c})
 }
 
-// RaiseFences makes all later fences greater than Clock in µs, and than above. If above is
-// 0, it does nothing while the Lease does not cover the clock, because such a fence would end the
-// term.
+// RaiseFences makes all future tokens higher than both above and Clock, in µs. If above is 0 and
+// the Lease doesn't cover the clock's value, it does nothing, because exceeding the lease would end
+// the term.
 func (t *Term) RaiseFences(ctx context.Context, above uint64) error {
 	clock := uint64(max(1, t.Clock().UnixMicro()))
 	if above == 0 && !t.covers(clock) {
@@ -275,9 +279,9 @@ func (t *Term) RaiseFences(ctx context.Context, above uint64) error {
 	return err
 }
 
-// propose queues an item, and waits for its reply. The wait also ends with ctx and with the term,
-// because Raft's future has no timeout (hazard 7). After an error the entry may still be committed,
-// because most errors of Raft leave that open (hazard 6).
+// propose queues an item and waits for its reply. Raft's futures have no timeout (hazard 7), so it
+// also returns when ctx is done or the term ends. The entry may still commit after an error,
+// because most Raft errors leave the outcome unknown (hazard 6).
 func (t *Term) propose(ctx context.Context, it item) (raftfsm.Reply, error) {
 	type answer struct {
 		reply raftfsm.Reply
@@ -302,8 +306,8 @@ func (t *Term) propose(ctx context.Context, it item) (raftfsm.Reply, error) {
 	}
 }
 
-// Barrier waits for the commit of an entry that is proposed after the call. This proves that the
-// process was the leader during the call, and that its state holds all earlier commits.
+// Barrier waits for an entry proposed after the call to commit. This proves that the process was
+// the leader at some point during the call, and that its state includes all earlier commits.
 // raft.VerifyLeader proves neither (docs/contributing/hazards.md, 1 and 2).
 func (t *Term) Barrier(ctx context.Context) error {
 	ch := make(chan error, 1)
@@ -318,11 +322,13 @@ func (t *Term) Barrier(ctx context.Context) error {
 	}
 }
 
-// Deliver handles the result of each entry, in commit order. It updates sessions and timers, and
-// pushes events to watches and outcomes to sessions. See "Why an operation has two answers" at
-// wire.Link.
+// Deliver handles each entry's result, in commit order. It updates sessions and timers, and pushes
+// events to watches and outcomes to sessions. See wire.Link for how outcomes differ from a
+// proposal's reply.
 func (t *Term) Deliver(r *raftfsm.Result) {
-	if r.Term > t.Number || t.hasLostLease() { // the next leader must report the grants of this entry
+	// If we were deposed or lost the lease, leave it to the next leader to report this entry's grants.
+	// See the invariant at Lease.
+	if r.Term > t.Number || t.hasLostLease() {
 		t.EndAsync()
 		return
 	}
@@ -335,8 +341,8 @@ func (t *Term) Deliver(r *raftfsm.Result) {
 		delete(t.sessions, id)
 	}
 	now := time.Now()
-	// A resent creation also renews the session, because the process counts from the copy that was
-	// answered.
+	// A resent CreateSession also renews the session, because the process counts its deadline from
+	// whichever copy got the reply.
 	for _, id := range r.Created {
 		if _, ok := t.Replica.FSM.Session(id); ok {
 			if old := t.sessions[id]; old != nil {
@@ -352,7 +358,8 @@ func (t *Term) Deliver(r *raftfsm.Result) {
 		base.Wake(t.wake)
 	}
 	t.batch.stopwatch.setRunning(t.timers.anyRunning())
-	// This also finds the requests of earlier terms, because the entry of Begin comes through here.
+	// This also catches requests left over from earlier terms, because Begin's entry passes through
+	// here.
 	if t.Replica.FSM.NeedsLeader() {
 		base.Wake(t.contended)
 	}
@@ -376,7 +383,7 @@ func (t *Term) Deliver(r *raftfsm.Result) {
 // View returns an immutable view of the state machine.
 func (t *Term) View() *raftfsm.View { return t.Replica.FSM.View() }
 
-// Ready returns a channel that is closed once an entry of this term has committed.
+// Ready returns a channel that is closed when Begin succeeds.
 func (t *Term) Ready() <-chan struct{} { return t.ready }
 
 // Done returns a channel that is closed when the term ends.
@@ -392,8 +399,8 @@ func (t *Term) HasEnded() bool {
 	}
 }
 
-// Context returns a context that ends with the term. ok is false if the term has already ended. The
-// caller must call end.
+// Context returns a context that is cancelled when the term ends. ok is false if it already has.
+// The caller must call end to release the context.
 func (t *Term) Context(parent context.Context) (ctx context.Context, end func(), ok bool) {
 	ctx, cancel := context.WithCancel(parent)
 	ok = t.tryCallOnEnd(&cancel, cancel)
@@ -419,7 +426,7 @@ func (p raftProposal) Wait() (*raftfsm.Result, error) {
 	switch r := p.future.Response().(type) {
 	case *raftfsm.Result:
 		return r, r.Err
-	case error: // the store has failed meanwhile, so it is unknown whether the entry is applied
+	case error: // the store failed, so the entry may or may not have been applied
 		return nil, r
 	}
 	return nil, ErrNotLeader // a later term has begun; see replica.Proposer

@@ -11,37 +11,43 @@ import (
 )
 
 // Detached grants, which outlive their session, and cooldowns, which keep a released key
-// unavailable, end after a set time. The state machine has no clock, and the clocks of two leaders
-// cannot be compared. So the leader counts each timer down and commits what is left, and the next
-// leader continues from there. A timer may thus end late, but not early.
+// unavailable, both expire after a set time. The state machine has no clock, and two leaders'
+// clocks can't be compared, so the leader counts each timer down and commits the remaining time.
+// The next leader continues from there.
+//
+// Invariant: a timer may expire late, but never early. A leader only starts one after applying its
+// entry, rounds the remaining time up, and adds resumeMargin to any that it inherits. An early
+// expiry would free a detached lock that its holder is still relying on.
 //
 // The leader commits time in two ways. Each entry carries the time since the previous one, which
-// shortens all timers (see stopwatch). And raftfsm.UpdateTimers sets or ends single timers.
+// counts against all timers (see stopwatch), and raftfsm.UpdateTimers sets or expires individual
+// timers.
 
 const (
-	// saveInterval is the longest time without an entry while timers run, and so the most that the
-	// crash of a leader takes from the stopwatch. Renewals usually cause entries more often.
+	// saveInterval is the longest that the leader goes without an entry while timers are running,
+	// which bounds how much elapsed time is lost if it crashes. Renewals usually produce entries more
+	// often than that.
 	saveInterval = 15 * time.Second
 
-	// timerUpdates is how often the leader commits the remaining time of each single timer. An old
-	// version of the library, which ignores raftfsm.PassTime, continues from this value. The update
-	// also makes up for the time in which the stopwatch stood still.
+	// timerUpdates is how many times the leader commits an individual timer's remaining time over its
+	// life. Older releases ignore raftfsm.PassTime, and resume from that value instead. The updates
+	// also account for any time during which the stopwatch was paused.
 	timerUpdates = 8
-	// minUpdateGap is the least time between two updates of a timer. More updates would gain nothing,
-	// because an election delays the timer for longer.
+	// minUpdateGap is the minimum interval between a timer's updates. More frequent ones would gain
+	// nothing, because an election delays the timer by more than this anyway.
 	minUpdateGap = 100 * time.Millisecond
-	// updateGrid is the time between two commits with updates of long timers.
+	// updateGrid aligns the updates of long timers, so that they share one commit per interval.
 	updateGrid = 5 * time.Second
-	// minGridGap is the least gap between updates for which a timer counts as long. Rounding down to
-	// updateGrid then costs the timer at most one more update.
+	// minGridGap is the update interval at which a timer is long enough to be aligned. From there on,
+	// rounding down to updateGrid costs the timer at most one extra update.
 	minGridGap = (timerUpdates + 1) * updateGrid
 )
 
 // timersPerOp is how many timer updates cost as much as one operation.
 const timersPerOp = 16
 
-// timers runs the timers of detached grants and cooldowns on Go's monotonic clock. They are in a
-// heap, so only due timers cost processor time. Term.mu guards all fields.
+// timers runs the timers for detached grants and cooldowns, on Go's monotonic clock. They are kept
+// in a heap, so only those that are due cost CPU time. Term.mu guards all fields.
 type timers struct {
 	began time.Time     // the origin of all offsets
 	saved time.Duration // when takeSave last returned true
@@ -52,7 +58,7 @@ type timers struct {
 // runningTimer is one timer. It starts only after its entry was applied, so it never underestimates
 // the remaining time.
 type runningTimer struct {
-	raftfsm.Timer               // the value at the start
+	raftfsm.Timer               // its value when it was started
 	began         time.Duration // offset from timers.began
 	next          time.Duration // when the next update is due
 	at            int           // index in the heap
@@ -107,11 +113,10 @@ func (t *runningTimer) plan(now time.Duration) {
 
 func ms(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
 
-// apply starts and stops the timers of r. It reports whether the next update is now due sooner.
+// apply starts and stops timers as r directs. It reports whether the next update is now due sooner.
 //
-// If an entry both stops and sets a timer of one fence, the result does not give the order. The
-// timer then counts as set. That is safe, because the state machine ignores updates of unknown
-// timers.
+// If one entry both stops and sets the timer for a token, the result doesn't show which came first,
+// so we treat it as set. That is safe, because the state machine ignores updates to unknown timers.
 func (s *timers) apply(r *raftfsm.Result, now time.Time) (sooner bool) {
 	for _, fence := range r.Disarmed {
 		s.stop(fence)
@@ -147,7 +152,8 @@ func (s *timers) stop(fence uint64) {
 	}
 }
 
-// resume starts a timer of the previous leader, unless this term already knows a newer value.
+// resume starts a timer inherited from the previous leader, unless this term already has a newer
+// value for it.
 func (s *timers) resume(t raftfsm.Timer, now time.Time) {
 	if old := s.byID[t.Fence]; old != nil {
 		restartedSince := old.Armed > t.Armed
@@ -160,10 +166,10 @@ func (s *timers) resume(t raftfsm.Timer, now time.Time) {
 	s.start(t, now)
 }
 
-// anyRunning reports whether any timer runs.
 func (s *timers) anyRunning() bool { return len(s.heap) > 0 }
 
-// takeSave returns true once in each saveInterval, while timers run.
+// takeSave reports whether it is time to commit the elapsed time, which is once per saveInterval
+// while timers are running.
 func (s *timers) takeSave(now time.Time) bool {
 	at := now.Sub(s.began)
 	if !s.anyRunning() || at < s.saved+saveInterval {
@@ -173,7 +179,7 @@ func (s *timers) takeSave(now time.Time) bool {
 	return true
 }
 
-// next returns when the next update or save is due, or false if no timer runs.
+// next returns when the next update or save is due, or false if no timer is running.
 func (s *timers) next() (time.Time, bool) {
 	if !s.anyRunning() {
 		return time.Time{}, false
@@ -228,13 +234,13 @@ func (t *Term) dueTimers() (timers []raftfsm.Timer, size int) {
 	return t.timers.due(time.Now())
 }
 
-// SaveTime commits the time that has passed, so that a handover takes none from the timers. It
+// SaveTime commits the elapsed time, so that a leadership transfer doesn't prolong the timers. It
 // waits for at most slowCommit.
 func (t *Term) SaveTime(ctx context.Context) {
 	if t.hasTimers() {
 		ctx, cancel := context.WithTimeout(ctx, slowCommit)
 		defer cancel()
-		_ = t.Barrier(ctx) // a failure costs no more than a crash
+		_ = t.Barrier(ctx) // on failure, timers run late, just as after a crash
 	}
 }
 
@@ -271,7 +277,8 @@ func (t *Term) proposeTimers() {
 func (t *Term) Extend(ctx context.Context, call wire.ExtendCall) (wire.Code, error) {
 	t.raiseFormatIf(raftfsm.ExtendVersion, t.ServersRead)
 	if t.Format() < raftfsm.ExtendVersion {
-		// A deposed leader cannot judge the servers. The barrier makes its caller ask the next one.
+		// A deposed leader's view of the servers may be stale. In that case the barrier fails, and the
+		// caller retries with the next leader.
 		return wire.CodeOldServer, t.Barrier(ctx)
 	}
 	reply, err := t.Propose(ctx, raftfsm.Extend(call))

@@ -12,12 +12,12 @@ import (
 
 var errTooManyWatches = fmt.Errorf("%w: %d watches across the cluster (maxLeaderWatches); cancel some, or watch from fewer processes", base.ErrLimit, maxLeaderWatches)
 
-// Subscribe sends sink all events of a prefix, or those that change the roster of one key, until
-// Unsubscribe or the end of the term. notify runs when the term ends. Subscribe turns events on and
-// then passes a Barrier, so a caller that reads the state afterwards misses no change.
+// Subscribe sends sink all events under a prefix, or those that change one key's roster, until
+// Unsubscribe is called or the term ends. notify runs when the term ends. Subscribe enables events
+// and then waits for a Barrier, so a caller that reads the state afterwards can't miss a change.
 //
-// Only the watches of prefixes have a bound here, because each event is compared with all of them.
-// The watch of a roster belongs to a job, and jobs have their own bounds.
+// Only prefix watches are limited here, because every event has to be compared with each of them.
+// Roster watches belong to jobs, which have their own limits.
 func (t *Term) Subscribe(ctx context.Context, sink EventSink, keys wire.Selection, notify func()) error {
 	if !t.tryCallOnEnd(sink, notify) {
 		return ErrNotLeader
@@ -43,8 +43,8 @@ func (t *Term) addWatch(sink EventSink, keys wire.Selection) error {
 		return errTooManyWatches
 	}
 	if t.watchCountLocked() == 0 {
-		// This takes effect with the next batch. The barrier is proposed later, so it cannot be in an
-		// earlier batch.
+		// This takes effect with the FSM's next batch. Subscribe proposes its barrier afterwards, so the
+		// barrier can't land in an earlier one.
 		t.Replica.FSM.Watch(true)
 	}
 	if keys.Prefix {
@@ -55,12 +55,12 @@ func (t *Term) addWatch(sink EventSink, keys wire.Selection) error {
 	return nil
 }
 
-// Unsubscribe ends the watch of sink, if it has one.
+// Unsubscribe cancels sink's watch, if it has one.
 func (t *Term) Unsubscribe(sink EventSink) {
 	t.cancelOnEnd(sink)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.watchCountLocked() == 0 { // the events may belong to the next term by now
+	if t.watchCountLocked() == 0 { // don't disable events that the next term may have enabled
 		return
 	}
 	delete(t.watches, sink)
@@ -70,7 +70,7 @@ func (t *Term) Unsubscribe(sink EventSink) {
 	}
 }
 
-// endWatchesLocked runs once, when the term ends. The next term turns events on for its own
+// endWatchesLocked runs once, when the term ends. The next term re-enables events for its own
 // watches.
 func (t *Term) endWatchesLocked() {
 	if t.watchCountLocked() > 0 {
@@ -81,7 +81,7 @@ func (t *Term) endWatchesLocked() {
 	t.rosterWatches = nil
 }
 
-// pushEventsLocked pushes the events of r to the watches that select them.
+// pushEventsLocked pushes r's events to the matching watches.
 func (t *Term) pushEventsLocked(r *raftfsm.Result) {
 	if len(r.Events) == 0 || t.watchCountLocked() == 0 {
 		return

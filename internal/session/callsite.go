@@ -11,12 +11,12 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// siteFrames is the number of frames in a call site. Programs often lock in a helper, whose line is
-// the same for all locks.
+// siteFrames is the number of stack frames in a call site. One isn't enough, because programs often
+// acquire all their locks through the same helper.
 const siteFrames = 4
 
-// CallSite describes the application's calls that have led into this library, the innermost first.
-// It returns "" if a go statement has called the library.
+// CallSite describes the application's stack frames that led into this library, innermost first. It
+// returns "" if the library was called directly by a go statement.
 func (m *Manager) CallSite() string {
 	var stack callStack
 	runtime.Callers(2, stack[:])
@@ -25,7 +25,8 @@ func (m *Manager) CallSite() string {
 
 type callStack [16]uintptr
 
-// maxCallSites bounds callSites, because recursion can give a program any number of stacks.
+// maxCallSites bounds the callSites cache, because a recursive program can have any number of
+// distinct stacks.
 const maxCallSites = 256
 
 // callSites caches the results of describeStack, which would be the most expensive step of a lock
@@ -49,8 +50,8 @@ func (s *callSites) describe(stack callStack) string {
 	return text
 }
 
-// describeStack returns a text such as "shop/locks.go:12 from shop/orders.go:40", of at most
-// wire.MaxWhere bytes. stack may end with zeros.
+// describeStack returns a string such as "shop/locks.go:12 from shop/orders.go:40", at most
+// wire.MaxWhere bytes long. stack may be padded with zeros.
 func describeStack(stack []uintptr) string {
 	if end := slices.Index(stack, 0); end >= 0 {
 		stack = stack[:end]
@@ -78,7 +79,8 @@ func describeStack(stack []uintptr) string {
 	return site
 }
 
-// plumbing has the prefixes of the functions that say nothing about the purpose of a lock.
+// plumbing lists the prefixes of functions that are omitted from call sites, because they reveal
+// nothing about what a lock is for.
 var plumbing = []string{"github.com/godistlock/distlock.", "github.com/godistlock/distlock/internal/", "runtime.", "sync.", "testing.", "net/http."}
 
 func isApplication(frame runtime.Frame) bool {

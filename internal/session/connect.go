@@ -10,42 +10,44 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A session must outlive its link, which is the connection to one leader. A paused leader does not
-// even close that link. So the Manager drops a link that stays silent, finds the leader again, and
-// attaches the same session. It creates a session only if it has none.
+// A session has to outlive its link, which is the connection to one particular leader. We can't
+// wait for the link to close, because a paused leader leaves it open. The Manager therefore drops
+// an unresponsive link, looks for the leader again, and reattaches the same session. It only
+// creates a session if it has none.
 
 const (
-	// minRetry is the shortest pause after the leader has rejected a session; see rejectionPause.
-	// Each attempt may cost the leader a commit.
+	// minRetry is the minimum backoff after the leader rejects a session; see rejectionBackoff. Each
+	// attempt may cost the leader a commit.
 	minRetry = 200 * time.Millisecond
 
-	// The pause after a link that delivered no answer doubles from minBackoff to maxBackoff. It begins
-	// short, because every lock call of this process waits for the next link.
+	// After a link fails without delivering any response, the backoff doubles from minBackoff up to
+	// maxBackoff. It starts short, because every lock call in this process is waiting for the next
+	// link.
 	minBackoff = 20 * time.Millisecond
 	maxBackoff = 320 * time.Millisecond
 )
 
-// These errors say what a Manager without a session waits for; see Pending.
+// These errors explain why a Manager has no session yet; see Pending.
 var (
 	errNoLeader  = fmt.Errorf("%w: no leader is known", base.ErrNoQuorum)
 	errNoAnswer  = fmt.Errorf("%w: the leader does not answer", base.ErrNoQuorum)
 	errNameInUse = errors.New("an earlier session with this name has not expired yet")
 )
 
-// sink receives the answers of one link.
+// sink receives the leader's responses on one link.
 type sink struct {
 	m           *Manager
-	lastHeard   time.Duration // guarded by m.mu; time of the last answer, or of the connect
-	hasAnswered bool          // guarded by m.mu; the link has delivered an answer
+	lastHeard   time.Duration // guarded by m.mu; when the link last responded, or connected
+	hasAnswered bool          // guarded by m.mu; the link has delivered a response
 }
 
 var _ wire.DeadlineSink = (*sink)(nil)
 
-// connectLoop connects to the leader, creates a session if necessary and renews it. When the link
-// ends, for example because the leader died, connectLoop connects again. It returns when m.ctx ends
-// or the Manager needs no link any more.
+// connectLoop connects to the leader, creates a session if necessary, and keeps renewing it. When
+// the link fails, for example because the leader died, it reconnects. It returns when m.ctx is done
+// or the Manager no longer needs a link.
 func (m *Manager) connectLoop() {
-	failedAttempts := 0 // consecutive links that delivered no answer
+	failedAttempts := 0 // consecutive links that never responded
 	for m.ctx.Err() == nil && m.needsLink() {
 		s := &sink{m: m}
 		began := time.Now()
@@ -64,7 +66,7 @@ func (m *Manager) connectLoop() {
 		case !answered:
 			_ = m.sleep(min(minBackoff<<min(failedAttempts, 10), maxBackoff), nil) // the loop checks m.ctx
 			failedAttempts++
-		case time.Since(began) < maxBackoff: // the link worked, but ended quickly
+		case time.Since(began) < maxBackoff: // the link worked, but only briefly
 			_ = m.sleep(minBackoff, nil)
 			fallthrough
 		default:
@@ -73,15 +75,15 @@ func (m *Manager) connectLoop() {
 	}
 }
 
-// needsLink reports whether the Manager still needs the leader. A closed Manager needs the leader
-// until its session has ended.
+// needsLink reports whether the Manager still needs the leader. Even a closed Manager does, until
+// its session is gone.
 func (m *Manager) needsLink() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.fatal == nil && (m.closed == nil || m.session != 0)
 }
 
-// sleep waits for d. It fails as soon as m.ctx or link ends; link may be nil.
+// sleep waits for d. It returns an error early if m.ctx is done or link closes. link may be nil.
 func (m *Manager) sleep(d time.Duration, link wire.Link) error {
 	var ended <-chan struct{}
 	if link != nil {
@@ -127,7 +129,7 @@ func (m *Manager) useLink(link wire.Link, s *sink, failedAttempts int) {
 			return
 		}
 	}
-	// A process that leaves makes its last calls to the leader over this connection.
+	// Keep the connection open, because a departing process uses it for its final calls to the leader.
 	m.unlink()
 	_ = m.sleep(base.Idle, link)
 }
@@ -148,9 +150,10 @@ func (m *Manager) setPending(what error) {
 	m.pending = what
 }
 
-// linkTimeout returns how long the Manager waits for an answer before it closes a link. The leader
-// may be paused, and a new leader may exist. The timeout grows with failedAttempts, because several
-// failed links suggest that all links are slow. Callers allow for Config.Lag.
+// linkTimeout returns how long the Manager waits for a response before it closes a link, on the
+// assumption that the leader is paused and may have been replaced. The timeout grows with
+// failedAttempts, because several failures in a row suggest that every link is slow. Callers add an
+// allowance for Config.Lag.
 func (m *Manager) linkTimeout(s *sink, failedAttempts int) time.Duration {
 	if s.hasAnswered {
 		return m.timeBase() / 3
@@ -158,23 +161,24 @@ func (m *Manager) linkTimeout(s *sink, failedAttempts int) time.Duration {
 	return m.timeBase() / 8 * time.Duration(2+min(failedAttempts, 4))
 }
 
-// renewalHops counts the messages of a renewal: to the leader, to a follower, and both answers. It
-// counts them twice, because the renewal may wait for the entries before it.
+// renewalHops is the number of network hops that a renewal may have to wait for. The renewal itself
+// takes four (to the leader, to a follower, and both replies), and we double that because it may be
+// queued behind earlier entries.
 const renewalHops = 2 * 4
 
-// maxTimeBase caps the TTL from which renewal intervals and link timeouts are derived. After a
-// power failure of all voters, the connection to the leader stays open. The process must notice the
-// failure before the voters have restarted, and warn them that it holds locks. So a long SessionTTL
-// gets the timeouts of the default one.
+// maxTimeBase caps the TTL from which renewal intervals and link timeouts are derived, so a long
+// SessionTTL gets the same timeouts as the default. If all voters lose power, our connection to the
+// leader still appears open. We have to notice the failure before they restart, in order to warn
+// them that this process holds locks.
 const maxTimeBase = 10 * time.Second
 
 func (m *Manager) timeBase() time.Duration { return min(m.ttl(), maxTimeBase) }
 
-// attach makes link the link of session.
+// attach starts using link for session.
 func (m *Manager) attach(link wire.Link, session uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.session != session { // the session was lost meanwhile, and renewLoop notices that
+	if m.session != session { // the session was just lost; renewLoop will notice
 		return
 	}
 	m.linkLocked(link)
@@ -183,7 +187,7 @@ func (m *Manager) attach(link wire.Link, session uint64) {
 	}
 }
 
-// unlink records that there is no link any more.
+// unlink records that the link is gone.
 func (m *Manager) unlink() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -191,16 +195,17 @@ func (m *Manager) unlink() {
 	m.pending = errNoLeader
 }
 
-// createTimeout returns how long create waits for an answer.
+// createTimeout returns how long create waits for a reply.
 func (m *Manager) createTimeout(s *sink, failedAttempts int) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.linkTimeout(s, failedAttempts) + m.cfg.Lag.Extension(renewalHops)
 }
 
-// create requests a session over link until it gets one. ok is false if the link has failed or the
-// Manager needs no session. fresh reports whether the leader answered the first copy of the
-// request. Otherwise the session may be older than the answer, and the caller renews it at once.
+// create requests a session over link, retrying until it gets one. ok is false if the link failed
+// or the Manager no longer needs a session. fresh reports whether the reply was to the first copy
+// of the request. If not, the session may be older than the reply, and the caller renews it
+// immediately.
 func (m *Manager) create(link wire.Link, s *sink, failedAttempts int) (fresh, ok bool) {
 	for m.beginCreate() {
 		m.mu.Lock()
@@ -252,17 +257,18 @@ func (m *Manager) create(link wire.Link, s *sink, failedAttempts int) (fresh, ok
 	return false, false
 }
 
-// rejectionPause returns the pause after the leader has rejected a session. It is about the time
-// between two renewals, because handleNameTaken can learn nothing new sooner.
+// rejectionBackoff returns how long to wait after the leader rejects a session. It is roughly one
+// renewal interval, because handleNameTaken can't learn anything new sooner than that.
 func (m *Manager) rejectionPause() time.Duration { return max(m.ttl()/6, minRetry) }
 
-// aliveAfterIncreases is how often the renewal count of a conflicting session must increase to show
-// that its process is alive. A single increase may be a delayed renewal of a dead process.
+// aliveAfterIncreases is how many times a conflicting session's renewal count must increase before
+// we conclude that its process is alive. A single increase could be a delayed renewal from a dead
+// process.
 const aliveAfterIncreases = 2
 
 // handleNameTaken handles a CodeNameTaken reply and reports whether the other process is alive. If
-// so, the Manager fails; see Config.Failed. A process that loses its session can lose its name too,
-// during a partition or the bootstrap of a new cluster.
+// it is, the Manager fails; see Config.Failed. This isn't limited to startup: a process that loses
+// its session, during a partition or while a new cluster bootstraps, can lose its name too.
 func (m *Manager) handleNameTaken(reply wire.SessionReply) bool {
 	r := &m.conflict
 	if r.last.Session == 0 {
@@ -273,7 +279,7 @@ func (m *Manager) handleNameTaken(reply wire.SessionReply) bool {
 		m.cfg.Logger.Info(what+": another process has a session with this name; that session must expire first", "member", m.cfg.Name)
 	}
 	switch {
-	case reply.Session != r.last.Session || reply.Term != r.last.Term: // the counter has restarted
+	case reply.Session != r.last.Session || reply.Term != r.last.Term: // the counter was reset
 		r.increases = 0
 	case reply.Renewals > r.last.Renewals:
 		r.increases++
@@ -310,7 +316,8 @@ func (m *Manager) beginCreate() bool {
 	return m.creating
 }
 
-// endCreate records that the attempt created no session, as far as this process knows.
+// endCreate records that the attempt finished without creating a session, as far as this process
+// knows.
 func (m *Manager) endCreate() {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -7,12 +7,13 @@ import (
 	"sync"
 )
 
-// contexts cancels the contexts that were derived from one grant. It uses no goroutine.
+// contexts tracks the contexts derived from one grant, so that they can be cancelled together. It
+// doesn't need a goroutine.
 type contexts struct {
 	mu    sync.Mutex
-	cause error        // guarded by mu, like all fields below; nil until the contexts end
-	open  []cancelable // may include contexts that have ended with their parents
-	limit int          // derive removes ended contexts when open reaches this length
+	cause error        // guarded by mu, like all fields below; nil until cancelAll
+	open  []cancelable // may include contexts whose parent was already cancelled
+	limit int          // derive prunes cancelled contexts when open reaches this length
 }
 
 type cancelable struct {
@@ -20,7 +21,7 @@ type cancelable struct {
 	cancel context.CancelCauseFunc
 }
 
-// derive returns a context that ends when parent ends or when end is called.
+// derive returns a child of parent that is also cancelled by cancelAll.
 func (c *contexts) derive(parent context.Context) context.Context {
 	ctx, cancel := context.WithCancelCause(parent)
 	c.mu.Lock()
@@ -37,8 +38,9 @@ func (c *contexts) derive(parent context.Context) context.Context {
 	return ctx
 }
 
-// end ends all contexts, also those that derive returns later. Only the first cause counts. The
-// caller may hold locks: functions given to context.AfterFunc run in their own goroutines.
+// cancelAll cancels every derived context, including those that derive returns later. The first
+// cause wins. The caller may hold mutexes, because context.AfterFunc callbacks run in their own
+// goroutines.
 func (c *contexts) end(cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -52,18 +54,18 @@ func (c *contexts) end(cause error) {
 	c.open = nil
 }
 
-// anyAlive reports whether a derived context has not ended.
+// anyAlive reports whether any derived context has yet to be cancelled.
 func (c *contexts) anyAlive() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.ContainsFunc(c.open, func(o cancelable) bool { return o.Err() == nil })
 }
 
-// Outlives reports whether ctx, which descends from ancestor, does not end with it. That is so if a
-// context between the two can never end, such as that of context.WithoutCancel.
+// Outlives reports whether ctx, a descendant of ancestor, survives ancestor's cancellation. It does
+// if some context between the two can never be cancelled, such as one from context.WithoutCancel.
 //
-// A context does not tell its parent, but those of the standard library and most others embed it.
-// If Outlives cannot find a parent, it returns false.
+// A context doesn't expose its parent, but the standard library's implementations and most others
+// embed it, so we find it by reflection. If that fails, Outlives returns false.
 func Outlives(ctx, ancestor context.Context) bool {
 	for ; ctx != nil; ctx = embeddedContext(ctx) {
 		switch ctx.Done() {

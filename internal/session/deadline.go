@@ -10,13 +10,21 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A process that is cut off cannot be told that its session has expired. So it gives up its locks
-// by its own clock, before the leader can grant them again. A timer is not enough, because after a
-// pause other goroutines may run first. Each use of the session therefore checks the deadline too.
+// A partitioned process can't be notified that its session has expired, so it has to drop its locks
+// by its own clock.
+//
+// Invariant: the session's local deadline passes before the leader can expire the session. The
+// deadline is 4/5 of the TTL after we sent the last acknowledged renewal (see validFor). The leader
+// waits a full TTL after receiving that renewal, which can only be later than we sent it, and the
+// remaining fifth absorbs a difference in clock rates. With a later deadline, the leader could
+// grant a key to the next waiter while our holder's Done was still open.
+//
+// A timer alone can't enforce the deadline, because when a paused process resumes, other goroutines
+// may run before the timer's does. Every use of the session therefore checks the deadline too.
 
-// deadlineLoop gives up the session when its deadline passes, and ends expired grants. It wakes at
-// the next deadline and also every twentieth of the TTL, because Go's timers stop while the machine
-// is suspended and cfg.Clock does not. It returns when m.ctx ends.
+// deadlineLoop drops the session when its deadline passes, and expires grants. It wakes at the next
+// deadline, and also every twentieth of the TTL, because Go's timers stop while the machine is
+// suspended but cfg.Clock doesn't. It returns when m.ctx is done.
 func (m *Manager) deadlineLoop() {
 	timer := time.NewTimer(m.ttl())
 	defer timer.Stop()
@@ -58,8 +66,8 @@ func (m *Manager) checkDeadlines() (left time.Duration, due bool) {
 	return left, m.session != 0 || len(m.timers) > 0
 }
 
-// checkLocked ends expired grants, and gives up the session if its deadline has passed. Call it
-// before every use of an answer, a grant or the session.
+// checkLocked expires overdue grants, and drops the session if its deadline has passed. Call it
+// before acting on a response, or using a grant or the session.
 func (m *Manager) checkLocked(now time.Duration) {
 	m.now = max(m.now, now)
 	if len(m.timers) > 0 {
@@ -70,19 +78,19 @@ func (m *Manager) checkLocked(now time.Duration) {
 	}
 }
 
-// checkNowLocked is checkLocked for the path of a lock. It rarely needs a system call, and may see
-// a deadline up to a millisecond early.
+// checkNowLocked is a cheaper checkLocked for the lock path. It uses an upper bound on the clock,
+// which rarely needs a system call, so it may enforce a deadline up to a millisecond early.
 func (m *Manager) checkNowLocked() { m.checkLocked(m.estimate.UpperBound()) }
 
-// ttl returns the SessionTTL that the leader reported last. The leader keeps a session for at least
-// this long after it received a renewal.
+// ttl returns the SessionTTL that the leader most recently reported. The leader keeps a session for
+// at least this long after receiving a renewal.
 func (m *Manager) ttl() time.Duration { return time.Duration(m.sessionTTL.Load()) }
 
-// validFor returns how long the session is valid, counted from the send time of an answered
-// renewal. It is a fifth shorter than the TTL, because the leader's clock may be faster.
+// validFor returns how long the session remains valid after the send time of an acknowledged
+// renewal. It is a fifth shorter than the TTL, in case the leader's clock runs faster than ours.
 func (m *Manager) validFor() time.Duration { return m.ttl() / 5 * 4 }
 
-// setTTLLocked stores the SessionTTL from an answer of the leader.
+// setTTLLocked stores the SessionTTL that the leader reported.
 func (m *Manager) setTTLLocked(ttl time.Duration) {
 	m.sessionTTL.Store(int64(ttl))
 	if m.cfg.OnTTL != nil {
@@ -90,14 +98,14 @@ func (m *Manager) setTTLLocked(ttl time.Duration) {
 	}
 }
 
-// renewalOverdueLocked reports whether the leader has not answered for so long that it must have
-// missed a renewal.
+// renewalOverdueLocked reports whether enough time has passed since the last acknowledged renewal
+// that the next one should have been acknowledged too.
 func (m *Manager) renewalOverdueLocked(now time.Duration) bool {
 	return now-m.renewedAt > m.ttl()/4
 }
 
-// sessionEndedLocked handles the news that the session is no longer in the committed state. For a
-// closed Manager this completes CloseSession; otherwise the session is lost.
+// sessionEndedLocked handles the leader's report that the session is no longer in the committed
+// state. If the Manager is closed, this completes CloseSession. Otherwise the session is lost.
 func (m *Manager) sessionEndedLocked() {
 	if m.closed != nil {
 		m.gone = true
@@ -108,10 +116,13 @@ func (m *Manager) sessionEndedLocked() {
 	m.loseLocked("the leader does not know the session")
 }
 
-// loseLocked gives up the session permanently. Waiting requests continue under the next session, in
-// the same order. All other requests end here, because the creation of the next session ends this
-// session and its grants. Only a detached grant outlives its session. If Lock has not returned such
-// a grant yet, or if the caller has unlocked it, the next session first releases it by its handle.
+// loseLocked permanently abandons the session. Waiting lock requests carry over to the next session
+// in the same order, as do OpReturns and requests that were never sent. All others finish here,
+// because creating the next session closes this one and releases its grants.
+//
+// Detached grants are the exception, since they outlive their session. If Lock hasn't returned one
+// yet, or the caller has already unlocked it, the next session starts by releasing it through its
+// handle.
 func (m *Manager) loseLocked(why string) {
 	if m.closed != nil {
 		m.removeAllLocked()
@@ -165,7 +176,7 @@ func (m *Manager) dropSessionLocked() {
 	base.Wake(m.lost)
 }
 
-// clearLocked forgets all requests. The caller must finish them or add them again.
+// clearLocked discards all requests. The caller must either finish them or add them back.
 func (m *Manager) clearLocked() {
 	m.reqs = map[uint64]*Grant{}
 	m.peak = 0
@@ -177,8 +188,8 @@ func (m *Manager) clearLocked() {
 	m.sentForgets = nil
 }
 
-// renumberLocked replaces all requests by those in again, in that order. They become waiting
-// requests that have not been sent under the next session.
+// renumberLocked replaces all requests with those in again, in that order. Each becomes an unsent,
+// waiting request of the next session.
 func (m *Manager) renumberLocked(again []*Grant) {
 	m.clearLocked()
 	for _, g := range again {
@@ -186,9 +197,9 @@ func (m *Manager) renumberLocked(again []*Grant) {
 	}
 }
 
-// establish makes session the current session; sent is the send time of the CreateSession. It
-// returns false if the deadline has already passed. The caller then resends the same CreateSession,
-// which counts as a renewal.
+// establish makes session the current session. sent is when the CreateSession was sent, which is
+// where the first deadline counts from. If that deadline has already passed, establish returns
+// false, and the caller resends the same CreateSession, which the leader treats as a renewal.
 func (m *Manager) establish(session uint64, sent, ttl time.Duration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -201,7 +212,7 @@ func (m *Manager) establish(session uint64, sent, ttl time.Duration) bool {
 	m.deadline = sent + m.validFor()
 	m.creating = false
 	m.owner = &owner{session, m.nonce}
-	m.renumberLocked(m.inOrderLocked()) // closes the gaps that withdrawn requests left
+	m.renumberLocked(m.inOrderLocked()) // closes the gaps left by withdrawn requests
 	base.Wake(m.rearm)
 	m.notifyLocked()
 	return true
@@ -225,15 +236,15 @@ func (m *Manager) unlinkLocked() {
 	m.notifyLocked()
 }
 
-// notifyLocked wakes the goroutines that wait for a change of the link or the session.
+// notifyLocked wakes the goroutines that are waiting for the link or the session to change.
 func (m *Manager) notifyLocked() {
 	close(m.linkChanged)
 	m.linkChanged = make(chan struct{})
 }
 
-// TimeLeft returns for how long the grants of the session stay valid without another renewal, and
-// the cluster's SessionTTL. left is 0 without a session. "distlock run" passes it to a second
-// process, which stops the work in time if this process is paused.
+// TimeLeft returns how long the session's grants stay valid without another renewal, and the
+// cluster's SessionTTL. left is 0 if there is no session. "distlock run" passes it to a second
+// process, which can stop the work in time even if this process is paused.
 func (m *Manager) TimeLeft() (left, ttl time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -7,13 +7,13 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A detached grant outlives its session, and ends at a time limit instead. It is made in two steps:
-// the Manager gets an ordinary grant, and then sets the limit. Lock returns after both. If the
-// session is lost in between, the limit may be set although no caller has the lock, so the next
-// session releases the grant (newReturnLocked).
+// A detached grant outlives its session, and expires at a time limit instead. Acquiring one takes
+// two steps: the Manager gets an ordinary grant, and then sets the limit. Lock returns after both.
+// If the session is lost in between, the limit may have been set even though no caller has the
+// lock, so the next session releases the grant (see newReturnLocked).
 //
-// Detached locks serve code that can't notice a lost lock. Once Lock has returned, the Manager
-// therefore never frees the key on its own, not even after closing Done.
+// Detached locks are meant for code that can't notice when it loses a lock. Once Lock has returned,
+// the Manager therefore never frees the key on its own, not even after closing Done.
 
 const (
 	// maxRestarts is how many times one lock call restarts the timer after a slow confirmation. That
@@ -34,12 +34,12 @@ type detached struct {
 	limit    time.Duration // set by the last OpSetTimeLimit
 	sent     time.Duration // on cfg.Clock, when the first copy of the last OpSetTimeLimit was sent
 	revision uint64        // Revision of the last OpSetTimeLimit
-	acked    uint64        // the greatest Revision that the leader answered
+	acked    uint64        // the highest Revision that the leader acknowledged
 	reliable time.Duration // the deadline of the last confirmed OpSetTimeLimit; 0 before the first
 	returned *Grant        // the OpReturn for the grant; nil if there is none
 }
 
-// lifetime returns the time limit that was requested for a detached lock, and 0 for other locks.
+// lifetime returns a detached lock's requested time limit, or 0 for any other lock.
 func (g *Grant) lifetime() time.Duration {
 	if g.extras == nil || g.extras.req == nil {
 		return 0
@@ -47,11 +47,14 @@ func (g *Grant) lifetime() time.Duration {
 	return g.extras.req.Detached
 }
 
-// deadline returns when Done closes: a fifth of the time limit before its end, because the leader's
-// clock may be faster.
+// deadline returns when Done closes.
+//
+// Invariant: Done closes before the leader's timer frees the key. That timer can't start until the
+// OpSetTimeLimit arrives, whereas we count from before the first copy was sent, and rely on only
+// 4/5 of the limit in case the leader's clock runs faster.
 func (d *detached) deadline() time.Duration { return d.sent + d.limit/5*4 }
 
-// LimitToHoldFor returns the time limit with which a process relies on a detached lock for d.
+// LimitToHoldFor returns the time limit to request in order to rely on a detached lock for d.
 func LimitToHoldFor(d time.Duration) time.Duration { return d / 4 * 5 }
 
 // op returns the last OpSetTimeLimit.
@@ -59,8 +62,8 @@ func (d *detached) op(seq uint64) wire.Op {
 	return wire.Op{Kind: wire.OpSetTimeLimit, Seq: seq, Options: &wire.RequestOptions{Time: millis(d.limit), Revision: d.revision}}
 }
 
-// sendTimeLimitLocked asks the leader to end g after ttl, and to keep g until then even if the
-// session ends. It returns the Revision of the OpSetTimeLimit.
+// sendTimeLimitLocked requests that the leader expire g after ttl, and keep it until then even if
+// the session expires first. It returns the OpSetTimeLimit's Revision.
 func (m *Manager) sendTimeLimitLocked(g *Grant, ttl time.Duration) uint64 {
 	d := g.extras.detached
 	d.limit = ttl
@@ -92,9 +95,9 @@ func (m *Manager) timeLimitAckedLocked(g *Grant) {
 	}
 }
 
-// stopAwaitingRestart lets the caller take g under its earlier timer, if only a restart is pending
-// and that timer can still be relied on. It reports whether that is so. A restart must not turn a
-// call that had already succeeded into a timeout.
+// stopAwaitingRestart lets the caller take g under its previous timer, provided that only a restart
+// is pending and that timer is still reliable. It reports whether it did. Without this, a restart
+// could turn a call that had already succeeded into a timeout.
 func (m *Manager) stopAwaitingRestart(g *Grant) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -105,9 +108,9 @@ func (m *Manager) stopAwaitingRestart(g *Grant) bool {
 	return true
 }
 
-// newReturnLocked creates a request that releases the grant of g by its handle. The Manager resends
-// it, even under later sessions, until the leader replies or the Manager closes. Drain waits for
-// that, unless g is a job's record, which blocks nobody.
+// newReturnLocked creates a request that releases g by its handle. The Manager resends it, even
+// under later sessions, until the leader replies or the Manager closes. Drain waits for that,
+// unless g is a job's record, which blocks nobody.
 func (m *Manager) newReturnLocked(g *Grant) *Grant {
 	h := g.handleLocked()
 	x := &extras{handle: &h, options: &wire.RequestOptions{Handle: h}, unawaited: g.isRecord()}
@@ -156,8 +159,8 @@ func (g *Grant) pendingReturn() (ended <-chan struct{}, limit time.Duration) {
 	return r.endedLocked(), returnWait
 }
 
-// retryLocked sends the request g again with a new sequence number. The grant of the old number has
-// ended, or is about to end.
+// retryLocked resubmits g under a new sequence number. The caller ensures that the old number holds
+// no grant at the leader, or is about to lose it.
 func (m *Manager) retryLocked(g *Grant) {
 	if m.reqs[g.seq] == g {
 		delete(m.reqs, g.seq)
@@ -175,7 +178,7 @@ func (m *Manager) resetLocked(g *Grant) {
 	if g.extras != nil {
 		g.extras.detached = nil
 		g.extras.postponed = false
-		// The key may be free by now, for example in a new cluster. Only the next answer tells.
+		// The key may be free by now, for example in a new cluster. We won't know until the next outcome.
 		g.extras.blocker.keyIsBusy = false
 		g.extras.blocker.holderFence = 0
 	}

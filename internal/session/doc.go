@@ -21,7 +21,7 @@
 //
 // # Time
 //
-// Each renewal has a number and a send time. The process gives up its locks 4/5 of the TTL after
+// Each renewal has a number and a send time. The process drops its locks 4/5 of the TTL after
 // sending the last acknowledged renewal, while the leader waits at least a full TTL after receiving
 // one. Done therefore closes first, as long as the clock rates differ by less than 20%. A lost
 // session is never renewed: the Manager creates a new one, and the same log entry closes the old
@@ -41,7 +41,7 @@
 //   - lock.go, request.go, gather.go, send.go and outcome.go: the path of a request, in this order
 //   - grace.go: try-locks that wait out a grace period
 //   - update.go, handle.go, detached.go, expiry.go and contexts.go: features of a grant
-//   - blocker.go, callsite.go and forgotten.go: diagnostics for stuck keys
+//   - blocker.go, callsite.go and leaks.go: diagnostics for stuck keys
 //   - connect.go, renew.go and deadline.go: leader changes, renewals and the loss of the session
 //   - observers.go and reasons.go: reports of lock calls, and counts of failures and losses
 //   - lifecycle.go and leave.go: start and shutdown

@@ -7,8 +7,8 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// byDeadline is a min-heap of the requests that have a deadline. At that time, a held grant
-// expires, and a waiting request asks for its blocker again.
+// byDeadline is a min-heap of the requests that have a deadline. When it passes, a held grant
+// expires, and a waiting request refreshes its blocker.
 type byDeadline []*Grant
 
 func (h byDeadline) Len() int           { return len(h) }
@@ -32,7 +32,7 @@ func (h *byDeadline) Pop() any {
 	return g
 }
 
-// setDeadlineLocked sets the deadline of g.
+// setDeadlineLocked adds g to the deadline heap, or moves it if it is already there.
 func (m *Manager) setDeadlineLocked(g *Grant, deadline time.Duration) {
 	x := g.extrasLocked()
 	x.deadline = deadline
@@ -46,14 +46,14 @@ func (m *Manager) setDeadlineLocked(g *Grant, deadline time.Duration) {
 	}
 }
 
-// clearDeadlineLocked removes g from the heap of deadlines, if g is in it.
+// clearDeadlineLocked removes g from the deadline heap, if it is there.
 func (m *Manager) clearDeadlineLocked(g *Grant) {
 	if g.extras != nil && g.extras.index > 0 {
 		heap.Remove(&m.timers, g.extras.index-1)
 	}
 }
 
-// expireLocked ends the grants whose deadline has passed.
+// expireLocked handles every request whose deadline has passed; see byDeadline.
 func (m *Manager) expireLocked(now time.Duration) {
 	for len(m.timers) > 0 && m.timers[0].extras.deadline <= now {
 		g := m.timers[0]

@@ -8,39 +8,39 @@ import (
 	"weak"
 )
 
-// A lock has no expiry by default, so a forgotten Unlock blocks its key as long as the process
-// runs. The Manager warns only if it has a proof: the program has no pointer to the lock any more.
-// It never releases such a lock, because the work may still go on.
+// Locks don't expire by default, so a forgotten Unlock blocks the key for as long as the process
+// runs. The Manager only warns about a leaked lock when it is certain: the program no longer has
+// any pointer to it. It never releases such a lock, because the work may still be running.
 //
-// Most locks end within milliseconds, and should cost the garbage collector nothing. So only a
-// grant that a periodic search finds still held gets a weak pointer.
+// Most locks are released within milliseconds and shouldn't burden the garbage collector, so a
+// grant only gets a weak pointer once a periodic scan finds it still held.
 
 const (
 	searchInterval = time.Second
-	// maxVisits bounds the tracked grants and the new requests that one search visits, because the
-	// search holds Manager.mu.
+	// maxVisits bounds both the tracked grants and the new requests that one scan visits, because the
+	// scan holds Manager.mu.
 	maxVisits = 1024
 )
 
-// Taker describes the call that has taken a grant. It must be a field of the value through which
-// the program unlocks, so that both become unreachable together.
+// AcquireSite describes the call that acquired a grant. It must be a field of the value through
+// which the program unlocks, so that both become unreachable together.
 type Taker struct {
 	stack   [siteFrames]uintptr
-	request <-chan struct{} // Done of the request's context
+	request <-chan struct{} // the Done channel of the request's context
 }
 
-// Track makes the Manager warn if the program has forgotten g. ctx is the context of the
-// request. skip is the number of the library's functions on the stack, without Track.
+// Track makes the Manager warn if the program leaks g. ctx is the request's context. skip is the
+// number of library frames on the stack, not counting Track.
 func (g *Grant) Track(ctx context.Context, taker *Taker, skip int) {
 	runtime.Callers(skip+2, taker.stack[:])
 	taker.request = ctx.Done()
 	g.taker.Store(taker)
 }
 
-// forgottenSearch is the state of the search. Manager.mu guards it.
+// leakDetector holds the state of the periodic scan for leaked locks. Manager.mu guards it.
 type forgottenSearch struct {
-	next    time.Duration   // on cfg.Clock
-	tracked []*trackedGrant // the next to visit first
+	next    time.Duration   // when the next scan is due, on cfg.Clock
+	tracked []*trackedGrant // in the order they will be visited
 }
 
 type trackedGrant struct {
@@ -49,7 +49,7 @@ type trackedGrant struct {
 	original weak.Pointer[Taker]
 }
 
-// searchForgottenLocked warns once of each forgotten grant, with one line for each call site.
+// detectLeaksLocked warns once about each leaked grant, logging one line per call site.
 func (m *Manager) searchForgottenLocked(now time.Duration) {
 	s := &m.forgotten
 	if now < s.next {
@@ -87,8 +87,8 @@ func (m *Manager) searchForgottenLocked(now time.Duration) {
 	m.trackMoreLocked()
 }
 
-// trackMoreLocked begins to track new grants. The order of a map is random, so repeated calls reach
-// all requests.
+// trackMoreLocked starts tracking newly held grants. Map iteration order is random, so repeated
+// calls eventually reach every request.
 func (m *Manager) trackMoreLocked() {
 	s := &m.forgotten
 	visited := 0
@@ -103,7 +103,8 @@ func (m *Manager) trackMoreLocked() {
 	}
 }
 
-// needsUnlock reports whether g is held, and has neither a time limit nor a handle that ends it.
+// needsUnlock reports whether g is held and depends on Unlock to release it: it has no time limit,
+// and the program never took its handle.
 func (g *Grant) needsUnlock() bool {
 	expires := g.extras != nil && g.extras.index > 0
 	return g.isHeld() && !expires && !g.hasHandle
@@ -111,9 +112,10 @@ func (g *Grant) needsUnlock() bool {
 
 func (g *Grant) isForgotten() bool { return g.extras != nil && g.extras.unreachable && g.needsUnlock() }
 
-// isUnreachable reports whether the program has dropped the grant.
+// isUnreachable reports whether the program has dropped its last reference to the grant.
 func (t *trackedGrant) isUnreachable() bool {
-	isForLife := t.grant.done != nil && t.requestRuns() // such a program needs only the channel
+	// A program that holds a lock for its whole lifetime may keep nothing but the Done channel.
+	isForLife := t.grant.done != nil && t.requestRuns()
 	return t.original.Value() == nil && !isForLife
 }
 

@@ -6,20 +6,23 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// Each batch costs a message, a log entry and a write on every voter, whatever its size. One answer
-// of the leader often wakes many callers, and many of them make their next request at once. So the
-// sender lets them run before it takes the queue. It waits only for goroutines that are runnable,
-// and never for the network or a timer, so a single caller loses no time.
+// Regardless of its size, each batch costs a message, a log entry and a write on every voter. A
+// single response from the leader often wakes many callers, and many of them immediately make
+// another request, so the sender lets them run before it drains the queue. It only waits for
+// goroutines that are already runnable, never for the network or a timer, so a lone caller isn't
+// delayed.
 
-// wakeups counts the callers that answers have woken. Manager.mu guards the counts.
+// wakeups counts the callers that were woken by an outcome, and how many of them have run since.
+// Manager.mu guards the counts.
 type wakeups struct {
 	woken, resumed uint64
-	awaited        uint64        // the value of resumed for which the sender waits
+	awaited        uint64        // the sender waits until resumed reaches this value
 	reached        chan struct{} // cap 1; wakes the sender
 }
 
-// gather lets the runnable callers add their operations to the next batch. In a busy process it
-// does nothing, because the batch would wait for the application's other goroutines too.
+// gather gives runnable callers a chance to add their operations to the next batch. It does nothing
+// in a busy process, where the batch would also end up waiting for the application's other
+// goroutines.
 func (m *Manager) gather() {
 	if m.cfg.Lag.IsBusy() {
 		return
@@ -30,11 +33,11 @@ func (m *Manager) gather() {
 		case <-m.ctx.Done():
 		}
 	}
-	runtime.Gosched() // for the callers that something else has woken
+	runtime.Gosched() // yield to callers that were woken by something else
 }
 
-// expectWoken reports whether woken callers have yet to run. If so, wakeups.reached gets a token
-// when as many have run. Later answers do not prolong that wait.
+// expectWoken reports whether any woken callers have yet to run. If so, wakeups.reached is
+// signalled once that many have run. Outcomes that arrive later don't prolong the wait.
 func (m *Manager) expectWoken() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -43,8 +46,8 @@ func (m *Manager) expectWoken() bool {
 	return w.resumed < w.awaited
 }
 
-// wakeLocked wakes the caller that waits for g, if there is one. The channels are pooled, so a
-// token only tells its receiver to check the state again.
+// wakeLocked wakes the caller that is waiting for g, if any. The channels are pooled, so a wakeup
+// may be spurious, and the receiver must recheck the state.
 func (m *Manager) wakeLocked(g *Grant) {
 	if g.wake == nil {
 		return
@@ -56,7 +59,8 @@ func (m *Manager) wakeLocked(g *Grant) {
 	base.Wake(g.wake)
 }
 
-// resumeLocked must follow each wait on g.wake, also one that its context has ended.
+// resumeLocked records that g's caller is running again. It must follow every wait on g.wake, even
+// one that was cut short by its context.
 func (m *Manager) resumeLocked(g *Grant) {
 	if !g.woken {
 		return

@@ -8,33 +8,36 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A cluster in its grace period refuses each try, also for a free key. A caller that got ErrHeld
-// would skip work that nobody does. So the Manager postpones such a try: the request stays waiting,
-// in no queue of the leader, and is sent again under a new sequence number.
+// During a grace period, the cluster rejects every TryLock request, even for a free key. Returning
+// ErrHeld would make the caller skip work that nobody else is doing, so the Manager postpones the
+// request instead. It stays in the waiting state, without being queued at the leader, and is later
+// resent under a new sequence number.
 //
-// Each attempt costs a commit, and thousands of tries may wait. So only one of them is repeated in
-// each base.PollInterval. The others follow when an outcome shows that the cluster grants locks.
+// Each attempt costs a commit, and thousands of requests may be postponed, so we only retry one per
+// base.PollInterval. The rest follow as soon as an outcome shows that the cluster is granting
+// locks.
 
-// postponedTries holds the tries that wait for the end of a grace period. Manager.mu guards it.
+// postponedTries holds the TryLock requests that are waiting out a grace period. Manager.mu guards
+// it.
 type postponedTries struct {
-	tries  []*Grant      // in the order of their refusals; some may not be postponed any more
-	pollAt time.Duration // when the first one is repeated, on cfg.Clock
+	tries  []*Grant      // in order of rejection; some may no longer be postponed
+	pollAt time.Duration // when to retry the first one, on cfg.Clock
 }
 
-// isPostponed reports whether g waits although the leader has refused its sequence number.
+// isPostponed reports whether g was rejected during a grace period and is waiting to be retried.
 func (g *Grant) isPostponed() bool {
 	return g.state == waiting && g.extras != nil && g.extras.postponed
 }
 
-// postponeLocked handles the outcome o, which refuses the try g because of a grace period.
+// postponeLocked handles o, which rejects the TryLock request g because of a grace period.
 func (m *Manager) postponeLocked(g *Grant, o *wire.Outcome) {
 	x := g.extrasLocked()
 	x.blocker = blocker{description: o.Text}
-	if x.postponed { // o answers a copy
+	if x.postponed { // o is a duplicate
 		return
 	}
 	x.postponed = true
-	m.forgetLocked(g.seq) // a stored refusal counts towards MaxState
+	m.forgetLocked(g.seq) // a stored rejection counts towards MaxState
 	p := &m.postponed
 	if len(p.tries) == 0 {
 		p.pollAt = m.now + base.PollInterval
@@ -43,7 +46,7 @@ func (m *Manager) postponeLocked(g *Grant, o *wire.Outcome) {
 	p.tries = append(p.tries, g)
 }
 
-// pollPostponedLocked repeats one postponed try, if that is due.
+// pollPostponedLocked retries one postponed request, if the next poll is due.
 func (m *Manager) pollPostponedLocked(now time.Duration) {
 	p := &m.postponed
 	if now < p.pollAt {
@@ -57,7 +60,7 @@ func (m *Manager) pollPostponedLocked(now time.Duration) {
 	}
 }
 
-// repeatPostponedLocked repeats all postponed tries.
+// retryPostponedLocked retries all postponed requests.
 func (m *Manager) repeatPostponedLocked() {
 	for _, g := range m.postponed.tries {
 		if g.isPostponed() {

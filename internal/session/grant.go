@@ -14,15 +14,75 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// state is the progress of a request, as far as this process knows.
+// state is a request's progress, as far as this process knows. The table lists every transition.
+//
+// "Pending" stands for waiting, detaching or granted, the states in which the caller is still
+// blocked. "First op" is the operation for the request's kind (see requestKind), and "retry" is the
+// first op under a new sequence number. While there is no link, nothing is sent, and the next link
+// sends whatever the state calls for by then (see appendOps).
+//
+//	From       Event                                 To         Sent
+//	---------  ------------------------------------  ---------  -------------------------
+//	(new)      the call begins                       waiting    first op
+//	waiting    OutQueued                             waiting    -
+//	waiting    blocker refresh is due                waiting    first op again
+//	waiting    OutFailed: grace period               waiting    OpForget; later, retry
+//	waiting    a session is established              waiting    first op, renumbered
+//	waiting    OutGranted, OutAdopted                granted    -
+//	waiting    OutGranted for a detached lock        detaching  OpSetTimeLimit
+//	waiting    OutFailed: CodeLimit                  finished   OpFinish [1] [2]
+//	waiting    any other OutFailed [3]               finished   OpForget
+//	waiting    OutSettled for a force or release     finished   OpForget
+//	waiting    OutEnded for a return                 finished   -
+//	detaching  OutUpdated                            granted    -
+//	detaching  OutUpdated, slow (see maxRestarts)    detaching  OpSetTimeLimit
+//	detaching  caller times out during a restart     granted    -
+//	detaching  OutEnded                              waiting    retry
+//	granted    OutEnded                              waiting    retry
+//	granted    the caller takes the grant            held       -
+//	pending    OutRevoked for a lock or return       waiting    OpConfirm, OpFinish [1]; retry
+//	pending    OutRevoked for an adoption            finished   OpConfirm, OpFinish [1]
+//	pending    ctx is done                           finishing  OpFinish [2] [4]
+//	pending    ctx is done, and there is no session  finished   -
+//	pending    session lost: lock, return or unsent  waiting    retry [5]
+//	pending    session lost: any other request       finished   -
+//	held       Downgrade                             held       OpDowngrade
+//	held       Extend of a detached grant            held       OpSetTimeLimit
+//	held       Release                               finishing  OpFinish
+//	held       the TTL expires                       finishing  OpExpire
+//	held       OutRevoked                            finishing  OpConfirm, OpFinish
+//	held       a detached grant's deadline passes    finished   - [6]
+//	held       OutEnded                              finished   -
+//	held       session lost                          finished   - [6]
+//	finishing  OutEnded                              finished   -
+//	finishing  session lost                          finished   - [5]
+//	any        the Manager closes                    finished   see withdrawal
+//
+// Notes:
+//
+//	[1] Sent by a placeholder Grant, which starts in finishing under the old sequence number.
+//	    unknownOutcomeLocked and withdrawal create such placeholders too.
+//	[2] An adoption sends OpExpire instead.
+//	[3] Except CodeSessionEnded, which means that the session is lost.
+//	[4] Preceded by OpForget if isOrderlyCancel.
+//	[5] A detached grant that was unlocked or never returned also gets an OpReturn.
+//	[6] If the grant is detached, a later Release sends an OpReturn.
+//
+// An OpReturn is a request of its own, which starts in waiting. An outcome that isn't listed leaves
+// the state unchanged.
+//
+// Invariant: Done closes before we send anything that frees the key. The only way out of held is
+// closeDoneLocked, which moves to finishing (the rows from held to finished pass through it), and a
+// held grant only sends updates. Otherwise the next holder could start before this one had been
+// signalled to stop.
 type state uint8
 
 const (
-	waiting   state = iota // the request has no answer yet
-	detaching              // granted, and the leader was asked to detach the grant from the session
+	waiting   state = iota // no final outcome yet
+	detaching              // granted, but the time limit isn't acknowledged yet
 	granted                // the grant has arrived, but the caller has not taken it yet
 	held                   // returned to the caller; Done is open
-	finishing              // released, cancelled, revoked or expired; the leader has not answered
+	finishing              // released, cancelled, revoked or expired; awaiting OutEnded
 	finished               // removed from Manager.reqs
 )
 
@@ -37,63 +97,63 @@ const (
 	kindReturn                     // OpReturn
 )
 
-// Grant is one request of this process, from its start to its end. The caller gets the Grant only
-// after the leader has granted the request. Its methods are safe for concurrent use.
+// Grant represents one of this process's requests throughout its life. The caller only sees it once
+// the leader has granted the request. Its methods are safe for concurrent use.
 type Grant struct {
 	m    *Manager
 	call *Call // nil if the request has no observer
-	// key and fence change only until the caller gets the Grant. The caller reads them without m.mu.
+	// key and fence never change once the caller has the Grant, so it can read them without m.mu.
 	key   string // the first key; "" while only a handle identifies the grant
 	fence uint64
 
-	givesUpAt time.Duration         // the caller's deadline, since m.started; 0 if none
-	taker     atomic.Pointer[Taker] // set by Track, until the next search or Done
+	givesUpAt time.Duration         // relative to m.started; 0 if none
+	taker     atomic.Pointer[Taker] // set by Track; cleared by a leak scan or Done
 
 	kind       requestKind
 	try        bool
-	measured   bool // the request counts in the metrics
+	measured   bool // the request is included in the metrics
 	async      bool // see Request.Async
 	background bool // see Request.Background
 
 	state   state // guarded by m.mu, like all fields below
 	sent    bool  // an operation may have reached the leader under the current session
 	checked bool  // the holder has called Err
-	woken   bool  // the caller was woken, and has not run yet
+	woken   bool  // the caller was woken, but hasn't run yet
 	confirm bool  // in state finishing, send OpConfirm before OpFinish
 	expire  bool  // in state finishing, send OpExpire instead of OpFinish
-	// release makes Drain wait for the end of the request. It is set if the caller has unlocked the
-	// grant, or if the context of a detached Lock ended after the grant.
+	// release makes Drain wait for the request to finish. It is set when the caller unlocks the grant,
+	// or when a detached Lock call is cancelled after its request was granted.
 	release   bool
-	hasHandle bool   // Handle was called, so any process may end the grant
-	sawOutage bool   // the request has waited for a leader, or for the end of a grace period
-	queuedMs  uint16 // its time in the queue, if that was at most standbyWait
+	hasHandle bool   // Handle was called, so any process may release the grant
+	sawOutage bool   // the request had to wait for a leader or a grace period
+	queuedMs  uint16 // time spent in the queue, if at most standbyWait
 	seq       uint64
 	takenAt   time.Duration // when the caller took the grant, on cfg.Clock
 	origin    *owner        // the session that got the grant; nil if not granted, or adopted
 	extras    *extras       // nil for most requests
 
-	wake chan struct{} // wakes the caller that waits for a change of state; nil if no caller waits
+	wake chan struct{} // wakes the caller when the state changes; nil if nobody is waiting
 	done chan struct{} // the channel that Done returns; created on demand
 	err  error         // why Done is closed; nil while it is open
 
 	contexts *contexts // created on demand by Context; reset to nil when Done closes
 }
 
-// extras holds the fields that few requests need. Manager.mu guards them, except that mode and keys
-// follow the rule of Grant.key.
+// extras holds the fields that few requests need, which keeps Grant small. Manager.mu guards them,
+// except that mode and keys follow the same rule as Grant.key.
 type extras struct {
 	req      *Request             // nil for a plain request (see isPlain), and once it is held
-	under    *Grant               // see Request
+	under    *Grant               // see Request.Parent
 	options  *wire.RequestOptions // sent with the current sequence number; nil for OpAcquire
 	handle   *wire.Handle         // set for OpRelease, OpAdopt, OpReturn and an adopted grant
 	keys     []string             // set if the request is not plain, or the grant was adopted
 	mode     wire.Mode
-	outlives bool // see Request
+	outlives bool // see Request.Outlives
 
 	beganUnlinked bool          // the request began while there was no link
 	orderlyCancel bool          // see isOrderlyCancel
 	postponed     bool          // see grace.go
-	unreachable   bool          // see forgotten.go
+	unreachable   bool          // see leaks.go
 	overtaken     bool          // see overtaken.go
 	working       bool          // see WorkContext
 	overran       bool          // see lost.go
@@ -108,11 +168,11 @@ type extras struct {
 
 	detached    *detached     // set when the first OpSetTimeLimit is sent
 	restarts    uint8         // see maxRestarts; counted across all grants of one lock call
-	downgrading bool          // an OpDowngrade is unanswered
-	changed     chan struct{} // closed when an update is answered or Done closes; nil if unused
+	downgrading bool          // an OpDowngrade is unacknowledged
+	changed     chan struct{} // closed when an update is acked or Done closes; nil if unused
 
-	ended  chan struct{} // closed when a release ends; created on demand by concurrent Release calls
-	result error         // in state finished, the error of the request or of its release
+	ended  chan struct{} // closed when the release finishes; created on demand
+	result error         // once finished, the error of the request or of its release
 }
 
 // extrasLocked returns g.extras, which it creates on demand.
@@ -162,11 +222,11 @@ func (g *Grant) modeLocked() wire.Mode {
 	return g.extras.mode
 }
 
-// Fence returns the fence of the grant.
+// Fence returns the grant's fencing token.
 func (g *Grant) Fence() uint64 { return g.fence }
 
-// Handle returns a handle with which any process can Release or Adopt the grant. The handle is
-// valid until the grant ends.
+// Handle returns a handle with which any process can Release or Adopt the grant. It is valid for as
+// long as the grant exists.
 func (g *Grant) Handle() wire.Handle {
 	g.m.mu.Lock()
 	defer g.m.mu.Unlock()
@@ -198,10 +258,11 @@ func (g *Grant) Done() <-chan struct{} {
 	return g.done
 }
 
-// Context returns a context with the values of parent. It ends with parent, or just before Done
-// closes; its cause is then Err.
+// Context returns a child of parent that is cancelled just before Done closes, with Err as its
+// cause.
 func (g *Grant) Context(parent context.Context) context.Context {
-	return g.derived().derive(parent) // without the mutex: the methods of parent may call the Manager
+	// Call derive without holding m.mu, because parent's methods may call back into the Manager.
+	return g.derived().derive(parent)
 }
 
 // derived returns g.contexts, which it creates on demand.
@@ -229,19 +290,20 @@ func (g *Grant) Err() error {
 	return g.err
 }
 
-// Release ends the grant. It closes Done and then sends the release, even if ctx has ended; ctx
-// bounds only the wait for the answer. Once the release is committed, this call and all later calls
-// return nil. If ctx ends first, the error wraps ctx.Err(). The release then continues, and another
-// call waits for the same release.
+// Release closes Done and then sends the release to the leader, even if ctx is already done; ctx
+// only bounds the wait for the acknowledgement. Once the release is committed, this call and all
+// later ones return nil. If ctx is done first, the error wraps ctx.Err(). The release then
+// continues in the background, and another call waits for that same release.
 //
-// For a lost grant, the error matches ErrNotHeld and Err. If the session is lost before the answer
-// arrives, the error matches ErrNotHeld and ErrSessionLost. It is then unknown whether the key was
-// freed at once, but the grant ends with the session at the latest.
+// If the grant was already lost, the error matches ErrNotHeld and Err. If the session is lost
+// before the acknowledgement arrives, the error matches ErrNotHeld and ErrSessionLost. In that case
+// we don't know whether the key was freed immediately, but it will be when the session expires, at
+// the latest.
 //
-// A detached grant outlives its session, and its Done closes before its time limit. For such a
-// grant Release returns the same errors. It still releases the grant at the leader, by its handle,
-// as soon as there is a session. Release waits briefly for that (see awaitReturn), and Drain waits
-// until it is done.
+// A detached grant outlives its session, and its Done closes before its time limit. Release returns
+// the same errors for such a grant, but still releases it at the leader, by its handle, as soon as
+// there is a session. Release waits briefly for that (see awaitReturn), and Drain waits until it is
+// done.
 func (g *Grant) Release(ctx context.Context) error {
 	err := g.releaseAndWait(ctx)
 	if errors.Is(err, base.ErrNotHeld) {
@@ -251,13 +313,14 @@ func (g *Grant) Release(ctx context.Context) error {
 	return err
 }
 
-// lastWait is how long Finish waits if its context has already ended. A signal ends the context of
-// a program that is about to exit, and an unsent release would block the key for a SessionTTL.
+// lastWait is how long Finish waits if its context is already done. That typically means that the
+// program received a signal and is about to exit, and an unsent release would block the key for a
+// SessionTTL.
 const lastWait = 100 * time.Millisecond
 
-// Finish is Release after finished work. It fails only if the grant was lost before the call,
-// because the fate of the release says nothing about the work. A release that outlasts ctx
-// continues like that of an Async grant.
+// Finish is Release for a caller that has completed its work. It only fails if the grant was lost
+// before the call, because whether the release succeeds has no bearing on the work. A release that
+// outlasts ctx continues in the background, as for an Async grant.
 func (g *Grant) Finish(ctx context.Context) error {
 	if ctx.Err() != nil {
 		var cancel context.CancelFunc
@@ -300,9 +363,9 @@ func (g *Grant) releaseAndWait(ctx context.Context) error {
 	}
 }
 
-// beginRelease closes Done and queues the release, unless that has happened. It returns the channel
-// on which the caller must wait: the pooled wake for the first caller, and ended for the others. If
-// both are nil, result is final.
+// beginRelease closes Done and queues the release, unless that has already happened. It returns the
+// channel for the caller to wait on: the pooled wake for the first caller, or ended for concurrent
+// ones. If both are nil, result is final.
 func (g *Grant) beginRelease() (wake chan struct{}, ended <-chan struct{}, result error) {
 	m := g.m
 	m.mu.Lock()
@@ -338,7 +401,8 @@ func (g *Grant) beginRelease() (wake chan struct{}, ended <-chan struct{}, resul
 	return nil, g.endedLocked(), nil
 }
 
-// endedLocked returns a channel that is closed when the release of g, which is unfinished, ends.
+// endedLocked returns a channel that is closed when g's release finishes. g must not be finished
+// yet.
 func (g *Grant) endedLocked() <-chan struct{} {
 	x := g.extrasLocked()
 	if x.ended == nil {
@@ -347,8 +411,9 @@ func (g *Grant) endedLocked() <-chan struct{} {
 	return x.ended
 }
 
-// AwaitReleases blocks until the releases of Async grants that have begun so far have ended. A read
-// needs that, because it can overtake them. A request does not: it queues behind them.
+// AwaitReleases blocks until all background releases that have been started so far have finished.
+// Reads need this, because they could overtake those releases. Lock requests don't, because they
+// are queued behind them.
 func (m *Manager) AwaitReleases(ctx context.Context) error {
 	for _, ended := range m.pendingReleases() {
 		select {
@@ -374,7 +439,7 @@ func (g *Grant) awaitRelease(ctx context.Context, wake chan struct{}) error {
 	for {
 		select {
 		case <-wake:
-			// If g is not finished, the token was for the previous user of the pooled channel.
+			// If g isn't finished, the wakeup was meant for the pooled channel's previous user.
 			if isFinished, result := g.releaseResult(wake); isFinished {
 				return result
 			}
@@ -387,8 +452,8 @@ func (g *Grant) awaitRelease(ctx context.Context, wake chan struct{}) error {
 	}
 }
 
-// releaseResult returns the result of the release, if it is finished. Otherwise its end will wake
-// the channel wake, which is nil if the caller stops waiting.
+// releaseResult returns the release's result if it has finished. Otherwise it registers wake to be
+// signalled when it does. The caller passes nil if it is no longer waiting.
 func (g *Grant) releaseResult(wake chan struct{}) (isFinished bool, result error) {
 	g.m.mu.Lock()
 	defer g.m.mu.Unlock()
@@ -411,10 +476,11 @@ func (g *Grant) notifyLocked() {
 // isHeld reports whether Done is open.
 func (g *Grant) isHeld() bool { return g.state == held }
 
-// isRecord reports whether g is part of the record of a job.
+// isRecord reports whether g is part of a job's record.
 func (g *Grant) isRecord() bool { return strings.HasPrefix(g.key, wire.RecordPrefix) }
 
-// unlocks reports whether g ends a lock of any process, so that Drain waits for it.
+// unlocks reports whether g releases a lock, whether ours or another process's. Drain waits for
+// such requests.
 func (g *Grant) unlocks() bool {
 	endsLock := g.release || g.kind == kindForce || g.kind == kindRelease
 	return endsLock && (g.extras == nil || !g.extras.unawaited)
@@ -423,8 +489,8 @@ func (g *Grant) unlocks() bool {
 // isDetached reports whether the leader may have detached g from the session.
 func (g *Grant) isDetached() bool { return g.extras != nil && g.extras.detached != nil }
 
-// needsReturn reports whether the leader may still keep the lost grant g, and no OpReturn for g
-// exists.
+// needsReturn reports whether the lost grant g may still exist at the leader, with no OpReturn
+// created for it yet.
 func (g *Grant) needsReturn() bool {
 	if !g.isDetached() || g.extras.detached.returned != nil {
 		return false
@@ -467,9 +533,9 @@ func (g *Grant) name() string {
 	return strconv.Quote(g.key)
 }
 
-// isOrderlyCancel reports whether g stops waiting because a job stops or the process leaves. The
-// cluster's statistics must not count g as a waiter that gave up, because they should show only the
-// keys for which callers wait too long.
+// isOrderlyCancel reports whether g was cancelled because its job is stopping or the process is
+// leaving. The cluster's statistics mustn't count that as a timed-out waiter, because they are
+// meant to show the keys that callers wait too long for.
 func (g *Grant) isOrderlyCancel() bool {
 	return g.fence == 0 && g.extras != nil && g.extras.orderlyCancel
 }
@@ -488,8 +554,8 @@ func (g *Grant) appendOps(ops []wire.Op) []wire.Op {
 	case finishing:
 		switch {
 		case g.confirm:
-			// OpConfirm ends the grant as a revoked grant, but has no outcome. The OpFinish after it
-			// provides the outcome.
+			// OpConfirm completes the revocation but produces no outcome, so we follow it with an OpFinish,
+			// which does.
 			return append(ops, g.op(wire.OpConfirm), wire.Op{Kind: wire.OpFinish, Seq: g.seq})
 		case g.expire:
 			return append(ops, g.op(wire.OpExpire))
@@ -501,7 +567,7 @@ func (g *Grant) appendOps(ops []wire.Op) []wire.Op {
 	return ops
 }
 
-// appendUpdates appends the unanswered updates of g; see update.go.
+// appendUpdates appends g's unacknowledged updates; see update.go.
 func (g *Grant) appendUpdates(ops []wire.Op) []wire.Op {
 	x := g.extras
 	if x.downgrading {

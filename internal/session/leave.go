@@ -9,23 +9,23 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// Refuse makes new lock requests fail with ErrLeaving, unless they are made under a lock that is
-// still held. Waiting requests and requests that end locks are not affected.
+// Refuse makes new lock requests fail with ErrLeaving, unless they are nested in a lock that is
+// still held. It doesn't affect requests that are already waiting, or those that release locks.
 func (m *Manager) Refuse() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.refused = base.ErrLeaving
 }
 
-// EndContexts ends the contexts of all requests so far, with cause; the locks stay held. Contexts
-// of a lock that is requested later end with that lock.
+// EndContexts cancels the contexts of all existing requests with cause, but keeps their locks held.
+// It doesn't affect locks that are requested later.
 func (m *Manager) EndContexts(cause error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	ended := &contexts{cause: cause}
 	for _, g := range m.reqs {
 		switch {
-		case g.err != nil: // the lock has already ended with another cause
+		case g.err != nil: // already cancelled with another cause
 		case g.contexts == nil:
 			g.contexts = ended
 		default:
@@ -34,8 +34,8 @@ func (m *Manager) EndContexts(cause error) {
 	}
 }
 
-// Drain waits until no lock is held, except detached ones, and every unlock is answered. If ctx
-// ends first, Drain returns an error that names some of the locks and wraps ctx.Err().
+// Drain waits until only detached locks are held and every unlock has been acknowledged. If ctx is
+// done first, it returns an error that names some of the remaining locks and wraps ctx.Err().
 func (m *Manager) Drain(ctx context.Context) error {
 	for {
 		idle, err := m.untilDrained(ctx.Err())
@@ -49,8 +49,8 @@ func (m *Manager) Drain(ctx context.Context) error {
 	}
 }
 
-// untilDrained returns the channel on which Drain must wait, or nil and the result of Drain. ended
-// is the error of its context.
+// untilDrained returns either a channel for Drain to wait on, or nil and Drain's result. ended is
+// the error of Drain's context.
 func (m *Manager) untilDrained(ended error) (idle <-chan struct{}, result error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -66,11 +66,11 @@ func (m *Manager) untilDrained(ended error) (idle <-chan struct{}, result error)
 	return m.idle, nil
 }
 
-// maxNamed is how many keys an error of Drain names.
+// maxNamed is the maximum number of keys listed in Drain's error.
 const maxNamed = 3
 
-// undrainedLocked says what Drain waits for. It names the locks that were requested first, but none
-// of the unmeasured ones, with which jobs coordinate.
+// undrainedLocked describes what Drain is still waiting for. It lists the oldest locks, omitting
+// the unmeasured ones that jobs use for coordination.
 func (m *Manager) undrainedLocked() string {
 	var parts []string
 	var locks []*Grant

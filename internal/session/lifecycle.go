@@ -12,7 +12,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Open is Start and AwaitFirstSession. After an error the Manager has stopped.
+// Open calls Start and then AwaitFirstSession. If that fails, it stops the Manager.
 func Open(ctx context.Context, cfg Config) (*Manager, error) {
 	m, err := Start(cfg)
 	if err != nil {
@@ -25,7 +25,8 @@ func Open(ctx context.Context, cfg Config) (*Manager, error) {
 	return m, nil
 }
 
-// Start returns a Manager that has no session yet, as after the loss of one. Requests wait for it.
+// Start returns a Manager that has no session yet. Requests wait until it gets one, just as they do
+// after a session is lost.
 func Start(cfg Config) (*Manager, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -56,9 +57,9 @@ func Start(cfg Config) (*Manager, error) {
 	return m, nil
 }
 
-// AwaitFirstSession blocks until the Manager has had a session. If ctx ends first, the error
-// matches ctx.Err() and the error of Pending. If another live process has the name, the error
-// matches ErrNameTaken, and the Manager must be stopped.
+// AwaitFirstSession blocks until the Manager has had a session. If ctx is done first, the error
+// matches both ctx.Err() and Pending's error. If another live process has the same name, the error
+// matches ErrNameTaken, and the caller must stop the Manager.
 func (m *Manager) AwaitFirstSession(ctx context.Context) error {
 	select {
 	case <-m.opened:
@@ -87,7 +88,7 @@ func (m *Manager) Pending() error {
 	return m.pending
 }
 
-// AwaitReady blocks until Ready is true. If ctx ends first, the error matches ctx.Err() and
+// AwaitReady blocks until Ready is true. If ctx is done first, the error matches ctx.Err() and
 // ErrNoQuorum.
 func (m *Manager) AwaitReady(ctx context.Context) error {
 	for {
@@ -105,16 +106,16 @@ func (m *Manager) AwaitReady(ctx context.Context) error {
 	}
 }
 
-// CloseSession closes Done of every grant with ErrClosed and fails all waiting calls. It then ends
-// the session at the leader, so that the locks are free at once. CloseSession waits for a leader
-// until ctx ends; after that the session expires by itself. The caller must call Stop afterwards.
+// CloseSession closes every grant's Done with ErrClosed and fails all waiting calls. It then closes
+// the session at the leader, which frees the locks immediately. It waits for a leader until ctx is
+// done, after which the session is left to expire. The caller must call Stop afterwards.
 //
-// Before CloseSession ends the session, it withdraws the requests of the failed calls. The leader
-// may have granted one of them by now. Although no caller had the lock, that grant would start a
-// cooldown, or stay until its time limit if it is detached.
+// Before closing the session, it withdraws the failed calls' requests, because the leader may have
+// granted one by now. Even though no caller ever had that lock, it would otherwise start a cooldown
+// or, if detached, stay locked until its time limit.
 func (m *Manager) CloseSession(ctx context.Context) error {
 	m.closeForCallers(base.ErrClosed, withdrawUnheld)
-	_ = m.Drain(ctx) // the session is ended in any case
+	_ = m.Drain(ctx) // we close the session either way
 	for first := m.Session(); ; {
 		m.mu.Lock()
 		link := m.link
@@ -124,7 +125,7 @@ func (m *Manager) CloseSession(ctx context.Context) error {
 		gone := m.gone
 		m.mu.Unlock()
 		switch {
-		case gone, session != first && first != 0: // the session has already ended
+		case gone, session != first && first != 0: // the session is already gone
 			return nil
 		case session == 0 && !creating:
 			return nil
@@ -148,7 +149,7 @@ func (m *Manager) CloseSession(ctx context.Context) error {
 	}
 }
 
-// noteClosed records that the leader has ended session on request.
+// markClosed records that the leader closed session at our request.
 func (m *Manager) noteClosed(session uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -157,9 +158,9 @@ func (m *Manager) noteClosed(session uint64) {
 	}
 }
 
-// Stop closes Done of every grant with reason, and fails all waiting calls with ErrClosed and
-// reason. It returns when all goroutines have ended. Stop does not tell the leader; see
-// CloseSession. Only the reason of the first call counts.
+// Stop closes every grant's Done with reason, and fails all waiting calls with ErrClosed and
+// reason. It returns once all goroutines have exited. Unlike CloseSession, it doesn't notify the
+// leader. If it is called more than once, the first reason wins.
 func (m *Manager) Stop(reason error) {
 	m.closeForCallers(reason, sendNothing)
 	m.cancel()
@@ -173,17 +174,18 @@ func (m *Manager) Stop(reason error) {
 // Close calls Stop with ErrClosed. To the leader this looks like a crash.
 func (m *Manager) Close() { m.Stop(base.ErrClosed) }
 
-// closeMode says what closeForCallers tells the leader.
+// closeMode selects what closeForCallers sends to the leader.
 type closeMode int
 
 const (
 	sendNothing closeMode = iota
-	// withdrawUnheld asks the leader to end the requests for which no caller holds a lock. Drain waits
-	// for the answers.
+	// withdrawUnheld withdraws the requests for which no caller holds a lock. Drain waits for the
+	// acknowledgements.
 	withdrawUnheld
 )
 
-// closeForCallers ends all grants and calls, but keeps the session and the link.
+// closeForCallers closes every grant's Done and fails all calls, but keeps the session and the
+// link.
 func (m *Manager) closeForCallers(reason error, mode closeMode) {
 	if reason == nil {
 		reason = base.ErrClosed
@@ -196,8 +198,8 @@ func (m *Manager) closeForCallers(reason error, mode closeMode) {
 	if m.closed != nil {
 		return
 	}
-	// The Manager may be closing because it has panicked, and whatever is broken may panic again. So
-	// each step runs by itself: no panic may leave the Done of another grant open.
+	// The Manager may be closing because of a panic, and whatever is broken may panic again. Each step
+	// recovers separately, so that one panic can't leave another grant's Done open.
 	step := m.cfg.Spawner.Run
 	m.closed = reason
 	step(func() { m.now = max(m.now, m.cfg.Clock.Now()) })
@@ -231,8 +233,8 @@ func (m *Manager) closeForCallers(reason error, mode closeMode) {
 	base.Wake(m.lost)
 }
 
-// withdrawal returns the request that a closing Manager must still send for g. It returns nil if
-// ending the session is enough.
+// withdrawal returns the request that a closing Manager must still send on g's behalf, or nil if
+// closing the session is enough.
 func (g *Grant) withdrawal() *Grant {
 	switch {
 	case g.state == held, g.kind == kindForce, g.kind == kindRelease, g.state == waiting && !g.sent:

@@ -18,41 +18,42 @@ type Request struct {
 	// Each duration is at most wire.MaxTime; 0 means none. The leader counts whole milliseconds. A
 	// Detached lock has no TTL.
 	TTL, Cooldown, Detached time.Duration
-	Value                   []byte // shown beside the holder; the caller must not modify it afterwards
-	Where                   string // the caller's source location, for messages
+	Value                   []byte // shown next to the holder; must not be modified afterwards
+	Where                   string // the caller's source location, for diagnostics
 	Under                   *Grant // the enclosing lock, from the same Manager; may be nil
-	// Outlives says that the request does not end with Under. The holder of Under is then not taken to
-	// wait for the request, so the two form no deadlock.
+	// Outlives is set if the request isn't cancelled when Parent is released. Parent's holder is then
+	// not considered to be waiting for the request, so the two can't form a deadlock.
 	Outlives bool
 
-	Call       *Call // receives the blocking holder, the grant and its end; may be nil
-	Unmeasured bool  // the lock only stores data, and does not count in the metrics
+	Call       *Call // records the blocker, the grant and its release; may be nil
+	Unmeasured bool  // the lock only stores data, and is left out of the metrics
 	Async      bool  // Release does not wait for the leader; see AwaitReleases
-	Background bool  // a job waits; the metrics omit the wait, and its cancel is orderly
+	Background bool  // made by a job: the wait isn't measured; see isOrderlyCancel
 
 	usesReserve bool // see WithReserve
 }
 
 type reserveKey struct{}
 
-// WithReserve returns a context in which a detached lock may use the memory that the leader keeps
-// for other locks. It is for a process that takes a single lock, to run a job.
+// WithReserve returns a context in which a detached lock may use the memory that the leader
+// reserves for non-detached ones. It is meant for a process that acquires a single lock in order to
+// run a job.
 func WithReserve(ctx context.Context) context.Context {
 	return context.WithValue(ctx, reserveKey{}, true)
 }
 
-// Acquire waits until key is granted, ctx ends or the Manager closes. Requests are granted in the
-// order of arrival. With try, Acquire returns ErrHeld instead of waiting for the key, but still
-// waits for a leader and for the end of a grace period. If the session is lost, the request joins
-// the end of the queue again under the next session.
+// Acquire blocks until key is granted, ctx is done or the Manager closes. Requests are granted in
+// FIFO order. With try, it returns ErrHeld instead of waiting for the key, but still waits for a
+// leader and for any grace period. If the session is lost, the request rejoins the back of the
+// queue under the next session.
 //
-// When ctx ends, Acquire returns at once. The error wraps ctx.Err(), and also ErrNoQuorum if there
-// was no leader. Acquire withdraws the request, and releases a grant that won the race.
+// When ctx is done, Acquire returns immediately. The error wraps ctx.Err(), and also ErrNoQuorum if
+// there was no leader. The request is withdrawn, or released if the grant won the race.
 func (m *Manager) Acquire(ctx context.Context, key string, try bool) (*Grant, error) {
 	return m.AcquireObserved(ctx, key, try, nil)
 }
 
-// AcquireObserved is Acquire with a Call as in Request.
+// AcquireObserved is like Acquire, but reports to call; see Request.Call.
 func (m *Manager) AcquireObserved(ctx context.Context, key string, try bool, call *Call) (*Grant, error) {
 	g := &Grant{m: m, key: key, try: try, call: call, measured: true}
 	if err := m.await(ctx, g); err != nil {
@@ -87,7 +88,7 @@ func (m *Manager) Lock(ctx context.Context, r Request) (*Grant, error) {
 	return g, nil
 }
 
-// isPlain reports whether an OpAcquire can carry all fields of r other than Under.
+// isPlain reports whether an OpAcquire can carry all of r's fields other than Parent.
 func (r *Request) isPlain() bool {
 	oneExclusiveKey := len(r.Keys) == 1 && r.Mode == wire.Exclusive
 	hasTimes := r.TTL != 0 || r.Cooldown != 0 || r.Detached != 0
@@ -95,8 +96,8 @@ func (r *Request) isPlain() bool {
 	return oneExclusiveKey && !hasTimes && !hasDescription
 }
 
-// validate rejects a request that the leader could not decode. Such a request would end the link,
-// and the Manager would resend it on every later link.
+// validate rejects a request that the leader couldn't decode. Such a request would break the link,
+// and then every later link too, because the Manager would keep resending it.
 func (r *Request) validate() error {
 	switch {
 	case len(r.Keys) == 0:
@@ -164,8 +165,8 @@ func (m *Manager) buildOptionsLocked(g *Grant) {
 	}
 }
 
-// underLocked returns the sequence number of the innermost enclosing lock that the session still
-// has, or 0 if there is none.
+// parentSeqLocked returns the sequence number of the innermost enclosing lock that the session
+// still has, or 0 if there is none.
 func (m *Manager) underLocked(x *extras) uint64 {
 	for x != nil && x.under != nil && !x.outlives {
 		if g := x.under; m.reqs[g.seq] == g {

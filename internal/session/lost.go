@@ -15,7 +15,7 @@ import (
 )
 
 // A critical section that outlives its lock may overlap with the next holder's, so the log has to
-// say which keys to check. Expiry alone is not a problem, because some programs let a lock expire
+// list the keys to check. Expiry alone is not a problem, because some programs let a lock expire
 // on purpose. It is an overrun only if the work was still going on: Do had not returned, or Unlock
 // came afterwards.
 
@@ -37,14 +37,14 @@ func (g *Grant) beginWork() *contexts {
 	return g.derivedLocked()
 }
 
-// reportOverrunLocked is called when g has ended while still in use. If g expired, it logs the keys
-// and counts the call as failed, once.
+// reportOverrunLocked is called when g was lost while still in use. If the cause was expiry, it
+// logs the keys and counts the call as failed, at most once per grant.
 func (m *Manager) reportOverrunLocked(g *Grant) {
 	if !errors.Is(g.err, base.ErrExpired) || !g.measured || g.background || g.extrasLocked().overran {
 		return
 	}
 	g.extras.overran = true
-	if g.isTallied() && !g.extras.overtaken { // an overtaken call has already counted as failed
+	if g.isTallied() && !g.extras.overtaken { // an overtaken call was already counted as failed
 		m.tally.calls.Expired++
 	}
 	if m.overrunLog.Due(time.Now(), g.key) {

@@ -13,26 +13,26 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// MaxOutstanding bounds Config.MaxPending, and is its default. A call beyond the bound gets
-// base.ErrLimit at once. An unlock is never rejected.
+// MaxOutstanding is the default and the upper bound for Config.MaxPending. Calls beyond that limit
+// fail immediately with base.ErrLimit. Unlocks are never rejected.
 const MaxOutstanding = 1 << 18
 
 // Config configures a Manager. Connect, Clock, TTL and Create are required.
 type Config struct {
-	// Connect finds the leader; it blocks until there is one or ctx ends. The Link reports to sink.
+	// Connect blocks until it finds the leader or ctx is done. The Link delivers responses to sink.
 	Connect func(ctx context.Context, sink wire.Sink) (wire.Link, error)
 	Clock   base.Clock
-	Lag     *base.Lag // extends the timeout of a link; may be nil
+	Lag     *base.Lag // extends link timeouts by the scheduling lag; may be nil
 	Spawner *base.Spawner
 	TTL     time.Duration // used as the SessionTTL until the leader reports the committed value
-	Name    string        // the name of this process, for messages
+	Name    string        // this process's name, for log and error messages
 	// OnTTL, if not nil, is called whenever the leader reports the cluster's SessionTTL. The Manager
 	// holds its mutex during the call.
 	OnTTL func(time.Duration)
-	// Create builds the request for a session. previous is the previous session of this process, or 0.
+	// Create builds a CreateSession request. previous is this process's previous session, or 0.
 	Create func(nonce wire.UUID, previous uint64) wire.CreateSession
-	// MaxPending bounds the unanswered lock and unlock requests of this process. Held locks do not
-	// count. 0 means MaxOutstanding.
+	// MaxPending bounds this process's outstanding lock and unlock requests, not counting held locks.
+	// 0 means MaxOutstanding.
 	MaxPending int
 	// Logger may be nil. The Manager logs while it holds its mutex, so the handler must not block or
 	// call the Manager; see base.LogQueue.
@@ -41,18 +41,18 @@ type Config struct {
 	// session. The Manager is then unusable and must be closed. Before the first session,
 	// AwaitFirstSession returns the error instead.
 	Failed func(error)
-	// SendAfter, if not nil, holds all requests back until it is closed, as if there were no leader.
-	// The session does not wait for it.
+	// SendAfter, if not nil, holds back all requests until it is closed, as if there were no leader.
+	// The session is created and renewed regardless.
 	SendAfter <-chan struct{}
 }
 
-// Manager keeps this process's session and its requests. It is safe for concurrent use.
+// Manager maintains this process's session and its requests. It is safe for concurrent use.
 type Manager struct {
 	cfg        Config
-	started    time.Time    // waits use Go's clock, which is cheaper than cfg.Clock
+	started    time.Time    // origin for wait times; Go's clock is cheaper than cfg.Clock
 	sessionTTL atomic.Int64 // a time.Duration; see ttl
 
-	ctx    context.Context // ends with Stop
+	ctx    context.Context // cancelled by Stop
 	cancel context.CancelFunc
 	wg     base.WaitGroup // waits for connectLoop, send and deadlineLoop
 
@@ -60,19 +60,19 @@ type Manager struct {
 	lost     chan struct{} // cap 1; wakes renewLoop when the session is lost or the Manager closes
 	rearm    chan struct{} // cap 1; wakes deadlineLoop when there is a new deadline
 	opened   chan struct{} // closed when the first session is attached
-	failed   chan struct{} // closed when there will be no session; fatal says why
+	failed   chan struct{} // closed if no session can ever be created; see fatal
 	wakes    sync.Pool     // holds chan struct{} values with cap 1; see wakeLocked
 	conflict nameConflict  // only connectLoop uses it
 	sites    callSites
 
 	mu        sync.Mutex
 	session   uint64        // guarded by mu, like all fields below; 0 while there is no session
-	renewedAt time.Duration // send time of the last answered renewal, on cfg.Clock
-	deadline  time.Duration // when the Manager gives up the session, on cfg.Clock
-	attempts  []attempt     // unanswered renewals of the session, oldest first
+	renewedAt time.Duration // send time of the last acknowledged renewal, on cfg.Clock
+	deadline  time.Duration // when the session expires locally, on cfg.Clock
+	attempts  []attempt     // the session's unacknowledged renewals, oldest first
 	attempt   uint64        // number of the last renewal
 	owner     *owner        // identifies the current session, or else the last one
-	previous  uint64        // the previous session, which the next CreateSession ends
+	previous  uint64        // the previous session, which the next CreateSession closes
 	nonce     wire.UUID     // the nonce of the current session, or else of the next one
 	sentNonce wire.UUID     // the last nonce that was sent
 	losses    uint64        // sessions lost so far
@@ -83,16 +83,16 @@ type Manager struct {
 	unlinkedAt  time.Duration // when the previous link was removed
 	linkChanged chan struct{} // closed and replaced when link or session changes
 
-	// next is the next sequence number. Without a session, the numbers only record the order; see
-	// establish.
+	// next is the next sequence number. While there is no session, the numbers only record the order
+	// of requests, and establish reassigns them.
 	next      uint64
 	reqs      map[uint64]*Grant   // all unfinished requests, by sequence number
-	peak      int                 // the greatest size that reqs has had; see shrinkLocked
+	peak      int                 // high-water mark of len(reqs); see shrinkLocked
 	held      int                 // grants whose Done is open
 	detached  int                 // held grants that are detached
 	timers    byDeadline          // requests that have a deadline
-	unlocking int                 // unanswered requests that end locks
-	releasing map[*Grant]struct{} // those of them for which no caller waits
+	unlocking int                 // outstanding requests that release locks
+	releasing map[*Grant]struct{} // outstanding releases that no caller waits for
 	idle      chan struct{}       // closed when Drain may return; nil if no Drain waits
 	queue     []wire.Op           // operations to send on link, in order
 	wakeups   wakeups
@@ -103,13 +103,13 @@ type Manager struct {
 	// may still keep for this session. See unknownOutcomeLocked.
 	lapsedFence uint64
 
-	forgets []uint64 // answered requests that hold nothing; the next batch has their OpForgets
+	forgets []uint64 // settled requests whose OpForgets go out with the next batch
 	// Sent OpForgets, kept until a later renewal shows that they are committed.
 	sentForgets []sentForget
 
-	estimate  *base.Estimate // bounds cfg.Clock, mostly without a system call
+	estimate  *base.Estimate // upper bound on cfg.Clock that rarely needs a system call
 	now       time.Duration  // the latest reading or estimate of cfg.Clock
-	measured  metrics.Locks  // without Lost and SessionsLost
+	measured  metrics.Locks  // except Lost and SessionsLost, which Metrics fills in
 	lostLocks lossCounts
 	tally     tally
 
@@ -117,9 +117,9 @@ type Manager struct {
 	overrunLog   base.KeyedRepeats // see lost.go
 
 	refused error // why new requests are refused; nil while they are accepted
-	gone    bool  // the Manager is closed, and the end of its session is committed
+	gone    bool  // the Manager is closed, and the leader has removed its session
 	closed  error // matches ErrClosed once the manager is closed
-	fatal   error // why there will be no session
+	fatal   error // why no session can ever be created
 	pending error // why there is no session yet, for example no quorum or a name conflict
 }
 
@@ -129,7 +129,7 @@ type attempt struct {
 	sent   time.Duration
 }
 
-// nameConflict tracks another session that has this process's name, from the replies to
+// nameConflict tracks another session that is using this process's name, based on the replies to
 // CreateSession.
 type nameConflict struct {
 	last      wire.SessionReply
@@ -175,7 +175,7 @@ func (m *Manager) HeldKeys() (keys []string) {
 	return slices.Compact(keys)
 }
 
-// Metrics returns the values that the Manager measures.
+// Metrics returns a snapshot of this process's lock metrics.
 func (m *Manager) Metrics() metrics.Locks {
 	now := m.cfg.Clock.Now()
 	m.mu.Lock()

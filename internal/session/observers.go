@@ -18,8 +18,9 @@ import (
 )
 
 const (
-	// maxLost bounds the lost locks that wait for a slow observer. It is the number of locks that one
-	// session can hold. The observer misses further ones, but the metrics still count them.
+	// maxLost bounds the queue of lost locks waiting to be reported to a slow observer. It equals the
+	// number of locks that one session can hold. The observer misses any beyond that, but the metrics
+	// still count them.
 	maxLost = 1 << 20
 
 	// flushTimeout limits how long a stopping Cluster waits for a slow observer. The documentation of
@@ -38,29 +39,29 @@ type subscription struct {
 	stopped atomic.Bool
 }
 
-// Observers reports lock calls to the observers of a process, and counts the failed calls. It is
-// safe for concurrent use. The zero value has no observer.
+// Observers reports lock calls to a process's observers, and counts failed calls. It is safe for
+// concurrent use. The zero value has no observers.
 //
-// While there is an observer, each lock call has a Call:
+// While any observer is registered, each lock call has a Call:
 //
 //  1. The root package creates the Call with Begin.
 //  2. The Manager fills in the blocking holder and the grant.
-//  3. The root package calls End, which runs the functions Waited.
-//  4. When Done closes, the Manager calls Call.ended under its mutex. So the functions Held run
-//     later: in Call.afterUnlock, or for a lost lock on the goroutine of Observers.
+//  3. The root package calls End, which runs the Waited callbacks.
+//  4. When Done closes, the Manager calls Call.ended. It holds its mutex at that point, so the
+//     Held callbacks run later: in Call.afterUnlock, or in reportLost for a lost lock.
 type Observers struct {
-	Logger  *slog.Logger  // receives the panics of observers; may be nil; set before the first use
+	Logger  *slog.Logger  // logs observer panics; may be nil; set before first use
 	Spawner *base.Spawner // set before the first use
 
-	entries  atomic.Pointer[[]*subscription] // nil if empty; replaced with mu held, and never modified
+	entries  atomic.Pointer[[]*subscription] // nil if empty; copy-on-write, under mu
 	failures [len(failureReasons)]atomic.Uint64
 
 	mu      sync.Mutex    // guards the fields below
-	lost    []*Call       // wait for reportLost
-	flushed chan struct{} // closed when reportLost returns; nil while it does not run
+	lost    []*Call       // queued for reportLost
+	flushed chan struct{} // closed when reportLost returns; nil while it isn't running
 }
 
-// Add reports the lock calls that begin from now on to observer, until stop is called.
+// Add reports all subsequent lock calls to observer, until stop is called.
 func (o *Observers) Add(observer Observer) (stop func()) {
 	e := &subscription{Observer: observer}
 	o.update(e)
@@ -102,7 +103,7 @@ func (o *Observers) End(c *Call, err *error) {
 	if *err != nil {
 		countReason(o.failures[:], failureReasons[:], *err)
 	}
-	if c == nil || *err == nil && c.Fence == 0 { // a call without a result has panicked
+	if c == nil || *err == nil && c.Fence == 0 { // neither an error nor a token: the call panicked
 		return
 	}
 	c.Waited = time.Since(c.Began)
@@ -113,7 +114,7 @@ func (o *Observers) End(c *Call, err *error) {
 	}
 }
 
-// Failures returns the number of failed lock calls for every reason.
+// Failures returns the number of failed lock calls, by reason.
 func (o *Observers) Failures() []metrics.Count { return reasonCounts(o.failures[:], failureReasons[:]) }
 
 func (o *Observers) queueLost(c *Call) {
@@ -124,14 +125,14 @@ func (o *Observers) queueLost(c *Call) {
 	}
 	if o.flushed == nil {
 		o.flushed = make(chan struct{})
-		o.Spawner.Go(o.reportLost) // ends when the queue is empty; Flush waits for it
+		o.Spawner.Go(o.reportLost) // exits when the queue is empty; Flush waits for it
 	}
 }
 
 func (o *Observers) reportLost() {
 	c := o.nextLost()
 	defer func() {
-		if c != nil { // an observer has called runtime.Goexit
+		if c != nil { // an observer called runtime.Goexit
 			o.Spawner.Go(o.reportLost) // replaces this goroutine; Flush waits for it
 		}
 	}()
@@ -140,7 +141,7 @@ func (o *Observers) reportLost() {
 	}
 }
 
-// nextLost removes the first Call from the queue. After a nil result, reportLost must return.
+// nextLost dequeues the next Call. If it returns nil, reportLost must exit.
 func (o *Observers) nextLost() *Call {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -155,7 +156,7 @@ func (o *Observers) nextLost() *Call {
 	return c
 }
 
-// Flush waits until all lost locks are reported, at most for flushTimeout.
+// Flush waits up to flushTimeout for all lost locks to be reported.
 func (o *Observers) Flush() {
 	o.mu.Lock()
 	flushed := o.flushed
@@ -192,7 +193,7 @@ type Call struct {
 	oneKey    [1]string        // saves an allocation for Keys
 }
 
-// The states of a Call ensure that Held runs once, and after Waited has returned.
+// A Call's state ensures that Held runs exactly once, and only after Waited has returned.
 const (
 	callWaiting  = iota // Waited has not returned
 	callReturned        // the caller has the result
@@ -214,8 +215,8 @@ func (c *Call) ended(held time.Duration, reason error, byUnlock bool) {
 	}
 }
 
-// afterUnlock runs the functions Held, unless the lock was lost or is already reported. It does
-// nothing if c is nil.
+// afterUnlock runs the Held callbacks, unless the lock was lost or has already been reported. It
+// does nothing if c is nil.
 func (c *Call) afterUnlock() {
 	if c == nil {
 		return
@@ -233,7 +234,8 @@ func (c *Call) report(to func(Observer, context.Context, *Call)) {
 	}
 }
 
-// reportTo recovers from a panic, which would leak the lock or end the process.
+// reportTo calls one observer and recovers if it panics, since the panic would otherwise leak the
+// lock or crash the process.
 func (c *Call) reportTo(o Observer, to func(Observer, context.Context, *Call)) {
 	defer func() {
 		if p := recover(); p != nil && c.observers.Logger != nil {
@@ -244,12 +246,13 @@ func (c *Call) reportTo(o Observer, to func(Observer, context.Context, *Call)) {
 	to(o, c.ctx, c)
 }
 
-// blockingHolder returns the process that blocks the request of o, or "". Only observers see the
-// result, and no decision depends on it.
+// blockingHolder returns the name of the process that is blocking o's request, or "". The result is
+// only used for diagnostics.
 //
-// The name is in Outcome.Holder, except in two older formats that have it only in the text. One is
-// the message of a leader below wire.HolderRevision. The other is a stored failure, which answers
-// the resend of a TryLock: all released formats of a snapshot store only its text.
+// The name is normally in Outcome.Holder, but in two cases it has to be parsed from the message.
+// One is an outcome from a leader older than wire.HolderRevision. The other is a stored failure,
+// replayed in response to a resent TryLock, because all released snapshot formats store only its
+// message.
 func blockingHolder(o *wire.Outcome) string {
 	if o.Holder != "" {
 		return o.Holder
@@ -257,7 +260,7 @@ func blockingHolder(o *wire.Outcome) string {
 	return holderInText(o.Text)
 }
 
-// holderInText returns the process that the text of an outcome names, or "".
+// holderInText returns the process named in an outcome's message, or "".
 func holderInText(text string) string {
 	rest, ok := strings.CutPrefix(wire.WithoutKey(text), "held by ")
 	if !ok {

@@ -8,21 +8,23 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// An outcome is the leader's report on one request, such as granted, queued or revoked. Requests
-// are resent, so an outcome may come twice, or after the caller has given up. The state of the
-// request therefore decides what an outcome means, and a grant that no caller wants is ended.
+// An outcome is the leader's report on one request, such as granted, queued or revoked. Because
+// requests are resent, an outcome may arrive twice, or after the caller has stopped waiting. What
+// it means therefore depends on the request's state (see the table at state), and a grant that no
+// caller wants is released.
 
-// Outcomes implements wire.Sink. It is idempotent: an outcome affects a request only in the state
-// that expects this outcome.
+// Outcomes implements wire.Sink. It is idempotent, because an outcome only affects a request whose
+// state expects it.
 func (s *sink) Outcomes(session uint64, outs []wire.Outcome) {
 	m := s.m
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	// Check the deadline first: the outcomes may have waited in a buffer while the process was paused.
+	// Check the deadline first. The outcomes may have sat in a buffer while the process was paused,
+	// and a grant among them may belong to someone else by now.
 	m.checkNowLocked()
 	for i := range outs {
 		if m.session == 0 || session != m.session {
-			return // the outcomes belong to an old session, whose requests end with it
+			return // the outcomes are for a session that we no longer have
 		}
 		m.outcomeLocked(&outs[i])
 	}
@@ -64,8 +66,8 @@ func (m *Manager) outcomeLocked(o *wire.Outcome) {
 		case o.Code == wire.CodeSessionEnded:
 			m.sessionEndedLocked()
 		case g.state == waiting && o.Code == wire.CodeLimit:
-			// The request must also end at the leader, because the leader may have refused this copy without
-			// an entry, and an earlier copy may still get into the log.
+			// Cancel the request at the leader too. It may have rejected this copy without writing a log
+			// entry, while an earlier copy is still on its way into the log.
 			m.finishLocked(g, failure(g, o))
 			m.endUnknownLocked(o.Seq, g.kind == kindAdopt)
 		case g.state == waiting && o.ClusterWaits():
@@ -83,7 +85,8 @@ func (m *Manager) outcomeLocked(o *wire.Outcome) {
 		m.revokedLocked(g, revocation(o.Code))
 	}
 	clusterGrants := o.Kind == wire.OutGranted || isBehindOthers
-	// An invalid try says nothing about the grace period, and each later poll may be invalid too.
+	// A TryLock that is rejected as invalid reveals nothing about the grace period, and the next
+	// requests that we poll with may be invalid too, so retry them all.
 	if clusterGrants || g.try && o.Code == wire.CodeInvalid {
 		m.repeatPostponedLocked()
 	}
@@ -113,14 +116,14 @@ func (m *Manager) adoptedLocked(g *Grant, o *wire.Outcome) {
 	m.wakeLocked(g)
 }
 
-// settledLocked finishes g, an answered request that holds nothing.
+// settledLocked finishes g, a request that got its final outcome and holds no key.
 func (m *Manager) settledLocked(g *Grant, end error) {
 	m.finishLocked(g, end)
 	m.forgetLocked(g.seq)
 }
 
-// forgetLocked schedules an OpForget for the answered request seq. The leader keeps the answer
-// until the OpForget arrives.
+// forgetLocked schedules an OpForget for the settled request seq. The leader stores the request's
+// outcome until the OpForget arrives.
 func (m *Manager) forgetLocked(seq uint64) {
 	m.forgets = append(m.forgets, seq)
 	if len(m.forgets) >= wire.MaxOps/2 {
@@ -144,7 +147,8 @@ func (m *Manager) endedLocked(g *Grant) {
 			m.finishLocked(g, nil)
 			return
 		}
-		// This process did not ask to end the grant, but the holder must stop relying on it.
+		// We didn't release the grant, but the leader no longer has it, so the holder must stop relying
+		// on it.
 		m.cfg.Logger.Warn("lock lost: the leader has revoked it; "+
 			"another caller may hold the key, so check any data the holder writes without a fencing token", "key", g.key, "fence", g.fence)
 		m.closeDoneLocked(g, base.ErrForced)
@@ -155,7 +159,9 @@ func (m *Manager) endedLocked(g *Grant) {
 func (m *Manager) revokedLocked(g *Grant, why error) {
 	switch g.state {
 	case held:
-		m.closeDoneLocked(g, why) // Done must close before the confirmation is sent
+		// Invariant: Done closes before we send OpConfirm, because the confirmation is what lets the
+		// leader give the key to someone else.
+		m.closeDoneLocked(g, why)
 		g.confirm = true
 		m.enqueueLocked(g)
 	case waiting, detaching, granted:
@@ -186,21 +192,21 @@ func revocation(code wire.Code) error {
 	return base.ErrForced
 }
 
-// confirmLocked ends the revoked grant seq, which no caller holds. It replaces any request that has
-// this sequence number.
+// confirmLocked confirms the revocation of grant seq, which no caller holds. It replaces any
+// request with that sequence number.
 func (m *Manager) confirmLocked(seq uint64) {
 	g := &Grant{m: m, seq: seq, state: finishing, confirm: true}
 	m.reqs[seq] = g
 	m.enqueueLocked(g)
 }
 
-// unknownOutcomeLocked handles an outcome for a request that has finished in this process. Either
-// the outcome is a late copy, or the request never ended at the leader. The session must not keep a
-// grant that no caller knows of, so the Manager ends the request again.
+// unknownOutcomeLocked handles an outcome for a request that has already finished in this process.
+// Either the outcome is a late duplicate, or the request is still alive at the leader. The session
+// must not keep a grant that no caller knows about, so the Manager cancels the request again.
 //
-// That must not happen to a detached grant whose Done has closed, since its holder may still be
-// working. Outcomes arrive in commit order, so a grant that is reported for the first time has a
-// higher token than any such grant.
+// The exception is a detached grant whose Done has closed, since its holder may still be working.
+// We recognize its duplicates by their token: outcomes arrive in commit order, so a grant that is
+// reported for the first time has a higher token than any such grant.
 func (m *Manager) unknownOutcomeLocked(o *wire.Outcome) {
 	if o.Seq == 0 || o.Seq >= m.next || m.closed != nil {
 		return
@@ -217,9 +223,9 @@ func (m *Manager) unknownOutcomeLocked(o *wire.Outcome) {
 	}
 }
 
-// endUnknownLocked ends the request seq at the leader; no caller waits for it. The Manager resends
-// the operation until the leader answers. An adopted grant expires, because its previous holder did
-// not unlock it.
+// endUnknownLocked cancels or releases request seq at the leader when no caller is waiting for it.
+// The Manager resends the operation until it is acknowledged. An adopted grant is expired rather
+// than released, because its previous holder never unlocked it.
 func (m *Manager) endUnknownLocked(seq uint64, adopted bool) {
 	g := &Grant{m: m, seq: seq, state: finishing, expire: adopted}
 	m.reqs[seq] = g

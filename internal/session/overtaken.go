@@ -10,12 +10,14 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// While an exclusive lock is held, its cluster grants no greater fence of its keys. So if a guard
-// has admitted one, that fence is foreign: usually a second cluster writes to the same store. The
-// cluster cannot see that, because all its grants succeed. Only the holder's process can.
+// While an exclusive lock is held, its cluster never issues a higher token for the same keys. If a
+// guard has seen one anyway, it came from elsewhere, usually from a second cluster that writes to
+// the same store. Our cluster can't detect this, because all its grants succeed. Only the holder's
+// process can.
 
-// NoteError looks at err, an error of the work under g, which may be nil. If a guard has refused
-// the fence of g for a foreign one, NoteError logs that and counts the call as failed, once.
+// NoteError inspects err, the possibly nil result of the work done under g. If a guard rejected g's
+// token while g is still the exclusive holder, NoteError logs a warning and counts the call as
+// failed, at most once per grant.
 func (g *Grant) NoteError(err error) {
 	if !errors.Is(err, base.ErrStaleFence) {
 		return

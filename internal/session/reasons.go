@@ -9,7 +9,8 @@ import (
 	"github.com/godistlock/distlock/internal/metrics"
 )
 
-// reason is a value of the label "reason". In a list of reasons, the first match counts.
+// reason maps an error to a value of the "reason" metric label. In a list of reasons, the first
+// match wins.
 type reason struct {
 	label string
 	err   error // nil matches every error
@@ -37,11 +38,11 @@ var (
 // lossCounts counts lost locks by reason. It is safe for concurrent use.
 type lossCounts [len(lossReasons)]atomic.Uint64
 
-// add counts a lock that has ended with err. It ignores ErrUnlocked: a lock that was released by
-// its handle is not lost.
+// add counts a lock that was lost with err. It ignores ErrUnlocked, because a lock that was
+// released through its handle wasn't lost.
 func (l *lossCounts) add(err error) { countReason(l[:], lossReasons[:], err) }
 
-// counts returns the count of every reason.
+// counts returns the number of lost locks, by reason.
 func (l *lossCounts) counts() []metrics.Count { return reasonCounts(l[:], lossReasons[:]) }
 
 func countReason(counters []atomic.Uint64, reasons []reason, err error) {

@@ -7,14 +7,15 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// The leader ends a session that is not renewed within its TTL. An answer can be delayed for any
-// time, so it proves only that the leader got the renewal after it was sent. The deadline therefore
-// counts from the send time. Missing answers also show that a link has failed.
+// The leader expires a session that isn't renewed within its TTL. An acknowledgement can be delayed
+// indefinitely, so all it proves is that the leader received the renewal at some point after we
+// sent it. That is why the deadline counts from the send time (see deadline.go). Renewals also
+// serve as the link's health check.
 
-// renewLoop renews session over link, at once unless fresh is true. Each renewal follows the
-// previous request after renewAfter, whenever the answer comes. It returns true when the session is
-// lost, because the link may still serve the next session. It returns false when the link fails or
-// m.ctx ends.
+// renewLoop renews session over link, starting immediately unless fresh is true. Each renewal is
+// sent renewAfter after the previous one, whether or not that one has been acknowledged. It returns
+// true if the session is lost, in which case the link can be reused for the next session. It
+// returns false if the link fails or m.ctx is done.
 func (m *Manager) renewLoop(link wire.Link, s *sink, session uint64, fresh bool, failedAttempts int) bool {
 	first := m.renewAfter()
 	if fresh {
@@ -59,9 +60,9 @@ func (m *Manager) renewLoop(link wire.Link, s *sink, session uint64, fresh bool,
 	}
 }
 
-// renewAfter returns a sixth of the time base, minus up to 10% of jitter. The jitter spreads the
-// renewals of processes that started together. A busy process renews up to three times as often,
-// because each answer comes late, and the deadline is near by then.
+// renewAfter returns the renewal interval: a sixth of the time base, minus up to 10% jitter to
+// spread out processes that started together. A busy process renews up to three times as often,
+// because its acknowledgements are processed late, when the deadline is already close.
 func (m *Manager) renewAfter() time.Duration {
 	d := m.timeBase() / 6
 	d = max(d-renewalHops*m.cfg.Lag.LapTime(), d/3)
@@ -93,15 +94,16 @@ func (m *Manager) beginRenewal(session uint64) (number uint64, alive bool) {
 	return m.attempt, true
 }
 
-// Renewed implements wire.Sink. It moves the session's deadline to validFor after the send time of
-// the renewal, unless the deadline is already later.
+// Renewed implements wire.Sink. It extends the session's deadline to validFor after the renewal's
+// send time. It never moves the deadline back.
 func (s *sink) Renewed(session, number uint64, ttl time.Duration) {
 	m := s.m
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := m.cfg.Clock.Now()
-	// Check the deadline first. An answer that waited in a buffer while the process was paused must
-	// not revive an expired session.
+	// Invariant: once its deadline has passed, a session is never revived, so we check the deadline
+	// first. This acknowledgement may have sat in a buffer while the process was paused, and the
+	// leader may have decided to expire the session before the renewal even reached it.
 	m.checkLocked(now)
 	if m.session == 0 || session != m.session {
 		return
@@ -135,7 +137,7 @@ func (s *sink) TimeLeft() time.Duration {
 	return max(0, s.m.deadline-s.m.cfg.Clock.Now())
 }
 
-// answered notes that the link works.
+// recordResponse records that the leader has responded on this link.
 func (s *sink) answered() {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
@@ -143,11 +145,14 @@ func (s *sink) answered() {
 	s.hasAnswered = true
 }
 
-// untilLinkTimeout returns how much longer the Manager waits for an answer on the link of s. The
-// link fails when its timeout has passed, and the lag cannot explain the missing answer either. The
-// two times overlap, because their sum would leave too little time to find another leader.
-// Only a TTL above the time base has room for the sum. The lag adds at most maxBackoff at a time,
-// because it may end meanwhile.
+// untilLinkTimeout returns how much longer the Manager should wait for a response on s's link. The
+// link fails once its timeout has passed and scheduling lag can't explain the missing response
+// either.
+//
+// The timeout and the allowance for lag normally run concurrently, because their sum would leave
+// too little time to find another leader. They only add up to the extent that the TTL exceeds the
+// time base. The allowance is handed out at most maxBackoff at a time, because the lag may subside
+// while we wait.
 func (m *Manager) untilLinkTimeout(s *sink, failedAttempts int) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -12,25 +12,25 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// This file is the caller's side of a request. The answer races with the end of the caller's
-// context and with the loss of the session. So a grant counts as held only once the caller has
-// taken it under the mutex (take). A caller that gives up ends the request at the leader too
-// (withdraw), because it may have been granted meanwhile.
+// This file is the caller's side of a request. The outcome races with the caller's context being
+// cancelled and with the session being lost, so a grant is only held once the caller has taken it
+// under the mutex (see take). A caller that stops waiting also cancels the request at the leader
+// (see withdraw), because it may have been granted in the meantime.
 
-// Force revokes the grant of key, in any process. It returns once the holder has closed Done or the
-// holder's session has ended. If key has no holder, the error matches ErrNotHeld. If the error
-// matches ctx.Err(), ErrSessionLost or ErrClosed, the outcome is unknown.
+// Force revokes the grant on key, whichever process holds it. It returns once the holder has closed
+// Done or the holder's session is gone. If key has no holder, the error matches ErrNotHeld. If the
+// error matches ctx.Err(), ErrSessionLost or ErrClosed, the outcome is unknown.
 func (m *Manager) Force(ctx context.Context, key string) error {
 	return m.await(ctx, &Grant{m: m, key: key, kind: kindForce})
 }
 
-// Revoke is like Force, but revokes only the grant with this fence, and returns once the revocation
-// is committed. If other grants hold key, the error matches ErrHeld.
+// Revoke is like Force, but only revokes the grant with the given token, and returns as soon as the
+// revocation is committed. If other grants hold key, the error matches ErrHeld.
 func (m *Manager) Revoke(ctx context.Context, key string, fence uint64) error {
 	return m.await(ctx, &Grant{m: m, key: key, kind: kindForce, extras: &extras{options: &wire.RequestOptions{Fence: fence}}})
 }
 
-// await starts the request g and waits for its answer.
+// await submits g and blocks until it is granted, fails or is cancelled.
 func (m *Manager) await(ctx context.Context, g *Grant) (err error) {
 	began := time.Since(m.started)
 	if deadline, ok := ctx.Deadline(); ok {
@@ -59,8 +59,8 @@ func (m *Manager) await(ctx context.Context, g *Grant) (err error) {
 	}
 }
 
-// begin queues the request g, whose caller waits on woken. ended is the error of the caller's
-// context. After an error, nothing was sent.
+// begin queues g, whose caller will wait on woken. ended is the error of the caller's context. If
+// begin fails, nothing was sent.
 func (m *Manager) begin(g *Grant, woken chan struct{}, ended error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -71,7 +71,7 @@ func (m *Manager) begin(g *Grant, woken chan struct{}, ended error) error {
 		return fmt.Errorf("%w: %d calls are pending in this process (Config.MaxPending); make fewer concurrent calls", base.ErrLimit, m.cfg.MaxPending)
 	}
 	g.wake = woken
-	if m.link == nil { // waitEndedLocked uses this to decide whether to report ErrNoQuorum
+	if m.link == nil { // lets waitErrorLocked decide whether to report ErrNoQuorum
 		x := g.extrasLocked()
 		x.beganUnlinked = true
 		x.began = m.cfg.Clock.Now()
@@ -100,8 +100,8 @@ func (m *Manager) refusalLocked(g *Grant) error {
 	return m.refused
 }
 
-// take hands the answer of g to the caller, and reports whether there was an answer. There is none
-// if the token was for the previous user of the pooled channel, or if g was queued again meanwhile.
+// take hands g's result to the caller, and reports whether there was one. There isn't if the wakeup
+// was meant for the pooled channel's previous user, or if g has since been requeued.
 func (m *Manager) take(g *Grant, waited time.Duration) (bool, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -130,7 +130,7 @@ func (m *Manager) countWaitingLocked(g *Grant, delta int) {
 	}
 }
 
-// measureGrantLocked records that the caller takes the grant g.
+// measureGrantLocked updates the metrics and g's Call when the caller takes the grant.
 func (m *Manager) measureGrantLocked(g *Grant, waited time.Duration) {
 	g.takenAt = m.now
 	if g.measured {
@@ -150,7 +150,7 @@ func (m *Manager) measureGrantLocked(g *Grant, waited time.Duration) {
 	}
 }
 
-// measureHoldLocked records that Done of g has closed.
+// measureHoldLocked updates the metrics and g's Call when Done closes.
 func (m *Manager) measureHoldLocked(g *Grant) {
 	took := m.now - g.takenAt
 	if g.measured {
@@ -165,13 +165,13 @@ func (m *Manager) measureHoldLocked(g *Grant) {
 	}
 }
 
-// takenLocked sets the deadline of g, if g has a time limit. It runs when the caller takes the
-// grant.
+// takenLocked runs when the caller takes the grant. It discards the state that was only needed
+// while waiting, and sets g's deadline if it has a time limit.
 func (m *Manager) takenLocked(g *Grant) {
 	x := g.extras
 	x.beganUnlinked = false
 	x.blocker = blocker{}
-	m.clearDeadlineLocked(g) // the deadline that queuedLocked has set
+	m.clearDeadlineLocked(g) // cancels the blocker refresh
 	switch {
 	case x.req == nil && x.under == nil && x.handle == nil: // the extras only described the wait
 		g.extras = nil
@@ -184,7 +184,7 @@ func (m *Manager) takenLocked(g *Grant) {
 	x.req, x.options = nil, nil // a held grant is never requested again
 }
 
-// withdraw ends g because the caller's context has ended.
+// withdraw cancels g because the caller's context is done.
 func (m *Manager) withdraw(g *Grant, ended error) error {
 	now := m.cfg.Clock.Now()
 	m.mu.Lock()
@@ -192,7 +192,7 @@ func (m *Manager) withdraw(g *Grant, ended error) error {
 	m.checkLocked(now)
 	m.resumeLocked(g)
 	m.countWaitingLocked(g, -1)
-	if g.state == finished { // the final answer arrived first
+	if g.state == finished { // the final outcome arrived first
 		return g.resultLocked()
 	}
 	err := m.waitEndedLocked(g, ended, now)
@@ -205,9 +205,9 @@ func (m *Manager) withdraw(g *Grant, ended error) error {
 	if m.refused != nil { // the process is leaving
 		g.extrasLocked().orderlyCancel = true
 	}
-	// An adopted grant ends without its previous holder's Unlock, so a cooldown must run.
+	// The previous holder of an adopted grant never unlocked it, so its cooldown must run.
 	g.expire = g.kind == kindAdopt
-	if g.isDetached() { // the grant may outlive the session, so Drain waits for its end
+	if g.isDetached() { // the grant may outlive the session, so Drain must wait for it
 		g.release = true
 		m.unlocking++
 	}
@@ -237,15 +237,14 @@ func (m *Manager) removeLocked(g *Grant) {
 	}
 }
 
-// removeAllLocked removes the requests of a closed Manager, because nothing can be sent for them
-// any more.
+// removeAllLocked removes a closed Manager's requests once nothing more can be sent for them.
 func (m *Manager) removeAllLocked() {
 	for _, g := range m.reqs {
 		m.removeLocked(g)
 	}
 }
 
-// smallPeak is the greatest past size at which an empty map or slice is still reused.
+// smallPeak is the largest size that a map or slice can reach and still be reused once it is empty.
 const smallPeak = 1 << 12
 
 // shrinkLocked replaces m.reqs if it is empty and was large, because Go's maps never release
@@ -257,8 +256,8 @@ func (m *Manager) shrinkLocked() {
 	}
 }
 
-// closeDoneLocked ends the contexts of a held grant and closes Done. The caller tells the leader,
-// if necessary.
+// closeDoneLocked cancels a held grant's contexts, closes Done and moves g to finishing. The caller
+// is responsible for notifying the leader, if necessary.
 func (m *Manager) closeDoneLocked(g *Grant, why error) {
 	g.err = why
 	g.taker.Store(nil)
@@ -293,7 +292,7 @@ func (m *Manager) finishLocked(g *Grant, result error) {
 	g.wake = nil
 	if g.extras != nil && g.extras.ended != nil {
 		close(g.extras.ended)
-		g.extras.ended = nil // the withdrawal of an OpReturn shares its extras
+		g.extras.ended = nil // an OpReturn shares its extras with its withdrawal
 	}
 }
 
@@ -312,7 +311,7 @@ func (m *Manager) notifyIfDrainedLocked() {
 	}
 }
 
-// waitEnded returns the error of a Release whose context has ended.
+// waitError returns the error for a Release whose context is done.
 func (m *Manager) waitEnded(g *Grant, ended error) error {
 	now := m.cfg.Clock.Now()
 	m.mu.Lock()
@@ -320,9 +319,9 @@ func (m *Manager) waitEnded(g *Grant, ended error) error {
 	return m.waitEndedLocked(g, ended, now)
 }
 
-// waitEndedLocked wraps ended, the context's error. It adds ErrNoQuorum if there is no leader, if
-// the leader does not answer, or if there was no leader for more than half of the wait. Otherwise
-// it adds ErrBusy if g has waited for its key.
+// waitErrorLocked wraps ended, the context's error. It adds ErrNoQuorum if there is no leader, if
+// the leader is unresponsive, or if there was no leader for more than half of the wait. Otherwise
+// it adds ErrBusy if g was waiting for its key.
 func (m *Manager) waitEndedLocked(g *Grant, ended error, now time.Duration) error {
 	noLeader := m.link == nil || !m.maySend() || m.renewalOverdueLocked(now)
 	if x := g.extras; x != nil && x.beganUnlinked && !noLeader {

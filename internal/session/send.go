@@ -7,16 +7,17 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// When a link ends, the Manager cannot know which operations have arrived. So it rebuilds the send
-// queue for each new link from the states of the requests, and the state machine recognizes the
-// duplicates. For that, the state machine keeps even the answer to a failed request, until an
-// OpForget says that it was received.
+// When a link fails, the Manager can't know which operations got through. It rebuilds the send
+// queue for each new link from the requests' states, and relies on the state machine to detect
+// duplicates. To do that, the state machine remembers the outcome even of a failed request, until
+// an OpForget confirms that we received it.
 
 // maxSentForgets bounds the OpForgets that are resent on a new link. Older ones are almost
-// certainly committed. A lost OpForget costs the leader a few bytes until the session ends.
+// certainly committed, and a lost OpForget only costs the leader a few bytes for the rest of the
+// session.
 const maxSentForgets = 1 << 16
 
-// sentForget is an OpForget that was sent when attempt was the last renewal.
+// sentForget records a sent OpForget, along with the number of the latest renewal at the time.
 type sentForget struct{ seq, attempt uint64 }
 
 // enqueueLocked queues the operations for the current state of g. Without a link it does nothing;
@@ -39,7 +40,7 @@ func (m *Manager) queueLocked(o wire.Op) {
 	}
 }
 
-// send submits the queued operations to the link in batches. It returns when m.ctx ends.
+// send submits queued operations to the link in batches, until m.ctx is done.
 func (m *Manager) send() {
 	if m.cfg.SendAfter != nil {
 		select {
@@ -85,7 +86,7 @@ func (m *Manager) sendQueue() {
 	}
 }
 
-// takeQueue empties the queue, if there is a link to which its operations can go.
+// takeQueue drains the queue, provided there is a link to send its operations on.
 func (m *Manager) takeQueue() (link wire.Link, session uint64, ops []wire.Op) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -118,10 +119,10 @@ func (m *Manager) flushForgetsLocked() {
 	base.Wake(m.queued)
 }
 
-// dropCommittedForgetsLocked runs when the renewal attempt is answered. It drops the OpForgets that
-// were sent before the previous renewal. They are committed, because the leader answers a renewal
-// only after a later entry has committed. The margin of one renewal allows for a long queue at the
-// leader.
+// dropCommittedForgetsLocked is called when renewal number attempt is acknowledged. It drops the
+// OpForgets that were sent before the previous renewal. Those should be committed by now, because
+// the leader only acknowledges a renewal after committing a later entry. Renewals bypass the
+// leader's operation queue, so we leave a margin of one renewal in case that queue is long.
 func (m *Manager) dropCommittedForgetsLocked(attempt uint64) {
 	n := 0
 	for n < len(m.sentForgets) && m.sentForgets[n].attempt+1 < attempt {
@@ -133,8 +134,7 @@ func (m *Manager) dropCommittedForgetsLocked(attempt uint64) {
 	}
 }
 
-// resendLocked fills the queue for a new link with all unanswered operations, ordered by sequence
-// number.
+// resendLocked fills a new link's queue with all outstanding operations, in sequence order.
 func (m *Manager) resendLocked() {
 	m.queue = nil
 	for _, g := range m.inOrderLocked() {

@@ -11,43 +11,46 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Only the caller's process knows how long a lock call took, and how it ended. This file counts
-// that for the dashboard. It leaves out the calls of jobs.
+// Only the caller's process knows how long a lock call took and what it returned. This file
+// collects those statistics for the dashboard. Calls made by jobs are excluded.
 
 const (
-	// minWait keeps the short waits of a busy process from searching the list of keys.
+	// minWait is the shortest wait that is attributed to its key. It spares a busy process from
+	// searching the key list after every brief wait.
 	minWait = 10 * time.Millisecond
-	// standbyWait is longer than a request waits. Such a caller stands by, as in an election.
+	// standbyWait is longer than any ordinary request would wait. A caller that waits longer is
+	// assumed to be on standby, as in a leader election, and its grant isn't counted.
 	standbyWait = time.Minute
-	// patience is how long a cancelled call must have waited to count as failed. An HTTP server
-	// cancels a request whose client has timed out, but also one that is no longer needed.
+	// minFailedWait is how long a cancelled call must have waited to be counted as a failure. An HTTP
+	// server cancels a request when its client times out, but also when it is simply no longer needed.
 	patience = 100 * time.Millisecond
-	// These are the longest pauses between two calls of one loop. A loop around Lock needs hardly any,
-	// and a longer one would take rare requests behind hanging work for an election.
+	// Two failed calls for the same key are attributed to a retry loop if they are at most this far
+	// apart. The gap for Lock is short, because such a loop barely needs to sleep, and with a longer
+	// one we would mistake occasional requests behind a hung holder for a leader election.
 	tryPause  = 30 * time.Second
 	waitPause = 3 * time.Second
 
-	watchedAfter = 2 * time.Second // early enough for a report before the key counts as stuck
-	// forgottenAfter spares the operator a short program that keeps its lock until it exits.
+	watchedAfter = 2 * time.Second // soon enough to report before the key is deemed stuck
+	// leakedAfter keeps us from reporting a short-lived program that holds its lock until it exits.
 	forgottenAfter = time.Minute
 
-	// maxPolled bounds the keys in tally.turnedAway. A full map is emptied, so an election that polls
-	// its key may then count as a stuck key.
+	// maxPolled bounds the keys in tally.turnedAway. The map is cleared when it fills up, so a key
+	// that is polled for a leader election may then be reported as stuck.
 	maxPolled = 256
-	// maxScanned bounds the requests that Holdings visits, because it blocks all lock calls meanwhile.
-	// With more requests, the last result of the search for forgotten locks stays.
+	// maxScanned bounds the requests that Holdings visits, because it blocks all lock calls while it
+	// runs. With more requests than this, the previous report of leaked locks remains in effect.
 	maxScanned = 10_000
 )
 
 // A tally counts lock calls. Its times are durations since Manager.started.
 type tally struct {
 	calls      wire.Tally
-	turnedAway map[string]time.Duration // when the last call for a key gave up or was refused
+	turnedAway map[string]time.Duration // when a call for each key last timed out or was rejected
 }
 
-// A blockage is the leader's first answer that a key of a request is held.
+// A blockage records the leader's first report that one of a request's keys is held.
 type blockage struct {
-	key    string        // "" if there was no such answer
+	key    string        // "" if there was no such report
 	at     time.Duration // since Manager.started
 	bySelf bool          // this process holds the key
 }
@@ -61,15 +64,15 @@ func (g *Grant) blockageLocked() (b blockage, blocked bool) {
 	return b, b.key != ""
 }
 
-// tallyBlockedLocked records the outcome o, which says that a key of g is held.
+// tallyBlockedLocked records o, which reports that one of g's keys is held.
 func (m *Manager) tallyBlockedLocked(g *Grant, o *wire.Outcome) {
 	if _, known := g.blockageLocked(); known || g.state != waiting || !g.isTallied() {
 		return
 	}
 	x := g.extrasLocked()
-	// Without a held lock, the holder is an earlier process with the same name.
+	// If we hold no locks, a holder with our name must be an earlier process.
 	x.blockage = blockage{key: g.key, at: time.Since(m.started), bySelf: m.held > 0 && o.Holder == m.cfg.Name}
-	if len(x.keys) > 1 { // only the text names the key; see holderInText
+	if len(x.keys) > 1 { // only the message names the key; see holderInText
 		quoted, _ := strconv.QuotedPrefix(o.Text)
 		if key, err := strconv.Unquote(quoted); err == nil {
 			x.blockage.key = key
@@ -77,7 +80,7 @@ func (m *Manager) tallyBlockedLocked(g *Grant, o *wire.Outcome) {
 	}
 }
 
-// tallyGrantLocked counts a call that returns the grant g. It allocates only after a wait.
+// tallyGrantLocked counts a successful call. It only allocates if the call had to wait.
 func (m *Manager) tallyGrantLocked(g *Grant, took time.Duration) {
 	var queued time.Duration
 	b, blocked := g.blockageLocked()
@@ -97,22 +100,22 @@ func (m *Manager) tallyGrantLocked(g *Grant, took time.Duration) {
 	}
 }
 
-// addTimeInCluster counts the time until the leader's first answer to g. A wait for a leader says
-// nothing about the speed of that leader, so it does not count.
+// addTimeInCluster records how long the leader took to first respond to g. Calls that ran into an
+// outage are skipped, because they don't reflect how fast the leader is.
 func (t *tally) addTimeInCluster(g *Grant, d time.Duration) {
 	if !g.sawOutage {
 		t.calls.Cluster.Add(d)
 	}
 }
 
-// NoteTimeout records that the caller's deadline has ended the work under g. The call counts as
-// failed if it has spent more time in the queue than in that work.
+// NoteTimeout records that the caller's deadline interrupted the work done under g. The call is
+// counted as failed if it spent more time in the queue than working.
 func (g *Grant) NoteTimeout() {
 	m := g.m
 	now := m.cfg.Clock.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if errors.Is(g.err, base.ErrExpired) { // the call counts as an overrun
+	if errors.Is(g.err, base.ErrExpired) { // already counted as an overrun
 		return
 	}
 	if worked := max(now-g.takenAt, 0); time.Duration(g.queuedMs)*time.Millisecond > worked {
@@ -121,8 +124,7 @@ func (g *Grant) NoteTimeout() {
 	}
 }
 
-// tallyFailure counts the call of g if it has failed. err is a pointer, so that the caller can
-// defer tallyFailure.
+// tallyFailure counts g's call if it failed. err is a pointer so that the call can be deferred.
 func (m *Manager) tallyFailure(g *Grant, began time.Duration, err *error) {
 	if *err == nil || !g.isTallied() {
 		return
@@ -142,7 +144,7 @@ func (m *Manager) tallyFailure(g *Grant, began time.Duration, err *error) {
 	case blocked && errors.Is(*err, base.ErrBusy) && isTurnedAway:
 		m.tally.turnAway(b, g.try, began, now)
 		m.tally.addTimeInCluster(g, b.at-began)
-	case timedOut && g.seq != 0: // without a number, the context had ended before the call
+	case timedOut && g.seq != 0: // seq is 0 if ctx was already done when the call began
 		c.NoAnswer++
 	default:
 		return
@@ -150,7 +152,7 @@ func (m *Manager) tallyFailure(g *Grant, began time.Duration, err *error) {
 	c.All++
 }
 
-// turnAway counts a call that has ended because its key was held.
+// turnAway counts a call that failed because its key was held.
 func (t *tally) turnAway(b blockage, try bool, began, now time.Duration) {
 	k := wire.KeyCalls{Key: []byte(b.key)}
 	pollPause := waitPause
@@ -176,7 +178,7 @@ func (t *tally) turnAway(b blockage, try bool, began, now time.Duration) {
 	t.calls.Keys.Add(k)
 }
 
-// TakeCalls returns the lock calls that have ended since its last call.
+// TakeCalls returns the statistics collected since it was last called, and resets them.
 func (m *Manager) TakeCalls() wire.Tally {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -212,8 +214,8 @@ func (m *Manager) Holdings() (h wire.Holdings, known bool) {
 	return h, true
 }
 
-// isWatched reports whether the program looks out for the loss of g, as code must that keeps a lock
-// on purpose.
+// isWatched reports whether the program is monitoring g for loss, as any code that deliberately
+// holds a lock for a long time has to.
 func (g *Grant) isWatched() bool {
 	hasLiveContext := g.contexts != nil && g.contexts.anyAlive()
 	return g.done != nil || g.checked || hasLiveContext

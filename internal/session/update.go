@@ -9,13 +9,13 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// An update is an operation that changes a grant without ending it: OpSetTimeLimit or OpDowngrade.
-// The Manager resends an update on every new link until the leader answers.
+// An update is an operation that changes a grant without releasing it: OpSetTimeLimit or
+// OpDowngrade. The Manager resends it on every new link until the leader acknowledges it.
 
-// Extend makes the grant expire ttl from now, also if it had no time limit. For a detached grant,
-// Extend returns once the change is committed. For a lost grant, the error matches ErrNotHeld and
-// Err. If the error wraps ctx.Err(), the outcome is unknown, and the earlier of the old and the new
-// deadline applies.
+// Extend makes the grant expire ttl from now, even if it had no time limit before. For a detached
+// grant, it returns once the change is committed. For a lost grant, the error matches ErrNotHeld
+// and Err. If the error wraps ctx.Err(), the outcome is unknown, and the earlier of the old and new
+// deadlines applies.
 func (g *Grant) Extend(ctx context.Context, ttl time.Duration) error {
 	if err := validateDuration(ttl); err != nil {
 		return fmt.Errorf("extend %q: %w", g.key, err)
@@ -46,14 +46,16 @@ func (g *Grant) beginExtend(ttl time.Duration) (committed func() bool, err error
 		return nil, nil
 	}
 	revision := m.sendTimeLimitLocked(g, ttl)
-	// Until the answer arrives, the leader may use the old time limit or the new one.
+	// Until the acknowledgement arrives, the leader may be using either time limit, so we can only
+	// rely on the one that expires first.
 	m.setDeadlineLocked(g, min(g.extras.deadline, g.extras.detached.deadline()))
 	return func() bool { return g.extras.detached.acked >= revision }, nil
 }
 
-// Downgrade atomically turns an exclusive grant into a shared grant with the same fence. It returns
-// nil for a shared grant, and ErrInvalid for units of a semaphore. For a lost grant, the error
-// matches ErrNotHeld and Err. If ctx ends first, the downgrade continues.
+// Downgrade atomically turns an exclusive grant into a shared one with the same fencing token. It
+// returns nil if the grant is already shared, and ErrInvalid for a semaphore. For a lost grant, the
+// error matches ErrNotHeld and Err. If ctx is done first, the downgrade continues in the
+// background.
 func (g *Grant) Downgrade(ctx context.Context) error {
 	committed, err := g.beginDowngrade()
 	if committed == nil {
@@ -62,8 +64,7 @@ func (g *Grant) Downgrade(ctx context.Context) error {
 	return g.awaitUpdate(ctx, "downgrade", committed)
 }
 
-// beginDowngrade asks the leader for the downgrade, if g needs one, and then returns the condition
-// for awaitUpdate.
+// beginDowngrade sends an OpDowngrade if g needs one, and returns the condition for awaitUpdate.
 func (g *Grant) beginDowngrade() (committed func() bool, err error) {
 	m := g.m
 	now := m.cfg.Clock.Now()
@@ -85,7 +86,7 @@ func (g *Grant) beginDowngrade() (committed func() bool, err error) {
 	return func() bool { return g.extras.mode == wire.Shared }, nil
 }
 
-// untilUpdated returns the channel on which awaitUpdate must wait, or nil and its result.
+// untilUpdated returns either a channel for awaitUpdate to wait on, or nil and its result.
 func (g *Grant) untilUpdated(verb string, done func() bool) (changed <-chan struct{}, result error) {
 	m := g.m
 	now := m.cfg.Clock.Now()
@@ -104,8 +105,8 @@ func (g *Grant) untilUpdated(verb string, done func() bool) (changed <-chan stru
 	return g.extras.changed, nil
 }
 
-// awaitUpdate waits until done returns true, g is no longer held, or ctx ends. It calls done with
-// m.mu held.
+// awaitUpdate waits until done returns true, g is no longer held, or ctx is cancelled. It calls
+// done with m.mu held.
 func (g *Grant) awaitUpdate(ctx context.Context, verb string, done func() bool) error {
 	m := g.m
 	for {
@@ -129,8 +130,8 @@ func (g *Grant) awaitUpdate(ctx context.Context, verb string, done func() bool) 
 	}
 }
 
-// updateAckedLocked handles OutUpdated, the answer to an update. It ignores the answer to an
-// OpSetTimeLimit that a later OpSetTimeLimit has replaced.
+// updateAckedLocked handles OutUpdated, which acknowledges an update. o.Fence is 0 for a downgrade,
+// and otherwise carries the OpSetTimeLimit's revision. Superseded revisions are ignored.
 func (m *Manager) updateAckedLocked(g *Grant, o *wire.Outcome) {
 	switch {
 	case g.extras == nil:
