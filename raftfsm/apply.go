@@ -6,7 +6,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// apply applies a decoded entry of the log.
+// apply applies a decoded log entry. It first resumes any cleanup left over from earlier entries,
+// then runs the commands in order, and finally grants freed keys to their waiters.
 func (m *machine) apply(index, term uint64, e Entry) *Result {
 	m.index = index
 	m.term = term

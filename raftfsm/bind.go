@@ -28,7 +28,7 @@ func (m *machine) bind(c Bind) Reply {
 	return Reply{}
 }
 
-// unbind removes the binding of a server.
+// unbind removes a server's binding.
 func (m *machine) unbind(c Unbind) Reply {
 	if m.bindings == nil || c.Term != m.term {
 		return Reply{Code: wire.CodeStale}

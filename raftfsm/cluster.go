@@ -7,9 +7,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// This file applies the commands that start, configure and end the cluster.
+// This file applies the commands that bootstrap, configure and terminate the cluster.
 
-// initCluster sets the ID and the settings of the cluster.
+// initCluster sets the cluster's ID and settings. It succeeds only once.
 func (m *machine) initCluster(c InitCluster) Reply {
 	switch {
 	case !m.cluster.IsZero():
@@ -47,10 +47,10 @@ func (m *machine) setTTL(c SetTTL) Reply {
 	return Reply{}
 }
 
-// setWitness sets whether a leader needs a lease.
+// setWitness sets whether leaders need a witness lease.
 func (m *machine) setWitness(c SetWitness) Reply {
 	switch {
-	case m.format < WitnessVersion: // a snapshot would lose the value
+	case m.format < WitnessVersion: // older snapshot formats have no field for it
 		return Reply{Code: wire.CodeInvalid, Text: fmt.Sprintf("a witness needs version %d of the log", WitnessVersion)}
 	case c.Term != m.term:
 		return Reply{Code: wire.CodeStale}
@@ -59,8 +59,12 @@ func (m *machine) setWitness(c SetWitness) Reply {
 	return Reply{}
 }
 
-// confirmFounder counts a founder. The last founder opens the cluster, with fences above the clock
-// of every founder.
+// confirmFounder records a founder's confirmation. Once the expected number of distinct founders
+// have confirmed, the cluster is formed (m.open).
+//
+// A new cluster doesn't have its predecessor's token counter, so it starts counting from the
+// highest wall clock, in µs, that any founder reported. One founder with a slow clock therefore
+// can't make fencing tokens go backward.
 func (m *machine) confirmFounder(c ConfirmFounder) Reply {
 	switch {
 	case m.cluster.IsZero() || c.Cluster != m.cluster:
@@ -89,7 +93,7 @@ func (m *machine) confirmFounder(c ConfirmFounder) Reply {
 	return Reply{}
 }
 
-// addPredecessors records clusters that a founder has given up. It keeps the latest
+// addPredecessors records the clusters that a founder abandoned, keeping only the most recent
 // MaxPredecessors.
 func (m *machine) addPredecessors(clusters []wire.UUID) {
 	all := slices.Clone(m.predecessors)
@@ -101,7 +105,11 @@ func (m *machine) addPredecessors(clusters []wire.UUID) {
 	m.predecessors = slices.Clone(all[max(0, len(all)-MaxPredecessors):])
 }
 
-// dissolve ends a cluster that never opened.
+// dissolve terminates a cluster that is still forming.
+//
+// Invariant: a dissolved cluster never grants a lock, so its founders can safely join another one.
+// If Dissolve races with the last ConfirmFounder, log order picks the winner: dissolve fails once
+// the cluster has formed, and confirmFounder fails once it has terminated.
 func (m *machine) dissolve(c Dissolve) Reply {
 	if m.open || m.cluster.IsZero() || c.Cluster != m.cluster {
 		return Reply{Code: wire.CodeStale}
@@ -110,7 +118,7 @@ func (m *machine) dissolve(c Dissolve) Reply {
 	return Reply{}
 }
 
-// retire ends an open cluster. Its locks stay held.
+// retire terminates a formed cluster. It stops further grants but doesn't release existing ones.
 func (m *machine) retire(c Retire) Reply {
 	if !m.open || c.Term != m.term {
 		return Reply{Code: wire.CodeStale}
@@ -119,7 +127,8 @@ func (m *machine) retire(c Retire) Reply {
 	return Reply{}
 }
 
-// raiseFences raises the fence counter to the leader's clock and records the skipped range.
+// raiseFences advances the token counter to the leader's wall clock and records the range it
+// skipped. It never moves the counter backward, even if the leader's clock is behind.
 func (m *machine) raiseFences(c RaiseFences) Reply {
 	if !m.open || c.Term != m.term {
 		return Reply{Code: wire.CodeStale}
@@ -132,7 +141,8 @@ func (m *machine) raiseFences(c RaiseFences) Reply {
 	return Reply{}
 }
 
-// endGracePeriod ends the grace period. All keys with waiters are already in the backlog.
+// endGracePeriod lets the cluster start granting locks. It needn't look for waiters, because
+// enqueue already put their keys in the backlog, which serveAll starts on in this same entry.
 func (m *machine) endGracePeriod(c EndGracePeriod) Reply {
 	if !m.gracePeriod || c.Term != m.term {
 		return Reply{Code: wire.CodeStale}

@@ -64,8 +64,9 @@ type (
 	// Close closes a session at its owner's request. Reply: CodeOK or CodeSessionEnded.
 	Close struct{ Session uint64 }
 
-	// Expire expires a session that the leader of Term has not heard from for a full TTL. Reply:
-	// CodeOK, or CodeStale if Term has ended or an entry other than Seen has renewed the session.
+	// Expire expires a session that the leader of Term hasn't heard from for a full TTL. Seen is the
+	// SessionInfo.Renewed value that the leader observed. Reply: CodeOK, or CodeStale if Term is over,
+	// the session is gone, or a later Create has renewed it.
 	Expire struct{ Session, Term, Seen uint64 }
 
 	// InitCluster initializes the cluster's ID and settings. If GracePeriod is set, no locks are
@@ -73,7 +74,7 @@ type (
 	// has an ID.
 	InitCluster struct {
 		Cluster     wire.UUID
-		Expect      int // distinct servers that must confirm before the cluster opens
+		Expect      int // distinct servers that must confirm before the cluster is formed
 		Voters      int
 		GracePeriod bool
 		Durable     bool  // voters keep their logs on disk
@@ -85,23 +86,24 @@ type (
 	ConfirmFounder struct {
 		Cluster, Server, Instance wire.UUID
 		Name                      string
-		// Clock is the wall clock of the process in µs since 1970. Fences start above the greatest Clock
-		// of all founders.
+		// Clock is the process's wall clock in µs since 1970. Fencing tokens start above the highest
+		// Clock among the founders.
 		Clock        int64
-		Predecessors []wire.UUID // open clusters that the process gave up, latest last
+		Predecessors []wire.UUID // formed clusters that the process abandoned, oldest first
 	}
 
-	// EndGracePeriod ends the grace period, as timed by the leader of Term. Reply: CodeOK, or
+	// EndGracePeriod lifts the grace period, as timed by the leader of Term. Reply: CodeOK, or
 	// CodeStale if Term or the grace period is already over.
 	EndGracePeriod struct{ Term uint64 }
 
-	// Dissolve permanently abandons a cluster that has not opened, so ConfirmFounder can no longer
-	// open it. Reply: CodeOK, or CodeStale if the cluster has opened or has a different ID.
+	// Dissolve permanently abandons a cluster that is still forming, so that ConfirmFounder can no
+	// longer complete it. Reply: CodeOK, or CodeStale if the cluster has already formed or has a
+	// different ID.
 	Dissolve struct{ Cluster wire.UUID }
 
 	// UpdateTimers commits the time left on each timer, as measured by the leader of Term. A value of
 	// 0 expires the grant or cooldown. Timers that have since been restarted or stopped are skipped.
-	// Reply: CodeOK, or CodeStale if Term has ended.
+	// Reply: CodeOK, or CodeStale if Term is over.
 	UpdateTimers struct {
 		Term   uint64
 		Timers []Timer
@@ -109,7 +111,7 @@ type (
 
 	// PassTime advances all timers by the time elapsed on the leader of Term since its previous entry.
 	// Each keeps at least 1 ms, because only UpdateTimers may expire a timer. PassTime is valid in
-	// every version. Reply: CodeOK, or CodeStale if Term has ended.
+	// every version. Reply: CodeOK, or CodeStale if Term is over.
 	PassTime struct {
 		Term    uint64
 		Elapsed int64 // ms, at most 30 days
@@ -131,14 +133,14 @@ type (
 	}
 
 	// Unbind removes Server's binding after the leader of Term sees it leave the Raft configuration.
-	// Reply: CodeOK, or CodeStale if Term has ended or Server is not bound.
+	// Reply: CodeOK, or CodeStale if Term is over or Server is not bound.
 	Unbind struct {
 		Server wire.UUID
 		Term   uint64
 	}
 
-	// EndDue expires the priority of a due request (see queue.go), as timed by the leader. Reply:
-	// CodeOK, or CodeStale if the request is no longer due or its move count has changed.
+	// EndDue takes away a starving request's priority (see queue.go) once the leader has timed it out.
+	// Reply: CodeOK, or CodeStale if the request no longer has priority or its move count has changed.
 	EndDue struct{ Session, Seq, Moves uint64 }
 
 	// RejectDeadlock breaks the deadlock cycle in Links by rejecting the first edge's request. Reply:
@@ -146,24 +148,24 @@ type (
 	RejectDeadlock struct{ Links []Edge }
 
 	// SetTTL sets the cluster's SessionTTL. Processes may still rely on the old value, so sessions
-	// expire after the longer of the two. Once none does, the leader repeats the command. Reply:
-	// CodeOK, CodeInvalid, or CodeStale if Term has ended.
+	// expire after the longer of the two. Once no process does, the leader commits the same command
+	// again to discard the old value. Reply: CodeOK, CodeInvalid, or CodeStale if Term is over.
 	SetTTL struct {
 		Term uint64
 		TTL  int64 // ms
 	}
 
-	// Retire permanently stops an open cluster from granting locks. Reply: CodeOK, or CodeStale if
-	// Term has ended or the cluster is not open.
+	// Retire permanently stops a formed cluster from granting locks. Reply: CodeOK, or CodeStale if
+	// Term is over or the cluster is still forming.
 	Retire struct{ Term uint64 }
 
 	// RaiseFences advances the fencing token counter to the entry's Wall. Leaders propose it
 	// periodically in case another cluster has issued higher tokens. Reply: CodeOK, or CodeStale if
-	// Term has ended or the cluster is not open.
+	// Term is over or the cluster is still forming.
 	RaiseFences struct{ Term uint64 }
 
 	// SetWitness sets whether leaders need a witness lease. It requires WitnessVersion and may precede
-	// InitCluster. Reply: CodeOK, CodeInvalid for an older version, or CodeStale if Term has ended.
+	// InitCluster. Reply: CodeOK, CodeInvalid for an older version, or CodeStale if Term is over.
 	SetWitness struct {
 		Term uint64
 		On   bool
@@ -181,7 +183,7 @@ const MaxTimers = 4096
 type Timer struct {
 	Key   string
 	Fence uint64
-	Armed uint64 // index of the entry that started the timer, as the leader saw it
+	Armed uint64 // index of the entry that last started the timer, as seen by the leader
 	Left  int64  // ms
 	Keys  int    // number of keys freed on expiry; set only in a Result or View
 }

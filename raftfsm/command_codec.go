@@ -6,7 +6,7 @@ import (
 
 // This file encodes and decodes log entries.
 
-// Numbers of the commands in the log. They are never reused.
+// Tags that identify each command type in the log. A tag must never be reused.
 const (
 	numOps            = 1
 	numCreate         = 2
@@ -198,8 +198,8 @@ func (c UpdateTimers) encode(w *wire.Writer) {
 	}
 }
 
-// encode writes c as the update of a timer without key and fence. No such timer exists, so a
-// release that does not know PassTime skips it. timers.go explains why that is safe.
+// encode writes c as an UpdateTimers for a single timer with no key or token. No such timer can
+// exist, so releases that predate PassTime ignore it. timers.go explains why that is safe.
 func (c PassTime) encode(w *wire.Writer) {
 	UpdateTimers{Term: c.Term, Timers: []Timer{{Left: c.Elapsed}}}.encode(w)
 }
@@ -207,7 +207,7 @@ func (c PassTime) encode(w *wire.Writer) {
 // DecodeEntry is the inverse of Encode. Its error matches wire.ErrMalformed or ErrVersion.
 func DecodeEntry(p []byte) (Entry, error) { return decodeEntry(wire.NewStrictReader(p), Version) }
 
-// decodeEntry reads an entry of a version up to maxVersion.
+// decodeEntry decodes an entry, rejecting versions newer than maxVersion.
 func decodeEntry(r *wire.Reader, maxVersion uint64) (Entry, error) {
 	if r.Len() > MaxEntry {
 		r.Fail("log entry of %d bytes, limit %d", r.Len(), MaxEntry)
@@ -225,7 +225,7 @@ func decodeEntry(r *wire.Reader, maxVersion uint64) (Entry, error) {
 	e.Term = r.Uint()
 	e.Wall = r.Int()
 	count := r.Array(MaxCommands)
-	e.Commands = make([]Command, 0, count) // Array has checked that the input has a byte for each
+	e.Commands = make([]Command, 0, count) // safe: Array bounds count by the remaining input
 	for range count {
 		c := decodeCommand(r)
 		if r.Err() != nil {
@@ -297,7 +297,7 @@ func decodeCommand(r *wire.Reader) Command {
 	return c
 }
 
-// decodeTimeCommand reads an UpdateTimers or a PassTime.
+// decodeTimeCommand decodes an UpdateTimers or a PassTime, which share a tag.
 func decodeTimeCommand(r *wire.Reader) Command {
 	term := r.Uint()
 	timers := decodeTimers(r)
@@ -342,7 +342,7 @@ func decodeEdges(r *wire.Reader) (edges []Edge) {
 	return edges
 }
 
-// number reads a number from 0 to limit.
+// number reads an integer in the range [0, limit].
 func number(r *wire.Reader, limit int) int {
 	v := r.Int()
 	if v < 0 || v > int64(limit) {

@@ -9,17 +9,20 @@ import (
 	"github.com/google/btree"
 )
 
-// This file finds the most contended keys, for diagnosis. The length of a queue is not enough,
-// because callers with short timeouts leave it quickly.
+// This file finds the most contended keys, for diagnostics. Queue length alone is a poor measure,
+// because callers with short timeouts leave the queue quickly. We therefore also count abandoned
+// requests ("gaveUp" in identifiers).
 //
-// A request gives up if its session cancels it (OpFinish) while it waits. An OpForget directly
-// before the OpFinish marks an orderly cancel, which does not count: a job stops, or the process
-// leaves. The state counts these requests in total and for each key. The count of a key restarts
-// when its oldest grant ends; that of a semaphore restarts when any grant ends. The counters are
-// volatile: no snapshot has them, so they may differ between members, and no decision may read
-// them.
+// A request is abandoned if its session cancels it with OpFinish while it is still waiting. An
+// OpForget immediately before the OpFinish marks an orderly cancellation, such as a job stopping or
+// the process shutting down, and isn't counted. There is one total and one counter per key. A key's
+// counter resets when its oldest grant is released or, for a semaphore, when any grant is.
+//
+// The counters aren't included in snapshots and can differ between members, so they must never
+// affect how an entry is applied.
 
-// minNotable is the smallest count that sorts a key before those with longer queues.
+// minNotable is how many abandoned requests it takes for a key to rank ahead of keys with longer
+// queues.
 const minNotable = 3
 
 func (l *lock) notableGaveUp() uint16 {
@@ -32,7 +35,8 @@ func (l *lock) notableGaveUp() uint16 {
 // contendedListed is how many holders and waiters Contended lists for each key.
 const contendedListed = 3
 
-// GaveUp counts the requests that gave up since this member started or restored a snapshot.
+// GaveUp returns the number of requests cancelled while waiting since this member started or last
+// restored a snapshot.
 func (v *View) GaveUp() uint64 { return v.s.gaveUp }
 
 // MostRequests returns the highest number of active requests in any live session.
@@ -49,7 +53,7 @@ type Summary struct {
 	LockInfo
 	MoreHolders int // holders that are not listed; may include cooldowns
 	AllWaiters  int // includes the listed waiters
-	GaveUp      int // requests that gave up behind the oldest holder; at most 65,535
+	GaveUp      int // waiters that cancelled while behind the oldest holder; at most 65,535
 	// BlockedSince is the GrantInfo.Since of the oldest holder (the newest, for a semaphore), or 0 if
 	// there is no holder.
 	BlockedSince int64
@@ -69,7 +73,7 @@ func (v *View) summary(l *lock, listed int) Summary {
 	return s
 }
 
-// youngestSince returns when the youngest holder of l got its grant.
+// youngestSince returns the time of l's most recent grant.
 func (v *View) youngestSince(l *lock) (since int64) {
 	v.s.holds.DescendLessOrEqual(indexEntry{key: l.key, at: fenceEnd}, func(p indexEntry) bool {
 		if p.key == l.key {
@@ -91,8 +95,8 @@ func (v *View) EachSummary(prefix, after string, listed int, f func(Summary) boo
 // and the keys scanned, and partial reports whether the scan was cut short. The cost is independent
 // of the number of held keys.
 func (v *View) Contended(limit, look int) (keys []Summary, partial bool) {
-	// The candidates are the first keys by either count, because a lookup of every key would take too
-	// long.
+	// Looking up every key would be too slow, so we only consider the top keys by abandoned requests
+	// and the top keys by queue length.
 	var candidates []keyCount
 	v.s.gaveUpKeys.Ascend(func(k keyCount) bool {
 		candidates = append(candidates, k)
@@ -116,10 +120,11 @@ func (v *View) Contended(limit, look int) (keys []Summary, partial bool) {
 	return keys, max(v.s.waiting, v.s.laneKeys.Len()) > look
 }
 
-// longestQueues returns the limit keys that occur most often in the first look entries of ascend.
+// longestQueues scans the first look entries produced by ascend, which must be sorted by key, and
+// returns up to limit of the most frequent keys.
 func longestQueues(ascend func(btree.ItemIteratorG[indexEntry]), limit, look int) (top []keyCount) {
 	var run keyCount
-	shortest := 0 // a run must be longer to get into top
+	shortest := 0 // a run must exceed this length to make it into top
 	endRun := func() {
 		if run.n <= shortest {
 			return

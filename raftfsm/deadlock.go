@@ -9,19 +9,20 @@ import (
 	"github.com/google/btree"
 )
 
-// Deadlock detection. Nested requests can form a cycle: each request waits for a lock that is
-// released only after the next request is granted. The leader searches for cycles in a View,
-// outside the apply loop, and commits each as a RejectDeadlock. The state machine rejects the first
-// request of the cycle if all edges are still valid.
+// Deadlock detection. A nested request is one made while holding another lock, its parent. Nested
+// requests can form a cycle in which each waits for a lock that won't be released until the next
+// request is granted. The leader searches a View for cycles, outside the apply loop, and commits
+// each one as a RejectDeadlock. If every edge is still valid at that point, the state machine
+// rejects the cycle's first request.
 //
-// A request waits for each holder that must release before the request can be granted. If the
-// request cannot overtake an older request in its queue, it also waits for the holders that block
-// the older request. A lock is released when the requests made under it have finished. A cycle
-// through a semaphore is found only if one holder alone leaves too few units.
+// The wait-for graph has two kinds of dependency. A waiter depends on every holder that must
+// release before it can be granted, including holders that block an older waiter it can't overtake.
+// A holder depends on its nested requests, since we assume it won't release until they finish. A
+// cycle through a semaphore is detected only if a single holder leaves too few units by itself.
 
-// demand returns how much of a key r needs: 1 for an exclusive lock, and 0 for a shared lock. Of a
-// semaphore it needs its weight, and all units above its limit must stay free. So demands with
-// different limits can be compared.
+// demand returns how much of a key r needs: 1 for an exclusive lock and 0 for a shared one. For a
+// semaphore it is r's weight plus all the units between r's limit and MaxUnits, which must stay
+// free. Normalizing to MaxUnits makes requests with different limits comparable.
 func (r *request) demand() uint32 {
 	switch r.mode {
 	case wire.Units:
@@ -32,7 +33,7 @@ func (r *request) demand() uint32 {
 	return 1
 }
 
-// needs reports whether the holder h must release l before demand can fit.
+// needs reports whether holder h must release l before a request with the given demand can fit.
 func (l *lock) needs(demand uint32, h *request) bool {
 	if l.limit > 0 {
 		return uint64(h.weight)+uint64(demand) > wire.MaxUnits
@@ -40,12 +41,13 @@ func (l *lock) needs(demand uint32, h *request) bool {
 	return demand+h.demand() > 0
 }
 
-// waitsFor reports whether w cannot be granted before h, which holds l, has ended.
+// waitsFor reports whether waiter w can't be granted until h releases l.
 func (s *state) waitsFor(w, h *request, l *lock) bool { return l.needs(s.demandAt(l, w), h) }
 
-// demandAt returns the greatest demand that must fit into l before the waiter w can be granted. The
-// candidates are the demand of w and two demands of older requests in the queue: that of the first
-// single-key request, and the smallest among the first maxOvertaken multi-key requests.
+// demandAt returns the largest demand that must fit into l before waiter w can be granted. Besides
+// w's own demand, it considers the older requests in the queue that w can't overtake: the first
+// single-key request and, if w is a multi-key request with at least maxOvertaken others ahead of
+// it, the smallest of the first maxOvertaken.
 func (s *state) demandAt(l *lock, w *request) uint32 {
 	demand := w.demand()
 	if w.key != l.key {
@@ -70,8 +72,9 @@ func (s *state) demandAt(l *lock, w *request) uint32 {
 	return demand
 }
 
-// rejectDeadlock rejects the first request of a cycle. It does nothing while ended sessions still
-// have requests, because removing those may break the cycle. The leader then searches again.
+// rejectDeadlock breaks a cycle by rejecting its first request. It does nothing while terminated
+// sessions are still being cleaned up, because removing their requests may break the cycle anyway.
+// The leader will search again.
 func (m *machine) rejectDeadlock(c RejectDeadlock) Reply {
 	if len(c.Links) == 0 || m.ended.Len() > 0 {
 		return Reply{Code: wire.CodeStale}
@@ -88,8 +91,8 @@ func (m *machine) rejectDeadlock(c RejectDeadlock) Reply {
 	return Reply{}
 }
 
-// isValidEdge reports whether the request of l still waits for the holder of l, and the request of
-// after still waits under that holder's lock.
+// isValidEdge reports whether edge l still exists: its request must still be blocked by its holder,
+// and the next edge's request (after) must still be waiting, nested inside that holder's grant.
 func (m *machine) isValidEdge(l, after *Edge) bool {
 	w, n := m.request(l.Session, l.Seq), m.request(after.Session, after.Seq)
 	if !isWaiting(w) || !isWaiting(n) {
@@ -111,10 +114,11 @@ func (m *machine) isValidEdge(l, after *Edge) bool {
 	return under
 }
 
-// blocks reports whether r holds its keys until its holder releases them.
+// blocks reports whether r is a grant that depends on its holder to release it, and so can be part
+// of a deadlock. Revoked grants and grants without a session don't qualify.
 func (r *request) blocks() bool { return r.state == granted && !r.revoked && r.session != noSession }
 
-// describeCycle returns the error text for a deadlock, which names each key and holder.
+// describeCycle returns the error message for a deadlock, naming each key and holder.
 func (m *machine) describeCycle(edges []Edge) string {
 	p := []byte("this request waits for ")
 	for i := range edges {
@@ -153,7 +157,7 @@ func (v *View) Deadlock(last uint64, steps int) (cycle []Edge, whole bool) {
 	return s.cycle, s.cycle != nil || s.steps > 0
 }
 
-// marked is a request that a search has seen.
+// marked identifies a request that the search has visited.
 type marked struct {
 	session, seq uint64
 	free         bool // no cycle is reachable from the request
@@ -166,18 +170,19 @@ func byMark(a, b marked) bool {
 // A search is a depth-first search of the wait-for graph.
 type search struct {
 	s        *state
-	steps    int                   // remaining budget
-	seen     *btree.BTreeG[marked] // visited waiters; each is either free or on the path
+	steps    int                   // remaining step budget
+	seen     *btree.BTreeG[marked] // visited waiters; each is cycle-free or on the current path
 	released *btree.BTreeG[marked] // grants from which no cycle is reachable
 	searched *btree.BTreeG[searchedKey]
 	path     []Edge
 	cycle    []Edge
 }
 
-// A searchedKey records that no cycle is reachable from the holders of key that block demand.
+// A searchedKey memoizes a negative result: no cycle is reachable from the holders of key that
+// block a request with this demand.
 type searchedKey struct {
 	key    string
-	demand uint32 // the greatest demand searched so far
+	demand uint32 // the highest demand searched so far
 }
 
 // visit searches from the waiter w and reports whether it found a cycle.
@@ -205,7 +210,7 @@ func (s *search) visit(w *request) bool {
 	return false
 }
 
-// followHolders searches from the holders of key that w waits for. The edge of w is s.path[at].
+// followHolders continues the search from each holder of key that blocks w. s.path[at] is w's edge.
 func (s *search) followHolders(w *request, key string, at int) (found bool) {
 	l, _ := s.s.locks.Get(&lock{key: key})
 	if l.holders == 0 {
@@ -230,7 +235,7 @@ func (s *search) followHolders(w *request, key string, at int) (found bool) {
 	return found
 }
 
-// visitUnder visits the waiting requests that were made under h.
+// visitChildren visits the waiting requests nested inside grant h, at any depth up to maxNesting.
 func (s *search) visitUnder(h *request, depth int) (found bool) {
 	if s.released.Has(marked{session: h.session, seq: h.seq}) || depth == maxNesting {
 		return false
@@ -251,8 +256,9 @@ func (s *search) visitUnder(h *request, depth int) (found bool) {
 	return found
 }
 
-// recordCycle stores the part of the path that starts at w as the cycle, with the youngest request
-// first. It returns false if the cycle is longer than MaxLinks.
+// recordCycle stores the suffix of the path that starts at w as the cycle, rotated so that the
+// newest request comes first and is the one rejected. It returns false if the cycle is longer than
+// MaxLinks.
 func (s *search) recordCycle(w *request) bool {
 	at := len(s.path) - 1
 	for s.path[at].Session != w.session || s.path[at].Seq != w.seq {

@@ -1,8 +1,8 @@
 package raftfsm
 
-// Deduplication by sequence number. All numbers below session.next have been seen, except those in
-// the session's gaps. A seen number without a live request is finished, so finished requests need
-// no record.
+// Requests are deduplicated by sequence number. The state machine has seen every number below
+// session.next, except those in the session's gaps. A number that was seen but has no live request
+// must have finished, so finished requests take no storage.
 
 // tryMarkSeen marks seq as seen. It returns false and changes nothing if that would exceed MaxGaps.
 func (m *machine) tryMarkSeen(ses *session, seq uint64) bool {
@@ -38,7 +38,7 @@ func (m *machine) tryMarkSeen(ses *session, seq uint64) bool {
 	return true
 }
 
-// inGap reports whether seq, which is below ses.next, has never been seen.
+// inGap reports whether seq, which must be below ses.next, has never been seen.
 func (m *machine) inGap(ses *session, seq uint64) bool {
 	_, ok := m.gapOf(ses, seq)
 	return ok
@@ -65,7 +65,8 @@ func (m *machine) tryAddGap(ses *session, g gap) bool {
 	return true
 }
 
-// dropGaps forgets gaps of a session that has ended, as many as maxCleanup allows.
+// dropGaps deletes a terminated session's gaps, stopping when the entry's maxCleanup budget runs
+// out.
 func (m *machine) dropGaps(ses *session) {
 	for ; ses.gaps > 0 && m.cleaned < maxCleanup; ses.gaps-- {
 		var g gap

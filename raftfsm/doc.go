@@ -24,7 +24,7 @@
 //   - A handle contains a MAC over the session, sequence number and fencing token, keyed by the
 //     session's nonce. A grant that changes sessions records its origin, so its handle stays valid.
 //   - A detached grant belongs to its session until its expiry is committed. A cooldown is a grant
-//     that ended without Unlock and still blocks its keys (timers.go).
+//     that was lost without Unlock and still blocks its keys (timers.go).
 //
 // Work per entry is bounded (limits.go), and the rest carries over; see Result.HasBacklog.
 //

@@ -2,20 +2,25 @@ package raftfsm
 
 import "github.com/godistlock/distlock/internal/wire"
 
-// This file grants keys to requests and ends grants.
+// This file grants keys to requests, and releases them again.
 
-// A cause is the reason why a grant ends.
+// A cause is the reason a grant was released.
 type cause uint8
 
 const (
-	byUnlock cause = iota // the holder unlocked it. No cooldown runs
-	// Another process released it by its handle, or the holder closed its session.
+	byUnlock cause = iota // the holder unlocked it; the only cause that skips the cooldown
+	// Another process released it using its handle, or the holder closed its session.
 	byOthers
-	byExpiry // its time limit has passed, or its session has expired or was lost
-	byForce  // an OpForce
+	byExpiry // its time limit passed, or its session expired or was lost
+	byForce  // it was force-unlocked (OpForce)
 )
 
-// nextFence marks r as granted and gives it the next fence. r must be mutable.
+// nextFence marks r as granted and assigns it the next fencing token. r must be mutable.
+//
+// Invariant: every grant's token is higher than all tokens this cluster issued before it. All keys
+// share one replicated counter, which only changes here, in confirmFounder and in raiseFences, and
+// never decreases. Callers fail the request rather than let the counter pass MaxFence. If a token
+// were reused, a guard couldn't distinguish a stale holder from its successor.
 func (m *machine) nextFence(r *request) {
 	m.fence++
 	m.grants++
@@ -55,7 +60,13 @@ func (m *machine) removeHolder(l *lock, r *request) {
 	}
 }
 
-// grant gives r all its keys. r must be mutable, be in no queue, and fit at every key.
+// grant gives r all of its keys atomically. r must be mutable and not in any queue.
+//
+// Invariant: a key has either one exclusive holder, or only shared holders, or semaphore holders
+// whose weights fit within the limit each named when it was granted. grant doesn't check this
+// itself. Its callers first check every key with blockedAt (see lock.fits), and nothing else runs
+// in between. The only other way to create a grant is the fast path in acquire, which requires an
+// idle key.
 func (m *machine) grant(r *request) {
 	m.nextFence(r)
 	if r.under() != 0 {
@@ -71,8 +82,9 @@ func (m *machine) grant(r *request) {
 	m.emitState(r)
 }
 
-// drop ends the grant r and increments count. The caller has removed r from m.requests. The freed
-// keys are served at the end of the entry.
+// drop releases grant r and increments count. The caller must already have removed r from
+// m.requests. If r has a cooldown and wasn't unlocked normally, its keys stay blocked. Otherwise
+// they are offered to their waiters by the end of the entry.
 func (m *machine) drop(r *request, why cause, count *uint64) {
 	*count++
 	if r.revoked {
@@ -128,7 +140,8 @@ func (m *machine) vacate(key string, r *request) {
 	m.dirty = append(m.dirty, key)
 }
 
-// startCooldown turns the lost grant r into a cooldown of its keys.
+// startCooldown converts grant r, which its holder lost, into a cooldown that keeps blocking the
+// same keys.
 func (m *machine) startCooldown(r *request) {
 	x := newExtras(details{keys: r.extras.keys, limit: r.extras.limit, cooldown: r.extras.cooldown})
 	x.timer = timer{ends: m.elapsed + x.cooldown, armed: m.index}
@@ -152,7 +165,7 @@ func (m *machine) startCooldown(r *request) {
 	}
 }
 
-// downgrade makes an exclusive grant a shared one.
+// downgrade converts an exclusive grant to a shared one, keeping its fencing token.
 func (m *machine) downgrade(ses *session, seq uint64) {
 	r := m.request(ses.id, seq)
 	if r == nil || r.state != granted || r.mode == wire.Units {
@@ -173,8 +186,8 @@ func (m *machine) downgrade(ses *session, seq uint64) {
 	m.emit(ses.id, wire.Outcome{Kind: wire.OutUpdated, Seq: seq})
 }
 
-// reassign moves the grant or cooldown r to (session, seq) and gives it the extras x. It returns
-// the new request, which is mutable.
+// reassign moves grant or cooldown r to (session, seq) and replaces its extras with x. The keys
+// stay held throughout. It returns the new request, which is mutable.
 func (m *machine) reassign(r *request, session, seq uint64, x *extras) *request {
 	m.takeRequest(r.session, r.seq)
 	if r.extras != nil {

@@ -1,6 +1,6 @@
 package raftfsm
 
-// This file has the reads of a View that allocate nothing for each key or holder.
+// This file contains the View queries that don't allocate per key or per holder.
 
 // KeyCounts holds the counts for a key in use.
 type KeyCounts struct {

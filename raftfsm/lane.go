@@ -2,29 +2,29 @@ package raftfsm
 
 import "github.com/google/btree"
 
-// The multi-key waiters in the queue of a key are its lane. They are apart from the single-key
-// waiters, because other requests can overtake them.
+// A key's lane holds the multi-key requests in its queue. They are kept separate from the
+// single-key waiters because, unlike those, they can be overtaken.
 //
-// Each lane is a tree of its own, in the record of its key. A multi-key request waits at one
-// unavailable key at a time (see queue.go), so under contention it moves between lanes many times
-// before its grant. A move between two small trees compares a few numbers, where one tree for all
-// keys would compare dozens of strings.
+// Each lane is its own tree, stored in the key's lock record. A multi-key request waits on one
+// unavailable key at a time (see queue.go), so under contention it changes lanes many times before
+// it is granted. Moving between two small trees takes a few integer comparisons, whereas a single
+// tree for all keys would take dozens of string comparisons.
 //
-// A lane may be changed in place only if its lock is mutable, which means that no View shares it
-// (see mutableLock). The lane stays while any multi-key waiter names the key, even if it is empty,
-// because that waiter may move here at any time.
+// A lane may be modified in place only if its lock is mutable, meaning that no View shares it (see
+// mutableLock). An empty lane is kept as long as any multi-key waiter wants the key, because that
+// waiter could move into it at any time.
 
-// A waiter is an item of a lane. An older request has a smaller ticket.
+// A waiter is an entry in a lane. Older requests have lower tickets.
 type waiter struct{ ticket, session, seq uint64 }
 
-// laneMaker returns a function that makes empty lanes. compared is as in newTrees.
+// laneMaker returns a constructor for empty lanes. See newTrees for compared.
 func laneMaker(compared func()) func() *btree.BTreeG[waiter] {
 	byTicket := counted(compared, func(a, b waiter) bool { return a.ticket < b.ticket })
-	free := btree.NewFreeListG[waiter](0) // by default, each tree would allocate a list
+	free := btree.NewFreeListG[waiter](0) // shared; otherwise each tree would allocate its own
 	return func() *btree.BTreeG[waiter] { return btree.NewWithFreeListG(treeDegree, byTicket, free) }
 }
 
-// addWaiter puts r into the queue of l, and reports whether its ticket was there before. l must be
+// addWaiter inserts r into l's queue and reports whether its ticket was already present. l must be
 // mutable.
 func (s *state) addWaiter(l *lock, r *request) (twice bool) {
 	if !r.isMultiKey() {
@@ -48,7 +48,7 @@ func (s *state) removeWaiter(l *lock, r *request) {
 	}
 }
 
-// dropUnwantedLane frees the lane of l if no multi-key waiter names its key. l must be mutable.
+// dropUnwantedLane frees l's lane if no multi-key waiter wants the key anymore. l must be mutable.
 func (s *state) dropUnwantedLane(l *lock) {
 	if l.wanted == 0 && l.lane != nil {
 		l.lane = nil
@@ -56,7 +56,7 @@ func (s *state) dropUnwantedLane(l *lock) {
 	}
 }
 
-// cloneLane returns a copy-on-write copy of the lane of l, which must never change again.
+// cloneLane returns a copy-on-write copy of l's lane. The original must not be modified afterward.
 func (l *lock) cloneLane() *btree.BTreeG[waiter] {
 	if l.lane == nil {
 		return nil
@@ -65,7 +65,7 @@ func (l *lock) cloneLane() *btree.BTreeG[waiter] {
 	return header.Clone()
 }
 
-// firstInLane returns the oldest multi-key waiter of l.
+// firstInLane returns l's oldest multi-key waiter.
 func (l *lock) firstInLane() (waiter, bool) {
 	if l.lane == nil {
 		return waiter{}, false
@@ -73,16 +73,16 @@ func (l *lock) firstInLane() (waiter, bool) {
 	return l.lane.Min()
 }
 
-// eachInLane calls f for the multi-key waiters of l that are older than the ticket before, by age,
-// until f returns false.
+// eachInLane calls f for each of l's multi-key waiters whose ticket is lower than before, oldest
+// first, until f returns false.
 func (l *lock) eachInLane(before uint64, f func(waiter) bool) {
 	if l.lane != nil {
 		l.lane.Ascend(func(w waiter) bool { return w.ticket < before && f(w) })
 	}
 }
 
-// ascendLanes calls f for all multi-key waiters, by key and age, until f returns false. It visits
-// at most maxKeys keys, because many lanes may be empty.
+// ascendLanes calls f for each multi-key waiter, ordered by key and then age, until f returns
+// false. It stops after maxKeys keys, because many lanes may be empty.
 func (s *state) ascendLanes(maxKeys int, f func(indexEntry) bool) {
 	more := true
 	s.laneKeys.Ascend(func(key string) bool {

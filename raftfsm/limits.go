@@ -24,26 +24,27 @@ const MaxFence = wire.MaxFence
 
 const (
 	fenceEnd = MaxFence + 1
-	// maxClock caps the clock of a founder or leader, so that 2^50 fences remain even if the clock is
-	// wrong.
+	// maxClock caps the clock reading accepted from a founder or leader, so that even a wildly wrong
+	// clock leaves 2^50 tokens to issue.
 	maxClock = fenceEnd - 1<<50
 )
 
-// maxCleanup bounds the cleanup work of one entry: the keys of the requests that it removes from
-// ended sessions, plus the grants that it revokes for OpForce. Later entries continue the work. The
-// keys of a grant stay held until the cleanup reaches it.
+// maxCleanup bounds the cleanup done by one entry. Each key of a request removed from a terminated
+// session costs one unit, as does each grant revoked for an OpForce. Later entries do the rest, and
+// a grant keeps its keys until the cleanup reaches it.
 const maxCleanup = 1000
 
-// maxForces is the maximum number of revoking requests per key. The end of one grant may have to
-// visit all of them.
+// maxForces is the maximum number of revoking requests per key. It is bounded because releasing a
+// single grant may have to visit all of them.
 const maxForces = 1000
 
-// Bounds on the work in queues. queue.go explains the terms. Once an entry has reached maxServed, a
-// free key goes to the next single-key request, and later entries serve the multi-key ones.
+// Bounds on queue processing; queue.go explains the terms. Once an entry has used up maxServed, a
+// free key goes only to its next single-key waiter, and multi-key waiters are left for later
+// entries.
 const (
-	movesToDue   = 32   // moves after which a multi-key request is due
-	maxServed    = 1500 // keys of requests that one entry takes out of queues
-	maxShare     = 16   // the share of maxServed that one key of the backlog gets at a time
-	maxNesting   = 64   // levels of parents that are followed from a nested request
-	maxOvertaken = 16   // multi-key requests that another multi-key request overtakes at a time
+	movesToDue   = 32   // moves before a multi-key request gets priority
+	maxServed    = 1500 // total keys across the requests that one entry dequeues
+	maxShare     = 16   // how much of maxServed one backlog key may use at a time
+	maxNesting   = 64   // how many ancestors of a nested request we follow
+	maxOvertaken = 16   // how far into a lane a multi-key request can overtake others
 )

@@ -7,47 +7,48 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Snapshots and listings read the state while further entries are applied, and copying all locks
-// for them would stall the log. So the state is copy-on-write. This file has the accessors that
-// keep it so: get an item through a method such as mutableLock before you change it.
+// Snapshots and listings read the state while later entries are being applied, and copying every
+// lock for them would stall the log. The state is therefore copy-on-write, and this file contains
+// the accessors that enforce it. Always obtain an item through a method such as mutableLock before
+// modifying it.
 
 // A machine applies entries to its state. It is not safe for concurrent use.
 type machine struct {
 	state
 
-	// gen is the generation for copy-on-write. Taking a View increments it. An item of an older
-	// generation may be part of a View, so the machine replaces it with a clone before a change. An
-	// item of the current generation is mutable: it can be changed in place.
+	// gen is the copy-on-write generation, incremented whenever a View is taken. An item from an older
+	// generation may be shared with a View, so it must be cloned before it is modified. An item from
+	// the current generation is "mutable" and can be modified in place.
 	gen uint64
 
 	wall        int64    // Wall of the current entry
 	res         *Result  // result of the current entry
 	dirty       []string // keys that may have become free; served at the end of the entry
-	served      int      // keys of the requests that this entry has taken out of queues
-	cleaned     int      // work of this entry that counts towards maxCleanup
+	served      int      // how much of maxServed this entry has used
+	cleaned     int      // how much of maxCleanup this entry has used
 	oneKey      [1]string
 	extrasCache extrasCache
-	text        []byte // reusable buffer for the text of an outcome
-	watched     bool   // results include events; not part of the state
+	text        []byte // scratch buffer for building outcome messages
+	watched     bool   // whether results include events; not replicated
 
-	// The probes are search keys for the trees. They are fields because a local variable would escape
-	// to the heap.
+	// Reusable search keys for tree lookups. They are fields because a local variable would escape to
+	// the heap.
 	probeSession session
 	probeRequest request
 	probeLock    lock
 
-	// recent caches items of trees.locks by a hash of their keys, because a waiter for several keys
-	// needs each lock many times. Only putLock and deleteLock change that tree.
+	// recent is a direct-mapped cache of trees.locks, since serving a multi-key waiter looks up the
+	// same locks many times. To keep it coherent, only putLock and deleteLock modify that tree.
 	recent [1 << recentBits]*lock
-	// recentRequests does the same for trees.requests, which only putRequest and takeRequest change.
+	// recentRequests likewise caches trees.requests, which only putRequest and takeRequest modify.
 	recentRequests [2 << recentBits]*request
 
-	orderlyCancel wire.Origin // volatile: the last waiter that got an OpForget; see contended.go
+	orderlyCancel wire.Origin // last waiter to get an OpForget; not in snapshots (contended.go)
 }
 
 func newMachine() *machine { return &machine{state: newState()} }
 
-// freeze returns a copy of the current state that later entries do not change.
+// freeze returns a copy of the current state that is unaffected by later entries.
 func (m *machine) freeze() state {
 	m.gen++
 	frozen := m.state
@@ -61,7 +62,8 @@ func (m *machine) session(id uint64) *session {
 	return ses
 }
 
-// anySession returns a live or ended session, or nil.
+// anySession returns the session with this ID, whether it is live or terminated but not yet cleaned
+// up. It returns nil if there is none.
 func (m *machine) anySession(id uint64) *session {
 	if ses := m.session(id); ses != nil {
 		return ses
@@ -83,13 +85,13 @@ func (m *machine) request(session, seq uint64) *request {
 	return r
 }
 
-// requestSlot returns the slot of a request in m.recentRequests. Consecutive requests of one
-// session never collide.
+// requestSlot returns a request's slot in m.recentRequests. Consecutive requests from one session
+// never collide.
 func (m *machine) requestSlot(session, seq uint64) **request {
 	return &m.recentRequests[(session*fibonacci>>32+seq)%uint64(len(m.recentRequests))]
 }
 
-// putRequest adds r, or replaces the request with its session and sequence number.
+// putRequest inserts r, replacing any request with the same session and sequence number.
 func (m *machine) putRequest(r *request) {
 	old, replaced := m.requests.ReplaceOrInsert(r)
 	if replaced {
@@ -99,14 +101,14 @@ func (m *machine) putRequest(r *request) {
 	*m.requestSlot(r.session, r.seq) = r
 }
 
-// setExtras replaces the extras of r, which is mutable and in the tree of requests.
+// setExtras replaces r's extras and updates the memory tally. r must be mutable and in m.requests.
 func (m *machine) setExtras(r *request, x *extras) {
 	m.tally.remove(r)
 	r.extras = x
 	m.tally.add(r)
 }
 
-// takeRequest removes a request from the tree of requests and returns it, or nil.
+// takeRequest removes a request from m.requests and returns it, or nil if it doesn't exist.
 func (m *machine) takeRequest(session, seq uint64) *request {
 	m.probeRequest.session, m.probeRequest.seq = session, seq
 	r, found := m.requests.Delete(&m.probeRequest)
@@ -131,7 +133,7 @@ func (m *machine) lock(key string) *lock {
 	return l
 }
 
-// putLock adds l, or replaces the lock of its key.
+// putLock inserts l, replacing any lock with the same key.
 func (m *machine) putLock(l *lock) {
 	m.locks.ReplaceOrInsert(l)
 	*m.recentSlot(l.key) = l
@@ -142,8 +144,8 @@ const (
 	fibonacci  = 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio
 )
 
-// recentSlot returns the slot of key in m.recent, by Fibonacci hashing. A collision only costs a
-// search of the tree.
+// recentSlot returns key's slot in m.recent, using Fibonacci hashing. A collision only costs a tree
+// lookup.
 func (m *machine) recentSlot(key string) **lock {
 	var h uint64
 	for ; len(key) >= 8; key = key[8:] {
@@ -191,7 +193,7 @@ func (m *machine) mutableLock(l *lock) *lock {
 	return &c
 }
 
-// lockFor returns the mutable lock of key. It creates the lock if the key is idle.
+// lockFor returns a mutable lock record for key, creating one if the key is idle.
 func (m *machine) lockFor(key string, limit uint32) *lock {
 	if l := m.lock(key); l != nil {
 		return m.mutableLock(l)
@@ -212,13 +214,13 @@ func (m *machine) member(id uint64) string {
 	return ""
 }
 
-// ticket returns a new ticket, greater than all earlier tickets.
+// ticket returns a new ticket, higher than all earlier ones.
 func (m *machine) ticket() uint64 {
 	m.lastTicket++
 	return m.lastTicket
 }
 
-// firstHolder returns the oldest grant of l, or nil if l has none.
+// firstHolder returns l's oldest grant, or nil if it has none. Cooldowns are ignored.
 func (m *machine) firstHolder(l *lock) *request {
 	if l.session != 0 {
 		if h := m.request(l.session, l.seq); h.state != cooling {
@@ -226,13 +228,13 @@ func (m *machine) firstHolder(l *lock) *request {
 		}
 		return nil
 	}
-	if p, ok := next(m.holds, l.key, 0); ok && p.at < fenceEnd { // greater ranks are cooldowns
+	if p, ok := next(m.holds, l.key, 0); ok && p.at < fenceEnd { // higher ranks are cooldowns
 		return m.at(p)
 	}
 	return nil
 }
 
-// countGaveUp counts a request that gave up in the queue of key. See contended.go.
+// countGaveUp records that a request was abandoned while waiting for key. See contended.go.
 func (m *machine) countGaveUp(key string) {
 	m.gaveUp++
 	l := m.mutableLock(m.lock(key))
@@ -242,9 +244,9 @@ func (m *machine) countGaveUp(key string) {
 	m.gaveUpKeys.ReplaceOrInsert(keyCount{l.key, n})
 }
 
-// noteProgress resets the counter of l if the ended grant r was its oldest, or if l is a semaphore.
-// The end of a younger shared grant is no progress, because the older one still blocks the waiters.
-// l must be mutable.
+// resetGaveUpOnProgress resets l's abandoned-request counter if releasing r brought the waiters
+// closer to a grant, that is, if r was the oldest grant or l is a semaphore. Releasing a newer
+// shared grant doesn't help, because the older one still blocks them. l must be mutable.
 func (m *machine) noteProgress(l *lock, r *request) {
 	if l.gaveUp == 0 {
 		return
@@ -254,7 +256,7 @@ func (m *machine) noteProgress(l *lock, r *request) {
 	}
 }
 
-// resetGaveUp sets the counter of l to zero. l must be mutable.
+// resetGaveUp zeroes l's abandoned-request counter. l must be mutable.
 func (m *machine) resetGaveUp(l *lock) {
 	if l.gaveUp > 0 {
 		m.gaveUpKeys.Delete(keyCount{l.key, int(l.gaveUp)})
@@ -262,7 +264,7 @@ func (m *machine) resetGaveUp(l *lock) {
 	}
 }
 
-// deleteLock removes the record of a key that becomes idle.
+// deleteLock removes the record of a key that is no longer in use.
 func (m *machine) deleteLock(l *lock) {
 	if l.gaveUp > 0 {
 		m.resetGaveUp(m.mutableLock(l))

@@ -2,37 +2,39 @@ package raftfsm
 
 import "github.com/godistlock/distlock/internal/wire"
 
-// The leader must know how much memory the locks take in each replica, so that it can refuse new
-// ones in time. A process cannot measure that, because it shares its heap with the application. So
-// the state counts its items, and multiplies them by their sizes. No outcome depends on the result.
+// The leader needs to know how much memory locks use on each replica, so that it can reject new
+// ones before a replica runs out. A process can't measure that directly, because it shares its heap
+// with the application. Instead, the state counts its items and multiplies by their known sizes.
+// The estimate never affects how an entry is applied.
 
-// Bytes of live heap on a 64-bit machine. An item includes its place in a half-full tree node.
+// Live heap bytes per item on a 64-bit machine, including the item's share of a half-full tree
+// node.
 const (
 	requestBytes = 104
 	lockBytes    = 100
 	extrasBytes  = 80
 	detailsBytes = 112
-	indexBytes   = 84 // an item of any other tree
+	indexBytes   = 84 // an entry in any of the other trees
 	sessionBytes = 512
-	stringBytes  = 16  // a key in a list of keys
-	timerBytes   = 116 // only in the leader, but each replica may become that
+	stringBytes  = 16  // each additional key in a key list
+	timerBytes   = 116 // only used on the leader, but any replica may become leader
 
 	savedRequestBytes = 35 // in a snapshot
 	savedExtrasBytes  = 40
 
-	heldRequestBytes = 176 // in the process that has made the request
+	heldRequestBytes = 176 // in the process that made the request
 	heldExtrasBytes  = 320
 )
 
-// savedCopies is how many snapshots' worth of bytes a replica without a disk has at its peak: the
-// last snapshot, the one that it writes, and the log that it keeps for slow followers.
+// savedCopies is the peak overhead of a diskless replica, in multiples of the snapshot size. It
+// holds the previous snapshot, the one being written, and the log retained for slow followers.
 const savedCopies = 3
 
-// A tally holds the sums over all requests that the lengths of the trees do not show.
+// A tally holds running totals over all requests that can't be derived from the tree sizes.
 type tally struct {
-	payload int64 // bytes of keys, values and texts
+	payload int64 // bytes in keys, values and messages
 	extras  int64 // requests with extras
-	details int64 // requests with options or a text
+	details int64 // requests with options or a failure message
 	timers  int64 // requests with a timer
 
 	attached footprint // the footprint of all requests except detached grants
@@ -61,7 +63,7 @@ func (t *tally) count(r *request, sign int64) {
 	}
 }
 
-// payload returns the bytes of the keys, the value and the texts of r.
+// payload returns the combined size of r's keys, value, call site and failure message.
 func (r *request) payload() int64 {
 	var one [1]string
 	n := keyBytes(r.keysTo(&one))
@@ -84,7 +86,7 @@ func keyBytes(keys []string) int64 {
 	return int64(n)
 }
 
-// replicaMemory returns the bytes that s takes in a replica, during a snapshot.
+// replicaMemory estimates how many bytes s uses on a replica while a snapshot is being taken.
 func (s *state) replicaMemory() int64 {
 	requests := int64(s.requests.Len())
 	indexed := s.waiting + s.holds.Len() + s.moves.Len() + s.nested.Len() + s.forces.Len() + s.gaps.Len()
@@ -97,8 +99,8 @@ func (s *state) replicaMemory() int64 {
 	return n
 }
 
-// holderMemory returns the bytes that all requests take in the processes that have made them. It
-// leaves out keys and values, which the application has allocated.
+// holderMemory estimates how many bytes all requests use in the processes that made them. It
+// excludes keys and values, which the application allocated.
 func (s *state) holderMemory() int64 {
 	return int64(s.requests.Len())*heldRequestBytes + s.tally.extras*heldExtrasBytes
 }
@@ -147,14 +149,14 @@ func (s Size) MemoryOf(ops []wire.Op) (n int64) {
 	return n
 }
 
-// A footprint holds the most bytes that requests can take.
+// A footprint is an upper bound on the bytes used by one or more requests.
 type footprint struct {
-	heap  int64 // in a replica whose process has made them
+	heap  int64 // on a replica that also made the requests itself
 	saved int64 // in a snapshot
 }
 
-// footprintOf returns the footprint of one request. If it has options, the indexes may have an item
-// for each key that it shares, and one for its parent.
+// footprintOf returns the footprint of one request. A request with options may also need an index
+// entry for each key it holds non-exclusively, and one for its parent.
 func footprintOf(keys int, payload int64, hasOptions bool) footprint {
 	f := footprint{
 		heap:  requestBytes + heldRequestBytes + int64(keys)*lockBytes + payload,

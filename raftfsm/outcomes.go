@@ -8,14 +8,14 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// This file builds the outcomes that sessions receive, and the events that watchers receive.
+// This file builds the outcomes sent to sessions and the events sent to watchers.
 
 // emit adds an outcome for a session to the result.
 func (m *machine) emit(session uint64, o wire.Outcome) {
 	m.res.Outcomes = append(m.res.Outcomes, Routed{Session: session, Outcome: o})
 }
 
-// emitState emits the outcomes that describe the current state of r.
+// emitState emits the outcomes that describe r's current state.
 func (m *machine) emitState(r *request) {
 	switch r.state {
 	case granted:
@@ -33,7 +33,7 @@ func (m *machine) emitState(r *request) {
 	case settled:
 		m.emit(r.session, wire.Outcome{Kind: wire.OutSettled, Seq: r.seq})
 	case waiting:
-		m.emit(r.session, m.queued(r, "up to ")) // counting the older waiters would take too long
+		m.emit(r.session, m.queued(r, "up to ")) // an exact queue position would be too slow to compute
 	}
 }
 
@@ -41,17 +41,17 @@ func revocation(r *request) wire.Outcome {
 	return wire.Outcome{Kind: wire.OutRevoked, Seq: r.seq, Fence: r.fence, Since: r.since, Code: r.code}
 }
 
-// grant describes r for its adopter.
+// grant describes r to the session that is adopting it.
 func (r *request) grant() *wire.Grant {
 	return &wire.Grant{Keys: r.keys(), Mode: r.mode, Limit: r.extras.limit, Weight: r.weight, TTL: r.extras.ttl}
 }
 
-// GracePeriodText is the outcome text for requests that wait or fail because of the grace period.
-// The leader adds to the text, because only the leader knows when the period ends.
+// GracePeriodText is the outcome message for requests that wait or fail because of the grace
+// period. The leader appends details, since only it knows how much of the period is left.
 const GracePeriodText = wire.GracePeriodText
 
-// whyNotFree returns a human-readable reason why r cannot have l now. l is nil for an idle key. A
-// nil r stands for an exclusive request.
+// whyNotFree returns a human-readable explanation of why r can't acquire l right now. l is nil for
+// an idle key, and a nil r is treated as an exclusive request.
 func (m *machine) whyNotFree(l *lock, r *request) string {
 	if !m.granting() || l == nil {
 		return GracePeriodText
@@ -73,7 +73,8 @@ func (m *machine) whyNotFree(l *lock, r *request) string {
 	return string(m.text)
 }
 
-// holderName returns the process of the first holder of l, or "". l is nil for an idle key.
+// holderName returns the name of the process that owns l's oldest grant, or "" if there is none. l
+// is nil for an idle key.
 func (m *machine) holderName(l *lock) string {
 	if m.granting() && l != nil {
 		if h := m.firstHolder(l); h != nil && !h.isDetached() {
@@ -83,9 +84,10 @@ func (m *machine) holderName(l *lock) string {
 	return ""
 }
 
-// appendHolder appends a description of the holders of l to p. h is the first holder, or nil. The
-// words before the holder's name must not change, because package session reads the name from the
-// text if an outcome has no Holder.
+// appendHolder appends a description of l's holders to p. h is the oldest holder, or nil.
+//
+// The words before the holder's name are part of the protocol and must not change: package session
+// parses the name out of the message when an outcome has no Holder.
 func (m *machine) appendHolder(p []byte, l *lock, h *request) []byte {
 	switch {
 	case h != nil:
@@ -115,8 +117,8 @@ func (m *machine) appendHolder(p []byte, l *lock, h *request) []byte {
 	return p
 }
 
-// queued returns the outcome that tells the waiter r which holder it waits for. The text has
-// the number of the other waiters, after the words in bound.
+// queued returns the OutQueued outcome for waiter r, which identifies the holder it is waiting for.
+// The message includes the number of other waiters, prefixed by bound ("up to " or "").
 func (m *machine) queued(r *request, bound string) wire.Outcome {
 	o := wire.Outcome{Kind: wire.OutQueued, Seq: r.seq}
 	l := m.lock(r.key)
@@ -145,7 +147,7 @@ func (m *machine) queued(r *request, bound string) wire.Outcome {
 	return o
 }
 
-// appendQuote is strconv.AppendQuote, but faster for a text that needs no escapes.
+// appendQuote is strconv.AppendQuote with a fast path for strings that need no escaping.
 func appendQuote(p []byte, text string) []byte {
 	for _, c := range []byte(text) {
 		printable := c >= ' ' && c <= '~'
@@ -172,7 +174,7 @@ func tooManyGaps(seq uint64) wire.Outcome {
 	}
 }
 
-// event records an event for each key of r, if events are enabled.
+// event records an event for each of r's keys, if events are enabled.
 func (m *machine) event(t EventType, r *request) {
 	if m.watched {
 		for _, key := range r.keys() {
@@ -188,7 +190,7 @@ func (m *machine) eventAt(t EventType, key string, r *request) {
 	}
 	fence := r.fence
 	if r.state == waiting {
-		fence = 0 // r.fence of a waiter counts its moves
+		fence = 0 // for a waiter, r.fence holds the move count rather than a token
 	}
 	m.res.Events = append(m.res.Events, Event{Type: t, Key: key, Member: member, Fence: fence})
 }

@@ -6,28 +6,30 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Each key has a queue of waiters, ordered by age. Single-key requests are served in that order.
+// Each key has a queue of waiters, ordered by age. Single-key requests are served strictly FIFO.
 //
-// A multi-key request holds nothing while it waits. It is in only one queue, that of its first
-// unavailable key. When this key becomes available, the request takes all its keys at once, or it
-// moves to the queue of another unavailable key. After a move the request keeps its age, and the
-// freed key goes to the next waiter. Younger requests overtake a multi-key request if they are
-// compatible with the holders. If it blocked them, it would create new deadlocks, and avoiding
-// those would need a search in each entry.
+// A multi-key request holds nothing while it waits, and sits in just one queue: that of its first
+// unavailable key. When that key becomes available, the request either acquires all of its keys
+// atomically or moves to the queue of another unavailable key. It keeps its age when it moves, and
+// the freed key goes to the next waiter. Newer requests may overtake a multi-key request if they
+// are compatible with the current holders. Making them wait would create new deadlocks, which we
+// could only avoid by running a search in every entry.
 //
-// A request that has moved or been overtaken movesToDue times is "due". It then has a privilege:
-// its keys are reserved, and no younger request gets them. The exception is a request made under a
-// lock that the due request waits for. The leader ends the privilege after a timeout (EndDue), and
-// the count starts again. So a request waits for a free key only while an older request is due. The
-// price is that a multi-key request can starve behind holders that outlast its privilege.
+// A request that has moved or been overtaken movesToDue times is starving ("due" in identifiers)
+// and gets priority: its keys are reserved, so no newer request can acquire them. The exception is
+// a request nested inside a lock that the starving request is waiting for, since blocking it would
+// deadlock. The leader takes the priority away after a timeout (EndDue), and the count starts over.
+// As a result, a free key is only withheld while an older request has priority. The trade-off is
+// that a multi-key request can still starve behind holders that outlast its priority.
 //
-// Freed keys are served after all commands of an entry, or earlier if a new request names them. One
-// entry grants or moves requests with at most maxServed keys in total. Beyond that budget, a key
-// goes only to its next single-key request. If it has more waiters, it stays in the backlog for
-// later entries. A key in the backlog is not free, because it has waiters. During the grace period,
-// the backlog collects all keys that have waiters.
+// Freed keys are served after all of an entry's commands have run, or earlier if a new request
+// wants them. The requests that one entry grants or moves may have at most maxServed keys in total.
+// Beyond that budget, a key goes only to its next single-key waiter, and any further waiters keep
+// it in the backlog for later entries. A key in the backlog has waiters, so it isn't idle. During
+// the grace period, every key with waiters goes into the backlog.
 
-// enqueue makes r wait in the queue of key. r must be new, so that no View has its extras.
+// enqueue adds r to key's queue. r must be newly created, because enqueue modifies its extras in
+// place and no View may share them.
 func (m *machine) enqueue(r *request, key string) {
 	r.ticket = m.ticket()
 	m.waiting++
@@ -38,8 +40,8 @@ func (m *machine) enqueue(r *request, key string) {
 		for i, k := range r.extras.keys {
 			l := m.lockFor(k, r.limit())
 			l.wanted++
-			// Each move of r looks its keys up. Bytes that all waiters share stay in the processor's
-			// cache, and are compared by their address.
+			// Intern the key, which is looked up every time r moves. A string shared by all waiters stays in
+			// the CPU cache and can be compared by address.
 			r.extras.keys[i] = l.key
 		}
 	}
@@ -51,15 +53,15 @@ func (m *machine) enqueue(r *request, key string) {
 	m.emit(r.session, m.queued(r, ""))
 }
 
-// joinQueue puts r into the queue of key. r must be mutable.
+// joinQueue inserts r into key's queue. r must be mutable.
 func (m *machine) joinQueue(r *request, key string) {
 	l := m.lockFor(key, r.limit())
 	l.waiters++
-	r.key = l.key // the waiters share its bytes, which makes comparisons cheap
+	r.key = l.key // share one copy of the string, which makes comparisons cheap
 	m.addWaiter(l, r)
 }
 
-// leaveQueue takes r out of the queue of l, which is the lock of r.key.
+// leaveQueue removes r from l's queue. l must be the lock for r.key.
 func (m *machine) leaveQueue(l *lock, r *request) {
 	l = m.mutableLock(l)
 	m.removeWaiter(l, r)
@@ -69,8 +71,8 @@ func (m *machine) leaveQueue(l *lock, r *request) {
 	}
 }
 
-// stopWaiting removes r from the counts of waiters and ends its privilege. r must have left its
-// queue. stopWaiting does not delete idle locks.
+// stopWaiting removes r from the waiter counts and clears its priority. r must already have left
+// its queue. Locks that become idle are not deleted.
 func (m *machine) stopWaiting(r *request) {
 	m.waiting--
 	if !r.isMultiKey() {
@@ -84,7 +86,7 @@ func (m *machine) stopWaiting(r *request) {
 	}
 }
 
-// cancel ends the wait of r without a grant.
+// cancel removes waiter r from its queue without granting it.
 func (m *machine) cancel(r *request) {
 	m.leaveQueue(m.lock(r.key), r)
 	m.stopWaiting(r)
@@ -97,11 +99,11 @@ func (m *machine) cancel(r *request) {
 	m.dirty = append(m.dirty, r.key)
 }
 
-// serveAll serves the backlog, and then the keys that this entry has freed. It runs when all
-// commands of the entry are applied: then a request for several keys is more likely to find all of
-// them free.
+// serveAll serves the backlog and then the keys freed by this entry. It runs after all of the
+// entry's commands, when a multi-key request has the best chance of finding all its keys free.
 func (m *machine) serveAll() {
-	// The number of keys has a bound of its own, because a key may serve no request.
+	// Bound the number of keys separately, because a key with no eligible waiter doesn't add to
+	// m.served.
 	for keys := 0; keys < maxServed && m.canServeBacklog(); keys++ {
 		m.backlogCursor = m.nextInBacklog()
 		m.backlog.Delete(m.backlogCursor)
@@ -129,8 +131,8 @@ func (m *machine) nextInBacklog() (next string) {
 	return next
 }
 
-// serveBefore serves the waiters of keys before a new request is applied, so that the new request
-// cannot take a key that this entry has freed for them. It leaves half of maxServed for the
+// serveBefore serves the waiters for keys before a new request is applied, so that the newcomer
+// can't jump the queue for a key freed earlier in this entry. It leaves half of maxServed for the
 // backlog.
 func (m *machine) serveBefore(keys []string) {
 	if len(m.dirty) == 0 && m.backlog.Len() == 0 {
@@ -143,9 +145,9 @@ func (m *machine) serveBefore(keys []string) {
 	}
 }
 
-// serve grants key to its waiters in order, until no waiter can have it or m.served reaches budget.
-// In the second case it still serves one single-key request, which is cheap, and puts the key into
-// the backlog. So requests for many keys do not delay other requests.
+// serve grants key to its waiters in order, until none is eligible or m.served reaches budget. If
+// the budget runs out, it puts the key in the backlog but still serves one single-key request. That
+// is cheap, and it keeps requests with many keys from delaying everyone else.
 func (m *machine) serve(key string, budget int) {
 	for m.granting() {
 		l := m.lock(key)
@@ -174,7 +176,9 @@ func (m *machine) serve(key string, budget int) {
 	}
 }
 
-// serveNext takes r out of the queue of l, and then grants or moves it. l must be available to r.
+// serveNext removes r from l's queue, and either grants it or moves it to the queue of another key
+// that it is blocked on. If r's session has terminated, r is cancelled instead. l must be available
+// to r.
 func (m *machine) serveNext(l *lock, r *request) {
 	m.served += len(r.keysTo(&m.oneKey))
 	if m.hasEnded(r) {
@@ -193,10 +197,12 @@ func (m *machine) serveNext(l *lock, r *request) {
 	m.grantOrFail(r)
 }
 
-// hasEnded reports whether r belongs to an ended session and has not been removed yet.
+// isOrphaned reports whether r belongs to a terminated session and is only waiting to be cleaned
+// up.
 func (m *machine) hasEnded(r *request) bool { return m.ended.Len() > 0 && m.session(r.session) == nil }
 
-// nextInLine returns the waiter that gets l now, or nil. A single-key request is never overtaken.
+// nextInLine returns the waiter that should get l now, or nil. A single-key request is never
+// overtaken.
 func (m *machine) nextInLine(l *lock) (found *request) {
 	if l.session != 0 { // held exclusively
 		return nil
@@ -217,7 +223,7 @@ func (m *machine) nextInLine(l *lock) (found *request) {
 	return found
 }
 
-// nextSingle returns the first single-key waiter of l if it can have l now, and nil otherwise.
+// nextSingle returns l's first single-key waiter if it can acquire l now, and nil otherwise.
 func (m *machine) nextSingle(l *lock) *request {
 	p, ok := next(m.queue, l.key, 0)
 	if !ok {
@@ -226,7 +232,7 @@ func (m *machine) nextSingle(l *lock) *request {
 	return m.ifFree(l, m.at(p))
 }
 
-// ifFree returns the waiter r if it can have l now, and nil otherwise.
+// ifFree returns waiter r if it can acquire l now, and nil otherwise.
 func (m *machine) ifFree(l *lock, r *request) *request {
 	if l.fits(r) && !m.isReserved(l.key, r) {
 		return r
@@ -234,8 +240,8 @@ func (m *machine) ifFree(l *lock, r *request) *request {
 	return nil
 }
 
-// grantOrFail grants r, or fails it if no fence is left. r has stopped waiting, and all its keys
-// are available.
+// grantOrFail grants r, or fails it if the fencing tokens are exhausted. r must have stopped
+// waiting, and all of its keys must be available.
 func (m *machine) grantOrFail(r *request) {
 	if r.isMultiKey() {
 		r.key = r.extras.keys[0]
@@ -251,14 +257,15 @@ func (m *machine) grantOrFail(r *request) {
 	m.grant(r)
 }
 
-// moveToQueue puts r, which has left its queue, into the queue of key.
+// moveToQueue adds r, which has left its previous queue, to key's queue.
 func (m *machine) moveToQueue(r *request, key string) {
 	m.joinQueue(r, key)
 	m.countMove(r)
 }
 
-// countMove records that r has moved or was overtaken. r must be mutable. The count does not change
-// while r is due, because the leader uses it to identify the privilege that it is timing.
+// countMove records that r moved or was overtaken, and gives it priority on every movesToDue-th
+// move. The count is frozen while r has priority, because the leader uses it to identify the period
+// it is timing. r must be mutable.
 func (m *machine) countMove(r *request) {
 	if m.isDue(r) {
 		return
@@ -267,13 +274,13 @@ func (m *machine) countMove(r *request) {
 	if r.fence%m.movesToDue == 0 {
 		for _, k := range r.extras.keys {
 			m.due.ReplaceOrInsert(indexEntry{k, r.ticket, r.session, r.seq})
-			m.dirty = append(m.dirty, k) // r may replace another due request that had reserved k
+			m.dirty = append(m.dirty, k) // r may displace another request's reservation of k
 		}
 	}
 }
 
-// countOvertakes is called before r is granted. At each key, it counts a move for the oldest
-// multi-key waiter if r overtakes that waiter.
+// countOvertakes must be called just before r is granted. For each of r's keys, it credits the
+// oldest multi-key waiter with a move if r is overtaking it.
 func (m *machine) countOvertakes(r *request) {
 	if m.laneKeys.Len() == 0 {
 		return
@@ -289,8 +296,8 @@ func (m *machine) countOvertakes(r *request) {
 	}
 }
 
-// age orders requests: an older request has a smaller value. A request that has not begun to wait
-// is the youngest.
+// age returns a sort key that is lower for older requests. A request that hasn't been queued sorts
+// last.
 func (r *request) age() uint64 {
 	if r.ticket == 0 {
 		return youngest
@@ -300,12 +307,12 @@ func (r *request) age() uint64 {
 
 const youngest = ^uint64(0)
 
-// isDue reports whether r has the privilege of a due request.
+// isDue reports whether r is starving and currently has priority.
 func (s *state) isDue(r *request) bool {
 	return r.isMultiKey() && s.due.Len() > 0 && s.due.Has(indexEntry{key: r.extras.keys[0], at: r.ticket})
 }
 
-// dueRequests returns each due request once.
+// dueRequests returns the requests that have priority, without duplicates.
 func (s *state) dueRequests() (all []*request) {
 	s.due.Ascend(func(p indexEntry) bool {
 		if r := s.at(p); r.extras.keys[0] == p.key {
@@ -316,7 +323,7 @@ func (s *state) dueRequests() (all []*request) {
 	return all
 }
 
-// endPrivilege ends the privilege of the waiter r, if r is due.
+// clearPriority takes away waiter r's priority, if it has any, and frees the keys it reserved.
 func (m *machine) endPrivilege(r *request) {
 	if !m.isDue(r) {
 		return
@@ -327,7 +334,7 @@ func (m *machine) endPrivilege(r *request) {
 	}
 }
 
-// endDue ends a privilege that has timed out on the leader.
+// endDue clears a request's priority after the leader has timed it out.
 func (m *machine) endDue(c EndDue) Reply {
 	r := m.request(c.Session, c.Seq)
 	if !isWaiting(r) || r.fence != c.Moves || !m.isDue(r) {
@@ -347,7 +354,8 @@ func (m *machine) blockedAt(r *request) string {
 	return ""
 }
 
-// isFree reports whether r, which is not in the queue of l, can have l.
+// isFree reports whether r can acquire l without violating the queue order or a reservation. r must
+// not be in l's queue.
 func (m *machine) isFree(l *lock, r *request) bool {
 	if !l.fits(r) || m.isReserved(l.key, r) {
 		return false
@@ -369,7 +377,7 @@ func (m *machine) isFree(l *lock, r *request) bool {
 	return older < maxOvertaken
 }
 
-// isReserved reports whether a due request that is older than r has reserved key against r.
+// isReserved reports whether r must leave key to an older request that has priority.
 func (s *state) isReserved(key string, r *request) bool {
 	if s.due.Len() == 0 {
 		return false
@@ -378,7 +386,8 @@ func (s *state) isReserved(key string, r *request) bool {
 	return ok && p.at < r.age() && !s.parentBlocks(r, s.at(p))
 }
 
-// parentBlocks reports whether r was made under a lock that holds one of the keys of due.
+// parentBlocks reports whether r is nested inside a grant that holds one of the keys that the
+// starving request due is waiting for.
 func (s *state) parentBlocks(r, due *request) (found bool) {
 	s.eachParent(r, func(g *request) bool {
 		found = shareKey(g.keys(), due.extras.keys)
@@ -387,7 +396,7 @@ func (s *state) parentBlocks(r, due *request) (found bool) {
 	return found
 }
 
-// shareKey reports whether two ascending lists have a key in common.
+// shareKey reports whether two sorted lists have a key in common.
 func shareKey(a, b []string) bool {
 	for len(a) > 0 && len(b) > 0 {
 		switch {
@@ -402,7 +411,7 @@ func shareKey(a, b []string) bool {
 	return false
 }
 
-// eachParent calls f for the grants under which r was made, the innermost first, until f returns
+// eachParent calls f for each grant that r is nested inside, innermost first, until f returns
 // false.
 func (s *state) eachParent(r *request, f func(*request) bool) {
 	for range maxNesting {
@@ -416,8 +425,8 @@ func (s *state) eachParent(r *request, f func(*request) bool) {
 	}
 }
 
-// selfDeadlockText returns an error text if a parent of r holds one of r's keys exclusively, and ""
-// otherwise.
+// selfDeadlockText returns an error message if one of r's own ancestors holds one of its keys
+// exclusively, and "" otherwise.
 func (m *machine) selfDeadlockText(r *request) (text string) {
 	m.eachParent(r, func(g *request) bool {
 		for _, key := range r.keys() {
@@ -431,7 +440,7 @@ func (m *machine) selfDeadlockText(r *request) (text string) {
 	return text
 }
 
-// quoteShort returns key in quotes. It omits the middle of a long key.
+// quoteShort quotes key, eliding the middle if it is long.
 func quoteShort(key string) string {
 	const most = 100
 	if len(key) > most {

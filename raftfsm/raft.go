@@ -23,12 +23,12 @@ type FSM struct {
 	observe    func(*Result) // set before raft starts
 	restored   func(error)   // set before raft starts
 	reader     *wire.Reader  // used by the applying goroutine only
-	maxVersion uint64        // the greatest accepted format; set before raft starts
+	maxVersion uint64        // newest format accepted; set before raft starts
 
 	bindings atomic.Pointer[Bindings] // equals m.bindings; written with mu held
 
-	// mu guards m, view, broken and watch. It is held for a whole batch, so a View never shows a part
-	// of a batch.
+	// mu guards m, view, broken and watch. It is held for an entire batch, so a View never sees a
+	// partially applied batch.
 	mu     sync.Mutex
 	m      *machine
 	view   *View // cached View of the current state, or nil
@@ -38,7 +38,7 @@ type FSM struct {
 	waiting, requests, sessions atomic.Int64 // see Size
 	memory                      atomic.Int64 // see Size
 	durable                     atomic.Bool  // see Size
-	logged                      atomic.Int64 // bytes of all entries that were applied
+	logged                      atomic.Int64 // total bytes of all applied entries
 	saved                       atomic.Pointer[savedSize]
 	needsLeader                 atomic.Bool // see NeedsLeader
 }
@@ -213,7 +213,8 @@ func (f *FSM) Restore(rc io.ReadCloser) error {
 	return err
 }
 
-// replace makes s the state. Its snapshot has size bytes.
+// replace installs s as the current state. size is the length in bytes of the snapshot it came
+// from.
 func (f *FSM) replace(s state, size int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

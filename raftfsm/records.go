@@ -9,53 +9,53 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// This file defines the records that the state holds, and their index entries.
+// This file defines the records stored in the state, and their index entries.
 
-// A requestState is the state of a live request. The values are part of the snapshot format. A
-// finished request has no record: only the sequence numbers of its session remember it.
+// A requestState is the state of a live request. The values are part of the snapshot format. There
+// is no state for a finished request, whose record is deleted (see dedup.go).
 type requestState uint8
 
 const (
-	waiting   requestState = 1 // is in the queue of one of its keys
+	waiting   requestState = 1 // queued on one of its keys
 	granted   requestState = 2 // holds its keys
-	failed    requestState = 3 // is kept until its OpForget, so a resend gets the same answer
-	forcing   requestState = 4 // an OpForce; waits until all grants up to its fence have ended
-	settled   requestState = 5 // the grants that it revoked have ended
-	releasing requestState = 6 // an OpRelease; waits until the grant with its fence has ended
-	adopting  requestState = 7 // an OpAdopt; waits for the grant with its fence
+	failed    requestState = 3 // kept until OpForget, so that a resend gets the same response
+	forcing   requestState = 4 // an OpForce, waiting for all grants up to its token to be released
+	settled   requestState = 5 // an OpForce or OpRelease that has completed
+	releasing requestState = 6 // an OpRelease, waiting for the grant with its token to be released
+	adopting  requestState = 7 // an OpAdopt, waiting to take over the grant with its token
 	cooling   requestState = 8 // a lost grant, owned by noSession; blocks its keys for the cooldown
 )
 
-// revokes reports whether a request in state s waits for grants that it has revoked.
+// revokes reports whether a request in state s has revoked grants and is waiting for their release.
 func (s requestState) revokes() bool { return s == forcing || s == releasing || s == adopting }
 
-// noSession is the session ID of cooldowns, and of detached grants that have outlived their
-// session. These requests use tickets as sequence numbers.
+// noSession is the pseudo-session that owns cooldowns, and detached grants that outlived their
+// session. Its requests use tickets as sequence numbers.
 const noSession = 1<<62 + 1
 
-// A request is the record of (session, seq), from its first arrival until it is finished. Holders
-// and waiters are both requests: a grant has no other record.
+// A request is the record for (session, seq), from its first arrival until it finishes. Both
+// holders and waiters are requests; a grant has no separate record.
 type request struct {
 	gen     uint64 // see machine.gen
 	session uint64
 	seq     uint64
-	// key is the first key of a grant, the key in whose queue a waiter is, or the key under which a
-	// revoking request is in trees.forces.
+	// key is a grant's first key, the key that a waiter is queued on, or the key that a revoking
+	// request is indexed by in trees.forces.
 	key    string
-	ticket uint64 // position in the queue of key, or among its forces
-	// fence is the fence of a grant. For a revoking request, see requestState. For a waiter, it counts
-	// the moves: see countMove.
+	ticket uint64 // orders the request among key's waiters or revoking requests
+	// fence is a grant's fencing token. For a revoking request, it is the token being revoked (see
+	// requestState). Waiters have no token and reuse the field to count moves (see countMove).
 	fence   uint64
-	since   int64  // when state began, in µs since 1970 on the leader's wall clock
-	weight  uint32 // units of a semaphore
+	since   int64  // when it entered this state, in µs since 1970 on the leader's wall clock
+	weight  uint32 // semaphore units
 	state   requestState
 	mode    wire.Mode
-	revoked bool      // the holder of this grant has been told to release it
+	revoked bool      // the grant was revoked, and its holder must release it
 	code    wire.Code // why it failed or was revoked
 	extras  *extras   // nil for most requests; replaced, never changed in place
 }
 
-// keys returns all keys of r.
+// keys returns all of r's keys.
 func (r *request) keys() []string {
 	if r.extras != nil && len(r.extras.keys) > 1 {
 		return r.extras.keys
@@ -83,10 +83,10 @@ func (r *request) isDetached() bool {
 // hasTimer reports whether r is a detached grant or a cooldown.
 func (r *request) hasTimer() bool { return r.extras != nil && r.extras.timer.armed != 0 }
 
-// isMultiKey reports whether r asks for several keys.
+// isMultiKey reports whether r is for more than one key.
 func (r *request) isMultiKey() bool { return r.extras != nil && len(r.extras.keys) > 1 }
 
-// under returns the sequence number of the parent of r, or 0 if r is not nested.
+// parentSeq returns the sequence number of r's parent, or 0 if r is not nested.
 func (r *request) under() uint64 {
 	if r.extras == nil {
 		return 0
@@ -94,8 +94,8 @@ func (r *request) under() uint64 {
 	return r.extras.under
 }
 
-// cloneExtras returns a copy of r.extras that the caller may change, except for its details. The
-// result is never nil.
+// cloneExtras returns a non-nil copy of r.extras. The caller may modify it, except for its details,
+// which can be shared.
 func (r *request) cloneExtras() *extras {
 	if r.extras == nil {
 		return &extras{details: &noDetails}
@@ -110,7 +110,8 @@ func (r *request) text() string {
 	return r.extras.text
 }
 
-// origin returns the request that first got the grant r.
+// origin returns the request that r's keys were originally granted to, before any adoption or
+// detachment.
 func (r *request) origin() wire.Origin {
 	if r.extras != nil && !r.extras.origin.IsZero() {
 		return r.extras.origin
@@ -118,7 +119,7 @@ func (r *request) origin() wire.Origin {
 	return wire.Origin{Session: r.session, Seq: r.seq}
 }
 
-// limit returns the capacity of the semaphore that r asks for, or 0 if r asks for a lock.
+// limit returns the semaphore capacity that r specified, or 0 if r is for a plain lock.
 func (r *request) limit() uint32 {
 	if r.extras == nil {
 		return 0
@@ -126,7 +127,7 @@ func (r *request) limit() uint32 {
 	return r.extras.limit
 }
 
-// rank orders the holders of a key: grants by their fences, and cooldowns behind them.
+// rank orders a key's holders: grants come first, in token order, followed by cooldowns.
 func (r *request) rank() uint64 {
 	if r.state == cooling {
 		return fenceEnd + r.fence
@@ -134,24 +135,24 @@ func (r *request) rank() uint64 {
 	return r.fence
 }
 
-// force returns the entry of the revoking request r in trees.forces.
+// force returns the trees.forces entry for revoking request r.
 func (r *request) force() force { return force{r.key, r.fence, r.ticket, r.session, r.seq} }
 
 // extras holds the fields that few requests need, which keeps request small.
 type extras struct {
 	*details // never nil
 
-	adopted bool        // an OpAdopt has moved the grant to its current session
-	timer   timer       // runs for a cooldown and for a detached grant
-	origin  wire.Origin // the request that first got the grant, if that was another request
-	nonce   wire.UUID   // nonce of the session of origin
+	adopted bool        // an OpAdopt moved the grant to its current session
+	timer   timer       // set for cooldowns and detached grants
+	origin  wire.Origin // the original grantee, if the grant has since moved
+	nonce   wire.UUID   // the original session's nonce, for verifying handles
 }
 
 // details holds the extras that a plain detached grant does not need.
 type details struct {
 	keys     []string // all keys in ascending order; nil for a single key
-	limit    uint32   // capacity of the semaphore, in units
-	under    uint64   // seq of the parent, under whose lock the request was made; 0 for none
+	limit    uint32   // semaphore capacity, in units
+	under    uint64   // seq of the lock this request is nested inside; 0 for none
 	ttl      int64    // in ms; passed on to an adopter
 	cooldown int64    // ms
 	value    []byte
@@ -159,10 +160,10 @@ type details struct {
 	text     string // human-readable reason for a failure
 }
 
-// noDetails is shared by all extras that need none. It is never written.
+// noDetails is shared by all extras whose details are empty. It must never be written.
 var noDetails details
 
-// newExtras returns extras with d, in one allocation.
+// newExtras returns extras containing d, using a single allocation.
 func newExtras(d details) *extras {
 	both := &struct {
 		extras  extras
@@ -172,8 +173,8 @@ func newExtras(d details) *extras {
 	return &both.extras
 }
 
-// clone returns a copy of x. It has details of its own unless they are empty, because those of x
-// would keep x in memory.
+// clone returns a copy of x. Non-empty details are copied too: they share an allocation with x, so
+// pointing to them would keep x from being garbage collected.
 func (x *extras) clone() *extras {
 	var c *extras
 	if x.limit == 0 && x.text == "" && !x.hasOptions() {
@@ -187,14 +188,14 @@ func (x *extras) clone() *extras {
 	return c
 }
 
-// leaveParent clears the parent of x, which must be a clone.
+// leaveParent clears x's parent. x must be a clone.
 func (x *extras) leaveParent() {
-	if x.under != 0 { // otherwise the details may be noDetails
+	if x.under != 0 { // avoid writing to the shared noDetails
 		x.under = 0
 	}
 }
 
-// hasOptions reports whether x has an option of the request other than its limit.
+// hasOptions reports whether any request option other than the limit is set.
 func (x *details) hasOptions() bool {
 	hasTimes := x.ttl != 0 || x.cooldown != 0
 	hasDescription := len(x.value) > 0 || x.where != ""
@@ -214,11 +215,11 @@ func (x *extras) hasOnlyText() bool { return x.limit == 0 && !x.hasOptions() && 
 // hasOnlyLimit reports whether all fields of x except limit are empty.
 func (x *extras) hasOnlyLimit() bool { return x.text == "" && !x.hasOptions() && !x.hasGrantState() }
 
-// extrasCache lets requests share extras that hold only the same limit, because extras take more
-// memory than the rest of a request. It caches the last value.
+// extrasCache lets requests whose only extra is the same limit share one extras value, which is
+// larger than the request itself. It only remembers the most recent value.
 type extrasCache struct{ last *extras }
 
-// intern returns x, or equal extras that other requests share.
+// intern returns a shared value equal to x if possible, and x itself otherwise.
 func (s *extrasCache) intern(x *extras) *extras {
 	if x == nil || !x.hasOnlyLimit() {
 		return x
@@ -229,40 +230,43 @@ func (s *extrasCache) intern(x *extras) *extras {
 	return s.last
 }
 
-// A timer is the remaining time of a detached grant or a cooldown. The leader measures the time.
+// A timer records how long a detached grant or cooldown has left. Only the leader measures time.
 type timer struct {
-	ends     int64  // the value of state.elapsed at which no time is left
+	ends     int64  // the value of state.elapsed at which the timer runs out
 	armed    uint64 // index of the entry that last started the timer; 0 if it is not running
 	revision uint64 // revision of the last OpSetTimeLimit
-	byHandle bool   // Extend has set the time, so the process that took the grant does not know it
+	byHandle bool   // last set by Extend, so the original holder doesn't know the new expiry
 }
 
-// A lock is the record of a key that is held or waited for. An idle key has no record.
+// A lock is the record for a key that has holders or waiters. An idle key has no record.
 type lock struct {
 	gen     uint64 // see machine.gen
 	key     string
 	session uint64 // the exclusive holder's session, or 0; other holders are in trees.holds
 	seq     uint64 // the exclusive holder's sequence number
 	waiters uint32 // requests in its queue
-	wanted  uint32 // multi-key waiters that name the key, in any queue
-	forces  uint16 // requests that have revoked grants of the key and wait for their end
-	gaveUp  uint16 // volatile: see contended.go
+	wanted  uint32 // multi-key waiters that want this key, whichever queue they are in
+	forces  uint16 // requests waiting for grants they revoked on this key to be released
+	gaveUp  uint16 // abandoned waiters; not in snapshots (see contended.go)
 	holders uint32 // includes the exclusive holder and cooldowns
 	used    uint32 // semaphore units in use
-	// limit is the semaphore limit of some request so far, or 0 for a lock. Replicas agree only on its
-	// kind; see isSameKind.
+	// limit is 0 for a plain lock. For a semaphore, it is the limit from an arbitrary request for this
+	// key. Replicas can differ on the value, and agree only on the kind of key that it implies (see
+	// isSameKind).
 	limit uint32
 	mode  wire.Mode // mode of the holders, if there are any
 
 	lane *btree.BTreeG[waiter] // the multi-key waiters in its queue, or nil; see lane.go
 }
 
-// isAwaited reports whether any request waits for l, or for the end of one of its grants.
+// isAwaited reports whether any request is waiting to acquire l, or for one of its grants to be
+// released.
 func (l *lock) isAwaited() bool { return l.waiters > 0 || l.wanted > 0 || l.forces > 0 }
 
 func (l *lock) idle() bool { return l.holders == 0 && !l.isAwaited() }
 
-// fits reports whether r is compatible with the holders of l. It ignores waiters.
+// fits reports whether r is compatible with l's current holders, including cooldowns and grants
+// that were revoked but not yet released. It ignores waiters. Mutual exclusion rests on this check.
 func (l *lock) fits(r *request) bool {
 	switch {
 	case l.holders == 0:
@@ -275,71 +279,72 @@ func (l *lock) fits(r *request) bool {
 	return false
 }
 
-// A session is the record of one process that uses locks.
+// A session represents one process, and owns its requests.
 type session struct {
 	gen      uint64 // see machine.gen
 	id       uint64
-	next     uint64              // the greatest sequence number seen, plus one
-	renewed  uint64              // index of the last entry that created it or resent its Create
+	next     uint64              // the highest sequence number seen, plus one
+	renewed  uint64              // index of the last entry with its Create, including retries
 	owner    *wire.CreateSession // as received; never changes
 	requests uint32              // live requests
-	revoked  uint32              // revoked grants
+	revoked  uint32              // revoked grants that it has yet to release
 	gaps     uint32              // number of its ranges in trees.gaps
 	end      endReason           // set only in trees.ended
 }
 
-// An endReason is the reason why a session has ended.
+// An endReason is the reason a session was terminated.
 type endReason uint8
 
 const (
 	closed  endReason = 1 // the process closed the session
 	lost    endReason = 2 // the process reported the session as lost
-	expired endReason = 3 // its TTL ran out, or the process is proven dead
+	expired endReason = 3 // its TTL ran out, or the process was proven dead
 )
 
 // A gap is a range of unseen sequence numbers below session.next. Their requests may still arrive.
 type gap struct{ session, from, to uint64 }
 
-// An indexEntry refers to a request at one of its keys. The field at is a ticket in the
-// queues, and a rank among the holders.
+// An indexEntry points from a key to one of its requests. The sort position, at, is a ticket for
+// waiters and a rank for holders.
 type indexEntry struct {
 	key          string
 	at           uint64
 	session, seq uint64
 }
 
-// A force is an index entry for a request that has revoked grants of key. The request waits for the
-// end of grants up to fence.
+// A force is an index entry for a revoking request. The request is waiting for the release of key's
+// grant with token fence or, for an OpForce, of all grants up to that token.
 type force struct {
 	key           string
 	fence, ticket uint64
 	session, seq  uint64
 }
 
-// A fenceRange selects the grants of a key with fences in [from, to].
+// A fenceRange selects a key's grants whose tokens are in [from, to].
 type fenceRange struct {
 	key      string
 	from, to uint64
 }
 
-// A child is an index entry for a nested request: a waiter or holder that was made under the lock
-// of another request of its session, the parent.
+// A child is an index entry for a nested request, meaning a waiter or holder that was requested
+// while holding another lock (its parent) in the same session.
 type child struct{ session, under, seq uint64 }
 
-// A skippedRange holds the fences in (from, to], which RaiseFences skipped. No grant has them.
+// A skippedRange is a range of tokens, (from, to], that RaiseFences skipped and no grant ever had.
 type skippedRange struct{ from, to uint64 }
 
-// A move is an index entry for a grant that no longer belongs to the request that first got it.
+// A move maps a grant's original request to its current one, so that its handle keeps working after
+// the grant is adopted or outlives its session.
 type move struct {
 	from         wire.Origin
-	session, seq uint64 // the request that has the grant now
+	session, seq uint64 // the request that now owns the grant
 }
 
-// A keyCount is a number of requests at a key.
+// A keyCount pairs a key with a count of its requests.
 type keyCount struct {
 	key string
 	n   int
 }
 
-// byCount puts the greatest count first.
+// byCount sorts by descending count, then by key.
 func byCount(a, b keyCount) int { return cmp.Or(b.n-a.n, strings.Compare(a.key, b.key)) }

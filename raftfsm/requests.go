@@ -6,9 +6,13 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A process resends its unanswered operations on each new connection. So the log may have an
-// operation twice, or a cancellation before its request. Each request therefore has a sequence
-// number within its session, and only the first use of a number starts a request (see begin).
+// A process resends its unacknowledged operations on every new connection, so the log can contain
+// an operation twice, or a cancellation before the request it cancels. To handle this, each request
+// has a sequence number within its session.
+//
+// Invariant: a sequence number starts at most one request, and never after it was finished. Both
+// begin and finish mark the number as seen, and begin only accepts unseen numbers. Otherwise a
+// delayed duplicate could be granted to a caller that has moved on and will never release it.
 
 // ops applies a session's operations in order.
 func (m *machine) ops(c Ops) Reply {
@@ -16,7 +20,7 @@ func (m *machine) ops(c Ops) Reply {
 	if ses == nil {
 		return Reply{Code: wire.CodeSessionEnded}
 	}
-	ses = m.mutableSession(ses) // stays mutable, because gen does not change within an entry
+	ses = m.mutableSession(ses) // stays mutable, because gen doesn't change within an entry
 	for i := range c.Ops {
 		m.op(ses, &c.Ops[i])
 	}
@@ -49,12 +53,13 @@ func (m *machine) op(ses *session, o *wire.Op) {
 		m.adopt(ses, o)
 	case wire.OpReturn:
 		m.returnDetached(o.Options.Handle)
-		m.finish(ses, o.Seq, byUnlock) // marks the number as seen, and answers
+		m.finish(ses, o.Seq, byUnlock) // marks the number as seen and emits OutEnded
 	}
 }
 
-// begin reports whether o starts a new request. If o is a resend of a live request, begin repeats
-// the outcome. It ignores a resend of a finished request, which must not get a second grant.
+// begin reports whether o starts a new request. If o duplicates a live request, begin emits that
+// request's current outcome again. It ignores a duplicate of a finished request, which must not be
+// granted a second time.
 func (m *machine) begin(ses *session, o *wire.Op) bool {
 	if o.Seq < ses.next {
 		if r := m.request(ses.id, o.Seq); r != nil {
@@ -68,8 +73,8 @@ func (m *machine) begin(ses *session, o *wire.Op) bool {
 			return false
 		}
 	}
-	// A rejection that cannot be stored must leave the number unseen. Otherwise a resend would get no
-	// answer.
+	// If we can't store the rejection, we must leave the number unseen. Otherwise a resend would look
+	// like a finished request and get no response.
 	if ses.requests >= 2*MaxRequests {
 		m.emit(ses.id, tooManyRequests(o.Seq))
 		return false
@@ -105,7 +110,7 @@ func (m *machine) fail(r *request, code wire.Code, text string) {
 	m.emitState(r)
 }
 
-// acquire takes one key exclusively.
+// acquire applies an OpAcquire, which requests an exclusive lock on one key.
 func (m *machine) acquire(ses *session, o *wire.Op) {
 	if !m.begin(ses, o) {
 		return
@@ -147,7 +152,8 @@ func (m *machine) acquireWithOptions(ses *session, o *wire.Op) {
 	m.grantOrEnqueue(r, o.Try)
 }
 
-// grantOrEnqueue grants the new request r or makes it wait. With try, r fails instead of waiting.
+// grantOrEnqueue grants the new request r if possible, and otherwise queues it. If try is set, r
+// fails instead of waiting.
 func (m *machine) grantOrEnqueue(r *request, try bool) {
 	blocked := m.blockedAt(r)
 	if blocked == "" && m.granting() {
@@ -162,7 +168,7 @@ func (m *machine) grantOrEnqueue(r *request, try bool) {
 	switch {
 	case try:
 		m.fail(r, wire.CodeHeld, m.whyNotFree(l, r))
-		m.res.Outcomes[len(m.res.Outcomes)-1].Holder = m.holderName(l) // snapshots store only the text
+		m.res.Outcomes[len(m.res.Outcomes)-1].Holder = m.holderName(l) // not stored with the failure
 		return
 	case l != nil && l.waiters >= MaxWaiters:
 		m.fail(r, wire.CodeLimit, tooManyWaiters)
@@ -175,7 +181,7 @@ func (m *machine) grantOrEnqueue(r *request, try bool) {
 	m.enqueue(r, blocked)
 }
 
-// extrasOf returns the extras for the options a, or nil if the request needs none.
+// extrasOf returns the extras for a request with the given options, or nil if it needs none.
 func extrasOf(a *wire.RequestOptions, seq uint64) *extras {
 	x := details{
 		limit: a.Limit, ttl: a.TTL, cooldown: a.Cooldown, value: a.Value, where: a.Where, under: a.Under,
@@ -192,8 +198,8 @@ func extrasOf(a *wire.RequestOptions, seq uint64) *extras {
 	return newExtras(x)
 }
 
-// checkRequest returns the reason why a request for keys can neither be granted nor wait, or
-// CodeOK.
+// checkRequest returns CodeOK if a request for keys may be granted or queued. Otherwise it returns
+// the code and message to reject it with.
 func (m *machine) checkRequest(ses *session, keys []string, limit uint32) (wire.Code, string) {
 	switch {
 	case ses.requests >= MaxRequests:
@@ -216,8 +222,9 @@ var (
 	tooManyWaiters = fmt.Sprintf("%d waiters of one key (MaxWaiters)", MaxWaiters)
 )
 
-// finish ends a request in any state, even if it has not arrived yet. The cause matters only for a
-// grant.
+// finish removes a request in any state, releasing or cancelling it as needed. If the request
+// hasn't arrived yet, finish ensures that it will be ignored when it does. The cause only matters
+// for grants.
 func (m *machine) finish(ses *session, seq uint64, why cause) {
 	var r *request
 	if seq < ses.next {
@@ -225,7 +232,8 @@ func (m *machine) finish(ses *session, seq uint64, why cause) {
 	}
 	if r == nil {
 		if !m.tryMarkSeen(ses, seq) {
-			// OutEnded would be wrong, because the request may still arrive and be granted.
+			// We couldn't record the cancellation, so the request may still arrive and be granted. Reporting
+			// OutEnded would be wrong.
 			m.emit(ses.id, tooManyGaps(seq))
 			return
 		}
@@ -240,7 +248,7 @@ func (m *machine) finish(ses *session, seq uint64, why cause) {
 	}
 }
 
-// confirmRevocation applies the holder's confirmation that it has released a revoked grant.
+// confirmRevocation applies a holder's acknowledgement that it has stopped using a revoked grant.
 func (m *machine) confirmRevocation(ses *session, seq uint64) {
 	if r := m.request(ses.id, seq); r != nil && r.state == granted && r.revoked {
 		m.takeRequest(r.session, r.seq)
@@ -250,7 +258,7 @@ func (m *machine) confirmRevocation(ses *session, seq uint64) {
 	}
 }
 
-// forget removes a request, unless it is a holder or a waiter.
+// forget applies an OpForget, which removes a request unless it is a holder or a waiter.
 func (m *machine) forget(ses *session, seq uint64) {
 	if seq < ses.next {
 		if r := m.request(ses.id, seq); r != nil {
@@ -264,10 +272,11 @@ func (m *machine) forget(ses *session, seq uint64) {
 			return
 		}
 	}
-	m.tryMarkSeen(ses, seq) // if this fails, the request itself has already reported MaxGaps
+	m.tryMarkSeen(ses, seq) // if this fails, the request itself already failed with MaxGaps
 }
 
-// end releases the keys of r or cancels its wait. The caller has removed r from m.requests.
+// tearDown releases r's keys or cancels its wait, depending on its state. The caller must already
+// have removed r from m.requests.
 func (m *machine) end(ses *session, r *request, why cause) {
 	switch {
 	case r.state == waiting:

@@ -11,10 +11,10 @@ type Result struct {
 	// fields below are empty.
 	Err        error
 	Replies    []Reply  // one per command
-	Outcomes   []Routed // in order of occurrence; none for a session that had ended by then
+	Outcomes   []Routed // in order of occurrence; none for sessions already terminated
 	Created    []uint64 // sessions that were created, or renewed by a retried Create
 	Ended      []uint64 // sessions that were closed, expired or proven dead
-	Notices    []Notice // why sessions ended, and which keys were force-unlocked
+	Notices    []Notice // why sessions terminated, and which keys were force-unlocked
 	Armed      []Timer  // timers that were started or restarted
 	Disarmed   []uint64 // fencing tokens of the timers that were stopped
 	Wall       int64    // µs since 1970 on the leader's wall clock
@@ -46,7 +46,7 @@ const MaxCounted = 10_000
 type Notice struct {
 	Kind    NoticeKind
 	Member  string // owner of the session, or of the oldest force-unlocked grant
-	Locks   int    // View.HeldBy just before the session ended
+	Locks   int    // View.HeldBy just before the session terminated
 	Key, By string // for LockForced: the key and the process that force-unlocked it
 }
 

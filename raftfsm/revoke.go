@@ -8,10 +8,17 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Revocation. To end or move a grant, another process first revokes it. The keys stay held until
-// the holder confirms that Done is closed, or until the holder's session ends.
+// Revocation. Before another process can release or adopt a grant, it must revoke it.
+//
+// Invariant: a revoked grant keeps its keys until the holder acknowledges that it closed Done
+// (OpConfirm) or releases the grant, or until the holder's session or the grant's time limit runs
+// out. revoke only sets a flag and notifies the holder, so lock.fits still counts the grant.
+// Freeing the keys sooner would let the next holder start while the previous one still believes it
+// has the lock. A detached grant without a session has nobody to notify, and is released
+// immediately.
 
-// byOrigin returns the grant that request o first got, or nil if the grant has ended.
+// byOrigin returns the grant originally made to request o, wherever it has moved since, or nil if
+// it was released.
 func (m *machine) byOrigin(o wire.Origin) *request {
 	r := m.request(o.Session, o.Seq)
 	if r == nil || r.state != granted || r.origin() != o {
@@ -24,7 +31,7 @@ func (m *machine) byOrigin(o wire.Origin) *request {
 	return r
 }
 
-// byHandle returns the grant that h names, or nil if the grant has ended or h is not authentic.
+// byHandle returns the grant identified by h, or nil if it was released or h's MAC is invalid.
 func (m *machine) byHandle(h wire.Handle) *request {
 	r := m.byOrigin(h.Origin)
 	if r == nil || r.state != granted || r.fence != h.Fence {
@@ -44,7 +51,8 @@ func (m *machine) byHandle(h wire.Handle) *request {
 
 const handleGone = "no grant has this handle (any more)"
 
-// force revokes all grants of a key, or only the grant with the fence that o names.
+// force applies an OpForce. It revokes all of a key's grants or, if o specifies a fencing token,
+// only that grant.
 func (m *machine) force(ses *session, o *wire.Op) {
 	if !m.begin(ses, o) {
 		return
@@ -64,7 +72,7 @@ func (m *machine) force(ses *session, o *wire.Op) {
 		m.reject(ses, o, wire.CodeLimit, tooManyForces)
 		return
 	}
-	// A detached grant causes no notice, because jobs force their own detached locks all the time.
+	// Don't emit a notice for a detached grant, because jobs routinely force-unlock their own.
 	if g := m.firstHolder(l); !g.isDetached() {
 		m.noteForced(ses, o.Key, g)
 	}
@@ -79,8 +87,8 @@ func (m *machine) force(ses *session, o *wire.Op) {
 	m.revokeForced()
 }
 
-// forceGrant revokes the grant of l with the fence that o names. It answers at once, without
-// waiting for the holder.
+// forceGrant revokes l's grant with the fencing token given in o. It responds immediately, although
+// the key stays held until the holder releases it.
 func (m *machine) forceGrant(ses *session, o *wire.Op, l *lock) {
 	var g *request
 	m.eachHolderFrom(l, o.Options.Fence, func(h *request) bool {
@@ -100,7 +108,8 @@ func (m *machine) noteForced(by *session, key string, g *request) {
 	m.res.Notices = append(m.res.Notices, Notice{Kind: LockForced, Member: m.member(g.session), Key: key, By: by.owner.Name})
 }
 
-// revokeForced continues the pending revocations of OpForce, within the budget maxCleanup.
+// revokeForced works through the revocations that OpForce requests have left pending, until the
+// entry's maxCleanup budget runs out.
 func (m *machine) revokeForced() {
 	for m.cleaned < maxCleanup {
 		f, ok := m.revoking.Min()
@@ -111,7 +120,7 @@ func (m *machine) revokeForced() {
 	}
 }
 
-// revokeSome revokes some of the grants that f names.
+// revokeSome revokes as many grants in range f as the budget allows, and leaves the rest pending.
 func (m *machine) revokeSome(f fenceRange) {
 	m.revoking.Delete(f)
 	l := m.lock(f.key)
@@ -136,8 +145,8 @@ func (m *machine) revokeSome(f fenceRange) {
 	}
 }
 
-// forcedTo returns the fence up to which a waiting OpForce has revoked all grants of key, or 0 if
-// that is unknown.
+// forcedTo returns the token up to which a waiting OpForce already covers all of key's grants, or 0
+// if unknown.
 func (m *machine) forcedTo(key string) (fence uint64) {
 	m.forces.DescendLessOrEqual(force{key: key, fence: fenceEnd}, func(f force) bool {
 		if f.key == key && m.request(f.session, f.seq).state == forcing {
@@ -150,17 +159,19 @@ func (m *machine) forcedTo(key string) (fence uint64) {
 
 var tooManyForces = fmt.Sprintf("%d requests wait for the end of its grants", maxForces)
 
-// release revokes the grant that a handle names.
+// release applies an OpRelease, which revokes the grant identified by a handle.
 func (m *machine) release(ses *session, o *wire.Op) {
 	m.revokeByHandle(ses, o, releasing, wire.CodeUnlocked)
 }
 
-// adopt revokes the grant that a handle names, in order to move it to ses.
+// adopt applies an OpAdopt, which revokes the grant identified by a handle so that it can move to
+// ses.
 func (m *machine) adopt(ses *session, o *wire.Op) {
 	m.revokeByHandle(ses, o, adopting, wire.CodeMoved)
 }
 
-// revokeByHandle revokes the grant that the handle in o names, and makes o wait for the holder.
+// revokeByHandle revokes the grant identified by o's handle, and makes o wait until the holder
+// releases it.
 func (m *machine) revokeByHandle(ses *session, o *wire.Op, state requestState, code wire.Code) {
 	if !m.begin(ses, o) {
 		return
@@ -181,15 +192,16 @@ func (m *machine) revokeByHandle(ses *session, o *wire.Op, state requestState, c
 	m.revoke(g, code)
 }
 
-// returnDetached ends the detached grant that h names, because the process that took it has
-// unlocked it. An adopted grant stays, because the adopter holds it.
+// returnDetached releases the detached grant identified by h, because the process that acquired it
+// called Unlock. It leaves an adopted grant alone, since that now belongs to the adopter.
 func (m *machine) returnDetached(h wire.Handle) {
 	if r := m.byHandle(h); r != nil && (r.extras == nil || !r.extras.adopted) {
 		m.withdraw(r, byUnlock, &m.releases)
 	}
 }
 
-// await makes the new request r wait for the end of revoked grants up to fence.
+// await makes the new request r wait until the grants it revokes are released. fence is the highest
+// token among them.
 func (m *machine) await(r *request, fence uint64) {
 	r.ticket = m.ticket()
 	r.fence = fence
@@ -197,9 +209,9 @@ func (m *machine) await(r *request, fence uint64) {
 	m.mutableLock(m.lock(r.key)).forces++
 }
 
-// revoke tells the holder of r to release it. The grant lasts until the holder confirms or its
-// session ends. A grant without a session needs no confirmation. A revocation that ends the grant
-// overrides a revocation that moves it.
+// revoke notifies r's holder that it must release the grant. The grant remains until the holder
+// acknowledges or its session terminates; a grant without a session needs no acknowledgement. If r
+// was already revoked for an adoption, any other kind of revocation takes precedence.
 func (m *machine) revoke(r *request, code wire.Code) {
 	if r.revoked {
 		if r.code == wire.CodeMoved && code != wire.CodeMoved {
@@ -214,15 +226,15 @@ func (m *machine) revoke(r *request, code wire.Code) {
 		m.finishRevocation(nil, r, &m.releases)
 		return
 	}
-	if ses := m.session(r.session); ses != nil { // an ended session loses its grants anyway
+	if ses := m.session(r.session); ses != nil { // a terminated session is losing its grants anyway
 		m.mutableSession(ses).revoked++
 		m.emit(r.session, revocation(r))
 	}
 }
 
-// finishRevocation ends the revoked grant r, or moves it to its adopter, after the holder has
-// released it. A detached grant stays if its adopter has given up. The caller has removed r from
-// m.requests. ses is the session of r, or nil.
+// finishRevocation releases the revoked grant r, or transfers it to its adopter, once the holder
+// has stopped using it. If the adoption was cancelled, a detached grant stays in place. The caller
+// must already have removed r from m.requests. ses is r's session, or nil.
 func (m *machine) finishRevocation(ses *session, r *request, count *uint64) {
 	switch r.code {
 	case wire.CodeMoved:
@@ -230,7 +242,7 @@ func (m *machine) finishRevocation(ses *session, r *request, count *uint64) {
 			m.moveTo(ses, r, a)
 			return
 		}
-		if r.isDetached() { // the adopter has given up
+		if r.isDetached() { // the adoption was cancelled
 			m.detach(ses, r)
 			return
 		}
@@ -244,7 +256,7 @@ func (m *machine) finishRevocation(ses *session, r *request, count *uint64) {
 	}
 }
 
-// adopter returns the oldest request that waits to adopt r, or nil.
+// adopter returns the oldest request waiting to adopt r, or nil.
 func (m *machine) adopter(r *request) (found *request) {
 	m.forces.AscendRange(force{key: r.key, fence: r.fence}, force{key: r.key, fence: r.fence + 1}, func(f force) bool {
 		if a := m.request(f.session, f.seq); a.state == adopting {
@@ -255,7 +267,7 @@ func (m *machine) adopter(r *request) (found *request) {
 	return found
 }
 
-// moveTo transfers the grant r to the adopting request a.
+// moveTo transfers grant r to the adopting request a. The grant keeps its keys and fencing token.
 func (m *machine) moveTo(ses *session, r, a *request) {
 	m.forces.Delete(a.force())
 	m.mutableLock(m.lock(a.key)).forces--
@@ -271,16 +283,16 @@ func (m *machine) moveTo(ses *session, r, a *request) {
 	n.revoked, n.code = false, wire.CodeOK
 	m.event(evMoved, n)
 	m.emitState(n)
-	if m.adopter(n) != nil { // another adopter waits, so the grant moves again
+	if m.adopter(n) != nil { // another adopter is waiting, so the grant must move again
 		m.revoke(n, wire.CodeMoved)
 	}
 }
 
-// settleForces answers the revoking requests of l whose grants have all ended. The parameter ended
-// is the fence of the grant that has just ended. l must be mutable.
+// settleForces responds to those of l's revoking requests whose grants have all been released.
+// ended is the token of the grant that was just released. l must be mutable.
 //
-// A key with many holders can have a thousand revoking requests. So settleForces visits only the
-// requests that it answers, and the requests that wait for exactly that fence.
+// A key with many holders can have a thousand revoking requests, so we avoid scanning them all. We
+// only visit those that are now complete, and those waiting for exactly this token.
 func (m *machine) settleForces(l *lock, ended uint64) {
 	if l.forces == 0 {
 		return
@@ -316,7 +328,7 @@ func (m *machine) settleForces(l *lock, ended uint64) {
 	}
 }
 
-// youngestGrant returns the greatest fence among the grants of l. l must have a grant.
+// youngestGrant returns the highest token among l's grants. l must have at least one.
 func (m *machine) youngestGrant(l *lock) (fence uint64) {
 	if l.session != 0 {
 		return m.request(l.session, l.seq).fence
@@ -328,7 +340,7 @@ func (m *machine) youngestGrant(l *lock) (fence uint64) {
 	return fence
 }
 
-// oldestGrant returns the smallest fence among the grants of l, or fenceEnd if l has none.
+// oldestGrant returns the lowest token among l's grants, or fenceEnd if it has none.
 func (m *machine) oldestGrant(l *lock) uint64 {
 	if h := m.firstHolder(l); h != nil {
 		return h.fence

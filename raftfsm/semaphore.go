@@ -6,13 +6,13 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A semaphore has no limit of its own, so that a rolling update can change it. A request fits if
-// the units in use and its weight stay within the limit that it names. Waiters are served in order,
-// so a request with a small limit does not starve.
+// The limit belongs to each request rather than to the semaphore, so that a rolling update can
+// change it. A request fits if its weight plus the units in use is within its own limit. Waiters
+// are served in order, so a request with a low limit doesn't starve.
 //
-// Before LimitsVersion, all requests of a key must name the same limit.
+// Before LimitsVersion, all requests for a key must specify the same limit.
 
-// isSameKind reports whether a request with limit may use l beside its present requests.
+// isSameKind reports whether a request with the given limit can coexist with l's current requests.
 func (s *state) isSameKind(l *lock, limit uint32) bool {
 	if l.limit == limit {
 		return true
@@ -20,8 +20,8 @@ func (s *state) isSameKind(l *lock, limit uint32) bool {
 	return s.format >= LimitsVersion && wire.IsFlexibleLimit(l.key, l.limit) && wire.IsFlexibleLimit(l.key, limit)
 }
 
-// otherKind explains why a request is not of the kind of l. Snapshots store the text, so it must
-// not change within a version.
+// kindMismatchText returns the error message for a request that fails isSameKind. The message is
+// stored in snapshots, so it must not change within a format version.
 func (s *state) otherKind(l *lock) string {
 	switch {
 	case l.limit == 0:
@@ -32,8 +32,8 @@ func (s *state) otherKind(l *lock) string {
 	return fmt.Sprintf("%q is in use as a semaphore of %d units (Limit); use another key, or the same Limit everywhere", l.key, l.limit)
 }
 
-// shownLimit returns LockInfo.Limit. The youngest grant has fit beside all older ones, so the
-// listed holders never exceed its limit.
+// shownLimit returns the value for LockInfo.Limit. It prefers the newest grant's limit: that grant
+// had to fit alongside all older ones, so the listed holders never exceed it.
 func (s *state) shownLimit(l *lock) (limit uint32) {
 	if l.limit == 0 {
 		return 0

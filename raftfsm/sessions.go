@@ -7,7 +7,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// create creates a session for a process. If c is a resend, create renews the existing session.
+// create creates a session for a process. If c is a retry, it renews the existing session instead.
+// Another session with the same name is replaced only if c declares it lost (Previous) or proves
+// that its process is dead.
 func (m *machine) create(c *wire.CreateSession) Reply {
 	if !m.open {
 		return Reply{Code: wire.CodeNotOpen, Text: "the cluster has not opened yet"}
@@ -15,7 +17,8 @@ func (m *machine) create(c *wire.CreateSession) Reply {
 	if old := m.named(c.Name); old != nil && old.owner.Nonce == c.Nonce { // a resend
 		old = m.mutableSession(old)
 		old.renewed = m.index
-		// The process counts its deadline from this resend, so the leader must do the same.
+		// The process measures its deadline from this retry, so the leader must restart its timer too.
+		// Otherwise the session could expire while the process still relies on it.
 		m.res.Created = append(m.res.Created, old.id)
 		return Reply{Session: old.id}
 	}
@@ -25,8 +28,8 @@ func (m *machine) create(c *wire.CreateSession) Reply {
 		}
 	}
 	if old := m.named(c.Name); old != nil {
-		// An instance cannot prove itself dead. In that case c is a late resend, and the instance has
-		// created a newer session since.
+		// An instance can't prove itself dead. If the instances match, c is a delayed duplicate and the
+		// process has since created a newer session.
 		if old.owner.Instance == c.Instance || !c.Proof.ProvesDead(old.owner.Proof) {
 			return Reply{Code: wire.CodeNameTaken, Session: old.id, Text: fmt.Sprintf("the session of a process named %q is still alive", c.Name)}
 		}
@@ -47,7 +50,7 @@ func (m *machine) create(c *wire.CreateSession) Reply {
 	return Reply{Session: ses.id}
 }
 
-// close ends a session at the request of its process.
+// close terminates a session at its owner's request.
 func (m *machine) close(c Close) Reply {
 	ses := m.session(c.Session)
 	if ses == nil {
@@ -57,7 +60,12 @@ func (m *machine) close(c Close) Reply {
 	return Reply{}
 }
 
-// expire ends a session whose TTL has run out, unless the leader's measurement is stale.
+// expire terminates a session whose TTL ran out, unless the leader's measurement is stale.
+//
+// Invariant: an Expire takes effect only if the session's deadline wasn't reset after the leader
+// measured it. A different leader may have renewed the session, which the term check rules out, and
+// so may a retried Create committed in between, which changes ses.renewed. Without these checks, we
+// could give away locks that their holder still relies on.
 func (m *machine) expire(c Expire) Reply {
 	ses := m.session(c.Session)
 	if ses == nil || c.Term != m.term || c.Seen != ses.renewed {
@@ -67,7 +75,9 @@ func (m *machine) expire(c Expire) Reply {
 	return Reply{}
 }
 
-// endSession ends a session and all its requests, except its detached grants.
+// endSession terminates a session and starts removing all of its requests except detached grants.
+// If that doesn't fit in this entry's budget, the session stays in m.ended and later entries finish
+// the job.
 func (m *machine) endSession(ses *session, how endReason, kind NoticeKind) {
 	m.res.Notices = append(m.res.Notices, Notice{Kind: kind, Member: ses.owner.Name, Locks: m.heldBy(ses.id, MaxCounted)})
 	m.sessions.Delete(ses)
@@ -80,14 +90,14 @@ func (m *machine) endSession(ses *session, how endReason, kind NoticeKind) {
 	m.cleanUpEnded()
 }
 
-// cleanUpEnded continues the cleanup of ended sessions, within the budget maxCleanup.
+// cleanUpEnded cleans up terminated sessions until the entry's maxCleanup budget runs out.
 func (m *machine) cleanUpEnded() {
 	for m.cleaned < maxCleanup {
 		ses, ok := m.ended.Min()
 		if !ok {
 			return
 		}
-		if ses.gen != m.gen { // ses may be part of a View
+		if ses.gen != m.gen { // ses may be shared with a View
 			c := *ses
 			c.gen = m.gen
 			ses = &c
@@ -97,8 +107,8 @@ func (m *machine) cleanUpEnded() {
 	}
 }
 
-// cleanUpSome ends some requests of ses. If none is left, it removes the gaps of ses, and at last
-// ses itself.
+// cleanUpSome removes a batch of ses's requests. Once none are left, it removes the session's gaps,
+// and finally the session itself.
 func (m *machine) cleanUpSome(ses *session) {
 	some := m.requestsOf(ses, maxCleanup-m.cleaned)
 	m.cleaned++
@@ -109,7 +119,7 @@ func (m *machine) cleanUpSome(ses *session) {
 			break
 		}
 	}
-	for _, r := range some { // end the waits first, so that the session gets no new grant
+	for _, r := range some { // cancel waiters first, so that they can't get the freed keys
 		if r.state != granted {
 			m.takeRequest(r.session, r.seq)
 			m.end(ses, r, byUnlock)
@@ -130,7 +140,8 @@ func (m *machine) cleanUpSome(ses *session) {
 	}
 }
 
-// cleanUpGrant ends the grant r of the ended session ses. The caller has removed r from m.requests.
+// cleanUpGrant disposes of grant r, which belongs to the terminated session ses. The caller must
+// already have removed r from m.requests.
 func (m *machine) cleanUpGrant(ses *session, r *request) {
 	why := byExpiry
 	count := &m.releases
@@ -155,7 +166,7 @@ func (m *machine) named(name string) *session {
 	return ses
 }
 
-// markDead records that server is proven dead. It keeps the latest MaxDead servers.
+// markDead records that server was proven dead. Only the most recent MaxDead servers are kept.
 func (m *machine) markDead(server wire.UUID) {
 	if server.IsZero() {
 		return
@@ -167,7 +178,7 @@ func (m *machine) markDead(server wire.UUID) {
 	m.dead = append(m.dead[:len(m.dead):len(m.dead)], server)
 }
 
-// markAlive removes server from the dead servers. A server that creates a session is alive.
+// markAlive removes server from the dead list. Creating a session shows that a server is alive.
 func (m *machine) markAlive(server wire.UUID) {
 	if i := slices.Index(m.dead, server); i >= 0 {
 		m.dead = slices.Concat(m.dead[:i], m.dead[i+1:])

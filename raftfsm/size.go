@@ -16,7 +16,8 @@ type Size struct {
 	Durable  bool  // the replicas keep their snapshots on disk
 }
 
-// noteSize publishes the values for Size and NeedsLeader after a batch. The caller holds f.mu.
+// publishSize updates the values returned by Size and NeedsLeader after a batch. The caller must
+// hold f.mu.
 func (f *FSM) noteSize() {
 	f.waiting.Store(int64(f.m.waiting))
 	f.requests.Store(int64(f.m.requests.Len()))
@@ -36,15 +37,16 @@ type savedSize struct {
 // itemBytes is how many more bytes a request or session takes in a snapshot than in the log.
 const itemBytes = 64
 
-// noteSnapshot remembers the size of a snapshot of v. Requests and sessions count alike: a fleet of
-// many sessions and few requests must not look as if each request were large.
+// recordSnapshotSize remembers the size of a snapshot of v. Sessions are counted as items along
+// with requests. Otherwise, in a cluster with many sessions and few requests, each request would
+// appear to be huge.
 func (f *FSM) noteSnapshot(v *state, bytes, logged int64) {
 	f.saved.Store(&savedSize{bytes: bytes, items: int64(v.requests.Len() + v.sessions.Len()), logged: logged})
 }
 
-// estimate returns the expected size of a snapshot with the given number of items. It uses the
-// average item size of the last snapshot. That snapshot may have had a few large items, so the
-// growth is capped by the bytes logged since then.
+// estimate returns the expected size of a snapshot with the given number of items, based on the
+// average item size in the last one. A few large items can skew that average, so growth is capped
+// by the number of bytes logged since.
 func (s *savedSize) estimate(items, logged int64) int64 {
 	average := max(1, items) * (s.bytes / max(1, s.items))
 	most := s.bytes + logged - s.logged + itemBytes*max(0, items-s.items)
@@ -62,8 +64,9 @@ func (f *FSM) Size() Size {
 	}
 }
 
-// NeedsLeader reports whether the leader has any requests to monitor, either due requests or nested
-// ones that might be deadlocked. It does not take a View.
+// NeedsLeader reports whether the leader has any requests to monitor: either starving requests
+// whose priority it must time out, or nested ones that might be deadlocked. It does not take a
+// View.
 func (f *FSM) NeedsLeader() bool { return f.needsLeader.Load() }
 
 // Adds reports whether applying o now would add a request to the state, and whether that request

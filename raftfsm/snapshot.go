@@ -11,14 +11,16 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A snapshot consists of the magic string, data blocks, an empty block, and a CRC-64 of all these.
-// A block is a length followed by msgpack values. The first block holds the header, which counts
-// the items. The other blocks hold sessions by id, gaps, requests by session and number, and the
-// pending work. Locks, names and queues are derived from these items, so they cannot contradict
-// them. Equal states have equal bytes.
+// A snapshot consists of the magic string, a series of data blocks, an empty block, and a CRC-64 of
+// everything before it. Each block is a length followed by msgpack values. The first holds the
+// header, which includes the item counts. The rest hold the sessions (by ID), gaps, requests (by
+// session and sequence number) and pending work.
+//
+// Locks, names and queues are rebuilt from those items rather than stored, so they can't be
+// inconsistent with them. Equal states produce identical bytes.
 const (
 	snapshotMagic = "DLKSNAP\n"
-	blockFull     = 32 << 10  // bytes at which a block is closed
+	blockFull     = 32 << 10  // a block is flushed once it reaches this many bytes
 	blockMax      = 128 << 10 // maximum bytes in a block: blockFull plus the largest item
 	headerMax     = 4 << 20   // maximum bytes in the header, which lists founders and dead servers
 )
@@ -130,7 +132,7 @@ func (b *blockReader) block(limit int) error {
 	}
 	b.end = n == 0
 	b.buf = b.buf[:0]
-	for int64(len(b.buf)) < n { // grow in steps, so that a false length allocates little
+	for int64(len(b.buf)) < n { // grow in steps, so a corrupt length can't force a big allocation
 		step := min(n-int64(len(b.buf)), blockMax)
 		from := len(b.buf)
 		b.buf = append(b.buf, make([]byte, step)...)
@@ -142,7 +144,7 @@ func (b *blockReader) block(limit int) error {
 	return nil
 }
 
-// items calls decode for each of n items, over as many blocks as they fill.
+// items calls decode n times, reading further blocks as needed.
 func (b *blockReader) items(n int, decode func(r *wire.Reader) error) error {
 	for range n {
 		if b.r.Len() == 0 {
@@ -160,7 +162,7 @@ func (b *blockReader) items(n int, decode func(r *wire.Reader) error) error {
 	return nil
 }
 
-// finish reads the empty block and the checksum, and expects nothing after them.
+// finish reads the terminating empty block, verifies the checksum, and checks that no data follows.
 func (b *blockReader) finish() error {
 	if b.r.Len() > 0 {
 		return fmt.Errorf("%w: more items than its header says", ErrSnapshot)
@@ -182,7 +184,7 @@ func (b *blockReader) finish() error {
 	return nil
 }
 
-// readSnapshot reads and validates a snapshot of a version up to maxVersion.
+// readSnapshot reads and validates a snapshot, rejecting versions newer than maxVersion.
 func readSnapshot(in io.Reader, maxVersion uint64) (state, error) {
 	b := &blockReader{in: in, sum: crc64.New(crcTable()), r: wire.NewStrictReader(nil)}
 	magic := make([]byte, len(snapshotMagic))

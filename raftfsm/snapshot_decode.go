@@ -12,7 +12,8 @@ import (
 
 // This file decodes and validates the items of a snapshot. snapshot_encode.go writes them.
 
-// decodeSkippedRanges reads the ranges of skipped fences. They must ascend and not exceed fence.
+// decodeSkippedRanges reads the ranges of skipped tokens, which must be in ascending order and not
+// exceed fence.
 func decodeSkippedRanges(r *wire.Reader, fence uint64) []skippedRange {
 	var ranges []skippedRange
 	last := uint64(0)
@@ -56,7 +57,8 @@ func decodeExtras(r *wire.Reader, version uint64) *extras {
 	return x.clone()
 }
 
-// duration reads milliseconds, which may not fit into an int of 32 bits.
+// duration reads a number of milliseconds. It can't use number, because the value may overflow a
+// 32-bit int.
 func duration(r *wire.Reader) int64 {
 	ms := r.Int()
 	if ms < 0 || ms > wire.MaxTime {
@@ -66,8 +68,8 @@ func duration(r *wire.Reader) int64 {
 	return ms
 }
 
-// maxCount bounds the session and ticket counters. No cluster reaches it, and a greater value could
-// overflow.
+// maxCount bounds the session and ticket counters. No real cluster reaches it, and a higher value
+// could overflow.
 const maxCount = 1 << 62
 
 // header holds the number of items of each kind in a snapshot.
@@ -79,23 +81,24 @@ type loader struct {
 	state
 	lastGap     gap
 	lastRequest *request
-	forced      []*request // the revoking requests, for check
-	semaphores  []*lock    // those with holders, for check
+	forced      []*request // revoking requests, validated later by check
+	semaphores  []*lock    // semaphores with holders, validated later by check
 	extrasCache extrasCache
 
-	// The probes are search keys, as in machine. A restore is the peak of a replica's memory, so it
-	// must leave little garbage.
+	// Reusable search keys, as in machine. A replica's memory use peaks during a restore, so we avoid
+	// creating garbage.
 	probeSession session
 	probeLock    lock
 }
 
-// A keyedRequest repeats the key of a request, so that sorting does not read the request.
+// A keyedRequest stores a request's key inline, so that sorting doesn't have to dereference the
+// request.
 type keyedRequest struct {
 	key     string
 	request *request
 }
 
-// header reads the header of a snapshot of a version up to maxVersion.
+// header reads the snapshot header, rejecting versions newer than maxVersion.
 func (l *loader) header(r *wire.Reader, maxVersion uint64) (header, error) {
 	n := r.Array(64)
 	version := r.Uint()
@@ -191,7 +194,7 @@ func (l *loader) session(r *wire.Reader) error {
 	return nil
 }
 
-// anySession returns a live or ended session.
+// anySession returns a live session, or a terminated one that is awaiting cleanup.
 func (l *loader) anySession(id uint64) (*session, bool) {
 	l.probeSession.id = id
 	if ses, ok := l.sessions.Get(&l.probeSession); ok {
@@ -212,7 +215,7 @@ func (l *loader) gap(r *wire.Reader) error {
 	last := l.lastGap
 	belowNext := ok && g.to < ses.next
 	validRange := g.from > 0 && g.from <= g.to
-	// Two gaps cannot touch, because a number that was seen separates them.
+	// Gaps can't be adjacent, because at least one seen number separates them.
 	inOrder := g.session > last.session || g.session == last.session && g.from > last.to+1
 	if !belowNext || !validRange || !inOrder {
 		return fmt.Errorf("gap %d to %d of session %d", g.from, g.to, g.session)
@@ -253,7 +256,7 @@ func (l *loader) request(in *wire.Reader) error {
 	return nil
 }
 
-// add puts a request into the tree of requests.
+// add validates r and inserts it into l.requests.
 func (l *loader) add(r *request) error {
 	if last := l.lastRequest; last != nil {
 		inOrder := r.session > last.session || r.session == last.session && r.seq > last.seq
@@ -291,7 +294,7 @@ func (l *loader) add(r *request) error {
 	return nil
 }
 
-// consistent returns an error if the fields of r contradict each other.
+// consistent returns an error if r's fields contradict each other.
 func (r *request) consistent(lastFence, lastTicket uint64) error {
 	held := r.state == granted || r.state == cooling
 	queued := r.state == waiting || r.state.revokes()
@@ -314,10 +317,10 @@ func (r *request) consistent(lastFence, lastTicket uint64) error {
 	return r.extras.consistent(r)
 }
 
-// hasValidFence reports whether r.fence fits the state of r.
+// hasValidFence reports whether r.fence is valid for r's state.
 func (r *request) hasValidFence(lastFence uint64) bool {
 	switch {
-	case r.state == waiting: // the field counts the moves, and only a multi-key request moves
+	case r.state == waiting: // the field counts moves, and only multi-key requests move
 		return r.fence == 0 || r.isMultiKey()
 	case r.state == granted, r.state == cooling, r.state.revokes():
 		return r.fence > 0 && r.fence <= lastFence
@@ -325,14 +328,14 @@ func (r *request) hasValidFence(lastFence uint64) bool {
 	return r.fence == 0
 }
 
-// consistent returns an error if the fields of x contradict each other, or those of its request r.
+// consistent returns an error if x's fields contradict each other or those of its request, r.
 func (x *extras) consistent(r *request) error {
 	for i, k := range x.keys {
 		if len(x.keys) == 1 || i > 0 && k <= x.keys[i-1] { // a single key is stored as nil
 			return errors.New("its keys don't ascend")
 		}
 	}
-	// A waiter may be in the queue of any of its keys. Other requests have their first key.
+	// A waiter can be queued on any of its keys. For all other requests, r.key must be the first.
 	at := slices.Index(x.keys, r.key)
 	keyMatches := at == 0 || at > 0 && r.state == waiting
 	if x.keys != nil && !keyMatches {
@@ -352,8 +355,8 @@ func (x *extras) consistent(r *request) error {
 	return nil
 }
 
-// indexAll indexes the requests in the order of their keys. In any other order, each search in a
-// large tree of locks would miss the processor's cache many times.
+// indexAll builds the indexes, visiting requests in key order. In any other order, every lookup in
+// a large lock tree would incur many CPU cache misses.
 func (l *loader) indexAll() error {
 	unplaced := make([]keyedRequest, 0, l.requests.Len())
 	l.requests.Ascend(func(r *request) bool {
@@ -385,7 +388,7 @@ func (l *loader) addToIndexes(r *request) error {
 	return nil
 }
 
-// dueRequest reads a due request.
+// dueRequest reads a reference to a starving request and restores its priority.
 func (l *loader) dueRequest(in *wire.Reader) error {
 	if n := in.Array(2); n != 2 {
 		in.Fail("due request with %d fields", n)
@@ -395,7 +398,7 @@ func (l *loader) dueRequest(in *wire.Reader) error {
 		return err
 	}
 	r, _ := l.requests.Get(probe)
-	hasMoved := isWaiting(r) && r.fence > 0 // the fence of a waiter counts its moves
+	hasMoved := isWaiting(r) && r.fence > 0 // for a waiter, fence holds the move count
 	if !hasMoved || l.isDue(r) {
 		return fmt.Errorf("request %d of session %d cannot be due", probe.seq, probe.session)
 	}
@@ -405,7 +408,7 @@ func (l *loader) dueRequest(in *wire.Reader) error {
 	return nil
 }
 
-// backlogKey reads a key of the backlog.
+// backlogKey reads a key and adds it to the backlog.
 func (l *loader) backlogKey(in *wire.Reader) error {
 	key := in.String(wire.MaxKey)
 	if err := in.Err(); err != nil {
@@ -427,7 +430,7 @@ func (l *loader) pendingRevocation(in *wire.Reader) error {
 	if err := in.Err(); err != nil {
 		return err
 	}
-	last, _ := l.revoking.Max() // the first key must follow "", so it cannot be empty
+	last, _ := l.revoking.Max() // the first key is compared with "", so empty keys are rejected
 	validRange := f.from > 0 && f.from <= f.to && f.to <= l.fence
 	if f.key <= last.key || !validRange {
 		return fmt.Errorf("invalid pending revocation of grants %d to %d of key %q", f.from, f.to, f.key)
@@ -503,8 +506,8 @@ func (l *loader) holder(r *request) error {
 	return nil
 }
 
-// mayHoldBeside is like lock.fits, but leaves the limits to loader.check: a later grant with a
-// greater limit may have taken a semaphore beyond the limit of r.
+// mayHoldBeside is like lock.fits, but leaves semaphore limits to loader.check. A later grant with
+// a higher limit may have legitimately pushed usage above r's own limit.
 func mayHoldBeside(k *lock, r *request) bool {
 	if r.mode == wire.Units {
 		return k.used+r.weight <= wire.MaxUnits
@@ -512,7 +515,8 @@ func mayHoldBeside(k *lock, r *request) bool {
 	return k.fits(r)
 }
 
-// lock finds or creates the lock of key. It fails if the lock exists as another kind.
+// lock finds or creates the lock for key. It fails if the key is already in use as a different
+// kind.
 func (l *loader) lock(key string, limit uint32) (*lock, error) {
 	l.probeLock.key = key
 	k, ok := l.locks.Get(&l.probeLock)
@@ -546,7 +550,8 @@ func (l *loader) check() error {
 	return nil
 }
 
-// awaitsRevoked reports whether r waits for a grant of k whose revocation is done or pending.
+// awaitsRevoked reports whether r is waiting for one of k's grants that has been revoked, or is
+// about to be.
 func (l *loader) awaitsRevoked(k *lock, r *request) (found bool) {
 	pending, _ := l.revoking.Get(fenceRange{key: k.key})
 	l.eachHolder(k, func(h *request) bool {

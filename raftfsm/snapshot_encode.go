@@ -4,7 +4,7 @@ import "github.com/godistlock/distlock/internal/wire"
 
 // This file encodes the items of a snapshot. snapshot_decode.go reads them.
 
-// headerFields returns the number of fields of a snapshot's header.
+// headerFields returns the number of fields in a snapshot header of the given version.
 func headerFields(version uint64) int {
 	if version < WitnessVersion {
 		return 32

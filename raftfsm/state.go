@@ -12,10 +12,10 @@ import (
 // levels.
 const treeDegree = 32
 
-// trees holds the collections of the state. A live session is in two trees, as the same pointer.
+// trees holds the state's collections. sessions and names point to the same session records.
 type trees struct {
 	sessions   *btree.BTreeG[*session]   // live sessions, by id
-	ended      *btree.BTreeG[*session]   // ended sessions that still have requests, by id
+	ended      *btree.BTreeG[*session]   // terminated sessions awaiting cleanup, by id
 	names      *btree.BTreeG[*session]   // live sessions, by name
 	gaps       *btree.BTreeG[gap]        // by session and first number
 	requests   *btree.BTreeG[*request]   // by session and seq
@@ -25,54 +25,54 @@ type trees struct {
 	forces     *btree.BTreeG[force]      // revoking requests, by key, fence and ticket
 	revoking   *btree.BTreeG[fenceRange] // grants that an OpForce has yet to revoke, by key
 	holds      *btree.BTreeG[indexEntry] // non-exclusive holders, by key and rank
-	due        *btree.BTreeG[indexEntry] // due requests at each of their keys, by ticket
+	due        *btree.BTreeG[indexEntry] // starving requests with priority, by key and ticket
 	nested     *btree.BTreeG[child]      // nested requests, by parent
-	backlog    *btree.BTreeG[string]     // keys that are still to be served
-	moves      *btree.BTreeG[move]       // by origin
-	gaveUpKeys *btree.BTreeG[keyCount]   // volatile: keys with lock.gaveUp > 0, the greatest first
+	backlog    *btree.BTreeG[string]     // keys whose waiters have yet to be served
+	moves      *btree.BTreeG[move]       // grants that changed owner, by origin
+	gaveUpKeys *btree.BTreeG[keyCount]   // keys by descending lock.gaveUp; not in snapshots
 
 	newLane func() *btree.BTreeG[waiter]
 }
 
-// state is the complete replicated state. A View holds a copy with cloned trees, and the data that
-// such a copy points to never changes.
+// state is the complete replicated state. A View holds a shallow copy with cloned trees, and
+// nothing reachable from that copy is ever modified.
 type state struct {
 	index, term uint64 // index and term of the last applied entry
 
 	cluster      wire.UUID
 	expect       int
 	voters       int
-	open         bool // all founders have confirmed
-	gracePeriod  bool // no grants until EndGracePeriod: holders of an earlier cluster may be alive
-	clusterEnded bool // by the command Dissolve before the cluster opened, or by Retire
+	open         bool // the cluster has formed: all founders confirmed
+	gracePeriod  bool // no grants until EndGracePeriod; a predecessor's holders may be alive
+	clusterEnded bool // set by Dissolve while forming, or by Retire afterward
 	durable      bool // voters keep their logs on disk
 	witnessed    bool // see SetWitness
 
-	// predecessors lists the clusters that the founders have given up, latest last. The slice is
-	// replaced, never changed in place.
+	// predecessors lists the clusters that the founders abandoned, oldest first. The slice is
+	// replaced, never modified in place.
 	predecessors []wire.UUID
 
 	ttl, previousTTL int64 // ms; see SetTTL
 
-	elapsed int64 // ms that PassTime has added since the last restore; see timers.go
+	elapsed int64 // ms added by PassTime since the last restore; see timers.go
 
-	clock int64
-	// founders lists the servers that have confirmed, until the cluster opens. The slice is replaced,
-	// never changed in place.
+	clock int64 // highest wall clock reported by a founder, in µs since 1970
+	// founders lists the servers that have confirmed so far, and is cleared once the cluster forms.
+	// The slice is replaced, never modified in place.
 	founders []wire.UUID
 
-	fence       uint64         // the last fence that was granted or skipped
-	skipped     []skippedRange // latest last; replaced, never changed in place
+	fence       uint64         // the last fencing token issued or skipped
+	skipped     []skippedRange // oldest first; replaced, never modified in place
 	lastSession uint64
 	lastTicket  uint64
-	dead        []wire.UUID // servers proven dead, latest last; replaced, never changed in place
+	dead        []wire.UUID // servers proven dead, oldest first; never modified in place
 
-	bindings *Bindings // replaced, never changed in place
+	bindings *Bindings // replaced, never modified in place
 
-	format  uint64 // the greatest version of the entries so far, and the version of snapshots
+	format  uint64 // highest entry version applied so far; snapshots use this version
 	holders int    // current grants, counted once per key, without cooldowns
-	waiting int    // requests that wait
-	tally   tally  // counts what all requests need in memory; see memory.go
+	waiting int    // queued requests
+	tally   tally  // totals for estimating memory use; see memory.go
 
 	backlogCursor string // the last key that was served from the backlog
 
@@ -80,7 +80,7 @@ type state struct {
 
 	grants, releases, expirations uint64 // a multi-key request counts once
 
-	gaveUp uint64 // volatile: see contended.go
+	gaveUp uint64 // abandoned waiters; not in snapshots (see contended.go)
 
 	trees
 }
@@ -126,7 +126,8 @@ func newTree[T any](compared func(), less btree.LessFunc[T]) *btree.BTreeG[T] {
 	return btree.NewG(treeDegree, counted(compared, less))
 }
 
-// counted returns less, with a call of compared before each comparison unless that is nil.
+// counted wraps less so that it calls compared before each comparison. If compared is nil, it
+// returns less unchanged.
 func counted[T any](compared func(), less btree.LessFunc[T]) btree.LessFunc[T] {
 	if compared == nil {
 		return less
@@ -164,10 +165,14 @@ func (s *state) member(id uint64) string {
 	return ""
 }
 
-// granting reports whether grants are possible now.
+// granting reports whether the cluster may grant locks.
+//
+// Invariant: no lock is granted before the cluster has formed, during its grace period, or after it
+// has terminated, since at those times another cluster may have holders of the same keys. All three
+// paths to a new grant (acquire, grantOrEnqueue and serve) check this first.
 func (s *state) granting() bool { return s.open && !s.gracePeriod && !s.clusterEnded }
 
-// next returns the first entry of key in tree whose position is at least at.
+// next returns key's first entry in tree at or after the given position.
 func next(tree *btree.BTreeG[indexEntry], key string, at uint64) (found indexEntry, ok bool) {
 	tree.AscendGreaterOrEqual(indexEntry{key: key, at: at}, func(p indexEntry) bool {
 		found, ok = p, p.key == key
@@ -176,13 +181,13 @@ func next(tree *btree.BTreeG[indexEntry], key string, at uint64) (found indexEnt
 	return found, ok
 }
 
-// at returns the request at p.
+// at returns the request that p points to.
 func (s *state) at(p indexEntry) *request {
 	r, _ := s.requests.Get(&request{session: p.session, seq: p.seq})
 	return r
 }
 
-// eachHolder calls f for the holders and cooldowns of l, in order of rank, until f returns false.
+// eachHolder calls f for each of l's holders and cooldowns, in rank order, until f returns false.
 func (s *state) eachHolder(l *lock, f func(*request) bool) { s.eachHolderFrom(l, 0, f) }
 
 // eachHolderFrom is like eachHolder, but skips non-exclusive holders with a rank below from.
@@ -200,7 +205,7 @@ func (s *state) eachHolderFrom(l *lock, from uint64, f func(*request) bool) {
 	})
 }
 
-// requestsOf returns the first requests of ses, at most limit.
+// requestsOf returns up to limit of ses's requests, in sequence order.
 func (s *state) requestsOf(ses *session, limit int) []*request {
 	all := make([]*request, 0, min(int(ses.requests), limit))
 	s.requests.AscendRange(&request{session: ses.id}, &request{session: ses.id + 1}, func(r *request) bool {

@@ -2,22 +2,23 @@ package raftfsm
 
 import "github.com/godistlock/distlock/internal/wire"
 
-// Each timer stores when it ends on one shared count, state.elapsed. So PassTime shortens all
-// timers in constant time. A snapshot stores the remaining times, and a restored state counts from
-// zero.
+// Each timer stores its expiry relative to a shared counter, state.elapsed, which lets PassTime
+// advance all timers in constant time. Snapshots store the remaining times instead, and a restored
+// state starts counting from zero.
 //
-// The remaining time decides nothing here. It is an upper bound from which the next leader
-// continues, and a timer ends only when a leader says so. A replica of an old library version that
-// skips PassTime therefore makes the same decisions, and only has greater bounds. That is why
-// PassTime needs no new version, which would keep each cluster with a timer from going back to such
-// a release. No outcome may ever depend on the remaining time.
+// Invariant: no outcome depends on a timer's remaining time. The value is only an upper bound for
+// the next leader to resume from, and a timer expires only when a leader commits that decision. A
+// replica running an older release ignores PassTime and ends up with larger bounds, so it would
+// diverge if they affected any outcome. Because they don't, PassTime needs no new format version,
+// which would have prevented any cluster with a timer from rolling back to such a release.
 
-// left returns the remaining ms of t. The elapsed time never takes the last one.
+// left returns t's remaining time in ms. For a running timer it is at least 1, however much time
+// has elapsed.
 func (t timer) left(elapsed int64) int64 {
 	return t.ends - min(elapsed, max(0, t.ends-1))
 }
 
-// passTime shortens all timers.
+// passTime advances all timers.
 func (m *machine) passTime(c PassTime) Reply {
 	if c.Term != m.term {
 		return Reply{Code: wire.CodeStale}
@@ -26,7 +27,7 @@ func (m *machine) passTime(c PassTime) Reply {
 	return Reply{}
 }
 
-// replaceTimer gives r the timer t, and returns the mutable request.
+// replaceTimer sets r's timer to t and returns the mutable request.
 func (m *machine) replaceTimer(r *request, t timer) *request {
 	r = m.mutableRequest(r)
 	x := r.cloneExtras()
@@ -35,17 +36,18 @@ func (m *machine) replaceTimer(r *request, t timer) *request {
 	return r
 }
 
-// reportArmed tells the leader to start the timer of the grant or cooldown r.
+// reportArmed notifies the leader to start timing grant or cooldown r.
 func (m *machine) reportArmed(r *request) { m.res.Armed = append(m.res.Armed, m.timerOf(r)) }
 
-// reportDisarmed tells the leader to stop the timer of r, if it has one.
+// reportDisarmed notifies the leader to stop r's timer, if it has one.
 func (m *machine) reportDisarmed(r *request) {
 	if r.hasTimer() {
 		m.res.Disarmed = append(m.res.Disarmed, r.fence)
 	}
 }
 
-// byTimer returns the grant or cooldown with a timer that has this first key and fence, or nil.
+// byTimer returns the grant or cooldown with the given first key and token, or nil if there is none
+// or it has no timer.
 func (m *machine) byTimer(key string, fence uint64) *request {
 	r := m.holderAt(key, fence)
 	if r == nil {
@@ -60,7 +62,8 @@ func (m *machine) byTimer(key string, fence uint64) *request {
 	return r
 }
 
-// holderAt returns the exclusive holder of key, or else the holder with this rank, or nil.
+// holderAt returns key's exclusive holder if it has one, and otherwise the holder with the given
+// rank, or nil.
 func (m *machine) holderAt(key string, rank uint64) *request {
 	if l := m.lock(key); l != nil && l.session != 0 {
 		return m.request(l.session, l.seq)
@@ -76,8 +79,8 @@ func (s *state) timerOf(r *request) Timer {
 	return Timer{Key: r.key, Fence: r.fence, Armed: t.armed, Left: t.left(s.elapsed), Keys: len(r.keys())}
 }
 
-// setTimer sets the time after which a grant ends. The first OpSetTimeLimit detaches the grant from
-// its session.
+// setTimer applies an OpSetTimeLimit, which sets a grant's expiry. The first one detaches the grant
+// from its session. Duplicates and older revisions leave the timer unchanged.
 func (m *machine) setTimer(ses *session, o *wire.Op) {
 	r := m.request(ses.id, o.Seq)
 	if r == nil || r.state != granted {
@@ -95,7 +98,7 @@ func (m *machine) setTimer(ses *session, o *wire.Op) {
 	m.emit(ses.id, wire.Outcome{Kind: wire.OutUpdated, Seq: o.Seq, Fence: r.extras.timer.revision})
 }
 
-// extend restarts the timer of a detached grant, for any process that has its handle.
+// extend restarts a detached grant's timer on behalf of any process that has its handle.
 func (m *machine) extend(c Extend) Reply {
 	r := m.byHandle(c.Handle)
 	switch {
@@ -111,7 +114,13 @@ func (m *machine) extend(c Extend) Reply {
 	return Reply{}
 }
 
-// updateTimers stores the remaining times, and ends the grants and cooldowns that have expired.
+// updateTimers stores the remaining times measured by the leader, and releases the grants and
+// cooldowns that have expired.
+//
+// Invariant: a measurement only applies to the run of the timer that it was taken from. Restarting
+// a timer changes its armed index, and we skip updates whose Armed doesn't match. Otherwise an
+// expiry proposed just before an extension committed would release a lock that the caller believes
+// it extended.
 func (m *machine) updateTimers(c UpdateTimers) Reply {
 	if c.Term != m.term {
 		return Reply{Code: wire.CodeStale}
@@ -131,7 +140,8 @@ func (m *machine) updateTimers(c UpdateTimers) Reply {
 				m.vacate(key, r)
 			}
 		case r.extras.timer.byHandle:
-			// The process that took the grant may still rely on a longer time, so it must close Done first.
+			// Extend may have shortened the time without the original holder knowing. Revoke the grant
+			// instead of releasing it, so that the holder closes Done first.
 			m.revoke(r, wire.CodeExpired)
 		default:
 			m.withdraw(r, byExpiry, &m.expirations)
@@ -140,7 +150,8 @@ func (m *machine) updateTimers(c UpdateTimers) Reply {
 	return Reply{}
 }
 
-// withdraw ends a grant that its session has not finished, and tells the session if there is one.
+// withdraw releases a grant without an OpFinish from its session, and notifies the session if it is
+// still live.
 func (m *machine) withdraw(r *request, why cause, count *uint64) {
 	m.takeRequest(r.session, r.seq)
 	if ses := m.session(r.session); ses != nil {
@@ -154,8 +165,9 @@ func (m *machine) withdraw(r *request, why cause, count *uint64) {
 	m.drop(r, why, count)
 }
 
-// detach moves the detached grant r to noSession, after its session has ended or has released it
-// for an adoption. The caller has removed r from m.requests.
+// detach moves the detached grant r to noSession. This happens when its session terminates, or
+// releases it for an adoption that was then cancelled. The caller must already have removed r from
+// m.requests.
 func (m *machine) detach(ses *session, r *request) {
 	x := r.cloneExtras()
 	if x.origin.IsZero() {

@@ -103,10 +103,11 @@ func (v *View) Durable() bool { return v.s.durable }
 // Witnessed reports whether leaders need a witness lease.
 func (v *View) Witnessed() bool { return v.s.witnessed }
 
-// Bootstrapped returns when the cluster opened, in µs since 1970, using the highest founder clock.
+// Bootstrapped returns when the cluster formed, in µs since 1970, using the highest founder clock.
 func (v *View) Bootstrapped() int64 { return v.s.clock }
 
-// Predecessors lists up to MaxPredecessors open clusters that the founders abandoned, oldest first.
+// Predecessors lists up to MaxPredecessors formed clusters that the founders abandoned, oldest
+// first.
 func (v *View) Predecessors() []wire.UUID { return slices.Clone(v.s.predecessors) }
 
 // SkippedFence reports whether RaiseFences skipped over fence, meaning it was never issued. Only
@@ -122,11 +123,11 @@ func (v *View) Dead() []wire.UUID { return slices.Clone(v.s.dead) }
 // Dissolved reports whether the cluster was shut down by Dissolve or Retire.
 func (v *View) Dissolved() bool { return v.s.clusterEnded }
 
-// HasConfirmed reports whether server has confirmed as a founder. It is false once the cluster is
-// open.
+// HasConfirmed reports whether server has confirmed as a founder. It is always false once the
+// cluster has formed.
 func (v *View) HasConfirmed(server wire.UUID) bool { return slices.Contains(v.s.founders, server) }
 
-// Confirmed returns the number of confirmed founders while the cluster is waiting to open.
+// Confirmed returns the number of confirmed founders while the cluster is forming.
 func (v *View) Confirmed() int { return len(v.s.founders) }
 
 // Counters returns the counters in constant time.
@@ -295,8 +296,8 @@ func (v *View) EachLock(key string, prefix bool, listed int, f func(LockInfo) bo
 	}
 }
 
-// isListed is false for a key that is in use only because multi-key requests in other queues name
-// it.
+// isListed reports whether l appears in listings. A key is hidden if its only users are multi-key
+// requests queued on other keys.
 func (l *lock) isListed() bool { return l.holders > 0 || l.waiters > 0 || l.forces > 0 }
 
 // eachLock calls f for the keys that Locks selects, until f returns false.
@@ -307,7 +308,7 @@ func (v *View) eachLock(prefix, after string, f func(*lock) bool) {
 	})
 }
 
-// lockInfo describes l with its first holders and waiters, at most listed of each.
+// lockInfo describes l, including at most listed holders and at most listed waiters.
 func (v *View) lockInfo(l *lock, listed int) LockInfo {
 	info := LockInfo{Key: l.key, Limit: v.s.shownLimit(l), Mode: l.mode}
 	v.s.eachHolder(l, func(h *request) bool {
@@ -331,7 +332,7 @@ func (v *View) lockInfo(l *lock, listed int) LockInfo {
 	return info
 }
 
-// eachWaiter calls f for the requests in the queue of key, by age, until f returns false. key must
+// eachWaiter calls f for each request in key's queue, oldest first, until f returns false. key must
 // be in use.
 func (s *state) eachWaiter(key string, f func(*request) bool) {
 	single, singles := next(s.queue, key, 0)
@@ -369,14 +370,14 @@ func (v *View) EachInLine(grant wire.Origin, f func(r wire.Origin, keys int) boo
 // Bindings returns the bindings of servers to names.
 func (v *View) Bindings() *Bindings { return v.s.bindings }
 
-// Due identifies a due request (see queue.go). Moves identifies its current period of priority and
-// determines how long it lasts.
+// Due identifies a starving request that has priority (see queue.go). Moves identifies its current
+// period of priority and determines how long it lasts.
 type Due struct{ Session, Seq, Moves uint64 }
 
-// Turn returns how many times the request has been due, including this one.
+// Turn returns how many times the request has been given priority, including this time.
 func (d Due) Turn() int { return int(d.Moves / movesToDue) }
 
-// Due lists the requests that are due.
+// Due lists the starving requests that currently have priority.
 func (v *View) Due() (all []Due) {
 	for _, r := range v.s.dueRequests() {
 		all = append(all, Due{r.session, r.seq, r.fence})

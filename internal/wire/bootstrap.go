@@ -1,26 +1,27 @@
 package wire
 
-// These constants bound the bootstrap messages.
+// Limits on bootstrap messages.
 const (
 	MaxSpecVoters = 7       // servers in the initial Raft configuration
-	MaxSpecExpect = 1 << 20 // processes that a cluster may wait for before it opens
+	MaxSpecExpect = 1 << 20 // founders that a forming cluster may wait for
 )
 
-// ClusterSpec holds the parameters with which a cluster is bootstrapped. It does not change after
-// the first invitation.
+// ClusterSpec holds the parameters that a cluster is bootstrapped with. It is immutable once the
+// first invitation has been sent.
 type ClusterSpec struct {
 	Cluster UUID
 	Inviter UUID   // the server that generated Cluster; only this server may bootstrap it
 	Name    string // the inviter's name, for messages
-	Expect  int    // processes that must confirm before the cluster opens
-	// Expect is smaller than configured, because an operator has confirmed that the others are gone.
+	Expect  int    // processes that must confirm before the cluster is formed
+	// ReformConfirmed means that Expect is lower than configured, because an operator confirmed that
+	// the other processes are gone.
 	ReformConfirmed bool
 	Size            int    // the target number of voters
 	Durable         bool   // the voters have a DataDir
-	Voters          []UUID // servers of the initial Raft configuration, including the inviter
+	Voters          []UUID // the initial Raft configuration, including the inviter
 }
 
-// IsZero reports whether c names no cluster.
+// IsZero reports whether c has no cluster ID.
 func (c ClusterSpec) IsZero() bool { return c.Cluster.IsZero() }
 
 // Has reports whether server is one of the initial voters.
@@ -89,33 +90,35 @@ func DecodeClusterSpec(r *Reader) ClusterSpec {
 type BootstrapKind uint8
 
 const (
-	// BootstrapInvite asks the server Target to accept Spec, in the inviter's Round.
+	// BootstrapInvite invites the server Target to accept Spec. Round is the inviter's current round.
 	BootstrapInvite BootstrapKind = 1
-	// BootstrapAnswer answers BootstrapInvite with a Verdict. With VerdictKnown, Known is the sender's
-	// cluster.
+	// BootstrapAnswer responds to BootstrapInvite with a Verdict. For VerdictKnown, Known is the
+	// cluster that the sender already belongs to.
 	BootstrapAnswer BootstrapKind = 2
-	// BootstrapRelease says that the inviter has given up Cluster and will never bootstrap it.
+	// BootstrapRelease announces that the inviter has abandoned Cluster and will never bootstrap it.
 	BootstrapRelease BootstrapKind = 3
-	// BootstrapBegun says that the cluster of Spec has been bootstrapped.
+	// BootstrapBegun announces that the cluster described by Spec has been bootstrapped.
 	BootstrapBegun BootstrapKind = 4
-	// BootstrapBound answers BootstrapBegun. VerdictAccepted means that the sender belongs to Cluster.
-	// VerdictRefused means that the sender will never again act in Cluster as the server Target.
+	// BootstrapBound responds to BootstrapBegun. VerdictAccepted means that the sender belongs to
+	// Cluster. VerdictRefused means that it will never again participate in Cluster as server Target.
 	BootstrapBound BootstrapKind = 5
-	// BootstrapAsk asks a process of Cluster for the cluster spec. The answer is BootstrapBegun.
+	// BootstrapAsk requests the cluster spec from a member of Cluster, which responds with
+	// BootstrapBegun.
 	BootstrapAsk BootstrapKind = 6
 )
 
-// Verdict is an invited process's answer.
+// Verdict is a process's response to an invitation.
 type Verdict uint8
 
 const (
 	VerdictAccepted Verdict = 1
-	VerdictBusy     Verdict = 2 // the process has accepted another invitation; retry later
+	VerdictBusy     Verdict = 2 // the process accepted another invitation; retry later
 	VerdictRefused  Verdict = 3 // the refusal is permanent
 	VerdictKnown    Verdict = 4 // the process belongs to the cluster Known
 )
 
-// Bootstrap is a message of the bootstrap protocol. Fields that Kind does not use are zero.
+// Bootstrap is a bootstrap protocol message. The field comments list the kinds that use each field;
+// it is zero for the others.
 type Bootstrap struct {
 	Kind    BootstrapKind
 	Cluster UUID
@@ -124,7 +127,7 @@ type Bootstrap struct {
 	Round   uint64      // Invite
 	Verdict Verdict     // Answer, Bound
 	Known   UUID        // Answer
-	Text    string      // Answer; human-readable; with VerdictBusy, the other inviter's name or ""
+	Text    string      // Answer: human-readable; for VerdictBusy, the other inviter or ""
 }
 
 // Encode appends m.

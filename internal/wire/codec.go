@@ -41,7 +41,7 @@ func (w *Writer) Bool(v bool)     { w.must(w.enc.EncodeBool(v)) }
 func (w *Writer) String(v string) { w.must(w.enc.EncodeString(v)) }
 func (w *Writer) UUID(v UUID)     { w.Blob(v[:]) }
 
-// Blob writes a byte string; nil and empty are the same to the reader.
+// Blob writes a byte string. Readers can't distinguish nil from empty.
 func (w *Writer) Blob(v []byte) {
 	w.must(w.enc.EncodeBytesLen(len(v)))
 	w.buf.Write(v)
@@ -53,12 +53,12 @@ func (w *Writer) must(err error) {
 	}
 }
 
-// Reader reads msgpack values from a byte slice. After the first error every read returns a zero
-// value, so a decoder can read all its fields and check Err once. Reader checks each length against
-// the remaining bytes before it allocates. (msgpack's own Unmarshal allocates any declared length;
-// see docs/contributing/hazards.md.)
+// Reader reads msgpack values from a byte slice. After the first error, every read returns a zero
+// value, so a decoder can read all its fields and check Err once. Reader validates each length
+// against the remaining input before allocating, unlike msgpack's own Unmarshal, which allocates
+// whatever length is declared (see docs/contributing/hazards.md).
 type Reader struct {
-	all []byte // the whole input of src
+	all []byte // the entire slice that src reads from
 	src bytes.Reader
 	dec *msgpack.Decoder
 	err error
@@ -66,8 +66,8 @@ type Reader struct {
 	strict bool // unknown fields are errors
 }
 
-// NewReader returns a Reader for the message p, which skips unknown fields. The caller must not
-// modify p while the Reader is in use.
+// NewReader returns a Reader for message p that skips unknown fields. The caller must not modify p
+// while the Reader is in use.
 func NewReader(p []byte) *Reader {
 	r := &Reader{}
 	r.dec = msgpack.NewDecoder(&r.src)
@@ -75,14 +75,14 @@ func NewReader(p []byte) *Reader {
 	return r
 }
 
-// NewStrictReader is like NewReader, for stored data. An unknown field is an error.
+// NewStrictReader is like NewReader, but treats unknown fields as errors. Use it for stored data.
 func NewStrictReader(p []byte) *Reader {
 	r := NewReader(p)
 	r.strict = true
 	return r
 }
 
-// Reset makes r read p from its beginning and forget its error.
+// Reset makes r read from the start of p, and clears any error.
 func (r *Reader) Reset(p []byte) {
 	r.all = p
 	r.src.Reset(p)
@@ -127,9 +127,9 @@ func (r *Reader) Bool() bool {
 	return checked(r, v, err)
 }
 
-// Array reads the length of a list of at most limit elements. An element takes at least one byte,
-// so a length beyond the bytes left is refused before the caller allocates for it. A record of a
-// message is read with Fields.
+// Array reads the length of a list with at most limit elements. Every element takes at least one
+// byte, so a length that exceeds the remaining input is rejected before the caller can allocate for
+// it. To read a record that may gain fields, use Fields instead.
 func (r *Reader) Array(limit int) int {
 	if r.err != nil {
 		return 0
@@ -142,8 +142,9 @@ func (r *Reader) Array(limit int) int {
 	return n
 }
 
-// length reads a length with decode. msgpack reports nil as -1. Where an int has 32 bits, a length
-// of 2 GiB or more is negative too, but its header is longer.
+// length reads a length using decode. msgpack reports nil as -1, but on 32-bit platforms a length
+// of 2 GiB or more also comes back negative. We distinguish them by size, since nil is encoded as a
+// single byte.
 func (r *Reader) length(decode func(*msgpack.Decoder) (int, error)) int {
 	before := r.src.Len()
 	n, err := decode(r.dec)
@@ -161,13 +162,13 @@ func (r *Reader) Blob(limit int) []byte { return bytes.Clone(r.raw(limit)) }
 // String reads a string of at most limit bytes.
 func (r *Reader) String(limit int) string { return string(r.raw(limit)) }
 
-// Text reads a human-readable string of at most limit bytes. It replaces unprintable characters by
-// "?", so that a peer cannot inject log lines or terminal commands. The result is never longer than
-// the input.
+// Text reads a human-readable string of at most limit bytes. It replaces unprintable characters
+// with "?", so that a peer can't inject log lines or terminal escape sequences. The result is never
+// longer than the input.
 func (r *Reader) Text(limit int) string { return Printable(string(r.raw(limit))) }
 
-// Printable returns text with a "?" for each character that cannot be printed, and a space for each
-// line feed.
+// Printable returns text with newlines and other whitespace replaced by spaces, and all remaining
+// unprintable characters replaced by "?".
 func Printable(text string) string {
 	if !strings.ContainsFunc(text, unprintable) {
 		return text
@@ -175,7 +176,7 @@ func Printable(text string) string {
 	return strings.Map(func(c rune) rune {
 		switch {
 		case unicode.IsSpace(c):
-			return ' ' // several errors are joined by line feeds
+			return ' ' // joined errors are separated by newlines
 		case unprintable(c):
 			return '?'
 		}
@@ -183,7 +184,7 @@ func Printable(text string) string {
 	}, text)
 }
 
-// unprintable reports whether c cannot be printed or stands for invalid UTF-8.
+// unprintable reports whether c is not printable or represents invalid UTF-8.
 func unprintable(c rune) bool { return c == utf8.RuneError || !unicode.IsPrint(c) }
 
 // raw reads a byte string and returns it as a slice of the input, without copying.
@@ -202,7 +203,8 @@ func (r *Reader) raw(limit int) []byte {
 	return r.take(n)
 }
 
-// take returns the next n bytes of the input. The caller has checked that they exist.
+// take consumes and returns the next n bytes of input. The caller must have checked that they
+// exist.
 func (r *Reader) take(n int) []byte {
 	from := len(r.all) - r.src.Len()
 	_, _ = r.src.Seek(int64(n), io.SeekCurrent) // cannot fail for a position in the input

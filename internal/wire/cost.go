@@ -1,25 +1,26 @@
 package wire
 
-// BytesPerOp is how many bytes cost as much as one operation.
+// BytesPerOp is the number of payload bytes that cost the same as one operation.
 const BytesPerOp = 1024
 
-// MaxBatchOps bounds the operations in one entry. Larger entries were measured and are no faster.
+// MaxBatchOps bounds the number of operations in one log entry. Larger entries were no faster when
+// measured.
 const MaxBatchOps = 1024
 
-// Limits of the leader's client queues, in units of Cost.Total.
+// Limits on the leader's per-connection queues, in units of Cost.Total.
 const (
-	MaxQueue     = 8 * MaxBatchOps   // one queue; the leader then stops reading the connection
-	MaxAllQueues = 128 * MaxBatchOps // all queues together; each may still hold MinQueue
+	MaxQueue     = 8 * MaxBatchOps   // per queue; the leader then stops reading the connection
+	MaxAllQueues = 128 * MaxBatchOps // all queues combined; each may still hold MinQueue
 	MinQueue     = MaxAllQueues / 1024
 )
 
-// Cost measures how much of an entry operations use. Bytes are counted separately, so the sum does
-// not depend on how a list is split.
+// Cost measures how much of a log entry's capacity a list of operations uses. Bytes are tracked
+// separately to avoid rounding, so the total doesn't depend on how the list is split.
 type Cost struct{ Ops, Bytes int }
 
-// payloadBytes returns about how many bytes o adds to an entry, besides those of any operation.
-// Each key after the first counts as much as an operation, because applying the entry takes that
-// much longer.
+// payloadBytes estimates how many bytes o adds to an entry, beyond the fixed overhead of an
+// operation. Each key after the first is charged as a whole operation, because it takes about as
+// long to apply.
 func payloadBytes(o *Op) int {
 	n := len(o.Key) + max(0, o.Keys-1)*BytesPerOp
 	if o.Options == nil {
@@ -41,7 +42,7 @@ func CostOf(ops []Op) Cost {
 	return c
 }
 
-// Total returns the cost in operations. BytesPerOp bytes count as one operation.
+// Total returns the cost in operations, converting bytes at a rate of BytesPerOp.
 func (c Cost) Total() int { return c.Ops + c.Bytes/BytesPerOp }
 
 // Plus returns c + d.

@@ -1,10 +1,10 @@
 package wire
 
-// A detached lock begins as an ordinary request, so the leader needs a hint to refuse it before
-// others. An Op is also stored, and the hint must not change the format of the log. So MsgOps
-// carries it in a second list, which has the positions of those requests.
+// Under memory pressure the leader rejects detached locks first, but they look like ordinary
+// requests until they are granted. We can't encode a flag in the Op, because that would change the
+// Raft log format. Instead, MsgOps has a second list with the indexes of the detached requests.
 
-// EncodeDetaches appends the field RequestOptions.Detaches of ops.
+// EncodeDetaches appends the indexes of the ops that have RequestOptions.Detaches set.
 func EncodeDetaches(w *Writer, ops []Op) {
 	var positions []uint64
 	for i := range ops {
@@ -18,8 +18,9 @@ func EncodeDetaches(w *Writer, ops []Op) {
 	}
 }
 
-// DecodeDetaches sets the field RequestOptions.Detaches of ops. A sender below DetachesRevision
-// gives no hint, so each of its requests that could be a detached lock counts as one.
+// DecodeDetaches reads the list written by EncodeDetaches and sets RequestOptions.Detaches in ops.
+// Senders older than DetachesRevision omit the list, so we assume that any of their requests that
+// could be a detached lock is one.
 func DecodeDetaches(r *Reader, ops []Op) {
 	if !r.More() {
 		for _, o := range ops {
@@ -39,5 +40,5 @@ func DecodeDetaches(r *Reader, ops []Op) {
 	}
 }
 
-// Detaches reports whether o asks for a lock that will outlive its session.
+// Detaches reports whether o requests a lock that will outlive its session.
 func (o *Op) Detaches() bool { return o.Kind == OpRequest && o.Options.Detaches }

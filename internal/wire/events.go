@@ -5,7 +5,7 @@ import (
 )
 
 const (
-	// MaxEventBatch bounds the events in one message.
+	// MaxEventBatch bounds the number of events in one message.
 	MaxEventBatch = 256
 
 	maxEventType = 16 // bytes
@@ -13,36 +13,36 @@ const (
 
 // Event is something that happened to a key.
 type Event struct {
-	Type   string // an event type of raftfsm, or EventMissed
-	Index  uint64 // commit order; several events may have one index
+	Type   string // a raftfsm.EventType, or EventMissed
+	Index  uint64 // commit order; several events can share an index
 	Key    string
 	Member string
 	Fence  uint64
 	Time   time.Time // the leader's wall clock
 }
 
-// EventMissed is the type of the event that replaces dropped events. It has no key.
+// EventMissed is the type of the placeholder sent instead of dropped events. It has no key.
 const EventMissed = "missed"
 
-// EventQueued and EventCancelled are the types of the events for the start of a wait, and for its
-// end without a grant.
+// EventQueued means that a request started waiting, and EventCancelled that it stopped waiting
+// without being granted.
 const (
 	EventQueued    = "queued"
 	EventCancelled = "cancelled"
 )
 
-// EventDetached is the type of the event for a grant that has lost its member, because it was
-// detached. WatchHolders needs it. Cluster.Watch does not pass it on.
+// EventDetached means that a grant was detached and no longer belongs to a member. WatchHolders
+// needs this event, but Cluster.Watch filters it out.
 const EventDetached = "detached"
 
-// The types of the events for the start of a grant, and for its two usual ends.
+// Event types for a lock being granted, released by its holder, or expiring.
 const (
 	EventGranted  = "granted"
 	EventReleased = "released"
 	EventExpired  = "expired"
 )
 
-// ChangesHolders reports whether the holders of key may be different after e.
+// ChangesHolders reports whether e may have changed the set of key's holders.
 func (e Event) ChangesHolders(key string) bool {
 	concernsWaiter := e.Type == EventQueued || e.Type == EventCancelled
 	return e.Type == EventMissed || e.Key == key && !concernsWaiter

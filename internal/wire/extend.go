@@ -1,6 +1,7 @@
 package wire
 
-// ExtendCall is the body of CallExtend. It lets the detached grant of Handle end after Time.
+// ExtendCall is the body of CallExtend. It resets the expiry of the detached grant identified by
+// Handle to Time from now.
 type ExtendCall struct {
 	Handle Handle
 	Time   int64 // ms
@@ -24,10 +25,10 @@ func DecodeExtendCall(body []byte) (ExtendCall, error) {
 	return c, r.End()
 }
 
-// ExtendReply is the answer to an ExtendCall.
+// ExtendReply is the response to an ExtendCall.
 type ExtendReply struct {
 	Code Code
-	// Reason names the server that causes CodeOldServer. Earlier releases do not send it.
+	// Reason identifies the outdated server if Code is CodeOldServer. Older releases don't send it.
 	Reason string
 }
 

@@ -1,55 +1,55 @@
 package wire
 
-// Revision counts the additions to the messages of ProtocolVersion. Processes of all revisions work
-// together, and rpc.Conn announces the revision to its peer.
+// Revision is incremented for each backward-compatible addition to the messages of ProtocolVersion.
+// All revisions interoperate, and rpc.Conn announces its revision to the peer.
 //
-//	0  announces nothing, and rejects unknown fields
+//	0  doesn't announce a revision, and rejects unknown fields
 //	1  skips unknown fields
 //	2  reads Outcome.Holder
-//	3  answers CallGrace, CallConfirmReform and CallMeet
-//	4  answers CallLease, CallInquire and CallTryWitness
-//	5  answers CallExtend, CallSubscribe, CallRoster, CallJobs, CallListKey and CallFollowGrant
-//	6  reads the time that is left of a grant, in a page of locks, and RequestOptions.Detaches
+//	3  handles CallGrace, CallConfirmReform and CallSplitBrain
+//	4  handles CallLease, CallTakeoverProbe and CallTryWitness
+//	5  handles CallExtend, CallSubscribe, CallRoster, CallJobs, CallListKey and CallFollowGrant
+//	6  reads a grant's remaining time in lock listings, and RequestOptions.Detaches
 //	7  reads RoleCall.DialBack
 const Revision = 7
 
 // DialBackRevision is the first Revision that reads membership.RoleCall.DialBack.
 const DialBackRevision = 7
 
-// TimeLeftRevision is the first Revision that reads the time that is left of a grant.
+// TimeLeftRevision is the first Revision that reads a grant's remaining time.
 const TimeLeftRevision = 6
 
 // DetachesRevision is the first Revision that reads RequestOptions.Detaches.
 const DetachesRevision = 6
 
-// ExtendRevision is the first Revision that answers CallExtend.
+// ExtendRevision is the first Revision that handles CallExtend.
 const ExtendRevision = 5
 
-// FollowRevision is the first Revision that answers CallListKey and CallFollowGrant.
+// FollowRevision is the first Revision that handles CallListKey and CallFollowGrant.
 const FollowRevision = 5
 
-// StreamRevision is the first Revision that answers CallSubscribe.
+// StreamRevision is the first Revision that handles CallSubscribe.
 const StreamRevision = 5
 
-// LeaseRevision is the first Revision that answers CallLease.
+// LeaseRevision is the first Revision that handles CallLease.
 const LeaseRevision = 4
 
-// MeetRevision is the first Revision that answers CallGrace and CallMeet.
+// SplitBrainRevision is the first Revision that handles CallGrace and CallSplitBrain.
 const MeetRevision = 3
 
 // HolderRevision is the first Revision that reads Outcome.Holder.
 const HolderRevision = 2
 
-// Fields counts the unread fields of a record. The decoder reads the required fields from the
-// Reader, then each optional field for which More returns true, and then calls End.
+// Fields tracks a record's unread fields. A decoder reads the required fields directly from the
+// Reader, then each optional field for which More returns true, and finally calls End.
 type Fields struct {
 	r     *Reader
 	name  string // for errors
 	total int
-	left  int // fields that neither Require nor More has counted
+	left  int // fields not yet claimed by Require or More
 }
 
-// Fields begins a record that has at least the required number of fields.
+// Fields starts reading a record, and fails if it has fewer than the required number of fields.
 func (r *Reader) Fields(name string, required int) Fields {
 	n := r.Array(MaxFrame)
 	f := Fields{r: r, name: name, total: n, left: n}
@@ -57,7 +57,8 @@ func (r *Reader) Fields(name string, required int) Fields {
 	return f
 }
 
-// Require demands n further fields, for a record whose first fields decide which others follow.
+// Require marks n more fields as required. It is for records whose leading fields determine which
+// others follow.
 func (f *Fields) Require(n int) {
 	if n > f.left {
 		f.r.Fail("%s with %d fields", f.name, f.total)
@@ -75,7 +76,7 @@ func (f *Fields) More() bool {
 	return f.r.present()
 }
 
-// End skips the unknown fields of the record. A strict Reader fails if there are any.
+// End skips the record's unknown fields. A strict Reader fails if there are any.
 func (f *Fields) End() {
 	if f.left > 0 && f.r.strict {
 		f.r.Fail("%s with %d fields", f.name, f.total)
@@ -84,7 +85,7 @@ func (f *Fields) End() {
 	f.left = 0
 }
 
-// More is like Fields.More, for a value at the end of a whole body.
+// More is like Fields.More, but for an optional value at the end of a message body.
 func (r *Reader) More() bool {
 	if r.Len() == 0 {
 		return false
@@ -104,7 +105,7 @@ func (r *Reader) End() error {
 	return r.err
 }
 
-// present reports whether the next value is not nil. It consumes a nil.
+// present reports whether the next value is non-nil. If it is nil, present consumes it.
 func (r *Reader) present() bool {
 	const nilCode = 0xc0
 	if r.peek() == nilCode {
@@ -123,13 +124,13 @@ func (r *Reader) peek() byte {
 	return checked(r, c, err)
 }
 
-// skip skips n values of any type. It counts nested values instead of recursing, and copies no
-// string, so neither depth nor length costs memory. (msgpack's own Skip recurses and copies.)
+// skip skips n values of any type. Unlike msgpack's own Skip, it counts nested values instead of
+// recursing and doesn't copy strings, so deep or long input costs no memory.
 func (r *Reader) skip(n int) {
 	for left := int64(n); left > 0 && r.err == nil; left-- {
 		var inside, size int // nested values, and bytes after the header
 		var err error
-		switch c := r.peek(); { // the ranges are those of the msgpack specification
+		switch c := r.peek(); { // ranges from the msgpack specification
 		case c >= 0x90 && c <= 0x9f, c == 0xdc, c == 0xdd: // array
 			inside, err = r.dec.DecodeArrayLen()
 		case c >= 0x80 && c <= 0x8f, c == 0xde, c == 0xdf: // map

@@ -5,18 +5,19 @@ import (
 	"strings"
 )
 
-// One of these texts begins the reason of a leader that grants no locks at all. They are part of
-// the protocol and must not change, because Outcome.ClusterWaits reads them.
+// When a leader isn't granting any locks, its outcome messages start with one of these strings.
+// Outcome.ClusterWaits matches on them, so they are part of the protocol and must not change.
 const (
 	GracePeriodText = "this cluster is new and grants no locks yet"
 	NotResumedText  = "the cluster in DataDir does not resume yet"
 )
 
-// ClusterWaits reports whether a request was queued or refused because the cluster grants no locks
-// at all, and not because of its key.
+// ClusterWaits reports whether a request was queued or rejected because the cluster isn't granting
+// any locks, rather than because its key is held.
 //
-// Often only the text says so. A refused try has CodeHeld in both cases: its code is replicated
-// state, on which all releases must agree. And older leaders send an OutQueued without a code.
+// Often the message is the only indication. A rejected TryLock has CodeHeld in both cases, because
+// the code is replicated state that all releases must agree on. Older leaders also send OutQueued
+// without a code.
 func (o *Outcome) ClusterWaits() bool {
 	if o.Kind != OutQueued && o.Code != CodeHeld {
 		return false
@@ -25,7 +26,7 @@ func (o *Outcome) ClusterWaits() bool {
 	return o.Code == CodeNotOpen || strings.HasPrefix(reason, GracePeriodText) || strings.HasPrefix(reason, NotResumedText)
 }
 
-// WithoutKey removes the quoted key with which the text of an outcome for several keys begins.
+// WithoutKey strips the quoted key that prefixes the outcome message for a multi-key request.
 func WithoutKey(text string) string {
 	key, _ := strconv.QuotedPrefix(text)
 	return strings.TrimPrefix(text[len(key):], ": ")

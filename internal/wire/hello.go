@@ -2,8 +2,8 @@ package wire
 
 import "time"
 
-// ProtocolVersion is the version of all messages on a connection. A process refuses other versions
-// and reports its own.
+// ProtocolVersion is the version of all messages on a connection. A process rejects any other
+// version, and responds with its own.
 const ProtocolVersion = 1
 
 // Kind is the header byte that routes a stream on the shared port.
@@ -16,9 +16,10 @@ const (
 	KindPacket Kind = 'P' // gossip packets, if UDP is not used
 )
 
-// Hello opens every stream. It names the sender, the sender's cluster and the target server. The
-// receiver refuses a stream for another server. A zero Cluster means that the sender knows no
-// cluster. A zero Target matches any server (for calls and gossip only).
+// Hello is the first message on every stream. It identifies the sender, its cluster and the target
+// server, and the receiver rejects streams meant for a different server. A zero Cluster means that
+// the sender doesn't know of a cluster yet. A zero Target matches any server, and is only allowed
+// for RPCs and gossip.
 type Hello struct {
 	Version  uint64
 	Kind     Kind
@@ -29,13 +30,13 @@ type Hello struct {
 	Name     string
 	Target   UUID // the server that the sender wants to reach
 
-	// HeldFor is how much longer a process may rely on a lock that Cluster has granted, in whole
-	// milliseconds. A new cluster that is bootstrapped beside Cluster waits this long before its first
-	// grant. HeldFor is 0 if Cluster has not opened.
+	// HeldFor is how much longer a process may rely on a lock granted by Cluster, in whole
+	// milliseconds. A new cluster bootstrapped alongside Cluster waits this long before its first
+	// grant. HeldFor is 0 if Cluster is still forming.
 	HeldFor time.Duration
 }
 
-// MaxHeldFor bounds Hello.HeldFor. It is the longest SessionTTL that a process can have.
+// MaxHeldFor bounds Hello.HeldFor. It is also the longest allowed SessionTTL.
 const MaxHeldFor = time.Minute
 
 // Encode appends h.
@@ -72,7 +73,7 @@ func DecodeHello(r *Reader) Hello {
 	return h
 }
 
-// Refusal says why a stream was refused. The zero value means that the stream was accepted.
+// Refusal is the reason a stream was rejected. The zero value means that it was accepted.
 type Refusal uint8
 
 const (
@@ -82,18 +83,18 @@ const (
 	RefusedCluster Refusal = 3 // the sender belongs to another cluster
 	RefusedTarget  Refusal = 4 // the receiver is not the target server
 	RefusedBusy    Refusal = 5 // too many connections
-	RefusedMuted   Refusal = 6 // this kind of stream is unavailable now (no Raft, or a hanging disk)
+	RefusedMuted   Refusal = 6 // this kind of stream is unavailable (no Raft, or a stalled disk)
 
 	RefusedIdentity Refusal = 7 // a certificate or committed record contradicts the sender's Hello
 	RefusedPlain    Refusal = 8 // the receiver requires TLS; sent in plain text
 	RefusedTLS      Refusal = 9 // the receiver does not use TLS; sent in plain text
 
-	// RefusedClusterEnded means that the receiver has given up the sender's cluster, because that
-	// cluster has permanently lost the majority of its voters.
+	// RefusedClusterEnded means that the receiver abandoned the sender's cluster, because that cluster
+	// permanently lost its quorum.
 	RefusedClusterEnded Refusal = 10
 )
 
-// Welcome answers a Hello.
+// Welcome is the response to a Hello.
 type Welcome struct {
 	Version  uint64
 	Refusal  Refusal
@@ -103,12 +104,12 @@ type Welcome struct {
 	Instance UUID
 	Name     string
 
-	// Arrived is the local address, host:port, at which the stream arrived. If it equals the dialed
-	// address, there is no NAT or proxy between the two processes. It is empty if the process does not
-	// report it.
+	// Arrived is the local host:port on which the receiver accepted the stream. If it matches the
+	// dialed address, there is no NAT or proxy between the two processes. It is empty if the receiver
+	// doesn't report it.
 	Arrived string
 
-	HeldFor time.Duration // see Hello.HeldFor; a leaving process sets it too
+	HeldFor time.Duration // see Hello.HeldFor; also set by a process that is shutting down
 }
 
 // Encode appends a.

@@ -9,14 +9,14 @@ import (
 	"strings"
 )
 
-// Format is the greatest version of the log's format that this release reads and writes.
+// Format is the newest log format version that this release can read and write.
 const Format = 3
 
-// These constants bound one request.
+// Limits on a single request.
 const (
 	MaxKeys    = 64                        // keys of one request
-	MaxValue   = 4 << 10                   // bytes shown beside a holder
-	MaxWhere   = 255                       // bytes in the source location of a request
+	MaxValue   = 4 << 10                   // bytes in the value attached to a grant
+	MaxWhere   = 255                       // bytes in a request's call site
 	MaxUnits   = 1<<31 - 1                 // units of a semaphore
 	MaxTime    = 30 * 24 * 60 * 60 * 1_000 // ms that a grant or a cooldown may last
 	maxCounter = 1 << 62                   // session IDs and similar counters; far below overflow
@@ -24,75 +24,77 @@ const (
 
 // These operations support lock modes, time limits and handles. See OpKind.
 const (
-	// OpRequest is like OpAcquire, for any kind of lock. Options describes the lock.
+	// OpRequest is like OpAcquire, but for any kind of lock, as described by Options.
 	OpRequest OpKind = 6
-	// OpExpire is like OpFinish, but counts as an expiry and starts the cooldown. The holder's process
-	// sends it when the grant's TTL has passed. Answer: OutEnded.
+	// OpExpire is like OpFinish, but is recorded as an expiry and starts the cooldown. The holder's
+	// process sends it when the grant's TTL runs out. Outcome: OutEnded.
 	OpExpire OpKind = 7
-	// OpSetTimeLimit detaches the grant Seq from its session. The grant ends Options.Time after the
-	// commit, even if the session ends earlier. An OpSetTimeLimit with a greater Options.Revision
-	// replaces that time limit. Answer: OutUpdated, or OutEnded if the grant has ended.
+	// OpSetTimeLimit detaches grant Seq from its session. The grant then expires Options.Time after
+	// the commit, even if the session terminates sooner. Another OpSetTimeLimit with a higher
+	// Options.Revision replaces the limit. Outcome: OutUpdated, or OutEnded if the grant is gone.
 	OpSetTimeLimit OpKind = 8
-	// OpDowngrade makes an exclusive grant a shared one, with the same fence. Answer: OutUpdated, or
-	// OutEnded.
+	// OpDowngrade converts an exclusive grant to a shared one with the same fencing token. Outcome:
+	// OutUpdated, or OutEnded if the grant is gone.
 	OpDowngrade OpKind = 9
-	// OpRelease starts the request (session, Seq), which ends the grant of Options.Handle. Answer:
-	// OutSettled once the grant has ended, or OutFailed with CodeNotHeld.
+	// OpRelease starts request (session, Seq), which revokes the grant identified by Options.Handle.
+	// Outcome: OutSettled once the grant is released, or OutFailed with CodeNotHeld.
 	OpRelease OpKind = 10
-	// OpAdopt moves the grant of Options.Handle to the new request (session, Seq). Answer: OutAdopted
-	// once the previous holder has given up the grant, or OutFailed with CodeNotHeld.
+	// OpAdopt transfers the grant identified by Options.Handle to the new request (session, Seq).
+	// Outcome: OutAdopted once the previous holder has released it, or OutFailed with CodeNotHeld.
 	OpAdopt OpKind = 11
-	// OpReturn unlocks the detached grant of Options.Handle, which has outlived its session. The
-	// process that acquired the grant sends this operation. An adopted grant is not affected. Answer:
-	// OutEnded, also if the grant had already ended.
+	// OpReturn unlocks a detached grant that outlived its session, identified by Options.Handle. It is
+	// sent by the process that acquired the grant, and has no effect if the grant was adopted.
+	// Outcome: OutEnded, even if the grant was already gone.
 	OpReturn OpKind = 12
 )
 
-// These outcomes answer the operations above.
+// Outcomes of the operations above.
 const (
-	// OutQueued answers a request that waits, and each copy of it. Fence, Since and the human-readable
-	// Text describe a holder. Code is CodeNotOpen if the cluster grants no locks at all.
+	// OutQueued is sent when a request starts waiting, and again for each resend. Fence, Since and the
+	// human-readable Text describe a current holder. Code is CodeNotOpen if the cluster isn't granting
+	// any locks.
 	OutQueued OutcomeKind = 6
-	// OutUpdated answers OpSetTimeLimit (Fence is the current Revision) or OpDowngrade (0).
+	// OutUpdated acknowledges OpSetTimeLimit or OpDowngrade. Fence holds the time limit's current
+	// Revision for the former, and 0 for the latter.
 	OutUpdated OutcomeKind = 7
-	OutAdopted OutcomeKind = 8 // answers OpAdopt; sets Fence, Since and Grant
+	OutAdopted OutcomeKind = 8 // OpAdopt succeeded; sets Fence, Since and Grant
 )
 
-// These codes belong to the operations above.
+// Codes used by the operations above.
 const (
-	CodeDeadlock  Code = 10 // ErrDeadlock; Text names the cycle
+	CodeDeadlock  Code = 10 // ErrDeadlock; Text describes the cycle
 	CodeMoved     Code = 11 // ErrMoved: another request adopted the grant
 	CodeUnlocked  Code = 12 // ErrUnlocked: another request released the grant by its handle
-	CodeExpired   Code = 13 // ErrExpired: the time that a CallExtend has set is over
-	CodeOldServer Code = 14 // a voter or standby cannot read the format that the request needs
+	CodeExpired   Code = 13 // ErrExpired: the time limit set by CallExtend ran out
+	CodeOldServer Code = 14 // a voter or standby is too old for the required log format
 )
 
-// Mode is how a request holds its keys. Values are part of the log's format.
+// Mode is how a request holds its keys. The values are part of the log format.
 type Mode uint8
 
 const (
 	Exclusive Mode = 0
 	Shared    Mode = 1
-	Units     Mode = 2 // a number of units of a semaphore
+	Units     Mode = 2 // some of a semaphore's units
 )
 
-// RequestOptions holds the arguments of an operation other than a single key. Fields that the
-// operation's kind does not use are zero. The options must not be modified after they were sent.
+// RequestOptions holds an operation's arguments, other than a single key. Fields that don't apply
+// to the operation's kind are zero. The options must not be modified once they are sent.
 type RequestOptions struct {
-	// OpRequest uses the fields of this group.
+	// These fields are used by OpRequest.
 	Keys     []string // 1 to MaxKeys distinct keys in ascending order
 	Mode     Mode
-	Detaches bool   // an OpSetTimeLimit will follow; a hint for the leader, which is not stored
-	Limit    uint32 // Units: the capacity of the semaphore
-	Weight   uint32 // Units: the number of units that this request takes
+	Detaches bool   // an OpSetTimeLimit will follow; a hint for the leader, not stored in the log
+	Limit    uint32 // Units: the semaphore's capacity
+	Weight   uint32 // Units: how many units to acquire
 	Under    uint64 // sequence number of the enclosing lock in this session; 0: none
-	TTL      int64  // ms until the holder's process ends the grant; 0: none; adoption restarts it
-	Cooldown int64  // ms for which a grant that was lost keeps its keys; 0: none
+	TTL      int64  // ms until the holder expires the grant; 0: none; restarts on adoption
+	Cooldown int64  // ms that the keys stay blocked after the grant is lost; 0: none
 	Value    []byte
 	Where    string
 
 	Time     int64  // OpSetTimeLimit: ms
-	Revision uint64 // OpSetTimeLimit: a greater revision replaces the previous time limit
+	Revision uint64 // OpSetTimeLimit: a higher revision replaces the previous time limit
 
 	Fence uint64 // OpForce
 
@@ -104,15 +106,15 @@ type Origin struct{ Session, Seq uint64 }
 
 func (o Origin) IsZero() bool { return o == Origin{} }
 
-// Handle identifies a grant, and proves that its bearer did not just guess it.
+// Handle identifies a grant. Its Proof is a MAC, which prevents handles from being guessed.
 type Handle struct {
 	Origin
 	Fence uint64
 	Proof UUID
 }
 
-// NewHandle returns the handle for the grant of request o; nonce is the nonce of o's session. Only
-// members know the nonce, so a fence alone is not enough to forge a handle.
+// NewHandle returns the handle for request o's grant, given the nonce of o's session. Only cluster
+// members know the nonce, so a fencing token isn't enough to forge a handle.
 func NewHandle(nonce UUID, o Origin, fence uint64) Handle {
 	mac := hmac.New(sha256.New, nonce[:])
 	var p [24]byte
@@ -125,7 +127,7 @@ func NewHandle(nonce UUID, o Origin, fence uint64) Handle {
 	return h
 }
 
-// Verify reports whether h was made with nonce.
+// Verify reports whether h was created with nonce.
 func (h Handle) Verify(nonce UUID) bool {
 	want := NewHandle(nonce, h.Origin, h.Fence)
 	return hmac.Equal(want.Proof[:], h.Proof[:])
@@ -133,7 +135,7 @@ func (h Handle) Verify(nonce UUID) bool {
 
 const handlePrefix = "dl1-"
 
-// String returns the text form of h that users see.
+// String returns h in the form that users see.
 func (h Handle) String() string {
 	p := make([]byte, 0, 40)
 	p = binary.BigEndian.AppendUint64(p, h.Session)
@@ -197,7 +199,7 @@ func EncodeKeys(w *Writer, keys []string) {
 	}
 }
 
-// DecodeKeys reads 1 to MaxKeys keys, which must ascend.
+// DecodeKeys reads 1 to MaxKeys keys, which must be in strictly ascending order.
 func DecodeKeys(r *Reader) []string {
 	n := r.Array(MaxKeys)
 	if n == 0 {
@@ -250,7 +252,7 @@ func decodeRequest(r *Reader, o *Op) {
 	}
 }
 
-// invalidPart names the invalid part of a request, or returns "" if the request is valid.
+// invalidPart returns the name of an invalid option, or "" if all are valid.
 func (a *RequestOptions) invalidPart() string {
 	switch {
 	case a.Mode > Units:
@@ -265,8 +267,8 @@ func (a *RequestOptions) invalidPart() string {
 	return ""
 }
 
-// ValidUnits reports whether limit and weight fit mode. A request for a semaphore takes at least
-// one unit, and at most all. Other requests have no units.
+// ValidUnits reports whether limit and weight are valid for mode. A semaphore request needs a
+// weight between 1 and its limit. For other modes, both must be 0.
 func ValidUnits(mode Mode, limit, weight uint32) bool {
 	if mode != Units {
 		return limit == 0 && weight == 0

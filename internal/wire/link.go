@@ -5,67 +5,67 @@ import (
 	"time"
 )
 
-// Link is a session's connection to the leader. It ends when the connection breaks or the leader
-// loses its leadership. Its methods may be called concurrently and after Close. They may call the
-// Sink before they return.
+// Link is a session's connection to the leader. It closes when the connection breaks or the leader
+// steps down. Its methods may be called concurrently and after Close, and may call the Sink before
+// they return.
 //
-// # Why an operation has two answers
+// # Replies and outcomes
 //
-// The leader proposes a session's operations to Raft as one command. The state machine answers in
+// The leader proposes a session's operations to Raft as one command. The state machine responds in
 // two ways:
 //
-//   - The reply (raftfsm.Reply) answers the proposal, once for the whole command. It says only
-//     whether the command was accepted. If the session no longer exists, the operations have no
-//     outcomes, and the leader reports this with ReportEnded. The leader does not forward any other
-//     reply to operations.
-//   - An Outcome says what happened to one request. After each entry, the leader pushes every
-//     outcome to the session that owns the request, with Sink.Outcomes.
+//   - The reply (raftfsm.Reply) covers the whole command, and only indicates whether it was
+//     accepted. If the session no longer exists, the operations have no outcomes, and the leader
+//     reports this with ReportEnded. That is the only reply to operations that the leader forwards.
+//   - An Outcome reports what happened to one request. After each entry, the leader pushes every
+//     outcome to the session that owns the request, through Sink.Outcomes.
 //
-// The reply cannot replace the outcome, because a later entry of another session often causes the
-// outcome: a release grants the key to a waiter, and a force revokes a grant. Immediate outcomes
-// take the same path, so a session receives its outcomes in commit order. The outcome cannot
-// replace the reply, because the state machine has no requests for a session that has ended.
+// Replies aren't enough, because an outcome is often caused by a later entry from another session:
+// a release grants the key to a waiter, or a force-unlock revokes a grant. Immediate outcomes take
+// the same path, so that a session receives all of them in commit order. Outcomes aren't enough
+// either, because a terminated session has no requests to report on.
 //
-// A request that exceeds a limit of the whole cluster is not proposed. The leader sends its
-// OutFailed directly.
+// A request that exceeds a cluster-wide limit is never proposed. The leader sends its OutFailed
+// directly.
 //
-// If a proposal fails, the session may get neither answer. It resends all unanswered operations on
-// its next Link.
+// If a proposal fails, the session may get neither response. It resends all unacknowledged
+// operations on its next Link.
 type Link interface {
-	// Create requests a session. After an error the result is unknown, and the caller resends the same
-	// nonce on the next link.
+	// Create requests a session. After an error the session may or may not exist, so the caller
+	// retries with the same nonce on the next link.
 	Create(ctx context.Context, c CreateSession) (SessionReply, error)
-	// Attach makes the leader push the outcomes of session to this link from now on. The leader first
-	// repeats the session's unconfirmed revocations.
+	// Attach makes the leader push session's outcomes to this link from now on. The leader first
+	// resends any revocations that the session hasn't acknowledged.
 	Attach(session uint64) error
-	// Submit sends at most MaxOps operations to the leader, in order, and may keep the slice. It
-	// blocks while the send window is full, at most until the link ends. Only one goroutine at a time
-	// may call Submit.
+	// Submit sends at most MaxOps operations to the leader, in order, and may retain the slice. If the
+	// send window is full, it blocks until there is space or the link closes. Only one goroutine at a
+	// time may call Submit.
 	Submit(session uint64, ops []Op) error
-	// Renew requests a renewal without blocking. Sink.Renewed receives the answer.
+	// Renew requests a renewal without blocking. The response is delivered to Sink.Renewed.
 	Renew(session, attempt uint64) error
-	// CloseSession ends the session and all its requests. It returns nil once that is committed, also
-	// if the session had already ended.
+	// CloseSession closes the session and finishes its requests. It returns nil once that is
+	// committed, even if the session was already gone.
 	CloseSession(ctx context.Context, session uint64) error
 	Done() <-chan struct{}
 	Close()
 }
 
-// Sink receives the leader's answers from a Link. Its methods must not block.
+// Sink receives the leader's responses from a Link. Its methods must not block.
 type Sink interface {
 	// Outcomes receives outcomes in commit order. The caller may reuse outs afterwards.
 	Outcomes(session uint64, outs []Outcome)
-	// Renewed answers Renew with the cluster's SessionTTL, or with 0 if the session does not exist.
+	// Renewed receives the response to Renew: the cluster's SessionTTL, or 0 if the session doesn't
+	// exist.
 	Renewed(session, attempt uint64, ttl time.Duration)
 }
 
 // DeadlineSink is a Sink that knows how urgently its session needs a Link.
 type DeadlineSink interface {
 	Sink
-	// TimeLeft returns the time until the session is lost; 0 if there is none.
+	// TimeLeft returns the time until the session is lost, or 0 if there is no session.
 	TimeLeft() time.Duration
 }
 
-// ReportEnded tells sink that session has ended. The protocol has no message of its own for that.
-// It uses the answer to a renewal, with a SessionTTL of 0.
+// ReportEnded notifies sink that session no longer exists. The protocol has no dedicated message
+// for this, so we send a renewal response with a SessionTTL of 0.
 func ReportEnded(sink Sink, session uint64) { sink.Renewed(session, 0, 0) }

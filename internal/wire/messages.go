@@ -1,20 +1,22 @@
 package wire
 
-// Bounds that messages share with the state machine.
+// Limits shared by the messages and the state machine.
 const (
-	MaxFence        = 1<<53 - 1 // the greatest fence; a JSON number holds it exactly
-	MaxPredecessors = 64        // ended clusters that a cluster remembers
+	MaxFence        = 1<<53 - 1 // the highest fencing token; exact as a JSON number
+	MaxPredecessors = 64        // abandoned clusters that a new cluster remembers
 )
 
-// MaxReason bounds an explanatory text in a message, such as the reply to CallRole, in bytes.
+// MaxReason is the maximum length in bytes of a human-readable explanation, such as the one in a
+// CallRole reply.
 const MaxReason = 512
 
-// LeaderCall asks a process whether it is the leader. If the receiver knows no other leader than
-// LastLeader in Term, it delays its reply for a limited time.
+// LeaderCall checks whether the receiver is the leader. If the newest leader that the receiver
+// knows of is still LastLeader in Term, it delays its reply for a bounded time, in case one is
+// elected.
 type LeaderCall struct {
-	LastLeader UUID      // the last leader that the caller had; zero: none
-	Term       uint64    // the term of LastLeader
-	Seen       SeenFence // the greatest fence that the caller has received
+	LastLeader UUID      // the caller's previous leader; zero if none
+	Term       uint64    // LastLeader's term
+	Seen       SeenFence // the highest fencing token that the caller has received
 }
 
 // Encode returns the body of the call.
@@ -29,7 +31,7 @@ func (c LeaderCall) Encode() []byte {
 	return w.Bytes()
 }
 
-// DecodeLeaderCall decodes a LeaderCall. It rejects a fence above MaxFence.
+// DecodeLeaderCall decodes a LeaderCall. It rejects a token above MaxFence.
 func DecodeLeaderCall(body []byte) (LeaderCall, error) {
 	r := NewReader(body)
 	f := r.Fields("leader call", 5)
@@ -41,18 +43,18 @@ func DecodeLeaderCall(body []byte) (LeaderCall, error) {
 	return c, r.End()
 }
 
-// LeaderReply answers CallLeader and CallFindLeader.
+// LeaderReply is the response to CallLeader and CallFindLeader.
 type LeaderReply struct {
 	Leads       bool
 	Leader      UUID // zero when none is known
 	Addr        string
 	Term        uint64 // the leader's term, if Leads is set
-	Applied     uint64 // the answering server's own progress in the log
-	Cluster     UUID   // Cluster, Open and Ended come from the answering server's log
+	Applied     uint64 // the responder's own applied index
+	Cluster     UUID   // Cluster, Open and Ended reflect the responder's own log
 	Open, Ended bool
 
-	// Leadership and Cluster identify the leadership term that answers. Leadership is zero in answers
-	// to CallFindLeader, and if Leads is false.
+	// Leadership, together with Cluster, identifies the responder's term as leader. It is zero if
+	// Leads is false, and in responses to CallFindLeader.
 	Leadership UUID
 	Durable    bool // voters keep their logs on disk
 }
@@ -88,7 +90,7 @@ func DecodeLeaderReply(body []byte) (LeaderReply, error) {
 	return a, r.End()
 }
 
-// ConfirmCall says that the sender has joined the cluster permanently.
+// ConfirmCall is a founder's confirmation that it has permanently joined the cluster.
 type ConfirmCall struct {
 	Cluster, Server, Instance UUID
 	Name                      string
@@ -124,8 +126,9 @@ func DecodeConfirmCall(body []byte) (ConfirmCall, error) {
 	return c, r.End()
 }
 
-// StartRaftCall asks a process to run Raft for Cluster. It lists the voters, because a voter may
-// have died before the receiver started. Without its address the receiver could never prove that.
+// StartRaftCall instructs a process to start Raft for Cluster. It includes the voters' addresses
+// because a voter may have died before the receiver started, and the receiver needs its address to
+// prove that it is dead.
 type StartRaftCall struct {
 	Cluster UUID
 	Voters  map[UUID]Peer
@@ -164,10 +167,11 @@ func DecodeUUID(body []byte) (UUID, error) {
 type Query struct {
 	Kind  QueryKind
 	Key   string // QueryGrant
-	Fence uint64 // QueryGrant: the fence that the caller asks for; 0 means any
+	Fence uint64 // QueryGrant: the fencing token to look up; 0 matches any
 }
 
-// QueryKind says what a Query asks. Values are part of the protocol: they are never renumbered.
+// QueryKind is the type of a Query. The values are part of the protocol and must never be
+// renumbered.
 type QueryKind uint8
 
 // Kinds of queries.
@@ -200,7 +204,7 @@ func DecodeQuery(body []byte) (Query, error) {
 	return q, r.End()
 }
 
-// DecodeAtMost reads a number up to limit.
+// DecodeAtMost reads an unsigned integer, and fails if it exceeds limit.
 func DecodeAtMost(r *Reader, limit uint64) uint64 {
 	v := r.Uint()
 	if v > limit {
@@ -210,34 +214,35 @@ func DecodeAtMost(r *Reader, limit uint64) uint64 {
 	return v
 }
 
-// A leader can lack committed grants. This happens when a voter's DataDir was restored from an
-// older copy: that voter votes for a candidate whose log has lost the same entries. Such a leader
-// would grant held keys again, with smaller fences, while the holders still rely on their locks.
+// Detecting lost grants. If a voter's DataDir is restored from an old copy, it can vote for a
+// candidate that is missing the same entries, electing a leader that lacks committed grants. That
+// leader would grant held keys again, with lower tokens, while their holders still rely on them.
 //
-// Every process therefore keeps the greatest fence that it has received, also when its session is
-// lost, and sends it in the first call on each new connection to a leader. A leader that took over
-// with a smaller fence stops its member. Renewals do not carry the fence: as long as a connection
-// lasts, all fences that arrive on it come from the same leader.
+// To detect this, every process remembers the highest fencing token it has received, even after
+// losing its session, and sends it in the first RPC on each new connection to a leader. If the
+// leader began its term with a lower token than one from an earlier leader, it shuts its member
+// down. Renewals don't need to carry the token, because every token received on a connection comes
+// from the same leader.
 //
-// Each leader raises the fences to its clock, and the state records the skipped fences. A process
-// that has received a skipped fence also proves that grants were lost.
+// Each leader also advances the token counter to its clock, which could hide the loss. The state
+// therefore records the ranges that were skipped, and a process that has received a token in one of
+// them is likewise proof that grants were lost.
 
-// Leadership identifies one leadership term of one process. The term's number is not enough: a
-// voter that was restored from an older copy can win an election with a number that it has won
-// before.
+// Leadership uniquely identifies one process's term as leader. The Raft term number isn't enough,
+// because a voter restored from an old copy can win the same term twice.
 type Leadership struct {
 	Cluster UUID
 	ID      UUID // random
 }
 
-// SeenFence is the greatest fence that a process has received.
+// SeenFence is the highest fencing token that a process has received.
 type SeenFence struct {
-	Fence uint64     // 0: the process has received none
+	Fence uint64     // 0 if the process hasn't received any
 	From  Leadership // the leadership term that sent it
 }
 
-// Selection is the body of CallHolders and CallInspect. It selects Key, or with Prefix all keys
-// that begin with Key.
+// Selection is the body of CallHolders and CallInspect. It selects Key or, if Prefix is set, all
+// keys that start with Key.
 type Selection struct {
 	Key    string
 	Prefix bool

@@ -1,53 +1,55 @@
 package wire
 
-// RecordPrefix begins the keys in which jobs keep their records. They are ordinary keys, except
-// that the numbers of locks for an operator leave them out.
+// RecordPrefix is the prefix of the keys where jobs store their records. They are ordinary keys,
+// except that lock counts shown to operators exclude them.
 const RecordPrefix = "distlock.job/"
 
-// GocronSuffix ends the detached lock with which contrib/gocronlock records the start of a job.
+// GocronSuffix is the key suffix of the detached lock that contrib/gocronlock uses to record that a
+// job started.
 const GocronSuffix = "@gocron"
 
-// These constants bound the sizes that a peer controls.
+// Limits on sizes that a peer controls.
 const (
 	MaxKey   = 1024    // bytes in a key
 	MaxName  = 128     // bytes in a process's name
 	MaxAddr  = 255     // bytes in an address
 	MaxText  = 1024    // bytes in a human-readable reason
 	MaxGroup = 64      // bytes in a group's name
-	MaxOps   = 4096    // operations in one message of a session
+	MaxOps   = 4096    // operations in one message from a session
 	MaxFrame = 8 << 20 // bytes in one frame of a connection
-	MaxSeq   = 1 << 62 // greatest sequence number; low enough that arithmetic cannot overflow
+	MaxSeq   = 1 << 62 // highest sequence number; low enough that arithmetic can't overflow
 )
 
-// OpKind says what an Op does. Values are part of the log's format: they are never renumbered.
+// OpKind is the type of an Op. The values are part of the log format and must never be renumbered.
 type OpKind uint8
 
 const (
-	// OpAcquire starts the request (session, Seq) for an exclusive lock on Key. A copy of a known
-	// request gets the same answer as the original; a copy of a finished request does nothing. With
-	// Try, the request fails with CodeHeld instead of waiting.
+	// OpAcquire starts request (session, Seq) for an exclusive lock on Key. A duplicate of a live
+	// request gets that request's current outcome, and a duplicate of a finished one is ignored. If
+	// Try is set, the request fails with CodeHeld instead of waiting.
 	OpAcquire OpKind = 1
-	// OpFinish ends request Seq in any state, so it is both release and cancel. It removes a waiter,
-	// releases a grant or forgets a reported failure. An OpAcquire for Seq that arrives later is never
-	// granted. For an OpForce, it cancels only the answer, not the revocation. OpFinish is idempotent.
-	// Answer: OutEnded.
+	// OpFinish finishes request Seq in any state, so it serves as both release and cancel: it removes
+	// a waiter, releases a grant, or discards a stored failure. If the OpAcquire for Seq arrives
+	// later, it is never granted. Finishing an OpForce cancels only its response, not the revocation.
+	// OpFinish is idempotent. Outcome: OutEnded.
 	OpFinish OpKind = 2
-	// OpConfirm reports that the holder has closed Done of the revoked grant Seq, and ends the grant.
-	// It has no effect on other requests.
+	// OpConfirm acknowledges a revocation. It reports that the holder of grant Seq has closed Done,
+	// and releases the grant. It has no effect on a request that isn't a revoked grant.
 	OpConfirm OpKind = 3
-	// OpForce starts the request (session, Seq), which revokes the grant of Key in any session.
-	// Answer: OutSettled once the grant has ended, or OutFailed with CodeNotHeld.
-	// With Options, it revokes only the grant with Options.Fence. OutSettled then comes at once, or
-	// OutFailed with CodeHeld if other grants hold Key.
+	// OpForce starts request (session, Seq), which revokes Key's grants, whichever sessions hold them.
+	// Outcome: OutSettled once they are released, or OutFailed with CodeNotHeld.
+	//
+	// If Options is set, it revokes only the grant with token Options.Fence. The outcome is then
+	// immediate: OutSettled, or OutFailed with CodeHeld if Key is held under other tokens.
 	OpForce OpKind = 4
-	// OpForget is an OpFinish without an answer. The session sends it after OutFailed or OutSettled,
-	// when the request holds nothing. It ends neither a grant nor a wait. Directly before the OpFinish
-	// of a waiter, it marks an orderly cancel: a job stops, or the process leaves. The statistics then
-	// do not count the waiter as one that gave up.
+	// OpForget discards a request that holds nothing, and has no outcome. The session sends it after
+	// OutFailed or OutSettled. It never releases a grant or cancels a waiter. Sent immediately before
+	// a waiter's OpFinish, it marks an orderly cancellation, such as a job stopping or the process
+	// shutting down, so that the statistics don't count the request as abandoned.
 	OpForget OpKind = 5
 )
 
-// Op is one operation of a session on one of its requests. Fields that Kind does not use are zero.
+// Op is an operation on one of a session's requests. Fields that don't apply to Kind are zero.
 type Op struct {
 	Kind OpKind
 	Try  bool // OpAcquire, OpRequest
@@ -58,9 +60,9 @@ type Op struct {
 	Key     string          // OpAcquire, OpForce
 	Options *RequestOptions // OpRequest, OpSetTimeLimit, OpRelease, OpAdopt, OpReturn, OpForce
 
-	// Keys is the number of keys of the request; 0 means 1. The leader uses it to limit the work in
-	// one entry. Only OpFinish, OpConfirm, OpExpire and OpDowngrade set it; other kinds list their
-	// keys.
+	// Keys is how many keys the request has, with 0 meaning 1. The leader uses it to limit the work in
+	// one entry. It is only set for OpFinish, OpConfirm, OpExpire and OpDowngrade; the other kinds
+	// list their keys.
 	Keys int
 }
 
@@ -188,14 +190,14 @@ func small(r *Reader) uint8 {
 	return uint8(v)
 }
 
-// OutcomeKind says what happened to a request.
+// OutcomeKind indicates what happened to a request.
 type OutcomeKind uint8
 
 const (
 	OutGranted OutcomeKind = 1 // the request is granted; sets Fence and Since
-	OutFailed  OutcomeKind = 2 // the request holds nothing; Code and Text say why
-	OutEnded   OutcomeKind = 3 // answer to OpFinish: the request has ended
-	OutRevoked OutcomeKind = 4 // Code says why; the holder must close Done and answer OpConfirm
+	OutFailed  OutcomeKind = 2 // the request holds nothing; Code and Text give the reason
+	OutEnded   OutcomeKind = 3 // the request is finished; acknowledges OpFinish
+	OutRevoked OutcomeKind = 4 // revoked for Code; the holder must close Done and send OpConfirm
 	OutSettled OutcomeKind = 5 // an OpForce or OpRelease has completed
 )
 
@@ -205,19 +207,19 @@ type Code uint8
 
 const (
 	CodeOK           Code = 0
-	CodeHeld         Code = 1 // a try was refused: ErrHeld, unless Outcome.ClusterWaits
+	CodeHeld         Code = 1 // TryLock failed: ErrHeld, unless Outcome.ClusterWaits
 	CodeNotHeld      Code = 2 // ErrNotHeld
 	CodeForced       Code = 3 // ErrForced
-	CodeLimit        Code = 4 // ErrLimit; Text names the bound
-	CodeInvalid      Code = 5 // ErrInvalid; Text says why
+	CodeLimit        Code = 4 // ErrLimit; Text identifies the limit
+	CodeInvalid      Code = 5 // ErrInvalid; Text gives the reason
 	CodeNameTaken    Code = 6 // a session with that name exists
 	CodeSessionEnded Code = 7 // the session does not exist
-	CodeNotOpen      Code = 8 // the cluster has not opened yet
+	CodeNotOpen      Code = 8 // the cluster is still forming
 	CodeStale        Code = 9 // the command was based on outdated state and had no effect
 )
 
-// Outcome tells a session what happened to one of its requests. Link explains how it differs from
-// the reply to a proposal.
+// Outcome notifies a session of what happened to one of its requests. See Link for how it differs
+// from the reply to a proposal.
 type Outcome struct {
 	Kind  OutcomeKind
 	Code  Code
@@ -226,8 +228,9 @@ type Outcome struct {
 	Since int64 // microseconds since 1970 on the leader's wall clock; for display only
 	Text  string
 	Grant *Grant // OutAdopted
-	// Holder is the process that blocks the request, for OutQueued and CodeHeld. It is "" if there is
-	// none, if the state machine repeats a stored failure, or below HolderRevision.
+	// Holder is the name of the process blocking the request, for OutQueued and CodeHeld. It is "" if
+	// there is none, if the outcome is a stored failure being resent, or if the peer predates
+	// HolderRevision.
 	Holder string
 }
 
@@ -270,7 +273,7 @@ func DecodeOutcome(r *Reader) Outcome {
 
 // EncodeOutcomes appends a list of outcomes.
 func EncodeOutcomes(w *Writer, outs []Outcome) {
-	const usualNumbers = 32 // bytes of an outcome without its texts
+	const usualNumbers = 32 // typical size of an outcome, excluding its strings
 	size := 0
 	for i := range outs {
 		size += usualNumbers + len(outs[i].Text) + len(outs[i].Holder)

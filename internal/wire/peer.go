@@ -1,6 +1,7 @@
 package wire
 
-// MaxPeers bounds the servers whose addresses a process remembers. Few servers run Raft at a time.
+// MaxPeers bounds the number of server addresses that a process remembers. Only a few servers run
+// Raft at any time.
 const MaxPeers = 64
 
 // Peer is the last known name and address of a server.
@@ -9,7 +10,7 @@ type Peer struct {
 	Addr string
 }
 
-// EncodePeers writes peers in the order of their UUIDs.
+// EncodePeers writes peers, sorted by UUID.
 func EncodePeers(w *Writer, peers map[UUID]Peer) {
 	w.Array(3 * len(peers))
 	for _, server := range SortedUUIDs(peers) {
@@ -39,5 +40,5 @@ type Suffrage uint8
 
 const (
 	Voter    Suffrage = 1
-	Nonvoter Suffrage = 2 // follows the log, as a future voter or as a standby
+	Nonvoter Suffrage = 2 // replicates the log, as a future voter or a standby
 )

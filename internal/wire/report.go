@@ -6,34 +6,37 @@ import (
 	"time"
 )
 
-// This file has what a process reports about its lock calls, so that the dashboard can add up all
-// processes. The types travel as JSON, so fields may be added, but not renamed.
+// This file defines the lock call statistics that each process reports, which the dashboard
+// aggregates across the cluster. They are sent as JSON, so fields may be added but their tags must
+// not change.
 
-// MaxReported bounds the length of WorstKeys, and of Holdings.Watched. The lock of an election that
-// is not reported may count as a stuck key.
+// MaxReported bounds the length of WorstKeys and Holdings.Watched. If an election's lock doesn't
+// fit in the report, it may be mistaken for a stuck key.
 const MaxReported = 64
 
-// Tally describes the lock calls that have ended in some period. The zero value is empty.
+// CallStats summarizes the lock calls that completed during some period. The zero value is empty.
 type Tally struct {
 	All      int `json:"All"`
-	GaveUp   int `json:"GaveUp"`   // ended in the queue of a key
-	NoAnswer int `json:"NoAnswer"` // ended before the leader had answered
-	Rejected int `json:"Rejected"` // by a limit, or to end a deadlock
-	// Interrupted calls of Do were granted, but spent most of their deadline in the queue, and the
-	// rest was too short for their work.
+	GaveUp   int `json:"GaveUp"`   // cancelled or timed out while queued
+	NoAnswer int `json:"NoAnswer"` // cancelled or timed out before the leader replied
+	Rejected int `json:"Rejected"` // hit a limit, or rejected to break a deadlock
+	// Interrupted counts calls to Do that were granted, but spent most of their deadline queued and
+	// had too little time left for their work.
 	Interrupted int `json:"Interrupted,omitempty"`
-	// Overtaken calls were granted, but a guard had admitted a greater fence of the held key.
+	// Overtaken counts calls that were granted, but a guard had already accepted a higher fencing
+	// token for the key.
 	Overtaken int `json:"Overtaken,omitempty"`
-	// Expired calls were granted, but the lock expired before the work finished.
+	// Expired counts calls that were granted, but whose lock expired before the work finished.
 	Expired int `json:"Expired,omitempty"`
 
-	// from the call to the leader's first answer, unless it waited for a leader
+	// Cluster is the time from a call to the leader's first response, excluding calls that had to wait
+	// for a leader. Queue is the time from that response to the grant, for granted calls only.
 	Cluster Spread    `json:"Cluster"`
-	Queue   Spread    `json:"Queue"` // from that answer to the grant; of granted calls only
+	Queue   Spread    `json:"Queue"`
 	Keys    WorstKeys `json:"Keys"`
 }
 
-// Failed returns the number of calls that have failed.
+// Failed returns the number of calls that failed.
 func (c *Tally) Failed() int {
 	return c.GaveUp + c.NoAnswer + c.Rejected + c.Interrupted + c.Overtaken + c.Expired
 }
@@ -54,21 +57,21 @@ func (c *Tally) Add(o *Tally) {
 	c.Keys.Add(o.Keys...)
 }
 
-// Spread counts durations from 1 µs to 2 min, in eight buckets for each doubling. The buckets of
-// the metrics are too wide for a median.
+// LatencyHistogram counts durations from 1 µs to 2 min, with eight buckets per power of two. The
+// buckets in package metrics are too coarse to estimate a median.
 type Spread [200]uint32
 
-// Add counts d.
+// Add records d.
 func (s *Spread) Add(d time.Duration) { s.AddN(d, 1) }
 
-// AddN counts d n times.
+// AddN records d n times.
 func (s *Spread) AddN(d time.Duration, n int) {
 	micros := uint64(max(0, d.Microseconds()))
 	shift := max(0, bits.Len64(micros)-4)
 	s[min(8*shift+int(micros>>shift), len(s)-1)] += uint32(n)
 }
 
-// Count returns the number of durations.
+// Count returns the number of recorded durations.
 func (s *Spread) Count() (all int) {
 	for _, n := range s {
 		all += int(n)
@@ -76,8 +79,8 @@ func (s *Spread) Count() (all int) {
 	return all
 }
 
-// Quantile returns the duration that the share q of all durations does not exceed, with an error of
-// at most 7%. It returns 0 if s is empty.
+// Quantile returns the q-quantile of the recorded durations, accurate to within 7%. It returns 0 if
+// s is empty.
 func (s *Spread) Quantile(q float64) time.Duration {
 	left := int(math.Ceil(q * float64(s.Count())))
 	for i, n := range s {
@@ -91,38 +94,41 @@ func (s *Spread) Quantile(q float64) time.Duration {
 	return 0
 }
 
-// KeyCalls describes the calls that found one key held.
+// KeyCalls summarizes the calls that found a particular key held.
 type KeyCalls struct {
-	Key         []byte `json:"Key"` // JSON would change a string that is not UTF-8
+	Key         []byte `json:"Key"` // not a string: JSON would mangle invalid UTF-8
 	GaveUp      int    `json:"GaveUp"`
-	Refused     int    `json:"Refused"`               // calls of TryLock
-	Interrupted int    `json:"Interrupted,omitempty"` // as in Tally
+	Refused     int    `json:"Refused"`               // failed TryLock calls
+	Interrupted int    `json:"Interrupted,omitempty"` // as in CallStats
 
-	// Of the calls that gave up or were refused, Repeated followed another one in their process, as in
-	// a loop. Crowded overlapped another one, or came from the holder's process.
+	// These classify the calls counted in GaveUp and Refused. Repeated calls closely followed another
+	// one from the same process, as in a polling loop. Concurrent calls overlapped another one, or
+	// came from the holder's own process.
 	Repeated int `json:"Repeated"`
 	Crowded  int `json:"Crowded"`
 
-	Waited  float64       `json:"Waited"`  // seconds in the queue, of all calls together
-	Longest time.Duration `json:"Longest"` // in the queue
+	Waited  float64       `json:"Waited"`  // total seconds spent queued, over all calls
+	Longest time.Duration `json:"Longest"` // longest time spent queued
 
-	// The leader sets these: when it last got calls, and last saw the holder watch its lock.
+	// Set by the leader: when calls for this key were last reported, and when the holder was last seen
+	// watching its lock.
 	Last    time.Time `json:"Last,omitzero"`
 	Watched time.Time `json:"Watched,omitzero"`
 
 	rank float64 // see WorstKeys.Add
 }
 
-// Harm orders the keys. A refusal weighs as much as a second of waiting, and a failure ten times
-// that.
+// Harm is the score by which keys are ranked. A failed TryLock weighs the same as one second of
+// waiting, and an abandoned or interrupted call ten times as much.
 func (k *KeyCalls) Harm() float64 { return float64(10*(k.GaveUp+k.Interrupted)+k.Refused) + k.Waited }
 
-// WorstKeys has the keys with the greatest Harm, in no order.
+// WorstKeys holds the keys with the highest Harm, in no particular order.
 type WorstKeys []KeyCalls
 
-// Add adds calls. If the list is full, a new key replaces the one with the lowest rank and inherits
-// that rank, as in the algorithm Space-Saving. So any number of harmless keys cannot displace one
-// that has more than 1/MaxReported of all harm. Counts are not inherited, so none is too high.
+// Add merges calls into the list, using the Space-Saving algorithm: if the list is full, a new key
+// replaces the lowest-ranked one and inherits its rank. This guarantees that a key with more than
+// 1/MaxReported of the total harm is never displaced, however many harmless keys there are. The
+// counts aren't inherited, so they are never overestimated.
 func (ks *WorstKeys) Add(calls ...KeyCalls) {
 	for _, c := range calls {
 		k := ks.slotFor(c.Key)
@@ -162,17 +168,17 @@ func (ks *WorstKeys) slotFor(key []byte) *KeyCalls {
 	return lowest
 }
 
-// Holdings describes the locks that a process has held for a while. A program watches a lock if it
-// has called Done or Err, or if a context of the lock is still open. Code that holds a lock on
-// purpose must watch it, because any lock can be lost.
+// Holdings describes the locks that a process has held for a while. A lock is "watched" if the
+// program has called its Done or Err, or one of its contexts is still live. Code that deliberately
+// holds a lock for long must watch it, because any lock can be lost.
 type Holdings struct {
-	Watched []uint64 `json:"Watched"` // the lowest fences, sorted
+	Watched []uint64 `json:"Watched"` // the lowest tokens of watched locks, sorted
 
-	// old locks without a time limit that the program can no longer reach
+	// Leaked counts old locks that have no time limit and that the program no longer references.
 	Forgotten   int    `json:"Forgotten"`
 	OldestKey   []byte `json:"OldestKey"`
 	OldestFence uint64 `json:"OldestFence"`
-	// Unreachable is set with Forgotten. Old releases lack it, and count each lock that nothing
-	// watches.
+	// Unreachable is set whenever Leaked is. Older releases omit it, and count every unwatched lock as
+	// leaked.
 	Unreachable bool `json:"Unreachable,omitempty"`
 }

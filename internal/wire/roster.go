@@ -5,17 +5,18 @@ import (
 	"slices"
 )
 
-// Roster lists who holds a key, the oldest grant first.
+// Roster lists a key's holders, oldest grant first.
 type Roster []RosterEntry
 
-// RosterEntry is one grant of a Roster.
+// RosterEntry is one grant in a Roster.
 type RosterEntry struct {
 	Fence  uint64
 	Member string // "" if the grant is detached
 }
 
-// Apply changes the roster by an event of its key. It returns false if only a new read can tell the
-// result. The roster may be newer than e; it is right again when the events have caught up.
+// Apply updates the roster with an event for its key. It returns false if the event isn't enough to
+// determine the result, in which case the caller must fetch the roster again. The roster may be
+// newer than e; it becomes accurate again once the events catch up.
 func (r *Roster) Apply(e Event) (applied bool) {
 	switch e.Type {
 	case EventGranted:
@@ -59,7 +60,7 @@ func DecodeRoster(body []byte) (Roster, error) {
 	return roster, r.End()
 }
 
-// RosterDigest identifies an encoded Roster.
+// RosterDigest returns a hash of an encoded Roster.
 func RosterDigest(encoded []byte) string {
 	sum := sha256.Sum256(encoded)
 	return string(sum[:])
@@ -68,7 +69,7 @@ func RosterDigest(encoded []byte) string {
 // RosterCall is the body of a CallRoster.
 type RosterCall struct {
 	Key   string
-	Known string // the RosterDigest of the caller's copy; the reply is empty if that is up to date
+	Known string // RosterDigest of the caller's copy; the reply is empty if it is current
 }
 
 // Encode encodes c.

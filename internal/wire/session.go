@@ -2,26 +2,30 @@ package wire
 
 import "time"
 
-// MaxID bounds the bytes of each identifier in a Proof.
+// MaxID is the maximum length in bytes of each identifier in a Proof.
 const MaxID = 255
 
-// Proof describes where a process runs. Two processes with the same name and equal proofs cannot
-// both be alive.
+// Proof identifies a process by kernel resources that it holds exclusively. If a later process
+// holds the same ones, the earlier process must be dead; see ProvesDead.
 type Proof struct {
-	Boot  string // the running kernel's boot ID; "" if the system has none, which proves nothing
+	Boot  string // the kernel's boot ID; if "" (unavailable), nothing can be proven
 	NetNS string // the network namespace
-	Bound string // the address that is really bound (not Advertise)
+	Bound string // the address actually bound, rather than Advertise
 	Dir   string // device and inode of DataDir's lock file while it is locked; "" without a DataDir
 
-	// Started orders the processes of one kernel. It is the time, in µs since boot, at which the
-	// process had bound the address and locked the file. Without it, a delayed message from a dead
-	// process would prove its successor dead.
+	// Started orders processes on the same kernel. It is the time, in µs since boot, by which the
+	// process had bound its address and locked the file. Without it, a delayed message from a dead
+	// process would appear to prove its successor dead.
 	Started int64
 }
 
-// ProvesDead reports whether a running process with proof p shows that the process with proof old
-// is dead. That is the case if the same kernel gave both the same address or the same locked file,
-// and p did not start before old.
+// ProvesDead reports whether the existence of process p proves that process old is dead.
+//
+// Invariant: it never returns true for a live process, because that process's locks are then
+// released without waiting for its session to expire. The kernel lets only one process at a time
+// bind an address in a network namespace, or lock a file. If both ran on the same boot and held the
+// same resource, and p didn't start before old, then old must have let go of it first. This relies
+// on a process keeping both resources for as long as it uses its locks.
 func (p Proof) ProvesDead(old Proof) bool {
 	if p.Boot == "" || p.Boot != old.Boot || p.Started < old.Started {
 		return false
@@ -50,15 +54,15 @@ func DecodeProof(r *Reader) Proof {
 	return p
 }
 
-// CreateSession requests a session. A resent request has the same Nonce, and gets the session that
-// the first copy created.
+// CreateSession requests a session. A retry has the same Nonce, and gets the session that the first
+// attempt created.
 type CreateSession struct {
 	Nonce    UUID
 	Name     string
 	Server   UUID
 	Instance UUID
 	Proof    Proof
-	Previous uint64 // this instance's previous session, which ends in the same entry; 0 for none
+	Previous uint64 // this instance's previous session, terminated in the same entry; 0 for none
 }
 
 // Encode appends c.
@@ -86,9 +90,9 @@ func DecodeCreateSession(r *Reader) CreateSession {
 	return c
 }
 
-// SessionReply answers a CreateSession. With CodeNameTaken it describes the session that has the
-// name. If Renewals rises between two replies of the same Term, that session is still being
-// renewed.
+// SessionReply is the response to a CreateSession. For CodeNameTaken, it describes the session that
+// is using the name. If Renewals increases between two replies with the same Term, that session is
+// still being renewed.
 type SessionReply struct {
 	Code     Code
 	Session  uint64

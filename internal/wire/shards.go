@@ -2,16 +2,17 @@ package wire
 
 import "strings"
 
-// The processes that run shards hold a semaphore whose limit encodes the number of shards. All
-// releases use these values.
+// Processes that run shards hold a semaphore whose limit encodes the shard count. These values must
+// be the same in every release.
 const (
-	ShardCountSuffix = "/shards" // ends the key
-	ShardCountUnits  = 1 << 20   // the units for each shard; more than there are processes
+	ShardCountSuffix = "/shards" // suffix of the semaphore's key
+	ShardCountUnits  = 1 << 20   // units per shard; more than there can be processes
 )
 
-// IsFlexibleLimit reports whether a request with limit can share key with requests of other limits.
-// A lock, whose limit is 0, cannot. Nor can a number of shards: the refusal keeps processes with
-// different numbers from running at once. This rule is part of the log's format.
+// IsFlexibleLimit reports whether a request with this limit can share key with requests that have
+// different limits. A plain lock (limit 0) can't. Neither can a shard count, because rejecting the
+// mismatch is what keeps processes with different shard counts from running simultaneously. This
+// rule is part of the log format.
 func IsFlexibleLimit(key string, limit uint32) bool {
 	countsShards := limit%ShardCountUnits == 0 && strings.HasSuffix(key, ShardCountSuffix)
 	return limit > 0 && !countsShards

@@ -3,11 +3,12 @@ package wire
 import "iter"
 
 const (
-	// maxPartBytes bounds the encoded elements of one message. It is far below MaxFrame.
+	// maxPartBytes bounds the total encoded size of the elements in one message. It is far below
+	// MaxFrame.
 	maxPartBytes = 1 << 20
 
-	opOverhead      = 160 // upper bound on the encoded bytes of an Op, without its strings
-	outcomeOverhead = 64  // the same for an Outcome
+	opOverhead      = 160 // upper bound on an Op's encoded size, excluding its strings
+	outcomeOverhead = 64  // likewise for an Outcome
 	keyOverhead     = 3   // the length prefix of a key
 )
 

@@ -1,12 +1,12 @@
 package wire
 
-// A stream is a connection that carries all watches of one process. CallSubscribe adds a watch, and
-// MsgUnsubscribe ends it. On a stream, the body of MsgEvents is a list of Delivery.
+// A watch stream is a connection that multiplexes all of one process's watches. CallSubscribe adds
+// a watch, and MsgUnsubscribe cancels it. On a stream, the body of MsgEvents is a list of Delivery.
 
 // SubscribeCall is the body of a CallSubscribe.
 type SubscribeCall struct {
-	ID uint64 // names the watch within its stream
-	// Keys selects all events of a prefix, or those that change the Roster of one key.
+	ID uint64 // identifies the watch within its stream
+	// Keys selects either all events under a prefix, or those that change one key's Roster.
 	Keys Selection
 }
 
@@ -26,7 +26,7 @@ func DecodeSubscribeCall(body []byte) (SubscribeCall, error) {
 	return c, r.End()
 }
 
-// Delivery is the next events of one watch of a stream.
+// Delivery is a batch of events for one watch on a stream.
 type Delivery struct {
 	ID     uint64
 	Events []Event

@@ -1,7 +1,7 @@
 package wire
 
-// Successor is the body of MsgTermEnded if the leader hands over: the server that is to lead next.
-// Releases up to v0.3.0 send no body, and ignore one.
+// Successor identifies the server that is expected to lead next. It is the body of MsgTermEnded
+// during a leadership transfer. Releases up to v0.3.0 send no body, and ignore it if present.
 type Successor struct {
 	Server UUID
 	Addr   string

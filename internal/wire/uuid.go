@@ -16,19 +16,20 @@ type UUID [16]byte
 // NewUUID returns a random UUID.
 func NewUUID() UUID {
 	var u UUID
-	rand.Read(u[:]) // never fails: crypto/rand ends the program if the system has no randomness
+	rand.Read(u[:]) // never fails: crypto/rand crashes the program instead
 	return u
 }
 
-// A stamped UUID has 88 random bits, then stamp, and then one byte for the Format of its maker. A
-// random UUID looks like that once in four billion.
+// A stamped UUID consists of 88 random bits, the marker stamp, and one byte with the Format of the
+// release that generated it. A fully random UUID has a one in four billion chance of looking
+// stamped.
 const (
 	stamp   = "\xd1\x57\x10\xc4"
 	stampAt = len(UUID{}) - len(stamp) - 1
 )
 
-// NewStampedUUID returns a random UUID that shows the Format of this release. A server needs one,
-// because after restarts its ID may be all that the others know of it.
+// NewStampedUUID returns a random UUID that embeds this release's Format. Server IDs are stamped
+// because, after restarts, the ID may be all that other members know about a server.
 func NewStampedUUID() UUID {
 	u := NewUUID()
 	copy(u[stampAt:], stamp)
@@ -36,7 +37,7 @@ func NewStampedUUID() UUID {
 	return u
 }
 
-// StampedFormat returns the Format of the release that has made u, or 0 if u has no stamp.
+// StampedFormat returns the Format of the release that generated u, or 0 if u isn't stamped.
 func (u UUID) StampedFormat() uint64 {
 	if !bytes.HasPrefix(u[stampAt:], []byte(stamp)) {
 		return 0
