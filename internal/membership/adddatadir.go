@@ -9,13 +9,14 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// endForDataDirs ends an in-memory cluster if a process with a DataDir has the name of a lost
-// voter, and no other process can replace that voter.
+// terminateForDataDirs terminates an in-memory cluster if a process with a DataDir has the same
+// name as a lost voter, and no other process can replace that voter.
 //
-// This happens in a rolling update that adds DataDirs and kills the processes. The next kill could
-// cost the majority, and a new pod at another address does not prove that the old pod is dead. So
-// the cluster ends while it still has a majority, and the processes with a DataDir bootstrap the
-// next one. A cluster with a witness needs no such proof.
+// This happens when a rolling update adds DataDirs and kills the old processes. The next kill could
+// cost the cluster its quorum, and it would be stuck, because a new pod at a different address
+// doesn't prove that the old pod is dead. The cluster therefore terminates while it can still
+// commit that decision, and the processes with a DataDir bootstrap its successor. A cluster with a
+// witness doesn't need proof of death, so it is exempt.
 func (mg *Manager) endForDataDirs(ctx context.Context, term *leader.Term, v planner.Situation) error {
 	state := term.View()
 	grants := state.Open() && !state.InGracePeriod() && !state.Dissolved()
@@ -50,7 +51,7 @@ func (mg *Manager) endForDataDirs(ctx context.Context, term *leader.Term, v plan
 	return err
 }
 
-// lostVoters returns the names of the voters that are lost.
+// lostVoters returns the process names of all lost voters.
 func (mg *Manager) lostVoters(v planner.Situation) map[string]bool {
 	names := map[string]bool{}
 	for _, c := range v.Members {

@@ -12,29 +12,31 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A process needs only outgoing connections to acquire locks, but it can vote only if the leader
-// can dial it. A process with a wrong Advertise address therefore looks like a settled client, and
-// a rolling update would replace every voter with one. So the startup probe asks the leader to dial
-// back, even if there is no vacancy: the next step of the update may open one.
+// A process needs only outgoing connections to acquire locks, but it can't vote unless the leader
+// can dial it. One with a wrong Advertise address would look like a healthy client, and a rolling
+// update would replace every voter with such a process. To catch this, the startup probe asks the
+// leader to dial back. It does so even if there is no vacancy, because the next step of the update
+// may open one.
 //
-// A dial can outlast a probe, so it runs in the background, and a later RoleCall gets the result.
-// Results belong to a term, so a new leader dials again.
+// A dial can outlast a probe, so it runs in the background and a later RoleCall picks up the
+// result. Results are stored per term, so a new leader dials again.
 
-// keepDialBack is how long the leader keeps the result of a dial. It spans many probes, because a
-// slow process may time out on most answers.
+// keepDialBack is how long the leader caches the result of a dial. It spans many probes, because on
+// a slow process most probes may time out before the response arrives.
 const keepDialBack = time.Minute
 
-// dialBack is the state of the leader's dials to one instance.
+// dialBack tracks the leader's attempts to dial one instance.
 type dialBack struct {
 	running bool
-	ended   time.Time // when the last dial ended; zero until one has
+	ended   time.Time // when the last dial finished; zero if none has
 	err     error     // why that dial failed
 }
 
 func (d dialBack) hasSucceeded() bool { return !d.ended.IsZero() && d.err == nil }
 
-// NeedsDialBack reports whether the startup probe must call DialedBack instead of RoleStable. It
-// need not if this process has NoVote, is the leader, or has a leader that predates the check.
+// NeedsDialBack reports whether the startup probe must call DialedBack instead of RoleStable. That
+// is unnecessary if this process has NoVote, is the leader, or has a leader that predates the
+// check.
 func (mg *Manager) NeedsDialBack() bool {
 	if !mg.cfg.MayVote || mg.peers.LeaderState().Leads {
 		return false
@@ -43,15 +45,15 @@ func (mg *Manager) NeedsDialBack() bool {
 	return conn == nil || conn.PeerRevision() >= wire.DialBackRevision
 }
 
-// DialedBack returns nil if the leader has dialed this process, and the conditions for the first
-// success of RoleStable hold. It asks the leader on every call.
+// DialedBack returns nil if the leader has successfully dialed this process and the stricter
+// conditions of the first RoleStable check hold. It queries the leader on every call.
 func (mg *Manager) DialedBack(ctx context.Context) error {
 	const first = true
 	return mg.checkRole(ctx, first, mg.askForDialBack)
 }
 
-// askForDialBack is AskRole with RoleCall.DialBack. It uses only the session's connection, whose
-// revision is known.
+// askForDialBack is like AskRole but sets RoleCall.DialBack. It only uses the session's connection,
+// because there we know whether the leader's protocol revision supports the field.
 func (mg *Manager) askForDialBack(ctx context.Context, first bool) (RaftRole, error) {
 	conn := mg.peers.LeaderConn()
 	if conn == nil || conn.PeerRevision() < wire.DialBackRevision {
@@ -65,26 +67,26 @@ func (mg *Manager) askForDialBack(ctx context.Context, first bool) (RaftRole, er
 	return DecodeRaftRole(body)
 }
 
-// beginDialBack dials the caller in the background, if it has asked for that and a dial is due.
+// beginDialBack dials the caller in the background if it requested a dial-back and one is due.
 func (mg *Manager) beginDialBack(term *leader.Term, call RoleCall) {
 	ts := mg.stateOf(term)
 	if call.DialBack == "" || !ts.tryBeginDialBack(call.Instance, base.RefreshInterval+mg.peers.Backoff()) {
 		return
 	}
-	mg.cfg.Spawner.Go(func() { // ends with the term, or with the timeout of the call
+	mg.cfg.Spawner.Go(func() { // exits when the term is over or the call times out
 		ctx, end, ok := term.Context(mg.ctx)
 		defer end()
 		if !ok {
 			return
 		}
-		// This call needs as many round trips as askToRunRaft, but changes nothing.
+		// This call takes as many round trips as askToRunRaft, but has no side effects.
 		_, err := mg.peers.CallAddr(ctx, call.DialBack, call.Server, wire.CallFindLeader, nil)
 		ts.endDialBack(call, err)
 	})
 }
 
-// tryBeginDialBack records the start of a dial to instance, and reports whether one is due. After a
-// failure, the next one is due when retryAfter has passed.
+// tryBeginDialBack reports whether a dial to instance is due, and if so marks it as running. A
+// failed dial may be retried after retryAfter.
 func (ts *termState) tryBeginDialBack(instance wire.UUID, retryAfter time.Duration) bool {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
@@ -102,8 +104,8 @@ func (ts *termState) tryBeginDialBack(instance wire.UUID, retryAfter time.Durati
 	return true
 }
 
-// endDialBack records the result of a dial. A success ends the server's backoff, so that a process
-// whose network has been fixed gets its role immediately.
+// endDialBack records the result of a dial. A success cuts the server's backoff short, so that a
+// process gets its role as soon as its network is fixed.
 func (ts *termState) endDialBack(call RoleCall, err error) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
@@ -114,11 +116,13 @@ func (ts *termState) endDialBack(call RoleCall, err error) {
 	}
 }
 
-// pendingDialBack returns RaftRole.Pending for a caller that waits for a dial, and otherwise "".
+// pendingDialBack returns the RaftRole.Pending message for a caller that is waiting for a
+// dial-back, or "" if it isn't waiting.
 func (ts *termState) pendingDialBack(call RoleCall, p plannedRoles) string {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
-	// The plan treats a candidate in backoff as unable to vote, so it shows no role that is due.
+	// The planner treats a candidate in backoff as unable to vote, so the plan won't show the role
+	// that it is still waiting for. We have to check the backoff separately.
 	wasPostponed := ts.backoff[call.Server].until.After(p.at)
 	switch d := ts.dialBacks[call.Instance]; {
 	case call.DialBack == "", p.cannotVote[call.Server] && !wasPostponed:

@@ -2,27 +2,28 @@
 // involvement, and every change must preserve quorum.
 //
 // On the leader, Manager.Run asks package planner for one change four times a second and applies it
-// (reconcile.go). The planner maintains a live majority, preferring listed processes and then
-// long-running ones. A new process doesn't start Raft until the leader tells it to. Other members
-// use Manager to leave and to query their role.
+// (reconcile.go). The planner maintains a live majority, preferring processes in the seed list and
+// then long-running ones. A new process doesn't start Raft until the leader tells it to. Other
+// members use Manager to leave and to query their role.
 //
-// Listed voters (listed.go). A new cluster's roll call only dials addresses from Peers and
-// Discover, so this cluster's voters must be there to be found. The leader's own roll call tells
-// Manager which servers are listed. It promotes a listed non-voter, then demotes an unlisted voter.
-// An unlisted leader goes last, after transferring leadership.
+// Listed voters (listed.go). A server is listed if its address is in the seed list, which comes
+// from Peers and Discover. A new cluster's roll call only dials those addresses, so it won't find
+// this cluster unless the voters are there. The leader's own roll call tells Manager which servers
+// are listed. It promotes a listed non-voter, then demotes an unlisted voter. An unlisted leader
+// goes last, after transferring leadership.
 //
-// Zones and machines (planner/spread.go). Among equally listed servers, the planner prefers the
-// zone with the fewest voters, then the machine. Standbys are spread the same way. Rebalancing only
-// starts when all voters are alive and staying and, without a witness, after the leader's first
-// roll call. It never moves a vote to an unknown failure domain. A Platform may supply the zone
-// (zones.go).
+// Zones and machines (planner/spread.go). Among servers that are all listed or all unlisted, the
+// planner prefers the zone with the fewest voters, then the machine. Standbys are spread the same
+// way. Rebalancing only starts when all voters are alive and staying and, without a witness, after
+// the leader's first roll call. It never moves a vote to an unknown failure domain. A Platform may
+// supply the zone (zones.go).
 //
-// Unresponsive voters (silence.go). The leader judges liveness by Raft replies, so losing UDP never
-// demotes a voter. A dead in-memory voter cannot come back with its log, so there is no point in
-// waiting: after about a second, or immediately if its port is closed, the leader promotes a listed
-// standby that has just responded and demotes the voter. An unresponsive non-voter doesn't count as
-// a standby. It is removed once replaced or after LostAfter, unless a witness outage would prevent
-// adding it back.
+// Unresponsive voters (liveness.go). The leader determines liveness from Raft replies, so losing
+// UDP never demotes a voter. A dead in-memory voter cannot come back with its log, so there is no
+// point in waiting: after about a second, or immediately if its port is closed, the leader promotes
+// a listed standby that has just responded and demotes the voter. An unresponsive non-voter doesn't
+// count as a standby. It is removed once replaced or after LostAfter, unless a witness outage would
+// prevent adding it back.
 //
 // Lost voters. A voter is lost once neither Raft nor gossip has heard from it for LostAfter. Only
 // then can a durable voter be replaced, or an unlisted standby replace any voter. The leader also
@@ -30,8 +31,8 @@
 // provably dead voter is removed immediately.
 //
 // Shrinking (planner/shrink.go). An in-memory cluster with a witness removes every lost voter to
-// keep it out of the record. It demotes an unresponsive voter after just leaveWait if that voter is
-// keeping another from leaving.
+// keep it out of the witness record. It demotes an unresponsive voter after just leaveWait if that
+// voter is keeping another from leaving.
 //
 // Stopping (stopping.go). When shutdown begins, a process hands its vote and leadership to
 // processes that are staying. If there are none, it keeps both until it leaves.
@@ -46,7 +47,7 @@
 // voter's failure would stall two processes that both have their logs. If a second voter leaves,
 // the leader removes both, so a cluster can shrink to one process.
 //
-// Readiness (role.go). A role is stable when gossip lists the process, no change is planned for it,
+// Readiness (role.go). A role is stable when gossip knows the process, no change is planned for it,
 // and its log is nearly caught up. The first check also waits until the cluster can tolerate losing
 // another voter, so a rollout that kills one pauses until it is replaced. A process that cannot
 // read the log only passes while there is a spare voter, which stalls a rollback.
@@ -59,7 +60,7 @@
 // than another voter's transfers leadership to it.
 //
 // The leader also commits the SessionTTL once all members agree on it (ttl.go). With a witness, a
-// process must verify it before voting, and each server is written to the record before being added
-// (witness.go). An in-memory cluster ends when a rollout gives its voters a DataDir
-// (adddatadir.go).
+// process must verify it before voting, and each server is written to the witness record before
+// being added (witness.go). An in-memory cluster terminates when a rollout gives its voters a
+// DataDir (adddatadir.go).
 package membership

@@ -9,12 +9,13 @@ import (
 	"github.com/godistlock/distlock/internal/leader"
 )
 
-// During a rolling update, some servers run an earlier release, and would stop at a log entry in a
-// newer format. So the leader checks all servers before it uses a feature that needs such a format.
+// During a rolling update, some servers still run an earlier release and would halt on a log entry
+// in a newer format. The leader therefore checks every server before it uses a feature that needs
+// one.
 
-// ServersRead reports whether the voters, the standbys and a server that is about to be added are
-// all known to read this format of the log. Otherwise it logs the server, because the state machine
-// cannot name that in its refusal of a second Limit.
+// ServersCanRead reports whether every voter and standby, and any server about to be added, is
+// known to support the given log format. If not, it logs the server responsible, because the state
+// machine can't name that server when it rejects a second Limit.
 func (mg *Manager) ServersRead(term *leader.Term, format uint64) bool {
 	obstacle := mg.FormatObstacle(term, format)
 	if obstacle != "" && mg.obstacleLog.Due(time.Now(), obstacle) {
@@ -23,8 +24,8 @@ func (mg *Manager) ServersRead(term *leader.Term, format uint64) bool {
 	return obstacle == ""
 }
 
-// FormatObstacle names a server that may not read this format, and says what to do. It returns ""
-// if there is none. The text fits into a message.
+// FormatBlocker returns a message that names a server that might not support format and explains
+// how to fix it, or "" if there is no such server. The message is truncated to wire.MaxReason.
 func (mg *Manager) FormatObstacle(term *leader.Term, format uint64) string {
 	servers, err := mg.ServersToName(term)
 	if err != nil {
@@ -38,9 +39,9 @@ func (mg *Manager) FormatObstacle(term *leader.Term, format uint64) string {
 	return ""
 }
 
-// formatObstacle is FormatObstacle for one server. If this process has never met it, the release
-// that has made its ID counts. Should the server have gone back to an earlier one since, it stops
-// at the first entry that it cannot read, as after any rollback that comes too late.
+// formatBlocker is FormatBlocker for one server. If this process has never seen the server, we use
+// the format stamped into its ID by the release that generated it. If the server was downgraded
+// since then, it halts on the first entry it can't read, as it would after any late rollback.
 func formatObstacle(m gossip.Member, format uint64) string {
 	switch {
 	case cmp.Or(m.Format, m.Server.StampedFormat()) >= format:

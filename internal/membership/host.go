@@ -12,45 +12,46 @@ import (
 
 // Host is the node that runs a Manager.
 type Host interface {
-	// Facts returns what this process knows about itself. It is cheap, and asks no other process.
+	// Facts returns this process's current local state. It is cheap and makes no RPCs.
 	Facts() Facts
 
-	// MissingVoters returns the voters that gossip does not see alive, and VoterPeers the names and
-	// addresses of all voters. They are not part of Facts, because they search the list of members.
+	// MissingVoters returns the voters that aren't alive according to gossip. VoterPeers returns the
+	// names and addresses of all voters. Both scan the member list, which is too slow for Facts.
 	MissingVoters() []gossip.Member
 	VoterPeers() map[wire.UUID]wire.Peer
-	// LatestInstances returns the last that is known of each of servers, except this process. It
-	// remembers a voter for longer than gossip does.
+	// LatestInstances returns the last known state of each of servers, excluding this process. It
+	// remembers voters for longer than gossip does.
 	LatestInstances(servers []wire.UUID) []gossip.Member
-	// SaidGoodbye reports whether server has declared that it will never vote again.
+	// SaidGoodbye reports whether server sent a leave notice, promising never to vote again.
 	SaidGoodbye(server wire.UUID) bool
 
 	// ConnectedTo returns the instances whose sessions have a direct connection to term.
 	ConnectedTo(term *leader.Term) map[wire.UUID]bool
-	// Changed returns a channel that is closed at the next change, such as a new link to a leader.
+	// Changed returns a channel that is closed on the node's next state change, such as a new link to
+	// a leader.
 	Changed() <-chan struct{}
 
 	// AskLeader makes one call to the leader, which may be this process.
 	AskLeader(ctx context.Context, kind uint8, body []byte) ([]byte, error)
-	// Announce publishes the state of this process by gossip.
+	// Announce gossips this process's state.
 	Announce()
-	// RolesChanged tells the node that a change of the Raft configuration is committed.
+	// RolesChanged notifies the node that a Raft configuration change was committed.
 	RolesChanged()
-	// PauseTerms keeps a new leadership term from beginning here until resume is called.
+	// PauseTerms prevents this process from starting a new leadership term until resume is called.
 	PauseTerms() (resume func())
 	// CloseRaftStreams closes the connections that Raft has open.
 	CloseRaftStreams()
-	// Record returns the record of the witness.
+	// Record returns the witness record.
 	Record() Record
 }
 
-// Record is what the changes of a cluster with a witness need of its record.
+// Record provides the witness record operations that membership changes depend on.
 type Record interface {
-	// NameServers returns when the record has the names of Manager.ServersToName.
+	// NameServers blocks until the record lists every server in Manager.ServersToRecord.
 	NameServers(ctx context.Context, term *leader.Term) error
-	// CheckRelease returns why Release would fail now, or nil.
+	// CheckRelease returns the reason Release would currently fail, or nil.
 	CheckRelease(term *leader.Term) error
-	// Release commits that the cluster goes on without the witness. ctx must last as long as term.
+	// Release commits the decision to continue without the witness. ctx must last as long as term.
 	Release(ctx context.Context, term *leader.Term) error
 }
 
@@ -58,13 +59,13 @@ type Record interface {
 type Facts struct {
 	Server      wire.UUID
 	Cluster     wire.UUID        // zero if the process knows no cluster
-	Replica     *replica.Replica // nil while the process runs no Raft
-	Leaderless  bool             // the process knows no leader, or only one without a witness's lease
+	Replica     *replica.Replica // nil while Raft isn't running here
+	Leaderless  bool             // no leader is known, or it lacks the witness lease
 	Unreachable bool             // other processes cannot connect to this one
-	DiskErr     error            // not nil while the disk of the process hangs
+	DiskErr     error            // non-nil while the local disk is hung
 
-	WitnessFails    bool  // its calls of the witness fail
-	VerificationErr error // not nil until it has verified that it has the witness of its cluster
+	WitnessFails    bool  // this process's witness calls are failing
+	VerificationErr error // non-nil until it has verified that it uses its cluster's witness
 }
 
 // roles returns the role of each server in the local Raft configuration. known is false if this
@@ -76,7 +77,7 @@ func (f Facts) roles() (roles map[wire.UUID]planner.Suffrage, known bool) {
 	return f.Replica.Roles()
 }
 
-// voters returns the voters among roles.
+// voters returns the voters in the local Raft configuration. known is as for roles.
 func (f Facts) voters() (voters map[wire.UUID]bool, known bool) {
 	roles, known := f.roles()
 	voters = make(map[wire.UUID]bool)

@@ -17,32 +17,35 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A voter that simply exits still counts for the quorum, so a few graceful stops could cost the
-// majority. A leaving server therefore asks the leader first, and keeps running Raft until the
-// leader agrees or waiting is of no use. LeaveRaft is the side of that server, and AwaitRemoval is
-// the side of the leader.
+// A voter that simply exits still counts toward the quorum size, so a few graceful shutdowns could
+// leave the cluster without a majority. A departing server therefore asks the leader first, and
+// keeps running Raft until the leader agrees or there is no point in waiting. LeaveRaft implements
+// the departing server's side, and AwaitRemoval the leader's.
 
 const (
-	// leaderTimeout is how long a process that leaves waits for a leader. Several elections fit in it.
+	// leaderTimeout is how long a departing process waits for a leader. It allows for several
+	// elections.
 	leaderTimeout = 10 * time.Second
-	// giveUpCheckInterval is the pause between two checks whether that wait is still of use. Each
-	// check reads the list of members.
+	// giveUpCheckInterval is how often a departing process checks whether it should keep waiting. Each
+	// check scans the member list.
 	giveUpCheckInterval = 500 * time.Millisecond
-	// maxReplacementWait is the longest time until a voter is overdue. With a deadline it is at most
-	// half of the time that is left, because the removal needs the rest among busy processes.
+	// maxReplacementWait is the longest a voter waits for a replacement before becoming overdue. If
+	// there is a deadline, it waits at most half the remaining time, because on busy processes the
+	// removal itself needs the other half.
 	maxReplacementWait = 10 * time.Second
-	// slowLeave is the wait that is worth a line in the log. A usual handover is shorter.
+	// slowLeave is how long a leave must take before we log it. A typical handover is faster.
 	slowLeave = 3 * time.Second
-	// standbyLeaveTimeout bounds the wait of a standby, which the cluster rarely needs.
+	// standbyLeaveTimeout bounds how long a departing standby waits for the leader. The cluster rarely
+	// depends on that wait.
 	standbyLeaveTimeout = base.CallTimeout
 
-	// GoodbyeTimeout bounds the time that a leaving process spends on notifying other processes. It is
-	// short, because a dead process must not delay the stop for long.
+	// LeaveNoticeTimeout bounds how long a departing process spends notifying others. It is short so
+	// that a dead peer can't hold up the shutdown.
 	GoodbyeTimeout = time.Second
 )
 
 // BeginLeave marks this process as leaving, and reports whether this is the first call. The node
-// then calls LeaveRaft, and at last EndLeave.
+// then calls LeaveRaft, and finally EndLeave.
 func (mg *Manager) BeginLeave() (first bool) { return !mg.leaving.Swap(true) }
 
 // EndLeave records that this process no longer waits for the leader.
@@ -51,24 +54,25 @@ func (mg *Manager) EndLeave() { mg.mayGo.Store(true) }
 // Leaving reports whether BeginLeave was called.
 func (mg *Manager) Leaving() bool { return mg.leaving.Load() }
 
-// Overdue reports whether this voter in memory has waited too long for its replacement. The leader
-// then removes it without one, because a voter that stops with its vote can cost the majority.
+// Overdue reports whether this in-memory voter has waited too long for a replacement. The leader
+// then removes it without one, because a voter that exits while it still has its vote can cost the
+// cluster its quorum.
 func (mg *Manager) Overdue() bool { return mg.overdue.Load() }
 
-// LeavesAlone reports whether this process is leaving and belongs to no cluster any more.
+// LeavesAlone reports whether this process is leaving and no longer belongs to a cluster.
 func (mg *Manager) LeavesAlone() bool { return mg.Leaving() && mg.host.Facts().Cluster.IsZero() }
 
-// MayGo reports whether EndLeave was called, so that Raft is about to stop.
+// MayGo reports whether EndLeave was called, which means that Raft is about to stop.
 func (mg *Manager) MayGo() bool { return mg.mayGo.Load() }
 
-// LeaveRaft waits until the leader lets this voter or standby go.
+// LeaveRaft blocks until the leader allows this voter or standby to leave.
 //
-// A voter stays until the leader has committed its removal. The leader first promotes a
-// replacement, if one is ready in time, and waits until the other voters are a majority. So voters
-// leave one at a time. A voter with a DataDir may stay in the configuration (planner.MayKeep).
+// A voter stays until the leader commits its removal. The leader first promotes a replacement, if
+// one is ready in time, and waits until the remaining voters form a quorum, so voters leave one at
+// a time. A voter with a DataDir may stay in the configuration (see planner.MayKeep).
 //
-// unanswered says that the process has asked in vain, so the configuration may still have it. That
-// is an error only for a voter without a DataDir.
+// unanswered is true if the leader never agreed, in which case the server may still be in the
+// configuration. That is only an error for a voter without a DataDir.
 func (mg *Manager) LeaveRaft(ctx context.Context) (unanswered bool, _ error) {
 	self := mg.host.Facts()
 	server := self.Server
@@ -95,14 +99,15 @@ func (mg *Manager) LeaveRaft(ctx context.Context) (unanswered bool, _ error) {
 	return false, nil
 }
 
-// votes reports whether the local Raft configuration has this process as a voter.
+// votes reports whether this process is a voter in the local Raft configuration.
 func (mg *Manager) votes() bool {
 	self := mg.host.Facts()
 	voters, _ := self.voters()
 	return voters[self.Server]
 }
 
-// becomeOverdueBefore returns a timer that makes this voter overdue in time for the end of ctx.
+// becomeOverdueBefore starts a timer that marks this voter overdue, early enough for it to be
+// removed before ctx expires.
 func (mg *Manager) becomeOverdueBefore(ctx context.Context) *time.Timer {
 	wait := maxReplacementWait
 	if deadline, ok := ctx.Deadline(); ok {
@@ -114,14 +119,14 @@ func (mg *Manager) becomeOverdueBefore(ctx context.Context) *time.Timer {
 	})
 }
 
-// leaveAsVoter asks the leader to let this voter go. If that takes long, the log says why, and so
-// does the error.
+// leaveAsVoter asks the leader to let this voter leave. It logs the reason if that is slow, and
+// names any missing voters in the error if it fails.
 func (mg *Manager) leaveAsVoter(ctx context.Context, server wire.UUID) error {
 	var reporter base.WaitGroup
 	defer reporter.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	mg.cfg.Spawner.GoIn(&reporter, func() { mg.reportWait(ctx) }) // ends with ctx
+	mg.cfg.Spawner.GoIn(&reporter, func() { mg.reportWait(ctx) }) // exits when ctx is done
 	err := mg.RequestLeave(ctx, server)
 	if err == nil {
 		return nil
@@ -132,8 +137,8 @@ func (mg *Manager) leaveAsVoter(ctx context.Context, server wire.UUID) error {
 	return err
 }
 
-// reportWait logs for what this voter waits. It keeps looking for a missing voter until ctx ends,
-// because gossip needs some seconds to notice one.
+// reportWait logs what this voter is waiting for. It keeps checking for missing voters until ctx is
+// done, because gossip takes a few seconds to notice one.
 func (mg *Manager) reportWait(ctx context.Context) {
 	for isFirst := true; ; isFirst = false {
 		select {
@@ -153,7 +158,7 @@ func (mg *Manager) reportWait(ctx context.Context) {
 	}
 }
 
-// missingNames lists the voters that gossip does not see alive.
+// missingNames returns the comma-separated names of the voters that gossip doesn't consider alive.
 func (mg *Manager) missingNames() string {
 	var names []string
 	for _, m := range mg.host.MissingVoters() {
@@ -162,8 +167,8 @@ func (mg *Manager) missingNames() string {
 	return strings.Join(names, ", ")
 }
 
-// leaveAsStandby asks the leader to remove this standby. The leader may be about to promote it, and
-// a voter that has left can cost the majority.
+// leaveAsStandby asks the leader to remove this standby. It can't just exit, because the leader may
+// be about to promote it, and an absent voter can cost the cluster its quorum.
 func (mg *Manager) leaveAsStandby(ctx context.Context, server wire.UUID) (removed bool) {
 	ctx, cancel := context.WithTimeout(ctx, standbyLeaveTimeout+mg.peers.Backoff())
 	defer cancel()
@@ -177,8 +182,8 @@ func (mg *Manager) leaveAsStandby(ctx context.Context, server wire.UUID) (remove
 // OthersStay reports whether a process that is not leaving could replace this one.
 func (mg *Manager) OthersStay() bool {
 	self := mg.host.Facts()
-	needsWitness := self.witnessed() && !mg.cfg.HasPeers // with Peers, the leader can release it
-	// A server lists all members, and a client lists the servers.
+	needsWitness := self.witnessed() && !mg.cfg.HasPeers // with Peers, the leader can drop the witness
+	// The local list is enough: a server's has every member, and a client's has all the servers.
 	for _, m := range mg.LocalMembers() {
 		stays := !m.Self && m.State == gossip.Alive && !m.Leaving
 		if stays && mayVoteIn(m.Member, mg.cfg.Durable, needsWitness) {
@@ -188,9 +193,10 @@ func (mg *Manager) OthersStay() bool {
 	return mg.countJoining(self) > 0
 }
 
-// countJoining counts the processes that have a session, but that gossip does not list in this
-// cluster yet. Each could be a successor, because its Join may have returned. Gossip soon tells, or
-// the session ends. Without a leader no session ends, and nothing can be handed over.
+// countJoining counts the processes that have a session but that gossip doesn't show in this
+// cluster yet. Any of them could be a successor, because its Join may already have returned. The
+// uncertainty is brief: either gossip catches up or the session expires. Without a leader the count
+// is zero, because sessions don't expire and no vote can be handed over.
 func (mg *Manager) countJoining(self Facts) (count int) {
 	if self.Replica == nil || self.Leaderless {
 		return 0
@@ -201,7 +207,7 @@ func (mg *Manager) countJoining(self Facts) (count int) {
 		described[m.Instance] = m.Cluster == state.Cluster() || !gossip.IsLive(m)
 	}
 	for _, session := range state.Sessions() {
-		// A session of this name is this process's own, or that of an instance that has ended.
+		// A session with our name is either ours or belongs to a previous instance that exited.
 		if session.Name != mg.cfg.Name && !described[session.Instance] {
 			count++
 		}
@@ -210,14 +216,16 @@ func (mg *Manager) countJoining(self Facts) (count int) {
 }
 
 // RequestLeave asks the current leader to remove server, and retries until the leader agrees or no
-// other process can replace server. It fails if ctx ends or no leader is known for leaderTimeout.
+// other process can replace server. It fails if ctx is done or no leader is known for
+// leaderTimeout.
 func (mg *Manager) RequestLeave(ctx context.Context, server wire.UUID) error {
 	asking, stop := context.WithCancelCause(ctx)
 	var watcher base.WaitGroup
 	defer watcher.Wait()
 	defer stop(nil)
-	// A call waits for the leader's consent, because each further call would cost a handshake.
-	mg.cfg.Spawner.GoIn(&watcher, func() { stop(mg.awaitReasonToGiveUp(asking)) }) // ends with asking
+	// Each call blocks until the leader agrees, because polling would cost a handshake every time.
+	// This goroutine interrupts the call if waiting becomes pointless.
+	mg.cfg.Spawner.GoIn(&watcher, func() { stop(mg.awaitReasonToGiveUp(asking)) })
 	for round := 0; ; round++ {
 		was := mg.peers.LeaderState()
 		_, err := mg.askLeader(asking, wire.CallLeave, wire.EncodeUUID(server))
@@ -236,7 +244,7 @@ func (mg *Manager) RequestLeave(ctx context.Context, server wire.UUID) error {
 	}
 }
 
-// The results of awaitReasonToGiveUp.
+// Errors returned by awaitReasonToGiveUp.
 var (
 	errNoSuccessor = errors.New("no other process can take the vote")
 	errNoLeader    = fmt.Errorf("%w: there is no leader", base.ErrNoQuorum)
@@ -244,8 +252,8 @@ var (
 
 func (mg *Manager) hasNoSuccessor() bool { return !mg.OthersStay() || mg.LeavesAlone() }
 
-// awaitReasonToGiveUp blocks until waiting for the leader's consent is of no use, or until ctx
-// ends. It returns the reason.
+// awaitReasonToGiveUp blocks until there is no point in waiting for the leader's approval, or until
+// ctx is done. It returns the reason.
 func (mg *Manager) awaitReasonToGiveUp(ctx context.Context) error {
 	led := time.Now() // when a leader was last known
 	for {
@@ -266,8 +274,8 @@ func (mg *Manager) awaitReasonToGiveUp(ctx context.Context) error {
 	}
 }
 
-// AwaitRemoval marks server as leaving, so that Run removes it. It waits until server is removed,
-// or may go while it stays in the Raft configuration.
+// AwaitRemoval marks server as leaving, so that Run removes it. It blocks until server is removed,
+// or can safely exit while remaining in the Raft configuration.
 func (mg *Manager) AwaitRemoval(ctx context.Context, term *leader.Term, server wire.UUID) error {
 	ts := mg.stateOf(term)
 	var meta gossip.Meta
@@ -287,8 +295,8 @@ func (mg *Manager) AwaitRemoval(ctx context.Context, term *leader.Term, server w
 		if !inConfiguration(conf, server) {
 			return nil
 		}
-		// A plan without a change is not enough, because the planner also proposes nothing if no change
-		// is safe.
+		// An empty plan doesn't mean that the server may exit, because the planner also proposes nothing
+		// when no change is safe. MayKeep checks the remaining conditions.
 		if v := mg.situation(term, conf, index); index > 0 && index <= term.Replica.Raft.AppliedIndex() && planner.MayKeep(v, server) {
 			if mg.othersAnswer(ctx, term, v, server, len(v.VotersWithout(server))+1) {
 				return term.Barrier(ctx)

@@ -7,16 +7,16 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Before processes without a witness form a cluster, they dial the addresses of Peers and Discover
-// to look for an existing one: the roll call. They would miss a cluster whose voters are all
-// elsewhere. So the leader makes roll calls too, and this file records which servers they have
-// found. The planner moves the votes to these listed servers.
+// Before processes without a witness form a cluster, they hold a roll call: they dial every seed
+// address from Peers and Discover to look for an existing cluster. They would miss one whose voters
+// are all at other addresses. The leader therefore holds roll calls too, and this file records
+// which servers it found at seed addresses. The planner moves the votes to these "listed" servers.
 
-// ListedFor is how long a process counts as listed after a lookup has given its address. Caches
-// give different answers for that long, and votes must not move back and forth.
+// ListedFor is how long a process stays listed after a lookup last returned its address. Caches can
+// disagree for that long, and we don't want votes to move back and forth.
 const ListedFor = 30 * time.Second
 
-// NoteListed records servers that the roll call of term has found at listed addresses.
+// NoteListed records that term's roll call found servers at seed addresses.
 func (mg *Manager) NoteListed(term *leader.Term, servers []wire.UUID) {
 	ts := mg.stateOf(term)
 	now := time.Now()
@@ -27,9 +27,9 @@ func (mg *Manager) NoteListed(term *leader.Term, servers []wire.UUID) {
 	}
 }
 
-// NoteRollCallEnded records that the roll call of term has a result for each address, so that the
-// servers that it has not found are unlisted. With assumed, this process counts as listed, but only
-// until the next call.
+// NoteRollCallEnded records that term's roll call has a result for every address, so any server it
+// didn't find is unlisted. If assumed is true, this process is treated as listed until the next
+// call.
 func (mg *Manager) NoteRollCallEnded(term *leader.Term, assumed bool) {
 	ts := mg.stateOf(term)
 	self := mg.host.Facts().Server
@@ -43,7 +43,7 @@ func (mg *Manager) NoteRollCallEnded(term *leader.Term, assumed bool) {
 	ts.listed.forgetOlder(ListedFor)
 }
 
-// IsUnlisted reports whether the roll call of term has missed server.
+// IsUnlisted reports whether term's roll call completed without finding server.
 func (mg *Manager) IsUnlisted(term *leader.Term, server wire.UUID) bool {
 	ts := mg.stateOf(term)
 	ts.mu.Lock()
@@ -51,12 +51,12 @@ func (mg *Manager) IsUnlisted(term *leader.Term, server wire.UUID) bool {
 	return ts.isUnlistedLocked(server)
 }
 
-// isUnlistedLocked reports whether a roll call has missed server. ts.mu must be held.
+// isUnlistedLocked implements IsUnlisted. ts.mu must be held.
 func (ts *termState) isUnlistedLocked(server wire.UUID) bool {
 	return ts.listKnown && !ts.listed.has(server) && server != ts.assumed
 }
 
-// ClearListed makes all processes count as listed, because a witness has replaced the roll call.
+// ClearListed treats every process as listed, because a witness has made the roll call unnecessary.
 func (mg *Manager) ClearListed(term *leader.Term) {
 	ts := mg.stateOf(term)
 	ts.mu.Lock()

@@ -31,16 +31,16 @@ type Config struct {
 	Logger     *slog.Logger
 }
 
-// Manager changes the Raft configuration on the leader, and asks for changes on other members.
+// Manager changes the Raft configuration on the leader, and requests changes on other members.
 type Manager struct {
-	ctx   context.Context // ends when the node closes
+	ctx   context.Context // cancelled when the node closes
 	cfg   Config
 	host  Host
 	peers *peers.Peers
 
 	delayMeter delayMeter
 
-	obstacleLog base.KeyedRepeats // see ServersRead
+	obstacleLog base.KeyedRepeats // rate-limits the warning in ServersCanRead
 
 	stopping atomic.Bool // BeginStop was called
 	leaving  atomic.Bool // BeginLeave was called
@@ -49,11 +49,11 @@ type Manager struct {
 
 	mu           sync.Mutex // guards the fields below
 	terms        map[*leader.Term]*termState
-	lastTransfer time.Time // the last attempt to transfer the leadership
+	lastTransfer time.Time // time of the last leadership transfer attempt
 	stableAt     time.Time // when the leader last confirmed that this process's role is stable
 }
 
-// NewManager returns a Manager whose work ends with ctx.
+// NewManager returns a Manager whose background work stops when ctx is done.
 func NewManager(ctx context.Context, host Host, cfg Config, ps *peers.Peers) *Manager {
 	return &Manager{ctx: ctx, cfg: cfg, host: host, peers: ps, terms: make(map[*leader.Term]*termState)}
 }
@@ -62,7 +62,8 @@ func NewManager(ctx context.Context, host Host, cfg Config, ps *peers.Peers) *Ma
 // and dial can take too long for a distant or busy process.
 func (mg *Manager) askLeader(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
 	if conn := mg.peers.LeaderConn(); conn != nil {
-		// The connection may have died unnoticed. But a busy leader may make some other changes first.
+		// Use a timeout, because the connection may be dead without our knowing. Allow enough time for a
+		// busy leader to make a few other changes first.
 		const changes = 4
 		ctx, cancel := context.WithTimeout(ctx, base.CallTimeout+changes*mg.peers.Backoff())
 		defer cancel()
@@ -73,9 +74,9 @@ func (mg *Manager) askLeader(ctx context.Context, kind uint8, body []byte) ([]by
 	return mg.host.AskLeader(ctx, kind, body)
 }
 
-// termState holds what the Manager remembers during one leadership term.
+// termState is the Manager's state for one leadership term.
 type termState struct {
-	settled planner.Situation // the last one that needed nothing; only Run uses it
+	settled planner.Situation // the last inputs that required no action; only Run uses it
 
 	ttlSince time.Time // when this term began, or last committed a SessionTTL; only Run uses it
 
@@ -87,22 +88,22 @@ type termState struct {
 	changing wire.UUID
 	// Servers that asked to leave, with the instance if it is known.
 	leaving   map[wire.UUID]gossip.Meta
-	backoff   map[wire.UUID]backoffState // candidates that did not answer
+	backoff   map[wire.UUID]backoffState // candidates that didn't respond
 	dialBacks map[wire.UUID]dialBack     // by instance
 	listed    events                     // when the roll call last found each server
-	listKnown bool                       // a roll call has ended, so listed is complete
-	assumed   wire.UUID                  // the leader, while it only assumes that it is listed
+	listKnown bool                       // a roll call has finished, so listed is complete
+	assumed   wire.UUID                  // the leader, if it is listed only by assumption
 	shrunkAt  time.Time                  // see ShrunkAt
 
-	stopping  events // instances that have begun to stop
-	added     events // servers that this term has added
-	wasSilent events // servers of a cluster in memory that have been silent
+	stopping  events // instances that have begun shutting down
+	added     events // servers added during this term
+	wasSilent events // in-memory servers that were recently unresponsive
 }
 
-// events has the time of the latest event for each server or instance.
+// events maps a server or instance to the time of its latest event.
 type events map[wire.UUID]time.Time
 
-// note records an event of id, and forgets those that are older than keep.
+// note records an event for id, and discards events older than keep.
 func (e events) note(id wire.UUID, keep time.Duration) {
 	e.forgetOlder(keep)
 	e[id] = time.Now()
@@ -119,28 +120,28 @@ func (e events) within(id wire.UUID, age time.Duration) bool {
 
 func (e events) has(id wire.UUID) bool { return !e[id].IsZero() }
 
-// plannedRoles holds the current and the planned role of each server at one moment.
+// plannedRoles is a point-in-time record of each server's current and planned role.
 type plannedRoles struct {
-	at      time.Time     // before the facts were gathered
-	of      []raft.Server // the configuration
+	at      time.Time     // taken before the planner's inputs were gathered
+	of      []raft.Server // the Raft configuration that the plan is based on
 	now     map[wire.UUID]planner.Suffrage
 	planned map[wire.UUID]planner.Suffrage
-	servers map[wire.UUID]wire.UUID // the server of each live instance of this cluster
-	// awaitsWitness has the servers that can get no role until the witness lets them.
+	servers map[wire.UUID]wire.UUID // server IDs of this cluster's live instances
+	// awaitsWitness holds the servers that can't get a role yet (see Candidate.AwaitsWitness).
 	awaitsWitness map[wire.UUID]bool
-	lacksWitness  map[wire.UUID]bool // those that can get a role only after its release
-	cannotRead    map[wire.UUID]bool // those that may vote, but cannot read the log
-	cannotVote    map[wire.UUID]bool // those that the plan bars from voting
+	lacksWitness  map[wire.UUID]bool // can only get a role once the witness is released
+	cannotRead    map[wire.UUID]bool // allowed to vote, but can't read the log format
+	cannotVote    map[wire.UUID]bool // barred from voting by the plan
 	hasSpare      bool               // see planner.HasSpare
 }
 
-// backoffState is the backoff state of a candidate that did not answer.
+// backoffState tracks the backoff for a candidate that didn't respond.
 type backoffState struct {
 	times int
 	until time.Time
 }
 
-// stateOf returns the state for term. The first call for a term drops the states of ended terms.
+// stateOf returns term's state. The first call for a term also discards the state of past terms.
 func (mg *Manager) stateOf(term *leader.Term) *termState {
 	mg.mu.Lock()
 	defer mg.mu.Unlock()
@@ -155,7 +156,7 @@ func (mg *Manager) stateOf(term *leader.Term) *termState {
 	return mg.terms[term]
 }
 
-// dropTerm drops the state for a term that has ended.
+// dropTerm discards a finished term's state.
 func (mg *Manager) dropTerm(term *leader.Term) {
 	mg.mu.Lock()
 	defer mg.mu.Unlock()

@@ -8,22 +8,22 @@ import (
 	"github.com/godistlock/distlock/internal/membership/planner"
 )
 
-// Member is one process of the cluster as seen from here.
+// Member is this process's view of one cluster member.
 type Member struct {
 	gossip.Member
 	Self bool
 }
 
-// Members returns the processes of this cluster, including this one, sorted by name. While no
-// cluster is known, it returns the processes without one. Roles from Raft take precedence over
-// roles from gossip. While there is no leader, the result includes the missing voters.
+// Members returns this cluster's processes, including this one, sorted by name. If no cluster is
+// known yet, it returns the processes that have none. Roles from Raft take precedence over roles
+// from gossip. While there is no leader, the result includes the missing voters.
 func (mg *Manager) Members() []Member { return mg.membersAmong(mg.peers.AllMembers()) }
 
-// LocalMembers is Members without the clients that only the leader's list has. Its cost for the
-// leader is none, while that of Members grows with the fleet.
+// LocalMembers is like Members, but omits clients that appear only in the leader's member list. It
+// puts no load on the leader, whereas the cost of Members grows with the fleet.
 func (mg *Manager) LocalMembers() []Member { return mg.membersAmong(mg.peers.Gossip.Members()) }
 
-// membersAmong is Members for the processes in listed.
+// membersAmong builds the result of Members from the given processes.
 func (mg *Manager) membersAmong(listed []gossip.Member) []Member {
 	facts := mg.host.Facts()
 	roles, known := facts.roles()
@@ -45,7 +45,8 @@ func (mg *Manager) membersAmong(listed []gossip.Member) []Member {
 	if !facts.Leaderless {
 		return out
 	}
-	for _, m := range mg.host.MissingVoters() { // a later instance of that name is another server
+	// Match by server ID, because a newer instance with the same name is a different server.
+	for _, m := range mg.host.MissingVoters() {
 		if !slices.ContainsFunc(out, func(o Member) bool { return o.Server == m.Server }) {
 			out = append(out, Member{Member: m})
 		}
@@ -54,8 +55,8 @@ func (mg *Manager) membersAmong(listed []gossip.Member) []Member {
 	return out
 }
 
-// latestInstances keeps one instance per name: this process, or else the latest. Gossip takes
-// seconds to detect that the previous instance has ended.
+// latestInstances keeps one instance per name: this process, or else the newest. Duplicates occur
+// because gossip takes seconds to detect that the previous instance exited.
 func latestInstances(all []Member) []Member {
 	var out []Member
 	for _, m := range all { // sorted by name

@@ -21,13 +21,13 @@ func (mg *Manager) MemoryLimits(term *leader.Term) (limits []leader.MemoryLimit)
 	return limits
 }
 
-// memoryOf returns the room for locks in m.
+// memoryOf returns how much memory the lock table would need in m, and how much m has for it.
 func memoryOf(term *leader.Term, m gossip.Member) planner.Memory {
 	if m.MaxState == 0 {
 		return planner.Memory{Limit: planner.Unlimited, Capacity: planner.Unlimited}
 	}
 	needed := term.Replica.FSM.Size().Memory
-	if needed > m.MaxState/2 { // below that the upper bound will do, which needs no mutex
+	if needed > m.MaxState/2 { // below this, the lock-free upper bound is good enough
 		needed = term.Replica.FSM.MemoryIn(m.Name)
 	}
 	return planner.Memory{Needed: needed, Limit: m.MaxState, Capacity: m.Capacity}

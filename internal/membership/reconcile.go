@@ -16,34 +16,35 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// The planner decides from facts that may be out of date when its change is made. The leader's loop
-// in this file therefore makes one change at a time, checks first that the servers on which it
-// relies answer, and lets Raft reject the change if the configuration is no longer the same.
+// The planner's inputs may be stale by the time its change is applied. The leader's loop in this
+// file therefore makes one change at a time, first checks that the servers it relies on are
+// responding, and has Raft reject the change if the configuration is no longer the one the planner
+// saw.
 
 const (
-	// reconcileInterval is the interval between two rounds of Run.
+	// reconcileInterval is the interval between iterations of Run.
 	reconcileInterval = replica.HeartbeatInterval
-	// pauseAfterChange is the pause after a change. It is short, because the removal of a dead voter
-	// may have to follow a promotion.
+	// pauseAfterChange is the delay before the next iteration after a change. It is short because a
+	// promotion is often followed by the removal of a dead voter.
 	pauseAfterChange = 10 * time.Millisecond
 	changeTimeout    = base.TaskTimeout // bounds one membership change
 	standbys         = 2                // nonvoters that follow the log, ready for promotion
 
-	// LostAfter is how long a server must be silent before the leader no longer expects it back.
-	// It is longer than a restart, and still lets the change finish within half a minute.
+	// LostAfter is how long a server must be unresponsive before the leader stops expecting it back.
+	// It is longer than a restart, but still lets the replacement finish within half a minute.
 	LostAfter = 20 * time.Second
 )
 
-// The leader backs off from a candidate for standby or voter that does not answer. The backoff
-// starts at firstBackoff and doubles at most maxDoublings times. So every other candidate is tried,
-// however many do not answer.
+// The leader backs off from a standby or voter candidate that doesn't respond. The backoff starts
+// at firstBackoff and doubles at most maxDoublings times. This gives the other candidates a chance,
+// no matter how many are unresponsive.
 const (
 	firstBackoff = 5 * time.Second
 	maxDoublings = 4
 )
 
-// Run reconciles the Raft configuration until term ends. In each round it asks the planner for the
-// next change and applies it.
+// Run reconciles the Raft configuration for the duration of term. On each iteration it asks the
+// planner for the next change and applies it.
 func (mg *Manager) Run(term *leader.Term) {
 	ctx, end, ok := term.Context(mg.ctx) // Term.End waits for this goroutine
 	defer end()
@@ -51,9 +52,9 @@ func (mg *Manager) Run(term *leader.Term) {
 	if !ok {
 		return
 	}
-	term.Go(func() { mg.keepReplicasRunning(ctx, term) }) // ends with ctx
+	term.Go(func() { mg.keepReplicasRunning(ctx, term) }) // exits when ctx is done
 	delays := make(chan map[wire.UUID]planner.SchedulingDelay)
-	term.Go(func() { mg.gatherDelays(ctx, term, delays) }) // ends with ctx
+	term.Go(func() { mg.gatherDelays(ctx, term, delays) }) // exits when ctx is done
 	t := time.NewTimer(reconcileInterval)
 	defer t.Stop()
 	for {
@@ -68,7 +69,7 @@ func (mg *Manager) Run(term *leader.Term) {
 		before := configurationIndex(term)
 		mg.stepDownIfUnreachable(term)
 		err := errors.Join(mg.reconcileTTL(ctx, term), mg.reconcile(ctx, term))
-		// If the term has ended, the next leader retries the change, so the error needs no log line.
+		// If we stepped down, the next leader will retry the change, so don't log the error.
 		ended := ctx.Err() != nil || errors.Is(err, raft.ErrNotLeader) || errors.Is(err, leader.ErrNotLeader)
 		if err != nil && !ended {
 			mg.cfg.Logger.Debug("the Raft group is not changed yet; the leader will retry", "error", err)
@@ -81,8 +82,7 @@ func (mg *Manager) Run(term *leader.Term) {
 	}
 }
 
-// configurationIndex returns the log index of the Raft group's newest configuration, or 0 if it is
-// not known.
+// configurationIndex returns the log index of the latest Raft configuration, or 0 if it is unknown.
 func configurationIndex(term *leader.Term) uint64 {
 	_, index, err := term.Replica.Configuration()
 	if err != nil {
@@ -105,21 +105,26 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 		// With index 0, Raft would not check that the configuration is unchanged.
 		return errors.New("the index of the Raft group's configuration is not known")
 	}
+	// Invariant: at most one configuration change is uncommitted at a time, and it is based on the
+	// configuration that the planner saw. We wait here for the previous change, and pass its index to
+	// Raft as prevIndex below. Majorities are only guaranteed to overlap between configurations that
+	// differ by one voter, and the planner's quorum checks are meaningless for any other
+	// configuration.
 	if index > term.Replica.Raft.AppliedIndex() {
-		return nil // the last change is not committed here yet
+		return nil // the previous change isn't committed here yet
 	}
 	v := mg.situation(term, conf, index)
 	if v.HasShrunk && len(v.VotersWithout(wire.UUID{})) >= v.Voters {
 		ts.setShrunkAt(time.Time{})
 	}
-	if v.Equal(ts.settled) || planner.IsSettled(v) { // a plan sorts the whole fleet
+	if v.Equal(ts.settled) || planner.IsSettled(v) { // Equal avoids sorting the whole fleet
 		ts.settled = v
 		return mg.endForDataDirs(ctx, term, v)
 	}
 	if mg.cfg.HasPeers && planner.NeedsProcessWithoutWitness(v) {
 		err := mg.host.Record().Release(ctx, term)
 		if err == nil {
-			return nil // the next round has another situation
+			return nil // the next iteration will see different inputs
 		}
 		mg.cfg.Logger.Debug("a voter is not replaced yet", "error", err)
 	}
@@ -130,10 +135,10 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	}
 	ts.setChanging(change.Server)
 	defer ts.setChanging(wire.UUID{})
-	if !term.StillWrites(v.Format) { // after setChanging, which ServersRead reads
+	if !term.StillWrites(v.Format) { // must follow setChanging; ServersCanRead reads it
 		return nil
 	}
-	if change.Kind == planner.AddNonvoter { // after setChanging, which ServersToName reads
+	if change.Kind == planner.AddNonvoter { // must follow setChanging; ServersToRecord reads it
 		if err := mg.prepareServer(ctx, term, change.Server); err != nil {
 			return err
 		}
@@ -141,7 +146,9 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout+mg.peers.Backoff())
 	defer cancel()
 	id, addr := raft.ServerID(change.Server.String()), raft.ServerAddress(change.Server.String())
-	term.Replica.HurryStandbys() // a promotion waits for one, and a removed one must learn of it
+	// Replicate to the standbys now: a promotion waits for one to catch up, and a removed standby has
+	// to learn of its removal.
+	term.Replica.HurryStandbys()
 	var f raft.IndexFuture
 	switch change.Kind {
 	case planner.AddNonvoter:
@@ -152,14 +159,16 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 			return fmt.Errorf("a standby is not promoted, because it does not answer: %w", err)
 		}
 		if !planner.MayPromote(mg.situation(term, conf, index), change.Server) {
-			return nil // the check can take seconds, in which the standby may have begun to stop
+			return nil // the standby may have begun shutting down during the slow check
 		}
 		f = term.Replica.Raft.AddVoter(id, addr, change.Index, changeTimeout)
 	case planner.Demote, planner.Remove:
 		if !mg.othersAnswer(ctx, term, v, change.Server, len(v.VotersWithout(change.Server))) {
 			return fmt.Errorf("server %s keeps its role: without it most voters do not answer", change.Server)
 		}
-		if change.Shrinks { // before the change, so that each beat without the voter knows it
+		// Record the shrink before making the change, so that every witness heartbeat that omits the
+		// voter also reflects the shrink.
+		if change.Shrinks {
 			ts.setShrunkAt(time.Now())
 		}
 		if change.Kind == planner.Demote {
@@ -169,14 +178,14 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 		}
 	}
 	mg.cfg.Logger.Debug("the Raft group changes", "change", change.Kind, "server", change.Server, "why", change.Reason)
-	// Raft answers once the change is committed or the leadership is lost. A term that has ended must
-	// not wait for the commit.
+	// Raft resolves the future once the change commits or leadership is lost. Wait in a separate
+	// goroutine, so that we can return as soon as the term is over.
 	answered := make(chan error, 1)
-	mg.cfg.Spawner.Go(func() { answered <- term.Replica.Await(f) }) // ends with Raft's answer
+	mg.cfg.Spawner.Go(func() { answered <- term.Replica.Await(f) }) // exits when f resolves
 	select {
 	case err := <-answered:
 		if err == nil {
-			// This comes first, because the beat that follows must not name a removed server.
+			// Clear this first, so that the next witness heartbeat doesn't list a removed server.
 			ts.setChanging(wire.UUID{})
 			mg.host.RolesChanged()
 		}
@@ -186,8 +195,12 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	}
 }
 
-// prepareServer names a new server in the witness, and asks it to run Raft. Both can hang for
-// seconds, so it gives up when a change of the voters becomes due.
+// prepareServer writes a new server to the witness record, then asks it to start Raft. Either step
+// can hang for seconds, so it aborts if a more urgent change to the voters becomes due.
+//
+// Invariant: in a cluster with a witness, a server is in the record before it enters the Raft
+// configuration. A successor takes over early once every recorded server is provably gone, so an
+// unrecorded server could go on leading the old cluster alongside the new one.
 func (mg *Manager) prepareServer(ctx context.Context, term *leader.Term, server wire.UUID) error {
 	ctx, stop := mg.cancelWhen(ctx, term, isVoteChangeDue)
 	defer stop()
@@ -195,32 +208,33 @@ func (mg *Manager) prepareServer(ctx context.Context, term *leader.Term, server 
 		return fmt.Errorf("server %s is not added before the witness has its name: %w", server, err)
 	}
 	err := mg.askToRunRaft(ctx, server)
-	if ctx.Err() != nil { // the server is not to blame
+	if ctx.Err() != nil { // we aborted, so don't penalize the server
 		return ctx.Err()
 	}
 	return mg.stateOf(term).noteAnswer(server, err)
 }
 
-// isVoteChangeDue reports whether the planner's next change gives or takes a vote.
+// isVoteChangeDue reports whether the planner's next change adds or removes a voter.
 func isVoteChangeDue(v planner.Situation) bool {
 	next, _ := planner.Next(v)
 	return next.Kind == planner.Promote || planner.SuffrageOf(v.Config, next.Server) == planner.Voter
 }
 
-// preparePromotion checks that standby answers. That takes seconds under overload, so it gives up
-// when the standby turns out to be shutting down, as it often is together with the leader.
+// preparePromotion checks that standby is responsive. That takes seconds under overload, so it
+// aborts if the standby turns out to be shutting down, which often happens at the same time as the
+// leader.
 func (mg *Manager) preparePromotion(ctx context.Context, term *leader.Term, standby wire.UUID) error {
 	ctx, stop := mg.cancelWhen(ctx, term, func(v planner.Situation) bool { return planner.IsShuttingDown(v, standby) })
 	defer stop()
 	return mg.stateOf(term).noteAnswer(standby, mg.checkStandby(ctx, term, standby))
 }
 
-// cancelWhen returns a context that is cancelled when the situation meets a condition, or Raft has
-// stopped. The caller must call stop.
+// cancelWhen returns a context that is cancelled once the planner's inputs satisfy condition, or
+// Raft stops. The caller must call stop.
 func (mg *Manager) cancelWhen(ctx context.Context, term *leader.Term, condition func(planner.Situation) bool) (_ context.Context, stop func()) {
 	var watcher base.WaitGroup
 	ctx, cancel := context.WithCancel(ctx)
-	mg.cfg.Spawner.GoIn(&watcher, func() { // ends with ctx
+	mg.cfg.Spawner.GoIn(&watcher, func() { // exits when ctx is done
 		defer cancel()
 		for base.Sleep(ctx, reconcileInterval, nil) == nil {
 			conf, index, err := term.Replica.Configuration()
@@ -242,15 +256,15 @@ func (ts *termState) setChanging(server wire.UUID) {
 	ts.changing = server
 }
 
-// isChanging reports whether a change of server's role is decided and not yet committed.
+// isChanging reports whether a role change for server has been decided but not yet committed.
 func (ts *termState) isChanging(server wire.UUID) bool {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	return !server.IsZero() && ts.changing == server
 }
 
-// askToRunRaft asks server to run Raft. The call uses no relay, because replication needs a direct
-// route.
+// askToRunRaft asks server to start Raft. The call bypasses relays, because replication needs a
+// direct route.
 func (mg *Manager) askToRunRaft(ctx context.Context, server wire.UUID) error {
 	addr, ok := mg.peers.AddrOf(server)
 	if !ok {
@@ -261,14 +275,15 @@ func (mg *Manager) askToRunRaft(ctx context.Context, server wire.UUID) error {
 	return err
 }
 
-// askInTime is askToRunRaft with a short timeout, for a server that should run Raft already.
+// askInTime is askToRunRaft with a short timeout, for a server that should already be running Raft.
 func (mg *Manager) askInTime(ctx context.Context, term *leader.Term, server wire.UUID) error {
 	ctx, cancel := context.WithTimeout(ctx, term.Replica.Patience(server))
 	defer cancel()
 	return mg.askToRunRaft(ctx, server)
 }
 
-// noteAnswer updates the backoff of a candidate with the result of a call. It returns err.
+// updateBackoff resets a candidate's backoff if err is nil, and extends it otherwise. It returns
+// err.
 func (ts *termState) noteAnswer(server wire.UUID, err error) error {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()

@@ -10,12 +10,13 @@ import (
 	"github.com/godistlock/distlock/internal/leader"
 )
 
-// restartRaftInterval is the least time between two requests to a server to restart Raft. It lets
-// the first restart take effect.
+// restartRaftInterval is the minimum interval between requests to the same server to restart Raft.
+// It gives the first restart time to take effect.
 const restartRaftInterval = 5 * time.Second
 
-// keepReplicasRunning calls restartRaftOn until ctx ends. It has a goroutine of its own, because a
-// silent server is usually dead, and the wait for it must not delay a change of the voters.
+// keepReplicasRunning calls restartRaftOn periodically until ctx is done. It runs in its own
+// goroutine, because an unresponsive server is usually dead, and waiting for it must not delay
+// voter changes.
 func (mg *Manager) keepReplicasRunning(ctx context.Context, term *leader.Term) {
 	asked := make(events)
 	for {
@@ -30,9 +31,10 @@ func (mg *Manager) keepReplicasRunning(ctx context.Context, term *leader.Term) {
 	}
 }
 
-// restartRaftOn asks one live server in the configuration to restart Raft, if its replica is
-// silent. A late reply can tell a process that it is outside the configuration just when the leader
-// adds it, and the process then stops Raft. It would look healthy, and could not replace a voter.
+// restartRaftOn finds a server in the configuration that is alive but whose replica is
+// unresponsive, and asks it to restart Raft. This repairs a race: just as the leader adds a
+// process, a delayed reply can tell that process it's not in the configuration, so it stops Raft.
+// It would then look healthy but be unable to replace a voter.
 func (mg *Manager) restartRaftOn(ctx context.Context, term *leader.Term, asked events) error {
 	conf, _, err := term.Replica.Configuration()
 	if err != nil {
@@ -41,7 +43,7 @@ func (mg *Manager) restartRaftOn(ctx context.Context, term *leader.Term, asked e
 	now := time.Now()
 	self := mg.host.Facts()
 	for _, m := range mg.peers.Gossip.Members() {
-		// Until a process knows that the cluster is open, bootstrap decides when it runs Raft.
+		// Until a process knows that the cluster has formed, bootstrap decides when it runs Raft.
 		isMember := m.Cluster == self.Cluster && m.Open
 		stays := m.State == gossip.Alive && !m.Leaving
 		shouldFollow := isMember && stays && m.Server != self.Server

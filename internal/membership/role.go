@@ -17,50 +17,52 @@ import (
 )
 
 // A rolling update stops the next process as soon as the new one is ready. If votes are still
-// moving then, that stop can cost the majority. So the readiness check (RoleStable) asks the leader
-// (RoleOf) whether the role of this process, as voter, standby or client, is about to change, and
-// whether the cluster can lose another voter.
+// moving at that point, the cluster can lose its quorum. The readiness check (RoleStable) therefore
+// asks the leader (RoleOf) whether this process's role, as voter, standby or client, is about to
+// change, and whether the cluster can afford to lose another voter.
 
 const (
-	// stableFor is how long RoleStable caches a positive answer.
+	// stableFor is how long RoleStable caches a success.
 	stableFor = base.RefreshInterval
-	// riskFor is how long a silent voter keeps new processes from being ready. The voter is replaced
-	// within LostAfter, if a candidate exists.
+	// riskFor is how long an unresponsive voter keeps new processes from becoming ready. If there is a
+	// candidate, the voter is replaced within LostAfter.
 	riskFor = 2 * LostAfter
-	// cachedPerMember is far more than one member adds to the time for a plan.
+	// cachedPerMember is how long a plan is cached, per member. It far exceeds the time that one
+	// member adds to computing a plan.
 	cachedPerMember = 2 * time.Millisecond
 )
 
-// SilentReplicaAfter is how long a voter or standby hears from no leader before it asks whether it
-// is still in the Raft configuration. It is longer than an election.
+// ReplicaIdleTimeout is how long a voter or standby goes without hearing from a leader before it
+// checks whether it is still in the Raft configuration. It is longer than an election.
 const SilentReplicaAfter = 3 * time.Second
 
-// RaftRole is the leader's answer to a RoleCall.
+// RaftRole is the leader's response to a RoleCall.
 type RaftRole struct {
-	Suffrage planner.Suffrage // in the committed configuration; 0: none
-	Pending  string           // describes a coming change of the role; "" if there is none
-	// Risk explains why the majority would be lost if one more process stopped. It is "" if there is
-	// no such risk, or if waiting would not remove it.
+	Suffrage planner.Suffrage // in the committed configuration; 0 for a client
+	Pending  string           // describes an upcoming role change; "" if there is none
+	// Risk explains why the cluster would lose quorum if one more process stopped. It is "" if there
+	// is no such risk, or if waiting wouldn't remove it.
 	Risk string
 }
 
-// IsChanging reports whether the leader plans a change of the role. Released builds send no other
-// sign of that than the text.
+// IsChanging reports whether the leader plans to change the role. Released builds signal this only
+// through a non-empty Pending.
 func (r RaftRole) IsChanging() bool { return r.Pending != "" }
 
-// HasRisk reports whether Risk is set, which is the only sign that released builds send.
+// HasRisk reports whether stopping another process is risky. Released builds signal this only
+// through a non-empty Risk.
 func (r RaftRole) HasRisk() bool { return r.Risk != "" }
 
-// RoleCall asks the leader for the role of an instance.
+// RoleCall asks the leader for an instance's role.
 type RoleCall struct {
 	Server, Instance wire.UUID
 	First            bool // the caller has never been ready, and needs RaftRole.Risk
 	// DialBack is the caller's advertised address, or "". If it is set and the caller may vote, the
-	// role is pending until the leader has dialed it. It needs wire.DialBackRevision.
+	// role is pending until the leader has dialed it. It requires wire.DialBackRevision.
 	DialBack string
 }
 
-// RoleOf answers a RoleCall. A barrier ensures that this process was still the leader after the
+// RoleOf handles a RoleCall. A barrier confirms that this process was still the leader after the
 // call began.
 func (mg *Manager) RoleOf(ctx context.Context, term *leader.Term, call RoleCall) (RaftRole, error) {
 	ts := mg.stateOf(term)
@@ -70,7 +72,7 @@ func (mg *Manager) RoleOf(ctx context.Context, term *leader.Term, call RoleCall)
 	if err := term.Barrier(ctx); err != nil {
 		return RaftRole{}, err
 	}
-	changing := ts.isChanging(server) // first, because the planned roles may be older than the change
+	changing := ts.isChanging(server) // read first: the cached plan may predate the change
 	p, err := mg.plannedRoles(term)
 	if err != nil {
 		return RaftRole{}, err
@@ -80,11 +82,11 @@ func (mg *Manager) RoleOf(ctx context.Context, term *leader.Term, call RoleCall)
 	switch planned := p.planned[server]; {
 	case term.View().InGracePeriod():
 		s.Pending = term.GraceText()
-	case undialed != "": // first, because it would also be the cause of most cases below
+	case undialed != "": // checked early, because it's the root cause of most cases below
 		s.Pending = undialed
 	case changing:
 		s.Pending = "its role in the Raft group is being changed"
-	case p.servers[call.Instance] != server: // an instance announces its server ID with a delay
+	case p.servers[call.Instance] != server: // gossip may not have the instance's server ID yet
 		s.Pending = "the leader has not yet discovered this process through gossip"
 	case call.First && p.awaitsWitness[server]:
 		s.Pending = "the leader will not assign it a role until both have reached the witness"
@@ -116,8 +118,8 @@ func (p plannedRoles) promotes(server wire.UUID) bool {
 	return p.planned[server] == planner.Voter && p.now[server] != planner.Voter
 }
 
-// formatRisk returns RaftRole.Risk for a process that can never replace a voter, because it cannot
-// read the log. Otherwise a rollback would stop all processes that can.
+// formatRisk returns RaftRole.Risk for a process that can never replace a voter because it can't
+// read the log. Without this check, a rollback would stop every process that can.
 func (p plannedRoles) formatRisk(server wire.UUID) string {
 	if !p.cannotRead[server] || p.hasSpare {
 		return ""
@@ -126,8 +128,9 @@ func (p plannedRoles) formatRisk(server wire.UUID) string {
 		"and the other processes have no voter to spare; upgrade this process or set NoVote, or stop all processes to roll back"
 }
 
-// releaseRisk returns RaftRole.Risk for a process that could not replace a voter yet, because it
-// lacks the witness. Otherwise a rollback would stop all voters while the release has to wait.
+// releaseRisk returns RaftRole.Risk for a process that can't replace a voter yet because it has no
+// witness. Without this check, a rollback would stop every voter before the cluster is able to
+// release its witness.
 func (mg *Manager) releaseRisk(term *leader.Term, lacksWitness bool) string {
 	if !lacksWitness || !mg.cfg.HasPeers {
 		return ""
@@ -139,7 +142,7 @@ func (mg *Manager) releaseRisk(term *leader.Term, lacksWitness bool) string {
 	return asReason("this process has no witness, and the cluster cannot continue without it yet: " + err.Error())
 }
 
-// asReason shortens text to what a message may have.
+// asReason truncates text to wire.MaxReason bytes of valid UTF-8.
 func asReason(text string) string {
 	return strings.ToValidUTF8(text[:min(len(text), wire.MaxReason)], "")
 }
@@ -154,8 +157,9 @@ func roleText(s planner.Suffrage) string {
 	return "client"
 }
 
-// plannedRoles returns the planned roles. It caches them while the configuration is unchanged,
-// because many processes ask in a large cluster. In a small one, a new process should not wait.
+// plannedRoles returns each server's current and planned role. The result is cached briefly while
+// the configuration is unchanged. The cache time grows with the cluster: a large one has many
+// callers, while in a small one a new process shouldn't have to wait.
 func (mg *Manager) plannedRoles(term *leader.Term) (plannedRoles, error) {
 	ts := mg.stateOf(term)
 	ts.plannedMu.Lock()
@@ -180,7 +184,7 @@ func (mg *Manager) plannedRoles(term *leader.Term) (plannedRoles, error) {
 		if c.Alive {
 			p.awaitsWitness[c.Server] = c.AwaitsWitness
 			p.lacksWitness[c.Server] = c.LacksWitness
-			mayVote := c.MayVote || c.LacksWitness && mg.cfg.HasPeers // the leader could release it
+			mayVote := c.MayVote || c.LacksWitness && mg.cfg.HasPeers // the witness could be released
 			p.cannotRead[c.Server] = mayVote && c.Format < v.Format
 			p.cannotVote[c.Server] = !mayVote
 		}
@@ -195,8 +199,8 @@ func (mg *Manager) plannedRoles(term *leader.Term) (plannedRoles, error) {
 	return p, nil
 }
 
-// riskSince returns RaftRole.Risk. A voter counts as alive if it answers the leader after since.
-// Voters answer every few heartbeats, and riskSince waits for that.
+// riskSince returns RaftRole.Risk, counting a voter as alive only if it responds to the leader
+// after since. Voters respond every few Raft heartbeats, so riskSince waits long enough for that.
 func (mg *Manager) riskSince(ctx context.Context, term *leader.Term, p plannedRoles, since time.Time) string {
 	ctx, cancel := context.WithDeadline(ctx, since.Add(leader.HeardWithin/2))
 	defer cancel()
@@ -215,7 +219,7 @@ func (mg *Manager) riskSince(ctx context.Context, term *leader.Term, p plannedRo
 	}
 }
 
-// risk returns RaftRole.Risk as of now. Only answers after since count.
+// risk returns the current RaftRole.Risk, counting only responses received after since.
 func (mg *Manager) risk(term *leader.Term, p plannedRoles, since time.Time) string {
 	self := mg.host.Facts().Server
 	var voters, living int
@@ -258,7 +262,7 @@ func instancesOf(cluster wire.UUID, members []gossip.Member) map[wire.UUID]wire.
 	return instances
 }
 
-// AskRole asks the leader for the role of this process.
+// AskRole queries the leader for this process's role.
 func (mg *Manager) AskRole(ctx context.Context, first bool) (RaftRole, error) {
 	call := RoleCall{Server: mg.host.Facts().Server, Instance: mg.cfg.Instance, First: first}
 	body, err := mg.askLeader(ctx, wire.CallRole, call.Encode())
@@ -268,10 +272,10 @@ func (mg *Manager) AskRole(ctx context.Context, first bool) (RaftRole, error) {
 	return DecodeRaftRole(body)
 }
 
-// RoleStable returns nil if the role of this process is not about to change and its log is up to
-// date. Until its first success it also requires that the cluster can lose another process. A
-// rolling update waits for that before it stops the next process. Later, the death of a voter does
-// not make all other processes unready.
+// RoleStable returns nil if this process's role isn't about to change and its log is up to date.
+// Until it first succeeds, it also requires that the cluster can lose another process, which is
+// what a rolling update waits for before it stops the next one. That requirement is then dropped,
+// so that a voter failure doesn't make every other process unready.
 func (mg *Manager) RoleStable(ctx context.Context) error {
 	mg.mu.Lock()
 	first := mg.stableAt.IsZero()
@@ -283,7 +287,7 @@ func (mg *Manager) RoleStable(ctx context.Context) error {
 	return mg.checkRole(ctx, first, mg.AskRole)
 }
 
-// checkRole is RoleStable without its cache. It asks the leader through ask.
+// checkRole is RoleStable without the cache. It queries the leader through ask.
 func (mg *Manager) checkRole(ctx context.Context, first bool, ask func(context.Context, bool) (RaftRole, error)) error {
 	switch self := mg.host.Facts(); {
 	case self.DiskErr != nil:
@@ -309,8 +313,9 @@ func (mg *Manager) checkRole(ctx context.Context, first bool, ask func(context.C
 	return nil
 }
 
-// awaitLink blocks until this process leads, or its session has found the leader. Otherwise each
-// probe would begin a search of its own, when the next leader has least time for handshakes.
+// awaitLink blocks until this process is the leader or its session has connected to one. Without
+// it, every probe would start its own leader search, just when a new leader can least afford the
+// handshakes.
 func (mg *Manager) awaitLink(ctx context.Context) error {
 	for {
 		changed := mg.host.Changed()

@@ -14,33 +14,34 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A CPU limit can stop the leader for most of each 100 ms. That slows every lock, but is far from
-// the silence that starts an election. So each server measures its scheduling delay (how long it
-// waits for a processor), a slow leader asks the voters for theirs, and planner.FasterVoter
-// decides.
+// A CPU limit can throttle the leader for most of every 100 ms period. That slows down every lock,
+// but is nowhere near long enough to trigger an election. Each server therefore measures its
+// scheduling delay (how long it waits for a CPU), a slow leader collects the voters' measurements,
+// and planner.FasterVoter decides whether to transfer leadership.
 
 const (
-	// sampleInterval spreads the samples of a period evenly over the 100 ms of a CPU limit. At whole
-	// seconds, all of them could fall into the part in which the process runs.
+	// sampleInterval is slightly over a second, so that each period's samples are spread evenly across
+	// the 100 ms throttling cycle. At whole seconds, they could all land in the part where the process
+	// is running.
 	sampleInterval   = time.Second + 100*time.Millisecond/samplesPerPeriod
 	samplesPerPeriod = 5
-	// delaySamples covers four periods, so a burst of ten seconds leaves one of them untouched.
+	// delaySamples covers four periods, so a ten-second burst of load leaves at least one unaffected.
 	delaySamples = 4 * samplesPerPeriod
-	// compareInterval is the time between two questions of a slow leader. Each costs a handshake.
+	// compareInterval is how often a slow leader queries the voters. Each query costs a handshake.
 	compareInterval = 5 * time.Second
 	// firstHandoverBackoff is how long a process declines further handovers after its first one. If
-	// leading is what makes a process slow, every follower looks faster, and the leadership would
-	// circle. The backoff doubles each time, so such attempts die out, and so do those that fail.
+	// being the leader is what makes a process slow, every follower looks faster, and leadership would
+	// rotate forever. The backoff doubles each time, so futile or failing handovers die out.
 	firstHandoverBackoff = 5 * time.Minute
 )
 
 var errDelayUnknown = errors.New("this process has not measured its pace yet")
 
-// delayMeter holds what a process knows about its own scheduling delay.
+// delayMeter tracks this process's scheduling delay.
 type delayMeter struct {
 	mu            sync.Mutex      // guards the fields below
 	samples       []time.Duration // the latest samples, oldest first
-	backoff       time.Duration   // how long the latest handover bars the next one; 0 before the first
+	backoff       time.Duration   // duration of the latest handover backoff; initially 0
 	declinesUntil time.Time
 }
 
@@ -78,15 +79,15 @@ func (m *delayMeter) read() (delay planner.SchedulingDelay, known bool) {
 	return planner.SchedulingDelay{Best: slices.Min(means), Worst: slices.Max(means), Declines: time.Now().Before(m.declinesUntil)}, true
 }
 
-// MeasureSchedulingDelay samples the delay of this process while it runs Raft. It returns when ctx
-// ends.
+// MeasureSchedulingDelay samples this process's scheduling delay whenever it is running Raft. It
+// returns when ctx is done.
 func (mg *Manager) MeasureSchedulingDelay(ctx context.Context) {
 	for {
 		isServer := mg.host.Facts().Replica != nil
 		due := base.NextTick(sampleInterval)
 		if !isServer {
 			mg.delayMeter.forgetSamples()
-			due = base.NextTick(base.RefreshInterval) // costs a client no wake-up of its own
+			due = base.NextTick(base.RefreshInterval) // share a tick, so clients don't wake up more
 		}
 		select {
 		case <-time.After(time.Until(due)):
@@ -99,7 +100,7 @@ func (mg *Manager) MeasureSchedulingDelay(ctx context.Context) {
 	}
 }
 
-// AnswerSchedulingDelay answers wire.CallSchedulingDelay.
+// HandleSchedulingDelay handles wire.CallSchedulingDelay.
 func (mg *Manager) AnswerSchedulingDelay() ([]byte, error) {
 	delay, known := mg.delayMeter.read()
 	if !known {
@@ -108,9 +109,9 @@ func (mg *Manager) AnswerSchedulingDelay() ([]byte, error) {
 	return encodeSchedulingDelay(delay), nil
 }
 
-// gatherDelays sends the scheduling delays of the voters to out while this leader is slow, until
-// ctx ends. It has a goroutine of its own, because the wait for an answer must not delay a change
-// of the voters.
+// gatherDelays periodically sends the voters' scheduling delays to out while this leader is slow,
+// until ctx is done. It runs in its own goroutine, because waiting for responses must not delay
+// voter changes.
 func (mg *Manager) gatherDelays(ctx context.Context, term *leader.Term, out chan<- map[wire.UUID]planner.SchedulingDelay) {
 	for {
 		select {
@@ -127,15 +128,15 @@ func (mg *Manager) gatherDelays(ctx context.Context, term *leader.Term, out chan
 		delays[mg.host.Facts().Server] = own
 		select {
 		case out <- delays:
-		case <-time.After(compareInterval): // Run makes a long change, and the answers are too old
+		case <-time.After(compareInterval): // Run is busy with a change; these results are now stale
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// askForDelays returns the scheduling delay of each other voter that tells it. A library version
-// without wire.CallSchedulingDelay answers with an error.
+// askForDelays returns the scheduling delay of every other voter that reports one. Releases that
+// predate wire.CallSchedulingDelay respond with an error.
 func (mg *Manager) askForDelays(ctx context.Context, term *leader.Term) map[wire.UUID]planner.SchedulingDelay {
 	var mu sync.Mutex // guards delays
 	delays := make(map[wire.UUID]planner.SchedulingDelay)
@@ -149,7 +150,7 @@ func (mg *Manager) askForDelays(ctx context.Context, term *leader.Term) map[wire
 			return
 		}
 		if m.Exhausted || m.WitnessDown || m.DiskHangs {
-			delay.Declines = true // it would have to pass the leadership on
+			delay.Declines = true // it would only have to transfer leadership again
 		}
 		mu.Lock()
 		defer mu.Unlock()
@@ -158,7 +159,7 @@ func (mg *Manager) askForDelays(ctx context.Context, term *leader.Term) map[wire
 	return delays
 }
 
-// stepDownIfSlow transfers the leadership if delays shows a much faster voter.
+// stepDownIfSlow transfers leadership if delays shows a much faster voter.
 func (mg *Manager) stepDownIfSlow(term *leader.Term, delays map[wire.UUID]planner.SchedulingDelay) {
 	conf, index, err := term.Replica.Configuration()
 	if err != nil || term.HasEnded() {

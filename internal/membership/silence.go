@@ -14,16 +14,17 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Gossip needs seconds to notice a death, and a change that relies on a dead voter can cost the
-// majority. So the leader judges servers by their answers to Raft. Just before a vote is given or
-// taken, it checks again that the servers on which the change relies still answer.
+// Gossip takes seconds to detect a failure, and a change that relies on a dead voter can cost the
+// cluster its quorum. The leader therefore determines a server's liveness from its Raft responses.
+// Just before it adds or removes a voter, it checks again that the servers it relies on are still
+// responding.
 
-// leaveWait is how long a voter that leaves waits for a silent one, in a memory cluster with a
-// witness. It outlasts a usual stall, and leaves most of the time that a stop has.
+// leaveWait is how long a departing voter waits for an unresponsive one, in an in-memory cluster
+// with a witness. It outlasts a typical stall while leaving most of the shutdown time available.
 const leaveWait = 5 * time.Second
 
-// ReplacedAfter returns how long a voter must be silent before a listed standby gets its vote. A
-// standby is listed if Peers or Discover gives its address.
+// ReplacedAfter returns how long a voter must be unresponsive before its vote goes to a standby in
+// the seed list.
 func ReplacedAfter(term *leader.Term, voter wire.UUID) time.Duration {
 	if term.View().Durable() {
 		return LostAfter
@@ -31,47 +32,49 @@ func ReplacedAfter(term *leader.Term, voter wire.UUID) time.Duration {
 	return term.Replica.Patience(voter)
 }
 
-// responsiveness grades how long a server in the Raft configuration has not answered the leader.
+// responsiveness classifies a server in the Raft configuration by how long the leader has gone
+// without a response from it.
 type responsiveness struct {
-	silent           bool // a closed port, or no answer for about a second (longer under load)
-	leaveWaitExpired bool // silent, and no answer for leaveWait
-	longSilent       bool // no answer for LostAfter
+	// unresponsive means a closed port, or no response for about a second (longer under load).
+	silent           bool
+	leaveWaitExpired bool // unresponsive for at least leaveWait
+	longSilent       bool // no response for LostAfter
 }
 
-// responsivenessLocked judges the answers of a server in the Raft configuration. ts.mu must be
-// held.
+// responsivenessLocked classifies a server in the Raft configuration. ts.mu must be held.
 func (ts *termState) responsivenessLocked(term *leader.Term, server wire.UUID, now time.Time) responsiveness {
 	silence := term.SilentFor(server, now)
-	if added, ok := ts.added[server]; ok { // it could not answer before
+	if added, ok := ts.added[server]; ok { // it couldn't respond before it was added
 		silence = min(silence, now.Sub(added))
 	}
-	// A closed port needs no patience. A rolling update may stop the next voter within a second.
+	// If the port is closed, don't wait for the timeout. A rolling update may stop the next voter
+	// within a second.
 	silent := silence > term.Replica.Patience(server) || term.Replica.HasRefused(server, term.Number)
 	return responsiveness{silent: silent, leaveWaitExpired: silent && silence >= leaveWait, longSilent: silence >= LostAfter}
 }
 
-// noteAdded records that server enters the Raft configuration now.
+// noteAdded records that server is being added to the Raft configuration.
 func (ts *termState) noteAdded(server wire.UUID) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	ts.added.note(server, LostAfter)
 }
 
-// addedWithin reports whether server has entered the Raft configuration within the last d. It has
-// answered a call just before.
+// addedWithin reports whether server was added to the Raft configuration within the last d. If so,
+// it responded to an RPC just before that.
 func (ts *termState) addedWithin(server wire.UUID, d time.Duration) bool {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	return ts.added.within(server, d)
 }
 
-// othersAnswer reports whether the voters other than server that answer now are a majority of
-// groupSize voters. A dead voter counts as alive for a while. Without this check, a voter that
-// leaves just after another has died could cost the majority.
+// othersFormQuorum reports whether the voters other than server that are responding right now form
+// a majority of groupSize. A dead voter appears alive for a while, so without this check, one voter
+// leaving just after another died could cost the cluster its quorum.
 //
-// A voter that stays shows that it lives by storing an entry, which costs no handshake. Before the
-// quorum changes, a voter that leaves is asked, because its Raft still answers when it has given up
-// waiting.
+// A voter that is staying proves that it's alive by storing an entry, which needs no handshake. If
+// server is losing its vote, voters that are themselves leaving get an RPC instead, because their
+// Raft keeps responding even after they have stopped waiting and are about to exit.
 func (mg *Manager) othersAnswer(ctx context.Context, term *leader.Term, v planner.Situation, server wire.UUID, groupSize int) bool {
 	losesVote := planner.SuffrageOf(v.Config, server) == planner.Voter
 	var staying []wire.UUID
@@ -99,19 +102,20 @@ func (mg *Manager) othersAnswer(ctx context.Context, term *leader.Term, v planne
 	return int(answered.Load()) >= needed
 }
 
-// checkStandby returns an error unless standby accepts a connection and stores an entry now. A
-// voter counts for the quorum even if it does neither.
+// checkStandby returns an error unless standby currently accepts a connection and stores an entry.
+// Once promoted, it would count toward the quorum size even if it did neither.
 func (mg *Manager) checkStandby(ctx context.Context, term *leader.Term, standby wire.UUID) error {
 	var caller base.WaitGroup
 	defer caller.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// The call has its full time, because a busy standby needs long for a handshake. A dead one shows
-	// sooner, by its silence. A busy leader does not repeat the call with which it has just added it.
+	// The RPC gets its full timeout, because a busy standby is slow to complete a handshake. We detect
+	// a dead one sooner, from its missing Raft responses. A busy leader skips the RPC if it just made
+	// the same one to add the standby.
 	var answer error
 	if !mg.stateOf(term).addedWithin(standby, 2*mg.peers.Backoff()) {
 		answer = base.ErrPanic
-		mg.cfg.Spawner.GoIn(&caller, func() { answer = mg.askToRunRaft(ctx, standby) }) // ends with ctx
+		mg.cfg.Spawner.GoIn(&caller, func() { answer = mg.askToRunRaft(ctx, standby) })
 	}
 	if mg.awaitAnswers(ctx, term, []wire.UUID{standby}, 1) == 0 {
 		return errors.New("it stores no entry")
@@ -120,17 +124,17 @@ func (mg *Manager) checkStandby(ctx context.Context, term *leader.Term, standby 
 	return answer
 }
 
-// awaitAnswers proposes an entry. It then waits until enough of servers have stored that, until the
-// others are silent, or until ctx ends. It returns how many have stored it.
+// awaitAcks proposes an entry and waits until enough of servers have stored it, the rest are
+// unresponsive, or ctx is done. It returns the number that stored it.
 func (mg *Manager) awaitAnswers(ctx context.Context, term *leader.Term, servers []wire.UUID, enough int) int {
 	began := time.Now()
 	committed := term.Replica.Raft.CommitIndex()
-	// The commit is not awaited, because it may be the planned change that restores the majority.
+	// Don't wait for the entry to commit: there may be no quorum until the planned change is made.
 	var proposer base.WaitGroup
 	defer proposer.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	mg.cfg.Spawner.GoIn(&proposer, func() { _ = term.Barrier(ctx) }) // ends with ctx
+	mg.cfg.Spawner.GoIn(&proposer, func() { _ = term.Barrier(ctx) }) // exits when ctx is done
 	for pause := time.Millisecond; ; pause = min(2*pause, base.RoundTrip) {
 		answered, awaited := 0, 0
 		for _, server := range servers {

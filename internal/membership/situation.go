@@ -13,7 +13,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// situation builds the planner's input from the Raft configuration, the state and gossip.
+// plannerInputs builds the planner's input from the Raft configuration, the replicated state and
+// gossip.
 func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index uint64) planner.Situation {
 	ts := mg.stateOf(term)
 	state := term.View()
@@ -33,7 +34,8 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 		roles[id] = suffrage
 	}
 	now := time.Now()
-	for id := range roles { // as in rules.Server.Judge, a goodbye counts only from a silent server
+	// As in package rules, a leave notice only proves a server dead once it has stopped responding.
+	for id := range roles {
 		v.Dead[id] = mg.host.SaidGoodbye(id) && term.SilentFor(id, now) > leader.HeardWithin
 	}
 	for _, dead := range state.Dead() {
@@ -44,13 +46,13 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 	connected := mg.host.ConnectedTo(term)
 	v.Format = term.Format()
 	term.KeepUnsentGrants(slices.ContainsFunc(members, func(m gossip.Member) bool {
-		return roles[m.Server] != 0 && m.Format < raftfsm.WitnessVersion // a server of release v0.1.0
+		return roles[m.Server] != 0 && m.Format < raftfsm.WitnessVersion // a server running v0.1.0
 	}))
 	v.Members = make([]planner.Candidate, 0, len(members))
 	memory := make([]planner.Memory, 0, len(members))
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
-	v.ListPending = !ts.listKnown && !state.Witnessed() // a witness needs no roll call
+	v.ListPending = !ts.listKnown && !state.Witnessed() // with a witness, there's no roll call
 	v.Witnessed = state.Witnessed()
 	v.HasShrunk = !ts.shrunkAt.IsZero()
 	v.CannotAdd = state.Witnessed() && self.WitnessFails
@@ -70,19 +72,21 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 		role := roles[m.Server]
 		heard := responses[m.Server]
 		backoff := now.Before(ts.backoff[m.Server].until)
-		// Gossip lists a process as alive even if it accepts no connections.
+		// Gossip reports a process as alive even if it can't accept connections.
 		alive := gossip.IsLive(m) && !(m.Exhausted && heard.longSilent)
-		// A standby that the leader cannot reach is useless. It is added again when it answers.
+		// A standby that the leader can't reach is useless. It is added again once it responds.
 		lost := heard.longSilent && (!alive || role == planner.Nonvoter)
 		if role != 0 && !v.Durable {
-			alive = !heard.silent // gossip needs seconds to notice a death, and also a return
+			alive = !heard.silent // gossip takes seconds to notice a failure or a recovery
 		}
-		// A candidate that did not answer the leader waits, so that the others are tried.
+		// A candidate that didn't respond is skipped for a while, so that others get a chance.
 		postponed := role == 0 && backoff
-		// The leader adds only a server that has verified its witness, and that it can name there.
+		// A server can only be added once it has verified its witness and the leader can write it to the
+		// witness record.
 		hasNoRole := state.Witnessed() && m.Witness && role == 0
 		awaitsWitness := hasNoRole && (m.Unverified || v.CannotAdd)
-		// The connection of a machine that has vanished stays open.
+		// An open connection isn't enough if the server was recently unresponsive, because a connection
+		// to a machine that vanished stays open.
 		livenessUnknown := role == 0 && (!connected[m.Instance] || ts.wasSilent.within(m.Server, base.GossipDelay))
 		fits := mayVoteIn(m, state.Durable(), state.Witnessed())
 		v.Members = append(v.Members, planner.Candidate{
@@ -110,7 +114,7 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 		memory = append(memory, memoryOf(term, m))
 	}
 	v.ExcludeTooSmall(memory)
-	for _, s := range v.Config { // add the servers that gossip does not list
+	for _, s := range v.Config { // add the servers that gossip doesn't know
 		if !hasCandidate(v.Members, s.ID) {
 			_, leaving := ts.leaving[s.ID]
 			heard := responses[s.ID]
@@ -123,13 +127,13 @@ func (mg *Manager) situation(term *leader.Term, conf raft.Configuration, index u
 	return v
 }
 
-// mayVoteIn reports whether the settings of m let it vote in a cluster of this kind.
+// mayVoteIn reports whether m's settings allow it to vote in the given kind of cluster.
 func mayVoteIn(m gossip.Member, durable, witnessed bool) bool {
 	lacksWitness := witnessed && !m.Witness
 	return m.MayVote && m.Durable == durable && !lacksWitness
 }
 
-// keepsUp reports whether server has answered the leader recently, and has nearly the whole log.
+// keepsUp reports whether server responded to the leader recently and has nearly the entire log.
 func keepsUp(term *leader.Term, server wire.UUID, now time.Time) bool {
 	return term.SilentFor(server, now) <= term.Replica.Patience(server) && term.CaughtUp(server)
 }

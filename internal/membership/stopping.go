@@ -9,13 +9,15 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A process that begins to stop has only its grace period left, and its requests may use most of
-// that. So it tells the leader at once, and the planner gives its vote to a process that stays.
+// A process that starts shutting down has only its termination grace period left, and draining its
+// requests may use most of that. It therefore notifies the leader immediately, and the planner
+// moves its vote to a process that is staying.
 //
-// The news goes over the session's connection, and not by gossip. Many processes often stop at the
-// same moment, and the leader must know them all before it chooses the next voters.
+// The notification uses the session's connection rather than gossip. Many processes often stop at
+// the same time, and the leader needs to know about all of them before it chooses the next voters.
 
-// stoppingFor is how long the leader remembers such news, at least. It outlasts any usual stop.
+// stoppingFor is the minimum time the leader remembers that a process is stopping. It outlasts any
+// normal shutdown.
 const stoppingFor = 10 * time.Minute
 
 // BeginStop marks this process as stopping, and reports whether this is the first call. The node
@@ -25,16 +27,16 @@ func (mg *Manager) BeginStop() (first bool) { return !mg.stopping.Swap(true) }
 // Stopping reports whether BeginStop was called.
 func (mg *Manager) Stopping() bool { return mg.stopping.Load() }
 
-// AnnounceStop tells each leader to which the session connects that this process stops. It returns
-// when ctx ends.
+// AnnounceStop notifies every leader that the session connects to that this process is shutting
+// down. It returns when ctx is done.
 func (mg *Manager) AnnounceStop(ctx context.Context) {
 	var told *rpc.Conn
 	for {
 		changed := mg.host.Changed()
 		if conn := mg.peers.LeaderConn(); conn != nil && conn != told {
 			told = conn
-			// The call fails if the connection ends, and the next one repeats it. It also fails if the
-			// leader's release does not know it, and the vote then moves at Leave.
+			// Ignore errors. If the connection closed, we resend on the next one. If the leader's release
+			// doesn't support the call, the vote moves later, during Leave.
 			_, _ = conn.Call(ctx, wire.CallStopping, wire.EncodeUUID(mg.cfg.Instance))
 		}
 		select {
@@ -45,7 +47,7 @@ func (mg *Manager) AnnounceStop(ctx context.Context) {
 	}
 }
 
-// NoteStopping answers wire.CallStopping.
+// NoteStopping handles wire.CallStopping.
 func (mg *Manager) NoteStopping(term *leader.Term, instance wire.UUID) {
 	ts := mg.stateOf(term)
 	ts.mu.Lock()

@@ -13,28 +13,29 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A leader that leaves or cannot serve passes the leadership on, so that the cluster need not wait
-// for a timeout. Raft accepts no entry during a transfer, and a transfer can hang. So this file
-// spaces the attempts, waits until the successor has the whole log, and resigns if time runs out.
+// A leader that is leaving or can't serve transfers leadership, so that the cluster doesn't have to
+// wait for an election timeout. Raft accepts no entries during a transfer, and a transfer can hang.
+// We therefore rate-limit the attempts, wait until the successor has the entire log, and resign if
+// time runs out.
 
 const (
 	// transferTimeout bounds a leadership transfer, which can hang (raft #696). After the timeout an
 	// ordinary election chooses the next leader.
 	transferTimeout = base.CallTimeout
 	transferTries   = 5
-	transferPause   = 20 * time.Millisecond // short, because no process leads meanwhile
+	transferPause   = 20 * time.Millisecond // short, because there is no leader in the meantime
 )
 
-// transferRetry is the least time between two attempts to transfer the leadership. A leader accepts
-// no entry during a transfer, so it gets a second for its work after one that hangs.
+// transferRetry is the minimum interval between leadership transfer attempts. A leader accepts no
+// entries during a transfer, so this leaves it a second for real work after one that hangs.
 const transferRetry = transferTimeout + time.Second
 
-// stepDownIfLeaving transfers the leadership if this process is leaving or may not vote, because a
-// leader never removes itself. The successor must be a voter that stays. Otherwise leaving voters
-// would pass the leadership among themselves.
+// stepDownIfLeaving transfers leadership if this process is leaving or may not vote, because a
+// leader never removes itself. The successor must be a voter that is staying, or departing voters
+// would pass leadership back and forth.
 func (mg *Manager) stepDownIfLeaving(term *leader.Term, v planner.Situation) {
-	// Each voter must find a new leader and connect to it before it can say that it stops too. Among
-	// busy processes, that takes longer than the first rounds of Run.
+	// A voter can't report that it is also stopping until it has found the new leader and connected.
+	// On busy processes, that takes longer than Run's first few iterations, so wait.
 	if time.Since(term.Began) < 2*mg.peers.Backoff() {
 		return
 	}
@@ -49,8 +50,8 @@ func (mg *Manager) stepDownIfLeaving(term *leader.Term, v planner.Situation) {
 	mg.transferLeadership(term, successor)
 }
 
-// stepDownIfUnreachable transfers the leadership if other processes cannot connect to this one and
-// a better voter exists.
+// stepDownIfUnreachable transfers leadership if other processes can't connect to this one and a
+// better voter exists.
 func (mg *Manager) stepDownIfUnreachable(term *leader.Term) {
 	if !mg.host.Facts().Unreachable {
 		return
@@ -65,12 +66,12 @@ func (mg *Manager) stepDownIfUnreachable(term *leader.Term) {
 	mg.cfg.Logger.Warn("other processes cannot connect to this leader; it is transferring leadership; "+
 		"look for a file descriptor leak in this process, or raise the limit", "member", mg.cfg.Name)
 	mg.transferLeadership(term, successor)
-	// This process needs their file descriptors to accept the streams of the next leader.
+	// Free up file descriptors, so that this process can accept the next leader's streams.
 	mg.host.CloseRaftStreams()
 }
 
-// reachableVoter returns a voter to which others can connect. ok is false if such voters are no
-// majority, because the next leader may not reach this process.
+// reachableVoter returns a voter that is accepting connections. ok is false unless such voters form
+// a majority, because the next leader may be unable to reach this process.
 func (mg *Manager) reachableVoter(term *leader.Term) (successor wire.UUID, ok bool) {
 	voters, _ := mg.host.Facts().voters()
 	reachable := mg.fitVoters(term, func(m gossip.Member) bool { return !m.Exhausted })
@@ -80,7 +81,7 @@ func (mg *Manager) reachableVoter(term *leader.Term) (successor wire.UUID, ok bo
 	return reachable[len(reachable)-1].Server, true
 }
 
-// fitVoters returns the other voters that could lead now and fit.
+// successorCandidates returns the other voters that could take over as leader now and satisfy fits.
 func (mg *Manager) fitVoters(term *leader.Term, fits func(gossip.Member) bool) (fit []gossip.Member) {
 	voters, _ := mg.host.Facts().voters()
 	now := time.Now()
@@ -94,7 +95,8 @@ func (mg *Manager) fitVoters(term *leader.Term, fits func(gossip.Member) bool) (
 	return fit
 }
 
-// tryBeginTransfer records an attempt to transfer the leadership, if the next one is due.
+// tryBeginTransfer reports whether a leadership transfer may be attempted now, and if so records
+// the attempt.
 func (mg *Manager) tryBeginTransfer() bool {
 	mg.mu.Lock()
 	defer mg.mu.Unlock()
@@ -105,21 +107,21 @@ func (mg *Manager) tryBeginTransfer() bool {
 	return true
 }
 
-// transferLeadership ends term and makes successor the leader.
+// transferLeadership steps down from term and tries to make successor the leader.
 func (mg *Manager) transferLeadership(term *leader.Term, successor wire.UUID) {
 	term.SaveTime(mg.ctx)
 	defer mg.host.PauseTerms()()
 	addr, _ := mg.peers.AddrOf(successor)
 	next := wire.Successor{Server: successor, Addr: addr}
 	mg.peers.ExpectLeader(next)
-	term.EndFor(next) // End may wait for this goroutine
+	term.EndFor(next) // not End, which may wait for this goroutine
 	id := successor.String()
 	limit := transferTimeout + mg.peers.Backoff()
 	inTime := mg.handOver(limit, func() (err error) {
-		// Retry, because all connections to the successor can be in use while this process cannot open
-		// another.
+		// Retry, because every connection to the successor may be busy while this process is unable to
+		// open another.
 		for range transferTries {
-			if !awaitWholeLog(mg.ctx, term, successor, limit/2) { // a last entry of term may come late
+			if !awaitWholeLog(mg.ctx, term, successor, limit/2) { // an entry may be appended late
 				return errors.New("the next leader lacks entries")
 			}
 			//nolint:forbidigo // handOver bounds the wait
@@ -139,9 +141,10 @@ func (mg *Manager) transferLeadership(term *leader.Term, successor wire.UUID) {
 	}
 }
 
-// awaitWholeLog waits until server has all entries of the ended term, and reports whether it has.
-// Otherwise Raft would ask its replication goroutine to send the rest. If that goroutine is blocked
-// or has ended, the transfer never ends, and the leader rejects every entry (raft #696).
+// awaitWholeLog waits until server has every entry of the finished term, and reports whether it
+// does. If it didn't, Raft would have its replication goroutine send the rest. If that goroutine is
+// blocked or has exited, the transfer never completes and the leader rejects every entry (raft
+// #696).
 func awaitWholeLog(ctx context.Context, term *leader.Term, server wire.UUID, limit time.Duration) bool {
 	for began := time.Now(); time.Since(began) < limit; {
 		_, matched := term.Replica.LastContact(server, term.Number)
@@ -157,11 +160,11 @@ func awaitWholeLog(ctx context.Context, term *leader.Term, server wire.UUID, lim
 	return false
 }
 
-// handOver runs transfer and waits for at most limit. The limit is needed because Raft's transfer
-// can hang (hazard 11). Its nil error means only that this server no longer leads.
+// handOver runs transfer and waits at most limit for it, because Raft's transfer can hang (hazard
+// 11). A nil error from Raft only means that this server is no longer the leader.
 func (mg *Manager) handOver(limit time.Duration, transfer func() error) (inTime bool) {
 	done := make(chan error, 1)
-	// The goroutine ends with the transfer's own time-out, or with Raft.
+	// The goroutine exits when the transfer finishes or times out, or when Raft shuts down.
 	mg.cfg.Spawner.Go(func() { done <- transfer() })
 	t := time.NewTimer(limit)
 	defer t.Stop()
@@ -171,7 +174,7 @@ func (mg *Manager) handOver(limit time.Duration, transfer func() error) (inTime 
 			mg.cfg.Logger.Debug("the leadership is not handed over; the others will elect a leader", "error", err)
 		}
 		return true
-	case <-mg.ctx.Done(): // the node closes, and waits for this goroutine
+	case <-mg.ctx.Done(): // the node is closing and waits for this goroutine
 		return false
 	case <-t.C:
 		mg.cfg.Logger.Debug("the leadership is not handed over in time; the others will elect a leader", "limit", limit)

@@ -10,7 +10,8 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// commonTTL returns the Config.SessionTTL of all live members that may vote, or 0 if they differ.
+// commonTTL returns the Config.SessionTTL shared by all live members that may vote, or 0 if they
+// disagree.
 func (mg *Manager) commonTTL() time.Duration {
 	cluster := mg.host.Facts().Cluster
 	for _, m := range mg.peers.Gossip.Members() {
@@ -23,8 +24,14 @@ func (mg *Manager) commonTTL() time.Duration {
 }
 
 // reconcileTTL commits the result of commonTTL. Sessions expire after the longer of the current and
-// the previous value. Once no process relies on the previous value, reconcileTTL drops it by
+// previous values. Once no process can still rely on the previous value, reconcileTTL drops it by
 // committing the current value again.
+//
+// Invariant: the leader's expiry timeout is never shorter than a TTL that a holder may still be
+// relying on. The state machine remembers only one previous value, so once a decrease is applied,
+// we wait out the old TTL before proposing again. The wait starts when the last proposal returned,
+// or when the term began. Otherwise a key could be granted while its previous holder still
+// considers it held.
 func (mg *Manager) reconcileTTL(ctx context.Context, term *leader.Term) error {
 	ts := mg.stateOf(term)
 	ttl, expiry := term.Replica.FSM.SessionTTL()
@@ -32,7 +39,7 @@ func (mg *Manager) reconcileTTL(ctx context.Context, term *leader.Term) error {
 		return nil // the cluster is not initialized yet
 	}
 	if expiry != ttl && time.Since(ts.ttlSince) < expiry {
-		return nil // a process may still rely on the previous value, and only one is remembered
+		return nil // a process may still rely on the previous value
 	}
 	next := ttl
 	if common := mg.commonTTL(); common != 0 {

@@ -13,14 +13,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The witness is an outside store, such as a database, whose record names the current cluster and
-// its servers. A leader needs a lease from it to serve. This file tells which members have a
-// witness and which servers the record must name, and moves the leadership away from a process that
-// cannot write the record.
+// The witness is an external store, such as a database, whose record identifies the current cluster
+// and its servers. A leader needs a lease from it to serve requests. This file determines which
+// members have a witness and which servers the record must list. It also moves leadership away from
+// a process that can't write the record.
 
-// WithoutWitness reports whether a member that may vote has no witness. It counts all servers in
-// the Raft configuration, even absent ones, and the live processes that could be added. unknown is
-// true if gossip does not list one of the servers.
+// WithoutWitness reports whether some member that may vote has no witness. It considers every
+// server in the Raft configuration, even absent ones, and the live processes that could be added.
+// unknown is true if the configuration, or one of its servers, is unknown to this process.
 func (mg *Manager) WithoutWitness() (some, unknown bool) {
 	members := mg.peers.Gossip.Members()
 	self := mg.host.Facts()
@@ -52,11 +52,12 @@ func (mg *Manager) NoVoterHasWitness() bool {
 	return known
 }
 
-// ServersToName returns the servers that the record of the witness must name: the voters, the
-// standbys, and a server that is about to be added.
+// ServersToRecord returns the servers that the witness record must list: the voters, the standbys,
+// and any server that is about to be added.
 func (mg *Manager) ServersToName(term *leader.Term) ([]wire.UUID, error) {
 	ts := mg.stateOf(term)
-	// This is read first, because it is cleared once the configuration has the server.
+	// Read changing before the configuration. It is cleared once the server has been added, so in the
+	// opposite order we could miss the server in both places.
 	ts.mu.Lock()
 	changing := ts.changing
 	ts.mu.Unlock()
@@ -82,8 +83,8 @@ func (mg *Manager) ServersToName(term *leader.Term) ([]wire.UUID, error) {
 	return slices.Concat(voters, others), nil
 }
 
-// ShrunkAt returns when term last took the vote of a silent server without a replacement. It is
-// zero if the cluster has had all its voters since.
+// ShrunkAt returns when term last demoted or removed an unresponsive voter without a replacement.
+// It returns zero if the cluster has since returned to its full number of voters.
 func (mg *Manager) ShrunkAt(term *leader.Term) time.Time {
 	ts := mg.stateOf(term)
 	ts.mu.Lock()
@@ -97,13 +98,13 @@ func (ts *termState) setShrunkAt(at time.Time) {
 	ts.shrunkAt = at
 }
 
-// HandOverToWitness transfers the leadership to a voter that can write to the witness now, unless
-// this leader no longer fails to do so. A handover to any other voter would only interrupt the
-// cluster. ctx ends with term.
+// HandOverToWitness transfers leadership to a voter that can currently write to the witness, unless
+// this leader's own writes have recovered. Transferring to any other voter would disrupt the
+// cluster for no gain. ctx must be cancelled when term is over.
 func (mg *Manager) HandOverToWitness(ctx context.Context, term *leader.Term, stillFails func() bool) {
 	began := time.Now()
 	successor := mg.voterWithWitness(ctx, term)
-	if successor.IsZero() { // the pause spares a witness that is in trouble
+	if successor.IsZero() { // wait before the next attempt, to go easy on a struggling witness
 		select {
 		case <-time.After(time.Until(began.Add(base.RefreshInterval))):
 		case <-ctx.Done():
@@ -121,14 +122,16 @@ func (mg *Manager) HandOverToWitness(ctx context.Context, term *leader.Term, sti
 	mg.transferLeadership(term, successor)
 }
 
-// voterWithWitness asks all other voters to write to the witness. It returns the first one that has
-// done so, or zero.
+// voterWithWitness asks the other voters to try a witness write. It returns the first that
+// succeeds, or zero.
 func (mg *Manager) voterWithWitness(ctx context.Context, term *leader.Term) wire.UUID {
 	ctx, cancel := context.WithTimeout(ctx, base.TaskTimeout)
 	defer cancel()
 	var first atomic.Pointer[wire.UUID]
 	mg.peers.ForEach(mg.fitVoters(term, func(m gossip.Member) bool { return m.Witness }), func(m gossip.Member) {
-		works := !m.WitnessDown // release v0.2.0 calls its witness all the time, and cannot be asked
+		// Release v0.2.0 doesn't support CallTryWitness, but it calls its witness continuously, so the
+		// flag that it gossips is current.
+		works := !m.WitnessDown
 		if m.SharesLease {
 			_, err := mg.peers.Call(ctx, m.Server, wire.CallTryWitness, nil)
 			works = err == nil

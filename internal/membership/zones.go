@@ -6,10 +6,10 @@ import (
 	"github.com/godistlock/distlock/internal/gossip"
 )
 
-// On Kubernetes, Config.Zone is the name of the node, and the Platform reports the real zone later.
-// Gossip has both, so a leader of an earlier release still spreads the voters over the nodes.
+// On Kubernetes, Config.Zone is the node name, and the Platform reports the real zone later. Both
+// are gossiped, so a leader running an earlier release still spreads the voters across nodes.
 
-// nodeZones has the zone of each node on which a process has reported one.
+// nodeZones maps each Kubernetes node to its zone, if some process on it has reported one.
 type nodeZones map[gossip.FailureDomain]gossip.FailureDomain
 
 func zonesOfNodes(members []gossip.Member) nodeZones {
@@ -22,8 +22,8 @@ func zonesOfNodes(members []gossip.Member) nodeZones {
 	return zones
 }
 
-// zoneOf returns the zone of m. A process that reports none has that of a neighbor on its node.
-// Otherwise the two would seem to be in different zones, and both could get a vote.
+// zoneOf returns m's zone. A process that reports none inherits it from another process on the same
+// node. Otherwise the two would appear to be in different zones, and both could become voters.
 func (z nodeZones) zoneOf(m gossip.Member) gossip.FailureDomain {
 	return cmp.Or(m.PlatformZone, z[m.Zone], m.Zone)
 }

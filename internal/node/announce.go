@@ -5,10 +5,10 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Announce publishes this process's current role by gossip.
+// Announce gossips this process's current role and state.
 func (n *Node) Announce() { n.announcer.announce() }
 
-// Meta returns the description of this process that gossip publishes.
+// Meta returns the metadata that this process gossips about itself.
 func (n *Node) Meta() gossip.Meta {
 	cfg := &n.Config
 	m := gossip.Meta{
@@ -24,7 +24,7 @@ func (n *Node) Meta() gossip.Meta {
 }
 
 // announcer publishes this process's gossip.Meta from any goroutine. It reads and publishes under
-// one lock. Otherwise an older value could be published last, and stay until the next change.
+// one lock. Otherwise a stale value could be published last and remain until the next change.
 type announcer struct {
 	read    func() gossip.Meta
 	publish func(gossip.Meta)
@@ -35,7 +35,7 @@ func newAnnouncer(read func() gossip.Meta, publish func(gossip.Meta)) *announcer
 	return &announcer{read: read, publish: publish, lock: make(chan struct{}, 1)}
 }
 
-// announce publishes a value that is at least as new as the call.
+// announce publishes a value that was read after the call began.
 func (a *announcer) announce() {
 	a.lock <- struct{}{}
 	defer func() { <-a.lock }()

@@ -11,8 +11,8 @@ import (
 
 var _ mux.Expiring = (*tls.Conn)(nil)
 
-// certificateCheck is the longest pause between two looks at the user's certificates. It is a
-// usual interval of scrapes.
+// certificateCheck is the longest interval between checks of the user's certificates. It matches a
+// typical metrics scrape interval.
 const certificateCheck = 15 * time.Second
 
 // watchCertificate keeps n.expiry up to date, and warns before the user's certificates expire. It
@@ -21,7 +21,7 @@ func (n *Node) watchCertificate() {
 	var soon, expired base.Repeats
 	for {
 		e := n.Config.Credentials.OwnExpiry()
-		if !e.At.IsZero() { // a source of certificates that fails must not end the alert
+		if !e.At.IsZero() { // don't clear the alert if the certificate source fails
 			n.expiry.Store(&e)
 		}
 		switch {
@@ -44,8 +44,8 @@ func (n *Node) watchCertificate() {
 	}
 }
 
-// checkPause returns the time until the next look. It shrinks toward the end, so that a certificate
-// of a minute also gets its warning.
+// nextCheckDelay returns the time until the next check. It shrinks as expiry approaches, so that
+// even a one-minute certificate gets a warning.
 func checkPause(e tls.Expiry) time.Duration {
 	if e.At.IsZero() || e.Expired {
 		return certificateCheck
@@ -53,11 +53,11 @@ func checkPause(e tls.Expiry) time.Duration {
 	return min(max(time.Until(e.At)/4, time.Second), certificateCheck)
 }
 
-// CertificateWarning says which certificate of this process expires soon or has expired. It returns
-// "" if there is none, and does not block.
+// CertificateWarning describes which of this process's certificates is about to expire or has
+// expired. It returns "" if there is none, and does not block.
 func (n *Node) CertificateWarning() string { return expiryText(n.expiry.Load()) }
 
-// CertificateHasExpired reports whether a certificate of this process has expired.
+// CertificateHasExpired reports whether any of this process's certificates has expired.
 func (n *Node) CertificateHasExpired() bool {
 	e := n.expiry.Load()
 	return e != nil && e.Expired

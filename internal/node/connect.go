@@ -10,10 +10,11 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A session needs a link to the leader, but both the leader and the cluster can change while it
-// connects. Session IDs repeat between clusters, so a session must never attach in the wrong one.
+// A session needs a link to the leader, but both the leader and the cluster can change while it is
+// connecting. Session IDs are only unique within a cluster, so a session must never attach to the
+// wrong one.
 
-// sessionLink is a wire.Link that records which session this process has attached.
+// sessionLink is a wire.Link that records which session this process attached.
 type sessionLink struct {
 	wire.Link
 	sink    wire.Sink
@@ -21,10 +22,11 @@ type sessionLink struct {
 	cluster wire.UUID // the leader's cluster
 }
 
-// errClusterLeft means that a link leads to a cluster that this process has given up.
+// errClusterLeft means that a link leads to a cluster that this process has abandoned.
 var errClusterLeft = errors.New("this process has left the cluster of that leader")
 
-// Create keeps the reason if the leader creates no sessions yet, so that this process can name it.
+// Create creates a session. If the leader isn't accepting sessions yet, Create saves the reason so
+// that this process can report it.
 func (k *sessionLink) Create(ctx context.Context, c wire.CreateSession) (wire.SessionReply, error) {
 	if err := k.awaitVerification(ctx); err != nil {
 		return wire.SessionReply{}, err
@@ -33,14 +35,15 @@ func (k *sessionLink) Create(ctx context.Context, c wire.CreateSession) (wire.Se
 	refusal := ""
 	if reply.Code == wire.CodeNotOpen {
 		refusal = reply.Text
-		reply.Text = "the leader creates no sessions yet" // an error has both
+		reply.Text = "the leader creates no sessions yet" // the final error includes the saved reason too
 	}
 	k.node.Dashboard.SetRefusal(refusal)
 	return reply, err
 }
 
-// awaitVerification blocks until the witness lets this process open a session, or until ctx or the
-// link ends. The session then tries another link, as after a request without an answer.
+// awaitVerification blocks until witness verification allows this process to open a session, ctx is
+// done, or the link closes. On error the session tries another link, as it would if a request got
+// no response.
 func (k *sessionLink) awaitVerification(ctx context.Context) error {
 	n := k.node
 	for {
@@ -61,13 +64,16 @@ func (k *sessionLink) awaitVerification(ctx context.Context) error {
 	}
 }
 
-// Attach ends the session if this process has given up the link's cluster, whose leader may still
-// run. In the next cluster the same number can be the session of another process.
+// Attach attaches session id to the link. If this process has abandoned the link's cluster, whose
+// leader may still be running, it terminates the session instead.
+//
+// Invariant: a session is only ever attached in the cluster that created it. In the next cluster,
+// the same ID can belong to another process, and both would believe that they hold its locks.
 func (k *sessionLink) Attach(id uint64) error {
 	n := k.node
 	n.setSession(id, k.sink)
-	// The check follows setSession, because the bootstrap driver adds to EndedClusters before it ends
-	// the session. So either the driver finds the session, or this check finds the ended cluster.
+	// This check must come after setSession. The bootstrap driver adds to EndedClusters before it
+	// terminates the session, so either the driver sees the session or we see the abandoned cluster.
 	if n.EndedClusters.Has(k.cluster) || k.cluster != n.Identity.ClusterID() {
 		n.EndSession()
 		return errClusterLeft
@@ -76,7 +82,7 @@ func (k *sessionLink) Attach(id uint64) error {
 }
 
 // ConnectLeader finds the leader and opens a link for a session. It blocks until it succeeds or ctx
-// ends.
+// is done.
 func (n *Node) ConnectLeader(ctx context.Context, sink wire.Sink) (wire.Link, error) {
 	n.Contact.SetLeaderLost(time.Now())
 	for round := 0; ; round++ {
@@ -86,7 +92,7 @@ func (n *Node) ConnectLeader(ctx context.Context, sink wire.Sink) (wire.Link, er
 			n.Contact.SetLeaderLost(time.Time{})
 			n.Peers.NoteConnected()
 			n.Notify()
-			n.Go(func() { n.Grace.Follow(cluster, k.Done()) }) // ends with the link
+			n.Go(func() { n.Grace.Follow(cluster, k.Done()) }) // exits when the link closes
 			return &sessionLink{Link: k, sink: sink, node: n, cluster: cluster}, nil
 		}
 		if err := n.Peers.WaitRetry(ctx, was, peers.RetryPause(round)); err != nil {
@@ -95,8 +101,8 @@ func (n *Node) ConnectLeader(ctx context.Context, sink wire.Sink) (wire.Link, er
 	}
 }
 
-// tryLink connects to the leader. It returns nil if this process may not have a session yet, if its
-// own leadership term has just begun or ended, or if ctx ends.
+// tryLink connects to the leader. It returns nil if this process isn't allowed a session yet, if
+// its own leadership term is just starting or stopping, or if ctx is done.
 func (n *Node) tryLink(ctx context.Context, now peers.LeaderState, sink wire.Sink) wire.Link {
 	if !now.Ready {
 		return nil
@@ -112,11 +118,12 @@ func (n *Node) tryLink(ctx context.Context, now peers.LeaderState, sink wire.Sin
 	return n.Peers.Connect(ctx, sink, n.mayJoin)
 }
 
-// mayJoin reports whether this process may use the leader's cluster. It stops the node if its own
-// cluster stores data in another way.
+// mayJoin reports whether this process may use the leader's cluster. It stops the node if it is
+// joining a durable cluster as a potential voter but has no DataDir (see
+// bootstrap.Durability.Check).
 func (n *Node) mayJoin(reply wire.LeaderReply) bool {
-	// A server may found the next cluster between the handshake and its reply. There the number of
-	// this process's session belongs to another process.
+	// A server may bootstrap the next cluster between the handshake and its reply. In that cluster,
+	// our session ID would refer to another process's session.
 	if reply.Cluster != n.Identity.ClusterID() {
 		return false
 	}
@@ -127,7 +134,7 @@ func (n *Node) mayJoin(reply wire.LeaderReply) bool {
 	return err == nil
 }
 
-// attachedSession is a session of this process, and where to report its end.
+// attachedSession is this process's session, and the sink to notify when it is terminated.
 type attachedSession struct {
 	id   uint64
 	sink wire.Sink
@@ -141,8 +148,8 @@ func (n *Node) setSession(id uint64, sink wire.Sink) {
 // HasSession reports whether this process has had a session in its current cluster.
 func (n *Node) HasSession() bool { return n.session.Load() != nil }
 
-// EndSession ends this process's session, as if the leader had reported it as unknown. The Done
-// channel of every lock is closed when EndSession returns.
+// EndSession terminates this process's session, as if the leader had reported it as unknown. Every
+// lock's Done channel is closed by the time EndSession returns.
 func (n *Node) EndSession() {
 	if s := n.session.Swap(nil); s != nil {
 		wire.ReportEnded(s.sink, s.id)

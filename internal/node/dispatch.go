@@ -12,8 +12,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// answer serves the calls that concern the cluster rather than a session. revision is the
-// wire.Revision of the caller.
+// handleCall serves the calls that concern the cluster rather than a session. revision is the
+// caller's wire.Revision.
 func (n *Node) answer(ctx context.Context, from wire.Hello, revision, kind uint8, body []byte) ([]byte, error) {
 	switch kind {
 	case wire.CallFindLeader:
@@ -134,7 +134,7 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, revision, kind uint8
 	return nil, fmt.Errorf("call %d is not known", kind)
 }
 
-// leaderReply returns the known leader and the progress of the local state machine.
+// leaderReply reports the known leader and the local state machine's progress.
 func (n *Node) leaderReply(ctx context.Context) wire.LeaderReply {
 	var a wire.LeaderReply
 	if rep := n.LocalRaft.Replica(); rep != nil {
@@ -159,7 +159,7 @@ func (n *Node) leaderReply(ctx context.Context) wire.LeaderReply {
 // AskLeader makes one call to the leader, which may be this process.
 func (n *Node) AskLeader(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
 	if n.IsLeader() {
-		// The calls of a leader do not read the Hello.
+		// The handlers for leader calls don't need the caller's Hello.
 		return n.answer(ctx, wire.Hello{}, wire.Revision, kind, body)
 	}
 	return n.Peers.CallLeader(ctx, kind, body)

@@ -12,7 +12,7 @@ import (
 type Environment struct {
 	Network mux.Network
 	Clock   base.Clock
-	Proof   wire.Proof // identifies the machine; if zero, a restart proves no death
+	Proof   wire.Proof // identifies the machine; if zero, a restart is no proof of death
 	Machine discovery.Machine
 	Names   discovery.Resolver // resolves peers; nil means the system's resolver
 	Memory  hostmemory.Limits  // zero means none
@@ -20,8 +20,9 @@ type Environment struct {
 	Hooks   Hooks              // injects faults
 }
 
-// Hidden holds a value inside a public struct, for other packages of this module. The struct embeds
-// Hidden under an unexported alias. Its public API stays the same, because Hidden exports nothing.
+// Hidden stores a value inside a public struct, where only other packages in this module can get at
+// it. The struct embeds Hidden under an unexported alias. Hidden exports nothing, so the struct's
+// public API doesn't change.
 type Hidden[T any] struct{ value T }
 
 func (h *Hidden[T]) hidden() *T { return &h.value }

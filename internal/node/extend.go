@@ -14,8 +14,9 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// Extend lets the detached grant of h end d after a commit. Like a read, it needs no session and is
-// retried until ctx ends, because a repetition only restarts the same time.
+// Extend resets the expiry of the detached lock h to d after the commit. Like a read, it needs no
+// session and is retried until ctx is done. Retrying is safe, because a duplicate only restarts the
+// same timer.
 func (n *Node) Extend(ctx context.Context, h wire.Handle, d time.Duration) error {
 	call := wire.ExtendCall{Handle: h, Time: (d + time.Millisecond - 1).Milliseconds()}
 	answer, err := peers.RetryRead(ctx, n.Peers, func() (wire.ExtendReply, error) {
@@ -47,7 +48,7 @@ func (n *Node) Extend(ctx context.Context, h wire.Handle, d time.Duration) error
 	return fmt.Errorf("refused with code %d", answer.Code)
 }
 
-// answerExtend answers wire.CallExtend.
+// handleExtend handles wire.CallExtend.
 func (n *Node) answerExtend(ctx context.Context, term *leader.Term, body []byte) ([]byte, error) {
 	call, err := wire.DecodeExtendCall(body)
 	if err != nil {

@@ -12,26 +12,28 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// The log has no operation that waits for a grant by its fence, and voters of an earlier release
-// could not apply a new one. So Revoke reads the grant, and the leader tells this process when the
-// grant has ended. That message only causes another read, so safety does not depend on it.
+// The log has no operation that waits for the grant with a given fencing token, and voters running
+// an earlier release couldn't apply a new one. Instead, Revoke reads the grant, and the leader
+// notifies this process once the grant is gone. The notification only triggers another read, so
+// safety doesn't depend on it.
 
-// A leader below wire.FollowRevision tells nothing, so the read is repeated after a pause that
-// doubles within these bounds. A running holder confirms a revocation within one commit, and a dead
-// one takes a whole SessionTTL.
+// A leader older than wire.FollowRevision sends no notification, so we poll with exponential
+// backoff between these bounds. A running holder confirms a revocation within one commit, while a
+// dead one takes a full SessionTTL.
 const (
 	firstEndPause = time.Millisecond
 	lastEndPause  = 200 * time.Millisecond
 )
 
-// maxEndQuestions bounds these reads on the session's connection. Thousands of calls may wait for a
-// dead holder, and other reads must not queue behind them. Further questions wait until their
-// context ends.
+// maxGrantQueries bounds the concurrent grant reads on the session's connection. Thousands of calls
+// may be waiting for a dead holder, and other reads must not queue behind them. Additional queries
+// block until there is a slot or their context is done.
 const maxEndQuestions = rpc.MaxCalls / 2
 
 var errNoLink = errors.New("this process has no link to a leader")
 
-// AwaitGrantEnd blocks until the revoked grant of key with this fence has ended, or until ctx ends.
+// AwaitGrantEnd blocks until the revoked grant of key with the given fencing token is gone, or ctx
+// is done.
 func (n *Node) AwaitGrantEnd(ctx context.Context, key string, fence uint64) error {
 	told, stop := n.Peers.GrantEnds.Listen(fence)
 	defer stop()
@@ -57,14 +59,14 @@ func (n *Node) AwaitGrantEnd(ctx context.Context, key string, fence uint64) erro
 	}
 }
 
-// followedGrant is a leader's answer about a revoked grant.
+// followedGrant is the leader's response to a query about a revoked grant.
 type followedGrant struct {
 	leader.Answer
-	leaderTells bool            // that leader reports the grant's end
-	leaderLost  <-chan struct{} // closed when its report can no longer arrive
+	leaderTells bool            // the leader will notify us when the grant is gone
+	leaderLost  <-chan struct{} // closed once that notification can no longer arrive
 }
 
-// followGrant makes one attempt to read the grant of q.
+// followGrant makes one attempt to read the grant that q selects.
 func (n *Node) followGrant(ctx context.Context, q wire.Query) (followedGrant, error) {
 	if term := n.term.Load(); term != nil && term.IsReady() {
 		a, err := term.FollowGrant(ctx, q, &n.Peers.GrantEnds)

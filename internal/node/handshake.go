@@ -10,8 +10,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// An address can pass to another server, cluster or service at any time. So each stream begins with
-// a handshake in which both sides say who they are, and the receiver may refuse it.
+// An address can be reassigned to another server, cluster or service at any time. Every stream
+// therefore starts with a handshake in which both sides identify themselves, and the receiver may
+// reject it.
 
 // dialing returns a function that opens a stream of the given kind to any server at an address.
 func (n *Node) dialing(kind wire.Kind) func(context.Context, string) (net.Conn, error) {
@@ -21,8 +22,9 @@ func (n *Node) dialing(kind wire.Kind) func(context.Context, string) (net.Conn, 
 	}
 }
 
-// dialingGossip is dialing for gossip, but only to processes of this service. Gossip dials while
-// it starts, and the check reads its members. So the function waits until started is closed.
+// dialingGossip is like dialing for gossip streams, but only connects to this service's processes.
+// That check reads gossip's member list, and gossip dials while it is still starting, so the
+// returned function blocks until started is closed.
 func (n *Node) dialingGossip(started <-chan struct{}) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) {
 		select {
@@ -57,7 +59,8 @@ func (n *Node) accepting(kind wire.Kind) func(context.Context) (net.Conn, error)
 	}
 }
 
-// securing returns the function with which the mux secures a stream, or nil without credentials.
+// securing returns the function that the mux uses to secure a stream, or nil if there are no
+// credentials.
 func (n *Node) securing() mux.Secure {
 	if n.Config.Credentials == nil {
 		return nil
@@ -78,7 +81,7 @@ func (n *Node) securing() mux.Secure {
 	}
 }
 
-// hello returns the Hello with which this process opens a stream.
+// hello returns the Hello that this process sends when it opens a stream.
 func (n *Node) hello(kind wire.Kind, target wire.UUID) wire.Hello {
 	heldFor := n.HeldLocks.HeldFor()
 	id := n.Identity.IDs()
@@ -92,12 +95,14 @@ func (n *Node) hello(kind wire.Kind, target wire.UUID) wire.Hello {
 	}
 }
 
-// admit accepts or refuses an incoming stream. A Raft stream must come from this cluster and name
-// this server as its target.
+// admit accepts or rejects an incoming stream.
 //
-// Raft's own messages name only their sender. Without the target, a voter that has lost its log, or
-// another process at its address, could vote a second time, and an acknowledged grant could be lost
-// (hazard 4). A process that is only invited to a cluster accepts no Raft stream, because a server
+// Invariant: a Raft stream comes from this cluster and is addressed to this server ID. Raft's own
+// messages only identify their sender, so we check the target here. Otherwise a voter that lost its
+// log, or another process at its address, could vote a second time, and an acknowledged grant could
+// be lost (hazard 4).
+//
+// A process that has only been invited to a cluster accepts no Raft streams, because a server
 // without a configuration votes for any candidate (hazard 28).
 func (n *Node) admit(h wire.Hello) wire.Welcome {
 	heldFor := n.HeldLocks.HeldFor()

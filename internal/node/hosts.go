@@ -13,8 +13,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A part reaches the layers above it only through its Host interface. The Node itself serves the
-// bootstrap and the dashboard. The types in this file add what the other parts need.
+// A component reaches the layers above it only through its Host interface. Node itself is the host
+// for bootstrap and the dashboard. The types in this file add what the other components need.
 
 // peersHost implements peers.Host.
 type peersHost struct{ *Node }

@@ -12,19 +12,20 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// This file has the reads for which the leader sums up the locks of jobs. A leader of an earlier
-// release refuses them, and the caller then reads those locks.
+// This file implements the reads in which the leader summarizes the locks that jobs use. A leader
+// running an earlier release rejects them, and we fall back to reading the locks themselves.
 
-// maxRosterReads bounds the concurrent calls of Roster. The roster of a large fleet is long, and
-// shares the session's connection.
+// maxRosterReads bounds concurrent Roster calls. A large fleet's roster is big, and it shares the
+// session's connection.
 const maxRosterReads = 4
 
-// askUnlessRefused retries a short read until the leader answers or refuses it, or ctx ends.
+// askUnlessRefused retries a short read until the leader responds or ctx is done. It returns
+// errReadRefused if the leader responds with an error.
 func (n *Node) askUnlessRefused(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
 	refused := false
 	reply, err := peers.RetryRead(ctx, n.Peers, func() ([]byte, error) {
 		reply, err := n.askShort(ctx, kind, body)
-		// The error for an unknown call has no code, but the locks also serve after any other refusal.
+		// An unknown call has no error code of its own, but the fallback is correct for any rejection.
 		refused = errors.As(err, new(*rpc.RemoteError))
 		if refused {
 			return nil, nil
@@ -39,8 +40,8 @@ func (n *Node) askUnlessRefused(ctx context.Context, kind uint8, body []byte) ([
 
 var errReadRefused = errors.New("the leader has refused the read")
 
-// ListJobs returns the jobs of the cluster as they are at the time now. The read of each job is
-// linearizable, and is retried until ctx ends.
+// ListJobs returns the cluster's jobs, evaluated at time now. Each job is read linearizably, and
+// reads are retried until ctx is done.
 func (n *Node) ListJobs(ctx context.Context, now time.Time) ([]jobs.Info, error) {
 	all, err := jobs.ListPages(now, func(body []byte) ([]byte, error) { return n.askUnlessRefused(ctx, wire.CallJobs, body) })
 	if !errors.Is(err, errReadRefused) {
@@ -60,8 +61,8 @@ func answerJobs(ctx context.Context, term *leader.Term, body []byte) ([]byte, er
 	return jobs.AnswerPage(term.View(), body)
 }
 
-// Roster returns the roster of key. If known is up to date, the leader does not send it again. The
-// read is linearizable, and is retried until ctx ends.
+// Roster returns key's roster. If known is up to date, the leader doesn't resend it. The read is
+// linearizable, and is retried until ctx is done.
 func (n *Node) Roster(ctx context.Context, key string, known wire.Roster) (wire.Roster, error) {
 	return inSlot(ctx, n.rosterReads, func() (wire.Roster, error) {
 		call := wire.RosterCall{Key: key, Known: wire.RosterDigest(known.Encode())}

@@ -14,7 +14,8 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// AttachJobs gives the node the runner of its process, which needs the session.
+// AttachJobs gives the node its job runner. The runner depends on the session, so it can't be
+// created until the node has started.
 func (n *Node) AttachJobs(r *jobs.Runner) {
 	if n.Witness.IsConfigured() {
 		r.BeatWanted = make(chan struct{}, 1)
@@ -26,16 +27,17 @@ func (n *Node) AttachJobs(r *jobs.Runner) {
 // Jobs returns the runner that lists and controls jobs, or nil before AttachJobs.
 func (n *Node) Jobs() *jobs.Runner { return n.jobs.Load() }
 
-// restoreTimeout bounds how long the state of the jobs delays the first grant. An entry that is
-// later still arrives, but its job may have started by then.
+// restoreTimeout bounds how long restoring job state may delay the first grant. Entries that take
+// longer are still restored, but their jobs may have started by then.
 const restoreTimeout = base.CallTimeout
 
-// restorePoll is the pause between two checks of RestoreJobs. It is short, because the first grant
-// waits for them.
+// restorePoll is the polling interval in RestoreJobs. It is short because the cluster's first grant
+// is waiting.
 const restorePoll = 25 * time.Millisecond
 
-// CheckRestoreJobs returns an error if r has jobs that this process can no longer restore. Its
-// cluster must then stay in its grace period, so that the next leader finds them in the record.
+// CheckRestoreJobs returns an error if r contains jobs that this process can no longer restore. The
+// cluster must then stay in its grace period, so that the next leader finds them in the witness
+// record.
 func (n *Node) CheckRestoreJobs(r witness.Record) error {
 	hasJobs := r.Jobs != nil || r.RecentJobs != nil
 	if runner := n.Jobs(); hasJobs && runner != nil && runner.Leaving.Err() != nil {
@@ -44,8 +46,9 @@ func (n *Node) CheckRestoreJobs(r witness.Record) error {
 	return nil
 }
 
-// RestoreJobs requests the entries that the previous cluster has saved in r, and waits until the
-// requests are committed. term is about to end its grace period, which grants them.
+// RestoreJobs requests the job entries that the previous cluster saved in r, and waits until those
+// requests are committed. It is called just before term ends the grace period, at which point they
+// are granted.
 func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, r witness.Record) {
 	n.warnOfLostJobs(r)
 	saved, restore := r.Jobs, (*jobs.Runner).Restore
@@ -77,20 +80,21 @@ func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, r witness.Rec
 	}
 }
 
-// IsRestoringJobs reports whether the cluster still lacks entries that RestoreJobs has requested.
+// IsRestoringJobs reports whether any entries requested by RestoreJobs are still outstanding.
 func (n *Node) IsRestoringJobs() bool {
 	runner := n.Jobs()
 	return runner != nil && runner.IsRestoring()
 }
 
-// whileRestoreCounts returns the context for the entries that term restores. A session repeats its
-// unanswered requests, and an entry that is granted late would bring back a retry that has run. So
-// the context ends when this process leaves the cluster, or when term ends during the grace period.
-// The next leader then finds the state in the record, and restores it again.
+// restoreContext returns the context for the entries that term restores. A session resends
+// unacknowledged requests, and an entry granted late could resurrect a job retry that already ran.
+// The context is therefore cancelled when this process leaves the cluster, or if it steps down
+// during the grace period. The next leader then finds the state in the witness record and restores
+// it again.
 func (n *Node) whileRestoreCounts(term *leader.Term) context.Context {
 	ctx, cancel := context.WithCancel(n.ctx)
 	cluster, termEnded := term.View().Cluster(), term.Done()
-	n.Go(func() { // ends with the cluster or the node
+	n.Go(func() { // exits when we leave the cluster or the node stops
 		defer cancel()
 		for changed := n.Changed(); n.Identity.ClusterID() == cluster; changed = n.Changed() {
 			select {
@@ -108,7 +112,7 @@ func (n *Node) whileRestoreCounts(term *leader.Term) context.Context {
 	return ctx
 }
 
-// warnOfLostJobs logs what the previous cluster has not saved in r.
+// warnOfLostJobs logs any job state that the previous cluster didn't save in r.
 func (n *Node) warnOfLostJobs(r witness.Record) {
 	const unclean = "the previous cluster has not ended cleanly"
 	switch {
@@ -130,7 +134,7 @@ func (n *Node) warnOfAllJobs(reason string) {
 		"pause those jobs again, and trigger those that were due during the downtime", "reason", reason)
 }
 
-// pollUntil waits until isDone returns true. It returns false if ctx ends first.
+// pollUntil waits until isDone returns true. It returns false if ctx is done first.
 func pollUntil(ctx context.Context, isDone func() bool) bool {
 	for !isDone() {
 		select {
@@ -142,8 +146,8 @@ func pollUntil(ctx context.Context, isDone func() bool) bool {
 	return true
 }
 
-// warnOfUnsavedJobs logs what the jobs lose because the last server of a cluster in memory leaves.
-// With a witness, the record has their state, and the next cluster logs what it lacks.
+// warnOfUnsavedJobs logs the job state that is lost when an in-memory cluster's last server leaves.
+// With a witness, the state is in the record, and the next cluster logs anything that's missing.
 func (n *Node) warnOfUnsavedJobs() {
 	rep := n.LocalRaft.Replica()
 	if rep == nil {
@@ -154,10 +158,10 @@ func (n *Node) warnOfUnsavedJobs() {
 	}
 }
 
-// watchJobState logs what the jobs lose when this server gives up its cluster, as after Reform. It
-// returns when the node stops.
+// watchJobState logs the job state that is lost when this server abandons its cluster, for example
+// after Reform. It returns when the node stops.
 func (n *Node) watchJobState() {
-	var last *raftfsm.FSM // of the latest replica that has had a cluster
+	var last *raftfsm.FSM // from the most recent replica that belonged to a cluster
 	for {
 		changed := n.Changed()
 		cluster := n.Identity.ClusterID()
@@ -169,7 +173,8 @@ func (n *Node) watchJobState() {
 		var forget <-chan time.Time
 		if rep != nil && rep.FSM.View().Cluster() == cluster && !cluster.IsZero() {
 			last = rep.FSM
-		} else if last != nil { // unless the cluster ends soon, this process has only become a client
+		} else if last != nil {
+			// Raft stopped. Unless the cluster is abandoned soon, we've merely become a client.
 			forget = time.After(base.TaskTimeout)
 		}
 		select {
@@ -187,7 +192,9 @@ func (n *Node) warnOfGivenUpJobs(view *raftfsm.View) {
 	case n.Membership.Leaving():
 	case !view.Witnessed():
 		jobs.AtRisk(view, n.Config.Hooks.Now()).Log(n.Config.Logger, "this process has given up its cluster")
-	case !view.Dissolved(): // the next cluster knows only how many jobs the beats have left out
+	case !view.Dissolved():
+		// The next cluster only learns how many jobs didn't fit in the witness heartbeats, so log the
+		// details here.
 		_, lost := jobs.Save(view, n.Config.Hooks.Now())
 		lost.Log(n.Config.Logger, jobs.RecordFull)
 	}

@@ -14,23 +14,25 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft does not report every change of its state, and a process can lose and regain the leadership
-// between two reports. So one loop compares Raft's state with the running leader.Term.
+// Raft doesn't report every state change, and a process can lose and regain leadership between two
+// notifications. A single loop therefore compares Raft's state with the running leader.Term.
 
-// After a notification, leadershipLoop polls Raft soon, because the change may come later. The
-// pause doubles up to idlePoll. Each pause divides idlePoll, so it shares that wake-up.
+// leadershipLoop polls Raft again shortly after a notification, because the state may only change
+// afterwards. The interval doubles up to idlePoll. Each interval divides idlePoll, so the wake-ups
+// coincide with that tick.
 const (
 	idlePoll  = base.RefreshInterval
 	firstPoll = idlePoll / 64
 )
 
-// leadershipLoop keeps Term in step with Raft. It starts one leader.Term for each Raft term
-// in which this process is the leader.
+// leadershipLoop keeps Term in sync with Raft. It starts one leader.Term for each Raft term in
+// which this process is the leader.
 func (n *Node) leadershipLoop() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	defer func() {
-		if term := n.term.Load(); term != nil { // its entries may wait for voters that have stopped too
+		// Resign, because pending entries may be waiting for voters that have also stopped.
+		if term := n.term.Load(); term != nil {
 			term.Replica.Resign(term.Number)
 		}
 		n.endTerm()
@@ -54,7 +56,7 @@ func (n *Node) leadershipLoop() {
 			return
 		case <-timer.C:
 			pause = min(2*pause, idlePoll)
-			n.fenceClock.Now() // notices a step of the wall clock
+			n.fenceClock.Now() // lets the clock detect wall-clock jumps
 		case <-news:
 			pause = firstPoll
 		case <-ended:
@@ -68,7 +70,7 @@ func (n *Node) leadershipLoop() {
 		n.checkShortage()
 		n.countLeaderChange()
 		leader, _ := n.Peers.LeaderHint()
-		if leader != lastLeader && n.Membership.Leaving() { // it has no session that would notice
+		if leader != lastLeader && n.Membership.Leaving() { // it no longer has a session to notice this
 			n.Contact.SetLeaderLost(time.Now())
 		}
 		n.Dashboard.LogLeader()
@@ -85,7 +87,8 @@ func (n *Node) leadershipLoop() {
 	}
 }
 
-// countLeaderChange counts a leader that differs from the previous one. The first is no change.
+// countLeaderChange increments leaderChanges if the leader differs from the previous one. The first
+// leader doesn't count.
 func (n *Node) countLeaderChange() {
 	current := n.Peers.ConnectedLeader()
 	if current.IsZero() {
@@ -97,7 +100,7 @@ func (n *Node) countLeaderChange() {
 	n.lastLeader = current
 }
 
-// followRaft begins or ends a leadership term to match Raft's current state.
+// followRaft starts or stops a leadership term to match Raft's current state.
 func (n *Node) followRaft(rep *replica.Replica) {
 	term := n.term.Load()
 	leads := rep != nil && rep.Raft.State() == raft.Leader
@@ -113,7 +116,7 @@ func (n *Node) followRaft(rep *replica.Replica) {
 	}
 }
 
-// mayLead reports whether a leadership term may begin in this process.
+// mayLead reports whether this process may start a leadership term.
 func (n *Node) mayLead() bool {
 	return n.termPauses.Load() == 0 && !n.LocalRaft.DiskHangs() && n.Failure() == nil
 }
@@ -147,12 +150,12 @@ func (n *Node) beginTerm(rep *replica.Replica) {
 		term.Lease = n.Witness.Lease
 	}
 	n.term.Store(term)
-	term.Go(func() { n.Witness.Lead(term) }) // ends with the term
-	lost := rep.Raft.LastContact()           // with the previous leader
-	if n.ledUntil.After(lost) {              // this process was the previous leader, as before a pause
+	term.Go(func() { n.Witness.Lead(term) }) // exits with the term
+	lost := rep.Raft.LastContact()           // last contact with the previous leader
+	if n.ledUntil.After(lost) {              // we were the previous leader, e.g. before a pause
 		lost = n.ledUntil
 	}
-	term.Go(func() { // ends with the term
+	term.Go(func() { // exits with the term
 		if err := term.Begin(); err != nil {
 			return
 		}
@@ -164,7 +167,7 @@ func (n *Node) beginTerm(rep *replica.Replica) {
 		n.Announce()
 		n.Notify()
 		connected := func() map[wire.UUID]bool { return n.connectedTo(term) }
-		term.Go(func() { n.Grace.Lead(term, connected) }) // ends with the term
+		term.Go(func() { n.Grace.Lead(term, connected) }) // exits with the term
 		n.Membership.Run(term)
 	})
 }
@@ -172,7 +175,7 @@ func (n *Node) beginTerm(rep *replica.Replica) {
 // Term returns this process's leadership term, or nil while it is not the leader.
 func (n *Node) Term() *leader.Term { return n.term.Load() }
 
-// PauseTerms keeps a new leadership term from beginning until resume is called.
+// PauseTerms prevents a new leadership term from starting until resume is called.
 func (n *Node) PauseTerms() (resume func()) {
 	n.termPauses.Add(1)
 	return func() {
@@ -181,14 +184,14 @@ func (n *Node) PauseTerms() (resume func()) {
 	}
 }
 
-// IsLeader reports whether this process leads and is ready to serve.
+// IsLeader reports whether this process is the leader and is ready to serve.
 func (n *Node) IsLeader() bool {
 	term := n.term.Load()
 	return term != nil && term.IsReady()
 }
 
 // AwaitTerm waits until this process's leadership term is ready, and returns it. It returns nil if
-// this process is not the leader, or if the term or ctx ends first.
+// this process is not the leader, or if it steps down or ctx is done first.
 func (n *Node) AwaitTerm(ctx context.Context) *leader.Term {
 	term := n.term.Load()
 	if term == nil {

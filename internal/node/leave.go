@@ -8,31 +8,32 @@ import (
 	"github.com/godistlock/distlock/internal/membership"
 )
 
-// BeginStop tells the leader that this process will leave soon, so that it gives its vote to a
-// process that stays. Locks keep working. BeginStop does not block, and may be called repeatedly.
+// BeginStop notifies the leader that this process will leave soon, so that its vote moves to a
+// process that is staying. Locks keep working. BeginStop does not block, and may be called
+// repeatedly.
 func (n *Node) BeginStop() {
 	isFirstCall := n.Membership.BeginStop()
 	if isFirstCall {
-		n.Go(func() { n.Membership.AnnounceStop(n.ctx) }) // ends with the node
+		n.Go(func() { n.Membership.AnnounceStop(n.ctx) }) // exits when the node stops
 	}
 }
 
-// Leave takes this process out of the cluster in order: first out of the Raft configuration, and
-// then out of gossip. The session must have ended, and the caller closes the node afterwards. Only
-// the first call does anything.
+// Leave gracefully removes this process from the cluster: first from the Raft configuration, then
+// from gossip. The session must already be closed, and the caller closes the node afterwards. Only
+// the first call has any effect.
 //
-// Leave returns an error if ctx ends before a voter without a DataDir may go.
+// Leave returns an error if ctx is done before a voter without a DataDir is allowed to leave.
 func (n *Node) Leave(ctx context.Context) error { return n.LeaveBy(ctx, time.Time{}) }
 
-// LeaveBy is Leave with a deadline for the goodbyes, which are sent even if ctx has ended. The zero
-// time gives them their usual time.
+// LeaveBy is like Leave, with a deadline for the leave notices, which are sent even if ctx is done.
+// A zero deadline gives them their default timeout.
 func (n *Node) LeaveBy(ctx context.Context, goodbyeBy time.Time) error {
 	isFirstCall := n.Membership.BeginLeave()
 	if !isFirstCall {
 		return nil
 	}
 	hadLeader := !n.Contact.Leaderless()
-	n.Contact.SetLeaderLost(time.Now()) // the session has ended, so only Raft knows the leader now
+	n.Contact.SetLeaderLost(time.Now()) // the session is closed, so only Raft knows the leader now
 	close(n.leaveBegun)
 	n.Announce()
 	unanswered, err := n.Membership.LeaveRaft(ctx)
@@ -58,7 +59,8 @@ func (n *Node) LeaveBy(ctx context.Context, goodbyeBy time.Time) error {
 	return err
 }
 
-// timeForStep returns the time for each of the last steps, if so many must end by goodbyeBy.
+// timeForStep returns the time budget for each of the remaining steps, so that all of them finish
+// by goodbyeBy.
 func timeForStep(goodbyeBy time.Time, steps int) time.Duration {
 	if goodbyeBy.IsZero() {
 		return membership.GoodbyeTimeout

@@ -8,17 +8,17 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// ledCounters adds up what the counters of the cluster have gained while this process led. It is
-// safe for concurrent use.
+// leaderCounters accumulates how much the cluster's counters increased while this process was the
+// leader. It is safe for concurrent use.
 type ledCounters struct {
 	mu     sync.Mutex // guards the fields below
 	hasLed bool
 	totals metrics.Led
-	term   *leader.Term     // nil while this process does not lead
-	seen   raftfsm.Counters // of the cluster, when totals last grew
+	term   *leader.Term     // nil while this process isn't the leader
+	seen   raftfsm.Counters // the cluster's counters when totals was last updated
 }
 
-// begin starts to count for term, which has applied all entries of earlier terms.
+// begin starts counting for term, which must have applied all entries from earlier terms.
 func (l *ledCounters) begin(term *leader.Term) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -27,7 +27,7 @@ func (l *ledCounters) begin(term *leader.Term) {
 	l.seen = term.View().Counters()
 }
 
-// end counts the rest of the current term.
+// end adds the current term's remaining increments and stops counting.
 func (l *ledCounters) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -52,7 +52,7 @@ func (l *ledCounters) catchUpLocked() {
 		return
 	}
 	view := l.term.View()
-	if view.Term() != l.term.Number { // the view has entries that the next leader counts
+	if view.Term() != l.term.Number { // includes the next leader's entries, which it counts itself
 		return
 	}
 	now := view.Counters()

@@ -11,10 +11,11 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// stopTimeout bounds the wait in stop, because a hanging disk can block a goroutine.
+// stopTimeout bounds the wait in stop, because a hung disk can block a goroutine indefinitely.
 const stopTimeout = base.TaskTimeout
 
-// Go runs f on a goroutine that Close waits for. Once Close has begun, it only returns false.
+// Go runs f in a goroutine that Close waits for. Once Close has been called, it returns false
+// without running f.
 func (n *Node) Go(f func()) bool {
 	n.lifeMu.Lock()
 	defer n.lifeMu.Unlock()
@@ -25,14 +26,15 @@ func (n *Node) Go(f func()) bool {
 	return true
 }
 
-// stop ends the node's context and waits for the goroutines of Go. It fails if a disk hangs.
+// stop cancels the node's context and waits for the goroutines started by Go. It fails if they are
+// stuck on a hung disk.
 func (n *Node) stop() error {
 	n.lifeMu.Lock()
 	n.stopping = true
 	n.lifeMu.Unlock()
 	n.cancel()
 	gone := make(chan struct{})
-	n.Config.Spawner.Go(func() { // ends with the goroutines of Go
+	n.Config.Spawner.Go(func() { // exits once all goroutines started by Go have
 		n.wg.Wait()
 		close(gone)
 	})
@@ -49,7 +51,7 @@ func (n *Node) stop() error {
 // Done returns a channel that is closed when the node begins to stop.
 func (n *Node) Done() <-chan struct{} { return n.ctx.Done() }
 
-// Notify wakes all goroutines that wait on Changed.
+// Notify wakes all goroutines waiting on Changed.
 func (n *Node) Notify() {
 	n.lifeMu.Lock()
 	defer n.lifeMu.Unlock()
@@ -64,7 +66,8 @@ func (n *Node) Changed() <-chan struct{} {
 	return n.changed
 }
 
-// Fail stops this member's Raft traffic and then calls Config.Failed. Only the first call counts.
+// Fail stops this member's Raft traffic and then calls Config.Failed. Only the first call has any
+// effect.
 func (n *Node) Fail(err error) {
 	n.failOnce.Do(func() {
 		err = n.advise(err)
@@ -76,7 +79,7 @@ func (n *Node) Fail(err error) {
 	})
 }
 
-// Failure returns the error of the first call of Fail, or nil.
+// Failure returns the error from the first call to Fail, or nil.
 func (n *Node) Failure() error {
 	if err := n.failure.Load(); err != nil {
 		return *err
@@ -84,7 +87,7 @@ func (n *Node) Failure() error {
 	return nil
 }
 
-// advise adds advice for the user to errors that have none.
+// advise appends troubleshooting advice to errors that don't already include it.
 func (n *Node) advise(err error) error {
 	switch {
 	case errors.Is(err, base.ErrPanic) && !errors.Is(err, replica.ErrPoisoned):

@@ -15,11 +15,12 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-const maxListing = 2 * leader.MaxState // bytes that a process accepts for one listing
+const maxListing = 2 * leader.MaxState // maximum bytes accepted for one listing
 
-// list reads a listing of any size, on a connection of its own. It has the selected keys that are
-// in use, as of one moment during the call. list waits while leader.MaxListings other calls of this
-// process run. If the leader changes, it retries until ctx ends.
+// list reads a listing of any size over a dedicated connection. The result holds the selected keys
+// that were in use at one point during the call. list blocks while this process has
+// leader.MaxListings other listings in progress. If the leader changes, it retries until ctx is
+// done.
 func (n *Node) list(ctx context.Context, s wire.Selection) ([]raftfsm.LockInfo, error) {
 	if err := n.listings.Acquire(ctx, n.ctx.Done()); err != nil {
 		return nil, err
@@ -58,7 +59,7 @@ func (n *Node) listOnce(ctx context.Context, s wire.Selection) (all []raftfsm.Lo
 	defer c.Close()
 	ctx, cancel = context.WithCancel(ctx)
 	defer cancel()
-	n.Go(func() { // ends with ctx
+	n.Go(func() { // exits when ctx is done
 		if n.Peers.AwaitSuccessor(ctx, server, knownTerm, nil) {
 			c.Fail(leader.ErrNotLeader)
 		}
@@ -69,8 +70,9 @@ func (n *Node) listOnce(ctx context.Context, s wire.Selection) (all []raftfsm.Lo
 	return slices.DeleteFunc(h.all, func(l raftfsm.LockInfo) bool { return !s.Prefix && l.Key != s.Key }), nil
 }
 
-// requestPages returns when the leader has sent the last page for s. A leader below
-// wire.FollowRevision takes a single key for a prefix. Only its answer shows its revision.
+// requestPages requests the listing for s, and returns once the leader has sent the last page. A
+// leader older than wire.FollowRevision can't list a single key, so we fall back to using the key
+// as a prefix. We only learn the leader's revision from its first response.
 func requestPages(ctx context.Context, c *rpc.Conn, s wire.Selection) error {
 	w := wire.NewWriter()
 	w.String(s.Key)

@@ -10,18 +10,19 @@ import (
 )
 
 const (
-	// busyHeapCheck is short, because a voter under load allocates over 100 MiB in a second.
+	// busyHeapCheck is the heap polling interval when the locks use a lot of memory. It is short
+	// because a voter under load allocates over 100 MiB per second.
 	busyHeapCheck = 25 * time.Millisecond
-	// idleHeapCheck applies while the locks take little memory.
+	// idleHeapCheck is the heap polling interval when the locks use little memory.
 	idleHeapCheck = 250 * time.Millisecond
 )
 
-// hasMemoryLimit reports whether the locks of the cluster could bring this process to a limit.
+// hasMemoryLimit reports whether the cluster's locks could push this process to a memory limit.
 func (c *Config) hasMemoryLimit() bool { return c.MayVote && c.Memory != hostmemory.Limits{} }
 
 func (c *Config) newBudget() *hostmemory.Budget { return hostmemory.NewBudget(c.Memory, c.Dir != "") }
 
-// capacity returns the greatest MaxState of this process, or 0 if it has no limit.
+// capacity returns the highest MaxState that this process can have, or 0 if it has no limit.
 func (c *Config) capacity() int64 {
 	if c.MaxState != 0 || !c.hasMemoryLimit() {
 		return c.MaxState
@@ -29,7 +30,7 @@ func (c *Config) capacity() int64 {
 	return c.newBudget().Capacity()
 }
 
-// watchMemory announces each change of the default MaxState, and starts early garbage collections.
+// watchMemory gossips every change to the default MaxState, and triggers early garbage collections.
 // It blocks until the node stops.
 func (n *Node) watchMemory() {
 	cfg := &n.Config
@@ -54,15 +55,15 @@ func (n *Node) watchMemory() {
 	}
 }
 
-// Throttle is replica.Config.Throttle.
+// Throttle implements replica.Config.Throttle.
 func (n *Node) Throttle(locks hostmemory.Locks) {
 	if n.collector.Applies(locks) {
 		n.collector.Throttle()
 	}
 }
 
-// FreeOldState collects the garbage after a snapshot has replaced the state. It blocks the replica
-// meanwhile, because the heap is at its peak, and a burst of entries follows.
+// FreeOldState runs a garbage collection after a snapshot has replaced the state. It deliberately
+// blocks the replica, because the heap is at its peak and a burst of entries is about to follow.
 func (n *Node) FreeOldState(size raftfsm.Size) {
 	if n.collector.Applies(hostmemory.Locks{State: size.Memory}) {
 		n.Config.Heap.Collect()

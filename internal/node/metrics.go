@@ -6,7 +6,7 @@ import (
 	"github.com/godistlock/distlock/internal/metrics"
 )
 
-// Metrics returns the values that the node measures. It asks no other process.
+// Metrics returns the node's current metrics. It makes no RPCs.
 func (n *Node) Metrics() metrics.Process {
 	p := metrics.Process{
 		Group: n.Config.Group, Member: n.Config.Name, Role: "client",

@@ -30,20 +30,20 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Config holds the settings of a node, and the sockets that the root package has opened.
+// Config holds a node's settings, and the sockets opened by the root package.
 type Config struct {
 	bootstrap.Config // a zero SessionTTL means wire.MaxHeldFor
 
 	Zone        string // "" if it is not known
 	Setup       backend.OwnSetup
 	Listener    net.Listener
-	Packets     net.PacketConn // nil: gossip's packets go over streams
-	PacketAddr  string         // the IP:port that peers send packets to; "": that of Addr
+	Packets     net.PacketConn // if nil, gossip packets are sent over streams
+	PacketAddr  string         // the IP:port that peers send packets to; defaults to Addr's
 	Dial        func(ctx context.Context, addr string) (net.Conn, error)
 	Hold        func() (io.Closer, error) // see mux.Network
 	Credentials *tls.Credentials          // nil: streams are not encrypted
 
-	MaxState int64 // bytes that the locks may take here; 0: what Heap leaves of Memory
+	MaxState int64 // memory budget for locks, in bytes; if 0, derived from Memory and Heap
 	Memory   hostmemory.Limits
 	Heap     hostmemory.Heap
 
@@ -58,9 +58,9 @@ type Config struct {
 // Hooks lets tests inject faults.
 type Hooks = replica.Hooks
 
-// Node is one process's part in a cluster. It is safe for concurrent use.
+// Node represents one process in a cluster. It is safe for concurrent use.
 type Node struct {
-	// The settings and the parts do not change after Start.
+	// The settings and components are immutable after Start.
 	Config Config
 	bootstrap.Parts
 	Membership *membership.Manager
@@ -76,12 +76,12 @@ type Node struct {
 	leaveBegun chan struct{} // closed by Leave
 
 	// See lifetime.go.
-	ctx          context.Context // ends with Close
+	ctx          context.Context // cancelled by Close
 	cancel       context.CancelFunc
-	wg           base.WaitGroup        // the goroutines of Go
+	wg           base.WaitGroup        // goroutines started by Go
 	failure      atomic.Pointer[error] // nil until Fail is called
 	failOnce     sync.Once
-	unusableOnce sync.Once     // writes why the DataDir must not be used again
+	unusableOnce sync.Once     // records why the DataDir must not be reused
 	lifeMu       sync.Mutex    // guards the next two fields
 	changed      chan struct{} // closed and replaced by Notify
 	stopping     bool
@@ -93,15 +93,15 @@ type Node struct {
 	shortage      shortage
 	leaderChanges atomic.Uint64
 	lastLeader    wire.UUID
-	ledUntil      time.Time // when the last ready term ended; only leadershipLoop uses it
+	ledUntil      time.Time // when the last ready term was over; only leadershipLoop uses it
 
 	expiry   atomic.Pointer[tls.Expiry] // see watchCertificate; nil without Config.TLS
 	maxState atomic.Int64               // see watchMemory; 0: no limit
 
 	termPauses atomic.Int32  // see PauseTerms
-	commits    metrics.Timer // of all leadership terms of this process
+	commits    metrics.Timer // commit latency across all of this process's terms
 	led        ledCounters
-	delayed    atomic.Int64 // calls that wait in awaitNextLeader
+	delayed    atomic.Int64 // calls waiting in awaitNextLeader
 
 	streams     *streams
 	rosterReads chan struct{} // see maxRosterReads
@@ -110,15 +110,15 @@ type Node struct {
 	jobs         atomic.Pointer[jobs.Runner]
 	listings     leader.Semaphore
 	shortReads   chan struct{} // see maxShortReads
-	endQuestions chan struct{} // see maxEndQuestions
+	endQuestions chan struct{} // see maxGrantQueries
 
 	mu      sync.Mutex // guards the fields below
 	conns   map[*peerConn]*rpc.Conn
-	watches int // calls of Watch that have not ended
+	watches int // active Watch calls
 	closed  bool
 }
 
-// Start opens the node: it listens, gossips and begins to look for its cluster.
+// Start starts a node, which listens, gossips and begins looking for its cluster.
 func Start(cfg Config) (_ *Node, err error) {
 	n := compose(cfg)
 	defer func() {
@@ -153,7 +153,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	}
 	n.Peers.Gossip = n.Gossip
 	close(gossipStarted)
-	n.Go(n.acceptCalls) // all of them end with n.ctx
+	n.Go(n.acceptCalls) // all of these exit when n.ctx is done
 	n.Go(n.Driver.Run)
 	n.Go(n.Witness.Watch)
 	n.Go(n.Witness.Follow)
@@ -172,7 +172,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	return n, nil
 }
 
-// compose creates the parts of a node. It starts nothing.
+// compose creates a node's components without starting them.
 func compose(cfg Config) *Node {
 	// The TTL is sent and committed in milliseconds.
 	cfg.SessionTTL = cmp.Or(cfg.SessionTTL, wire.MaxHeldFor).Truncate(time.Millisecond)
@@ -205,13 +205,13 @@ func compose(cfg Config) *Node {
 		Setup: cfg.Setup, Spawner: cfg.Spawner, Logger: cfg.Logger, Hooks: cfg.Hooks,
 	}, backend.Sources{
 		Peers: n.Peers, Membership: n.Membership, Bootstrap: n.Parts, Meta: n.Meta,
-		// The function reads n.mux late, because only Start sets it.
+		// Use a closure, because n.mux isn't set until Start.
 		RejectedPeers: func() []mux.RejectedPeer { return n.mux.RejectedPeers() },
 	})
 	return n
 }
 
-// Mux returns the node's port.
+// Mux returns the multiplexer for the node's port.
 func (n *Node) Mux() *mux.Mux { return n.mux }
 
 // connectedTo returns the instances that have a connection to term.
@@ -228,7 +228,7 @@ func (n *Node) connectedTo(term *leader.Term) map[wire.UUID]bool {
 	return instances
 }
 
-// acceptCalls serves the connections of other processes.
+// acceptCalls serves incoming RPC connections from other processes.
 func (n *Node) acceptCalls() {
 	calls := n.mux.Accept(wire.KindCall)
 	for {
@@ -262,7 +262,8 @@ func (n *Node) removePeer(p *peerConn) {
 	delete(n.conns, p)
 }
 
-// Close stops the node without leaving the cluster, as a crash would. It waits for the goroutines.
+// Close stops the node without leaving the cluster, as a crash would. It waits for the node's
+// goroutines to exit.
 func (n *Node) Close() error {
 	n.mu.Lock()
 	if n.closed {
@@ -275,20 +276,20 @@ func (n *Node) Close() error {
 		conns = append(conns, c)
 	}
 	n.mu.Unlock()
-	err := n.stop() // leadershipLoop ends the term, and the driver starts no more replicas
+	err := n.stop() // after this, no term is running and no new replica can start
 	for _, c := range conns {
 		c.Close()
 	}
 	for _, closePart := range []func() error{n.LocalRaft.Close, n.Gossip.Close, n.mux.Close} {
-		// The port closes even after a panic.
+		// Run recovers panics, so the port is closed even if an earlier step panics.
 		n.Config.Spawner.Run(func() { err = errors.Join(err, closePart()) })
 	}
 	return err
 }
 
-// Abort closes the node of a process that has failed or never had a session. If other processes may
-// count it as a member, it says goodbye first, because they need the goodbye if they later lose
-// their majority. The Done channels of all locks must already be closed.
+// Abort closes the node of a process that failed or never had a session. If other processes may
+// consider it a member, it first sends a leave notice, which they will need if they later lose
+// quorum. Every lock's Done channel must already be closed.
 func (n *Node) Abort() error {
 	if n.LocalRaft.Runs() || n.Identity.Open() {
 		n.Config.Spawner.Run(n.Prober.SayGoodbye)

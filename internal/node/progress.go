@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// JoinProgress returns why Join still waits, for its error and the log. It describes one rejected
-// peer for each reason, preferably one that this process has dialed.
+// JoinProgress explains why Join is still waiting, for its error and the log. It describes one
+// rejected peer per rejection reason, preferring peers that this process dialed.
 func (n *Node) JoinProgress() string {
 	var parts, reasons []string
 	rejected := n.mux.RejectedPeers()
@@ -23,7 +23,8 @@ func (n *Node) JoinProgress() string {
 	if reason == "" {
 		reason = n.Dashboard.WithNetworkFault(fmt.Errorf("this process is waiting for a session from the leader %q", n.Peers.Leader())).Error()
 	}
-	if n.Identity.Open() { // after a rejection, the voters of a stored cluster only seem to be missing
+	// List the rejections first: they are why a stored cluster's voters appear to be missing.
+	if n.Identity.Open() {
 		return strings.Join(append(parts, reason), "; ")
 	}
 	return strings.Join(slices.Insert(parts, 0, reason), "; ")

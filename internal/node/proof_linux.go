@@ -7,8 +7,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// MachineProof identifies the running kernel and the network namespace of this process. An empty
-// field proves nothing.
+// MachineProof identifies the running kernel and this process's network namespace. A field that
+// can't be read is left empty, and is never used as proof of death.
 func MachineProof() wire.Proof {
 	var p wire.Proof
 	if b, err := os.ReadFile("/proc/sys/kernel/random/boot_id"); err == nil {

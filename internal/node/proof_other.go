@@ -4,6 +4,6 @@ package node
 
 import "github.com/godistlock/distlock/internal/wire"
 
-// MachineProof returns an empty proof. Without a boot ID, nothing proves that two processes run
-// under the same kernel, so a predecessor's session expires only by its TTL.
+// MachineProof returns the zero value. Without a boot ID, we can't prove that two processes ran
+// under the same kernel, so a predecessor's session has to expire through its TTL.
 func MachineProof() wire.Proof { return wire.Proof{} }

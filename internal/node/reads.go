@@ -13,8 +13,8 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// Query performs a linearizable read: the leader passes a barrier and then reads its state. If the
-// answer is lost or the leader changes, Query retries until ctx ends.
+// Query performs a linearizable read: the leader commits a barrier and then reads its state. If the
+// response is lost or the leader changes, Query retries until ctx is done.
 func (n *Node) Query(ctx context.Context, q wire.Query) (leader.Answer, error) {
 	return peers.RetryRead(ctx, n.Peers, func() (leader.Answer, error) {
 		body, err := n.askShort(ctx, wire.CallQuery, q.Encode())
@@ -38,7 +38,7 @@ func (n *Node) Inspect(ctx context.Context, key string) ([]raftfsm.LockInfo, err
 	return n.readKeys(ctx, wire.CallInspect, wire.Selection{Key: key})
 }
 
-// Holders returns the grants of key, the oldest first. See readKeys.
+// Holders returns key's grants, oldest first. See readKeys.
 func (n *Node) Holders(ctx context.Context, key string) ([]raftfsm.GrantInfo, error) {
 	return n.readGrants(ctx, wire.Selection{Key: key})
 }
@@ -56,16 +56,16 @@ func (n *Node) readGrants(ctx context.Context, s wire.Selection) (grants []raftf
 	return grants, err
 }
 
-// readKeys reads the keys of s with a CallHolders or CallInspect. If the leader cannot answer that
-// call, readKeys takes them from a listing, which costs a connection. The read is linearizable, and
-// is retried until ctx ends.
+// readKeys reads the keys selected by s, using CallHolders or CallInspect. If the leader can't
+// serve that call, it falls back to a listing, which needs its own connection. The read is
+// linearizable, and is retried until ctx is done.
 func (n *Node) readKeys(ctx context.Context, kind uint8, s wire.Selection) ([]raftfsm.LockInfo, error) {
 	needsListing := false
 	locks, err := peers.RetryRead(ctx, n.Peers, func() ([]raftfsm.LockInfo, error) {
 		reply, err := n.askShort(ctx, kind, s.Encode())
 		tooLarge := err == nil && len(reply) == 0
-		// A leader of an earlier release does not know CallInspect. Its error has no code, but a listing
-		// is also correct after any other refusal.
+		// Earlier releases don't support CallInspect. That error has no code of its own, but falling back
+		// to a listing is correct for any rejection.
 		refused := kind == wire.CallInspect && errors.As(err, new(*rpc.RemoteError))
 		needsListing = tooLarge || refused
 		switch {
@@ -86,14 +86,14 @@ func (n *Node) readKeys(ctx context.Context, kind uint8, s wire.Selection) ([]ra
 	return locks, err
 }
 
-// maxShortReads bounds the concurrent calls of askShort to another process, since they share the
-// session's connection. Further calls wait until their context ends.
+// maxShortReads bounds concurrent askShort calls to a remote leader, since they share the session's
+// connection. Additional calls block until there is a slot or their context is done.
 const maxShortReads = 32
 
-// askShort makes one call with a short reply to the leader. It uses the session's connection if
-// there is one, because a dial costs many times more than the call.
+// askShort makes one call to the leader, for which it expects a short reply. It uses the session's
+// connection if there is one, because a dial costs many times more than the call.
 func (n *Node) askShort(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
-	if n.IsLeader() { // no connection needs protection, so any number of reads can share a barrier
+	if n.IsLeader() { // no connection to protect, so any number of reads can share a barrier
 		return n.AskLeader(ctx, kind, body)
 	}
 	return inSlot(ctx, n.shortReads, func() ([]byte, error) {
@@ -104,7 +104,7 @@ func (n *Node) askShort(ctx context.Context, kind uint8, body []byte) ([]byte, e
 	})
 }
 
-// inSlot waits for room in slots, and occupies it during call.
+// inSlot runs call while holding one slot of the semaphore slots, waiting for one if necessary.
 func inSlot[T any](ctx context.Context, slots chan struct{}, call func() (T, error)) (none T, _ error) {
 	select {
 	case slots <- struct{}{}:

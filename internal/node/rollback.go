@@ -12,16 +12,20 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Raft assumes that a disk keeps what it has confirmed. A DataDir that was restored from a backup
-// breaks that, and its leader could grant a held lock again. So each process that connects reports
-// the latest fence that it has seen, and a leader whose log lacks that grant stops.
+// Raft assumes that a disk never loses an acknowledged write. A DataDir restored from a backup
+// violates that, and its leader could grant a lock that is still held. To detect this, every
+// process that connects reports the latest fencing token it has seen, and a leader whose log
+// doesn't contain that grant stops.
 
-// revocationTime lets the connections send the revocations, because a member that stops drops all
-// that it has queued. A revocation only shortens the harm: without it, a lock ends at its deadline.
+// revocationTime is how long we let the connections flush the session revocations, because a member
+// drops its queued messages when it stops. Revocation only limits the damage: without it, a lock is
+// still lost at its deadline.
 const revocationTime = 4 * base.RoundTrip
 
-// checkSeenFence stops this member and returns an error if the state of term lacks a grant with the
-// fence seen. name is the process that reports the fence; for a relayed connection it is the relay.
+// checkSeenFence checks the fencing token that a connecting process reports. If the token is from
+// another cluster, it advances this cluster's tokens past it. If it is from this cluster but term's
+// state is missing that grant, it stops this member and returns an error. name is the reporting
+// process, or the relay on a relayed connection.
 func (n *Node) checkSeenFence(ctx context.Context, term *leader.Term, seen wire.SeenFence, name string) error {
 	if err := term.Overtake(ctx, seen); err != nil {
 		return err
@@ -44,8 +48,8 @@ func (n *Node) checkSeenFence(ctx context.Context, term *leader.Term, seen wire.
 	return err
 }
 
-// markUnusable keeps the DataDir from being used again. Several processes can report lost fences at
-// the same time: the first writes the reason.
+// markUnusable prevents the DataDir from being used again. If several processes report lost grants
+// at the same time, the first one's reason is recorded.
 func (n *Node) markUnusable(reason error) error {
 	n.unusableOnce.Do(func() {
 		if n.Config.Dir == "" {

@@ -13,13 +13,14 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// maxReplyDelay is the longest delay in awaitNextLeader of a process without lag. The reply should
-// arrive before the call's timeout. The lag adds to it, because it also prolongs the election, and
-// an early reply costs the caller another handshake. A caller without lag may then ask again first.
+// maxReplyDelay is the longest that awaitNextLeader delays a reply when there is no scheduling lag.
+// The reply should arrive before the call times out. Lag extends the delay, because it also
+// prolongs the election, and a premature reply costs the caller another handshake. A caller with no
+// lag of its own may then retry before the reply arrives.
 const maxReplyDelay = base.CallTimeout / 2
 
-// replySpacing is the average time between two delayed replies. The next leader then gets about a
-// thousand new connections per second.
+// replySpacing is the average interval between delayed replies. It limits the next leader to about
+// a thousand new connections per second.
 const replySpacing = time.Millisecond
 
 var (
@@ -32,12 +33,12 @@ type peerConn struct {
 	leader.Conn
 	node    *Node
 	hello   wire.Hello
-	relayed atomic.Bool // the peer has asked for a relay
+	relayed atomic.Bool // the peer requested a relay
 }
 
 var _ rpc.Handler = (*peerConn)(nil)
 
-// Call answers one call.
+// Call handles one RPC.
 func (p *peerConn) Call(ctx context.Context, c *rpc.Conn, kind uint8, body []byte) ([]byte, error) {
 	r := wire.NewReader(body)
 	switch kind {
@@ -106,10 +107,10 @@ func (p *peerConn) Closed(c *rpc.Conn) {
 	p.node.removePeer(p)
 }
 
-// awaitNextLeader delays the reply to a caller that has lost lastLeader, the leader of lastTerm. It
-// returns when this process leads or knows another leadership term, or after maxReplyDelay. The
-// result is nil if this process is not the leader. A random extra delay keeps the callers from all
-// connecting to the next leader at once.
+// awaitNextLeader delays the reply to a caller that lost contact with lastLeader, the leader in
+// lastTerm. It returns when this process becomes the leader or learns of a newer one, or after
+// maxReplyDelay. The result is nil unless this process is the leader. Jitter keeps the callers from
+// all connecting to the new leader simultaneously.
 func (n *Node) awaitNextLeader(ctx context.Context, lastLeader wire.UUID, lastTerm uint64) *leader.Term {
 	n.delayed.Add(1)
 	defer n.delayed.Add(-1)
@@ -120,7 +121,7 @@ func (n *Node) awaitNextLeader(ctx context.Context, lastLeader wire.UUID, lastTe
 		if term := n.AwaitTerm(ctx); term != nil {
 			return term
 		}
-		if n.LocalRaft.Replica() == nil { // a client learns the next leader no sooner than the caller
+		if n.LocalRaft.Replica() == nil { // a client won't learn of the next leader before the caller
 			return nil
 		}
 		lead, now := n.Peers.KnownLeader()
@@ -146,9 +147,9 @@ func (n *Node) awaitNextLeader(ctx context.Context, lastLeader wire.UUID, lastTe
 	}
 }
 
-// sendLocks answers CallLocks and CallListKey. It sends the pages as messages before the reply, no
-// faster than the caller reads. If the caller stops reading for a while, the connection and the
-// listing end.
+// sendLocks handles CallLocks and CallListKey. It streams the pages as messages ahead of the reply,
+// no faster than the caller reads them. If the caller stops reading for too long, the connection is
+// closed and the listing is aborted.
 func (n *Node) sendLocks(ctx context.Context, c *rpc.Conn, kind uint8, body []byte) error {
 	r := wire.NewReader(body)
 	selection := wire.Selection{Key: r.String(wire.MaxKey), Prefix: kind == wire.CallLocks}
@@ -164,9 +165,9 @@ func (n *Node) sendLocks(ctx context.Context, c *rpc.Conn, kind uint8, body []by
 	})
 }
 
-// relay forwards all further traffic of c to the server that body names. A process that cannot
-// reach the leader uses this. The relay dials only servers of its own cluster, directly, at
-// addresses that it already knows. The target sees the relay as its peer.
+// relay forwards all further traffic on c to the server named in body, on behalf of a process that
+// can't reach the leader. It only dials servers in its own cluster, directly, at addresses it
+// already knows. The target sees the relay as its peer.
 func (p *peerConn) relay(ctx context.Context, c *rpc.Conn, body []byte) ([]byte, error) {
 	server, err := wire.DecodeUUID(body)
 	if err != nil {

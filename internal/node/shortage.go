@@ -7,18 +7,19 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// A process can run out of file descriptors or of memory for connections, also through other code
-// in it. Its existing connections still work. So a leader would stay the leader although no other
-// process could connect to it.
+// A process can run out of file descriptors or of memory for connections, possibly because of the
+// application's own code. Its existing connections keep working, so without the check in this file
+// a leader would stay in charge even though no other process could connect to it.
 
 const (
-	shortageCheck = idlePoll / 2 // the least interval between checks
-	// A process announces a shortage that two checks have seen. A leader steps down after shortageFor,
-	// when it knows of the other voters' shortages.
+	shortageCheck = idlePoll / 2 // minimum interval between checks
+	// shortageFor is how long a shortage must last before a leader steps down. A process gossips a
+	// shortage after two consecutive checks, so by then the leader knows about any on the other
+	// voters.
 	shortageFor = 3 * idlePoll
-	// shortageKept is how long after a shortage this process is no successor for a leader with a
-	// shortage. A cluster can need more connections than any process may have, and the leadership
-	// would then move forever.
+	// shortageKept is how long after a shortage this process is ruled out as the successor to an
+	// exhausted leader. A cluster can need more connections than any one process is allowed, and
+	// leadership would then rotate forever.
 	shortageKept = base.IncidentMemory
 )
 
@@ -26,7 +27,7 @@ const (
 type shortage struct {
 	checked time.Time
 	since   time.Time // zero if there is no shortage
-	last    time.Time // the last check at which a shortage had lasted since an earlier one
+	last    time.Time // the last check that found the same shortage as the previous one
 }
 
 // checkShortage updates unreachable and exhausted.
@@ -53,5 +54,5 @@ func (n *Node) checkShortage() {
 	}
 }
 
-// LacksDescriptors reports whether this process has no free file descriptor now.
+// LacksDescriptors reports whether this process is currently out of file descriptors.
 func (n *Node) LacksDescriptors() bool { return n.mux.Full() != nil }

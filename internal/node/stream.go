@@ -14,22 +14,23 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// All watches of a process share one connection to the leader, the stream. The first watch opens
-// it, and the last one closes it. It is not the session's connection, because a flood of events
-// must not delay renewals. A leader of an earlier release needs a stream for each watch.
+// All of a process's watches share one connection to the leader, called the stream. The first watch
+// opens it and the last one closes it. It is separate from the session's connection, because a
+// flood of events must not delay renewals. A leader running an earlier release needs one stream per
+// watch.
 
-// maxSubscribing bounds the watches of a process that subscribe at the same time. After an
-// election, all watches of the fleet do so.
+// maxSubscribing bounds how many of a process's watches can be subscribing concurrently. After an
+// election, every watch in the fleet resubscribes.
 const maxSubscribing = 16
 
-// streams opens the streams of a node.
+// streams opens and shares a node's streams.
 type streams struct {
 	node        *Node
 	subscribing chan struct{} // see maxSubscribing
 
-	opening   chan struct{} // guards the fields below, also during a dial; cap 1
-	shared    *stream       // nil before the first one; it may have ended
-	refusal   error         // the last ErrLimit for the watch of a roster
+	opening   chan struct{} // a lock (cap 1) for the fields below; held while dialing
+	shared    *stream       // nil until the first is opened; may be closed
+	refusal   error         // the last ErrLimit returned for a roster watch
 	refusedAt time.Time
 	warned    base.Repeats
 }
@@ -38,7 +39,7 @@ func newStreams(n *Node) *streams {
 	return &streams{node: n, subscribing: make(chan struct{}, maxSubscribing), opening: make(chan struct{}, 1)}
 }
 
-// subscribe subscribes s at a leader in another process. The caller closes s, also after an error.
+// subscribe registers s with a remote leader. The caller must close s, even on error.
 func (ss *streams) subscribe(ctx context.Context, s *subscription) error {
 	joined, err := inSlot(ctx, ss.opening, func() (*stream, error) {
 		if ss.shared != nil && ss.shared.tryAdd(s) {
@@ -53,8 +54,8 @@ func (ss *streams) subscribe(ctx context.Context, s *subscription) error {
 	return err
 }
 
-// openUnlessRefused is open, but lets one refusal count for all rosters of this process. Each of
-// them would otherwise dial a full leader again and again.
+// openUnlessRefused is like open, but caches an ErrLimit for all of this process's roster watches.
+// Otherwise each of them would keep redialing a leader that is at its limit.
 func (ss *streams) openUnlessRefused(ctx context.Context, s *subscription) error {
 	if s.keys.Prefix {
 		return ss.open(ctx, s)
@@ -77,7 +78,7 @@ func (ss *streams) openUnlessRefused(ctx context.Context, s *subscription) error
 // open opens a stream, with s as its first watch.
 func (ss *streams) open(ctx context.Context, s *subscription) error {
 	n := ss.node
-	if n.IsLeader() { // it has won an election while s waited for its turn
+	if n.IsLeader() { // we won an election while s was waiting to open the stream
 		return errLeadsNow
 	}
 	ctx, cancel := context.WithTimeout(ctx, base.CallTimeout)
@@ -105,11 +106,11 @@ func (ss *streams) open(ctx context.Context, s *subscription) error {
 	if err != nil {
 		return err
 	}
-	// Both goroutines end with the stream.
+	// Both goroutines exit when the stream closes.
 	n.Go(func() {
 		n.Peers.AwaitSuccessor(n.ctx, server, term, st.done)
 		st.finish()
-		conn.Close() // ends the calls that wait for a paused leader
+		conn.Close() // unblocks calls that are waiting on a paused leader
 	})
 	if !via.IsZero() {
 		n.Go(func() { n.Peers.SeekDirect(server, st.done, st.finish) })
@@ -119,23 +120,23 @@ func (ss *streams) open(ctx context.Context, s *subscription) error {
 
 var errLeadsNow = errors.New("this process has just become the leader")
 
-// firstWatch is the ID of the watch that has opened a stream.
+// firstWatch is the ID of the watch that opened a stream.
 const firstWatch = 0
 
 // stream is a connection that carries watches during one leadership term.
 type stream struct {
 	conn   *rpc.Conn
-	done   chan struct{} // closed when the stream ends
-	single atomic.Bool   // see watchAlone
+	done   chan struct{} // closed when the stream is finished
+	single atomic.Bool   // see watchLegacy
 
 	mu            sync.Mutex               // guards the fields below
-	subscriptions map[uint64]*subscription // by ID; nil when the stream has ended
+	subscriptions map[uint64]*subscription // by ID; nil once the stream is finished
 	nextID        uint64
 }
 
 var _ rpc.Handler = (*stream)(nil)
 
-// tryAdd gives s its ID. It returns false if the stream has ended.
+// tryAdd adds s to the stream and assigns its ID. It returns false if the stream is finished.
 func (st *stream) tryAdd(s *subscription) bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -149,13 +150,14 @@ func (st *stream) tryAdd(s *subscription) bool {
 	return true
 }
 
-// subscribe asks the leader for the events of s, and returns the leader's term. It needs no timeout
-// of its own, because the stream ends if the leader is silent or replaced.
+// subscribe requests s's events from the leader, and returns the leader's term. It needs no
+// timeout, because the stream closes if the leader is unresponsive or replaced.
 func (st *stream) subscribe(ctx context.Context, s *subscription) (term uint64, _ error) {
 	return st.call(ctx, wire.CallSubscribe, wire.SubscribeCall{ID: s.id, Keys: s.keys}.Encode())
 }
 
-// watchAlone is subscribe for a leader of an earlier release, which knows only prefixes.
+// watchLegacy is subscribe for a leader running an earlier release, which only supports one prefix
+// watch per connection.
 func (st *stream) watchAlone(ctx context.Context, s *subscription) (term uint64, _ error) {
 	st.single.Store(true)
 	prefix := wire.NewWriter()
@@ -184,10 +186,10 @@ func (st *stream) unsubscribe(s *subscription) {
 	}
 	id := wire.NewWriter()
 	id.Uint(s.id)
-	_ = st.conn.Send(wire.MsgUnsubscribe, id.Bytes()) // fails only with the connection
+	_ = st.conn.Send(wire.MsgUnsubscribe, id.Bytes()) // only fails if the connection is broken
 }
 
-// remove removes s, and ends the stream if no other watch is left.
+// remove removes s, and finishes the stream if it was the last watch.
 func (st *stream) remove(s *subscription) (others int) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -198,7 +200,7 @@ func (st *stream) remove(s *subscription) (others int) {
 	return len(st.subscriptions)
 }
 
-// finish ends the stream and its subscriptions.
+// finish marks the stream and all its subscriptions as finished.
 func (st *stream) finish() {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -225,11 +227,11 @@ func (*stream) Call(context.Context, *rpc.Conn, uint8, []byte) ([]byte, error) {
 func (st *stream) Message(c *rpc.Conn, kind uint8, body []byte) {
 	if kind == wire.MsgEvents {
 		if err := st.deliver(body); err == nil {
-			_ = c.Send(wire.MsgEventsAck, nil) // fails only with the connection
+			_ = c.Send(wire.MsgEventsAck, nil) // only fails if the connection is broken
 			return
 		}
 	}
-	st.finish() // the term has ended, or the message is invalid
+	st.finish() // the leader stepped down, or the message is invalid
 }
 
 func (st *stream) deliver(body []byte) error {
@@ -255,5 +257,5 @@ func (st *stream) decode(body []byte) ([]wire.Delivery, error) {
 	return []wire.Delivery{{ID: firstWatch, Events: events}}, err
 }
 
-// Closed ends the stream.
+// Closed finishes the stream when its connection closes.
 func (st *stream) Closed(*rpc.Conn) { st.finish() }

@@ -13,23 +13,23 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A watch outlives leaders and connections, but the events between two of them are lost. So a watch
-// is a series of subscriptions, and an EventMissed tells the reader of each gap.
+// A watch outlives leaders and connections, but events are lost whenever either changes. A watch is
+// therefore a series of subscriptions, with an EventMissed marking each gap.
 
-// maxWatches bounds the open calls of Watch in one process. A further call gets ErrLimit.
+// maxWatches bounds the active Watch calls in one process. Additional calls get ErrLimit.
 const maxWatches = 256
 
-// rosterPollPause is the least time between two reads of a roster whose watch the leader refuses.
-// It is long, because that leader serves over a thousand calls of RunShards.
+// rosterPollInterval is the minimum interval between reads of a roster when the leader rejects its
+// watch. It is long because such a leader is already serving over a thousand RunShards calls.
 const rosterPollPause = 5 * time.Second
 
-// Watch returns the events of the keys that begin with prefix, in commit order. The channel is
-// closed when ctx ends or the node stops. Watch returns after the leader has turned events on and
-// passed a barrier, so a caller that lists the locks afterwards misses no change.
+// Watch returns the events for keys that begin with prefix, in commit order. The channel is closed
+// when ctx is done or the node stops. Watch returns only after the leader has enabled events and
+// committed a barrier, so a caller that then lists the locks misses no change.
 //
 // A slow reader gets one EventMissed in place of the dropped events. Every reader gets one when the
-// leader or the connection changes, because the events in between are lost. A listing after that
-// event again misses no change.
+// leader or the connection changes, because the events in between are lost. A listing taken after
+// that event again misses no change.
 //
 // Watch returns ErrLimit if this process or the leader has too many watches.
 func (n *Node) Watch(ctx context.Context, prefix string) (<-chan wire.Event, error) {
@@ -45,14 +45,14 @@ func (n *Node) Watch(ctx context.Context, prefix string) (<-chan wire.Event, err
 	return n.startWatch(ctx, wire.Selection{Key: prefix, Prefix: true}, n.endWatch)
 }
 
-// WatchRoster is like Watch for the events that change the holders of key. It never returns
-// ErrLimit. A leader of an earlier release also sends other events. If it has no room for the
-// watch, the reader gets an EventMissed every few seconds instead.
+// WatchRoster is like Watch, for the events that change key's holders. A leader running an earlier
+// release sends other events too. WatchRoster never returns ErrLimit: if the leader is at its watch
+// limit, the reader gets an EventMissed every few seconds instead.
 func (n *Node) WatchRoster(ctx context.Context, key string) (<-chan wire.Event, error) {
 	return n.startWatch(ctx, wire.Selection{Key: key}, func() {})
 }
 
-// startWatch starts a watch. ended runs when the watch has ended or has failed to start.
+// startWatch starts a watch. It calls ended when the watch stops or fails to start.
 func (n *Node) startWatch(ctx context.Context, keys wire.Selection, ended func()) (<-chan wire.Event, error) {
 	w := &watch{node: n, keys: keys, queue: leader.NewEventQueue(), ended: ended}
 	s, err := w.subscribe(ctx, base.ErrLimit)
@@ -62,7 +62,7 @@ func (n *Node) startWatch(ctx context.Context, keys wire.Selection, ended func()
 	}
 	s.open()
 	out := make(chan wire.Event)
-	started := n.Go(func() { w.run(ctx, s, out) }) // ends with ctx or the node
+	started := n.Go(func() { w.run(ctx, s, out) }) // exits when ctx is done or the node stops
 	if !started {
 		s.close()
 		ended()
@@ -90,7 +90,7 @@ func (n *Node) endWatch() {
 	n.watches--
 }
 
-// watch is one call of Watch or WatchRoster.
+// watch is the state of one Watch or WatchRoster call.
 type watch struct {
 	node  *Node
 	keys  wire.Selection
@@ -106,7 +106,7 @@ func (w *watch) run(ctx context.Context, s *subscription, out chan<- wire.Event)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer w.node.Config.Spawner.AfterDone(w.node.ctx, cancel)()
-	w.node.Config.Spawner.GoIn(&subscriber, func() { w.keepSubscribed(ctx, s) }) // ends with ctx
+	w.node.Config.Spawner.GoIn(&subscriber, func() { w.keepSubscribed(ctx, s) }) // exits with ctx
 	for {
 		batch := w.queue.Take(wire.MaxEventBatch)
 		if batch == nil {
@@ -127,7 +127,7 @@ func (w *watch) run(ctx context.Context, s *subscription, out chan<- wire.Event)
 	}
 }
 
-// keepSubscribed subscribes again whenever the subscription ends.
+// keepSubscribed resubscribes whenever the subscription is lost.
 func (w *watch) keepSubscribed(ctx context.Context, s *subscription) {
 	for {
 		select {
@@ -141,15 +141,16 @@ func (w *watch) keepSubscribed(ctx context.Context, s *subscription) {
 		var err error
 		s, err = w.subscribe(ctx, nil)
 		if err != nil {
-			return // ctx has ended
+			return // ctx is done
 		}
-		// Only now does a listing include the effects of all missed events.
+		// Report the gap only after resubscribing, so that a listing triggered by it covers every missed
+		// event.
 		s.open(wire.Event{Type: wire.EventMissed, Index: w.queue.LastIndex(), Time: w.node.Config.Hooks.Now()})
 	}
 }
 
-// subscribe retries until it succeeds, ctx ends, or an attempt fails with giveUpOn, which may be
-// nil. The caller opens the subscription.
+// subscribe retries until it succeeds, ctx is done, or an attempt fails with giveUpOn, which may be
+// nil. The caller must open the subscription.
 func (w *watch) subscribe(ctx context.Context, giveUpOn error) (*subscription, error) {
 	for round := 0; ; round++ {
 		was := w.node.Peers.LeaderState()
@@ -188,7 +189,7 @@ func (w *watch) newSubscription() *subscription {
 	return &subscription{keys: w.keys, to: w.queue, early: leader.NewEventQueue(), done: make(chan struct{})}
 }
 
-// subscribeLocal subscribes at the term of this process.
+// subscribeLocal subscribes directly to term, when this process is the leader.
 func (w *watch) subscribeLocal(ctx context.Context, term *leader.Term, s *subscription) error {
 	ctx, cancel := context.WithTimeout(ctx, base.CallTimeout)
 	defer cancel()
@@ -197,15 +198,15 @@ func (w *watch) subscribeLocal(ctx context.Context, term *leader.Term, s *subscr
 		return err
 	}
 	n := w.node
-	n.Go(func() { // ends with the subscription
+	n.Go(func() { // exits when the subscription is finished
 		n.Peers.AwaitSuccessor(n.ctx, n.Identity.ServerID(), term.Number, s.done)
 		s.finish()
 	})
 	return nil
 }
 
-// poll returns a subscription without events that ends after a pause. The next one begins with
-// EventMissed, so the reader then reads the state again.
+// poll returns a dummy subscription that delivers no events and finishes after a delay. The next
+// subscription starts with EventMissed, which makes the reader re-read the state.
 func (w *watch) poll() *subscription {
 	s := w.newSubscription()
 	timer := w.node.Config.Spawner.AfterFunc(rosterPollPause+base.Jitter(rosterPollPause), s.finish)
@@ -216,10 +217,10 @@ func (w *watch) poll() *subscription {
 // subscription is the part of a watch that one leadership term serves.
 type subscription struct {
 	keys wire.Selection
-	id   uint64        // within its stream
-	done chan struct{} // closed when the term or the connection ends
+	id   uint64        // unique within its stream
+	done chan struct{} // closed when the leader steps down or the connection closes
 	once sync.Once
-	end  func() // unsubscribes at the leader; may be nil
+	end  func() // unsubscribes from the leader; may be nil
 
 	mu     sync.Mutex // guards the fields below
 	to     *leader.EventQueue
@@ -241,7 +242,7 @@ func (s *subscription) Push(all []wire.Event) {
 	}
 }
 
-// open forwards first, then the buffered events, and from then on all new events.
+// open forwards the events in first, then any buffered events, and from then on all new ones.
 func (s *subscription) open(first ...wire.Event) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -254,7 +255,7 @@ func (s *subscription) open(first ...wire.Event) {
 
 func (s *subscription) finish() { s.once.Do(func() { close(s.done) }) }
 
-// close ends the subscription. No events are forwarded afterwards.
+// close cancels the subscription. No events are forwarded afterwards.
 func (s *subscription) close() {
 	s.finish()
 	s.mu.Lock()

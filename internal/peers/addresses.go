@@ -8,8 +8,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// addressBook remembers the last known address of each server. It serves while gossip does not list
-// the server, and after a restart. When it is full, it drops the least recently updated entry.
+// addressBook remembers each server's last known address, for use after a restart or whenever
+// gossip doesn't know the server. When it is full, it evicts the least recently updated entry.
 type addressBook struct {
 	entries map[wire.UUID]addressEntry
 	updates uint64
@@ -18,10 +18,10 @@ type addressBook struct {
 type addressEntry struct {
 	wire.Peer
 	at    uint64 // the value of addressBook.updates at the last update
-	taken bool   // another service has the address now; see Peers.NoteTaken
+	taken bool   // another service now has the address; see MarkReassigned
 }
 
-// learn records the address of server. It keeps the known name if p has none.
+// learn records server's address. It keeps the known name if p has none.
 func (b *addressBook) learn(server wire.UUID, p wire.Peer) {
 	if server.IsZero() || p.Addr == "" {
 		return
@@ -44,7 +44,7 @@ func (b *addressBook) learn(server wire.UUID, p wire.Peer) {
 	delete(b.entries, oldest)
 }
 
-// answered notes the name with which server has answered.
+// setName records the name that server reported in a handshake.
 func (b *addressBook) answered(server wire.UUID, name string) {
 	if p, ok := b.entries[server]; ok {
 		p.Name = name
@@ -52,7 +52,7 @@ func (b *addressBook) answered(server wire.UUID, name string) {
 	}
 }
 
-// peers returns the entries in the form in which the DataDir keeps them.
+// peers returns the entries in the form stored in the DataDir.
 func (b *addressBook) peers() map[wire.UUID]wire.Peer {
 	out := make(map[wire.UUID]wire.Peer, len(b.entries))
 	for u, p := range b.entries {
@@ -61,9 +61,10 @@ func (b *addressBook) peers() map[wire.UUID]wire.Peer {
 	return out
 }
 
-// find returns the address of server. It prefers a live instance in members, then the remembered
-// address, then the address of an instance that has failed or left. After a restart at another
-// address, gossip lists the server twice for minutes (docs/contributing/hazards.md, 29).
+// find returns server's address. It prefers a live instance in members, then the remembered
+// address, then the address of an instance that failed or left. The order matters because after a
+// restart at a new address, gossip shows both instances for minutes (hazard 29 in
+// docs/contributing/hazards.md).
 func (b *addressBook) find(server wire.UUID, members []gossip.Member) (string, bool) {
 	m, seen := gossip.LatestInstance(server, members)
 	if seen && gossip.IsLive(m) {
@@ -76,7 +77,7 @@ func (b *addressBook) find(server wire.UUID, members []gossip.Member) (string, b
 	return m.Addr, seen
 }
 
-// AddrOf returns the address of server, and whether it is known.
+// AddrOf returns server's address, and whether it is known.
 func (ps *Peers) AddrOf(server wire.UUID) (string, bool) {
 	members := ps.Gossip.Members()
 	self := ps.host.ServerID()
@@ -88,14 +89,14 @@ func (ps *Peers) AddrOf(server wire.UUID) (string, bool) {
 	return ps.addrs.find(server, members)
 }
 
-// Remember records the address of server.
+// Remember records server's address.
 func (ps *Peers) Remember(server wire.UUID, addr string) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	ps.addrs.learn(server, wire.Peer{Addr: addr})
 }
 
-// LearnPeers records the addresses of those servers that are not known yet.
+// LearnPeers records the addresses of any servers that aren't already known.
 func (ps *Peers) LearnPeers(peers map[wire.UUID]wire.Peer) {
 	self := ps.host.ServerID()
 	ps.mu.Lock()
@@ -107,8 +108,8 @@ func (ps *Peers) LearnPeers(peers map[wire.UUID]wire.Peer) {
 	}
 }
 
-// Remembered returns addresses to try in addition to the configured ones. After a restart or a long
-// partition, the servers may be at addresses that are not configured.
+// Remembered returns addresses to try in addition to the seed list. After a restart or a long
+// partition, the servers may be at addresses that aren't in it.
 func (ps *Peers) Remembered() []string {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -122,7 +123,7 @@ func (ps *Peers) Remembered() []string {
 	return out
 }
 
-// Remembers reports whether an address of server is remembered.
+// Remembers reports whether the address book has an entry for server.
 func (ps *Peers) Remembers(server wire.UUID) bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -130,7 +131,7 @@ func (ps *Peers) Remembers(server wire.UUID) bool {
 	return known
 }
 
-// RemembersPeer reports whether a server is remembered with the name and the address of p.
+// RemembersPeer reports whether the address book has an entry with p's name and address.
 func (ps *Peers) RemembersPeer(p wire.Peer) bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -142,8 +143,9 @@ func (ps *Peers) RemembersPeer(p wire.Peer) bool {
 	return false
 }
 
-// NoteTaken removes addr from Remembered, because another service has it now. It reports whether
-// addr was remembered. AddrOf still returns it, because a dial that names its server is safe.
+// MarkReassigned removes addr from Remembered because it now belongs to another service, and
+// reports whether addr was remembered. AddrOf still returns it. That is safe because the handshake
+// rejects a dial that targets the wrong server.
 func (ps *Peers) NoteTaken(addr string) (wasRemembered bool) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -157,7 +159,7 @@ func (ps *Peers) NoteTaken(addr string) (wasRemembered bool) {
 	return wasRemembered
 }
 
-// NoteAddresses records the addresses of the live servers of this cluster that run Raft.
+// NoteAddresses records the addresses of this cluster's live Raft servers.
 func (ps *Peers) NoteAddresses() {
 	members := ps.Gossip.Members()
 	self := ps.host.ServerID()

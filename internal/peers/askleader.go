@@ -10,16 +10,16 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// This file finds the leader for a caller that cannot use the session's link.
+// This file finds the leader for callers that can't use the session's link.
 
-// FindLeader returns a server that says that it is the leader.
+// FindLeader returns a server that claims to be the leader.
 func (ps *Peers) FindLeader(ctx context.Context) (wire.UUID, error) {
 	reply, err := ps.AskForLeader(ctx, leads)
 	return reply.Leader, err
 }
 
-// CallLeader makes one call to a remote leader. It uses the connection on which it has found the
-// leader, because a handshake costs a busy process several times more than a call.
+// CallLeader makes one call to a remote leader. It reuses the connection on which it found the
+// leader, because on a busy process a handshake costs several times more than a call.
 func (ps *Peers) CallLeader(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
 	found, err := ps.findResponder(ctx, leads)
 	if err != nil {
@@ -31,8 +31,8 @@ func (ps *Peers) CallLeader(ctx context.Context, kind uint8, body []byte) ([]byt
 	return found.conn.Call(ctx, kind, body)
 }
 
-// AskForLeader asks one member after the other about the leader, and returns the first reply for
-// which enough(reply) is true. The search has the time of one call, and of one wait in a queue.
+// AskForLeader asks the members in turn who the leader is, and returns the first reply for which
+// enough(reply) is true. Its timeout allows for one call plus one wait in a server's accept queue.
 func (ps *Peers) AskForLeader(ctx context.Context, enough func(wire.LeaderReply) bool) (wire.LeaderReply, error) {
 	found, err := ps.findResponder(ctx, enough)
 	if err != nil {
@@ -44,13 +44,13 @@ func (ps *Peers) AskForLeader(ctx context.Context, enough func(wire.LeaderReply)
 
 func leads(r wire.LeaderReply) bool { return r.Leads }
 
-// responder is a member that has said who leads, with the open connection to it.
+// responder is a member's reply to a leader query, along with the open connection to that member.
 type responder struct {
 	reply wire.LeaderReply
 	conn  *rpc.Conn
 }
 
-// findResponder is AskForLeader, but the caller closes the connection.
+// findResponder is like AskForLeader, but leaves the connection open for the caller to close.
 func (ps *Peers) findResponder(ctx context.Context, enough func(wire.LeaderReply) bool) (*responder, error) {
 	ctx, cancel := context.WithTimeout(ctx, ps.callTimeout()+ps.queueTime())
 	defer cancel()
@@ -61,7 +61,7 @@ func (ps *Peers) findResponder(ctx context.Context, enough func(wire.LeaderReply
 			return nil, wire.UUID{}
 		}
 		reply, err := ps.askWhoLeads(ctx, conn)
-		for err == nil && !enough(reply) && server == successor { // a new dial would take longer
+		for err == nil && !enough(reply) && server == successor { // polling is faster than redialing
 			select {
 			case <-time.After(base.RoundTrip):
 			case <-ctx.Done():
@@ -80,7 +80,7 @@ func (ps *Peers) findResponder(ctx context.Context, enough func(wire.LeaderReply
 	return found, nil
 }
 
-// askWhoLeads asks the member at conn, and remembers the address that it gives.
+// askWhoLeads asks the member on conn who the leader is, and remembers the leader's address.
 func (ps *Peers) askWhoLeads(ctx context.Context, conn *rpc.Conn) (wire.LeaderReply, error) {
 	body, err := conn.Call(ctx, wire.CallFindLeader, nil)
 	if err != nil {

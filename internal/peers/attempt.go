@@ -11,19 +11,20 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// When a leader dies, all processes connect to the next one at once, and wait in its queue. A
-// process that gives up there, or also tries a relay or a probe, adds handshakes to the same queue.
-// Then more processes give up, and the queue never empties.
+// When a leader dies, every process connects to the next one simultaneously and waits in its accept
+// queue. A process that times out and redials, or that also tries a relay or a probe, adds more
+// handshakes to the same queue. That makes more processes time out, and the queue never drains.
 //
-// So a process whose connection a server's machine has accepted waits for its turn, and dials
-// nothing else meanwhile. The wait has a limit, because the machine of a paused process accepts
-// connections too. News of another leader is followed at once.
+// To avoid this, once a server's kernel has accepted a connection, the process waits for its turn
+// and dials nothing else. The wait is bounded, because the kernel also accepts connections for a
+// paused process. If the process hears of a different leader, it dials that one immediately.
 
-// queueTimePerMember is what one member may cost a leader that gets a tenth of a core.
+// queueTimePerMember estimates how long a leader with a tenth of a core needs to serve one member.
 const queueTimePerMember = 20 * time.Millisecond
 
-// queueTime returns how long a call waits for its turn. It does not fall while a call waits,
-// because the estimate dips when a client becomes a standby, and the queue stays as long.
+// queueTime returns how long a call should wait in a server's accept queue. It never drops below
+// the estimate with which a pending call started, because the estimate dips when a client becomes a
+// standby even though the queue is no shorter.
 func (ps *Peers) queueTime() time.Duration {
 	wait := ps.estimateQueueTime()
 	ps.mu.Lock()
@@ -34,19 +35,21 @@ func (ps *Peers) queueTime() time.Duration {
 	return wait
 }
 
-// estimateQueueTime follows the size of the fleet. It leaves the session time for another call.
+// estimateQueueTime scales with the size of the fleet, but is capped so that the session has time
+// left for another call.
 func (ps *Peers) estimateQueueTime() time.Duration {
 	size := ps.Gossip.Size()
-	if ps.Gossip.Partial() { // the fleet may have grown since this client has heard its size
+	if ps.Gossip.Partial() { // the fleet may have grown since this client last learned its size
 		size = max(size, assumedClusterSize)
 	}
-	// A few processes can also swamp a starved leader, if each dials it again and again.
+	// Wait at least CallTimeout. Even a few processes can swamp a CPU-starved leader if they keep
+	// redialing.
 	wait := max(time.Duration(size)*queueTimePerMember, base.CallTimeout)
 	return min(wait, mux.HandshakeTimeout, ps.cfg.SessionTTL/2)
 }
 
-// lastChance returns when the session of sink has just enough time left to ask two more members and
-// to renew. The result is zero or past if there is no session.
+// lastChance returns the time at which sink's session will have just enough time left to query two
+// more members and renew. If there is no session, the result is zero or in the past.
 func (ps *Peers) lastChance(sink wire.Sink) time.Time {
 	session, ok := sink.(wire.DeadlineSink)
 	if !ok {
@@ -55,8 +58,8 @@ func (ps *Peers) lastChance(sink wire.Sink) time.Time {
 	return time.Now().Add(session.TimeLeft() - ps.cfg.SessionTTL/6)
 }
 
-// QueueDelay returns the time by which to delay other dials for a missing leader. It is zero unless
-// a search waits in the queue of a server, or for a handover.
+// QueueDelay returns how long other dials that look for a missing leader should be delayed. It is
+// zero unless a search is waiting in a server's accept queue or for a leadership handover.
 func (ps *Peers) QueueDelay() time.Duration {
 	ps.mu.Lock()
 	isQueued := false
@@ -70,15 +73,15 @@ func (ps *Peers) QueueDelay() time.Duration {
 	return max(ps.queueTime(), ps.HandoverDelay())
 }
 
-// attempt is the state of one call that its caller and its dial share through the context.
+// attempt is the state of one call, shared between the caller and the dialer through the context.
 type attempt struct {
-	accepted atomic.Bool   // the server's machine has accepted the direct connection
-	named    atomic.Bool   // another member has named the server as the leader
-	gone     atomic.Bool   // the server is not at its address, so only a relay could still reach it
-	onGone   chan struct{} // is woken when gone is set; may be nil
+	accepted atomic.Bool   // the server's kernel accepted the direct connection
+	named    atomic.Bool   // another member reported this server as the leader
+	gone     atomic.Bool   // the server isn't at its address, so only a relay could reach it
+	onGone   chan struct{} // signalled when gone is set; may be nil
 }
 
-// trackAttempt makes a count for queueTime and QueueDelay until end is called.
+// trackAttempt includes the attempt a in queueTime and QueueDelay until end is called.
 func (ps *Peers) trackAttempt(a *attempt) (end func()) {
 	wait := ps.estimateQueueTime()
 	ps.mu.Lock()
@@ -97,7 +100,7 @@ func withAttempt(ctx context.Context, a *attempt) context.Context {
 	return context.WithValue(ctx, attemptKey{}, a)
 }
 
-// attemptOf returns the attempt of ctx, or else a new one.
+// attemptOf returns the attempt stored in ctx, or a new one if there is none.
 func attemptOf(ctx context.Context) *attempt {
 	if a, ok := ctx.Value(attemptKey{}).(*attempt); ok {
 		return a
@@ -105,8 +108,8 @@ func attemptOf(ctx context.Context) *attempt {
 	return &attempt{}
 }
 
-// TrackConnects wraps the dial function of the mux. Peers can then tell a busy server, whose
-// machine accepts the connection, from an unreachable one.
+// TrackConnects wraps the mux's dial function to record when the connection is accepted. This lets
+// Peers distinguish a busy server, whose kernel still accepts connections, from an unreachable one.
 func TrackConnects(dial func(context.Context, string) (net.Conn, error)) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) {
 		nc, err := dial(ctx, addr)
@@ -117,8 +120,8 @@ func TrackConnects(dial func(context.Context, string) (net.Conn, error)) func(co
 	}
 }
 
-// WatchConnect returns a context for one dial. connected reports whether the machine has accepted
-// the connection, also if the handshake has then failed.
+// WatchConnect returns a context for one dial. connected reports whether the remote kernel accepted
+// the connection, even if the handshake then failed.
 func WatchConnect(ctx context.Context) (_ context.Context, connected func() bool) {
 	var a attempt
 	return withAttempt(ctx, &a), a.accepted.Load

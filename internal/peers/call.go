@@ -14,9 +14,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-const maxParallelCalls = 64 // the limit of ForEach
+const maxParallelCalls = 64 // ForEach's concurrency limit
 
-// ErrNoCalls is the answer to a call on a connection that serves none.
+// ErrNoCalls is returned for an incoming call on a connection that only makes outgoing ones.
 var ErrNoCalls = errors.New("this connection takes no calls")
 
 // NoHandler is the rpc.Handler of a connection that only makes outgoing calls.
@@ -33,10 +33,10 @@ func (NoHandler) Message(*rpc.Conn, uint8, []byte) {}
 // Closed does nothing.
 func (NoHandler) Closed(*rpc.Conn) {}
 
-// callTimeout returns the time for a call on a new connection.
+// callTimeout returns the timeout for a call on a new connection.
 func (ps *Peers) callTimeout() time.Duration { return base.CallTimeout + ps.Backoff() }
 
-// Call makes one call to a server of the cluster, through a relay if necessary.
+// Call makes one call to a server in the cluster, through a relay if necessary.
 func (ps *Peers) Call(ctx context.Context, server wire.UUID, kind uint8, body []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, ps.callTimeout())
 	defer cancel()
@@ -53,7 +53,7 @@ func (ps *Peers) CallAddr(ctx context.Context, addr string, target wire.UUID, ki
 	return ps.CallAddrWithin(ctx, ps.callTimeout(), addr, target, kind, body)
 }
 
-// CallAddrWithin is CallAddr with a time limit that the caller chooses.
+// CallAddrWithin is like CallAddr with an explicit timeout.
 func (ps *Peers) CallAddrWithin(ctx context.Context, limit time.Duration, addr string, target wire.UUID, kind uint8, body []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -80,14 +80,14 @@ func (ps *Peers) Dial(ctx context.Context, addr string, kind wire.Kind, target w
 	return conn, w, nil
 }
 
-// ForEach calls f for all members, at most maxParallelCalls at a time, and waits. If f panics,
-// ForEach panics too, because its callers decide from the results: a voter without a result must
-// not count as gone.
+// ForEach calls f for each member, at most maxParallelCalls at a time, and waits for all calls to
+// return. If f panics, so does ForEach. Callers base decisions on the results, and must not mistake
+// a voter whose result is missing for one that is gone.
 func (ps *Peers) ForEach(members []gossip.Member, f func(gossip.Member)) {
 	ps.ForEachIndex(len(members), func(i int) { f(members[i]) })
 }
 
-// ForEachIndex is ForEach for the numbers below n.
+// ForEachIndex is like ForEach for the indexes 0 to n-1.
 func (ps *Peers) ForEachIndex(n int, f func(i int)) {
 	var wg base.WaitGroup
 	var returned atomic.Int64
@@ -106,7 +106,7 @@ func (ps *Peers) ForEachIndex(n int, f func(i int)) {
 	}
 }
 
-// HasGivenUpCluster reports whether the error of a call shows that the called process no longer
+// HasAbandonedCluster reports whether a call's error shows that the remote process no longer
 // belongs to the caller's cluster.
 func HasGivenUpCluster(err error) bool {
 	var refused *mux.RefusedError
@@ -120,8 +120,8 @@ func HasGivenUpCluster(err error) bool {
 	return false
 }
 
-// DialAsOutsider opens a stream for calls to addr, like a process without a cluster. So the members
-// of another cluster accept it.
+// DialAsOutsider opens an RPC stream to addr as if this process had no cluster, so that members of
+// a different cluster accept it.
 func (ps *Peers) DialAsOutsider(ctx context.Context, addr string) (net.Conn, wire.Welcome, error) {
 	began := time.Now()
 	conn, w, err := ps.host.DialAsOutsider(ctx, addr)

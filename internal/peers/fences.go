@@ -6,42 +6,45 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A leader can be behind the fences that were already granted, as in a new cluster or after a voter
-// was restored from a backup. Its own log cannot show that. So each process remembers the greatest
-// fence that it has received, and reports it when it connects to a leader.
+// A leader's fencing tokens can be behind those already granted, for example in a new cluster or
+// after a voter was restored from a backup. The leader can't detect this from its own log. Each
+// process therefore remembers the highest token it has received, and reports it when it connects to
+// a leader.
 
-// fenceRecord keeps this process's SeenFence.
+// fenceRecord tracks the highest fencing tokens that this process has seen.
 type fenceRecord struct {
 	mu      sync.Mutex // guards the fields below
 	seen    wire.SeenFence
-	givenUp uint64 // the greatest fence of the clusters that this process has given up
+	givenUp uint64 // the highest token from any cluster that this process abandoned
 }
 
-// Latest returns the greatest fence received from the latest cluster, and the term that sent it.
+// Latest returns the highest token received from the most recent cluster, and the leadership term
+// that sent it.
 func (r *fenceRecord) Latest() wire.SeenFence {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.seen
 }
 
-// Greatest returns the greatest fence that this process has received, or has seen in the state of a
-// cluster that it has given up.
+// Highest returns the highest token that this process has received, or has seen in the state of a
+// cluster that it abandoned.
 func (r *fenceRecord) Greatest() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return max(r.seen.Fence, r.givenUp)
 }
 
-// Keep records the greatest fence of a cluster that this process gives up.
+// Keep records the highest token of a cluster that this process is abandoning.
 func (r *fenceRecord) Keep(fence uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.givenUp = max(r.givenUp, r.seen.Fence, fence)
 }
 
-// Add records the fences of the grants in outs, which the leadership term from has sent. It does
-// nothing if from is nil. The first fence of another cluster replaces the record, even if it is
-// smaller: the fences of two clusters cannot be compared.
+// Add records the tokens of the grants in outs, which were sent by the leadership term from. It
+// does nothing if from is nil. The first token from a different cluster replaces the recorded one
+// even if it is lower, because a leader can only detect lost grants from a token that its own
+// cluster issued.
 func (r *fenceRecord) Add(outs []wire.Outcome, from *wire.Leadership) {
 	if from == nil {
 		return

@@ -6,14 +6,15 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// GrantEnds passes the leader's report that a grant has ended to the calls that wait for it. The
-// zero value is ready for use.
+// GrantEnds delivers the leader's notification that a grant is gone to the calls waiting for it.
+// The zero value is ready to use.
 type GrantEnds struct {
 	mu        sync.Mutex                        // guards listeners
-	listeners map[uint64]map[chan struct{}]bool // by fence
+	listeners map[uint64]map[chan struct{}]bool // by fencing token
 }
 
-// Listen returns a channel that gets a token after each report about fence, until stop is called.
+// Listen returns a channel that is signalled on each notification for the grant with the given
+// fencing token, until stop is called.
 func (g *GrantEnds) Listen(fence uint64) (told <-chan struct{}, stop func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -37,7 +38,7 @@ func (g *GrantEnds) remove(fence uint64, listener chan struct{}) {
 	}
 }
 
-// GrantEnded wakes the listeners of fence. It does not block.
+// GrantEnded wakes the listeners for the given fencing token. It does not block.
 func (g *GrantEnds) GrantEnded(fence uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -6,24 +6,24 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A leader that hands over names its successor. Each process then dials that server while it is
-// being elected, and no other. A handshake takes seconds among busy processes, and a search that
-// needs two of them in a row can outlast the session.
+// A leader that transfers leadership announces its successor. Each process then dials only that
+// server, while it is still being elected. On busy processes a handshake takes seconds, and a
+// search that needs two in a row can outlast the session.
 
-// handover is a change of the leader that this process has been told of.
+// handover is a leadership transfer that was announced to this process.
 type handover struct {
 	next     wire.UUID
-	from, to time.Time // the wait for next
+	from, to time.Time // the interval during which searches wait for next
 }
 
-// ExpectLeader makes the searches wait for next, until it answers or has had its time.
+// ExpectLeader makes leader searches wait for next until it responds or the wait times out.
 func (ps *Peers) ExpectLeader(next wire.Successor) {
 	ps.Remember(next.Server, next.Addr)
 	now := time.Now()
 	ps.handover.Store(&handover{next: next.Server, from: now, to: now.Add(ps.queueTime() + ps.Backoff())})
 }
 
-// currentHandover returns the handover that is under way, or zero.
+// currentHandover returns the handover in progress, or the zero value.
 func (ps *Peers) currentHandover() handover {
 	if h := ps.handover.Load(); h != nil && time.Now().Before(h.to) {
 		return *h
@@ -31,15 +31,15 @@ func (ps *Peers) currentHandover() handover {
 	return handover{}
 }
 
-// HandoverDelay returns the time by which to delay probes for a missing leader. It is zero unless a
-// handover is under way.
+// HandoverDelay returns how long probes for a missing leader should be delayed. It is zero unless a
+// handover is in progress.
 func (ps *Peers) HandoverDelay() time.Duration {
 	h := ps.currentHandover()
 	return h.to.Sub(h.from)
 }
 
-// waitEnds returns when a search asks other servers than h.next. That is at lastChance at the
-// latest, because the successor may be paused.
+// waitEnds returns when a search may start querying servers other than h.next. That is no later
+// than lastChance, because the successor may be paused.
 func (h handover) waitEnds(lastChance time.Time) time.Time {
 	if h.from.Before(lastChance) && lastChance.Before(h.to) {
 		return lastChance

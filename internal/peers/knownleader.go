@@ -7,11 +7,11 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// LeaderState holds the facts on which a search for the leader depends.
+// LeaderState holds the inputs to a leader search. Callers compare values to detect a change.
 type LeaderState struct {
 	leader       wire.UUID
 	term         uint64
-	Ready, Leads bool // MayConnect and Leads of LeaderFacts
+	Ready, Leads bool // copies of LeaderFacts.MayConnect and LeaderFacts.Leads
 }
 
 // LeaderState returns the current LeaderState.
@@ -23,8 +23,9 @@ func (ps *Peers) LeaderState() (s LeaderState) {
 	return s
 }
 
-// KnownLeader returns the leader and its term, or zeros. It consults the local Raft, and then takes
-// the later term of gossip and the session's link. Gossip may name a dead leader for many seconds.
+// KnownLeader returns the leader and its term, or zeros. It prefers the local Raft's view. Failing
+// that, it uses gossip or the session's link, whichever has the later term. Gossip may keep
+// reporting a dead leader for many seconds.
 func (ps *Peers) KnownLeader() (wire.UUID, uint64) { return ps.knownLeader(ps.host.LeaderFacts()) }
 
 func (ps *Peers) knownLeader(f LeaderFacts) (wire.UUID, uint64) {
@@ -34,7 +35,7 @@ func (ps *Peers) knownLeader(f LeaderFacts) (wire.UUID, uint64) {
 	cluster := ps.host.ClusterID()
 	var leader wire.UUID
 	var term uint64
-	for _, m := range ps.Gossip.Members() { // a deposed leader may still be listed as the leader
+	for _, m := range ps.Gossip.Members() { // a deposed leader may still claim to be the leader
 		saysItLeads := m.Leader && m.Cluster == cluster && gossip.IsLive(m)
 		if saysItLeads && m.Term >= term {
 			leader, term = m.Server, m.Term
@@ -46,7 +47,7 @@ func (ps *Peers) knownLeader(f LeaderFacts) (wire.UUID, uint64) {
 	return leader, term
 }
 
-// openLink returns the session's link to a remote leader, or nil if there is none or it has ended.
+// openLink returns the session's link to a remote leader, or nil if there is none or it is closed.
 func (ps *Peers) openLink() *RemoteLink {
 	if k := ps.linked.Load(); k != nil && !k.hasEnded() {
 		return k
@@ -54,7 +55,7 @@ func (ps *Peers) openLink() *RemoteLink {
 	return nil
 }
 
-// Leader returns the name of the leader, or "" if this process knows none.
+// Leader returns the leader's name, or "" if this process doesn't know of one.
 func (ps *Peers) Leader() string {
 	leader, _ := ps.KnownLeader()
 	if leader.IsZero() {
@@ -63,7 +64,7 @@ func (ps *Peers) Leader() string {
 	return ps.NameOf(leader)
 }
 
-// LeaderHint is KnownLeader with the leader's address.
+// LeaderHint is like KnownLeader, but returns the leader's address instead of its term.
 func (ps *Peers) LeaderHint() (wire.UUID, string) {
 	leader, _ := ps.KnownLeader()
 	if leader.IsZero() {
@@ -73,8 +74,8 @@ func (ps *Peers) LeaderHint() (wire.UUID, string) {
 	return leader, addr
 }
 
-// ConnectedLeader returns the leader that Raft follows here, or that the session is connected to;
-// zero if there is none. Gossip may name a leader for seconds after its death.
+// ConnectedLeader returns the leader that the local Raft follows or that the session is connected
+// to, or zero. It ignores gossip, which may report a leader for seconds after it died.
 func (ps *Peers) ConnectedLeader() wire.UUID {
 	if u := ps.host.LeaderFacts().RaftLeader; !u.IsZero() {
 		return u
@@ -85,9 +86,9 @@ func (ps *Peers) ConnectedLeader() wire.UUID {
 	return wire.UUID{}
 }
 
-// AwaitSuccessor waits until this process knows a leader other than server, in a later term. A
-// paused leader does not report that it was deposed. The result is false if ctx ends, the node
-// stops, or the caller's channel (ended) closes first.
+// AwaitSuccessor waits until this process learns of a leader other than server in a later term.
+// Callers need this because a paused leader can't tell them that it was deposed. It returns false
+// if ctx is done, the node stops, or ended is closed first.
 func (ps *Peers) AwaitSuccessor(ctx context.Context, server wire.UUID, term uint64, ended <-chan struct{}) bool {
 	for {
 		changed := ps.host.Changed()

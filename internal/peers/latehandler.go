@@ -8,12 +8,12 @@ import (
 	"github.com/godistlock/distlock/internal/transport/rpc"
 )
 
-// lateHandler serves a connection until its real handler is known. Until then the other side sends
-// only replies.
+// lateHandler is a placeholder that serves a connection until its real handler is known. Until
+// then, the other side only sends replies.
 type lateHandler struct {
 	h atomic.Pointer[rpc.Handler]
 
-	mu     sync.Mutex // guards closed, and orders it with the write of h
+	mu     sync.Mutex // guards closed, and serializes it with the write to h
 	closed bool
 }
 

@@ -20,7 +20,7 @@ type RemoteLink struct {
 	window *sendWindow
 	sink   wire.Sink
 	fences *fenceRecord
-	from   atomic.Pointer[wire.Leadership] // nil until the leader has answered
+	from   atomic.Pointer[wire.Leadership] // nil until the leader responds
 	done   chan struct{}
 	once   sync.Once
 
@@ -30,13 +30,13 @@ type RemoteLink struct {
 
 var _ wire.Link = (*RemoteLink)(nil)
 
-// NewRemoteLink returns a link without a connection. The link is the handler of the connection that
-// the caller then passes to Use.
+// NewRemoteLink returns a link with no connection. The caller must create a connection with the
+// link as its handler, and pass it to Use.
 func NewRemoteLink(sink wire.Sink, fences *fenceRecord) *RemoteLink {
 	return &RemoteLink{sink: sink, fences: fences, done: make(chan struct{})}
 }
 
-// Use sets the connection of the link.
+// Use sets the link's connection.
 func (k *RemoteLink) Use(conn *rpc.Conn) {
 	k.conn = conn
 	k.window = newSendWindow(conn.Spawner(), windowCaller(conn))
@@ -58,7 +58,8 @@ func (k *RemoteLink) Call(context.Context, *rpc.Conn, uint8, []byte) ([]byte, er
 	return nil, errors.New("this connection takes no calls")
 }
 
-// Message passes on outcomes, renewals and the ends of grants. Any other message ends the link.
+// Message dispatches outcomes, renewal acknowledgements and notifications that a grant is gone. Any
+// other message terminates the link.
 func (k *RemoteLink) Message(_ *rpc.Conn, kind uint8, body []byte) {
 	r := wire.NewReader(body)
 	switch kind {
@@ -89,10 +90,10 @@ func (k *RemoteLink) Message(_ *rpc.Conn, kind uint8, body []byte) {
 			k.onHandover(next)
 		}
 	}
-	k.finish() // the term has ended, or the message is unknown or malformed
+	k.finish() // the leader stepped down, or the message is unknown or malformed
 }
 
-// Closed ends the link when its connection closes.
+// Closed terminates the link when its connection closes.
 func (k *RemoteLink) Closed(*rpc.Conn) { k.finish() }
 
 // Create asks the leader for a new session.
@@ -108,14 +109,14 @@ func (k *RemoteLink) Create(ctx context.Context, c wire.CreateSession) (wire.Ses
 	return reply, r.End()
 }
 
-// Attach asks the leader to send the outcomes of session id over this link.
+// Attach asks the leader to send session id's outcomes over this link.
 func (k *RemoteLink) Attach(id uint64) error {
 	w := wire.NewWriter()
 	w.Uint(id)
 	return k.conn.Send(wire.MsgAttach, w.Bytes())
 }
 
-// Submit sends operations of session id. It blocks while the send window is full.
+// Submit sends operations for session id. It blocks while the send window is full.
 func (k *RemoteLink) Submit(id uint64, ops []wire.Op) error {
 	k.window.admit(ops)
 	w := wire.NewWriter()
@@ -127,7 +128,7 @@ func (k *RemoteLink) Submit(id uint64, ops []wire.Op) error {
 	return k.conn.Send(wire.MsgOps, w.Bytes())
 }
 
-// Renew sends a renewal of session id. The answer goes to the sink.
+// Renew sends a renewal for session id. The response is delivered to the sink.
 func (k *RemoteLink) Renew(id, attempt uint64) error {
 	w := wire.NewWriter()
 	w.Uint(id)
@@ -135,7 +136,7 @@ func (k *RemoteLink) Renew(id, attempt uint64) error {
 	return k.conn.Send(wire.MsgRenew, w.Bytes())
 }
 
-// CloseSession ends session id and waits for the leader's reply.
+// CloseSession closes session id and waits for the leader's reply.
 func (k *RemoteLink) CloseSession(ctx context.Context, id uint64) error {
 	w := wire.NewWriter()
 	w.Uint(id)
@@ -143,18 +144,18 @@ func (k *RemoteLink) CloseSession(ctx context.Context, id uint64) error {
 	return err
 }
 
-// Done returns a channel that is closed when the link ends.
+// Done returns a channel that is closed when the link is no longer usable.
 func (k *RemoteLink) Done() <-chan struct{} { return k.done }
 
-// Close ends the link and closes its connection.
+// Close terminates the link and closes its connection.
 func (k *RemoteLink) Close() {
 	k.finish()
 	k.conn.Close()
 	k.window.stop()
 }
 
-// WindowState returns the number of operations sent, the size of the send window, and whether the
-// window has stopped limiting. The leader's tests use it to check flow control from end to end.
+// WindowState returns the number of operations sent, the send window's size, and whether flow
+// control is off. The leader's tests use it to check flow control end to end.
 func (k *RemoteLink) WindowState() (sent uint64, size int, off bool) {
 	k.window.mu.Lock()
 	defer k.window.mu.Unlock()

@@ -12,28 +12,28 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A client of a large cluster does not list all other clients (package gossip). For Status it asks
-// the leader for them.
+// In a large cluster, a client doesn't track all the other clients (see package gossip). To serve
+// Status, it fetches them from the leader.
 
 const (
 	listFresh = base.RefreshInterval // an older list is refreshed on its next use
 	listValid = 2 * time.Minute      // an older list is too stale to use
 
-	// listFreshEach extends listFresh for a long list. The leader then sends each client at most a
-	// hundred entries in a second.
+	// listFreshEach extends listFresh in proportion to the list's length, so that the leader sends
+	// each client at most a hundred entries per second.
 	listFreshEach = 10 * time.Millisecond
 )
 
-// leaderList caches the leader's list of members.
+// leaderList caches the leader's member list.
 type leaderList struct {
 	mu      sync.Mutex // guards the fields below
 	members []gossip.Member
-	at      time.Time // when the last answer arrived
+	at      time.Time // when the last response arrived
 	asking  bool
 }
 
-// AllMembers returns the members that gossip lists here and those in the leader's last list, sorted
-// by name. It does not block: it fetches the leader's list in the background.
+// AllMembers returns the members known to local gossip plus those in the leader's cached list,
+// sorted by name. It does not block, because it refreshes the leader's list in the background.
 func (ps *Peers) AllMembers() []gossip.Member {
 	here := ps.Gossip.Members()
 	more := ps.leaderMembers()
@@ -65,7 +65,7 @@ func (ps *Peers) leaderMembers() []gossip.Member {
 	age := time.Since(l.at)
 	freshFor := min(max(listFresh, time.Duration(len(l.members))*listFreshEach), listValid/2)
 	if age > freshFor && !l.asking {
-		l.asking = ps.host.Go(func() { ps.askForList(k) }) // ends within base.CallTimeout
+		l.asking = ps.host.Go(func() { ps.askForList(k) }) // exits within base.CallTimeout
 	}
 	if age > listValid {
 		return nil

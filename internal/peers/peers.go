@@ -17,29 +17,31 @@ import (
 
 // Host is the node that uses Peers.
 type Host interface {
-	// ServerID returns the Raft server ID of this process.
+	// ServerID returns this process's Raft server ID.
 	ServerID() wire.UUID
 	// ClusterID returns the ID of this process's cluster, or zero.
 	ClusterID() wire.UUID
-	// LeaderFacts returns what this process knows of the leader without asking. It does not block.
+	// LeaderFacts returns this process's local knowledge of the leader. It does not block.
 	LeaderFacts() LeaderFacts
 	// Changed returns a channel that is closed when the results above may have changed.
 	Changed() <-chan struct{}
 
 	// Dial opens a stream to addr. A zero target accepts any server at that address.
 	Dial(ctx context.Context, addr string, kind wire.Kind, target wire.UUID) (net.Conn, wire.Welcome, error)
-	// DialAsOutsider opens a stream for calls to addr, and names no cluster in the handshake.
+	// DialAsOutsider opens an RPC stream to addr without naming a cluster in the handshake.
 	DialAsOutsider(ctx context.Context, addr string) (net.Conn, wire.Welcome, error)
-	// CampaignEarly tells the local Raft that the process of a server is gone.
+	// CampaignEarly notifies the local Raft that a server's process is gone, so that it needn't wait
+	// for an election timeout.
 	CampaignEarly(gone wire.UUID)
-	// Go runs a function on a goroutine that the node waits for. It returns false if the node stops.
+	// Go runs a function in a goroutine that the node waits for. It returns false if the node is
+	// stopping.
 	Go(func()) bool
 }
 
-// LeaderFacts is a snapshot of what the Host knows of the leader.
+// LeaderFacts is the Host's current knowledge of the leader.
 type LeaderFacts struct {
 	RaftLeader wire.UUID // the leader that the local Raft follows; zero if there is none
-	RaftTerm   uint64    // the term of RaftLeader
+	RaftTerm   uint64    // RaftLeader's term
 	Leads      bool      // this process is the leader, and is ready to serve
 	MayConnect bool      // this process may have a session
 }
@@ -49,7 +51,7 @@ type Config struct {
 	Addr       string // the address that other processes dial
 	SelfAddr   string // the address at which this process reaches itself
 	SessionTTL time.Duration
-	Seeds      func(context.Context) (discovery.Listing, error) // looks up the configured addresses
+	Seeds      func(context.Context) (discovery.Listing, error) // resolves the seed list
 	Spawner    *base.Spawner
 	Logger     *slog.Logger
 }
@@ -57,12 +59,12 @@ type Config struct {
 // Peers connects this process to the members of one Raft group. It is safe for concurrent use.
 type Peers struct {
 	Gossip *gossip.Gossip // set by the caller of New, before any search or dial
-	Lag    base.Lag       // how overloaded this process is; all its parts share it
+	Lag    base.Lag       // this process's scheduling lag, shared by all components
 	Fences fenceRecord
 
 	GrantEnds GrantEnds
 
-	ctx        context.Context // ends when the node closes
+	ctx        context.Context // cancelled when the node closes
 	cfg        Config
 	logger     *slog.Logger
 	host       Host
@@ -76,14 +78,14 @@ type Peers struct {
 
 	mu          sync.Mutex // guards the fields below
 	addrs       addressBook
-	last        wire.UUID                  // the leader of the last link
-	lastTerm    uint64                     // the term of that leader
-	attempts    map[*attempt]time.Duration // pending calls, each with its first queue time
-	relayed     int                        // connections that this process relays
+	last        wire.UUID                  // the leader that the session last connected to
+	lastTerm    uint64                     // that leader's term
+	attempts    map[*attempt]time.Duration // pending calls, each with its initial queue time estimate
+	relayed     int                        // number of connections that this process is relaying
 	relayRoutes map[wire.UUID]relayRoute   // servers that were reached through a relay
 }
 
-// New returns a Peers whose background work ends with ctx.
+// New returns a Peers whose background work stops when ctx is done.
 func New(ctx context.Context, host Host, cfg Config) *Peers {
 	return &Peers{
 		ctx: ctx, cfg: cfg, logger: cfg.Logger, host: host,
@@ -91,11 +93,11 @@ func New(ctx context.Context, host Host, cfg Config) *Peers {
 	}
 }
 
-// Backoff returns how much longer a retry waits, because retries at a fixed rate make a short
-// overload permanent. It is nearly zero while processors are free, and always leaves the session
-// time for several retries.
+// Backoff returns extra time to add to timeouts and retry delays while this process is overloaded,
+// because retrying at a fixed rate can make a brief overload permanent. It is nearly zero when
+// there is spare CPU, and always leaves the session time for several retries.
 func (ps *Peers) Backoff() time.Duration {
-	const hops = 8 // the messages of a connection, its handshake and one call
+	const hops = 8 // messages needed to connect, handshake and make one call
 	return min(ps.Lag.Extension(hops), ps.cfg.SessionTTL/4)
 }
 

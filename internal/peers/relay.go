@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// maxRelayed is how many connections a process relays at a time.
+	// maxRelayed is how many connections a process will relay concurrently.
 	maxRelayed = 256
 	// relayDialTimeout bounds the dial to the target. Most callers stop waiting sooner.
 	relayDialTimeout = time.Second
@@ -22,8 +22,8 @@ var (
 	errRelayEnded = errors.New("this process has stopped relaying")
 )
 
-// Relay dials server, and from then on forwards all traffic of c to it. caller is for the log. The
-// relay ends when leaving is closed, so that the caller finds another route in time.
+// Relay dials server and then forwards all of c's traffic to it. caller is only used for logging.
+// Relaying stops when leaving is closed, so that the caller has time to find another route.
 func (ps *Peers) Relay(ctx context.Context, c *rpc.Conn, server wire.UUID, caller string, leaving <-chan struct{}) error {
 	if !ps.tryAcquireRelay() {
 		return errRelayBusy
@@ -39,7 +39,7 @@ func (ps *Peers) Relay(ctx context.Context, c *rpc.Conn, server wire.UUID, calle
 		return w.err
 	}
 	far := c.Splice(w.stream)
-	started := ps.host.Go(func() { ps.watchRelay(c, far, leaving) }) // ends with the relay
+	started := ps.host.Go(func() { ps.watchRelay(c, far, leaving) }) // exits when the relay stops
 	if !started {
 		far.Close()
 		ps.releaseRelay()
@@ -49,7 +49,7 @@ func (ps *Peers) Relay(ctx context.Context, c *rpc.Conn, server wire.UUID, calle
 	return nil
 }
 
-// watchRelay closes both connections when either one ends, or when this process leaves or stops.
+// watchRelay closes both connections when either one closes, or when this process leaves or stops.
 func (ps *Peers) watchRelay(near, far *rpc.Conn, leaving <-chan struct{}) {
 	defer ps.releaseRelay()
 	select {
@@ -73,14 +73,14 @@ func (ps *Peers) tryAcquireRelay() bool {
 	return true
 }
 
-// releaseRelay frees a slot that tryAcquireRelay has reserved.
+// releaseRelay frees a slot reserved by tryAcquireRelay.
 func (ps *Peers) releaseRelay() {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	ps.relayed--
 }
 
-// Relayed returns how many connections this process relays now.
+// Relayed returns how many connections this process is currently relaying.
 func (ps *Peers) Relayed() int {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

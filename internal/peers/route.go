@@ -16,35 +16,35 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A partial network fault can cut a process off from the leader while both still reach other
-// members. No election repairs that, and the process would lose its locks. So a dial that fails or
-// is slow is raced against dials through other members, the relays. A server that is only busy gets
-// no such dials, because they would add to its load.
+// A partial partition can separate a process from the leader while both can still reach other
+// members. An election wouldn't fix that, and the process would lose its locks. A dial that fails
+// or is slow is therefore raced against dials through other members, called relays. We don't do
+// this for a server that is merely busy, because it would add to the load.
 
 const (
 	// relayAfter is how long Reach waits for a dial before it also tries the next relay. In a large
 	// cluster it waits longer; see Peers.askInterval.
 	relayAfter = 4 * base.RoundTrip
-	// knownRelayAfter applies if the server was reached through a relay before. It is long enough for
-	// the direct route to win once that works again.
+	// knownRelayAfter replaces relayAfter if the server was recently reached through a relay. It is
+	// long enough for the direct route to win once it works again.
 	knownRelayAfter = 20 * time.Millisecond
 
-	// goneRelayAfter applies if the server is proven gone from its address. It is longer, because all
-	// processes get that result when their leader dies.
+	// goneRelayAfter replaces relayAfter if the server is provably no longer at its address. It is
+	// longer, because every process gets that result when the leader dies.
 	goneRelayAfter = base.ProbeTimeout
 
 	maxRelayTries = 3 // relays that Reach tries for one server
-	// maxRelayRoutes bounds the remembered relay routes; few exist at a time.
+	// maxRelayRoutes bounds the number of remembered relay routes. There are normally only a few.
 	maxRelayRoutes = 256
 
 	// relayRouteTTL is how long a relay route is remembered. A network fault often lasts that long.
 	relayRouteTTL = time.Minute
 
-	// A relayed connection tries the direct route every directRetry. The pause doubles each time that
-	// the direct route is found and soon lost again.
-	directRetry    = 4 * time.Second // no hurry, because the relay works meanwhile
+	// While a connection is relayed, we retry the direct route every directRetry. The interval doubles
+	// each time the direct route recovers and then quickly fails again.
+	directRetry    = 4 * time.Second // no rush, since the relay is working
 	maxDirectRetry = relayRouteTTL
-	directTimeout  = 300 * time.Millisecond // bounds one dial; a slower route is not worth the change
+	directTimeout  = 300 * time.Millisecond // a slower route isn't worth switching to
 )
 
 // ErrNoAddress means that neither gossip nor the address book knows a server.
@@ -52,13 +52,13 @@ var ErrNoAddress = errors.New("no address known")
 
 // relayRoute records that a server was reached through a relay.
 type relayRoute struct {
-	via    wire.UUID     // the relay; zero if the server has been reached directly since
+	via    wire.UUID     // the relay; zero if the server has since been reached directly
 	at     time.Time     // when via was last set
-	healed time.Time     // when the direct route last came back; zero if it never did
-	pause  time.Duration // between direct dials; at least directRetry applies
+	healed time.Time     // when the direct route last recovered; zero if it never did
+	pause  time.Duration // interval between direct dials, if longer than directRetry
 }
 
-// route is a connection to a server, or the error of the attempt to connect.
+// route is the result of one attempt to connect to a server: a connection or an error.
 type route struct {
 	stream net.Conn  // set for a direct route
 	conn   *rpc.Conn // set for a relayed route
@@ -67,23 +67,24 @@ type route struct {
 	err    error
 }
 
-// Reach opens a connection for calls to a server of the cluster. It also returns the relay, which
+// Reach opens an RPC connection to a server in the cluster. It also returns the relay used, which
 // is zero for a direct connection.
 //
-// Reach dials the server. If that fails or has no answer after relayAfter, it asks other members
-// to relay. The first route that works wins. A relay always dials directly, so a route has at most
-// one relay.
+// Reach first dials the server. If that fails or gets no response within relayAfter, it asks other
+// members to relay, and the first route that works wins. A relay always dials directly, so a route
+// has at most one relay.
 func (ps *Peers) Reach(ctx context.Context, server wire.UUID, h rpc.Handler) (*rpc.Conn, wire.UUID, error) {
 	return ps.reach(ctx, server, h, goneRelayAfter)
 }
 
-// reach is Reach, but asks a relay for a server that is gone only after goneAfter.
+// reach is like Reach, but if the server is no longer at its address, it waits for goneAfter before
+// trying a relay.
 func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, goneAfter time.Duration) (*rpc.Conn, wire.UUID, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	routes := make(chan route, 1+maxRelayTries)
 	pending := 0
 	try := func(open func() route) {
-		started := ps.host.Go(func() { // ends with ctx
+		started := ps.host.Go(func() { // exits when ctx is done
 			opened := route{err: base.ErrPanic} // if open panics
 			defer func() { routes <- opened }()
 			opened = open()
@@ -96,8 +97,8 @@ func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, gon
 		cancel()
 		ps.closeLateRoutes(routes, pending)
 	}()
-	// If the server's machine has accepted the connection, the server is only busy, and a relay would
-	// not help.
+	// direct tracks whether the server's kernel accepted the connection. If it did, the server is
+	// merely busy, and a relay wouldn't help.
 	direct := attemptOf(ctx)
 	try(func() route { return ps.dialServer(withAttempt(ctx, direct), server) })
 	relays, known := ps.relaysTo(server)
@@ -109,10 +110,10 @@ func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, gon
 	}
 	next := time.NewTimer(after)
 	defer next.Stop()
-	failed := net.ErrClosed // the error of the direct route
+	failed := net.ErrClosed // the direct route's error
 	for pending > 0 || len(relays) > 0 && ctx.Err() == nil {
 		var done <-chan struct{}
-		if pending == 0 { // pending dials end with ctx too, and have better errors
+		if pending == 0 { // pending dials also fail when ctx is done, with better errors
 			done = ctx.Done()
 		}
 		select {
@@ -143,11 +144,12 @@ func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, gon
 			default:
 				ps.logger.Debug("relay failed", "server", server, "via", x.via, "error", x.err)
 			}
-			if pending == 0 { // otherwise the pending dial gets its full time
+			if pending == 0 { // otherwise give the pending dial its full time
 				next.Reset(0)
 			}
 		case <-next.C:
-			// The server in whose queue this process waits will say whether this one still leads.
+			// If we're waiting in another server's accept queue, hold off on relays. Its reply will tell us
+			// whether this server is still the leader.
 			awaitsTurn := direct.gone.Load() && !direct.named.Load() && time.Since(began) < ps.QueueDelay()
 			if len(relays) > 0 && !direct.accepted.Load() && !awaitsTurn {
 				via := relays[0]
@@ -161,7 +163,7 @@ func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, gon
 	return nil, wire.UUID{}, failed
 }
 
-// use returns the connection of a working route, with h as its handler.
+// use returns a successful route's connection, with h as its handler.
 func (w route) use(h rpc.Handler, spawner *base.Spawner) *rpc.Conn {
 	if w.conn == nil {
 		return rpc.New(w.stream, h, spawner)
@@ -170,7 +172,7 @@ func (w route) use(h rpc.Handler, spawner *base.Spawner) *rpc.Conn {
 	return w.conn
 }
 
-// closeLateRoutes closes the routes of the dials that are still pending.
+// closeLateRoutes waits in the background for the dials still pending, and closes any that succeed.
 func (ps *Peers) closeLateRoutes(routes <-chan route, late int) {
 	collect := func() {
 		for range late {
@@ -185,7 +187,7 @@ func (ps *Peers) closeLateRoutes(routes <-chan route, late int) {
 	if late == 0 {
 		return
 	}
-	if !ps.host.Go(collect) { // ends with the pending dials
+	if !ps.host.Go(collect) { // exits when the pending dials return
 		collect()
 	}
 }
@@ -198,8 +200,8 @@ func (ps *Peers) dialServer(ctx context.Context, server wire.UUID) route {
 	}
 	stream, _, err := ps.Dial(ctx, addr, wire.KindCall, server)
 	if isFull(err) && server == ps.host.LeaderFacts().RaftLeader {
-		// The kernel may close the listener of a killed process last, and then resets the dial. Only a
-		// refused dial starts the election early, so a follower dials again at once.
+		// When a process is killed, the kernel may close its listener last and reset our connection. Only
+		// "connection refused" triggers an early election, so a follower redials immediately.
 		stream, _, err = ps.Dial(ctx, addr, wire.KindCall, server)
 	}
 	if isAnotherServer(err) {
@@ -210,7 +212,7 @@ func (ps *Peers) dialServer(ctx context.Context, server wire.UUID) route {
 
 // dialRelay connects to server through the relay via.
 func (ps *Peers) dialRelay(ctx context.Context, via, server wire.UUID) route {
-	first := ps.dialServer(withAttempt(ctx, &attempt{}), via) // not the direct connection
+	first := ps.dialServer(withAttempt(ctx, &attempt{}), via) // keep separate from the direct attempt
 	if first.err != nil {
 		return route{via: via, err: first.err}
 	}
@@ -223,7 +225,7 @@ func (ps *Peers) dialRelay(ctx context.Context, via, server wire.UUID) route {
 	return w
 }
 
-// relayHelps reports whether a relay may reach a server after a direct dial has failed with err.
+// relayHelps reports whether a relay might reach a server after a direct dial failed with err.
 func relayHelps(err error) bool {
 	var refused *mux.RefusedError
 	if errors.As(err, &refused) { // if the server has moved, a relay may know its new address
@@ -233,14 +235,14 @@ func relayHelps(err error) bool {
 	return !errors.Is(err, net.ErrClosed) && !isFull(err)
 }
 
-// isFull reports whether the server is up but has too many pending handshakes. It then refuses, or
-// closes the connection without replying.
+// isFull reports whether the server is up but has too many pending handshakes. In that case it
+// either rejects the handshake or closes the connection without replying.
 func isFull(err error) bool {
 	var refused *mux.RefusedError
 	return mux.ClosedByPeer(err) || errors.As(err, &refused) && refused.Welcome.Refusal == wire.RefusedBusy
 }
 
-// isGone reports whether a relay has found that the server is gone.
+// isGone reports whether err is a relay's report that the server is gone.
 func isGone(err error) bool {
 	var remote *rpc.RemoteError
 	return errors.As(err, &remote) && remote.Code == wire.CallErrServerGone
@@ -281,7 +283,7 @@ func (ps *Peers) relaysTo(server wire.UUID) (via []wire.UUID, known bool) {
 	return via[:min(len(via), maxRelayTries)], known
 }
 
-// noteRoute records the relay through which server was reached; via is zero for a direct route.
+// noteRoute records the relay through which server was reached. via is zero for a direct route.
 func (ps *Peers) noteRoute(server, via wire.UUID) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -306,7 +308,8 @@ func (ps *Peers) noteRoute(server, via wire.UUID) {
 	ps.relayRoutes[server] = d
 }
 
-// tryMakeRoomLocked reports whether another route fits. It drops expired routes if necessary.
+// ensureRouteCapacityLocked reports whether relayRoutes can take another entry, evicting expired
+// routes if necessary.
 func (ps *Peers) tryMakeRoomLocked(now time.Time) bool {
 	if len(ps.relayRoutes) < maxRelayRoutes {
 		return true
@@ -320,8 +323,8 @@ func (ps *Peers) tryMakeRoomLocked(now time.Time) bool {
 }
 
 // SeekDirect blocks until server can be dialed directly, and then calls found. It returns early if
-// done is closed or the node stops. found should replace the relayed connection. That loses
-// nothing, because requests are resent with the same numbers.
+// done is closed or the node stops. found should replace the relayed connection. Nothing is lost by
+// doing so, because requests are resent with the same sequence numbers.
 func (ps *Peers) SeekDirect(server wire.UUID, done <-chan struct{}, found func()) {
 	for {
 		t := time.NewTimer(ps.directPause(server))
@@ -350,7 +353,7 @@ func (ps *Peers) SeekDirect(server wire.UUID, done <-chan struct{}, found func()
 	}
 }
 
-// directPause returns how long to wait before the next direct dial.
+// directPause returns how long to wait before retrying the direct route.
 func (ps *Peers) directPause(server wire.UUID) time.Duration {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -358,13 +361,13 @@ func (ps *Peers) directPause(server wire.UUID) time.Duration {
 	return pause - base.Jitter(pause/4)
 }
 
-// provesGone reports whether the dialed machine itself answered that the server is not there: the
-// port is closed, or another server uses it.
+// provesGone reports whether the dialed machine itself confirmed that the server isn't there:
+// either the port is closed, or another server is using it.
 func provesGone(err error) bool {
 	return mux.NothingListens(err) || isAnotherServer(err)
 }
 
-// isAnotherServer reports whether a dial has reached another server than the wanted one.
+// isAnotherServer reports whether a dial reached a different server than the intended one.
 func isAnotherServer(err error) bool {
 	var refused *mux.RefusedError
 	return errors.As(err, &refused) && refused.Welcome.Refusal == wire.RefusedTarget

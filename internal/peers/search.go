@@ -14,52 +14,52 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// To find the leader, a process asks the likeliest member. It soon asks the next member in
-// parallel, so that a paused member causes no delay. A member that is not the leader names the
-// leader.
+// To find the leader, a process queries the most likely member. After a short delay it also queries
+// the next one, so that a paused member doesn't stall the search. A member that isn't the leader
+// replies with the leader's identity.
 //
-// A voter that does not know the next leader delays its reply until it does (see package node). All
-// processes search when a leader dies, and with that delay they need not poll the voters. They
-// ask the voters in the order of their IDs. Voters with equal logs campaign in that order, so one
-// handshake is usually enough.
+// A voter that doesn't know the next leader yet holds its reply until it does (see package node).
+// Every process searches when a leader dies, and this saves them from polling the voters. They
+// query the voters in ID order, which is also the order in which voters with equal logs campaign,
+// so one handshake is usually enough.
 const (
-	// nextRetry is the first pause before the next member is asked. It doubles up to maxRetry.
+	// nextRetry is the initial delay before querying the next member. It doubles up to maxRetry.
 	nextRetry = base.PollInterval
-	// firstRetry is the first pause before a search begins again; see RetryPause.
+	// firstRetry is the initial backoff before a search restarts; see RetryPause.
 	firstRetry = base.RoundTrip
-	// maxRetry caps the pauses, because callers wait meanwhile. A search adds a jitter of half of the
-	// pause.
+	// maxRetry caps both delays, because callers are blocked in the meantime. A search adds ±50%
+	// jitter.
 	maxRetry = 400 * time.Millisecond
-	// sameRetry is the pause before a member that has answered is asked again. It doubles with each
-	// call, maxDoublings times.
+	// sameRetry is the backoff before re-querying a member that already responded. It doubles with
+	// each call, up to maxDoublings times.
 	sameRetry = base.PollInterval
-	// leaderRetry is the pause before the presumed leader is asked again while a call to it is
-	// pending. It is longer than sameRetry, because that call may still succeed, and doubles once
-	// less.
+	// leaderRetry is the backoff before re-querying the presumed leader while a call to it is still
+	// pending. It is longer than sameRetry, because that call may yet succeed, and it doubles one time
+	// fewer.
 	leaderRetry = 300 * time.Millisecond
-	// maxDoublings keeps both pauses within 1.2 s, so that a search ends soon after an overload.
+	// maxDoublings caps both backoffs at 1.2 s, so that a search finishes soon after an overload.
 	maxDoublings = 3
-	// answerTimeout bounds one call. It covers a delayed reply, and some round trips to a distant or
+	// replyTimeout bounds one call. It allows for a held reply plus a few round trips to a distant or
 	// busy member.
 	answerTimeout = 3 * time.Second
-	// rediscoverAfter is when a search makes gossip look for more members. An election takes less
-	// time, so the leader may be a member that gossip has not found.
+	// rediscoverAfter is how long a search runs before it makes gossip look for more members. An
+	// election is faster than this, so by then the leader may be a member that gossip hasn't found.
 	rediscoverAfter = time.Second
 
-	// pausePerMember is added to the pauses once per member, so that the whole cluster makes about a
-	// thousand calls per second. More would take the processor time that the leader needs to answer.
+	// pausePerMember is added to the delays once per member, so that the whole cluster makes about a
+	// thousand calls per second. Any more would take CPU time that the leader needs to respond.
 	pausePerMember = time.Millisecond
 
-	// serveTimePerMember covers the handshake and the first calls of one member at a new leader.
+	// serveTimePerMember is the time a new leader needs for one member's handshake and first calls.
 	serveTimePerMember = 4 * time.Millisecond
 
-	// assumedClusterSize is the least cluster size that a process assumes until it first finds the
-	// leader. Many processes may start at the same time.
+	// assumedClusterSize is the minimum cluster size that a process assumes until it first finds the
+	// leader, since many processes may be starting at the same time.
 	assumedClusterSize = 300
 )
 
-// askInterval returns the extra pause between parallel attempts. It grows with the size of the
-// cluster and with the local load. A client's own member list is too short to be the measure.
+// askInterval returns the extra delay between parallel attempts. It grows with the cluster size and
+// the local load. It uses Gossip.Size because a client's own member list is incomplete.
 func (ps *Peers) askInterval() time.Duration {
 	size := ps.Gossip.Size()
 	if !ps.linkedOnce.Load() {
@@ -68,16 +68,17 @@ func (ps *Peers) askInterval() time.Duration {
 	return min(time.Duration(size)*pausePerMember, ps.cfg.SessionTTL/6) + min(ps.Backoff(), maxRetry)
 }
 
-// timeToServeAll returns how long a new leader may need to serve the whole cluster. A search waits
-// that long, because each further handshake would take processor time from the answer.
+// timeToServeAll estimates how long a new leader needs to serve the whole cluster. A search waits
+// that long before trying elsewhere, because each extra handshake takes CPU time away from the
+// reply.
 func (ps *Peers) timeToServeAll() time.Duration {
 	return min(time.Duration(ps.Gossip.Size())*serveTimePerMember, answerTimeout/2, ps.cfg.SessionTTL/6)
 }
 
-// firstPause returns how long a search waits for news before its first call. Only a client of a
-// large fleet waits, and only if it still presumes the leader that it has lost. The voters need the
-// processor for the election first, and the port of a killed leader stays open until the kernel has
-// closed all its connections.
+// firstPause returns how long a search waits to hear of a new leader before making its first call.
+// Only clients in a large fleet wait, and only while the presumed leader is still the one they just
+// lost. The voters need their CPU for the election first, and a killed leader's port stays open
+// until the kernel has closed all its connections.
 func (ps *Peers) firstPause(presumed, lost wire.UUID) time.Duration {
 	hasNoNews := !lost.IsZero() && presumed == lost && ps.openLink() == nil
 	if !hasNoNews || !ps.Gossip.Partial() {
@@ -87,8 +88,8 @@ func (ps *Peers) firstPause(presumed, lost wire.UUID) time.Duration {
 }
 
 // Connect searches for a remote leader and opens the session's link to it. accept may reject the
-// leader. The result is nil if ctx ends, this process becomes the leader, or it changes its
-// cluster.
+// leader. The result is nil if ctx is done, or if this process becomes the leader or changes
+// clusters.
 func (ps *Peers) Connect(ctx context.Context, sink wire.Sink, accept func(wire.LeaderReply) bool) wire.Link {
 	k, ok := search(ctx, ps, ps.lastChance(sink), func(ctx context.Context, server wire.UUID) (*RemoteLink, wire.UUID) {
 		return ps.linkTo(ctx, server, sink, accept)
@@ -100,18 +101,18 @@ func (ps *Peers) Connect(ctx context.Context, sink wire.Sink, accept func(wire.L
 	ps.last, ps.lastTerm = k.server, k.term
 	ps.mu.Unlock()
 	ps.linked.Store(k)
-	ps.host.Go(func() { ps.watchLink(k) }) // ends with the link
+	ps.host.Go(func() { ps.watchLink(k) }) // exits when the link closes
 	if !k.via.IsZero() {
 		ps.logger.Debug("the leader can't be reached directly; the connection goes through another member", "leader", k.name, "via", ps.NameOf(k.via))
-		ps.host.Go(func() { ps.SeekDirect(k.server, k.done, k.finish) }) // ends with the link
+		ps.host.Go(func() { ps.SeekDirect(k.server, k.done, k.finish) }) // exits when the link closes
 	}
 	return k
 }
 
-// search calls ask for one member after the other until it gets a result. Without a result, ask
-// returns nil and the leader that the member names. Results after the first go to drop. search
-// returns false when ctx ends, when this process becomes the leader, or when it joins or leaves a
-// cluster. lastChance may be zero; see patience.
+// search calls ask on one member after another until it gets a result. If ask has no result, it
+// returns nil and the leader reported by that member. Any results after the first are passed to
+// drop. search returns false if ctx is done, or if this process becomes the leader or joins or
+// leaves a cluster. lastChance may be zero; see hedgeDelay.
 func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask func(context.Context, wire.UUID) (*T, wire.UUID), drop func(*T)) (*T, bool) {
 	type answer struct {
 		server, leader wire.UUID
@@ -124,7 +125,7 @@ func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask fun
 	asked := map[wire.UUID]*leaderProbe{}
 	start := func(server wire.UUID, a *attempt) {
 		a.onGone = gone
-		ps.host.Go(func() { // ends with ctx
+		ps.host.Go(func() { // exits when ctx is done
 			defer ps.trackAttempt(a)()
 			one, end := context.WithTimeout(withAttempt(ctx, a), max(answerTimeout, ps.queueTime())+ps.Backoff())
 			defer end()
@@ -142,14 +143,15 @@ func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask fun
 	was := ps.LeaderState()
 	pause := nextRetry + ps.askInterval()
 	ps.mu.Lock()
-	lost := ps.last // if it is silent, it is probably paused or gone
+	lost := ps.last // if it doesn't respond, it is probably paused or gone
 	ps.mu.Unlock()
-	named := ps.currentHandover().next // the leader that a member has named
+	named := ps.currentHandover().next // the leader according to another member
 
-	if lost == named { // this process has led since that link, and hands the lead back
+	if lost == named { // we became the leader after that link, and are handing leadership back
 		lost = wire.UUID{}
 	}
-	// askNext asks the likeliest member that is due. It returns the time until its next call.
+	// askNext queries the most likely member that is due. It returns the time until it should be
+	// called again.
 	askNext := func() time.Duration {
 		waitUntil := ps.currentHandover().waitEnds(lastChance)
 		for server, q := range asked {
@@ -157,7 +159,7 @@ func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask fun
 				waitUntil = until
 			}
 		}
-		wait := max(sameRetry, time.Until(waitUntil)) // an answer or news of a leader ends it early
+		wait := max(sameRetry, time.Until(waitUntil)) // cut short by a reply or a leader change
 		var best wire.UUID
 		for _, server := range append([]wire.UUID{named}, ps.leaderCandidates()...) {
 			if server.IsZero() || server == ps.host.ServerID() {
@@ -171,7 +173,7 @@ func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask fun
 			if q.isQueued() {
 				due = max(due, ps.queueTime()+ps.Backoff()-time.Since(q.began))
 			}
-			// A newly presumed leader is asked at once. All other calls wait for the pending ones.
+			// Query a newly presumed leader immediately. All other calls wait for the pending ones.
 			presumedLeader := server == named || server == was.leader
 			askAtOnce := presumedLeader && server != lost && q.pending == 0
 			if !askAtOnce {
@@ -180,7 +182,7 @@ func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask fun
 			switch {
 			case due > 0:
 				wait = min(wait, due)
-			case best.IsZero(), q.pending == 0 && asked[best].pending > 0: // silent members come last
+			case best.IsZero(), q.pending == 0 && asked[best].pending > 0: // unresponsive members last
 				best = server
 			}
 		}
@@ -241,33 +243,33 @@ func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask fun
 	}
 }
 
-// leaderProbe tracks the calls of one search to one member.
+// leaderProbe tracks one search's calls to one member.
 type leaderProbe struct {
-	times, pending int       // all calls, and unanswered calls
+	times, pending int       // total calls, and calls still in flight
 	began          time.Time // when the last call began
-	again          time.Time // when the member may be asked again
+	again          time.Time // when the member may be queried again
 	last           *attempt  // nil before the first call
 }
 
-// isQueued reports whether the last call waits for its turn at the member.
+// isQueued reports whether the last call is waiting in the member's accept queue.
 func (q *leaderProbe) isQueued() bool { return q.pending > 0 && q.last.accepted.Load() }
 
-// patience returns how long the last call of q keeps a search from asking other members. A wait
-// in a queue ends at lastChance, when another member could just save the session, because this one
-// may be paused.
+// hedgeDelay returns how long a search waits for q's last call before it also queries other
+// members. A wait in an accept queue is cut off at lastChance: the member may be paused, and that
+// is the last moment at which another one could still save the session.
 func (ps *Peers) patience(q *leaderProbe, lastChance time.Time) time.Duration {
 	switch {
 	case q.isQueued() && q.began.Before(lastChance):
 		return min(ps.queueTime(), lastChance.Sub(q.began))
 	case q.isQueued():
 		return ps.queueTime()
-	case q.pending > 0 && q.last.gone.Load(): // gossip may list many such voters after an update
+	case q.pending > 0 && q.last.gone.Load(): // common in gossip after a rolling update
 		return 0
 	}
 	return ps.timeToServeAll()
 }
 
-// begin records a call. leader says that the member is the presumed leader.
+// begin records the start of a call. leader is true if the member is the presumed leader.
 func (q *leaderProbe) begin(leader bool) {
 	pause := answerTimeout
 	if leader {
@@ -280,7 +282,7 @@ func (q *leaderProbe) begin(leader bool) {
 	q.again = time.Now().Add(pause)
 }
 
-// end records that a call has returned without a result.
+// end records that a call returned without a result.
 func (q *leaderProbe) end() {
 	q.pending--
 	if q.pending == 0 {
@@ -289,8 +291,8 @@ func (q *leaderProbe) end() {
 	}
 }
 
-// elected resets the backoff when the member becomes the presumed leader. Its last answer is out of
-// date, but a pending call may bring the next one.
+// elected resets the backoff when the member becomes the presumed leader. Its last reply is now
+// stale, but if a call is pending we give that one time to return first.
 func (q *leaderProbe) elected() {
 	q.times = 1
 	q.again = time.Now()
@@ -299,8 +301,8 @@ func (q *leaderProbe) elected() {
 	}
 }
 
-// linkTo returns a link to server if server is the leader. Otherwise it returns nil and the leader
-// that server names, if any.
+// linkTo returns a link to server if it is the leader. Otherwise it returns nil and the leader that
+// server reports, if any.
 func (ps *Peers) linkTo(ctx context.Context, server wire.UUID, sink wire.Sink, accept func(wire.LeaderReply) bool) (*RemoteLink, wire.UUID) {
 	k := NewRemoteLink(sink, &ps.Fences)
 	k.onHandover = ps.ExpectLeader
@@ -340,12 +342,13 @@ func (ps *Peers) linkTo(ctx context.Context, server wire.UUID, sink wire.Sink, a
 	return k, wire.UUID{}
 }
 
-// RetryPause returns the least pause before the next round; WaitRetry waits at most twice as long.
+// RetryPause returns the minimum backoff before the next round. WaitRetry waits up to twice as
+// long.
 func RetryPause(round int) time.Duration { return min(firstRetry<<min(round/8, 10), maxRetry) }
 
-// WaitRetry waits until the LeaderState differs from was, or for one to two times pause. It ignores
-// other changes, which are frequent in a large cluster. It returns an error if ctx has ended or the
-// node has stopped.
+// WaitRetry waits until the LeaderState differs from was, or for between one and two times pause.
+// It ignores other changes, which are frequent in a large cluster. It returns an error if ctx is
+// done or the node has stopped.
 func (ps *Peers) WaitRetry(ctx context.Context, was LeaderState, pause time.Duration) error {
 	t := time.NewTimer(pause + base.Jitter(pause))
 	defer t.Stop()
@@ -370,7 +373,7 @@ func (ps *Peers) WaitRetry(ctx context.Context, was LeaderState, pause time.Dura
 	return ps.ctx.Err()
 }
 
-// RetryRead calls read, which asks the leader, until it succeeds, ctx ends or the node stops.
+// RetryRead calls read, which queries the leader, until it succeeds, ctx is done or the node stops.
 func RetryRead[T any](ctx context.Context, ps *Peers, read func() (T, error)) (none T, _ error) {
 	if err := ctx.Err(); err != nil {
 		return none, err
@@ -387,7 +390,8 @@ func RetryRead[T any](ctx context.Context, ps *Peers, read func() (T, error)) (n
 	}
 }
 
-// watchLink ends the link when a later leader is known. A paused leader would not end it.
+// watchLink terminates the link once a newer leader is known, because a paused leader wouldn't
+// close it.
 func (ps *Peers) watchLink(k *RemoteLink) {
 	defer ps.linked.CompareAndSwap(k, nil)
 	for {
@@ -405,8 +409,8 @@ func (ps *Peers) watchLink(k *RemoteLink) {
 	}
 }
 
-// leaderCandidates lists servers to ask, the likeliest first: the leader as far as this process
-// knows, the last one that it was connected to, and the other voters in the order of their IDs.
+// leaderCandidates returns the servers to query, most likely first: the known leader, the last
+// leader that this process connected to, and then the other voters in ID order.
 func (ps *Peers) leaderCandidates() []wire.UUID {
 	leader, _ := ps.KnownLeader()
 	cluster := ps.host.ClusterID()
@@ -420,7 +424,7 @@ func (ps *Peers) leaderCandidates() []wire.UUID {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	slices.SortFunc(voters, func(a, b wire.UUID) int { return bytes.Compare(a[:], b[:]) })
-	if len(voters) == 0 { // gossip lists no voter yet after a restart, so use the stored servers
+	if len(voters) == 0 { // right after a restart gossip knows no voters, so use the stored servers
 		voters = slices.Collect(maps.Keys(ps.addrs.entries))
 		rand.Shuffle(len(voters), func(i, j int) { voters[i], voters[j] = voters[j], voters[i] })
 	}

@@ -12,8 +12,8 @@ import (
 // MaxFounderAddresses bounds the result of FounderAddresses.
 const MaxFounderAddresses = 16
 
-// Listing returns the result of the latest lookup of Peers and Discover, and when that lookup
-// ended. The time is zero if none has.
+// Listing returns the seed list from the latest lookup of Peers and Discover, and when that lookup
+// finished. The time is zero if none has finished yet.
 func (ps *Peers) Listing() (discovery.Listing, time.Time) {
 	if l := ps.listing.Load(); l != nil {
 		return l.Listing, l.at
@@ -35,11 +35,11 @@ func (ps *Peers) LookUpSeeds(ctx context.Context) ([]string, error) {
 	return l.Addrs, err
 }
 
-// RefreshSeeds looks the configured addresses up. It waits for at most limit or until ctx ends, so
-// that a hanging name server leaves the caller time to dial. The lookup then goes on.
+// RefreshSeeds resolves the seed list. It waits at most limit, or until ctx is done, so that a hung
+// name server still leaves the caller time to dial. The lookup continues in the background.
 func (ps *Peers) RefreshSeeds(ctx context.Context, limit time.Duration) {
 	done := make(chan struct{})
-	started := ps.host.Go(func() { // ends with its timeout
+	started := ps.host.Go(func() { // exits when the lookup finishes or times out
 		defer close(done)
 		_, _ = ps.LookUpSeeds(ps.ctx) // gossip logs the errors
 	})
@@ -54,7 +54,7 @@ func (ps *Peers) RefreshSeeds(ctx context.Context, limit time.Duration) {
 }
 
 // FounderAddresses returns up to MaxFounderAddresses addresses at which a new process may have
-// started: first configured addresses, then the last known addresses of other processes.
+// started: seed addresses first, then other processes' last known addresses.
 func (ps *Peers) FounderAddresses() []string {
 	configured, seen := ps.addressLists()
 	for _, some := range [][]string{configured, seen} {
@@ -65,21 +65,22 @@ func (ps *Peers) FounderAddresses() []string {
 	return out[:min(len(out), MaxFounderAddresses)]
 }
 
-// KnownAddresses returns all addresses at which another process may run, sorted.
+// KnownAddresses returns every address at which another process might be running, sorted.
 func (ps *Peers) KnownAddresses() []string {
 	out := slices.Concat(ps.addressLists())
 	slices.Sort(out)
 	return slices.Compact(out)
 }
 
-// ConfiguredAddresses returns the addresses from the last lookup, without this process's own.
+// ConfiguredAddresses returns the seed addresses from the last lookup, excluding this process's
+// own.
 func (ps *Peers) ConfiguredAddresses() []string {
 	configured, _ := ps.addressLists()
 	return configured
 }
 
-// addressLists returns the configured addresses, and those where this process has last seen others,
-// without its own.
+// addressLists returns the seed addresses and other processes' last known addresses. Both exclude
+// this process's own.
 func (ps *Peers) addressLists() (configured, seen []string) {
 	listing, _ := ps.Listing()
 	seen = ps.Remembered()

@@ -12,28 +12,28 @@ import (
 // firstWindow is the size of the send window until the leader sets one.
 const firstWindow = wire.MaxQueue / 4
 
-// sendWindow bounds the operations that were sent to the leader and are not in a log entry yet.
-// Further operations wait in the sender. Otherwise the leader would have to stop reading the
-// connection, renewals would wait too, and a busy process could lose its session.
+// sendWindow bounds the operations that have been sent to the leader but aren't in a log entry yet.
+// Additional operations wait in the sender. Without it, the leader would have to stop reading from
+// the connection, which would also block renewals, and a busy process could lose its session.
 //
-// The sender regularly asks for an acknowledgement. The leader replies once all operations sent so
-// far are in entries. Its reply sets the new window size.
+// The sender periodically requests an acknowledgement. The leader replies once all operations sent
+// so far are in log entries, and its reply sets the new window size.
 type sendWindow struct {
 	spawner *base.Spawner
 	ask     func(ctx context.Context, ops uint64) (window int, err error)
 
-	ctx    context.Context // ends with stop
+	ctx    context.Context // cancelled by stop
 	cancel context.CancelFunc
 	wg     base.WaitGroup // waits for run
 
 	mu      sync.Mutex // guards the fields below
 	size    int
 	sent    sum
-	taken   sum // the part of sent that the leader has acknowledged
+	taken   sum // the part of sent that the leader acknowledged
 	asking  bool
-	waiting bool          // a send waits
-	moved   chan struct{} // closed when ask has returned; nil while no send waits
-	off     bool          // the leadership term or the connection has ended: no send has to wait
+	waiting bool          // a send is blocked
+	moved   chan struct{} // closed when ask returns; nil if no send is blocked
+	off     bool          // the leader or the connection is gone, so sends no longer block
 }
 
 // sum is a number of operations and their total cost.
@@ -50,7 +50,7 @@ func newSendWindow(spawner *base.Spawner, ask func(ctx context.Context, ops uint
 	return p
 }
 
-// admit blocks until ops fit into the window or the connection ends. Calls must not overlap.
+// admit blocks until ops fit in the window or the connection closes. Calls must not overlap.
 func (p *sendWindow) admit(ops []wire.Op) {
 	c := wire.CostOf(ops)
 	p.mu.Lock()
@@ -83,11 +83,11 @@ func (p *sendWindow) pendingLocked() int { return p.sent.cost.Minus(p.taken.cost
 func (p *sendWindow) askLocked() {
 	if !p.asking && !p.off {
 		p.asking = true
-		p.spawner.GoIn(&p.wg, p.run) // ends when there is nothing to ask, and with the connection
+		p.spawner.GoIn(&p.wg, p.run) // exits when no ack is needed or the connection closes
 	}
 }
 
-// run asks for acknowledgements while a quarter of the window is in use or a send waits.
+// run requests acknowledgements as long as a quarter of the window is in use or a send is blocked.
 func (p *sendWindow) run() {
 	for again := true; again; {
 		p.mu.Lock()
@@ -98,11 +98,12 @@ func (p *sendWindow) run() {
 	}
 }
 
-// answered records the result of ask, and reports whether run must ask again.
+// handleAck records the result of ask, and reports whether run must request another
+// acknowledgement.
 func (p *sendWindow) answered(about sum, window int, err error) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err != nil { // the leadership term or the connection has ended: no send has to wait
+	if err != nil { // the leader stepped down or the connection closed, so stop blocking sends
 		p.off = true
 	} else {
 		p.taken = about
@@ -118,7 +119,7 @@ func (p *sendWindow) answered(about sum, window int, err error) bool {
 	return p.asking
 }
 
-// stop ends all waits. The connection must be closed.
+// stop unblocks all sends and waits for run to exit. The connection must already be closed.
 func (p *sendWindow) stop() {
 	p.mu.Lock()
 	p.off = true
@@ -127,7 +128,7 @@ func (p *sendWindow) stop() {
 	p.wg.Wait()
 }
 
-// windowCaller returns a function that asks the leader on conn for an acknowledgement.
+// windowCaller returns a function that requests an acknowledgement from the leader on conn.
 func windowCaller(conn *rpc.Conn) func(ctx context.Context, ops uint64) (int, error) {
 	return func(ctx context.Context, ops uint64) (int, error) {
 		w := wire.NewWriter()

@@ -10,22 +10,22 @@ import (
 	"github.com/godistlock/distlock/internal/transport/mux"
 )
 
-// A probe waits only briefly, so that a dead address costs little. But behind a proxy, or on
-// starved processors, each new connection can take longer than that, and a living process would
-// never be heard. So a probe also waits as long as a dial usually takes. The search for the leader
-// shows that time, because it has more patience.
+// A probe has a short timeout, so that a dead address is cheap. But behind a proxy or under CPU
+// starvation, every new connection can take longer than that, and we would never hear from a live
+// process. A probe's timeout is therefore extended by the typical dial time. We can learn that time
+// from the leader search, which uses longer timeouts.
 //
-// The usual time is the median, because one slow member must not make each dead address expensive.
+// We use the median, so that one slow member doesn't make every dead address expensive.
 
-// dialTimes has the durations of the latest dials that got an answer. It is safe for concurrent
-// use, and its zero value stands for fast dials.
+// dialTimes holds the durations of the most recent dials that got a response. It is safe for
+// concurrent use, and the zero value assumes that dials are fast.
 type dialTimes struct {
 	mu     sync.Mutex // guards the fields below
 	latest [5]time.Duration
-	next   int // the index of the oldest one
+	next   int // index of the oldest entry
 }
 
-// note records a dial that has just returned err. A refusal by a process is an answer too.
+// note records a dial that just returned err. A rejected handshake also counts as a response.
 func (d *dialTimes) note(began time.Time, err error) {
 	var refused *mux.RefusedError
 	if err != nil && !errors.As(err, &refused) {
@@ -45,8 +45,8 @@ func (d *dialTimes) median() time.Duration {
 	return sorted[len(sorted)/2]
 }
 
-// DialDelay returns how much longer than in a healthy network a new connection may take now. It is
-// nearly zero while processors are free and dials are fast.
+// DialDelay returns how much longer a new connection may currently take than on a healthy network.
+// It is nearly zero when there is spare CPU and dials are fast.
 func (ps *Peers) DialDelay() time.Duration {
 	return max(ps.Backoff(), min(ps.dialTimes.median(), base.CallTimeout))
 }

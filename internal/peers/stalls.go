@@ -11,10 +11,11 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A network with a wrong MTU passes the small packets that open a connection, and drops the large
-// ones that follow. Gossip shows that best, because a process exchanges members in every state.
+// A network with a misconfigured MTU passes the small packets that open a connection, but drops the
+// large ones that follow. Gossip is the best place to detect this, because a process exchanges
+// member lists no matter what state it is in.
 
-// DialGossip opens a stream for gossip to any server at addr, and notes if it stalls.
+// DialGossip opens a gossip stream to whichever server is at addr, and records whether it stalls.
 func (ps *Peers) DialGossip(ctx context.Context, addr string) (net.Conn, wire.Welcome, error) {
 	a := &attempt{}
 	conn, w, err := ps.Dial(withAttempt(ctx, a), addr, wire.KindGossip, wire.UUID{})
@@ -27,7 +28,7 @@ func (ps *Peers) DialGossip(ctx context.Context, addr string) (net.Conn, wire.We
 	return nil, w, err
 }
 
-// StreamsStall reports whether a machine has lately accepted a connection, and then not answered.
+// StreamsStall reports whether a machine recently accepted a connection and then didn't respond.
 func (ps *Peers) StreamsStall() bool {
 	at := ps.stalledAt.Load()
 	return at != nil && time.Since(*at) < base.ReminderInterval
@@ -40,7 +41,8 @@ func (ps *Peers) noteIfStalled(err error) {
 	}
 }
 
-// watchedStream notes a read that times out. Without TLS, the handshake fits into small packets.
+// watchedStream records reads that time out. Watching the handshake isn't enough, because without
+// TLS it fits in small packets.
 type watchedStream struct {
 	net.Conn
 	peers *Peers

@@ -2,14 +2,14 @@ package planner
 
 import "github.com/godistlock/distlock/internal/wire"
 
-// maxLookahead bounds how many changes FinalConfig simulates. Each new voter needs about six:
-// it is added, a nonvoter makes room, it is promoted, a voter is removed, and the standbys are
-// spread again.
+// maxLookahead bounds how many changes FinalConfig simulates. Each new voter takes about six: it is
+// added, a nonvoter is dropped for it, it is promoted, a voter is removed, and the standbys are
+// rebalanced.
 const maxLookahead = 64
 
-// FinalConfig returns the configuration after all due changes, assuming that all living nonvoters
-// catch up and nothing else happens. A server whose suffrage differs in the result is about to
-// change its role.
+// FinalConfig returns the configuration that results from all pending changes, assuming that every
+// live nonvoter catches up and nothing else happens. A server whose suffrage differs in the result
+// is about to change roles.
 func FinalConfig(v Situation) []Server {
 	config := append([]Server(nil), v.Config...)
 	members := append([]Candidate(nil), v.Members...)

@@ -5,26 +5,29 @@ import (
 	"slices"
 )
 
-// The leader refuses new locks while any voter or standby is full. So one small process with a role
-// would stop a large service. But a cluster of equal pods that is full must still replace its
-// voters. A process therefore loses its right to a role only in comparison with others:
+// The leader rejects new locks while any voter or standby is out of memory, so one small process
+// with a role would stall a large service. However, a full cluster of identical pods must still be
+// able to replace its voters. A process is therefore only disqualified relative to others, in two
+// cases:
 //
-//   - The locks nearly fill it, and enough processes with clearly more room can have all votes.
-//   - The locks do not fit into it, it has no vote, and each voter that stays is larger. The
-//     cluster then runs with fewer voters. If none stays, only a small process can save the locks.
+//   - The lock table nearly fills it, and there are enough processes with clearly more memory to
+//     fill every voter seat.
+//   - The lock table doesn't fit in it, it isn't a voter, and every voter that is staying is
+//     larger. The cluster then runs with fewer voters. If no voter is staying, we accept the small
+//     process, because it is the only way to preserve the locks.
 
 // Unlimited is the Limit and the Capacity of a process without a memory limit.
 const Unlimited = math.MaxInt64
 
-// Memory describes the room for locks in a process, in bytes.
+// Memory describes a process's memory budget for locks, in bytes.
 type Memory struct {
-	Needed   int64 // what the locks would take if the process were a voter or standby
+	Needed   int64 // the lock table's size if the process were a voter or standby
 	Limit    int64 // its MaxState
-	Capacity int64 // its MaxState without the application's heap, so it is equal for equal pods
+	Capacity int64 // its MaxState ignoring the application's heap; the same for identical pods
 }
 
-// isNearlyFull is true before the first warning. The share is lower without a role, so that a state
-// that hovers around it moves no vote back and forth.
+// isNearlyFull becomes true before the first memory warning is due. The threshold is lower for a
+// process without a role. This hysteresis keeps votes from flapping when usage hovers around it.
 func (m Memory) isNearlyFull(role Suffrage) bool {
 	if role == 0 {
 		return m.Needed > m.Limit/3*2
@@ -32,8 +35,8 @@ func (m Memory) isNearlyFull(role Suffrage) bool {
 	return m.Needed > m.Limit/4*3
 }
 
-// ExcludeTooSmall clears MayVote of the members that are too small for a role. memory is indexed
-// like v.Members. It is no part of the Situation, which would then change with each lock.
+// ExcludeTooSmall clears MayVote for members that have too little memory for a role. memory is
+// indexed like v.Members. It is kept out of Inputs, which would otherwise change with every lock.
 func (v *Situation) ExcludeTooSmall(memory []Memory) {
 	if !slices.ContainsFunc(memory, func(m Memory) bool { return m.isNearlyFull(0) }) {
 		return
@@ -45,7 +48,8 @@ func (v *Situation) ExcludeTooSmall(memory []Memory) {
 			continue
 		}
 		votes := slices.Contains(p.voters, c.Server)
-		canHoldLocks := votes || memory[i].Needed <= memory[i].Limit // a full voter exceeds its limit
+		// A full voter can exceed its limit, but it does hold the lock table.
+		canHoldLocks := votes || memory[i].Needed <= memory[i].Limit
 		if !c.Unlisted && canHoldLocks {
 			limits = append(limits, memory[i].Limit)
 		}
@@ -53,7 +57,7 @@ func (v *Situation) ExcludeTooSmall(memory []Memory) {
 			voterCapacities = append(voterCapacities, memory[i].Capacity)
 		}
 	}
-	// bestLimit is the limit that the cluster would have if its largest processes had the votes.
+	// bestLimit is the limit that the cluster would have if its largest processes were the voters.
 	var bestLimit int64
 	if len(limits) >= p.Voters {
 		slices.Sort(limits)

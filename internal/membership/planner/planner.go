@@ -5,7 +5,7 @@
 // The planner makes two guarantees. First, if the live voters form a quorum before a change, they
 // still do after it. Second, gossip alone never removes a voter, because an unreachable voter may
 // still be alive. A voter is removed when it is proven dead, when it leaves, or when there are more
-// voters than Situation.Voters.
+// voters than Inputs.Voters.
 //
 // Even a lost voter (one that has been unreachable for a long time) is not proven dead. It stays
 // until a replacement has caught up, and is then removed as surplus. It is also removed if that
@@ -15,8 +15,9 @@
 //
 // A voter that is unresponsive or shutting down may already be gone, or soon will be. It opens a
 // vacancy immediately but keeps its vote until it is surplus, so the number of voters does not
-// drop. Only a listed server that is not leaving can fill that vacancy. A surplus voter that may
-// still be useful is demoted rather than removed, because adding a server requires the witness.
+// drop. Only a listed server (one whose address is in the seed list) that is not leaving can fill
+// that vacancy. A surplus voter that may still be useful is demoted rather than removed, because
+// adding a server requires the witness.
 //
 // Listed servers are preferred as voters, so that a new cluster's roll call finds this one. After
 // that, voters are spread across zones and then across machines (see spread.go). Better-placed
@@ -47,77 +48,77 @@ type Server struct {
 	Suffrage Suffrage
 }
 
-// Candidate is one process as the leader sees it. If two have the same Server, the living one is
-// used.
+// Candidate is the leader's view of one process. If two have the same Server, the live one is used.
 type Candidate struct {
 	Server   wire.UUID
 	Name     string
 	Since    uint64 // join time in any ordered unit; the oldest member is preferred
 	Format   uint64 // the highest log format that the process can read
-	CaughtUp bool   // the server answers, and its log is close to the leader's
+	CaughtUp bool   // the server is responding, and its log is close to the leader's
 
-	// Alive means that the process is believed to run. For a voter or standby in memory, its answers
-	// to the leader decide that. For other processes, gossip does.
+	// Alive means that the process is believed to be running. For an in-memory voter or standby, this
+	// is based on its responses to the leader. For other processes, it comes from gossip.
 	Alive bool
-	// Silent means that a voter or standby in memory has not answered the leader for about a second,
-	// or that its port is closed. Its replacement begins. A durable server is never Silent.
+	// Unresponsive means that an in-memory voter or standby hasn't responded to the leader for about a
+	// second, or that its port is closed. The planner starts replacing it. It is never set for a
+	// durable server.
 	Silent bool
-	// LeaveWaitExpired means that the server has been Silent for several seconds, so that another
-	// voter that wants to leave should wait for it no longer (see shrink.go).
+	// LeaveWaitExpired means that the server has been Unresponsive for several seconds, so a voter
+	// that wants to leave should stop waiting for it (see shrink.go).
 	LeaveWaitExpired bool
-	// Lost means that the server has not answered for membership.LostAfter, and is not expected back.
+	// Lost means that the server hasn't responded for membership.LostAfter and isn't expected back.
 	// For a voter, gossip must agree.
 	Lost bool
-	// UnknownToGossip means that only the Raft configuration names the server, and that it does not
-	// answer now. It may have left before this leader was elected.
+	// UnknownToGossip means that the server appears only in the Raft configuration and isn't
+	// responding. It may have left before this leader was elected.
 	UnknownToGossip bool
 	// LivenessUnknown means that a process outside the configuration has no direct connection to the
-	// leader, or was Silent a moment ago. Alive may be out of date, so others are preferred.
+	// leader, or was recently Unresponsive. Alive may be stale, so other candidates are preferred.
 	LivenessUnknown bool
 
-	Stopping bool // the process will ask to leave when its requests have ended
+	Stopping bool // the process will ask to leave once its requests have drained
 	Leaving  bool // the process itself has asked to leave; it may already be gone
 	Overdue  bool // the process is Leaving, and cannot wait for a replacement any longer
 
-	// MayVote is false if the settings of the process bar it from voting in this cluster, if it has
-	// too little memory (see memory.go), or while the leader backs off from adding it.
+	// MayVote is false if the process's settings bar it from voting in this cluster, if it has too
+	// little memory (see memory.go), or while the leader is backing off from adding it.
 	MayVote bool
 	// AwaitsWitness means that the process cannot be added yet: it has not verified its witness, or
 	// the leader cannot record it there.
 	AwaitsWitness bool
-	// LacksWitness means that the settings bar the process from voting only because the cluster uses
-	// a witness and the process has none.
+	// LacksWitness means that the process could vote, except that the cluster uses a witness and the
+	// process has none.
 	LacksWitness bool
 
-	Unlisted bool // Peers and Discover do not give its address, so a roll call would miss it
-	Findable bool // a roll call has found the process, or a witness makes that needless
+	Unlisted bool // its address isn't in the seed list, so a roll call would miss it
+	Findable bool // a roll call found the process, or a witness makes that unnecessary
 
-	// The failure domains. Processes with an equal value may fail together; 0 means unknown.
+	// Failure domains. Processes with the same value may fail together; 0 means unknown.
 	Zone         uint32 // the zone that the Platform reports, or else Config.Zone
-	Kernel       uint32 // the machine, as told by the boot ID of its kernel
+	Kernel       uint32 // the machine, identified by its kernel's boot ID
 	PlatformNode uint32 // Config.Zone: on Kubernetes the node, whose pods need not share a kernel
 }
 
-// Situation is the complete input of a decision.
+// Inputs holds everything that the planner bases a decision on.
 type Situation struct {
 	Index    uint64 // index of the committed configuration, on which a change must be based
 	Config   []Server
-	Voters   int // wanted number of voters; values below 1 mean 1
-	Standbys int // wanted number of nonvoters in addition to future voters
+	Voters   int // desired number of voters; values below 1 mean 1
+	Standbys int // desired number of nonvoters, not counting future voters
 	Leader   wire.UUID
-	Format   uint64 // the log format from now on; new voters and standbys must be able to read it
+	Format   uint64 // the log format that new voters and standbys must be able to read
 	Durable  bool   // voters have their logs on disk, so a voter that leaves may return with its log
 	Members  []Candidate
 	Dead     map[wire.UUID]bool // servers that are proven dead; they never return, even if durable
 
-	// ListPending means that the leader does not know yet which servers are listed. Nothing moves for
-	// a better spread meanwhile, because the vote might have to move back.
+	// ListPending means that the leader doesn't know yet which servers are in the seed list.
+	// Rebalancing waits until it does, because a vote might otherwise have to move back.
 	ListPending bool
 	// Witnessed means that the cluster uses a witness.
 	Witnessed bool
-	// HasShrunk means that a change with Shrinks was made, and the voter is not replaced yet.
+	// HasShrunk means that a voter was dropped by a Change with Shrinks, and hasn't been replaced yet.
 	HasShrunk bool
-	// CannotAdd means that the witness fails, so a server that is removed now could not return.
+	// CannotAdd means that witness calls are failing, so a server removed now couldn't be added back.
 	CannotAdd bool
 }
 
@@ -162,9 +163,9 @@ type Change struct {
 	Kind   Kind
 	Server wire.UUID
 	Index  uint64
-	Reason string // the reason, for log messages
+	Reason string // for log messages
 
-	Shrinks bool // a silent voter loses its vote by a rule of shrink.go
+	Shrinks bool // an unresponsive voter is dropped without a replacement (see shrink.go)
 }
 
 // Next returns the change to make now. It returns false if the group needs no change, no change is
@@ -183,13 +184,13 @@ func Next(v Situation) (Change, bool) {
 	return Change{}, false
 }
 
-// A rule returns a change, if it finds one due.
+// A rule returns the change that it calls for, if any.
 type rule func(*plan) (Change, bool)
 
-// rules returns the rules in the order of their urgency. A leader that stops has little time, and
-// in an update the standbys change all the time. So it moves the votes first, and leaves the
-// standbys to its successor. Until it has one, it adds servers that stay before it removes standbys
-// that don't, because each change takes seconds under overload.
+// rules returns the rules, most urgent first. A leader that is shutting down has little time, and
+// during a rolling update the standbys change constantly, so it moves the votes first and leaves
+// the standbys to its successor. Until it has a successor, it adds servers that are staying before
+// it removes standbys that aren't, because each change takes seconds under overload.
 func (p *plan) rules() []rule {
 	moveVotes := []rule{(*plan).promote, (*plan).shrink, (*plan).removeLost, (*plan).removeDeparting, (*plan).removeSurplus}
 	switch {
@@ -215,8 +216,8 @@ func Successor(v Situation) (wire.UUID, bool) {
 	return successor, true
 }
 
-// NeedsProcessWithoutWitness reports whether a voter must be replaced, and only a process without a
-// witness could do that. This happens when an operator takes the witness out by a rolling update.
+// NeedsProcessWithoutWitness reports whether a voter must be replaced and the only candidates have
+// no witness. This happens when an operator removes the witness in a rolling update.
 func NeedsProcessWithoutWitness(v Situation) bool {
 	p := newPlan(v)
 	going := len(filter(p.voters, func(s wire.UUID) bool { return p.mustGo(s) || p.lost(s) || p.Dead[s] }))
@@ -237,38 +238,38 @@ func NeedsProcessWithoutWitness(v Situation) bool {
 	return withoutWitness
 }
 
-// HasSpare reports whether more processes could vote now than the cluster wants voters.
+// HasSpare reports whether more processes are eligible to vote than the cluster needs.
 func HasSpare(v Situation) bool {
 	p := newPlan(v)
 	fit := filter(slices.Concat(p.voters, p.nonvoters, p.outside), func(s wire.UUID) bool { return p.eligible(s) && !p.members[s].LivenessUnknown })
 	return len(fit) > p.Voters
 }
 
-// IsSettled reports whether v asks nothing of the leader.
+// IsSettled reports whether v requires no action from the leader.
 func IsSettled(v Situation) bool {
 	_, changes := Next(v)
 	_, handsOver := Successor(v)
 	return !changes && !handsOver && !NeedsProcessWithoutWitness(v)
 }
 
-// Equal reports whether v and o are the same in all fields, and so have the same plan.
+// Equal reports whether v and o are identical, and therefore yield the same plan.
 func (v Situation) Equal(o Situation) bool {
 	sameMembers := slices.Equal(v.Members, o.Members) // much faster than reflection
 	v.Members, o.Members = nil, nil
 	return sameMembers && reflect.DeepEqual(v, o)
 }
 
-// plan is a Situation with lookup tables. All lists of servers are in order of preference.
+// plan is Inputs plus lookup tables. All server lists are in order of preference.
 type plan struct {
 	Situation
 	members   map[wire.UUID]Candidate
 	voters    []wire.UUID
-	nonvoters []wire.UUID // without the silent ones
-	silent    []wire.UUID // nonvoters that count as no standbys, but may return
+	nonvoters []wire.UUID // excluding the unresponsive ones below
+	silent    []wire.UUID // nonvoters that don't count as standbys, but may return
 	outside   []wire.UUID // eligible servers that are not in the configuration
 
-	displaced wire.UUID          // the voter that gives its vote to a better server, or zero
-	replacers map[wire.UUID]bool // the servers that may get that vote, until one has it
+	displaced wire.UUID          // the voter being replaced by a better-placed server, or zero
+	replacers map[wire.UUID]bool // candidates for that vote, until one is promoted
 }
 
 func newPlan(v Situation) *plan {
@@ -310,8 +311,9 @@ func newPlan(v Situation) *plan {
 	return p
 }
 
-// ignoreStopsIfNobodyStays treats the stopping processes like any others if no other can vote.
-// Their last requests need locks, so they must get the votes of those that leave first.
+// ignoreStopsIfNobodyStays clears Stopping on all processes if nobody else can vote. Their
+// remaining requests still need locks, so they have to take over the votes of those that leave
+// first.
 func (p *plan) ignoreStopsIfNobodyStays() {
 	for s, c := range p.members {
 		if p.eligible(s) && (c.Findable || SuffrageOf(p.Config, s) == Voter) {
@@ -324,7 +326,7 @@ func (p *plan) ignoreStopsIfNobodyStays() {
 	}
 }
 
-// better reports whether c replaces old, another report about the same server.
+// better reports whether c supersedes old, another entry for the same server.
 func better(c, old Candidate) bool {
 	if c.Alive != old.Alive {
 		return c.Alive
@@ -332,20 +334,22 @@ func better(c, old Candidate) bool {
 	return c.Since > old.Since
 }
 
-// order puts reliable servers first. Age, name and ID follow, so that equal views give equal plans.
+// order sorts reliable servers first. It breaks ties by age, name and ID, so that plans are
+// deterministic.
 func (p *plan) order(a, b wire.UUID) int {
 	x, y := p.members[a], p.members[b]
 	return cmp.Or(reliableFirst(x, y), cmp.Compare(x.Since, y.Since), cmp.Compare(x.Name, y.Name), bytes.Compare(a[:], b[:]))
 }
 
-// putYoungestFirst reorders a list that is in order of preference. When processes stop, an update
-// is likely under way, and it stops the older processes next.
+// putYoungestFirst re-sorts servers, which must be in order of preference, so that the youngest of
+// the equally reliable come first. When processes are stopping, a rolling update is probably under
+// way, and it will stop the older ones next.
 func (p *plan) putYoungestFirst(servers []wire.UUID) {
 	slices.Reverse(servers)
 	slices.SortStableFunc(servers, func(a, b wire.UUID) int { return reliableFirst(p.members[a], p.members[b]) })
 }
 
-// reliableFirst puts listed servers first, and then those that surely run.
+// reliableFirst sorts servers in the seed list first, then those that are known to be running.
 func reliableFirst(x, y Candidate) int {
 	return cmp.Or(falseFirst(x.Unlisted, y.Unlisted), falseFirst(x.LivenessUnknown, y.LivenessUnknown))
 }
@@ -360,7 +364,7 @@ func (p *plan) eligible(s wire.UUID) bool {
 	return p.couldRun(s) && c.MayVote && !c.AwaitsWitness
 }
 
-// couldRun reports whether s stays, and can read the log.
+// couldRun reports whether s is alive, is staying, and can read the log.
 func (p *plan) couldRun(s wire.UUID) bool {
 	c := p.members[s]
 	stays := c.Alive && !c.Leaving && !p.Dead[s]
@@ -370,19 +374,19 @@ func (p *plan) couldRun(s wire.UUID) bool {
 // departing reports whether voter s should be replaced and then removed.
 func (p *plan) departing(s wire.UUID) bool { return p.mustGo(s) || s == p.displaced }
 
-// mustGo reports whether voter s is leaving or may not vote. It goes even without a replacement.
+// mustGo reports whether voter s is leaving or may not vote, so it goes even without a replacement.
 func (p *plan) mustGo(s wire.UUID) bool {
 	c := p.members[s]
 	return c.Leaving || c.Alive && !c.MayVote
 }
 
-// replaced reports whether s is displaced, and enough other voters are present.
+// replaced reports whether s is the displaced voter and its replacement is already voting.
 func (p *plan) replaced(s wire.UUID) bool { return s == p.displaced && p.vacancies() == 0 }
 
 // lost reports whether voter s should be replaced because it has been unreachable for a long time.
 func (p *plan) lost(s wire.UUID) bool { return p.members[s].Lost && !p.living(s) }
 
-// mayReturn reports whether s is silent, and worth keeping as a nonvoter until it answers again.
+// mayReturn reports whether s is unresponsive but worth keeping as a nonvoter in case it recovers.
 func (p *plan) mayReturn(s wire.UUID) bool {
 	c := p.members[s]
 	ends := c.Stopping || c.Leaving || p.Dead[s]
@@ -393,7 +397,8 @@ func (p *plan) mayReturn(s wire.UUID) bool {
 // isPresent reports whether voter s is neither departing nor lost.
 func (p *plan) isPresent(s wire.UUID) bool { return !p.departing(s) && !p.lost(s) }
 
-// isSilentOrStopping reports whether voter s should be replaced, but keeps its vote until then.
+// isUnresponsiveOrStopping reports whether voter s needs a replacement but keeps its vote until it
+// has one.
 func (p *plan) isSilentOrStopping(s wire.UUID) bool {
 	return p.members[s].Silent || p.members[s].Stopping
 }
@@ -412,7 +417,7 @@ func (p *plan) staying() int {
 // present counts the voters that are neither departing nor lost.
 func (p *plan) present() int { return len(filter(p.voters, p.isPresent)) }
 
-// successor returns the voter that should lead instead of the leader, or zero.
+// successor returns the voter that should take over as leader, or zero.
 func (p *plan) successor() wire.UUID {
 	leaderGoes := p.mustGo(p.Leader) || p.replaced(p.Leader) || p.members[p.Leader].Stopping
 	fit := filter(p.voters, func(s wire.UUID) bool { return s != p.Leader && p.eligible(s) && p.members[s].CaughtUp })
@@ -423,9 +428,9 @@ func (p *plan) successor() wire.UUID {
 	return fit[0]
 }
 
-// safeToRemove reports whether the living voters are still a majority without voter s, so that this
-// change and the next can commit. It is false for the last voter, and for the leader, which must
-// transfer leadership first (see Successor).
+// safeToRemove reports whether the live voters would still form a quorum without voter s, so that
+// this change and the next can commit. It is false for the last voter, and for the leader, which
+// must transfer leadership first (see Successor).
 func (p *plan) safeToRemove(s wire.UUID) bool { return s != p.Leader && p.hasMajorityWithout(s) }
 
 func (p *plan) hasMajority() bool { return Majority(len(p.voters), len(filter(p.voters, p.living))) }
@@ -438,8 +443,8 @@ func (p *plan) hasMajorityWithout(s wire.UUID) bool {
 // Majority reports whether living is a majority of voters. It is false if there are no voters.
 func Majority(voters, living int) bool { return voters > 0 && living > voters/2 }
 
-// removeDead removes a server that is proven dead without delay. A dead voter raises the quorum and
-// never answers again.
+// removeDead immediately removes a server that is proven dead. A dead voter increases the quorum
+// size and will never respond again.
 func (p *plan) removeDead() (Change, bool) {
 	for _, s := range slices.Concat(p.nonvoters, p.voters) {
 		if !p.Dead[s] || s == p.Leader {
@@ -475,7 +480,7 @@ func (p *plan) dropNonvoter() (Change, bool) {
 	return Change{}, false
 }
 
-// dropSilent removes a silent nonvoter once other servers have taken its place, and have the log.
+// dropUnresponsive removes an unresponsive nonvoter once its replacements have caught up.
 func (p *plan) dropSilent() (Change, bool) {
 	ready := filter(p.nonvoters, func(s wire.UUID) bool { return p.members[s].CaughtUp })
 	if len(p.silent) == 0 || len(ready) < p.vacancies()+p.Standbys {
@@ -503,8 +508,8 @@ func (p *plan) promotable() []wire.UUID {
 	if p.present() < p.Voters {
 		return ready
 	}
-	// Only silent or stopping voters are to be replaced. That must not hide the cluster from a roll
-	// call.
+	// We are only replacing unresponsive or stopping voters, which isn't worth the risk of moving a
+	// vote to a server that a roll call wouldn't find.
 	return filter(ready, func(s wire.UUID) bool { return p.members[s].Findable })
 }
 
@@ -513,15 +518,15 @@ func MayPromote(v Situation, server wire.UUID) bool {
 	return slices.Contains(newPlan(v).promotable(), server)
 }
 
-// IsShuttingDown reports whether server gets no role because it is stopping or leaving.
+// IsShuttingDown reports whether server is ineligible for a role because it is stopping or leaving.
 func IsShuttingDown(v Situation, server wire.UUID) bool {
 	c := newPlan(v).members[server]
 	return c.Stopping || c.Leaving
 }
 
-// promote fills a vacancy with a nonvoter that has caught up. It adds a living voter to a living
-// majority, so it is always safe. There may briefly be one voter more than Voters, until the
-// replaced voter is removed.
+// promote fills a vacancy with a nonvoter that has caught up. Adding a live voter to a live
+// majority is always safe. There may briefly be one more voter than Voters, until the replaced one
+// is removed.
 func (p *plan) promote() (Change, bool) {
 	ready := p.promotable()
 	if len(ready) == 0 {
@@ -531,9 +536,9 @@ func (p *plan) promote() (Change, bool) {
 }
 
 // removeLost removes a lost voter if the number of voters is even. The group then tolerates one
-// more failure: 4 voters need 3 answers, and 3 voters need only 2. If the number is odd, the lost
-// voter stays, because the quorum would be the same without it, and it may return. The exception is
-// a voter that blocks the departure of another.
+// more failure: a quorum is 3 of 4 voters, but only 2 of 3. If the number is odd, the lost voter
+// stays, because the quorum size would be the same without it and it may return. The exception is a
+// voter that is blocking another's departure.
 func (p *plan) removeLost() (Change, bool) {
 	if !p.hasMajority() {
 		return Change{}, false
@@ -551,16 +556,16 @@ func (p *plan) removeLost() (Change, bool) {
 	return Change{}, false
 }
 
-// blocksDeparture reports whether the missing durable voter s must be removed, so that another
-// voter can leave. A voter that is unknown to gossip need not be lost: it may have left long ago,
-// and a new leader would need more time to find it lost than the departing voter can wait.
+// blocksDeparture reports whether the missing durable voter s must be removed so that another voter
+// can leave. If s is unknown to gossip, we don't wait for it to be lost: it may have left long ago,
+// and a new leader would take longer to declare it lost than the departing voter can wait.
 func (p *plan) blocksDeparture(s wire.UUID) bool {
 	another := func(o wire.UUID) bool { return o != s && p.mustGo(o) }
 	missing := p.lost(s) || p.members[s].UnknownToGossip
 	return p.Durable && missing && slices.ContainsFunc(p.voters, another)
 }
 
-// removeDeparting removes a departing voter once its replacement votes, or if no server could
+// removeDeparting removes a departing voter once its replacement is voting, or if no server can
 // replace it in time.
 func (p *plan) removeDeparting() (Change, bool) {
 	for _, s := range p.voters {
@@ -575,16 +580,17 @@ func (p *plan) removeDeparting() (Change, bool) {
 	return Change{}, false
 }
 
-// awaitsReplacement reports whether the departing voter s can wait for a server that will vote.
+// awaitsReplacement reports whether the departing voter s has a replacement coming and can wait for
+// it.
 func (p *plan) awaitsReplacement(s wire.UUID) bool {
 	replacementComes := len(p.voters) <= p.Voters && len(p.outside)+len(p.nonvoters) > 0
 	return replacementComes && !p.members[s].Overdue
 }
 
-// keeps reports whether a leaving durable voter stays in the configuration. It stays if the number
-// of voters is odd, no other voter is missing, and it has no replacement. Its removal would gain
-// nothing, since both 3 voters and 2 voters need 2 answers. And if another voter died after the
-// removal, the survivor and the returning server could not form a majority.
+// keeps reports whether a leaving durable voter stays in the configuration. It does if the number
+// of voters is odd, no other voter is missing, and it has no replacement. Removing it would gain
+// nothing, since the quorum is 2 for both 3 voters and 2. And if another voter died after the
+// removal, the survivor and the returning server couldn't form a quorum.
 func (p *plan) keeps(s wire.UUID) bool {
 	odd := len(p.voters)%2 != 0
 	unreplaced := len(p.voters) <= p.Voters
@@ -593,8 +599,8 @@ func (p *plan) keeps(s wire.UUID) bool {
 	return p.Durable && p.members[s].Leaving && removalGainsNothing
 }
 
-// MayKeep reports whether a leaving voter can stop now and stay in the configuration (see keeps).
-// No change may be due, and the other living voters must be a majority.
+// MayKeep reports whether a leaving voter can exit now and stay in the configuration (see keeps).
+// This requires that no change is pending and that the other live voters form a quorum.
 func MayKeep(v Situation, server wire.UUID) bool {
 	p := newPlan(v)
 	isFollowingVoter := server != p.Leader && slices.Contains(p.voters, server)
@@ -605,7 +611,7 @@ func MayKeep(v Situation, server wire.UUID) bool {
 	return len(p.outside)+len(p.nonvoters) == 0 && Majority(len(p.voters), len(others))
 }
 
-// takeVote demotes voter s if it can be a standby, and otherwise removes it.
+// dropVoter demotes voter s if it can be a standby, and otherwise removes it.
 func (p *plan) takeVote(s wire.UUID, reason string) Change {
 	if p.eligible(s) || p.mayReturn(s) {
 		return Change{Kind: Demote, Server: s, Reason: reason}
@@ -613,9 +619,9 @@ func (p *plan) takeVote(s wire.UUID, reason string) Change {
 	return Change{Kind: Remove, Server: s, Reason: reason}
 }
 
-// removeSurplus takes one vote if there are more than wanted. It prefers lost voters, then
-// unreachable voters, then stopping ones, then the costliest, then voters that are behind, then the
-// youngest. Gossip may decide here, because some voter must go anyway.
+// removeSurplus drops one voter if there are too many. It picks lost voters first, then unreachable
+// ones, stopping ones, the worst placed, those whose log is behind, and finally the youngest.
+// Relying on gossip is fine here, because some voter has to go anyway.
 func (p *plan) removeSurplus() (Change, bool) {
 	if p.staying() <= p.Voters {
 		return Change{}, false
@@ -630,7 +636,7 @@ func (p *plan) removeSurplus() (Change, bool) {
 			g.compare(y, x), falseFirst(x.CaughtUp, y.CaughtUp),
 		)
 	})
-	// A stopping leader cannot remove itself, and no healthy voter must go in its place.
+	// A stopping leader can't remove itself, and we must not drop a healthy voter in its place.
 	hasHealthyToSpare := len(filter(p.voters, p.isHealthy)) > p.Voters
 	for _, s := range worst {
 		if p.safeToRemove(s) && (hasHealthyToSpare || !p.isHealthy(s)) {
@@ -640,15 +646,16 @@ func (p *plan) removeSurplus() (Change, bool) {
 	return Change{}, false
 }
 
-// addNonvoter adds a server if more voters or standbys are needed, or if it is better than a
-// nonvoter. In that case dropNonvoter then removes the worst.
+// addNonvoter adds a server if more voters or standbys are needed, or if it is better placed than
+// an existing nonvoter. In the latter case, dropNonvoter then removes the worst one.
 func (p *plan) addNonvoter() (Change, bool) {
 	var wanted []wire.UUID
 	switch {
 	case len(p.replacers) > 0 && !slices.ContainsFunc(p.nonvoters, p.mayFill):
 		wanted = filter(p.outside, p.mayFill)
 	case len(p.nonvoters) < p.vacancies()+p.Standbys:
-		// A call to a dead process takes seconds, in which the leader changes nothing else.
+		// Consider only the most reliable candidates. A call to a dead process takes seconds, during
+		// which the leader can't make other changes.
 		wanted = filter(p.outside, func(s wire.UUID) bool { return reliableFirst(p.members[s], p.members[p.outside[0]]) == 0 })
 	default:
 		wanted = p.betterStandbys()

@@ -6,32 +6,33 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Each lock waits several times for the leader, but never for one slow follower. So a leader hands
-// over if, even at its best, it has been much slower than another voter at its worst. A pause or a
-// burst of load leaves the leader's best as it was, and voters with the same load differ too
-// little.
+// Every lock waits for the leader several times, but never for a single slow follower. A leader
+// therefore transfers leadership if, even at its best, it has been much slower than another voter
+// at its worst. This ignores transient problems, since a pause or a burst of load doesn't affect
+// the leader's best period. It also ignores uniform load, since the voters then differ too little.
 
 const (
-	// slowDelay is the delay from which a leader is slow. A process that is stopped for half of each
-	// 100 ms has 12 ms, and a healthy one has about 1 ms.
+	// slowDelay is the scheduling delay at which a leader is considered slow. A process that is
+	// throttled for half of every 100 ms measures 12 ms, and a healthy one about 1 ms.
 	slowDelay = 10 * time.Millisecond
-	// slowFactor is how many times slower than its successor a leader must be. It leaves room for the
-	// work that moves with the leadership.
+	// slowFactor is how many times slower than its successor a leader must be. It leaves headroom for
+	// the extra work that the successor takes on as leader.
 	slowFactor = 4
-	// delaysPerElection is how many delays must fit into SessionTTL, so that a process keeps its locks
-	// through a change of the leader.
+	// delaysPerElection is how many scheduling delays must fit within SessionTTL for a process to keep
+	// its locks through a leader change.
 	delaysPerElection = 33
 )
 
-// SchedulingDelay says how long a process has lately waited for a processor.
+// SchedulingDelay describes how long a process has recently had to wait for a CPU.
 type SchedulingDelay struct {
-	Best, Worst time.Duration // the least and the greatest mean delay of several periods
-	// Declines means that the process takes part in no handover for speed now, in either direction.
+	Best, Worst time.Duration // the lowest and highest mean delay over several periods
+	// Declines means that the process currently won't give up or accept leadership for the sake of
+	// speed.
 	Declines bool
 }
 
-// SeeksFasterVoter reports whether a leader with this delay would hand over, given a voter that
-// never waits for a processor.
+// SeeksFasterVoter reports whether a leader with this delay would transfer leadership to an ideal
+// voter with no delay at all.
 func (d SchedulingDelay) SeeksFasterVoter(sessionTTL time.Duration) bool {
 	return d.Best >= slowDelay && !d.Declines && d.survivesElection(sessionTTL)
 }
@@ -40,9 +41,9 @@ func (d SchedulingDelay) survivesElection(sessionTTL time.Duration) bool {
 	return d.Worst <= sessionTTL/delaysPerElection
 }
 
-// FasterVoter returns the voter to which a slow leader should transfer the leadership, if any.
-// Speed is worth no risk: the leader stays while a change is due, and unless delays shows that
-// each living voter would keep its locks.
+// FasterVoter returns the voter to which a slow leader should transfer leadership, if any. Speed
+// isn't worth any risk, so the leader stays if a change is pending, or unless delays shows that
+// every live voter would keep its locks through the transfer.
 func FasterVoter(v Situation, delays map[wire.UUID]SchedulingDelay, sessionTTL time.Duration) (wire.UUID, bool) {
 	leader := delays[v.Leader]
 	if !leader.SeeksFasterVoter(sessionTTL) || !IsSettled(v) {

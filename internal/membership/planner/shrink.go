@@ -6,22 +6,24 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A memory cluster with a witness takes the vote of a silent server also without a replacement.
+// An in-memory cluster with a witness drops an unresponsive voter even without a replacement.
 //
-// That is a trade. While the third voter is silent, the other two tolerate no failure either way.
-// But it may only be cut off. If one of the two then fails, it could restore the majority by its
-// return, and once it is dropped it cannot: the cluster ends, with its detached locks.
+// This is a trade-off. While the third voter is unresponsive, the other two can't tolerate a
+// failure either way. But it may only be partitioned. If one of the two then fails, the third could
+// restore quorum by coming back. Once it has been dropped it can't, so the cluster terminates and
+// its detached locks are lost.
 //
-// Dropping it is still better, because a voter that has been silent for LostAfter is usually dead.
-// One of two voters can leave. And if one of them crashes, they can prove that their cluster has
-// ended, while a silent server in the record would make the takeover wait for WitnessTimeout.
+// Dropping it is still better, because a voter that has been unresponsive for LostAfter is usually
+// dead. Either of the two remaining voters can then leave. And if one crashes, they can prove that
+// their cluster has terminated, whereas an unresponsive server in the witness record would make the
+// takeover wait for WitnessTimeout.
 //
-// Without a witness the silent voter stays, because the cluster could shrink to a single voter,
-// which a roll call may overlook. A durable voter stays because it may return with its log.
+// Without a witness the unresponsive voter stays, because the cluster could shrink to a single
+// voter, which a roll call might miss. A durable voter stays because it may return with its log.
 
-// shrink takes the vote of a server that is lost, or whose LeaveWaitExpired is set and that keeps
-// another voter from leaving. The latter stays a nonvoter until it is lost, because adding it again
-// needs the witness.
+// shrink drops a voter that is lost, or one that has LeaveWaitExpired set and is keeping another
+// voter from leaving. The latter remains a nonvoter until it is lost, because adding it back would
+// require the witness.
 func (p *plan) shrink() (Change, bool) {
 	if !p.Witnessed || p.Durable || !p.hasMajority() {
 		return Change{}, false
@@ -42,7 +44,7 @@ func (p *plan) shrink() (Change, bool) {
 	return Change{}, false
 }
 
-// cannotLeave reports whether voter s must go now, but is needed for the majority.
+// cannotLeave reports whether voter s must go now but is needed for quorum.
 func (p *plan) cannotLeave(s wire.UUID) bool {
 	return p.mustGo(s) && !p.awaitsReplacement(s) && !p.hasMajorityWithout(s)
 }

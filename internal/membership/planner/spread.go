@@ -7,15 +7,15 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// The failure of one zone or machine should not take the majority with it. And a starting process
-// must find the voters, so they should be listed: at addresses that Peers or Discover give. This
-// file decides which servers are the better voters and standbys in both respects.
+// The failure of one zone or machine shouldn't take out a majority. A starting process must also be
+// able to find the voters, so they should be listed, meaning at seed addresses from Peers or
+// Discover. This file ranks voters and standbys by both criteria.
 //
-// One measure, the cost, ranks all servers. A vote or a standby's role moves only if the move
-// lowers the cost of the whole group. So the moves end, and none is undone while the processes stay
-// the same.
+// Both are combined into a single cost. A voter or standby role only moves if that lowers the cost
+// of the whole group. Rebalancing therefore converges, and no move is undone as long as the set of
+// processes stays the same.
 
-// cost says how badly a server fits into a group. An earlier element outweighs all later ones.
+// cost measures how poorly a server fits into a group. Costs are compared lexicographically.
 type cost [4]int
 
 const (
@@ -27,8 +27,8 @@ const (
 
 func (c cost) compare(d cost) int { return slices.Compare(c[:], d[:]) }
 
-// group is a set of servers that should not fail together. A server that is in it several times
-// weighs more.
+// group is a multiset of servers that should not fail together. Repeating a server increases its
+// weight.
 type group []Candidate
 
 func (p *plan) groupOf(servers []wire.UUID) group {
@@ -44,8 +44,8 @@ func (p *plan) voterGroup() group {
 	return p.groupOf(filter(p.voters, func(s wire.UUID) bool { return !p.mustGo(s) && !p.lost(s) && !p.isSilentOrStopping(s) }))
 }
 
-// standbyGroup returns the group that a nonvoter should fit into. Another nonvoter weighs more than
-// all voters, so that a standby outlives any zone.
+// standbyGroup returns the group against which a nonvoter's cost is computed. Each nonvoter
+// outweighs all voters combined, so that some standby survives the loss of any zone.
 func (p *plan) standbyGroup() group {
 	voters := p.voterGroup()
 	return append(slices.Repeat(p.groupOf(p.nonvoters), len(voters)+1), voters...)
@@ -80,8 +80,8 @@ func (g group) cost(c Candidate) (k cost) {
 // compare orders a and b by their cost.
 func (g group) compare(a, b Candidate) int { return g.cost(a).compare(g.cost(b)) }
 
-// gain returns how much the cost falls if in takes the place of out. g must not contain out. The
-// exchange of a known failure domain for an unknown one is a loss, because it may gain nothing.
+// gain returns how much the cost drops if in replaces out. g must not contain out. Trading a known
+// failure domain for an unknown one is scored as a loss, because it might not improve anything.
 func (g group) gain(out, in Candidate) cost {
 	gain := g.cost(out)
 	for i, k := range g.cost(in) {
@@ -99,20 +99,20 @@ func (g group) gain(out, in Candidate) cost {
 	return gain
 }
 
-// cheapest returns the first of the servers that fit best into g. servers must not be empty.
+// cheapest returns the first of servers with the lowest cost in g. servers must not be empty.
 func (p *plan) cheapest(g group, servers []wire.UUID) wire.UUID {
 	return slices.MinFunc(servers, func(a, b wire.UUID) int { return g.compare(p.members[a], p.members[b]) })
 }
 
-// replacements returns the candidates that gain most if they replace one of holders in g. It
-// returns none if no allowed exchange gains anything.
+// replacements returns the candidates that lower the cost of g the most by replacing one of
+// holders. The result is empty if no allowed swap lowers it.
 func (p *plan) replacements(g group, holders, candidates []wire.UUID, allowed func(gain cost) bool) map[wire.UUID]bool {
 	var most cost
 	best := make(map[wire.UUID]bool)
 	for _, out := range p.groupOf(holders) {
 		rest := g.without(out.Server)
 		if rest.cost(out) == (cost{}) {
-			continue // the usual case, which saves a pass over a large fleet
+			continue // the common case; skipping it saves a pass over a large fleet
 		}
 		for _, s := range candidates {
 			gain := rest.gain(out, p.members[s])
@@ -132,14 +132,14 @@ func (p *plan) replacements(g group, holders, candidates []wire.UUID, allowed fu
 	return best
 }
 
-// settled reports whether a move for a better spread may begin. Such a move is never urgent, and
-// must not cost an unreachable voter its vote.
+// settled reports whether rebalancing may start. It is never urgent, and must not cause an
+// unreachable voter to lose its vote.
 func (p *plan) settled() bool {
 	return !p.ListPending && len(filter(p.voters, p.eligible)) == len(p.voters)
 }
 
-// chooseDisplaced sets displaced to the costliest voter if another server should have its vote, or
-// has it already. Of equal voters the youngest goes first, and the leader last.
+// chooseDisplaced sets displaced to the worst-placed voter if another server should replace it or
+// already has. Among equally placed voters, the youngest goes first and the leader last.
 func (p *plan) chooseDisplaced() {
 	g := p.voterGroup()
 	holders := filter(p.voters, p.eligible)
@@ -162,16 +162,17 @@ func (p *plan) chooseDisplaced() {
 		return // removeSurplus must remove an unreachable voter instead
 	case p.members[worst].Unlisted:
 	case worst != p.Leader, len(holders) < len(g):
-		return // removeSurplus chooses; it prefers an unreachable voter, and can't remove the leader
+		return // leave it to removeSurplus, which prefers unreachable voters but can't drop the leader
 	}
 	p.displaced = worst
 }
 
-// mayFill reports whether server s may fill a vacancy. The vote of a displaced voter is only for
-// one of the replacers.
+// mayFill reports whether server s may fill a vacancy. A displaced voter's seat is reserved for the
+// replacers.
 func (p *plan) mayFill(s wire.UUID) bool { return len(p.replacers) == 0 || p.replacers[s] }
 
-// betterStandbys returns the servers outside that would spread the standbys most.
+// betterStandbys returns the servers outside the configuration that would most improve the
+// standbys' spread.
 func (p *plan) betterStandbys() []wire.UUID {
 	if !p.settled() || p.vacancies() > 0 {
 		return nil
