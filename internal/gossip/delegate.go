@@ -10,9 +10,9 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// memberlist calls the methods in this file, most of them with its node lock held. They take only
-// the table's lock and never call memberlist. They run on memberlist's goroutines, so they catch
-// their own panics.
+// The methods in this file are memberlist callbacks. memberlist holds its node lock during most of
+// them, so they take only the table's lock and never call back into memberlist. They run on
+// memberlist's goroutines, so each recovers from its own panics.
 var (
 	_ memberlist.Delegate      = (*Gossip)(nil)
 	_ memberlist.EventDelegate = (*Gossip)(nil)
@@ -21,7 +21,7 @@ var (
 	_ memberlist.PingDelegate  = (*Gossip)(nil)
 )
 
-// NodeMeta implements memberlist.Delegate. It returns the metadata of this process.
+// NodeMeta implements memberlist.Delegate. It returns this process's encoded metadata.
 func (g *Gossip) NodeMeta(int) []byte {
 	defer g.cfg.Spawner.Catch(nil)
 	return g.members.selfMeta().encodeFilled()
@@ -30,13 +30,14 @@ func (g *Gossip) NodeMeta(int) []byte {
 // NotifyMsg implements memberlist.Delegate. This package sends no user messages.
 func (g *Gossip) NotifyMsg([]byte) {}
 
-// LocalState implements memberlist.Delegate. It returns the greeting of this process.
+// LocalState implements memberlist.Delegate. It returns the greeting that this process attaches to
+// each member list exchange.
 func (g *Gossip) LocalState(bool) []byte {
 	defer g.cfg.Spawner.Catch(nil)
 	return g.members.greeting().encode()
 }
 
-// MergeRemoteState implements memberlist.Delegate. It receives the greeting of a peer.
+// MergeRemoteState implements memberlist.Delegate. It handles a peer's greeting.
 func (g *Gossip) MergeRemoteState(p []byte, _ bool) {
 	defer g.cfg.Spawner.Catch(nil)
 	if other, err := decodeGreeting(p); err == nil {
@@ -44,19 +45,21 @@ func (g *Gossip) MergeRemoteState(p []byte, _ bool) {
 	}
 }
 
-// AckPayload implements memberlist.PingDelegate. The answer to a probe has the size of the fleet,
-// because the next exchange is too late for a client of a fleet that grows fast.
+// AckPayload implements memberlist.PingDelegate. It piggybacks the fleet size on each probe ack.
+// Clients also learn the size from list exchanges, but those are too infrequent to keep up with a
+// fast-growing fleet.
 func (g *Gossip) AckPayload() []byte {
 	defer g.cfg.Spawner.Catch(nil)
 	return binary.AppendUvarint(nil, uint64(g.Size()))
 }
 
-// NotifyPingComplete implements memberlist.PingDelegate. n has answered a direct probe.
+// NotifyPingComplete implements memberlist.PingDelegate. memberlist calls it when n acks a direct
+// probe.
 func (g *Gossip) NotifyPingComplete(n *memberlist.Node, _ time.Duration, payload []byte) {
 	defer g.cfg.Spawner.Catch(nil)
 	g.members.heard(n.Name)
 	g.members.probes.answered.Add(1)
-	if size, length := binary.Uvarint(payload); length > 0 { // released builds send none
+	if size, length := binary.Uvarint(payload); length > 0 { // older builds send no payload
 		g.members.answeredWithSize(n.Name, int(min(size, maxMembers)))
 	}
 	g.restAfterProbe()
@@ -70,16 +73,16 @@ func (g *Gossip) NotifyAlive(n *memberlist.Node) (err error) {
 	}
 	switch {
 	case err == nil:
-		base.Wake(g.idle.wake) // memberlist may forward the message, or send its own
+		base.Wake(g.idle.wake) // memberlist may now have a broadcast to send
 	case errors.Is(err, errForeign):
 		g.notifyChanged()
 	}
 	return err
 }
 
-// NotifyMerge implements memberlist.MergeDelegate. It rejects a peer's whole list if all live
-// processes in it belong to another open cluster, so that the join counts as failed. Otherwise
-// NotifyAlive checks each process.
+// NotifyMerge implements memberlist.MergeDelegate. If every live process in a peer's list belongs
+// to another formed cluster, it rejects the whole list, which makes the join fail. Otherwise it
+// leaves NotifyAlive to check the processes one by one.
 func (g *Gossip) NotifyMerge(peers []*memberlist.Node) (err error) {
 	defer g.cfg.Spawner.Catch(&err)
 	foreign := 0
@@ -108,13 +111,13 @@ func (g *Gossip) NotifyJoin(n *memberlist.Node) { g.put(n, Alive) }
 // NotifyUpdate implements memberlist.EventDelegate.
 func (g *Gossip) NotifyUpdate(n *memberlist.Node) { g.put(n, Alive) }
 
-// NotifyLeave implements memberlist.EventDelegate. n has left or has failed.
+// NotifyLeave implements memberlist.EventDelegate. memberlist calls it when n leaves or fails.
 func (g *Gossip) NotifyLeave(n *memberlist.Node) { g.put(n, Failed) }
 
 func (g *Gossip) put(n *memberlist.Node, s State) {
 	defer g.cfg.Spawner.Catch(nil)
 	if n.Name == g.node {
-		g.idle.noteActivity() // memberlist has a broadcast about this process
+		g.idle.noteActivity() // memberlist queued a broadcast about this process
 		return
 	}
 	isNews := g.members.put(n, s)

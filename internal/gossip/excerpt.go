@@ -8,30 +8,33 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// In an exchange, a client gets only an excerpt of a hub's list (see nodesFor). But memberlist
-// encodes its whole list for each exchange, so the work of a hub would grow with the square of the
-// fleet. A hub of a crowd therefore keeps the list that memberlist has written last, and answers
-// clients from it. memberlist then gets the client's news as packets.
+// In a member list exchange, a client receives only an excerpt of the hub's list (see nodesFor).
+// However, memberlist encodes the whole list for every exchange, so a hub's total work would be
+// quadratic in the fleet size. To avoid that, a hub in a large cluster caches the last list that
+// memberlist encoded and replies to clients from the cache. Any new information in the client's
+// request is fed to memberlist as packets.
 //
-// This keeps the leader's work for each member constant. Without it, a rolling update of the
-// clients costs the leader about 60 % more at 1,000 members, and the gap grows with the fleet.
-// "make bench-scale" measures that work.
+// This keeps the leader's work per member constant. Without the cache, a rolling update of the
+// clients costs the leader about 60% more at 1,000 members, and the gap grows with the fleet. "make
+// bench-scale" measures this.
 //
-// An excerpt has only entries that are still current, because a new client would believe an old
-// one. If the list lacks such an entry that the client needs, memberlist writes a new list.
+// An excerpt includes only entries that are still current, because a new client would accept a
+// stale one as true. If the client needs an entry that is stale or missing from the cache,
+// memberlist handles the exchange and encodes a fresh list.
 
-// reuseEach is the time for which a written list is reused, for each of its nodes. So the share of
-// a hub's time that goes into writing lists is the same for each size.
+// cacheTimePerNode, multiplied by the number of nodes, is how long a cached list stays usable.
+// Scaling with the size means that a hub spends the same fraction of its time encoding lists,
+// however large the fleet.
 const reuseEach = 2 * time.Millisecond
 
-// writtenList is a list that memberlist has written. It is never modified.
+// cachedMemberList is an immutable copy of a member list that memberlist encoded for an exchange.
 type writtenList struct {
 	nodes map[string]filter.Node // by name
 	until time.Time
 }
 
-// trim returns the outgoing stream message p. If it is an exchange, it keeps only the nodes that
-// reader needs.
+// trim removes the nodes that reader doesn't need from the outgoing stream message p. Messages
+// other than list exchanges are returned unchanged.
 func (t *transport) trim(p []byte, reader Meta) []byte {
 	if reader.Instance.IsZero() {
 		return p
@@ -40,7 +43,7 @@ func (t *transport) trim(p []byte, reader Meta) []byte {
 	if wanted == nil {
 		return p
 	}
-	x, ok := t.filter.DecodeExchange(slices.Clone(p)) // a Write must not keep p
+	x, ok := t.filter.DecodeExchange(slices.Clone(p)) // Write must not retain p
 	if !ok {
 		return p
 	}
@@ -49,7 +52,8 @@ func (t *transport) trim(p []byte, reader Meta) []byte {
 	return t.filter.EncodeExchange(x)
 }
 
-// keepList keeps the nodes that memberlist has written, if they are a crowd.
+// cacheList caches the nodes that memberlist just encoded. Below largeClusterSize it clears the
+// cache instead.
 func (t *transport) keepList(nodes []filter.Node) {
 	if len(nodes) < crowd {
 		t.written.Store(nil)
@@ -62,8 +66,8 @@ func (t *transport) keepList(nodes []filter.Node) {
 	t.written.Store(list)
 }
 
-// answerFromList handles the incoming stream message of reader in memberlist's place, and returns
-// the reply. It returns nil if memberlist must handle the message.
+// replyFromCache handles a stream message from reader without involving memberlist, and returns the
+// reply. It returns nil if memberlist has to handle the message.
 func (t *transport) answerFromList(message []byte, reader Meta) []byte {
 	list := t.written.Load()
 	if list == nil || time.Now().After(list.until) || reader.Instance.IsZero() {
@@ -74,7 +78,8 @@ func (t *transport) answerFromList(message []byte, reader Meta) []byte {
 		return nil
 	}
 	request, ok := t.filter.DecodeExchange(message)
-	if !ok || len(request.Nodes) >= crowd { // so many packets could overflow memberlist's queue
+	// Each node may become a packet, and a long list could overflow memberlist's queue.
+	if !ok || len(request.Nodes) >= crowd {
 		return nil
 	}
 	self := t.members.greeting()
@@ -86,7 +91,7 @@ func (t *transport) answerFromList(message []byte, reader Meta) []byte {
 	return t.filter.EncodeExchange(filter.Exchange{Nodes: nodes, UserState: self.encode(), Join: request.Join})
 }
 
-// merge passes a node of a peer's list to memberlist, whose own node is self.
+// merge feeds one node from a peer's list to memberlist as a packet. self is the local node name.
 func (t *transport) merge(n filter.Node, self string) {
 	p, err := t.filter.NodePacket(n, self)
 	if err != nil {
@@ -98,8 +103,8 @@ func (t *transport) merge(n filter.Node, self string) {
 	}
 }
 
-// excerpt returns the nodes of list that reader needs. It returns nil if reader needs all nodes, or
-// if list is too old for it.
+// excerpt returns the nodes in list that reader needs. It returns nil if reader needs the full
+// list, or if the entries it needs are stale.
 func (t *table) excerpt(list *writtenList, reader Meta) (nodes []filter.Node) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -117,13 +122,14 @@ func (t *table) excerpt(list *writtenList, reader Meta) (nodes []filter.Node) {
 	for _, r := range append(needed, others...) {
 		nodes = append(nodes, list.nodes[r.Instance.String()])
 	}
-	if n, isWritten := list.nodes[reader.Instance.String()]; isWritten { // it may be a suspect there
+	// Include the reader's own entry, so that it can refute a suspicion.
+	if n, isWritten := list.nodes[reader.Instance.String()]; isWritten {
 		nodes = append(nodes, n)
 	}
 	return nodes
 }
 
-// isCurrent reports whether l has the process m as alive, and with this metadata.
+// isCurrent reports whether l shows the process as alive, with exactly the metadata m.
 func (l *writtenList) isCurrent(m Meta) bool {
 	entry, isWritten := l.nodes[m.Instance.String()]
 	if !isWritten || entry.State != memberlist.StateAlive {

@@ -25,8 +25,8 @@ type Config struct {
 	Self  Meta
 	Group string // processes of other groups are ignored
 
-	// Stored is the server ID that this process may adopt while Self has none. Another process with
-	// this ID is always listed.
+	// Stored is the server ID that this process may adopt while Self has none. Any other process with
+	// the same ID is always listed, so that duplicates can be detected.
 	Stored wire.UUID
 
 	// Keys encrypt all packets and streams. There are at most eight, of KeySize bytes each. The first
@@ -38,18 +38,18 @@ type Config struct {
 	// PacketStreams carries the packets.
 	Packets       net.PacketConn
 	PacketStreams PacketStreams
-	// Dial opens a gossip stream to an IP:port. It must return when ctx ends.
+	// Dial opens a gossip stream to an IP:port. It must return when ctx is done.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// Accept returns the next incoming gossip stream. It returns an error when no more streams will
-	// arrive or ctx has ended.
+	// arrive or ctx is done.
 	Accept func(ctx context.Context) (net.Conn, error)
 
-	// Seeds returns the IP:port addresses where other processes may run. It may return a partial
-	// list together with an error. Gossip calls it periodically, with a ctx that ends after
-	// discovery.MaxLookup at the latest.
+	// Seeds returns the IP:port addresses where other processes may be running. It may return a
+	// partial list along with an error. Gossip calls it periodically, with a timeout of at most
+	// discovery.MaxLookup.
 	Seeds func(ctx context.Context) ([]string, error)
 	// Remembered returns addresses where other processes ran earlier. It may be nil. These addresses
-	// have their own limit of concurrent attempts, so stale ones never delay a seed.
+	// have a separate concurrency limit, so stale ones never delay an attempt to reach a seed.
 	Remembered func() []string
 	// Resolver resolves the names from Remembered. Nil means the system's resolver.
 	Resolver discovery.Resolver
@@ -57,11 +57,12 @@ type Config struct {
 	// Advertise is the IP:port that peers send packets to. If it is empty, Start resolves Self.Addr.
 	Advertise string
 
-	// Lag makes a process that lacks processor time probe and search less. It may be nil.
+	// Lag measures scheduling lag. A CPU-starved process probes and searches for peers less often. Lag
+	// may be nil.
 	Lag *base.Lag
 
-	// Rejected receives the sender of each packet or stream that was dropped through the sender's
-	// fault. reason is secret, group or noise, and text describes the problem. Rejected is called
+	// Rejected is called with the sender's address whenever an invalid packet or stream is dropped.
+	// reason is "secret", "group" or "noise", and text describes the problem. Rejected is called
 	// concurrently and must not block. It may be nil.
 	Rejected func(addr, reason, text string)
 
@@ -82,18 +83,18 @@ type Gossip struct {
 	seeds   seedTable
 	idle    idleSleep
 
-	mlLog *logWriter // receives the log of memberlist
+	mlLog *logWriter // receives memberlist's log output
 
 	slowLookups bool // used only by lookUpSeeds
 
-	changed       chan struct{} // cap 1
-	update        chan struct{} // cap 1: Self has changed
-	recheck       chan struct{} // cap 1: the need to search for peers may have changed
+	changed       chan struct{} // cap 1: returned by Changed
+	update        chan struct{} // cap 1: our own metadata changed
+	recheck       chan struct{} // cap 1: reevaluate whether peers are missing
 	rediscover    chan struct{} // cap 1: Rediscover was called
-	gaveUpCluster chan struct{} // cap 1: this process has given up an open cluster
-	share         chan struct{} // cap 1: Members has changed; see shareChanges
+	gaveUpCluster chan struct{} // cap 1: this process abandoned a formed cluster
+	share         chan struct{} // cap 1: the member list changed; see shareChanges
 
-	ctx    context.Context // ends with Close
+	ctx    context.Context // cancelled by Close
 	cancel context.CancelFunc
 	wg     base.WaitGroup // counts all background goroutines
 
@@ -102,7 +103,7 @@ type Gossip struct {
 	closed bool
 }
 
-// Start starts gossip and the search for peers. It blocks only to resolve Self.Addr, for at most
+// Start starts gossiping and searching for peers. It blocks only to resolve Self.Addr, for at most
 // lookupTimeout.
 func Start(cfg Config) (*Gossip, error) {
 	if err := cfg.Self.check(); err != nil {
@@ -147,32 +148,34 @@ func Start(cfg Config) (*Gossip, error) {
 		_ = g.tr.Shutdown()
 		return nil, fmt.Errorf("gossip: %w", err)
 	}
-	g.cfg.Spawner.GoIn(&g.wg, g.updater)       // ends with ctx
-	g.cfg.Spawner.GoIn(&g.wg, g.joiner)        // ends with ctx
-	g.cfg.Spawner.GoIn(&g.wg, g.shareChanges)  // ends with ctx
-	g.cfg.Spawner.GoIn(&g.wg, g.syncWithVoter) // ends with ctx
+	// These goroutines all exit when g.ctx is cancelled.
+	g.cfg.Spawner.GoIn(&g.wg, g.updater)
+	g.cfg.Spawner.GoIn(&g.wg, g.joiner)
+	g.cfg.Spawner.GoIn(&g.wg, g.shareChanges)
+	g.cfg.Spawner.GoIn(&g.wg, g.syncWithVoter)
 	return g, nil
 }
 
-// Timing of failure detection. A stopped process becomes Failed after about six seconds in a
-// small cluster, and after twelve among a thousand processes.
+// Failure detection timing. A stopped process is marked Failed after about six seconds in a small
+// cluster, and after about twelve in a cluster of a thousand.
 const (
 	probeInterval  = base.RefreshInterval
 	probeTimeout   = probeInterval / 4
-	gossipInterval = 100 * time.Millisecond // half of memberlist's default, for faster news
+	gossipInterval = 100 * time.Millisecond // half memberlist's default, to spread changes faster
 	streamTimeout  = base.CallTimeout
 	lookupTimeout  = base.CallTimeout
 	maxLeave       = base.TaskTimeout
 
-	// exchangeInterval is the pause between memberlist's own exchanges of lists. It is half of
-	// memberlist's default, because only these exchanges spread a change where UDP is blocked.
+	// exchangeInterval is the interval between memberlist's periodic list exchanges (push/pull). It is
+	// half of memberlist's default, because these exchanges are the only way for changes to spread
+	// when UDP is blocked.
 	exchangeInterval = 15 * time.Second
 
-	// updatePause follows each broadcast of the metadata, so that a burst of changes is sent as one.
-	// The pause delays little, because memberlist sends only once in each gossipInterval.
+	// updateDelay is the wait after each metadata broadcast, which coalesces a burst of changes into
+	// one. It adds little latency, because memberlist only sends once per gossipInterval anyway.
 	updatePause = gossipInterval / 10
 
-	awarenessMax = 4 // the largest factor by which a slow memberlist extends probeInterval
+	awarenessMax = 4 // maximum factor by which memberlist stretches probeInterval when it's slow
 )
 
 func (g *Gossip) settings() *memberlist.Config {
@@ -183,13 +186,13 @@ func (g *Gossip) settings() *memberlist.Config {
 	c.TCPTimeout = streamTimeout
 	c.ProbeInterval, c.ProbeTimeout = probeInterval, probeTimeout
 	c.AwarenessMaxMultiplier = awarenessMax
-	c.SuspicionMaxTimeoutMult = 3 // without confirmations, a small cluster waits 12 s
+	c.SuspicionMaxTimeoutMult = 3 // caps an unconfirmed suspicion at 12 s in a small cluster
 	c.GossipInterval = gossipInterval
 	c.PushPullInterval = exchangeInterval
 	c.DeadNodeReclaimTime = probeInterval // 0 would reject a known node at a new address
 	c.EnableCompression = false           // states are small; the filter rejects compression
 	c.UDPBufferSize -= g.tr.filter.PacketOverhead()
-	overhead := 2 + 2 + len(c.Label) // the headers of a compound message and of the label
+	overhead := 2 + 2 + len(c.Label) // compound message header plus label header
 	g.idle.emptyPacket = c.UDPBufferSize - overhead
 	c.Delegate = g
 	c.Events = g
@@ -208,29 +211,29 @@ func (g *Gossip) settings() *memberlist.Config {
 }
 
 // Members returns the known processes, including this one, sorted by name and instance. Dead
-// processes stay listed for some minutes. All callers share the slice, so none may modify it, or
-// filter it in place.
+// processes stay listed for a few minutes. The slice is shared between callers, so don't modify it
+// or filter it in place.
 func (g *Gossip) Members() []Member { return g.members.list() }
 
-// ForeignMembers returns the processes of this group that belong to another open cluster, and were
+// ForeignMembers returns the processes in this group that belong to another formed cluster and were
 // seen in the last five minutes.
 func (g *Gossip) ForeignMembers() []Member { return g.members.listForeign() }
 
 // ForeignMembersSinceOpening returns the foreign members that were seen after this process's
-// cluster had opened. The others may have died with an earlier cluster, so they are worth a probe,
-// but no report.
+// cluster formed. The remaining ones may have died along with an earlier cluster, so they are worth
+// probing but shouldn't be reported.
 func (g *Gossip) ForeignMembersSinceOpening() []Member { return g.members.listForeignSinceOpening() }
 
-// Changed returns a channel that receives a value when Members may have changed. In a voter or
-// standby that lists many processes (see crowd), it does not report the changes of clients.
+// Changed returns a channel that receives a value when Members may have changed. On a voter or
+// standby in a large cluster (see largeClusterSize), changes to clients don't trigger it.
 func (g *Gossip) Changed() <-chan struct{} { return g.changed }
 
 // Rediscover starts the next search for peers early, even if enough peers are listed. Call it when
 // a needed process is missing. Repeated calls back off.
 func (g *Gossip) Rediscover() { base.Wake(g.rediscover) }
 
-// Update changes the metadata of this process. It does not block. A burst of updates is sent as
-// one.
+// Update changes this process's metadata. It doesn't block, and a burst of updates is coalesced
+// into one broadcast.
 func (g *Gossip) Update(m Meta) {
 	was := g.members.selfMeta()
 	if g.members.setSelf(m) {
@@ -243,16 +246,17 @@ func (g *Gossip) Update(m Meta) {
 	}
 }
 
-// updater broadcasts each change of the metadata at once, and repeats it a few times. memberlist
-// sends a change four times within a few hundred milliseconds. Without the repetitions, a peer that
-// misses all four would wait one or two exchangeIntervals for the next full exchange.
+// updater broadcasts each metadata change immediately, and then rebroadcasts it a few times.
+// memberlist itself sends a change four times within a few hundred milliseconds. Without the
+// rebroadcasts, a peer that missed all four would have to wait one or two exchangeIntervals for the
+// next full exchange.
 func (g *Gossip) updater() {
 	again := time.NewTimer(base.Idle)
 	defer again.Stop()
-	repeats := len(repeatDelays) // how often the last change has been repeated
+	repeats := len(repeatDelays) // rebroadcasts of the last change so far
 	cluster := g.cfg.Self.Cluster
 	told := g.cfg.Self
-	// Peers may miss the first announcement too, so a small cluster repeats it.
+	// Peers may also miss the initial announcement, so in a small cluster we rebroadcast that too.
 	joined := time.After(repeatDelays[0])
 	for {
 		select {
@@ -271,16 +275,16 @@ func (g *Gossip) updater() {
 		self := g.members.selfMeta()
 		g.mlMu.lock()
 		if !g.left && !g.closed { // UpdateNode panics once memberlist has removed its own node
-			// UpdateNode waits until the last copy is sent. That is not needed here, so the timeout is
-			// minimal.
+			// UpdateNode blocks until the last copy is sent. We don't need to wait for that, so pass the
+			// shortest possible timeout.
 			_ = g.ml.UpdateNode(time.Nanosecond)
 			g.idle.noteActivity()
 		}
 		g.mlMu.unlock()
 		switch hasJoined := self.Open && !told.Open; {
 		case hasJoined && g.Size() < crowd:
-			// memberlist has queued a broadcast for each member that it has just learned of, and sends
-			// the longest first.
+			// memberlist just queued a broadcast for every member it discovered, and it sends the longest
+			// first. Send enough pings to carry them all, so that ours is included.
 			g.tellLeader(1 + len(g.Members())/broadcastsPerPing)
 		case self != told, repeats == 1:
 			g.tellLeader(1)
@@ -302,32 +306,35 @@ func (g *Gossip) updater() {
 	}
 }
 
-// broadcastsPerPing is about how many announcements of members fit into one packet.
+// broadcastsPerPing is roughly how many member announcements fit in one packet.
 const broadcastsPerPing = 6
 
-// tellLeader sends the queued broadcasts to the leader, which waits for them before it calls a new
-// process ready. Gossip would take several rounds. memberlist adds its broadcasts to each ping.
+// notifyLeader pings the leader directly, so that memberlist piggybacks its queued broadcasts on
+// the pings. The leader doesn't consider a new process ready until it has seen the process's
+// metadata, and ordinary gossip would take several rounds to deliver it.
 func (g *Gossip) tellLeader(pings int) {
 	node, addr, ok := g.members.leader()
 	if !ok {
 		return
 	}
 	for range pings {
-		// The goroutine ends with probeTimeout. If the packet is lost, gossip brings the news.
+		// The goroutine exits within probeTimeout. If the ping is lost, ordinary gossip still delivers
+		// the update.
 		g.cfg.Spawner.Go(func() { _, _ = g.ml.Ping(node, net.UDPAddrFromAddrPort(addr)) })
 	}
 }
 
-// repeatDelays are the pauses before each repetition of a change. A crowd uses only the last
-// one. There, each process forwards a change at least eight times, so only an unreachable process
-// misses all copies. Also, when many processes join at once, their repetitions would fill all
-// packets.
+// rebroadcastDelays are the delays before each rebroadcast of a metadata change. A large cluster
+// uses only the last one, for two reasons. Each of its processes forwards a change at least eight
+// times, so only an unreachable process misses every copy. And when many processes join
+// simultaneously, their rebroadcasts would fill every packet.
 var repeatDelays = [...]time.Duration{4 * gossipInterval, 10 * gossipInterval, 30 * gossipInterval}
 
-// Leave announces that this process leaves, so that peers list it as Left and not as Failed. It
-// takes a few hundred milliseconds, and at most timeout or maxLeave. Close must follow.
+// Leave announces that this process is leaving, so that peers list it as Left rather than Failed.
+// It usually takes a few hundred milliseconds, and never longer than timeout or maxLeave. The
+// caller must still call Close.
 func (g *Gossip) Leave(timeout time.Duration) error {
-	// Both halves of the timeout must be positive, because 0 means no limit for memberlist.
+	// Keep both halves of the timeout positive, because memberlist treats 0 as no limit.
 	timeout = max(2*time.Nanosecond, min(timeout, maxLeave))
 	self := g.members.selfMeta()
 	self.Leaving = true
@@ -347,8 +354,8 @@ func (g *Gossip) Leave(timeout time.Duration) error {
 	return nil
 }
 
-// Close stops gossip at once and waits for its goroutines. Without a Leave before it, peers detect
-// the stop by probing.
+// Close stops gossip immediately and waits for its goroutines to exit. Unless Leave was called
+// first, peers only find out when their probes fail.
 func (g *Gossip) Close() error {
 	g.cancel()
 	err := g.shutdown()
@@ -367,16 +374,16 @@ func (g *Gossip) shutdown() error {
 	return g.ml.Shutdown()
 }
 
-// chanMutex is a lock that may be held while waiting for a timer. A sync.Mutex does not work in
-// tests: virtual time stops while a goroutine waits for one.
+// chanMutex is a mutex that may be held while waiting for a timer. A sync.Mutex would hang tests,
+// because virtual time doesn't advance while a goroutine is blocked on one.
 type chanMutex chan struct{} // cap 1
 
 func (t chanMutex) lock()   { t <- struct{}{} }
 func (t chanMutex) unlock() { <-t }
 
-// isLate reports whether this process has so much lag that it cannot read the answer to a probe in
-// time.
+// isLagging reports whether scheduling lag is too high for this process to read a probe's ack
+// before the probe times out.
 func (cfg *Config) isLate() bool {
-	const hops = 8 // of a probe over a stream
+	const hops = 8 // messages to wait for in a probe over a stream
 	return cfg.Lag.Extension(hops) > probeTimeout
 }

@@ -7,25 +7,26 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// memberlist looks for broadcasts every gossipInterval, also if nothing has changed for hours.
-// Those wake-ups would be most of the cost of an idle process. So its goroutine sleeps in
-// GetBroadcasts while gossip is idle. memberlist's ticker then costs nothing, because no goroutine
-// waits for it.
+// memberlist polls for broadcasts every gossipInterval, even if nothing has changed for hours.
+// Those wakeups would account for most of an idle process's CPU time. To avoid them, we block
+// memberlist's gossip goroutine in GetBroadcasts while there is nothing to send. Its ticker then
+// costs nothing, because no goroutine is waiting on it.
 //
-// A suspicion or a refutation cannot end the sleep, because memberlist does not report them to its
-// delegates. They travel with the probes and their answers, and at the latest after the sleep,
-// which lasts one probeInterval.
+// Suspicions and refutations can't wake the goroutine, because memberlist doesn't report them to
+// its delegates. They are still piggybacked on probes and acks, and are otherwise sent when the
+// sleep is over, which takes at most one probeInterval.
 
 // idleSleep lets memberlist's gossip goroutine sleep while it has nothing to send.
 type idleSleep struct {
-	lastActivity atomic.Pointer[time.Time] // nil before the first
+	lastActivity atomic.Pointer[time.Time] // nil until the first activity
 	wake         chan struct{}             // cap 1
-	// emptyPacket is the room that memberlist offers when it gossips and has nothing to send. With a
-	// probe or an answer, which must not wait, it offers less.
+	// emptyPacket is the byte limit that memberlist passes to GetBroadcasts in a gossip round with
+	// nothing queued. The limit is smaller if the packet already holds a probe or an ack, which is how
+	// we recognize the calls that must not block.
 	emptyPacket int
 }
 
-// noteActivity ends the sleep, and prevents the next one for a probeInterval.
+// markActive wakes the gossip goroutine and keeps it awake for one probeInterval.
 func (s *idleSleep) noteActivity() {
 	now := time.Now()
 	s.lastActivity.Store(&now)
@@ -37,19 +38,20 @@ func (s *idleSleep) wasActive() bool {
 	return last != nil && time.Since(*last) < probeInterval
 }
 
-// clientProbeInterval replaces probeInterval at a client while its probes are answered and its list
-// does not change. No lock depends on these probes, and each one wakes two processes.
+// clientProbeInterval replaces probeInterval on a client whose probes succeed and whose member list
+// is stable. No lock depends on these probes, and each one wakes up two processes.
 const clientProbeInterval = 3 * probeInterval
 
-// restAfterProbe delays the next probe of an idle client. It blocks the goroutine that probes,
-// because memberlist's interval is fixed, and the role of a process is not.
+// restAfterProbe delays an idle client's next probe by blocking memberlist's probe goroutine. We
+// can't just configure a longer interval, because memberlist fixes it at startup and a process's
+// role can change.
 func (g *Gossip) restAfterProbe() {
 	if self := g.members.selfMeta(); self.Open && !self.inRaft() && !g.idle.wasActive() {
-		_ = g.sleep(clientProbeInterval) // Close ends the probes too
+		_ = g.sleep(clientProbeInterval) // fails only on Close, which also stops the probes
 	}
 }
 
-// sleep waits for d. It fails if Close ends the wait.
+// sleep waits for d. It returns base.ErrClosed if Close interrupts the wait.
 func (g *Gossip) sleep(d time.Duration) error {
 	select {
 	case <-time.After(d):
@@ -59,11 +61,13 @@ func (g *Gossip) sleep(d time.Duration) error {
 	}
 }
 
-// GetBroadcasts implements memberlist.Delegate. This package has no broadcasts.
+// GetBroadcasts implements memberlist.Delegate. This package has no broadcasts of its own, and only
+// uses the callback to block memberlist's gossip goroutine while it's idle.
 func (g *Gossip) GetBroadcasts(_, room int) [][]byte {
 	defer g.cfg.Spawner.Catch(nil)
 	hasMessage := room != g.idle.emptyPacket
-	// A change reaches all clients of a large fleet at once, so they do not stay awake after it.
+	// Clients in a large fleet go straight back to sleep after a change. Otherwise each change would
+	// keep all of them awake at the same time.
 	if hasMessage || g.idle.wasActive() && !g.Partial() {
 		return nil
 	}

@@ -6,22 +6,22 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Gossip lists a dead instance as alive for some seconds, even after its process has restarted. A
-// few processes that restart several times would look like a large fleet, and would stop listing
-// each other. So only the latest instance of a process counts.
+// Gossip keeps listing a dead instance as alive for a few seconds, even after its process restarts.
+// If we counted every instance, a few repeatedly restarting processes would look like a large fleet
+// and would stop listing each other. We therefore count only the latest instance of each process.
 
 // supersedes reports whether m is a later instance of the same process as old.
 func supersedes(m, old Meta) bool {
 	return m.Name == old.Name && m.Addr == old.Addr && m.Started > old.Started
 }
 
-// present returns the number of live peers, without superseded instances. t.mu must be held.
+// present returns the number of live peers, excluding superseded instances. t.mu must be held.
 func (t *table) present() int { return t.living - t.superseded }
 
 // isPresent reports whether r is alive and the latest instance of its process.
 func (r *row) isPresent() bool { return r.State == Alive && !r.superseded }
 
-// count adds by to each counter that includes r. t.mu must be held.
+// count adds r to the table's counters if by is 1, and removes it if by is -1. t.mu must be held.
 func (t *table) count(r *row, by int) {
 	if r.State != Alive {
 		return
@@ -39,8 +39,9 @@ func (t *table) count(r *row, by int) {
 	}
 }
 
-// markSuperseded marks the instances of name for which a later instance exists. The mark lasts only
-// while the later instance is alive, because wall clocks can go back. t.mu must be held.
+// markSuperseded flags the instances of name that have a later instance. The flag is set only while
+// the later instance is alive, because "later" is based on wall clocks, which can go backward. t.mu
+// must be held.
 func (t *table) markSuperseded(name string) {
 	runs := t.instances(name)
 	for _, r := range runs {
@@ -54,7 +55,8 @@ func (t *table) markSuperseded(name string) {
 	}
 }
 
-// replacesListed reports whether m supersedes an instance that currently counts. t.mu must be held.
+// replacesListed reports whether m supersedes an instance that is currently present. t.mu must be
+// held.
 func (t *table) replacesListed(m Meta) bool {
 	return slices.ContainsFunc(t.instances(m.Name), func(r *row) bool { return r.isPresent() && supersedes(m, r.Meta) })
 }
@@ -69,8 +71,8 @@ func (t *table) instances(name string) []*row {
 	return t.sorted[from:to]
 }
 
-// LatestInstance returns the current instance of server, or false if all has none. After a restart
-// at another address, gossip lists the server twice for minutes.
+// LatestInstance returns the current instance of server, or false if all contains none. A server
+// that restarts at a different address appears twice in gossip for several minutes.
 func LatestInstance(server wire.UUID, all []Member) (latest Member, ok bool) {
 	for _, m := range all {
 		if m.Server == server && (!ok || IsLaterInstance(m, latest)) {
@@ -81,9 +83,9 @@ func LatestInstance(server wire.UUID, all []Member) (latest Member, ok bool) {
 }
 
 // IsLaterInstance reports whether m is a later instance of a server than old. A server with a
-// DataDir can restart, and gossip needs seconds to notice that the previous instance has ended. An
-// alive instance ranks above a suspect, and a suspect above all others. At equal rank, the instance
-// that was discovered last wins.
+// DataDir keeps its ID across restarts, and gossip takes seconds to notice that the previous
+// instance exited. Alive ranks above Suspect, which ranks above all other states. Ties go to the
+// most recently discovered instance.
 func IsLaterInstance(m, old Member) bool {
 	better := rankOf(m.State) - rankOf(old.State)
 	return better > 0 || better == 0 && cameLater(m, old)
@@ -99,9 +101,10 @@ func rankOf(s State) int {
 	return 0
 }
 
-// LatestByAddr returns the last process that was started at each address. Gossip lists a dead
-// process as alive for seconds, also when its successor has its address. A wall clock can go back,
-// so the start times decide only among those that no other one has visibly replaced.
+// LatestByAddr returns the most recently started live process at each address. Gossip lists a dead
+// process as alive for seconds, even when a successor is already using its address. Wall clocks can
+// go backward, so we first exclude processes that were evidently replaced, and only then compare
+// start times.
 func LatestByAddr(all []Member) map[string]Member {
 	latest := make(map[string]Member, len(all))
 	for _, m := range all {
@@ -115,21 +118,21 @@ func LatestByAddr(all []Member) map[string]Member {
 	return latest
 }
 
-// isReplaced reports whether old is silent, and a later exchange has brought a process that answers
-// at its address. The answers alone say too little, because a dead instance is Alive until it is
-// probed.
+// isReplaced reports whether old is unresponsive and a responsive process at the same address was
+// discovered in a later exchange. The states alone aren't enough, because a dead instance stays
+// Alive until it is probed.
 func isReplaced(old Member, all []Member) bool {
 	return old.State == Suspect && slices.ContainsFunc(all, func(m Member) bool {
 		return m.State == Alive && m.Addr == old.Addr && m.Since.Sub(old.Since) >= sameExchange
 	})
 }
 
-// sameExchange is the interval within which two instances count as discovered by one gossip
-// exchange.
+// sameExchange is the window within which we assume that two instances were discovered in the same
+// gossip exchange.
 const sameExchange = streamTimeout / 2
 
-// cameLater reports whether m was discovered after old. If one exchange brought both, their start
-// times decide.
+// cameLater reports whether m was discovered after old. If both arrived in the same exchange, it
+// compares their start times instead.
 func cameLater(m, old Member) bool {
 	if m.Started != old.Started && m.Since.Sub(old.Since).Abs() < sameExchange {
 		return m.Started > old.Started

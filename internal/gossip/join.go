@@ -16,25 +16,26 @@ import (
 	"github.com/godistlock/distlock/internal/transport/discovery"
 )
 
-// memberlist joins only the addresses that it is given, and only once. But peers start in any
-// order, the result of discovery changes, and the halves of a partitioned group forget each other.
-// So a process searches for peers for as long as it runs. Many addresses may have no process, so
-// attempts run concurrently.
+// memberlist only joins the addresses it's given, and it tries them only once. That isn't enough:
+// peers start in any order, discovery results change, and the two sides of a partition forget each
+// other. A process therefore keeps searching for peers for as long as it runs. Many addresses may
+// have nothing listening, so attempts run concurrently.
 
-// Timing of the search for peers. While this process is alone or lists fewer peers than it expects,
-// the search is fast: the pause doubles from firstRetry up to fastRetry. Otherwise the pause is
-// slowRetry, so that two halves of a group that have lost each other join again. Rediscover
-// shortens a slow pause to firstRediscover. With repeated calls, that time doubles up to slowRetry.
+// Peer search timing. While this process knows no peers, or fewer than it expects, the search is in
+// fast mode and backs off exponentially from firstRetry to fastRetry. Otherwise it is in slow mode
+// and runs every slowRetry, so that the two sides of a healed partition find each other again.
+// Rediscover shortens the slow wait to firstRediscover, which doubles on repeated calls up to
+// slowRetry.
 const (
 	firstRetry      = 50 * time.Millisecond // processes often start a moment apart
-	fastRetry       = 2 * time.Second       // the start may be waiting for the missing peers
+	fastRetry       = 2 * time.Second       // startup may be blocked on the missing peers
 	slowRetry       = 2 * exchangeInterval
 	firstRediscover = base.RefreshInterval
 
-	nextAddress = firstRetry // the pause after a failed attempt
+	nextAddress = firstRetry // delay after a failed attempt
 
-	maxSeeds    = 4096 // addresses that are recorded
-	minAttempts = 2    // concurrent attempts for seeds, and as many for remembered addresses
+	maxSeeds    = 4096 // maximum number of addresses tracked
+	minAttempts = 2    // concurrent attempts, counted separately for seeds and remembered addresses
 	maxAttempts = 32   // concurrent attempts after a long fast search
 
 	// rampInterval is how often a fast search adds one concurrent attempt. When many processes start
@@ -47,10 +48,10 @@ type seedTable struct {
 	own []netip.AddrPort
 
 	mu        sync.Mutex              // guards the fields below
-	exchanged bool                    // at least one exchange has succeeded
-	tried     map[netip.AddrPort]bool // the known addresses; true once an attempt has ended there
+	exchanged bool                    // at least one exchange succeeded
+	tried     map[netip.AddrPort]bool // known addresses; true once an attempt has finished
 	learned   []string                // the last result of Seeds
-	current   []netip.AddrPort        // learned, parsed and without own addresses
+	current   []netip.AddrPort        // learned, parsed and minus our own addresses
 	old       []netip.AddrPort        // the last resolved result of Remembered
 	inFlight  map[netip.AddrPort]bool // running attempts; true for a remembered address
 }
@@ -77,8 +78,8 @@ func (b *seedTable) learn(seeds, old []string) {
 	b.old = b.note(b.old[:0], old)
 }
 
-// note records addrs as known and appends them to list. It skips the addresses of this process.
-// b.mu must be held.
+// appendAddrs records addrs as known and appends them to list, skipping this process's own
+// addresses. b.mu must be held.
 func (b *seedTable) note(list []netip.AddrPort, addrs []string) []netip.AddrPort {
 	for _, s := range addrs[:min(len(addrs), maxSeeds)] {
 		ap, err := netip.ParseAddrPort(s)
@@ -105,14 +106,14 @@ func (b *seedTable) begin(n int, skip map[netip.AddrPort]bool) []netip.AddrPort 
 	return append(b.pick(b.current, n, seedAddrs, skip), b.pick(b.old, minAttempts, rememberedAddrs, skip)...)
 }
 
-// The kinds of addresses to pick.
+// Values for pick's old parameter.
 const (
 	rememberedAddrs = true
 	seedAddrs       = false
 )
 
-// pick picks addresses until n of their kind are in flight. The kind is remembered addresses if old
-// is true, and otherwise seeds. b.mu must be held.
+// pick chooses random addresses from the given list until n of the same kind are in flight. old is
+// true for remembered addresses and false for seeds. b.mu must be held.
 func (b *seedTable) pick(from []netip.AddrPort, n int, old bool, skip map[netip.AddrPort]bool) []netip.AddrPort {
 	for _, o := range b.inFlight {
 		if o == old {
@@ -133,7 +134,7 @@ func (b *seedTable) pick(from []netip.AddrPort, n int, old bool, skip map[netip.
 	return picked
 }
 
-// end records the end of an attempt.
+// finish records the outcome of an attempt to reach ap.
 func (b *seedTable) end(ap netip.AddrPort, answered bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -144,7 +145,7 @@ func (b *seedTable) end(ap netip.AddrPort, answered bool) {
 	}
 }
 
-// beginUntried picks a seed that was never tried, if there is one.
+// beginUntried picks an address that hasn't been tried yet, if any, and marks it in flight.
 func (b *seedTable) beginUntried() (netip.AddrPort, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -170,9 +171,9 @@ func (g *Gossip) joiner() {
 	if g.cfg.Seeds == nil {
 		return
 	}
-	wait := firstRetry      // the next pause of a fast search
-	soon := firstRediscover // the time to which Rediscover shortens the next slow pause
-	since := time.Now()     // the start of the fast search
+	wait := firstRetry      // next backoff in fast mode
+	soon := firstRediscover // what Rediscover shortens the next slow wait to
+	since := time.Now()     // when fast mode began
 	for {
 		g.lookUpSeeds()
 		enough := g.members.hasEnoughPeers()
@@ -182,7 +183,7 @@ func (g *Gossip) joiner() {
 		}
 		living := g.members.livingAt()
 		for _, ap := range g.seeds.begin(n, living) {
-			g.cfg.Spawner.GoIn(&g.wg, func() { g.attempt(ap) }) // ends with streamTimeout or Shutdown
+			g.cfg.Spawner.GoIn(&g.wg, func() { g.attempt(ap) }) // exits on streamTimeout or Shutdown
 		}
 		if !enough {
 			if g.pause(jitter(wait), 0) == pauseClosed {
@@ -207,9 +208,9 @@ func (g *Gossip) joiner() {
 
 func jitter(d time.Duration) time.Duration { return d/2 + base.Jitter(d) }
 
-// lookUpSeeds looks the seeds up. After each timeout it switches between a short and a long limit.
-// The long limit lets a slow lookup succeed. The short one is needed because a lookup that hangs
-// delays the attempts at all other addresses.
+// lookUpSeeds refreshes the seed list and the remembered addresses. Whenever a lookup times out, it
+// switches between a short and a long timeout. The long one lets a slow lookup succeed, while the
+// short one limits how long a hung lookup delays attempts at all the other addresses.
 func (g *Gossip) lookUpSeeds() {
 	limit := lookupTimeout
 	if g.slowLookups {
@@ -231,14 +232,14 @@ func (g *Gossip) lookUpSeeds() {
 	}
 	var old []string
 	if g.cfg.Remembered != nil {
-		// The error is not logged: a remembered process often no longer exists.
+		// Don't log the error, because remembered processes often no longer exist.
 		old, _ = discovery.Resolve(ctx, g.cfg.Spawner, g.cfg.Remembered(), g.cfg.Resolver)
 	}
 	g.seeds.learn(seeds, old)
 }
 
-// attempt exchanges member lists with ap. If that fails while peers are missing, it continues with
-// an address that was never tried: in a long list, most addresses may have no process.
+// attempt exchanges member lists with ap. If that fails and peers are still missing, it moves on to
+// an untried address, since most addresses in a long seed list may have nothing listening.
 func (g *Gossip) attempt(ap netip.AddrPort) {
 	for more := true; more; ap, more = g.seeds.beginUntried() {
 		_, err := g.ml.Join([]string{ap.String()})
@@ -264,18 +265,19 @@ func (g *Gossip) SyncWith(addr string) error {
 	return err
 }
 
-// pauseResult says why a pause has ended.
+// pauseResult indicates why pause returned.
 type pauseResult int
 
 const (
 	pauseElapsed   pauseResult = iota
-	pauseShortened             // Rediscover was called, and may have shortened the pause
+	pauseShortened             // Rediscover was called, and may have shortened the wait
 	pauseClosed
 )
 
-// pause waits for d. A slow pause has soon > 0. It ends early when peers are missing, and
-// Rediscover shortens it to soon. Every pause ends when this process gives up its cluster, because
-// another cluster may accept it now.
+// pause waits for d between two rounds of the peer search. In slow mode, the caller passes soon >
+// 0: the wait then stops early if peers go missing, and Rediscover shortens it to soon. In either
+// mode, pause returns as soon as this process abandons its cluster, because another cluster may now
+// accept it.
 func (g *Gossip) pause(d, soon time.Duration) pauseResult {
 	began := time.Now()
 	end := pauseElapsed
@@ -302,7 +304,7 @@ func (g *Gossip) pause(d, soon time.Duration) pauseResult {
 	}
 }
 
-// Advertised returns the IP address and port of this process, as other processes know them.
+// Advertised returns the IP address and port by which peers know this process.
 func (g *Gossip) Advertised() netip.AddrPort { return g.seeds.own[0] }
 
 // advertised returns the address to which peers send packets.
@@ -337,7 +339,8 @@ func advertised(cfg Config) (netip.AddrPort, error) {
 	return unmap(netip.AddrPortFrom(ips[0], uint16(n))), nil
 }
 
-// rank orders the addresses of a name by how likely other machines reach them. The lowest is best.
+// rank orders a host's addresses by how likely they are to be reachable from other machines. Lower
+// is better.
 func rank(a netip.Addr) int {
 	a = a.Unmap()
 	switch {

@@ -21,13 +21,13 @@ type logWriter struct {
 	to      *slog.Logger
 
 	mu       sync.Mutex // guards the fields below
-	failures int        // probes that failed only over UDP, at most udpFailureGap apart
+	failures int        // UDP-only probe failures, each within udpFailureGap of the last
 	failedAt time.Time
 	udp      base.Repeats
 }
 
-// udpBlocked is in memberlist's line for each probe that fails by UDP and succeeds by TCP. The text
-// is the only sign of that event, because memberlist tells none of its delegates.
+// udpBlocked appears in the line that memberlist logs when a probe fails over UDP but succeeds over
+// TCP. We have to match the log text, because memberlist doesn't report this to any delegate.
 var udpBlocked = []byte("UDP probes failed")
 
 func (w *logWriter) Write(p []byte) (_ int, err error) {
@@ -47,8 +47,8 @@ func (w *logWriter) Write(p []byte) (_ int, err error) {
 	return len(p), nil
 }
 
-// The warning needs udpFailures failed probes, each within udpFailureGap of the previous one,
-// because a single probe can also fail when a partition or a pause ends.
+// We only warn after udpFailures failed probes, each within udpFailureGap of the previous one. A
+// single UDP failure can also happen when a partition heals or a paused process resumes.
 const (
 	udpFailures   = 5
 	udpFailureGap = time.Minute
@@ -70,7 +70,7 @@ func (w *logWriter) countUDPFailure() bool {
 	return w.udp.Due(now)
 }
 
-// inputKind is the way in which gossip has arrived. The log shows its value.
+// inputKind is how a gossip message arrived. Its value appears in log messages.
 type inputKind string
 
 const (
@@ -78,7 +78,7 @@ const (
 	streamInput inputKind = "stream"
 )
 
-// reject reports and logs input that the filter has rejected.
+// reject reports and logs input that the filter rejected. It ignores other errors.
 func (t *transport) reject(what inputKind, from net.Addr, err error) {
 	var rejection *filter.Rejection
 	if !errors.As(err, &rejection) {
@@ -90,7 +90,7 @@ func (t *transport) reject(what inputKind, from net.Addr, err error) {
 	if err != nil {
 		host = addr
 	}
-	if what == streamInput { // the port of a dialer is random
+	if what == streamInput { // the dialer's port is ephemeral
 		addr = host
 	}
 	if t.rejected != nil {

@@ -18,20 +18,20 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// memberlist's own list is not enough for the callers of this package. It omits dead processes,
-// which an operator wants to see, and it knows nothing of clusters. So a table follows memberlist's
-// events, and decides which processes memberlist may add.
+// memberlist's own list isn't enough for this package's callers. It omits dead processes, which
+// operators want to see, and it knows nothing about clusters. We therefore maintain our own table
+// from memberlist's events. The table also decides which processes memberlist may add.
 //
-// A process is foreign if it belongs to another open cluster than this process. The table keeps
-// foreign processes apart from the members, so that nobody takes them for peers, but the leaders of
-// the two clusters can still find each other.
+// A process is foreign if both it and this process belong to formed clusters, and those clusters
+// differ. The table tracks foreign processes separately, so that they are never mistaken for peers
+// but the two leaders can still find each other.
 
 // State is the liveness of a process, as this process sees it.
 type State string
 
 const (
 	Alive   State = "alive"
-	Suspect State = "suspect" // it does not answer the probes of this process
+	Suspect State = "suspect" // not responding to this process's probes
 	Failed  State = "failed"
 	Left    State = "left"
 )
@@ -40,22 +40,23 @@ const (
 type Member struct {
 	Meta
 	State State
-	Since time.Time // when this process learned that the member is alive, has failed or has left
+	Since time.Time // when we learned that the member was alive, had failed or had left
 }
 
-// Bounds and timeouts of the member table.
+// Member table limits and timeouts.
 const (
 	maxMembers = filter.MaxMembers // live members; more are rejected
 	maxDead    = 1024              // dead members; the oldest are forgotten
-	extraDead  = maxDead / 8       // are kept but not listed, so that not every death needs a sort
+	extraDead  = maxDead / 8       // kept beyond maxDead, to avoid a sort on every death
 	maxForeign = 64
-	deadFor    = 5 * time.Minute // a dead member stays listed, so that an operator finds it
-	foreignFor = 5 * time.Minute // and so does a foreign member
+	deadFor    = 5 * time.Minute // how long operators can still see a dead member
+	foreignFor = 5 * time.Minute // likewise for a foreign member
 
-	foreignLogDelay = 5 * time.Second // how long two clusters coexist before that is logged
+	foreignLogDelay = 5 * time.Second // how long two clusters may coexist before we log it
 
-	suspectAfter = probeInterval / 2  // time for the indirect probes and the probe over a stream
-	suspectFor   = 20 * probeInterval // a peer that is not Failed by then has answered another process
+	suspectAfter = probeInterval / 2 // allows for the indirect and stream probes
+	// If a peer isn't Failed after suspectFor, it must have responded to another process.
+	suspectFor = 20 * probeInterval
 )
 
 var (
@@ -65,8 +66,8 @@ var (
 	errFull     = fmt.Errorf("more than %d processes", maxMembers)
 )
 
-// table holds the known state of the other processes. memberlist calls it with memberlist's lock
-// held, so table never calls memberlist.
+// table holds the known state of the other processes. memberlist calls into it while holding its
+// own lock, so table must never call memberlist.
 type table struct {
 	log     *slog.Logger
 	repeats base.KeyedRepeats
@@ -79,34 +80,35 @@ type table struct {
 	closed         bool
 	rows           map[string]*row             // by node name
 	sorted         []*row                      // the same rows, sorted by name and instance
-	inRaft         map[*row]bool               // the Alive rows that announce a role in Raft
+	inRaft         map[*row]bool               // Alive rows that announce a Raft role
 	living         int                         // rows that are Alive
-	superseded     int                         // Alive rows whose process has restarted since
+	superseded     int                         // Alive rows whose process has since restarted
 	servers        int                         // other Alive rows for which isServer is true
-	givenUp        wire.UUID                   // the cluster that this process gave up last
-	reportedSize   int                         // live processes, according to greetings
+	givenUp        wire.UUID                   // the cluster this process last abandoned
+	reportedSize   int                         // fleet size as reported by peers
 	foreign        map[wire.UUID]foreignMember // by instance
 	foreignCluster wire.UUID                   // the cluster of the latest foreign member
 	foreignSince   time.Time                   // when foreignCluster was first seen
-	listed         []Member                    // caches list, never modified; nil if stale
-	listedUntil    time.Time                   // when a suspicion or a dead row in listed times out
+	listed         []Member                    // immutable cached result of list; nil if stale
+	listedUntil    time.Time                   // when listed expires
 }
 
 type row struct {
 	Member
 	addr       netip.AddrPort // the address for packets
-	missedAt   time.Time      // the first unanswered probe since the last reply; zero if none
-	rechecks   int            // exchanges that are still to be tried after its failure
+	missedAt   time.Time      // first missed probe since the last reply; zero if none
+	rechecks   int            // exchanges left to try after it was marked Failed
 	superseded bool           // a later instance of the same process is known
-	foreign    bool           // the process belongs to another open cluster, so list omits it
+	foreign    bool           // belongs to another formed cluster; list omits it
 	displaced  bool           // see Gossip.NoteDisplaced
 }
 
-// foreignMember is a process of another open cluster.
+// foreignMember is a process that belongs to another formed cluster.
 type foreignMember struct {
 	Member
-	// sinceOpening says that a message has named the process since the own cluster opened. Otherwise
-	// it is only left over in the list, and may have died with the cluster that this one replaces.
+	// sinceOpening is true if a gossip message mentioned the process after our own cluster formed.
+	// Otherwise the entry is a leftover, and the process may have died with the cluster that ours
+	// replaced.
 	sinceOpening bool
 }
 
@@ -144,7 +146,7 @@ func (t *table) setSelf(m Meta) bool {
 	t.switchCluster(m.Cluster)
 	t.self = m
 	t.listed = nil
-	for _, r := range t.rows { // after the own cluster opens, listed processes may be foreign
+	for _, r := range t.rows { // once our cluster forms, listed processes may become foreign
 		r.foreign = t.isForeign(r.Meta)
 		if r.foreign && r.State == Alive {
 			t.keepForeign(r.Meta, t.foreign[r.Instance].sinceOpening)
@@ -153,17 +155,19 @@ func (t *table) setSelf(m Meta) bool {
 	return true
 }
 
-// isForeign reports whether m and this process belong to different open clusters. While one
-// cluster is not open, the two must see each other, so that the unopened one ends.
+// isForeign reports whether m and this process belong to different formed clusters. If either
+// cluster is still forming, the two need to see each other so that the forming one can be
+// abandoned.
 func (t *table) isForeign(m Meta) bool {
 	return m.inOpenCluster() && t.self.inOpenCluster() && m.Cluster != t.self.Cluster
 }
 
 func (m Meta) inOpenCluster() bool { return m.Open && !m.Cluster.IsZero() }
 
-// forged reports whether foreign metadata for node must be forged. That is the case if node is
-// a known member of this process's open cluster, because an instance never changes its open
-// cluster. Accepting such a message would hide the member until its next update. t.mu must be held.
+// forged reports whether metadata that shows node as foreign should be treated as a forgery. That
+// is the case if node is a known member of our own formed cluster, because an instance never moves
+// directly from one formed cluster to another: it has to abandon its cluster first. Accepting a
+// forgery would hide the member until its next update. t.mu must be held.
 func (t *table) forged(node string) bool {
 	r := t.rows[node]
 	return r != nil && r.Open && r.Cluster == t.self.Cluster
@@ -181,14 +185,16 @@ func parseNode(n *memberlist.Node) (Meta, error) {
 	if a, ok := netip.AddrFromSlice(n.Addr); !ok || a.Unmap().IsUnspecified() || n.Port == 0 {
 		return Meta{}, fmt.Errorf("%w: no address for packets", wire.ErrMalformed)
 	}
-	// A node with another range of protocol versions would make memberlist reject all later exchanges.
+	// Admitting a node with a different protocol version range would make memberlist reject all later
+	// exchanges.
 	if n.PMin != memberlist.ProtocolVersionMin || n.PMax != memberlist.ProtocolVersionMax || n.DMin|n.DMax|n.DCur != 0 {
 		return Meta{}, fmt.Errorf("%w: memberlist protocol %d to %d", wire.ErrMalformed, n.PMin, n.PMax)
 	}
 	return m, nil
 }
 
-// noteIfForeignNode is noteIfForeign for a node of memberlist. It also logs the foreign cluster.
+// recordIfForeignNode is like recordIfForeign, but takes a memberlist node. It also logs the
+// foreign cluster if it persists.
 func (t *table) noteIfForeignNode(n *memberlist.Node) bool {
 	m, err := parseNode(n)
 	if err != nil {
@@ -201,7 +207,7 @@ func (t *table) noteIfForeignNode(n *memberlist.Node) bool {
 	return foreign
 }
 
-// noteIfForeign records m if it belongs to another open cluster, and reports that.
+// recordIfForeign records m if it belongs to another formed cluster, and reports whether it did.
 func (t *table) noteIfForeign(node string, m Meta) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -235,8 +241,8 @@ func (t *table) admit(n *memberlist.Node) error {
 	return err
 }
 
-// checkAlive returns an error if the process m must not be listed. Otherwise the message counts as
-// a sign of life.
+// checkAlive handles an alive message for process m, and returns an error if m must not be listed.
+// An accepted message also clears any missed probe recorded for m.
 func (t *table) checkAlive(node string, m Meta) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -266,8 +272,8 @@ func (t *table) checkAlive(node string, m Meta) error {
 	return nil
 }
 
-// put records the state that memberlist reports for n, and reports whether the list shows a change
-// at once.
+// put records the state that memberlist reported for n. It reports whether the change is visible in
+// list immediately, as opposed to being batched or ignored.
 func (t *table) put(n *memberlist.Node, s State) bool {
 	m, err := parseNode(n)
 	if err != nil {
@@ -295,7 +301,8 @@ func (t *table) put(n *memberlist.Node, s State) bool {
 		r.missedAt = time.Time{}
 		r.rechecks = 0
 		if s == Failed {
-			r.rechecks = 2 // the first exchange tells the peer that it is Failed; the second refutes that
+			// The peer learns from the first exchange that it's Failed, and refutes it in the second.
+			r.rechecks = 2
 		}
 	}
 	a, _ := netip.AddrFromSlice(n.Addr)
@@ -348,7 +355,7 @@ func (t *table) pruneDead(now time.Time) {
 	}
 }
 
-// heard records that node has replied.
+// heard records a reply from node.
 func (t *table) heard(node string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -357,7 +364,7 @@ func (t *table) heard(node string) {
 	}
 }
 
-// missed records that node has not answered a probe.
+// missed records that node didn't ack a probe.
 func (t *table) missed(node string) {
 	t.probes.missed.Add(1)
 	t.mu.Lock()
@@ -367,7 +374,7 @@ func (t *table) missed(node string) {
 	}
 }
 
-// setMissedAt sets the time since which r has not replied. t.mu must be held.
+// setMissedAt records when r became unresponsive. A zero time clears it. t.mu must be held.
 func (t *table) setMissedAt(r *row, at time.Time) {
 	if !r.missedAt.Equal(at) {
 		r.missedAt = at
@@ -388,8 +395,8 @@ func (t *table) livingAt() map[netip.AddrPort]bool {
 	return at
 }
 
-// ClustersByAddr returns the open cluster of each other live process, by the IP:port of its
-// packets. The caller owns the map.
+// ClustersByAddr maps the packet address (IP:port) of each live peer in a formed cluster to that
+// cluster's ID. The caller owns the map.
 func (g *Gossip) ClustersByAddr() map[string]wire.UUID {
 	t := &g.members
 	t.mu.Lock()
@@ -403,9 +410,10 @@ func (g *Gossip) ClustersByAddr() map[string]wire.UUID {
 	return at
 }
 
-// NoteDisplaced records that another server answers at addr, where server is listed. The search for
-// peers skips the addresses of live members. It would otherwise find the new process only after the
-// failure of the old one, which takes long if most members have restarted.
+// NoteDisplaced records that a different server responded at addr, where gossip still lists server.
+// The peer search normally skips the addresses of live members, so without this it wouldn't find
+// the new process until the old one was marked Failed. That takes a long time if most members have
+// restarted.
 func (g *Gossip) NoteDisplaced(server wire.UUID, addr string) {
 	t := &g.members
 	t.mu.Lock()
@@ -417,7 +425,7 @@ func (g *Gossip) NoteDisplaced(server wire.UUID, addr string) {
 	}
 }
 
-// firstRepeat returns the index in repeatDelays of the first repetition of a change.
+// firstRebroadcast returns the index in rebroadcastDelays at which to start after a change.
 func (t *table) firstRepeat() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -427,7 +435,7 @@ func (t *table) firstRepeat() int {
 	return 0
 }
 
-// hasEnoughPeers reports whether so many peers are listed that the search for more can slow down.
+// hasEnoughPeers reports whether enough peers are known for the peer search to slow down.
 func (t *table) hasEnoughPeers() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -438,7 +446,8 @@ func (t *table) hasEnoughPeers() bool {
 	return t.present() > 0 && t.present()+1 >= expect
 }
 
-// recordForeign records a message that m belongs to another open cluster. t.mu must be held.
+// recordForeign records that a gossip message showed m in another formed cluster. t.mu must be
+// held.
 func (t *table) recordForeign(m Meta) {
 	now := time.Now()
 	if t.foreignCluster != m.Cluster || now.Sub(t.foreignSince) > foreignFor {
@@ -448,7 +457,7 @@ func (t *table) recordForeign(m Meta) {
 	t.keepForeign(m, true)
 }
 
-// keepForeign adds m to t.foreign, if there is room. t.mu must be held.
+// keepForeign adds m to t.foreign, unless the map is full. t.mu must be held.
 func (t *table) keepForeign(m Meta, sinceOpening bool) {
 	now := time.Now()
 	for id, c := range t.foreign {
@@ -461,15 +470,15 @@ func (t *table) keepForeign(m Meta, sinceOpening bool) {
 	}
 }
 
-// forgetForeignAt removes the live process m from t.foreign, and the earlier processes at its
-// address. They would otherwise be listed as foreign again when m stops. t.mu must be held.
+// forgetForeignAt removes the live process m from t.foreign, along with earlier processes at the
+// same address. Otherwise they would reappear as foreign once m stops. t.mu must be held.
 func (t *table) forgetForeignAt(m Meta) {
 	maps.DeleteFunc(t.foreign, func(_ wire.UUID, c foreignMember) bool { return c.Addr == m.Addr && c.Started <= m.Started })
 }
 
-// warnOfForeign logs the cluster of m if it persists. Two clusters are normal for a moment: when a
-// new cluster replaces one that has lost its majority, the last member of the old one joins within
-// a second. t.mu must not be held, because the logger is user code.
+// warnOfForeign logs an error if m's cluster has coexisted with ours for foreignLogDelay. A brief
+// overlap is normal: when a new cluster replaces one that lost its quorum, the old cluster's last
+// member joins within a second. t.mu must not be held, because the logger is user code.
 func (t *table) warnOfForeign(m Meta) {
 	t.mu.Lock()
 	lasts := t.foreignCluster == m.Cluster && time.Since(t.foreignSince) >= foreignLogDelay
@@ -498,8 +507,8 @@ func (t *table) listForeignWhere(matches func(foreignMember) bool) []Member {
 	if len(t.foreign) == 0 {
 		return nil
 	}
-	// If a process of this cluster is alive at an address, the foreign process at that address has
-	// ended or has joined this cluster.
+	// If a member of our cluster is alive at an address, the foreign process that was there has either
+	// exited or joined us.
 	ours := map[string]bool{t.self.Addr: true}
 	for _, r := range t.rows {
 		if r.State == Alive && !r.foreign {
@@ -576,9 +585,9 @@ func (t *table) relist(now time.Time) {
 	t.listed = all
 }
 
-// deadToList returns the one that died last among the instances of a name. It returns nil if none
-// is dead, or if a process of that name is alive. Instances of another cluster do not count. t.mu
-// must be held.
+// deadToList returns the most recently failed or departed of the given instances, which all share a
+// name. It returns nil if none is dead, or if a process with that name is alive. Foreign instances
+// are ignored. t.mu must be held.
 func (t *table) deadToList(instances []*row) (last *row) {
 	if instances[0].Name == t.self.Name {
 		return nil

@@ -23,53 +23,54 @@ const MaxMeta = memberlist.MetaMaxSize
 // to the port can publish any values.
 type Meta struct {
 	Instance wire.UUID // this run of the process
-	Server   wire.UUID // its ID in Raft
+	Server   wire.UUID // Raft server ID
 	Cluster  wire.UUID // zero if the process knows no cluster
 	Name     string
 	Addr     string // host:port that peers dial
-	Term     uint64 // its Raft term; if two processes say that they lead, the higher term wins
+	Term     uint64 // Raft term; if two processes claim leadership, the higher term wins
 	Expect   uint8
 	Voters   uint8
-	Format   uint64 // the highest log format version that it reads, at most MaxFormat
+	Format   uint64 // highest log format version it can read, at most MaxFormat
 
 	MayVote bool
 	Durable bool
-	Open    bool // its Cluster has opened
+	Open    bool // its Cluster has formed
 	Voter   bool
 	Leader  bool
 	Standby bool
 	Leaving bool // it is leaving or has left
-	Overdue bool // it is leaving, and cannot wait for a replacement any longer
+	Overdue bool // it is leaving and can't wait any longer for a replacement
 
-	OmitsSelf bool // its own Peers and Discover give only other addresses
-	Exhausted bool // it recently lacked file descriptors or memory to accept connections
-	DiskHangs bool // a write to its DataDir takes too long: it neither votes nor leads
+	OmitsSelf bool // its seed list (Peers and Discover) doesn't include its own address
+	Exhausted bool // it recently ran out of file descriptors or memory accepting connections
+	DiskHangs bool // a DataDir write is stalled, so it neither votes nor leads
 
 	Witness     bool // it has a Config.Witness
-	WitnessDown bool // its calls of the witness fail
+	WitnessDown bool // its witness calls are failing
 	SharesLease bool // it has a witness, and its build gets the lease from the leader
-	Unverified  bool // it has a witness, and has not yet seen a beat of its cluster there
+	Unverified  bool // it has a witness, but hasn't yet seen its cluster's heartbeat there
 
-	Zone    FailureDomain // of its Config.Zone
-	Machine FailureDomain // of its kernel's boot ID
-	// PlatformZone is the zone that its Platform reports. If it is set, Zone stands for its node.
+	Zone    FailureDomain // hash of its Config.Zone
+	Machine FailureDomain // hash of its kernel's boot ID
+	// PlatformZone is the zone reported by its Platform. If it is set, Zone identifies the node that
+	// the process runs on instead.
 	PlatformZone FailureDomain
 
 	SessionTTL time.Duration // at most wire.MaxHeldFor; sent in milliseconds, rounded up
 
-	MaxState int64 // bytes that the locks may take in it; 0 if it has no limit
-	Capacity int64 // its MaxState without the application's heap, so it is equal for equal pods
+	MaxState int64 // its memory limit for lock state, in bytes; 0 means no limit
+	Capacity int64 // like MaxState, but ignores the application's heap, so identical pods match
 
 	Started uint64 // its join time by its own wall clock (see Millis); used only for ordering
 }
 
-// FailureDomain identifies a zone or a machine, whose processes may fail together. It is a short
-// hash of the name, or zero if the name is unknown. Two names have the same hash once in 16
-// million, and then count as one domain.
+// FailureDomain identifies a zone or machine whose processes may fail together. It is a short hash
+// of the name, or zero if the name is unknown. Two names collide with a probability of one in 16
+// million, and are then treated as one domain.
 type FailureDomain uint32
 
-// FailureDomainOf returns the hash of name, or zero for "". All releases must return the same
-// value, because their processes compare it.
+// FailureDomainOf returns the hash of name, or zero for "". The hash must never change, because
+// processes running different releases compare it.
 func FailureDomainOf(name string) FailureDomain {
 	if name == "" {
 		return 0
@@ -78,8 +79,8 @@ func FailureDomainOf(name string) FailureDomain {
 	return max(FailureDomain(binary.BigEndian.Uint32(sum[:]))&maxFailureDomain, 1)
 }
 
-// Meta.Zone and Meta.Machine travel in bits 16 to 63 of the flags. Release v0.1.0 ignores unknown
-// flags, but refuses another field.
+// Meta.Zone and Meta.Machine are packed into bits 16 to 63 of the flags, because v0.1.0 ignores
+// unknown flags but rejects an extra field.
 const (
 	failureDomainBits = 24
 	maxFailureDomain  = 1<<failureDomainBits - 1
@@ -100,8 +101,8 @@ const (
 	flagLeaving
 	flagExhausted
 	flagDiskHangs
-	// flagDashboard is always set. Without it, release v0.1.0 shows a process as outdated, and its
-	// dashboard refuses to force a lock.
+	// flagDashboard is always set. Without it, v0.1.0 shows the process as outdated, and its dashboard
+	// refuses to force-unlock.
 	flagDashboard
 	flagOmitsSelf
 	flagWitness
@@ -114,7 +115,7 @@ const (
 const metaFields = 14
 
 // Millis converts t to the unit of Meta.Started: milliseconds since 2000, and at least 1. Seconds
-// would not order two duplicates that start together.
+// would be too coarse to order two duplicates that start at about the same time.
 func Millis(t time.Time) uint64 {
 	return uint64(max(t.Sub(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)).Milliseconds(), 1))
 }
@@ -139,12 +140,12 @@ func (m Meta) check() error {
 
 func (m Meta) encode() []byte { return m.encodeWith(0) }
 
-// maxFiller bounds the filler of a Meta.
+// maxFiller is the maximum size in bytes of the filler, the last field of an encoded Meta.
 const maxFiller = 31
 
-// fillerStart returns the first bytes of the filler, which hold MaxState, Capacity and PlatformZone
-// because the flags are used up. Earlier releases send zeros in place of what they do not know.
-// That means no limit, a Capacity that equals MaxState, and no zone.
+// fillerStart returns the leading bytes of the filler. They hold MaxState, Capacity and
+// PlatformZone, because there are no flag bits left. Older releases send zeros for the values they
+// don't know about, which decode as no limit, a Capacity equal to MaxState, and no zone.
 func (m Meta) fillerStart() []byte {
 	capacity := int64(0)
 	if m.MaxState > 0 && m.Capacity > m.MaxState {
@@ -170,9 +171,9 @@ func (m *Meta) readFiller(filler []byte) {
 	m.PlatformZone = FailureDomain(next() & maxFailureDomain)
 }
 
-// encodeFilled encodes m with a filler of random length. memberlist loses one of two queued
-// messages that have the same length and sequence number, and it restarts the numbers at 1 whenever
-// its queue becomes empty.
+// encodeFilled encodes m with a filler of random length, to work around a memberlist bug. If two
+// queued messages have the same length and sequence number, memberlist drops one, and it resets the
+// sequence number to 1 whenever its queue drains.
 func (m Meta) encodeFilled() []byte {
 	room := MaxMeta - len(m.encode())
 	return m.encodeWith(rand.IntN(max(min(room, maxFiller-len(m.fillerStart())), 0) + 1))
@@ -275,7 +276,7 @@ func readUint8(r *wire.Reader) uint8 {
 	return uint8(v)
 }
 
-var stateCodes = []State{Alive, Suspect, Failed, Left} // indexed by the code in messages
+var stateCodes = []State{Alive, Suspect, Failed, Left} // indexed by the wire encoding of the state
 
 // EncodeMembers writes a list of members.
 func EncodeMembers(w *wire.Writer, members []Member) {
@@ -307,4 +308,4 @@ func DecodeMembers(r *wire.Reader) (members []Member) {
 	return members
 }
 
-const maxAge = 100 * 365 * 24 * time.Hour // bounds the age of Member.Since in a message
+const maxAge = 100 * 365 * 24 * time.Hour // maximum encoded age of Member.Since

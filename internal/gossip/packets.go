@@ -13,36 +13,36 @@ import (
 
 // packetCarrier sends and receives packets, over UDP or over streams. Any packet may be lost.
 type packetCarrier interface {
-	// send never blocks, and may keep b.
+	// send never blocks, and may retain b.
 	send(b []byte, to netip.AddrPort)
 	// receive waits for the next packet, which is valid until the next call. Only one goroutine may
 	// call it. ok is false once the carrier is closed.
 	receive() (p packet, ok bool)
-	// close ends all I/O, and waits for the carrier's goroutines.
+	// close stops all I/O and waits for the carrier's goroutines to exit.
 	close()
 }
 
-// packet is a received packet.
 type packet struct {
 	b    []byte
 	from net.Addr
 }
 
-// packetsWaiting bounds the outgoing packets of a udpCarrier, which drops further ones. Incoming
-// packets wait in the socket.
+// packetsWaiting is the capacity of a udpCarrier's send queue. Packets are dropped when it's full.
+// Incoming packets are buffered by the socket instead.
 const packetsWaiting = 512
 
-// readErrorPause keeps a socket whose reads keep failing from using a whole processor. It is short,
-// because the answers to probes wait meanwhile.
+// readErrorBackoff keeps a socket with persistent read errors from spinning a CPU. It is short
+// because probe acks aren't read during the backoff.
 const readErrorPause = 20 * time.Millisecond
 
-// udpCarrier carries packets over a socket. A write to a socket can block, so a goroutine writes.
+// udpCarrier carries packets over a UDP socket. Socket writes can block, so they happen on a
+// separate goroutine.
 type udpCarrier struct {
 	socket net.PacketConn
 	log    *slog.Logger
-	ctx    context.Context // ends with close
+	ctx    context.Context // cancelled by close
 	cancel context.CancelFunc
-	wg     base.WaitGroup // counts write
+	wg     base.WaitGroup // tracks the write goroutine
 	out    chan outPacket
 	buf    []byte // used only by receive
 }
@@ -55,7 +55,7 @@ type outPacket struct {
 func newUDPCarrier(spawner *base.Spawner, socket net.PacketConn, log *slog.Logger) *udpCarrier {
 	c := &udpCarrier{socket: socket, log: log, out: make(chan outPacket, packetsWaiting), buf: make([]byte, 1<<16)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	spawner.GoIn(&c.wg, c.write) // ends with close
+	spawner.GoIn(&c.wg, c.write) // exits on close
 	return c
 }
 
@@ -98,6 +98,6 @@ func (c *udpCarrier) receive() (packet, bool) {
 
 func (c *udpCarrier) close() {
 	c.cancel()
-	_ = c.socket.Close() // ends a read or a write; a packet socket has nothing to flush
+	_ = c.socket.Close() // unblocks reads and writes; there is nothing to flush
 	c.wg.Wait()
 }

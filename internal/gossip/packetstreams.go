@@ -15,9 +15,9 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// A process with certificates and no secret has no key to encrypt UDP packets, so it sends them
-// over TLS streams. memberlist still expects the behavior of UDP: a packet may be lost, but sending
-// never blocks. So each destination has a queue and its own goroutine.
+// A process with certificates but no secret has no key for encrypting UDP packets, so it sends them
+// over TLS streams. memberlist still expects UDP semantics: packets may be lost, but sending never
+// blocks. Each destination therefore has its own queue and goroutine.
 
 // PacketStreams provides the streams that carry packets in place of UDP. The caller dials, accepts
 // and secures them.
@@ -35,7 +35,7 @@ type PacketStreams struct {
 
 const (
 	maxStreamPacket = 8 << 10 // bytes; memberlist sends at most 1,400
-	packetsRead     = 64      // packets that wait for receive; then the reader of each stream blocks
+	packetsRead     = 64      // receive queue capacity; stream readers block when it's full
 )
 
 // streamCarrier carries packets over PacketStreams.
@@ -43,15 +43,15 @@ type streamCarrier struct {
 	spawner *base.Spawner
 	cfg     PacketStreams
 	log     *slog.Logger
-	ctx     context.Context // ends with close
+	ctx     context.Context // cancelled by close
 	cancel  context.CancelFunc
-	wg      base.WaitGroup // counts acceptLoop and one goroutine for each stream
+	wg      base.WaitGroup // tracks acceptLoop and one goroutine per stream
 	in      chan packet
 
 	mu      sync.Mutex // guards the fields below; never held while blocking
 	closed  bool
 	dests   map[netip.AddrPort]*destination
-	dialing int // the number of destinations that are being dialed
+	dialing int // number of dials in progress
 	sources map[*source]struct{}
 }
 
@@ -61,11 +61,12 @@ func newStreamCarrier(spawner *base.Spawner, cfg PacketStreams, log *slog.Logger
 		dests: map[netip.AddrPort]*destination{}, sources: map[*source]struct{}{},
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.spawner.GoIn(&c.wg, c.acceptLoop) // ends with ctx
+	c.spawner.GoIn(&c.wg, c.acceptLoop) // exits when ctx is cancelled
 	return c
 }
 
-// receive gives each packet the remote address of its stream. The sender does not listen there.
+// receive returns the next packet. Its source is the stream's remote address, which isn't an
+// address that the sender listens on.
 func (c *streamCarrier) receive() (packet, bool) {
 	select {
 	case p := <-c.in:
@@ -83,7 +84,7 @@ func (c *streamCarrier) close() {
 	c.wg.Wait()
 }
 
-// Bounds of outgoing traffic. Packets beyond them are dropped.
+// Limits on outgoing traffic. Packets that would exceed them are dropped.
 const (
 	maxDestinations  = 256 // addresses that have a stream or a failed dial
 	maxDials         = 64  // concurrent dials
@@ -92,11 +93,12 @@ const (
 
 	dialTimeout  = base.CallTimeout
 	writeTimeout = time.Second      // a write blocks only if the peer does not read
-	ackTimeout   = base.CallTimeout // a stream without an ack is closed after this time
-	busyFor      = probeInterval    // a stream is not evicted for this time after a packet
+	ackTimeout   = base.CallTimeout // a stream is closed if an ack takes longer
+	busyFor      = probeInterval    // how long a packet protects its stream from eviction
 
-	// A stream without packets is closed after idleOut. That covers two rounds of an idle client's
-	// probes, because each round has another order.
+	// idleOut is how long an unused stream stays open. It covers two full rounds of an idle client's
+	// probes. The probe order is reshuffled every round, so two probes of the same peer can be that
+	// far apart.
 	idleOut = 30 * clientProbeInterval
 
 	firstRedial = probeInterval / 4 // backoff after a failed dial; doubles up to lastRedial
@@ -108,18 +110,18 @@ var (
 	errEvicted = errors.New("evicted for another address")
 )
 
-// destination is an address that packets go to.
+// destination holds the send queue and dial state for one address.
 type destination struct {
 	to    netip.AddrPort
 	queue chan []byte   // filled under streamCarrier.mu
 	gone  chan struct{} // closed by eviction, under streamCarrier.mu
 
 	// Guarded by streamCarrier.mu.
-	running bool // its goroutine runs
+	running bool // its serve goroutine is running
 	dialing bool
-	last    time.Time     // the time of the last packet
-	retry   time.Time     // the earliest time of the next dial
-	wait    time.Duration // the backoff that has led to retry
+	last    time.Time     // when the last packet was sent
+	retry   time.Time     // don't redial before this time
+	wait    time.Duration // the backoff used to compute retry
 }
 
 // send queues b, and opens a stream to the address if there is none.
@@ -146,7 +148,7 @@ func (c *streamCarrier) send(b []byte, to netip.AddrPort) {
 		}
 		p.running, p.dialing = true, true
 		c.dialing++
-		c.spawner.GoIn(&c.wg, func() { c.serve(p) }) // ends with ctx, eviction or the stream
+		c.spawner.GoIn(&c.wg, func() { c.serve(p) }) // exits on close, eviction or stream closure
 	}
 	select {
 	case p.queue <- b:
@@ -175,7 +177,8 @@ func (c *streamCarrier) tryEvict(now time.Time) bool {
 	return true
 }
 
-// isEvictedBefore reports whether evict prefers p to other. streamCarrier.mu must be held.
+// isEvictedBefore reports whether tryEvict should evict p rather than other. streamCarrier.mu must
+// be held.
 func (p *destination) isEvictedBefore(other *destination) bool {
 	if p.running != other.running {
 		return other.running
@@ -183,7 +186,7 @@ func (p *destination) isEvictedBefore(other *destination) bool {
 	return p.last.Before(other.last)
 }
 
-// serve opens a stream and sends packets until the stream ends.
+// serve dials p and sends its packets until the stream closes.
 func (c *streamCarrier) serve(p *destination) {
 	ctx, cancel := context.WithTimeout(c.ctx, dialTimeout)
 	nc, err := c.cfg.Dial(ctx, p.to.String())
@@ -209,7 +212,7 @@ func (c *streamCarrier) serve(p *destination) {
 	case c.dests[p.to] != p: // evicted
 	case err == nil:
 		delete(c.dests, p.to)
-	case time.Since(began) < busyFor: // the dial failed, or the stream was closed at once
+	case time.Since(began) < busyFor: // the dial failed, or the stream closed immediately
 		p.wait = min(max(2*p.wait, firstRedial), lastRedial)
 		p.retry = time.Now().Add(p.wait)
 	default:
@@ -217,11 +220,11 @@ func (c *streamCarrier) serve(p *destination) {
 	}
 }
 
-// carry writes p's packets to nc. It returns nil when there have been none for idleOut.
+// carry writes p's packets to nc. It returns nil once the stream has been idle for idleOut.
 func (c *streamCarrier) carry(p *destination, nc net.Conn) error {
 	defer c.spawner.AfterDone(c.ctx, func() { _ = nc.Close() })() // interrupts a blocked write
 	a := acks{done: make(chan struct{}), began: time.Now()}
-	c.spawner.Go(func() { a.read(nc) }) // ends when nc is closed
+	c.spawner.Go(func() { a.read(nc) }) // exits when nc is closed
 	defer func() { <-a.done }()         // runs after nc.Close
 	defer nc.Close()
 	idle := time.NewTimer(idleOut)
@@ -264,7 +267,7 @@ func appendFrame(buf, b []byte) []byte {
 // acks tracks how long an ack has been outstanding.
 type acks struct {
 	began time.Time
-	since atomic.Int64 // nanoseconds from began to the first write without an ack; 0 if none
+	since atomic.Int64 // oldest unacked write, in nanoseconds after began; 0 if none
 	done  chan struct{}
 	err   error // set before done is closed
 }
@@ -291,14 +294,14 @@ func (a *acks) read(nc net.Conn) {
 	}
 }
 
-// Bounds of incoming streams.
+// Limits on incoming streams.
 const (
-	maxSources   = 512              // a further stream evicts the longest idle one
-	idleIn       = 2 * idleOut      // a live sender closes an idle stream earlier
-	frameTimeout = 5 * writeTimeout // for the rest of a packet that has begun to arrive
+	maxSources   = 512              // beyond this, the longest-idle stream is evicted
+	idleIn       = 2 * idleOut      // a live sender would have closed the idle stream by then
+	frameTimeout = 5 * writeTimeout // time to read the rest of a partially received packet
 )
 
-// source is a stream that was accepted.
+// source is an accepted stream that delivers packets from one peer.
 type source struct {
 	nc    net.Conn
 	from  net.Addr
@@ -335,10 +338,10 @@ func (c *streamCarrier) admit(s *source) {
 	}
 	s.heard = time.Now()
 	c.sources[s] = struct{}{}
-	c.spawner.GoIn(&c.wg, func() { c.read(s) }) // ends when the stream is closed or times out
+	c.spawner.GoIn(&c.wg, func() { c.read(s) }) // exits when the stream closes or times out
 }
 
-// read reads packets until the stream ends or carries an invalid frame.
+// read reads packets until the stream closes or delivers an invalid frame.
 func (c *streamCarrier) read(s *source) {
 	defer c.spawner.AfterDone(c.ctx, func() { _ = s.nc.Close() })()
 	defer c.closeSource(s)
@@ -383,7 +386,7 @@ func (c *streamCarrier) read(s *source) {
 	}
 }
 
-// ack tells the sender that all data was read.
+// ack acknowledges all the data received so far.
 func (s *source) ack() error {
 	if err := s.nc.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 		return err

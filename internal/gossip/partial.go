@@ -11,27 +11,28 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// In plain memberlist every process lists every other one, so its cost grows with the fleet. Such a
-// full mesh fails on busy machines: late replies to probes become suspicions that every process
-// repeats, and then no cluster forms.
+// In plain memberlist, every process lists every other, so each one's cost grows with the fleet.
+// Such a full mesh breaks down on busy machines: late probe acks turn into suspicions, every
+// process rebroadcasts them, and no cluster ever forms.
 //
-// So only a few processes, the hubs, list every process and are listed by every process. Voters and
-// standbys are hubs. While there is no cluster, the processes with the lowest names are the hubs,
-// because one of them will bootstrap the cluster. A client lists the hubs and a few other clients.
+// Instead, only a few processes, the hubs, list every process and are listed by every process.
+// Voters and standbys are hubs. Until a cluster exists, the hubs are the processes with the lowest
+// names, because one of them will bootstrap it. A client lists the hubs and a few other clients.
 const (
-	maxFounders = 8 // processes with the lowest names
-	maxOthers   = 8 // other clients that a client lists; Status asks the leader for the rest
+	maxFounders = 8 // number of hubs until a cluster exists
+	maxOthers   = 8 // other clients that a client lists; Status queries the leader for the rest
 )
 
-// A crowd is a fleet of so many processes that clients come and go all the time. Each reader of a
-// hub's list visits all members, so the list shows the changes of clients in batches. Only the
-// changes of servers are urgent.
+// In a large cluster, clients come and go constantly. Every consumer of a hub's member list scans
+// the whole list, so hubs publish client changes in batches. Only changes to servers are published
+// immediately.
 const (
 	crowd      = 64                     // processes
-	crowdDelay = 500 * time.Millisecond // gathers many changes, and adds little to the delay of gossip
+	crowdDelay = 500 * time.Millisecond // batches many changes, yet adds little to gossip latency
 )
 
-// isInCrowd reports whether m is one of the many clients of this server. t.mu must be held.
+// isBatchedClient reports whether changes to m are batched, which is the case if m is a client and
+// this process is a server in a large cluster. t.mu must be held.
 func (t *table) isInCrowd(m Meta) bool {
 	isHubOfCrowd := t.self.Open && t.self.inRaft() && t.living >= crowd
 	return isHubOfCrowd && !m.inRaft()
@@ -40,10 +41,10 @@ func (t *table) isInCrowd(m Meta) bool {
 // inRaft reports whether the process is a member of a Raft configuration.
 func (m Meta) inRaft() bool { return m.Voter || m.Standby || m.Leader }
 
-// isServer reports whether m is a voter or standby of any cluster except the one that this process
-// has given up. The servers of that cluster are dead or have given it up too, but gossip may list
-// them as alive for some seconds. If they counted as servers, the founders of the next cluster
-// would be no hubs in that time, and might not find each other. t.mu must be held.
+// isServer reports whether m is a voter or standby in any cluster other than the one this process
+// abandoned. That cluster's servers are either dead or have abandoned it too, but gossip may list
+// them as alive for a few more seconds. If we treated them as servers, the next cluster's founders
+// wouldn't be hubs during that time, and might not find each other. t.mu must be held.
 func (t *table) isServer(m Meta) bool {
 	return m.inRaft() && (m.Cluster != t.givenUp || t.givenUp.IsZero())
 }
@@ -66,14 +67,14 @@ func (t *table) switchCluster(next wire.UUID) {
 	}
 }
 
-// wants reports whether this process lists m. t.mu must be held.
+// wants reports whether this process should add m to its member list. t.mu must be held.
 func (t *table) wants(m Meta) bool {
 	eitherIsHub := t.isHub(t.self) || t.isHub(m)
 	return eitherIsHub || sameNameOrServer(t.greetingMeta(), m) || !t.isLargeFleet()
 }
 
-// isLargeFleet reports whether the fleet is so large that clients list only a part of it. t.mu must
-// be held.
+// isLargeFleet reports whether the fleet is large enough that clients list only part of it. t.mu
+// must be held.
 func (t *table) isLargeFleet() bool {
 	if t.hasServers() {
 		return t.present()-t.servers >= maxOthers
@@ -88,7 +89,7 @@ func (t *table) hasServers() bool { return t.servers > 0 || t.self.inRaft() }
 // back.
 type greeting struct {
 	Meta
-	size int // the number of processes that the sender knows of
+	size int // the sender's estimate of the fleet size
 }
 
 func (g greeting) encode() []byte {
@@ -109,9 +110,9 @@ func decodeGreeting(p []byte) (greeting, error) {
 	return greeting{m, int(min(size, maxMembers))}, err
 }
 
-// Size estimates the number of live processes, including those that a client does not list. Derive
-// the interval of periodic work from Size. With the length of Members, the clients of a large fleet
-// would do that work too often.
+// Size estimates the number of live processes, including those that a client doesn't list. Use it
+// to scale the interval of periodic work. len(Members()) is too small on the clients of a large
+// fleet, which would then do the work too often.
 func (g *Gossip) Size() int {
 	t := &g.members
 	t.mu.Lock()
@@ -136,8 +137,8 @@ func (t *table) greeted(g greeting) {
 	}
 }
 
-// answeredWithSize records the fleet size from the answer to a probe, if node is a hub. Clients
-// would pass an old size back and forth.
+// recordAckSize records the fleet size from a probe ack, but only if node is a hub. Otherwise
+// clients could keep passing a stale size back and forth.
 func (t *table) answeredWithSize(node string, size int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -146,7 +147,6 @@ func (t *table) answeredWithSize(node string, size int) {
 	}
 }
 
-// greeting returns the greeting of this process.
 func (t *table) greeting() greeting {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -197,7 +197,8 @@ func (g *Gossip) Partial() bool {
 	t := &g.members
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	// The list alone looks complete when one of its few clients has just become a server.
+	// When one of the few clients we list has just become a server, our list looks short enough to be
+	// complete. Check the reported fleet size as well.
 	hasHeardOfMore := t.hasServers() && t.size()-t.servers > maxOthers
 	return (t.isLargeFleet() || hasHeardOfMore) && !t.isHub(t.self)
 }
@@ -228,13 +229,14 @@ func (t *table) nodesFor(reader Meta) map[string]bool {
 	return nodes
 }
 
-// sendsAllTo reports whether reader gets the whole list in an exchange. t.mu must be held.
+// sendsAllTo reports whether reader receives the whole list in an exchange. t.mu must be held.
 func (t *table) sendsAllTo(reader Meta) bool { return t.isHub(reader) || !t.isLargeFleet() }
 
 // isNeededBy reports whether reader must list m. t.mu must be held.
 func (t *table) isNeededBy(reader, m Meta) bool { return t.isHub(m) || sameNameOrServer(reader, m) }
 
-// neededBy returns the hubs and the duplicates of reader. t.mu must be held.
+// neededBy returns the rows that reader must list: the hubs, and any process with reader's name or
+// server ID. t.mu must be held.
 func (t *table) neededBy(reader Meta) (rows []*row) {
 	for _, r := range t.candidatesFor(reader) {
 		isPeer := r.isPresent() && r.Instance != reader.Instance
@@ -245,14 +247,14 @@ func (t *table) neededBy(reader Meta) (rows []*row) {
 	return rows
 }
 
-// candidatesFor returns rows that include the hubs and the duplicates of reader. It avoids a visit
-// of each row of a crowd. t.mu must be held.
+// candidatesFor returns a superset of the rows that neededBy is looking for. In a large cluster, it
+// avoids scanning every row where possible. t.mu must be held.
 func (t *table) candidatesFor(reader Meta) []*row {
 	if t.living < crowd || !t.hasServers() {
 		return t.sorted
 	}
 	rows := append(slices.Collect(maps.Keys(t.inRaft)), t.instances(reader.Name)...)
-	if reader.Durable { // only a copied DataDir gives another name the same server ID
+	if reader.Durable { // two names only share a server ID if a DataDir was copied
 		for _, r := range t.sorted {
 			if r.Server == reader.Server {
 				rows = append(rows, r)
@@ -262,8 +264,9 @@ func (t *table) candidatesFor(reader Meta) []*row {
 	return rows
 }
 
-// othersFor returns maxOthers random clients that are usable, or all if there are no more. With
-// fewer, reader takes its list for the whole fleet. t.mu must be held.
+// othersFor returns maxOthers random clients for which usable is true, or all of them if there
+// aren't that many. If reader received fewer, it would mistake its list for the whole fleet. t.mu
+// must be held.
 func (t *table) othersFor(reader Meta, usable func(Meta) bool) (rows []*row) {
 	for r := range t.drawRows {
 		isOther := r.isPresent() && !t.isNeededBy(reader, r.Meta)
@@ -277,8 +280,8 @@ func (t *table) othersFor(reader Meta, usable func(Meta) bool) (rows []*row) {
 	return rows
 }
 
-// drawRows yields random rows, and then all rows, because the draws miss some. Unlike a shuffle, it
-// costs little if the caller stops early. t.mu must be held.
+// drawRows yields rows sampled at random, followed by every row in order, since sampling misses
+// some. Unlike a shuffle, this is cheap if the caller stops early. t.mu must be held.
 func (t *table) drawRows(yield func(*row) bool) {
 	for range t.sorted {
 		if !yield(t.sorted[rand.IntN(len(t.sorted))]) {
@@ -288,16 +291,17 @@ func (t *table) drawRows(yield func(*row) bool) {
 	slices.Values(t.sorted)(yield)
 }
 
-// A client sends its updates to few peers. So after a change of its list, a hub exchanges lists
-// with another hub. These constants set the delay.
+// A client's updates reach only a few peers directly, so whenever a hub's list changes, it
+// exchanges lists with another hub. These constants determine how long it waits first.
 const (
-	shareAfter     = gossipInterval       // the shortest delay among founders
-	shareOpenAfter = probeInterval        // in an open cluster, whose leader gets each update directly
-	shareHops      = 8                    // of an exchange, so that those of a busy hub do not pile up
-	shareEach      = 5 * time.Millisecond // for each process, because a longer list costs more to send
+	shareAfter     = gossipInterval       // minimum while the cluster is forming
+	shareOpenAfter = probeInterval        // minimum once formed; the leader gets updates directly
+	shareHops      = 8                    // messages per exchange; a lagging hub waits longer
+	shareEach      = 5 * time.Millisecond // per process, since longer lists cost more to send
 )
 
-// shareChanges exchanges member lists after each change of the list. It returns at Close.
+// shareChanges exchanges member lists with a peer after each change to the list. It runs until
+// Close.
 func (g *Gossip) shareChanges() {
 	for {
 		select {
@@ -313,7 +317,7 @@ func (g *Gossip) shareChanges() {
 		partner, failed := g.members.partners()
 		for _, p := range []string{partner, failed} {
 			if p != "" {
-				// The goroutine ends with streamTimeout or Shutdown.
+				// The goroutine exits on streamTimeout or Shutdown.
 				g.cfg.Spawner.GoIn(&g.wg, func() { _, _ = g.ml.Join([]string{p}) })
 			}
 		}
@@ -333,16 +337,16 @@ func (t *table) sharePause() time.Duration {
 	return max(least, time.Duration(t.living)*shareEach)
 }
 
-// partners chooses the peers for the next exchanges. partner is another hub; it is
-// empty if all processes have full lists. failed is a process that was just declared Failed. In a
-// large fleet, or without UDP, that process may not otherwise learn of it.
+// partners chooses the peers for the next exchanges. partner is another hub, or empty if every
+// process has the full list anyway. failed is a process that was just declared Failed. In a large
+// fleet, or without UDP, it might otherwise never find out and refute it.
 func (t *table) partners() (partner, failed string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	isLarge := t.isLargeFleet()
 	isHub := t.isHub(t.self)
 	needsPartner := isLarge && isHub
-	// A client of a large fleet leaves the failed clients to the hubs.
+	// In a large fleet, clients leave it to the hubs to recheck failed clients.
 	rechecksAll := !isLarge || isHub
 	for _, i := range rand.Perm(len(t.sorted)) {
 		r := t.sorted[i]
@@ -363,17 +367,17 @@ func (t *table) partners() (partner, failed string) {
 	return partner, failed
 }
 
-// Packets may miss a process, and memberlist repairs that only after 15 seconds or more. In two
-// cases a process does not wait for the repair. It exchanges member lists over a stream.
+// A process can miss gossip packets, and memberlist takes 15 seconds or more to make up for them.
+// In the two cases below that's too slow, so the process exchanges member lists over a stream.
 
 const (
-	syncWithin     = base.GossipDelay // spreads the exchanges of clients that start together
-	foundersSynced = 2                // processes that syncWithFounders calls
+	syncWithin     = base.GossipDelay // staggers the exchanges of clients that start together
+	foundersSynced = 2                // how many processes syncWithFounders contacts
 )
 
-// syncWithVoter makes a client of a large cluster exchange lists once with a voter or standby. If
-// the client has joined through other clients, it may lack a voter, and the voters may not list it.
-// syncWithVoter returns at Close.
+// syncWithVoter makes a client in a large cluster exchange lists with a voter or standby, once per
+// cluster. A client that joined through other clients may be missing a voter, and the voters may
+// not know about it. syncWithVoter runs until Close.
 func (g *Gossip) syncWithVoter() {
 	var synced wire.UUID // the cluster of the last exchange
 	for {
@@ -397,18 +401,19 @@ func (g *Gossip) syncWithVoter() {
 	}
 }
 
-// syncWithFounders tells the likely founders of the next cluster that this process has given up its
-// cluster. It uses streams, because after several restarts most packets are addressed to dead
-// instances, and their successors drop them. A large cluster has enough live receivers and does not
-// need this. syncWithFounders does not block.
+// syncWithFounders notifies the likely founders of the next cluster that this process abandoned its
+// own. It uses streams because, after several restarts, most packets are addressed to dead
+// instances and are dropped by their successors. A large cluster has enough live receivers and
+// doesn't need this. syncWithFounders doesn't block.
 func (g *Gossip) syncWithFounders() {
 	for _, addr := range g.members.founderAddresses() {
-		// The goroutine ends with memberlist's stream timeout, or Shutdown.
+		// The goroutine exits on memberlist's stream timeout or Shutdown.
 		g.cfg.Spawner.GoIn(&g.wg, func() { _ = g.SyncWith(addr) })
 	}
 }
 
-// leader returns the other process that announces the latest term in this process's cluster.
+// leader returns the peer that claims to lead this process's cluster. If several do, it returns the
+// one with the highest term.
 func (t *table) leader() (node string, addr netip.AddrPort, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -425,7 +430,7 @@ func (t *table) leader() (node string, addr netip.AddrPort, ok bool) {
 	return latest.Instance.String(), latest.addr, true
 }
 
-// hubAddresses returns the addresses of the living hubs.
+// hubAddresses returns the addresses of the live hubs.
 func (t *table) hubAddresses() (addrs []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -437,8 +442,8 @@ func (t *table) hubAddresses() (addrs []string) {
 	return addrs
 }
 
-// founderAddresses returns the addresses of the living processes with the lowest names that may
-// vote. In a large cluster it returns none.
+// founderAddresses returns the addresses of the lowest-named live processes that may vote. In a
+// large cluster it returns none.
 func (t *table) founderAddresses() (addrs []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -5,15 +5,16 @@ import (
 	"time"
 )
 
-// This file tells an operator what the probes show about the network. No decision reads it.
+// This file derives network diagnostics for operators from probe results. They don't affect the
+// library's behavior.
 
-// probeCounts counts the direct probes of this process.
+// probeCounts counts the outcomes of this process's direct probes.
 type probeCounts struct{ answered, missed atomic.Int64 }
 
-// Unreached reports whether this process reaches others, but has never got a packet in reply. They
-// send it to the address that this process announces. So that address is wrong, or UDP is blocked.
+// Unreached reports whether this process can reach its peers but has never received a probe ack.
+// Peers send acks to the advertised address, so either that address is wrong or UDP is blocked.
 func (g *Gossip) Unreached() bool {
-	const enoughProbes = 3 // the first ones may go to processes that have just died
+	const enoughProbes = 3 // the first few may target processes that just died
 	probes := &g.members.probes
 	return g.Exchanged() && probes.answered.Load() == 0 && probes.missed.Load() >= enoughProbes
 }

@@ -18,13 +18,12 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// memberlist's own transport opens its own sockets, and passes on all input unchecked. But gossip
-// shares one port with Raft and the lock calls, and bad input must not crash the application. So
-// this transport takes its packets and streams from Config, and passes all input through package
-// filter.
+// memberlist's default transport opens its own sockets and passes all input on unchecked. We need
+// gossip to share one port with Raft and the lock RPCs, and bad input must not crash the
+// application. This transport therefore gets its packets and streams from Config, and runs all
+// input through package filter.
 
-// Bounds of the transport. Traffic beyond them is dropped: gossip tolerates losses, and must never
-// block.
+// Transport limits. Excess traffic is dropped, because gossip tolerates loss but must never block.
 const (
 	maxPacket  = 65507 // bytes that fit into one UDP packet
 	maxStreams = 128   // accepted and not yet closed
@@ -32,8 +31,9 @@ const (
 
 var errClosed = errors.New("gossip is closed")
 
-// transport connects memberlist to the packets and the streams from Config. After Shutdown, every
-// method returns at once. The methods that memberlist calls catch their own panics.
+// transport connects memberlist to the packets and streams provided by Config. After Shutdown,
+// every method returns immediately. The methods that memberlist calls recover from their own
+// panics.
 type transport struct {
 	spawner  *base.Spawner
 	isLate   func() bool
@@ -47,14 +47,14 @@ type transport struct {
 	members   *table
 	log       *slog.Logger
 
-	ctx     context.Context // ends with shutdown
+	ctx     context.Context // cancelled by Shutdown
 	cancel  context.CancelFunc
 	in      chan *memberlist.Packet // unbuffered; never closed, or memberlist would read nil
 	streams chan net.Conn
 	pings   pings
-	written atomic.Pointer[writtenList] // nil unless this process lists a crowd
-	repeats base.KeyedRepeats           // for rejected input, by host and reason
-	wg      base.WaitGroup              // counts read and acceptLoop
+	written atomic.Pointer[writtenList] // nil except in a large cluster
+	repeats base.KeyedRepeats           // rate-limits warnings, by host and reason
+	wg      base.WaitGroup              // tracks read and acceptLoop
 	once    sync.Once
 
 	mu       sync.Mutex // guards conns, accepted and closed
@@ -79,13 +79,12 @@ func newTransport(cfg Config, f *filter.Filter, advertise netip.AddrPort, member
 	} else {
 		t.packets = newStreamCarrier(cfg.Spawner, cfg.PacketStreams, log)
 	}
-	t.spawner.GoIn(&t.wg, t.read)       // ends when Shutdown closes the carrier
-	t.spawner.GoIn(&t.wg, t.acceptLoop) // ends with ctx
+	t.spawner.GoIn(&t.wg, t.read)       // exits when Shutdown closes the carrier
+	t.spawner.GoIn(&t.wg, t.acceptLoop) // exits when ctx is cancelled
 	return t
 }
 
-// FinalAdvertiseAddr tells memberlist this process's address; memberlist's own settings are not
-// used.
+// FinalAdvertiseAddr returns this process's advertised address, ignoring memberlist's own settings.
 func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	return t.advertise.Addr().AsSlice(), int(t.advertise.Port()), nil
 }
@@ -184,7 +183,7 @@ func (t *transport) acceptLoop() {
 	}
 }
 
-// The origins of a stream.
+// Values for track's accepted parameter.
 const (
 	acceptedStream = true
 	dialedStream   = false
@@ -207,7 +206,7 @@ func (t *transport) track(nc net.Conn, accepted bool) *stream {
 	return s
 }
 
-// Shutdown ends all I/O and waits for it.
+// Shutdown stops all I/O and waits for the transport's goroutines to exit.
 func (t *transport) Shutdown() error {
 	t.once.Do(func() {
 		t.cancel()
@@ -220,16 +219,17 @@ func (t *transport) Shutdown() error {
 			_ = s.Conn.Close()
 		}
 		t.packets.close()
-		t.wg.Wait() // first, because a packet can start another probe
+		t.wg.Wait() // must come first, because an incoming packet can start another probe
 		t.answerPings()
 	})
 	return nil
 }
 
-// answerPings ends memberlist's outstanding probes. t.in is unbuffered, and memberlist handles a
-// received packet before it checks for shutdown, so each ack takes effect.
+// ackPendingPings completes memberlist's outstanding probes by faking their acks. Every ack takes
+// effect, because t.in is unbuffered and memberlist handles a packet it has received before it
+// checks for shutdown.
 func (t *transport) answerPings() {
-	// The acks need a limit, because nothing reads them if memberlist has failed to start.
+	// Use a timeout, because nothing reads t.in if memberlist failed to start.
 	limit := time.NewTimer(base.PollInterval)
 	defer limit.Stop()
 	ack := func(seq uint32) bool {
@@ -244,7 +244,7 @@ func (t *transport) answerPings() {
 			return false
 		}
 	}
-	ok := ack(0) // once memberlist takes this, it has handled the last real packet
+	ok := ack(0) // once memberlist receives this, it has handled the last real packet
 	for _, seq := range t.pings.take() {
 		if !ok {
 			return
@@ -301,15 +301,15 @@ func (s *stream) receive() error {
 	return err
 }
 
-// answerFromList answers a request from the written list, if it can. memberlist then finds the
-// stream empty.
+// replyFromCache replies to an incoming exchange from the cached member list, if possible.
+// memberlist then sees an empty stream.
 func (s *stream) answerFromList() {
 	if !s.accepted {
 		return
 	}
 	if reply := s.t.answerFromList(s.unread, s.peer()); reply != nil {
 		s.unread = nil
-		_, _ = s.Conn.Write(s.t.filter.SealStream(reply)) // the peer notices a failure, and tries again
+		_, _ = s.Conn.Write(s.t.filter.SealStream(reply)) // on failure, the peer retries
 	}
 }
 
@@ -346,9 +346,9 @@ func (s *stream) Close() (err error) {
 	return s.Conn.Close()
 }
 
-// pings remembers recently sent probes, so that the transport can answer them itself at shutdown.
-// memberlist's Shutdown does not wait for an outstanding probe, whose goroutine would run for up to
-// two more seconds.
+// pings tracks recently sent probes so that the transport can ack them itself at shutdown.
+// memberlist's Shutdown doesn't wait for an outstanding probe, whose goroutine would otherwise
+// linger for up to two seconds.
 type pings struct {
 	mu     sync.Mutex // guards the fields below
 	recent [256]sentPing
@@ -361,11 +361,12 @@ type sentPing struct {
 	at  time.Time
 }
 
-// maxPingWait is the longest time that a probe waits. A slow memberlist extends its interval.
+// maxPingWait is the longest a probe can wait for its ack. memberlist stretches the probe interval
+// by up to awarenessMax when it's running slowly.
 const maxPingWait = probeInterval * awarenessMax
 
-// note records the outgoing plaintext packet b if it is a probe. It reports whether b may be sent,
-// which is true until take is called.
+// tryRecord records the outgoing plaintext packet b if it is a probe. It reports whether b may be
+// sent, which is true until take is called.
 func (p *pings) note(b []byte) bool {
 	seq, ok := filter.PingSeq(b)
 	p.mu.Lock()
@@ -395,16 +396,16 @@ func (p *pings) take() []uint32 {
 	return seqs
 }
 
-// A process with much lag waits for the real answer to only one in so many probes.
+// A lagging process waits for the real ack to only one in laggingProbeRatio probes.
 const lateProbes = 8
 
-// shouldFakeAck reports whether the transport answers the next probe itself. It does so for most
-// probes of a process with much lag, because the lag cannot extend memberlist's timeouts. Each
-// missed probe costs a handshake and a suspicion, which would make all processes on a busy machine
-// later still. The remaining probes find a dead process in the end.
+// shouldFakeAck reports whether the transport should ack the next probe itself. It does so for most
+// probes while this process is lagging, because we can't extend memberlist's timeouts to allow for
+// the lag. Each missed probe costs a handshake and a suspicion, which would slow every process on a
+// busy machine even more. The remaining probes still detect a dead process eventually.
 func (t *transport) shouldFakeAck() bool { return t.isLate() && rand.IntN(lateProbes) != 0 }
 
-// fakeAck answers an outgoing packet locally if it is a probe.
+// fakeAck acks an outgoing packet locally if it is a probe.
 func (t *transport) fakeAck(packet []byte) {
 	seq, ok := filter.PingSeq(packet)
 	if !ok {

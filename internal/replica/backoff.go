@@ -7,18 +7,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Fault: Raft doubles its replication backoff after each failure, up to ten seconds, and nothing
-// interrupts it. A follower that returns gets no entries for seconds. If the other follower of
-// three voters dies then, nothing commits and sessions expire.
+// Bug: Raft doubles its replication backoff after each failure, up to ten seconds, and nothing
+// interrupts it. A follower that comes back therefore gets no entries for several seconds. If the
+// other follower in a three-voter cluster dies during that time, nothing commits and sessions
+// expire.
 //
-// Repair: after a failure, transport marks the server as down, and blocks replication to it until
-// it answers a heartbeat. Raft's backoff stays short, because a blocked call is not a failure. The
-// block ends soon after the server returns, because the leader sends heartbeats continuously.
+// Workaround: after a failure, transport marks the server as down and blocks replication to it
+// until it responds to a heartbeat. A blocked call isn't a failure, so Raft's backoff stays short.
+// The leader sends heartbeats continuously, so replication resumes soon after the server is back.
 
 // release unblocks all current and future calls of awaitUp, because Raft's shutdown waits for them.
 func (t *transport) release() { t.once.Do(func() { close(t.closed) }) }
 
-// markDown records that a call to the server has failed.
+// markDown records that an RPC to the server failed.
 func (t *transport) markDown(id raft.ServerID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -28,7 +29,7 @@ func (t *transport) markDown(id raft.ServerID) {
 	}
 }
 
-// markUp undoes markDown, and wakes the calls that wait for the server.
+// markUp undoes markDown and wakes any calls blocked in awaitUp for that server.
 func (t *transport) markUp(id raft.ServerID) {
 	if t.downs.Load() == 0 {
 		return
@@ -42,9 +43,9 @@ func (t *transport) markUp(id raft.ServerID) {
 	}
 }
 
-// awaitUp blocks while id is down: until id answers a heartbeat, or the leader stops replicating to
-// id. It polls for the second case, because Raft signals neither the end of a term nor the removal
-// of a server.
+// awaitUp blocks while id is marked down. It returns once id responds to a heartbeat or the leader
+// stops replicating to it. The second condition is polled, because Raft doesn't signal when a term
+// is over or a server is removed.
 func (t *transport) awaitUp(id raft.ServerID, term uint64) {
 	if t.downs.Load() == 0 {
 		return
@@ -66,5 +67,5 @@ func (t *transport) awaitUp(id raft.ServerID, term uint64) {
 		case <-tick.C:
 		}
 	}
-	t.markUp(id) // so that the map does not grow
+	t.markUp(id) // keep t.down from growing without bound
 }

@@ -7,11 +7,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Fault (hazard 20): Raft trusts its peers. One request with a configuration that can't be decoded,
-// or with an entry of an unknown type, panics the process. Entries out of order, or of a later term
-// than the sender's, damage the log.
+// Bug (hazard 20): Raft trusts its peers. A single request with an undecodable configuration or an
+// unknown entry type panics the process. Entries that are out of order, or have a higher term than
+// the sender's, corrupt the log.
 //
-// Repair: the validator refuses such a request before Raft sees it.
+// Workaround: the validator rejects these requests before Raft sees them.
 
 // checkRequest returns an error if Raft can't handle the request safely.
 func checkRequest(command any) error {
@@ -27,7 +27,7 @@ func checkRequest(command any) error {
 			if want := c.PrevLogEntry + 1 + uint64(i); l.Index != want {
 				return refuse("entry has index %d, expected %d", l.Index, want)
 			}
-			if l.Term > c.Term { // deposed leaders of release v0.1.0 send such requests (raft #119)
+			if l.Term > c.Term { // a deposed v0.1.0 leader can send these (raft #119)
 				return refuse("the leader of term %d sends an entry of term %d", c.Term, l.Term)
 			}
 		}

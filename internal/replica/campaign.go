@@ -11,57 +11,62 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A follower suspects its leader after a silence, or at once if the leader's process is gone. It
-// then asks the voters for pre-votes (Ongaro's thesis, 9.6). A voter grants one only if it suspects
-// the leader too. So one process with a bad connection or a wrong proof cannot depose the leader.
+// A follower suspects its leader when heartbeats time out, or immediately if the leader's process
+// is reported gone. It then requests pre-votes from the voters (Ongaro's thesis, 9.6). A voter
+// grants one only if it also suspects the leader, so a single process with a bad connection or a
+// false report can't depose the leader.
 //
-// A follower that was busy waits longer for the leader, because it may have missed heartbeats. It
-// stops waiting when it runs normally again and a second voter also hears nothing. The follower
-// learns that from the other voter's request for a pre-vote.
+// An overloaded follower waits longer for the leader, because it may have missed heartbeats itself.
+// It drops that extension once it is running normally and another voter has lost contact too, which
+// it learns from that voter's pre-vote request.
 //
-// The duration of a pre-vote shows how slow the network and the other voters are. The winner waits
-// twice that time, and campaigns only if the leader is still silent. So no election starts if all
-// answers are slow, but a leader that alone is slow is replaced. The winner's own lag does not
-// count for that time, because it has already delayed the suspicion. The winner skips the wait if
-// the leader's process is gone, because no late heartbeat can arrive then.
+// The pre-vote's round-trip time shows how slow the network and the other voters are. The winner
+// waits twice that long, and campaigns only if it still hasn't heard from the leader. This avoids
+// an election when everything is slow, but still replaces a leader that is the only slow server.
+// The winner's own scheduling lag is subtracted from the round trip, because it has already delayed
+// the suspicion. If the leader's process is gone, no late heartbeat can arrive, so the winner skips
+// the wait.
 
 const (
-	// firstPreVotePause is the pause after the first pre-vote. It is short, because another voter may
-	// notice the leader's death a moment later. The pause doubles up to HeartbeatInterval.
+	// firstPreVoteBackoff is the delay before the first pre-vote is retried. It is short, because
+	// another voter may notice the leader's death only a moment later. The backoff doubles up to
+	// HeartbeatInterval.
 	firstPreVotePause = HeartbeatInterval / 16
-	// electionStagger separates the campaigns of the followers, so that they do not split the votes.
-	// rank.go has their order.
+	// electionStagger spaces out the followers' campaigns to avoid split votes. See rank.go for the
+	// order in which they campaign.
 	electionStagger = HeartbeatInterval / 2
-	// voteWrites is the number of writes that Raft needs for a vote, with one to spare. The candidate
-	// makes them first, and then each voter.
+	// voteWrites is the number of disk writes Raft needs to record a vote, plus one spare. The
+	// candidate performs them first, followed by each voter.
 	voteWrites = 4
-	// campaignHops bounds the lag until a follower campaigns: its pre-vote, and twice that time.
+	// campaignHops bounds the number of scheduling delays before a follower campaigns: two for the
+	// pre-vote round trip, and twice that for the wait that follows.
 	campaignHops = 3 * 2
 )
 
-// suspicion is what this server knows about the silence of its leader.
+// suspicion tracks this server's evidence that its leader has failed.
 type suspicion struct {
 	mu sync.Mutex // guards the fields below
-	// Each of these fields stores the last contact at the time of an event. The event counts only
-	// while that is still the last contact, so a new heartbeat cancels all three.
-	silent    contactID // the leader has been silent for too long
+	// Each of these fields holds the contact that was most recent when the event occurred. An event is
+	// only valid while that contact is still the most recent, so a new heartbeat invalidates all
+	// three.
+	silent    contactID // the leader's heartbeats timed out
 	gone      contactID // the leader's process is gone
-	confirmed contactID // another voter has asked for a pre-vote
+	confirmed contactID // another voter requested a pre-vote
 
-	campaignEnds time.Time // when the time for this server's last campaign is over
+	campaignEnds time.Time // when this server's latest campaign times out
 }
 
-// contactID identifies the last contact with a leader or with a candidate that got the vote.
+// contactID identifies a contact with a leader, or with a candidate that this server voted for.
 type contactID struct {
 	term uint64
 	at   time.Time
-	from raft.ServerID // set for a heartbeat
+	from raft.ServerID // the sender, if the contact was a heartbeat
 }
 
-// lastContact returns the last contact with a leader or a candidate. Once the term has had a
-// heartbeat, only heartbeats count, because they wait for the disk of neither server and their gaps
-// show a busy leader. Before the first contact it returns the start of the replica, because the
-// zero contactID means "no event" in suspicion and followerState.
+// lastContact returns the most recent contact with a leader or candidate. Once a heartbeat has
+// arrived in the current term, it considers only heartbeats: they don't wait for either server's
+// disk, and gaps between them reveal an overloaded leader. Before the first contact it returns the
+// replica's start time, because the zero contactID means "no event" in suspicion and followerState.
 func (r *Replica) lastContact() contactID {
 	running := r.running.Load()
 	term := running.CurrentTerm()
@@ -71,16 +76,16 @@ func (r *Replica) lastContact() contactID {
 	return contactID{term: term, at: cmp.Or(running.LastContact(), r.started)}
 }
 
-// LastFollowed returns the latest leader that has sent this server a heartbeat, or zero.
+// LastFollowed returns the most recent leader that sent this server a heartbeat, or the zero UUID.
 func (r *Replica) LastFollowed() (leader wire.UUID) {
 	if heartbeat := r.validator.lastHeartbeat.Load(); heartbeat != nil {
-		leader, _ = wire.ParseUUID(string(heartbeat.from)) // zero after an error
+		leader, _ = wire.ParseUUID(string(heartbeat.from)) // zero on a parse error
 	}
 	return leader
 }
 
-// SuspectGone reports that the process of leader is gone from its address. If that is the leader of
-// this server, it suspects the leader until it hears from it again.
+// SuspectGone reports that leader's process is no longer at its address. If this server is
+// following that leader, it suspects the leader until it next hears from it.
 func (r *Replica) SuspectGone(leader wire.UUID) {
 	if r.Leader() != leader {
 		return
@@ -100,9 +105,10 @@ func (r *Replica) confirmSuspicion() {
 	base.Wake(r.wake)
 }
 
-// extension returns the time by which the lag extends a timeout of so many hops. It is 0 if another
-// voter has suspected the leader since the contact last, and this process has run normally since
-// that contact. The lag cannot explain the leader's silence then.
+// extension returns how much to extend a timeout that spans the given number of hops, to allow for
+// scheduling lag. It returns 0 if, since the contact last, another voter has suspected the leader
+// and this process has been scheduled on time. In that case, local lag can't explain the missing
+// heartbeats.
 func (r *Replica) extension(last contactID, hops int) time.Duration {
 	r.suspicion.mu.Lock()
 	defer r.suspicion.mu.Unlock()
@@ -112,8 +118,8 @@ func (r *Replica) extension(last contactID, hops int) time.Duration {
 	return r.cfg.Lag.Extension(hops)
 }
 
-// suspects reports whether this server suspects its leader because of silence, and whether the
-// leader's process is gone.
+// suspects reports whether this server suspects its leader, either because heartbeats timed out
+// (silent) or because the leader's process was reported gone.
 func (r *Replica) suspects() (silent, gone bool) {
 	if running := r.running.Load(); running == nil || running.State() == raft.Leader {
 		return false, false
@@ -124,17 +130,17 @@ func (r *Replica) suspects() (silent, gone bool) {
 	return r.suspicion.silent == last, r.suspicion.gone == last
 }
 
-// followerState is what watch remembers while this server does not lead.
+// followerState is the state that watch keeps while this server isn't the leader.
 type followerState struct {
-	began  time.Time // when this server started, or ceased to lead
-	silent bool      // whether the leader was silent at the last signal on Replica.Changes
+	began  time.Time // when this server started or stepped down
+	silent bool      // as of the last signal on Replica.Changes
 
-	preVoteAfter contactID     // the contact before the last pre-vote
-	pause        time.Duration // between the next pre-vote and the one after it
-	nextPreVote  time.Time     // without the extension for the lag
+	preVoteAfter contactID     // the last contact before the latest pre-vote
+	pause        time.Duration // delay between the next pre-vote and its retry
+	nextPreVote  time.Time     // excludes the extension for scheduling lag
 }
 
-// follow starts a pre-vote if one is due. It returns when to call it again.
+// follow starts a pre-vote if one is due, and returns the time at which it should be called next.
 func (r *Replica) follow(f *followerState) time.Time {
 	if f.began.IsZero() {
 		f.began = time.Now()
@@ -142,7 +148,8 @@ func (r *Replica) follow(f *followerState) time.Time {
 	last := r.lastContact()
 	silent, gone := r.suspects()
 	if !silent && r.untilSuspicion(f, last) <= 0 {
-		// Look again after the other goroutines have run, because one of them may hold a heartbeat.
+		// Let the other goroutines run and then check again, because one of them may be about to deliver
+		// a heartbeat.
 		r.cfg.Lag.Measure(time.Now())
 		silent = r.untilSuspicion(f, last) <= 0 && r.lastContact() == last
 	}
@@ -158,7 +165,7 @@ func (r *Replica) follow(f *followerState) time.Time {
 	}
 	if !silent && !gone {
 		r.keepStreamsWarm()
-		// Sleep for at most SuspectAfter, because the lag may fall and shorten the timeout.
+		// Sleep for at most SuspectAfter, because the timeout shrinks if scheduling lag drops.
 		return time.Now().Add(min(r.untilSuspicion(f, last), SuspectAfter))
 	}
 	if f.preVoteAfter != last {
@@ -173,9 +180,11 @@ func (r *Replica) follow(f *followerState) time.Time {
 	}
 	extension := r.extension(last, 1)
 	if time.Since(f.nextPreVote) >= extension {
-		// The goroutine ends with the timeouts of its calls.
+		// The goroutine exits once its RPCs return or time out.
 		r.cfg.Spawner.GoIn(&r.watching, func() { r.campaign(voters, last) })
-		if r.isStopping() { // it has likely missed its removal, and each pre-vote would open new streams
+		// A server that is shutting down has probably missed its own removal, and every pre-vote would
+		// open new streams, so retry less often.
+		if r.isStopping() {
 			f.pause = 2 * SuspectAfter
 		}
 		f.nextPreVote = time.Now().Add(f.pause + base.Jitter(f.pause/2))
@@ -184,8 +193,9 @@ func (r *Replica) follow(f *followerState) time.Time {
 	return f.nextPreVote.Add(extension)
 }
 
-// untilSuspicion returns how much longer the leader may stay silent after the contact last. The
-// silence begins no earlier than f.began, because this server expected no heartbeats before.
+// untilSuspicion returns the time left before the leader is suspected, given that last is the most
+// recent contact. It measures from f.began if that is later, because this server wasn't expecting
+// heartbeats before then.
 func (r *Replica) untilSuspicion(f *followerState, last contactID) time.Duration {
 	timeout := SuspectAfter + r.extension(last, heartbeatHops)
 	silence := min(time.Since(last.at), time.Since(f.began))
@@ -198,8 +208,9 @@ func (r *Replica) voters() []raft.Server {
 	return slices.DeleteFunc(servers, func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 }
 
-// campaign starts an election if this server wins a pre-vote, and has no contact after last until
-// its turn has come. Several calls may overlap, so a silent voter delays no later pre-vote.
+// campaign runs a pre-vote. If this server wins, it waits for its slot in the campaign order and
+// then starts an election, unless there has been a newer contact than last. Calls may overlap, so
+// an unresponsive voter doesn't delay later pre-votes.
 func (r *Replica) campaign(voters []raft.Server, last contactID) {
 	began := time.Now()
 	if !r.winsPreVote(voters) {
@@ -218,29 +229,30 @@ func (r *Replica) campaign(voters []raft.Server, last contactID) {
 		return
 	}
 	if earlier > 0 {
-		// The pre-vote says little about a busy process: it may have been lucky, or the load may have
-		// begun since. The follower before this one may need longer, and the votes would be split.
+		// The pre-vote's round trip is a poor estimate on an overloaded process: it may have been lucky,
+		// or the load may have started since. The follower ranked ahead of us may need longer, so extend
+		// the wait to avoid a split vote.
 		r.cfg.Lag.Measure(time.Now())
 		if r.sleep(r.extension(last, earlier*campaignHops)-2*roundTrip) != nil {
 			return
 		}
 	}
-	// Wait for Raft's main loop, because it may still be saving a vote for another server, which
-	// counts as a contact. The term 0 changes nothing.
+	// Synchronize with Raft's main loop, which may still be persisting a vote for another server. That
+	// vote would be a new contact. Entering term 0 has no other effect.
 	r.enterTerm(0)
 	length := SuspectAfter + 2*(roundTrip+voteOnDisk) + r.cfg.Lag.Extension(callHops)
 	if !r.beginCampaign(last, length) {
 		return
 	}
 	if r.Raft.State() == raft.Candidate {
-		// The last campaign has failed. Become a follower first, because only a follower may be told to
-		// campaign (refusedvotes.go).
+		// The previous campaign failed. Revert to follower first, because only a follower can be
+		// instructed to campaign (see refusedvotes.go).
 		r.enterTerm(last.term + 1)
 	}
-	_ = r.CampaignNow() // after a failure, the next pre-vote repeats this
+	_ = r.CampaignNow() // on failure, the next pre-vote tries again
 }
 
-// sleep waits for d. It fails if the replica stops meanwhile.
+// sleep waits for d. It returns an error if the replica shuts down first.
 func (r *Replica) sleep(d time.Duration) error {
 	if d <= 0 {
 		return nil
@@ -255,8 +267,8 @@ func (r *Replica) sleep(d time.Duration) error {
 	}
 }
 
-// beginCampaign reserves the given time for a campaign. It returns false if there was a contact
-// after last, or if an earlier campaign still has time.
+// beginCampaign reserves the next length of time for a campaign. It returns false if there has been
+// a newer contact than last, or if the previous campaign hasn't timed out yet.
 func (r *Replica) beginCampaign(last contactID, length time.Duration) bool {
 	r.suspicion.mu.Lock()
 	defer r.suspicion.mu.Unlock()
@@ -267,7 +279,7 @@ func (r *Replica) beginCampaign(last contactID, length time.Duration) bool {
 	return true
 }
 
-// winsPreVote reports whether a majority of voters has no leader and would vote for this server.
+// winsPreVote reports whether a majority of voters have no leader and would vote for this server.
 func (r *Replica) winsPreVote(voters []raft.Server) bool {
 	index, term, ok := r.lastEntry()
 	if !ok {
@@ -281,11 +293,11 @@ func (r *Replica) winsPreVote(voters []raft.Server) bool {
 			answers <- true
 			continue
 		}
-		r.cfg.Spawner.GoIn(&r.watching, func() { // ends with the timeout of the call
+		r.cfg.Spawner.GoIn(&r.watching, func() { // exits when the RPC returns or times out
 			var resp raft.RequestPreVoteResponse
 			err := caughtTransport{r.transport, r.cfg.Spawner}.RequestPreVote(v.ID, v.Address, req, &resp)
 			answers <- err == nil && resp.Granted
-			if err == nil && resp.Term > req.Term { // this server has missed an election
+			if err == nil && resp.Term > req.Term { // we missed an election
 				r.enterTerm(resp.Term)
 			}
 		})
@@ -302,7 +314,8 @@ func (r *Replica) winsPreVote(voters []raft.Server) bool {
 	return false
 }
 
-// lastEntry returns the index and the term of the last entry, which a snapshot may have replaced.
+// lastEntry returns the index and term of the last log entry, falling back to the newest snapshot
+// if that entry has been compacted.
 func (r *Replica) lastEntry() (index, term uint64, ok bool) {
 	index = r.Raft.LastIndex()
 	var last raft.Log
@@ -316,8 +329,8 @@ func (r *Replica) lastEntry() (index, term uint64, ok bool) {
 	return snapshots[0].Index, snapshots[0].Term, true
 }
 
-// CampaignNow starts an election without a pre-vote, for example at the first start or on the only
-// voter. The server gives Raft's leadership transfer message to itself.
+// CampaignNow starts an election without a pre-vote, for example on first startup or on a sole
+// voter. It works by sending this server Raft's leadership transfer message (TimeoutNow).
 func (r *Replica) CampaignNow() error {
 	return r.validator.deliver(&raft.TimeoutNowRequest{RPCHeader: r.header()})
 }

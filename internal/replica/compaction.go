@@ -8,50 +8,53 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Fault: Raft counts entries to decide when a snapshot is due, but an entry has between a few bytes
-// and a MiB. So no count bounds the log. Repair: the replica counts bytes, and takes the snapshots.
+// Bug: Raft decides when to take a snapshot by counting entries, but our entries range from a few
+// bytes to a MiB, so no count is a useful bound on the log's size.
+//
+// Workaround: the replica counts bytes and triggers the snapshots itself.
 
-// Bounds of the log that a member keeps.
+// Limits on the size of a member's log.
 const (
-	// minLog is how many bytes of log trigger a snapshot, and how many are kept after it for slow
-	// followers. For a large state both are half of the state's size. Snapshots then cost at most
-	// twice as many writes as the log, and a follower that installs a snapshot still finds the next
-	// entries in the leader's log.
+	// minLog is both the log growth in bytes that triggers a snapshot and the amount of log retained
+	// afterwards for slow followers. For a large state, both are half the state's size instead. That
+	// way snapshots write at most twice as much as the log does, and a follower that has just
+	// installed a snapshot still finds the following entries in the leader's log.
 	//
-	// So the log of a member takes about twice minLog, or the size of the last snapshot if that is
-	// more, plus the entries that arrive during a snapshot. A follower that lacks older entries gets
-	// the snapshot.
+	// A member's log therefore takes about twice minLog or the size of the last snapshot, whichever is
+	// larger, plus any entries that arrive while a snapshot is being written. A follower that needs
+	// older entries is sent the snapshot.
 	minLog = 8 << 20
 
-	// maxLog bounds the bytes of log that accumulate while snapshots fail. Beyond it the member
-	// stops, so that the log does not fill the host's disk or memory.
+	// maxLog is how many bytes of log may accumulate while snapshots keep failing. Past this limit the
+	// member stops rather than fill the host's disk or memory.
 	maxLog = 1 << 30
 
-	// entryCost is the fixed cost of an entry, in bytes. A restart reads and applies every entry.
+	// entryCost is a fixed overhead in bytes charged to each entry, because a restart has to read and
+	// apply every entry, however small.
 	entryCost = 1 << 10
 )
 
 func logCost(l *raft.Log) int64 { return int64(len(l.Data)) + entryCost }
 
-// snapshotThreshold returns the bytes of log that trigger a snapshot: minLog, or more for a large
-// state. The size of the last snapshot limits it, because state.Bytes is an estimate that may be
-// far too large.
+// snapshotThreshold returns the log growth in bytes that triggers a snapshot: minLog, or more for a
+// large state. The state's size is capped at that of the last snapshot, because state.Bytes is an
+// estimate and can be far too high.
 func snapshotThreshold(state raftfsm.Size) int64 { return max(minLog, min(state.Bytes, state.Saved)/2) }
 
-// logGrowth counts the bytes of log that no snapshot has replaced, and decides when one is due.
+// logGrowth counts the log bytes not yet covered by a snapshot, and decides when to take one.
 type logGrowth struct {
 	mu      sync.Mutex // guards the fields below
 	limit   int64      // maxLog
-	grown   int64      // log since the last snapshot began, by logCost
-	unsaved int64      // older log that no snapshot has replaced
+	grown   int64      // logCost of the entries since the last snapshot started
+	unsaved int64      // logCost of older entries that no snapshot covers yet
 	busy    bool       // a snapshot is being written
 	failed  bool       // the last snapshot failed
 }
 
-// add counts applied entries and reports whether a snapshot is due. If so, the caller must call
-// done afterwards. A snapshot is due after snapshotThreshold bytes, or when the state's size has
-// changed by as much. In that case the new snapshot frees the memory of released locks and corrects
-// the size estimate.
+// add counts applied entries and reports whether to take a snapshot. If it returns true, the caller
+// must call done afterwards. A snapshot is needed once the log has grown by snapshotThreshold
+// bytes, or the state has grown or shrunk by that much. In the latter case, the new snapshot frees
+// the memory of released locks and corrects the size estimate.
 func (g *logGrowth) add(logs []*raft.Log, state raftfsm.Size) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -61,8 +64,8 @@ func (g *logGrowth) add(logs []*raft.Log, state raftfsm.Size) bool {
 	threshold := snapshotThreshold(state)
 	logHasGrown := g.grown >= threshold
 	stateHasChanged := max(state.Bytes-state.Saved, state.Saved-state.Bytes) >= threshold
-	// After a failure only the log counts, because the state's difference stays, and would cause
-	// another attempt at every entry.
+	// After a failed snapshot, consider only log growth. The change in state size persists, and would
+	// trigger a retry on every entry.
 	due := logHasGrown || stateHasChanged && !g.failed
 	if g.busy || !due {
 		return false
@@ -92,7 +95,7 @@ func (g *logGrowth) done(err error) (mustStop bool) {
 	return g.unsaved > g.limit
 }
 
-// measuredFSM calls throttle before each entry, and reports the entries that it has applied.
+// measuredFSM calls throttle before applying each entry, and applied after each batch.
 type measuredFSM struct {
 	*raftfsm.FSM
 	throttle func()
@@ -113,13 +116,13 @@ func (f *measuredFSM) ApplyBatch(logs []*raft.Log) []any {
 
 // compactIfDue starts a snapshot in the background if one is due.
 func (r *Replica) compactIfDue(logs []*raft.Log) {
-	if r.running.Load() == nil { // NewRaft has not returned yet; later entries trigger the snapshot
+	if r.running.Load() == nil { // still in NewRaft; a later entry will trigger the snapshot
 		return
 	}
 	if !r.growth.add(logs, r.FSM.Size()) {
 		return
 	}
-	r.cfg.Spawner.GoIn(&r.background, func() { // ends with the snapshot, or with Raft
+	r.cfg.Spawner.GoIn(&r.background, func() { // exits when the snapshot finishes or Raft stops
 		err := r.compact()
 		mustStop := r.growth.done(err)
 		if mustStop {
@@ -132,21 +135,21 @@ func (r *Replica) compactIfDue(logs []*raft.Log) {
 // compact takes a snapshot, and keeps enough of the log for slow followers.
 func (r *Replica) compact() error { return r.Snapshot(r.lastEntries(snapshotThreshold(r.FSM.Size()))) }
 
-// Snapshot takes a snapshot. Raft then deletes the entries that it covers, except for the last
-// trailing entries of the log.
+// Snapshot takes a snapshot. Raft then deletes the entries it covers, but keeps at least trailing
+// entries at the tail of the log.
 func (r *Replica) Snapshot(trailing uint64) error {
 	return r.validator.betweenInstallations(func() error {
 		if err := r.reload(func(conf *raft.ReloadableConfig) { conf.TrailingLogs = trailing }); err != nil {
 			return err
 		}
-		// This future needs no Await, because Raft takes it from an unbuffered channel and always
-		// answers it. Raft also logs the error.
+		// This future doesn't need Await, because Raft receives it from an unbuffered channel and always
+		// resolves it. Raft also logs the error.
 		return r.running.Load().Snapshot().Error()
 	})
 }
 
-// lastEntries returns how many entries at the end of the log add up to size bytes. For a shorter
-// log it returns the number of all entries.
+// lastEntries returns how many entries at the tail of the log add up to size bytes, or the total
+// number of entries if the log is smaller than that.
 func (r *Replica) lastEntries(size int64) (n uint64) {
 	last, err := r.store.LastIndex()
 	if err != nil {
@@ -156,7 +159,7 @@ func (r *Replica) lastEntries(size int64) (n uint64) {
 		r.throttle()
 		var l raft.Log
 		if err := r.store.GetLog(last-n, &l); err != nil {
-			break // the log begins here
+			break // reached the start of the log
 		}
 		size -= logCost(&l)
 	}

@@ -9,10 +9,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Fault (hazard 16): Raft needs the index of the current configuration to check that a membership
-// change is based on it. But GetConfiguration always returns index 0, which disables the check.
+// Bug (hazard 16): to verify that a membership change is based on the current configuration, Raft
+// needs the caller to pass that configuration's index. But GetConfiguration always returns index 0,
+// which disables the check.
 //
-// Repair: the replica learns the index from Raft's writes to the log and the snapshots.
+// Workaround: the replica learns the index by observing Raft's writes to the log and snapshot
+// stores.
 
 // configurations tracks the index of each configuration in the log and in the newest snapshot. Put
 // it between Raft and its stores before Raft starts. It is safe for concurrent use.
@@ -31,12 +33,12 @@ type indexedConfig struct {
 	conf  raft.Configuration
 }
 
-// maxConfigured bounds the number of tracked log entries. A few are enough: Raft makes one change
-// at a time, so only the last can be uncommitted and truncated.
+// maxConfigured limits the number of configuration entries tracked. A few are enough: Raft makes
+// one membership change at a time, so only the last can be uncommitted and later truncated.
 const maxConfigured = 64
 
-// watchConfigurations reads the stored configurations, and then tracks all writes through Log and
-// Snapshots. It first deletes entries that the newest snapshot contradicts.
+// watchConfigurations loads the stored configurations, and from then on tracks every write made
+// through Log and Snapshots. It first deletes any entries that conflict with the newest snapshot.
 func watchConfigurations(log raft.LogStore, snaps raft.SnapshotStore) (*configurations, error) {
 	c := &configurations{log: log, snaps: snaps}
 	metas, err := snaps.List()
@@ -67,8 +69,8 @@ func watchConfigurations(log raft.LogStore, snaps raft.SnapshotStore) (*configur
 	return c, nil
 }
 
-// Index returns the index of the latest configuration with the same servers as conf. It can return
-// 0 for a moment after Raft has stored another configuration.
+// Index returns the index of the latest configuration with the same servers as conf. It may briefly
+// return 0 just after Raft has stored a different configuration.
 func (c *configurations) Index(conf raft.Configuration) (index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -125,9 +127,9 @@ func (w *watchedLog) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// DeleteRange either truncates the end of the log or compacts entries that a snapshot covers. A
-// compacted configuration stays valid. If the log becomes empty, only the snapshot's configuration
-// remains.
+// DeleteRange either truncates the log's tail or compacts entries covered by a snapshot. A
+// compacted configuration remains valid. If the log becomes empty, only the snapshot's
+// configuration is left.
 func (w *watchedLog) DeleteRange(lo, hi uint64) error {
 	first, err := w.FirstIndex()
 	if err != nil {

@@ -10,21 +10,24 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Fault (hazard 41): raft.NetworkTransport has one pool of streams, and never checks or closes the
-// streams in it. Repair: each server has its own pool.
+// Bug (hazard 41): raft.NetworkTransport keeps a single pool of streams, and never health-checks or
+// closes them.
 //
-//   - A vote can fail on a stream that has died while it was idle, which costs a round of the
-//     election. pools repeats the request on a new stream.
-//   - The streams to a removed server stay open for ever. pools closes them when it first calls
-//     another server.
-//   - A snapshot for a machine that has vanished blocks for 8 s per MiB, even if the server has
-//     restarted elsewhere. The first stream to a new instance closes those to the earlier one.
+// Workaround: give each server its own pool, which lets us fix three problems:
+//
+//   - A vote request can fail on a stream that died while idle, wasting an election round. pools
+//     retries the request on a new stream.
+//   - Streams to a removed server stay open forever. pools closes them the next time it creates a
+//     pool for another server.
+//   - Sending a snapshot to a machine that has vanished blocks for 8 s per MiB, even if the server
+//     has restarted elsewhere. Opening a stream to the new instance closes all streams to the old
+//     one.
 
 // pools is Raft's network transport with a separate pool of streams for each server.
 type pools struct {
-	*raft.NetworkTransport // accepts streams
+	*raft.NetworkTransport // accepts incoming streams
 	cfg                    Config
-	isServer               func(raft.ServerID) bool // whether the configuration has that server
+	isServer               func(raft.ServerID) bool // reports whether a server is in the configuration
 
 	mu sync.Mutex // guards to
 	to map[raft.ServerID]*raft.NetworkTransport
@@ -37,7 +40,7 @@ func newPools(cfg Config, isServer func(raft.ServerID) bool) *pools {
 	}
 }
 
-// pool returns the transport that calls id.
+// pool returns the transport used for RPCs to id.
 func (p *pools) pool(id raft.ServerID) *raft.NetworkTransport {
 	t, known := p.findOrAdd(id)
 	if !known {
@@ -53,7 +56,7 @@ func (p *pools) findOrAdd(id raft.ServerID) (t *raft.NetworkTransport, known boo
 	switch {
 	case known:
 	case p.IsShutdown():
-		t = p.NetworkTransport // keeps no streams
+		t = p.NetworkTransport // already shut down, so it won't pool streams
 	default:
 		t = raft.NewNetworkTransportWithConfig(transportConfig(p.cfg, newDialer(p.cfg.Streams)))
 		p.to[id] = t
@@ -88,7 +91,7 @@ func (p *pools) Close() error {
 }
 
 func (p *pools) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if isHeartbeat(req) { // only a new stream shows whether the server's process has ended
+	if isHeartbeat(req) { // only a fresh dial reveals whether the process has exited
 		return p.urgentCall(id, func(t *raft.NetworkTransport) error { return t.AppendEntries(id, addr, req, resp) })
 	}
 	return p.pool(id).AppendEntries(id, addr, req, resp)
@@ -110,25 +113,25 @@ func (p *pools) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, req *raft.
 	return p.urgentCall(id, func(t *raft.NetworkTransport) error { return t.TimeoutNow(id, addr, req, resp) })
 }
 
-// urgentCall makes a call, and repeats it on a new stream if it fails soon. A call that fails
-// after SuspectAfter is not repeated, because the next one is due then.
+// urgentCall makes an RPC, and retries it once on a new stream if it fails quickly. A call that
+// takes SuspectAfter or longer to fail isn't retried, because by then the next one is due anyway.
 func (p *pools) urgentCall(id raft.ServerID, call func(*raft.NetworkTransport) error) error {
 	t := p.pool(id)
 	began := time.Now()
 	if err := call(t); err == nil || time.Since(began) >= SuspectAfter {
 		return err
 	}
-	t.CloseStreams() // only the idle ones
+	t.CloseStreams() // closes only idle streams
 	return call(t)
 }
 
-// dialer is the raft.StreamLayer of one pool. It accepts nothing.
+// dialer is the raft.StreamLayer for one pool. It only dials, and never accepts a stream.
 type dialer struct {
 	*Streams
 	closed chan struct{}
 
 	mu   sync.Mutex             // guards open
-	open map[net.Conn]wire.UUID // the instance that each stream leads to
+	open map[net.Conn]wire.UUID // the remote instance of each stream
 }
 
 func newDialer(s *Streams) *dialer {

@@ -7,14 +7,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Fault (raft #119, hazard 37): Raft does not wait for its replication goroutines when a leader is
-// deposed. They go on reading the log, which the next leader changes, and send what they read under
-// the old term. A follower then stores entries of a term that it has not reached, or a request
-// joins the entries of two logs, and the logs diverge.
+// Bug (raft #119, hazard 37): Raft doesn't wait for its replication goroutines when a leader is
+// deposed. They keep reading the log while the new leader modifies it, and send what they read
+// under the old term. A follower can then store entries from a term it hasn't reached, or receive a
+// request that mixes entries from two logs, and the logs diverge.
 //
-// Repair: a request leaves only in the server's current term. Raft raises its term before another
-// leader can change its log, and a request is complete before it gets here. So if the term is still
-// the request's, all of it comes from that term's log.
+// Workaround: send a request only if its term is still the server's current term.
+//
+// Invariant: everything in an outgoing request was read from the log as it stood in the request's
+// term. This holds because Raft advances its term before another leader can modify its log, and
+// because a request is fully built before we compare the terms.
 
 var errDeposed = errors.New("the term of this request has ended")
 

@@ -8,29 +8,29 @@
 //	           pools, Streams
 //	log:       lateEntryFilter, configurations, store.CacheRecent, throttledLog, parallelLog,
 //	           failStop, store.Store
-//	snapshots: configurations, failStop, the snapshots of package store
+//	snapshots: configurations, failStop, the snapshot stores in package store
 //	state:     failStop, measuredFSM, raftfsm.FSM
 //
 // # Raft bugs
 //
-// Each file starts by describing a bug ("Fault") and its workaround ("Repair"). Hazard numbers
-// refer to docs/contributing/hazards.md, which lists the tests. Review each file against Raft's
-// source before upgrading.
+// Each file starts by describing a bug and its workaround. Hazard numbers refer to
+// docs/contributing/hazards.md, which lists the tests. Review each file against Raft's source
+// before upgrading.
 //
 //	backoff.go        a returning follower gets no entries for seconds
 //	badrequests.go    one invalid request panics the process
 //	compaction.go     the log is bounded in entries, not in bytes
 //	configindex.go    membership changes are not checked
 //	deadstreams.go    pooled streams are never checked or closed
+//	decodelimits.go   the decoder allocates any length that a peer declares
 //	deposedleader.go  a deposed leader sends its successor's entries (raft #119)
 //	failstop*.go      a failing disk panics the process; a lost snapshot is skipped
-//	falselengths.go   the decoder allocates any length that a peer declares
-//	heartbeatrace.go  a heartbeat raises the term outside the main loop (raft #695)
+//	heartbeatrace.go  a heartbeat advances the term outside the main loop (raft #695)
 //	knownentries.go   a snapshot within the log deletes acknowledged entries (raft #697)
 //	lateentries.go    an entry is appended in a later term than it was proposed in
 //	lostfutures.go    a future can hang forever after shutdown
 //	panics.go         a panic on one of Raft's goroutines crashes the process
-//	refusedvotes.go   voters refuse the only candidate that can win
+//	refusedvotes.go   voters reject the only candidate that can win
 //	removedvoter.go   a removed voter blocks the election (raft #635)
 //	serialwrite.go    a commit waits for two disk writes in a row
 //	snapshotrace.go   two snapshots overlap, and the older one wins (raft #248)
@@ -42,11 +42,11 @@
 // # Time
 //
 // The replica runs its own timers, with Raft's timeouts only as a fallback (timeouts.go).
-// Heartbeats go out every 200 ms without a commit index, which an idle leader resends every 250 to
-// 500 ms. After losing contact, a follower suspects the leader in 500 ms (campaign.go), and a
-// leader steps down in 1 s. Both timeouts grow with the process's lag. Founders and sole voters
-// skip the wait ([Replica.CampaignNow]), as do followers whose leader has exited
-// ([Replica.SuspectGone]).
+// Heartbeats go out every 200 ms and carry no commit index; an idle leader resends that separately
+// every 250 to 500 ms. After losing contact, a follower suspects the leader in 500 ms
+// (campaign.go), and a leader steps down in 1 s. Both timeouts grow with the process's scheduling
+// lag. Founders and sole voters skip the wait ([Replica.CampaignNow]), as do followers whose leader
+// has exited ([Replica.SuspectGone]).
 //
 // Three files are purely optimizations: rank.go staggers campaigns, warmstreams.go opens their
 // streams in advance, and standbys.go paces requests to standbys so that entries are batched.

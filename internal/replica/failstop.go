@@ -15,35 +15,35 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Fault (hazards 8, 9 and 12): when a store fails, Raft panics on its own goroutines, which ends
-// the application's process. When a disk hangs, a leader goes on sending heartbeats, so no election
-// starts.
+// Bug (hazards 8, 9 and 12): when a store fails, Raft panics on its own goroutines, crashing the
+// application. When a disk hangs, the leader keeps sending heartbeats, so nobody starts an
+// election.
 //
-// Repair: a failStop stops Raft's traffic, for a while if the disk is slow and for good if it
-// fails.
+// Workaround: a failStop blocks all Raft traffic, temporarily if the disk is slow (muting) and
+// permanently if it fails (poisoning).
 
-// Defaults for failStopConfig, and fixed limits of failStop.
+// Defaults for failStopConfig, and failStop's fixed limits.
 const (
-	// defaultMuteAfter gives a disk that hangs as much time as a leader that is silent.
+	// defaultMuteAfter gives a hung disk the same timeout as an unresponsive leader.
 	defaultMuteAfter = SuspectAfter
-	// DefaultPoisonAfter is much longer, because muting already lets the others continue, and only a
-	// restart helps a member that is poisoned.
+	// DefaultPoisonAfter is much longer, because muting is enough to let the other members make
+	// progress, and a poisoned member can only recover by restarting.
 	DefaultPoisonAfter = 10 * time.Second
-	// closeWait is how long Close waits for a disk that hangs.
+	// closeWait is how long Close waits for a hung disk.
 	closeWait = base.CallTimeout
-	// diskLaps is how many laps of the run queue an operation may cost in a busy process: one to
-	// start its goroutine, and one after each of its system calls.
+	// diskRunQueueWaits is how many times an operation may have to wait in the run queue of a busy
+	// process: once to start its goroutine, and once after each system call.
 	diskLaps = 4
 )
 
-// ErrPoisoned matches the errors of a replica that is poisoned: a failure has stopped it
+// ErrPoisoned is wrapped by the errors of a poisoned replica, one that a failure has stopped
 // permanently.
 var ErrPoisoned = errors.New("this member can't go on")
 
-// ErrStateMachine matches the error if the state machine failed, and not the storage.
+// ErrStateMachine is wrapped by errors that come from the state machine rather than from storage.
 var ErrStateMachine = errors.New("state machine")
 
-// ErrReleased matches the errors of a failStop after Release.
+// ErrReleased is returned by a failStop's operations after Release.
 var ErrReleased = errors.New("storage released")
 
 // failStopConfig holds the timeouts and callbacks of a failStop. The callbacks run one at a time,
@@ -57,36 +57,38 @@ type failStopConfig struct {
 	Spawner     *base.Spawner
 
 	// OnMute is called with true when an operation takes longer than MuteAfter, and must then stop all
-	// Raft traffic. Otherwise heartbeats would continue while Raft's main loop is blocked, and no
-	// other leader would be elected. OnMute is called with false when all slow operations have
-	// returned. It is never called after OnPoison.
+	// Raft traffic. Otherwise heartbeats would continue while Raft's main loop is blocked, and no new
+	// leader would be elected. It is called with false once all slow operations have returned, and is
+	// never called after OnPoison.
 	OnMute func(bool)
 	// OnPoison is called once, when the member must stop. After it returns, no Raft traffic may leave
 	// or enter this process. The owner can shut Raft down later.
 	OnPoison func(error)
 }
 
-// failStop wraps a Store so that a storage failure stops this member and not the process. Raft
-// handles store errors in three ways:
+// failStop wraps a Store so that a storage failure stops this member rather than crashing the
+// process. Raft handles store errors in three ways:
 //
 //   - For StoreLogs, DeleteRange, Set, Get, GetUint64, FirstIndex and LastIndex, Raft fails the
-//     request or refuses the vote, and continues. These methods return the error.
-//   - For SetUint64 of the term, and for GetLog while it applies entries, Raft panics on its own
-//     goroutine. No return value is safe there. An error crashes the process. A false success
-//     loses a term at the next restart, or skips a committed entry. Blocking makes raft.Shutdown
-//     hang. So these methods end the goroutine with runtime.Goexit. Its work stays undone and
-//     Raft's deferred functions run: a pending vote is refused, futures fail with
-//     ErrLeadershipLost, and Shutdown no longer waits for the goroutine. Raft's transport must
-//     offer no pipeline: its reader would outlive the ended goroutine, and block Shutdown.
+//     request or denies the vote, and continues. These methods simply return the error.
+//   - For SetUint64 when saving the term, and GetLog when applying entries, Raft panics on its own
+//     goroutine. No return value is safe: an error crashes the process, a fake success loses a term
+//     on restart or skips a committed entry, and blocking makes raft.Shutdown hang. These methods
+//     therefore call runtime.Goexit. The goroutine's work is left undone and Raft's deferred
+//     functions run, so a pending vote is denied, futures fail with ErrLeadershipLost, and Shutdown
+//     no longer waits for the goroutine. This requires a transport without pipelining, since a
+//     pipeline's reader would outlive the goroutine and block Shutdown.
 //   - NewRaft, BootstrapCluster and similar functions panic in their caller. Call them inside Do,
 //     which turns a Goexit or a panic into an error.
 //
-// OnPoison returns, and so Raft's traffic stops, before Raft sees any of these failures. Raft may
-// still consider itself the leader for a while, but it reaches no other process.
+// Invariant: Raft's traffic has stopped before Raft sees any storage failure, because failed
+// operations don't return until OnPoison has. Raft may still consider itself the leader for a
+// while, but it can't reach any other process. Otherwise it could go on voting or replicating based
+// on state that isn't on disk.
 //
-// If the store can hang, each operation runs on its own goroutine. When an operation is abandoned
-// (PoisonAfter, Release), Raft continues. The goroutine stays in the system call, which can't be
-// interrupted, until the disk responds. Close waits for it at most for closeWait.
+// If the store can hang, each operation runs on its own goroutine, so that Raft can continue when
+// the operation is abandoned (on PoisonAfter or Release). The goroutine stays in its
+// uninterruptible system call until the disk responds. Close waits up to closeWait for it.
 //
 // FSM, Snapshots and the validator protect Raft's goroutines from other panics.
 type failStop struct {
@@ -95,14 +97,14 @@ type failStop struct {
 	sync  bool        // operations can't hang, so they run on the caller's goroutine
 	work  chan func() // idle goroutines receive operations here
 
-	lastWrite atomic.Int64 // how long the last write took, at most MuteAfter
+	lastWrite atomic.Int64 // duration of the last write, capped at MuteAfter
 
-	ending atomic.Bool   // set by the first call of end; later calls wait for dead
+	ending atomic.Bool   // set by the first terminate call; others wait for dead
 	dead   chan struct{} // closed when err is set and OnPoison has returned
 	err    error         // written before dead is closed
 
-	// callbackLock serializes OnMute and OnPoison, and guards slow and ended. It is a channel because
-	// a callback may block, and waiting for a mutex stops the virtual time of tests.
+	// callbackLock serializes OnMute and OnPoison, and guards slow and terminated. It is a channel
+	// because a callback may block, and blocking on a mutex stalls virtual time in tests.
 	callbackLock chan struct{}
 	slow         int  // operations in flight for longer than MuteAfter
 	ended        bool // OnMute is no longer called
@@ -115,7 +117,7 @@ type failStop struct {
 
 var _ store.Store = (*failStop)(nil)
 
-// newFailStop wraps s. From now on s belongs to the failStop, which closes it.
+// newFailStop wraps s and takes ownership of it: closing the failStop closes s.
 func newFailStop(s store.Store, cfg failStopConfig) *failStop {
 	if cfg.MuteAfter <= 0 {
 		cfg.MuteAfter = defaultMuteAfter
@@ -132,7 +134,7 @@ func newFailStop(s store.Store, cfg failStopConfig) *failStop {
 	return &failStop{store: s, cfg: cfg, sync: store.IsMemory(s), work: make(chan func()), dead: make(chan struct{}), callbackLock: make(chan struct{}, 1), idle: make(chan struct{})}
 }
 
-// Err returns the reason why g was poisoned or released, or nil while g works.
+// Err returns the reason g was poisoned or released, or nil if g is still running.
 func (g *failStop) Err() error {
 	select {
 	case <-g.dead:
@@ -153,7 +155,7 @@ func (g *failStop) Poison(err error) {
 // shutdown. A hanging disk then can't block the shutdown.
 func (g *failStop) Release() { g.end(ErrReleased, withoutCallback) }
 
-// These say whether end calls OnPoison.
+// Values for terminate's notify argument, which controls whether it calls OnPoison.
 const (
 	withCallback    = true
 	withoutCallback = false
@@ -174,9 +176,9 @@ func (g *failStop) end(err error, notify bool) {
 	close(g.dead)
 }
 
-// Do runs f, which may call Raft's constructors, on a new goroutine and waits for it. Do returns an
-// error if f panics or a store failure ends the goroutine. It must be safe to abort f at any store
-// call.
+// Do runs f, which may call Raft's constructors, on a new goroutine and waits for it. It returns an
+// error if f panics or a store failure makes the goroutine exit. It must be safe to abort f at any
+// store call.
 func (g *failStop) Do(f func() error) error {
 	done := make(chan error, 1)
 	g.cfg.Spawner.Go(func() {
@@ -186,7 +188,7 @@ func (g *failStop) Do(f func() error) error {
 			if p := recover(); p != nil {
 				err = &panicError{p}
 			} else if !finished {
-				err = cmp.Or(g.Err(), g.cfg.Spawner.Err()) // Goexit, by this failStop or by caughtLog
+				err = cmp.Or(g.Err(), g.cfg.Spawner.Err()) // this failStop or caughtLog called Goexit
 			}
 			done <- err
 		}()
@@ -215,7 +217,7 @@ func (g *failStop) Close() error {
 		return g.store.Close()
 	}
 	done := make(chan error, 1)
-	g.cfg.Spawner.Go(func() { // ends when the disk answers
+	g.cfg.Spawner.Go(func() { // exits when the disk responds
 		<-g.idle
 		done <- catchPanic(g.store.Close)
 	})
@@ -249,8 +251,8 @@ func (g *failStop) finish() {
 	}
 }
 
-// run runs op with the timeouts MuteAfter and PoisonAfter. If run returns an error, op may still be
-// running, so the caller must not use the memory that op uses.
+// run runs op, enforcing the MuteAfter and PoisonAfter timeouts. If it returns an error, op may
+// still be running, so the caller must not touch any memory that op uses.
 func (g *failStop) run(what string, op func() error) error {
 	select {
 	case <-g.dead:
@@ -265,7 +267,7 @@ func (g *failStop) run(what string, op func() error) error {
 		return g.poisonOnFailure(what, catchPanic(op))
 	}
 	done := make(chan error, 1)
-	g.spawn(func() { // ends when the disk answers; Close waits for it
+	g.spawn(func() { // exits when the disk responds; Close waits for it
 		err := catchPanic(op)
 		g.finish()
 		done <- err
@@ -285,10 +287,11 @@ func (g *failStop) run(what string, op func() error) error {
 	if ended, err := await(); ended {
 		return err
 	}
-	// The wait has a second half, because this process may be the slow one. The timer can fire before
-	// the disk responds when a paused process resumes, and the operation may wait for a processor.
+	// We wait for MuteAfter in two halves, because the slow party may be this process rather than the
+	// disk. When a paused process resumes, the timer can fire before the operation completes, and on a
+	// busy process the operation may be waiting for a CPU.
 	if !g.cfg.Lag.IsBusy() {
-		g.cfg.Lag.Measure(time.Now()) // the load may just have begun
+		g.cfg.Lag.Measure(time.Now()) // the overload may have only just started
 	}
 	timer.Reset(g.cfg.MuteAfter/2 + min(diskLaps*g.cfg.Lag.LapTime(), base.MaxExtension))
 	if ended, err := await(); ended {
@@ -304,7 +307,7 @@ func (g *failStop) run(what string, op func() error) error {
 	return g.poisonOnFailure(what, fmt.Errorf("the disk did not answer for %g seconds", g.cfg.PoisonAfter.Seconds()))
 }
 
-// write is run for a write, whose time it records.
+// write is like run, but also records the operation's duration in lastWrite.
 func (g *failStop) write(what string, op func() error) error {
 	began := time.Now()
 	err := g.run(what, op)
@@ -319,7 +322,7 @@ func (g *failStop) spawn(f func()) {
 		return
 	default:
 	}
-	g.cfg.Spawner.Go(func() { // ends when g has stopped and f has returned
+	g.cfg.Spawner.Go(func() { // exits once g has stopped and f has returned
 		for {
 			f()
 			select {
@@ -331,8 +334,8 @@ func (g *failStop) spawn(f func()) {
 	})
 }
 
-// mute adds d to the number of slow operations. It calls OnMute when the first one starts and when
-// the last one ends.
+// mute adds d to the number of slow operations, and calls OnMute when that number changes from or
+// to zero.
 func (g *failStop) mute(d int) {
 	g.callbackLock <- struct{}{}
 	defer func() { <-g.callbackLock }()
@@ -362,7 +365,7 @@ func isOrdinary(err error) bool {
 // isStopped reports whether err comes from a poisoned or released failStop.
 func isStopped(err error) bool { return errors.Is(err, ErrPoisoned) || errors.Is(err, ErrReleased) }
 
-// exitIfStopped ends the calling goroutine if err comes from a poisoned or released failStop.
+// exitIfStopped calls runtime.Goexit if err comes from a poisoned or released failStop.
 func exitIfStopped(err error) error {
 	if isStopped(err) {
 		runtime.Goexit()
@@ -383,7 +386,7 @@ func (g *failStop) GetUint64(key []byte) (uint64, error) {
 	return get(g, "read", func() (uint64, error) { return g.store.GetUint64(key) })
 }
 
-// get runs a reading operation.
+// get is like run, for a read that returns a value.
 func get[T any](g *failStop, what string, op func() (T, error)) (T, error) {
 	var v T // written by op's goroutine, read only if it returned
 	err := g.run(what, func() (err error) {
@@ -397,7 +400,7 @@ func get[T any](g *failStop, what string, op func() (T, error)) (T, error) {
 	return v, nil
 }
 
-// GetLog ends the calling goroutine instead of returning an error other than raft.ErrLogNotFound.
+// GetLog calls runtime.Goexit instead of returning any error other than raft.ErrLogNotFound.
 func (g *failStop) GetLog(index uint64, l *raft.Log) error {
 	got, err := get(g, "read the log", func() (l raft.Log, err error) {
 		err = g.store.GetLog(index, &l)
@@ -412,7 +415,7 @@ func (g *failStop) GetLog(index uint64, l *raft.Log) error {
 
 func (g *failStop) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs refuses entries that Raft could not decode later.
+// StoreLogs rejects entries that Raft would be unable to decode later.
 func (g *failStop) StoreLogs(logs []*raft.Log) error {
 	for _, l := range logs {
 		if err := store.CheckEntry(l); err != nil {
@@ -431,7 +434,7 @@ func (g *failStop) Set(key, val []byte) error {
 	return g.write("save", func() error { return g.store.Set(key, val) })
 }
 
-// SetUint64 ends the calling goroutine instead of returning an error.
+// SetUint64 calls runtime.Goexit instead of returning an error.
 func (g *failStop) SetUint64(key []byte, val uint64) error {
 	return exitIfStopped(g.write("save", func() error { return g.store.SetUint64(key, val) }))
 }
@@ -446,7 +449,7 @@ func catchPanic(f func() error) (err error) {
 	return f()
 }
 
-// panicError is a panic of Raft's constructors, which report bad data in that way.
+// panicError wraps a panic from one of Raft's constructors, which is how they report bad data.
 type panicError struct{ value any }
 
 func (e *panicError) Error() string { return fmt.Sprintf("panic: %v", e.value) }

@@ -7,13 +7,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Fault (hazards 14 and 15): Raft panics if the state machine panics or returns the wrong number of
-// results. After a failed Restore, Raft logs the error and continues with the old state.
+// Bug (hazards 14 and 15): Raft panics if the state machine panics or returns the wrong number of
+// results. If Restore fails, Raft just logs the error and carries on with the old state.
 //
-// Repair: each of these failures poisons the failStop.
+// Workaround: any of these failures poisons the failStop.
 
-// FSM wraps fsm for Raft. After g is poisoned or released, fsm is no longer called. Further entries
-// get g's error as their response, which means an unknown outcome.
+// FSM wraps fsm for Raft. Once g is poisoned or released, fsm is no longer called. Later entries
+// get g's error as their response, which callers must treat as an unknown outcome.
 func (g *failStop) FSM(fsm raft.FSM) raft.BatchingFSM { return &failStopFSM{g: g, fsm: fsm} }
 
 type failStopFSM struct {
@@ -104,6 +104,6 @@ func (s *failStopFSMSnapshot) Persist(sink raft.SnapshotSink) error {
 }
 
 func (s *failStopFSMSnapshot) Release() {
-	// Ignore a panic: the snapshot is written or cancelled, so nothing depends on it.
+	// Ignore a panic: the snapshot is already written or cancelled, so nothing depends on it.
 	_ = catchPanic(func() error { s.s.Release(); return nil })
 }

@@ -8,15 +8,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Fault (hazard 32): NewRaft skips a snapshot that it can't read, and starts with an older one or
-// none. The server then lacks acknowledged entries and votes without them.
+// Bug (hazard 32): NewRaft skips a snapshot it can't read, and starts from an older one or from
+// none. The server is then missing entries that it acknowledged, but still votes.
 //
-// Repair: the log records the index of each complete snapshot, and store.CheckSnapshots refuses to
-// start without that snapshot.
+// Workaround: we record each completed snapshot's index in the log store, and store.CheckSnapshots
+// refuses to start if that snapshot is missing.
 
-// Snapshots returns s for Raft's use. Each call returns at once when g is poisoned or released, so
-// that a disk that hangs can't delay a shutdown. Raft logs the errors of s and takes another
-// snapshot later. No call has a time limit: a large snapshot may take long.
+// Snapshots wraps s for Raft. Every call returns immediately once g is poisoned or released, so a
+// hung disk can't delay shutdown. Errors from s are passed to Raft, which logs them and takes
+// another snapshot later. Calls have no timeout, because a large snapshot can take a long time.
 func (g *failStop) Snapshots(s raft.SnapshotStore) raft.SnapshotStore {
 	return &failStopSnapshots{g, s, make(chan struct{}, 1)}
 }
@@ -25,13 +25,14 @@ type failStopSnapshots struct {
 	g *failStop
 	s raft.SnapshotStore
 
-	// recording is a lock around store.RecordSnapshot: Raft may finish a snapshot of its own while it
-	// installs one from the leader. It is a channel because waiting for a mutex stops the virtual
-	// time of tests.
+	// recording serializes calls to store.RecordSnapshot, since Raft may finish a local snapshot while
+	// installing one from the leader. It is a channel because blocking on a mutex stalls virtual time
+	// in tests.
 	recording chan struct{}
 }
 
-// interruptible runs op and returns its result. If g stops first, it returns g's error at once.
+// interruptible runs op and returns its result. If g stops first, it returns g's error without
+// waiting for op.
 func interruptible[T any](g *failStop, op func() (T, error)) (T, error) {
 	var none, v T
 	if err := g.Err(); err != nil {
@@ -41,7 +42,7 @@ func interruptible[T any](g *failStop, op func() (T, error)) (T, error) {
 		return none, g.Err()
 	}
 	done := make(chan error, 1)
-	g.cfg.Spawner.Go(func() { // ends when the disk answers; Close waits for it
+	g.cfg.Spawner.Go(func() { // exits when the disk responds; Close waits for it
 		err := catchPanic(func() (err error) {
 			v, err = op()
 			return err
@@ -99,8 +100,11 @@ func (s *failStopSink) Write(p []byte) (int, error) {
 	return interruptible(s.store.g, func() (int, error) { return s.sink.Write(own) })
 }
 
-// Close completes the snapshot and then records its index. Both are durable before Raft deletes the
-// log entries that the snapshot replaces, or tells the leader that it has installed the snapshot.
+// Close completes the snapshot and then records its index.
+//
+// Invariant: both are durable before Close returns, and therefore before Raft deletes the entries
+// that the snapshot replaces or acknowledges the snapshot to the leader. Otherwise, a restart
+// couldn't detect that the only local copy of those entries had been lost.
 func (s *failStopSink) Close() error {
 	if err := s.end(s.sink.Close); err != nil {
 		return err

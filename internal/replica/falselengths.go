@@ -11,11 +11,11 @@ import (
 	"github.com/vmihailenco/msgpack/v5/msgpcode"
 )
 
-// Fault (hazards 19 and 22): Raft's decoder allocates some lengths before the bytes arrive, so ten
-// bytes can cost 4 GiB. Raft also reads a snapshot without a deadline, and reads the body of a
-// refused snapshot as further requests.
+// Bug (hazards 19 and 22): for some values, Raft's decoder allocates the declared length before the
+// data arrives, so a ten-byte message can cost 4 GiB. Raft also reads snapshots without a deadline,
+// and parses the body of a rejected snapshot as further requests.
 //
-// Repair: a walker checks each header of a stream before Raft's decoder gets it.
+// Workaround: a walker validates every msgpack header on a stream before Raft's decoder sees it.
 
 // checkRequests wraps a stream that Raft accepted. Reading fails when the peer declares a length or
 // type that Raft never sends.
@@ -64,9 +64,9 @@ func (c *walkedConn) Read(p []byte) (int, error) {
 
 type acceptedConn struct{ walkedConn }
 
-// snapshotPause is the timeout for each read of a snapshot's body. It is needed because Raft reads
-// a snapshot on its main loop without a timeout, and this server neither votes nor campaigns in the
-// meantime. It is longer than the timeout of a call, because a snapshot that fails starts anew.
+// snapshotReadTimeout bounds each read of a snapshot's body. Raft reads snapshots on its main loop
+// without a timeout, and can't vote or campaign until it is done. This is longer than an RPC
+// timeout, because a failed transfer has to start over.
 const snapshotPause = 3 * time.Second
 
 func (c *acceptedConn) Read(p []byte) (int, error) {
@@ -83,10 +83,10 @@ func (c *acceptedConn) Read(p []byte) (int, error) {
 	return n, c.SetReadDeadline(time.Time{})
 }
 
-// Write sends Raft's response to the last request; Raft reads the next request afterwards. If Raft
-// refuses a snapshot because of its header, it responds without reading the body. It would then
-// decode the unchecked body as requests, so the stream ends after such a response. A Raft leader
-// closes the stream at that point anyway.
+// Write sends Raft's response to the last request, after which Raft reads the next one. If Raft
+// rejects a snapshot based on its header, it responds without reading the body, and would then
+// decode the unchecked body as requests. To prevent that, all reads after such a response return
+// io.EOF. A Raft leader closes the stream at that point anyway.
 func (c *acceptedConn) Write(p []byte) (int, error) {
 	if c.walker.pending > 0 {
 		c.err = io.EOF
@@ -94,22 +94,22 @@ func (c *acceptedConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// Bounds of the messages on a Raft stream. Raft's decoder allocates the full declared length only
-// for a timestamp. For all other values it allocates as the data arrives, in steps of 256 KiB or
-// 4,096 list elements.
+// Limits for messages on a Raft stream. Raft's decoder allocates the full declared length up front
+// only for timestamps. For all other values it allocates as the data arrives, in steps of 256 KiB
+// or 4,096 list elements.
 const (
 	maxEntries = 1024    // entries in a request, or values in any list; far above maxAppendEntries
 	maxData    = 8 << 20 // bytes in an entry; equals raftfsm.MaxEntry
-	// maxRequest is the size of a request in bytes, without a snapshot's body. It is far above the
+	// maxRequest limits a request's size in bytes, excluding any snapshot body. It is far above the
 	// maxAppendBytes that a leader sends.
 	maxRequest = 1 << 30
 	maxAnswer  = 64 << 10
 	maxTime    = 16 // bytes in a timestamp or any other extension
-	maxFields  = 64 // Raft's requests have 15 at most
-	maxNested  = 8  // a request's entries and their fields take 3
+	maxFields  = 64 // Raft's requests have at most 15
+	maxNested  = 8  // a request with entries needs 3 levels
 )
 
-// Raft's numbers for the request kinds that the walker needs.
+// Raft's RPC type codes, as far as the walker needs them.
 const (
 	kindSnapshot = 2
 	kindLast     = 4
@@ -121,17 +121,18 @@ const (
 	responseBody  = 1
 )
 
-// walker parses the msgpack headers on a Raft stream, however the stream is split into reads. It
-// refuses a header that declares something that Raft never sends. The walker accepts only input
-// that Raft's decoder parses in the same way, so both always agree on where the headers are.
+// walker parses the msgpack headers on a Raft stream, regardless of how the stream is split into
+// reads, and rejects any header that declares something Raft never sends. It only accepts input
+// that Raft's decoder parses the same way, so the two always agree on where the headers are.
 //
-// A request is a kind byte and a map. A snapshot request is followed by a body whose length is the
-// field Size. A response is a string and a map. Structs must be maps with named fields. The decoder
-// would also accept lists, but in a list only the position identifies a timestamp.
+// A request is a kind byte followed by a map. A snapshot request is followed by a body whose length
+// is given by its Size field. A response is a string followed by a map. Structs must be encoded as
+// maps with named fields. The decoder would also accept lists, but then we could only recognize a
+// timestamp by its position.
 type walker struct {
-	answers bool // the stream carries responses, and not requests
+	answers bool // the stream carries responses rather than requests
 
-	inside bool   // a message has begun
+	inside bool   // in the middle of a message
 	kind   byte   // the request's kind; in a response, responseError or responseBody
 	total  uint64 // bytes that the message's headers have declared so far
 	depth  int
@@ -140,19 +141,19 @@ type walker struct {
 
 	seen    [32]byte // the current header; for field names and a snapshot's size also the value
 	have    int      // bytes received in seen
-	need    int      // bytes that seen must have before they are checked
-	checked bool     // the header is checked, but the value is not yet
+	need    int      // bytes to collect in seen before checking them
+	checked bool     // the header has been checked, but its value hasn't
 	skip    uint64   // remaining bytes of a value that needs no check
 	isTime  bool     // the next value is a timestamp
 	isSize  bool     // the next value is a snapshot's size
-	sized   bool     // the request has had a snapshot's size
-	size    int64    // that size
+	sized   bool     // the request's Size field has been read
+	size    int64    // the value of the Size field
 	pending int64    // remaining bytes of a snapshot's body
 }
 
-// take returns how many bytes of p Raft may read. Without an error it stops only at the end of p,
-// of a request or of a snapshot's body; the caller passes the rest to the next call. The count
-// never includes the last byte of a refused header.
+// take returns how many bytes of p Raft may read. Unless it fails, it stops only at the end of p, a
+// request or a snapshot body, and the caller passes the remainder to the next call. The count never
+// includes the last byte of a rejected header.
 func (w *walker) take(p []byte) (n int, err error) {
 	for n < len(p) {
 		switch {
@@ -209,7 +210,7 @@ func (w *walker) begin(first byte) (n int, err error) {
 	return 1, nil
 }
 
-// end prepares the walker for what follows a complete message.
+// end resets the walker after a complete message.
 func (w *walker) end() {
 	w.pending = w.size
 	w.inside = false
@@ -221,7 +222,8 @@ func (w *walker) end() {
 	}
 }
 
-// gather continues to read a header, or a value that must be inspected.
+// gather accumulates the bytes of a header, or of a value that must be inspected, and checks them
+// once they are complete.
 func (w *walker) gather(p []byte) (n int, err error) {
 	if w.have == 0 {
 		w.need = 1 + width(p[0])
@@ -235,7 +237,7 @@ func (w *walker) gather(p []byte) (n int, err error) {
 		if err := w.checkHeader(w.seen[:w.have]); err != nil {
 			return n - 1, err
 		}
-		w.checked = w.have < w.need // checkHeader raises need if the value must be inspected
+		w.checked = w.have < w.need // checkHeader increases need to inspect a value
 		if w.checked {
 			return n, nil
 		}
@@ -313,8 +315,8 @@ func (w *walker) checkHeader(head []byte) error {
 	return nil
 }
 
-// mayBeginWith reports whether the current message may begin with the type code c. isMap says
-// whether c begins a map.
+// mayBeginWith reports whether the current message may begin with the type code c. isMap indicates
+// whether c starts a map.
 func (w *walker) mayBeginWith(c byte, isMap bool) bool {
 	switch {
 	case !w.answers:
@@ -325,7 +327,7 @@ func (w *walker) mayBeginWith(c byte, isMap bool) bool {
 	return isMap || c == msgpcode.Nil // the response to a failed request may have no body
 }
 
-// open advances past a header whose container holds inside values.
+// open advances past a header. inside is the number of values it contains, if it is a list or map.
 func (w *walker) open(inside uint64, list bool) {
 	w.left[w.depth]--
 	if inside > 0 {

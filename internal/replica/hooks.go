@@ -9,26 +9,26 @@ import (
 )
 
 // Hooks lets tests inject faults and clocks. The zero value changes nothing. No hook may skip or
-// shorten a safety rule, because the tests must run the rules that users run.
+// shorten a safety rule, because tests must exercise the same rules as production.
 type Hooks struct {
 	// Store wraps the log store, below the failStop that handles the store's failures.
 	Store func(store.Store) store.Store
 	// Snapshots wraps the snapshot store in the same way.
 	Snapshots func(raft.SnapshotStore) raft.SnapshotStore
-	// Opened receives the state machine of each new server, before that applies an entry.
+	// Opened is called with each new server's state machine, before any entry is applied.
 	Opened func(*raftfsm.FSM)
 	// Applied runs for each entry on the applying goroutine, before the result is delivered.
 	Applied func(*raftfsm.Result)
 	Wall    func() time.Time // the wall clock; default time.Now
 	Yield   func()           // see base.Lag
-	// FenceFloor returns a number that the fences of a new cluster exceed, whatever Wall says.
+	// FenceFloor returns a lower bound for a new cluster's fencing tokens, regardless of Wall.
 	FenceFloor func() uint64
-	// NoSetupWarnings turns off the warnings about a deployment, which mean nothing in a test.
+	// NoSetupWarnings disables warnings about the deployment, which are meaningless in tests.
 	NoSetupWarnings bool
 }
 
-// Now returns the wall-clock time. It is used for display and for a cluster's first fence, never to
-// expire a lock or a session.
+// Now returns the wall-clock time. It is used for display and for a cluster's first fencing token,
+// never to expire a lock or a session.
 func (h Hooks) Now() time.Time {
 	if h.Wall == nil {
 		return time.Now()
@@ -36,7 +36,8 @@ func (h Hooks) Now() time.Time {
 	return h.Wall()
 }
 
-// FirstFence returns the number above which the fences of a new cluster begin.
+// FirstFence returns the value that all of a new cluster's fencing tokens must exceed: clock in
+// microseconds, or FenceFloor if that is higher.
 func (h Hooks) FirstFence(clock time.Time) int64 {
 	if h.FenceFloor == nil {
 		return clock.UnixMicro()

@@ -7,25 +7,29 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Fault (raft #697, hazard 34): Raft differs from the algorithm in three cases when a leader sends
-// entries that the follower already has. Repair: the validator edits or answers such requests.
+// Bug (raft #697, hazard 34): when a leader sends entries that the follower already has,
+// hashicorp/raft deviates from the Raft algorithm in three ways.
 //
-//   - Raft installs a snapshot that ends within the follower's log. It then deletes the whole log,
-//     acknowledged entries included, but remembers the old end of the log, and panics when it has
-//     to apply an entry in between. The validator answers such a snapshot itself.
-//   - Raft compares the entry before the new ones with the remembered last entry. If that was a
-//     deposed leader's, the follower refuses all entries and gets the same snapshot again and
-//     again. Applied entries are committed, so every leader has them: the validator drops them.
-//   - Raft takes the leader's commit index as valid for the follower's whole log. It is valid only
-//     up to the last entry that the request compares or brings.
+// Workaround: the validator rewrites these requests or responds to them itself.
+//
+//   - Raft installs a snapshot even if the follower's log extends past it. It then deletes the
+//     whole log, including acknowledged entries, but still remembers the old last index, and panics
+//     when it has to apply one of the deleted entries. The validator acknowledges such a snapshot
+//     without installing it.
+//   - Raft compares a request's previous entry with its cached last entry. If the cached one came
+//     from a deposed leader, the follower rejects all entries and is sent the same snapshot over
+//     and over. Applied entries are committed and therefore match every leader's log, so the
+//     validator strips them from the request and skips the comparison.
+//   - Raft applies the leader's commit index to the follower's whole log, but it is only valid up
+//     to the last entry that the request matches or carries. The validator caps it there.
 
 // localLog gives access to this server's copy of the log.
 type localLog struct {
 	Log     raft.LogStore
-	Applied func() uint64 // the last entry that went to the state machine; 0 before Raft runs
+	Applied func() uint64 // last index passed to the state machine; 0 before Raft runs
 }
 
-// has reports whether the entry (index, term) of a leader is in this server's state or log.
+// has reports whether this server has applied or durably stored the leader's entry (index, term).
 func (h localLog) has(index, term uint64) bool {
 	if index <= h.Applied() {
 		return true
@@ -38,18 +42,22 @@ func (h localLog) has(index, term uint64) bool {
 	return err == nil
 }
 
-// adapt changes a request so that Raft handles it according to the algorithm.
+// adapt rewrites a request so that Raft handles it as the algorithm specifies.
+//
+// Invariant: a follower never commits an entry that it hasn't matched against the leader's log.
+// Entries beyond this request may be a deposed leader's, so without the cap on LeaderCommitIndex,
+// the follower could apply entries that the cluster never committed.
 func (h localLog) adapt(a *raft.AppendEntriesRequest) {
 	sent := uint64(len(a.Entries))
 	a.LeaderCommitIndex = min(a.LeaderCommitIndex, a.PrevLogEntry+sent)
 	if applied := h.Applied(); a.PrevLogEntry <= applied {
 		a.Entries = a.Entries[min(sent, applied-a.PrevLogEntry):]
-		a.PrevLogEntry, a.PrevLogTerm = 0, 0 // Raft compares nothing
+		a.PrevLogEntry, a.PrevLogTerm = 0, 0 // makes Raft skip the comparison
 	}
 }
 
-// tryAnswerKnownSnapshot answers a snapshot without Raft if the snapshot contains nothing new, and
-// reports whether it did.
+// tryAckKnownSnapshot acknowledges a snapshot without involving Raft if the snapshot contains
+// nothing new, and reports whether it did.
 func (h localLog) tryAnswerKnownSnapshot(rpc raft.RPC) bool {
 	s := rpc.Command.(*raft.InstallSnapshotRequest)
 	if !h.has(s.LastLogIndex, s.LastLogTerm) {
@@ -61,8 +69,9 @@ func (h localLog) tryAnswerKnownSnapshot(rpc raft.RPC) bool {
 	return true
 }
 
-// dropContradicted deletes the entries up to the end of the newest snapshot if the log has another
-// entry there. A process that dies between the two steps of an installation leaves such a log.
+// dropContradicted deletes all entries up to the newest snapshot's index if the log's entry at that
+// index has a different term. This happens when a process dies after storing the leader's snapshot
+// but before deleting its own log.
 func dropContradicted(log raft.LogStore, newest *raft.SnapshotMeta) error {
 	var l raft.Log
 	switch err := log.GetLog(newest.Index, &l); {
@@ -78,10 +87,10 @@ func dropContradicted(log raft.LogStore, newest *raft.SnapshotMeta) error {
 	return log.DeleteRange(first, newest.Index)
 }
 
-// lastDeletable returns the last index that may be deleted when Raft asks to delete the whole log,
-// from lo to hi. Raft asks for that after it installs a snapshot, but continues as if the entries
-// after the snapshot still existed. So those entries stay until Raft replaces them with the
-// leader's.
+// lastDeletable returns the last index that is safe to delete when Raft tries to delete the whole
+// log, from lo to hi. Raft does this after installing a snapshot, but then behaves as if the
+// entries after the snapshot still existed. We keep those entries until Raft overwrites them with
+// the leader's.
 func (c *configurations) lastDeletable(lo, hi uint64) (uint64, error) {
 	metas, err := c.snaps.List()
 	if err != nil || len(metas) == 0 || metas[0].Index < lo {

@@ -7,35 +7,40 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Fault (hazard 42): Raft.Apply appends an entry in the term that Raft has when its main loop gets
-// to it. A server can lose the leadership and win it again in between. The entry then carries out a
-// decision that ignores all that the other leaders have done.
+// Bug (hazard 42): Raft.Apply appends an entry in whatever term is current when the main loop gets
+// to it. By then the server may have lost and regained leadership, and the entry would carry out a
+// decision that ignores everything the intervening leaders did.
 //
-// Repair: an entry carries the mark of its Proposer until Raft stores it. Raft has set the entry's
-// term by then, and has not sent it yet. A late entry becomes a no-op at that point.
+// Workaround: each entry is tagged with its Proposer until Raft stores it. At that point Raft has
+// assigned the entry's term but hasn't replicated it, so we can still turn a late entry into a
+// no-op.
+//
+// Invariant: a command takes effect only if it is appended in the term in which it was proposed.
 
-// Proposer appends entries in one Raft term, until the next Proposer of its Replica is made.
+// Proposer appends entries during a single Raft term. It is invalidated when its Replica creates
+// the next Proposer.
 type Proposer struct {
 	raft *raft.Raft
 	term uint64
 	mark [1]byte // its address identifies the Proposer
 }
 
-// NewProposer returns the Proposer for term. No entry of an earlier Proposer can follow one of its
-// entries in the log.
+// NewProposer returns the Proposer for term. No command from an earlier Proposer can appear in the
+// log after one of its entries.
 func (r *Replica) NewProposer(term uint64) *Proposer {
 	p := &Proposer{raft: r.Raft, term: term}
 	r.proposer.Store(p)
 	return p
 }
 
-// Apply is like Raft.Apply. A late entry has neither an error nor a response.
+// Apply is like Raft.Apply. If the entry turns out to be late, the future has a nil error and a nil
+// response.
 func (p *Proposer) Apply(entry []byte, timeout time.Duration) raft.ApplyFuture {
 	return p.raft.ApplyLog(raft.Log{Data: entry, Extensions: p.mark[:]}, timeout)
 }
 
-// isLate reports whether l comes from an earlier Proposer, or has got another term than p's. Raft's
-// own entries have no mark, and are never late.
+// isLate reports whether l came from an earlier Proposer or was assigned a term other than p's.
+// Raft's own entries are untagged and never late.
 func (p *Proposer) isLate(l *raft.Log) bool {
 	if len(l.Extensions) == 0 {
 		return false
@@ -44,14 +49,15 @@ func (p *Proposer) isLate(l *raft.Log) bool {
 	return !hasOwnMark || l.Term != p.term
 }
 
-// lateEntryFilter gets Raft's entries before they are stored. It removes the marks, and empties
-// late entries.
+// lateEntryFilter intercepts Raft's entries before they are stored. It strips the Proposer tags and
+// turns late entries into no-ops.
 type lateEntryFilter struct {
 	*watchedLog
 	current *atomic.Pointer[Proposer]
 }
 
-// StoreLogs runs on Raft's main loop. Raft later applies the same values that it passes here.
+// StoreLogs runs on Raft's main loop. It modifies the entries in place, because Raft later applies
+// these same values.
 func (t lateEntryFilter) StoreLogs(logs []*raft.Log) error {
 	if p := t.current.Load(); p != nil && p.raft.State() == raft.Leader {
 		for _, l := range logs {

@@ -7,18 +7,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Fault (hazard 45): at its shutdown, Raft drops the requests that wait in its buffered channels.
-// Their futures never get an answer, so Future.Error blocks forever.
+// Bug (hazard 45): on shutdown, Raft drops any requests still queued in its buffered channels.
+// Their futures are never resolved, so Future.Error blocks forever.
 //
-// Repair: a future stops waiting when the channel in its field ShutdownCh is closed. Raft sets that
-// field only in the futures that it waits for itself, so Await sets it in the others. The field is
-// exported, but the types that have it are not, so Await needs reflection. The linter checks that
-// the library waits for futures only with Await.
+// Workaround: a future stops waiting when its ShutdownCh field is closed. Raft only sets that field
+// on the futures it waits for internally, so Await sets it on the rest. The field is exported but
+// the types aren't, so this takes reflection. A linter checks that the library only waits for
+// futures through Await.
 
-// Await is like f.Error, but returns raft.ErrRaftShutdown if Raft stops without an answer.
+// Await is like f.Error, but returns raft.ErrRaftShutdown if Raft shuts down without resolving f.
 func (r *Replica) Await(f raft.Future) error {
 	future := reflect.Indirect(reflect.ValueOf(f))
-	// A future that has failed from the start has no such field.
+	// A future that failed immediately has no such field.
 	if index := shutdownField(future.Type()); index != nil {
 		future.FieldByIndex(index).Set(reflect.ValueOf(r.stopped))
 	}
@@ -26,10 +26,10 @@ func (r *Replica) Await(f raft.Future) error {
 	return f.Error()
 }
 
-// shutdownFields caches the results of shutdownField, because each commit needs one.
+// shutdownFields caches shutdownField's results, because it is called for every commit.
 var shutdownFields sync.Map
 
-// shutdownField returns the index of the field ShutdownCh in the struct future, or nil.
+// shutdownField returns the index of the ShutdownCh field in the given struct type, or nil.
 func shutdownField(future reflect.Type) []int {
 	cached, _ := shutdownFields.Load(future)
 	if index, ok := cached.([]int); ok {

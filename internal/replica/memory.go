@@ -5,27 +5,28 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Locks estimates the memory of the locks in this process, which has the given name.
+// Locks estimates the memory used by locks in this process. member is this process's name.
 func (r *Replica) Locks(member string) hostmemory.Locks {
 	state := r.FSM.MemoryIn(member)
 	locks := hostmemory.Locks{State: state, Heap: state, Restoring: r.validator.installing.Load()}
 	if size := r.FSM.Size(); !size.Durable && !r.growth.isBusy() {
-		locks.Heap = max(0, state-size.Saved) // the state has room for a snapshot that is being written
+		// The state estimate includes space for a snapshot in progress, and there is none now.
+		locks.Heap = max(0, state-size.Saved)
 	}
 	return locks
 }
 
-// throttle lets the garbage collector keep up with the log. A replica that starts or catches up
-// handles many MiB of entries in one go, and their garbage can fill a container before a timer
-// would notice it.
+// throttle lets the garbage collector keep up with the log. A replica that is starting or catching
+// up processes many MiB of entries in a burst, and the garbage can exhaust a container's memory
+// before a periodic check would notice.
 func (r *Replica) throttle() {
 	if r.cfg.Throttle != nil {
 		r.cfg.Throttle(hostmemory.Locks{State: r.FSM.Size().Memory, Restoring: r.running.Load() == nil})
 	}
 }
 
-// throttledLog calls throttle before it reads an entry. It is above failStop, which would take the
-// wait for a disk that hangs.
+// throttledLog calls throttle before reading an entry. It sits above failStop, which would
+// otherwise mistake the delay for a hung disk.
 type throttledLog struct {
 	*parallelLog
 	throttle func()

@@ -8,13 +8,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Fault: Raft calls the log and the transport on goroutines that it starts itself, and recovers
-// from nothing. A panic in one of this package's layers would end the application's process.
+// Bug: Raft calls the log and the transport on its own goroutines and never recovers from a panic,
+// so a panic in any of this package's layers would crash the application.
 //
-// Repair: the outermost layers catch the panic, which stops the Cluster. Until then Raft sees a
-// failed call, which it can handle. failstop_fsm.go does the same for the state machine.
+// Workaround: the outermost layers catch the panic, which shuts down the Cluster. In the meantime
+// Raft just sees a failed call, which it can handle. failstop_fsm.go does the same for the state
+// machine.
 
-// caughtLog is the log that Raft calls.
+// caughtLog is the outermost log layer. It catches panics in the layers below.
 type caughtLog struct {
 	lateEntryFilter
 	spawner *base.Spawner
@@ -30,8 +31,8 @@ func (l caughtLog) DeleteRange(first, last uint64) (err error) {
 	return l.lateEntryFilter.DeleteRange(first, last)
 }
 
-// GetLog ends the calling goroutine after a panic, because Raft panics itself if it cannot read a
-// committed entry. failStop explains why that is safe.
+// GetLog calls runtime.Goexit after a panic, because Raft itself panics if it can't read a
+// committed entry. See failStop for why exiting is safe.
 func (l caughtLog) GetLog(index uint64, entry *raft.Log) error {
 	var panicked error
 	defer func() {
@@ -43,7 +44,7 @@ func (l caughtLog) GetLog(index uint64, entry *raft.Log) error {
 	return l.lateEntryFilter.GetLog(index, entry)
 }
 
-// caughtTransport is the transport that Raft calls.
+// caughtTransport is the outermost transport layer. It catches panics in the layers below.
 type caughtTransport struct {
 	raftTransport
 	spawner *base.Spawner

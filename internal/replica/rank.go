@@ -7,23 +7,25 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The followers campaign one after the other, so that they do not split the votes. A longer log
-// comes first, because no server votes for a shorter log than its own. Equal logs come in the order
-// of their IDs. A follower knows the log of another one from its request for a pre-vote. Without
-// such a request it takes the logs for equal.
+// Followers campaign one at a time to avoid split votes. The most up-to-date log goes first,
+// because no server votes for a log that is behind its own, and ties are broken by server ID. A
+// follower learns another's log position from its pre-vote request. If it hasn't received one, it
+// assumes their logs are equal.
 
 // logEnd identifies the last entry of a log.
 type logEnd struct{ term, index uint64 }
 
-// candidates records the logs of the voters that have asked for a pre-vote, also of this server.
+// candidates records the log position of each voter that has requested a pre-vote, including this
+// server.
 type candidates struct {
 	mu    sync.Mutex // guards the fields below
 	after contactID  // the last contact before these requests
 	logs  map[raft.ServerID]logEnd
 }
 
-// note records a request for a pre-vote. Only a voter's first one after the contact counts. A log
-// grows when a slow write ends, and two voters could otherwise each take their own for the longer.
+// record records a pre-vote request. Only each voter's first request since the given contact is
+// kept. A log grows when a slow write completes, so otherwise two voters could each conclude that
+// their own log is the longer one.
 func (c *candidates) note(after contactID, voter raft.ServerID, log logEnd) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -35,7 +37,7 @@ func (c *candidates) note(after contactID, voter raft.ServerID, log logEnd) {
 	}
 }
 
-// rank returns how many of the voters campaign before self. The lost leader does not count.
+// rank returns the number of voters that campaign before self, excluding the suspected leader.
 func (c *candidates) rank(voters []raft.Server, self, leader raft.ServerID) (earlier int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

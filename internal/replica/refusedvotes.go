@@ -7,23 +7,27 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Fault (hazard 39): Raft refuses votes that the algorithm grants, so that no server can win
-// although a majority is alive.
+// Bug (hazard 39): hashicorp/raft denies votes that the Raft algorithm would grant, which can leave
+// the cluster without a leader even though a majority is alive.
 //
-//   - Raft rejects a candidate that is not a voter in the receiver's configuration, which may lack
-//     the entry that promoted the candidate. Suppose that the leader dies after it has replicated a
-//     promotion only to the promoted server. That server is rejected, and all others lack an entry.
-//   - Raft rejects all candidates while it knows a leader. It drops that leader only after its
-//     long timeout. A candidate can hear a leader without following it, and then never drops it.
+//   - It rejects a candidate that isn't a voter in the receiver's configuration, but the receiver
+//     may be missing the entry that promoted the candidate. Suppose the leader dies after
+//     replicating a promotion only to the promoted server. That server is rejected as a non-voter,
+//     and every other candidate is missing an entry.
+//   - It rejects all candidates while it knows of a leader, and only forgets that leader after its
+//     long timeout. A candidate can hear from a leader without following it, in which case it never
+//     forgets it.
 //
-// Repair: a vote does not consult the configuration (Ongaro's thesis, 4.1), and a suspected
-// leader does not count. A removed server cannot disrupt the cluster, because voters deny pre-votes
+// Workaround: ignore the configuration when voting (Ongaro's thesis, 4.1), and disregard a
+// suspected leader. A removed server still can't disrupt the cluster, because voters deny pre-votes
 // while they have a leader.
 
-// editVoteRequest edits a request, so that Raft decides a vote by the candidate's log only.
+// editVoteRequest rewrites a vote request so that Raft decides it based only on the candidate's
+// log.
 //
-// Only a follower may be told to campaign. A leader would depose itself. A candidate would accept a
-// larger configuration from its leader during its campaign, and could win with too few votes.
+// It also rejects TimeoutNow unless this server is a follower. A leader would depose itself. A
+// candidate could accept a larger configuration from its leader in mid-campaign, and then win with
+// too few votes.
 func (r *Replica) editVoteRequest(command any) error {
 	running := r.running.Load()
 	if running == nil {
@@ -31,8 +35,8 @@ func (r *Replica) editVoteRequest(command any) error {
 	}
 	switch c := command.(type) {
 	case *raft.RequestVoteRequest:
-		c.ID = nil // without an ID, Raft skips the lookup
-		// With this flag, Raft considers the candidate although it knows a leader.
+		c.ID = nil // without an ID, Raft skips the configuration lookup
+		// This flag makes Raft consider the candidate even though it knows of a leader.
 		c.LeadershipTransfer = c.LeadershipTransfer || r.suspectedLeader(running) != ""
 	case *raft.RequestPreVoteRequest:
 		candidate := c.ID
@@ -43,8 +47,8 @@ func (r *Replica) editVoteRequest(command any) error {
 			r.confirmSuspicion()
 		}
 		if leader := r.suspectedLeader(running); leader != "" {
-			// While Raft knows a leader, it considers only a request with that leader's address. It uses
-			// the address for nothing else.
+			// While Raft knows of a leader, it only considers requests from that leader's address. It
+			// doesn't use the address for anything else.
 			c.Addr = []byte(leader)
 		}
 		r.campaignIfRemoved(running)
@@ -56,8 +60,7 @@ func (r *Replica) editVoteRequest(command any) error {
 	return nil
 }
 
-// suspectedLeader returns the leader that Raft remembers if this server suspects it, and otherwise
-// "".
+// suspectedLeader returns Raft's current leader if this server suspects it, and "" otherwise.
 func (r *Replica) suspectedLeader(running *raft.Raft) raft.ServerAddress {
 	leader, _ := running.LeaderWithID()
 	if silent, gone := r.suspects(); !silent && !gone {
@@ -66,8 +69,8 @@ func (r *Replica) suspectedLeader(running *raft.Raft) raft.ServerAddress {
 	return leader
 }
 
-// acceptedID returns candidate if it is a voter in conf, and otherwise any voter. Raft uses the ID
-// of a pre-vote only for that lookup.
+// acceptedID returns an ID that passes Raft's check that the candidate is a voter: candidate itself
+// if it is a voter in conf, and any voter otherwise. Raft uses a pre-vote's ID only for that check.
 func acceptedID(conf raft.Configuration, candidate []byte) []byte {
 	voter := candidate
 	for _, s := range conf.Servers {

@@ -4,15 +4,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Fault (raft #635, hazard 40): a voter never campaigns once it has stored its removal. A candidate
-// that lacks the entry may need that voter's vote, and cannot get it with a shorter log. So no
-// server is elected, although a majority is alive.
+// Bug (raft #635, hazard 40): a voter never campaigns once it has stored the entry that removes it.
+// A candidate without that entry may need this voter's vote, but can't get it because its log is
+// shorter. No leader is elected, even though a majority is alive.
 //
-// Repair: as in the algorithm, the server campaigns, commits the entry and steps down (Ongaro's
-// thesis, 4.2.2).
+// Workaround: as the algorithm specifies, the removed server campaigns, commits the entry and steps
+// down (Ongaro's thesis, 4.2.2).
 
-// campaignIfRemoved starts an election in the background if this server may have lost its vote by
-// an entry that is not committed. It is called when a candidate asks for that vote.
+// campaignIfRemoved starts an election in the background if the entry that removed or demoted this
+// voter may be uncommitted. It is called when another candidate requests a pre-vote.
 func (r *Replica) campaignIfRemoved(running *raft.Raft) {
 	if leader, _ := running.LeaderWithID(); leader != "" && r.suspectedLeader(running) == "" {
 		return
@@ -21,8 +21,8 @@ func (r *Replica) campaignIfRemoved(running *raft.Raft) {
 	index := r.confs.Index(running.GetConfiguration().Configuration())
 	committed := index <= max(running.CommitIndex(), running.AppliedIndex())
 	if !committed && !hasServer(voters, r.id()) {
-		// The entry may be committed without this server's knowledge. The pre-vote keeps the campaign
-		// from deposing a working leader then.
+		// The entry may have been committed without our knowledge. If so, the pre-vote keeps this
+		// campaign from deposing a healthy leader.
 		r.startUnlessRunning(&r.campaigning, func() { r.campaign(voters, r.lastContact()) })
 	}
 }

@@ -21,16 +21,16 @@ import (
 )
 
 const (
-	// raftCallTimeout bounds a call to another server, before base.Lag extends it.
+	// raftCallTimeout bounds an RPC to another server, not counting the extension from base.Lag.
 	raftCallTimeout = base.CallTimeout
 
-	// commitTimeout is how often an idle leader repeats its commit index. Raft adds a random part of
-	// up to the same length. So a follower applies the last entry up to 500 ms late. A shorter
-	// time would cost an idle cluster more messages.
+	// commitTimeout is how often an idle leader resends its commit index. Raft adds up to 100% jitter,
+	// so a follower may apply the last entry up to 500 ms late. A shorter interval would mean more
+	// traffic in an idle cluster.
 	commitTimeout = 250 * time.Millisecond
 
-	// maxAppendEntries is how many entries Raft reads for one request, each of up to 1 MiB. The
-	// transport sends only about maxAppendBytes of them.
+	// maxAppendEntries is how many entries Raft reads for one request. Each can be up to 1 MiB, so the
+	// transport trims the request to about maxAppendBytes.
 	maxAppendEntries = 128
 	cachedLog        = 4 << 20 // bytes of recent entries, cached for replication
 
@@ -50,18 +50,18 @@ type Config struct {
 	// Throttle runs before an entry is read from the store or applied, and may wait for a garbage
 	// collection. It may be nil.
 	Throttle func(hostmemory.Locks)
-	// OnFailure runs at most once, when a store fails or an entry cannot be applied. It must stop
+	// OnFailure is called at most once, when a store fails or an entry can't be applied. It must stop
 	// Raft's traffic before it returns.
 	OnFailure  func(error)
-	OnDiskHang func(bool)     // the disk hangs (true) or has come back
-	Stopping   func() bool    // the process will soon leave; may be nil
+	OnDiskHang func(bool)     // true when the disk hangs, false when it recovers
+	Stopping   func() bool    // the process is about to leave; may be nil
 	LogWrites  *metrics.Timer // may be nil
 	Lag        *base.Lag      // may be nil
 	Spawner    *base.Spawner
 	Hooks      Hooks
 }
 
-// Replica is this process's part in the Raft group: the log, the state machine and the Raft object.
+// Replica is this process's server in the Raft group: its log, state machine and Raft instance.
 type Replica struct {
 	cfg       Config
 	started   time.Time
@@ -78,11 +78,11 @@ type Replica struct {
 
 	running atomic.Pointer[raft.Raft] // Raft, for callbacks; nil until NewRaft returns
 
-	proposer atomic.Pointer[Proposer] // the latest; nil before the first
+	proposer atomic.Pointer[Proposer] // the current Proposer; nil until NewProposer is called
 
 	growth      logGrowth
-	campaigning atomic.Bool    // campaignIfRemoved is at work
-	resigning   atomic.Bool    // Resign is at work
+	campaigning atomic.Bool    // campaignIfRemoved has a campaign in progress
+	resigning   atomic.Bool    // a Resign is in progress
 	background  base.WaitGroup // the snapshot in progress
 	watching    base.WaitGroup // watch, and its heartbeats and campaigns
 
@@ -91,10 +91,10 @@ type Replica struct {
 	wake         chan struct{}         // wakes watch; cap 1
 	stateChanges chan raft.Observation // wakes watch too
 
-	reloading sync.Mutex // guards changes of Raft's configuration
+	reloading sync.Mutex // serializes changes to Raft's ReloadableConfig
 
 	stop    sync.Once
-	stopped chan struct{} // closed when Raft has been told to stop
+	stopped chan struct{} // closed once Raft.Shutdown has been called
 }
 
 // Start opens the stores and starts Raft. If the stores are empty and bootstrap is not nil, it
@@ -161,12 +161,14 @@ func Start(cfg Config, bootstrap *raft.Configuration) (*Replica, error) {
 		}
 		return state || leader
 	}))
-	r.cfg.Spawner.GoIn(&r.watching, r.watch) // ends with the transport
+	r.cfg.Spawner.GoIn(&r.watching, r.watch) // exits when the transport closes
 	return r, nil
 }
 
-// Memory holds the log and snapshots of a process without a DataDir. It must outlive restarts of
-// the Replica: a server that lost its log could vote twice in a term and lack committed entries.
+// Memory holds the log and snapshots of a process without a DataDir.
+//
+// Invariant: a server ID keeps the same Memory across restarts of its Replica. A server that lost
+// its stores could vote twice in one term, or vote without the entries that it helped commit.
 type Memory struct {
 	log       store.Store
 	snapshots raft.SnapshotStore
@@ -224,15 +226,15 @@ func storeName(dir string) string {
 	return dir
 }
 
-// Configuration returns Raft's latest configuration and its index. The index is 0 while Raft
-// switches to another configuration.
+// Configuration returns Raft's latest configuration and its index. The index may briefly be 0 while
+// Raft is switching configurations.
 func (r *Replica) Configuration() (raft.Configuration, uint64, error) {
 	f := r.Raft.GetConfiguration()
-	if err := f.Error(); err != nil { // does not block, because Raft has already answered
+	if err := f.Error(); err != nil { // doesn't block: the future is already resolved
 		return raft.Configuration{}, 0, err
 	}
 	conf := f.Configuration()
-	return conf, r.confs.Index(conf), nil // f.Index() is 0, always
+	return conf, r.confs.Index(conf), nil // f.Index() is always 0
 }
 
 // applied returns the index of the last entry passed to the state machine, or 0 before Raft runs.
@@ -243,7 +245,7 @@ func (r *Replica) applied() uint64 {
 	return 0
 }
 
-// noteApplied runs on Raft's applying goroutine for each batch of entries.
+// onApplied runs on Raft's FSM goroutine after each batch of entries.
 func (r *Replica) noteApplied(logs []*raft.Log) {
 	r.standbys.count(logs)
 	r.compactIfDue(logs)
@@ -260,7 +262,7 @@ func (r *Replica) replicatesTo(to raft.ServerID, term uint64) bool {
 	return leadsTerm && r.isServer(to)
 }
 
-// isServer reports whether the latest configuration has the server id.
+// isServer reports whether id is in the latest configuration.
 func (r *Replica) isServer(id raft.ServerID) bool {
 	running := r.running.Load()
 	return running != nil && hasServer(running.GetConfiguration().Configuration().Servers, id)
@@ -272,13 +274,13 @@ func hasServer(servers []raft.Server, id raft.ServerID) bool {
 
 func (r *Replica) id() raft.ServerID { return raft.ServerID(r.cfg.Server.String()) }
 
-// header returns the header of this server's requests.
+// header returns the RPC header for this server's requests.
 func (r *Replica) header() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(r.id()), Addr: []byte(r.id())}
 }
 
-// follows reports whether this server is a follower of leader in term. It reads the term last,
-// because Raft accepts the heartbeats of a term's leader only while that term is the current one.
+// follows reports whether this server is following leader in term. It reads the term last, because
+// Raft only accepts a leader's heartbeats while that leader's term is still current.
 func (r *Replica) follows(leader raft.ServerID, term uint64) bool {
 	running := r.running.Load()
 	if running == nil {
@@ -288,7 +290,8 @@ func (r *Replica) follows(leader raft.ServerID, term uint64) bool {
 	return known == leader && running.State() == raft.Follower && running.CurrentTerm() == term
 }
 
-// Leader returns the leader that the local Raft knows, or zero if it knows none or a silent one.
+// Leader returns the leader known to the local Raft instance. It returns the zero UUID if there is
+// none or its heartbeats have timed out.
 func (r *Replica) Leader() wire.UUID {
 	_, id := r.Raft.LeaderWithID()
 	u, err := wire.ParseUUID(string(id))
@@ -298,7 +301,7 @@ func (r *Replica) Leader() wire.UUID {
 	return u
 }
 
-// reload changes Raft's configuration.
+// reload applies change to Raft's ReloadableConfig.
 func (r *Replica) reload(change func(*raft.ReloadableConfig)) error {
 	r.reloading.Lock()
 	defer r.reloading.Unlock()
@@ -308,10 +311,12 @@ func (r *Replica) reload(change func(*raft.ReloadableConfig)) error {
 	return running.ReloadConfig(conf)
 }
 
-// checkResult runs on Raft's applying goroutine for each entry.
+// checkResult runs on Raft's FSM goroutine for each entry. It passes the result to OnResult unless
+// the replica has stopped.
 func (r *Replica) checkResult(result *raftfsm.Result) {
 	if result.Err != nil {
-		// After Poison no entry is applied, and no snapshot of the incomplete state is taken.
+		// Poisoning ensures that no further entry is applied, and that the incomplete state is never
+		// snapshotted.
 		r.store.Poison(fmt.Errorf("%w: entry %d of the log can't be applied: %w", ErrStateMachine, result.Index, result.Err))
 	}
 	if r.store.Err() != nil {
@@ -324,11 +329,11 @@ func (r *Replica) checkResult(result *raftfsm.Result) {
 }
 
 // Shutdown stops Raft and closes its streams and stores. It returns within shutdownTimeout even if
-// the disk hangs. Goroutines that are blocked on the disk end when it recovers.
+// the disk hangs. Goroutines blocked on the disk exit when it recovers.
 func (r *Replica) Shutdown() (err error) {
 	r.stop.Do(func() {
 		done := make(chan error, 1)
-		r.cfg.Spawner.Go(func() { // ends with Raft's own goroutines
+		r.cfg.Spawner.Go(func() { // exits after Raft's own goroutines do
 			var failure error
 			defer func() { done <- failure }()
 			defer r.cfg.Spawner.Catch(&failure)
@@ -336,7 +341,7 @@ func (r *Replica) Shutdown() (err error) {
 			close(r.stopped)
 			r.transport.release()
 			r.cfg.Streams.endDials()
-			r.store.Release() // Raft's traffic has stopped, so unblock the calls that wait for the disk
+			r.store.Release() // Raft's traffic has stopped, so unblock calls stuck on the disk
 			//nolint:forbidigo // the future of Shutdown only waits for Raft's goroutines
 			e := stopped.Error()
 			r.background.Wait()
@@ -357,16 +362,17 @@ func (r *Replica) Shutdown() (err error) {
 // Server returns the ID of the local server.
 func (r *Replica) Server() wire.UUID { return r.cfg.Server }
 
-// Wall returns the time of the wall clock.
+// Wall returns the wall-clock time.
 func (r *Replica) Wall() time.Time { return r.cfg.Hooks.Now() }
 
-// LastContact returns when server last answered the leader of term, and up to which index its log
-// matches. The time is zero if the server has not answered.
+// LastContact returns when server last responded to the leader of term, and the highest index at
+// which its log is known to match. The time is zero if the server hasn't responded.
 func (r *Replica) LastContact(server wire.UUID, term uint64) (heard time.Time, matched uint64) {
 	return r.transport.contactWith(raft.ServerID(server.String()), term)
 }
 
-// Roles returns the role of each server in the latest configuration; false if there is none.
+// Roles returns each server's role in the latest configuration, or false if there is no
+// configuration yet.
 func (r *Replica) Roles() (map[wire.UUID]wire.Suffrage, bool) {
 	conf, _, err := r.Configuration()
 	if err != nil || len(conf.Servers) == 0 {

@@ -10,32 +10,36 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Fault: Raft sends an entry only after StoreLogs has returned. So each commit waits for two writes
-// in a row, first the leader's and then a follower's.
+// Bug: Raft only replicates an entry after StoreLogs returns, so every commit waits for two
+// sequential disk writes: first the leader's, then a follower's.
 //
-// Repair: a leader writes its log while its followers write theirs (Ongaro's thesis, 10.2.1).
+// Workaround: the leader writes its log in parallel with its followers (Ongaro's thesis, 10.2.1).
 
-// parallelLog is a log whose StoreLogs, on a leader, starts the write and returns at once.
+// parallelLog is a log whose StoreLogs, on a leader, starts the write and returns without waiting
+// for it. Raft therefore counts the leader's copy toward the quorum before it is durable.
 //
-// Raft then counts the leader's copy before it is durable. Four rules keep that safe:
+// Invariant: an entry doesn't commit until every copy counted toward its quorum is durable.
+// Otherwise a leader crash could lose a committed grant. Four rules uphold this:
 //
-//  1. A write is left pending only if the configuration has another voter. Then no entry commits
-//     without the answer of a follower.
-//  2. Transport delays that answer until the leader's own copy is durable.
-//  3. A configuration entry is never left pending, so rule 1 holds as long as a write is pending.
-//  4. Every other write waits for the pending one. Raft saves a new term before it votes or accepts
-//     a request of another leader. So a former leader confirms only durable entries.
+//  1. A write is left pending only if the configuration has another voter, so nothing can
+//     commit without a follower's acknowledgement.
+//  2. Transport holds back that acknowledgement until the leader's own copy is durable.
+//  3. A configuration entry is never left pending, and waits for the pending write, so rule 1
+//     holds for as long as a write is pending.
+//  4. Every other write waits for the pending one. Raft saves a new term before it votes or
+//     accepts another leader's request, so a former leader acknowledges only durable entries.
 //
-// If the pending write fails before a configuration entry, Raft may count it as committed.
-// But Raft has stepped down by then, and the poisoned member applies and sends nothing.
+// There is one exception: if the pending write fails just before a configuration entry, Raft may
+// consider it committed. By then Raft has stepped down, and the poisoned member neither applies nor
+// sends anything.
 //
-// At most one write is pending. It runs through the failStop, which detects a disk that hangs,
-// poisons the member after an error, and releases all waiters at a shutdown.
+// At most one write is pending at a time. It goes through the failStop, which detects a hung disk,
+// poisons the member on error, and releases all waiters on shutdown.
 type parallelLog struct {
 	store       *failStop
 	leadsOthers func() bool
 
-	pending atomic.Pointer[pendingWrite] // nil after success; a failed write stays for ever
+	pending atomic.Pointer[pendingWrite] // nil after success; a failed write stays forever
 	writers base.WaitGroup
 }
 
@@ -55,8 +59,9 @@ func (w *pendingWrite) wait() error {
 	return w.err
 }
 
-// writeInParallel wraps log. Raft must use the result as its log and as its stable store, and
-// must use its Transport. running returns the Raft of server self, or nil until it has started.
+// writeInParallel wraps log. Raft must use the result as both its log store and its stable store,
+// and must use its Transport. running returns the Raft instance of server self, or nil until it has
+// started.
 func writeInParallel(log *failStop, self raft.ServerID, running func() *raft.Raft) *parallelLog {
 	isOtherVoter := func(s raft.Server) bool { return s.Suffrage == raft.Voter && s.ID != self }
 	return &parallelLog{store: log, leadsOthers: func() bool {
@@ -66,7 +71,7 @@ func writeInParallel(log *failStop, self raft.ServerID, running func() *raft.Raf
 	}}
 }
 
-// flush blocks until the pending write has ended, and returns its error.
+// flush waits for the pending write, if any, and returns its error.
 func (p *parallelLog) flush() error {
 	if w := p.pending.Load(); w != nil {
 		return w.wait()
@@ -76,8 +81,8 @@ func (p *parallelLog) flush() error {
 
 func (p *parallelLog) StoreLog(l *raft.Log) error { return p.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs runs only on Raft's main loop. That loop also changes Raft's state and configuration,
-// so neither changes during the call.
+// StoreLogs is only called from Raft's main loop. That loop is also the only one to change Raft's
+// state and configuration, so both are stable during the call.
 func (p *parallelLog) StoreLogs(logs []*raft.Log) error {
 	if err := p.flush(); err != nil {
 		return err
@@ -89,12 +94,12 @@ func (p *parallelLog) StoreLogs(logs []*raft.Log) error {
 	}
 	w := &pendingWrite{logs: logs, done: make(chan struct{})}
 	p.pending.Store(w)
-	p.store.cfg.Spawner.GoIn(&p.writers, func() { // ends when the disk answers or the failStop stops
+	p.store.cfg.Spawner.GoIn(&p.writers, func() { // exits when the write does or failStop stops
 		defer close(w.done)
 		defer p.store.cfg.Spawner.Catch(&w.err)
 		w.err = p.store.StoreLogs(logs)
 		if w.err != nil {
-			// Even a refusal is fatal here, because Raft believes that the entries are stored.
+			// Even a RefusedError is fatal here, because Raft believes the entries are stored.
 			p.store.Poison(fmt.Errorf("%s: append to the log: %w", p.store.cfg.Name, w.err))
 			return
 		}
@@ -103,7 +108,7 @@ func (p *parallelLog) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// GetLog also returns pending entries.
+// GetLog reads an entry from the pending write or from the store.
 func (p *parallelLog) GetLog(index uint64, l *raft.Log) error {
 	if w := p.pending.Load(); w != nil && w.first() <= index && index <= w.last() {
 		*l = *w.logs[index-w.first()]
@@ -112,8 +117,8 @@ func (p *parallelLog) GetLog(index uint64, l *raft.Log) error {
 	return p.store.GetLog(index, l)
 }
 
-// flushed waits for the pending write and returns the store. If that write has failed, the store
-// is poisoned and reports the failure in the way that each of Raft's calls can handle.
+// flushed waits for the pending write and returns the store. It can ignore the write's error: a
+// failure poisons the store, whose methods then report it in a way that Raft can handle.
 func (p *parallelLog) flushed() *failStop {
 	_ = p.flush()
 	return p.store
@@ -148,7 +153,8 @@ func (t *durableTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddre
 	if err := t.raftTransport.AppendEntries(id, addr, req, resp); err != nil {
 		return err
 	}
-	// Such an answer commits nothing, because Raft counts only the entries that a request carries.
+	// This response can't commit anything, because Raft only counts the entries carried by a
+	// successful request.
 	if !resp.Success || len(req.Entries) == 0 {
 		return nil
 	}
@@ -158,7 +164,8 @@ func (t *durableTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddre
 	return nil
 }
 
-// AppendEntriesPipeline always fails, because the answers of a pipeline would not be delayed.
+// AppendEntriesPipeline always fails, because pipelined responses would bypass the wait in
+// AppendEntries.
 func (t *durableTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }

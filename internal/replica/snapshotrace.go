@@ -2,15 +2,16 @@ package replica
 
 import "github.com/hashicorp/raft"
 
-// Fault (raft #248, hazard 38): a server may take a snapshot while it installs the leader's, and
-// Raft remembers the one that ends last. If that is the older one, a gap lies between it and the
-// log. As a leader, the server then sends the same snapshot for ever to a follower that needs the
-// first entry of the log.
+// Bug (raft #248, hazard 38): a server may take a snapshot while installing one from the leader,
+// and Raft remembers whichever finishes last. If that is the older one, there is a gap between the
+// snapshot and the log. Should this server become leader, it sends the same snapshot forever to any
+// follower that needs the log's first entry.
 //
-// Repair: a server takes or installs one snapshot at a time.
+// Workaround: a server takes or installs only one snapshot at a time.
 
-// betweenInstallations calls take, which takes a snapshot of this server, while the server installs
-// no snapshot of the leader. An installation that arrives meanwhile waits; other requests do not.
+// betweenInstallations calls take, which takes a local snapshot, at a time when no snapshot from
+// the leader is being installed. An InstallSnapshot request that arrives during the call has to
+// wait, but other requests don't.
 func (v *validator) betweenInstallations(take func() error) error {
 	select {
 	case v.snapshotting <- struct{}{}:
@@ -21,7 +22,8 @@ func (v *validator) betweenInstallations(take func() error) error {
 	return take()
 }
 
-// queueInstallation gives rpc to the pump as soon as the server takes no snapshot.
+// queueInstallation acquires v.snapshotting, waiting for any snapshot in progress, and then passes
+// rpc to the pump.
 func (v *validator) queueInstallation(rpc raft.RPC) {
 	select {
 	case v.snapshotting <- struct{}{}:
@@ -34,15 +36,16 @@ func (v *validator) queueInstallation(rpc raft.RPC) {
 	}
 }
 
-// install has Raft install the leader's snapshot, unless the server has its entries. It runs on the
-// pump, and ends the turn that queueInstallation began.
+// install passes the leader's snapshot to Raft, unless this server already has the entries it
+// covers. It runs on the pump, and releases v.snapshotting, which queueInstallation acquired.
 func (v *validator) install(rpc raft.RPC) {
 	defer func() { <-v.snapshotting }()
-	// A heartbeat goes first, for two reasons:
-	//   - Raft takes it only after it has finished the previous request. That request may bring the
-	//     snapshot's entries, and tryAnswerKnownSnapshot must see them.
-	//   - Unlike a snapshot, it makes a candidate a follower. A candidate would count the votes of the
-	//     snapshot's configuration against the majority of its old one.
+	// Send Raft a heartbeat first, for two reasons:
+	//
+	//   - Raft only receives it after finishing the previous request. That request may contain the
+	//     snapshot's entries, and tryAckKnownSnapshot must see them.
+	//   - Unlike a snapshot, a heartbeat turns a candidate into a follower. A candidate would count
+	//     votes from the snapshot's configuration against the quorum size of its old one.
 	s := rpc.Command.(*raft.InstallSnapshotRequest)
 	heartbeat := &raft.AppendEntriesRequest{RPCHeader: s.RPCHeader, Term: s.Term}
 	if !v.forward(raft.RPC{Command: heartbeat, RespChan: make(chan raft.RPCResponse, 1)}) {

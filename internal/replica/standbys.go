@@ -8,34 +8,37 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft sends each entry to a standby at once, so a standby costs as much processor time as a
-// follower. Most of that cost is for the request, whatever its size, and no commit waits for a
-// standby. So the leader pauses between two requests, and the next one has all entries of the
-// meantime. This is called pacing.
+// Raft sends each entry to a standby immediately, so a standby costs as much CPU as a voting
+// follower. Most of that cost is per request, regardless of size, and commits never wait for a
+// standby. The leader therefore paces its standbys: it waits between requests, so that each one
+// carries a batch of entries.
 //
-// Safety is not affected, because a pause only delays an answer, as the network may. Whoever waits
-// for a standby calls HurryStandbys first.
+// Pacing doesn't affect safety, because it only delays a response, as the network could. Callers
+// that need to wait for a standby call ExpediteStandbys first.
 
 const (
-	// standbyInterval is the time between two requests with entries. It limits a standby to 40 of
-	// them in a second, and a longer time would save little more.
+	// standbyInterval is the time between requests that carry entries. It limits a standby to 40
+	// requests per second; a longer interval would save little more.
 	standbyInterval = 25 * time.Millisecond
-	// standbyBatch is the growth of the log, by logCost, that ends a pause early. It is at most 64
-	// entries, so that a standby counts as caught up under any load.
+	// standbyBatch is the log growth, measured by logCost, that cuts a pacing delay short. It is at
+	// most 64 entries, so a standby is considered caught up under any load.
 	standbyBatch = 64 * entryCost
-	// hurryTime covers the few commits of a promotion. If they take longer, a pause adds little.
+	// expediteWindow is long enough for the few commits in a promotion. If they take longer than this,
+	// the pacing delay is small by comparison.
 	hurryTime = 250 * time.Millisecond
 )
 
-// standbyPacer decides when the pauses of all standbys end early. The zero value is ready for use.
+// standbyPacer decides when to cut short the pacing delay for all standbys. The zero value is ready
+// to use.
 type standbyPacer struct {
 	mu         sync.Mutex    // guards the fields below
-	due        chan struct{} // closed to end the pauses; nil if nobody has asked for it
-	grown      int64         // since due was last closed
+	due        chan struct{} // closed to cut delays short; created on demand
+	grown      int64         // logCost applied since resume was last closed
 	hurryUntil time.Time
 }
 
-// HurryStandbys makes the leader replicate to its standbys without a pause, for a moment.
+// ExpediteStandbys briefly suspends pacing, so that the leader replicates to its standbys without
+// delay.
 func (r *Replica) HurryStandbys() {
 	p := &r.standbys
 	p.mu.Lock()
@@ -64,7 +67,8 @@ func (p *standbyPacer) endPausesLocked() {
 	}
 }
 
-// nextDue returns a channel that is closed when a pause must end, or nil if none may begin.
+// resumeSignal returns a channel that is closed when the pacing delay should be cut short, or nil
+// if pacing is suspended.
 func (p *standbyPacer) nextDue() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -77,8 +81,8 @@ func (p *standbyPacer) nextDue() <-chan struct{} {
 	return p.due
 }
 
-// pacedTransport makes the pauses. It is above transport, so that LastContact reports an answer
-// before the pause.
+// pacedTransport delays responses from standbys. It sits above transport, so LastContact sees each
+// response without the delay.
 type pacedTransport struct {
 	*transport
 	replica *Replica
@@ -88,7 +92,7 @@ func (t pacedTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddress,
 	if len(req.Entries) == 0 || !t.replica.isStandby(id) {
 		return t.transport.AppendEntries(id, addr, req, resp)
 	}
-	// The pause counts from here, so a standby that answers slowly falls no further behind.
+	// Measure the delay from the time of sending, so that a slow standby doesn't fall further behind.
 	sent, due := time.Now(), t.replica.standbys.nextDue()
 	if err := t.transport.AppendEntries(id, addr, req, resp); err != nil {
 		return err
@@ -104,7 +108,7 @@ func (t pacedTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddress,
 	return nil
 }
 
-// isStandby reports whether the latest configuration has the server id without a vote.
+// isStandby reports whether id is a non-voter in the latest configuration.
 func (r *Replica) isStandby(id raft.ServerID) bool {
 	running := r.running.Load()
 	return running != nil && slices.ContainsFunc(running.GetConfiguration().Configuration().Servers, func(s raft.Server) bool {

@@ -16,16 +16,16 @@ import (
 )
 
 // Streams implements raft.StreamLayer. A ServerAddress is a server's UUID, which Streams resolves
-// to a network address. Each stream names its target UUID, so a process that reuses an address
-// never answers for its predecessor.
+// to a network address. Each stream names its target UUID, so a process that reuses an address can
+// never be mistaken for its predecessor.
 type Streams struct {
 	Network
 	server wire.UUID
 	done   chan struct{} // closed by Close
 	once   sync.Once
 
-	// All dials end with this context. Replica.Shutdown ends it, because Raft's shutdown waits for its
-	// dials, and may begin further ones to a silent machine.
+	// dials is the parent context of every dial. Replica.Shutdown cancels it, because Raft waits for
+	// its dials during shutdown, and may even start new ones to an unreachable machine.
 	dials    context.Context
 	endDials context.CancelFunc
 }
@@ -59,7 +59,7 @@ func (s *Streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.C
 	return conn, err
 }
 
-// dial is Dial, and also returns the instance that has answered.
+// dial is like Dial, but also returns the ID of the instance that accepted the stream.
 func (s *Streams) dial(address raft.ServerAddress, timeout time.Duration) (conn net.Conn, instance wire.UUID, err error) {
 	target, err := wire.ParseUUID(string(address))
 	if err != nil {
@@ -78,8 +78,9 @@ func (s *Streams) dial(address raft.ServerAddress, timeout time.Duration) (conn 
 	return conn, instance, err
 }
 
-// dialLatest dials target, and dials again if the address changes meanwhile. The old address may
-// never answer, and the restarted server would be missing from the quorum until the timeout.
+// dialLatest dials target, and redials if its address changes during the attempt. The old address
+// may never respond, which would keep a restarted server out of the quorum until the dial timed
+// out.
 func (s *Streams) dialLatest(ctx context.Context, target wire.UUID, dial func(context.Context, string) (net.Conn, error)) (net.Conn, error) {
 	for {
 		changed := s.Changed()
@@ -89,7 +90,7 @@ func (s *Streams) dialLatest(ctx context.Context, target wire.UUID, dial func(co
 		}
 		attempt, stop := context.WithCancel(ctx)
 		moved := make(chan bool, 1)
-		s.Spawner.Go(func() { // ends with attempt
+		s.Spawner.Go(func() { // exits when attempt is done
 			defer stop()
 			defer close(moved)
 			moved <- s.awaitMove(attempt, changed, target, addr)
@@ -102,8 +103,7 @@ func (s *Streams) dialLatest(ctx context.Context, target wire.UUID, dial func(co
 	}
 }
 
-// awaitMove waits until the address of target differs from addr. It returns false if ctx ends
-// first.
+// awaitMove waits until target's address differs from addr. It returns false if ctx is done first.
 func (s *Streams) awaitMove(ctx context.Context, changed <-chan struct{}, target wire.UUID, addr string) bool {
 	for {
 		select {
@@ -132,7 +132,8 @@ func (s *Streams) Accept() (net.Conn, error) {
 	}
 }
 
-// Close ends Accept and closes all Raft streams: Raft's transport leaves the accepted ones open.
+// Close unblocks Accept and closes all Raft streams, since Raft's transport leaves accepted streams
+// open.
 func (s *Streams) Close() error {
 	s.once.Do(func() {
 		close(s.done)
@@ -141,9 +142,9 @@ func (s *Streams) Close() error {
 	return nil
 }
 
-// raftConn returns io.EOF after a local close, so that Raft does not log an error. It also
-// extends Raft's deadlines by the lag. It counts the hops of two calls, because a new stream costs
-// a busy process more hops than the call that needs it.
+// raftConn returns io.EOF after a local close, so that Raft doesn't log an error. It also extends
+// Raft's deadlines to allow for scheduling lag. The extension covers two RPCs, because on a busy
+// process, setting up a new stream takes more hops than the RPC itself.
 type raftConn struct {
 	net.Conn
 	lag     *base.Lag
@@ -155,7 +156,7 @@ func (c raftConn) SetDeadline(t time.Time) error {
 }
 
 func (c raftConn) Write(p []byte) (_ int, err error) {
-	defer c.spawner.Catch(&err) // Raft serves an accepted stream on a goroutine of its own
+	defer c.spawner.Catch(&err) // Raft serves accepted streams on its own goroutines
 	return c.Conn.Write(p)
 }
 

@@ -9,40 +9,41 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Fault (hazard 36): Raft's timeouts must be short, so that a silent leader is replaced soon. They
-// must also be long, or a busy process takes its own delay for the silence of the others, and each
-// leader steps down at once. A running server cannot change Raft's lease, and all timeouts are tied
-// to it.
+// Bug (hazard 36): Raft's timeouts need to be short, so that an unresponsive leader is replaced
+// quickly. They also need to be long, or an overloaded process mistakes its own delays for failures
+// of its peers, and every leader steps down immediately. Raft's leader lease can't be changed on a
+// running server, and all the other timeouts are tied to it.
 //
-// Repair: Raft's timeouts are long and only a fallback. The replica itself sends the heartbeats and
-// decides when a server is silent, and this process's base.Lag extends those timeouts. A leader
-// resigns when most voters are silent. A follower campaigns when its leader is silent
-// (campaign.go).
+// Workaround: Raft's timeouts are long and serve only as a fallback. The replica sends its own
+// heartbeats and decides when a server is unresponsive, using timeouts that grow with this
+// process's scheduling lag (base.Lag). A leader steps down when it loses contact with a majority of
+// voters, and a follower campaigns when it loses contact with its leader (campaign.go).
 //
-// Raft's safety does not depend on either decision, because both only give Raft messages that
-// another server could have sent. The long lease of Raft does no harm, because no grant relies on
-// it: only a commit proves leadership.
+// Raft's safety doesn't depend on either decision, because both only feed Raft messages that
+// another server could have sent. Raft's long lease is harmless, because no grant relies on it:
+// only a commit proves leadership.
 
 const (
-	// HeartbeatInterval is the time between two heartbeats. It must stay well below 300 ms, because a
-	// follower of release v0.1.0 waits only that long.
+	// HeartbeatInterval is the time between Raft heartbeats. It must stay well below 300 ms, which is
+	// how long a v0.1.0 follower waits for one.
 	HeartbeatInterval = 200 * time.Millisecond
-	// SuspectAfter is the silence after which a follower without lag suspects its leader. A leader
-	// waits twice as long for its followers. It does not grow with SessionTTL, and is short because an
-	// election must fit several times into the shortest SessionTTL (2 s).
+	// SuspectAfter is how long a follower with no scheduling lag waits for a heartbeat before it
+	// suspects its leader. A leader waits twice as long for its followers. It doesn't scale with
+	// SessionTTL, and is short because several elections must fit into the minimum SessionTTL (2 s).
 	SuspectAfter = 5 * HeartbeatInterval / 2
 	// raftTimeout is Raft's own lease, heartbeat timeout and election timeout.
 	raftTimeout = base.MaxExtension
 
-	// callHops is the lag that a call to another server may cost: one hop for the request and one for
-	// the answer, and as much again because the processes differ.
+	// callHops is the number of scheduling delays (hops) to allow for in an RPC: one for the request
+	// and one for the response, doubled because the other process's lag may differ from ours.
 	callHops = 4
-	// heartbeatHops is the lag between two heartbeats. The leader waits for the answer to the first,
-	// and then for its other goroutines.
+	// heartbeatHops is the number of scheduling delays between consecutive heartbeats. The leader
+	// waits for the response to the first, and then yields to its other goroutines.
 	heartbeatHops = callHops + 1
 )
 
-// watch leads or follows, as Raft's state demands. It returns when the replica stops.
+// watch runs the leader's or the follower's timers, depending on Raft's state. It returns when the
+// replica shuts down.
 func (r *Replica) watch() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -63,27 +64,29 @@ func (r *Replica) watch() {
 		} else {
 			due = r.follow(&f)
 		}
-		// A time that has passed means "at once". The lag counts only from the start of the wait.
+		// A deadline in the past means "now". Clamp it, so that scheduling lag is measured only from the
+		// start of the wait.
 		if now := time.Now(); due.Before(now) {
 			due = now
 		}
 	}
 }
 
-// ledTerm returns Raft's term, and whether this server is its leader. It reads the term twice,
-// because Raft may enter another term between the reads of the term and the state.
+// ledTerm returns Raft's current term and whether this server is the leader in it. It reads the
+// term twice, because the term can change between reading it and reading the state.
 func (r *Replica) ledTerm() (uint64, bool) {
 	term := r.Raft.CurrentTerm()
 	return term, r.Raft.State() == raft.Leader && r.Raft.CurrentTerm() == term
 }
 
-// leaderState is what watch remembers about the term that this server leads.
+// leaderState is the state that watch keeps while this server is the leader.
 type leaderState struct {
 	term  uint64
 	began time.Time
 }
 
-// lead sends the heartbeats that are due, or resigns. It returns when to call it again.
+// lead sends heartbeats, and steps down if it has lost contact with a majority. It returns the time
+// at which it should be called next.
 func (r *Replica) lead(l *leaderState, term uint64) time.Time {
 	if l.term != term {
 		*l = leaderState{term, time.Now()}
@@ -95,7 +98,8 @@ func (r *Replica) lead(l *leaderState, term uint64) time.Time {
 		}
 	}
 	if !r.hearsMajority(l, servers) {
-		// Look again after the other goroutines have run, because they may hold the answers.
+		// Let the other goroutines run and then check again, because they may be about to deliver
+		// responses.
 		r.cfg.Lag.Measure(time.Now())
 		if !r.hearsMajority(l, servers) {
 			r.Resign(term)
@@ -104,11 +108,11 @@ func (r *Replica) lead(l *leaderState, term uint64) time.Time {
 	return base.NextTick(HeartbeatInterval)
 }
 
-// startUnlessRunning runs f in the background, unless an earlier call with the same flag still
-// runs.
+// startUnlessRunning runs f in the background, unless an earlier call with the same flag is still
+// running.
 func (r *Replica) startUnlessRunning(running *atomic.Bool, f func()) {
 	if !running.Swap(true) {
-		// Each f ends with the timeout of a call, or with the transport.
+		// Every f returns once its RPCs time out or the transport closes.
 		r.cfg.Spawner.GoIn(&r.watching, func() {
 			defer running.Store(false)
 			f()
@@ -116,9 +120,9 @@ func (r *Replica) startUnlessRunning(running *atomic.Bool, f func()) {
 	}
 }
 
-// sendHeartbeat sends one heartbeat of term, and waits for the answer. It first lets the other
-// goroutines run, so that the heartbeats of a busy leader are as late as its other work. Followers
-// that are not busy then replace that leader.
+// sendHeartbeat sends one heartbeat for term and waits for the response. It first yields to the
+// other goroutines, so that an overloaded leader's heartbeats are as late as the rest of its work.
+// That lets healthy followers replace it.
 func (r *Replica) sendHeartbeat(to raft.Server, term uint64) {
 	r.cfg.Lag.Measure(time.Now())
 	req := &raft.AppendEntriesRequest{RPCHeader: r.header(), Term: term}
@@ -129,7 +133,7 @@ func (r *Replica) sendHeartbeat(to raft.Server, term uint64) {
 	}
 }
 
-// hearsMajority reports whether most voters have answered this leader lately.
+// hasQuorumContact reports whether a majority of voters have responded to this leader recently.
 func (r *Replica) hearsMajority(l *leaderState, servers []raft.Server) bool {
 	voters, answering := 0, 0
 	for _, s := range servers {
@@ -146,13 +150,14 @@ func (r *Replica) hearsMajority(l *leaderState, servers []raft.Server) bool {
 	return answering > voters/2
 }
 
-// HasRefused reports whether the port of server was closed at a heartbeat of term, and the server
-// has not answered since.
+// HasRefused reports whether server's port refused a heartbeat's connection during term, and the
+// server hasn't responded since.
 func (r *Replica) HasRefused(server wire.UUID, term uint64) bool {
 	return r.transport.contact(raft.ServerID(server.String())).refusedIn.Load() == term
 }
 
-// Patience returns how long a leader waits for an answer of server before it counts it as silent.
+// ResponseTimeout returns how long a leader waits for a response from server before considering it
+// unresponsive.
 func (r *Replica) Patience(server wire.UUID) time.Duration {
 	return r.patience(raft.ServerID(server.String()))
 }
@@ -170,14 +175,14 @@ func (r *Replica) Resign(term uint64) {
 	}
 }
 
-// enterTerm makes this server a follower in term, unless it has reached that term. Raft has no
-// method for that, so enterTerm asks it for a vote in that term.
+// enterTerm makes this server a follower in term, unless it has already reached that term. Raft has
+// no method for this, so we send it a vote request for that term.
 func (r *Replica) enterTerm(term uint64) {
 	_ = r.validator.deliver(r.hopelessRequest(term)) // fails only if Raft stops
 }
 
-// hopelessRequest returns a request that makes Raft enter term, and then refuse its vote, because
-// the request describes an empty log. The term 0 changes nothing.
+// unwinnableVoteRequest returns a request that makes Raft advance to term and then deny the vote,
+// because the request claims an empty log. With term 0, it has no effect.
 func (r *Replica) hopelessRequest(term uint64) *raft.RequestVoteRequest {
 	return &raft.RequestVoteRequest{RPCHeader: r.header(), Term: term, LeadershipTransfer: true}
 }

@@ -11,11 +11,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft does not tell its user when each follower last answered, or how much of the log it has.
-// Timeouts and membership changes need both, so this layer reads them from the passing requests.
+// Raft doesn't expose when each follower last responded or how much of the log it has. Timeouts and
+// membership changes need both, so this layer records them as RPCs pass through.
 
-// maxAppendBytes is the approximate size limit of one request. Without it, a lagging follower would
-// have to receive maxAppendEntries of 1 MiB each within raftCallTimeout, all in memory.
+// maxAppendBytes is the approximate size limit for one request. Without it, a lagging follower
+// would have to receive up to maxAppendEntries entries of 1 MiB each within raftCallTimeout, and
+// hold them all in memory.
 const maxAppendBytes = 2 << 20
 
 // raftTransport is the interface of each layer between Raft and the network.
@@ -25,33 +26,33 @@ type raftTransport interface {
 	raft.WithClose
 }
 
-// transport sends the requests of Raft. It bounds requests in bytes and records the answers of
-// each server. backoff.go and timeouts.go act on that record.
+// transport sends Raft's RPCs. It limits their size in bytes and records each server's responses,
+// for use by backoff.go and timeouts.go.
 type transport struct {
 	raftTransport
 	replicatesTo func(to raft.ServerID, term uint64) bool // see Replica.replicatesTo
 
 	downs  atomic.Int32                    // len(down), for a fast path without mu
 	mu     sync.Mutex                      // guards down
-	down   map[raft.ServerID]chan struct{} // closed when the server has answered a heartbeat
+	down   map[raft.ServerID]chan struct{} // closed when the server responds to a heartbeat
 	closed chan struct{}                   // closed by release
 	once   sync.Once
 
 	contacts sync.Map // raft.ServerID -> *contact
 }
 
-// contact records the answers of one server.
+// contact tracks one server's responses.
 type contact struct {
-	heartbeatPending atomic.Bool   // a heartbeat is under way
-	roundTrip        atomic.Int64  // how long the last heartbeat or vote took
-	refusedIn        atomic.Uint64 // the term in which its port was closed; 0 after an answer
-	warming          atomic.Bool   // Replica.warm is at work
-	warmed           time.Time     // when Replica.warm last began; only for Replica.watch
+	heartbeatPending atomic.Bool   // a heartbeat is in flight
+	roundTrip        atomic.Int64  // duration of the last heartbeat or vote RPC
+	refusedIn        atomic.Uint64 // term in which its port refused us; 0 once it responds
+	warming          atomic.Bool   // Replica.warm is running
+	warmed           time.Time     // when Replica.warm last started; owned by Replica.watch
 
 	mu      sync.Mutex // guards the fields below
-	term    uint64     // the leadership term of the last answer
-	heard   time.Time  // the time of that answer, on Go's monotonic clock
-	matched uint64     // the index up to which the server's log matched then
+	term    uint64     // the leader's term at the last response
+	heard   time.Time  // time of that response, on the monotonic clock
+	matched uint64     // highest index known to match in that term
 }
 
 func newTransport(t raftTransport, replicatesTo func(raft.ServerID, uint64) bool) *transport {
@@ -59,8 +60,9 @@ func newTransport(t raftTransport, replicatesTo func(raft.ServerID, uint64) bool
 }
 
 func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	// Raft's own heartbeats are not sent, because they are too rare to be of use. They are reported as
-	// answered, so that Raft's lease never ends a term. Replica.lead does both jobs.
+	// Drop Raft's own heartbeats, which are too infrequent to be useful, but report success so that
+	// Raft's lease never expires. Replica.lead sends the real heartbeats and decides when to step
+	// down.
 	if isHeartbeat(req) {
 		return nil
 	}
@@ -76,12 +78,12 @@ func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	return err
 }
 
-// isHeartbeat has the condition by which Raft recognizes a heartbeat.
+// isHeartbeat reports whether req is a heartbeat, using the same condition as Raft.
 func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 	return len(req.Entries) == 0 && req.PrevLogEntry == 0 && req.LeaderCommitIndex == 0
 }
 
-// heartbeat sends a heartbeat of Replica.lead, also to a server that is down.
+// heartbeat sends a heartbeat for Replica.lead, even if the server is marked down.
 func (t *transport) heartbeat(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	err := t.measure(id, func() error { return t.raftTransport.AppendEntries(id, addr, req, resp) })
 	if mux.NothingListens(err) {
@@ -99,7 +101,7 @@ func (t *transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, req *
 	return t.measure(id, func() error { return t.raftTransport.RequestVote(id, addr, req, resp) })
 }
 
-// measure makes a call to a server, and records how long the answer took.
+// measure makes an RPC to a server, and records the round-trip time if it succeeds.
 func (t *transport) measure(id raft.ServerID, call func() error) error {
 	sent := time.Now()
 	err := call()
@@ -109,13 +111,14 @@ func (t *transport) measure(id raft.ServerID, call func() error) error {
 	return err
 }
 
-// firstBytes returns the first entries, with about size bytes and at least one. Raft sends the rest
-// next: it goes on after the last entry of the request.
+// firstBytes returns a prefix of entries totaling about size bytes, but always at least one entry.
+// Raft continues after the request's last entry, so it sends the rest next time.
 func firstBytes(entries []*raft.Log, size int) []*raft.Log {
 	for i, l := range entries {
 		size -= len(l.Data)
 		if size < 0 && i > 0 {
-			return slices.Clone(entries[:i]) // the others would stay in memory while the follower is silent
+			// Copy the prefix, or it would pin the other entries while the follower is unresponsive.
+			return slices.Clone(entries[:i])
 		}
 	}
 	return entries
@@ -142,8 +145,8 @@ func (t *transport) contact(id raft.ServerID) *contact {
 	return v.(*contact)
 }
 
-// answered records that id has answered the leader of term, and that its log matches up to matched
-// (0 if unknown).
+// recordResponse records that id responded to the leader of term, and that its log matches up to
+// index matched (0 if unknown).
 func (t *transport) answered(id raft.ServerID, term, matched uint64) {
 	c := t.contact(id)
 	c.mu.Lock()
@@ -158,8 +161,8 @@ func (t *transport) answered(id raft.ServerID, term, matched uint64) {
 	}
 }
 
-// contactWith returns when id last answered the leader of term, and up to which index its log
-// matches. The time is zero if id has not answered.
+// contactWith returns when id last responded to the leader of term, and the highest index at which
+// its log is known to match. The time is zero if id hasn't responded.
 func (t *transport) contactWith(id raft.ServerID, term uint64) (heard time.Time, matched uint64) {
 	v, ok := t.contacts.Load(id)
 	if !ok {

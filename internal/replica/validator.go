@@ -19,13 +19,13 @@ func newValidator(spawner *base.Spawner, t raftTransport, local localLog, edit f
 		heartbeats: make(chan raft.RPC, 1), installations: make(chan raft.RPC), snapshotting: make(chan struct{}, 1),
 		own: make(chan raft.RPC), out: make(chan raft.RPC), stop: make(chan struct{}),
 	}
-	v.spawner.GoIn(&v.wg, v.pump) // ends with Close
+	v.spawner.GoIn(&v.wg, v.pump) // exits on Close
 	return v
 }
 
-// validator is the receiving side of Raft's transport. One goroutine, the pump, passes all requests
-// to Raft's main loop. On the way it applies the repairs in badrequests.go, heartbeatrace.go,
-// knownentries.go, refusedvotes.go and snapshotrace.go.
+// validator is the receiving side of Raft's transport. A single goroutine, the pump, passes every
+// request to Raft's main loop, applying the workarounds in badrequests.go, heartbeatrace.go,
+// knownentries.go, refusedvotes.go and snapshotrace.go along the way.
 type validator struct {
 	raftTransport
 	spawner       *base.Spawner
@@ -33,10 +33,10 @@ type validator struct {
 	edit          func(command any) error
 	follows       func(leader raft.ServerID, term uint64) bool
 	heartbeats    chan raft.RPC             // queued for Raft's main loop
-	installations chan raft.RPC             // snapshots whose turn has come
+	installations chan raft.RPC             // snapshots that now hold snapshotting
 	snapshotting  chan struct{}             // held while a snapshot is taken or installed
-	installing    atomic.Bool               // Raft receives or restores the leader's snapshot
-	own           chan raft.RPC             // requests of this server to itself
+	installing    atomic.Bool               // Raft is receiving or restoring a snapshot
+	own           chan raft.RPC             // requests this server sends to itself
 	lastHeartbeat atomic.Pointer[contactID] // the latest heartbeat
 	out           chan raft.RPC
 	stop          chan struct{}
@@ -78,7 +78,7 @@ func (v *validator) handle(rpc raft.RPC) {
 	}
 	switch c := rpc.Command.(type) {
 	case *raft.InstallSnapshotRequest:
-		v.spawner.GoIn(&v.wg, func() { v.queueInstallation(rpc) }) // ends with its turn, or with Close
+		v.spawner.GoIn(&v.wg, func() { v.queueInstallation(rpc) }) // exits once queued, or on Close
 		return
 	case *raft.AppendEntriesRequest:
 		v.local.adapt(c)
@@ -102,7 +102,7 @@ func (v *validator) forward(rpc raft.RPC) bool {
 	}
 }
 
-// deliver gives Raft a request of this server, and waits for the answer.
+// deliver sends a locally generated request to Raft and waits for the response.
 func (v *validator) deliver(command any) error {
 	answer := make(chan raft.RPCResponse, 1)
 	select {

@@ -7,22 +7,24 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// In Raft only a leader calls other servers, so an election would begin with new streams. A stream
-// costs more round trips than the election itself, and its handshake competes with those of all
-// processes that look for the next leader.
+// In Raft only the leader sends RPCs, so an election would have to start by opening new streams.
+// Opening one takes more round trips than the election itself, and its handshake competes with
+// those of every process searching for the new leader.
 //
-// So a voter that follows keeps streams to the other followers. It opens and checks them with a
-// request that changes nothing, and Raft's transport then keeps them in its pool.
+// To avoid this, each voting follower keeps streams open to the other followers. It opens and
+// health-checks them with a no-op request, after which Raft's transport keeps them in its pool.
 
 const (
-	// warmStreams is what a new leader needs for each follower: for entries and for heartbeats.
+	// warmStreams is the number of streams a new leader needs per follower: one for entries and one
+	// for heartbeats.
 	warmStreams = 2
-	// warmInterval is the pause between two checks. A check replaces a stream that has died. That is
-	// rare, and each check wakes two idle processes.
+	// warmInterval is the time between health checks, which replace dead streams. It is long because
+	// streams rarely die, and every check wakes two idle processes.
 	warmInterval = 5 * time.Second
 )
 
-// keepStreamsWarm checks the streams to each other follower for which that is due.
+// keepStreamsWarm checks the streams to every other voting follower that hasn't been checked within
+// warmInterval.
 func (r *Replica) keepStreamsWarm() {
 	_, leader := r.Raft.LeaderWithID()
 	voters := r.voters()
@@ -40,15 +42,16 @@ func (r *Replica) keepStreamsWarm() {
 	}
 }
 
-// isStopping reports whether this process will soon leave, so that it should not lead next.
+// isStopping reports whether this process is about to leave, and so shouldn't become the next
+// leader.
 func (r *Replica) isStopping() bool { return r.cfg.Stopping != nil && r.cfg.Stopping() }
 
-// warm makes warmStreams calls to a server at once, so that each needs a stream of its own.
+// warm makes warmStreams concurrent RPCs to a server, so that each uses a separate stream.
 func (r *Replica) warm(to raft.Server) {
 	var calls base.WaitGroup
 	for range warmStreams {
-		r.cfg.Spawner.GoIn(&calls, func() { // ends with the timeout of the call
-			// After a failure the election dials, so the result does not matter.
+		r.cfg.Spawner.GoIn(&calls, func() { // exits when the RPC returns or times out
+			// Ignore the result. If this fails, the election just dials a new stream.
 			_ = r.transport.raftTransport.RequestVote(to.ID, to.Address, r.hopelessRequest(0), &raft.RequestVoteResponse{})
 		})
 	}

@@ -7,14 +7,14 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 )
 
-// Exchange is the message with which two processes exchange their lists.
+// Exchange is memberlist's push/pull message, which two processes use to exchange member lists.
 type Exchange struct {
 	Nodes     []Node
 	UserState []byte
 	Join      bool
 }
 
-// Node is what memberlist knows of one process. It shares its memory with the message.
+// Node is one process's entry in an Exchange. Its slices alias the decoded message.
 type Node struct {
 	Name  string
 	Meta  []byte
@@ -28,8 +28,8 @@ type Node struct {
 // Equal reports whether n and o are the same in all fields.
 func (n Node) Equal(o Node) bool { return bytes.Equal(n.encoded, o.encoded) }
 
-// DecodeExchange reads the stream message p, which may begin with the label. It returns false if p
-// is no exchange.
+// DecodeExchange decodes the stream message p, which may begin with the label. It returns false if
+// p isn't an exchange.
 func (f *Filter) DecodeExchange(p []byte) (x Exchange, ok bool) {
 	if labelSize := 2 + len(f.label); len(p) >= labelSize && p[0] == labelMark {
 		p = p[labelSize:]
@@ -100,8 +100,8 @@ func (f *Filter) EncodeExchange(x Exchange) []byte {
 	return append(plain, x.UserState...)
 }
 
-// NodePacket returns a packet that has the same effect on the memberlist of the node self as n has
-// in an exchange.
+// NodePacket returns a packet that has the same effect on the local memberlist as receiving n in an
+// exchange. self is the local node name.
 func (f *Filter) NodePacket(n Node, self string) (*memberlist.Packet, error) {
 	type alive struct {
 		Incarnation, Port uint64
@@ -117,13 +117,13 @@ func (f *Filter) NodePacket(n Node, self string) (*memberlist.Packet, error) {
 		return f.localPacket(encodeMessage(msgAlive, alive{n.incarnation, n.port, n.Name, n.addr, n.Meta, n.versions}))
 	case memberlist.StateLeft: // a node that leaves reports its own death
 		return f.localPacket(encodeMessage(msgDead, report{n.incarnation, n.Name, n.Name}))
-	case memberlist.StateSuspect, memberlist.StateDead: // the node may still refute that
+	case memberlist.StateSuspect, memberlist.StateDead: // only suspect it, so that it can refute
 		return f.localPacket(encodeMessage(msgSuspect, report{n.incarnation, n.Name, self}))
 	}
 	return nil, errMalformed
 }
 
-// encodeMessage returns a message of memberlist. body is a struct of numbers and texts.
+// encodeMessage encodes a memberlist message. body must be a flat struct of numbers and strings.
 func encodeMessage(kind byte, body any) []byte {
 	out := bytes.NewBuffer([]byte{kind})
 	_ = msgpack.NewEncoder(out).Encode(body) // cannot fail for such a struct and a bytes.Buffer

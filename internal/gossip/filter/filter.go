@@ -12,12 +12,12 @@ const (
 	// MaxMembers is the largest number of live processes in a group.
 	MaxMembers = 16384
 
-	// maxUserState bounds the user state that is kept of an exchange, in bytes. Package gossip sends
-	// its metadata and one number there.
+	// maxUserState is the largest user state that we keep from an exchange, in bytes. Package gossip
+	// uses it for its metadata and one number.
 	maxUserState = memberlist.MetaMaxSize + 16
 )
 
-// Filter checks the gossip traffic of one process. It is safe for concurrent use.
+// Filter validates one process's gossip traffic. It is safe for concurrent use.
 type Filter struct {
 	label      string
 	otherLabel string // the group's label with the opposite encryption setting

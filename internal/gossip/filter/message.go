@@ -27,7 +27,7 @@ const (
 	labelMark = 244 // precedes a label
 )
 
-// Bounds of one message. memberlist's messages have up to seven fields.
+// Limits on a single message. memberlist's messages have at most seven fields.
 const (
 	maxFields    = 16
 	maxFieldName = 32
@@ -109,8 +109,8 @@ func validateMessage(p []byte) error {
 // fields reads a flat msgpack map from the start of b.
 type fields struct{ b []byte }
 
-// read consumes the map. It calls number for each numeric field and text for each other field; both
-// may be nil. It returns errShort if b ends within the map.
+// read consumes the map, calling number for each numeric field and text for each other field.
+// Either callback may be nil. It returns errShort if the map is truncated.
 func (f *fields) read(number func(name string, n uint64), text func(name string, t []byte)) error {
 	n, err := f.mapLen()
 	if err != nil {
@@ -171,7 +171,7 @@ func (f *fields) readNode() error {
 	return err
 }
 
-// mapLen consumes the header of a map, and returns the number of its fields.
+// mapLen consumes a map header and returns the number of fields.
 func (f *fields) mapLen() (int, error) {
 	if len(f.b) == 0 {
 		return 0, errShort

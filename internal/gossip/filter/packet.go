@@ -7,8 +7,8 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// maxPacketIn bounds an incoming packet, in bytes. memberlist sends at most 1,400 bytes, and queues
-// a few thousand unprocessed messages.
+// maxPacketIn is the maximum size of an incoming packet, in bytes. memberlist never sends more than
+// 1,400 bytes, and it queues a few thousand unprocessed messages, so this also bounds their memory.
 const maxPacketIn = 4096
 
 var errReplayed = errors.New("the packet is a replay, or is addressed to another instance")
@@ -28,14 +28,15 @@ func (f *Filter) CheckPacket(p, plain []byte) ([]byte, error) {
 	if !ok {
 		return nil, reject(why)
 	}
-	if !stamped { // the sender has removed the stamp
+	if !stamped { // the packet decrypts, but its stamp is missing or invalid
 		return nil, reject(OtherSecret)
 	}
 	return memberlist.AddLabelHeaderToPacket(message, f.label)
 }
 
-// inspect reports whether memberlist may read a packet whose stamp was removed, and if not, why.
-// message is the packet without label and encryption. plain is scratch memory for decryption.
+// inspect reports whether a packet, with its stamp already removed, is safe to pass to memberlist,
+// and if not, why. message is the decrypted packet without its label. plain is scratch memory for
+// decryption.
 func (f *Filter) inspect(p, plain []byte) (message []byte, why Reason, ok bool) {
 	p, group, err := memberlist.RemoveLabelHeaderFromPacket(p)
 	hasLabel := err == nil && group != ""
@@ -65,7 +66,7 @@ func (f *Filter) inspect(p, plain []byte) (message []byte, why Reason, ok bool) 
 	return plain, Malformed, validatePacket(plain) == nil
 }
 
-// Plaintext returns a packet of memberlist without its label, or nil if it cannot be read.
+// Plaintext strips the label from an outgoing memberlist packet. It returns nil if p is malformed.
 func (f *Filter) Plaintext(p []byte) []byte {
 	p, _, _ = memberlist.RemoveLabelHeaderFromPacket(p) // nil after an error
 	return p
@@ -79,8 +80,8 @@ func (f *Filter) PacketOverhead() int {
 	return sealExtra + stampSize
 }
 
-// SealPacket encrypts a packet of memberlist for node, and adds replay protection. Without
-// encryption it returns p.
+// SealPacket encrypts a memberlist packet addressed to node, and adds replay protection. If
+// encryption is off, it returns p.
 func (f *Filter) SealPacket(p []byte, node string) []byte {
 	if f.ciphers == nil {
 		return p
@@ -93,5 +94,6 @@ func (f *Filter) SealPacket(p []byte, node string) []byte {
 	return f.replays.stamp(p, to)
 }
 
-// Answered records that node has replied on a stream, so that its next packets do not seem late.
+// RecordReply records that node replied on a stream, so that its next packets aren't dropped as
+// late.
 func (f *Filter) Answered(node string) { f.replays.answered(node) }

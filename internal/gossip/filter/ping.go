@@ -53,7 +53,7 @@ func (f *Filter) AckPacket(seq uint32) (*memberlist.Packet, error) {
 	return f.localPacket(encodeMessage(msgAck, struct{ SeqNo uint32 }{seq}))
 }
 
-// localPacket returns the message b as a packet for this process's own memberlist.
+// localPacket wraps the message b in a packet that can be fed to the local memberlist.
 func (f *Filter) localPacket(b []byte) (*memberlist.Packet, error) {
 	b, err := memberlist.AddLabelHeaderToPacket(b, f.label)
 	return &memberlist.Packet{Buf: b, From: &net.UDPAddr{}, Timestamp: time.Now()}, err

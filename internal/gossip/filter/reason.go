@@ -1,17 +1,17 @@
 package filter
 
-// Reason says why input was rejected.
+// Reason indicates why input was rejected.
 type Reason int
 
-// The reasons for a rejection.
 const (
-	OtherSecret   Reason = iota // the sender has another key, or none
+	OtherSecret   Reason = iota // the sender has a different key, or none
 	NoLocalSecret               // the input is encrypted, but this process has no key
 	OtherGroup                  // the label belongs to another group
 	Malformed                   // the input is invalid or exceeds a bound
 )
 
-// String completes a sentence whose subject is the rejected input.
+// String describes the problem and its fix. The result reads as the rest of a sentence that starts
+// with the rejected input, as in "its gossip is encrypted: ...".
 func (r Reason) String() string {
 	return [...]string{
 		"cannot be decrypted: that process has a different Secret or none (or another program is sending to this port); " +
@@ -22,10 +22,11 @@ func (r Reason) String() string {
 	}[r]
 }
 
-// Code returns the short name of the reason, for programs to compare.
+// Code returns a short, machine-readable name for the reason.
 func (r Reason) Code() string { return [...]string{"secret", "secret", "group", "noise"}[r] }
 
-// Rejection is the error for a packet or stream whose sender is at fault.
+// Rejection is the error for a packet or stream that was invalid as sent, as opposed to a local or
+// network failure.
 type Rejection struct{ Reason Reason }
 
 func (e *Rejection) Error() string { return "gossip: rejected: the input " + e.Reason.String() }

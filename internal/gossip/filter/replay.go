@@ -11,27 +11,27 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// An attacker cannot read an encrypted packet, but can record and replay it. memberlist would then
-// treat a message from an earlier cluster as current. So each encrypted packet ends with a stamp:
-// its sender, its receiver, and the time since the sender's start. A process accepts a packet only
-// once, only if it is addressed to this instance, and only if it is not late.
+// An attacker can't read an encrypted packet, but can record and replay it. memberlist would then
+// treat a message from an earlier cluster as current. To prevent that, each encrypted packet has a
+// trailer, the stamp, with its sender, its receiver and the sender's uptime. A process accepts a
+// packet at most once, and only if it is addressed to this instance and isn't late.
 
 const (
 	// stampSize is the number of bytes that a stamp adds to an encrypted packet.
 	stampSize  = sealExtra + 16 + 16 + 8
-	stampOrder = 8          // packets of a sender that may overtake each other
+	stampOrder = 8          // reordering window: how many recent stamps we keep per sender
 	maxDrift   = 100        // clock rates differ by less than 1/maxDrift
-	maxSenders = MaxMembers // senders that are remembered
+	maxSenders = MaxMembers // maximum number of senders tracked
 
-	// maxLate is how long a packet may be in transit, by the sender's clock. Gossip itself is that far
-	// out of date, and failed processes stay listed for longer.
+	// maxLate is the longest a packet may be in transit. Accepting one that old is harmless: gossip
+	// can be equally stale anyway, and failed processes stay listed for longer.
 	maxLate = base.GossipDelay
 )
 
 // stamp is the decrypted trailer of a packet.
 type stamp struct {
 	from, to wire.UUID // instances
-	at       uint64    // microseconds since the sender's start; unique for each packet
+	at       uint64    // sender's uptime in microseconds; unique per packet
 }
 
 // replayDetector stamps outgoing packets, and detects replays among incoming packets.
@@ -55,7 +55,7 @@ func newReplayDetector(self wire.UUID, keys ciphers) *replayDetector {
 	return &replayDetector{self: self, ciphers: keys, start: time.Now(), senders: make(map[wire.UUID]*sender)}
 }
 
-// stamp appends a stamp for the instance to. p must already be labelled and encrypted.
+// stamp appends a stamp addressed to the given instance. p must already be labelled and encrypted.
 func (r *replayDetector) stamp(p []byte, to wire.UUID) []byte {
 	at := uint64(time.Since(r.start).Microseconds())
 	for last := r.last.Load(); ; last = r.last.Load() {
@@ -135,8 +135,9 @@ func (r *replayDetector) remember(from wire.UUID) *sender {
 	return x
 }
 
-// answered records that node has replied on a stream. If its machine was suspended, its clock
-// stopped, and all its packets would otherwise seem late.
+// recordReply records that node replied on a stream, which resets the baseline for isLate. A
+// machine's clock stops while it is suspended, so without this, all its packets would look late
+// after it resumes.
 func (r *replayDetector) answered(node string) {
 	id, err := wire.ParseUUID(node)
 	if err != nil {

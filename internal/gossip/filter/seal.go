@@ -12,11 +12,11 @@ import (
 // KeySize is the size of a key in bytes. The cipher is AES-256.
 const KeySize = 32
 
-// maxKeys bounds the decryption attempts for one message of an unknown sender.
+// maxKeys limits the number of keys, and thus the decryption attempts that one message can cost.
 const maxKeys = 8
 
-// An encrypted message of memberlist consists of a version, a nonce and the AES-GCM ciphertext (see
-// its security.go). Version 0 uses padding and is rejected: this library never sends it.
+// An encrypted memberlist message consists of a version, a nonce and the AES-GCM ciphertext (see
+// memberlist's security.go). We never send version 0, which uses padding, so we reject it.
 const (
 	sealVersion = 1
 	nonceSize   = 12
@@ -71,8 +71,8 @@ func (s ciphers) seal(dst, plain, extra []byte) []byte {
 	return s[0].Seal(append(dst, sealVersion), nil, plain, extra)
 }
 
-// SealStream encrypts one write of memberlist to a stream. That is either the label, which stays as
-// it is, or a whole message.
+// SealStream encrypts a single stream write by memberlist. Each write is either the label, which is
+// left unencrypted, or a complete message.
 func (f *Filter) SealStream(p []byte) []byte {
 	isLabel := len(p) == 2+len(f.label) && p[0] == labelMark
 	if f.ciphers == nil || isLabel {

@@ -20,7 +20,7 @@ const (
 	freeExchange = 64 << 10
 	allExchanges = 16 << 20 // bytes in the budget that all streams share
 	maxNodes     = 2 * MaxMembers
-	minNode      = 64 // bytes per node; memberlist allocates about 100 for each announced node
+	minNode      = 64 // minimum encoded bytes per node; memberlist allocates about 100 for each
 	readStep     = 4 << 10
 )
 
@@ -48,7 +48,7 @@ func (b *budget) release(n int) {
 	b.used -= n
 }
 
-// Incoming receives the one message of a stream. It is not safe for concurrent use.
+// Incoming receives a stream's single incoming message. It is not safe for concurrent use.
 type Incoming struct {
 	budget     *budget
 	ciphers    ciphers
@@ -62,7 +62,7 @@ type Incoming struct {
 }
 
 // NewIncoming returns the receiver for one stream. accepted is true if the peer dialed the stream.
-// The caller must call Drop when the stream ends.
+// The caller must call Drop when the stream is closed.
 func (f *Filter) NewIncoming(accepted bool) Incoming {
 	return Incoming{
 		budget: &f.budget, ciphers: f.ciphers, label: f.label, otherLabel: f.otherLabel,
@@ -141,7 +141,8 @@ func (m *Incoming) readLabel(c net.Conn) (int, error) {
 	return 0, reject(OtherGroup)
 }
 
-// openSealed reads an encrypted message, validates its plaintext, and puts that in its place.
+// openSealed reads an encrypted message, validates the plaintext, and replaces the ciphertext in
+// m.buf with it.
 func (m *Incoming) openSealed(c net.Conn, at int) error {
 	const head = 5 // type and length
 	if err := m.need(c, at+head); err != nil {
@@ -242,8 +243,8 @@ func (m *Incoming) Drop() {
 type streamParser struct {
 	isReply bool
 	begun   bool // the type and the map after it have been read
-	nodes   int  // nodes that are still to come
-	user    int  // bytes of user state that are still to come
+	nodes   int  // nodes left to read
+	user    int  // bytes of user state left to read
 	state   []byte
 }
 

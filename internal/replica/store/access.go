@@ -9,13 +9,13 @@ import (
 	"strings"
 )
 
-// The contents of a DataDir decide which session holds which lock, so only this process's user may
-// write them. The directory itself may also belong to root and be writable by its group, because
-// orchestrators provide volumes in this way. At the next start an orchestrator may also give that
-// group access to the files.
+// A DataDir's contents determine which session holds which lock, so only this process's user may
+// write them. The directory itself may be owned by root and group-writable, because that is how
+// orchestrators provision volumes. An orchestrator may also give that group access to the files on
+// the next start.
 //
-// LockDir therefore removes the group's access and other users' read access. It refuses files that
-// every user can write or that belong to another user, because their contents can't be trusted.
+// LockDir therefore revokes the group's access and other users' read access. It rejects files that
+// are world-writable or owned by another user, because their contents can't be trusted.
 const (
 	dirMode  = 0o700
 	fileMode = 0o600
@@ -26,12 +26,12 @@ const (
 
 // access is the result of checkAccess.
 type access struct {
-	loose  []string // this package's files and directories that the group or other users can access
-	shared bool     // the directory may be written by its group
+	loose  []string // our files and directories that the group or other users can access
+	shared bool     // the directory is group-writable
 }
 
-// checkAccess checks the owners and modes of dir and of this package's files in it. It changes
-// nothing. On Windows it finds nothing, because file modes do not control access there.
+// checkAccess checks the owner and mode of dir and of this package's files in it, without modifying
+// anything. It is a no-op on Windows, where file modes don't control access.
 func checkAccess(dir string) (a access, err error) {
 	if !hasFileModes {
 		return a, nil
@@ -101,7 +101,7 @@ func ownerMode(info fs.FileInfo) fs.FileMode {
 	return fileMode
 }
 
-// The owners that checkOwner accepts.
+// Values for checkOwner's orRoot argument.
 const (
 	userOrRoot = true
 	userOnly   = false
@@ -120,8 +120,8 @@ func checkOwner(dir, path string, info fs.FileInfo, orRoot bool) error {
 	return fmt.Errorf("DataDir %q: %s belongs to user %d, and this process is user %d: run chown -R %d %s, or use another directory", dir, path, owner, me, me, dir)
 }
 
-// restrict removes the access of the group and of other users. It returns failures as remarks for
-// the log, not as errors, because some file systems enforce their own modes.
+// restrict revokes group and world access to the files in a.loose. Failures are returned as
+// warnings to log rather than as errors, because some file systems enforce their own modes.
 func (a access) restrict() (remarks []string) {
 	for _, path := range a.loose {
 		info, err := os.Stat(path)

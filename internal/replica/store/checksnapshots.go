@@ -8,17 +8,20 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// keySnapshotIndex is the stable key of the greatest index that a complete snapshot of this server
-// has reached. The log itself can't tell: it is empty after the leader has sent a snapshot.
+// keySnapshotIndex is the stable key for the highest index covered by any snapshot that this server
+// has completed. We can't derive that from the log, which is empty after a snapshot is installed
+// from the leader.
 var keySnapshotIndex = []byte("SnapshotIndex")
 
-// CheckSnapshots returns an error unless the log and the snapshots together hold all that Raft had
-// stored in them. Call it before NewRaft, which skips a snapshot that it can't read and starts with
-// an older one, or with none: the server would then lack acknowledged entries and vote without
-// them.
+// CheckSnapshots returns an error unless the log and snapshots together still hold everything that
+// Raft stored in them. Call it before NewRaft, which skips an unreadable snapshot and starts from
+// an older one, or from none.
 //
-// CheckSnapshots also records the snapshot that Raft will start with, because a crash may have
-// prevented the record.
+// Invariant: a server restarts with every entry it has acknowledged. Otherwise it could vote for a
+// candidate that is missing a committed grant.
+//
+// CheckSnapshots also records the snapshot that Raft will start from, in case the process crashed
+// between completing and recording it.
 func CheckSnapshots(dir string, log Store, snaps raft.SnapshotStore) error {
 	first, err := log.FirstIndex()
 	if err != nil {
@@ -44,22 +47,22 @@ func CheckSnapshots(dir string, log Store, snaps raft.SnapshotStore) error {
 	return fmt.Errorf("DataDir %q: the log begins at entry %d, but the latest snapshot ends at %d: %s", dir, first, covered, moveAway)
 }
 
-// readableSnapshot returns the index of the snapshot that Raft will start with: the newest that can
-// be read to its end. It returns 0 if there is none.
+// readableSnapshot returns the index of the snapshot that Raft will start from, which is the newest
+// fully readable one, or 0 if there is none.
 func readableSnapshot(snaps raft.SnapshotStore) (uint64, error) {
 	metas, err := snaps.List()
 	if err != nil {
 		return 0, err
 	}
 	for _, m := range metas {
-		if _, r, err := snaps.Open(m.ID); err == nil { // Open compares the checksum
+		if _, r, err := snaps.Open(m.ID); err == nil { // Open verifies the checksum
 			return m.Index, r.Close()
 		}
 	}
 	return 0, nil
 }
 
-// recordedSnapshot returns the index that RecordSnapshot has stored, 0 if there is none.
+// recordedSnapshot returns the index stored by RecordSnapshot, or 0 if there is none.
 func recordedSnapshot(s raft.StableStore) (uint64, error) {
 	index, err := s.GetUint64(keySnapshotIndex)
 	if errors.Is(err, ErrNotFound) {
@@ -68,13 +71,13 @@ func recordedSnapshot(s raft.StableStore) (uint64, error) {
 	return index, err
 }
 
-// RecordSnapshot stores durably that a snapshot up to index is complete, unless a later one is
-// recorded. Calls must not overlap.
+// RecordSnapshot durably records that a snapshot up to index is complete, unless a later one is
+// already recorded. It must not be called concurrently.
 func RecordSnapshot(s raft.StableStore, index uint64) error {
 	recorded, err := recordedSnapshot(s)
 	if err != nil || index <= recorded {
 		return err
 	}
-	// A replica's SetUint64 ends the goroutine after a failure, but Set returns the error.
+	// Use Set, which returns any error. The replica's SetUint64 calls runtime.Goexit instead.
 	return s.Set(keySnapshotIndex, binary.BigEndian.AppendUint64(nil, index))
 }

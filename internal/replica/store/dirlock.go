@@ -13,26 +13,28 @@ import (
 	"time"
 )
 
-// ErrLocked matches the errors of LockDir and OpenDisk when another process uses the directory.
+// ErrLocked is wrapped by errors from LockDir and OpenDisk when another process is using the
+// directory.
 var ErrLocked = errors.New("in use by another process")
 
-// DirLock keeps every other process, and every other Cluster of this one, out of a DataDir.
+// DirLock is an exclusive lock on a DataDir. It excludes other processes, as well as other Clusters
+// in this process.
 type DirLock struct {
 	f    *os.File
 	id   string
 	dir  string
-	made []string // directories that LockDir made, the innermost first
+	made []string // directories that LockDir created, innermost first
 
 	remarks []string
 }
 
-// LockDir locks dir, and creates it if necessary. It does not wait: if another process holds the
-// lock, the error matches ErrLocked and names that process if possible.
+// LockDir locks dir, creating it if necessary. It doesn't block: if another process holds the lock,
+// the error wraps ErrLocked and identifies that process if possible.
 //
-// LockDir refuses a directory that needs the converter, or that contains foreign files and no
-// identity file. It also refuses a directory if the directory or one of our files belongs to
-// another user or is writable by every user. It writes nothing to a refused directory, and leaves
-// nothing behind after an error.
+// LockDir rejects a directory that needs converting from v0.0.1, or that contains unrecognized
+// files and no identity file. It also rejects one if the directory or any of our files is
+// world-writable or owned by another user. It never writes to a rejected directory, and leaves
+// nothing behind on error.
 func LockDir(dir string) (*DirLock, error) {
 	made := missingDirs(dir)
 	l, err := lockDir(dir)
@@ -44,7 +46,8 @@ func LockDir(dir string) (*DirLock, error) {
 	return l, nil
 }
 
-// missingDirs returns those of dir and its parents that do not exist, the innermost first.
+// missingDirs returns dir and each of its ancestors that doesn't exist yet, innermost first. It
+// returns nil if dir exists.
 func missingDirs(dir string) []string {
 	var missing []string
 	for at := filepath.Clean(dir); ; at = filepath.Dir(at) {
@@ -97,16 +100,16 @@ func lockDir(dir string) (*DirLock, error) {
 	}
 }
 
-// errReplaced means that the lock file was removed between opening and locking it. Such a lock
-// excludes no other process.
+// errReplaced means that the lock file was removed between being opened and locked. A lock on the
+// removed file wouldn't exclude anyone.
 var errReplaced = errors.New("the file was removed meanwhile")
 
-// lockPoll is the pause between two attempts of lockFile. It is short, because an attempt costs
+// lockPoll is the interval between lockFile's attempts. It can be short, because an attempt costs
 // only one system call.
 const lockPoll = 20 * time.Millisecond
 
-// lockFile locks f exclusively and waits at most for wait. It polls, because the blocking system
-// call has no timeout.
+// lockFile locks f exclusively, waiting for up to wait. It polls, because the blocking system call
+// has no timeout.
 func lockFile(f *os.File, wait time.Duration) error {
 	err := tryLockFile(f)
 	if wait <= 0 || !errors.Is(err, ErrLocked) {
@@ -163,14 +166,14 @@ func lockPath(path string) (*DirLock, error) {
 	return &DirLock{f: f, id: fileID(mine)}, nil
 }
 
-// Remarks returns warnings about permissions that are wider than necessary. The caller logs them.
+// Remarks returns warnings about overly broad permissions, for the caller to log.
 func (l *DirLock) Remarks() []string { return l.remarks }
 
-// ID names the locked file on this machine, as "device:inode"; "" on Windows.
+// ID identifies the lock file on this machine, as "device:inode". It is empty on Windows.
 func (l *DirLock) ID() string { return l.id }
 
-// Release unlocks the directory. The file stays: removing it would let two processes lock two
-// different files of that name.
+// Release unlocks the directory. It leaves the lock file in place, because removing it could let
+// two processes lock different files with the same name.
 func (l *DirLock) Release() error { return l.f.Close() }
 
 // Abandon is like Release, but also cleans up an unused directory. If the directory contains only
@@ -181,12 +184,12 @@ func (l *DirLock) Abandon() error {
 	if !l.unused() {
 		return l.Release()
 	}
-	if runtime.GOOS == "windows" { // an open file can't be removed there
+	if runtime.GOOS == "windows" { // Windows can't remove an open file
 		defer removeEmpty(append([]string{path}, l.made...))
 		return l.Release()
 	}
-	// Remove the file while it is locked. A process that has already opened it sees that it is gone,
-	// and retries.
+	// Remove the file while still holding the lock. A process that has already opened it will notice
+	// that it is gone and retry.
 	removeEmpty(append([]string{path}, l.made...))
 	return l.Release()
 }
@@ -211,7 +214,7 @@ func lockedBy(path string) string {
 	return fmt.Sprintf(" (process %d)", pid)
 }
 
-// checkNotForeign returns an error if dir contains foreign files and no identity file.
+// checkNotForeign returns an error if dir contains unrecognized files and no identity file.
 func checkNotForeign(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -226,7 +229,8 @@ func checkNotForeign(dir string) error {
 			}
 		case lockFileName, logFile, snapshotsDir, "lost+found":
 		default:
-			// An operator may write the request between two starts of a process that has never joined.
+			// An operator may create a reform file for a process that has never joined a cluster, and so has
+			// no identity file.
 			isReformRequest := name == reformFile && e.Type().IsRegular()
 			if unknown == "" && !isReformRequest {
 				unknown = name
@@ -240,7 +244,7 @@ func checkNotForeign(dir string) error {
 	return nil
 }
 
-// dirError adds the directory's name and advice for the operator to err.
+// dirError wraps err with the directory's name and advice for the operator.
 func dirError(dir string, err error) error {
 	var newer *newerError
 	switch {

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tryLockFile locks f exclusively, or returns ErrLocked at once. The system releases the lock when
-// the last descriptor of this open file is closed, which includes the death of the process.
+// tryLockFile locks f exclusively, or returns ErrLocked without blocking. The kernel releases the
+// lock when the last descriptor for this open file is closed, including when the process dies.
 func tryLockFile(f *os.File) error {
 	for {
 		err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)

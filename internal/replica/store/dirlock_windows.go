@@ -11,8 +11,8 @@ import (
 // still read the contents.
 const lockOffsetHigh = 1 << 30
 
-// tryLockFile locks f exclusively, or returns ErrLocked at once. The system releases the lock when
-// f is closed, which includes the death of the process.
+// tryLockFile locks f exclusively, or returns ErrLocked without blocking. Windows releases the lock
+// when f is closed, including when the process dies.
 func tryLockFile(f *os.File) error {
 	err := windows.LockFileEx(windows.Handle(f.Fd()), windows.LOCKFILE_EXCLUSIVE_LOCK|windows.LOCKFILE_FAIL_IMMEDIATELY, 0, 1, 0,
 		&windows.Overlapped{OffsetHigh: lockOffsetHigh})
@@ -24,8 +24,8 @@ func tryLockFile(f *os.File) error {
 
 func fileID(os.FileInfo) string { return "" }
 
-// syncDir makes renames and removals in dir durable. Only NTFS does that; see "Server Requests
-// Flushing Cached Data" in [MS-FSA]. The flush needs write access, which os.Open does not request.
+// syncDir makes renames and removals in dir durable. This only works on NTFS; see "Server Requests
+// Flushing Cached Data" in [MS-FSA]. Flushing requires write access, which os.Open doesn't request.
 func syncDir(dir string) error {
 	name, err := windows.UTF16PtrFromString(dir)
 	if err != nil {

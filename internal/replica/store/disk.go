@@ -14,11 +14,12 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// keptScratch bounds the scratch space that a large append leaves behind, in bytes.
+// maxRetainedScratch is the largest scratch buffer, in bytes, that is kept for reuse after a write.
 const keptScratch = 1 << 20
 
-// disk is a Store in a write-ahead log. Each change is one record, which is durable before the
-// method returns; see record.go. Memory holds the stable values and the location of each entry.
+// disk is a Store backed by a write-ahead log. Each change is written as one record (see
+// record.go), which is durable before the method returns. The stable values and each entry's
+// location are kept in memory.
 type disk struct {
 	path string
 	file diskFile
@@ -28,8 +29,9 @@ type disk struct {
 	closed  bool
 	scratch *wire.Writer
 
-	// mu guards the fields below. A change also holds writing, so a writer can read them without mu.
-	// GetLog holds mu while it reads the file, so that the entry's segment is not reused meanwhile.
+	// mu guards the fields below. They are only modified with writing held too, so writers can read
+	// them without mu. GetLog holds mu while reading the file, so that the entry's segment can't be
+	// reused during the read.
 	mu      sync.RWMutex
 	span    span
 	entries map[uint64]location // by index
@@ -43,7 +45,7 @@ type diskFile interface {
 	io.Closer
 }
 
-// location says that an entry is stored in the bytes [from:to] of a record.
+// location identifies a stored entry as the bytes [from:to] of a record.
 type location struct {
 	record   wal.Position
 	from, to int
@@ -53,17 +55,17 @@ func newDisk(path string, file diskFile) *disk {
 	return &disk{path: path, file: file, scratch: wire.NewWriter(), entries: map[uint64]location{}, stable: map[string][]byte{}}
 }
 
-// formatDisk writes an empty log of server to an empty file.
+// formatDisk initializes an empty file as an empty log owned by server.
 func formatDisk(path string, file diskFile, server wire.UUID) error {
 	d := newDisk(path, file)
 	d.wal = wal.Create(file)
 	if err := d.bind(server); err != nil {
 		return err
 	}
-	return d.wal.MarkEnd() // so that a file without any record is reported as damaged
+	return d.wal.MarkEnd() // so that a file with no records is reported as corrupt
 }
 
-// loadDisk reads and verifies the log in file. After an error the caller closes the file.
+// loadDisk reads and verifies the log in file. On error, the caller must close the file.
 func loadDisk(path string, file diskFile) (d *disk, err error) {
 	d = newDisk(path, file)
 	d.wal, err = wal.Open(file, d.replay)
@@ -74,7 +76,8 @@ func loadDisk(path string, file diskFile) (d *disk, err error) {
 	return d, verifyLog(d, d.span)
 }
 
-// replay applies a stored record. A later record replaces the entries of an earlier one.
+// replay applies a stored record. Entries in a later record replace those with the same index in an
+// earlier one.
 func (d *disk) replay(at wal.Position, p []byte) error {
 	r, err := decodeRecord(p)
 	if err != nil {
@@ -158,7 +161,8 @@ func (d *disk) StoreLogs(logs []*raft.Log) error {
 	return err
 }
 
-// DeleteRange deletes the entries lo to hi, and frees the segments before the oldest other entry.
+// DeleteRange deletes entries lo through hi, and frees the segments that precede the oldest
+// remaining entry.
 func (d *disk) DeleteRange(lo, hi uint64) error {
 	d.writing.Lock()
 	defer d.writing.Unlock()
@@ -166,7 +170,8 @@ func (d *disk) DeleteRange(lo, hi uint64) error {
 	if err != nil || gone.empty() {
 		return err
 	}
-	// The record repeats the stable values, because Trim may drop their previous record.
+	// Include the stable values in this record, because Trim may drop the record that last stored
+	// them.
 	oldest, err := d.write(record{span: after, stable: d.stable})
 	if err != nil {
 		return err
@@ -182,7 +187,7 @@ func (d *disk) DeleteRange(lo, hi uint64) error {
 }
 
 func (d *disk) Set(key, val []byte) error {
-	if len(val) > maxStableBytes { // possible, because a peer chooses the name of a candidate
+	if len(val) > maxStableBytes { // can happen, since candidate names come from peers
 		return refuse("a stable value of %d bytes", len(val))
 	}
 	d.writing.Lock()
@@ -208,7 +213,7 @@ func (d *disk) server() (server wire.UUID) {
 	return server
 }
 
-// write stores r durably and then shows it to readers. The caller holds d.writing.
+// write durably stores r and then makes it visible to readers. The caller must hold d.writing.
 func (d *disk) write(r record) (wal.Position, error) {
 	if d.closed {
 		return 0, fmt.Errorf("log %s: %w", d.path, os.ErrClosed)
@@ -227,7 +232,7 @@ func (d *disk) write(r record) (wal.Position, error) {
 	return at, nil
 }
 
-// Close waits for a running write and closes the file.
+// Close waits for any write in progress and closes the file.
 func (d *disk) Close() error {
 	d.writing.Lock()
 	defer d.writing.Unlock()
@@ -235,6 +240,6 @@ func (d *disk) Close() error {
 		return nil
 	}
 	d.closed = true
-	_ = d.wal.MarkEnd() // all records are durable without the mark
+	_ = d.wal.MarkEnd() // best effort: the records are already durable
 	return d.file.Close()
 }

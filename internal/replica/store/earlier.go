@@ -11,8 +11,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// checkNotEarlier returns an error if v0.0.1 wrote dir. Either file is
-// enough to tell: a client has no log, and a voter's identity may be damaged.
+// checkNotLegacy returns an error if dir was written by v0.0.1. A match on either file is enough,
+// since a client has no log, and a voter's identity file may be damaged.
 func checkNotEarlier(dir string) error {
 	if !isEarlierIdentity(readHead(dir, identityFile)) && !isEarlierLog(readHead(dir, logFile)) {
 		return nil
@@ -23,8 +23,8 @@ func checkNotEarlier(dir string) error {
 		"once, with the directories of all processes; see \"Converting a DataDir\" in docs/upgrading.md", dir)
 }
 
-// isEarlierIdentity reports whether p begins like an identity of v0.0.1. That format has the
-// version number 1 too, but 11 fields, of which the seventh is a boolean.
+// isLegacyIdentity reports whether p starts like a v0.0.1 identity file. That format also has
+// version number 1, but it has 11 fields, the seventh of which is a boolean.
 func isEarlierIdentity(p []byte) bool {
 	fields, ok := bytes.CutPrefix(p, []byte(identityMagic+"\x00\x00\x00\x01"))
 	r := wire.NewStrictReader(fields)
@@ -33,7 +33,7 @@ func isEarlierIdentity(p []byte) bool {
 	return ok && n == 11 && r.Err() == nil
 }
 
-// isEarlierLog reports whether p begins with a meta page of bbolt.
+// isLegacyLog reports whether p starts with a bbolt meta page, as a v0.0.1 log does.
 func isEarlierLog(p []byte) bool {
 	const flagsAt, flagMeta, magicAt, magic = 8, 4, 16, 0xED0CDAED
 	return len(p) >= magicAt+4 && binary.NativeEndian.Uint16(p[flagsAt:]) == flagMeta && binary.NativeEndian.Uint32(p[magicAt:]) == magic

@@ -14,19 +14,19 @@ import (
 )
 
 const (
-	keptSnapshots = 2      // the older is used if a crash damages the newest before it is recorded
+	keptSnapshots = 2      // keep a spare, in case a crash damages the newest before it is recorded
 	unfinished    = ".tmp" // raft.FileSnapshotStore's suffix for an incomplete snapshot
 )
 
-// FileSnapshots keeps snapshots in the folder "snapshots" of dir. A snapshot is written under
-// another name, with a checksum, and renamed when it is complete. FileSnapshots removes the
-// snapshots that an earlier process did not finish.
+// FileSnapshots returns a store that keeps snapshots in dir's "snapshots" subdirectory. Each
+// snapshot is checksummed, written under a temporary name, and renamed once complete. FileSnapshots
+// removes any incomplete snapshots left by an earlier process.
 func FileSnapshots(dir string, logger hclog.Logger) (raft.SnapshotStore, error) {
 	if logger == nil {
 		logger = hclog.NewNullLogger()
 	}
 	folder := filepath.Join(dir, snapshotsDir)
-	if err := os.MkdirAll(folder, dirMode); err != nil { // Raft would make it readable by all users
+	if err := os.MkdirAll(folder, dirMode); err != nil { // Raft would create it world-readable
 		return nil, dirError(dir, err)
 	}
 	s, err := raft.NewFileSnapshotStoreWithLogger(dir, keptSnapshots, logger)
@@ -45,11 +45,11 @@ type fileSnapshots struct {
 	*raft.FileSnapshotStore
 	folder string
 
-	mu      sync.Mutex      // held while a snapshot begins; guards writing
-	writing map[string]bool // the folders of the unfinished snapshots that have a sink
+	mu      sync.Mutex      // held throughout Create; guards writing
+	writing map[string]bool // temporary directories of snapshots with an open sink
 }
 
-// removeUnfinished removes the unfinished snapshots that have no sink.
+// removeUnfinished removes incomplete snapshots, except those still being written.
 func (s *fileSnapshots) removeUnfinished() error {
 	entries, err := os.ReadDir(s.folder)
 	for _, e := range entries {
@@ -60,9 +60,10 @@ func (s *fileSnapshots) removeUnfinished() error {
 	return err
 }
 
-// Create restricts the new snapshot's files to their owner before any state is in them. They keep
-// their mode from then on. Create first removes the remains of failed snapshots, so that they do
-// not fill the disk. Such files remain if the process had no free file descriptor at the failure.
+// Create restricts the new snapshot's files to their owner before any state is written to them, and
+// they keep that mode afterwards. It first removes the leftovers of failed snapshots so that they
+// don't fill the disk. Those remain if the process was out of file descriptors when the snapshot
+// failed.
 func (s *fileSnapshots) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64,
 	trans raft.Transport) (raft.SnapshotSink, error) {
 	s.mu.Lock()
@@ -87,14 +88,15 @@ func (s *fileSnapshots) Create(version raft.SnapshotVersion, index, term uint64,
 type fileSink struct {
 	raft.SnapshotSink
 	store  *fileSnapshots
-	folder string // the temporary folder, used until the snapshot is complete
+	folder string // the temporary directory, until the snapshot is complete
 }
 
-// Close also removes the files of a snapshot that it could not complete. Raft does not cancel it.
+// Close completes the snapshot. If that fails, it removes the snapshot's files, because Raft
+// doesn't call Cancel in that case.
 func (s *fileSink) Close() error {
 	defer s.end()
 	err := s.SnapshotSink.Close()
-	if err == nil && runtime.GOOS == "windows" { // Raft syncs its rename only on other systems
+	if err == nil && runtime.GOOS == "windows" { // Raft doesn't sync its rename on Windows
 		err = syncDir(s.store.folder)
 	}
 	if err != nil {
@@ -103,8 +105,9 @@ func (s *fileSink) Close() error {
 	return err
 }
 
-// Cancel also removes the files after a failed write, for example on a full disk. Raft's own Cancel
-// then returns early; it leaves the state file open, which the garbage collector closes.
+// Cancel discards the snapshot, and removes its files even after a failed write, for example on a
+// full disk. In that case Raft's own Cancel returns early and leaves the state file open, for the
+// garbage collector to close.
 func (s *fileSink) Cancel() error {
 	defer s.end()
 	return errors.Join(s.SnapshotSink.Cancel(), os.RemoveAll(s.folder))

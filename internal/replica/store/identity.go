@@ -16,8 +16,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Bounds of an Identity. Above them, SaveIdentity keeps the latest clusters and an arbitrary subset
-// of the peers.
+// Size limits for an Identity. When the lists exceed them, SaveIdentity keeps the most recent
+// clusters and an arbitrary subset of the peers.
 const (
 	MaxEndedClusters = 64
 	maxPeers         = 1024
@@ -31,18 +31,18 @@ const (
 	sumSize         = 4
 )
 
-// Identity is the information that a process with a DataDir keeps about itself across restarts.
+// Identity is what a process with a DataDir remembers about itself across restarts.
 type Identity struct {
 	Server        wire.UUID               // the Raft server that owns the log in this directory
 	Group         string                  // Config.Group
-	Name          string                  // the process's name at the time of saving
-	Cluster       wire.UUID               // zero if the process knows no cluster
-	EndedClusters []wire.UUID             // clusters that have ended, latest last
+	Name          string                  // the process's name when this was saved
+	Cluster       wire.UUID               // zero if the process has no cluster
+	EndedClusters []wire.UUID             // terminated clusters, most recent last
 	Peers         map[wire.UUID]wire.Peer // the known servers
 	Bootstrap     []byte                  // bootstrap promises, encoded by package protocol
 
 	logged bool      // a log was created for Server, so a missing log means damage
-	former wire.UUID // the previous server, whose log may still need wiping; zero for none
+	former wire.UUID // the previous server, whose log may still need wiping, or zero
 }
 
 // CheckGroup returns an error if the directory belongs to another group.
@@ -53,8 +53,8 @@ func (id Identity) CheckGroup(dir, group string) error {
 	return fmt.Errorf("DataDir %q belongs to group %q, this process to %q: give it another directory, or set Group to %q", dir, id.Group, group, id.Group)
 }
 
-// CheckName returns an error if the directory belongs to a process with another name. With a PKI,
-// members of release v0.1.0 would reject the server under a new name.
+// CheckName returns an error if the directory belongs to a process with a different name. With a
+// PKI, v0.1.0 members would reject the server if its name changed.
 func (id Identity) CheckName(dir, name string) error {
 	if id.Name == "" || id.Name == name { // a new identity has no name
 		return nil
@@ -64,7 +64,7 @@ func (id Identity) CheckName(dir, name string) error {
 }
 
 // CheckLog returns an error if the identity's log is missing from dir. A server that lost its log
-// must never vote again. No other check would notice the loss, because a member without a log just
+// must never vote again. Nothing else would detect the loss, because a member without a log just
 // waits for the leader to send one.
 func (id Identity) CheckLog(dir string) error {
 	if !id.logged || exists(filepath.Join(dir, logFile)) {
@@ -74,7 +74,7 @@ func (id Identity) CheckLog(dir string) error {
 }
 
 // MarkUnusable durably records why dir must no longer be used. LoadIdentity then fails with that
-// reason, so that a process in a restart loop does not serve for a moment after each start.
+// reason, so that a crash-looping process doesn't briefly serve requests after every restart.
 func MarkUnusable(dir, reason string) error {
 	return writeDurably(filepath.Join(dir, unusableFile), []byte(reason))
 }
@@ -107,11 +107,11 @@ func LoadIdentity(dir string) (id Identity, ok bool, err error) {
 	return id, true, nil
 }
 
-// SaveIdentity writes id durably: a crash leaves either the old or the new identity. id.Server must
-// be set, and the caller must hold dir's lock.
+// SaveIdentity writes id atomically and durably: a crash leaves either the old or the new identity.
+// id.Server must be set, and the caller must hold dir's lock.
 //
-// A changed Server makes this process a new member, and the caller must Wipe the old server's log.
-// If the process crashes before that, OpenDisk wipes it.
+// Changing Server makes this process a new member, and the caller must then Wipe the old server's
+// log. If the process crashes first, OpenDisk wipes it.
 func SaveIdentity(dir string, id Identity) error {
 	if id.Server.IsZero() {
 		return refuse("an identity without a server")
@@ -191,7 +191,7 @@ func replaceFile(path string, write func(*os.File) error) error {
 	return syncDir(filepath.Dir(path))
 }
 
-// encodeIdentity writes magic, version, fields, checksum.
+// encodeIdentity returns the identity file's contents: magic, version, fields and checksum.
 func encodeIdentity(id Identity) []byte {
 	w := wire.NewWriter()
 	w.Array(9)

@@ -7,11 +7,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Memory returns a Store that is lost when the process ends. It does not copy the data of the
-// entries that Raft passes in.
+// Memory returns an in-memory Store, which is lost when the process exits. It retains the data of
+// the entries passed to it without copying.
 func Memory() Store { return &memory{stable: map[string][]byte{}} }
 
-// IsMemory reports whether s is the result of Memory, so that no operation can hang.
+// IsMemory reports whether s was created by Memory, in which case no operation can hang.
 func IsMemory(s Store) bool {
 	_, ok := s.(*memory)
 	return ok
@@ -68,7 +68,7 @@ func (m *memory) StoreLogs(logs []*raft.Log) error {
 	switch {
 	case reset || m.span.empty():
 		m.logs = append([]*raft.Log(nil), logs...)
-	case first < m.span.first: // overwrites from before the beginning
+	case first < m.span.first: // the new entries start before the current log
 		var tail []*raft.Log
 		if n := after.first + uint64(len(logs)); n <= m.span.last {
 			tail = m.logs[n-m.span.first:]
@@ -83,8 +83,8 @@ func (m *memory) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// withoutFutures returns shallow copies of logs, for a store that keeps them. In a leader, an entry
-// is a field of its future, so a pointer to it would keep the much larger result in memory too.
+// withoutFutures returns shallow copies of logs for a store to retain. On a leader, each entry is a
+// field of its future, so keeping a pointer to it would also pin the much larger result.
 func withoutFutures(logs []*raft.Log) []*raft.Log {
 	copies := make([]*raft.Log, len(logs))
 	for i, l := range logs {

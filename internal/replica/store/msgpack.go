@@ -2,10 +2,10 @@ package store
 
 import "github.com/vmihailenco/msgpack/v5/msgpcode"
 
-// isComplete reports whether p begins with a complete msgpack value: all bytes and values that its
-// lengths declare are present. Raft's decoder allocates some lengths before it reads the data, for
-// example for a timestamp, even in an unknown field. Like the decoder, isComplete ignores bytes
-// after the value.
+// isComplete reports whether p begins with a complete msgpack value, meaning that every byte and
+// nested value its headers declare is present. This matters because Raft's decoder allocates some
+// declared lengths before reading the data, such as a timestamp's, even in an unknown field. Like
+// the decoder, isComplete ignores trailing bytes.
 func isComplete(p []byte) bool {
 	for values := uint64(1); values > 0; values-- { // counts the remaining values at all depths
 		if values > uint64(len(p)) { // each value takes at least one byte
@@ -21,8 +21,8 @@ func isComplete(p []byte) bool {
 	return true
 }
 
-// MeasureValue reads the header at the start of p. It returns the value's size in bytes without
-// nested values, and the number of nested values.
+// MeasureValue parses the msgpack header at the start of p. It returns the value's size in bytes,
+// excluding nested values, and the number of nested values.
 func MeasureValue(p []byte) (size, inside uint64, ok bool) {
 	switch c := p[0]; {
 	case msgpcode.IsFixedNum(c), c == msgpcode.Nil, c == msgpcode.False, c == msgpcode.True:
@@ -60,7 +60,7 @@ func MeasureValue(p []byte) (size, inside uint64, ok bool) {
 	return 0, 0, false // 0xc1, which msgpack does not use
 }
 
-// length reads the length of width bytes that follows the first byte of p. head is the size of the
+// length decodes the width-byte length that follows the type code in p[0]. head is the size of the
 // whole header.
 func length(p []byte, width int) (n, head uint64, ok bool) {
 	if len(p) < 1+width {

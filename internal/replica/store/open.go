@@ -12,21 +12,21 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// lockTimeout is how long OpenDisk waits for another process to close the file, which costs that
-// process one write to the disk.
+// lockTimeout is how long OpenDisk waits for another process to close the file, which takes that
+// process one disk write.
 const lockTimeout = time.Second
 
-// OpenDisk opens or creates the log in dir, an existing directory that the caller has locked
-// (LockDir).
+// OpenDisk opens or creates the log in dir, which must exist and be locked with LockDir.
 //
-// OpenDisk verifies the whole file. It returns an error if the file is damaged, foreign, written by
-// a newer version, or does not match the identity in dir. It also returns an error if the identity
-// records a log and the file is missing. OpenDisk never repairs these cases, because a server that
-// continues without its log could vote twice in one term.
+// OpenDisk verifies the whole file. It returns an error if the file is corrupt, was written by
+// another program or a newer version, or doesn't match the identity in dir. It also returns an
+// error if the identity records a log but the file is missing. It never repairs any of these,
+// because a server that carried on without its log could vote twice in one term.
 func OpenDisk(dir string) (Store, error) { return OpenThrottled(dir, nil) }
 
-// OpenThrottled is OpenDisk for a process with little memory. It calls throttle before each of its
-// own reads, because a read leaves garbage. Later reads do not, because writes wait for them.
+// OpenThrottled is like OpenDisk, for a process that is short of memory. While loading the log, it
+// calls throttle before each read, because every read produces garbage. Later reads aren't
+// throttled, because they block writes.
 func OpenThrottled(dir string, throttle func()) (Store, error) {
 	d, err := openDisk(dir, throttle)
 	if err != nil {
@@ -35,9 +35,9 @@ func OpenThrottled(dir string, throttle func()) (Store, error) {
 	return d, nil
 }
 
-// SkipSync makes further writes return before they are on the disk. It is for tests in virtual
-// time, where no machine fails and each wait for the disk stops all members. It must be called
-// before the store is used.
+// SkipSync makes subsequent writes return without syncing. It is for virtual-time tests, where no
+// machine loses power and every disk wait stalls all members. It must be called before the store is
+// used.
 func (d *disk) SkipSync() { d.file.(*syncedFile).skipSync = true }
 
 // syncedFile is a file whose Sync calls syncData.
@@ -45,7 +45,7 @@ type syncedFile struct {
 	*os.File
 	throttle func() // see OpenThrottled; may be nil
 	skipSync bool
-	size     int64 // at the previous Sync
+	size     int64 // file size at the previous Sync
 }
 
 func (f *syncedFile) ReadAt(p []byte, offset int64) (int, error) {
@@ -55,7 +55,8 @@ func (f *syncedFile) ReadAt(p []byte, offset int64) (int, error) {
 	return f.File.ReadAt(p, offset)
 }
 
-// Sync also fails if the file has shrunk. A write to a truncated file would succeed.
+// Sync calls syncData. It also fails if the file has shrunk, since writes to a truncated file
+// succeed and wouldn't reveal the damage.
 func (f *syncedFile) Sync() error {
 	size, err := f.Seek(0, io.SeekEnd)
 	if err != nil {
@@ -80,7 +81,7 @@ func openDisk(dir string, throttle func()) (*disk, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The log is still the previous server's if the process crashed before Wipe finished.
+	// If the process crashed before Wipe finished, the log still belongs to the previous server.
 	if owner := d.server(); known && id.hasReplaced(owner) {
 		if err := errors.Join(d.Close(), Wipe(dir)); err != nil {
 			return nil, err
@@ -101,7 +102,7 @@ func openDisk(dir string, throttle func()) (*disk, error) {
 	return d, nil
 }
 
-// hasReplaced reports whether server was the ID of this process before id.Server.
+// hasReplaced reports whether server was this process's ID before id.Server.
 func (id Identity) hasReplaced(server wire.UUID) bool {
 	return !server.IsZero() && server == id.former && server != id.Server
 }
@@ -130,8 +131,8 @@ func openOrCreate(dir string, id Identity, known bool, throttle func()) (*disk, 
 	return d, nil
 }
 
-// checkIdentity checks that the log and the identity belong to the same server, and records the
-// link in both.
+// checkIdentity checks that the log and the identity belong to the same server, and records that
+// link in both files.
 func (d *disk) checkIdentity(dir string, id Identity, known bool) error {
 	switch server := d.server(); {
 	case !known && server.IsZero():
@@ -151,7 +152,7 @@ func (d *disk) checkIdentity(dir string, id Identity, known bool) error {
 	return markLogCreated(dir, id)
 }
 
-// moveAway is the advice at the end of each error about a damaged directory.
+// moveAway is the advice appended to every error about a damaged directory.
 const moveAway = "move the directory aside and restart this process; it will join as a new member and copy the state from the others"
 
 func openError(dir string, err error) error {
@@ -168,8 +169,8 @@ func openError(dir string, err error) error {
 	return dirError(dir, err)
 }
 
-// createDisk creates an empty log under a temporary name and renames it when it is durable. So the
-// log file is never incomplete, and an empty file means damage.
+// createDisk creates an empty log under a temporary name and renames it once it is durable. The log
+// file is therefore never incomplete, and an empty one indicates damage.
 func createDisk(path string, server wire.UUID) error {
 	return replaceFile(path, func(f *os.File) error { return formatDisk(path, &syncedFile{File: f}, server) })
 }

@@ -6,10 +6,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// CacheRecent returns s with a cache of the latest entries of the log. They take at most size
-// bytes, unless the last one alone takes more. Raft reads each entry again soon after it has stored
-// it: a leader to send it, a follower to apply it. (raft.LogCache is bounded in entries, and one
-// may have a MiB.)
+// CacheRecent wraps s with a cache of the most recent log entries. The cache holds at most size
+// bytes, but always keeps the last entry. Raft reads each entry back soon after storing it, either
+// to replicate it or to apply it. We can't use raft.LogCache, because its limit is a count of
+// entries, and one entry can be as large as a MiB.
 func CacheRecent(s raft.LogStore, size int) raft.LogStore { return &recent{LogStore: s, limit: size} }
 
 const entryOverhead = 128 // size of a raft.Log without its data, in bytes
@@ -19,7 +19,7 @@ type recent struct {
 	limit int
 
 	mu   sync.RWMutex // guards the fields below
-	logs []*raft.Log  // the latest entries, without a gap
+	logs []*raft.Log  // the most recent entries, contiguous
 	size int          // total size of logs, in bytes
 }
 
@@ -65,7 +65,7 @@ func (r *recent) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// DeleteRange empties the cache: Raft deletes rarely.
+// DeleteRange simply clears the whole cache, since deletions are rare.
 func (r *recent) DeleteRange(lo, hi uint64) error {
 	r.mu.Lock()
 	r.logs, r.size = nil, 0

@@ -8,19 +8,19 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Bounds of the stable values as they are read from a disk. A server has five short ones.
+// Limits on the stable values read from disk. In practice a server has five short ones.
 const (
 	maxStableValues = 64
 	maxStableBytes  = 64 << 10
 )
 
-// record is one change of a Store on disk.
+// record describes one atomic change to an on-disk Store.
 type record struct {
 	span    span              // the log's span after the change
 	stable  map[string][]byte // all stable values, or none if they are unchanged
 	entries []*raft.Log       // the new entries
 
-	// Entry i takes the bytes [offsets[i]:offsets[i+1]] of the encoded record.
+	// Entry i occupies bytes [offsets[i]:offsets[i+1]] of the encoded record.
 	offsets []int
 }
 

@@ -10,13 +10,13 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A reform is the manual recovery from a lost majority: an operator confirms that the missing
-// members have stopped, and the others found a new cluster. This file has the backup of the old
-// data, and reads the file by which an operator can request a reform.
+// A reform is the manual recovery from quorum loss: an operator confirms that the missing members
+// have stopped, and the remaining ones bootstrap a new cluster. This file backs up the old
+// cluster's data, and reads the file that an operator creates to request a reform.
 
-// KeepCopy backs up the log and the snapshots of a cluster that this process is about to give up.
-// It returns the new folder in dir that holds them. The copies are hard links, so they need no
-// extra space until the originals are wiped.
+// KeepCopy backs up the identity, log and snapshots of a cluster that this process is about to
+// abandon, and returns the new subdirectory of dir that holds them. The copies are hard links, so
+// they take no extra space until the originals are wiped.
 func KeepCopy(dir string, cluster wire.UUID) (folder string, err error) {
 	folder = filepath.Join(dir, "given-up-"+cluster.String())
 	for _, part := range []string{identityFile, logFile, snapshotsDir} {
@@ -52,8 +52,9 @@ const reformFile = "reform"
 
 const maxReform = 64 << 10 // bytes
 
-// ConsumeReformFile removes the file "reform" from dir and returns its names, one per line: the
-// members that have stopped. ok is false if the file does not exist.
+// ConsumeReformFile removes the "reform" file from dir and returns the member names in it, one per
+// line. These are the members that the operator has confirmed as stopped. ok is false if the file
+// doesn't exist.
 func ConsumeReformFile(dir string) (names []string, ok bool, err error) {
 	path := filepath.Join(dir, reformFile)
 	info, err := os.Lstat(path)

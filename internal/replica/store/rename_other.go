@@ -4,5 +4,5 @@ package store
 
 import "os"
 
-// rename replaces the file to by the file from. The change is durable after syncDir.
+// rename is os.Rename. The change isn't durable until syncDir is called.
 func rename(from, to string) error { return os.Rename(from, to) }

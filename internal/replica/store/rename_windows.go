@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// rename replaces the file to by the file from, and returns when the change is on the disk.
-// os.Rename makes the same call without MOVEFILE_WRITE_THROUGH, so a power loss can undo it.
+// rename is like os.Rename, but doesn't return until the change is on disk. os.Rename makes the
+// same call without MOVEFILE_WRITE_THROUGH, so a power loss can undo it.
 func rename(from, to string) error {
 	source, errFrom := windows.UTF16PtrFromString(from)
 	target, errTo := windows.UTF16PtrFromString(to)

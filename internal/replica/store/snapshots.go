@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-const maxMemorySnapshot = 1 << 30 // bytes in one snapshot in memory
+const maxMemorySnapshot = 1 << 30 // maximum size of an in-memory snapshot, in bytes
 
 // MemorySnapshots returns a store that keeps the latest complete snapshot in memory. A snapshot
 // becomes visible when its sink is closed. Open readers of an older snapshot stay valid. The store
@@ -28,10 +28,10 @@ type memorySnapshots struct {
 	latest *memorySnapshot
 }
 
-// memorySnapshot is complete and never changes.
+// memorySnapshot is a complete, immutable snapshot.
 type memorySnapshot struct {
 	meta raft.SnapshotMeta
-	data net.Buffers // one part per write, because growing a single slice would copy all data
+	data net.Buffers // one buffer per write, because growing a single slice would copy everything
 }
 
 var _ raft.SnapshotStore = (*memorySnapshots)(nil)

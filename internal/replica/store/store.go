@@ -9,16 +9,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Store holds a log and the stable values. The log is always contiguous from FirstIndex to
-// LastIndex, even after a crash. So Store is a raft.MonotonicLogStore, and Raft empties it after
-// installing a snapshot.
+// Store holds a Raft log and the stable values (term and vote). The log is always contiguous from
+// FirstIndex to LastIndex, even after a crash. That makes Store a raft.MonotonicLogStore, which
+// Raft empties after installing a snapshot.
 //
 // Reading a missing stable key returns ErrNotFound.
 //
-// Raft saves a vote in two steps: first the term, then the candidate. A process that dies between
-// them must not restart with the new term and the candidate of an earlier vote: Raft would
-// vote for that candidate again without checking the candidate's log (raft #661, hazard 33). So a
-// Store deletes the candidate in the same step in which it saves the term.
+// Invariant: the stored candidate, if any, belongs to the stored vote term. Raft saves a vote in
+// two steps, first the term and then the candidate, so a Store deletes the candidate atomically
+// with saving the vote term. Otherwise a process that died between the steps would restart with the
+// new term and the previous candidate, and Raft would vote for that candidate again without
+// checking its log (raft #661, hazard 33).
 type Store interface {
 	raft.LogStore
 	raft.StableStore
@@ -36,15 +37,15 @@ const (
 	newSuffix    = ".new"      // marks a temporary file that will be renamed
 )
 
-// Bounds of one log entry as it is read from a disk.
+// Limits on a single log entry read from disk.
 const (
 	maxEntryData       = 64 << 20
 	maxEntryExtensions = 1 << 20
 )
 
-// ErrNotFound is the error for a missing stable key. Its text must never change, and it must reach
-// Raft unwrapped, because hashicorp/raft recognizes a missing key by comparing the text. It treats
-// any other error as a failure of the store (hazard 17).
+// ErrNotFound is returned for a missing stable key. Its message must never change, and it must
+// reach Raft unwrapped, because hashicorp/raft detects a missing key by comparing error strings. It
+// treats any other error as a store failure (hazard 17).
 var ErrNotFound = errors.New("not found")
 
 // Keys of stable values. All but keyServer come from hashicorp/raft.
@@ -52,7 +53,7 @@ var (
 	keyCurrentTerm = []byte("CurrentTerm")
 	keyVoteTerm    = []byte("LastVoteTerm")
 	keyVoteFor     = []byte("LastVoteCand")
-	keyServer      = []byte("Server") // the server that a log on disk belongs to
+	keyServer      = []byte("Server") // the server that owns an on-disk log
 )
 
 func setStable(values map[string][]byte, key, val []byte) {
@@ -99,9 +100,9 @@ func (s span) empty() bool { return s.last == 0 }
 
 func (s span) contains(index uint64) bool { return !s.empty() && s.first <= index && index <= s.last }
 
-// appended returns the span after logs are stored. reset is true if there is a gap between s and
-// logs. Raft leaves such a gap only when a snapshot covers all of s, so the caller deletes the
-// older entries in the same step and the log stays contiguous.
+// appended returns the log's span after storing logs. reset is true if there is a gap between s and
+// logs. Raft only leaves such a gap when a snapshot covers all of s, so the caller deletes the
+// older entries in the same step to keep the log contiguous.
 func (s span) appended(logs []*raft.Log) (after span, reset bool, err error) {
 	first, last := logs[0].Index, logs[len(logs)-1].Index
 	for i, l := range logs {

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// syncData makes the data and the size of f durable. Unlike f.Sync it does not wait for the
-// modification time, which would cost a write to the file system's journal.
+// syncData makes f's data and size durable. Unlike f.Sync, it doesn't flush the modification time,
+// which would cost a file system journal write.
 func syncData(f *os.File) error {
 	for {
 		if err := unix.Fdatasync(int(f.Fd())); !errors.Is(err, unix.EINTR) {

@@ -4,5 +4,5 @@ package store
 
 import "os"
 
-// syncData makes the data and the size of f durable.
+// syncData makes f's data and size durable.
 func syncData(f *os.File) error { return f.Sync() }

@@ -13,8 +13,9 @@ func corrupt(format string, args ...any) error {
 	return &wal.CorruptError{Reason: fmt.Sprintf(format, args...)}
 }
 
-// verifyLog returns an error unless Raft can start with s: no entry is missing, terms never
-// decrease, and a log has a current term, because Raft saves the term first.
+// verifyLog returns an error unless Raft can safely start from s. No entry may be missing, and
+// terms must never decrease. A non-empty log must also have a current term, because Raft saves the
+// term before any entry.
 func verifyLog(s Store, stored span) error {
 	var term uint64
 	for index := stored.first; stored.contains(index); index++ {
@@ -38,9 +39,9 @@ func verifyLog(s Store, stored span) error {
 	return nil
 }
 
-// catchUpTerm raises the current term to that of the last entry. A follower of release v0.1.0 can
-// hold entries of a term that it has not reached (raft #119). A server may enter a later term at
-// any time, and it then rejects the earlier leaders, which could overwrite these entries.
+// catchUpTerm advances the current term to the last entry's term if it is behind. A v0.1.0 follower
+// can hold entries from a term it hasn't reached (raft #119). Entering a later term is always safe,
+// and makes the server reject earlier leaders, which could otherwise overwrite these entries.
 func catchUpTerm(s Store, stored span) error {
 	if stored.empty() {
 		return nil

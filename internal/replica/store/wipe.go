@@ -7,11 +7,12 @@ import (
 	"path/filepath"
 )
 
-// A log belongs to one Raft server ID, because a server must never forget its votes. So a process
-// that discards its log first saves a new ID, the current server, and then calls Wipe. A crash
-// between these steps leaves the log of the previous server behind.
+// Invariant: a server ID never outlives its log, because a server that forgot its votes could vote
+// twice in one term. A process that discards its log therefore saves a new server ID first, and
+// only then calls Wipe. A crash between the two steps leaves the previous server's log behind, and
+// OpenDisk wipes it.
 
-// HasLog reports whether dir contains a log of its current server.
+// HasLog reports whether dir contains a log that belongs to its current server.
 func HasLog(dir string) bool {
 	id, ok, err := LoadIdentity(dir)
 	if err != nil || !ok {
@@ -20,7 +21,7 @@ func HasLog(dir string) bool {
 	return id.logged && exists(filepath.Join(dir, logFile))
 }
 
-// HasLeftovers reports whether dir contains a log of its current or previous server.
+// HasLeftovers reports whether dir contains a log that belongs to its current or previous server.
 func HasLeftovers(dir string) bool {
 	id, ok, err := LoadIdentity(dir)
 	if err != nil || !ok {
@@ -32,7 +33,7 @@ func HasLeftovers(dir string) bool {
 
 // Wipe durably removes the snapshots and the log from dir. It keeps the identity, which must
 // already name a new server. The caller must have closed the stores. The log is removed last,
-// because it tells OpenDisk which server the snapshots belong to.
+// because OpenDisk relies on it to determine which server the snapshots belong to.
 func Wipe(dir string) error {
 	err := os.RemoveAll(filepath.Join(dir, snapshotsDir))
 	if err == nil {

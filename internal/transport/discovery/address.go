@@ -12,7 +12,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// MaxHost is the longest host name of the DNS, in bytes.
+// MaxHost is the maximum length of a DNS host name, in bytes.
 const MaxHost = 253
 
 // SplitAddr parses hostport. The host may be empty (all addresses), and the port may be 0 (any free
@@ -36,7 +36,7 @@ func SplitAddr(hostport string) (host string, port int, err error) {
 	isIP := err == nil
 	for _, r := range host {
 		inName := unicode.In(r, unicode.Letter, unicode.Digit, unicode.Mark) || strings.ContainsRune("-_.", r)
-		// The parser has checked an IP address, except for its zone, which may have any character.
+		// ParseAddr validates everything but an IP address's zone, which may contain any character.
 		inIP := isIP && unicode.IsPrint(r) && !unicode.IsSpace(r)
 		if !inName && !inIP {
 			return "", 0, fmt.Errorf("%q cannot be part of a host", r)
@@ -53,8 +53,8 @@ func parsePort(text string) (int, error) {
 	return int(n), nil
 }
 
-// checkPrefix returns an error with advice for two common mistakes: a prefix that other programs
-// accept before an address, and a variable that was not expanded.
+// checkPrefix returns a helpful error for two common mistakes: an unexpanded variable, and an
+// address prefix that other programs accept but we don't.
 func checkPrefix(addr string) error {
 	scheme, _, isURL := strings.Cut(addr, "://")
 	switch {
@@ -70,8 +70,8 @@ func checkPrefix(addr string) error {
 	return nil
 }
 
-// IsNetwork reports whether addr has a network in place of its host. Such an address is for
-// SplitNetwork, and each other one for SplitAddr.
+// IsNetwork reports whether addr has a CIDR block in place of a host. Parse such an address with
+// SplitNetwork, and any other with SplitAddr.
 func IsNetwork(addr string) bool {
 	ip, _, found := strings.Cut(strings.TrimPrefix(addr, "["), "/")
 	_, err := netip.ParseAddr(strings.TrimSuffix(ip, "]"))
@@ -89,7 +89,7 @@ func SplitNetwork(addr string) (network netip.Prefix, port int, err error) {
 	return network, port, err
 }
 
-// Dialable returns an error if no other process could dial hostport. It resolves nothing.
+// Dialable returns an error if no other process could dial hostport. It does no DNS lookups.
 func Dialable(hostport string) error {
 	host, port, err := SplitAddr(hostport)
 	if err != nil {
@@ -107,13 +107,13 @@ func Dialable(hostport string) error {
 	return nil
 }
 
-// ListensOnLoopback reports whether only this machine can reach the listener on a.
+// ListensOnLoopback reports whether a listener bound to a is only reachable from this machine.
 func ListensOnLoopback(a net.Addr) bool {
 	tcp, ok := a.(*net.TCPAddr)
 	return ok && tcp.IP.IsLoopback()
 }
 
-// LocalAddr returns an address at which this machine can dial the listener on a.
+// LocalAddr returns an address at which this machine can dial a listener bound to a.
 func LocalAddr(a net.Addr) string {
 	tcp, ok := a.(*net.TCPAddr)
 	if !ok || !tcp.IP.IsUnspecified() {
@@ -129,8 +129,8 @@ func LocalAddr(a net.Addr) string {
 var errNoPeer = errors.New("it is neither host:port, as in 10.0.0.7:7950, shop.internal:7950 or [fd00::7]:7950, " +
 	"nor the name of a service in the DNS, as in _distlock._tcp.shop.internal")
 
-// CheckPeer returns an error unless peer is a host:port or the name of a DNS service. It
-// resolves nothing.
+// CheckPeer returns an error unless peer is a host:port or a DNS service (SRV) name. It does no DNS
+// lookups.
 func CheckPeer(peer string) error {
 	if len(peer) > wire.MaxAddr {
 		return fmt.Errorf("it has more than %d bytes", wire.MaxAddr)
@@ -150,8 +150,8 @@ func CheckPeer(peer string) error {
 	return Dialable(peer)
 }
 
-// isService reports whether peer is a service name, whose ports come from the DNS. A host name may
-// also begin with _, but a port follows it.
+// isService reports whether peer is an SRV name, whose ports come from DNS. A host name may also
+// begin with an underscore, but it is followed by a port.
 func isService(peer string) bool {
 	if !strings.HasPrefix(peer, "_") {
 		return false
@@ -186,11 +186,11 @@ func checkService(name string) error {
 	return nil
 }
 
-// isUnderscoreLabel reports whether label is an underscore and a word, such as _tcp.
+// isUnderscoreLabel reports whether label is an underscore followed by a word, such as _tcp.
 func isUnderscoreLabel(label string) bool { return len(label) >= 2 && label[0] == '_' }
 
-// labelCharacters are the characters that a label of a service's name may have.
+// labelCharacters are the characters allowed in each label of an SRV name.
 const labelCharacters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_"
 
-// maxLabel is the longest DNS label (the text between two dots), in bytes.
+// maxLabel is the maximum length of a DNS label (the part between two dots), in bytes.
 const maxLabel = 63

@@ -9,16 +9,17 @@ import (
 	"strings"
 )
 
-// Bounds of a peers file, in addition to MaxPeers.
+// Limits for a peers file, in addition to MaxPeers.
 const (
 	MaxFile  = 1 << 20 // bytes
-	maxShown = 64      // bytes of a line that an error quotes
+	maxShown = 64      // bytes of an invalid line quoted in an error
 )
 
-// ReadPeersFile returns the peers in the file at path. A line has one peer, or a list as for
-// SplitList. A # starts a comment, and all kinds of line ends are accepted. The file is opened
-// once, so if it is replaced by a rename, the result is either the old or the new version.
-// If lines are invalid or exceed the bounds, the valid peers come together with an error.
+// ReadPeersFile returns the peers in the file at path. Each line holds one peer, or a list in the
+// syntax of SplitList. A # starts a comment, and any style of line ending is accepted. The file is
+// opened only once, so if it is replaced by a rename, the result is either the old or the new
+// version. If some lines are invalid or exceed the limits, the valid peers are returned along with
+// an error.
 func ReadPeersFile(path string) ([]string, error) {
 	text, err := readBounded(path)
 	if text == nil && err != nil {
@@ -31,8 +32,8 @@ func ReadPeersFile(path string) ([]string, error) {
 	return peers, nil
 }
 
-// readBounded reads the file. If the file exceeds MaxFile, it returns the complete lines within
-// that bound, and an error.
+// readBounded reads the file at path. If it is larger than MaxFile, readBounded returns the
+// complete lines within that limit along with an error.
 func readBounded(path string) ([]byte, error) {
 	// Opening a pipe or another special file could block forever.
 	if i, err := os.Stat(path); err != nil {
@@ -65,7 +66,8 @@ func withoutPath(err error) error {
 	return err
 }
 
-// parsePeersFile returns the peers of the valid lines in file, and an error for the other lines.
+// parsePeersFile returns the peers on the valid lines of file, and an error describing any invalid
+// ones.
 func parsePeersFile(file []byte) (peers []string, fault error) {
 	text, err := Text(file)
 	if err != nil {
@@ -90,7 +92,7 @@ func parsePeersFile(file []byte) (peers []string, fault error) {
 	return peers, f.err("such lines")
 }
 
-// checkPeers returns the error of the first invalid peer.
+// checkPeers returns the error for the first invalid peer, if any.
 func checkPeers(peers []string) error {
 	for _, peer := range peers {
 		if err := CheckPeer(peer); err != nil {

@@ -14,14 +14,14 @@ type Machine struct {
 	Lookup func(ctx context.Context, host string) ([]netip.Addr, error) // resolves a host name
 	// Outgoing returns the source address of the default route.
 	Outgoing func() (netip.Addr, error)
-	// Route returns the source address of the route to an address.
+	// Route returns the source address of the route to the given destination.
 	Route func(to netip.Addr) (netip.Addr, error)
 	// Interfaces returns the addresses of all interfaces that are up.
 	Interfaces func() ([]netip.Addr, error)
 }
 
-// BindAddr returns the address to bind to for host. Like net.Listen, it takes the first address of
-// a name and prefers IPv4. An empty host means [::], all addresses.
+// BindAddr returns the address to bind to for host. Like net.Listen, it uses a name's first
+// address, preferring IPv4. An empty host means [::], the wildcard address.
 func (m Machine) BindAddr(ctx context.Context, host string) (netip.Addr, error) {
 	if host == "" {
 		return netip.IPv6Unspecified(), nil
@@ -47,8 +47,8 @@ func (m Machine) BindAddr(ctx context.Context, host string) (netip.Addr, error) 
 	return all[0], nil
 }
 
-// AddrIn returns the machine's address in network. If it has several, that is an error, unless
-// network is written with one of them, as in 10.0.0.7/24.
+// AddrIn returns the machine's address in network. It is an error for the machine to have several,
+// unless network is written with one of them, as in 10.0.0.7/24.
 func (m Machine) AddrIn(network netip.Prefix) (netip.Addr, error) {
 	all, err := m.Interfaces()
 	if err != nil {
@@ -81,9 +81,10 @@ func (m Machine) AddrIn(network netip.Prefix) (netip.Addr, error) {
 // Loopback reports whether only processes on this machine can reach ip.
 func Loopback(ip netip.Addr) bool { return ip.Unmap().IsLoopback() }
 
-// Advertised returns the address at which peers can reach a listener on bound. That is bound
-// itself, unless it is unspecified. Then it is the source address of the default route, or else the
-// machine's only usable address. A machine without a usable address gets the loopback address.
+// Advertised returns the address at which peers can reach a listener on bound. This is bound
+// itself, unless it is a wildcard. For a wildcard, it is the default route's source address or,
+// failing that, the machine's only usable address. If the machine has no usable address, Advertised
+// returns the loopback address.
 func (m Machine) Advertised(bound netip.Addr) (netip.Addr, error) {
 	if !bound.IsUnspecified() {
 		return bound, nil
@@ -130,7 +131,8 @@ func ThisMachine() Machine {
 	}
 }
 
-// outgoing returns the source of the route to an address that is reserved for documentation.
+// outgoing returns the default route's source address, by looking up the route to an address
+// reserved for documentation.
 func outgoing() (netip.Addr, error) {
 	if ip, err := route(netip.MustParseAddr("192.0.2.1")); err == nil {
 		return ip, nil

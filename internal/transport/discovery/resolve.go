@@ -12,13 +12,14 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// Bounds of Resolve. The peers come from user code, and a name may have any number of records.
-// Resolve ignores the peers and addresses beyond the bounds, and says so in its error.
+// Limits for Resolve, which are needed because peers come from user code and a name may have any
+// number of records. Resolve ignores anything beyond them. Exceeding MaxPeers or maxTargets is also
+// reported in its error.
 const (
 	MaxPeers   = 4096 // peers in the input
 	MaxAddrs   = 8192 // addresses in the result
 	maxLookups = 16   // concurrent lookups
-	maxTargets = 4096 // service targets that one call resolves
+	maxTargets = 4096 // SRV targets resolved in one call
 	maxPorts   = 64   // ports per target
 	maxPerHost = 64   // addresses per target, which is a single host
 	maxFaults  = 16   // errors of each kind that are reported in full
@@ -31,18 +32,18 @@ type Resolver interface {
 }
 
 // Resolve returns the IP:port addresses of peers, in order and without duplicates. A name may
-// resolve to many processes with the same port. For a service, Resolve uses all SRV records, and
-// ignores priority and weight.
+// resolve to many processes with the same port. For an SRV name, Resolve uses all records, ignoring
+// priority and weight.
 //
-// Lookups run concurrently. A nil resolver means the system's resolver. If a peer is invalid or
-// does not resolve before ctx ends, Resolve returns the other addresses together with an error.
+// Lookups run concurrently. A nil resolver means the system resolver. If a peer is invalid or
+// doesn't resolve before ctx is done, Resolve returns the other addresses along with an error.
 func Resolve(ctx context.Context, spawner *base.Spawner, peers []string, resolver Resolver) ([]string, error) {
 	found, _, err := resolveEach(ctx, spawner, peers, resolver)
 	return flatten(found), err
 }
 
-// resolveEach returns the addresses and the error of each of the first MaxPeers peers, and all
-// errors as one.
+// resolveEach resolves the first MaxPeers peers. It returns each peer's addresses and error,
+// followed by a combined error.
 func resolveEach(ctx context.Context, spawner *base.Spawner, peers []string, resolver Resolver) (found [][]netip.AddrPort, failed []error, _ error) {
 	if resolver == nil {
 		resolver = net.DefaultResolver
@@ -57,11 +58,11 @@ func resolveEach(ctx context.Context, spawner *base.Spawner, peers []string, res
 	var wg base.WaitGroup
 	for i, peer := range peers {
 		if ap, err := netip.ParseAddrPort(peer); err == nil && Dialable(peer) == nil {
-			// Start no goroutine, because callers often pass thousands of IP addresses.
+			// Don't start a goroutine, because callers often pass thousands of IP addresses.
 			found[i] = []netip.AddrPort{netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port())}
 			continue
 		}
-		s.spawner.GoIn(&wg, func() { // ends with its lookups
+		s.spawner.GoIn(&wg, func() { // exits when its lookups return
 			defer spawner.Catch(&failed[i])
 			found[i], failed[i] = s.peer(ctx, peer)
 		})
@@ -88,14 +89,14 @@ func flatten(found [][]netip.AddrPort) (addrs []string) {
 	return addrs
 }
 
-// Results of a lookup that has worked and found nothing.
+// Errors for a lookup that succeeded but returned no results.
 var (
 	errNoAddresses = errors.New("the name has no addresses")
 	errNoProcesses = errors.New("the service has no processes")
 )
 
-// isAbsent reports whether err says only that names do not exist. Each other error leaves open what
-// a name stands for.
+// isAbsent reports whether err consists solely of definitive "not found" results. After any other
+// error, we don't know what the name resolves to.
 func isAbsent(err error) bool {
 	switch e := err.(type) { //nolint:errorlint // errors.As would accept one of several errors
 	case *net.DNSError:
@@ -108,7 +109,7 @@ func isAbsent(err error) bool {
 	return errors.Is(err, errNoAddresses) || errors.Is(err, errNoProcesses)
 }
 
-// faults keeps the first maxFaults errors and counts the rest.
+// errorList keeps the first maxErrors errors and counts the rest.
 type faults struct {
 	named []error
 	more  int
@@ -124,7 +125,7 @@ func (f *faults) add(err error) {
 	}
 }
 
-// err joins the errors. The argument what is the noun for the count of omitted errors.
+// err joins the errors. what is the noun used to report how many were omitted.
 func (f *faults) err(what string) error {
 	if f.more == 0 {
 		return errors.Join(f.named...)
@@ -155,9 +156,8 @@ func (s *search) peer(ctx context.Context, peer string) ([]netip.AddrPort, error
 	return withPorts(ips, []uint16{uint16(port)}), err
 }
 
-// service returns the addresses from the SRV records of name. A target may fail to resolve, for
-// example if its process has just ended. service then returns the other addresses together with an
-// error.
+// service returns the addresses from name's SRV records. If a target fails to resolve, for example
+// because its process just exited, service returns the other addresses along with an error.
 func (s *search) service(ctx context.Context, name string) ([]netip.AddrPort, error) {
 	records, err := s.records(ctx, name)
 	var f faults
@@ -188,7 +188,7 @@ func (s *search) service(ctx context.Context, name string) ([]netip.AddrPort, er
 	failed := make([]error, len(hosts))
 	var wg base.WaitGroup
 	for i, host := range hosts {
-		s.spawner.GoIn(&wg, func() { // ends with its lookup
+		s.spawner.GoIn(&wg, func() { // exits when its lookup returns
 			defer s.spawner.Catch(&failed[i])
 			var ips []netip.Addr
 			ips, failed[i] = s.addrs(ctx, host, maxPerHost)
@@ -204,7 +204,7 @@ func (s *search) service(ctx context.Context, name string) ([]netip.AddrPort, er
 		}
 	}
 	all := slices.Concat(found...)
-	slices.SortFunc(all, netip.AddrPort.Compare) // resolvers shuffle
+	slices.SortFunc(all, netip.AddrPort.Compare) // resolvers return records in random order
 	err = f.err("of its targets")
 	if incomplete {
 		err = incompleteError{err}
@@ -212,7 +212,8 @@ func (s *search) service(ctx context.Context, name string) ([]netip.AddrPort, er
 	return all, err
 }
 
-// incompleteError is the error of a service with a target whose addresses are not known.
+// incompleteError wraps the error for an SRV name if the addresses of any of its targets are
+// unknown.
 type incompleteError struct{ error }
 
 func (e incompleteError) Unwrap() error { return e.error }
@@ -244,12 +245,12 @@ func (s *search) addrs(ctx context.Context, host string, limit int) ([]netip.Add
 	if len(ips) == 0 {
 		return nil, errNoAddresses
 	}
-	slices.SortFunc(ips, netip.Addr.Compare) // resolvers shuffle
+	slices.SortFunc(ips, netip.Addr.Compare) // resolvers return records in random order
 	return ips[:min(len(ips), limit)], nil
 }
 
-// acquire waits for a lookup slot until ctx ends. IP addresses need no slot, so Resolve returns
-// them even if all lookups hang.
+// acquire waits for a lookup slot or for ctx to be done. IP addresses don't need a slot, so Resolve
+// returns them even if every lookup hangs.
 func (s *search) acquire(ctx context.Context) error {
 	select {
 	case s.slots <- struct{}{}:

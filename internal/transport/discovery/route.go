@@ -11,21 +11,22 @@ import (
 	"strings"
 )
 
-// A process that listens on all addresses must tell the others one of them, and keeps that one for
-// as long as it runs. The default route is a poor guide: it may lead into another network, and
-// while a machine boots there is none. So the route to the peers decides.
+// A process that listens on a wildcard address must pick one address to advertise, and keeps it for
+// its whole lifetime. The default route is a poor guide: it may lead to a different network, and it
+// doesn't exist yet while the machine is booting. We therefore choose based on the route to the
+// peers.
 
-// Surroundings is what a process has learned of the other processes before it opens its port.
+// PeerHints is what a process has learned about its peers before it opens its port.
 type Surroundings struct {
 	Listing
-	LookupError error // why the lookup of Listing has failed, or nil
-	// Answered says that the lookup or the witness has worked. So the network that the process needs
-	// is up, even if the machine has no default route.
+	LookupError error // the error from looking up Listing, or nil
+	// NetworkUp is true if the seed lookup or a witness call succeeded, or if the process needs
+	// neither. The network it depends on is then up, even if the machine has no default route.
 	Answered bool
 }
 
-// SoleAddr returns the address of a machine that has a default route and no other address. Its
-// peers cannot change the choice, so they need no lookup.
+// SoleAddr returns the default route's source address, and reports whether it is the machine's only
+// usable address. If so, the peers can't affect the choice, and there is no need to look them up.
 func (m Machine) SoleAddr(bound netip.Addr) (_ netip.Addr, ok bool) {
 	own, hasDefault := m.defaultSource(bound)
 	all, err := m.Interfaces()
@@ -33,8 +34,9 @@ func (m Machine) SoleAddr(bound netip.Addr) (_ netip.Addr, ok bool) {
 	return own, hasDefault && err == nil && !hasOther
 }
 
-// AddrToward returns the address at which the peers in s reach a listener on the wildcard bound. An
-// error says why the network may not be up yet. The address is then only a guess, or is invalid.
+// AddrToward returns the address at which the peers in s can reach a listener on the wildcard
+// address bound. A non-nil error explains why the network may not be up yet, in which case the
+// returned address is either a guess or invalid.
 func (m Machine) AddrToward(bound netip.Addr, s Surroundings) (netip.Addr, error) {
 	remote := beyondLoopback(s.Addrs)
 	if ip, ok := m.sourceToward(bound, remote); ok {
@@ -63,8 +65,9 @@ func (m Machine) AddrToward(bound netip.Addr, s Surroundings) (netip.Addr, error
 
 var errOnlyLoopback = errors.New("the machine has no address but loopback")
 
-// isLocalhost reports whether addr shows that the processes are meant to share this machine. Other
-// loopback addresses do not, because Debian and Ubuntu resolve a machine's own name to 127.0.1.1.
+// isLocalhost reports whether addr indicates that the processes are meant to run on the same
+// machine. Other loopback addresses don't, because Debian and Ubuntu resolve a machine's own name
+// to 127.0.1.1.
 func isLocalhost(addr string) bool {
 	return strings.HasPrefix(addr, "127.0.0.1:") || strings.HasPrefix(addr, "[::1]:")
 }
@@ -78,10 +81,10 @@ func (m Machine) defaultSource(bound netip.Addr) (_ netip.Addr, ok bool) {
 	return ip.Unmap(), true
 }
 
-// maxRoutes bounds the routes that are looked up for one choice.
+// maxRoutes limits the number of routes looked up when choosing an address.
 const maxRoutes = 256
 
-// beyondLoopback returns up to maxRoutes hosts of addrs that other machines can have.
+// remoteHosts returns up to maxRoutes non-loopback IP addresses from addrs.
 func beyondLoopback(addrs []string) (hosts []netip.Addr) {
 	for _, addr := range addrs {
 		ap, err := netip.ParseAddrPort(addr)
@@ -92,9 +95,10 @@ func beyondLoopback(addrs []string) (hosts []netip.Addr) {
 	return hosts
 }
 
-// sourceToward returns the source address of the most routes to peers. IPv4 comes first, so that
-// all machines with both families choose the same one. Then comes an address that is listed itself,
-// because the others dial it.
+// sourceToward returns the source address used by the most routes to peers. Two preferences
+// override that count. IPv4 comes first, so that all dual-stack machines choose the same family.
+// Next comes an address that is itself in the seed list, because that is the one the other
+// processes dial.
 func (m Machine) sourceToward(bound netip.Addr, peers []netip.Addr) (_ netip.Addr, ok bool) {
 	weights := make(map[netip.Addr]int)
 	for _, peer := range peers {
@@ -106,7 +110,8 @@ func (m Machine) sourceToward(bound netip.Addr, peers []netip.Addr) (_ netip.Add
 		return netip.Addr{}, false
 	}
 	for source, routes := range weights {
-		// The route to itself is not enough, because that address may float between machines.
+		// Require a route to some other peer too. A listed address that only routes to itself may be a
+		// floating IP that moves between machines.
 		if slices.Contains(peers, source) && routes > 1 {
 			weights[source] += maxRoutes
 		}
@@ -116,8 +121,8 @@ func (m Machine) sourceToward(bound netip.Addr, peers []netip.Addr) (_ netip.Add
 	}), true
 }
 
-// route queries the routing table: connecting a UDP socket chooses its local address and sends
-// nothing.
+// route returns the source address for packets sent to the given destination. It queries the
+// routing table by connecting a UDP socket, which picks a local address without sending anything.
 func route(to netip.Addr) (netip.Addr, error) {
 	const discardPort = 9
 	//nolint:forbidigo // this only queries the routing table, and sends nothing

@@ -13,31 +13,35 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// MaxLookup is the longest time for a lookup of the seeds. It outlasts the five seconds after which
-// most resolvers try their second name server. If a lookup takes longer, its last result counts.
-// Without one, the roll call fails.
+// MaxLookup is the timeout for looking up the seed list. It is longer than the five seconds after
+// which most resolvers try their second name server. If a lookup times out, its previous result is
+// used, and if there is none, the roll call fails.
 const MaxLookup = 6 * time.Second
 
-// Listing says where other processes may run. Its users must not modify it.
+// Listing is the resolved seed list: the addresses where other processes may be running. Callers
+// must not modify it.
 type Listing struct {
-	Addrs []string // the addresses of Peers, and then those of Discover
-	// Fixed has the addresses that are the only IPv4 or the only IPv6 result of an entry of Peers,
-	// other than an SRV name. Such an entry is taken to name one machine, whether or not its process
-	// runs.
+	Addrs []string // addresses from Peers, followed by those from Discover
+	// Fixed contains each address that is the only IPv4 or only IPv6 result for a Peers entry other
+	// than an SRV name. We assume that such an entry identifies one machine, whether or not its
+	// process is running.
 	Fixed map[string]bool
-	// Literal has the addresses that Peers gives without a lookup, so that no cache can outdate them.
+	// Literal contains the addresses that appear verbatim in Peers. They need no lookup, so they can't
+	// be stale.
 	Literal map[string]bool
-	// FromFailedLookup has the addresses that only the cached result of a failed lookup lists.
+	// FromFailedLookup contains the addresses taken from a cached result because the latest lookup
+	// failed.
 	FromFailedLookup map[string]bool
-	// Unknown has the error of each lookup that has failed and has no earlier result.
+	// Unknown contains the error message of each failed lookup that has no cached result.
 	Unknown []string
 }
 
-// Seeds returns a function that looks up configured and calls discover, concurrently. A name that
-// does not exist lists nothing. Any other lookup that fails without a result keeps its last result,
-// and so does an SRV name if the lookup of one of its targets fails in this way.
-// The function returns the Listing together with all errors, and is safe for concurrent use.
-// A call of discover may outlive its caller, until MaxLookup has passed or lifetime ends.
+// Seeds returns a function that concurrently resolves configured and calls discover. A name that
+// doesn't exist contributes no addresses. Any other lookup that fails without a result falls back
+// to its previous result, as does an SRV name if looking up one of its targets fails that way.
+//
+// The returned function is safe for concurrent use, and returns the Listing along with any errors.
+// A discover call may outlive its caller, until MaxLookup elapses or lifetime is done.
 func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string, discover func(context.Context) ([]string, error), names Resolver) func(context.Context) (Listing, error) {
 	static := &source{spawner: spawner, names: names}
 	dynamic := &source{spawner: spawner, names: names}
@@ -81,7 +85,7 @@ func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string,
 		looked.Wait()
 		l.Addrs = slices.Concat(l.Addrs, flatten(r.found))
 		l.Unknown = slices.Concat(l.Unknown, r.unknown)
-		kept := setOf(r.kept) // a new map, because that of l may be shared
+		kept := setOf(r.kept) // use a new map, because l's may be shared
 		maps.Copy(kept, l.FromFailedLookup)
 		l.FromFailedLookup = kept
 		return l, errors.Join(err, derr)
@@ -101,7 +105,7 @@ func isName(peer string) bool {
 	return err != nil
 }
 
-// fixedAmong returns Listing.Fixed. found has the addresses of each of peers.
+// fixedAmong computes Listing.Fixed. found[i] holds the addresses of peers[i].
 func fixedAmong(peers []string, found [][]netip.AddrPort) map[string]bool {
 	fixed := make(map[string]bool)
 	for i, addrs := range found {
@@ -118,7 +122,7 @@ func fixedAmong(peers []string, found [][]netip.AddrPort) map[string]bool {
 	return fixed
 }
 
-// source resolves one list of peers again and again, and remembers the last result of each name.
+// source repeatedly resolves one list of peers, and caches each name's last result.
 type source struct {
 	spawner *base.Spawner
 	names   Resolver
@@ -134,7 +138,11 @@ type resolved struct {
 	unknown []string           // see Listing.Unknown
 }
 
-// resolve looks peers up. A malformed peer lists nothing.
+// resolve looks up peers. A malformed peer contributes no addresses.
+//
+// Invariant: a failed lookup never looks like an empty one. It yields either the cached addresses
+// or an entry in unknown. Otherwise a DNS outage could convince a roll call that no other cluster
+// is running.
 func (s *source) resolve(ctx context.Context, peers []string) (resolved, error) {
 	found, failed, err := resolveEach(ctx, s.spawner, peers, s.names)
 	r := resolved{found: found}
@@ -160,7 +168,7 @@ func (s *source) resolve(ctx context.Context, peers []string) (resolved, error) 
 	return r, err
 }
 
-// discoverer runs at most one call of Config.Discover at a time, because the user's function may
+// discoverer runs at most one Config.Discover call at a time, because the user's function may
 // ignore its context and never return.
 type discoverer struct {
 	spawner  *base.Spawner
@@ -170,19 +178,20 @@ type discoverer struct {
 	mu      sync.Mutex  // guards the fields below
 	pending *discovered // nil if no call is pending
 	last    []string    // the latest result
-	known   bool        // a call has had a result
+	known   bool        // last is valid
 }
 
-// resultAge says which call of Discover a list comes from.
+// resultAge indicates which Discover call a list came from.
 type resultAge uint8
 
 const (
-	noResult   resultAge = iota // no call has worked
-	keptResult                  // an earlier one
+	noResult   resultAge = iota // no call has succeeded yet
+	keptResult                  // an earlier call, because the latest one failed
 	newResult
 )
 
-// latest calls Discover. If that fails without a result, it returns the last result and the error.
+// latest calls Discover. If that fails without returning any peers, it returns the previous result
+// along with the error.
 func (d *discoverer) latest(ctx context.Context) ([]string, resultAge, error) {
 	peers, err := d.found(ctx)
 	peers = SplitLists(peers)
@@ -198,15 +207,15 @@ func (d *discoverer) latest(ctx context.Context) ([]string, resultAge, error) {
 	return nil, noResult, err
 }
 
-// discovered is the result of one call. All waiting callers share it.
+// discovered is the result of one Discover call, shared by all callers waiting for it.
 type discovered struct {
 	done  chan struct{} // closed when the other fields are set
 	peers []string
 	err   error
 }
 
-// found waits for the result of Discover until ctx ends. If Discover has not returned by then, the
-// next call of found waits for the same result.
+// await waits for Discover's result or for ctx to be done. If Discover hasn't returned by then, the
+// next call to await waits for the same result.
 func (d *discoverer) found(ctx context.Context) ([]string, error) {
 	a := d.call()
 	select {
@@ -222,7 +231,7 @@ func (d *discoverer) found(ctx context.Context) ([]string, error) {
 	}
 }
 
-// call returns the pending call of Discover. If there is none, it begins one.
+// call returns the pending Discover call, starting one if there is none.
 func (d *discoverer) call() *discovered {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -231,10 +240,10 @@ func (d *discoverer) call() *discovered {
 	}
 	a := &discovered{done: make(chan struct{})}
 	d.pending = a
-	d.spawner.Go(func() { // ends when the user's function returns, which the Cluster cannot force
+	d.spawner.Go(func() { // exits when the user's function returns, which we can't force
 		defer close(a.done)
 		defer d.spawner.Catch(&a.err)
-		// Later callers share this call, so the deadline of the first one must not end it.
+		// Later callers share this call, so it must not inherit the first caller's deadline.
 		ctx, cancel := context.WithTimeout(d.lifetime, MaxLookup)
 		defer cancel()
 		a.peers, a.err = d.discover(ctx)

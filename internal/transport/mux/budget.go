@@ -5,61 +5,62 @@ import (
 	"time"
 )
 
-// Limits on the processor time of incoming handshakes that do not succeed. They follow from the
-// cost of cryptography, and not from the timeouts of the network.
+// Limits on the CPU time spent on incoming handshakes that fail. They are derived from the cost of
+// the cryptography, not from network timeouts.
 const (
-	refillFactor = 10                     // a bucket earns a tenth of one core
-	bucketSize   = 350 * time.Millisecond // exceeds every limit below
+	refillFactor = 10                     // a bucket refills at a tenth of one core
+	bucketSize   = 350 * time.Millisecond // higher than every limit below
 
 	failingBurst = 50 * time.Millisecond  // for hosts whose handshakes keep failing
-	unknownBurst = 300 * time.Millisecond // for hosts without a failure
+	unknownBurst = 300 * time.Millisecond // for hosts with no failures
 	replayBurst  = 150 * time.Millisecond // for preauthenticated hosts with manyFailures
-	maxStep      = 50 * time.Millisecond  // a step that took longer has waited for a processor
-	wakeCost     = 20 * time.Microsecond  // the system call and the wake-up before a step
+	maxStep      = 50 * time.Millisecond  // a longer step must have been waiting for a CPU
+	wakeCost     = 20 * time.Microsecond  // the system call and wake-up before each step
 
 	manyFailures = 8
-	// maxHosts bounds each map of a budget. Further hosts count as hosts without failures, and a full
-	// map of the hosts that have completed a handshake is emptied.
+	// maxHosts limits the size of each map in a budget. When failures is full, additional hosts are
+	// treated as having no failures. When proven is full, it is cleared.
 	maxHosts      = 4096
-	failureWindow = time.Minute // the failures of all hosts are reset after this time
+	failureWindow = time.Minute // how often all failure counts are reset
 )
 
-// bucket is a token bucket of processor time. It keeps no debt beyond bucketSize.
-type bucket struct{ full time.Time } // when all that was spent is earned again
+// bucket is a token bucket of CPU time. Its debt is capped at bucketSize.
+type bucket struct{ full time.Time } // when the bucket will have fully refilled
 
-// spend takes d from the bucket, and returns what is spent then. A negative d is a refund.
+// spend charges d to the bucket and returns its total debt. A negative d is a refund.
 func (b *bucket) spend(now time.Time, d time.Duration) time.Duration {
 	spent := min(max(0, b.full.Sub(now))/refillFactor+d, bucketSize)
 	b.full = now.Add(spent * refillFactor)
 	return spent
 }
 
-// budget limits the processor time of handshakes whose dialer may be an outsider.
+// budget limits the CPU time spent on handshakes with unauthenticated peers.
 //
-// A handshake is preauthenticated if its first message has a valid authenticator (see package tls).
-// The budget never refuses such a handshake from a host that has ever completed one. From another
-// host, the authenticator may be a replay. Those handshakes have their own bucket, so that a flood
-// of outsiders keeps no new member out.
+// A handshake is preauthenticated if its first message contains a valid authenticator (see package
+// tls). The budget never rejects such a handshake from a host that has completed one before. From
+// any other host, the authenticator might be a replay. Those handshakes are charged to a separate
+// bucket, so that a flood of unauthenticated connections can't lock out new members.
 type budget struct {
 	mu                 sync.Mutex // guards the fields below
 	outsiders, replays bucket
 	proven             map[string]bool // hosts that have completed a handshake
 	failures           map[string]int  // by host
-	since              time.Time       // when failures was last emptied
+	since              time.Time       // when failures was last cleared
 }
 
-// attempt is the account of one handshake.
+// attempt tracks the cost of one handshake.
 type attempt struct {
 	host             string
 	preauthenticated bool
-	spent            time.Duration // the processor time of its steps so far
-	// limit is the level of budget.outsiders from which this handshake is refused. It is 0 until
-	// allows sets it, and lower for a host that has failed more often.
+	spent            time.Duration // CPU time used by its steps so far
+	// limit is the debt in budget.unauthenticated at which this handshake is rejected. It is 0 until
+	// allows sets it, and the more often the host has failed, the lower it is.
 	limit time.Duration
 }
 
-// allows reports whether a may compute its next step. Each step asks, because an attacker can begin
-// many handshakes and then send all its costly certificates at once.
+// allows reports whether handshake a may run its next step. We check before every step, because an
+// attacker could start many handshakes and then send expensive certificates on all of them
+// simultaneously.
 func (b *budget) allows(now time.Time, a *attempt) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -69,14 +70,14 @@ func (b *budget) allows(now time.Time, a *attempt) bool {
 	if a.preauthenticated {
 		return b.proven[a.host] || b.failures[a.host] < manyFailures || b.replays.spend(now, 0) < replayBurst
 	}
-	if a.limit == 0 { // the attempt counts as failed until it succeeds
+	if a.limit == 0 { // count the attempt as a failure until it succeeds
 		a.limit = failingBurst + (unknownBurst-failingBurst)/time.Duration(b.countFailure(a.host))
 	}
 	return b.outsiders.spend(now, 0) < a.limit
 }
 
-// computed records a step of a. A preauthenticated handshake is charged only if it fails, because
-// a thousand members may connect at once.
+// chargeStep records the CPU time used by one step of handshake a. A preauthenticated handshake is
+// only charged to a bucket if it fails, because a thousand members may connect simultaneously.
 func (b *budget) computed(now time.Time, a *attempt, took time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -87,7 +88,8 @@ func (b *budget) computed(now time.Time, a *attempt, took time.Duration) {
 	}
 }
 
-// end settles the account of a. A handshake that this process has dialed can prove a host too.
+// settle updates the budget when handshake a finishes. A successful outgoing handshake also marks
+// its host as proven.
 func (b *budget) end(now time.Time, a *attempt, succeeded bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -100,7 +102,7 @@ func (b *budget) end(now time.Time, a *attempt, succeeded bool) {
 		delete(b.failures, a.host)
 		b.proven[a.host] = true
 		if !a.preauthenticated {
-			b.outsiders.spend(now, -a.spent) // a refund, because the dialer was a member
+			b.outsiders.spend(now, -a.spent) // refund the cost, since the peer is a member
 		}
 	case a.preauthenticated && !b.proven[a.host]:
 		b.replays.spend(now, a.spent)
@@ -108,7 +110,7 @@ func (b *budget) end(now time.Time, a *attempt, succeeded bool) {
 	}
 }
 
-// countFailure counts a failure of host, and returns how many it has; b.mu is held.
+// countFailure increments host's failure count and returns the new value. b.mu must be held.
 func (b *budget) countFailure(host string) int {
 	n := b.failures[host] + 1
 	if n > 1 || len(b.failures) < maxHosts {

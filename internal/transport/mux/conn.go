@@ -27,9 +27,9 @@ type Conn struct {
 	// mux.mu guards kind and all later fields. kind is 0 until an incoming Hello is accepted.
 	kind    wire.Kind
 	pending bool // the incoming handshake is in progress
-	member  bool // an authenticator or a certificate shows that the dialer is a member
-	// Before protectedUntil, other handshakes of the same host cannot evict this one. It is zero until
-	// the first message arrives. They never evict a member.
+	member  bool // the dialer showed a valid authenticator or certificate
+	// Until protectedUntil, other handshakes from the same host can't evict this one. It is zero until
+	// the first message arrives. They can never evict a member's handshake.
 	protectedUntil time.Time
 	cause          error       // why the Mux closed it
 	expiry         *time.Timer // see closeAtExpiry; may be nil

@@ -2,12 +2,12 @@ package mux
 
 import "syscall"
 
-// deferAccept lets the kernel keep incoming connections until their dialer has sent something,
-// which distlock's dialers do at once. So connections that are silent, or closed at once, cost this
-// process neither time nor files.
+// deferAccept makes the kernel hold each incoming connection until the dialer sends data, which
+// distlock's dialers do immediately. Connections that stay idle or close right away then cost this
+// process no CPU time or file descriptors.
 func deferAccept(_, _ string, c syscall.RawConn) error {
 	return c.Control(func(fd uintptr) {
-		// Where the kernel cannot do it, FirstByteTimeout is enough.
+		// If the kernel doesn't support this option, FirstByteTimeout is protection enough.
 		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_DEFER_ACCEPT, int(FirstByteTimeout.Seconds()))
 	})
 }

@@ -4,5 +4,5 @@ package mux
 
 import "syscall"
 
-// deferAccept does nothing: only Linux keeps silent connections in the kernel.
+// deferAccept is a no-op, because TCP_DEFER_ACCEPT is specific to Linux.
 func deferAccept(_, _ string, _ syscall.RawConn) error { return nil }

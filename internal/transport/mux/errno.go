@@ -8,10 +8,11 @@ import (
 	"syscall"
 )
 
-// This file decides what the error of a socket means. On Windows, package syscall has constants
-// such as ECONNREFUSED too, but no call returns them. So other code must not compare with them.
+// This file classifies socket errors. Other code must use these helpers rather than compare against
+// constants such as syscall.ECONNREFUSED: those are defined on Windows too, but no call ever
+// returns them there.
 
-// The error numbers of Windows Sockets. No other system has numbers this high.
+// Windows Sockets error numbers. No other system uses numbers this high.
 const (
 	wsaAccess       syscall.Errno = 10013 // WSAEACCES
 	wsaTooManyFiles syscall.Errno = 10024 // WSAEMFILE
@@ -22,16 +23,16 @@ const (
 	wsaConnRefused  syscall.Errno = 10061 // WSAECONNREFUSED
 )
 
-// NothingListens reports whether the error of a Dial shows that no program has the port.
+// NothingListens reports whether a Dial error shows that nothing is listening on the port.
 func NothingListens(err error) bool { return hasErrno(err, syscall.ECONNREFUSED, wsaConnRefused) }
 
-// ClosedByPeer reports whether err shows that the other side has closed or reset a stream. Windows
-// calls a stream aborted if this side has written to it after the other side has closed it.
+// ClosedByPeer reports whether err shows that the peer closed or reset a stream. Windows reports a
+// stream as aborted if we write to it after the peer has closed it.
 func ClosedByPeer(err error) bool {
 	return errors.Is(err, io.EOF) || hasErrno(err, syscall.ECONNRESET, wsaConnReset, wsaConnAborted)
 }
 
-// OutOfFiles reports whether err says that no file descriptor is left.
+// OutOfFiles reports whether err indicates file descriptor exhaustion.
 func OutOfFiles(err error) bool {
 	const tooManyOpenFiles = 4 // ERROR_TOO_MANY_OPEN_FILES; other systems use the number for EINTR
 	if runtime.GOOS == "windows" && hasErrno(err, tooManyOpenFiles) {
@@ -40,13 +41,13 @@ func OutOfFiles(err error) bool {
 	return hasErrno(err, syscall.EMFILE, syscall.ENFILE, wsaTooManyFiles)
 }
 
-// AddressInUse reports whether the error of a Listen shows that another socket has the port.
+// AddressInUse reports whether a Listen error shows that another socket is bound to the port.
 func AddressInUse(err error) bool { return hasErrno(err, syscall.EADDRINUSE, wsaAddrInUse) }
 
-// addressNotLocal reports whether the error of a Listen shows that no interface has the address.
+// addressNotLocal reports whether a Listen error shows that no local interface has the address.
 func addressNotLocal(err error) bool { return hasErrno(err, syscall.EADDRNOTAVAIL, wsaAddrNotAvail) }
 
-// portForbidden reports whether Listen has failed on a privileged or reserved port.
+// portForbidden reports whether Listen failed because the port is privileged or reserved.
 func portForbidden(err error) bool { return hasErrno(err, syscall.EACCES, wsaAccess) }
 
 func hasErrno(err error, numbers ...syscall.Errno) bool {

@@ -8,27 +8,28 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// TLS checks a certificate only in the handshake, and a stream can last for months. So a stream
-// ends with the peer's certificate. Its owner dials again, as after any broken connection, and that
-// succeeds if the peer has renewed the certificate.
+// TLS only checks certificates during the handshake, but a stream can last for months. We therefore
+// close a stream when the peer's certificate expires. Its owner redials, as it would after any
+// broken connection, and succeeds if the peer has renewed its certificate.
 
-// expirySpread is the time after the end of a certificate in which its streams close. Without it, a
-// whole fleet would dial its leader at the same moment.
+// expirySpread is the window after a certificate's expiry over which its streams are closed.
+// Without this jitter, a whole fleet would redial its leader at the same moment.
 const expirySpread = time.Minute
 
-// Expiring is a Secured stream whose peer may have a certificate that expires.
+// Expiring is implemented by a Secured stream whose peer's certificate may expire.
 type Expiring interface {
 	ValidFor() (d time.Duration, expires bool)
 }
 
-// closeAtExpiry starts the timer of c, which untrack stops.
+// closeAtExpiry starts a timer that closes c when the peer's certificate expires. untrack stops the
+// timer.
 func (m *Mux) closeAtExpiry(c *Conn, kind wire.Kind, s Expiring) {
 	d, expires := s.ValidFor()
 	if !expires || d > math.MaxInt64-expirySpread { // some certificates last until the year 9999
 		return
 	}
-	// Raft's streams close first. Otherwise a process that nobody can dial would stay the leader,
-	// and the other processes would lose their sessions.
+	// Close Raft's streams first, without jitter. Otherwise a process that nobody can dial would
+	// remain the leader, and the other processes would lose their sessions.
 	if kind != wire.KindRaft {
 		d += base.Jitter(expirySpread)
 	}

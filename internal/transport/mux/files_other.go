@@ -2,5 +2,5 @@
 
 package mux
 
-// openFiles returns 0: Windows has no limit for each process.
+// openFiles returns 0, because Windows has no per-process limit on open files.
 func openFiles() uint64 { return 0 }

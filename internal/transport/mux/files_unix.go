@@ -4,7 +4,7 @@ package mux
 
 import "syscall"
 
-// openFiles returns how many files this process may open, or 0 if that is not known.
+// openFiles returns this process's limit on open files, or 0 if it is unknown.
 func openFiles() uint64 {
 	var limit syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {

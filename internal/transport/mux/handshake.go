@@ -13,9 +13,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// magic begins both handshake messages. The dialer sends magic, kind (1 byte), length (2 bytes, big
-// endian) and a Hello. The acceptor replies with magic, length and a Welcome. Nothing else is sent
-// before that reply, and neither side reads ahead.
+// magic is the prefix of both handshake messages. The dialer sends magic, kind (1 byte), length (2
+// bytes, big endian) and a Hello. The acceptor replies with magic, length and a Welcome. Nothing
+// else is sent before that reply, and neither side reads ahead.
 const magic = "DLK1"
 
 // The first two bytes of a TLS stream: the record type and the major version.
@@ -55,7 +55,8 @@ func encodeWelcome(a wire.Welcome) []byte {
 	return append(p, w.Bytes()...)
 }
 
-// readHello reads exactly one Hello. For another protocol version it sets only Version and Kind.
+// readHello reads exactly one Hello. If the peer uses a different protocol version, only Version
+// and Kind are set.
 func readHello(r io.Reader) (wire.Hello, error) {
 	head := make([]byte, helloHeader)
 	body, err := readOpening(r, head, MaxHello)
@@ -81,8 +82,8 @@ func readHello(r io.Reader) (wire.Hello, error) {
 	return h, nil
 }
 
-// readWelcome reads exactly one Welcome. For another protocol version it sets only Version, Refusal
-// and Text.
+// readWelcome reads exactly one Welcome. If the peer uses a different protocol version, only
+// Version, Refusal and Text are set.
 func readWelcome(r io.Reader) (wire.Welcome, error) {
 	body, err := readOpening(r, make([]byte, welcomeHeader), MaxWelcome)
 	if err != nil {
@@ -97,8 +98,8 @@ func readWelcome(r io.Reader) (wire.Welcome, error) {
 	return a, err
 }
 
-// readOpening fills head, which begins with the magic and ends with a length, and reads the body of
-// that length.
+// readOpening reads a handshake message's header into head, and returns the body that follows. The
+// header starts with magic, and its last two bytes are the body's length.
 func readOpening(r io.Reader, head []byte, limit int) ([]byte, error) {
 	if _, err := io.ReadFull(r, head); err != nil {
 		return nil, err
@@ -118,7 +119,8 @@ func readOpening(r io.Reader, head []byte, limit int) ([]byte, error) {
 	return body, err
 }
 
-// errNewServerID ends a handshake whose certificate names this process's previous server ID.
+// errNewServerID aborts a handshake if this process's server ID changed partway through, so that
+// its certificate names the previous ID.
 var errNewServerID = fmt.Errorf("this process has just taken a new server ID: %w", net.ErrClosed)
 
 // clientHandshake runs the dialing side of the handshake. Close c to interrupt it.
@@ -138,8 +140,8 @@ func (m *Mux) clientHandshake(c *Conn, addr string, target wire.UUID, outsider b
 	h.Kind = c.kind
 	h.Target = target
 	if outsider {
-		// The instance is a new one, because release v0.1.0 would take a known instance without a
-		// cluster as a sign that this process holds no locks any more.
+		// Use a fresh instance ID. A v0.1.0 peer that saw a known instance without a cluster would
+		// conclude that this process no longer holds any locks.
 		h.Cluster = wire.UUID{}
 		h.HeldFor = 0
 		h.Instance = wire.NewUUID()
@@ -201,8 +203,8 @@ func (m *Mux) serve(c *Conn) {
 	deadline := time.Now().Add(HandshakeTimeout)
 	h, a, err := m.serverHandshake(c, deadline)
 	if err != nil || a.Refusal != 0 {
-		// Members are not charged, because after a pause of this process all their dials that have timed
-		// out arrive at once.
+		// Don't charge members. When this process resumes from a pause, all of their timed-out dials
+		// arrive together.
 		if !c.member {
 			m.chargeRejection()
 		}
@@ -215,15 +217,15 @@ func (m *Mux) serve(c *Conn) {
 	defer timer.Stop()
 	select {
 	case ch <- c:
-	case <-c.closing: // by Mute, CloseStreams or Close
+	case <-c.closing: // closed by Mute, CloseStreams or Close
 	case <-timer.C:
 		c.Close()
 		m.logRefusal(c, h, a, errors.New("this process does not accept streams of this kind"))
 	}
 }
 
-// serverHandshake reads the Hello and writes the Welcome. A refusal is in the Welcome; an error
-// means that the exchange itself failed.
+// serverHandshake reads the Hello and writes the Welcome. A refusal is reported in the Welcome; an
+// error means that the exchange itself failed.
 func (m *Mux) serverHandshake(c *Conn, deadline time.Time) (wire.Hello, wire.Welcome, error) {
 	server := m.cfg.Self(wire.KindCall, wire.UUID{}).Server
 	if err := m.secure(c, deadline, asServer); err != nil {
@@ -258,28 +260,29 @@ func (m *Mux) serverHandshake(c *Conn, deadline time.Time) (wire.Hello, wire.Wel
 	return h, a, c.Conn.SetDeadline(time.Time{})
 }
 
-// refuseUnauthenticated sends a refusal in plaintext, without the name and IDs of this process.
+// refuseUnauthenticated sends a refusal in plaintext, without revealing this process's name or IDs.
 func (m *Mux) refuseUnauthenticated(c *Conn, a wire.Welcome) (wire.Welcome, error) {
 	a.Version = wire.ProtocolVersion
 	_, err := c.raw.Write(encodeWelcome(a))
 	return a, err
 }
 
-// queueFor returns the accept channel of kind. The caller must not hold m.mu.
+// queueFor returns the accept channel for kind. The caller must not hold m.mu.
 func (m *Mux) queueFor(kind wire.Kind) chan *Conn {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.channel(kind)
 }
 
-// The sides of a handshake.
+// Values for secure's server argument.
 const (
 	asServer = true
 	asClient = false
 )
 
-// secure sets the handshake's deadline and wraps the raw stream. An incoming stream must send its
-// first message within FirstByteTimeout, so that it does not waste a file descriptor.
+// secure sets the handshake deadline and wraps the raw stream with Config.Secure. An incoming
+// stream must send its first message within FirstByteTimeout, so that an idle connection doesn't
+// tie up a file descriptor.
 func (m *Mux) secure(c *Conn, deadline time.Time, server bool) error {
 	first := deadline
 	if server {
@@ -304,7 +307,7 @@ func (m *Mux) secure(c *Conn, deadline time.Time, server bool) error {
 			c.protectedUntil = began.Add(stallAfter)
 		}
 		m.mu.Unlock()
-		_ = c.raw.SetDeadline(deadline) // fails only on a closed stream, like the next read
+		_ = c.raw.SetDeadline(deadline) // fails only if closed; the next read reports that
 		return func() { m.budget.computed(time.Now(), &a, time.Since(began)) }, nil
 	})
 	m.budget.end(time.Now(), &a, err == nil)
@@ -318,7 +321,8 @@ func (m *Mux) secure(c *Conn, deadline time.Time, server bool) error {
 	return nil
 }
 
-// decide returns the reply to a Hello. An accepted stream counts as open from then on.
+// decide returns the reply to a Hello. If it accepts the stream, the stream counts toward the limit
+// on open streams from then on.
 func (m *Mux) decide(c *Conn, h wire.Hello) wire.Welcome {
 	self := m.cfg.Self(h.Kind, wire.UUID{})
 	if m.cfg.OnHandshake != nil && h.Version == wire.ProtocolVersion && h.Group == self.Group {
@@ -342,7 +346,7 @@ func (m *Mux) decide(c *Conn, h wire.Hello) wire.Welcome {
 	return a
 }
 
-// admit checks the Hello h, and returns a refusal or the Welcome of Config.Admit.
+// admit checks h, and returns either a refusal or the Welcome from Config.Admit.
 func (m *Mux) admit(c *Conn, h, self wire.Hello) wire.Welcome {
 	switch {
 	case h.Version != wire.ProtocolVersion:
@@ -350,8 +354,9 @@ func (m *Mux) admit(c *Conn, h, self wire.Hello) wire.Welcome {
 	case !isKnownKind(h.Kind):
 		return refuse(wire.RefusedMuted, "there are no streams of kind %q", h.Kind)
 	case h.Kind == wire.KindRaft && (h.Target.IsZero() || h.Target != self.Server):
-		// Never accept Raft messages for another server, even if Admit would
-		// (docs/contributing/hazards.md, row 4).
+		// Invariant: Raft messages only reach the server they are addressed to, regardless of what Admit
+		// would allow. Otherwise a new process at a reused address could vote or acknowledge entries on
+		// its predecessor's behalf (docs/contributing/hazards.md, row 4).
 		return refuse(wire.RefusedTarget, "server %s was wanted, this is %s", h.Target, self.Server)
 	}
 	var a wire.Welcome
@@ -398,7 +403,7 @@ func (m *Mux) markOpen(c *Conn, kind wire.Kind, a wire.Welcome) wire.Welcome {
 	return a
 }
 
-// raftStreams counts the incoming Raft streams; m.mu is held.
+// raftStreams returns the number of incoming Raft streams. m.mu must be held.
 func (m *Mux) raftStreams() (n int) {
 	for c := range m.streams {
 		if c.incoming && c.kind == wire.KindRaft {
@@ -412,7 +417,8 @@ func refuse(why wire.Refusal, format string, args ...any) wire.Welcome {
 	return wire.Welcome{Refusal: why, Text: fmt.Sprintf(format, args...)}
 }
 
-// logRefusal logs and records why an incoming handshake has failed: err, or else the refusal in a.
+// logRefusal logs and records why an incoming handshake failed. The reason is err if it is non-nil,
+// and otherwise the refusal in a.
 func (m *Mux) logRefusal(c *Conn, h wire.Hello, a wire.Welcome, err error) {
 	if m.ctx.Err() != nil {
 		return
@@ -425,7 +431,7 @@ func (m *Mux) logRefusal(c *Conn, h wire.Hello, a wire.Welcome, err error) {
 		}
 		switch {
 		case ClosedByPeer(err) || errors.Is(err, net.ErrClosed):
-			// A health check, or a process that stops.
+			// Probably a health check, or a process that is shutting down.
 			m.log.Debug("connection closed before its handshake", "addr", c.RemoteAddr().String(), "member", h.Name, "error", err)
 		case m.logDue(c.host, reason):
 			m.log.Warn("peer rejected: "+advice, "addr", c.RemoteAddr().String(), "member", h.Name, "reason", reason, "error", err)
@@ -443,8 +449,8 @@ func (m *Mux) logRefusal(c *Conn, h wire.Hello, a wire.Welcome, err error) {
 	}
 }
 
-// KindOf returns the kind of a stream from the first bytes that its dialer has sent. It returns 0
-// if the kind is not visible, as always with Secure.
+// KindOf returns a stream's kind, given the first bytes sent by its dialer. It returns 0 if the
+// kind isn't visible, which is always the case with Config.Secure.
 func KindOf(opening []byte) wire.Kind {
 	if len(opening) <= len(magic) || string(opening[:len(magic)]) != magic {
 		return 0

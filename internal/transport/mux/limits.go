@@ -2,11 +2,12 @@ package mux
 
 import "github.com/godistlock/distlock/internal/base"
 
-// Limits on the resources of incoming streams. The limits per host are high, because a thousand
-// processes may share one address. A stream beyond a limit is closed, and a member dials again.
+// Resource limits for incoming streams. The per-host limits are high, because a thousand processes
+// may share one address. A stream that exceeds a limit is closed, and if it came from a member, the
+// member redials.
 //
-// A leader that reaches these limits stays the leader. The same peers would connect to its
-// successor, and an attacker could force changes of leadership.
+// A leader doesn't step down when it reaches these limits. The same peers would just connect to its
+// successor, and an attacker could use that to force leader changes.
 const (
 	HandshakeTimeout = base.TaskTimeout  // for the whole handshake, on both sides
 	FirstByteTimeout = base.CallTimeout  // for the first message of a handshake
@@ -15,20 +16,20 @@ const (
 	MaxWelcome       = 2048              // bytes
 	MaxPending       = 1024              // concurrent incoming handshakes; half per host
 	MaxStreams       = 16384             // open incoming streams; half per host
-	// MaxRaftStreams limits the incoming Raft streams. Each costs Raft 256 KiB, and seven voters and
-	// two standbys need few.
+	// MaxRaftStreams limits the number of incoming Raft streams. Raft allocates 256 KiB for each, and
+	// even seven voters and two standbys need only a few.
 	MaxRaftStreams = 256
 )
 
-// Shares of the process's file descriptors that incoming streams may use. The application needs the
-// rest.
+// The fractions of the process's file descriptor limit that incoming streams may use. The rest is
+// left for the application.
 const (
 	pendingShare = 1.0 / 16 // for handshakes
-	openShare    = 3.0 / 4  // for open streams: their peers are members
+	openShare    = 3.0 / 4  // for open streams, whose peers are members
 )
 
-// limitsFor returns the limits on handshakes and open streams for a process that may open the given
-// number of files. 0 means unlimited files.
+// limitsFor returns the limits on handshakes and open streams, given the process's limit on open
+// files. If files is 0, that limit is treated as unlimited.
 func limitsFor(files uint64) count {
 	most := count{pending: MaxPending, open: MaxStreams}
 	if files == 0 {
@@ -40,17 +41,17 @@ func limitsFor(files uint64) count {
 	}
 }
 
-// count is the number of streams in their handshake and after it.
+// count is a number of streams, split into those still handshaking and those that are open.
 type count struct{ pending, open int }
 
 // load counts incoming streams. Guarded by Mux.mu.
 type load struct {
-	limit count // the limit for all hosts; one host may use half
+	limit count // across all hosts; a single host may use half
 	total count
 	hosts map[string]count // has no zero entries
 }
 
-// tryBegin reserves a slot for a handshake of host, and reports whether one was free.
+// tryBegin reserves a slot for a handshake from host, and reports whether one was free.
 func (l *load) tryBegin(host string) bool {
 	if l.isFull(host) {
 		return false
@@ -59,14 +60,15 @@ func (l *load) tryBegin(host string) bool {
 	return true
 }
 
-// isFull reports whether there is no slot for another handshake of host.
+// isFull reports whether there is no slot for another handshake from host.
 func (l *load) isFull(host string) bool {
 	return l.total.pending >= l.limit.pending || l.hosts[host].pending >= l.limit.pending/2
 }
 
-// busiestHost returns the host that must free a slot for host when all slots are taken. That is the
-// host with the most handshakes, if it has at least two more than host, or host has none. So an
-// attacker with many addresses cannot block the first handshake of another host.
+// busiestHost returns the host that should lose a slot to host when all slots are taken. It picks
+// the host with the most pending handshakes, provided that it has at least two more than host, or
+// host has none. This way an attacker with many addresses can't block another host's first
+// handshake.
 func (l *load) busiestHost(host string) (string, bool) {
 	if l.total.pending < l.limit.pending || l.hosts[host].pending >= l.limit.pending/2 {
 		return "", false
@@ -83,7 +85,8 @@ func (l *load) busiestHost(host string) (string, bool) {
 	return busiest, busiest != ""
 }
 
-// tryOpen counts a handshake as an open stream, and reports whether the limits allow that.
+// tryOpen converts a handshake slot into an open-stream slot, and reports whether the limits
+// allowed it.
 func (l *load) tryOpen(host string) bool {
 	h := l.hosts[host]
 	if l.total.open >= l.limit.open || h.open >= l.limit.open/2 {
@@ -93,7 +96,7 @@ func (l *load) tryOpen(host string) bool {
 	return true
 }
 
-// end frees the slot of a handshake or an open stream.
+// release frees the slot held by a handshake or an open stream.
 func (l *load) end(host string, pending bool) {
 	if pending {
 		l.add(host, count{pending: -1})

@@ -17,7 +17,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// ErrMuted is matched by the error of a Dial whose kind this process has muted.
+// ErrMuted is wrapped by Dial's error if this process has muted that kind of stream.
 var ErrMuted = errors.New("streams of this kind are muted here")
 
 // Secured is a stream whose peer has a trusted certificate.
@@ -40,8 +40,8 @@ type Config struct {
 	Dial     func(ctx context.Context, addr string) (net.Conn, error)
 	Hold     func() (io.Closer, error) // see Network.Hold
 
-	// Self describes this process. The Mux sends the result when it dials, and uses it for the
-	// fields of a Welcome that Admit leaves zero. The Mux sets Version, Kind and Target. Self is
+	// Self describes this process. The Mux sends the result when it dials, and uses it to fill in any
+	// Welcome fields that Admit leaves zero. The Mux sets Version, Kind and Target itself. Self is
 	// called concurrently and must not block.
 	Self func(kind wire.Kind, target wire.UUID) wire.Hello
 
@@ -50,48 +50,48 @@ type Config struct {
 	// streams. Admit runs on the handshake's goroutine and must not block.
 	Admit func(h wire.Hello) wire.Welcome
 
-	// OnHandshake, if set, receives the cluster and the HeldFor of each Hello and Welcome of this
-	// group and protocol version, even if the stream is refused. It must not block.
+	// OnHandshake, if set, is called with the Cluster and HeldFor fields of every Hello and Welcome
+	// that has our group and protocol version, even if the stream is refused. It must not block.
 	OnHandshake func(cluster wire.UUID, heldFor time.Duration)
 
-	// Secure wraps a raw stream before a byte of the Hello is sent or read. The stream's deadline is
-	// set, and it is closed when the Mux closes. Nil leaves the stream as it is.
+	// Secure wraps a raw stream before any of the Hello is sent or read. The stream already has a
+	// deadline, and is closed when the Mux closes. If Secure is nil, streams aren't wrapped.
 	Secure Secure
 
-	Lag     *base.Lag // says when readers poll; may be nil
+	Lag     *base.Lag // determines when readers poll; may be nil
 	Spawner *base.Spawner
-	Logger  *slog.Logger // nil: nothing is logged
+	Logger  *slog.Logger // nil disables logging
 }
 
-// Mux accepts and dials the streams of one port. It is safe for concurrent use.
+// Mux accepts and dials streams for one port. It is safe for concurrent use.
 type Mux struct {
 	cfg     Config
 	log     *slog.Logger
-	repeats base.KeyedRepeats // see logDue
-	ctx     context.Context   // ends at Close: dials in progress end with it
+	repeats base.KeyedRepeats // see shouldLog
+	ctx     context.Context   // cancelled by Close, which aborts dials in progress
 	cancel  context.CancelFunc
-	// The accept loop and the handshakes of incoming streams; Close waits for them.
+	// wg tracks the accept loop and incoming handshakes. Close waits for them.
 	wg base.WaitGroup
 
 	mu      sync.Mutex // guards the fields below
-	closed  bool       // Close has begun
+	closed  bool       // Close has been called
 	ended   bool       // the accept channels are closed
 	streams map[*Conn]struct{}
 	muted   map[wire.Kind]bool
 	accept  map[wire.Kind]chan *Conn
 	load    load               // counts the incoming streams
-	pending map[*Conn]struct{} // the incoming streams that are in their handshake
+	pending map[*Conn]struct{} // incoming streams that are still handshaking
 	refused bucket             // rate-limits the accept loop
 
 	rejectedPeers rejectedPeers
 	reserve       reserve
-	budget        budget // limits the processor time of incoming handshakes
+	budget        budget // limits CPU time spent on incoming handshakes
 
 	acceptError atomic.Pointer[error] // the result of the latest Accept; nil after a success
-	polling     atomic.Int32          // the readers that poll; see polling.go
+	polling     atomic.Int32          // number of polling readers; see polling.go
 }
 
-// New starts accepting streams.
+// New returns a Mux that immediately starts accepting streams on cfg.Listener.
 func New(cfg Config) *Mux { return newMux(cfg, limitsFor(openFiles())) }
 
 func newMux(cfg Config, limit count) *Mux {
@@ -112,7 +112,7 @@ func newMux(cfg Config, limit count) *Mux {
 	}
 	m.reserve.fill()
 	m.ctx, m.cancel = context.WithCancel(context.Background())
-	m.cfg.Spawner.GoIn(&m.wg, m.acceptLoop) // ends when Close closes the listener
+	m.cfg.Spawner.GoIn(&m.wg, m.acceptLoop) // exits when Close closes the listener
 	return m
 }
 
@@ -122,15 +122,15 @@ func (m *Mux) Addr() net.Addr { return m.cfg.Listener.Addr() }
 // Done returns a channel that is closed when Close begins.
 func (m *Mux) Done() <-chan struct{} { return m.ctx.Done() }
 
-// Accept returns the channel of incoming streams of kind. The Mux closes a stream that is not
-// received within HandshakeTimeout. Close closes the channel.
+// Accept returns the channel on which incoming streams of the given kind are delivered. The Mux
+// closes any stream that isn't received within HandshakeTimeout. Close closes the channel.
 func (m *Mux) Accept(kind wire.Kind) <-chan *Conn {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.channel(kind)
 }
 
-// channel returns the accept channel of kind; m.mu is held.
+// channel returns the accept channel for kind. m.mu must be held.
 func (m *Mux) channel(kind wire.Kind) chan *Conn {
 	ch := m.accept[kind]
 	if ch == nil {
@@ -143,8 +143,9 @@ func (m *Mux) channel(kind wire.Kind) chan *Conn {
 	return ch
 }
 
-// Mute disables (on) or enables the streams of kind. Muting closes all of them, even during their
-// handshake. The Mux then refuses incoming streams with RefusedMuted, and Dial returns ErrMuted.
+// Mute disables streams of the given kind if on is true, and re-enables them otherwise. Muting
+// closes all such streams, even in mid-handshake. While a kind is muted, the Mux refuses incoming
+// streams with RefusedMuted, and Dial returns ErrMuted.
 func (m *Mux) Mute(kind wire.Kind, on bool) {
 	m.mu.Lock()
 	m.muted[kind] = on
@@ -154,12 +155,12 @@ func (m *Mux) Mute(kind wire.Kind, on bool) {
 	}
 }
 
-// CloseStreams closes the streams of kind that are open now, dialed and accepted.
+// CloseStreams closes all currently open streams of the given kind, both dialed and accepted.
 func (m *Mux) CloseStreams(kind wire.Kind) {
 	m.closeAll(net.ErrClosed, kind)
 }
 
-// closeAll closes the tracked streams of kind, or all when kind is 0.
+// closeAll closes all tracked streams of the given kind, or of every kind if kind is 0.
 func (m *Mux) closeAll(cause error, kind wire.Kind) {
 	m.mu.Lock()
 	var victims []*Conn
@@ -175,8 +176,8 @@ func (m *Mux) closeAll(cause error, kind wire.Kind) {
 	}
 }
 
-// Close closes the listener and every stream, accepted or dialed, and returns when the Mux's
-// goroutines have ended. A second call waits too.
+// Close closes the listener and every stream, accepted or dialed, and waits for the Mux's
+// goroutines to exit. Subsequent calls wait too.
 func (m *Mux) Close() error {
 	m.mu.Lock()
 	first := !m.closed
@@ -193,7 +194,7 @@ func (m *Mux) Close() error {
 	m.mu.Lock()
 	m.ended = true
 	for _, ch := range m.accept {
-		close(ch) // only handshakes send, and they have ended
+		close(ch) // safe: only handshakes send, and they have all exited
 	}
 	m.mu.Unlock()
 	if errors.Is(err, net.ErrClosed) {
@@ -213,7 +214,7 @@ func (m *Mux) track(c *Conn) error {
 	return nil
 }
 
-// usable returns an error if the Mux is closed or kind is muted; m.mu is held.
+// usable returns an error if the Mux is closed or kind is muted. m.mu must be held.
 func (m *Mux) usable(kind wire.Kind) error {
 	switch {
 	case m.closed:
@@ -243,25 +244,25 @@ func (m *Mux) untrack(c *Conn) {
 }
 
 const (
-	// The pause after a failed Accept doubles between these bounds, as in package net/http.
+	// The backoff after a failed Accept doubles between these bounds, as in net/http.
 	acceptBackoffMin = 5 * time.Millisecond
 	acceptBackoffMax = time.Second
 
-	// A handshake that is rejected by its first message costs 100 to 140 µs. This charge admits 1,250
-	// in a second, which need less than a fifth of one core. Further connections wait in the kernel.
-	// Few are served in a row, because a Lock may wait behind them.
+	// Rejecting a handshake on its first message costs 100 to 140 µs. This charge allows 1,250
+	// rejections per second, which takes less than a fifth of one core. Any further connections wait
+	// in the kernel's backlog. The burst is small, because a Lock call may be waiting behind them.
 	rejectionCharge = 80 * time.Microsecond
 	rejectionBurst  = 16 * rejectionCharge
 	acceptPause     = 2 * time.Millisecond
-	// After a pause, the next connections are likely from the same flood.
+	// For floodWindow after throttling, assume that new connections are part of the same flood.
 	floodWindow = 100 * time.Millisecond
 )
 
 // acceptLoop accepts connections until the listener is closed. It retries with backoff after
-// temporary errors, such as a lack of file descriptors.
+// temporary errors, such as running out of file descriptors.
 func (m *Mux) acceptLoop() {
 	backoff := acceptBackoffMin
-	var resumed time.Time // after the last pause
+	var resumed time.Time // when the loop last resumed after throttling
 	for {
 		raw, err := m.acceptNext()
 		if err == nil {
@@ -269,7 +270,8 @@ func (m *Mux) acceptLoop() {
 			m.acceptError.Store(nil)
 			m.incoming(raw)
 			if time.Since(resumed) < floodWindow {
-				// Let the handshake run first. Otherwise hundreds are accepted before one is rejected.
+				// Let the handshake run first. Otherwise we would accept hundreds of connections before
+				// rejecting any.
 				runtime.Gosched()
 			}
 			if m.mustPause() {
@@ -303,15 +305,16 @@ func (m *Mux) chargeRejection() {
 	m.refused.spend(time.Now(), rejectionCharge)
 }
 
-// mustPause reports whether the recent rejections have cost so much that the accept loop must
-// pause.
+// mustPause reports whether recent rejections have cost enough that the accept loop should be
+// throttled.
 func (m *Mux) mustPause() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.refused.spend(time.Now(), 0) > rejectionBurst
 }
 
-// logDue reports whether a line about host and reason is to be logged now.
+// shouldLog rate-limits log messages. It reports whether one about host and reason may be logged
+// now.
 func (m *Mux) logDue(host, reason string) bool { return m.repeats.Due(time.Now(), host+" "+reason) }
 
 // pause waits for d, or until Close.
@@ -322,7 +325,7 @@ func (m *Mux) pause(d time.Duration) {
 	}
 }
 
-// AcceptError returns the error of the latest attempt to accept a connection, or nil.
+// AcceptError returns the error from the most recent attempt to accept a connection, or nil.
 func (m *Mux) AcceptError() error {
 	if err := m.acceptError.Load(); err != nil {
 		return *err
@@ -330,7 +333,7 @@ func (m *Mux) AcceptError() error {
 	return nil
 }
 
-// incoming starts the handshake of a raw stream, if a slot is free.
+// incoming starts the handshake on a newly accepted connection, or closes it if no slot is free.
 func (m *Mux) incoming(raw net.Conn) {
 	c := &Conn{mux: m, host: hostOf(raw), incoming: true, pending: true, closing: make(chan struct{})}
 	c.use(raw)
@@ -346,8 +349,8 @@ func (m *Mux) incoming(raw net.Conn) {
 		}
 		return
 	}
-	// This is safe while Close waits, because the accept loop keeps the count of wg above zero.
-	// The goroutine ends within HandshakeTimeout, or when Close closes the stream.
+	// Adding to wg is safe even while Close is waiting, because the accept loop keeps its counter
+	// above zero. The goroutine exits within HandshakeTimeout, or when Close closes the stream.
 	m.cfg.Spawner.GoIn(&m.wg, func() { m.serve(c) })
 }
 
@@ -366,11 +369,11 @@ func (m *Mux) beginHandshake(c *Conn) bool {
 	return true
 }
 
-// hostOf returns the host that a stream counts for, as hostIn does.
+// hostOf returns the host whose limits a stream counts against. See hostIn.
 func hostOf(nc net.Conn) string { return hostIn(nc.RemoteAddr().String()) }
 
-// hostIn returns the host of addr. For IPv6 it returns the /64 network, because one machine can use
-// all addresses in it.
+// hostIn returns the host part of addr. For IPv6 it returns the /64 network, because one machine
+// can use every address in it.
 func hostIn(addr string) string {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -390,23 +393,23 @@ func hostIn(addr string) string {
 	return network.String()
 }
 
-// Dial opens a stream of kind to addr. target is the ID of the wanted server. Zero means any
-// server, and is not allowed for Raft. ctx limits the dial and the handshake, which takes at most
-// HandshakeTimeout. The returned stream has no deadline.
+// Dial opens a stream of the given kind to addr. target is the ID of the server we expect to reach.
+// Zero means any server, and isn't allowed for Raft streams. ctx bounds both the dial and the
+// handshake, which is also limited to HandshakeTimeout. The returned stream has no deadline.
 //
-// If the peer refuses the stream, the error is a *RefusedError. Dial fails at once with ErrMuted
-// while kind is muted, and with net.ErrClosed after Close.
+// If the peer refuses the stream, the error is a *RefusedError. Dial fails immediately with
+// ErrMuted while kind is muted, and with net.ErrClosed after Close.
 func (m *Mux) Dial(ctx context.Context, addr string, kind wire.Kind, target wire.UUID) (net.Conn, wire.Welcome, error) {
 	return m.open(ctx, addr, kind, target, asItself)
 }
 
-// DialAsOutsider opens a stream for calls to any server at addr, like a new process without a
-// cluster. So the members of another cluster accept the stream, in all releases.
+// DialAsOutsider opens an RPC stream to whichever server is at addr, identifying itself as a new
+// process with no cluster. Members of other clusters accept such a stream in every release.
 func (m *Mux) DialAsOutsider(ctx context.Context, addr string) (net.Conn, wire.Welcome, error) {
 	return m.open(ctx, addr, wire.KindCall, wire.UUID{}, asOutsider)
 }
 
-// The ways in which a dialer introduces itself.
+// Values for the outsider argument, which controls how a dialer identifies itself.
 const (
 	asOutsider = true
 	asItself   = false
@@ -459,7 +462,7 @@ func (m *Mux) dial(ctx context.Context, addr string, kind wire.Kind, target wire
 	err = m.clientHandshake(c, addr, target, outsider)
 	stoppedInTime := stop()
 	if !stoppedInTime && err == nil {
-		err = ctx.Err() // the handshake has succeeded, but ctx has already begun to close the stream
+		err = ctx.Err() // the handshake succeeded, but ctx is already closing the stream
 	}
 	if err != nil {
 		c.abort()

@@ -15,19 +15,20 @@ type Network interface {
 	// Listen opens TCP and UDP on the same port of bind (host:port). Port 0 picks one that is free for
 	// both.
 	Listen(bind string) (net.Listener, net.PacketConn, error)
-	// Dial opens a stream; ctx bounds the dialing only.
+	// Dial opens a stream. ctx only bounds the dial, not the stream's lifetime.
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 	// Hold occupies one file descriptor until the result is closed.
 	Hold() (io.Closer, error)
 }
 
-// portTries limits how many ports Listen tries until one is free for both TCP and UDP. Hyper-V
-// reserves ranges of 100 ports for UDP alone, often several in a row. Windows hands out the ports
-// for TCP in ascending order, so the tries must outlast all these ranges.
+// maxPortAttempts is how many ports Listen tries while looking for one that is free for both TCP
+// and UDP. Hyper-V reserves UDP-only ranges of 100 ports, often several in a row, and Windows
+// assigns TCP ports in ascending order, so we need enough attempts to get past all those ranges.
 const portTries = 2000
 
-// keepAlive detects a dead peer on streams without a deadline, such as those of Raft's handlers:
-// docs/contributing/hazards.md, row 19. The kernel counts these times in whole seconds.
+// keepAlive detects dead peers on streams that have no deadline, such as those served by Raft's
+// handlers (docs/contributing/hazards.md, row 19). The kernel measures these times in whole
+// seconds.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 5 * time.Second, Count: 3}
 
 // System returns the machine's network. Its streams use TCP keepalive and, as always in Go,
@@ -56,7 +57,7 @@ func (s system) Listen(bind string) (net.Listener, net.PacketConn, error) {
 	if anyPort {
 		tries = portTries
 	}
-	// TCP comes first, because a TCP port is more often in use.
+	// Bind TCP first, because TCP ports are more likely to be in use.
 	for try := 1; ; try++ {
 		l, err := s.listen(net.JoinHostPort(host, port))
 		if err != nil {

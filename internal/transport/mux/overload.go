@@ -2,10 +2,10 @@ package mux
 
 import "time"
 
-// floodAdvice ends the warnings about too many handshakes.
+// floodAdvice is appended to warnings about too many handshakes.
 const floodAdvice = "a short burst is normal when many processes start; if this persists, block that address from this port"
 
-// makeRoom evicts one pending handshake if there is no slot for another handshake of host.
+// evictIfFull evicts one pending handshake if there is no slot for another handshake from host.
 func (m *Mux) makeRoom(host string) {
 	victim := m.chooseVictim(host)
 	if victim == nil {
@@ -17,9 +17,9 @@ func (m *Mux) makeRoom(host string) {
 	}
 }
 
-// chooseVictim returns the handshake that makeRoom closes, or nil. Unless another host has more
-// handshakes, the victim is a silent or stalled handshake of host itself. So an attacker at the
-// address of a member does not keep the member out.
+// chooseVictim returns the handshake for evictIfFull to close, or nil. Unless another host has more
+// pending handshakes, it picks an idle or stalled one from host itself. This keeps an attacker that
+// shares a member's address from locking that member out.
 func (m *Mux) chooseVictim(host string) *Conn {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -38,10 +38,9 @@ func (m *Mux) chooseVictim(host string) *Conn {
 	return nil
 }
 
-// unprovenFirst returns a handshake whose dialer is not known to be a member, of the host busiest
-// if possible. If all handshakes seem to be from members, it returns one of busiest, because an
-// attacker may have replayed its first message.
-// m.mu is held.
+// unprovenFirst picks a handshake whose dialer isn't known to be a member, preferably from the host
+// busiest. If every handshake appears to be from a member, it still picks one from busiest, because
+// an attacker may have replayed a member's first message. m.mu must be held.
 func (m *Mux) unprovenFirst(busiest string) (victim *Conn) {
 	for c := range m.pending {
 		switch {

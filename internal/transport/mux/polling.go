@@ -9,43 +9,46 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// The library shares Go's scheduler with its application. If that computes in many goroutines, it
-// takes long until all runnable goroutines have run once. That time is a lap of the run queue. How
-// many laps a goroutine waits for a processor depends on what has woken it:
+// The library shares the Go scheduler with its application. If the application has many CPU-bound
+// goroutines, it can take a long time for every runnable goroutine to run once. We call that time
+// the run-queue latency. How long a goroutine waits for a CPU depends on what woke it:
 //
-//   - After the network, a yield or a slow system call, it goes to the end of the global queue.
-//     That costs one lap.
-//   - After a channel or a timer, it runs next on its processor. If another goroutine is woken
-//     there first, it goes to the end of that processor's queue, which costs at most one lap.
+//   - After network I/O, a yield or a slow system call, it goes to the back of the global run
+//     queue, and waits for the full run-queue latency.
+//   - After a channel operation or a timer, it runs next on its P. If another goroutine is woken on
+//     that P first, it moves to the back of the P's local queue, and waits for at most the
+//     run-queue latency.
 //
-// This is how runtime/proc.go of Go 1.26 works, and only speed depends on it. A lock or a renewal
-// waits for the network four times: at the leader, at a follower, at the leader again, and at the
-// caller. Up to two more waits come first, because Raft has only one request in flight for each
-// follower. After a leader is killed, 17 such waits pass until the first renewal. So count the laps
-// before you add a goroutine, a yield or a round trip to one of these paths.
+// This describes runtime/proc.go in Go 1.26, and only performance depends on it. A lock request or
+// renewal waits for the network four times: at the leader, at a follower, at the leader again, and
+// at the caller. Up to two more waits can precede these, because Raft keeps only one request in
+// flight per follower. After a leader is killed, it takes 17 such waits to complete the first
+// renewal. Count the waits before adding a goroutine, a yield or a round trip to any of these
+// paths.
 //
-// While this process is busy (base.Lag.IsBusy), a reader therefore does not wait for the network.
-// It sleeps for a moment and looks at its socket, until there is input. A read then follows, with
-// its usual deadline. Windows lacks this.
+// To avoid that latency, readers don't block on the network while this process is busy
+// (base.Lag.IsBusy). Instead they alternate between sleeping briefly and polling their socket until
+// it has input, and then read with the usual deadline. This isn't implemented on Windows.
 //
-// A simulation has no run queue, so only "make bench-overload" shows what polling gains.
+// Simulations have no run queue, so only "make bench-overload" shows the benefit of polling.
 
 const (
-	// pollsPerLap is how often a reader looks at its socket during one lap of the run queue.
+	// pollsPerRunQueueLatency is how many times a reader polls its socket in the time it takes every
+	// runnable goroutine to run once.
 	pollsPerLap = 32
-	// maxPolling bounds the readers that poll, because a leader may have thousands. They would waste
-	// processor time, and overflow the 256 places of a processor's queue into the global one.
+	// maxPolling limits the number of polling readers, since a leader may have thousands of readers.
+	// They would waste CPU, and overflow a P's 256-slot local run queue into the global one.
 	maxPolling = 64
 )
 
-// polledConn is the raw stream of a Conn on a real network.
+// polledConn is a Conn's raw stream on a real network. Its Read polls while the process is busy.
 type polledConn struct {
 	net.Conn
 	socket syscall.RawConn
 	stream *Conn
 }
 
-// use makes raw the raw stream of c.
+// use sets c's raw stream, wrapping it for polling if it has a socket.
 func (c *Conn) use(raw net.Conn) {
 	if socket := socketOf(raw); socket != nil {
 		raw = &polledConn{Conn: raw, socket: socket, stream: c}
@@ -59,7 +62,7 @@ func socketOf(endpoint any) syscall.RawConn {
 	if !ok {
 		return nil
 	}
-	socket, _ := conn.SyscallConn() // nil after an error
+	socket, _ := conn.SyscallConn() // nil on error
 	return socket
 }
 
@@ -75,7 +78,8 @@ func (p *polledConn) Read(b []byte) (int, error) {
 
 // mustWait reports whether a read would block.
 func (p *polledConn) mustWait() (blocks bool) {
-	// After Close or the deadline, the function is not called, and the read reports the error.
+	// If the stream is closed or its deadline has passed, the callback isn't run. We then return
+	// false, and the real read reports the error.
 	_ = p.socket.Read(func(fd uintptr) (done bool) {
 		blocks = lacksInput(fd)
 		return true
@@ -83,15 +87,16 @@ func (p *polledConn) mustWait() (blocks bool) {
 	return blocks
 }
 
-// isVital reports whether c polls regardless of maxPolling. All locks wait for Raft's streams, and
-// all locks of this process for a stream that it has dialed. Both are few.
+// isCritical reports whether c polls regardless of maxPolling. Every lock in the cluster depends on
+// Raft's streams, and every lock in this process depends on a stream that it dialed. There are few
+// of either.
 func (c *Conn) isVital() bool {
 	c.mux.mu.Lock()
 	defer c.mux.mu.Unlock()
 	return c.kind == wire.KindRaft || !c.incoming
 }
 
-// acceptNext is the listener's Accept, but polls like a reader.
+// acceptNext accepts the next connection, polling like a reader while the process is busy.
 func (m *Mux) acceptNext() (net.Conn, error) {
 	if socket := socketOf(m.cfg.Listener); socket != nil {
 		m.pollWhileBusy(func() (blocks bool) {
@@ -102,7 +107,7 @@ func (m *Mux) acceptNext() (net.Conn, error) {
 	return m.cfg.Listener.Accept()
 }
 
-// pollWhileBusy returns when mustWait is false, or when this process is not busy.
+// pollWhileBusy polls until mustWait returns false or this process is no longer busy.
 func (m *Mux) pollWhileBusy(mustWait func() bool) {
 	for m.cfg.Lag.IsBusy() && mustWait() {
 		pause := min(m.cfg.Lag.LapTime()/pollsPerLap, base.RoundTrip)

@@ -9,11 +9,12 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// RefusedError means that the peer refused a stream. Welcome has the reason and its name.
+// RefusedError means that the peer refused a stream. Welcome holds the reason and the peer's name.
 type RefusedError struct {
 	Addr    string
 	Welcome wire.Welcome
-	// The stream arrived at the address that was dialed: no NAT or proxy has sent it elsewhere.
+	// Direct is true if the stream arrived at the address we dialed, rather than being redirected by a
+	// NAT or proxy.
 	Direct bool
 }
 
@@ -33,7 +34,7 @@ func (e *RefusedError) Error() string {
 	return b.String()
 }
 
-// Why describes the refusing peer in a few words.
+// Why returns a short description of why the peer refused the stream.
 func (e *RefusedError) Why() string { return "it " + refusalText(e.Welcome.Refusal) }
 
 // RejectedPeerError means that authentication failed on a dialed stream, on either side.
@@ -69,7 +70,7 @@ func rejectionReason(err error) (reason string, ok bool) {
 	return "", false
 }
 
-// rejectionText describes a refusal from the view of the process that sent it.
+// rejectionText describes a refusal from the point of view of the process that sent it.
 func rejectionText(a wire.Welcome) string {
 	switch a.Refusal {
 	case wire.RefusedPlain:
@@ -116,7 +117,7 @@ func refusalName(r wire.Refusal) string {
 	return fmt.Sprintf("reason %d", r)
 }
 
-// IsAnotherProgram reports whether the error of a Dial shows that the port speaks another protocol.
+// IsAnotherProgram reports whether a Dial error shows that the port speaks a different protocol.
 func IsAnotherProgram(err error) bool {
 	var record tls.RecordHeaderError
 	return errors.Is(err, errNotDistlock) || errors.Is(err, errTLS) || errors.As(err, &record)

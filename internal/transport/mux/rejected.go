@@ -12,24 +12,25 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Limits on the number and the age of recorded rejections.
+// Limits on the number and age of recorded rejections.
 const (
-	maxRejectedPeers = 64              // for streams, and as many for gossip
-	rejectedPeerTTL  = 5 * time.Minute // long enough for an operator to find it
+	maxRejectedPeers = 64              // applies to streams and gossip separately
+	rejectedPeerTTL  = 5 * time.Minute // long enough for an operator to notice
 )
 
-// RejectedPeer is a process that cannot connect with this one until an operator fixes the cause.
+// RejectedPeer is a process that can't connect to this one until an operator fixes the cause.
 type RejectedPeer struct {
 	Addr     string // host:port if this process dialed or got a packet, otherwise only the host
-	Name     string // the name that the peer declares; "" if unknown
+	Name     string // the name the peer claims; "" if unknown
 	Reason   string // group, cluster, secret, version, identity or noise
 	Text     string // describes the problem
 	Incoming bool   // the peer dialed this process, or sent it a packet
 	Last     time.Time
 }
 
-// rejectedPeers records the latest rejection for each address and reason. A sender can forge the
-// source address of a packet. So gossip has its own share of the table, and never evicts an entry.
+// rejectedPeers records the latest rejection for each address and reason. A packet's source address
+// can be spoofed, so gossip rejections are kept in a separate map, and never evict an existing
+// entry.
 type rejectedPeers struct {
 	mu      sync.Mutex // guards the fields below
 	streams map[rejectedKey]RejectedPeer
@@ -38,7 +39,7 @@ type rejectedPeers struct {
 
 type rejectedKey struct{ addr, reason string }
 
-// note records a rejected handshake. At the limit it evicts the oldest one.
+// record records a rejected handshake, evicting the oldest one if the map is full.
 func (s *rejectedPeers) note(x RejectedPeer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -52,8 +53,8 @@ func (s *rejectedPeers) note(x RejectedPeer) {
 	s.streams[key] = x
 }
 
-// NoteRejectedGossip records that gossip has dropped input from addr. reason is one word, and text
-// describes the problem. All ports of a host share one entry.
+// RecordRejectedGossip records that the gossip layer dropped input from addr. reason is one word,
+// and text describes the problem. All ports on a host share one entry.
 func (m *Mux) NoteRejectedGossip(addr, reason, text string) {
 	key := rejectedKey{addr, text}
 	if host, _, err := net.SplitHostPort(addr); err == nil {
@@ -67,7 +68,8 @@ func (m *Mux) NoteRejectedGossip(addr, reason, text string) {
 	}
 }
 
-// hasRoom reports whether share can take an entry for key, if necessary in place of an expired one.
+// hasCapacity reports whether share can store an entry for key, removing expired entries if
+// necessary.
 func hasRoom(share map[rejectedKey]RejectedPeer, key rejectedKey) bool {
 	if _, ok := share[key]; ok {
 		return true
@@ -81,8 +83,8 @@ func removeExpired(share map[rejectedKey]RejectedPeer) {
 	maps.DeleteFunc(share, func(_ rejectedKey, x RejectedPeer) bool { return now.Sub(x.Last) >= rejectedPeerTTL })
 }
 
-// RejectedPeers lists the rejections of the last minutes: first the handshakes in both directions,
-// and then gossip. Each part is sorted by address.
+// RejectedPeers returns the rejections within the last rejectedPeerTTL: handshakes in either
+// direction first, then gossip. Each group is sorted by address.
 func (m *Mux) RejectedPeers() (all []RejectedPeer) {
 	s := &m.rejectedPeers
 	s.mu.Lock()
@@ -108,8 +110,8 @@ func isPermanent(r wire.Refusal) bool {
 	return false
 }
 
-// Both sides log a rejection, and neither knows whose settings are the right ones. So the advice
-// points to the process that is not ready, because the other one has found its cluster.
+// Both sides log a rejection, and neither knows whose settings are correct. The advice points the
+// operator to the process that isn't ready, because the ready one has already found its cluster.
 const (
 	credentialsAdvice = "if both processes belong to one service, correct the Secret or certificate of the one that is not ready; " +
 		"otherwise separate them by correcting Peers or using a firewall"
@@ -117,7 +119,7 @@ const (
 		"otherwise keep that client, such as an HTTP probe, away from this port"
 )
 
-// refusalAdvice says what an operator can do about the refusal r, which needs a warning.
+// refusalAdvice returns advice for the operator, to include in the warning about refusal r.
 func refusalAdvice(r wire.Refusal) string {
 	switch r {
 	case wire.RefusedVersion:
@@ -128,8 +130,9 @@ func refusalAdvice(r wire.Refusal) string {
 	return credentialsAdvice
 }
 
-// needsWarning reports whether the log warns of the permanent refusal r. Two clusters also meet in
-// a normal start, and then merge by themselves. Their leaders and gossip log any harm.
+// needsWarning reports whether to log a warning for the permanent refusal r. We don't for a cluster
+// mismatch, because two clusters can briefly coexist during a normal startup and then merge
+// automatically. If that causes any harm, their leaders and the gossip layer log it.
 func needsWarning(r wire.Refusal) bool { return r != wire.RefusedCluster }
 
 // refusedBy records and logs a permanent refusal by the process at addr.
@@ -139,13 +142,13 @@ func (m *Mux) refusedBy(addr string, a wire.Welcome, err error) {
 	}
 	reason := refusalName(a.Refusal)
 	m.rejectedPeers.note(RejectedPeer{Addr: addr, Name: a.Name, Reason: reason, Text: err.Error()})
-	// This line shares its limit with the "peer rejected" line.
+	// This message shares its rate limit with the "peer rejected" message.
 	if needsWarning(a.Refusal) && m.logDue(hostIn(addr), reason) {
 		m.log.Warn("peer rejected this process: "+refusalAdvice(a.Refusal), "addr", addr, "member", a.Name, "reason", reason, "error", err)
 	}
 }
 
-// noteRejection records and logs a failed authentication on a dialed stream.
+// recordRejection records and logs an authentication failure on a dialed stream.
 func (m *Mux) noteRejection(err *RejectedPeerError) {
 	if m.ctx.Err() != nil {
 		return
@@ -156,7 +159,7 @@ func (m *Mux) noteRejection(err *RejectedPeerError) {
 	}
 }
 
-// Describe returns Text with the address of the peer.
+// Describe returns Text, prefixed with the peer's address unless it already starts with it.
 func (x RejectedPeer) Describe() string {
 	if strings.HasPrefix(x.Text, x.Addr) {
 		return x.Text

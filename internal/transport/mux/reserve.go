@@ -9,15 +9,17 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// The application may use up the process's file descriptors, and take each one that becomes free.
-// The open streams still work, but after a change of the leader the session needs a new one, or its
-// locks are lost. So the Mux holds a few descriptors back, and frees one just before a dial that
-// would fail. Only streams for calls get them, because Raft and gossip do without this process.
+// The application may exhaust the process's file descriptors and grab each one that frees up. Open
+// streams keep working, but after a leader change the session needs a new stream, or it loses its
+// locks. The Mux therefore keeps a few descriptors in reserve, and releases one to retry a dial
+// that failed for lack of them. Only RPC streams may use the reserve, because Raft and gossip can
+// carry on without this process.
 
-// reserveSize covers the session, the events, and the parallel dials of a search for the leader.
+// reserveSize is enough for the session's stream, the event stream, and the parallel dials of a
+// leader search.
 const reserveSize = 8
 
-// reserve holds descriptors back.
+// reserve holds spare file descriptors.
 type reserve struct {
 	hold func() (io.Closer, error) // see Network.Hold; nil for no reserve
 
@@ -26,8 +28,8 @@ type reserve struct {
 	closed bool
 }
 
-// fill takes descriptors until the reserve is full or none is free. It follows each close of a
-// stream at once, before the application takes that descriptor.
+// fill acquires descriptors until the reserve is full or none are available. It is called right
+// after a stream closes, to claim that descriptor before the application does.
 func (r *reserve) fill() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -40,7 +42,7 @@ func (r *reserve) fill() {
 	}
 }
 
-// tryFree frees one descriptor, if there is one.
+// tryFree releases one reserved descriptor, and reports whether there was one.
 func (r *reserve) tryFree() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -62,7 +64,7 @@ func (r *reserve) close() {
 	r.closed = true
 }
 
-// connect opens a raw stream, if necessary with a descriptor of the reserve.
+// connect opens a raw stream, using a reserved descriptor if necessary.
 func (m *Mux) connect(ctx context.Context, addr string, kind wire.Kind) (net.Conn, error) {
 	raw, err := m.cfg.Dial(ctx, addr)
 	if OutOfFiles(err) && kind == wire.KindCall && m.reserve.tryFree() {
@@ -72,8 +74,8 @@ func (m *Mux) connect(ctx context.Context, addr string, kind wire.Kind) (net.Con
 	return raw, err
 }
 
-// Full returns an error if the process has no free descriptor beside the reserve, which it fills
-// first.
+// Full tops up the reserve, and then returns an error if the process has no other free file
+// descriptor.
 func (m *Mux) Full() error {
 	if m.cfg.Hold == nil {
 		return nil

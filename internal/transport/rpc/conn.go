@@ -14,13 +14,14 @@ import (
 )
 
 const (
-	// PingAfter is the time without input after which a ping is sent. A shorter time would wake idle
-	// processes more often.
+	// PingAfter is how long a connection may go without input before we send a ping. A shorter
+	// interval would wake idle processes more often.
 	PingAfter = 2 * time.Second
-	// BrokenAfter is the time without input after which the connection breaks. Two pings fit into it.
+	// BrokenAfter is how long a connection may go without input before it is considered broken. It
+	// leaves time for two pings.
 	BrokenAfter = 3 * PingAfter
 
-	MaxQueued    = 64 << 20 // bytes that wait to be written; more breaks the connection
+	MaxQueued    = 64 << 20 // unwritten bytes; exceeding this breaks the connection
 	MaxCalls     = 1024     // concurrent incoming calls; further calls get CodeBusy
 	MaxCallBytes = 64 << 20 // total body size of those calls; further calls get CodeBusy
 
@@ -30,14 +31,14 @@ const (
 // Handler handles the incoming calls and messages of a connection. Its methods must not call
 // Conn.Close, which waits for them. They may call Conn.Fail.
 type Handler interface {
-	// Call answers a call on its own goroutine, and may keep body. ctx ends when the caller cancels or
-	// the connection breaks, and Call must then return.
+	// Call handles an incoming call on its own goroutine, and may retain body. ctx is cancelled when
+	// the caller cancels or the connection breaks, and Call must then return.
 	Call(ctx context.Context, c *Conn, kind uint8, body []byte) ([]byte, error)
-	// Message receives the messages in the order of sending. It runs on the reader's goroutine, so it
-	// must not block. body is valid only during the call.
+	// Message receives messages in the order they were sent. It runs on the reader goroutine, so it
+	// must not block. body is only valid during the call.
 	Message(c *Conn, kind uint8, body []byte)
-	// Closed is called once, after all calls of Message and Call have returned. It must not wait for
-	// the connection.
+	// Closed is called once, after all Message and Call invocations have returned. It must not wait
+	// for the connection to finish closing.
 	Closed(c *Conn)
 }
 
@@ -47,10 +48,10 @@ type Conn struct {
 	handler Handler
 	spawner *base.Spawner
 
-	ctx     context.Context // the parent context of incoming calls; ends with the connection
+	ctx     context.Context // parent of incoming calls' contexts; cancelled by Fail
 	cancel  context.CancelFunc
 	done    chan struct{}        // closed when the connection breaks
-	ended   chan struct{}        // closed when all its goroutines have returned
+	ended   chan struct{}        // closed when all goroutines have exited
 	wake    chan struct{}        // capacity 1: queue is no longer empty
 	wg      base.WaitGroup       // writer and handlers; the reader waits for them
 	writeBy time.Time            // the write deadline; only the writer uses it
@@ -60,12 +61,12 @@ type Conn struct {
 
 	mu        sync.Mutex    // guards the fields below
 	err       error         // why the connection broke
-	queue     []byte        // frames that wait for the writer
-	writing   int           // bytes that the writer has taken and not yet written
-	room      chan struct{} // closed after the next write; nil if no sender waits
-	pong      bool          // a pong is queued, so further pings add none
+	queue     []byte        // frames waiting for the writer
+	writing   int           // size of the write in progress, in bytes
+	room      chan struct{} // closed after the next write; nil if no sender is waiting
+	pong      bool          // a pong is already queued
 	lastID    uint64
-	calls     map[uint64]chan<- result      // outgoing; each channel takes one result without blocking
+	calls     map[uint64]chan<- result      // outgoing; each channel is buffered for one result
 	running   map[uint64]context.CancelFunc // incoming
 	callBytes int                           // total body size of the running calls
 }
@@ -96,8 +97,8 @@ func newConn(nc net.Conn, h Handler, spawner *base.Spawner) *Conn {
 }
 
 func (c *Conn) start() {
-	c.spawner.GoIn(&c.wg, c.write) // ends when the connection breaks
-	c.spawner.Go(c.run)            // ends when the connection breaks; Close waits for it
+	c.spawner.GoIn(&c.wg, c.write) // exits when the connection breaks
+	c.spawner.Go(c.run)            // exits when the connection breaks; Close waits for it
 }
 
 // run reads until the connection breaks, and then waits for the other goroutines.
@@ -111,14 +112,15 @@ func (c *Conn) run() {
 	c.handler.Closed(c)
 }
 
-// Close breaks the connection, drops the queued frames and waits for all its goroutines.
+// Close breaks the connection, drops any queued frames and waits for its goroutines to exit.
 func (c *Conn) Close() error {
 	c.Fail(net.ErrClosed)
 	<-c.ended
 	return nil
 }
 
-// Fail breaks the connection with cause and does not wait. Only the first call has an effect.
+// Fail breaks the connection with the given cause, without waiting for its goroutines. Only the
+// first call has an effect.
 func (c *Conn) Fail(cause error) {
 	if errors.Is(cause, io.EOF) {
 		cause = errors.New("closed by the other side")
@@ -151,7 +153,7 @@ func (c *Conn) Err() error {
 // Stream returns the underlying stream, for its Hello and addresses. Do not read or write it.
 func (c *Conn) Stream() net.Conn { return c.nc }
 
-// Spawner returns the Spawner that New was given.
+// Spawner returns the Spawner passed to New.
 func (c *Conn) Spawner() *base.Spawner { return c.spawner }
 
 // Send queues a copy of body as a message, and does not block. Messages arrive in order and without
@@ -164,8 +166,8 @@ func (c *Conn) Send(kind uint8, body []byte) error {
 	return c.enqueue(frame{typ: frameMessage, kind: kind, body: body})
 }
 
-// SendWait is Send with backpressure: it first waits until fewer than MaxRelayQueue bytes are
-// queued. It returns the context's cause if ctx ends before that.
+// SendWait is like Send, but applies backpressure: it first waits until fewer than MaxRelayQueue
+// bytes are queued. If ctx is done before then, it returns the context's cause.
 func (c *Conn) SendWait(ctx context.Context, kind uint8, body []byte) error {
 	if len(body) > MaxBody {
 		return ErrTooLarge
@@ -177,10 +179,10 @@ func (c *Conn) SendWait(ctx context.Context, kind uint8, body []byte) error {
 	return err
 }
 
-// Call sends a call and blocks until the reply arrives, ctx ends or the connection breaks. An error
-// from the peer's handler is a *RemoteError. After ErrBroken or the context's error the outcome is
-// unknown, and the call may still run later. When ctx ends, the context of the peer's handler ends
-// too.
+// Call sends a call and blocks until the reply arrives, ctx is done or the connection breaks. An
+// error from the peer's handler is returned as a *RemoteError. After ErrBroken or a context error
+// the outcome is unknown, and the call may still run later. Cancelling ctx also cancels the peer
+// handler's context.
 func (c *Conn) Call(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
 	if len(body) > MaxBody {
 		return nil, ErrTooLarge
@@ -202,7 +204,7 @@ func (c *Conn) Call(ctx context.Context, kind uint8, body []byte) ([]byte, error
 			r := <-ch
 			return r.body, r.err
 		}
-		_ = c.enqueue(frame{typ: frameCancel, id: id}) // a broken connection has cancelled it too
+		_ = c.enqueue(frame{typ: frameCancel, id: id}) // a broken connection cancels it too
 		return nil, ctx.Err()
 	case <-c.done:
 		select {
@@ -214,7 +216,7 @@ func (c *Conn) Call(ctx context.Context, kind uint8, body []byte) ([]byte, error
 	}
 }
 
-// register returns the ID of a new outgoing call, whose result goes to ch.
+// register allocates an ID for a new outgoing call, whose result will be sent to ch.
 func (c *Conn) register(ch chan<- result) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -9,5 +9,5 @@
 // unknown.
 //
 // Splice joins two connections so that a process can relay frames unchanged. See frame.go for the
-// frame layout, and revision.go for how each end learns which messages the other supports.
+// frame layout, and revision.go for how each side learns which messages the other supports.
 package rpc

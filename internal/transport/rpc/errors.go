@@ -6,22 +6,23 @@ import (
 )
 
 var (
-	// ErrBroken means that the connection has ended. The outcome of a pending call is unknown.
+	// ErrBroken means that the connection failed or was closed. The outcome of any pending call is
+	// unknown.
 	ErrBroken = errors.New("connection broken")
 	// ErrSlow accompanies ErrBroken if the peer read so slowly that MaxQueued bytes were queued.
 	ErrSlow = errors.New("the other side does not keep up")
-	// ErrSilent accompanies ErrBroken if nothing arrived for BrokenAfter.
+	// ErrUnresponsive accompanies ErrBroken if nothing was received for BrokenAfter.
 	ErrSilent = errors.New("nothing heard from the other side")
 	// ErrTooLarge means that a body exceeds MaxBody. Nothing is sent, and the connection stays open.
 	ErrTooLarge = fmt.Errorf("message of more than %d bytes", MaxBody)
 )
 
-// CodeBusy is the code of a RemoteError if MaxCalls or MaxCallBytes is reached; the call did not
-// run. Handlers may use the codes below 254, which older builds send after a panic.
+// CodeBusy is the RemoteError code for a call that wasn't run because MaxCalls or MaxCallBytes was
+// reached. Handlers may use any code below 254. Older builds send 254 after a panic.
 const CodeBusy uint8 = 255
 
-// RemoteError is an error from the peer's Handler.Call. A handler returns a *RemoteError to choose
-// the code. Any other error is sent with code 0 and its text.
+// RemoteError is an error from the peer's Handler.Call. A handler can return a *RemoteError to
+// choose the code. Any other error is sent as its message with code 0.
 type RemoteError struct {
 	Text string
 	Code uint8

@@ -10,8 +10,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Frame types. A frame has a length (4 bytes, big endian, not counting itself), a type, and the
-// fields listed here. The caller chooses the ID of a call (see callID).
+// Frame types. A frame consists of a length (4 bytes, big endian, excluding itself), a type, and
+// the fields listed here. Call IDs are chosen by the caller (see callID).
 const (
 	frameMessage byte = 1 // kind, body
 	frameCall    byte = 2 // id, kind, body
@@ -26,7 +26,7 @@ const (
 	lengthSize = 4
 	idSize     = 8
 
-	// MaxBody is the longest body of a message, a call or a reply.
+	// MaxBody is the maximum body size of a message, call or reply, in bytes.
 	MaxBody = wire.MaxFrame - 1 - idSize - 1
 
 	readBuffer  = 16 << 10 // per connection; a frame that fits is not copied
@@ -34,15 +34,17 @@ const (
 	keepScratch = 1 << 20  // larger buffers are freed after use
 )
 
-// frame is a decoded frame. Its body points into the reader's buffers until the next read.
+// frame is a decoded frame. Its body points into the reader's buffers, and is only valid until the
+// next read.
 type frame struct {
 	typ  byte
 	id   uint64
-	kind uint8 // or the code of a failure
+	kind uint8 // for frameFailed, the error code
 	body []byte
 }
 
-// frameReader reads frames. It allocates for the bytes received, never for the declared length.
+// frameReader reads frames. It allocates memory as bytes arrive, never based on the declared length
+// alone.
 type frameReader struct {
 	br      *bufio.Reader
 	scratch []byte

@@ -12,7 +12,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// enqueue gives a frame to the writer. It breaks the connection if too many bytes are waiting.
+// enqueue queues a frame for the writer. It breaks the connection if the backlog would exceed
+// MaxQueued.
 func (c *Conn) enqueue(f frame) error {
 	room, err := c.offer(f, MaxQueued-len(f.body))
 	if room != nil {
@@ -22,11 +23,11 @@ func (c *Conn) enqueue(f frame) error {
 	return err
 }
 
-// errNoRoom is the result of enqueueWithRoom if it is cancelled before there is room.
+// errQueueFull is returned by enqueueWait if it is cancelled while the queue is still full.
 var errNoRoom = errors.New("no room for the frame")
 
-// enqueueWithRoom gives a frame to the writer when fewer than MaxRelayQueue bytes are waiting. It
-// returns errNoRoom if cancelled is closed before.
+// enqueueWait waits until fewer than MaxRelayQueue bytes are queued, and then queues a frame for
+// the writer. It returns errQueueFull if cancelled is closed first.
 func (c *Conn) enqueueWithRoom(f frame, cancelled <-chan struct{}) error {
 	for {
 		room, err := c.offer(f, MaxRelayQueue-1)
@@ -42,8 +43,8 @@ func (c *Conn) enqueueWithRoom(f frame, cancelled <-chan struct{}) error {
 	}
 }
 
-// offer queues f, unless c is broken or more than limit bytes are waiting. In the second case it
-// returns a channel that is closed after the next write.
+// offer queues f, unless c is broken or more than limit bytes are already queued. In the latter
+// case it returns a channel that is closed after the next write.
 func (c *Conn) offer(f frame, limit int) (room <-chan struct{}, broken error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -63,7 +64,8 @@ func (c *Conn) offer(f frame, limit int) (room <-chan struct{}, broken error) {
 	return nil, nil
 }
 
-// write is the writer's loop. Each write sends all frames that were queued during the last one.
+// write is the writer goroutine's loop. Each write sends all the frames that were queued during the
+// previous one.
 func (c *Conn) write() {
 	var spare []byte
 	for {
@@ -96,9 +98,9 @@ func (c *Conn) write() {
 	}
 }
 
-// put writes p. The peer must read some of it within twice BrokenAfter. Otherwise a peer that sends
-// but never reads would keep the queue in memory forever. put renews the deadline only
-// occasionally, to save timer updates on a busy connection.
+// put writes p, and fails if the peer doesn't read some of it within twice BrokenAfter. Otherwise a
+// peer that sends but never reads would pin the queue in memory forever. put renews the deadline
+// only occasionally, to avoid timer updates on a busy connection.
 func (c *Conn) put(p []byte) error {
 	for len(p) > 0 {
 		now := time.Now()
@@ -120,7 +122,7 @@ func (c *Conn) put(p []byte) error {
 	return nil
 }
 
-// writeStep is how much of a large write must go out within the deadline.
+// writeStep is how many bytes of a large write must be sent before each deadline.
 const writeStep = 256 << 10
 
 // keepaliveReader reads the stream and sends pings while it is idle. It owns the read deadline and
@@ -147,7 +149,7 @@ func (h *keepaliveReader) Read(p []byte) (int, error) {
 			return 0, fmt.Errorf("%w for %v", ErrSilent, idle.Round(time.Millisecond))
 		}
 		if idle >= PingAfter {
-			_ = h.c.enqueue(frame{typ: framePing}) // a broken connection ends the next read
+			_ = h.c.enqueue(frame{typ: framePing}) // on failure, the next read fails too
 			next = now.Add(min(PingAfter, BrokenAfter-idle))
 		}
 		if err := h.c.nc.SetReadDeadline(next); err != nil {
@@ -156,7 +158,7 @@ func (h *keepaliveReader) Read(p []byte) (int, error) {
 	}
 }
 
-// read is the reader's loop. It returns the error that ended it.
+// read is the reader goroutine's loop. It returns the error that stopped it.
 func (c *Conn) read() (err error) {
 	defer c.spawner.Catch(&err) // so that run still closes the connection
 	h := &keepaliveReader{c: c, last: time.Now()}
@@ -206,13 +208,13 @@ func (c *Conn) dispatch(f frame) error {
 		c.pong = true
 		c.mu.Unlock()
 		if !queued {
-			_ = c.enqueue(frame{typ: framePong}) // a broken connection ends the next read
+			_ = c.enqueue(frame{typ: framePong}) // on failure, the next read fails too
 		}
 	}
 	return nil
 }
 
-// resolve passes r to the waiting call with this ID. If no call waits, it drops r.
+// resolve delivers r to the pending call with the given ID, or drops it if there is none.
 func (c *Conn) resolve(id uint64, r result) {
 	if ch := c.unregister(c.noteAnswer(id)); ch != nil {
 		ch <- r
@@ -224,7 +226,7 @@ func (c *Conn) serve(f frame) error {
 	c.noteCall(f.id)
 	ctx, err := c.admit(f)
 	if errors.Is(err, errBusy) {
-		// A broken connection ends the next read.
+		// Ignore the error: if the connection is broken, the next read fails too.
 		_ = c.enqueue(frame{typ: frameFailed, id: c.answerID(f.id), kind: CodeBusy, body: []byte(errBusy.Error())})
 		return nil
 	}
@@ -233,7 +235,7 @@ func (c *Conn) serve(f frame) error {
 	}
 	body := append([]byte(nil), f.body...)
 	size := len(body)
-	c.spawner.GoIn(&c.wg, func() { // ends when the handler returns, at the latest with ctx
+	c.spawner.GoIn(&c.wg, func() { // exits when the handler returns, which it must once ctx is done
 		answer := c.answer(ctx, f.id, f.kind, body)
 		c.release(f.id, size)
 		_ = c.enqueue(answer) // if this fails, the caller gets ErrBroken
@@ -243,7 +245,7 @@ func (c *Conn) serve(f frame) error {
 
 var errBusy = errors.New("too many calls on one connection")
 
-// admit counts the incoming call f as running, and returns its context.
+// admit registers the incoming call f as running, and returns its context.
 func (c *Conn) admit(f frame) (context.Context, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -269,7 +271,7 @@ func (c *Conn) release(id uint64, size int) {
 	c.callBytes -= size
 }
 
-// answer runs the handler and returns its result as a frame.
+// runHandler calls the handler and returns its result as a frame.
 func (c *Conn) answer(ctx context.Context, id uint64, kind uint8, body []byte) frame {
 	reply, err := c.handler.Call(ctx, c, kind, body)
 	id = c.answerID(id) // after the handler, which may have spliced c

@@ -2,15 +2,16 @@ package rpc
 
 import "github.com/godistlock/distlock/internal/wire"
 
-// Both ends announce their wire.Revision in the IDs of calls. An ID has three parts:
+// Both peers announce their wire.Revision in call IDs. An ID has three parts:
 //
 //	caller's revision (1 byte), callee's revision (1 byte), serial number (6 bytes)
 //
-// A process of revision 0 takes the ID for one number, and returns it unchanged. It finds its own
-// calls by that number, so a callee adds its revision only if the caller has announced one.
+// A revision 0 process treats the ID as a single opaque number and echoes it unchanged. It also
+// looks up its own calls by that number, so a callee only adds its revision if the caller announced
+// one.
 //
-// The handshake could not carry the revision. A process of revision 0 rejects a longer Hello, and a
-// relayed connection has its handshake with the relay. IDs pass through every relay unchanged.
+// We can't send the revision in the handshake: a revision 0 process rejects a longer Hello, and a
+// relayed connection's handshake is with the relay. Call IDs pass through every relay unchanged.
 const (
 	callerShift = 56
 	calleeShift = 48
@@ -19,17 +20,17 @@ const (
 	calleeMask uint64 = 0xff << calleeShift
 )
 
-// PeerRevision returns the wire.Revision of the process that reads what c sends, also behind a
-// relay. It returns 0 until a call or an answer of that process has arrived, so a Handler always
-// knows the revision of its caller. To learn it before the first call, make any other call; a
-// *RemoteError will do.
+// PeerRevision returns the wire.Revision of the process that receives what c sends, even if it is
+// behind a relay. It returns 0 until a call or reply has arrived from that process, which means
+// that a Handler always knows its caller's revision. To learn the revision ahead of a particular
+// call, make any other call first, even one that fails with a *RemoteError.
 func (c *Conn) PeerRevision() uint8 { return uint8(c.peerRevision.Load()) }
 
 // callID returns the ID of an outgoing call.
 func callID(serial uint64) uint64 { return wire.Revision<<callerShift | serial&serialMask }
 
-// answerID returns the ID for the answer to the call id. A spliced connection announces nothing,
-// because another process reads the caller's next frames.
+// replyID returns the ID to use when replying to call id. A spliced connection doesn't announce its
+// revision, because the caller's subsequent frames go to a different process.
 func (c *Conn) answerID(id uint64) uint64 {
 	if id>>callerShift == 0 || c.onward.Load() != nil {
 		return id
@@ -37,10 +38,10 @@ func (c *Conn) answerID(id uint64) uint64 {
 	return id | wire.Revision<<calleeShift
 }
 
-// noteCall records the revision in the ID of an incoming call.
+// observeCall records the caller's revision from an incoming call's ID.
 func (c *Conn) noteCall(id uint64) { c.peerRevision.Store(uint32(id >> callerShift)) }
 
-// noteAnswer records the revision in the ID of an answer, and returns the ID of its call.
+// observeReply records the callee's revision from a reply's ID, and returns the original call ID.
 func (c *Conn) noteAnswer(id uint64) uint64 {
 	c.peerRevision.Store(uint32(id & calleeMask >> calleeShift))
 	return id &^ calleeMask

@@ -5,17 +5,18 @@ import (
 	"net"
 )
 
-// MaxRelayQueue limits the queued bytes of SendWait and of each direction of a splice. One frame
-// may exceed it. At the limit a splice stops reading, so the sender's queue grows as it would on a
-// direct connection.
+// MaxRelayQueue limits the bytes queued by SendWait and by each direction of a splice. The last
+// frame queued may exceed it. At the limit a splice stops reading, so the sender's queue grows just
+// as it would on a direct connection.
 const MaxRelayQueue = 1 << 20
 
 // Splice takes ownership of nc and relays frames between nc and c, unchanged and in order. Only
-// pings are answered locally, so that each connection detects its own dead peer. The handler of c
-// still answers calls that are already running. Such a reply precedes later frames from nc.
+// pings are handled locally, so that each connection detects its own dead peer. c's handler still
+// replies to calls that are already running, and such a reply precedes later frames from nc.
 //
-// When one connection ends, the other ends too and drops its queued frames. The caller must still
-// close both. Neither may be spliced again or make its own calls, because call IDs would collide.
+// When either connection breaks, the other does too and drops its queued frames. The caller must
+// still close both. Neither may be spliced again or make calls of its own, because call IDs would
+// collide.
 func (c *Conn) Splice(nc net.Conn) *Conn {
 	far := newConn(nc, nil, c.spawner)
 	far.onward.Store(c)
@@ -24,9 +25,9 @@ func (c *Conn) Splice(nc net.Conn) *Conn {
 	return far
 }
 
-// forward relays a frame from c to the other side of a splice. It waits for queue space there, or
-// until either connection ends. c answers no pings meanwhile, so its peer breaks the connection
-// after BrokenAfter.
+// forward relays a frame from c to the other side of a splice, waiting until there is queue space
+// or either connection breaks. c doesn't respond to pings while it waits, so its peer will break
+// the connection after BrokenAfter.
 func (c *Conn) forward(f frame, to *Conn) error {
 	err := to.enqueueWithRoom(f, c.done)
 	if errors.Is(err, errNoRoom) {

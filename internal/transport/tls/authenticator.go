@@ -20,7 +20,7 @@ const (
 // newAuthenticator returns a nonce and its HMAC, which prove that the dialer knows key. The dialer
 // sends the authenticator as an ALPN protocol name in its ClientHello.
 func newAuthenticator(key []byte) string {
-	nonce := rand.Text()[:nonceSize] // a later Go may return a longer text
+	nonce := rand.Text()[:nonceSize] // future Go versions may return a longer string
 	return nonce + nonceMAC(key, nonce)
 }
 
@@ -36,8 +36,8 @@ type replayCache struct {
 	recent, old map[string]struct{}
 }
 
-// accept reports whether text, which has authenticatorSize bytes, is an authenticator by one of
-// keys that this process has not accepted before.
+// accept reports whether text is a valid authenticator under one of keys, and hasn't been accepted
+// by this process before. text must be authenticatorSize bytes long.
 func (c *replayCache) accept(text string, keys [][]byte) bool {
 	nonce, mac := text[:nonceSize], text[nonceSize:]
 	for _, key := range keys {

@@ -7,35 +7,38 @@ import (
 	"time"
 )
 
-// A certificate expires soon in the last tenth of its lifetime, and for at most maxNotice. A fixed
-// time would not fit both an hour and a year, and automatic renewals usually come earlier.
+// A certificate is considered to be expiring soon during the last tenth of its lifetime, capped at
+// maxNotice. No fixed window would suit both one-hour and one-year certificates, and automatic
+// renewal usually happens before this point.
 const (
 	noticeShare = 10
 	maxNotice   = 30 * 24 * time.Hour
 )
 
-// Expiry describes the end of this process's certificates, including those of their authorities.
+// Expiry describes when this process's certificates expire, including the CA certificates in their
+// chains.
 type Expiry struct {
-	At  time.Time         // the first end; zero if no certificate is known
-	Due *x509.Certificate // the first that expires soon or has expired; nil if there is none
+	At  time.Time         // the earliest expiry; zero if no certificate is known
+	Due *x509.Certificate // the earliest one that has expired or soon will, or nil
 
 	Expired bool
 }
 
-// CanExpire reports whether the certificates are the user's. Those of a secret never expire.
+// CanExpire reports whether the certificates come from the user's PKI. Certificates derived from a
+// secret never expire.
 func (c *Credentials) CanExpire() bool {
 	_, ok := c.provider.(*pki)
 	return ok
 }
 
-// OwnExpiry examines the certificates that this process would show now. It calls the user's
-// GetClientCertificate, which may block.
+// OwnExpiry reports on the certificates that this process would currently present. It calls the
+// user's GetClientCertificate, which may block.
 func (c *Credentials) OwnExpiry() Expiry {
 	p, ok := c.provider.(*pki)
 	if !ok {
 		return Expiry{}
 	}
-	client, _ := p.own() // each dial reports the error
+	client, _ := p.own() // every dial already reports this error
 	return expiryOf(slices.Concat(p.ownPath(client, asServer), p.ownPath(p.serverCertificate(), asClient)), p.now())
 }
 
@@ -55,14 +58,14 @@ func expiryOf(certs []*x509.Certificate, now time.Time) (e Expiry) {
 	return e
 }
 
-// ownPath returns the path from cert to a root, as a peer on the given side finds it. Other
-// certificates in the same file do not count.
+// ownPath returns the chain from cert to a root, as a peer on the given side would build it.
+// Unrelated certificates in the same file are ignored.
 func (p *pki) ownPath(cert *tls.Certificate, server bool) []*x509.Certificate {
 	chain, err := parseOwn(cert)
 	if err != nil {
 		return nil
 	}
-	// A path that has expired was still valid at the time of issue.
+	// If the chain has expired, fall back to verifying it as of the time the leaf was issued.
 	for _, at := range []time.Time{p.now(), chain[0].NotBefore} {
 		if paths, err := verifyChain(chain, p.roots(server), at, server); err == nil {
 			return longestLived(paths)
@@ -71,19 +74,19 @@ func (p *pki) ownPath(cert *tls.Certificate, server bool) []*x509.Certificate {
 	return chain[:1]
 }
 
-// served is a result of the user's GetCertificate.
+// served is a cached result of the user's GetCertificate.
 type served struct {
 	cert *tls.Certificate
 	at   time.Time
 }
 
-// servedFor is how long such a result counts. The user may have renewed the certificate of a
-// process that nobody has dialed since.
+// servedTTL is how long a cached GetCertificate result is trusted. If nobody has dialed this
+// process for longer than that, the user may have renewed the certificate in the meantime.
 const servedFor = time.Minute
 
 // serverCertificate returns the certificate that dialers see, or nil if it is not known.
 func (p *pki) serverCertificate() *tls.Certificate {
-	if len(p.given.Certificates) > 0 { // crypto/tls prefers it, because members send no server name
+	if len(p.given.Certificates) > 0 { // members send no SNI, so crypto/tls prefers this
 		return &p.given.Certificates[0]
 	}
 	if s := p.served.Load(); s != nil && time.Since(s.at) < servedFor {
@@ -92,7 +95,8 @@ func (p *pki) serverCertificate() *tls.Certificate {
 	return nil
 }
 
-// ValidFor returns the time until the peer's certificate, or one of its authorities, expires.
+// ValidFor returns the time until the peer's certificate, or a CA certificate in its chain,
+// expires.
 func (c *Conn) ValidFor() (d time.Duration, expires bool) {
 	p, ok := c.provider.(*pki)
 	if !ok {

@@ -7,17 +7,17 @@ import (
 	"io"
 )
 
-// The format of TLS records, see RFC 8446, section 5.1.
+// The TLS record format. See RFC 8446, section 5.1.
 const (
 	recordHeader    = 5          // bytes: type, version and length
 	handshakePrefix = "\x16\x03" // the type of a handshake record, and the major version
 	failureAlert    = "\x15\x03\x03\x00\x02\x02\x28"
 )
 
-// checkClientHello reads the first record of an incoming stream, and reports whether it has a valid
-// authenticator. It returns an error if the dialer cannot be a member. It only searches the bytes,
-// because an attacker can make a ClientHello costly to parse. Package crypto/tls checks the message
-// later.
+// checkClientHello reads the first record of an incoming stream, and reports whether it contains a
+// valid authenticator. It returns an error if the dialer can't be a member. It does a plain byte
+// search, because an attacker can make a ClientHello expensive to parse. crypto/tls validates the
+// message later.
 func (c *Credentials) checkClientHello(m *metered, self Subject) (member bool, err error) {
 	hello, err := readFirstRecord(m)
 	if err != nil {
@@ -28,7 +28,7 @@ func (c *Credentials) checkClientHello(m *metered, self Subject) (member bool, e
 		return false, reject(m, "it speaks TLS, but is not a distlock process")
 	}
 	keys, required := c.provider.authenticatorKeys(self)
-	// The authenticator is the next protocol name, after one byte for its length.
+	// The authenticator is the next ALPN protocol name, after a one-byte length.
 	if len(rest) > authenticatorSize {
 		member = c.replays.accept(string(rest[1:1+authenticatorSize]), keys)
 	}
@@ -43,7 +43,7 @@ func (c *Credentials) checkClientHello(m *metered, self Subject) (member bool, e
 	return member, nil
 }
 
-// readFirstRecord returns all bytes that it has read, which include one whole handshake record.
+// readFirstRecord reads at least one complete handshake record, and returns all the bytes it read.
 func readFirstRecord(r io.Reader) ([]byte, error) {
 	first := make([]byte, maxClientHello)
 	n, err := io.ReadAtLeast(r, first, recordHeader)
@@ -61,8 +61,8 @@ func readFirstRecord(r io.Reader) ([]byte, error) {
 	return first[:n+more], err
 }
 
-// reject sends an alert, so that the dialer can tell a rejection from an overload.
+// reject sends a TLS alert, so that the dialer can distinguish a rejection from an overloaded peer.
 func reject(w io.Writer, reason string) error {
-	_, _ = io.WriteString(w, failureAlert) // the stream is closed in any case
+	_, _ = io.WriteString(w, failureAlert) // the stream is about to be closed anyway
 	return &RejectedPeerError{Text: reason}
 }

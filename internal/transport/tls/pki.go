@@ -19,16 +19,17 @@ import (
 	"time"
 )
 
-// pki takes certificates from a clone of the user's tls.Config. It ignores the settings that would
-// weaken mutual TLS 1.3. restrictions.go applies those that exclude peers.
+// pki provides certificates from a clone of the user's tls.Config. It ignores settings that would
+// weaken mutual TLS 1.3. Settings that restrict which peers are accepted are applied in
+// restrictions.go.
 type pki struct {
 	given  *tls.Config
-	served atomic.Pointer[served] // the latest one
+	served atomic.Pointer[served] // the most recent GetCertificate result
 }
 
 // FromTLS returns credentials that use the user's PKI for streams, and secrets, if any, for gossip
-// packets. A peer with a certificate from that PKI is trusted, unless given excludes it. The error
-// names the missing field of given.
+// packets. Any peer with a certificate from that PKI is trusted, unless given excludes it. If given
+// lacks a required field, the error names it.
 func FromTLS(given *tls.Config, secrets []string) (*Credentials, error) {
 	p := &pki{given: given.Clone()}
 	switch g := p.given; {
@@ -87,20 +88,20 @@ func (p *pki) accepting(wait func() (end func())) *tls.Config {
 	return c
 }
 
-// remoteKey is a private key of a type that package crypto does not have. A signature may come from
-// another machine.
+// remoteKey wraps a private key whose type isn't from the standard library. Such a key may sign on
+// another machine, so we let other handshakes run while it does.
 type remoteKey struct {
 	crypto.Signer
 	wait func() (end func())
 }
 
-// Sign is what package tls calls in Go 1.25.
+// Sign is the method that crypto/tls calls in Go 1.25.
 func (k remoteKey) Sign(rand io.Reader, digest []byte, opts crypto.SignerOpts) ([]byte, error) {
 	defer k.wait()()
 	return k.Signer.Sign(rand, digest, opts)
 }
 
-// SignMessage makes remoteKey a crypto.MessageSigner, which package tls prefers from Go 1.26 on.
+// SignMessage implements crypto.MessageSigner, which crypto/tls prefers as of Go 1.26.
 func (k remoteKey) SignMessage(rand io.Reader, message []byte, opts crypto.SignerOpts) ([]byte, error) {
 	defer k.wait()()
 	return crypto.SignMessage(k.Signer, rand, message, opts)
@@ -117,7 +118,8 @@ func waitingKey(key crypto.PrivateKey, wait func() (end func())) crypto.PrivateK
 	return key
 }
 
-// authenticatorKeys returns the cluster's ID, which only members know. New members cannot know it.
+// authenticatorKeys uses the cluster ID as the key, since only members know it. An authenticator
+// isn't required, because new members don't know the ID yet.
 func (p *pki) authenticatorKeys(self Subject) (keys [][]byte, required bool) {
 	if self.Cluster.IsZero() {
 		return nil, false
@@ -125,7 +127,7 @@ func (p *pki) authenticatorKeys(self Subject) (keys [][]byte, required bool) {
 	return [][]byte{self.Cluster[:]}, false
 }
 
-func (p *pki) certificate(Subject) (*tls.Certificate, error) { return nil, nil } // config has them
+func (p *pki) certificate(Subject) (*tls.Certificate, error) { return nil, nil } // see config
 
 func (p *pki) roots(server bool) *x509.CertPool {
 	pool, other := p.given.RootCAs, p.given.ClientCAs
@@ -146,9 +148,9 @@ func (p *pki) verify(chain []*x509.Certificate, server bool) ([][]*x509.Certific
 	return verifyChain(chain, p.roots(server), p.now(), server)
 }
 
-// verifyChain returns the paths from the first certificate of chain to roots. The others may come
-// in any order. Package x509 alone would search all paths through an attacker's certificates, with
-// keys of the attacker's choice. So it gets only the certificates that descend from a root.
+// verifyChain returns the paths from chain[0] to roots. The remaining certificates may be in any
+// order. Left to itself, crypto/x509 would search every path through an attacker's certificates,
+// using keys of the attacker's choice, so we only give it certificates that descend from a root.
 func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, now time.Time, server bool) ([][]*x509.Certificate, error) {
 	opts := x509.VerifyOptions{Roots: roots, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
 	genuine, err := descendants(chain, opts)
@@ -166,17 +168,18 @@ func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, now time.Time,
 	return chain[0].Verify(opts)
 }
 
-// descendants returns the certificates of chain that descend from opts.Roots, or an error if
-// chain[0] is not among them. It works from the roots down, so it computes only with the keys of
-// real authorities. It checks a certificate at most once with each key of the issuer that it names.
+// descendants returns the certificates in chain that descend from opts.Roots, or an error if
+// chain[0] isn't one of them. It works from the roots down, so it only verifies signatures with
+// keys of genuine CAs. Each certificate is checked at most once against each key of the issuer it
+// names.
 func descendants(chain []*x509.Certificate, opts x509.VerifyOptions) (genuine []*x509.Certificate, _ error) {
 	type authority struct{ name, key string }
 	of := func(c *x509.Certificate) authority {
 		return authority{string(c.RawSubject), string(c.RawSubjectPublicKeyInfo)}
 	}
-	tried := map[authority]bool{} // the issuers whose key has checked all certificates in rest
-	var rest []*x509.Certificate  // the certificates that are not known to be genuine
-	var fault error               // the first error other than an unknown issuer, such as an expiry
+	tried := map[authority]bool{} // issuers already tried against everything in rest
+	var rest []*x509.Certificate  // certificates not yet known to be genuine
+	var fault error               // first error other than unknown issuer, such as an expiry
 	for _, cert := range chain {
 		paths, err := cert.Verify(opts)
 		if err != nil {
@@ -187,9 +190,9 @@ func descendants(chain []*x509.Certificate, opts x509.VerifyOptions) (genuine []
 			continue
 		}
 		genuine = append(genuine, cert)
-		tried[of(paths[0][len(paths[0])-1])] = true // Verify tries this root for each certificate
+		tried[of(paths[0][len(paths[0])-1])] = true // Verify tries this root for every certificate
 	}
-	for i := 0; i < len(genuine); i++ { // genuine grows
+	for i := 0; i < len(genuine); i++ { // the loop appends to genuine
 		issuer := genuine[i]
 		if tried[of(issuer)] {
 			continue
@@ -209,9 +212,9 @@ func descendants(chain []*x509.Certificate, opts x509.VerifyOptions) (genuine []
 	return genuine, nil
 }
 
-// covers reports whether a process with the certificate leaf may have this name. A wildcard stands
-// for one label. It also covers that label alone, and a port after it, because the default name of
-// a pod looks like "shop-7d9f:7950".
+// covers reports whether a process with the certificate leaf may use the given name. A wildcard
+// matches one label. It also matches that label without the domain, and allows a trailing port,
+// because a pod's default name looks like "shop-7d9f:7950".
 func covers(leaf *x509.Certificate, name string) bool {
 	host, _, err := net.SplitHostPort(name)
 	if err != nil {
@@ -234,7 +237,7 @@ func (p *pki) verifySubject(leaf *x509.Certificate, peer Subject) error {
 	return nil
 }
 
-const maxListed = 8 // names in a message
+const maxListed = 8 // DNS names listed in an error message
 
 func listed(names []string) string {
 	if len(names) == 0 {
@@ -247,8 +250,9 @@ func listed(names []string) string {
 	return text
 }
 
-// CheckOwn verifies this process's certificate as its peers will, so that a mistake shows at
-// startup. It checks nothing with a secret, or if only GetCertificate knows the certificate.
+// CheckOwn verifies this process's certificate the way its peers will, so that mistakes surface at
+// startup. It is a no-op when using a secret, or if the certificate is only available from
+// GetCertificate.
 func (c *Credentials) CheckOwn(self Subject) error {
 	p, ok := c.provider.(*pki)
 	if !ok {
@@ -275,7 +279,7 @@ func (c *Credentials) CheckOwn(self Subject) error {
 	return nil
 }
 
-// parseOwn returns the chain of cert, which has at least one certificate. cert may be nil.
+// parseOwn parses cert's chain. It returns an error if cert is nil or empty.
 func parseOwn(cert *tls.Certificate) ([]*x509.Certificate, error) {
 	if cert == nil || len(cert.Certificate) == 0 {
 		return nil, errors.New("this process's certificate is empty")
@@ -291,7 +295,7 @@ func parseOwn(cert *tls.Certificate) ([]*x509.Certificate, error) {
 	return chain, nil
 }
 
-// own returns this process's client certificate, or nil if it is known only in a handshake.
+// own returns this process's client certificate, or nil if it is only available during a handshake.
 func (p *pki) own() (*tls.Certificate, error) {
 	if p.given.GetClientCertificate == nil {
 		return &p.given.Certificates[0], nil

@@ -7,12 +7,12 @@ import (
 	"strings"
 )
 
-// One authority often serves many services, and the user's tls.Config then says which of them are
-// members. Package crypto/tls cannot apply those fields, because this package verifies the chain in
-// its place. So this file applies them, after that verification: an outsider's certificate never
-// reaches the user's code.
+// One CA often serves many services, and the user's tls.Config then determines which of them are
+// members. crypto/tls can't apply those restrictions, because this package takes over chain
+// verification from it. This file applies them instead, after the chain is verified, so an
+// untrusted certificate never reaches the user's code.
 
-// checkServer returns an error if the user's settings exclude a process that was dialed.
+// checkServer returns an error if the user's settings exclude the process that we dialed.
 func (p *pki) checkServer(s tls.ConnectionState) error {
 	s.ServerName = p.given.ServerName
 	if s.ServerName != "" && !p.given.InsecureSkipVerify {
@@ -23,7 +23,7 @@ func (p *pki) checkServer(s tls.ConnectionState) error {
 	return runCallbacks(p.given, s)
 }
 
-// restrictClient makes c, the configuration of one incoming handshake, apply the user's settings.
+// restrictClient adds the user's restrictions to c, the configuration for one incoming handshake.
 func (p *pki) restrictClient(c *tls.Config, wait func() (end func())) {
 	g := p.given
 	if g.GetConfigForClient == nil && g.VerifyPeerCertificate == nil && g.VerifyConnection == nil {
@@ -35,7 +35,7 @@ func (p *pki) restrictClient(c *tls.Config, wait func() (end func())) {
 		return nil, nil
 	}
 	c.VerifyConnection = func(s tls.ConnectionState) error {
-		defer wait()() // the user's code may ask another machine, as for a revocation
+		defer wait()() // user code may do network I/O, such as a revocation check
 		if err := runCallbacks(g, s); err != nil {
 			return err
 		}
@@ -46,8 +46,9 @@ func (p *pki) restrictClient(c *tls.Config, wait func() (end func())) {
 	}
 }
 
-// checkConfigForClient applies the result of GetConfigForClient as a further condition. It admits
-// nobody, because a web server that shares the tls.Config may return its customers' authority.
+// checkConfigForClient applies the result of GetConfigForClient as an additional restriction. It
+// never admits a peer that would otherwise be rejected, because a web server sharing the tls.Config
+// may return its customers' CA.
 func (p *pki) checkConfigForClient(hello *tls.ClientHelloInfo, s tls.ConnectionState) error {
 	if p.given.GetConfigForClient == nil {
 		return nil
@@ -65,7 +66,8 @@ func (p *pki) checkConfigForClient(hello *tls.ClientHelloInfo, s tls.ConnectionS
 	return runCallbacks(conf, s)
 }
 
-// runCallbacks calls the two Verify functions of conf, in the order of package crypto/tls.
+// runCallbacks calls conf's VerifyPeerCertificate and VerifyConnection, in the same order as
+// crypto/tls.
 func runCallbacks(conf *tls.Config, s tls.ConnectionState) error {
 	if conf.VerifyPeerCertificate != nil {
 		var raw [][]byte
@@ -84,9 +86,9 @@ func runCallbacks(conf *tls.Config, s tls.ConnectionState) error {
 	return nil
 }
 
-// DropUnfitServerName removes a ServerName that cannot stand for all members, and returns the
-// reason. Such a name is meant for another use of the tls.Config, and no cluster could form with
-// it. Call it before the first handshake.
+// DropUnfitServerName clears ServerName if it can't match every member, and returns the reason.
+// Such a name must be intended for some other use of the tls.Config, since no cluster could form
+// with it. Call this before the first handshake.
 func (c *Credentials) DropUnfitServerName(self Subject) (reason string) {
 	p, ok := c.provider.(*pki)
 	if !ok || p.given.ServerName == "" || p.given.InsecureSkipVerify {

@@ -21,13 +21,14 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Parameters of the key derivation. They are part of the protocol: processes with different values
-// cannot connect.
+// Key derivation parameters. They are part of the protocol: processes with different values can't
+// connect.
 const (
 	salt = "distlock secret 2"
 
-	// rounds makes each guess of a weak secret cost as much as a start of a process: about 25 ms.
-	// Everything that attackers can see and that depends on the secret is derived after these rounds.
+	// rounds makes each guess at a weak secret cost about 25 ms, the same as a process pays once at
+	// startup. Everything that depends on the secret and is visible to an attacker is derived after
+	// these rounds.
 	rounds = 50_000
 
 	labelAuthority     = "distlock authority ed25519"
@@ -38,7 +39,7 @@ const (
 
 const gossipKey = 32 // bytes: AES-256
 
-// Certificates of a secret do not expire: a wrong clock must not keep a process out.
+// Certificates derived from a secret never expire, so that a wrong clock can't lock a process out.
 var (
 	notBefore = time.Date(1970, time.January, 1, 0, 0, 0, 0, time.UTC)
 	notAfter  = time.Date(9999, time.December, 31, 23, 59, 59, 0, time.UTC)
@@ -81,7 +82,7 @@ func newAuthority(secret string) (*authority, error) {
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "distlock"}, SubjectKeyId: id[:20], NotBefore: notBefore, NotAfter: notAfter,
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
 	}
-	// Ed25519 signs without randomness.
+	// Ed25519 signatures are deterministic, so no source of randomness is needed.
 	der, err := x509.CreateCertificate(nil, template, template, public, a.key)
 	if err != nil {
 		return nil, err
@@ -90,10 +91,11 @@ func newAuthority(secret string) (*authority, error) {
 	return a, err
 }
 
-// secrets holds the authorities of a process and its own certificate.
+// secrets is the provider for shared secrets. It holds one authority per secret, and this process's
+// own certificate.
 type secrets struct {
-	all []*authority       // the first authority signs
-	key ed25519.PrivateKey // this process's key, generated at its start
+	all []*authority       // the first one signs our certificate
+	key ed25519.PrivateKey // this process's key, generated at startup
 
 	mu      sync.Mutex // guards the fields below
 	subject Subject    // the subject for which leaf was issued
@@ -125,7 +127,7 @@ func FromSecrets(texts []string) (*Credentials, error) {
 	return c, nil
 }
 
-// certificate returns the certificate of self. It issues a new one if self has changed.
+// certificate returns the certificate for self, issuing a new one if self has changed.
 func (s *secrets) certificate(self Subject) (*tls.Certificate, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -161,8 +163,8 @@ func (s *secrets) authenticatorKeys(Subject) (keys [][]byte, required bool) {
 	return keys, true
 }
 
-// verify accepts exactly one certificate, which an authority of these secrets has signed. The clock
-// does not matter.
+// verify accepts only a single certificate signed by one of these secrets' authorities. It ignores
+// validity periods.
 func (s *secrets) verify(chain []*x509.Certificate, _ bool) ([][]*x509.Certificate, error) {
 	if len(chain) > 1 {
 		return nil, fmt.Errorf("it has a chain of %d, and a process with a Secret shows one", len(chain))
@@ -175,8 +177,7 @@ func (s *secrets) verify(chain []*x509.Certificate, _ bool) ([][]*x509.Certifica
 	return nil, x509.UnknownAuthorityError{Cert: chain[0]}
 }
 
-// verifySubject returns an error unless the verified leaf has the group, name and server ID of
-// peer.
+// verifySubject returns an error unless the verified leaf matches peer's group, name and server ID.
 func (s *secrets) verifySubject(leaf *x509.Certificate, peer Subject) error {
 	if len(leaf.URIs) == 1 {
 		for _, a := range s.all {
@@ -188,8 +189,8 @@ func (s *secrets) verifySubject(leaf *x509.Certificate, peer Subject) error {
 	return fmt.Errorf("its certificate does not match its claimed identity: member %q of group %q with server ID %s", peer.Name, peer.Group, peer.Server)
 }
 
-// subjectURI encodes id for a certificate. It uses an HMAC, because every dialer sees the
-// certificate, and only members may learn names from it.
+// subjectURI encodes id for use in a certificate. It uses an HMAC because any dialer can see the
+// certificate, and it must not reveal names to non-members.
 func (a *authority) subjectURI(id Subject) *url.URL {
 	h := hmac.New(sha256.New, a.subject)
 	for _, field := range []string{id.Group, id.Name, string(id.Server[:])} {
@@ -203,5 +204,5 @@ func (a *authority) subjectURI(id Subject) *url.URL {
 type Subject struct {
 	Group, Name string
 	Server      wire.UUID
-	Cluster     wire.UUID // zero before the process belongs to one; not in certificates
+	Cluster     wire.UUID // zero until the process joins one; not included in certificates
 }

@@ -23,36 +23,37 @@ const protocol = "distlock/1"
 
 // Limits on a peer's handshake.
 const (
-	// Certificates: a leaf, intermediate authorities and, as some servers send it, the root.
+	// maxChain allows for a leaf, intermediate CAs and the root, which some servers also send.
 	maxChain     = 8
 	maxRSABits   = 8192     // for each key in a chain; other key types have fixed sizes
 	maxHandshake = 32 << 10 // bytes read from an unauthenticated peer
 
-	// maxClientHello bounds the bytes of the first message, which is read before any budget applies.
-	// A member sends about 1,600.
+	// maxClientHello limits the size of the first message, which is read before any CPU budget
+	// applies. A member's is about 1,600 bytes.
 	maxClientHello = 4 << 10
 
-	// maxAfterHello bounds the rest of an incoming handshake with a secret, which has one small
-	// certificate. An attacker with a replayed authenticator could send large ones.
+	// maxAfterHello limits the rest of an incoming handshake when using a secret, which needs only one
+	// small certificate. Without it, an attacker who replayed an authenticator could send large ones.
 	maxAfterHello = 4 << 10
 
-	// minRead is the least number of bytes that a read counts for: each read costs a system call.
-	// A full TCP segment is larger.
+	// minRead is the minimum number of bytes charged for a read, since every read costs a system call.
+	// It is less than a full TCP segment.
 	minRead = 512
 )
 
 // provider supplies and verifies certificates. It is implemented by secrets and pki.
 type provider interface {
-	// dialing and accepting return the base configuration of each side. The user's code may fetch a
-	// certificate or a signature from another machine. The configuration calls wait before that code
-	// and end after it, so that other handshakes can run meanwhile. Its VerifyConnection, if any,
-	// runs after verify, and gets the paths as VerifiedChains.
+	// dialing and accepting return the base configuration for each side. User code may fetch a
+	// certificate or signature from another machine, so the accepting configuration calls wait before
+	// running it, and wait's result afterwards, to let other handshakes run in between. The
+	// configuration's VerifyConnection, if any, runs after verify and receives its paths as
+	// VerifiedChains.
 	dialing() *tls.Config
 	accepting(wait func() (end func())) *tls.Config
-	// authenticatorKeys returns the keys of valid authenticators. Dialers use the first. If required
-	// is true, dialers without a valid authenticator are rejected.
+	// authenticatorKeys returns the keys under which an authenticator is valid. Dialers use the first.
+	// If required is true, dialers without a valid authenticator are rejected.
 	authenticatorKeys(self Subject) (keys [][]byte, required bool)
-	// certificate returns this process's certificate, or nil if the configuration has it.
+	// certificate returns this process's certificate, or nil if the base configuration provides it.
 	certificate(self Subject) (*tls.Certificate, error)
 	// verify returns the paths from chain to a trusted root. server is true on the accepting side. An
 	// attacker can send any chain, so the cost of a rejection must not depend on the chain.
@@ -67,11 +68,11 @@ type Credentials struct {
 	gossip   [][]byte
 	replays  replayCache
 
-	// An incoming handshake holds one of these locks while it computes. Otherwise a flood of
-	// handshakes would delay all other goroutines. A member never waits for an attacker's
-	// cryptography.
-	memberCPU   sync.Mutex // after a first message with a valid authenticator
-	unprovenCPU sync.Mutex // after any other first message
+	// An incoming handshake holds one of these mutexes while it is using the CPU, so that a flood of
+	// handshakes can't starve other goroutines. There are two so that a preauthenticated member never
+	// waits behind an unauthenticated peer's cryptography.
+	memberCPU   sync.Mutex // for handshakes with a valid authenticator
+	unprovenCPU sync.Mutex // for all other handshakes
 }
 
 // GossipKeys returns the keys for gossip packets, primary key first, or nil without a secret.
@@ -82,7 +83,7 @@ type Conn struct {
 	*tls.Conn
 	raw        *metered
 	leaf       *x509.Certificate
-	validUntil time.Time // the end of leaf, or of one of its authorities
+	validUntil time.Time // earliest expiry in leaf's chain
 	provider   provider
 }
 
@@ -118,10 +119,10 @@ func (c *Credentials) Dial(raw net.Conn, self Subject) (*Conn, error) {
 	return c.handshake(m, conf, asClient)
 }
 
-// Accept is the accepting side of a handshake. It computes in steps, between which it waits for the
-// peer or the user's code. It calls step before each of them and done after it, and fails if
-// step returns an error. preauthenticated reports whether the first message has a valid
-// authenticator. With a secret, Accept rejects other dialers before the first step.
+// Accept runs the accepting side of a handshake. The CPU work is done in steps, separated by waits
+// for the peer or for user code. Accept calls step before each one and done after it, and fails if
+// step returns an error. preauthenticated reports whether the first message had a valid
+// authenticator. When using a secret, Accept rejects dialers without one before the first step.
 func (c *Credentials) Accept(raw net.Conn, self Subject, step func(preauthenticated bool) (done func(), err error)) (*Conn, error) {
 	m := &metered{Conn: raw, left: maxClientHello}
 	preauthenticated, err := c.checkClientHello(m, self)
@@ -137,7 +138,7 @@ func (c *Credentials) Accept(raw net.Conn, self Subject, step func(preauthentica
 		m.cpu = &c.memberCPU
 	}
 	m.step = func() (func(), error) { return step(preauthenticated) }
-	defer func() { // also after a panic, because the other handshakes need m.cpu to end
+	defer func() { // release m.cpu even on panic, or other handshakes would block forever
 		m.endStep()
 		m.cpu = nil
 	}()
@@ -149,7 +150,7 @@ func (c *Credentials) Accept(raw net.Conn, self Subject, step func(preauthentica
 	return conn, cmp.Or(m.stopped, err)
 }
 
-// The sides of a handshake.
+// Values for the server argument of handshake and related functions.
 const (
 	asServer = true
 	asClient = false
@@ -158,8 +159,8 @@ const (
 func (c *Credentials) handshake(m *metered, conf *tls.Config, server bool) (*Conn, error) {
 	var validUntil time.Time
 	restrict := conf.VerifyConnection
-	// InsecureSkipVerify skips the checks of the chain and the host name. verify checks the chain
-	// instead, on both sides, and the certificates do not name the dialed host.
+	// InsecureSkipVerify disables the built-in chain and host name checks. We verify the chain
+	// ourselves instead, on both sides, and the certificates don't name the dialed host.
 	conf.ClientAuth = tls.RequireAnyClientCert
 	conf.InsecureSkipVerify = true
 	conf.VerifyConnection = func(s tls.ConnectionState) (err error) {
@@ -204,13 +205,14 @@ func (c *Credentials) config(conf *tls.Config, self Subject) (*tls.Config, error
 		conf.CurvePreferences = defaultCurves()
 	}
 	conf.NextProtos = []string{protocol}
-	conf.SessionTicketsDisabled = true      // every stream authenticates again
-	conf.DynamicRecordSizingDisabled = true // it helps browsers, but splits a write into many records
+	conf.SessionTicketsDisabled = true      // every stream does a full handshake
+	conf.DynamicRecordSizingDisabled = true // helps browsers, but splits writes into many records
 	return conf, nil
 }
 
-// defaultCurves returns the cheap key exchanges: the dialer chooses, and P-521 costs five times as
-// much. GODEBUG=fips140=only forbids X25519, and in Go 1.25 also as a part of X25519MLKEM768.
+// defaultCurves returns only cheap key exchanges, because the dialer picks one and P-521 costs five
+// times as much. GODEBUG=fips140=only forbids X25519, and in Go 1.25 that includes its use in
+// X25519MLKEM768.
 func defaultCurves() []tls.CurveID {
 	if _, err := ecdh.X25519().NewPublicKey(make([]byte, 32)); err != nil {
 		return []tls.CurveID{tls.CurveP256}
@@ -238,7 +240,7 @@ func (c *Credentials) verify(chain []*x509.Certificate, server bool) (paths [][]
 
 var errLargeKey = fmt.Errorf("the chain has an RSA key of more than %d bits", maxRSABits)
 
-// hasLargeKey reports whether the key of cert exceeds maxRSABits.
+// hasLargeKey reports whether cert has an RSA key larger than maxRSABits.
 func hasLargeKey(cert *x509.Certificate) bool {
 	key, ok := cert.PublicKey.(*rsa.PublicKey)
 	return ok && key.N.BitLen() > maxRSABits
@@ -254,7 +256,7 @@ func (e *certificateError) Unwrap() error { return e.err }
 
 // RejectedPeerError means that the peer's credentials or protocol do not match this process's.
 type RejectedPeerError struct {
-	Text string // describes the mismatch; messages put it after the peer's address
+	Text string // describes the mismatch; printed after the peer's address
 	Err  error  // may be nil
 }
 
@@ -270,11 +272,11 @@ func (e *RejectedPeerError) Unwrap() error { return e.Err }
 // IsRejection returns true. It implements mux.Rejection.
 func (e *RejectedPeerError) IsRejection() bool { return true }
 
-// longError truncates the text of an error. Package x509 quotes certificate fields, which an
+// longError truncates an error's message. crypto/x509 errors quote certificate fields, which an
 // attacker controls.
 type longError struct {
 	error
-	start string // the truncated text
+	start string // the truncated message
 }
 
 func (e *longError) Error() string { return e.start + "..." }
@@ -311,8 +313,8 @@ func explain(err error) error {
 	return err
 }
 
-// isAlertOfPeer reports whether err is a TLS alert that the peer has sent. It compares the name of
-// the operation, because crypto/tls does not export the type of such an alert.
+// isRemoteAlert reports whether err is a TLS alert sent by the peer. It compares the operation
+// name, because crypto/tls doesn't export the alert's type.
 func isAlertOfPeer(err error) bool {
 	var remote *net.OpError
 	return errors.As(err, &remote) && remote.Op == "remote error"
@@ -327,18 +329,18 @@ func refused(err error) error {
 		"use the same one in all processes; if this process's certificate has expired or is excluded, the peer's log says so", Err: err}
 }
 
-// metered limits the bytes that are read from an unauthenticated peer.
+// metered limits the number of bytes read from an unauthenticated peer.
 type metered struct {
 	net.Conn
-	unread []byte // the bytes that checkClientHello has read; Read returns them first
-	left   int    // bytes; written before the stream is handed to another goroutine
+	unread []byte // consumed by checkClientHello; Read returns these first
+	left   int    // bytes allowed; set before the stream is passed to another goroutine
 
 	// The fields below are set only during an incoming handshake.
 	cpu      *sync.Mutex // held except while waiting
 	holdsCPU bool
 	step     func() (done func(), err error)
-	done     func() // ends the current step; nil outside a step
-	stopped  error  // from step
+	done     func() // finishes the current step; nil between steps
+	stopped  error  // the error returned by step, if any
 }
 
 const unmetered = -1
@@ -375,7 +377,7 @@ func (m *metered) Write(p []byte) (int, error) {
 	return m.Conn.Write(p)
 }
 
-// wait lets other handshakes compute until its result is called.
+// wait releases m.cpu so that other handshakes can run, and returns a function that reacquires it.
 func (m *metered) wait() (end func()) {
 	if m.cpu == nil {
 		return func() {}
@@ -384,8 +386,8 @@ func (m *metered) wait() (end func()) {
 	return m.beginStep
 }
 
-// beginStep takes m.cpu until endStep, and begins the next step. If the step is refused, it closes
-// the stream without an alert, which the dialer would take for a rejection of its certificate.
+// beginStep acquires m.cpu and starts the next step. If the step is denied, it closes the stream
+// without sending an alert, which the dialer would mistake for a rejection of its certificate.
 func (m *metered) beginStep() {
 	m.takeCPU()
 	if m.stopped != nil {
@@ -406,7 +408,7 @@ func (m *metered) takeCPU() {
 	m.holdsCPU = true
 }
 
-// endStep ends the current step, and unlocks m.cpu. It does nothing while the handshake waits.
+// endStep finishes the current step and unlocks m.cpu. It is a no-op if m.cpu isn't held.
 func (m *metered) endStep() {
 	if !m.holdsCPU {
 		return

@@ -7,10 +7,10 @@ import (
 	"hash/crc32"
 )
 
-// The layout of the file, in bytes. The header is the first sector, and the segments begin at
-// headerSpace. Each sector is all zeros or ends with its own checksum.
+// File layout, in bytes. The header is the first sector, and segments start at headerSpace. Every
+// sector is either all zeros or ends with its own checksum.
 const (
-	sectorSize  = 512 // the unit that a disk writes completely or not at all
+	sectorSize  = 512 // the unit that a disk writes atomically
 	headerSpace = 4096
 	segmentSize = 64 << 10
 
@@ -40,7 +40,7 @@ func corrupt(format string, args ...any) error {
 	return &CorruptError{fmt.Sprintf(format, args...)}
 }
 
-// VersionError means that the file has another format than Version.
+// VersionError means that the file's format version isn't Version.
 type VersionError struct{ Version uint64 }
 
 func (e *VersionError) Error() string { return fmt.Sprintf("unknown format %d", e.Version) }
@@ -63,7 +63,7 @@ func isZero(sector []byte) bool {
 
 // header is the content of the first sector.
 type header struct {
-	slots uint64   // the number of segments that fit into the file
+	slots uint64   // the number of segment slots in the file
 	first Position // the oldest record
 	end   Position // all records before end are durable; more may follow
 }
@@ -95,10 +95,10 @@ func decodeHeader(sector []byte) (header, error) {
 	}, nil
 }
 
-// label begins each sector of a record.
+// label is the prefix of each sector in a record.
 type label struct {
 	record Position
-	part   uint32 // counts the sectors of the record from 0
+	part   uint32 // the sector's index within the record
 	length uint32 // the size of the whole record, in bytes
 	sum    uint32 // the checksum of the whole record
 }

@@ -2,10 +2,10 @@ package wal
 
 import "errors"
 
-// Open checks the whole file and calls visit for each record, the oldest first. It drops a torn
-// last record; the next Append overwrites it. Other damage is a *CorruptError, within the limits
-// that the package comment names. Open then leaves the file unchanged. An error of visit also ends
-// Open.
+// Open verifies the whole file and calls visit for each record, oldest first. It drops a torn final
+// record, which the next Append overwrites. Any other damage that it can detect (see the package
+// comment) is reported as a *CorruptError, and the file is left unchanged. If visit returns an
+// error, Open stops and returns it.
 func Open(file File, visit func(at Position, record []byte) error) (*Log, error) {
 	l := Create(file)
 	durable, err := l.scan()
@@ -31,8 +31,8 @@ func Open(file File, visit func(at Position, record []byte) error) (*Log, error)
 	if end < durable {
 		return nil, corrupt("record %d is incomplete, but the log had reached %d", end, durable)
 	}
-	// The last record and the header may exist only in the kernel's cache, if the previous process
-	// died before its sync or the sync failed. Write them again before the caller relies on them.
+	// If the previous process died before syncing, or its sync failed, the last record and the header
+	// may exist only in the page cache. Rewrite and sync them before the caller relies on them.
 	if err := l.write(end-Position(sectorsFor(len(last))), last); err != nil {
 		return nil, err
 	}
@@ -43,8 +43,10 @@ func Open(file File, visit func(at Position, record []byte) error) (*Log, error)
 	return l, nil
 }
 
-// scan reads the header, verifies each sector and finds the slot of each segment. All records
-// before the returned position were durable, because a write begins only after the previous sync.
+// scan reads the header, verifies every sector and locates each segment's slot. It returns a
+// position before which all records are known to have been durable. A write only starts after the
+// previous one is synced, so finding any sector of a record proves that all earlier records were
+// durable.
 func (l *Log) scan() (durable Position, err error) {
 	content := make([]byte, segmentSize)
 	if _, err := l.file.ReadAt(content[:sectorSize], 0); err != nil {
@@ -70,14 +72,15 @@ func (l *Log) scan() (durable Position, err error) {
 			l.free = append(l.free, offset)
 		case taken:
 			return 0, corrupt("segment %d exists twice", use.segment)
-		default: // also for a part of a torn record, so that the segment never gets a second slot
+		default: // even for a torn record, so that the segment never gets a second slot
 			l.offsets[use.segment] = offset
 		}
 	}
 	return durable, nil
 }
 
-// slotUse describes the latest writes to a slot. Its other sectors are from trimmed segments.
+// slotUse describes the newest segment in a slot. Any other sectors in the slot are left over from
+// trimmed segments.
 type slotUse struct {
 	written bool
 	segment uint64

@@ -9,32 +9,33 @@ import (
 )
 
 const (
-	// MaxRecord is the greatest length of a record, in bytes.
+	// MaxRecord is the maximum length of a record, in bytes.
 	MaxRecord = 1 << 30
-	// maxGrowth is the number of slots that the file gains at once, unless a record needs more. An
-	// append waits while they are filled with zeros.
+	// maxGrowth is the most slots added to the file at a time, unless a single record needs more. The
+	// append blocks while they are zero-filled.
 	maxGrowth = 16
-	// keptBuffer bounds the scratch space that a large record leaves behind, in bytes.
+	// maxRetainedBuffer is the largest scratch buffer, in bytes, that is kept for reuse after a write.
 	keptBuffer = 1 << 20
 )
 
-// File is the storage of a Log. Sync makes the data and the size of the file durable.
+// File is a Log's underlying storage. Sync must make the file's data and size durable.
 type File interface {
 	io.ReaderAt
 	io.WriterAt
 	Sync() error
 }
 
-// Position counts the sectors since the creation of the log. A record is identified by the position
-// of its first sector.
+// Position is a sector number, counted from the log's creation. A record is identified by the
+// position of its first sector.
 type Position uint64
 
 func (p Position) segment() uint64 { return uint64(p) / segmentSectors }
 
-// Log is an open log. Calls of Append, Trim and MarkEnd must not overlap. Read may run beside them.
+// Log is an open write-ahead log. Append, Trim and MarkEnd must not be called concurrently with
+// each other, but Read may run concurrently with any of them.
 //
-// After a failed write or sync, the Log never writes again: the kernel may have dropped the pages
-// that it could not write, and a second sync would report success.
+// Invariant: after a failed write or sync, the Log never writes again. The kernel may have dropped
+// the pages it couldn't write, so a second sync would report success for data that isn't on disk.
 type Log struct {
 	file File
 
@@ -44,15 +45,15 @@ type Log struct {
 	buffer []byte
 	failed error
 
-	mu      sync.RWMutex     // guards offsets against Read
+	mu      sync.RWMutex     // guards offsets against concurrent Reads
 	offsets map[uint64]int64 // the file offset of each segment
 }
 
 // Create starts a log in an empty file. The file is a valid log after the first Append.
 func Create(file File) *Log { return &Log{file: file, offsets: map[uint64]int64{}} }
 
-// Append stores record, which has 1 to MaxRecord bytes, and blocks until it is durable. After an
-// error, the next Open finds all of the record or none of it.
+// Append stores record, which must be 1 to MaxRecord bytes long, and blocks until it is durable.
+// After an error, the next Open finds either the whole record or none of it.
 func (l *Log) Append(record []byte) (Position, error) {
 	if len(record) == 0 || len(record) > MaxRecord {
 		return 0, fmt.Errorf("a record of %d bytes", len(record))
@@ -71,7 +72,7 @@ func (l *Log) Append(record []byte) (Position, error) {
 	})
 }
 
-// Trim durably drops all records before the record first. Later appends reuse their segments.
+// Trim durably drops all records before position first. Later appends reuse the freed slots.
 func (l *Log) Trim(first Position) error {
 	return l.change(func() error {
 		oldest := l.header.first.segment()
@@ -89,8 +90,8 @@ func (l *Log) Trim(first Position) error {
 	})
 }
 
-// MarkEnd durably notes where the log ends, so that Open reports even a missing last record. Call
-// it before closing the file.
+// MarkEnd durably records where the log ends, so that Open can detect even the loss of the last
+// record. Call it before closing the file.
 func (l *Log) MarkEnd() error { return l.change(l.saveHeader) }
 
 // change runs write, unless an earlier write has failed.
@@ -109,7 +110,7 @@ func (l *Log) saveHeader() error {
 	return l.file.Sync()
 }
 
-// assignSlots gives a slot to each segment from first to last that has none.
+// assignSlots assigns a slot to each segment from first through last that doesn't have one yet.
 func (l *Log) assignSlots(first, last uint64) error {
 	for segment := first; segment <= last; segment++ {
 		if _, ok := l.offsets[segment]; ok {
@@ -127,7 +128,8 @@ func (l *Log) assignSlots(first, last uint64) error {
 	return nil
 }
 
-// grow adds n slots. Their zeros are durable before the header counts them.
+// grow adds n slots. It zero-fills and syncs them before recording them in the header, so that Open
+// never scans an uninitialized slot.
 func (l *Log) grow(n uint64) error {
 	zeros := make([]byte, segmentSize)
 	for range n {
@@ -157,7 +159,7 @@ func (l *Log) write(at Position, record []byte) error {
 // errIncomplete means that a sector of a record is not in the file.
 var errIncomplete = corrupt("a record is incomplete")
 
-// transfer reads or writes consecutive sectors, with one call of readOrWrite for each segment.
+// transfer reads or writes consecutive sectors, calling readOrWrite once per segment.
 func (l *Log) transfer(readOrWrite func([]byte, int64) (int, error), at Position, sectors []byte) error {
 	for len(sectors) > 0 {
 		segment := at.segment()
