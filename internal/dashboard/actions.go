@@ -14,14 +14,16 @@ const maxForm = 64 << 10
 
 var errNoOperator = errors.New("nobody is authorized: set Config.Operator to allow this action")
 
-// pageHeader is a header that the page's script sends with each POST.
+// pageHeader is a custom header that the page's script sends with every POST.
 const pageHeader = "Distlock-Page"
 
-// checkOrigin returns an error if a page of another site may have made the browser send r.
+// checkOrigin guards against CSRF. It returns an error if r may have been sent on behalf of another
+// site.
 //
-// Without TLS a browser sends no Sec-Fetch-Site, so Origin must match Host, which a proxy may have
-// replaced. Two other headers then count. A page of another site can set neither, unless CORS
-// middleware allows it; answer has the headers that middleware has set.
+// Without TLS, browsers don't send Sec-Fetch-Site, so Origin must match Host, but a proxy may have
+// rewritten Host. In that case we also accept a matching X-Forwarded-Host, or pageHeader. Another
+// site can't set either unless CORS middleware allows it, which we detect from the response headers
+// passed in answer.
 func checkOrigin(answer http.Header, r *http.Request) error {
 	err := new(http.CrossOriginProtection).Check(r)
 	if err == nil || r.Header.Get("Sec-Fetch-Site") != "" {
@@ -36,8 +38,8 @@ func checkOrigin(answer http.Header, r *http.Request) error {
 	return errors.New("cross-origin request: Origin does not match Host; behind a proxy, forward the Host header or use HTTPS")
 }
 
-// isOperator reports whether an operator has sent the GET request r. A browser hides the answer
-// from other sites, so the origin needs no check.
+// isOperator reports whether the GET request r comes from an operator. There's no need to check the
+// origin, because browsers hide the response from other sites.
 func (h *Handler) isOperator(r *http.Request) bool {
 	if h.Operator == nil {
 		return false
@@ -46,8 +48,8 @@ func (h *Handler) isOperator(r *http.Request) bool {
 	return err == nil
 }
 
-// admit returns an error if the POST request r must not reach Operator. It bounds the body, which
-// Operator may read.
+// admit returns an error if the POST request r should be rejected before calling Operator. It also
+// limits the size of the body, which Operator may read.
 func (h *Handler) admit(w http.ResponseWriter, r *http.Request) error {
 	if h.Operator == nil {
 		return forbiddenError{errNoOperator}
@@ -61,8 +63,8 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// login makes a browser ask for a name and password until Operator accepts them. The browser then
-// sends them with the page's other requests.
+// login makes the browser prompt for a name and password until Operator accepts them. The browser
+// then sends them with the page's other requests.
 func (h *Handler) login(w http.ResponseWriter, r *http.Request) error {
 	if err := h.admit(w, r); err != nil {
 		return err

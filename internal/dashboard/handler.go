@@ -18,7 +18,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Handler serves all endpoints. Each of its functions must return within a second. Only Operator
+// Handler serves all endpoints. Each of its callbacks must return within a second. Only Operator
 // may be nil.
 type Handler struct {
 	Overview func(context.Context) diagnose.Overview
@@ -27,24 +27,24 @@ type Handler struct {
 	Metrics  func(io.Writer) error // writes the Prometheus text format
 	Status   func() any
 	Live     func() error                // returns nil while the member runs
-	Ready    func(context.Context) error // returns nil while the member can take locks
+	Ready    func(context.Context) error // returns nil while the member can acquire locks
 	Started  func(context.Context) error // returns nil once the application may serve
 
-	// LastKeys and LastJobs answer from what the member last knew, without a leader.
+	// LastKeys and LastJobs return the member's last known state, and work without a leader.
 	LastKeys func(context.Context, diagnose.KeyQuery) (diagnose.KnownKeys, error)
 	LastJobs func(context.Context) (diagnose.KnownJobs, error)
 
 	Operator func(*http.Request) (name string, err error)
 	Force    func(ctx context.Context, operator, key string, fence uint64) error
 	Reform   func(ctx context.Context, operator string, gone []string) error
-	// ControlJob carries out the action "trigger", "pause" or "resume".
+	// ControlJob performs the action "trigger", "pause" or "resume".
 	ControlJob func(ctx context.Context, operator, action, key string) error
 
-	pages, scrapes renderer // separate, so that a flood of other requests fails no scrape
+	pages, scrapes renderer // separate, so that a flood of other requests can't fail a scrape
 }
 
-// endpoints maps the last element of a path to its endpoint. A serve function that returns an error
-// has written nothing.
+// endpoints maps the last path element to its endpoint. A serve function must not write a response
+// if it returns an error.
 var endpoints = map[string]struct {
 	method string
 	serve  func(*Handler, http.ResponseWriter, *http.Request) error
@@ -66,18 +66,19 @@ var endpoints = map[string]struct {
 	"resume":   {http.MethodPost, controlJob("resume")},
 }
 
-// endpointName returns the name of the endpoint that r asks for. It reads only the path after the
-// last slash, so the handler works under any prefix.
+// endpointName returns the name of the endpoint that r requests. It only looks at the last path
+// element, so the handler works under any prefix.
 //
-// An address without a final slash may be the only one that the router passes on, so the page there
-// names endpoints in a parameter. A path that names an endpoint ignores the parameter: a service
-// may publish /readyz alone.
+// If the handler is mounted without a trailing slash, the router may forward only that exact path,
+// so the page names the endpoint in a query parameter instead. The parameter is ignored if the path
+// itself names an endpoint, because a service may want to expose only /readyz.
 func endpointName(r *http.Request) string {
 	last := r.URL.Path[strings.LastIndexByte(r.URL.Path, '/')+1:]
 	if _, ok := endpoints[last]; ok && last != "" {
 		return last
 	}
-	// Without these signs, last may be a misspelled "readyz", which must not answer 200.
+	// Only fall back to the page if we're sure that it was intended. Otherwise last may be a
+	// misspelled "readyz", which must not return 200.
 	query := r.URL.Query()
 	isRoot := last == "" || strings.HasSuffix(r.Pattern, "/"+last) // the handler is mounted here
 	if isRoot || query.Has("endpoint") || accepts(r, "Accept", "text/html") {
@@ -109,10 +110,10 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 var errBadRequest = errors.New("bad request")
 
-// forbiddenError is the reason why a request is not authorized.
+// forbiddenError wraps the reason that a request isn't authorized.
 type forbiddenError struct{ error }
 
-// loginError is a forbiddenError that the right credentials would avoid.
+// loginError is an authorization failure that the right credentials would fix.
 type loginError struct{ error }
 
 func statusOf(err error) int {
@@ -177,7 +178,7 @@ func (h *Handler) keys(w http.ResponseWriter, r *http.Request) error {
 		writeKeyPage(w, keys)
 		return nil
 	}
-	// Keys bounds its own concurrency, so it needs no slot. Only a broken connection fails here.
+	// Keys limits its own concurrency, so skip the renderer. This only fails if the connection breaks.
 	_ = asJSON(w, "", struct {
 		diagnose.KeyPage
 		CanForce bool `json:"can_force,omitempty"`
@@ -209,7 +210,8 @@ func parseKeyQuery(params url.Values) (q diagnose.KeyQuery, err error) {
 	return q, nil
 }
 
-// keyParam returns the parameter name_base64 if it is set, and otherwise the parameter name.
+// keyParam returns the key passed in the given parameter, preferring its "_base64" variant if that
+// is set.
 func keyParam(params url.Values, name string) (string, error) {
 	key := params.Get(name)
 	if encoded := params.Get(name + "_base64"); encoded != "" {

@@ -22,7 +22,7 @@ func (h *Handler) jobs(w http.ResponseWriter, r *http.Request) error {
 		writeJobs(w, page.At, page.Jobs)
 		return nil
 	}
-	// Jobs bounds its own concurrency, so it needs no slot. Only a broken connection fails here.
+	// Jobs limits its own concurrency, so skip the renderer. This only fails if the connection breaks.
 	_ = asJSON(w, "", struct {
 		diagnose.JobPage
 		CanOperate bool `json:"can_operate,omitempty"`
@@ -30,7 +30,7 @@ func (h *Handler) jobs(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// controlJob returns the endpoint of an action on a job.
+// controlJob returns the handler for the given job action.
 func controlJob(action string) func(*Handler, http.ResponseWriter, *http.Request) error {
 	return func(h *Handler, w http.ResponseWriter, r *http.Request) error {
 		return h.act(w, r, func(operator string) error {

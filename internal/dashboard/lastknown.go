@@ -9,8 +9,9 @@ import (
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 )
 
-// wantsLastKnown reports whether r asks for a list without a leader. The parameter is needed,
-// because a client that does not know the field "stale" would take such a list for the truth.
+// wantsLastKnown reports whether r requests the last known state, which needs no leader. This is
+// opt-in, because a client that doesn't understand the "stale" field would treat the list as
+// current.
 func wantsLastKnown(r *http.Request) bool { return r.URL.Query().Has("last_known") }
 
 func (h *Handler) lastKeys(w http.ResponseWriter, r *http.Request, q diagnose.KeyQuery) error {
@@ -39,7 +40,7 @@ func (h *Handler) renderList(w http.ResponseWriter, r *http.Request, list any) e
 	})
 }
 
-// writeLastKnown writes the lines above a list that no leader has confirmed.
+// writeLastKnown writes the warning shown above a list that no leader has confirmed.
 func writeLastKnown(w io.Writer, known diagnose.LastKnown) {
 	if known.Stale.IsZero() {
 		return

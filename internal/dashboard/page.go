@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"crypto/sha256"
-	_ "embed" // for the files of the page
+	_ "embed" // for the page's assets
 	"encoding/base64"
 	"net/http"
 	"strconv"
@@ -21,13 +21,13 @@ var (
 	pageJS string
 )
 
-// document is the page with its style and script inside.
+// document is the HTML page with its CSS and JavaScript inlined.
 type document struct {
 	plain, gzipped []byte
 	etag, policy   string
 }
 
-// page builds the document at the first request for it.
+// page builds the document on first use.
 var page = sync.OnceValue(func() document {
 	style := unixLines(pageCSS)
 	script := unixLines(pageJS)
@@ -38,14 +38,14 @@ var page = sync.OnceValue(func() document {
 	_ = z.Close()
 	return document{
 		plain: []byte(html), gzipped: gzipped.Bytes(),
-		etag: `W/"` + hash(html) + `"`, // weak, because both encodings have it
+		etag: `W/"` + hash(html) + `"`, // weak, because both encodings share it
 		policy: "default-src 'none'; connect-src 'self'; style-src 'sha256-" + hash(style) + "'; script-src 'sha256-" + hash(script) +
 			"'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
 	}
 })
 
-// unixLines removes the carriage returns of a Windows checkout, which a browser drops before it
-// checks the hash.
+// unixLines removes the carriage returns that a Windows checkout adds. Browsers drop them before
+// checking the CSP hash, so we must too.
 func unixLines(source string) string { return strings.ReplaceAll(source, "\r", "") }
 
 func hash(s string) string {
@@ -66,7 +66,7 @@ func servePage(w http.ResponseWriter, r *http.Request) {
 	}
 	header.Set("Content-Type", "text/html; charset=utf-8")
 	body := doc.plain
-	// Middleware that has set Content-Encoding compresses the body itself.
+	// If middleware has already set Content-Encoding, it will compress the body itself.
 	if accepts(r, "Accept-Encoding", "gzip") && header.Get("Content-Encoding") == "" {
 		header.Set("Content-Encoding", "gzip")
 		body = doc.gzipped
@@ -74,7 +74,8 @@ func servePage(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(body) // fails only if the connection breaks
 }
 
-// accepts reports whether a header of r lists value, without the weight 0. It ignores wildcards.
+// accepts reports whether the given header of r lists value with a nonzero quality. It ignores
+// wildcards.
 func accepts(r *http.Request, header, value string) bool {
 	for item := range strings.SplitSeq(r.Header.Get(header), ",") {
 		if name, params, _ := strings.Cut(item, ";"); strings.EqualFold(strings.TrimSpace(name), value) {

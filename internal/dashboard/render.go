@@ -9,18 +9,20 @@ import (
 	"time"
 )
 
-// maxRenderWait keeps a request below a second, together with the 700 ms of Handler.Overview.
+// maxRenderWait bounds the wait for the renderer. Added to Handler.Overview's 700 ms, it keeps a
+// request under a second.
 const maxRenderWait = 250 * time.Millisecond
 
 var errBusy = errors.New("too many requests; try again")
 
-// renderer encodes one answer at a time, so a flood of requests leaves CPU time for Raft.
+// renderer encodes one response at a time, so that a flood of requests can't starve Raft of CPU.
 type renderer struct {
 	makeSlot sync.Once
 	slot     chan struct{}
 }
 
-// render sends the output of write to w. A slow client delays no other one.
+// render sends the output of write to w. The output is buffered, so a slow client doesn't block
+// others.
 func (r *renderer) render(w io.Writer, write func(io.Writer) error) error {
 	var body bytes.Buffer
 	if err := r.inSlot(&body, write); err != nil {
@@ -42,7 +44,8 @@ func (r *renderer) inSlot(body *bytes.Buffer, write func(io.Writer) error) error
 		}
 	}
 	defer func() { <-r.slot }()
-	// With one processor, the other requests would otherwise wait in the scheduler, ahead of Raft.
+	// Yield, so that other requests block on the slot. With a single CPU, they would otherwise sit in
+	// the run queue ahead of Raft.
 	runtime.Gosched()
 	return write(body)
 }

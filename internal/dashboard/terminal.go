@@ -8,18 +8,18 @@ import (
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 )
 
-// AnyURL stands for the address of the dashboard in an advised command. The handler cannot know
-// that address, because a proxy may change it.
+// AnyURL is a placeholder for the dashboard's address in suggested commands. The handler can't know
+// the real address, because a proxy may rewrite it.
 const AnyURL = "$URL"
 
-// Advised is an Overview for a reader whose commands need URL as their argument of that name.
+// Advised is an Overview together with the URL to use in suggested commands.
 type Advised struct {
 	diagnose.Overview
-	URL string // as a word of a shell; "" if the commands need none
+	URL string // quoted for a shell; "" if the commands don't need one
 }
 
-// WriteText writes an answer as the text endpoints do. The command distlock reads JSON, and prints
-// it with this function.
+// WriteText formats a response the same way as the text endpoints. The distlock CLI fetches JSON
+// and prints it with this function.
 func WriteText(w io.Writer, page any) {
 	switch page := page.(type) {
 	case Advised:
@@ -37,7 +37,8 @@ func WriteText(w io.Writer, page any) {
 
 var plainWord = regexp.MustCompile(`^[\w./:@%+,-]+$`)
 
-// ShellWord returns text in a form that a Unix shell passes on as one argument, unchanged.
+// ShellWord quotes text, if necessary, so that a Unix shell passes it through unchanged as a single
+// argument.
 func ShellWord(text string) string {
 	if plainWord.MatchString(text) {
 		return text

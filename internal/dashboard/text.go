@@ -21,7 +21,8 @@ var symbols = map[diagnose.Level]string{diagnose.OK: "●", diagnose.Warn: "▲"
 // writeOverview writes the headline, the findings, the waiting keys and the jobs for a terminal.
 func writeOverview(w io.Writer, o diagnose.Overview) { writeAdvised(w, o, AnyURL) }
 
-// writeAdvised is writeOverview with address as the URL in commands. See Advised.
+// writeAdvised is like writeOverview, but uses address as the URL in suggested commands. See
+// Advised.
 func writeAdvised(w io.Writer, o diagnose.Overview, address string) {
 	line := func(format string, args ...any) { fmt.Fprintln(w, wire.Printable(fmt.Sprintf(format, args...))) }
 	line("%s %s", symbols[o.Verdict.Level], o.Verdict.Text)
@@ -58,7 +59,7 @@ func writeAdvised(w io.Writer, o diagnose.Overview, address string) {
 	}
 	if len(o.Waiting) > 0 {
 		line("")
-		writeKeys(w, cmp.Or(o.Stale, o.At), o.Waiting) // the locks of stale data may have ended
+		writeKeys(w, cmp.Or(o.Stale, o.At), o.Waiting) // stale locks may have been released since
 	}
 	if o.WaitingPartial {
 		line("Too many waiters: some keys may be missing.")
@@ -76,8 +77,8 @@ func writeAdvised(w io.Writer, o diagnose.Overview, address string) {
 	}
 }
 
-// actionText returns the command for the action that f recommends, or why there is none. It returns
-// "" if f recommends no action.
+// actionText returns the CLI command for the action that f recommends, or explains why the CLI
+// can't be used. It returns "" if f doesn't recommend an action.
 func actionText(o diagnose.Overview, f diagnose.Finding, address string) string {
 	switch {
 	case f.ID != "gone" && !f.Forceable():
@@ -87,7 +88,7 @@ func actionText(o diagnose.Overview, f diagnose.Finding, address string) string 
 	case o.NoOperator:
 		return "Config.Operator is not set, so only the program can reform the cluster, with Cluster.Reform. " +
 			"If you use a DataDir, a file named reform in it has the same effect. Otherwise, stop all processes and start them again."
-	case !f.Forceable(): // without names, the command lists them and asks
+	case !f.Forceable(): // given no names, the CLI lists them and prompts
 		return commandLine("reform", address)
 	}
 	key := f.Key
@@ -103,7 +104,7 @@ func actionText(o diagnose.Overview, f diagnose.Finding, address string) string 
 	return commandLine("unlock", endOfOptions, address, ShellWord(quoteKey(key, nil)), strconv.FormatUint(f.Fence, 10))
 }
 
-// commandLine returns a call of the command distlock with those words that are not empty.
+// commandLine returns a distlock command line with the given arguments, omitting empty ones.
 func commandLine(words ...string) string {
 	return "distlock " + strings.Join(slices.DeleteFunc(words, func(word string) bool { return word == "" }), " ")
 }
@@ -183,7 +184,8 @@ func holderCell(h diagnose.Holder) string {
 	return h.Member
 }
 
-// expiryText returns the time that is left of h, rounded up to seconds, or "" if no end is known.
+// expiryText returns the time until h expires, rounded up to whole seconds, or "" if it has no
+// known expiry.
 func expiryText(h diagnose.Holder) string {
 	if h.ExpiresIn == 0 {
 		return ""
@@ -205,11 +207,11 @@ func writeWorstKeys(w io.Writer, now time.Time, keys []diagnose.WorstKey) {
 	writeTable(w, rows)
 }
 
-// maxColumn is the width of the widest column, in characters. A pod's name has at most 63.
+// maxColumn is the maximum column width in characters. It matches the longest pod name.
 const maxColumn = 63
 
-// writeTable writes rows of equal length in columns. A cell beyond maxColumn moves only the rest of
-// its own row.
+// writeTable writes rows, which must be of equal length, in aligned columns. A cell wider than
+// maxColumn only shifts the rest of its own row.
 func writeTable(w io.Writer, rows [][]string) {
 	last := len(rows[0]) - 1
 	widths := make([]int, last)

@@ -8,42 +8,42 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// An operator can pause, resume or trigger a job from any process, also from one that does not run
-// the job. The process that does may change or die at any moment, so such a command is no message
-// to that process. It is an entry in the job's record (record.go), which the cluster stores. Each
-// command takes three steps:
+// An operator can pause, resume or trigger a job from any process, even one that doesn't run the
+// job. The process running it may change or crash at any moment, so a command isn't sent to that
+// process. Instead it is stored in the cluster, as an entry in the job's record (record.go). Each
+// command has three steps:
 //
-//  1. Read the record, to check that the job exists and that the command fits it.
+//  1. Read the record, to check that the job exists and that the command is valid for it.
 //  2. Add the command's entry, and delete the entries that it supersedes.
-//  3. Notify the processes of the job (listener.go), which read the record again and obey it.
+//  3. Notify the job's processes (listener.go), which reread the record and act on it.
 //
-// Two commands may run at once, and need no mutex. Each entry is a lock, so their fences give all
-// readers the same order.
+// Concurrent commands need no mutex. Each entry is a lock, so all readers can order the entries by
+// fencing token and get the same result.
 
 const (
 	// registrationWait is how long a command waits for its job to appear in the record. A program may
-	// call TriggerJob right after "go RunCron(…)", before that goroutine has run. Also, a process of
-	// release v0.2.0 is in the record only while it waits for the next tick on behalf of all.
+	// call TriggerJob right after "go RunCron(…)", before that goroutine has started. Also, a v0.2.0
+	// process only appears in the record while it is the one waiting for the next tick.
 	registrationWait = 300 * time.Millisecond
-	// minPollInterval is the shortest pause between two reads during that wait. It is needed because
-	// each read costs a Raft commit.
+	// minPollInterval is the minimum delay between reads while a command waits for its job. We can't
+	// poll in a tight loop, because each read costs a Raft commit.
 	minPollInterval = 25 * time.Millisecond
 
-	// triggerTTL is how long a TriggerJob request stays pending while no process can run the job. That
-	// is enough for a restart, and keeps a later deployment from running a request that everybody has
-	// forgotten. distlock.Cluster.TriggerJob promises this value.
+	// triggerTTL is how long a TriggerJob request stays pending while no process can run the job. It's
+	// long enough to cover a restart, but keeps a later deployment from running a long-forgotten
+	// request. distlock.Cluster.TriggerJob documents this value.
 	triggerTTL = 10 * time.Minute
-	// triggerRefresh is how often the job's holder rewrites the job's state while a trigger is
-	// pending. Without that, a trigger that waits behind a long run would seem to have had no process
-	// for all that time (see record.isTriggerStale).
+	// triggerRefresh is how often the holder rewrites the job's state while a trigger is pending.
+	// Otherwise a trigger queued behind a long run would look as if no process had been available for
+	// all that time (see record.isTriggerStale).
 	triggerRefresh = triggerTTL / 2
 )
 
-// ErrUnknown says that no job has the key. It matches base.ErrInvalid.
+// ErrUnknown is returned when there is no job with the given key. It matches base.ErrInvalid.
 var ErrUnknown = fmt.Errorf("%w key: no job has it", base.ErrInvalid)
 
-// List returns the jobs of the cluster. The read of each job is linearizable, and is retried until
-// ctx ends.
+// List returns the cluster's jobs. Each job is read linearizably, and failed reads are retried
+// until ctx is done.
 func (r *Runner) List(ctx context.Context) ([]Info, error) { return r.Reader.ListJobs(ctx, r.wall()) }
 
 // Trigger implements distlock.Cluster.TriggerJob.
@@ -61,20 +61,20 @@ func (r *Runner) Resume(ctx context.Context, key string) error {
 	return r.execute(ctx, key, command{verb: "resume", waitsFor: record.exists, write: writeResume})
 }
 
-// command has the parts in which Trigger, Pause and Resume differ.
+// command holds the logic that differs between Trigger, Pause and Resume.
 type command struct {
 	// verb names the command in errors.
 	verb string
-	// waitsFor is the condition that the record meets once the job has started. The wait for it is
-	// short, so write must also handle a record that does not meet it.
+	// waitsFor reports whether the record shows that the job has started. We only wait briefly for
+	// this, so write must also handle a record for which it is false.
 	waitsFor func(record) bool
-	// write adds the command's entry to rec, the record of a job that exists. It returns an error if
-	// the command does not fit the job.
+	// write adds the command's entry to rec, the record of an existing job. It returns an error if the
+	// command isn't valid for the job.
 	write func(ctx context.Context, s store, rec record) error
 }
 
-// writeTrigger asks for one run of a cron job. It replaces a pending trigger, so several requests
-// before the start of that run cause only one.
+// writeTrigger requests one run of a cron job. It replaces any pending trigger, so requests made
+// before the run starts are coalesced.
 func writeTrigger(ctx context.Context, s store, rec record) error {
 	switch {
 	case s.header.Kind != Cron:
@@ -88,15 +88,16 @@ func writeTrigger(ctx context.Context, s store, rec record) error {
 	return s.replace(ctx, triggerPart, rec.all(triggerPart))
 }
 
-// writePause pauses the job. It also deletes a pending trigger, which would otherwise run after the
-// resume.
+// writePause pauses the job. It also deletes any pending trigger, which would otherwise run once
+// the job is resumed.
 func writePause(ctx context.Context, s store, rec record) error {
 	superseded := append(rec.all(pausedPart), rec.all(triggerPart)...)
 	return s.replace(ctx, pausedPart, superseded)
 }
 
-// writeResume ends the pause of the job, if it has one. Deleting the pause would not be enough: a
-// cron job needs the time of the resume, so that it does not make up the ticks of the pause.
+// writeResume resumes the job if it is paused. Deleting the pause entry isn't enough: a cron job
+// needs to know when it was resumed, so that it doesn't catch up on ticks that fell within the
+// pause.
 func writeResume(ctx context.Context, s store, rec record) error {
 	if !rec.paused() {
 		return nil
@@ -105,8 +106,8 @@ func writeResume(ctx context.Context, s store, rec record) error {
 	return s.replace(ctx, resumedPart, superseded)
 }
 
-// execute runs cmd on the job with this key. It returns when the superseded entries are deleted,
-// and each process of the job has noticed the notification or has lost its session.
+// execute runs cmd on the job with the given key. It returns once the superseded entries have been
+// deleted and each of the job's processes has either seen the notification or lost its session.
 func (r *Runner) execute(ctx context.Context, key string, cmd command) error {
 	s := r.store(key, "", 0) // only the record knows the job's kind and shards
 	defer s.cleanups.Wait()
@@ -116,7 +117,7 @@ func (r *Runner) execute(ctx context.Context, key string, cmd command) error {
 	return nil
 }
 
-// apply takes the three steps of a command.
+// apply performs the three steps described at the top of this file.
 func (s store) apply(ctx context.Context, cmd command) error {
 	rec, err := s.pollRecord(ctx, cmd.waitsFor)
 	if err != nil {
@@ -125,7 +126,7 @@ func (s store) apply(ctx context.Context, cmd command) error {
 	if !rec.exists() {
 		return ErrUnknown
 	}
-	// Each entry must describe its job, so the new one copies the header of the latest one.
+	// Every entry must describe its job, so copy the header from the latest entry.
 	s.header = rec[len(rec)-1].header
 	if err := cmd.write(ctx, s, rec); err != nil {
 		return err
@@ -133,20 +134,20 @@ func (s store) apply(ctx context.Context, cmd command) error {
 	return s.notifyListeners(ctx)
 }
 
-// pollRecord reads the record until it meets condition, and returns the last one that it has read.
-// It stops without an error after registrationWait. But it goes on while this process is starting
-// the job itself, because then the job is sure to appear.
+// pollRecord rereads the record until it satisfies condition, and returns the last version read.
+// After registrationWait it stops without an error, unless this process is itself still starting
+// the job, in which case the job is certain to appear.
 func (s store) pollRecord(ctx context.Context, condition func(record) bool) (record, error) {
 	began := time.Now()
 	for {
-		// This is decided before the read. Otherwise the job could finish starting between the two, and
-		// the loop would end with a record that is too old to show it.
+		// Decide this before reading. Otherwise the job could finish starting between the read and the
+		// check, and we would return a record that predates it.
 		isLastRead := !s.isStarting(s.key) && time.Since(began) >= registrationWait
 		rec, err := s.read(ctx, "")
 		if err != nil || condition(rec) || isLastRead {
 			return rec, err
 		}
-		sleep(ctx, max(minPollInterval, time.Since(began)/10)) // a long wait polls less often
+		sleep(ctx, max(minPollInterval, time.Since(began)/10)) // poll less often as the wait grows
 		if ctx.Err() != nil {
 			return nil, fmt.Errorf("no process of the job has started yet: %w", ctx.Err())
 		}

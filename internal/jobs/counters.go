@@ -8,10 +8,11 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// This file keeps the bookkeeping of jobs out of the numbers that describe the use of locks.
+// Jobs use locks for their own bookkeeping. This file keeps those locks out of the usage
+// statistics.
 
-// Counters returns the counters of v, without the keys and holders of records, and without the jobs
-// that wait for their turn.
+// Counters returns v's counters, excluding the keys and holders that make up job records, and the
+// requests of jobs that are waiting to run.
 func Counters(v *raftfsm.View) raftfsm.Counters {
 	c := v.Counters()
 	waiting, _ := Waiting(v)
@@ -22,8 +23,8 @@ func Counters(v *raftfsm.View) raftfsm.Counters {
 	return c
 }
 
-// RecordLocks counts the keys and holders of all records and of HelperKeys, and the contended keys
-// of the records.
+// RecordLocks counts the keys and holders used by job records and HelperKeys. contended is the
+// number of record keys that are contended.
 func RecordLocks(v *raftfsm.View) (keys, holders, contended int) {
 	for _, helper := range HelperKeys(v) {
 		keys++
@@ -40,22 +41,23 @@ func RecordLocks(v *raftfsm.View) (keys, holders, contended int) {
 	return keys, holders, contended
 }
 
-// HelperKey is a key outside Prefix that only coordinates the processes of a job.
+// HelperKey is a key outside Prefix that is only used to coordinate a job's processes.
 type HelperKey struct {
-	stem    string // the key, without the tick of a marker
+	stem    string // the key, minus the tick if it is a marker
 	holders int
 }
 
-// Hidden reports whether a listing of prefix leaves out the key. Only a prefix that names it shows
-// it. The zero HelperKey is never hidden.
+// Hidden reports whether a listing of prefix should omit the key. A helper key is only listed if
+// the prefix names it explicitly. The zero HelperKey is never hidden.
 func (k HelperKey) Hidden(prefix string) bool { return !strings.HasPrefix(prefix, k.stem) }
 
-// HelperKeys returns the markers of cron jobs, and the keys with which shards count their members.
+// HelperKeys returns the keys of cron markers, and the keys that sharded jobs use to track their
+// members and shard count.
 func HelperKeys(v *raftfsm.View) map[string]HelperKey {
 	helpers := map[string]HelperKey{}
 	var e entry
 	for prefix := range recordPrefixes(v, "") {
-		var newest raftfsm.GrantInfo // it has the job's kind
+		var newest raftfsm.GrantInfo // determines the job's kind
 		eachOfOutline(v, prefix, func(g raftfsm.GrantInfo) {
 			if g.Fence > newest.Fence {
 				newest = g
@@ -84,8 +86,8 @@ func HelperKeys(v *raftfsm.View) map[string]HelperKey {
 	return helpers
 }
 
-// Waiting counts the requests in v with which jobs wait for their turn. ofSingletons has those
-// among them that wait for a singleton's own key, by that key. All others wait under Prefix.
+// Waiting counts the queued requests in v that belong to jobs waiting to run. Most are queued under
+// Prefix. The rest wait for a singleton's own key, and ofSingletons counts those per key.
 func Waiting(v *raftfsm.View) (all int, ofSingletons map[string]int) {
 	if v.Counters().Waiters == 0 {
 		return 0, nil
@@ -101,7 +103,7 @@ func Waiting(v *raftfsm.View) (all int, ofSingletons map[string]int) {
 		return true
 	})
 	ofSingletons = make(map[string]int, len(singletons))
-	var sessions []uint64 // of the candidates of one job
+	var sessions []uint64 // the sessions of one job's candidates
 	for _, prefix := range singletons {
 		sessions = sessions[:0]
 		v.EachKey(prefix+candidatePart, "", func(k raftfsm.KeyCounts) bool {
@@ -117,7 +119,8 @@ func Waiting(v *raftfsm.View) (all int, ofSingletons map[string]int) {
 	return all, ofSingletons
 }
 
-// singletonKey returns the key of the job whose record has candidates and this prefix, or "".
+// singletonKey returns the job key for the record with the given prefix, or "" if it can't be
+// determined. The record must have candidates.
 func singletonKey(v *raftfsm.View, prefix string) (key string) {
 	if id := prefix[len(Prefix) : len(prefix)-1]; !strings.HasPrefix(id, hashMark) {
 		key, _ = url.PathUnescape(id)
@@ -130,12 +133,13 @@ func singletonKey(v *raftfsm.View, prefix string) (key string) {
 	return key
 }
 
-// countWaiting counts the sessions that are among the first waiters of key. It changes sessions.
+// countWaiting returns how many of the given sessions are among key's first waiters. It modifies
+// sessions.
 func countWaiting(v *raftfsm.View, key string, sessions []uint64) (n int) {
 	v.EachLock(key, false, len(sessions)+1, func(l raftfsm.LockInfo) bool {
 		for _, w := range l.Waiters {
 			if slices.Contains(sessions, w.Session) {
-				// A second request of that session is the application's.
+				// Count each session once. Any further request comes from the application.
 				sessions = slices.DeleteFunc(sessions, func(id uint64) bool { return id == w.Session })
 				n++
 			}

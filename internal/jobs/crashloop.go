@@ -7,18 +7,20 @@ import (
 	"time"
 )
 
-// A job that crashes two voters in a row ends a cluster in memory, and its backoff would end with
-// it. So the witness record carries the number of recent deaths of each unit, and a takeover counts
-// as one more. A holder that backs off requests a heartbeat, because the next regular one may come
-// after the next crash.
+// A job that crashes two voters in a row terminates an in-memory cluster, and its backoff would be
+// lost along with the cluster. To prevent a crash loop, the witness record stores each unit's
+// number of recent crashes, and a takeover counts as one more. A holder that backs off requests an
+// early witness heartbeat, because the next regular one might not come before the next crash.
 //
-// Only a death that a cluster has observed starts the count. Takeovers alone say nothing about a
-// job: blaming it would delay healthy jobs whenever all processes are killed and restarted.
+// The count only starts with a crash that a cluster has observed. A takeover on its own is no
+// evidence against a job, and treating it as such would delay healthy jobs whenever all processes
+// are killed and restarted.
 
-// crashLoopText is the Run.Err of a singleton or shard whose deaths were restored.
+// crashLoopText is the Run.Err of a singleton or shard whose crash count was restored after a
+// takeover.
 const crashLoopText = "the process died during a run, and the cluster restarted soon afterwards"
 
-// recentDeaths returns the deaths that still count against s.
+// recentDeaths returns the number of crashes that are recent enough to affect the unit's backoff.
 func (s *state) recentDeaths(now time.Time) int {
 	switch {
 	case now.Sub(s.Panicked) < steadyAfter: // the next holder may start without a backoff
@@ -29,7 +31,7 @@ func (s *state) recentDeaths(now time.Time) int {
 	return 0
 }
 
-// setDeaths copies the recent deaths of each unit from r.
+// setDeaths records each unit's recent crash count from r in j.Deaths.
 func (j *savedJob) setDeaths(r record, now time.Time) {
 	seen := map[int]bool{}
 	for _, e := range slices.Backward(r) {
@@ -48,11 +50,11 @@ func (j *savedJob) setDeaths(r record, now time.Time) {
 	}
 }
 
-// hasOnlyDeaths reports whether j is saved only for its backoff. Such a job displaces no other, and
-// losing it needs no warning.
+// hasOnlyDeaths reports whether j is saved only for its crash backoff. Such a job never displaces
+// another from the witness record, and we don't warn if it is dropped.
 func (j *savedJob) hasOnlyDeaths() bool { return j.Kind != Cron && !j.Paused }
 
-// backOffAfterTakeover counts the takeover as another death of each unit that has had one recently.
+// backOffAfterTakeover counts the takeover as one more crash for every unit that crashed recently.
 func (s store) backOffAfterTakeover(j *savedJob, now time.Time) {
 	most := 0
 	for unit := range j.Deaths {
@@ -66,12 +68,13 @@ func (s store) backOffAfterTakeover(j *savedJob, now time.Time) {
 	}
 }
 
-// stateAfterDeaths returns the state with which a unit of j continues after a takeover.
+// stateAfterDeaths returns the state, including the backoff, that a unit of j starts with after a
+// takeover if it has crashed the given number of times.
 func (j *savedJob) stateAfterDeaths(deaths int) state {
 	s := j.state()
 	s.Deaths = deaths
 	s.NotBefore = j.takenOverAt.Add(deathPause(deaths))
-	if j.Kind != Cron { // a cron job has its own results
+	if j.Kind != Cron { // a cron job's results are saved separately
 		s.Failures = deaths
 		s.Last = unknownRun(time.Time{}, j.takenOverAt, crashLoopText)
 	}

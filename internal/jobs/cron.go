@@ -11,24 +11,24 @@ import (
 	"github.com/godistlock/distlock/internal/session"
 )
 
-// The processes of a cron job must not each run the same tick. So they queue for a lock, the turn.
-// Its holder handles one run and passes the turn on:
+// Each tick of a cron job should run in only one process. The job's processes therefore queue for
+// the scheduler lock, whose holder handles a single run and then releases it:
 //
-//  1. It reads the record and the markers, and waits until the next run is due (ticks.go).
-//  2. It locks key, and reads the markers again. Release v0.1.0 knows only key and the markers.
-//  3. It takes the marker of the tick (markers.go), and runs the job.
-//  4. It removes the older markers. If the job was interrupted, it removes the new one instead.
+//  1. Read the record and the markers, and wait until the next run is due (ticks.go).
+//  2. Lock the job's key and reread the markers, as v0.1.0 uses only the key and the markers.
+//  3. Acquire the tick's marker (markers.go), and run the job.
+//  4. Remove the older markers or, if the job was interrupted, the new one.
 
-// errNoNextTick ends a cron job whose schedule has no next time.
+// errNoNextTick stops a cron job whose schedule has no further ticks.
 var errNoNextTick = errors.New("the schedule has no next time")
 
-// Schedule says when a cron job is due.
+// Schedule determines when a cron job runs.
 type Schedule struct {
 	Next   func(time.Time) time.Time
-	Manual bool // the job waits for triggers if it has no next time
+	Manual bool // keep waiting for triggers when there is no next tick
 }
 
-// cron is one call of Cron.
+// cron holds the state of one Runner.Cron call.
 type cron struct {
 	*unit
 	request session.Request
@@ -37,16 +37,17 @@ type cron struct {
 	job     func(context.Context, time.Time) error
 	began   time.Time // when this call began, on the wall clock
 
-	// peak is the wall clock's latest reading before any step back. peakAt is its monotonic time.
+	// peak is the last wall clock reading before the clock was set back, if it was. peakAt is the
+	// monotonic time of that reading. See readClock.
 	peak, peakAt time.Time
 	skipped      base.Repeats
 
-	registration registration // shows the age of this process and the profile to the others
-	passedState  uint64       // the fence of the last state whose run this call has left to its heir
-	lateRetry    *entry       // a request that this call has yet to write; see lateretry.go
+	registration registration // publishes this process's rank and schedule profile
+	passedState  uint64       // token of the last state entry that we left to its Successor
+	lateRetry    *entry       // a retry request that is yet to be written; see lateretry.go
 	comparison
 
-	// The turn, and what its holder has read last.
+	// The scheduler lock, and what this call last read while holding it.
 	turn    Lock
 	control record
 	marked  []time.Time // the ticks that have a marker, in ascending order
@@ -90,7 +91,8 @@ func (r *Runner) Cron(ctx context.Context, key string, request session.Request, 
 	return err
 }
 
-// awaitTurn waits for the turn, and keeps the registration of this call up to date meanwhile.
+// awaitSchedulerLock blocks until it acquires the scheduler lock, keeping this call's registration
+// up to date while it waits.
 func (c *cron) awaitTurn(ctx context.Context) (Lock, error) {
 	if err := c.register(ctx); err != nil {
 		return nil, err
@@ -108,7 +110,7 @@ func (c *cron) awaitTurn(ctx context.Context) (Lock, error) {
 	})
 }
 
-// useTurn is the runFunc of the turn.
+// runAsScheduler handles one run while holding the scheduler lock. It is a runFunc.
 func (c *cron) useTurn(ctx context.Context, turn Lock) (time.Duration, error) {
 	defer c.listener.close(ctx)
 	c.turn = turn
@@ -117,14 +119,14 @@ func (c *cron) useTurn(ctx context.Context, turn Lock) (time.Duration, error) {
 		return 0, err
 	}
 	c.load(rec)
-	c.Heir = "" // this call takes the run, so no later holder needs to pass it on
+	c.Heir = "" // we're handling the run, so later holders needn't pass it on
 	if err := c.compareWithPlanner(ctx, rec.latest(c.part).Owner); err != nil {
 		return 0, err
 	}
 	if err := c.handleNextRun(ctx); !errors.Is(err, base.ErrHeld) {
 		return 0, err
 	}
-	return 0, nil // another process has taken the marker
+	return 0, nil // another process acquired the marker first
 }
 
 // handleNextRun waits until a run is due, and handles it.
@@ -160,8 +162,8 @@ func (c *cron) handleNextRun(ctx context.Context) error {
 	if err := c.awaitRecovery(ctx); err != nil {
 		return err
 	}
-	// The wait needs a regular check, because a holder of release v0.1.0 runs ticks and notifies
-	// nobody.
+	// Check periodically while waiting for the key, because a v0.1.0 holder runs ticks without
+	// notifying anyone.
 	check := time.NewTicker(clockCheck)
 	defer check.Stop()
 	l, err := c.lockWhile(ctx, c.key, c.request, &c.listener.subscription, check.C, func() (bool, error) {
@@ -182,7 +184,8 @@ func (c *cron) handleNextRun(ctx context.Context) error {
 	})
 }
 
-// readControl reads what operators have written. The caller then plans the next tick.
+// readControl reads the record's control entries, such as pauses and triggers. The caller must then
+// plan the next tick.
 func (c *cron) readControl(ctx context.Context) (err error) {
 	if err := c.register(ctx); err != nil {
 		return err
@@ -211,8 +214,9 @@ func (c *cron) dropStaleTrigger(ctx context.Context) error {
 	return nil
 }
 
-// beginRun returns the tick of the run that is due: the latest tick of the schedule, or else that
-// of the retry, or else the present time. Only the first kind has a marker. All satisfy a trigger.
+// beginRun picks the tick for the run that is due. In order of preference, that is the latest
+// scheduled tick, the tick being retried, or the current time. Only a scheduled tick gets a marker,
+// but any run satisfies a pending trigger.
 func (c *cron) beginRun(ctx context.Context) (tick time.Time, marker Lock, err error) {
 	tick, _ = c.readClock()
 	c.Missed = time.Time{}
@@ -244,7 +248,7 @@ func (c *cron) runDue(ctx context.Context, l Lock) error {
 	}
 	endWarning := c.warnIfOverdue(tick)
 	defer endWarning()
-	// A job that hangs cannot be stopped, but without its lock it must not hold up the later ticks.
+	// We can't stop a hung job, but once it has lost its lock it must not hold up later ticks.
 	abandoned := false
 	abandon := func(context.Context) {
 		abandoned = true
@@ -271,8 +275,8 @@ func (c *cron) runDue(ctx context.Context, l Lock) error {
 	default:
 		c.interrupt(o.cause)
 	}
-	// The next process repeats a tick whose job was not called, or was interrupted while it still had
-	// its lock. A pause drops the tick instead.
+	// The next process reruns the tick if the job was never called, or was interrupted while it still
+	// held its lock. If the cause was a pause, the tick is dropped instead.
 	interrupted := o.err != nil && o.cause != nil && l.Err() == nil
 	repeat := (!o.called || interrupted) && !errors.Is(o.cause, errPaused)
 	if !repeat {
@@ -281,7 +285,7 @@ func (c *cron) runDue(ctx context.Context, l Lock) error {
 		return nil
 	}
 	if marker != nil {
-		unlock(ctx, marker) // first, because Leave may close the session at any moment
+		unlock(ctx, marker) // do this first, as Leave may close the session at any moment
 	}
 	c.Next = before.Next
 	c.Triggered = before.Triggered
@@ -291,7 +295,8 @@ func (c *cron) runDue(ctx context.Context, l Lock) error {
 	return err
 }
 
-// warnIfOverdue logs a warning if the run of tick outlasts the interval, unless end is called.
+// warnIfOverdue starts a timer that logs a warning if tick's run outlasts the schedule's interval.
+// Calling end stops the timer.
 func (c *cron) warnIfOverdue(tick time.Time) (end func()) {
 	if c.Next.IsZero() {
 		return func() {}
@@ -303,7 +308,7 @@ func (c *cron) warnIfOverdue(tick time.Time) (end func()) {
 	return func() { overdue.Stop() }
 }
 
-// complete records that the run of tick is over, and is not to be repeated at once.
+// complete records that tick's run is over and should not be rerun immediately.
 func (c *cron) complete(ctx context.Context, tick time.Time, marker Lock) {
 	if marker != nil {
 		c.From = tick
@@ -316,12 +321,12 @@ func (c *cron) complete(ctx context.Context, tick time.Time, marker Lock) {
 	}
 }
 
-// findHeir returns the call that should repeat an interrupted run, or "". It is the one in the
-// newest process, which a rolling update replaces last.
+// findSuccessor returns the owner ID of the call that should rerun an interrupted tick, or "" if
+// there is none. It picks the newest process, because a rolling update replaces that one last.
 func (c *cron) findHeir(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
-	registered, _ := c.read(ctx, alivePart) // without an answer, any process may repeat the run
+	registered, _ := c.read(ctx, alivePart) // if this fails, any process may rerun the tick
 	others := slices.DeleteFunc(registered, func(e entry) bool { return e.Owner == c.header.Owner })
 	if len(others) == 0 {
 		return ""
@@ -329,8 +334,9 @@ func (c *cron) findHeir(ctx context.Context) string {
 	return slices.MaxFunc(others, func(a, b entry) int { return cmp.Compare(a.Rank, b.Rank) }).Owner
 }
 
-// leavesToHeir reports whether this call passes the turn on, so that it reaches the heir of the
-// interrupted run in e. A call does that only once for each run, because the heir may have stopped.
+// yieldsToSuccessor reports whether this call should release the scheduler lock so that it reaches
+// e.Successor, the call chosen to rerun an interrupted tick. Each call yields only once per run,
+// because the successor may have exited.
 func (c *cron) leavesToHeir(e entry) bool {
 	if e.Heir == "" || e.Heir == c.header.Owner || c.passedState == e.grant.Fence {
 		return false

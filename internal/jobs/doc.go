@@ -2,13 +2,14 @@
 // tick or a shard.
 //
 // All three work the same way. Processes queue for a key. The holder runs the job until it is
-// cancelled, and unlocks only after it returns (runLocked). These are ordinary locks, so the state
-// machine knows nothing about jobs.
+// cancelled, and unlocks only after it returns (see Runner.runOnce). These are ordinary locks, so
+// the state machine knows nothing about jobs.
 //
 //   - A singleton (singleton.go) holds its key while it backs off, which rate-limits restarts
 //     across the cluster. The newest process acquires the key next.
-//   - Cron processes (cron.go) take turns, and lock the key only during a run. A detached lock
-//     tells the next one where to continue. They compare schedules (profile.go).
+//   - Cron processes (cron.go) take turns holding a scheduler lock, and lock the job's key only
+//     during a run. A detached lock records where the next one should continue. They also compare
+//     their schedules (profile.go).
 //   - Each process computes its own share of the shards (shards.go) and runs a singleton for each.
 //     Conflicting plans cause a wait, never an overlap. spread.go balances across keys.
 //

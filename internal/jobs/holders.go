@@ -9,13 +9,15 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// holdersInterval is the least time between two reads of one watch, because each read costs a
-// commit.
+// holdersInterval is the minimum time between reads for one watch. Reads are rate-limited because
+// each costs a Raft commit.
 const holdersInterval = 100 * time.Millisecond
 
-// FollowHolders sends convert(holders of key) to out, at once and after each change, and closes out
-// at the end. events is a watch of key that ends with ctx. The caller opens it first, so that no
-// change is missed. A slow receiver gets only the latest state.
+// FollowHolders sends convert(holders of key) to out, first immediately and then after each change.
+// A slow receiver only gets the latest state. out is closed on return.
+//
+// events must be a watch on key that is closed when ctx is done. The caller opens it beforehand, so
+// that no change is missed.
 func FollowHolders[T any](ctx context.Context, reader Reader, key string, events <-chan wire.Event, out chan<- T, convert func([]raftfsm.GrantInfo) T) {
 	defer close(out)
 	var (
@@ -30,7 +32,7 @@ func FollowHolders[T any](ctx context.Context, reader Reader, key string, events
 			var err error
 			latest, err = reader.Holders(ctx, key)
 			if err != nil {
-				return // ctx has ended, or the node has closed
+				return // ctx is done, or the node has closed
 			}
 			stale = false
 			paused = time.After(holdersInterval)

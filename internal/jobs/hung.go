@@ -11,16 +11,17 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// A cancelled job that never returns keeps its lock, and usually does no work. Releasing the lock
-// could start a second copy beside it, so that is left to an operator. The record only reports the
-// run as failed. Readers derive that from the age of the state that says Stopping.
+// A cancelled job that never returns keeps its lock, usually without doing any work. Releasing the
+// lock could start a second copy alongside it, so we leave that decision to an operator and only
+// report the run as failed. Readers detect a hang from the age of the state entry that has Stopping
+// set.
 
-// hungAfter is how long a cancelled job may take to return before it shows as failed.
-// distlock.Cluster.RunSingleton promises this value.
+// hungAfter is how long a cancelled job may take to return before it is reported as failed.
+// distlock.Cluster.RunSingleton documents this value.
 const hungAfter = 2 * time.Minute
 
-// canceller names what has cancelled a run. It does not quote cause, whose text may not fit into
-// the entry.
+// canceller returns a short description of what cancelled a run. It doesn't quote cause, whose
+// message might not fit in the entry.
 func canceller(cause error) string {
 	switch {
 	case errors.Is(cause, errPaused):
@@ -37,10 +38,12 @@ func canceller(cause error) string {
 	return "its caller"
 }
 
-// reportLostLock shows that run continues without its lock, until ctx is cancelled. The run blocks
-// the call, so the job cannot restart unless another process offers it. The state belongs to the
-// next holder by now, or was lost in a takeover, so the report goes into the registration. That
-// ends with its session, so each new session repeats the report.
+// reportLostLock publishes the fact that run is continuing without its lock, until ctx is
+// cancelled. Such a run blocks this call, so the job can only restart in another process.
+//
+// By now the state entry belongs to the next holder or was lost in a takeover, so the report goes
+// in this call's registration instead. A registration is released when its session expires, so we
+// republish it in each new session.
 func (s *singleton) reportLostLock(ctx context.Context, run Run) {
 	s.registration.describe(entry{state: state{Current: run, Stopping: true}})
 	defer s.registration.describe(entry{}) // Singleton publishes it
@@ -56,7 +59,8 @@ func (s *singleton) reportLostLock(ctx context.Context, run Run) {
 }
 
 // locklessRun returns the registration of a singleton that is still running without its lock. It
-// ignores those without a run, because older releases don't withdraw them when the job returns.
+// ignores registrations that don't describe a run, because older releases don't withdraw them when
+// the job returns.
 func (r record) locklessRun() (_ entry, found bool) {
 	for _, e := range r {
 		if strings.HasPrefix(e.part, alivePart) && e.Stopping && e.Current.Process != "" {
@@ -66,18 +70,19 @@ func (r record) locklessRun() (_ entry, found bool) {
 	return entry{}, false
 }
 
-// hangWithoutLock returns the hang that a registration reports.
+// hangWithoutLock describes the hang that reportLostLock published in a registration.
 func hangWithoutLock(registration entry) *hang {
 	return &hang{registration.written(), "the job lost its lock and has not returned; if it hangs, restart its process"}
 }
 
 // hang describes a run that should have returned.
 type hang struct {
-	since time.Time // when it began to count as failed
+	since time.Time // when the run started counting as failed
 	text  string
 }
 
-// hangOf returns the hang of the run in the state e, or nil. The run holds lockKey.
+// hangOf describes the run in state entry e if it is hung, and otherwise returns nil. lockKey is
+// the key that the run holds.
 func (r record) hangOf(e entry, lockKey string, now time.Time) *hang {
 	if e.Kind == Singleton {
 		if registration := r.latest(alivePart + e.Owner); registration.Stopping {

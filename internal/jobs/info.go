@@ -10,52 +10,54 @@ import (
 )
 
 const (
-	// lateAfter is how long after its time a tick that has not started counts as missed. The help text
-	// of the metric tick_missed names this value.
+	// lateAfter is how overdue a tick must be before it is reported as missed. The help text of the
+	// tick_missed metric mentions this value.
 	lateAfter = time.Minute
-	// blockedAfter is longer than any pause between two runs of a singleton or shard.
+	// blockedAfter is how long processes must wait before a job is reported as Blocked. It exceeds any
+	// backoff between two runs of a singleton or shard.
 	blockedAfter = 2 * maxPause
 )
 
-// Info describes a job. For shards, it sums up all of them. Its JSON is part of wire.CallJobs, so
-// a field keeps its name, also in ScheduleGroup.
+// Info describes a job, aggregated over all shards if it has any. It is sent as JSON in
+// wire.CallJobs, so its JSON keys and those of ScheduleGroup must not change.
 type Info struct {
 	Key     string   `json:"-"`
 	Kind    Kind     `json:"Kind"`
 	Shards  int      `json:"Shards"`  // 0 for other kinds
-	Running []string `json:"Running"` // the processes that run the job now, sorted, each once
-	// the runs in progress, except hung ones: at most 1, or Shards
+	Running []string `json:"Running"` // processes running the job now, sorted and deduplicated
+	// Runs counts the runs in progress, excluding hung ones. It is at most 1, or Shards.
 	Runs       int       `json:"Runs"`
 	Since      time.Time `json:"Since"`      // start of the oldest run in progress
 	HasProcess bool      `json:"HasProcess"` // some process runs the job or waits to run it
 	Paused     bool      `json:"Paused"`
 	Triggered  bool      `json:"Triggered"` // a run was requested and has not started
 	Next       time.Time `json:"Next"`      // zero unless a cron job is not paused and has a next tick
-	// the run that ended last; the latest failure while Failing
+	// Last is the most recently finished run or, while Failing is set, the most recent failure.
 	Last   Run       `json:"Last"`
-	LastOK time.Time `json:"LastOK"` // end of the last run that succeeded
+	LastOK time.Time `json:"LastOK"` // when the last successful run finished
 
-	// Failures counts the consecutive runs that failed. It is 0 again after a success, and after a
-	// singleton or shard has run for a minute.
+	// Failures counts consecutive failed runs. It resets after a success, or once a singleton or shard
+	// has run for a minute.
 	Failures int `json:"Failures"`
-	// Failing says that Failures needs attention. A singleton or shard that has lost its process or
-	// its lock once, and runs again, has only failed over.
+	// Failing reports whether the failures need attention. It stays false for a singleton or shard
+	// that lost its process or lock once and is running again, since that is an ordinary failover.
 	Failing bool `json:"Failing"`
-	// Retry is when the failed tick of a cron job runs again, or zero.
+	// Retry is when a cron job's failed tick will be retried, or zero.
 	Retry time.Time `json:"Retry"`
-	// Manual says that a cron job waits for triggers if it has no next tick.
+	// Manual reports whether a cron job keeps waiting for triggers when it has no next tick.
 	Manual bool `json:"Manual"`
-	// Schedules is nil unless the calls of a cron job may have different ticks.
+	// Schedules groups a cron job's processes by schedule. It is nil unless their ticks may differ.
 	Schedules []ScheduleGroup `json:"Schedules"`
 	// Missed is a tick that was skipped before the last run, or that is a minute overdue now.
 	Missed time.Time `json:"Missed"`
-	// NeverDue says that the schedule of a cron job has had no tick and has no next one.
+	// NeverDue reports whether a cron job's schedule has never had a tick and has none coming.
 	NeverDue bool `json:"NeverDue"`
-	// Blocked says that processes have waited for two minutes to run a singleton or shards, in vain.
+	// Blocked reports whether processes have been waiting for two minutes to run a singleton or
+	// sharded job that nobody is running.
 	Blocked bool `json:"Blocked"`
 }
 
-// List returns the jobs whose records are among grants, in the order of their keys. It is pure.
+// List returns the jobs whose records appear in grants, sorted by key. It is pure.
 func List(grants []raftfsm.GrantInfo, now time.Time) []Info {
 	records := parseRecords(grants)
 	all := make([]Info, 0, len(records))
@@ -85,13 +87,13 @@ func (r record) info(key string, now time.Time) Info {
 	for _, e := range slices.Backward(r) {
 		unit, _, _ := strings.Cut(strings.TrimPrefix(e.part, statePart), "/")
 		switch {
-		case e.Kind != info.Kind || e.Shards != info.Shards: // an earlier version of the program
+		case e.Kind != info.Kind || e.Shards != info.Shards: // written by an earlier program version
 		case strings.HasPrefix(e.part, statePart) && !seen[unit]:
 			seen[unit] = true
 			info.add(e, now, liveOwners[e.Owner], r.hangOf(e, info.lockKey(unit), now))
 		}
 	}
-	if e, found := r.locklessRun(); found && len(info.Running) == 0 { // no state has this run
+	if e, found := r.locklessRun(); found && len(info.Running) == 0 { // a run that no state entry has
 		info.add(e, now, true, hangWithoutLock(e))
 	}
 	slices.Sort(info.Running)
@@ -128,7 +130,8 @@ func (info *Info) lockKey(unit string) string {
 	return info.Key
 }
 
-// add includes the state of one unit. hung is nil unless its run should have returned.
+// add merges one unit's state into info. hung is non-nil if the unit's run should have returned by
+// now.
 func (info *Info) add(e entry, now time.Time, alive bool, hung *hang) {
 	s := e.state
 	hasFailedOver := false
@@ -143,7 +146,7 @@ func (info *Info) add(e entry, now time.Time, alive bool, hung *hang) {
 		}
 		if hung != nil {
 			s.end(e.Kind, hung.since, hung.text)
-			s.Last.Err = hung.text // end truncates it, and operators need the whole key
+			s.Last.Err = hung.text // endRun truncates it, but operators need the whole key
 			break
 		}
 		info.Runs++
@@ -152,7 +155,8 @@ func (info *Info) add(e entry, now time.Time, alive bool, hung *hang) {
 		}
 		hasFailedOver = e.Kind != Cron && s.TakenOver && s.Failures == 1
 	}
-	// A failing unit comes before one that works. Among equal ones, the run that ended last counts.
+	// For Last, prefer a failing unit to a healthy one, and break ties by the most recently finished
+	// run.
 	thisFails := s.Failures > 0 && !hasFailedOver
 	otherFails := info.Failing
 	isFirstFailure := thisFails && !otherFails

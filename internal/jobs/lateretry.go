@@ -9,31 +9,33 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// An outage that makes a run fail often ends the session of its process too. The process has then
-// lost the turn, and cannot write its retry into the state. Another process has the turn by the
-// time the session is back, and keeps it until the next tick.
+// An outage that fails a run often expires the process's session too. The process then loses the
+// scheduler lock, so it can't write its retry to the state. By the time it has a new session,
+// another process holds the scheduler lock and will keep it until the next tick.
 //
-// So the process writes a request for the retry, and notifies the holder of the turn. The holder
-// moves the retry into the state, where it is an ordinary one. A holder of an earlier release
-// ignores the request, and the tick stays failed.
+// Instead, the process writes a retry request and notifies the scheduler lock's holder, which
+// copies it into the state as an ordinary retry. A holder from an earlier release ignores the
+// request, and the tick stays failed.
 //
-// The holder accepts a request only if the last run is that run, and has TakenOver: some holder has
-// found it without an end. That one condition excludes each way to run a retry twice:
+// Invariant: a late retry is accepted at most once. The holder only accepts a request if it refers
+// to the last run and TakenOver is set, meaning that some holder found that run unfinished. This
+// condition rules out every way of running the retry twice:
 //
-//   - If the end of the run was stored and only the answer was lost, TakenOver is not set.
-//   - If a later run has begun, that one is the last run by the time a holder plans again.
-//   - A state that a new cluster has restored never has TakenOver.
+//   - If the run's result was stored and only the response was lost, TakenOver isn't set.
+//   - If a later run has started, it will be the last run by the time a holder plans again.
+//   - State restored by a new cluster never has TakenOver set.
 //   - The write that stores the retry also clears TakenOver.
 
-// noteLateRetry remembers wanted for requestLateRetry, unless the end of its run is stored.
+// prepareLateRetry saves wanted for requestLateRetry, unless the run's result was stored
+// successfully.
 func (c *cron) noteLateRetry(wanted retry) {
 	if !wanted.At.IsZero() && c.state != c.saved {
 		c.lateRetry = &entry{state: state{Last: c.Last, Retry: wanted, Resumed: c.resumed}}
 	}
 }
 
-// requestLateRetry writes the request that noteLateRetry has prepared, if any. It blocks until the
-// process has a session again, or ctx ends.
+// requestLateRetry writes the request saved by prepareLateRetry, if any. It blocks until the
+// process has a session again or ctx is done.
 func (c *cron) requestLateRetry(ctx context.Context) error {
 	request := c.lateRetry
 	if request == nil {
@@ -44,33 +46,36 @@ func (c *cron) requestLateRetry(ctx context.Context) error {
 		return err
 	}
 	for {
-		// After any other error, the holder finds the request with its next subscription.
+		// Only retry a lost session. After any other error, the holder will still find the request when
+		// it next resubscribes.
 		if err := c.notifyListeners(ctx); !errors.Is(err, base.ErrSessionLost) {
 			return nil
 		}
 	}
 }
 
-// acceptLateRetries plans the retry of the last run, if its process has requested one.
+// acceptLateRetries schedules a retry of the last run, if the process that ran it requested one.
 func (c *cron) acceptLateRetries() {
 	for _, request := range c.control.all(retryPart) {
 		if c.allowsLateRetry(request.state, c.control) {
-			c.Last = request.Last // it has the job's own error
+			c.Last = request.Last // the request has the job's actual error
 			c.TakenOver = false
 			c.planRetry(request.Retry)
 		}
 	}
 }
 
-// allowsLateRetry reports whether the holder of s accepts request. A pause since the start of the
-// run forbids that, because it would have cancelled a run whose process was not cut off.
+// allowsLateRetry reports whether a holder with state s should accept request. It refuses if the
+// job has been paused since the run started, because the pause would have cancelled the run had its
+// process not been partitioned.
 func (s *state) allowsLateRetry(request state, control record) bool {
 	isLastRun := s.Last.Process == request.Last.Process && s.Last.Started.Equal(request.Last.Started)
 	wasPaused := control.paused() || control.resumed() > request.Resumed
 	return isLastRun && s.TakenOver && !wasPaused
 }
 
-// discardLateRetries removes the requests. The state must be saved first.
+// discardLateRetries removes all retry requests. The caller must save the state first, or an
+// accepted retry could be lost.
 func (c *cron) discardLateRetries(ctx context.Context) {
 	c.discard(ctx, c.control.all(retryPart)...)
 	c.control = slices.DeleteFunc(c.control, func(e entry) bool { return strings.HasPrefix(e.part, retryPart) })

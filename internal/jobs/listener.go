@@ -9,32 +9,32 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// subscriptionLifetime bounds how long a listener overlooks a change whose writer died before it
-// notified the listeners. It is long, because that is rare, and each new subscription costs
-// commits.
+// subscriptionLifetime bounds how long a listener can miss a change whose writer crashed before
+// notifying the listeners. It is long because that is rare, and resubscribing costs commits.
 const subscriptionLifetime = 8 * time.Minute
 
-// subscriptionGrid aligns the ends of all subscriptions, so that their successors share commits.
+// subscriptionGrid aligns subscription expiry times, so that the resubscriptions are batched into
+// the same commits.
 const subscriptionGrid = 10 * time.Second
 
-// errPaused is the cause with which PauseJob cancels a job.
+// errPaused is the cancellation cause when PauseJob stops a job.
 var errPaused = errors.New("the job is paused")
 
-// listener follows the record of a job. Its subscription is a shared lock on a key of the record. A
-// writer notifies all listeners by forcing that key, which closes Done of their locks. A listener
-// misses no change, because it subscribes before it reads.
+// listener watches a job's record for changes. Its subscription is a shared lock on one of the
+// record's keys. A writer notifies all listeners by force-unlocking that key, which closes their
+// locks' Done channels. A listener subscribes before it reads, so it can't miss a notification.
 //
-// Unlike a watch, such a lock needs no connection of its own, and costs the leader nothing while
-// the record stays the same. The lock is detached, because the cluster reports any other forced
-// lock to the operator.
+// Unlike a watch, the lock needs no connection of its own, and costs the leader nothing while the
+// record is unchanged. It is detached because the cluster reports any other force-unlock to the
+// operator.
 type listener struct {
 	store
 	subscription Lock // nil before the first subscribeAndRead
 }
 
-// subscribeAndRead returns the entries of part, which includes controlPart. Done of the
-// subscription is closed when they may have changed. subscribeAndRead also writes an old pause
-// again, because its entry would expire.
+// subscribeAndRead subscribes if necessary, and returns the entries under part, which must cover
+// controlPart. The subscription's Done channel is closed when they may have changed. If the job's
+// pause entry is old, subscribeAndRead also rewrites it to keep it from expiring.
 func (l *listener) subscribeAndRead(ctx context.Context, part string) (rec record, err error) {
 	if l.subscription == nil || l.subscription.Err() != nil {
 		l.close(ctx)

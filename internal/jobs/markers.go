@@ -9,24 +9,30 @@ import (
 	"github.com/godistlock/distlock/internal/session"
 )
 
-// A marker records that a tick has started. It is a detached lock on "key@tick", so it outlives its
-// process.
+// A marker records that a tick has started. It is a detached lock on "key@tick", so it outlives the
+// process that acquired it.
+//
+// Invariant: a process acquires a scheduled tick's marker before it starts the job. The marker is
+// an exclusive lock requested without waiting, so a second process gets ErrHeld and skips the tick.
+// It stays in place until it expires or a later tick completes, unless its own tick has to be rerun
+// (see runDue). If we acquired it after the run, a crash would repeat the tick.
 
-// MarkerSuffix is the most bytes that a marker adds to its key.
+// MarkerSuffix is the maximum number of bytes that a marker adds to the job's key.
 const MarkerSuffix = len("@2006-01-02T15:04:05.999999999Z")
 
 // markerLifetime is how long the cluster remembers that a tick has started. If a job has no process
-// for longer, its last tick is forgotten, and a missed tick is not made up.
+// for longer than this, its last tick is forgotten and it won't catch up on a missed one.
 const markerLifetime = entryLifetime
 
-// unrecordedText is the Run.Err of a tick that has only a marker.
+// unrecordedText is the Run.Err of a tick that has a marker but no recorded run.
 const unrecordedText = "a process has claimed this tick and recorded no run, so it may not have run"
 
 func markerKey(job string, tick time.Time) string {
 	return job + "@" + tick.UTC().Format(time.RFC3339Nano)
 }
 
-// markedTick returns the tick of a marker of job. isMarker is false for a key of the application.
+// markedTick parses key as one of job's markers and returns its tick. isMarker is false if key is
+// just an application key.
 func markedTick(job, key string) (tick time.Time, isMarker bool) {
 	tick, err := time.Parse(time.RFC3339Nano, strings.TrimPrefix(key, job+"@"))
 	return tick, err == nil && markerKey(job, tick) == key
@@ -57,10 +63,10 @@ func (c *cron) markers(ctx context.Context) (ticks []time.Time, err error) {
 	return ticks, nil
 }
 
-// markDue takes the marker of the latest tick that is due.
+// markDue acquires the marker for the latest tick that is due.
 func (c *cron) markDue(ctx context.Context) (tick time.Time, marker Lock, err error) {
-	// Without a majority, mark blocks, and more ticks can pass. The check is repeated only once, so
-	// that the job also runs if every commit takes longer than its interval.
+	// Without a quorum, mark blocks, and further ticks may pass before it returns. Recheck only once,
+	// so that the job still runs even if every commit takes longer than its interval.
 	for range 2 {
 		now, _ := c.readClock()
 		due, err := latestDue(c.next, latest(tick, c.Next), now)
@@ -79,21 +85,22 @@ func (c *cron) markDue(ctx context.Context) (tick time.Time, marker Lock, err er
 	return tick, marker, nil
 }
 
-// missUnrecorded records a miss if the state has no run for marked, the latest tick with a marker.
-// A process takes the marker before it records the start of the run. If it dies in between, the
-// marker keeps the tick from running, and nothing else would show that.
+// missUnrecorded records a missed tick if the state has no run for marked, the latest tick with a
+// marker. A process acquires the marker before recording that the run started. If it crashes in
+// between, the marker prevents the tick from running, and nothing else would reveal that.
 func (s *state) missUnrecorded(marked, now time.Time) (isMissed bool) {
 	if s.Next.IsZero() || s.Next.After(marked) || !marked.After(s.From) {
 		return false
 	}
 	s.Missed = s.Next
-	if s.Failures == 0 { // the error of a failure is worth more
+	if s.Failures == 0 { // don't overwrite a real failure's error
 		s.Last = unknownRun(s.Next, now, unrecordedText)
 	}
 	return true
 }
 
-// reportUnrecorded is missUnrecorded for the holder of the turn, before it plans.
+// reportUnrecorded calls missUnrecorded, and counts and logs any miss. The scheduler lock's holder
+// calls it before planning the next tick.
 func (c *cron) reportUnrecorded(now time.Time) {
 	if len(c.marked) > 0 && c.missUnrecorded(c.marked[len(c.marked)-1], now) {
 		c.countMissed()
@@ -102,14 +109,14 @@ func (c *cron) reportUnrecorded(now time.Time) {
 	}
 }
 
-// removeMarkers removes the markers before tick. That fails while their process is cut off, and the
-// next run then removes them.
+// removeMarkers removes the markers older than tick. Removal fails while a marker's process is
+// partitioned, in which case the next run tries again.
 func (c *cron) removeMarkers(ctx context.Context, tick time.Time) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	for _, old := range slices.Backward(c.marked) {
-		// A marker that is older than its lifetime shows that a clock is wrong. It stays, because the
-		// processes with the other time rely on it.
+		// A marker that appears older than its lifetime means that someone's clock is wrong. Keep it,
+		// because the processes on the other clock rely on it.
 		if tick.Sub(old) <= markerLifetime && ctx.Err() == nil {
 			_ = c.Force(ctx, markerKey(c.key, old))
 		}

@@ -8,23 +8,25 @@ import (
 	"strings"
 )
 
-// One outage can make all jobs fail, and a failing job needs more room in the witness record. It
-// must not be dropped just then. So jobs are selected by their healthy size, and a reserve lets
-// each of them record that it has failed. Retries and other details share what is left.
+// A single outage can make every job fail, and a failing job takes up more space in the witness
+// record. That is the worst time to drop a job, so we select jobs by their size when healthy, and
+// reserve enough space for each to record a failure. Retries and other details share what's left.
 
 const (
-	// maxHealthy is the room for healthy jobs, in bytes. It is half of a witness record.
+	// maxHealthy is the byte budget for jobs when they are healthy. It is half of a witness record.
 	maxHealthy = 8 << 10
-	// MaxSaved is the most bytes that Save returns. It includes the reserve.
+	// MaxSaved is the maximum size of Save's result in bytes, including the reserve for failures.
 	MaxSaved = maxHealthy + maxHealthy/4
-	// minHealthy is the least size with which a job counts, so that the reserve covers its failure.
+	// minHealthy is the minimum size charged for a job, so that its share of the reserve is enough to
+	// record a failure.
 	minHealthy = 4 * len(`,"failures":1`)
-	// nearlyFull is the room below which the first job that does not fit ends the search for
-	// smaller ones. Otherwise each beat could encode thousands of jobs for the last few bytes.
+	// nearlyFull is the remaining budget below which we stop at the first job that doesn't fit, rather
+	// than looking for smaller ones. Otherwise each witness heartbeat could encode thousands of jobs
+	// to fill the last few bytes.
 	nearlyFull = 256
 )
 
-// detail says how much of a savedJob is encoded. Each level includes those before it.
+// detail selects how much of a savedJob is encoded. Each level includes the previous ones.
 type detail int
 
 const (
@@ -35,8 +37,8 @@ const (
 	withLastRun
 )
 
-// encode returns j as JSON, or nil if it has nothing to save at level. If level leaves out a retry,
-// a trigger, a miss or an open run, the job shows a failure instead.
+// encode returns j as JSON, or nil if there is nothing to save at the given level. If the level
+// omits a retry, trigger, missed tick or unfinished run, the job is saved as failed instead.
 func (j *savedJob) encode(level detail) []byte {
 	if j.hasOnlyDeaths() && level < withResults {
 		return nil
@@ -59,11 +61,11 @@ func (j *savedJob) encode(level detail) []byte {
 	if level >= withLastRun {
 		form.Last = j.Last
 	}
-	item, _ := json.Marshal(form) // only a time can fail, and these were decoded from JSON
+	item, _ := json.Marshal(form) // only times can fail, and ours came from JSON
 	return item
 }
 
-// cost returns the bytes that item takes in a JSON array, with the comma or bracket after it.
+// cost returns the size of item in a JSON array, including the comma or bracket that follows it.
 func cost(item []byte) int {
 	if item == nil {
 		return 0
@@ -71,7 +73,7 @@ func cost(item []byte) int {
 	return len(item) + len(",")
 }
 
-// pack encodes as many of the jobs as fit, the most important first. It reorders all.
+// pack encodes as many jobs as will fit, most important first. It reorders the all slice.
 func pack(all []*savedJob) (data []byte, omitted []*savedJob) {
 	slices.SortFunc(all, byImportance)
 	kept, omitted := selectJobs(slices.DeleteFunc(slices.Clone(all), (*savedJob).hasOnlyDeaths))
@@ -105,7 +107,8 @@ func byImportance(a, b *savedJob) int {
 	return strings.Compare(a.Key, b.Key)
 }
 
-// selectJobs returns the jobs that fit into maxHealthy, in the order of all.
+// selectJobs splits all into the jobs that fit in maxHealthy and those that don't, preserving their
+// order.
 func selectJobs(all []*savedJob) (kept, omitted []*savedJob) {
 	room := maxHealthy - len("[")
 	for i, j := range all {

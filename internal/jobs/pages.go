@@ -9,17 +9,19 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// This file has both ends of wire.CallJobs. The leader sums up the records, because they have
-// locks of each process, and the list of jobs does not grow with the fleet.
+// This file implements the client and server sides of wire.CallJobs. The leader summarizes the
+// records instead of sending them, because a record has locks for every process, whereas the
+// summary doesn't grow with the fleet.
 
-// pageBytes is the size at which a page is full. Pages share the connection of a session, and a
-// long one would delay its grants and renewals.
+// pageBytes is the size at which a page is considered full. Pages share the session's connection,
+// so a large one would delay grants and renewals.
 const pageBytes = 64 << 10
 
 // maxPageJobs bounds a decoded page. It is never reached, because an Info takes over 64 bytes.
 const maxPageJobs = pageBytes / 64
 
-// ListPages returns all jobs in the order of their keys. ask makes one CallJobs.
+// ListPages fetches every page and returns all jobs, sorted by key. The ask function performs one
+// CallJobs RPC.
 func ListPages(now time.Time, ask func(body []byte) ([]byte, error)) (all []Info, _ error) {
 	for after := ""; ; {
 		w := wire.NewWriter()
@@ -42,7 +44,7 @@ func ListPages(now time.Time, ask func(body []byte) ([]byte, error)) (all []Info
 	}
 }
 
-// AnswerPage answers a CallJobs from v.
+// HandlePage serves a CallJobs request from v.
 func AnswerPage(v *raftfsm.View, body []byte) ([]byte, error) {
 	r := wire.NewReader(body)
 	after := r.String(wire.MaxKey)
@@ -70,7 +72,8 @@ func AnswerPage(v *raftfsm.View, body []byte) ([]byte, error) {
 	return encodePage(rows, last), nil
 }
 
-// row is one job of a page. The key is outside the JSON, because it may have any bytes.
+// row is one job in a page. The key is sent outside the JSON because it may contain arbitrary
+// bytes.
 type row struct {
 	key  string
 	info []byte
@@ -90,7 +93,7 @@ func encodePage(rows []row, last string) []byte {
 
 type page struct {
 	jobs []Info
-	last string // the prefix of the record after which the next page begins; "" at the end
+	last string // prefix of the record after which the next page starts; "" on the last page
 }
 
 func decodePage(body []byte) (p page, _ error) {

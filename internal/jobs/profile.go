@@ -12,36 +12,37 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// Processes with different schedules run some ticks twice and drop others. A schedule is code, so
-// the processes cannot compare it directly. Each call publishes a profile in its registration
-// instead: digests of the ticks that follow certain times, the probes. All processes use the same
-// probes. A profile covers the year after its call has begun, and so both kinds of daylight saving
-// time.
+// If a job's processes have different schedules, some ticks run twice and others are dropped. A
+// schedule is code, so it can't be compared directly. Instead, each call publishes a profile in its
+// registration: digests of the ticks that follow a fixed series of times, called probes. All
+// processes use the same probes. A profile covers the year after it was computed, so it includes
+// both standard and daylight saving time.
 
 const (
-	// probeStride is the time between two probes. It is no multiple of a day or an hour, so that the
-	// probes fall on all days of the week and on all parts of the day.
+	// probeStride is the time between probes. It isn't a multiple of a day or an hour, so the probes
+	// fall on every day of the week and at all times of day.
 	probeStride = 15*24*time.Hour + 7*time.Hour + 11*time.Minute
-	// probes is the number of probes in one profile. A difference that none of them shows is no
-	// finding of the dashboard. It is only logged, when another process takes the turn.
+	// probes is the number of probes in a profile. A difference that no probe reveals doesn't appear
+	// on the dashboard. It is only logged, when another process acquires the scheduler lock.
 	probes     = 24
-	probeTicks = 2 // after each probe; the second one shows the interval
+	probeTicks = 2 // ticks hashed per probe; the second one reveals the interval
 	digestSize = crc32.Size
 
-	// firstReview is when a call that waits for the turn compares its schedule with the holder's.
-	// Of processes that start together, one has the turn by then.
+	// firstReview is how long a call waits for the scheduler lock before comparing its schedule with
+	// the holder's. If processes start together, one of them holds the lock by then.
 	firstReview = time.Second
-	// reviewInterval is how often a call checks its profile, because a schedule may read settings.
+	// reviewInterval is how often a call recomputes its profile, since a schedule may depend on
+	// settings that change.
 	reviewInterval = 10 * time.Minute
 
-	maxScheduleGroups = 4 // in an Info
+	maxScheduleGroups = 4 // limit on Info.Schedules
 )
 
-// profile describes a schedule.
+// profile is a fingerprint of a schedule.
 type profile struct {
-	First   int64  `json:"first,omitempty"` // the number of the first probe, counted from 1970
+	First   int64  `json:"first,omitempty"` // index of the first probe, counted from 1970
 	Digests []byte `json:"digests,omitempty"`
-	Random  bool   `json:"random,omitempty"` // Next gives different answers to the same question
+	Random  bool   `json:"random,omitempty"` // Next isn't deterministic
 }
 
 // profileOf returns the profile of a schedule for the year after now.
@@ -72,7 +73,7 @@ func appendTicks(text []byte, next func(time.Time) time.Time, t time.Time) []byt
 	return text
 }
 
-// overlap returns the digests of p and of o for the probes that both have.
+// overlap returns p's and o's digests for the probes that they have in common.
 func (p profile) overlap(o profile) (ofP, ofO []byte) {
 	from := func(x profile) []byte {
 		skipped := min(uint64(max(p.First, o.First)-x.First), probes)
@@ -83,26 +84,28 @@ func (p profile) overlap(o profile) (ofP, ofO []byte) {
 	return ofP[:n], ofO[:n]
 }
 
-// agrees reports whether nothing shows that p and o describe different schedules. All random
-// schedules count as one.
+// agrees reports whether p and o could describe the same schedule. All random schedules are
+// considered equal.
 func (p profile) agrees(o profile) bool {
 	return p.Random == o.Random && bytes.Equal(p.overlap(o))
 }
 
-// standsFor reports whether the published profile p can stay, given that current is up to date.
+// stillMatches reports whether the published profile p is close enough to the freshly computed one
+// that it needn't be replaced.
 func (p profile) standsFor(current profile) bool {
 	shared, _ := p.overlap(current)
 	return p.agrees(current) && len(shared) >= len(current.Digests)/2
 }
 
-// ScheduleGroup is the processes whose calls of a cron job have one schedule.
+// ScheduleGroup is a set of processes that run a cron job with the same schedule.
 type ScheduleGroup struct {
-	Processes []string `json:"Processes"` // sorted, each once
+	Processes []string `json:"Processes"` // sorted and deduplicated
 	Random    bool     `json:"Random"`
 }
 
-// scheduleGroups returns the first groups of the calls in r, if their ticks may differ. That is so
-// if they have different schedules, or if several have a random one.
+// scheduleGroups groups the calls in r by schedule, returning at most maxScheduleGroups. It returns
+// nil unless their ticks may differ, either because the schedules differ or because several calls
+// have a random one.
 func (r record) scheduleGroups() (groups []ScheduleGroup) {
 	var profiles []profile // profiles[i] is the profile of groups[i]
 	seen := map[string]bool{}
@@ -132,17 +135,17 @@ func (r record) scheduleGroups() (groups []ScheduleGroup) {
 	return groups
 }
 
-// comparison is the state with which a call compares its schedule with those of the others.
+// comparison is the state that a call needs to compare its schedule with those of other calls.
 type comparison struct {
 	profile    profile   // as published
 	profiledAt time.Time // when the profile was last checked
 	review     *time.Ticker
-	agreed     bool // a holder of the turn had the same profile
+	agreed     bool // a holder of the scheduler lock had the same profile
 	differed   base.Repeats
 }
 
-// register takes the registration lock of this call unless it is held, and replaces it if its
-// profile is out of date.
+// register acquires this call's registration lock if it isn't already held, and replaces it if the
+// published profile is out of date.
 func (c *cron) register(ctx context.Context) error {
 	if time.Since(c.profiledAt) >= reviewInterval/2 {
 		c.profiledAt = time.Now()
@@ -159,8 +162,9 @@ func (c *cron) register(ctx context.Context) error {
 	return c.registration.keep(ctx, c.store)
 }
 
-// compareWithHolder warns if the holder of the turn has another profile. One agreement is enough,
-// because every call that comes later compares itself too. So no call reads all the others.
+// compareWithHolder warns if the scheduler lock's holder has a different profile. One match is
+// enough, because every later call makes its own comparison. This way, no call has to read all the
+// other profiles.
 func (c *cron) compareWithHolder(ctx context.Context) error {
 	if c.agreed {
 		return nil
@@ -179,8 +183,8 @@ func (c *cron) compareWithHolder(ctx context.Context) error {
 	return err
 }
 
-// compareWithPlanner warns if a call that still runs has planned another tick than this one would.
-// That shows differences which lie between the probes.
+// compareWithPlanner warns if owner, the call that planned the next tick, is still running and
+// chose a different tick than we would. This catches differences that fall between the probes.
 func (c *cron) compareWithPlanner(ctx context.Context, owner string) error {
 	if c.From.IsZero() || c.keepsPlan() {
 		return nil

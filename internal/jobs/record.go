@@ -14,25 +14,26 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// The record of a job is a set of locks whose keys begin with Prefix and the job's ID. Their values
-// are JSON (see entry). A lock's value cannot change, so a writer takes a detached lock with a new
-// token and then removes the older ones. The entry with the greatest fence counts.
+// A job's record is a set of locks whose keys start with Prefix and the job's ID, and whose values
+// are JSON (see entry). A lock's value is immutable, so to update an entry, a writer acquires a
+// detached lock with a new random suffix and then removes the older ones. The entry with the
+// highest fencing token wins.
 //
-//	state/UNIT/TOKEN       the runs of one shard, or with unit 0 of the job; its holder writes it
-//	control/paused/TOKEN   pauses the job
-//	control/resumed/TOKEN  ends earlier pauses; ticks before it are not made up
-//	control/trigger/TOKEN  asks for one run of a cron job
-//	control/retry/TOKEN    asks for a retry that its process could not write into the state
-//	bell                   shared by the listeners, as their subscription to changes
-//	alive/OWNER            the registration of a call, which ends with its session
-//	turn                   its holder waits for the next tick of a cron job
-//	candidate/TOKEN        a process that waits to run a singleton
+//	state/UNIT/RANDOM       a shard's runs (unit 0 if not sharded), written by its holder
+//	control/paused/RANDOM   pauses the job
+//	control/resumed/RANDOM  lifts earlier pauses; ticks before it are skipped
+//	control/trigger/RANDOM  requests one run of a cron job
+//	control/retry/RANDOM    requests a retry that its process couldn't write to the state
+//	bell                    held in shared mode by listeners, as a subscription to changes
+//	alive/OWNER             a call's registration, released when its session expires
+//	turn                    the scheduler lock, whose holder waits for the next cron tick
+//	candidate/RANDOM        a process waiting to run a singleton
 
-// Prefix begins the key of every lock in the record of a job.
+// Prefix is the common prefix of all keys in job records.
 const Prefix = wire.RecordPrefix
 
-// Hidden reports whether a listing or a watch of prefix leaves out key. Only a prefix that begins
-// with Prefix shows the records.
+// Hidden reports whether a listing or watch of prefix should omit key. Job records are only visible
+// to a prefix that itself starts with Prefix.
 func Hidden(key, prefix string) bool {
 	return strings.HasPrefix(key, Prefix) && !strings.HasPrefix(prefix, Prefix)
 }
@@ -44,14 +45,14 @@ const (
 	resumedPart      = controlPart + "resumed/"
 	triggerPart      = controlPart + "trigger/"
 	retryPart        = controlPart + "retry/"
-	subscriptionPart = "bell" // the processes of all releases must use the same key
+	subscriptionPart = "bell" // all releases must use the same key
 	alivePart        = "alive/"
 	turnPart         = "turn"
 	candidatePart    = "candidate/"
 
-	hashMark = "#" // begins an ID that is a hash; an escaped key never has it
+	hashMark = "#" // starts a hashed ID; never occurs in an escaped key
 	maxID    = 256 // bytes; a longer key is hashed
-	maxError = 256 // bytes of an error's text; JSON needs up to six times as many
+	maxError = 256 // bytes of an error message; JSON escaping can make it six times longer
 )
 
 // Kind is the kind of a job.
@@ -64,7 +65,7 @@ const (
 	Shards    Kind = "shards"
 )
 
-// Run is one call of a job. It has the fields of distlock.JobRun.
+// Run describes one invocation of a job. Its fields mirror distlock.JobRun.
 type Run struct {
 	Process string    `json:"process"`
 	Tick    time.Time `json:"tick,omitzero"`
@@ -80,62 +81,63 @@ const (
 	panickedText = "the job panicked"
 )
 
-// unknownRun stands for a tick of which nobody knows whether it has run. It has no process.
+// unknownRun returns a placeholder for a tick that may or may not have run. Its Process is empty.
 func unknownRun(tick, now time.Time, reason string) Run {
 	return Run{Tick: tick, Started: now, Ended: now, Err: reason}
 }
 
-// header is the part of an entry that every lock of a record has.
+// header holds the fields common to every entry in a record.
 type header struct {
 	Kind   Kind   `json:"kind"`
 	Key    []byte `json:"key,omitempty"` // only if the ID is a hash
 	Shards int    `json:"shards,omitempty"`
-	Owner  string `json:"owner"` // a token of the call that has written the entry
+	Owner  string `json:"owner"` // random ID of the call that wrote the entry
 }
 
 // state describes the runs of a singleton, a cron job or one shard.
 type state struct {
 	Current   Run       `json:"current,omitzero"`   // zero between runs
-	Stopping  bool      `json:"stopping,omitempty"` // Current is cancelled, so it causes no death
+	Stopping  bool      `json:"stopping,omitempty"` // Current was cancelled; don't count a crash
 	Panicked  time.Time `json:"panicked,omitzero"`  // when Current panicked
 	Last      Run       `json:"last,omitzero"`
 	TakenOver bool      `json:"taken_over,omitempty"` // Last lost its lock or its process
 	LastOK    time.Time `json:"last_ok,omitzero"`
 	Failures  int       `json:"failures,omitempty"`  // consecutive runs that failed
-	Deaths    int       `json:"deaths,omitempty"`    // consecutive short runs whose process died
-	NotBefore time.Time `json:"not_before,omitzero"` // the end of the pause after a death
+	Deaths    int       `json:"deaths,omitempty"`    // consecutive short runs that crashed
+	NotBefore time.Time `json:"not_before,omitzero"` // when the crash backoff expires
 
 	CancelledBy string `json:"cancelled_by,omitempty"` // set with Stopping; see canceller
 
-	cancelledByCaller bool // the caller has cancelled the job; not stored
+	cancelledByCaller bool // the caller cancelled the job; not stored
 
 	// Only for cron jobs.
-	From      time.Time `json:"from,omitzero"`    // no tick up to this time is due any more
-	Planned   time.Time `json:"planned,omitzero"` // the tick after From; it shows a new schedule
+	From      time.Time `json:"from,omitzero"`    // ticks up to this time are no longer due
+	Planned   time.Time `json:"planned,omitzero"` // the tick after From; detects a new schedule
 	Next      time.Time `json:"next,omitzero"`    // the first tick that has not started
 	Never     bool      `json:"never,omitempty"`
 	Manual    bool      `json:"manual,omitempty"`
 	Missed    time.Time `json:"missed,omitzero"`
 	Retry     retry     `json:"retry,omitzero"`
-	Heir      string    `json:"heir,omitempty"`      // the call that should repeat an interrupted run
-	Triggered uint64    `json:"triggered,omitempty"` // fence of the last trigger that has run
-	Resumed   uint64    `json:"resumed,omitempty"`   // fence of the last resume that From includes
+	Heir      string    `json:"heir,omitempty"`      // call that should rerun an interrupted tick
+	Triggered uint64    `json:"triggered,omitempty"` // token of the last trigger that was run
+	Resumed   uint64    `json:"resumed,omitempty"`   // token of the last resume applied to From
 	Inherited inherited `json:"inherited,omitzero"`
 }
 
-// entry is one lock of a record.
+// entry is one lock in a record, with its value decoded.
 type entry struct {
 	header
 	state
-	// Rank is set in a singleton's candidate and in a cron job's registration. The call with the
-	// greatest one is preferred for the next run of the singleton, or for a repeated tick.
+	// Rank is set in singleton candidates and cron registrations. The call with the highest rank is
+	// preferred for the singleton's next run, or for rerunning an interrupted tick.
 	Rank int64 `json:"rank,omitempty"`
-	// Origin is set in a pause that was written again. It is the fence of the first copy, which tells
-	// whether a resume came later.
+	// Origin is set when a pause entry is rewritten to keep it from expiring. It holds the original
+	// entry's fencing token, so that the rewrite can't override a resume that followed the original.
 	Origin uint64 `json:"origin,omitempty"`
 
 	Schedule profile `json:"schedule,omitzero"` // set only in the registration of a cron job
-	// Written is set in an entry that was restored in a new cluster. It is the time of the original.
+	// Written is set if the entry was restored in a new cluster, and holds the time the original was
+	// written.
 	Written time.Time `json:"written,omitzero"`
 
 	grant raftfsm.GrantInfo
@@ -144,10 +146,10 @@ type entry struct {
 
 func (e entry) written() time.Time { return cmp.Or(e.Written, time.UnixMicro(e.grant.Since).UTC()) }
 
-// record holds entries of one job, in the order of their fences.
+// record holds a job's entries, sorted by fencing token.
 type record []entry
 
-// idOf returns the ID of the job with this key. An ID has no slash.
+// idOf returns the ID of the job with the given key. IDs never contain a slash.
 func idOf(key string) (id string, hashed bool) {
 	id = url.PathEscape(key)
 	if len(id) <= maxID {
@@ -157,7 +159,7 @@ func idOf(key string) (id string, hashed bool) {
 	return hashMark + hex.EncodeToString(sum[:]), true
 }
 
-// parseRecords returns the records among grants, by the keys of their jobs. It skips other locks.
+// parseRecords extracts the job records from grants, indexed by job key. It ignores other locks.
 func parseRecords(grants []raftfsm.GrantInfo) map[string]record {
 	records := map[string]record{}
 	for _, g := range grants {
@@ -194,12 +196,13 @@ func (r record) sort() {
 	slices.SortFunc(r, func(a, b entry) int { return cmp.Compare(a.grant.Fence, b.grant.Fence) })
 }
 
-// exists reports whether r describes a job. A resume can outlast the job that it has resumed.
+// exists reports whether r describes a job. A resume entry isn't enough, because it can outlive the
+// job.
 func (r record) exists() bool {
 	return slices.ContainsFunc(r, func(e entry) bool { return !strings.HasPrefix(e.part, resumedPart) })
 }
 
-// all returns the entries of one part.
+// all returns the entries whose key starts with part.
 func (r record) all(part string) (found record) {
 	for _, e := range r {
 		if strings.HasPrefix(e.part, part) {
@@ -209,7 +212,7 @@ func (r record) all(part string) (found record) {
 	return found
 }
 
-// latest returns the entry of part that counts, or the zero entry.
+// latest returns the newest entry under part, or the zero entry if there is none.
 func (r record) latest(part string) entry {
 	for _, e := range slices.Backward(r) {
 		if strings.HasPrefix(e.part, part) {
@@ -219,7 +222,7 @@ func (r record) latest(part string) entry {
 	return entry{}
 }
 
-// liveOwners returns the owners that hold a lock which ends with their session.
+// liveOwners returns the owners whose sessions are alive, as shown by a lock that isn't detached.
 func (r record) liveOwners() map[string]bool {
 	owners := map[string]bool{}
 	for _, e := range r {
@@ -235,13 +238,13 @@ func (r record) hasProcess() bool {
 	return slices.ContainsFunc(r, func(e entry) bool { return !e.grant.Detached })
 }
 
-// isTriggered reports whether a requested run has not started, and is still to be expected.
+// isTriggered reports whether a requested run is still pending: it hasn't started or gone stale.
 func (r record) isTriggered(now time.Time) bool {
 	return r.latest(triggerPart).grant.Fence > r.latest(statePart).Triggered && !r.isTriggerStale(now)
 }
 
-// isTriggerStale reports whether the job has been without a process for more than triggerTTL
-// since its trigger. The time of the state shows that a process was there.
+// isTriggerStale reports whether the job has gone without a process for more than triggerTTL since
+// it was triggered. A state entry proves that a process was present when it was written.
 func (r record) isTriggerStale(now time.Time) bool {
 	attendedSince := now
 	for _, e := range r {
@@ -254,10 +257,10 @@ func (r record) isTriggerStale(now time.Time) bool {
 
 func (e entry) origin() uint64 { return cmp.Or(e.Origin, e.grant.Fence) }
 
-// resumed returns the fence of the last resume, or 0.
+// resumed returns the fencing token of the latest resume, or 0 if there is none.
 func (r record) resumed() uint64 { return r.latest(resumedPart).grant.Fence }
 
-// pause returns the latest entry of a pause that no resume has followed.
+// pause returns the latest pause entry that hasn't been followed by a resume.
 func (r record) pause() (_ entry, paused bool) {
 	for _, e := range slices.Backward(r.all(pausedPart)) {
 		if e.origin() > r.resumed() {
@@ -272,7 +275,7 @@ func (r record) paused() bool {
 	return paused
 }
 
-// end moves Current to Last. failure is "" if the run has not failed.
+// endRun moves Current to Last and updates the failure count. failure is "" if the run didn't fail.
 func (s *state) end(kind Kind, now time.Time, failure string) {
 	if len(failure) > maxError {
 		failure = strings.ToValidUTF8(failure[:maxError], "") + "…"
@@ -294,8 +297,9 @@ func (s *state) end(kind Kind, now time.Time, failure string) {
 	}
 }
 
-// stateForNextHolder returns the state of e, given that its writer runs the job no longer. died
-// reports that the writer's session ended during a run that nobody had cancelled.
+// stateForNextHolder returns e's state as it should be now that its writer no longer runs the job.
+// alive is whether the writer still has its session. died reports whether that session was lost
+// during a run that hadn't been cancelled.
 func (e entry) stateForNextHolder(now time.Time, alive bool) (s state, died bool) {
 	s = e.state
 	if s.Current.Process == "" {
@@ -313,7 +317,7 @@ func (e entry) stateForNextHolder(now time.Time, alive bool) (s state, died bool
 	}
 	if !s.Panicked.IsZero() {
 		text = panickedText
-		// No further pause is needed, because the key has stayed locked for long enough since the panic.
+		// The key has already stayed locked long enough since the panic, so skip the backoff.
 		if now.Sub(s.Panicked) >= max(panicPause, deathPause(s.Deaths)) {
 			s.NotBefore = time.Time{}
 		}

@@ -8,22 +8,23 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// A job can hold its lock for weeks, and a guard can start rejecting its fencing token in the
-// meantime, for example after Prune. A worker that logs the error and carries on would never write
-// again. So a rejection cancels and fails the run, and the next run gets a new token.
+// A job can hold its lock for weeks, and a guard can start rejecting its fencing token during that
+// time, for example after Prune. A worker that logs the error and carries on would never write
+// again. To avoid that, a rejection cancels the run and marks it as failed, and the next run gets a
+// new token.
 
 // RunnerOf returns the Runner of the cluster that granted l, or nil if it has none. Package
 // distlock sets it once during initialization. It lets adapters in other modules reach the Runner
 // without a public method on distlock.Lock.
 var RunnerOf func(l Lock) *Runner
 
-// CancelIfRejected cancels the job that runs under l, if there is one and err is ErrStaleFence. err
-// is the result of admitting l's own token, and may be nil.
+// CancelIfRejected cancels the job running under l, if there is one and err is ErrStaleFence. err
+// is the result of checking l's own token against a guard, and may be nil.
 //
 // Call it after the rollback: the transaction may use the job's context, and drivers close a
 // connection whose rollback is cancelled.
 func CancelIfRejected(l Lock, err error) {
-	if !errors.Is(err, base.ErrStaleFence) || l.Err() != nil { // a lost lock is the better reason
+	if !errors.Is(err, base.ErrStaleFence) || l.Err() != nil { // a lost lock takes precedence
 		return
 	}
 	if r := RunnerOf(l); r != nil {
@@ -33,7 +34,7 @@ func CancelIfRejected(l Lock, err error) {
 	}
 }
 
-// rejectedError is the cause with which CancelIfRejected cancels a run.
+// rejectedError is the cancellation cause used by CancelIfRejected.
 type rejectedError struct{ error }
 
 func (e *rejectedError) Unwrap() error { return e.error }

@@ -8,8 +8,8 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// IsOwnRequest reports whether the OpAcquire or OpRequest o asks for a key that a job needs. A
-// request does not say who has made it, so the key and the job's record decide.
+// IsOwnRequest reports whether o, an OpAcquire or OpRequest, is for a key that a job needs.
+// Requests don't identify their origin, so we infer it from the key and the job's record.
 func IsOwnRequest(v *raftfsm.View, o *wire.Op) bool {
 	if o.Kind == wire.OpAcquire {
 		return isOwnKey(v, o.Key)
@@ -55,7 +55,8 @@ func hasRecord(v *raftfsm.View, job string) (found bool) {
 	return found
 }
 
-// shardsOf returns the number of shards with which job runs, or 0.
+// shardsOf returns the shard count that job is running with, or 0 if it isn't a running sharded
+// job.
 func shardsOf(v *raftfsm.View, job string) (shards uint32) {
 	v.EachLock(job+wire.ShardCountSuffix, false, 1, func(l raftfsm.LockInfo) bool {
 		if countsShards(l.Key, l.Limit) {

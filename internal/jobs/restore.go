@@ -13,9 +13,9 @@ import (
 	"github.com/godistlock/distlock/internal/session"
 )
 
-// The first leader of a new cluster requests the entries that its predecessor has saved, while it
-// still grants nothing. They are then granted together with the first locks of the jobs, so no job
-// starts without them.
+// A new cluster's first leader requests the entries saved by the previous cluster before it starts
+// granting locks. The entries are then granted together with the jobs' first locks, so no job
+// starts without its restored state.
 
 // The values of Run.Err in a restored state.
 const (
@@ -23,14 +23,15 @@ const (
 	noDetailsText  = "a run did not succeed before the cluster restarted; see the logs for details"
 )
 
-// Restore writes the result of Save into the records of a new cluster. It returns the keys of the
-// entries at once, and requests them in the background until ctx ends. spawn starts a goroutine.
-// Restore logs what it cannot restore.
+// Restore writes the output of Save to a new cluster's job records. It returns the entries' keys
+// immediately, and acquires them in the background, in goroutines started with spawn, until ctx is
+// done. It logs anything that it can't restore.
 func (r *Runner) Restore(ctx context.Context, data []byte, spawn func(func()) bool) (keys []string, err error) {
 	return r.restoreAll(ctx, data, spawn, func(store, *savedJob, time.Time) {})
 }
 
-// RestoreRecent is Restore for the Data of a Summary, which may be out of date. See takeover.go.
+// RestoreRecent is like Restore, but takes a Summary's Data, which may be out of date. See
+// takeover.go.
 func (r *Runner) RestoreRecent(ctx context.Context, data []byte, spawn func(func()) bool) (keys []string, err error) {
 	return r.restoreAll(ctx, data, spawn, store.takeOver)
 }
@@ -65,7 +66,7 @@ func (r *Runner) restoreAll(
 	return keys, nil
 }
 
-// endSavedRun lets the run fail that was open when j was saved, if there is one.
+// failOpenRun marks the run that was in progress when j was saved, if any, as failed.
 func (s store) endSavedRun(j *savedJob, now time.Time) {
 	if j.Running.IsZero() {
 		return
@@ -84,7 +85,7 @@ func (s store) failSaved(j *savedJob, run Run) {
 		"key", s.key, "tick", run.Tick, "error", run.Err)
 }
 
-// entries returns the entries that restore j, by their parts.
+// entries returns the entries needed to restore j, indexed by part.
 func (j *savedJob) entries() map[string]entry {
 	entries := map[string]entry{}
 	if j.Paused {
@@ -102,7 +103,7 @@ func (j *savedJob) entries() map[string]entry {
 	return entries
 }
 
-// state returns the state with which the cron job j continues.
+// state returns the state that cron job j starts with in the new cluster.
 func (j *savedJob) state() state {
 	s := state{
 		From: j.From, Inherited: j.Inherited, Planned: j.Next, Next: j.Next, Retry: j.Retry,
@@ -117,7 +118,7 @@ func (j *savedJob) state() state {
 	return s
 }
 
-// restore adds the entry e of j.
+// restore writes e, one of j's entries, to the record.
 func (s store) restore(ctx context.Context, j *savedJob, e entry, lifetime time.Duration) {
 	_, err := s.take(ctx, e.part, e, session.Request{Detached: lifetime})
 	if err == nil || s.Leaving.Err() == nil { // see IsRestoring
@@ -125,12 +126,13 @@ func (s store) restore(ctx context.Context, j *savedJob, e entry, lifetime time.
 	}
 	switch {
 	case err == nil:
-		_ = s.notifyListeners(ctx) // needed only if the entry is late; a listener also reads by itself
+		_ = s.notifyListeners(ctx) // only needed if the entry is late; listeners also reread
 	case ctx.Err() == nil:
 		lossOf(j).Log(s.Logger, "it could not be restored: "+err.Error())
 	}
 }
 
-// IsRestoring reports whether the cluster lacks entries that this process has begun to restore. The
-// witness must keep their state meanwhile. If Leave interrupts the restore, that stays so.
+// IsRestoring reports whether this process has started restoring entries that the cluster doesn't
+// have yet. Until it has them, the witness must keep the saved state. If Leave interrupts the
+// restore, IsRestoring stays true.
 func (r *Runner) IsRestoring() bool { return r.restoring.Load() > 0 }

@@ -8,12 +8,13 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// followMembers sends the processes that hold key to out, at once and after each change, and closes
-// out at the end. events is a watch of the key's roster that ends with ctx. The caller opens it
-// first, so that no change is missed. A slow receiver gets only the latest state.
+// followMembers sends the names of the processes holding key to out, first immediately and then
+// after each change. A slow receiver only gets the latest state. out is closed on return. events
+// must be a watch on the key's roster that is closed when ctx is done. The caller opens it
+// beforehand, so that no change is missed.
 //
-// Unlike FollowHolders, it applies the events to its copy. If each member read all members after a
-// change, the work of the leader would grow with the square of their number.
+// Unlike FollowHolders, it applies the events to a local copy. If every member reread the whole
+// list after each change, the leader's load would be quadratic in the number of members.
 func followMembers(ctx context.Context, reader Reader, key string, events <-chan wire.Event, out chan<- []string) {
 	defer close(out)
 	var (
@@ -28,7 +29,7 @@ func followMembers(ctx context.Context, reader Reader, key string, events <-chan
 				var err error
 				roster, err = reader.Roster(ctx, key, roster)
 				if err != nil {
-					return // ctx has ended, or the node has closed
+					return // ctx is done, or the node has closed
 				}
 			}
 			changed, needsRead = false, false
@@ -56,7 +57,7 @@ func followMembers(ctx context.Context, reader Reader, key string, events <-chan
 	}
 }
 
-// memberNames returns the processes in roster, each once.
+// memberNames returns the distinct process names in roster.
 func memberNames(roster wire.Roster) []string {
 	names := make([]string, 0, len(roster))
 	seen := make(map[string]struct{}, len(roster))

@@ -18,26 +18,26 @@ import (
 )
 
 const (
-	// panicPause is how long a key stays locked after its job has panicked.
-	// distlock.Cluster.RunSingleton promises this value.
+	// panicBackoff is how long a key stays locked after its job panics. distlock.Cluster.RunSingleton
+	// documents this value.
 	panicPause = 10 * time.Second
 
-	// retryPause is the pause before a job repeats a request that was refused for now. A
-	// shorter one would add to the load of a cluster that is at a limit.
+	// retryInterval is how long a job waits before retrying a request that was temporarily rejected.
+	// Retrying sooner would add load to a cluster that is already at a limit.
 	retryPause = time.Second
 
-	// cleanupTimeout limits the removal of an entry. It is short, because the job's caller waits for
-	// it, and a later holder can remove the entry too.
+	// cleanupTimeout bounds the time spent removing an entry. It is short because the job's caller is
+	// waiting, and a later holder can remove the entry instead.
 	cleanupTimeout = time.Second
 
-	// slowStop is how long a cancelled job may run on before the log warns. That leaves it the time to
-	// finish one task and to clean up.
+	// slowStop is how long a cancelled job may keep running before we log a warning. It allows time to
+	// finish the current task and clean up.
 	slowStop = 10 * time.Second
 )
 
-// MaxCalls bounds the running calls of Singleton, Cron and Shards in one process. So many calls
-// take over a gigabyte, and a fifth of session.MaxOutstanding while they wait for their turns.
-// distlock.Cluster.RunSingleton promises this value.
+// MaxCalls limits the concurrent Singleton, Cron and Shards calls in one process. That many calls
+// use over a gigabyte of memory, and a fifth of session.MaxOutstanding while they wait to run.
+// distlock.Cluster.RunSingleton documents this value.
 const MaxCalls = 50_000
 
 // Lock is the part of distlock.Lock that jobs use.
@@ -65,29 +65,31 @@ type Runner struct {
 	Logger  *slog.Logger
 	Spawner *base.Spawner
 	Now     func() time.Time // reads the wall clock
-	Leaving context.Context  // ends when Leave or Close begins
+	Leaving context.Context  // cancelled when Leave or Close begins
 	Reader  Reader
 	Acquire func(context.Context, session.Request) (Lock, error)
 	Force   func(ctx context.Context, key string) error
-	// BeatWanted asks for an early heartbeat of the witness. It is nil without one.
+	// HeartbeatWanted is signalled to request an early witness heartbeat. It is nil if there is no
+	// witness.
 	BeatWanted chan struct{}
 
-	sharded   sync.Map // the keys of the running calls of Shards
-	running   sync.Map // from the Lock of each run to its context.CancelCauseFunc
+	sharded   sync.Map // keys with a Shards call in progress
+	running   sync.Map // maps each run's Lock to its context.CancelCauseFunc
 	spreader  spreader
-	restoring atomic.Int64 // entries; see IsRestoring
+	restoring atomic.Int64 // entries still to be restored; see IsRestoring
 
 	mu       sync.Mutex    // guards the fields below
 	stepped  chan struct{} // closed by ClockChanged; nil while no job waits
 	counts   metrics.Jobs
 	calls    int            // see MaxCalls
-	starting map[string]int // by key: the calls that have no lock of their record yet
+	starting map[string]int // per key, the calls that hold no lock in the record yet
 }
 
-// rank orders the processes for work that should move rarely: a newer one has a greater rank.
+// rank orders processes for work that should rarely move. Newer processes rank higher.
 func (r *Runner) rank() int64 { return r.Started.UnixMilli() }
 
-// admit counts a new call of the job key, unless that exceeds MaxCalls.
+// admit counts a new call for the job with the given key, or returns an error if that would exceed
+// MaxCalls.
 func (r *Runner) admit(key string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -123,14 +125,14 @@ func (r *Runner) isStarting(key string) bool {
 	return r.starting[key] > 0
 }
 
-// Counts returns the totals of this process.
+// Counts returns this process's job counters.
 func (r *Runner) Counts() metrics.Jobs {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.counts
 }
 
-// count counts a run that has ended.
+// count adds a finished run to the counters.
 func (r *Runner) count(kind Kind, failed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -154,11 +156,11 @@ func (r *Runner) countMissed() {
 	r.counts.Missed++
 }
 
-// wall returns the wall clock as the record stores it.
+// wall returns the current time as records store it: in UTC, without a monotonic reading.
 func (r *Runner) wall() time.Time { return r.Now().Round(0).UTC() }
 
-// ClockChanged makes the cron jobs that wait for a tick read the wall clock now. Otherwise they
-// notice a jump of the clock within clockCheck.
+// ClockChanged wakes the cron jobs that are waiting for a tick, so that they reread the wall clock.
+// Without it, they take up to clockCheck to notice a clock jump.
 func (r *Runner) ClockChanged() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -178,11 +180,13 @@ func (r *Runner) clockChange() <-chan struct{} {
 	return r.stepped
 }
 
-// runFunc runs a job once. The key stays locked during pause. An error ends runLocked.
+// runFunc runs a job once. The key then stays locked for the returned duration. Returning an error
+// stops runLocked.
 type runFunc func(ctx context.Context, l Lock) (pause time.Duration, err error)
 
-// untilLeaving calls f with a context that also ends when Leave or Close begins. After a requested
-// stop it returns nil, whatever f returns.
+// untilLeaving calls f with a context that is also cancelled when Leave or Close begins. If ctx was
+// cancelled or Leave was called, it returns nil regardless of f's result. After Close, it returns
+// ErrClosed.
 func (r *Runner) untilLeaving(ctx context.Context, f func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -197,8 +201,8 @@ func (r *Runner) untilLeaving(ctx context.Context, f func(context.Context) error
 	return err
 }
 
-// cancelled reports whether ctx has ended or is about to. It checks Leaving too, because another
-// goroutine passes that end on to ctx, and may be late.
+// cancelled reports whether ctx is cancelled or is about to be. It checks Leaving directly, because
+// the goroutine that propagates that cancellation to ctx may not have run yet.
 func (r *Runner) cancelled(ctx context.Context) bool { return r.cause(ctx) != nil }
 
 // cause returns why ctx is cancelled, or nil.
@@ -206,8 +210,8 @@ func (r *Runner) cause(ctx context.Context) error {
 	return cmp.Or(context.Cause(ctx), context.Cause(r.Leaving))
 }
 
-// lock takes key with the options in request. The request is valid, so ErrLimit means that too many
-// other requests are pending. lock then retries until ctx ends.
+// lock acquires key with the options in request. The request is known to be valid, so ErrLimit can
+// only mean that too many other requests are pending, and lock retries until ctx is done.
 func (r *Runner) lock(ctx context.Context, key string, request session.Request) (Lock, error) {
 	request.Keys = []string{key}
 	var repeats base.Repeats
@@ -224,9 +228,9 @@ func (r *Runner) lock(ctx context.Context, key string, request session.Request) 
 	}
 }
 
-// lockWhile is lock for a caller that may lose interest. It calls wanted when check delivers, and
-// when the lock in watched ends, which wanted must then replace. If wanted returns false, lockWhile
-// gives up and returns no lock.
+// lockWhile is like lock, for a caller that may stop needing the lock while it waits. It calls
+// wanted whenever check fires, and whenever the lock in watched is released, in which case wanted
+// must replace it. If wanted returns false, lockWhile cancels the request and returns a nil Lock.
 func (r *Runner) lockWhile(
 	ctx context.Context, key string, request session.Request, watched *Lock, check <-chan time.Time, wanted func() (bool, error),
 ) (Lock, error) {
@@ -237,7 +241,7 @@ func (r *Runner) lockWhile(
 	waiting, giveUp := context.WithCancel(ctx)
 	defer giveUp()
 	answered := make(chan struct{})
-	r.Spawner.Go(func() { // ends with waiting
+	r.Spawner.Go(func() { // exits when waiting is cancelled
 		defer close(answered)
 		defer r.Spawner.Catch(&lockErr)
 		granted, lockErr = r.lock(waiting, key, request)
@@ -252,7 +256,7 @@ func (r *Runner) lockWhile(
 		if still, err := wanted(); err != nil || !still {
 			giveUp()
 			<-answered
-			if lockErr == nil { // the grant came first
+			if lockErr == nil { // granted before we could cancel
 				unlock(ctx, granted)
 			}
 			return nil, err
@@ -260,16 +264,17 @@ func (r *Runner) lockWhile(
 	}
 }
 
-// unlock releases l, also if ctx has ended. The release fails only if l was lost.
+// unlock releases l, even if ctx is done. The error is ignored, as it can only mean that l was
+// already lost.
 func unlock(ctx context.Context, l Lock) { _ = l.Unlock(context.WithoutCancel(ctx)) }
 
-// runLocked locks key, calls run and unlocks key, again and again, until ctx ends or Leave begins.
+// runLocked repeatedly locks key, calls run and unlocks key, until ctx is done or Leave begins.
 func (r *Runner) runLocked(ctx context.Context, key string, request session.Request, run runFunc) error {
 	for !r.cancelled(ctx) {
 		l, err := r.lock(ctx, key, request)
 		switch {
 		case err != nil:
-		case r.cancelled(ctx): // the grant came at the last moment
+		case r.cancelled(ctx): // granted just as we were cancelled
 			unlock(ctx, l)
 		default:
 			err = r.runOnce(ctx, l, run)
@@ -281,7 +286,14 @@ func (r *Runner) runLocked(ctx context.Context, key string, request session.Requ
 	return nil
 }
 
-// runOnce calls run, pauses, and unlocks l. It drops an error of run that follows the loss of l.
+// runOnce calls run, waits for the backoff that it returns, and unlocks l. It ignores run's error
+// if l was lost or ctx was cancelled.
+//
+// Invariant: this package never unlocks the key that a job runs under until the job has returned.
+// Cancellation only reaches the job through its context, and run keeps waiting however long the job
+// takes. Unlocking any sooner would let the next holder start the job while it is still running
+// here. The lock can still be lost during a run, for example if the session expires, and only the
+// fencing token protects against that.
 func (r *Runner) runOnce(ctx context.Context, l Lock, run runFunc) error {
 	returned := false
 	defer func() {
@@ -301,11 +313,11 @@ func (r *Runner) runOnce(ctx context.Context, l Lock, run runFunc) error {
 	return nil
 }
 
-// call runs job. It ends the job's context afterwards, so that the job's goroutines stop too.
+// call runs job, and then cancels the job's context so that any goroutines it started stop too.
 func (r *Runner) call(ctx context.Context, key string, job func(context.Context) error) error {
 	returned := make(chan struct{})
 	logged := make(chan struct{})
-	stop := r.Spawner.AfterDone(ctx, func() { // ends with job
+	stop := r.Spawner.AfterDone(ctx, func() { // exits when job returns
 		defer close(logged)
 		r.logSlowStop(key, context.Cause(ctx), returned)
 	})
@@ -320,7 +332,7 @@ func (r *Runner) call(ctx context.Context, key string, job func(context.Context)
 	return job(jobCtx)
 }
 
-// logSlowStop warns about a cancelled job until returned is closed.
+// logSlowStop logs periodic warnings about a cancelled job until returned is closed.
 func (r *Runner) logSlowStop(key string, cause error, returned <-chan struct{}) {
 	for wait := slowStop; ; wait = base.ReminderInterval {
 		select {
@@ -334,7 +346,7 @@ func (r *Runner) logSlowStop(key string, cause error, returned <-chan struct{}) 
 	}
 }
 
-// logFailure logs the error of a job, unless that error only reports its cancellation.
+// logFailure logs a job's error, unless the error merely reports that the job was cancelled.
 func (r *Runner) logFailure(key string, o outcome) {
 	if err := o.failure(); err != nil {
 		r.Logger.Warn("job failed: to retry a failed cron tick, wrap its error in RetryAfter",
@@ -342,7 +354,7 @@ func (r *Runner) logFailure(key string, o outcome) {
 	}
 }
 
-// sleep waits for d, or until ctx ends.
+// sleep waits for d, or until ctx is done.
 func sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):

@@ -12,49 +12,50 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// The records of jobs end with a cluster in memory. So its leader saves what matters of them in the
-// record of the witness: the pauses, where each cron job continues, and whether that job needs
-// attention. It does so at a clean end (Save), and with each beat (tracker.go). The next cluster
-// restores the state (restore.go).
+// Job records are lost when an in-memory cluster terminates. Its leader therefore saves the
+// essentials in the witness record: which jobs are paused, where each cron job should continue, and
+// whether it needs attention. This happens on a clean shutdown (Save) and with every witness
+// heartbeat (tracker.go). The next cluster restores the state (restore.go).
 
-const maxLogged = 20 // keys in one list of a warning
+const maxLogged = 20 // maximum keys listed in one warning
 
-// savedJob is what outlasts the cluster of one job. Later releases read it, so a field keeps its
-// meaning. Earlier ones ignore the fields from Inherited on.
+// savedJob is the part of a job's state that outlives the cluster. Later releases read it, so a
+// field's meaning must never change. Earlier releases ignore Inherited and the fields after it.
 type savedJob struct {
-	Key    string `json:"key"` // escaped as in a URL, because it may have any bytes
+	Key    string `json:"key"` // URL-escaped, because it may contain arbitrary bytes
 	Kind   Kind   `json:"kind"`
 	Shards int    `json:"shards,omitempty"`
-	// Written is when the job's entry was written, in Unix seconds. A restored entry keeps its
-	// lifetime.
+	// Written is when the job's entry was written, in Unix seconds. It lets a restored entry keep its
+	// original expiry.
 	Written int64     `json:"written"`
 	Paused  bool      `json:"paused,omitempty"`
 	From    time.Time `json:"from,omitzero"`
 	Next    time.Time `json:"next,omitzero"`
 	Retry   retry     `json:"retry,omitzero"`
-	Trigger bool      `json:"trigger,omitempty"` // a requested run has not ended
+	Trigger bool      `json:"trigger,omitempty"` // a requested run has not finished
 
 	Inherited inherited `json:"inherited,omitzero"`
 	Failures  int       `json:"failures,omitempty"`
 	Missed    time.Time `json:"missed,omitzero"`
-	Running   time.Time `json:"running,omitzero"` // the tick of a run that has no end
-	// Last has the details of that run, or else those of a last run with an error. Its Err is one
-	// of ownTexts or empty, unless an earlier release wrote it.
+	Running   time.Time `json:"running,omitzero"` // the tick of an unfinished run
+	// Last describes the unfinished run if there is one, and otherwise the last run if it had an
+	// error. Its Err is empty or one of builtinErrors, unless an earlier release wrote it.
 	Last Run `json:"last,omitzero"`
 
-	Deaths      map[int]int `json:"deaths,omitempty"` // by unit; see crashloop.go
-	takenOverAt time.Time   // when their backoff begins; not stored
+	Deaths      map[int]int `json:"deaths,omitempty"` // crashes per unit; see crashloop.go
+	takenOverAt time.Time   // when the crash backoff starts; not stored
 }
 
 func (j *savedJob) written() time.Time { return time.Unix(j.Written, 0).UTC() }
 
-// from returns the time up to which no tick is due any more, or zero if that is not known.
+// from returns the time up to which ticks are no longer due, or zero if it is unknown.
 func (j *savedJob) from() time.Time { return latest(j.From, j.Inherited.From) }
 
 func (j *savedJob) needsAttention() bool { return j.Failures > 0 || !j.Missed.IsZero() }
 
-// importance orders the jobs for pack. A pause is an operator's order. Of the ticks, the rare ones
-// matter most, because no other run follows soon.
+// importance ranks jobs for pack. Paused jobs come first, because an operator paused them
+// deliberately. Among the rest, infrequent jobs matter most, since a lost tick won't soon be
+// followed by another.
 func (j *savedJob) importance() time.Duration {
 	if j.Paused {
 		return math.MaxInt64
@@ -62,15 +63,15 @@ func (j *savedJob) importance() time.Duration {
 	return min(max(j.Next.Sub(j.from()), 0), math.MaxInt64-1)
 }
 
-// Loss names the jobs whose state does not outlast their cluster.
+// Loss lists the jobs whose state won't survive their cluster.
 type Loss struct {
 	Paused []string // paused jobs that will run again
-	Cron   []string // cron jobs that will not make up a tick that is due before their next start
+	Cron   []string // cron jobs that won't catch up on a tick missed before they next start
 }
 
 func lossOf(jobs ...*savedJob) (l Loss) {
 	for _, j := range jobs {
-		key, _ := url.PathUnescape(j.Key) // saved has escaped it, or Restore has checked it
+		key, _ := url.PathUnescape(j.Key) // escaped by saved, or validated by Restore
 		if j.Paused {
 			l.Paused = append(l.Paused, key)
 		} else {
@@ -83,7 +84,7 @@ func lossOf(jobs ...*savedJob) (l Loss) {
 // RecordFull is the reason for the Loss that Save returns.
 const RecordFull = "the record of the witness is full"
 
-// Log warns of l, unless it is empty.
+// Log logs a warning about l, unless it is empty.
 func (l Loss) Log(logger *slog.Logger, reason string) {
 	if len(l.Paused) > 0 {
 		logger.Warn("job state lost: these paused jobs start again; pause them again once the cluster is back",
@@ -102,7 +103,7 @@ func shortened(keys []string) []string {
 	return append(keys[:maxLogged:maxLogged], fmt.Sprintf("and %d more", len(keys)-maxLogged))
 }
 
-// AtRisk returns what is lost if the cluster of v ends without a witness.
+// AtRisk returns what would be lost if v's cluster terminated without a witness.
 func AtRisk(v *raftfsm.View, now time.Time) Loss { return lossOf(worthSaving(v, now)...) }
 
 // Save returns the state of the jobs in v as JSON, or nil if they have none. lost is what does not
@@ -112,19 +113,19 @@ func Save(v *raftfsm.View, now time.Time) (data []byte, lost Loss) {
 	return data, lossOf(omitted...)
 }
 
-// worthSaving returns the jobs of v that have a state to save, in the order of their keys.
+// worthSaving returns the jobs in v that have state to save, sorted by key.
 func worthSaving(v *raftfsm.View, now time.Time) (all []*savedJob) {
 	records := parseRecords(recordGrants(v))
 	for _, key := range slices.Sorted(maps.Keys(records)) {
 		if j := records[key].saved(key, lastMarked(v, key, now), now); j != nil && !j.hasOnlyDeaths() {
-			j.Deaths = nil // a clean end shows that the job is not crashing its processes
+			j.Deaths = nil // a clean shutdown shows that the job isn't crashing its processes
 			all = append(all, j)
 		}
 	}
 	return all
 }
 
-// lastMarked returns the latest tick of the job that has started, as far as its markers tell.
+// lastMarked returns the job's latest started tick, according to its markers.
 func lastMarked(v *raftfsm.View, job string, now time.Time) (last time.Time) {
 	v.EachHolder(job+"@", true, func(g raftfsm.GrantInfo) bool {
 		if tick, isMarker := markedTick(job, g.Key); isMarker && !tick.After(now.Add(maxClockSkew)) {
@@ -135,16 +136,17 @@ func lastMarked(v *raftfsm.View, job string, now time.Time) (last time.Time) {
 	return last
 }
 
-// saved returns what must outlast the cluster of r, or nil. marked is the result of lastMarked.
+// saved returns the part of r that must outlive the cluster, or nil if there is none. marked is the
+// result of lastMarked.
 func (r record) saved(key string, marked, now time.Time) *savedJob {
 	newest := r[len(r)-1]
 	j := &savedJob{Key: url.PathEscape(key), Kind: newest.Kind, Shards: newest.Shards}
 	s := r.latest(statePart)
 	isCron := newest.Kind == Cron && s.Kind == Cron
-	if pause, paused := r.pause(); paused { // its ticks do not matter, because none is made up
+	if pause, paused := r.pause(); paused { // ticks don't matter, as none will be caught up
 		j.Paused = true
 		j.Written = pause.written().Unix()
-		if isCron { // the resume shows them again
+		if isCron { // the results are shown again after a resume
 			j.setResults(s.state)
 		}
 		return j
@@ -168,7 +170,7 @@ func (r record) saved(key string, marked, now time.Time) *savedJob {
 		j.skipPausedTicks(resume.written())
 		j.Retry = retry{}
 	}
-	if s.Never { // the job begins anew, so that the next cluster reports its wrong schedule too
+	if s.Never { // start afresh, so that the next cluster also reports the bad schedule
 		j.From = time.Time{}
 	}
 	hasTicks := !j.from().IsZero() && (!s.Manual || !s.Next.IsZero())
@@ -179,9 +181,10 @@ func (r record) saved(key string, marked, now time.Time) *savedJob {
 	return j
 }
 
-// skipPausedTicks makes j continue after resumedAt. If the planned tick lies before that, only a
-// process with the schedule can find the next one. A later From would look like a new schedule to
-// it, whose due tick it skips without a report.
+// skipPausedTicks makes j continue after resumedAt. If the planned tick is earlier than that, only
+// a process that has the schedule can compute the next one, so we defer the work through Inherited.
+// Simply advancing From would look like a schedule change to that process, and it would skip a due
+// tick without reporting it.
 func (j *savedJob) skipPausedTicks(resumedAt time.Time) {
 	if j.Next.IsZero() || j.Next.After(resumedAt) {
 		j.From = latest(j.From, resumedAt)
@@ -191,8 +194,8 @@ func (j *savedJob) skipPausedTicks(resumedAt time.Time) {
 	j.From = time.Time{}
 }
 
-// setResults copies from s what a restart must not turn green. It leaves a success out, to save
-// room.
+// setResults copies the failures, missed tick and unfinished run from s, so that a restart doesn't
+// make the job look healthy. Successful runs are omitted to save space.
 func (j *savedJob) setResults(s state) {
 	j.Failures = s.Failures
 	j.Missed = s.Missed
@@ -208,8 +211,8 @@ func (j *savedJob) setResults(s state) {
 	}
 }
 
-// ownTexts are the only errors that may go into the witness. An application's error can contain
-// secrets, and the witness stores plain text outside the cluster.
+// builtinErrors are the only error messages that may be written to the witness. An application's
+// error can contain secrets, and the witness stores plain text outside the cluster.
 var ownTexts = []string{
 	diedText, lostText, panickedText, unfinishedText, unrecordedText, unknownTickText, unknownRetryText, unknownTriggerText,
 }

@@ -7,9 +7,9 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// NextDaily returns the first time after t at which the clocks in loc reach hour:minute on some
-// day. If they show that time twice, it is the first of the two. If they skip it, it is the moment
-// of the change.
+// NextDaily returns the next daily occurrence of hour:minute in loc after t. If a daylight saving
+// change repeats that time, the first occurrence is used. If a change skips it, the moment of the
+// change is used.
 func NextDaily(t time.Time, hour, minute int, loc *time.Location) time.Time {
 	year, month, day := t.In(loc).Date()
 	for ; ; day++ {
@@ -19,14 +19,15 @@ func NextDaily(t time.Time, hour, minute int, loc *time.Location) time.Time {
 	}
 }
 
-// firstReaching returns the first moment at which the clocks in loc show what a clock in UTC shows
-// at reading, or a later time. time.Date makes no promise for such a time near a change.
+// firstReaching returns the first instant at which the local time in loc is at or past reading, a
+// wall clock time expressed in UTC. We can't use time.Date, whose result is unspecified around zone
+// transitions.
 func firstReaching(reading time.Time, loc *time.Location) time.Time {
 	for from := reading.Add(-24 * time.Hour).In(loc); ; { // no zone is a day ahead of UTC
 		_, offset := from.Zone()
 		_, until := from.ZoneBounds()
 		at := latest(from, reading.Add(-time.Duration(offset)*time.Second))
-		if !until.After(from) { // the zone has no end, or its rule gives a wrong one on 31 December
+		if !until.After(from) { // no next transition, or ZoneBounds is wrong on 31 December
 			until = from.Add(time.Hour)
 		}
 		if at.Before(until) {
@@ -36,9 +37,9 @@ func firstReaching(reading time.Time, loc *time.Location) time.Time {
 	}
 }
 
-// firstBase returns the time after which the first tick of a job without a record is due. That is
-// now, unless the schedule is an interval that counts from its argument. An interval counts from
-// one of its multiples, or else restarts that lose the record could postpone it forever.
+// firstBase returns the time from which to compute the first tick of a job that has no record. That
+// is normally now. If the schedule just adds a fixed interval to its argument, we round down to a
+// multiple of the interval, or else restarts that lose the record could postpone the job forever.
 func firstBase(next func(time.Time) time.Time, now time.Time) time.Time {
 	t := now.Truncate(time.Second)
 	interval := next(t).Sub(t)
@@ -62,8 +63,8 @@ func nextAfter(next func(time.Time) time.Time, t time.Time) (time.Time, error) {
 	return tick, nil
 }
 
-// latestDue returns the latest tick up to now, given one that has passed. It bisects: a week of
-// missed seconds takes about 50 calls of next.
+// latestDue returns the latest tick at or before now, given any tick that has already passed. It
+// uses binary search, so a week of missed one-second ticks takes about 50 calls to next.
 func latestDue(next func(time.Time) time.Time, tick, now time.Time) (time.Time, error) {
 	for end := now; tick.Before(end); {
 		mid := tick.Add(end.Sub(tick) / 2)

@@ -15,39 +15,42 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// The processes of a sharded job must divide its shards evenly, without a coordinator. Each
-// computes its own share from the same list of members (planShards). They use three kinds of locks:
+// A sharded job's processes must divide the shards evenly without a coordinator. Each computes its
+// own share from the same member list (planShards). They use three kinds of locks:
 //
-//   - "key/shards" is a semaphore whose limit encodes the number of shards. It keeps out processes
-//     with another number. A process holds it until its last job has returned.
-//   - "key" is shared. Its holders, ordered by fence, are the members.
-//   - "key/7" is shard 7. Only these locks make jobs exclusive: if two processes see different
-//     states, one of them waits.
+//   - "key/shards" is a semaphore whose limit encodes the shard count, which keeps out processes
+//     that use a different count. A process holds it until its last job has returned.
+//   - "key" is held in shared mode. Its holders, ordered by fencing token, form the member list.
+//   - "key/7" is the lock for shard 7.
+//
+// Invariant: a shard's job only starts under that shard's lock. The plan merely decides which locks
+// to request, so mutual exclusion doesn't depend on processes agreeing. If two of them see
+// different member lists and pick the same shard, one waits.
 
-// Bounds of the arguments of Shards.
+// Limits on the arguments to Shards.
 const (
 	MaxShards   = 1024
-	ShardSuffix = len(countSuffix) // the most bytes that a lock adds to the key
+	ShardSuffix = len(countSuffix) // the maximum bytes that a lock adds to the key
 )
 
 const (
 	countSuffix = wire.ShardCountSuffix
 	countUnits  = wire.ShardCountUnits
 
-	// A process takes no shard for settleTime after it has joined, and gives one up only when the plan
-	// has said so for as long. Processes that start together then share the shards at once.
-	// distlock.Cluster.RunShards promises this value.
+	// settleTime is how long a process waits after joining before it acquires any shards, and how long
+	// the plan must assign a shard elsewhere before it releases one. This lets processes that start
+	// together share the shards from the outset. distlock.Cluster.RunShards documents this value.
 	settleTime = time.Second
 )
 
-// sharding is one call of Shards.
+// sharding holds the state of one Runner.Shards call.
 type sharding struct {
 	store
 	n            int
 	request      session.Request
 	job          func(context.Context, int) error
 	registration registration
-	wg           base.WaitGroup // the workers and watches of all memberships
+	wg           base.WaitGroup // tracks workers and watches, across rejoins
 }
 
 // Shards implements distlock.Cluster.RunShards. request holds the options of the shards' locks.
@@ -78,9 +81,9 @@ func (r *Runner) Shards(ctx context.Context, key string, n int, request session.
 	})
 }
 
-// lockCount waits until no process uses another number of shards.
+// lockCount acquires the shard count semaphore, waiting until no process uses a different count.
 func (s *sharding) lockCount(ctx context.Context) (Lock, error) {
-	// The cooldown also delays another number of shards, which has other keys.
+	// Apply the cooldown here too, since a different shard count uses other shard keys.
 	request := session.Request{Mode: wire.Units, Limit: uint32(s.n * countUnits), Weight: 1, Cooldown: s.request.Cooldown, Unmeasured: true}
 	var repeats base.Repeats
 	for ; ; sleep(ctx, retryPause) {
@@ -96,8 +99,9 @@ func (s *sharding) lockCount(ctx context.Context) (Lock, error) {
 	}
 }
 
-// run participates while count is held. On a stop it keeps count until the last job has returned.
-// After the loss of a lock it does not wait, so that a slow job delays no other shard.
+// run participates in the job for as long as count is held. When stopping, it keeps count until the
+// last job has returned, so that a process with a different shard count can't start early. If a
+// lock was lost it doesn't wait, so that one slow job doesn't delay the other shards.
 func (s *sharding) run(ctx context.Context, count Lock) (_ time.Duration, err error) {
 	for err == nil && !s.cancelled(ctx) {
 		err = s.participate(ctx)
@@ -108,7 +112,7 @@ func (s *sharding) run(ctx context.Context, count Lock) (_ time.Duration, err er
 	return 0, err
 }
 
-// participate runs this process's share until ctx ends or its membership is lost.
+// participate runs this process's share of the shards until ctx is done or its membership is lost.
 func (s *sharding) participate(ctx context.Context) error {
 	watching, endWatch := context.WithCancel(ctx)
 	defer endWatch()
@@ -132,25 +136,25 @@ func (s *sharding) participate(ctx context.Context) error {
 	}
 	cancel(err)
 	b.listener.close(ctx)
-	unlock(ctx, b.member) // first, so that other processes queue for the shards while the jobs stop
+	unlock(ctx, b.member) // leave now, so that others queue for the shards while our jobs stop
 	return err
 }
 
-// balancer starts and cancels the workers of one membership. Its fields, except failed, belong to
-// the goroutine of participate.
+// balancer starts and cancels workers for as long as this process remains a member. All fields
+// except failed are owned by the goroutine running participate.
 type balancer struct {
 	*sharding
 	listener *listener
 	member   Lock
-	lost     context.CancelCauseFunc // ends the membership
-	unfollow func() bool             // after this call, the end of member does not call lost
+	lost     context.CancelCauseFunc // cancels the membership
+	unfollow func() bool             // stops the release of member from calling lost
 	paused   bool
-	resumed  uint64          // the fence of the last resume
+	resumed  uint64          // fencing token of the last resume
 	workers  map[int]*worker // by shard
-	failed   chan error      // takes the first error of a worker
+	failed   chan error      // receives the first worker error
 }
 
-// join makes this process the last member, also if it is a member already.
+// join moves this process to the end of the member list, adding it if it isn't a member yet.
 func (b *balancer) join(ctx context.Context) error {
 	member, err := b.lock(ctx, b.key, session.Request{Mode: wire.Shared, Unmeasured: true})
 	if err != nil {
@@ -173,7 +177,7 @@ func (b *balancer) cancelIfPaused(ctx context.Context) error {
 		return err
 	}
 	b.paused = rec.paused()
-	if b.paused || rec.resumed() > b.resumed { // a new resume shows a pause that is already over
+	if b.paused || rec.resumed() > b.resumed { // a new resume means that we missed a pause
 		for _, w := range b.workers {
 			w.cancel(errPaused)
 		}
@@ -189,7 +193,7 @@ type worker struct {
 	lock   atomic.Pointer[Lock] // its latest lock; nil before the first
 	inRun  atomic.Bool          // the run under that lock has not returned yet
 	exited atomic.Bool
-	moveAt time.Time // when the shard moves away; zero while the plan keeps it here
+	moveAt time.Time // when to release the shard; zero while the plan keeps it here
 }
 
 func (w *worker) holds() bool {
@@ -197,14 +201,14 @@ func (w *worker) holds() bool {
 	return l != nil && (*l).Err() == nil && !w.exited.Load()
 }
 
-// outlivesLock reports whether w has lost its shard, and cannot queue again because its job runs
-// on.
+// outlivesLock reports whether w has lost its shard but can't queue for it again, because its job
+// is still running.
 func (w *worker) outlivesLock() bool { return w.inRun.Load() && !w.holds() }
 
-// run follows the plan until ctx ends or a worker fails.
+// run follows the plan until ctx is done or a worker fails.
 func (b *balancer) run(ctx context.Context, events <-chan wire.Event) error {
 	updates := make(chan []string)
-	// Ends with ctx.
+	// The goroutine exits when ctx is done.
 	b.Spawner.GoIn(&b.wg, func() { followMembers(ctx, b.Reader, b.key, events, updates) })
 	settling := time.After(settleTime)
 	rejoin := make(chan struct{}, 1)
@@ -253,9 +257,9 @@ func (b *balancer) holders(ctx context.Context) ([]string, error) {
 	return holders, err
 }
 
-// plan returns the shards that this process should run. If its own shards fill its quota, the other
-// holders do not affect the plan. So only a process that needs more shards asks the leader for the
-// list, which is large.
+// plan returns the shards that this process should run. If it already holds its quota, the other
+// holders don't affect the plan, so it only fetches the (large) list of holders from the leader
+// when it needs more shards.
 func (b *balancer) plan(ctx context.Context, members []string) ([]int, error) {
 	var own []int
 	for shard, w := range b.workers {
@@ -274,8 +278,8 @@ func (b *balancer) plan(ctx context.Context, members []string) ([]int, error) {
 	return planShards(b.Name, members, holders), nil
 }
 
-// quotaOf returns how many shards the member with this index runs. The index of a process that is
-// no member is negative. The oldest members get the larger quotas. So no quota shrinks when a
+// quotaOf returns how many shards the member at index should run. index is negative for a
+// non-member. The oldest members get the larger quotas, which ensures that no quota shrinks when a
 // member leaves, and none grows when one joins.
 func quotaOf(index, members, shards int) int {
 	switch {
@@ -316,7 +320,7 @@ func planShards(self string, members, holders []string) []int {
 	return own
 }
 
-// nextCheck returns the time until the next plan, if the members do not change meanwhile.
+// nextCheck returns how long to wait before replanning if the member list doesn't change.
 func (b *balancer) nextCheck() time.Duration {
 	wait := base.RefreshInterval
 	for _, w := range b.workers {
@@ -354,9 +358,9 @@ func (b *balancer) start(ctx context.Context, shard int) *worker {
 	w := &worker{cancel: cancel}
 	key := b.shardKey(shard)
 	u := b.unit(key, shard, nil)
-	// The goroutine ends when ctx has ended and the job has returned.
+	// The goroutine exits once ctx is done and the job has returned.
 	b.Spawner.GoForApplication(&b.wg, func(own func(func())) {
-		defer w.exited.Store(true) // also if the job calls runtime.Goexit
+		defer w.exited.Store(true) // even if the job calls runtime.Goexit
 		run := u.restarting(func(ctx context.Context) (err error) {
 			own(func() { err = b.job(ctx, shard) })
 			return err

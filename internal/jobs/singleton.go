@@ -11,38 +11,40 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A singleton goes to the newest process, which a rolling update replaces last. The queue of a key
-// cannot do that, so the waiting processes wait for one another, as in ZooKeeper's recipe for
-// elections. Each holds a candidate's lock and waits for that of a better candidate. Only the best
-// one waits for the job's key. So a change wakes a few processes, however many wait.
+// A singleton should go to the newest process, because a rolling update replaces that one last. A
+// key's FIFO queue can't arrange that, so the waiting processes wait on one another, as in
+// ZooKeeper's leader election recipe. Each holds a candidate lock and waits for the lock of a
+// better candidate. Only the best candidate queues for the job's key. As a result, a change wakes
+// only a few processes, no matter how many are waiting.
 //
-// Candidates that arrive together must not all read one another, because that work would grow with
-// the square of their number. So they play a tournament. A candidate first reads those whose random
-// tokens begin like its own. Only if it is the best of them does it read the next larger group, and
-// at last all.
+// If candidates that arrive together all read one another's entries, the work would be quadratic.
+// Instead they hold a tournament. A candidate first reads the group whose random IDs share a prefix
+// with its own. Only the best in a group goes on to read the next larger group, and finally all
+// candidates.
 
-// rounds is how many characters of the token the smallest group shares. Each has 32 values.
+// rounds is the length of the ID prefix shared by the smallest tournament group. Each character has
+// 32 possible values.
 const rounds = 2
 
-// A job that returns early restarts after firstPause. The backoff doubles, up to maxPause, with
+// A job that returns early restarts after minBackoff. The backoff doubles, up to maxBackoff, with
 // each further early return in the same process, until a healthy run in any process resets it.
-// distlock.Cluster.RunSingleton promises these values.
+// distlock.Cluster.RunSingleton documents these values.
 const (
 	firstPause = time.Second
 	maxPause   = time.Minute
 
-	// steadyAfter is how long a job must run until earlier deaths, and earlier failures of a
-	// singleton or shard, count no more.
+	// steadyAfter is how long a run must last to reset the crash count and, for a singleton or shard,
+	// the failure count.
 	steadyAfter = time.Minute
 )
 
 var errReturned = errors.New("the job returned before it was cancelled")
 
-// backoff returns firstPause, doubled so many times, up to maxPause.
+// backoff returns minBackoff doubled the given number of times, capped at maxBackoff.
 func backoff(doublings int) time.Duration { return min(firstPause<<min(doublings, 16), maxPause) }
 
-// deathPause returns the pause after so many consecutive deaths of a job's processes. It grows
-// faster than that after an early return, because each death may cost the cluster a voter.
+// crashBackoff returns the backoff after the given number of consecutive process crashes. It grows
+// faster than the backoff for early returns, because each crash may cost the cluster a voter.
 func deathPause(deaths int) time.Duration {
 	if deaths < 1 {
 		return 0
@@ -50,12 +52,12 @@ func deathPause(deaths int) time.Duration {
 	return backoff(2 * (deaths - 1))
 }
 
-// singleton is one call of Singleton.
+// singleton holds the state of one Runner.Singleton call.
 type singleton struct {
 	listener
 	registration registration
 	request      session.Request
-	rank         int64 // a greater one goes first; equal ones go in the order of their arrival
+	rank         int64 // higher goes first; ties are broken by arrival order
 }
 
 // Singleton implements distlock.Cluster.RunSingleton. request holds the options of the lock.
@@ -75,9 +77,9 @@ func (r *Runner) Singleton(ctx context.Context, key string, request session.Requ
 			l, err := s.awaitKey(ctx)
 			if l != nil {
 				err = r.runOnce(ctx, l, run)
-				s.rank = 0 // a job that has failed here tries the other processes first
+				s.rank = 0 // the job failed here, so let other processes go first
 			}
-			if err == nil && s.registration.outdated { // withdraw the report of reportLostLock
+			if err == nil && s.registration.outdated { // withdraw reportLostLock's report
 				err = s.registration.keep(ctx, s.store)
 			}
 			if err != nil {
@@ -88,8 +90,8 @@ func (r *Runner) Singleton(ctx context.Context, key string, request session.Requ
 	})
 }
 
-// awaitKey waits as a candidate until it has the job's key. It returns neither a lock nor an error
-// if the candidate's lock is lost.
+// awaitKey waits as a candidate until it acquires the job's key. It returns nil, nil if the
+// candidate lock is lost.
 func (s *singleton) awaitKey(ctx context.Context) (l Lock, err error) {
 	self := candidatePart + token()
 	candidate, err := s.take(ctx, self, entry{Rank: s.rank}, session.Request{Async: true})
@@ -128,7 +130,7 @@ func (s *singleton) advance(ctx context.Context, self string, arriving bool) (Lo
 		}
 	}
 	if arriving && len(rec) > 1 {
-		// Notify the listeners, because the best candidate so far must leave the key's queue.
+		// Notify the listeners, so that the previous best candidate leaves the key's queue.
 		s.discard(ctx, entry{part: subscriptionPart})
 	}
 	if err := s.registration.keep(ctx, s.store); err != nil {
@@ -144,7 +146,7 @@ func (s *singleton) advance(ctx context.Context, self string, arriving bool) (Lo
 	return s.lockWhile(ctx, s.key, s.request, &s.subscription, nil, best)
 }
 
-// before returns the candidate that goes just before self, or "".
+// predecessor returns the candidate ranked immediately ahead of self, or "" if there is none.
 func (r record) before(self string) string {
 	order := r.all(candidatePart)
 	slices.SortStableFunc(order, func(a, b entry) int { return cmp.Compare(b.Rank, a.Rank) })
@@ -154,7 +156,8 @@ func (r record) before(self string) string {
 	return ""
 }
 
-// restarting returns the runFunc of a job that should run until it is cancelled.
+// restarting returns a runFunc for a job that is meant to run until cancelled. If the job returns
+// early, the runFunc returns a backoff.
 func (u *unit) restarting(job func(context.Context) error, abandon abandonFunc) runFunc {
 	earlyReturns := 0 // in this process
 	return func(ctx context.Context, l Lock) (time.Duration, error) {
@@ -170,8 +173,8 @@ func (u *unit) restarting(job func(context.Context) error, abandon abandonFunc) 
 	}
 }
 
-// runUnpaused runs job until it ends for another reason than a pause. The key stays locked during a
-// pause, so the job resumes in the same process.
+// runUnpaused runs job until it stops for any reason other than a pause. The key stays locked while
+// the job is paused, so it resumes in the same process.
 func (u *unit) runUnpaused(ctx context.Context, l Lock, job func(context.Context) error, abandon abandonFunc) (o outcome, err error) {
 	for first := true; ; first = false {
 		rec, err := u.readEntries(ctx)
@@ -197,7 +200,7 @@ func (u *unit) runUnpaused(ctx context.Context, l Lock, job func(context.Context
 		case !o.called:
 		case o.cause == nil:
 			u.finish(cmp.Or(o.err, errReturned))
-		case l.Err() == nil: // otherwise the next holder ends the run
+		case l.Err() == nil: // otherwise the next holder records the result
 			u.finish(o.failure())
 			fallthrough
 		default:

@@ -10,23 +10,24 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// If the shards of a key do not divide evenly, its first members run one extra shard each. The same
-// processes would be first for every key. So a process with too many extra shards rejoins: it joins
-// the members of a key again, as the last one. The plan of each key stays a function of its members
-// alone, so all processes and all builds agree on it, whatever else each of them runs.
+// If a key's shards don't divide evenly, its first members each run one extra shard. The same
+// processes tend to be first for every key, so a process with too many extra shards rejoins one of
+// the keys, which moves it to the end of that member list. Each key's plan remains a function of
+// its member list alone, so all processes and builds agree on it, whatever else they are running.
 
-// spreadDelay is how long the members of all keys must be unchanged before a process rejoins. By
-// then it has seen all rejoins of the previous round.
+// spreadDelay is how long all member lists must be stable before a process rejoins. By then it has
+// seen every rejoin from the previous round.
 const spreadDelay = 2 * holdersInterval
 
-// memberList is the members of one key, in their order.
+// memberList holds one key's members, in order.
 type memberList struct {
 	shards  int
 	members []string
 	rejoin  chan struct{} // wakes the balancer of this process
 }
 
-// spreader evens out the extra shards of the keys in which one process takes part.
+// spreader evens out the extra shards across all the sharded jobs that this process participates
+// in.
 type spreader struct {
 	mu    sync.Mutex // guards the fields below
 	lists map[string]memberList
@@ -57,8 +58,9 @@ func (s *spreader) update(spawner *base.Spawner, self, key string, list memberLi
 	}
 }
 
-// planRejoins returns the keys that self should rejoin. It is pure. It compares only keys with the
-// same members, because those members all see the same keys, and so make matching plans.
+// planRejoins returns the keys that self should rejoin. It is pure. It only compares keys that have
+// the same set of members, because those members all see the same keys and therefore compute
+// consistent plans.
 func planRejoins(self string, lists map[string]memberList) (rejoins []string) {
 	groups := map[string][]string{}
 	for _, key := range slices.Sorted(maps.Keys(lists)) {
@@ -86,8 +88,8 @@ func planRejoins(self string, lists map[string]memberList) (rejoins []string) {
 			}
 			extras[from]--
 			extras[to]++
-			// When the member "from" rejoins, its extra shard goes to rest[0]. So the members that are ahead
-			// of "to" in rest must rejoin first. That moves no shard, because they have no extra one.
+			// When "from" rejoins, its extra shard goes to rest[0], so any members ahead of "to" in rest
+			// must rejoin first. Their rejoining moves no shards, because they have no extra one.
 			ahead := rest[:slices.Index(rest, to)]
 			if slices.Contains(ahead, self) || len(ahead) == 0 && from == self {
 				rejoins = append(rejoins, key)

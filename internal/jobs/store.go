@@ -14,19 +14,19 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// The state of a job must outlive its processes, but the cluster stores only locks. This file uses
-// them as a small key-value store: a write takes a lock with a value, a read lists a prefix, and a
-// delete forces the lock. record.go has the layout of the keys.
+// A job's state must outlive its processes, but the cluster only stores locks. This file uses locks
+// as a small key-value store: a write acquires a lock with a value, a read lists a prefix, and a
+// delete force-unlocks the key. record.go describes the key layout.
 
 const (
-	// entryLifetime is how long an entry lasts: as long as a detached lock can.
+	// entryLifetime is how long an entry lasts. It is the maximum for a detached lock.
 	entryLifetime = wire.MaxTime * time.Millisecond
-	// entryRefresh is the age at which a process of the job writes an entry again. So the entry lasts
-	// almost entryLifetime after the last process has stopped.
+	// entryRefresh is the age at which a job's process rewrites an entry. This ensures that the entry
+	// lasts for almost entryLifetime after the last process stops.
 	entryRefresh = entryLifetime / 30
-	// cancelledLifetime applies if the caller has cancelled a job, and no other process runs it. It is
-	// short, because a program may have a singleton for each of its rooms or tasks, and their records
-	// would pile up. distlock.Cluster.Jobs promises this value.
+	// cancelledLifetime replaces entryLifetime if the caller cancelled the job and no other process
+	// runs it. It is short because a program may have a singleton per chat room or task, and their
+	// records would pile up. distlock.Cluster.Jobs documents this value.
 	cancelledLifetime = 3 * time.Minute
 )
 
@@ -34,11 +34,11 @@ const (
 type store struct {
 	*Runner
 	key    string
-	prefix string // all keys of the record begin with it
+	prefix string // shared by all of the record's keys
 	header header
 
-	cleanups *base.WaitGroup // the goroutines of discard
-	arrived  func()          // ends the mark of begin; nil if the store does not belong to a call
+	cleanups *base.WaitGroup // tracks the goroutines started by discard
+	arrived  func()          // clears the "starting" flag; nil unless created by begin
 }
 
 func (r *Runner) store(key string, kind Kind, shards int) store {
@@ -50,8 +50,8 @@ func (r *Runner) store(key string, kind Kind, shards int) store {
 	return s
 }
 
-// begin returns the store of a call that runs a job. The job counts as starting until the call has
-// a lock of the record. The call ends with endCall.
+// begin returns the store for a call that runs a job. The job is flagged as starting until the call
+// acquires its first lock in the record. The caller must call endCall when it is done.
 func (r *Runner) begin(key string, kind Kind, shards int) (store, error) {
 	if err := r.admit(key); err != nil {
 		return store{}, err
@@ -68,7 +68,7 @@ func (s store) endCall() {
 	s.dismiss()
 }
 
-// read returns the entries of one part, or with "" all of them.
+// read returns the entries under part, or the whole record if part is "".
 func (s store) read(ctx context.Context, part string) (record, error) {
 	grants, err := s.Reader.Grants(ctx, s.prefix+part)
 	return parseRecords(grants)[s.key], err
@@ -85,7 +85,7 @@ func (s store) describe(e entry, request session.Request) (_ session.Request, er
 	return request, err
 }
 
-// take locks a key of the record, with e as its value.
+// take acquires the record key named by part, with e as its value.
 func (s store) take(ctx context.Context, part string, e entry, request session.Request) (Lock, error) {
 	request, err := s.describe(e, request)
 	if err != nil {
@@ -98,21 +98,21 @@ func (s store) take(ctx context.Context, part string, e entry, request session.R
 	return l, err
 }
 
-// registration is the lock by which other processes see that the session of a call lives. The job's
-// own lock cannot show that, because it also ends if an operator forces it.
+// registration is a lock that shows other processes that a call's session is still alive. The job's
+// own lock can't serve this purpose, because an operator may force-unlock it.
 type registration struct {
 	lock     Lock
 	value    entry
-	outdated bool // lock has an earlier value
+	outdated bool // lock's value is older than value
 }
 
-// describe sets the value that the next keep publishes.
+// describe sets the value for the next ensureHeld call to publish.
 func (p *registration) describe(value entry) {
 	p.value = value
 	p.outdated = true
 }
 
-// keep takes the lock, unless it is held and up to date.
+// ensureHeld acquires the lock, unless it is already held with the current value.
 func (p *registration) keep(ctx context.Context, s store) error {
 	if p.lock != nil && p.lock.Err() == nil && !p.outdated {
 		return nil
@@ -121,7 +121,7 @@ func (p *registration) keep(ctx context.Context, s store) error {
 	if err != nil {
 		return err
 	}
-	p.end(ctx) // only now, so that the call is never absent
+	p.end(ctx) // release the old lock last, so that the call never appears to be gone
 	p.lock = l
 	p.outdated = false
 	return nil
@@ -133,7 +133,7 @@ func (p *registration) end(ctx context.Context) {
 	}
 }
 
-// put adds e to a part, and returns e with its key.
+// put writes e under a new random key in part, and returns e with that key set.
 func (s store) put(ctx context.Context, part string, e entry) (entry, error) {
 	e.part = part + token()
 	lifetime := entryLifetime
@@ -146,7 +146,7 @@ func (s store) put(ctx context.Context, part string, e entry) (entry, error) {
 
 func token() string { return rand.Text()[:16] }
 
-// remove ends the locks of entries. A lock that has ended already is no error.
+// remove force-unlocks the entries' keys. It isn't an error if one is already unlocked.
 func (s store) remove(ctx context.Context, entries ...entry) error {
 	for _, e := range entries {
 		if err := s.Force(ctx, s.prefix+e.part); err != nil && !errors.Is(err, base.ErrNotHeld) {
@@ -156,7 +156,7 @@ func (s store) remove(ctx context.Context, entries ...entry) error {
 	return nil
 }
 
-// discard is remove in the background, also if ctx has ended.
+// discard is like remove, but runs in the background, even if ctx is done.
 func (s store) discard(ctx context.Context, entries ...entry) {
 	for _, e := range entries {
 		s.Spawner.GoIn(s.cleanups, func() {
@@ -167,7 +167,7 @@ func (s store) discard(ctx context.Context, entries ...entry) {
 	}
 }
 
-// replace adds an empty entry to part, and discards older.
+// replace adds an empty entry under part, and then discards the entries in older.
 func (s store) replace(ctx context.Context, part string, older record) error {
 	_, err := s.put(ctx, part, entry{})
 	if err == nil {
@@ -176,8 +176,8 @@ func (s store) replace(ctx context.Context, part string, older record) error {
 	return err
 }
 
-// notifyListeners makes the job's listeners read the record again, by forcing their subscriptions.
-// It returns when each of them has noticed that, or has lost its session.
+// notifyListeners makes the job's listeners reread the record, by force-unlocking their
+// subscriptions. It returns once each listener has either noticed or lost its session.
 func (s store) notifyListeners(ctx context.Context) error {
 	return s.remove(ctx, entry{part: subscriptionPart})
 }

@@ -2,23 +2,28 @@ package jobs
 
 import "time"
 
-// After a takeover, the new cluster has only the state that the last beat has saved. The old
-// cluster may have granted locks for minutes after that beat. So nobody knows what has become of a
-// run that was due before the takeover. The new cluster reports each such run, and does not start
-// it. Later ticks and retries run as planned, because the old cluster has ended before their time.
+// After a takeover, the new cluster only has the state saved by the last witness heartbeat. The old
+// cluster may have kept granting locks for minutes after that, so the outcome of any run that was
+// due before the takeover is unknown.
+//
+// Invariant: the new cluster doesn't start a run that was due before the takeover, because the old
+// cluster may already have run it. takeOver reports such runs, drops due retries and triggers, and
+// sets Inherited so that due ticks are skipped. Later ticks and retries run as planned, since the
+// old cluster terminated before they were due. Both sides of that comparison are wall clock times,
+// so this is only as accurate as the clocks.
 
-// The values of Run.Err for runs of which a takeover has left no trace.
+// The values of Run.Err for runs whose outcome was lost in a takeover.
 const (
 	unknownTickText    = "the previous cluster has failed, so this tick may not have run"
 	unknownRetryText   = "the previous cluster has failed, so the retry of this tick may not have run"
 	unknownTriggerText = "the previous cluster has failed, so a triggered run may not have started"
 )
 
-// inherited stands in for From after a takeover or a resume, until a process of the job skips the
-// ticks up to Until. Only that process has the schedule.
+// inherited replaces From after a takeover or a resume, until one of the job's processes skips the
+// ticks up to Until. Only those processes have the schedule needed to do so.
 //
-// From itself is zero meanwhile. An earlier release ignores inherited, and would run the latest
-// tick after From. Without From, it begins with its next tick.
+// From itself is zero until then. An earlier release ignores inherited, and would run the latest
+// tick after From. With a zero From, it waits for its next tick instead.
 type inherited struct {
 	From  time.Time `json:"from"`
 	Until time.Time `json:"until"` // the time of the takeover or the resume
@@ -56,7 +61,7 @@ func (s store) takeOver(j *savedJob, now time.Time) {
 	}
 }
 
-// applyTakeover gives c.From its value back after a takeover. It returns the time up to which the
+// applyTakeover restores c.From from c.Inherited after a takeover. It returns the time up to which
 // ticks must be skipped, or the zero time if there was no takeover.
 func (c *cron) applyTakeover(now, latestValid time.Time) (until time.Time) {
 	c.From = latest(c.From, c.Inherited.From)

@@ -6,18 +6,19 @@ import (
 	"time"
 )
 
-// This file finds the next run of a cron job, and waits for it. Only the holder of the turn does.
+// This file computes a cron job's next run and waits for it. Only the scheduler lock's holder does
+// this.
 
 const (
-	// maxClockSkew is the difference between clocks that distlock.Cluster.RunCron tolerates. Markers
-	// that are further ahead do not count, because one wrong clock would stop the job until that time.
-	// The tick of such a marker can therefore run twice.
+	// maxClockSkew is the clock skew that distlock.Cluster.RunCron tolerates. Markers further in the
+	// future are ignored, because otherwise one bad clock could stall the job until that time. Such a
+	// marker's tick can therefore run twice.
 	maxClockSkew = 10 * time.Minute
 	// maxClockStep is how far a clock may be set back without repeating a tick. It covers a clock that
-	// is wrong by the hour of daylight saving time.
+	// is off by an hour because of daylight saving time.
 	maxClockStep = 2 * time.Hour
-	// clockCheck is the longest wait without a look at the wall clock, because Go's timers ignore
-	// corrections of that clock, and the time in which the machine is suspended.
+	// clockCheck is the longest we wait without rereading the wall clock. Go's timers don't account
+	// for clock adjustments, or for time that the machine spends suspended.
 	clockCheck = 10 * time.Second
 )
 
@@ -54,7 +55,8 @@ func (c *cron) plan(ctx context.Context) (err error) {
 }
 
 // findLast sets c.last and c.From from the record and the markers. It reports whether the schedule
-// is new: either nothing is known about the job, or the record is that of another schedule.
+// is new, meaning that either the job has no history or the record was written under a different
+// schedule.
 func (c *cron) findLast(now, latestValid time.Time) (isNewSchedule bool) {
 	if c.From.After(latestValid) { // a clock was wrong
 		c.From = time.Time{}
@@ -69,7 +71,7 @@ func (c *cron) findLast(now, latestValid time.Time) (isNewSchedule bool) {
 		c.last = firstBase(c.next, now)
 		c.From = c.last
 		c.Next = time.Time{}
-	case c.From.IsZero(): // the last of several markers may belong to a run that is interrupted later
+	case c.From.IsZero(): // the newest marker's run may still be interrupted and rerun
 		c.From = c.marked[max(len(c.marked)-2, 0)]
 	case !c.keepsPlan():
 		isNewSchedule = true
@@ -78,39 +80,41 @@ func (c *cron) findLast(now, latestValid time.Time) (isNewSchedule bool) {
 		}
 		c.Next = time.Time{}
 	}
-	// If a run never ended, only its marker shows that it has started. The record takes that over,
-	// because the marker will expire.
+	// If a run never finished, its marker is the only evidence that it started. Copy that into the
+	// record before the marker expires.
 	if now.Sub(c.last) > entryRefresh {
 		c.From = c.last
 	}
 	return isNewSchedule
 }
 
-// keepsPlan reports whether the tick that the record has planned may come from this schedule.
+// keepsPlan reports whether the record's planned tick could have come from this call's schedule.
 func (c *cron) keepsPlan() bool {
 	first := c.next(c.From)
 	if !c.profile.Random || first.IsZero() || c.Planned.IsZero() {
 		return first.Equal(c.Planned)
 	}
-	// A random schedule never repeats a time, so only a plan that skips a whole tick shows a change.
+	// A random schedule never returns the same time twice, so we can only detect a change if the plan
+	// skips a whole tick.
 	second := c.next(first)
 	return second.IsZero() || c.Planned.Before(second)
 }
 
-// skipTicksBeforeCall begins a new schedule. None of its ticks from before this call is due,
-// because nobody waited for them. c.Next is still that of the old schedule.
+// skipTicksBeforeCall switches to a new schedule. Its ticks from before this call started aren't
+// due, because no process was waiting for them. On entry, c.Next is still the old schedule's next
+// tick.
 func (c *cron) skipTicksBeforeCall() {
 	old := c.Next
 	first := c.next(c.last)
-	// If the first tick is still to come, c.last stays. A schedule that adds a delay to 03:00 would
-	// answer a question from 03:01 with the next day.
+	// If the first tick is still in the future, leave c.last alone. A schedule that adds a delay to
+	// 03:00 would return the next day's tick if we called it with 03:01.
 	isSkipped := !first.After(c.began)
 	movesIntoPast := isSkipped && !first.IsZero() && old.Sub(first).Abs() < c.next(c.began).Sub(old).Abs()
 	switch {
 	case c.control.paused() || !old.After(c.last):
 	case old.Before(c.began):
 		c.miss(old, time.Time{})
-	case movesIntoPast: // as at 03:10, when 03:20 becomes 03:05
+	case movesIntoPast: // for example, 03:20 is changed to 03:05 at 03:10
 		c.miss(first, time.Time{})
 	}
 	if isSkipped {
@@ -118,8 +122,8 @@ func (c *cron) skipTicksBeforeCall() {
 	}
 }
 
-// tickAfter returns the first tick after last. Of a random schedule, the time counts that the
-// record has, so that all processes wait for the same one.
+// tickAfter returns the first tick after last. For a random schedule it prefers the tick stored in
+// the record, so that all processes wait for the same one.
 func (c *cron) tickAfter(last time.Time) (time.Time, error) {
 	if c.profile.Random && c.Next.After(last) {
 		return c.Next, nil
@@ -127,8 +131,8 @@ func (c *cron) tickAfter(last time.Time) (time.Time, error) {
 	return nextAfter(c.next, last)
 }
 
-// applyPauses notes the latest resume in c.Resumed. It returns the time up to which a pause drops
-// the ticks, or the zero time if no pause has to be applied.
+// applyPauses records the latest resume in c.Resumed. It returns the time up to which ticks are
+// dropped because of a pause, or the zero time if there is no pause to apply.
 func (c *cron) applyPauses(now time.Time) (pausedUntil time.Time) {
 	if resume := c.control.latest(resumedPart); resume.grant.Fence > c.Resumed {
 		pausedUntil = resume.written()
@@ -140,8 +144,8 @@ func (c *cron) applyPauses(now time.Time) (pausedUntil time.Time) {
 	return pausedUntil
 }
 
-// findNext sets c.Next to the first tick after c.last. It skips the ticks up to skipUntil, and
-// then moves c.last and c.From to the last of them.
+// findNext sets c.Next to the first tick after c.last. It skips any ticks up to skipUntil,
+// advancing c.last and c.From to the last one skipped.
 func (c *cron) findNext(skipUntil time.Time) (err error) {
 	c.Next, err = c.tickAfter(c.last)
 	if err != nil {
@@ -174,7 +178,8 @@ func (c *cron) isDue(t time.Time) bool {
 
 func (c *cron) due() bool { return c.isDue(c.Next) || c.isDue(c.Retry.At) || c.triggered() }
 
-// miss records that the ticks from first on do not run. tick is the one that runs instead, if any.
+// miss records that the ticks starting at first were skipped. tick is the one that runs instead, if
+// any.
 func (c *cron) miss(first, tick time.Time) {
 	c.Missed = first
 	c.countMissed()
@@ -187,9 +192,9 @@ func (c *cron) miss(first, tick time.Time) {
 	}
 }
 
-// readClock returns the wall clock in UTC, and the latest time that a valid marker can have. The
-// second result ignores that the clock was set back by up to maxClockStep, because the markers from
-// before that step must still count.
+// readClock returns the wall clock time in UTC, and the latest tick that a valid marker can have.
+// latestValid disregards backward clock steps of up to maxClockStep, because markers written before
+// the step must remain valid.
 func (c *cron) readClock() (now, latestValid time.Time) {
 	now = c.wall()
 	unstepped := c.peak.Add(time.Since(c.peakAt))
@@ -202,10 +207,11 @@ func (c *cron) readClock() (now, latestValid time.Time) {
 }
 
 // awaitTick waits until the retry or a tick after last is due, and returns that time. It returns
-// the zero time if the clock was set back so far that last is more than maxClockSkew ahead.
+// the zero time if the clock was set back so far that last is more than maxClockSkew in the future.
 //
-// unfinished says that the record does not have the end of last. If its process was cut off before
-// it started the job, it releases its marker later. The result is then zero too.
+// unfinished means that the record doesn't show last as complete. If that tick's process was
+// partitioned before it started the job, it will release its marker later. awaitTick then also
+// returns the zero time, so that the caller replans.
 func (c *cron) awaitTick(ctx context.Context, last time.Time, unfinished bool) (time.Time, error) {
 	tick, err := c.tickAfter(last)
 	tick = cmp.Or(c.Retry.At, tick) // a retry is kept only if it comes first
@@ -225,8 +231,8 @@ func (c *cron) awaitTick(ctx context.Context, last time.Time, unfinished bool) (
 			break
 		}
 		if last.After(now.Add(maxClockSkew)) {
-			// This clock was set back. This process passes the turn on, because other processes may ignore
-			// last, and then have a tick that is due.
+			// Our clock was set back. Return, which releases the scheduler lock, because other processes may
+			// be ignoring last, in which case they have a tick that is due.
 			sleep(ctx, min(tick.Sub(last).Abs()/2, clockCheck))
 			break
 		}

@@ -9,38 +9,39 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// Each beat of the witness carries the state of the jobs, and a cluster can have tens of thousands.
-// To decode them all for each beat would cost more than the rest of an idle cluster. But the value
-// of an entry never changes, and each write has a new key. So a job whose keys are the same as at
-// the last beat has the same state, and a comparison of the keys allocates nothing.
+// Every witness heartbeat carries the jobs' state, and a cluster can have tens of thousands of
+// jobs. Decoding them all each time would cost more than everything else an idle cluster does.
+// However, entries are immutable and every write uses a new key, so if a job's keys are unchanged
+// since the last heartbeat, its state is too. Comparing keys doesn't allocate.
 //
-// Markers are not compared. A marker shows that a tick has started, and a takeover treats each tick
-// that is due as if it might have.
+// We don't compare markers. A marker only shows that a tick has started, and a takeover already
+// assumes that any due tick might have.
 
-// Summary is what a beat saves of the jobs.
+// Summary is the job state saved by a witness heartbeat.
 type Summary struct {
 	HasState bool   // some job is paused or is a cron job
-	Data     []byte // as from Save; never modified
-	Omitted  int    // the jobs that do not fit into Data
+	Data     []byte // same format as Save's result; never modified
+	Omitted  int    // number of jobs that didn't fit in Data
 }
 
-// Tracker follows the jobs from one beat to the next. The zero value is ready to use. It is not
-// safe for concurrent use.
+// Tracker caches the decoded jobs between witness heartbeats. The zero value is ready to use. It is
+// not safe for concurrent use.
 type Tracker struct {
-	jobs    map[string]*trackedJob // by the prefix of the record
-	round   uint64                 // counts the calls of Update
+	jobs    map[string]*trackedJob // by record prefix
+	round   uint64                 // number of Update calls so far
 	summary Summary
 }
 
-// trackedJob is what a Tracker has decoded of one job.
+// trackedJob is a Tracker's cached state for one job.
 type trackedJob struct {
-	keys     []string  // of the entries that it has decoded; see eachRecordKeys
+	keys     []string  // keys of the decoded entries; see eachRecordKeys
 	saved    *savedJob // nil if the job has nothing to save
 	hasState bool
-	round    uint64 // the last one in which the job existed
+	round    uint64 // the last round in which the job existed
 }
 
-// hasDeaths reports whether j has recent deaths, which expire without a write.
+// hasDeaths reports whether j has recent crashes. These expire without any write to the record, so
+// such a job can't be served from the cache.
 func (j *trackedJob) hasDeaths() bool { return j.saved != nil && j.saved.Deaths != nil }
 
 // Update returns the summary of the jobs in v. It decodes only those that have changed since the
@@ -72,8 +73,8 @@ func (t *Tracker) Update(v *raftfsm.View, now time.Time) Summary {
 	return t.summary
 }
 
-// eachRecordKeys calls f for each record in v, with the keys of the entries that decide what is
-// saved: those of operators, and the states. f must not keep keys.
+// eachRecordKeys calls f for each record in v with the keys of its control and state entries, which
+// determine what is saved. f must not retain keys.
 func eachRecordKeys(v *raftfsm.View, f func(prefix string, keys []string)) {
 	var (
 		current string

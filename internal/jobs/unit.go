@@ -11,29 +11,29 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// A job that crashes its process would move on and crash the next one, until the cluster has no
-// majority. So the holder records the start and the end of each run. If the next holder finds a run
-// without an end, whose process is gone, it waits before it runs the job.
+// A job that crashes its process would fail over and crash the next one, until the cluster lost its
+// quorum. To prevent this, the holder records when each run starts and finishes. If the next holder
+// finds an unfinished run whose process is gone, it backs off before running the job.
 
-// stoppingDelay is how long a cancelled job runs on before its state says Stopping. The delay saves
-// that write for most jobs, because they return sooner.
+// stoppingDelay is how long a cancelled job may keep running before we set Stopping in its state.
+// Most jobs return sooner, which saves a write.
 const stoppingDelay = 100 * time.Millisecond
 
-// unit runs a singleton, a cron job or one shard, and records each run. Only the process that has
-// the unit's turn writes its state.
+// unit runs a singleton, a cron job or one shard, and records each run. Its state is only written
+// by the process that holds the unit's lock or, for a cron job, the scheduler lock.
 type unit struct {
 	store
 	state
 	lockKey  string    // the lock under which the job runs
-	part     string    // where the record has the state: "state/UNIT/"
+	part     string    // the state's location in the record: "state/UNIT/"
 	listener *listener // cancels a run when the job is paused; nil for a shard
 
-	entries record    // the next save replaces them
-	saved   state     // as in the latest of entries
+	entries record    // existing state entries, which the next save replaces
+	saved   state     // the state in the newest of those entries
 	savedAt time.Time // on the wall clock
-	resumed uint64    // the fence of the last resume that a new run has seen
+	resumed uint64    // fencing token of the last resume seen before a run started
 
-	triggerWaits bool // a triggered run waits for the end of the current one
+	triggerWaits bool // a triggered run is waiting for the current one to finish
 }
 
 func (s store) unit(lockKey string, number int, l *listener) *unit {
@@ -42,7 +42,8 @@ func (s store) unit(lockKey string, number int, l *listener) *unit {
 
 func unitPart(number int) string { return statePart + strconv.Itoa(number) + "/" }
 
-// readState reads the state of u and, if that has an open run, the registration of its writer.
+// readState reads u's state and, if it shows an unfinished run, the registration of the call that
+// wrote it.
 func (u *unit) readState(ctx context.Context) (record, error) {
 	rec, err := u.read(ctx, u.part)
 	if e := rec.latest(u.part); err == nil && e.Current.Process != "" {
@@ -52,15 +53,15 @@ func (u *unit) readState(ctx context.Context) (record, error) {
 	return rec, err
 }
 
-// load takes over the state from the previous holder, and ends a run that it has left open.
+// load adopts the previous holder's state, marking any run that it left unfinished as failed.
 func (u *unit) load(rec record) {
 	e := rec.latest(u.part)
 	u.entries = rec.all(u.part)
 	u.saved = e.state
 	u.savedAt = e.written()
 	if len(u.entries) > 1 {
-		// The writer has not removed the older entries, so it may have lost its session before it
-		// got the answer. Its next session then takes e back, so the next save must write.
+		// The writer didn't remove the older entries, so it may have lost its session before e was
+		// acknowledged. If so, its next session will release e, so force the next save to write.
 		u.savedAt = time.Time{}
 	}
 	if e.Kind != u.header.Kind || e.Shards != u.header.Shards {
@@ -68,7 +69,7 @@ func (u *unit) load(rec record) {
 	}
 	var died bool
 	u.state, died = e.stateForNextHolder(u.wall(), rec.liveOwners()[e.Owner])
-	if e.Current.Process != "" { // a run that was left open has failed
+	if e.Current.Process != "" { // an unfinished run counts as a failure
 		u.count(u.header.Kind, true)
 	}
 	if died && !u.NotBefore.IsZero() {
@@ -78,7 +79,8 @@ func (u *unit) load(rec record) {
 	}
 }
 
-// save writes the state, unless the record has it already and will keep it for long enough.
+// save writes the state, unless the stored copy is identical and recent enough not to need
+// refreshing.
 func (u *unit) save(ctx context.Context) error {
 	now := u.wall()
 	if u.state == u.saved && now.Sub(u.savedAt) < entryRefresh {
@@ -96,19 +98,20 @@ func (u *unit) save(ctx context.Context) error {
 	return nil
 }
 
-// saveUnder saves the state as long as l is held, also if ctx has ended. If that fails, the next
-// holder ends the run.
+// saveUnder tries to save the state for as long as l is held, even if ctx is done. If it fails, the
+// next holder will find the run unfinished and mark it as failed.
 func (u *unit) saveUnder(ctx context.Context, l Lock) {
 	held := l.Context(context.WithoutCancel(ctx))
 	err := u.save(held)
-	// Leave ends the contexts of locks some seconds before it ends the locks and this request.
+	// Leave cancels lock contexts a few seconds before it releases the locks and fails pending
+	// requests, so there is still time to retry.
 	if err != nil && l.Err() == nil && errors.Is(context.Cause(held), base.ErrLeaving) {
 		_ = u.save(context.WithoutCancel(held))
 	}
 }
 
-// awaitRecovery waits for the rest of the pause after a death. The pause is part of the state, so
-// it also holds if the job moves meanwhile.
+// awaitCrashBackoff waits out the remaining backoff after a crash. The backoff is stored in the
+// state, so it still applies if the job moves to another process.
 func (u *unit) awaitRecovery(ctx context.Context) error {
 	if left := min(u.NotBefore.Sub(u.wall()), deathPause(u.Deaths)); left > 0 {
 		if err := u.save(ctx); err != nil {
@@ -121,17 +124,17 @@ func (u *unit) awaitRecovery(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// outcome describes a call of a job that has returned.
+// outcome describes how an invocation of a job turned out.
 type outcome struct {
 	err    error
 	cause  error // why the job was cancelled; nil if it was not
-	ended  error // the error of its context
+	ended  error // the job context's error
 	called bool
 
 	rejected bool // a guard rejected the token, so err is a failure whatever the cause
 }
 
-// failure returns the job's error, unless that only reports the cancellation.
+// failure returns the job's error, or nil if the error merely reports that the job was cancelled.
 func (o outcome) failure() error {
 	if o.cause == nil || o.rejected {
 		return o.err
@@ -142,14 +145,15 @@ func (o outcome) failure() error {
 	return o.err
 }
 
-// abandonFunc runs beside a job that has lost its lock. Nothing else uses the unit meanwhile. Its
-// context is cancelled when the job returns, and the run then waits for it.
+// abandonFunc runs concurrently with a job that has lost its lock, and has exclusive use of the
+// unit while it does. Its context is cancelled when the job returns, and run then waits for it to
+// finish.
 type abandonFunc func(context.Context)
 
-// run records the start of a run, and calls job unless it is cancelled by then. The caller ends the
-// run and saves the state.
+// run records the start of a run, and then calls job unless it has been cancelled in the meantime.
+// The caller must finish the run and save the state.
 //
-// If job runs on after l is lost, run calls abandon, unless that is nil.
+// If job keeps running after l is lost, run calls abandon, which may be nil.
 func (u *unit) run(parent context.Context, l Lock, tick time.Time, job func(context.Context) error, abandon abandonFunc) (o outcome, err error) {
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
@@ -195,8 +199,8 @@ func (u *unit) run(parent context.Context, l Lock, tick time.Time, job func(cont
 	return outcome{err: err, cause: u.cause(ctx), ended: ctx.Err(), called: true}, nil
 }
 
-// outlivesLock waits until returned is closed, or has stayed open for stoppingDelay after the end
-// of l. It reports the latter.
+// outlivesLock waits for returned to be closed. It returns true instead if the channel is still
+// open stoppingDelay after l is lost.
 func outlivesLock(l Lock, returned <-chan struct{}) bool {
 	select {
 	case <-returned:
@@ -211,10 +215,10 @@ func outlivesLock(l Lock, returned <-chan struct{}) bool {
 	}
 }
 
-// wasNotified reports whether the record may have changed since the listener has read it.
+// wasNotified reports whether the record may have changed since the listener last read it.
 func (u *unit) wasNotified() bool { return u.listener != nil && u.listener.subscription.Err() != nil }
 
-// maintainRecord keeps the record up to date until running ends. ctx is the context of the job.
+// maintainRecord keeps the record up to date until running is done. ctx is the job's context.
 func (u *unit) maintainRecord(ctx, running context.Context, cancel context.CancelCauseFunc) {
 	refresh := time.NewTicker(entryRefresh)
 	defer refresh.Stop()
@@ -235,12 +239,12 @@ func (u *unit) maintainRecord(ctx, running context.Context, cancel context.Cance
 			u.cancelIfPaused(listening, cancel)
 		case <-refresh.C:
 			u.savedAt = time.Time{}
-			_ = u.save(listening) // the next attempt is early enough
+			_ = u.save(listening) // on failure, the next refresh is soon enough
 		case <-listening.Done():
 		}
 	}
-	// The record must say that the job is cancelled, because Leave may end the session before the job
-	// returns. The next holder would take that for a death that the job has caused.
+	// Record that the job was cancelled, because Leave may close the session before the job returns.
+	// The next holder would otherwise mistake that for a crash caused by the job.
 	sleep(running, stoppingDelay)
 	if running.Err() == nil {
 		u.Stopping = true
@@ -249,8 +253,8 @@ func (u *unit) maintainRecord(ctx, running context.Context, cancel context.Cance
 	}
 }
 
-// cancelIfPaused cancels the run if the job has been paused, however briefly. It also notes whether
-// a trigger waits.
+// cancelIfPaused cancels the run if the job has been paused, however briefly. It also updates
+// triggerWaits.
 func (u *unit) cancelIfPaused(ctx context.Context, cancel context.CancelCauseFunc) {
 	rec, err := u.listener.subscribeAndRead(ctx, controlPart)
 	if err != nil { // the run is about to be cancelled
@@ -262,14 +266,14 @@ func (u *unit) cancelIfPaused(ctx context.Context, cancel context.CancelCauseFun
 	}
 }
 
-// finish ends the current run. failure is nil if it has succeeded.
+// finish records the current run's result. failure is nil if the run succeeded.
 func (u *unit) finish(failure error) {
 	now := u.wall()
 	text := ""
 	if failure == nil {
 		u.LastOK = now
 	} else {
-		// Sprint recovers if the method Error panics, as it may for a nil pointer.
+		// Use Sprint, which recovers if the Error method panics, as it may on a nil pointer.
 		text = cmp.Or(fmt.Sprint(failure), "an error without a text")
 	}
 	u.Deaths = 0
@@ -277,7 +281,7 @@ func (u *unit) finish(failure error) {
 	u.count(u.header.Kind, failure != nil)
 }
 
-// interrupt ends the current run, which was cancelled and has neither failed nor succeeded.
+// interrupt records that the current run was cancelled, which is neither a failure nor a success.
 func (u *unit) interrupt(cause error) {
 	failures := u.Failures
 	u.end(u.header.Kind, u.wall(), "cancelled: "+cause.Error())

@@ -11,21 +11,22 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// The dashboard and the metrics read the records of all jobs from the state of a replica, and a
-// record grows with the fleet. Most of its locks are participant locks: the turn, registrations,
-// candidates and subscriptions, which show only that a process takes part. They say nearly the
-// same, so a reader decodes only a few of them.
+// The dashboard and the metrics read every job's record from a replica's state, and records grow
+// with the fleet. Most of a record consists of participant locks (the scheduler lock,
+// registrations, candidates and subscriptions), which only show that a process is participating.
+// They are nearly identical, so readers decode just a few of them.
 
 var (
-	// The turn is first, because release v0.2.0 has no other sign that the process of a tick lives.
+	// The scheduler lock comes first, because in v0.2.0 it is the only sign that the process running a
+	// tick is alive.
 	participantParts = []string{turnPart, alivePart, candidatePart, subscriptionPart}
 	coreParts        = []string{controlPart, statePart}
 )
 
-// afterParts sorts after all parts of a record, because those are ASCII.
+// afterParts sorts after every part of a record, since parts are ASCII.
 const afterParts = "\xff"
 
-// recordPrefixes yields the prefix of each record in v that sorts after the prefix after.
+// recordPrefixes yields the prefixes of v's records in order, starting after the given one.
 func recordPrefixes(v *raftfsm.View, after string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for prefix := nextRecord(v, after); prefix != ""; prefix = nextRecord(v, prefix) {
@@ -36,7 +37,7 @@ func recordPrefixes(v *raftfsm.View, after string) iter.Seq[string] {
 	}
 }
 
-// nextRecord returns the prefix of the record that follows the prefix last, or "" at the end.
+// nextRecord returns the first record prefix after last, or "" if there is none.
 func nextRecord(v *raftfsm.View, last string) (next string) {
 	after := ""
 	if last != "" {
@@ -60,7 +61,7 @@ func splitKey(key string) (prefix, part string) {
 	return key[:len(key)-len(part)], part
 }
 
-// excerpt is some entries of one record. It reuses its memory for the next record.
+// excerpt holds a subset of one record's entries. Its memory is reused from one record to the next.
 type excerpt struct {
 	view    *raftfsm.View
 	prefix  string
@@ -68,7 +69,7 @@ type excerpt struct {
 	entries record
 }
 
-// add decodes g, unless x has it already or it is no entry.
+// add decodes g and appends it, unless x already has it or it isn't a valid entry.
 func (x *excerpt) add(g raftfsm.GrantInfo) {
 	for i := range x.entries {
 		if x.entries[i].grant.Fence == g.Fence {
@@ -89,8 +90,8 @@ func (x *excerpt) decode(g raftfsm.GrantInfo) {
 	x.key = key
 }
 
-// eachOfOutline calls f for the outline of a record: its control and state entries, and one
-// participant lock.
+// eachOfOutline calls f for each lock in a record's outline, which consists of its control and
+// state entries plus one participant lock.
 func eachOfOutline(v *raftfsm.View, prefix string, f func(raftfsm.GrantInfo)) {
 	for _, part := range coreParts {
 		v.EachHolder(prefix+part, true, func(g raftfsm.GrantInfo) bool {
@@ -115,8 +116,8 @@ func firstGrant(v *raftfsm.View, prefix string) (first raftfsm.GrantInfo, found 
 	return first, found
 }
 
-// readOutline replaces x by the outline of a record, with the registration of each call that has a
-// run. For a singleton without one, it looks for a run that has lost its lock.
+// readOutline resets x to a record's outline, plus the registration of each call with a run in
+// progress. For a singleton that has no such run, it also looks for one that has lost its lock.
 func (x *excerpt) readOutline(prefix string) {
 	x.prefix = prefix
 	x.entries = x.entries[:0]
@@ -146,8 +147,8 @@ func (x *excerpt) addLocklessRuns() {
 	})
 }
 
-// sampleParticipants adds the locks that stand for all participants: the oldest and the newest of
-// each part, and one for each profile of a schedule.
+// sampleParticipants adds a representative sample of the participant locks: the oldest and newest
+// in each part, and one for each distinct schedule profile.
 func (x *excerpt) sampleParticipants() {
 	profiles := map[string]bool{}
 	for _, part := range participantParts {
@@ -159,7 +160,7 @@ func (x *excerpt) sampleParticipants() {
 			if g.Fence > newest.Fence {
 				newest = g
 			}
-			// The fields that differ between all calls come before this one.
+			// The per-call fields are encoded before this one, so the rest identifies the profile.
 			if _, encoded, _ := bytes.Cut(g.Value, []byte(`"schedule":`)); !profiles[string(encoded)] {
 				profiles[string(encoded)] = true
 				x.add(g)
@@ -171,7 +172,7 @@ func (x *excerpt) sampleParticipants() {
 	}
 }
 
-// readAll replaces x by its whole record.
+// readAll resets x to the complete record.
 func (x *excerpt) readAll() {
 	x.entries = x.entries[:0]
 	x.view.EachHolder(x.prefix, true, func(g raftfsm.GrantInfo) bool {
@@ -180,8 +181,8 @@ func (x *excerpt) readAll() {
 	})
 }
 
-// endUnlockedShards ends the cancelled runs of shards that have lost their locks. That is normally
-// up to the next holder, but a paused shard has none, so its run would appear to hang.
+// finishUnlockedShards marks cancelled runs as finished if their shard is no longer locked. The
+// next holder normally does that, but a paused shard has none, so its run would appear to hang.
 func (x *excerpt) endUnlockedShards() {
 	for i, e := range x.entries {
 		if e.Kind != Shards || !e.Stopping {
@@ -200,7 +201,7 @@ func (x *excerpt) info(now time.Time) Info {
 	return x.entries.info(x.key, now.UTC())
 }
 
-// infos yields the jobs of v whose records sort after the prefix after, each with its prefix.
+// infos yields each job in v with its record prefix, starting after the given prefix.
 func infos(v *raftfsm.View, after string, now time.Time) iter.Seq2[string, Info] {
 	return func(yield func(string, Info) bool) {
 		x := excerpt{view: v}
@@ -211,7 +212,7 @@ func infos(v *raftfsm.View, after string, now time.Time) iter.Seq2[string, Info]
 				continue
 			}
 			info := x.info(now)
-			if info.Schedules != nil { // the groups name each process
+			if info.Schedules != nil { // the groups list every process, so a sample isn't enough
 				x.readAll()
 				info = x.info(now)
 			}
@@ -222,7 +223,7 @@ func infos(v *raftfsm.View, after string, now time.Time) iter.Seq2[string, Info]
 	}
 }
 
-// ListView is List for the state of a replica.
+// ListView is like List, but reads from a replica's state.
 func ListView(v *raftfsm.View, now time.Time) (all []Info) {
 	for _, info := range infos(v, "", now) {
 		all = append(all, info)
@@ -233,8 +234,9 @@ func ListView(v *raftfsm.View, now time.Time) (all []Info) {
 
 func byKey(a, b Info) int { return strings.Compare(a.Key, b.Key) }
 
-// Metrics returns the jobs of v in the order of their keys. No metric describes the participants,
-// so the cost depends on the number of processes only for a singleton that isn't running.
+// Metrics returns the metrics for the jobs in v, sorted by key. No metric describes the
+// participants, so the cost doesn't depend on the number of processes, except for a singleton that
+// isn't running.
 func Metrics(v *raftfsm.View, now time.Time) (all []metrics.Job) {
 	x := excerpt{view: v}
 	for prefix := range recordPrefixes(v, "") {

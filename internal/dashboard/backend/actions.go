@@ -15,10 +15,11 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// Force revokes the grant of key with this fence, and logs that. It returns once the revocation is
-// committed, after at most 900 ms. The key stays held until the holder confirms or its session
-// ends. The error matches diagnose.ErrFree if key has no holder, diagnose.ErrConflict if key has
-// only other holders, and diagnose.ErrPending if the outcome is unknown.
+// Force revokes the grant of key that has the given fencing token, and logs the action. It returns
+// once the revocation is committed, or after 900 ms. The key stays held until the holder
+// acknowledges the revocation or its session expires. The error matches diagnose.ErrFree if key has
+// no holder, diagnose.ErrConflict if it only has other holders, and diagnose.ErrPending if the
+// outcome is unknown.
 func (b *Backend) Force(ctx context.Context, revoke func(context.Context, string, uint64) error, operator, key string, fence uint64) error {
 	if key == "" || len(key) > wire.MaxKey {
 		return diagnose.ErrFree
@@ -52,12 +53,14 @@ func (b *Backend) Force(ctx context.Context, revoke func(context.Context, string
 	}
 }
 
-// shownFor is how long ConfirmGone relies on the last overview. The page polls more often.
+// shownFor is how long ConfirmGone may reuse the last overview. The page polls more often than
+// this.
 const shownFor = 3 * time.Second
 
-// ConfirmGone reforms the cluster if gone has exactly the names of the finding "gone", and logs
-// that. Otherwise the error matches diagnose.ErrConflict. After 900 ms, or when ctx ends, the error
-// matches diagnose.ErrPending and the reform continues.
+// ConfirmGone reforms the cluster and logs the action, provided that gone lists exactly the names
+// in the "gone" finding. Otherwise the error matches diagnose.ErrConflict. After 900 ms, or when
+// ctx is done, it returns an error matching diagnose.ErrPending, and the reform continues in the
+// background.
 func (b *Backend) ConfirmGone(ctx context.Context, operator string, gone []string) error {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
@@ -83,11 +86,11 @@ func (b *Backend) ConfirmGone(ctx context.Context, operator string, gone []strin
 	return b.runInBackground(ctx, "reform", func() error { return b.reformFor(operator, gone) }, func() { b.reforming.Store(false) })
 }
 
-// runInBackground calls act and waits for it. act continues if ctx ends first. release is called
-// once act has returned, or if the node has stopped.
+// runInBackground runs act in a goroutine and waits for it. If ctx is done first, act keeps
+// running. release is called once act returns, or immediately if the node has stopped.
 func (b *Backend) runInBackground(ctx context.Context, what string, act func() error, release func()) error {
 	result := make(chan error, 1)
-	started := b.host.Go(func() { // ends with the timeouts of act
+	started := b.host.Go(func() { // bounded by act's own timeouts
 		var err error
 		defer func() { result <- err }()
 		defer release()
@@ -106,7 +109,8 @@ func (b *Backend) runInBackground(ctx context.Context, what string, act func() e
 	}
 }
 
-// reformFor calls Reform and logs the result, because the operator may no longer wait for it.
+// reformFor calls Reform and logs the result, since the operator's request may already have timed
+// out.
 func (b *Backend) reformFor(operator string, gone []string) error {
 	if err := b.Reform(b.ctx, gone); err != nil {
 		b.cfg.Logger.Warn("reform failed: fix the error, then retry if the cluster still grants no locks",
@@ -119,8 +123,8 @@ func (b *Backend) reformFor(operator string, gone []string) error {
 	return nil
 }
 
-// reformError matches diagnose.ErrConflict without its text, "nothing was changed", because a
-// failed reform may have reached some members.
+// reformError matches diagnose.ErrConflict but doesn't use its message, "nothing was changed",
+// because a failed reform may have reached some members.
 type reformError struct{ error }
 
 func (reformError) Is(target error) bool { return target == diagnose.ErrConflict }
@@ -134,7 +138,7 @@ func (b *Backend) Reform(ctx context.Context, gone []string) error {
 	return err
 }
 
-// NoteReform records that the process called by has reformed the cluster.
+// RecordReform adds an event stating that the named process reformed the cluster.
 func (b *Backend) NoteReform(by string) {
 	b.history.add(diagnose.Note{At: b.cfg.Hooks.Now(), Level: diagnose.Warn, Text: "cluster reformed from " + by + "; all locks were lost", Member: by})
 }

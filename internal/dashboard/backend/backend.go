@@ -30,7 +30,7 @@ type Config struct {
 	Expect      int
 	Alone       bool // the process has no Peers and no Discover
 	Loopback    bool // the process is bound to loopback
-	OnlyLocal   bool // Peers names other machines, but they cannot reach Addr
+	OnlyLocal   bool // Peers lists other machines, but they cannot reach Addr
 	HasWitness  bool
 	Setup       OwnSetup
 
@@ -57,18 +57,18 @@ type Host interface {
 	Jobs() *jobs.Runner
 }
 
-// Sources are the other parts of the node from which a Backend takes its facts.
+// Sources are the other node components that a Backend collects data from.
 type Sources struct {
 	Peers         *peers.Peers
 	Membership    *membership.Manager
 	Bootstrap     bootstrap.Parts
-	Meta          func() gossip.Meta // returns what this process announces
+	Meta          func() gossip.Meta // returns this process's gossip metadata
 	RejectedPeers func() []mux.RejectedPeer
 }
 
 // Backend is the dashboard's view of the cluster from one process. It is safe for concurrent use.
 type Backend struct {
-	ctx           context.Context // ends when the node closes
+	ctx           context.Context // cancelled when the node closes
 	cfg           Config
 	host          Host
 	peers         *peers.Peers
@@ -83,16 +83,16 @@ type Backend struct {
 	leaderLog leaderLog              // only LogLeader uses it
 	refusal   atomic.Pointer[string] // see SetRefusal
 
-	witnessOutage atomic.Pointer[diagnose.WitnessOutage] // the last one that has ended
+	witnessOutage atomic.Pointer[diagnose.WitnessOutage] // the last completed outage
 
 	served   *cache[diagnose.Overview] // for HTTP clients
 	built    *cache[[]byte]            // for other processes, while this process leads
-	servers  *cache[[]serverFacts]     // the answers of the voters and standbys
+	servers  *cache[[]serverFacts]     // responses from the voters and standbys
 	prefixes *cache[[]diagnose.Prefix]
 	judged   *cache[int] // for the metrics, while this process leads
 
-	fetching, building semaphore // for pages of keys; a request to the leader itself takes both
-	acting             semaphore // for actions on jobs
+	fetching, building semaphore // limit key listings; a request served by the leader needs both
+	acting             semaphore // limits job actions
 
 	lastFromLeader diagnose.Overview                 // guarded by served
 	shown          atomic.Pointer[diagnose.Overview] // the last value of served
@@ -101,12 +101,12 @@ type Backend struct {
 	undialable     atomic.Pointer[[]diagnose.Undialable] // the last result of WatchDials
 	conflicts      atomic.Pointer[conflictCheck]         // the last result of probeForeignMembers
 
-	// Calls counts the calls that this process has answered, and Builds how often it has collected the
-	// facts as the leader. Tests read them.
+	// Calls counts the RPCs that this process has served, and Builds counts the times it has collected
+	// facts as the leader. Both are for tests.
 	Calls, Builds atomic.Int64
 }
 
-// New returns a Backend whose work ends with ctx. The caller starts Run and WatchDials.
+// New returns a Backend that stops when ctx is done. The caller must start Run and WatchDials.
 func New(ctx context.Context, host Host, cfg Config, from Sources) *Backend {
 	return &Backend{
 		ctx: ctx, cfg: cfg, host: host,

@@ -15,7 +15,7 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-const maxWitnessError = 1000 // characters; the text is the user's
+const maxWitnessError = 1000 // characters; the message comes from user code
 
 // bootstrapParts adapts package bootstrap, which knows which cluster this process is in, and why
 // that cluster grants no locks.
@@ -37,35 +37,35 @@ func (a bootstrapParts) voters() map[wire.UUID]bool {
 	return voters
 }
 
-// latestInstances returns the latest process of each of servers, without this process.
+// latestInstances returns the latest known instance of each server, excluding this process.
 func (a bootstrapParts) latestInstances(servers []wire.UUID) []gossip.Member {
 	return a.Voters.LatestInstances(servers)
 }
 
-// isRestartOf reports whether later is the process of earlier, restarted as another server.
+// isRestartOf reports whether later is the same process as earlier, restarted with a new server ID.
 func isRestartOf(later, earlier gossip.Member) bool { return bootstrap.IsRestartOf(later, earlier) }
 
-// addObstacle adds why the roll call keeps the grace period from ending. v.At, v.Leader and
-// v.Resumes must be set.
+// addRollCallBlocker records in v why the roll call is holding up the grace period. v.At, v.Leader
+// and v.Resumes must already be set.
 func (a bootstrapParts) addObstacle(v *diagnose.Facts) {
 	roll := a.RollCalls.Latest()
 	if !v.Resumes {
 		v.Unaccounted = advice.Gone(roll, false)
 	}
-	// Silent addresses do not stop a cluster that resumes.
+	// Unresponsive addresses don't block a cluster that is resuming.
 	if obstacle := roll.Obstacle(); !v.Resumes || obstacle == rules.OtherCluster {
 		v.Obstacle = advice.Obstacle(obstacle, roll, v.At.Sub(v.Leader.Since))
 	}
 }
 
-// listedAddresses returns how many listed addresses are fixed, and those at which another program
-// has answered the roll call.
+// listedAddresses returns the number of fixed seed addresses, and the addresses where some other
+// program responded to the roll call.
 func (a bootstrapParts) listedAddresses() (fixed int, misdirected []string) {
 	roll := a.RollCalls.Latest()
 	return roll.Fixed(), roll.Misdirected()
 }
 
-// witness returns what this process knows of the witness.
+// witness returns this process's view of the witness.
 func (a bootstrapParts) witness() diagnose.Witness {
 	w := a.Witness.Status()
 	var others []string
@@ -81,7 +81,8 @@ func (a bootstrapParts) witness() diagnose.Witness {
 	}
 }
 
-// omittedJobs returns how many jobs the last beat had no room for. Only the leader knows that.
+// omittedJobs returns how many jobs didn't fit in the last witness heartbeat. Only the leader knows
+// this.
 func (a bootstrapParts) omittedJobs() int { return a.Witness.LastSeen().OmittedJobs }
 
 // lacksWitnessLease reports whether the cluster uses a witness, and this process knows of no lease.
@@ -90,8 +91,8 @@ func (a bootstrapParts) lacksWitnessLease() bool {
 	return w.InUse && w.LeaseLeft <= 0
 }
 
-// replacesFailedCluster reports whether the cluster of state follows one that may have held locks.
-// A process that has started after a takeover may not know that.
+// replacesFailedCluster reports whether state's cluster replaced one that may still have had locks
+// held. It can return false on a process that started after the takeover.
 func (a bootstrapParts) replacesFailedCluster(state *raftfsm.View) bool {
 	if claim, isFounder := a.Witness.BootstrappedClaim(state.Cluster()); isFounder {
 		return !claim.Clean
@@ -99,13 +100,13 @@ func (a bootstrapParts) replacesFailedCluster(state *raftfsm.View) bool {
 	return len(state.Predecessors()) > 0 || a.Witness.SawTakeoverBy(state.Cluster())
 }
 
-// dial opens a new connection to each of members, at the address that it announces.
+// dial opens a new connection to each member at its advertised address.
 func (a bootstrapParts) dial(ctx context.Context, limit time.Duration, members []gossip.Member) []rules.Answer {
 	return a.Prober.Ask(ctx, bootstrap.Question{Limit: limit}, bootstrap.TargetsOf(members...)...)
 }
 
-// stillInTheirClusters returns those members that answer within limit, from the cluster in which
-// gossip has seen them.
+// stillInTheirClusters returns the members that respond within limit and confirm that they are
+// still in the cluster that gossip reported.
 func (a bootstrapParts) stillInTheirClusters(ctx context.Context, limit time.Duration, members []gossip.Member) (confirmed []gossip.Member) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// A cache keeps one value for a time, and lets one caller at a time compute the next value.
+// A cache holds a single value for a fixed duration. Only one caller at a time recomputes it.
 type cache[T any] struct {
 	keep time.Duration
 
@@ -18,7 +18,8 @@ func newCache[T any](keep time.Duration) *cache[T] {
 	return &cache[T]{keep: keep, slot: make(chan struct{}, 1)}
 }
 
-// get returns the cached value, or else the result of compute. It does not keep an error.
+// get returns the cached value if it is still fresh, and otherwise calls compute. Errors aren't
+// cached.
 func (c *cache[T]) get(ctx context.Context, compute func() (T, error)) (none T, _ error) {
 	select {
 	case c.slot <- struct{}{}:

@@ -7,10 +7,12 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// maxValues bounds the JSON values in an answer, and so the memory that decoding takes.
+// maxValues limits the number of JSON values in a response, which bounds the memory needed to
+// decode it.
 const maxValues = 50_000
 
-// decode decodes a peer's answer. Answers are JSON, so versions can differ in their fields.
+// decode decodes a peer's response. We use JSON so that different versions can have different
+// fields.
 func decode[T any](body []byte) (v T, err error) {
 	if n := countValues(body); n > maxValues {
 		return v, fmt.Errorf("%w: an answer with %d values, at most %d", wire.ErrMalformed, n, maxValues)

@@ -12,39 +12,40 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A voter that answers Raft may still be one that nobody can dial. For example, it restarts before
-// its private address is up, and announces its public one. The leader keeps dialing the old
-// address, and gets through before gossip brings the new one. Those streams stay open, and the
-// voter's own dials work, so all looks well. But after the death of the leader, only that voter can
-// reach a majority. It wins the election, and no other process can renew its session there.
+// A voter can respond to Raft and yet be impossible to dial. For example, it may restart before its
+// private address is up, and advertise its public one instead. The leader keeps dialing the old
+// address, and connects before gossip delivers the new one. Those streams stay open and the voter's
+// outgoing dials work, so everything looks healthy. But once the leader dies, only that voter can
+// reach a majority. It wins the election, and no other process can reach it to renew a session.
 //
-// Only a new dial shows that. So the leader dials each voter at the address that it announces, and
-// each follower dials the leader. The result only informs the operator.
+// Only a fresh dial reveals the problem, so the leader dials each voter at its advertised address,
+// and each follower dials the leader. The result is only used to alert the operator.
 //
-// Without a DataDir, such a voter restarts as a new server, and never gets its vote back. So while
-// voters are missing, the leader also dials the processes that could replace them.
+// Without a DataDir, such a voter restarts as a new server and never regains its vote. To catch
+// that case, the leader also dials potential replacements whenever it is short of voters.
 
 const (
-	// dialCheckEvery is the least pause between two checks. It is longer than the time between two
-	// renewals of a session, so a process that runs is heard in it.
+	// dialCheckEvery is the minimum time between checks. It exceeds the session renewal interval, so
+	// we hear from every running process between two checks.
 	dialCheckEvery = 5 * time.Second
-	// redialAfter is how long a successful dial counts. A new rule of a firewall can spare open
-	// streams too, but each dial costs two idle processes a handshake.
+	// redialAfter is how long we trust a successful dial. We have to redial eventually, because a new
+	// firewall rule can also leave open streams intact, but each dial costs two otherwise idle
+	// processes a handshake.
 	redialAfter = time.Minute
 )
 
-// dialCheck is the state of WatchDials. Its maps are by instance.
+// dialCheck is WatchDials' state. Its maps are keyed by instance ID.
 type dialCheck struct {
 	*Backend
 
-	ended     time.Time // when the last check ended
+	ended     time.Time // when the last check finished
 	reachedAt map[wire.UUID]time.Time
 	failed    map[wire.UUID]bool // in the last check
 	log       base.Repeats
 }
 
-// WatchDials looks for voters that run, but that this process cannot dial, and for processes of
-// another cluster. It returns when the node stops.
+// WatchDials periodically looks for running voters that this process can't dial, and for processes
+// that belong to another cluster. It returns when the node stops.
 func (b *Backend) WatchDials() {
 	c := dialCheck{Backend: b, reachedAt: make(map[wire.UUID]time.Time)}
 	for base.Sleep(b.ctx, dialCheckEvery+time.Until(base.NextTick(base.RefreshInterval)), nil) == nil {
@@ -58,8 +59,8 @@ func (b *Backend) WatchDials() {
 	}
 }
 
-// check dials the voters that are due. It returns those for which two dials in a row have failed.
-// They were heard between the two, so they are neither dead nor paused.
+// check dials the voters that haven't been reached recently, and returns those that have now failed
+// two consecutive dials. We heard from them between the two, so they are neither dead nor paused.
 func (c *dialCheck) check() (undialable []diagnose.Undialable) {
 	maps.DeleteFunc(c.reachedAt, func(_ wire.UUID, at time.Time) bool { return time.Since(at) >= redialAfter })
 	due := slices.DeleteFunc(c.votersHeardSince(c.ended), func(m gossip.Member) bool {
@@ -83,8 +84,9 @@ func (c *dialCheck) check() (undialable []diagnose.Undialable) {
 	return undialable
 }
 
-// votersHeardSince returns the other voters from which this process has heard after since, with a
-// candidate for each missing one. A follower hears only from its leader, and a client from nobody.
+// votersHeardSince returns the other voters that this process has heard from since the given time,
+// plus a candidate for each missing voter. A follower only hears from its leader, and a client
+// doesn't hear from any.
 func (b *Backend) votersHeardSince(since time.Time) []gossip.Member {
 	if term := b.host.Term(); term != nil {
 		voters := b.bootstrap.latestInstances(slices.Collect(maps.Keys(b.bootstrap.voters())))
@@ -101,10 +103,11 @@ func (b *Backend) votersHeardSince(since time.Time) []gossip.Member {
 	return nil
 }
 
-// candidatesHeardSince returns up to n processes that may vote but do not, and that the leader of
-// term has heard after since. Their state in gossip does not count, because it needs dials too.
+// candidatesHeardSince returns up to n non-voters that are eligible to vote, and that term's leader
+// has heard from since the given time. We ignore their gossip state, because gossip also depends on
+// dialing them.
 func (b *Backend) candidatesHeardSince(term *leader.Term, since time.Time, n int) (candidates []gossip.Member) {
-	if n <= 0 { // the list of members is expensive in a large fleet
+	if n <= 0 { // listing the members is expensive in a large fleet
 		return nil
 	}
 	for _, m := range b.membership.Members() {

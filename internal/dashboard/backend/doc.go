@@ -7,11 +7,11 @@
 //     (recorder.go, history.go).
 //   - Processes report their lock calls to the leader, which aggregates them (reports.go,
 //     ledger.go). Everything else happens on demand.
-//   - The serving process asks the leader for its diagnose.Facts at most once a second, or collects
-//     them itself if no leader answers (overview.go, facts.go).
+//   - The serving process fetches diagnose.Facts from the leader at most once a second, or collects
+//     them itself if no leader responds (overview.go, facts.go).
 //   - Response sizes and request concurrency are bounded (keys.go).
 //   - An action that outlives its request continues in the background (actions.go).
 //
-// Processes exchange JSON, so fields may differ between versions. Only bootstrap.go uses package
-// bootstrap.
+// Processes exchange JSON, so fields may differ between versions. bootstrap.go adapts package
+// bootstrap for the rest of this package.
 package backend

@@ -25,17 +25,18 @@ const (
 	// An overview lists only this many contended keys and clients. Those with problems come first.
 	maxWaitingKeys = 50
 	maxClients     = 100
-	// maxLook bounds the waiters that one overview visits. If there are more, it sets WaitingPartial.
+	// maxLook limits how many waiters an overview scans. If there are more, WaitingPartial is set.
 	maxLook = 200_000
 
-	// serverFactsFor is longer than cacheFor, because each question to a server costs a connection.
+	// serverFactsFor is how long serverFacts are cached. It is longer than cacheFor, because each
+	// query to a server needs a new connection.
 	serverFactsFor = 5 * time.Second
 	// serverFactsTimeout covers a connection, its handshake and one call.
 	serverFactsTimeout = 8 * base.RoundTrip
 )
 
-// leaderFacts builds the facts of the leader, which has just passed a barrier. A follower is behind
-// if it lacks entries up to the index committed.
+// leaderFacts collects the facts on the leader, which must have just passed a barrier. A follower's
+// lag is measured against the log index in committed.
 func (b *Backend) leaderFacts(ctx context.Context, term *leader.Term, committed uint64) diagnose.Facts {
 	members := b.membership.Members()
 	v, followers := b.termFacts(term, committed, members)
@@ -48,8 +49,8 @@ func (b *Backend) leaderFacts(ctx context.Context, term *leader.Term, committed 
 	return v
 }
 
-// termFacts builds those facts of the leader for which it asks no other process. It also returns
-// the followers that answer.
+// termFacts collects the facts that the leader knows without contacting other processes. It also
+// returns the responsive followers.
 func (b *Backend) termFacts(term *leader.Term, committed uint64, members []membership.Member) (_ diagnose.Facts, followers []gossip.Member) {
 	state := term.View()
 	v := diagnose.Facts{Durable: state.Durable(), Grace: state.InGracePeriod(), WantedVoters: state.Voters()}
@@ -87,8 +88,8 @@ func (b *Backend) termFacts(term *leader.Term, committed uint64, members []membe
 	return v, followers
 }
 
-// addServers adds the voters and standbys, according to their answers to the leader. It returns the
-// followers that answer.
+// addServers adds the voters and standbys to v, classified by whether they are responding to the
+// leader. It returns the responsive followers.
 func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uint64, members []membership.Member) (followers []gossip.Member) {
 	roles, _ := term.Replica.Roles()
 	v.Members = append(v.Members, diagnose.Member{Name: v.Leader.Name, Addr: b.cfg.Addr, Role: diagnose.Voter, State: diagnose.Alive, Behind: new(uint64)})
@@ -108,7 +109,7 @@ func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uin
 		silent := term.SilentFor(m.Server, v.At)
 		restarted := slices.ContainsFunc(members, func(o membership.Member) bool { return isRestartOf(o.Member, m) })
 		if silent <= leader.HeardWithin && !restarted {
-			if !term.Answers(m.Server, v.At) { // the term is too young to call the server failed
+			if !term.Answers(m.Server, v.At) { // too early in the term to declare it failed
 				row.State = string(gossip.Suspect)
 				v.Members = append(v.Members, row)
 				continue
@@ -124,10 +125,10 @@ func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uin
 		}
 		row.State = diagnose.Failed
 		row.Since = v.At.Add(-silent)
-		if !gossip.IsLive(m) && !m.Since.IsZero() && m.Since.Before(row.Since) { // before this term
+		if !gossip.IsLive(m) && !m.Since.IsZero() && m.Since.Before(row.Since) { // predates the term
 			row.Since = m.Since
 		}
-		if !restarted { // otherwise the new instance has the row of this name
+		if !restarted { // otherwise the new instance gets the row for this name
 			v.Members = append(v.Members, row)
 		}
 		if m.Voter {
@@ -152,7 +153,8 @@ func votersOf(all, answering int) diagnose.Voters {
 	return diagnose.Voters{All: all, Answering: answering, Needed: all/2 + 1}
 }
 
-// serverFacts is what only a voter or standby itself knows. Gossip has only a hash of its zone.
+// serverFacts holds information that has to be fetched from each voter or standby. That includes
+// the zone name, since gossip only carries its hash.
 type serverFacts struct {
 	Member  string        `json:"-"`
 	Zone    string        `json:"Zone"`
@@ -171,16 +173,16 @@ func (b *Backend) ownFacts() serverFacts {
 	}
 }
 
-// askServers returns the facts of this process and of the followers.
+// queryServers returns the serverFacts of this process and of each follower that responds.
 func (b *Backend) askServers(ctx context.Context, followers []gossip.Member) []serverFacts {
 	ctx, cancel := context.WithTimeout(ctx, serverFactsTimeout)
 	defer cancel()
 	var mu sync.Mutex // guards all
 	all := []serverFacts{b.ownFacts()}
 	b.peers.ForEach(followers, func(m gossip.Member) {
-		// Any body asks for serverFacts. Release v0.1.0 ignores it, and answers with a duration.
+		// Any non-empty body requests serverFacts. v0.1.0 ignores the body and replies with a duration.
 		reply, err := b.peers.CallAddr(ctx, m.Addr, m.Server, wire.CallLogWrite, []byte{1})
-		if err != nil { // other findings report a follower that is silent
+		if err != nil { // other findings cover unresponsive followers
 			return
 		}
 		f, err := decode[serverFacts](reply)
@@ -198,8 +200,8 @@ func (b *Backend) askServers(ctx context.Context, followers []gossip.Member) []s
 	return all
 }
 
-// addServerFacts adds what servers have reported, and names the zone of each member that shares one
-// with a server.
+// addServerFacts adds the servers' responses to v. It also fills in the zone name of every member
+// that shares a zone with one of the servers.
 func addServerFacts(v *diagnose.Facts, servers []serverFacts, members []membership.Member) {
 	names := make(map[gossip.FailureDomain]string)
 	for _, f := range servers {
@@ -220,7 +222,7 @@ func addServerFacts(v *diagnose.Facts, servers []serverFacts, members []membersh
 	}
 }
 
-// localFacts builds the facts of a process to which no leader answers.
+// localFacts collects the facts locally, for use when no leader responds.
 func (b *Backend) localFacts(probed advice.Outage) diagnose.Facts {
 	v := diagnose.Facts{
 		LeaderLost: b.leaderLost(), LocksEnd: b.bootstrap.sessionDeadline(), Durable: probed.Durable,
@@ -238,7 +240,7 @@ func (b *Backend) localFacts(probed advice.Outage) diagnose.Facts {
 	if state, at := b.ownCopy(); state != nil {
 		v.Stale = at
 		addLocks(&v, state, v.Stale)
-		v.LastGrants = nil // stale data shows no stuck key
+		v.LastGrants = nil // don't report stuck keys based on stale data
 		addJobs(&v, state, v.Stale)
 	} else {
 		v.Stale = last.At
@@ -247,7 +249,7 @@ func (b *Backend) localFacts(probed advice.Outage) diagnose.Facts {
 		v.Waiting = last.Waiting
 		v.Jobs, v.MoreJobs = last.Jobs, last.MoreJobs
 	}
-	for _, m := range probed.Missing { // gossip takes seconds to detect a death
+	for _, m := range probed.Missing { // gossip takes seconds to detect a failure
 		if !m.Restarted && !m.Candidate && !m.Rejects {
 			v.Members = append(v.Members, diagnose.Member{Name: m.Name, Addr: m.Addr, Role: diagnose.Voter, State: diagnose.Failed, Since: m.Since})
 		}
@@ -257,8 +259,8 @@ func (b *Backend) localFacts(probed advice.Outage) diagnose.Facts {
 	return v
 }
 
-// addLocks adds the totals and the waiting keys. It leaves out the records of jobs, and the jobs
-// that wait for their turn.
+// addLocks adds the totals and the contended keys to v, excluding job records and jobs that are
+// waiting to run.
 func addLocks(v *diagnose.Facts, state *raftfsm.View, now time.Time) {
 	n := state.Counters()
 	waiting, ofSingletons := jobs.Waiting(state)
@@ -327,7 +329,7 @@ func addMembers(v *diagnose.Facts, members []membership.Member) {
 	v.Members = append(v.Members, clients[:min(len(clients), maxClients)]...)
 }
 
-// addLiveMember adds m to the lists of problems that it has.
+// addLiveMember adds m to each of v's problem lists that applies to it.
 func addLiveMember(v *diagnose.Facts, m gossip.Member, newestFormat uint64, anyWitness bool) {
 	if m.Format < newestFormat {
 		v.Old = append(v.Old, m.Name)
@@ -351,12 +353,13 @@ func onePerName(members []membership.Member) []membership.Member {
 	return slices.CompactFunc(members, func(a, b membership.Member) bool { return a.Name == b.Name })
 }
 
-// addRejected adds the first peer that this process has rejected, or was rejected by.
+// addRejected adds the first peer that this process rejected or was rejected by.
 func (b *Backend) addRejected(v *diagnose.Facts) {
 	rejected := b.rejectedPeers()
-	for _, incoming := range []bool{false, true} { // only a dial knows the peer's listed address
+	for _, incoming := range []bool{false, true} { // only outgoing dials know the seed address
 		for _, x := range rejected {
-			// Conflicts has the peers of another cluster, and only until the clusters have merged.
+			// Peers from another cluster are reported in Conflicts instead, and only until the clusters
+			// merge.
 			if v.Rejected == "" && x.Incoming == incoming && x.Reason != "cluster" {
 				v.Rejected, v.RejectedAt = x.Describe(), b.onWall(x.Last)
 			}

@@ -9,12 +9,12 @@ import (
 	"github.com/godistlock/distlock/internal/gossip"
 )
 
-// Gossip passes on what it has heard, and remembers it for minutes. After a takeover, it may list
-// the dead voters as live members of another cluster. So the dashboard and Status report only the
-// processes that have answered a probe from that cluster.
+// Gossip relays secondhand information and remembers it for minutes, so after a takeover it may
+// still show the dead voters as live members of another cluster. The dashboard and Status therefore
+// only report a process once it has responded to a probe and confirmed that it is in that cluster.
 
-// conflictCheckEach is how much each process of the fleet adds to the interval of refreshConflicts,
-// because all of them may be dialing the same few addresses.
+// conflictCheckEach is multiplied by the fleet size to get refreshConflicts' interval. The interval
+// has to scale, because every process may be dialing the same few addresses.
 const conflictCheckEach = 100 * time.Millisecond
 
 // conflictCheck is the result of probeForeignMembers.
@@ -23,8 +23,8 @@ type conflictCheck struct {
 	confirmed []gossip.Member
 }
 
-// Conflicts returns the processes of another cluster that answered the latest probe, and have not
-// joined this cluster since. It does not block.
+// Conflicts returns the processes in other clusters that responded to the latest probe and haven't
+// since joined this one. It does not block.
 func (b *Backend) Conflicts() []gossip.Member {
 	last := b.conflicts.Load()
 	if last == nil {
@@ -44,13 +44,14 @@ func (b *Backend) refreshConflicts() {
 	}
 }
 
-// probeForeignMembers begins to probe some processes that gossip has seen in another cluster, for
-// at most limit. The caller must call wait, which returns the names of the updated Conflicts.
+// probeForeignMembers starts probing a sample of the processes that gossip places in another
+// cluster, with limit as the timeout. The caller must call wait, which returns the names in the
+// updated Conflicts.
 func (b *Backend) probeForeignMembers(ctx context.Context, limit time.Duration) (wait func() []string) {
 	var probes base.WaitGroup
 	if seen := b.peers.Gossip.ForeignMembersSinceOpening(); len(seen) > 0 {
 		slices.SortStableFunc(seen, func(a, b gossip.Member) int { return b.Since.Compare(a.Since) })
-		b.cfg.Spawner.GoIn(&probes, func() { // ends with limit
+		b.cfg.Spawner.GoIn(&probes, func() { // bounded by limit
 			confirmed := b.bootstrap.stillInTheirClusters(ctx, limit, seen[:min(len(seen), maxSampled)])
 			if ctx.Err() == nil { // a cancelled probe proves nothing
 				b.conflicts.Store(&conflictCheck{at: time.Now(), confirmed: confirmed})

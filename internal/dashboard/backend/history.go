@@ -19,7 +19,7 @@ const (
 
 	maxEvents  = 256
 	maxExpired = 16
-	maxRoutine = 2 // the latest start and end
+	maxRoutine = 2 // the most recent start and exit
 
 	maxFormerVoters = 16
 )
@@ -45,20 +45,20 @@ func (r *ring[T]) list() []T { return slices.Concat(r.items[r.oldest:], r.items[
 // A sample describes one step of the graphs.
 type sample struct{ grants, waiters, gaveUp uint32 }
 
-// history holds the graphs and the events of this process.
+// history holds the graph samples and events that this process has recorded.
 type history struct {
 	mu          sync.Mutex // guards the fields below
 	samples     ring[sample]
 	events      ring[diagnose.Note]
 	routine     ring[diagnose.Note] // see change.isRoutine
-	expired     ring[diagnose.Note] // for the finding "lost", which other events must not displace
-	opened      time.Time           // when the cluster opened
-	replaced    time.Time           // the last opening that has ended the locks of an earlier cluster
+	expired     ring[diagnose.Note] // kept apart for the "lost" finding, so it isn't evicted
+	opened      time.Time           // when the cluster formed
+	replaced    time.Time           // when a new cluster last wiped out an earlier one's locks
 	voters      map[wire.UUID]bool
 	votersSince time.Time // when the number of voters last changed
-	former      []string  // the names of those that have lost their vote, the latest first
+	former      []string  // names of former voters, most recent first
 
-	cluster wire.UUID // with index, the last entry that was recorded
+	cluster wire.UUID // together with index, identifies the last recorded entry
 	index   uint64
 }
 
@@ -101,7 +101,8 @@ func (r *history) setVoters(voters map[wire.UUID]bool, now time.Time) (dropped [
 	return dropped
 }
 
-// addFormerVoter remembers a name for longer than gossip does, which forgets the dead in minutes.
+// addFormerVoter remembers a former voter's name. Gossip isn't enough, as it forgets dead members
+// within minutes.
 func (r *history) addFormerVoter(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -121,7 +122,8 @@ func (r *history) openedAt() time.Time {
 	return r.opened
 }
 
-// noteReplacement records, once, that the opening of cluster has ended all earlier locks.
+// markReplacement records that cluster replaced an earlier one, whose locks were all lost. It is
+// idempotent.
 func (r *history) noteReplacement(cluster wire.UUID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -150,7 +152,7 @@ func (r *history) addTo(v *diagnose.Facts) {
 	}
 }
 
-// NoteResult records the events of an applied entry. It does not block.
+// RecordResult adds the events of an applied log entry to the history. It does not block.
 func (b *Backend) NoteResult(res *raftfsm.Result) {
 	b.history.addResult(b.bootstrap.raftClusterID(), res)
 }
@@ -172,13 +174,13 @@ func (r *history) addResult(cluster wire.UUID, res *raftfsm.Result) {
 		r.events.add(diagnose.Note{At: at, Level: diagnose.Info, Text: "cluster opened"}, maxEvents)
 	}
 	for _, n := range res.Notices {
-		if n.Kind == raftfsm.LockForced && isRecord(n.Key) { // jobs replace their entries that way
+		if n.Kind == raftfsm.LockForced && isRecord(n.Key) { // routine: jobs delete entries this way
 			continue
 		}
 		e := diagnose.Note{At: at, Level: diagnose.Warn, Text: noticeText(n), Member: n.Member}
 		switch n.Kind {
 		case raftfsm.SessionClosed:
-			if n.Locks == 0 { // gossip reports that the process has left
+			if n.Locks == 0 { // gossip already reports that the process left
 				continue
 			}
 			e.Level = diagnose.Info

@@ -13,15 +13,15 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// maxJobActions bounds the actions on jobs that continue after their requests.
+// maxJobActions limits concurrent job actions, which can outlive their HTTP requests.
 const maxJobActions = 16
 
 var jobActions = map[string]func(*jobs.Runner, context.Context, string) error{
 	"trigger": (*jobs.Runner).Trigger, "pause": (*jobs.Runner).Pause, "resume": (*jobs.Runner).Resume,
 }
 
-// Jobs lists all jobs. The read is linearizable. Jobs fails if no leader answers within 900 ms, or
-// if ctx ends.
+// Jobs lists all jobs with a linearizable read. It fails if no leader responds within 900 ms, or if
+// ctx is done.
 func (b *Backend) Jobs(ctx context.Context) (diagnose.JobPage, error) {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
@@ -33,14 +33,14 @@ func (b *Backend) Jobs(ctx context.Context) (diagnose.JobPage, error) {
 	return diagnose.JobPage{At: b.cfg.Hooks.Now(), Jobs: jobsOf(all)}, err
 }
 
-// ControlJob carries out the action "trigger", "pause" or "resume", and logs that. The error
-// matches diagnose.ErrNoJob for an unknown key, and diagnose.ErrConflict if the job does not allow
-// the action. After 900 ms, or when ctx ends, it matches diagnose.ErrPending and the action
-// continues, because it has several steps, and must not stop between them.
+// ControlJob performs the action "trigger", "pause" or "resume", and logs it. The error matches
+// diagnose.ErrNoJob for an unknown key, and diagnose.ErrConflict if the job doesn't allow the
+// action. After 900 ms, or when ctx is done, the error matches diagnose.ErrPending. The action then
+// continues in the background, because it has several steps and must not stop partway.
 func (b *Backend) ControlJob(ctx context.Context, operator, action, key string) error {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
-	// Without a leader nothing begins, so that no action takes effect long after its request.
+	// Don't start without a leader, or the action could take effect long after it was requested.
 	if _, err := b.host.Holders(ctx, key); err != nil {
 		return err
 	}
@@ -50,9 +50,11 @@ func (b *Backend) ControlJob(ctx context.Context, operator, action, key string) 
 	return b.runInBackground(ctx, "action", func() error { return b.controlJobFor(operator, action, key) }, b.acting.release)
 }
 
-// controlJobFor acts and logs the result, because the operator may no longer wait for it.
+// controlJobFor performs the action and logs the result, since the operator's request may already
+// have timed out.
 func (b *Backend) controlJobFor(operator, action, key string) error {
-	// The last step waits for the job's processes, and so for the session of one that has died.
+	// The last step waits for the job's processes. If one has crashed, that means waiting for its
+	// session to expire.
 	ctx, cancel := context.WithTimeout(b.ctx, 3*b.bootstrap.clusterTTL())
 	defer cancel()
 	log := b.cfg.Logger
@@ -90,16 +92,17 @@ func jobsOf(all []jobs.Info) []diagnose.Job {
 	return list
 }
 
-// addJobs adds the jobs as they were at the time now.
+// addJobs adds the jobs in state to v, evaluated as of now.
 func addJobs(v *diagnose.Facts, state *raftfsm.View, now time.Time) {
 	v.SetJobs(jobsOf(jobs.ListView(state, now)))
 }
 
-// isRecord reports whether key is part of the record of a job. The dashboard shows the job instead.
+// isRecord reports whether key belongs to a job's record. The dashboard hides such keys and shows
+// the job instead.
 func isRecord(key string) bool { return strings.HasPrefix(key, jobs.Prefix) }
 
-// withoutJobs removes n processes that wait to run a singleton from the waiters of k. They stay in
-// a queue that has other requests too, because these wait behind them.
+// withoutJobs subtracts n singleton candidates from k's waiter count. If other requests are waiting
+// too, the candidates stay in the listed queue, because those requests are waiting behind them.
 func withoutJobs(k raftfsm.Summary, n int) raftfsm.Summary {
 	k.AllWaiters -= n
 	if k.AllWaiters == 0 {

@@ -14,23 +14,24 @@ import (
 )
 
 const (
-	// pageBytes ends a page of keys. With one more key and JSON's escapes, the page fits into a frame.
+	// pageBytes is the size at which a page of keys is cut off. It leaves enough headroom in a frame
+	// for one more key and for JSON escaping.
 	pageBytes = 384 << 10
-	rowBytes  = 100 // about the size of a key, holder or waiter without its texts
+	rowBytes  = 100 // approximate size of a key, holder or waiter, excluding strings
 	maxNext   = 3
-	// queueSample is how many waiters of one key isUnserved looks at. Later ones count as new.
+	// queueSample is how many of a key's waiters isUnserved examines. The rest are assumed to be new.
 	queueSample = 1000
 
-	// maxPages bounds the pages that a process fetches at once, and those that a leader builds at
-	// once. Without it, a flood of requests would leave no CPU time for Raft. Further requests wait,
-	// and fail within a second.
+	// maxPages limits how many pages a process fetches concurrently, and how many a leader builds
+	// concurrently. Without it, a flood of requests could starve Raft of CPU. Excess requests wait,
+	// and time out within a second.
 	maxPages = 2
 )
 
-// A semaphore bounds the requests that run at once. Its capacity is the number of slots.
+// A semaphore limits concurrent requests to the channel's capacity.
 type semaphore chan struct{}
 
-// acquire blocks until a slot is free or ctx ends.
+// acquire blocks until a slot is free or ctx is done.
 func (s semaphore) acquire(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -47,8 +48,8 @@ func (s semaphore) release() { <-s }
 
 var modes = map[wire.Mode]string{wire.Exclusive: "exclusive", wire.Shared: "shared", wire.Units: "limit"}
 
-// Keys returns one page of the keys in use. The read is linearizable. Keys fails if no leader
-// answers within 900 ms, or if ctx ends.
+// Keys returns one page of the keys in use, with a linearizable read. It fails if no leader
+// responds within 900 ms, or if ctx is done.
 func (b *Backend) Keys(ctx context.Context, q diagnose.KeyQuery) (diagnose.KeyPage, error) {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
@@ -59,7 +60,8 @@ func (b *Backend) Keys(ctx context.Context, q diagnose.KeyQuery) (diagnose.KeyPa
 	return ask[diagnose.KeyPage](ctx, b, wire.CallKeys, encodeQuery(q))
 }
 
-// maxQueryText is one byte more than the longest key. Further bytes change no comparison.
+// maxQueryText is the length to which query strings are truncated. It is one byte more than the
+// longest key, so truncation can't change any comparison.
 const maxQueryText = wire.MaxKey + 1
 
 func encodeQuery(q diagnose.KeyQuery) []byte {
@@ -134,7 +136,8 @@ func pageOf(state *raftfsm.View, q diagnose.KeyQuery, now time.Time) diagnose.Ke
 	return page
 }
 
-// summaryOf describes a key that is in use, with at most listed holders and as many waiters.
+// summaryOf describes a key that is in use, including up to listed holders and up to listed
+// waiters.
 func summaryOf(state *raftfsm.View, key string, listed int) (summary raftfsm.Summary) {
 	state.EachSummary(key, "", listed, func(first raftfsm.Summary) bool {
 		summary = first
@@ -143,7 +146,7 @@ func summaryOf(state *raftfsm.View, key string, listed int) (summary raftfsm.Sum
 	return summary
 }
 
-// isUnserved reports whether the queue of k has grown behind a long holder.
+// isUnserved reports whether k's queue has been growing behind a long-held lock.
 func isUnserved(state *raftfsm.View, k raftfsm.Summary, now time.Time) bool {
 	lastGrant := time.UnixMicro(k.BlockedSince)
 	if len(k.Holders) == 0 || k.AllWaiters == 0 || now.Sub(lastGrant) < diagnose.LongHold {

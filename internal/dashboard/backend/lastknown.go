@@ -15,8 +15,8 @@ import (
 
 var errKnowsNothing = errors.New("this process has no record of the cluster's state; ask a voter or standby that was running before the outage")
 
-// LastKeys returns one page of the keys as this process last knew them. It needs no leader. A
-// client knows only the keys with waiters of its last overview.
+// LastKeys returns one page of keys from this process's last known state, and works without a
+// leader. A client only knows the contended keys from its last overview.
 func (b *Backend) LastKeys(ctx context.Context, q diagnose.KeyQuery) (known diagnose.KnownKeys, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
@@ -41,8 +41,8 @@ func (b *Backend) LastKeys(ctx context.Context, q diagnose.KeyQuery) (known diag
 	return known, err
 }
 
-// LastJobs lists the jobs as this process last knew them. It needs no leader. A client knows only
-// the jobs of its last overview.
+// LastJobs lists the jobs in this process's last known state, and works without a leader. A client
+// only knows the jobs from its last overview.
 func (b *Backend) LastJobs(ctx context.Context) (known diagnose.KnownJobs, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
@@ -65,11 +65,11 @@ func (b *Backend) LastJobs(ctx context.Context) (known diagnose.KnownJobs, _ err
 	return known, err
 }
 
-// ownCopy returns the state of this process's replica, and when it last followed a leader. The
-// state is nil on a client, and on a replica that has not caught up since this process started.
+// ownCopy returns the local replica's state, and the last time it was following a leader. The state
+// is nil on a client, and on a replica that hasn't caught up since this process started.
 //
-// A restarted replica has only its last snapshot, or nothing, until a leader tells it how much of
-// its log is committed. Once it has applied the session of this process, it is past that point.
+// A restarted replica has at most its last snapshot until it learns the commit index from a leader.
+// Once it has applied this process's own session, we know that it is past that point.
 func (b *Backend) ownCopy() (state *raftfsm.View, at time.Time) {
 	rep := b.bootstrap.replica()
 	if rep == nil {
@@ -82,8 +82,8 @@ func (b *Backend) ownCopy() (state *raftfsm.View, at time.Time) {
 	return state, b.onWall(cmp.Or(b.leaderLost(), time.Now()))
 }
 
-// lastOverview returns the overview of a process without a copy of the state, and the time of its
-// data.
+// lastOverview returns the latest overview and the time its data was current. It is the fallback
+// for a process that has no copy of the state.
 func (b *Backend) lastOverview(ctx context.Context) (o diagnose.Overview, at time.Time, _ error) {
 	o = b.Overview(ctx)
 	switch {

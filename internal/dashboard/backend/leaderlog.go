@@ -11,7 +11,7 @@ import (
 	"github.com/godistlock/distlock/internal/membership/planner"
 )
 
-// noLeaderPhrase begins all messages about the lack of a leader.
+// noLeaderPhrase is the common prefix of all log messages about a missing leader.
 const noLeaderPhrase = "no leader: no locks can be granted; "
 
 // leaderLog decides when to log that the cluster has no leader, and that it has one again.
@@ -20,11 +20,11 @@ type leaderLog struct {
 	known   bool      // a leader has been known
 	repeats base.Repeats
 	logged  bool
-	emptied bool // the last log line said that all missing voters have lost their data
+	emptied bool // the last message reported that all missing voters lost their data
 }
 
-// note records whether a leader is known, and whether all missing voters have restarted without
-// their data. It returns how long there has been no leader, and whether a log line is due.
+// observe records whether a leader is known, and whether all missing voters have restarted without
+// their data. It returns how long the cluster has been leaderless, and whether to log now.
 func (l *leaderLog) note(now time.Time, leader, emptied bool) (took time.Duration, log bool) {
 	switch {
 	case leader && l.logged:
@@ -33,7 +33,7 @@ func (l *leaderLog) note(now time.Time, leader, emptied bool) (took time.Duratio
 		*l = leaderLog{known: true}
 	case leader:
 		*l = leaderLog{known: true}
-	case !l.known: // Join reports why it waits
+	case !l.known: // Join reports what it is waiting for
 	case l.lost.IsZero():
 		l.lost = now
 	case now.Sub(l.lost) >= diagnose.NoLeaderAfter:
@@ -46,16 +46,16 @@ func (l *leaderLog) note(now time.Time, leader, emptied bool) (took time.Duratio
 	return took, log
 }
 
-// LogLeader logs that the cluster has no leader, or has a leader again, if such a line is due. It
+// LogLeader logs when the cluster has lost or regained its leader, subject to rate limiting. It
 // must not be called concurrently.
 func (b *Backend) LogLeader() {
 	leader := b.peers.ConnectedLeader()
 	isOpen := b.bootstrap.isOpen()
 	if leader.IsZero() && time.Since(b.leaderLog.lost) < b.peers.QueueDelay() {
-		return // the warning probes the voters, and a whole fleet would do that at once
+		return // logging probes the voters, so avoid a fleet-wide stampede
 	}
 	emptied := false
-	// Only a durable cluster needs this advice, because a memory cluster recovers by itself.
+	// Only a durable cluster needs this advice, because an in-memory cluster recovers automatically.
 	if !b.leaderLog.lost.IsZero() && b.bootstrap.Durability.ExpectsLogs() && isOpen {
 		emptied = votersEmptied(b.outageByGossip())
 	}
@@ -65,19 +65,19 @@ func (b *Backend) LogLeader() {
 	case !leader.IsZero():
 		b.cfg.Logger.Info("leader found", "leader", b.peers.NameOf(leader), "took", took.Round(time.Millisecond))
 	default:
-		b.host.Go(func() { b.logNoLeader(took) }) // ends with its timeouts
+		b.host.Go(func() { b.logNoLeader(took) }) // bounded by its own timeouts
 	}
 }
 
-// votersEmptied reports whether too few voters are left, and all others have restarted without
-// their data.
+// votersEmptied reports whether the cluster lacks a quorum and every missing voter has restarted
+// without its data.
 func votersEmptied(o advice.Outage) bool {
 	return !planner.Majority(o.Voters, o.Answering) && !slices.ContainsFunc(o.Missing, func(m advice.Missing) bool { return !m.Restarted })
 }
 
 // logNoLeader probes the voters and logs the missing ones.
 func (b *Backend) logNoLeader(took time.Duration) {
-	if !b.bootstrap.isOpen() { // this process has given up the cluster, and the first start runs again
+	if !b.bootstrap.isOpen() { // we abandoned the cluster and are bootstrapping again
 		b.cfg.Logger.Warn(noLeaderPhrase+b.Waiting(), "took", took.Round(time.Second))
 		return
 	}

@@ -15,18 +15,18 @@ import (
 
 const (
 	recentFor    = time.Minute
-	latestFor    = 3 * reportEvery // counts as now; it has at least one whole report of each process
+	latestFor    = 3 * reportEvery // the "current" window; includes a full report per process
 	periodLength = 5 * time.Minute
 	maxPeriods   = int(time.Hour / periodLength)
 )
 
-// A ledger adds up the reports of all processes. Its times are from the clock of Hooks.Now.
+// A ledger aggregates the reports from all processes. Its timestamps come from Hooks.Now.
 type ledger struct {
 	mu       sync.Mutex               // guards the fields below
 	minute   []recentStep             // the oldest first
 	hour     []period                 // the oldest first
-	version  uint64                   // counts the changes of the keys in hour
-	holdings map[string]wire.Holdings // by the name of the process
+	version  uint64                   // incremented when the keys in hour change
+	holdings map[string]wire.Holdings // by process name
 }
 
 type recentStep struct {
@@ -34,7 +34,8 @@ type recentStep struct {
 	calls wire.Tally
 }
 
-// A period is a part of the last hour. A list of them is the body of wire.CallWorstKeys.
+// A period is one five-minute bucket of the last hour. The body of wire.CallWorstKeys is a list of
+// periods.
 type period struct {
 	Began time.Time      `json:"Began"`
 	Keys  wire.WorstKeys `json:"Keys"`
@@ -73,7 +74,8 @@ func (l *ledger) minuteLocked() (calls wire.Tally) {
 	return calls
 }
 
-// noteUsualLocked keeps the median of the last minute, if it is the lowest of its period.
+// updateBaselineLocked stores the last minute's median latency in the current period, if it is the
+// lowest so far.
 func (l *ledger) noteUsualLocked() {
 	calls := l.minuteLocked()
 	if n := len(l.hour); n > 0 && calls.Cluster.Count() >= diagnose.MinCalls {
@@ -81,10 +83,10 @@ func (l *ledger) noteUsualLocked() {
 	}
 }
 
-// lowerKnown returns the lower of a and b, for which 0 means unknown.
+// lowerKnown returns the lower of a and b, treating 0 as unknown.
 func lowerKnown(a, b time.Duration) time.Duration { return min(cmp.Or(a, b), cmp.Or(b, a)) }
 
-// noteWatchedLocked sets k.Watched if the holder of the key watches its lock.
+// markWatchedLocked sets k.Watched if the key's holder is watching its lock for loss.
 func (l *ledger) noteWatchedLocked(k *wire.KeyCalls, state *raftfsm.View, now time.Time) {
 	if g, held := state.Grant(string(k.Key), 0); held && slices.Contains(l.holdings[g.Member].Watched, g.Fence) {
 		k.Watched = now
@@ -97,7 +99,7 @@ func (l *ledger) expireLocked(now time.Time) {
 	l.hour = slices.DeleteFunc(l.hour, func(p period) bool { return now.Sub(p.Began).Abs() >= time.Hour })
 }
 
-// dropEnded drops the holdings of processes without a session.
+// dropExpired drops the holdings of processes that no longer have a session.
 func (l *ledger) dropEnded(state *raftfsm.View) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -132,7 +134,7 @@ func (l *ledger) setHour(hour []period) {
 	}
 }
 
-// sum returns the facts about the callers of the cluster.
+// sum aggregates the ledger into a cluster-wide summary of lock calls.
 func (l *ledger) sum(state *raftfsm.View, now time.Time) *diagnose.Reports {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 	"github.com/godistlock/distlock/internal/leader"
 )
 
-// prefixesFor is how long the largest prefixes are kept, because their search visits each lock.
+// prefixesFor is how long the largest prefixes are cached. Computing them visits every lock.
 const prefixesFor = 10 * time.Second
 
 func memoryFacts(term *leader.Term) diagnose.Memory {
@@ -18,12 +18,12 @@ func memoryFacts(term *leader.Term) diagnose.Memory {
 	return m
 }
 
-// addPrefixes sets m.Prefixes, if a finding will name them.
+// addPrefixes sets m.Prefixes, but only if a finding is going to list them.
 func (b *Backend) addPrefixes(ctx context.Context, term *leader.Term, m *diagnose.Memory) {
 	if !m.IsNearLimit() {
 		return
 	}
-	// If ctx ends first, the finding names none.
+	// If ctx is done first, the finding simply omits the prefixes.
 	m.Prefixes, _ = b.prefixes.get(ctx, func() ([]diagnose.Prefix, error) {
 		return diagnose.LargestPrefixes(term.View().EachRequestSize), nil
 	})

@@ -15,8 +15,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// This file finds out which voters a cluster without a leader lacks. It only informs the operator.
-// The decision whether the cluster has ended is in package bootstrap.
+// This file determines which voters a leaderless cluster is missing. The result is only shown to
+// the operator. Package bootstrap decides whether the cluster has actually terminated.
 
 // probeTimeout bounds probeOutage.
 const probeTimeout = base.ProbeTimeout
@@ -24,8 +24,8 @@ const probeTimeout = base.ProbeTimeout
 // maxSampled is how many members a process probes to learn whether it is isolated.
 const maxSampled = 8
 
-// probeOutage probes the voters, for at most probeTimeout. Its result also has the other silent
-// processes that an operator must name in Reform, as far as they are known.
+// probeOutage probes the voters, taking at most probeTimeout. The result also includes any other
+// known unresponsive processes that an operator would have to name in Reform.
 func (b *Backend) probeOutage(ctx context.Context) advice.Outage {
 	parts := b.bootstrap
 	if !parts.Identity.Open() {
@@ -37,10 +37,10 @@ func (b *Backend) probeOutage(ctx context.Context) advice.Outage {
 	var answering map[target]bool
 	var reachesOthers bool
 	var probes base.WaitGroup
-	b.cfg.Spawner.GoIn(&probes, func() { // ends with ctx
+	b.cfg.Spawner.GoIn(&probes, func() { // exits when ctx is done
 		answering = b.probe(ctx, others)
 	})
-	b.cfg.Spawner.GoIn(&probes, func() { // ends with ctx
+	b.cfg.Spawner.GoIn(&probes, func() { // exits when ctx is done
 		reachesOthers = len(b.probe(ctx, b.someOthers())) > 0
 	})
 	o := b.probeVoters(ctx)
@@ -62,7 +62,7 @@ func (b *Backend) probeOutage(ctx context.Context) advice.Outage {
 
 func (b *Backend) isVoter() bool { return b.bootstrap.voters()[b.bootstrap.serverID()] }
 
-// otherStandbys returns the standbys of this cluster that have not left, without this process.
+// otherStandbys returns this cluster's standbys, excluding this process and any that have left.
 func (b *Backend) otherStandbys() (standbys []gossip.Member) {
 	for _, m := range b.peers.Gossip.Members() {
 		isOtherMember := m.Instance != b.cfg.Instance && m.Cluster == b.bootstrap.Identity.ClusterID()
@@ -73,8 +73,9 @@ func (b *Backend) otherStandbys() (standbys []gossip.Member) {
 	return standbys
 }
 
-// someOthers returns a few other members, whose silence shows that this process is isolated. Gossip
-// cannot tell, because an isolated process needs minutes to mark a large cluster as failed.
+// someOthers returns a sample of the other members. If none of them responds, this process is
+// isolated. We can't rely on gossip for this, because an isolated process takes minutes to mark a
+// large cluster as failed.
 func (b *Backend) someOthers() (some []gossip.Member) {
 	for _, m := range b.peers.Gossip.Members() {
 		if len(some) < maxSampled && gossip.IsLive(m) && m.Instance != b.cfg.Instance {
@@ -97,13 +98,14 @@ func (b *Backend) probeVoters(ctx context.Context) advice.Outage {
 	return o
 }
 
-// outageByGossip describes the outage without a probe, and without advice.
+// outageByGossip describes the outage from gossip alone, without probing or adding advice.
 func (b *Backend) outageByGossip() advice.Outage {
 	others, all := b.bootstrap.Prober.NewestVoters()
 	return b.outageOf(others, all, gossip.IsLive)
 }
 
-// outageOf describes a cluster with all voters. Those that may be missing are in voters.
+// outageOf describes the outage. all is the total number of voters, and voters lists those that may
+// be missing.
 func (b *Backend) outageOf(voters []gossip.Member, all int, answers func(gossip.Member) bool) advice.Outage {
 	o := advice.Outage{Voters: all, Durable: b.bootstrap.Durability.ExpectsLogs()}
 	add := func(m gossip.Member, missing advice.Missing) {
@@ -127,14 +129,14 @@ func (b *Backend) outageOf(voters []gossip.Member, all int, answers func(gossip.
 	return o
 }
 
-// describeCandidate describes the silent candidate m.
+// describeCandidate describes m, an unresponsive candidate.
 func (b *Backend) describeCandidate(m gossip.Member) advice.Missing {
 	d, _ := b.describeMissing(m)
 	d.Candidate = true
 	return d
 }
 
-// describeVoter describes the voter m, which may have restarted or have a disk that hangs.
+// describeVoter describes voter m, including whether it has restarted or its disk is hung.
 func (b *Backend) describeVoter(m gossip.Member) advice.Missing {
 	d, inMemory := b.describeMissing(m)
 	for _, later := range b.peers.Gossip.Members() {
@@ -147,8 +149,8 @@ func (b *Backend) describeVoter(m gossip.Member) advice.Missing {
 	return d
 }
 
-// describeMissing describes m as far as goodbyes and earlier probes know it. Only a server in
-// memory can be dead, because a DataDir can return.
+// describeMissing describes m based on leave notices and earlier probes. Only an in-memory server
+// can be declared dead, because one with a DataDir can always come back.
 func (b *Backend) describeMissing(m gossip.Member) (d advice.Missing, inMemory bool) {
 	inMemory = !m.Durable && !b.bootstrap.Durability.ExpectsLogs()
 	hasStopped := b.bootstrap.Goodbyes.Has(m.Server)
@@ -163,9 +165,9 @@ type absences struct {
 	early map[wire.UUID]time.Time // when each was last found missing
 }
 
-// since returns since when m is missing. That is lost, the start of the outage, unless gossip saw m
-// fail earlier or much later. A later report is ignored if m was already missing at the start of
-// the outage, because gossip is slow if few processes are left to confirm a suspicion.
+// since returns when m went missing. This is normally lost, the start of the outage, unless gossip
+// saw m fail earlier or much later. A later time is ignored if m was already missing when the
+// outage began, because gossip is slow when few processes are left to confirm a suspicion.
 func (a *absences) since(m gossip.Member, lost time.Time) time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -190,8 +192,8 @@ type target struct {
 
 func targetOf(m gossip.Member) target { return target{m.Addr, m.Server} }
 
-// probe returns those of members that answer. It takes at most probeTimeout. A dial without a file
-// descriptor says nothing about its target, so gossip decides then.
+// probe returns the members that respond within probeTimeout. If we are out of file descriptors, a
+// failed dial reveals nothing about its target, so we fall back on gossip.
 func (b *Backend) probe(ctx context.Context, members []gossip.Member) map[target]bool {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

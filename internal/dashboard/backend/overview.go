@@ -15,22 +15,22 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// cacheFor is how long all callers share one overview. A person hardly notices that age, and the
-// work does not grow with the number of open pages.
+// cacheFor is how long an overview is shared among callers. It's too short for a person to notice,
+// and makes the cost independent of the number of open pages.
 const cacheFor = time.Second
 
-// An HTTP handler must answer within a second, and needs a part of it to encode the answer.
+// An HTTP handler must respond within a second, including the time to encode the response.
 const (
-	// overviewTimeout is how long a process waits for the leader before it answers by itself. It must
-	// be longer than probeTimeout.
+	// overviewTimeout is how long a process waits for the leader before falling back on local data. It
+	// must be longer than probeTimeout.
 	overviewTimeout = 700 * time.Millisecond
 	// actionTimeout bounds all other requests.
 	actionTimeout = 900 * time.Millisecond
 )
 
 // Overview describes the cluster. It blocks for at most 700 ms. Callers share the result and must
-// not modify it. If ctx ends during another caller's request, or the node has stopped, the result
-// has no data.
+// not modify it. The result has no data if the node has stopped, or if ctx is done while waiting
+// for another caller's request.
 func (b *Backend) Overview(ctx context.Context) diagnose.Overview {
 	o, err := b.served.get(ctx, func() (diagnose.Overview, error) {
 		awaitForeign := b.probeForeignMembers(b.ctx, probeTimeout)
@@ -46,8 +46,9 @@ func (b *Backend) Overview(ctx context.Context) diagnose.Overview {
 	return o
 }
 
-// Severity returns the diagnose.Level.Severity of the verdict for the leader of term. It asks no
-// other process, so it misses a second cluster, and the certificates and failed dials of followers.
+// Severity returns the verdict's diagnose.Level.Severity, as seen by term's leader. It doesn't
+// contact other processes, so it misses a second cluster, and followers' certificate warnings and
+// failed dials.
 func (b *Backend) Severity(term *leader.Term) int {
 	severity, _ := b.judged.get(context.WithoutCancel(b.ctx), func() (int, error) { // cannot fail
 		v, _ := b.termFacts(term, 0, b.membership.Members())
@@ -56,8 +57,8 @@ func (b *Backend) Severity(term *leader.Term) int {
 	return severity
 }
 
-// facts returns the leader's facts, or else the local ones. Several callers wait for it, so it
-// takes no caller's context.
+// facts returns the leader's facts, falling back on local ones. It takes no context, because
+// several callers may be waiting for the result.
 func (b *Backend) facts() diagnose.Facts {
 	ctx, cancel := context.WithTimeout(b.ctx, overviewTimeout)
 	defer cancel()
@@ -66,11 +67,12 @@ func (b *Backend) facts() diagnose.Facts {
 	if ctx.Err() != nil || !b.bootstrap.isOpen() || leaderless {
 		return b.localFacts(b.probeOutage(ctx))
 	}
-	// Probe the voters while the leader is late, because no time is left after the timeout.
+	// If the leader is slow, start probing the voters in parallel. There would be no time left to do
+	// so after the timeout.
 	var probed advice.Outage
 	var probe base.WaitGroup
 	failed := make(chan struct{})
-	b.cfg.Spawner.GoIn(&probe, func() { // ends with ctx
+	b.cfg.Spawner.GoIn(&probe, func() { // exits when ctx is done
 		select {
 		case <-ctx.Done():
 			return
@@ -91,7 +93,7 @@ func (b *Backend) facts() diagnose.Facts {
 	return b.localFacts(probed)
 }
 
-// diagnose adds the facts of the serving process to v, and the findings.
+// diagnose adds the serving process's own facts to v, and computes the findings.
 func (b *Backend) diagnose(v diagnose.Facts) diagnose.Overview {
 	v.At = v.At.Local()
 	v.From = b.cfg.Name
@@ -118,8 +120,8 @@ func (b *Backend) diagnose(v diagnose.Facts) diagnose.Overview {
 	return diagnose.Diagnose(v)
 }
 
-// onWall converts t, a time of package time, to the clock of Hooks.Wall, and keeps its age. Locks
-// and jobs have their times from that clock, so the dashboard shows all times on it.
+// onWall converts t from the system clock to the Hooks.Wall clock, preserving its age. Locks and
+// jobs are timestamped with Hooks.Wall, so the dashboard uses it for all times.
 func (b *Backend) onWall(t time.Time) time.Time {
 	if wall := b.cfg.Hooks.Wall; wall != nil && !t.IsZero() {
 		return wall().Add(time.Until(t))
@@ -127,8 +129,8 @@ func (b *Backend) onWall(t time.Time) time.Time {
 	return t
 }
 
-// moveToWall applies onWall to the times in v that this process has measured. Events have their
-// times from the wall clock already.
+// moveToWall applies onWall to the times in v that this process measured. Event times are already
+// on that clock.
 func (b *Backend) moveToWall(v *diagnose.Facts) {
 	times := []*time.Time{&v.At, &v.Leader.Since, &v.LeaderLost, &v.LocksEnd, &v.GraceEnd, &v.VotersSince, &v.Witness.LastSuccess}
 	times = append(times, &v.Witness.TakeoverAt)
@@ -151,8 +153,8 @@ func notNull[T any](list []T) []T {
 	return list
 }
 
-// leaderLost returns since when this process has no leader; zero if it has one. With a witness,
-// Raft's leader counts only while it can have a lease.
+// leaderLost returns when this process lost its leader, or zero if it has one. With a witness, a
+// Raft leader only counts while it may hold a lease.
 func (b *Backend) leaderLost() time.Time {
 	if b.bootstrap.isOpen() && !b.bootstrap.lacksWitnessLease() && !b.peers.ConnectedLeader().IsZero() {
 		return time.Time{}
@@ -160,7 +162,7 @@ func (b *Backend) leaderLost() time.Time {
 	return b.bootstrap.leaderLostAt()
 }
 
-// Answer serves wire.CallOverview, wire.CallKeys and wire.CallLogWrite.
+// HandleCall serves wire.CallOverview, wire.CallKeys and wire.CallLogWrite.
 func (b *Backend) Answer(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
 	b.Calls.Add(1)
 	if kind == wire.CallLogWrite && len(body) > 0 {
@@ -177,7 +179,8 @@ func (b *Backend) Answer(ctx context.Context, kind uint8, body []byte) ([]byte, 
 		return b.answerKeys(ctx, term, body)
 	}
 	return b.built.get(ctx, func() ([]byte, error) {
-		// The barrier returns before all followers have its entry, so it must not count as their lag.
+		// Read the commit index first. The barrier returns before all followers have its entry, which
+		// would otherwise make them appear to lag.
 		committed := term.Replica.Raft.CommitIndex()
 		if err := term.Barrier(ctx); err != nil {
 			return nil, err
@@ -187,7 +190,7 @@ func (b *Backend) Answer(ctx context.Context, kind uint8, body []byte) ([]byte, 
 	})
 }
 
-// ask calls the leader and decodes its answer. It retries until ctx ends.
+// callLeader sends an RPC to the leader and decodes the response. It retries until ctx is done.
 func ask[T any](ctx context.Context, b *Backend, kind uint8, body []byte) (none T, _ error) {
 	reply, err := peers.RetryRead(ctx, b.peers, func() ([]byte, error) {
 		// A page of keys can be large, and must not delay renewals on the session's connection.

@@ -24,7 +24,7 @@ const (
 	detectionTime = base.GossipDelay * 3 / 2
 )
 
-// recorder records the graphs, and the changes of leaders and members. Only Run uses it.
+// recorder records the graph samples, and leadership and membership changes. Only Run uses it.
 type recorder struct {
 	*Backend
 
@@ -38,19 +38,19 @@ type recorder struct {
 	deposed   wire.UUID // the last leader that was lost
 	deposedAt time.Time
 
-	gossiped []gossip.Member // identifies the list that members is based on
+	gossiped []gossip.Member // the gossip list that members was built from
 	members  []membership.Member
 
 	opened  time.Time // as recordReplacement last saw it
 	witness witnessWatch
 
-	setupAt  time.Time                // when watchSetup last looked
-	unlisted map[wire.UUID]time.Time  // since when each voter is unlisted
-	warned   map[string]*base.Repeats // by the ID of a risk
+	setupAt  time.Time                // when watchSetup last ran
+	unlisted map[wire.UUID]time.Time  // when each voter was first found to be unlisted
+	warned   map[string]*base.Repeats // by finding ID
 }
 
-// Run records graphs and events while this process runs Raft. It sends nothing. It returns when the
-// node stops.
+// Run records graph samples and events while this process runs Raft, without any network traffic.
+// It returns when the node stops.
 func (b *Backend) Run() {
 	r := recorder{Backend: b}
 	for {
@@ -78,8 +78,8 @@ func (b *Backend) Run() {
 	}
 }
 
-// sample ends a step of the graphs, if one is due. Steps end at multiples of the wall clock, so all
-// members record the same steps.
+// sample records a graph sample if a step has elapsed. Steps are aligned to the wall clock, so all
+// members record the same intervals.
 func (r *recorder) sample(fsm *raftfsm.FSM, now time.Time) {
 	end := now.Truncate(step)
 	steps := int(end.Sub(cmp.Or(r.sampled, end)) / step)
@@ -91,7 +91,8 @@ func (r *recorder) sample(fsm *raftfsm.FSM, now time.Time) {
 	n := state.Counters()
 	waitingJobs, _ := jobs.Waiting(state)
 	s := sample{waiters: uint32(n.Waiters - waitingJobs)}
-	// A new replica applies old entries in its first step, unless it has seen the cluster open.
+	// A new replica replays old entries during its first step, which would show up as a spike. Skip
+	// that step's counts, unless the cluster only just formed.
 	if fsm == r.fsm || !r.history.openedAt().Before(r.onWall(end.Add(-step))) {
 		if fsm != r.fsm {
 			r.grants, r.gaveUp = 0, 0
@@ -111,13 +112,14 @@ func (r *recorder) sample(fsm *raftfsm.FSM, now time.Time) {
 // recordVoters records the voters, and the names of those that have lost their vote.
 func (r *recorder) recordVoters(now time.Time) {
 	for _, server := range r.history.setVoters(r.bootstrap.voters(), now) {
-		if r.peers.Remembers(server) { // a replica that catches up also sees voters from before its time
+		if r.peers.Remembers(server) { // a replica replaying its log also sees long-gone voters
 			r.history.addFormerVoter(r.peers.NameOf(server))
 		}
 	}
 }
 
-// recordReplacement looks at each opening once, because a View makes later entries copy the state.
+// recordReplacement checks whether a newly formed cluster replaced a failed one. It checks only
+// once per cluster, because taking a View forces later entries to copy the state.
 func (r *recorder) recordReplacement(fsm *raftfsm.FSM) {
 	opened := r.history.openedAt()
 	if opened.Equal(r.opened) {
@@ -162,7 +164,8 @@ func (r *recorder) recordLeader(rep *replica.Replica, now time.Time) {
 	r.lost = time.Time{}
 }
 
-// recordMembers records the changes of the members. Equal changes of clients become one event.
+// recordMembers records membership changes. Identical changes to several clients are merged into
+// one event.
 func (r *recorder) recordMembers(now time.Time) {
 	if !r.bootstrap.isOpen() { // "cluster opened" covers the founders
 		r.gossiped, r.members = nil, nil
@@ -207,12 +210,12 @@ func (r *recorder) recordMembers(now time.Time) {
 	}
 }
 
-// change is what has happened to a member.
+// change describes a member's state transition.
 type change struct {
-	text      string // the words after the name of the member
+	text      string // follows the member's name in the event
 	isFailure bool
-	// isRoutine marks the start or the orderly end of a process with NoVote. A cron job with "distlock
-	// run" makes two of them each minute, so the history keeps only the latest.
+	// isRoutine is set when a NoVote process starts or shuts down cleanly. A cron job that uses
+	// "distlock run" produces two such changes a minute, so the history only keeps the latest.
 	isRoutine bool
 }
 

@@ -14,19 +14,20 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Each process reports its lock calls to the leader, over the connection of its session, so a page
-// view asks no client. A process without news sends nothing. The leader copies the worst keys to
-// the voters and standbys, so that they outlast it.
+// Each process pushes its lock call statistics to the leader over its session's connection, so that
+// a page view never has to query the clients. A process with nothing new to report sends nothing.
+// The leader copies the worst keys to the voters and standbys, so that they survive a leader
+// change.
 //
-// No report is sent twice, because a lost one does less harm than one that counts twice. A release
-// that does not know these calls answers with an error, and keeps the connection.
+// Reports are never resent, because losing one does less harm than counting it twice. A release
+// that doesn't support these calls responds with an error and keeps the connection open.
 
 const (
 	reportEvery = 5 * time.Second
 	copyEvery   = 30 * time.Second // longer, because each copy costs a connection
 )
 
-// Session is the source of the reports of this process. Package session documents the methods.
+// Session supplies the data for this process's reports. Package session documents the methods.
 type Session interface {
 	TakeCalls() wire.Tally
 	Holdings() (_ wire.Holdings, known bool)
@@ -39,27 +40,29 @@ type report struct {
 	Holdings wire.Holdings `json:"Holdings"`
 }
 
-// A route leads to one leadership term. It is zero without a leader.
+// A route identifies the current leadership term and how to reach it. It is zero if there is no
+// leader.
 type route struct {
 	term *leader.Term // if this process leads
 	conn *rpc.Conn
 }
 
-// A reporter sends reports and copies. Only Report uses it.
+// A reporter sends reports to the leader and, when leading, copies the worst keys to followers.
+// Only Report uses it.
 type reporter struct {
 	*Backend
 
 	next  report
-	began time.Time // when next got its first calls
+	began time.Time // when next started accumulating calls
 
 	route route
-	told  wire.Holdings // as the leader of route knows them
+	told  wire.Holdings // the holdings last sent over route
 
 	copiedAt time.Time
 	copied   map[wire.UUID]uint64 // the version of the worst keys that each follower was sent
 }
 
-// Report sends the reports of this process. It returns when the node stops.
+// Report periodically sends this process's reports. It returns when the node stops.
 func (b *Backend) Report(s Session) {
 	r := reporter{Backend: b, next: report{Member: b.cfg.Name}}
 	for {
@@ -80,7 +83,8 @@ func (b *Backend) Report(s Session) {
 func (r *reporter) hasCalls() bool { return r.next.Calls.All+r.next.Calls.Failed() > 0 }
 
 func (r *reporter) gather(s Session) {
-	if !r.hasCalls() || time.Since(r.began) >= recentFor { // the leader takes calls for recent
+	// Drop calls that we couldn't send in time, because the leader would count them as recent.
+	if !r.hasCalls() || time.Since(r.began) >= recentFor {
 		r.next.Calls = wire.Tally{}
 		r.began = time.Now()
 	}
@@ -137,7 +141,7 @@ func (r *reporter) copyWorstKeys(term *leader.Term) {
 		return
 	}
 	r.peers.ForEach(behind, func(m gossip.Member) {
-		_, _ = r.peers.CallAddr(r.ctx, m.Addr, m.Server, wire.CallWorstKeys, body) // as for a report
+		_, _ = r.peers.CallAddr(r.ctx, m.Addr, m.Server, wire.CallWorstKeys, body) // best effort too
 	})
 }
 

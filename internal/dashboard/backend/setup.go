@@ -12,13 +12,15 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// OwnSetup is what only the user's own Config tells, before it gets its defaults.
+// OwnSetup holds information that is only available from the user's Config before defaults are
+// applied.
 type OwnSetup struct {
-	MeantAlone bool     // the user has set Expect to 1
+	MeantAlone bool     // the user explicitly set Expect to 1
 	Mistakes   []string // for diagnose.Mistake
 }
 
-// unlistedAfter is how long a voter is unlisted before that is reported. Discovery lags by seconds.
+// unlistedAfter is how long a voter must be missing from the seed list before we report it, since
+// discovery lags by a few seconds.
 const unlistedAfter = membership.ListedFor
 
 // watchSetup keeps Backend.setup up to date while this process leads, and logs its risks.
@@ -49,10 +51,10 @@ func (r *recorder) watchSetup(now time.Time) {
 	r.warned = warned
 }
 
-// mayHaveRisks reports whether the setup deserves a look. That of a test does not. On loopback the
-// only risk is a process that runs alone by mistake: an empty environment gives just that.
-// A witness does not help there, because such a process also has the default Group, and so another
-// record than its service.
+// mayHaveRisks reports whether the deployment is worth checking for risks. Test clusters aren't. On
+// loopback, the only risk is a process that is running alone by mistake, which is what an empty
+// environment produces. A witness doesn't help in that case, because such a process also has the
+// default Group, and therefore a different witness record from the rest of its service.
 func (r *recorder) mayHaveRisks() bool {
 	aloneByMistake := r.hasNoPeers() && !r.cfg.Setup.MeantAlone
 	return !r.cfg.Hooks.NoSetupWarnings && (!r.isOnLoopback() || aloneByMistake)
@@ -64,7 +66,7 @@ func (r *recorder) isOnLoopback() bool {
 
 func (r *recorder) hasNoPeers() bool { return r.cfg.Alone && r.peers.Gossip.Size() <= 1 }
 
-// RunsAlone reports whether this process has the finding "no-peers". It does not block.
+// RunsAlone reports whether the "no-peers" finding applies to this process. It does not block.
 func (b *Backend) RunsAlone() bool { return b.setup.Load().RunsAlone() }
 
 // addMistakes adds the mistyped settings of one process.
@@ -84,8 +86,8 @@ func (r *recorder) setupOf(term *leader.Term, now time.Time) diagnose.Setup {
 	w := r.bootstrap.witness()
 	s := diagnose.Setup{
 		Voters: len(voters), Expect: r.cfg.Expect, NoPeers: r.hasNoPeers(), Durable: state.Durable(),
-		// The witness counts during the grace period too, because a new cluster grants only after it has
-		// written the witness's record.
+		// Treat the witness as in use during the grace period too, because a new cluster only grants
+		// locks after writing the witness record.
 		Witness: w.InUse || w.Timeout > 0 && state.InGracePeriod(),
 	}
 	s.UDPBlocked = r.peers.Gossip.UDPBlocked()
@@ -96,7 +98,7 @@ func (r *recorder) setupOf(term *leader.Term, now time.Time) diagnose.Setup {
 		name := r.peers.NameOf(server)
 		if server == r.bootstrap.serverID() {
 			name = r.cfg.Name
-		} else if term.SilentFor(server, now) > leader.HeardWithin { // it has a finding of its own
+		} else if term.SilentFor(server, now) > leader.HeardWithin { // reported separately
 			continue
 		}
 		if r.membership.IsUnlisted(term, server) {

@@ -11,10 +11,11 @@ import (
 	"github.com/godistlock/distlock/internal/gossip"
 )
 
-// This file gathers the facts from which package advice says why this process cannot take locks.
+// This file gathers the inputs that package advice needs to explain why this process can't acquire
+// locks.
 
-// Waiting describes why this process cannot take locks yet. It returns "" if there is no such
-// reason. It does not block.
+// Waiting describes why this process can't acquire locks yet, or returns "" if nothing is known to
+// prevent it. It does not block.
 func (b *Backend) Waiting() string {
 	p := b.gatherProcess()
 	if p.WaitsForCluster() {
@@ -31,8 +32,8 @@ func (b *Backend) Waiting() string {
 	return p.NoLeader(o)
 }
 
-// WithNetworkFault adds a suspected fault of the connections to err, which says what a process with
-// a known leader waits for.
+// WithNetworkFault appends any suspected connectivity problem to err, which describes what a
+// process with a known leader is waiting for.
 func (b *Backend) WithNetworkFault(err error) error {
 	if b.host.CertificateHasExpired() {
 		return fmt.Errorf("%w; %s", err, advice.ExpiredCertificate)
@@ -43,10 +44,10 @@ func (b *Backend) WithNetworkFault(err error) error {
 	return err
 }
 
-// SetRefusal records why the leader refuses a session for now; "" if it does not.
+// SetRefusal records why the leader is currently refusing to open a session. Pass "" to clear it.
 func (b *Backend) SetRefusal(text string) { b.refusal.Store(&text) }
 
-// gatherProcess takes a snapshot of this process.
+// gatherProcess captures this process's current state for package advice.
 func (b *Backend) gatherProcess() advice.Process {
 	parts := b.bootstrap
 	id := parts.Identity.IDs()
@@ -62,7 +63,8 @@ func (b *Backend) gatherProcess() advice.Process {
 		p.WaitedFor = time.Since(lost)
 		p.OnlyNoVote = !slices.ContainsFunc(b.peers.Gossip.Members(), func(m gossip.Member) bool { return m.MayVote && gossip.IsLive(m) })
 	}
-	// An election after the pause of a leader also begins with stalls.
+	// Streams also stall just before the election that follows a leader pause, so don't report stalls
+	// right away.
 	p.Stalls = b.peers.StreamsStall() && (!b.peers.EverConnected() || p.WaitedFor >= base.GossipDelay)
 	if !b.peers.EverConnected() {
 		_, p.LeaderAddr = b.peers.LeaderHint()
@@ -85,7 +87,8 @@ func (b *Backend) gatherProcess() advice.Process {
 	return p
 }
 
-// recentRejections returns the dials of this process that were rejected for its secret or group.
+// recentRejections returns this process's recent dials that were rejected because of a secret or
+// group mismatch.
 func (b *Backend) recentRejections() (recent advice.Rejections) {
 	for _, x := range b.rejectedPeers() {
 		isOfSettings := x.Reason == "secret" || x.Reason == "group"

@@ -7,17 +7,18 @@ import (
 	"github.com/godistlock/distlock/internal/gossip"
 )
 
-// This file remembers that the cluster has paused for its witness. Afterwards nothing else shows
-// that, and the sessions that have expired look like those of killed processes.
+// This file records periods in which a witness outage kept the cluster from granting locks. Nothing
+// else shows this afterwards, and the sessions that expired would look like those of killed
+// processes.
 
-// witnessWatch is what the recorder knows of the witness. Each voter and standby keeps it, because
-// any of them may lead after the pause.
+// witnessWatch is the recorder's view of the witness. Every voter and standby tracks it, because
+// any of them may be the leader after the outage.
 type witnessWatch struct {
-	hadLease, failed bool      // at the last look
-	pausedAt         time.Time // zero unless the cluster pauses
+	hadLease, failed bool      // as of the last check
+	pausedAt         time.Time // when the outage began; zero if there is none
 }
 
-// recordWitness records the start and the end of a pause.
+// recordWitness records when a witness outage begins and ends.
 func (r *recorder) recordWitness(now time.Time) {
 	w := r.bootstrap.witness()
 	was := r.witness
@@ -25,7 +26,7 @@ func (r *recorder) recordWitness(now time.Time) {
 	fails := w.Error != ""
 	r.witness.hadLease, r.witness.failed = hasLease, fails
 
-	// Without Raft's leader the lease ends too, but then the witness is not the cause.
+	// The lease also expires when Raft has no leader, but then the witness isn't to blame.
 	leader, _ := r.bootstrap.raftLeader()
 	leaseHasEnded := w.InUse && was.hadLease && !hasLease
 	witnessIsCause := !leader.IsZero() && (fails || was.failed)
@@ -41,14 +42,14 @@ func (r *recorder) recordWitness(now time.Time) {
 	}
 }
 
-// addWitnessProblems adds m to the lists of the problems that it has with the witness.
+// addWitnessProblems adds m to each of v's witness problem lists that applies to it.
 func addWitnessProblems(v *diagnose.Facts, m gossip.Member) {
 	if m.Voter && m.WitnessDown {
 		v.WitnessDown = append(v.WitnessDown, m.Name)
 	}
-	// Each new process is unverified for a moment. That lasts only while calls of the witness fail.
+	// Every new process is briefly unverified. It only stays that way if witness calls are failing.
 	callsFail := m.WitnessDown || v.Witness.Error != ""
-	// A server has joined before the cluster took the witness into use, and keeps its role.
+	// An unverified server joined before the cluster started using the witness, and keeps its role.
 	isServer := m.Voter || m.Standby
 	if m.Unverified && callsFail && !isServer {
 		v.AwaitProof = append(v.AwaitProof, m.Name)

@@ -12,13 +12,15 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// This file judges what the callers of Lock suffer. A refused TryLock is an answer, not a failure.
+// This file evaluates the failures and latency that Lock callers experience. A refused TryLock is a
+// normal result, not a failure.
 
 const (
 	// MinCalls is the smallest number of calls that has a meaningful median.
 	MinCalls = 10
 
-	// Fewer failures in a minute are bad luck. docs/monitoring/alerts.yml has the same numbers.
+	// Failure rates below these per-minute thresholds are treated as noise. docs/monitoring/alerts.yml
+	// uses the same numbers.
 	minFailed  = 5
 	minPercent = 1
 
@@ -27,28 +29,28 @@ const (
 	slowCluster     = 100 * time.Millisecond
 	slowFactor      = 3
 	verySlowCluster = 300 * time.Millisecond
-	slowQueue       = time.Second // for a tenth of the grants
+	slowQueue       = time.Second // threshold for the 90th percentile
 
-	minCrowded = 3               // a restarted candidate can meet its own name once or twice
-	watchedFor = 2 * time.Minute // bridges a change of the holder, or of the leader
+	minCrowded = 3               // a restarted candidate may run into its own name briefly
+	watchedFor = 2 * time.Minute // long enough to span a change of holder or leader
 
-	// latestLag is the age of the oldest call in Reports.Latest: that covers 15 s of reports, and a
-	// process reports every 5 s.
+	// latestLag is the maximum age of a call in Reports.Latest, which covers 15 s of reports that are
+	// each sent every 5 s.
 	latestLag = 20 * time.Second
 
 	maxWorstKeys = 10
 )
 
-// Calls describes the lock calls of all processes in the last minute, without those of jobs and the
-// polls of elections.
+// Calls summarizes the last minute's lock calls across all processes, excluding those made by jobs
+// and by election polling.
 type Calls struct {
 	All     int     `json:"all"`
 	Failed  int     `json:"failed"`
-	Cluster Latency `json:"cluster"` // until the leader's first answer
-	Queue   Latency `json:"queue"`   // from then until the grant, or until the caller gave up
+	Cluster Latency `json:"cluster"` // until the leader's first response
+	Queue   Latency `json:"queue"`   // from then until the grant or the caller's timeout
 }
 
-// Latency describes one part of the time of lock calls, in milliseconds.
+// Latency describes the duration of one phase of a lock call, in milliseconds.
 type Latency struct {
 	Median float64 `json:"median_ms"`
 	P99    float64 `json:"p99_ms"`
@@ -56,12 +58,12 @@ type Latency struct {
 	Unknown bool `json:"unknown,omitempty"`
 }
 
-// WorstKey describes the calls that found one key held in the last hour.
+// WorstKey summarizes the last hour's contended calls for one key.
 type WorstKey struct {
 	Key       string    `json:"key"`
 	KeyBase64 []byte    `json:"key_base64,omitempty"` // only if the key is not valid UTF-8
 	GaveUp    int       `json:"gave_up"`
-	Refused   int       `json:"refused"` // calls of TryLock
+	Refused   int       `json:"refused"` // TryLock calls
 	Longest   float64   `json:"longest_wait_ms"`
 	Last      time.Time `json:"last"`
 	Election  bool      `json:"election,omitempty"`
@@ -69,24 +71,24 @@ type WorstKey struct {
 	Interrupted int `json:"interrupted,omitempty"` // as in wire.Tally
 }
 
-// Reports is the sum of what the processes have reported to the leader.
+// Reports aggregates what the processes have reported to the leader.
 type Reports struct {
 	Minute wire.Tally `json:"Minute"`
-	// the end of Minute; nil from a leader of an old release
+	// Latest is the most recent part of Minute. It is nil if the leader runs an older release.
 	Latest *wire.Tally   `json:"Latest,omitempty"`
 	Hour   []ReportedKey `json:"Hour"` // the worst first
-	// the median time in the cluster in the best minute; 0 if not known
+	// Usual is the baseline cluster latency: the lowest one-minute median, or 0 if unknown.
 	Usual time.Duration `json:"Usual"`
 
 	Forgotten       int       `json:"Forgotten"`
-	OldestForgotten []HeldKey `json:"OldestForgotten"`       // at most one of each process
+	OldestForgotten []HeldKey `json:"OldestForgotten"`       // at most one per process
 	Unreachable     bool      `json:"Unreachable,omitempty"` // as in wire.Holdings
 }
 
-// ReportedKey is a key that callers found held.
+// ReportedKey is a key that callers reported as contended.
 type ReportedKey struct {
 	wire.KeyCalls
-	Holder Holder `json:"Holder,omitzero"` // set if the key has exactly one now
+	Holder Holder `json:"Holder,omitzero"` // set if the key currently has exactly one holder
 }
 
 // HeldKey is a key with one of its holders.
@@ -95,7 +97,7 @@ type HeldKey struct {
 	Holder Holder `json:"Holder"`
 }
 
-// NoteForgotten adds the n forgotten locks of one process.
+// AddLeaked records that a process has leaked n locks, of which oldest is the oldest.
 func (r *Reports) NoteForgotten(n int, oldest HeldKey) {
 	r.Forgotten += n
 	r.Unreachable = true
@@ -104,21 +106,22 @@ func (r *Reports) NoteForgotten(n int, oldest HeldKey) {
 	r.OldestForgotten = r.OldestForgotten[:min(len(r.OldestForgotten), maxStuck)]
 }
 
-// IsElection reports whether processes use key to elect one of them. r may be nil.
+// IsElection reports whether the application uses key for leader election. r may be nil.
 func (r *Reports) IsElection(key string) bool {
 	return r != nil && slices.ContainsFunc(r.Hour, func(k ReportedKey) bool { return string(k.Key) == key && k.isElection() })
 }
 
-// isElection reports whether the holder watches its lock, and each other process asks for it in one
-// loop. A leak fails the first condition. Work that hangs fails the second, because requests
-// overlap, reach the holder's process too, or come only once.
+// isElection reports whether the key is used like a leader election: the holder watches its lock,
+// and every other process polls for it in a single loop. A leaked lock fails the first test. Hung
+// work fails the second, because its requests overlap, also come from the holder's process, or
+// aren't repeated.
 func (k ReportedKey) isElection() bool {
 	isWatched := k.Last.Sub(k.Watched) < watchedFor
 	isPolled := k.Repeated > 0 && 3*k.Repeated >= k.GaveUp+k.Refused
 	return isWatched && isPolled && k.Crowded < minCrowded
 }
 
-// withoutPolls returns calls without those that an election turned away.
+// withoutPolls returns a copy of calls that excludes unsuccessful election polls.
 func (r *Reports) withoutPolls(calls *wire.Tally) wire.Tally {
 	c := *calls
 	c.Keys = nil
@@ -130,7 +133,7 @@ func (r *Reports) withoutPolls(calls *wire.Tally) wire.Tally {
 			c.Keys = append(c.Keys, k)
 		}
 	}
-	c.All = max(c.All, c.Failed()) // a call that fails after its grant may have counted earlier
+	c.All = max(c.All, c.Failed()) // a call that fails after its grant may be in an earlier tally
 	return c
 }
 
@@ -147,9 +150,9 @@ func (v *Facts) callers() {
 	v.slowQueue(&c)
 }
 
-// queueTimes returns how long calls waited in a queue, including those that gave up. Processes
-// report the waits of those only as totals for their worst keys, so each counts with its key's
-// average. That also leaves out the polls of elections, which only the leader can recognize.
+// queueTimes returns the distribution of queue waits, including calls that timed out. Processes
+// only report those waits as totals for their worst keys, so each such call is counted at its key's
+// average. This also excludes election polls, which only the leader can recognize.
 func queueTimes(c *wire.Tally) *wire.Spread {
 	times := c.Queue
 	listed := 0
@@ -185,8 +188,8 @@ func Millis(n float64) string {
 	return strings.TrimSuffix(strconv.FormatFloat(n, 'f', decimals, 64), ".0") + unit
 }
 
-// worstKeys lists the keys at which calls have run out of time. Elections come last, so that they
-// displace no key that hurts.
+// worstKeys lists the keys on which calls have timed out. Elections come last, so that they don't
+// displace a key with a real problem.
 func (r *Reports) worstKeys() (all []WorstKey) {
 	for _, elections := range []bool{false, true} {
 		for _, k := range r.Hour {
@@ -203,11 +206,12 @@ func (r *Reports) worstKeys() (all []WorstKey) {
 // failedPercent returns the share of the calls in c that have failed.
 func failedPercent(c *wire.Tally) int { return 100 * c.Failed() / max(c.All, 1) }
 
-// failing judges c, the calls of the last minute. It is red while the failures go on.
+// failing adds a finding if too many of c, the last minute's calls, failed. The finding is red for
+// as long as the failures continue.
 func (v *Facts) failing(c *wire.Tally) {
 	failed, percent := c.Failed(), failedPercent(c)
 	isBadLuck := failed < minFailed || percent < minPercent
-	if isBadLuck && c.Overtaken == 0 { // a foreign fence is never bad luck
+	if isBadLuck && c.Overtaken == 0 { // another cluster's token is never just noise
 		return
 	}
 	level := Warn
@@ -248,7 +252,7 @@ func (v *Facts) failing(c *wire.Tally) {
 	cause(c.Rejected, "hit a limit or a deadlock", "The callers' errors name the limit or the keys.")
 	cause(c.Expired, "ran past their lock's expiry", `Search the logs for "lock expired", which names the keys. `+
 		"Raise the TTL or Detached expiry, or find out why the work is slow.")
-	if c.Overtaken > 0 { // its help comes first, because a lock may have two holders
+	if c.Overtaken > 0 { // this help takes priority, as a lock may have two holders
 		causes = append(causes, Number(c.Overtaken)+" held the lock, but a guard had seen a higher fencing token")
 		f.Help = overtakenHelp
 	}
@@ -259,13 +263,13 @@ func (v *Facts) failing(c *wire.Tally) {
 	v.add(level, headline+".", f)
 }
 
-// timedOutIn reports whether any of calls gave up waiting for k.
+// timedOutIn reports whether any of the given calls timed out waiting for k.
 func (k ReportedKey) timedOutIn(calls *wire.Tally) bool {
 	return slices.ContainsFunc(calls.Keys, func(c wire.KeyCalls) bool { return c.GaveUp > 0 && bytes.Equal(c.Key, k.Key) })
 }
 
-// failedHolder returns the name of a process whose failure explains why calls gave up in the last
-// minute, or "". Calls that still give up well after its session has expired have another cause.
+// failedHolder returns the name of a process whose failure explains the last minute's timeouts, or
+// "". If calls are still timing out well after its session expired, they must have another cause.
 func (v *Facts) failedHolder(minute, latest *wire.Tally) string {
 	for _, k := range v.Reports.Hour {
 		isDown := slices.ContainsFunc(v.Members, func(m Member) bool { return m.Name == k.Holder.Member && m.State != Alive })
@@ -291,7 +295,7 @@ const (
 		"Otherwise, hold it for less time or split the key."
 )
 
-// worstOf returns the end of a sentence that names the key with the greatest measure, or "".
+// worstOf returns a clause naming the key with the highest measure, or "" if there is none.
 func worstOf(keys wire.WorstKeys, measure func(wire.KeyCalls) float64) (text string) {
 	var most float64
 	for _, k := range keys {
@@ -324,7 +328,7 @@ func (v *Facts) slowQueue(c *wire.Tally) {
 	key := worstOf(c.Keys, func(k wire.KeyCalls) float64 { return k.Waited })
 	if c.Queue.Count() >= MinCalls && wait >= slowQueue && key != "" {
 		text := "A tenth of the granted calls waited " + Millis(millis(wait)) + " or more in a queue" + key + "."
-		// This finding has no help, because the key may be meant to slow its callers down.
+		// Offer no advice, because the application may be using the key to throttle its callers.
 		v.inform(Finding{ID: "slow-queue", Text: text})
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
 )
 
-// AddCertificate notes that a certificate of member expires soon or has expired, unless the warning
-// is empty.
+// AddCertificate records a warning that member's certificate has expired or will soon. It ignores
+// an empty warning.
 func (v *Facts) AddCertificate(member, warning string) {
 	if warning == "" {
 		return
@@ -19,7 +19,8 @@ func (v *Facts) AddCertificate(member, warning string) {
 	v.Certificates[member] = warning
 }
 
-// certificates adds one finding for each warning, because processes often share a certificate.
+// certificates adds one finding per distinct warning rather than per process, because processes
+// often share a certificate.
 func (v *Facts) certificates() {
 	members := make(map[string][]string)
 	for member, warning := range v.Certificates {

@@ -9,18 +9,19 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
 )
 
-// These thresholds say what deserves the attention of a person.
+// These thresholds determine what is worth an operator's attention.
 const (
-	// NoLeaderAfter is how long a cluster is without a leader before the dashboard and the log say
-	// so. An election takes less.
+	// NoLeaderAfter is how long a cluster must be leaderless before the dashboard and the log report
+	// it. A normal election is faster.
 	NoLeaderAfter = 2 * time.Second
-	// RejectsFor is how long a rejected dial shows that its peer runs. It is dialed again sooner.
+	// RejectsFor is how long a rejected dial is taken as evidence that the peer is running. The peer
+	// is redialed more often than this.
 	RejectsFor = 15 * time.Second
 
-	lostFor        = 10 * time.Minute       // so that an alerted operator still finds the finding
-	slowWrite      = 100 * time.Millisecond // many times the write of a healthy disk
+	lostFor        = 10 * time.Minute       // long enough for a paged operator to see it
+	slowWrite      = 100 * time.Millisecond // far slower than a healthy disk
 	fullPercent    = 80                     // of a limit
-	fewVotersAfter = time.Minute            // longer than the replacement of a lost voter
+	fewVotersAfter = time.Minute            // longer than it takes to replace a voter
 )
 
 const noLocks = "No locks can be granted."
@@ -36,7 +37,7 @@ func (v *Facts) noMajority() {
 	headline := f.Text
 	var missing, restarted, gone []string
 	for _, m := range v.Missing {
-		// Only the recovery of a cluster without DataDirs waits for candidates.
+		// Candidates only hold up recovery in a cluster without DataDirs.
 		isAwaited := !m.Rejects && (!m.Candidate || !v.Durable)
 		if m.Restarted {
 			restarted = append(restarted, m.Name)
@@ -94,9 +95,9 @@ func (v *Facts) whyFewVoters() string {
 		"each gives up its vote, so the last to stop has the latest locks."
 }
 
-// reformElsewhere says where Reform works, for a process that reaches no voter and is not one
-// itself. Such a process is most likely partitioned from a healthy cluster, so its dashboard does
-// not offer Reform.
+// reformElsewhere explains how to run Reform when the serving process isn't a voter and can't reach
+// one. Such a process is most likely partitioned from a healthy cluster, so its dashboard does not
+// offer Reform.
 func (v *Facts) reformElsewhere() string {
 	text := v.From + " cannot reach any voter, so its dashboard does not offer Reform: use a surviving voter's dashboard. If there is none, "
 	if v.Durable {
@@ -105,9 +106,9 @@ func (v *Facts) reformElsewhere() string {
 	return text + "stop all processes and start them again."
 }
 
-// offerReform adds the finding "gone", if the processes in gone have been missing for long enough.
-// An operator can then confirm that they have stopped, so that the others found a new cluster: a
-// reform.
+// offerReform adds the "gone" finding once the given processes have been missing for long enough.
+// An operator can then confirm that they have stopped, which lets the survivors bootstrap a new
+// cluster (a reform).
 func (v *Facts) offerReform(since time.Time, gone []string) {
 	if len(gone) == 0 || v.At.Sub(since) < advice.GoneAfter {
 		return
@@ -134,7 +135,8 @@ func (v *Facts) twoClusters() {
 	}
 }
 
-// unproven keeps the headline from saying that locks are granted if no leader has confirmed it.
+// unproven keeps the headline from claiming that locks are being granted when no leader has
+// confirmed it.
 func (v *Facts) unproven() {
 	if !v.Proven {
 		v.raise(Warn, "No leader is responding right now.")
@@ -163,8 +165,9 @@ func (v *Facts) gracePeriod() {
 	v.offerReform(f.Since, v.Unaccounted)
 }
 
-// noSession keeps the headline from saying that locks are granted while the serving process cannot
-// ask for one. After a power cut, that holds for all processes although they have a leader.
+// noSession keeps the headline from claiming that locks are being granted while the serving process
+// can't request one. After a power cut this applies to every process, even though they have a
+// leader.
 func (v *Facts) noSession() {
 	if v.NoSession && v.Proven && !v.Grace {
 		v.add(Warn, v.From+" cannot acquire locks yet.", Finding{
@@ -272,7 +275,7 @@ func (v *Facts) disk() {
 				ID: "disk", Text: "The disk on " + d.Member + " is unresponsive.",
 				Help: "Check its DataDir disk. The process will stop unless the disk responds soon.",
 			})
-		case d.Slowest > slowWrite && v.Durable: // a write to memory waits only for the processor
+		case d.Slowest > slowWrite && v.Durable: // in-memory writes only wait for the CPU
 			text := fmt.Sprintf("The disk on %s is slow: a log write took %s ms.", d.Member, Number(int(d.Slowest.Milliseconds())))
 			v.inform(Finding{ID: "disk", Text: text, Help: "If lock calls are slow, move its DataDir to a faster or less busy disk."})
 		}
@@ -285,7 +288,7 @@ const rejectedHelp = "If the peer belongs to this service, fix the settings of w
 func (v *Facts) rejectedPeers() {
 	if v.Rejected != "" {
 		f := Finding{ID: "rejected-peers", Text: v.Rejected, Help: rejectedHelp}
-		if !v.RejectedAt.IsZero() { // a leader of release v0.1.0 does not send it
+		if !v.RejectedAt.IsZero() { // a v0.1.0 leader doesn't send it
 			f.Help += " Last seen at " + v.clock(v.RejectedAt) + ". This finding clears five minutes later."
 		}
 		v.warn("a peer was rejected", f)

@@ -8,25 +8,27 @@ import (
 	"time"
 )
 
-// This file judges locks that are held for long. That is information until it harms a caller.
+// This file evaluates long-held locks. They are merely informational until they harm a caller.
 
 const (
-	// A key is stuck if one grant has held it for stuckAfter, and stuckRequests have given up.
+	// A key is stuck if one grant has held it for stuckAfter and at least stuckRequests requests have
+	// timed out waiting for it.
 	stuckAfter    = 10 * time.Second
 	stuckRequests = 3
 	maxStuck      = 3 // keys with a finding of their own
 
-	// LongHold is longer than a request holds a lock.
+	// LongHold is the age at which a lock counts as long-held. It is longer than serving a typical
+	// request should take.
 	LongHold   = time.Minute
 	minGrowth  = 10 // requests
 	minRefused = 10
-	// rejoinTime is how long a worker takes from its Unlock to its next place in the queue.
+	// rejoinTime is how long we allow a worker to get back in the queue after its Unlock.
 	rejoinTime = time.Second
 )
 
-// HasGrown reports whether a queue has grown since the last grant of its key. first has its first
-// requests, and all is its length. One request of each of the processes does not count, because
-// that is how a process stands by. The queue of a fixed pool of workers does not grow either.
+// HasGrown reports whether a key's queue has grown since its last grant. first holds the front of
+// the queue, and all is its total length. One request per process is ignored, because that is how a
+// process waits to take over. A fixed pool of workers doesn't count as growth either.
 func HasGrown(first []Waiter, all, processes int, lastGrant time.Time) bool {
 	growth := 0
 	waits := make(map[string]bool)
@@ -46,7 +48,7 @@ func (k *Key) MarkStuck(blocked time.Duration) {
 	k.Stuck = len(k.Holders) > 0 && (makesGiveUp || k.Unserved)
 }
 
-// ExcuseElection clears k.Stuck if the requests that gave up were the polls of an election.
+// ExcuseElection clears k.Stuck if the requests that timed out were election polls.
 func (k *Key) ExcuseElection(r *Reports) {
 	if k.Stuck && !k.Unserved {
 		k.Stuck = !r.IsElection(cmp.Or(string(k.KeyBase64), k.Key))
@@ -122,7 +124,8 @@ func (v *Facts) longHolders() {
 	}
 }
 
-// forgotten names the locks that block their keys for good, because nothing can unlock them.
+// leakedLocks reports locks that the program no longer references. Nothing can unlock them, so they
+// block their keys indefinitely.
 func (v *Facts) forgotten() {
 	n := v.Reports.Forgotten
 	if !v.Reports.Unreachable {
@@ -142,7 +145,7 @@ func (v *Facts) forgotten() {
 	})
 }
 
-// refusing names old locks that turn away calls of TryLock.
+// refusing reports long-held locks that are causing TryLock calls to be refused.
 func (v *Facts) refusing() {
 	named := 0
 	for _, k := range v.Reports.Hour {

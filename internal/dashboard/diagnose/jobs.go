@@ -10,12 +10,12 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
 )
 
-// Bounds of the jobs in an Overview.
+// Limits on the job information in an Overview.
 const (
 	maxJobs        = 50
-	maxRunning     = 10 // processes of one job
-	maxScheduled   = 5  // processes with one schedule
-	maxJobFindings = 3  // with the same ID
+	maxRunning     = 10 // processes listed per job
+	maxScheduled   = 5  // processes listed per schedule
+	maxJobFindings = 3  // findings per ID
 )
 
 // IDs of the findings about jobs.
@@ -27,10 +27,10 @@ const (
 	JobStopped   = "job-stopped"
 )
 
-// JobPage is the answer to GET jobs.
+// JobPage is the response to GET jobs.
 type JobPage struct {
 	At   time.Time `json:"at"`
-	Jobs []Job     `json:"jobs"` // in the order of their keys
+	Jobs []Job     `json:"jobs"` // sorted by key
 }
 
 // Job is a singleton, a cron job or a set of shards.
@@ -42,18 +42,18 @@ type Job struct {
 	Running     []string  `json:"running"`                // the processes that run it now
 	MoreRunning int       `json:"more_running,omitempty"` // only in an Overview
 	Runs        int       `json:"runs,omitempty"`         // in progress: at most 1, or Shards
-	Since       time.Time `json:"since,omitzero"`         // the start of the oldest of them
+	Since       time.Time `json:"since,omitzero"`         // when the oldest run started
 	Unattended  bool      `json:"unattended,omitempty"`   // no process runs it or waits to run it
 	Blocked     bool      `json:"blocked,omitempty"`      // the job has waited 2 min for its key
 	Paused      bool      `json:"paused,omitempty"`
 	Triggered   bool      `json:"triggered,omitempty"` // a requested run has not started yet
 	Next        time.Time `json:"next,omitzero"`       // the next tick of a cron job
 	Retry       time.Time `json:"retry,omitzero"`      // when its failed tick runs again
-	// Manual means that a cron job without a next tick waits for triggers, and does not end.
+	// Manual means that a cron job with no next tick keeps waiting for triggers instead of exiting.
 	Manual     bool      `json:"manual,omitempty"`
-	Last       JobRun    `json:"last,omitzero"` // absent until a run has ended
+	Last       JobRun    `json:"last,omitzero"` // absent until a run has finished
 	LastOK     time.Time `json:"last_ok,omitzero"`
-	Failures   int       `json:"failures,omitempty"`    // consecutive runs
+	Failures   int       `json:"failures,omitempty"`    // consecutive failed runs
 	FailedOver bool      `json:"failed_over,omitempty"` // the only failure was a takeover
 	Missed     time.Time `json:"missed,omitzero"`       // a tick that was skipped or is overdue
 	NeverDue   bool      `json:"never_due,omitempty"`
@@ -62,14 +62,14 @@ type Job struct {
 	Schedules []Schedule `json:"schedules,omitempty"` // only if the processes may have different ticks
 }
 
-// Schedule is the processes that have one schedule for a cron job.
+// Schedule is a group of processes that run a cron job with the same schedule.
 type Schedule struct {
 	Processes []string `json:"processes"`
 	More      int      `json:"more,omitempty"`
 	Random    bool     `json:"random,omitempty"`
 }
 
-// AddSchedule adds a schedule with the first of its processes.
+// AddSchedule adds a schedule group to j, naming at most maxScheduled of its processes.
 func (j *Job) AddSchedule(processes []string, random bool) {
 	named := min(len(processes), maxScheduled)
 	j.Schedules = append(j.Schedules, Schedule{Processes: processes[:named], More: len(processes) - named, Random: random})
@@ -78,7 +78,7 @@ func (j *Job) AddSchedule(processes []string, random bool) {
 // IsFailing reports whether the failures of j need attention.
 func (j Job) IsFailing() bool { return j.Failures > 0 && !j.FailedOver }
 
-// Result says in one word what has become of the last run. page.js has the same words.
+// Result summarizes the last run's outcome in one word. page.js uses the same words.
 func (j Job) Result() string {
 	switch {
 	case j.Last.Error == "":
@@ -93,10 +93,12 @@ func (j Job) Result() string {
 	return "recovered"
 }
 
-// hasOpenRun reports whether a run of j has not returned. Runs leaves out a run that hangs.
+// hasOpenRun reports whether any of j's runs has yet to return. It checks Running too, because Runs
+// excludes hung runs.
 func (j Job) hasOpenRun() bool { return j.Runs > 0 || len(j.Running) > 0 }
 
-// obeysPause reports whether j is paused, and has stopped or still has time to.
+// obeysPause reports whether j is paused and isn't hung: it has either stopped or still has time
+// to.
 func (j Job) obeysPause() bool {
 	hangs := j.Runs == 0 && len(j.Running) > 0
 	return j.Paused && !hangs
@@ -107,8 +109,8 @@ func (j Job) hasRunSince(t time.Time) bool {
 	return j.hasOpenRun() || j.Last.Process != "" && j.Last.Started.After(t)
 }
 
-// JobRun is a run that has ended. Process is empty if the run may never have started, or if a
-// restart has lost its details.
+// JobRun is a finished run. Process is empty if the run may never have started, or if its details
+// were lost in a restart.
 type JobRun struct {
 	Process string    `json:"process"`
 	Tick    time.Time `json:"tick,omitzero"`
@@ -120,18 +122,18 @@ type JobRun struct {
 // jobCheck is one kind of finding about a job.
 type jobCheck struct {
 	id        string
-	one, many string // continue the headline
+	one, many string // singular and plural endings for the headline
 	applies   func(Job) bool
 	describe  func(*Facts, Job) Finding
 }
 
-// jobChecks has the worst kind first. None applies to a paused job, unless it hangs.
+// jobChecks is ordered by severity, worst first. The checks skip paused jobs, unless they are hung.
 var jobChecks = []jobCheck{
 	{JobFailing, "one job is failing", "jobs are failing", Job.IsFailing, (*Facts).failingJob},
 	{JobSchedules, "one job has conflicting schedules", "jobs have conflicting schedules", func(j Job) bool { return len(j.Schedules) > 0 }, (*Facts).schedulesDiffer},
 	{JobMissed, "one job missed a tick", "jobs missed a tick", func(j Job) bool { return !j.Missed.IsZero() }, (*Facts).missedTick},
 	{JobNeverDue, "one job is never due", "jobs are never due", func(j Job) bool { return j.NeverDue }, (*Facts).neverDue},
-	// This is also the end of every job that is removed on purpose, so it changes no headline.
+	// A job that was removed deliberately looks the same, so this doesn't affect the headline.
 	{JobStopped, "", "", func(j Job) bool { return j.Blocked || j.Unattended && j.Kind != "cron" }, (*Facts).stoppedJob},
 }
 
@@ -143,15 +145,15 @@ func (j *Job) worst() int {
 	return len(jobChecks)
 }
 
-// MarkProblem sets j.Problem.
+// MarkProblem sets j.Problem to the ID of the worst finding that applies to j, if any.
 func (j *Job) MarkProblem() {
 	if i := j.worst(); i < len(jobChecks) {
 		j.Problem = jobChecks[i].id
 	}
 }
 
-// SetJobs puts the jobs into the overview, the worst first, and counts those that do not fit. It
-// reorders all.
+// SetJobs stores the jobs in the overview, worst first, and counts those that don't fit. It
+// reorders the all slice.
 func (v *Facts) SetJobs(all []Job) {
 	slices.SortStableFunc(all, func(a, b Job) int { return cmp.Compare(a.worst(), b.worst()) })
 	v.Jobs = slices.Clone(all[:min(len(all), maxJobs)])
@@ -188,7 +190,8 @@ func (v *Facts) jobs() {
 	}
 }
 
-// omittedJobs is information, because the jobs work, and a service may well have so many.
+// omittedJobs reports jobs that don't fit in the witness record. This is only informational,
+// because the jobs still work and a service may legitimately have that many.
 func (v *Facts) omittedJobs() {
 	if v.OmittedJobs == 0 || !v.takesOver() {
 		return

@@ -8,13 +8,13 @@ import (
 	"unicode/utf8"
 )
 
-// Bounds of a KeyPage.
+// Limits on a KeyPage.
 const (
-	MaxKeys   = 1000 // keys of a page
-	MaxListed = 100  // holders of a key, and waiters of a key
+	MaxKeys   = 1000 // keys per page
+	MaxListed = 100  // holders per key, and waiters per key
 )
 
-// Errors of an operator's actions.
+// Errors returned by operator actions.
 var (
 	// ErrConflict means that the cluster is not in the state that the operator saw.
 	ErrConflict = errors.New("nothing was changed")
@@ -33,11 +33,12 @@ type KeyQuery struct {
 	Values        bool // include Holder.Value
 }
 
-// KeyPage is the answer to GET keys. A page with large keys has fewer than KeyQuery.Limit.
+// KeyPage is the response to GET keys. If the keys are large, it may have fewer than
+// KeyQuery.Limit.
 type KeyPage struct {
 	At         time.Time `json:"at"`
 	Keys       []Key     `json:"keys"`
-	Next       string    `json:"next,omitempty"` // After of the next page; "" on the last page
+	Next       string    `json:"next,omitempty"` // After for the next page; "" on the last page
 	NextBase64 []byte    `json:"next_base64,omitempty"`
 }
 
@@ -48,13 +49,13 @@ type Key struct {
 	Mode        string   `json:"mode"`                 // "exclusive", "shared" or "limit"
 	Limit       int      `json:"limit,omitempty"`      // of a semaphore
 	Waiters     int      `json:"waiters"`
-	GaveUp      int      `json:"gave_up"` // requests, behind the oldest holder
+	GaveUp      int      `json:"gave_up"` // requests abandoned behind the oldest holder
 	Next        []string `json:"next"`    // the processes of the first three waiters
 	Holders     []Holder `json:"holders"` // the oldest first; at most three in an Overview
 	MoreHolders int      `json:"more_holders,omitempty"`
 	Queue       []Waiter `json:"queue,omitempty"` // the first MaxListed waiters
 	Stuck       bool     `json:"stuck,omitempty"`
-	Unserved    bool     `json:"unserved,omitempty"` // the queue has grown, and nobody has got the key
+	Unserved    bool     `json:"unserved,omitempty"` // the queue has grown since the last grant
 }
 
 // Holder is a grant of a key.
@@ -69,8 +70,8 @@ type Holder struct {
 	Where       string    `json:"where,omitempty"`
 	Weight      int       `json:"weight,omitempty"` // units of a semaphore
 	Detached    bool      `json:"detached,omitempty"`
-	ExpiresIn   float64   `json:"expires_in_s,omitempty"` // 0 if no end is known
-	Revoked     bool      `json:"revoked,omitempty"`      // the holder has not confirmed that yet
+	ExpiresIn   float64   `json:"expires_in_s,omitempty"` // 0 if there is no known expiry
+	Revoked     bool      `json:"revoked,omitempty"`      // not yet acknowledged by the holder
 	Value       string    `json:"value,omitempty"`
 	ValueBase64 []byte    `json:"value_base64,omitempty"` // only if the value is not valid UTF-8
 }

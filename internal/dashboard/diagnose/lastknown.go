@@ -2,20 +2,20 @@ package diagnose
 
 import "time"
 
-// LastKnown marks a list that comes from the serving process alone, and not from a leader.
+// LastKnown marks a list that comes from the serving process's own state rather than from a leader.
 type LastKnown struct {
-	Stale time.Time `json:"stale,omitzero"` // as in Overview; zero if a leader has answered
+	Stale time.Time `json:"stale,omitzero"` // as in Overview; zero if a leader responded
 	// Partial reports that the process is a client, which remembers only its last Overview.
 	Partial bool `json:"partial,omitempty"`
 }
 
-// KnownKeys is the answer to GET keys with the parameter last_known.
+// KnownKeys is the response to GET keys with the last_known parameter.
 type KnownKeys struct {
 	KeyPage
 	LastKnown
 }
 
-// KnownJobs is the answer to GET jobs with the parameter last_known.
+// KnownJobs is the response to GET jobs with the last_known parameter.
 type KnownJobs struct {
 	JobPage
 	LastKnown

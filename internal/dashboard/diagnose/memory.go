@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// refusingPercent is the share of MaxState from which a leader without a reserve refuses all locks.
+// refusingPercent is the percentage of MaxState at which a leader that keeps no reserve refuses all
+// locks.
 const refusingPercent = 99
 
 // Memory describes the voter or standby that is nearest to its MaxState.
@@ -14,16 +15,16 @@ type Memory struct {
 	Used   int64  `json:"Used"` // bytes; Limit is 0 if no voter or standby has one
 	Limit  int64  `json:"Limit"`
 
-	RefusesDetached bool     `json:"RefusesDetached"` // the leader does so with new locks
+	RefusesDetached bool     `json:"RefusesDetached"` // the leader refuses new detached locks
 	RefusesAll      bool     `json:"RefusesAll"`
 	Prefixes        []Prefix `json:"Prefixes"` // only if IsNearLimit
 }
 
-// IsNearLimit reports whether m causes a finding.
+// IsNearLimit reports whether memory use is high enough to produce a finding.
 func (m Memory) IsNearLimit() bool { return m.percent() >= fullPercent }
 
-// isFull reports whether all new locks are refused. A leader of release v0.4 keeps no reserve, and
-// reports no refusals.
+// isFull reports whether all new locks are being refused. A v0.4 leader keeps no reserve and
+// doesn't report refusals, so for it we go by the percentage.
 func (m Memory) isFull() bool {
 	return m.RefusesAll || !m.RefusesDetached && m.percent() >= refusingPercent
 }

@@ -6,13 +6,14 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
 )
 
-// Mistake is a setting of a process that works, but is probably not what its author meant.
+// Mistake is a setting that is valid, but probably isn't what the user intended.
 type Mistake struct {
 	Member string `json:"Member"`
 	Text   string `json:"Text"` // begins with the name of the setting
 }
 
-// mistyped adds one finding for each mistake, because processes often share their settings.
+// mistyped adds one finding per distinct mistake rather than per process, because processes often
+// share their settings.
 func (v *Facts) mistyped() {
 	var texts []string
 	members := make(map[string][]string)

@@ -12,7 +12,7 @@ const (
 	Bad  Level = "bad"
 )
 
-// Overview is the answer to GET overview. A list without omitempty is never null.
+// Overview is the response to GET overview. Lists that aren't tagged omitempty are never null.
 type Overview struct {
 	At    time.Time `json:"at"`
 	From  string    `json:"from"` // the serving process
@@ -25,7 +25,7 @@ type Overview struct {
 	SessionTTL float64   `json:"session_ttl_s"`
 	Verdict    Verdict   `json:"verdict"`
 	Findings   []Finding `json:"findings"`        // the worst first
-	Gone       []string  `json:"gone,omitempty"`  // the names that the finding "gone" lists
+	Gone       []string  `json:"gone,omitempty"`  // the names in the "gone" finding
 	Leader     Leader    `json:"leader,omitzero"` // absent without a leader
 	Voters     Voters    `json:"voters"`
 	Witness    Witness   `json:"witness,omitzero"` // absent without a witness
@@ -42,7 +42,7 @@ type Overview struct {
 	// Calls and WorstKeys are absent without a leader, or if its release does not count calls.
 	Calls     *Calls     `json:"calls,omitempty"`
 	WorstKeys []WorstKey `json:"worst_keys,omitempty"`
-	// NoOperator reports that the serving process has no Config.Operator, and so refuses actions.
+	// NoOperator reports that the serving process has no Config.Operator, so it refuses actions.
 	NoOperator bool `json:"no_operator,omitempty"`
 }
 
@@ -64,10 +64,10 @@ type Finding struct {
 	Text  string    `json:"text"`
 	Help  string    `json:"help,omitempty"`
 	Key   string    `json:"key,omitempty"`   // as Key.Key or Job.Key
-	Fence uint64    `json:"fence,omitempty"` // the grant that Help recommends to force
+	Fence uint64    `json:"fence,omitempty"` // the grant that Help suggests force-unlocking
 }
 
-// Forceable reports whether f recommends to force a lock.
+// Forceable reports whether f recommends force-unlocking a lock.
 func (f Finding) Forceable() bool { return f.Fence != 0 }
 
 // Leader describes a leadership term.
@@ -86,7 +86,7 @@ type Voters struct {
 	Wanted    int `json:"wanted,omitempty"` // absent without a leader
 }
 
-// Totals holds the current numbers of the cluster.
+// Totals holds the current cluster-wide counts.
 type Totals struct {
 	Keys     int `json:"keys"`
 	Holders  int `json:"holders"`
@@ -94,7 +94,8 @@ type Totals struct {
 	Sessions int `json:"sessions"`
 }
 
-// History holds up to 180 samples, the oldest first. Grants and GaveUp count the events of a step.
+// History holds up to 180 samples, oldest first. Grants and GaveUp count the events during each
+// step.
 type History struct {
 	Step    int      `json:"step_s"`
 	Grants  []uint32 `json:"grants"`
@@ -116,7 +117,7 @@ const (
 type Member struct {
 	Name  string    `json:"name"`
 	Addr  string    `json:"addr"`
-	Zone  string    `json:"zone,omitempty"` // known if a voter or standby answers in that zone
+	Zone  string    `json:"zone,omitempty"` // known if a voter or standby in it responds
 	Role  string    `json:"role"`
 	State string    `json:"state"`
 	Since time.Time `json:"since,omitzero"` // when State began, if that is known
@@ -125,13 +126,13 @@ type Member struct {
 	Behind *uint64 `json:"behind"`
 }
 
-// Clients counts the processes that run no Raft.
+// Clients counts the processes that don't run Raft.
 type Clients struct {
 	All   int `json:"all"`
 	Alive int `json:"alive"`
 }
 
-// Note is an entry of "Recent events".
+// Note is an entry in the "Recent events" list.
 type Note struct {
 	At     time.Time `json:"at"`
 	Level  Level     `json:"level"`

@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// keySamples is enough for shares in percent. To count all keys would take much memory, just
-	// when that is scarce.
+	// keySamples is enough samples to estimate whole percentages. Counting every key would use a lot
+	// of memory just when it is scarce.
 	keySamples = 1000
-	// leastSamples is the share from which a prefix is worth naming.
+	// leastSamples is the minimum number of samples for a prefix to be worth reporting.
 	leastSamples = keySamples / 10
 	maxPrefixes  = 3
 
@@ -26,9 +26,9 @@ type Prefix struct {
 	Percent int    `json:"Percent"`
 }
 
-// LargestPrefixes returns the prefixes that take the most memory, the largest first. sizes yields
-// keys with their bytes, and is read twice. A prefix is left out if longer ones explain its size:
-// "shop/" says nothing beside "shop/mail/" and "shop/order/".
+// LargestPrefixes returns the prefixes that use the most memory, largest first. sizes yields keys
+// with their sizes in bytes, and is iterated twice. A prefix is omitted if longer ones account for
+// its size: "shop/" adds nothing to "shop/mail/" and "shop/order/".
 func LargestPrefixes(sizes iter.Seq2[string, int64]) (largest []Prefix) {
 	samples := map[string]int{}
 	for _, key := range sampleKeys(sizes) {
@@ -51,8 +51,9 @@ func LargestPrefixes(sizes iter.Seq2[string, int64]) (largest []Prefix) {
 	return largest[:min(len(largest), maxPrefixes)]
 }
 
-// sampleKeys divides the bytes into keySamples equal parts, and returns the key at one point of
-// each. The point varies, because an application may take its kinds of locks in turn.
+// sampleKeys samples keys in proportion to their size. It divides the total bytes into keySamples
+// equal parts, and picks the key at one offset in each. The offset varies to avoid aliasing, since
+// an application may acquire different kinds of locks in a repeating pattern.
 func sampleKeys(sizes iter.Seq2[string, int64]) (keys []string) {
 	var total, passed float64
 	for _, size := range sizes {
@@ -70,7 +71,7 @@ func sampleKeys(sizes iter.Seq2[string, int64]) (keys []string) {
 	return keys
 }
 
-// prefixesOf returns each start of key that ends with a separator, and key itself.
+// prefixesOf returns every prefix of key that ends in a separator, and key itself.
 func prefixesOf(key string) (prefixes []string) {
 	for i := range len(key) {
 		if i == len(key)-1 || strings.IndexByte(keySeparators, key[i]) >= 0 {

@@ -6,34 +6,36 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
 )
 
-// Setup is what the leader sees of the deployment. Its faults do no harm until a process or the
-// network fails.
+// Setup is the leader's view of the deployment. The problems that it reveals are latent: they do no
+// harm until a process or the network fails.
 type Setup struct {
 	Voters int `json:"Voters"`
-	// voters that Peers and Discover have not listed for a while
+	// Unlisted names the voters that have been missing from Peers and Discover for a while.
 	Unlisted    []string `json:"Unlisted"`
 	Expect      int      `json:"Expect"`
 	Fixed       int      `json:"Fixed"`       // the number of fixed addresses in Peers
 	NoPeers     bool     `json:"NoPeers"`     // the only process has neither Peers nor Discover
 	Together    []string `json:"Together"`    // the largest group of voters on one machine
-	Misdirected []string `json:"Misdirected"` // listed addresses at which another program answers
-	// the witness keeps the cluster from splitting; on loopback, it is configured
+	Misdirected []string `json:"Misdirected"` // seed addresses where another program responds
+	// Witness is set if a witness protects the cluster from split brain or, on loopback, if one is
+	// configured.
 	Witness    bool `json:"Witness"`
-	UDPBlocked bool `json:"UDPBlocked"` // probes of the leader fail over UDP, and work over TCP
+	UDPBlocked bool `json:"UDPBlocked"` // the leader's probes fail over UDP but work over TCP
 	Durable    bool `json:"Durable"`
-	// other machines cannot reach the process, so only NoPeers and Witness are set
+	// Loopback is set if other machines can't reach the process. In that case, the only other fields
+	// set are NoPeers and Witness.
 	Loopback bool `json:"Loopback"`
 }
 
-// riskHeadlines continues the headline, for those IDs of Risks that leave the cluster one fault
-// away from an outage or a split.
+// riskHeadlines holds the headline endings, by finding ID, for the risks that leave the cluster one
+// failure away from an outage or split brain.
 var riskHeadlines = map[string]string{
 	"unlisted": "the cluster could split", "expect": "the cluster could split", "no-peers": "this process has no peers and is running alone",
 	"one-machine": "most voters share a machine",
 }
 
-// RunsAlone reports whether the cluster is one process that cannot find others. A witness leads to
-// those of other machines only if they can reach the process. s may be nil.
+// RunsAlone reports whether the cluster is a single process with no way to find others. A witness
+// only helps it find processes on other machines if they can reach it. s may be nil.
 func (s *Setup) RunsAlone() bool { return s != nil && s.NoPeers && (s.Loopback || !s.Witness) }
 
 // Risks returns the findings about s, for the dashboard and the log. s may be nil.

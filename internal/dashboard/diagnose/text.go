@@ -24,10 +24,10 @@ func KeyText(key string) string {
 	return key
 }
 
-// Count returns n with the singular or plural that follows it, such as "1,204 locks".
+// Count returns n followed by the singular or plural noun, such as "1,204 locks".
 func Count(n int, one, many string) string { return Number(n) + " " + plural(n, one, many) }
 
-// Number returns n with commas between the thousands.
+// Number formats n with thousands separators.
 func Number(n int) string {
 	if n < 1000 {
 		return strconv.Itoa(n)
@@ -59,7 +59,7 @@ func plural(n int, one, many string) string {
 // clock returns the time of day of t, in the time zone of v.At.
 func (v *Facts) clock(t time.Time) string { return t.In(v.At.Location()).Format(time.TimeOnly) }
 
-// sentence gives text a capital letter and a full stop. text must begin with an ASCII character.
+// sentence capitalizes text and appends a period. text must begin with an ASCII character.
 func sentence(text string) string {
 	if text == "" {
 		return ""

@@ -8,14 +8,14 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
 )
 
-// Undialable is a voter that runs, but that one process cannot dial.
+// Undialable is a running voter that some process can't dial.
 type Undialable struct {
 	Name string `json:"Name"`
-	Addr string `json:"Addr"` // the address that the voter announces
-	From string `json:"From"` // the process that has dialed
+	Addr string `json:"Addr"` // the voter's advertised address
+	From string `json:"From"` // the process that tried to dial it
 }
 
-// undialable adds one finding for each such voter.
+// undialable adds one finding for each voter that can't be dialed.
 func (v *Facts) undialable() {
 	addrs := make(map[string]string)
 	dialers := make(map[string][]string)

@@ -2,16 +2,16 @@ package diagnose
 
 import "slices"
 
-// An operator stops reading a dashboard after a few false alarms. So a finding gets its colour from
-// what happens to callers, and not from what the program seems to intend:
+// Operators stop reading a dashboard after a few false alarms, so a finding's color depends on its
+// effect on callers, not on guesses about what the program intends:
 //
-//   - Red (alarm): callers fail now, or two clusters run.
-//   - Amber (warn): callers were harmed lately, a growing queue is not served, or a known limit is
-//     near, such as the last spare voter, memory or a certificate.
-//   - All else is information (inform), and leaves the verdict green. To wait for a key, to hold
-//     one for long and to be refused by TryLock is what locks are for.
+//   - Red (alarm): calls are failing now, or two clusters are running.
+//   - Amber (warn): callers were harmed recently, a growing queue isn't being served, or a known
+//     limit is near, such as the last spare voter, memory or a certificate's expiry.
+//   - Everything else is informational (inform), and leaves the verdict green. Waiting for a key,
+//     holding one for a long time and having TryLock refused are all normal uses of a lock.
 //
-// The verdict has the colour of the worst finding, and the headline of the first such finding.
+// The verdict takes its color and headline from the first finding with the worst severity.
 
 // Severity orders the levels: 0 is green, 1 is amber and 2 is red.
 func (l Level) Severity() int {
@@ -43,7 +43,7 @@ func Diagnose(v Facts) Overview {
 		v.descriptors, v.callers, v.stuck, v.undialable, v.noSpareVoter, v.memoryNearlyFull, v.full,
 		v.certificates, v.jobs, v.longHolders, v.disk, v.rejectedPeers, v.witnessLacks, v.setup,
 		v.omittedJobs, v.fewVoters, v.mistyped, v.old,
-		v.witnessOutage, v.replaced, v.lost, // these are over, and must not hide what needs action
+		v.witnessOutage, v.replaced, v.lost, // past events must not hide current problems
 	} {
 		check()
 	}
@@ -54,7 +54,8 @@ func Diagnose(v Facts) Overview {
 // alarm adds a red finding.
 func (v *Facts) alarm(headline string, f Finding) { v.add(Bad, headline, f) }
 
-// warn adds an amber finding about a cluster that grants locks. short continues the headline.
+// warn adds an amber finding about a cluster that is still granting locks. short completes the
+// headline "Locks are granted, but …".
 func (v *Facts) warn(short string, f Finding) { v.add(Warn, "Locks are granted, but "+short+".", f) }
 
 // inform adds a finding that does not change the verdict.
@@ -66,7 +67,7 @@ func (v *Facts) add(level Level, headline string, f Finding) {
 	v.raise(level, headline)
 }
 
-// raise sets the verdict, unless that is as bad already.
+// raise escalates the verdict to level, unless it is already at least that severe.
 func (v *Facts) raise(level Level, headline string) {
 	if level.Severity() > v.Verdict.Level.Severity() {
 		v.Verdict = Verdict{level, headline}

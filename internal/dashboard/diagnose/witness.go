@@ -8,33 +8,32 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
 )
 
-// Witness is what the leader knows of the witness. Without a leader it is what the serving process
-// knows.
+// Witness is the leader's view of the witness, or the serving process's view if there is no leader.
 type Witness struct {
 	InUse       bool      `json:"in_use"` // the record names this cluster
 	Timeout     float64   `json:"timeout_s"`
 	LastSuccess time.Time `json:"last_success,omitzero"`
 	LeaseLeft   float64   `json:"lease_left_s"`
-	Lease       float64   `json:"lease_s,omitzero"` // its whole length; release v0.2.0 sends none
+	Lease       float64   `json:"lease_s,omitzero"` // full length; v0.2.0 doesn't send it
 	Takeovers   uint64    `json:"takeovers"`
-	Error       string    `json:"error,omitempty"` // has text of the user's Witness
+	Error       string    `json:"error,omitempty"` // may quote the user's Witness
 
-	// TakeoverAt says when a takeover is due, if the beats have stopped.
+	// TakeoverAt is when a takeover is due, if the witness heartbeats have stopped.
 	TakeoverAt time.Time `json:"takeover_at,omitzero"`
 	// OtherCluster names the servers of another cluster that uses the record.
 	OtherCluster []string `json:"other_cluster,omitempty"`
-	// Risk names a setting with which the database can lose writes, and what to change.
+	// Risk describes a database setting that can lose writes, and how to fix it.
 	Risk string `json:"risk,omitempty"`
 }
 
-// WitnessOutage is a time in which the cluster had no lease, because its witness failed.
+// WitnessOutage is a period during which the cluster had no lease because its witness was failing.
 type WitnessOutage struct {
 	From time.Time `json:"From"`
 	To   time.Time `json:"To"`
 }
 
-// LeaseText returns what is left of the lease, and its length. It counts seconds, because minutes
-// would hide most of an outage.
+// LeaseText formats the lease's remaining and total time. It always uses seconds, because rounding
+// to minutes would hide most of an outage.
 func (w Witness) LeaseText() string {
 	if w.Lease == 0 {
 		return fmt.Sprintf("%d s", int(w.LeaseLeft))
@@ -44,10 +43,11 @@ func (w Witness) LeaseText() string {
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
-// takesOver reports whether a new cluster replaces this one by itself if it loses its majority.
+// takesOver reports whether a new cluster would automatically replace this one if it lost its
+// quorum.
 func (v *Facts) takesOver() bool { return v.Witness.InUse && !v.Durable }
 
-// outage says what follows the loss of the majority.
+// outage describes the consequences of losing the quorum.
 func outage(takesOver bool) string {
 	if takesOver {
 		return "all locks are lost, and a new cluster takes over automatically."
@@ -55,7 +55,7 @@ func outage(takesOver bool) string {
 	return "no locks can be granted."
 }
 
-// reformRisk says what a mistaken Reform does, and what any Reform costs.
+// reformRisk describes the danger of a mistaken Reform, and the cost of any Reform.
 func (v *Facts) reformRisk() string {
 	risk := "If they are still running, a lock can have two holders after Reform."
 	if v.Witness.InUse {
@@ -68,7 +68,7 @@ func (v *Facts) reformRisk() string {
 	return risk
 }
 
-// witness adds the findings about a witness that the processes have.
+// witness adds the findings about a configured witness.
 func (v *Facts) witness() {
 	v.witnessFails()
 	v.takeover()
@@ -82,8 +82,9 @@ func (v *Facts) lacksLeaderFor(d time.Duration) bool {
 	return !v.LeaderLost.IsZero() && v.At.Sub(v.LeaderLost) >= d
 }
 
-// noVoterReachesWitness reports whether the witness fails on all voters that run. A client can tell
-// that only from gossip if the witness takes no writes, because its own reads work.
+// noVoterReachesWitness reports whether the witness is failing on every running voter. If the
+// witness only rejects writes, a client has to learn this from gossip, because its own reads
+// succeed.
 func (v *Facts) noVoterReachesWitness() bool {
 	return len(v.WitnessDown) >= max(v.Voters.Answering, 1)
 }
@@ -92,7 +93,7 @@ func (v *Facts) witnessFails() {
 	w := v.Witness
 	lacksLeader := v.lacksLeaderFor(NoLeaderAfter)
 	f := Finding{ID: "witness", Since: w.LastSuccess, Help: sentence(w.Error)}
-	if lacksLeader && strings.Contains(v.Advice, w.Error) { // noMajority has shown it
+	if lacksLeader && strings.Contains(v.Advice, w.Error) { // noMajority already shows it
 		f.Help = ""
 	}
 	left := seconds(w.LeaseLeft)
@@ -125,7 +126,7 @@ func (v *Facts) witnessFails() {
 }
 
 func (v *Facts) takeover() {
-	if v.noVoterReachesWitness() { // the beats have stopped because of the witness
+	if v.noVoterReachesWitness() { // the heartbeats stopped because the witness is down
 		v.Witness.TakeoverAt = time.Time{}
 	}
 	at := v.Witness.TakeoverAt
@@ -155,8 +156,8 @@ func (v *Facts) witnessOutage() {
 	})
 }
 
-// expiredForWitness reports whether the last outage of the witness explains the expiry e. After the
-// outage the leader gives each session one more SessionTTL.
+// expiredForWitness reports whether the last witness outage explains session expiry e. After an
+// outage, the leader gives each session one more SessionTTL.
 func (v *Facts) expiredForWitness(e Note) bool {
 	o := v.WitnessOutage
 	return o != nil && e.At.After(o.From) && !e.At.After(o.To.Add(seconds(v.SessionTTL)))
@@ -172,7 +173,7 @@ func (v *Facts) witnessShared() {
 	case v.Proven:
 		f.Text = "Another cluster is using the witness record, so this one is running without it." + names
 		v.warn("another service is using the witness", f)
-	case v.lacksLeaderFor(advice.GoneAfter): // a new process sees beats before it has joined
+	case v.lacksLeaderFor(advice.GoneAfter): // a new process sees heartbeats before joining
 		f.Text = "A cluster is using the witness record, and " + v.From + " cannot join it." + names
 		f.Help += " If these processes belong to this service, check the secret and the network."
 		v.alarm(noLocks, f)
