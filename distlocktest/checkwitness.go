@@ -40,7 +40,7 @@ type witnessCheck struct {
 	w distlock.Witness
 }
 
-// store swaps record in, and returns its version.
+// store writes record with Swap, and returns the new version.
 func (c witnessCheck) store(group, version, record string) string {
 	c.t.Helper()
 	next, swapped, err := c.w.Swap(c.t.Context(), group, version, []byte(record))
@@ -50,7 +50,7 @@ func (c witnessCheck) store(group, version, record string) string {
 	return next
 }
 
-// refuses checks that a swap with a version that is not the current one does nothing.
+// refuses checks that Swap rejects a version that isn't current.
 func (c witnessCheck) refuses(group, version string) {
 	c.t.Helper()
 	if _, swapped, err := c.w.Swap(c.t.Context(), group, version, []byte(`{"stale":true}`)); swapped || err != nil {
@@ -93,7 +93,7 @@ func (c witnessCheck) race(group string) {
 		var wg sync.WaitGroup
 		start := make(chan struct{})
 		for i := range racers {
-			wg.Go(func() { // ends with the call
+			wg.Go(func() { // exits when Swap returns
 				record := fmt.Sprintf(`{"round":%d,"racer":%d}`, round, i)
 				<-start
 				next, swapped, err := c.w.Swap(c.t.Context(), group, version, []byte(record))

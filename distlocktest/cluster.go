@@ -25,13 +25,13 @@ const port = ":7950"
 type Cluster struct {
 	harness
 	net     *simnet.Net
-	peers   []string     // the addresses of the processes that New has started
-	skipped atomic.Int64 // the sum of the calls of Skip, as a time.Duration
+	peers   []string     // addresses of the processes started by New
+	skipped atomic.Int64 // total time skipped, as a time.Duration
 
 	mu        sync.Mutex // guards the fields below
 	processes []*process
-	reasons   []func() error // why each run of a process has stopped
-	cut       []string       // the hosts in all calls of Cut since the last Heal
+	reasons   []func() error // each returns the error that stopped one process run
+	cut       []string       // hosts passed to Cut since the last Heal
 }
 
 // New starts n in-memory processes and blocks until they can all acquire locks and every voter is
@@ -44,7 +44,7 @@ func New(t testing.TB, n int, change ...func(i int, c *distlock.Config)) *Cluste
 		t.Fatalf("distlocktest: New needs at least one process, not %d", n)
 	}
 	c := &Cluster{harness: newHarness(t), net: simnet.New(1)}
-	if !c.virtual { // in a bubble, the delay lets time pass during a loop of lock calls
+	if !c.virtual { // in a bubble, keep the delay so that time advances in lock loops
 		c.net.SetDelays(0, 0)
 	}
 	for i := range n {
@@ -56,14 +56,14 @@ func New(t testing.TB, n int, change ...func(i int, c *distlock.Config)) *Cluste
 			f(i, &p.config)
 		}
 	}
-	// Cleanups run in reverse order. So the processes stop before the test removes a directory that
-	// change has made with t.TempDir, which Windows refuses while a file in it is open.
+	// Cleanups run in reverse order, so registering this last stops the processes before any t.TempDir
+	// created by change is removed. Windows can't remove a directory that contains an open file.
 	t.Cleanup(c.stop)
 	c.start(firstStart, c.all()...)
 	return c
 }
 
-// add creates a process on a new host, and completes cfg for that host.
+// add creates a process on a new host, and fills in cfg's host-specific fields.
 func (c *Cluster) add(cfg distlock.Config) *process {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -81,14 +81,14 @@ func (c *Cluster) add(cfg distlock.Config) *process {
 	p.hooks.FenceFloor = fenceFloor
 	p.hooks.Applied = noteFences
 	c.processes = append(c.processes, p)
-	c.net.Host(p.host.IP) // a partition affects only the hosts that the network knows
+	c.net.Host(p.host.IP) // register the host, since partitions only affect known hosts
 	for _, ip := range c.cut {
 		c.net.Cut(ip, p.host.IP)
 	}
 	return p
 }
 
-// startKind says whether processes found the cluster or return to it.
+// startKind indicates whether processes are bootstrapping the cluster or rejoining it.
 type startKind int
 
 const (
@@ -96,15 +96,15 @@ const (
 	restart
 )
 
-// start joins the processes concurrently and waits for their roles. The first error fails the test.
-// After a restart it also waits until another process may fail.
+// start joins the processes concurrently and waits for their roles to settle. The first error fails
+// the test. After a restart, it also waits until the cluster can tolerate another failure.
 func (c *Cluster) start(kind startKind, processes ...*process) {
 	c.t.Helper()
 	ctx, fail := context.WithCancelCause(context.Background())
 	defer fail(nil)
 	var wg sync.WaitGroup
 	for _, p := range processes {
-		wg.Go(func() { // ends with Join
+		wg.Go(func() { // exits when Join returns
 			if _, err := p.join(ctx, p.config); err != nil {
 				fail(fmt.Errorf("start %s: %w", p.config.Name, err))
 			}
@@ -114,7 +114,7 @@ func (c *Cluster) start(kind startKind, processes ...*process) {
 	if err := context.Cause(ctx); err != nil {
 		c.t.Fatalf("distlocktest: %v", err)
 	}
-	// Wait for gossip first. The leader would otherwise cache an incomplete plan of the roles.
+	// Wait for gossip first. Otherwise the leader would cache an incomplete role assignment.
 	for _, p := range processes {
 		c.await(func() error { return p.lists(len(processes)) })
 	}
@@ -123,7 +123,7 @@ func (c *Cluster) start(kind startKind, processes ...*process) {
 	}
 }
 
-// intact reports whether all processes that may vote run and are connected.
+// intact reports whether all potential voters are running and nothing is partitioned.
 func (c *Cluster) intact() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -145,8 +145,9 @@ func (c *Cluster) stop() {
 	}
 }
 
-// checkForPanic makes the test fail at its end if reason then returns a panic. A panic only stops
-// the distlock.Cluster, which the code under test may not even notice.
+// checkForPanic registers reason to be called when the test finishes, and fails the test if it
+// reports a panic. A panic only stops the distlock.Cluster, which the code under test may not even
+// notice.
 func (c *Cluster) checkForPanic(reason func() error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -274,7 +275,7 @@ func (c *Cluster) Skip(d time.Duration) {
 	<-time.After(skipPause)
 }
 
-// skipPause is enough for the commits with which a job begins or ends a run.
+// skipPause is long enough for the commits that start or finish a job run.
 const skipPause = 250 * time.Millisecond
 
 // Now returns the cluster's wall clock, which is time.Now plus all the time skipped. Ticks use this

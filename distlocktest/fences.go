@@ -7,11 +7,11 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// greatestFence is the greatest fence that any test of this program has been granted. It is global,
-// because a database that the tests share is global too.
+// greatestFence is the highest fencing token granted in any test in this process. It is global
+// because tests may share a database, whose guard remembers tokens from earlier tests.
 var greatestFence atomic.Uint64
 
-// noteFences raises greatestFence to the fences that an entry has granted.
+// noteFences advances greatestFence to the highest token that a log entry granted.
 func noteFences(r *raftfsm.Result) {
 	for _, o := range r.Outcomes {
 		for seen := greatestFence.Load(); o.Fence > seen && !greatestFence.CompareAndSwap(seen, o.Fence); {
@@ -20,11 +20,11 @@ func noteFences(r *raftfsm.Result) {
 	}
 }
 
-// fenceFloor returns a number that the fences of a new cluster must exceed. Fences begin at the
-// wall clock, but each synctest bubble begins in the year 2000. The system's own clock also covers
-// the earlier runs of this program.
+// fenceFloor returns a value that a new cluster's fencing tokens must exceed. Tokens normally start
+// from the wall clock, but in every synctest bubble that clock starts in the year 2000. We
+// therefore read the real system clock, which also covers earlier runs of the test binary.
 func fenceFloor() uint64 {
 	var now syscall.Timeval
-	_ = syscall.Gettimeofday(&now) // after an error, only this run counts
+	_ = syscall.Gettimeofday(&now) // on error, fall back to greatestFence
 	return max(greatestFence.Load(), uint64(now.Sec)*1e6+uint64(now.Usec))
 }

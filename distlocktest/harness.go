@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	realTTL    = 2 * time.Second  // the least SessionTTL
+	realTTL    = 2 * time.Second  // the minimum SessionTTL
 	virtualTTL = 10 * time.Second // the default SessionTTL
 
 	awaitTimeout = 2 * time.Minute // longer than any grace period
@@ -33,7 +33,7 @@ func newHarness(t testing.TB) harness {
 	}
 	h.log.CopyWarnings(t.Output())
 	t.Cleanup(func() {
-		h.log.CopyWarnings(nil) // a write after the end of the test would panic
+		h.log.CopyWarnings(nil) // writing after the test finishes would panic
 		if t.Failed() {
 			fmt.Fprintf(t.Output(), "distlocktest: logs from all processes:\n%s", h.log)
 		}
@@ -41,7 +41,7 @@ func newHarness(t testing.TB) harness {
 	return h
 }
 
-// note adds a step of the test to the log.
+// note logs a step taken by the test.
 func (h harness) note(format string, args ...any) { h.log.Add(-1, fmt.Sprintf(format, args...)) }
 
 // await polls check, at growing intervals, until it returns nil. After awaitTimeout, await fails

@@ -26,7 +26,7 @@ type Locker struct {
 // locker allows embedding the interface without an exported field.
 type locker = distlock.Locker
 
-// client is a process that consists only of a session.
+// client is a simulated process that has nothing but a session.
 type client struct {
 	locker
 	conn     memleader.Client
@@ -105,8 +105,8 @@ func (l *Locker) Pause() { l.inject("Pause", l.own.clock.Stop) }
 // locks may survive a pause shorter than 80% of SessionTTL.
 func (l *Locker) Resume() { l.inject("Resume", l.own.clock.Resume) }
 
-// inject calls change. It then connects exactly those processes that run and have a leader, and
-// waits until their sessions have noticed.
+// inject calls change, and then connects or disconnects each process: it is connected only if it
+// isn't paused and there is a leader. inject waits until the sessions have noticed.
 func (l *Locker) inject(name string, change func()) {
 	l.note("%s()", name)
 	clients := []*client{l.own, l.other}

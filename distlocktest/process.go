@@ -16,7 +16,7 @@ import (
 // callTimeout limits one call to the leader, which the test may have disconnected.
 const callTimeout = 250 * time.Millisecond
 
-// process is one process of a Cluster, through all its restarts.
+// process is one of a Cluster's processes. It persists across restarts.
 type process struct {
 	checkForPanic func(reason func() error) // see Cluster.checkForPanic
 
@@ -34,12 +34,12 @@ type run struct {
 	returned chan struct{} // closed when the call has returned
 }
 
-// join is distlock.JoinContext on the host of p.
+// join is like distlock.JoinContext, but runs on p's host.
 func (p *process) join(ctx context.Context, cfg distlock.Config) (*distlock.Cluster, error) {
 	return p.launch(ctx, cfg, node.Reveal(&cfg).JoinIn)
 }
 
-// start is distlock.Start on the host of p.
+// start is like distlock.Start, but runs on p's host.
 func (p *process) start(cfg distlock.Config) (*distlock.Cluster, error) {
 	return p.launch(context.Background(), cfg, node.Reveal(&cfg).StartIn)
 }
@@ -72,7 +72,7 @@ func (p *process) launch(
 	return c, nil
 }
 
-// running returns the Cluster of p, or nil if p has stopped or is still in Join.
+// running returns p's Cluster, or nil if p has stopped or is still in Join.
 func (p *process) running() *distlock.Cluster {
 	if c := p.cluster.Load(); c != nil && c.Err() == nil {
 		return c
@@ -80,7 +80,8 @@ func (p *process) running() *distlock.Cluster {
 	return nil
 }
 
-// kill stops p, also during Join. It closes the sockets first, so that no peer is notified.
+// kill stops p, even if it is still in Join. It closes the sockets first, so that p can't notify
+// its peers.
 func (p *process) kill() {
 	if r := p.run.Load(); r != nil {
 		p.host.Kill(r.instance)
@@ -93,21 +94,22 @@ func (p *process) kill() {
 	p.host.Resume()
 }
 
-// down reports whether the test has killed or paused p, and p could be a voter.
+// down reports whether p is a potential voter that the test has killed or paused.
 func (p *process) down() bool {
 	r := p.run.Load()
 	return !p.config.NoVote && r != nil && (r.instance.Stopped() || p.host.Clock.Stopped())
 }
 
-// checkDeadlines makes p read its clock, so that the locks of an expired session end now.
+// checkDeadlines makes p read its clock, so that it loses its locks immediately if its session has
+// expired.
 func (p *process) checkDeadlines() {
 	if c := p.running(); c != nil {
 		node.Reveal(&p.config).Inspect(c).Sessions.Ready()
 	}
 }
 
-// leads reports whether p is the leader. A disconnected leader needs time to step down, so leads
-// also requires a commit.
+// leads reports whether p is the leader. A partitioned leader takes a while to step down, so leads
+// also checks that p can commit.
 func (p *process) leads() bool {
 	c := p.running()
 	namesItself := func() bool { s := c.Status(); return s.Leader == s.Name }
@@ -130,8 +132,9 @@ func (p *process) lists(n int) error {
 	return nil
 }
 
-// settled returns nil if p can take locks, and the leader plans no change of its role. If
-// spare is true, the cluster must also be able to lose a process, as for the first 200 of /readyz.
+// settled returns nil if p can acquire locks and the leader doesn't plan to change its role. If
+// spare is true, the cluster must also be able to tolerate a failure, as /readyz requires before it
+// first returns 200.
 func (p *process) settled(spare bool) error {
 	c := p.cluster.Load()
 	s := c.Status()
@@ -154,8 +157,8 @@ func (p *process) settled(spare bool) error {
 	return nil
 }
 
-// hostWitness is the witness as one instance reaches it: not while it is paused, or after its
-// death.
+// hostWitness wraps the witness for one instance, and fails calls while that instance is paused or
+// dead.
 type hostWitness struct {
 	distlock.Witness
 	clock    *simhost.Clock

@@ -24,7 +24,7 @@ type Witness struct {
 	versions int
 	calls    int
 	fault    witnessFault
-	changed  chan struct{} // closed when fault changes; nil if no call hangs
+	changed  chan struct{} // closed when fault changes; nil if no call is hanging
 }
 
 type witnessRecord struct {
@@ -104,7 +104,7 @@ func (w *Witness) Swap(ctx context.Context, group, version string, record []byte
 	return next, swapped, nil
 }
 
-// beginLocked applies the fault to one call. It releases w.mu while the call hangs.
+// beginLocked applies the current fault to a call. It releases w.mu while the call hangs.
 func (w *Witness) beginLocked(ctx context.Context) error {
 	w.calls++
 	for w.fault == hanging && ctx.Err() == nil {

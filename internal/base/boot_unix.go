@@ -29,5 +29,6 @@ func (boot) Now() time.Duration {
 	return time.Duration(ts.Nano())
 }
 
-// systemCall marks the clock for NewEstimate. Go has no fast path (vDSO) for this clock.
+// systemCall tells NewEstimate that reading this clock is expensive. Go has no vDSO fast path for
+// it.
 func (boot) systemCall() {}

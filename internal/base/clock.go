@@ -15,21 +15,21 @@ func MonotonicClock() Clock { return monotonic{time.Now()} }
 
 func (m monotonic) Now() time.Duration { return time.Since(m.start) }
 
-// maxAge is how long an Estimate builds on one reading of its source. It is also the greatest error
-// of the Estimate, so it is far below any SessionTTL.
+// maxAge is how long an Estimate extrapolates from one reading of its source. It is also the
+// Estimate's maximum error, so it is far below any SessionTTL.
 const maxAge = time.Millisecond
 
-// Estimate reads a Clock with few system calls. Use it to check whether a deadline has passed, and
-// never to set one. It is not safe for concurrent use.
+// Estimate reads a Clock with fewer system calls. It can run slightly ahead, so use it to check
+// whether a deadline has passed, but never to set one. It is not safe for concurrent use.
 //
-// It adds the time on Go's clocks to a recent reading. A suspension moves the wall clock, and so
-// forces a new reading. If the wall clock is set back by just the length of the suspension, the
-// monotonic clock forces the reading within maxAge.
+// It extrapolates from a recent reading using Go's wall and monotonic clocks. A suspension advances
+// the wall clock, which forces a new reading. Even if the wall clock is set back by exactly the
+// length of the suspension, the monotonic clock forces one within maxAge.
 type Estimate struct {
 	source Clock
 	cheap  func() (wall, mono time.Duration) // nil if source needs no system call
 
-	wall, mono time.Duration // read just before reading
+	wall, mono time.Duration // Go's clocks, sampled just before reading was taken
 	reading    time.Duration
 }
 
@@ -46,7 +46,7 @@ func NewEstimate(source Clock) *Estimate {
 	return e
 }
 
-// UpperBound returns a time that is not behind the source, and less than maxAge ahead of it.
+// UpperBound returns a time that is never behind the source and less than maxAge ahead of it.
 func (e *Estimate) UpperBound() time.Duration {
 	if e.cheap == nil {
 		return e.source.Now()

@@ -51,5 +51,6 @@
 // memberlist main loops never wait for it.
 //
 // Anything above debug level is meant for the on-call engineer. NewRaftLog decides which Raft
-// messages qualify. Repeats and KeyedRepeats keep persistent conditions from flooding the log.
+// messages qualify. LogLimiter and KeyedLogLimiter keep persistent conditions from flooding the
+// log.
 package base

@@ -28,8 +28,8 @@ var (
 // OvertakenError is an ErrStaleFence caused by a newer token for the same key, not by an eviction
 // floor. Released versions of redisfence and s3fence construct it, so keep its name and fields.
 type OvertakenError struct {
-	// Key is the key of the lock. It is "" for a store that knows only its own names, such as those
-	// of objects. The fence alone then identifies the lock.
+	// Key is the lock's key. It is "" for a store that only knows its own identifiers, such as object
+	// names, in which case the fencing token alone identifies the lock.
 	Key             string
 	Fence, Admitted uint64
 }
@@ -45,10 +45,10 @@ func (e *OvertakenError) Error() string {
 // Unwrap returns ErrStaleFence.
 func (*OvertakenError) Unwrap() error { return ErrStaleFence }
 
-// heldError is ErrHeld, which matches ErrBusy without repeating its text.
+// heldError is the type of ErrHeld. It matches ErrBusy without repeating that error's message.
 type heldError struct{}
 
 func (heldError) Error() string { return "held by another" }
 
-// Is implements the interface that errors.Is uses.
+// Is makes errors.Is(ErrHeld, ErrBusy) true.
 func (heldError) Is(target error) bool { return target == ErrBusy }

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Jitter returns a random duration from 0 up to, but not including, limit. It returns 0 if limit is
-// not positive, where rand.N panics.
+// Jitter returns a random duration in [0, limit). Unlike rand.N, which would panic, it returns 0 if
+// limit isn't positive.
 func Jitter(limit time.Duration) time.Duration {
 	if limit <= 0 {
 		return 0

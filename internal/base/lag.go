@@ -9,39 +9,40 @@ import (
 )
 
 const (
-	// MaxExtension bounds the time by which a Lag extends a timeout. Without a bound, a process
-	// that was suspended for an hour would afterwards wait for hours for a dead leader.
+	// MaxExtension caps how much a Lag extends a timeout. Without a cap, a process that was suspended
+	// for an hour would then wait hours for a dead leader.
 	MaxExtension = 5 * time.Second
-	// lagPeriod is the length of a period of samples. The lag is the greatest sample of the current
-	// and the previous period, so a sample counts for up to two periods while further samples arrive.
+	// lagPeriod is the length of a sampling period. The lag is the highest sample in the current and
+	// previous periods, so as long as samples keep arriving, each one applies for up to two periods.
 	lagPeriod = time.Second
-	// busyLap is the lap of the run queue from which a process is busy. A message then waits longer
-	// for a processor than for the network.
+	// busyLatency is the run-queue latency at which a process is considered busy. At that point a
+	// message waits longer for a CPU than for the network.
 	busyLap = RoundTrip
 )
 
-// Lag measures how long a goroutine of this process waits for a processor. It is the library's one
-// reaction to overload: a process that is late itself gives the others more time. The idea is the
-// "local health" of Lifeguard (Dadgar et al., 2018).
+// Lag measures scheduling lag: how long this process's goroutines wait for a CPU. It is the
+// library's only response to overload. A process that is running late itself gives the others more
+// time, an idea taken from Lifeguard's "local health" (Dadgar et al., 2018).
 //
-// A goroutine that the network wakes goes to the end of Go's run queue. So each message that a
-// process waits for costs one lag, and a timeout grows by one lag for each such hop.
+// A goroutine woken by the network goes to the back of Go's run queue. Every message that a process
+// waits for is therefore delayed by the lag, and a timeout is extended by that amount for each hop.
 //
-// The zero Lag is ready for use, and safe for concurrent use. A nil Lag reports no lag.
+// The zero Lag is ready to use and safe for concurrent use. A nil Lag reports no lag.
 type Lag struct {
-	// Yield, if not nil, replaces runtime.Gosched. A simulation has no run queue, and sleeps here.
+	// Yield, if not nil, replaces runtime.Gosched. Simulations have no real run queue, so they sleep
+	// here instead.
 	Yield func()
 
-	lap atomic.Int64 // see LapTime
+	lap atomic.Int64 // see RunQueueLatency
 
 	mu                sync.Mutex    // guards the fields below
 	began             time.Time     // when the current period began
-	current, previous time.Duration // the greatest delay in each of the last two periods
-	lateFrom          time.Time     // when the last delay began that was at least half of the lag
+	current, previous time.Duration // the longest delay in each of the last two periods
+	lateFrom          time.Time     // start of the last delay of at least half the lag
 }
 
-// Note records how late a timer has woken its goroutine. That shows a process that was stopped, for
-// example by a CPU limit.
+// Note records how late a timer woke its goroutine, given when it was due. This detects a process
+// that was paused, for example by CPU throttling.
 func (l *Lag) Note(due time.Time) {
 	if l == nil {
 		return
@@ -60,7 +61,7 @@ func (l *Lag) Note(due time.Time) {
 	}
 }
 
-// LateSince reports whether a delay of at least half the present lag has begun after t.
+// LateSince reports whether a delay of at least half the current lag started after t.
 func (l *Lag) LateSince(t time.Time) bool {
 	if l == nil {
 		return false
@@ -70,10 +71,10 @@ func (l *Lag) LateSince(t time.Time) bool {
 	return l.lateFrom.After(t)
 }
 
-// Measure calls Note, lets all runnable goroutines run, and records how long that takes. Note alone
-// misses busy goroutines, because Go runs a goroutine that a timer has woken before them. Call
-// Measure before you act on a timeout, because the goroutine that reads the answer may be one of
-// those that wait.
+// Measure calls Note, then yields to all runnable goroutines and records how long that took. Note
+// alone misses CPU-bound goroutines, because Go runs a goroutine woken by a timer ahead of them.
+// Call Measure before acting on a timeout, because the goroutine that would read the response may
+// still be in the run queue.
 func (l *Lag) Measure(due time.Time) {
 	if l == nil {
 		runtime.Gosched()
@@ -86,9 +87,9 @@ func (l *Lag) Measure(due time.Time) {
 	l.Note(began)
 }
 
-// Delay lets all runnable goroutines run, and returns the time since a timer was due. A message
-// that arrived at that moment has waited as long. Delay records nothing, so it extends no
-// timeout.
+// Delay yields to all runnable goroutines and returns the time since a timer was due. A message
+// that arrived at that moment would have waited just as long. Delay records nothing, so it doesn't
+// extend any timeout.
 func (l *Lag) Delay(due time.Time) time.Duration {
 	if l == nil {
 		return 0
@@ -105,8 +106,8 @@ func (l *Lag) yield() {
 	}
 }
 
-// Watch calls Measure regularly until ctx ends. It does so more often in a busy process, so that
-// IsBusy is false soon after the load has ended.
+// Watch calls Measure periodically until ctx is done. It measures more often while the process is
+// busy, so that IsBusy turns false soon after the load drops.
 func (l *Lag) Watch(ctx context.Context) {
 	timer := time.NewTimer(Idle)
 	defer timer.Stop()
@@ -125,7 +126,7 @@ func (l *Lag) Watch(ctx context.Context) {
 	}
 }
 
-// LapTime returns how long the latest Measure has waited for the other runnable goroutines.
+// RunQueueLatency returns how long the latest Measure waited for the other runnable goroutines.
 func (l *Lag) LapTime() time.Duration {
 	if l == nil {
 		return 0
@@ -133,11 +134,12 @@ func (l *Lag) LapTime() time.Duration {
 	return time.Duration(l.lap.Load())
 }
 
-// IsBusy reports whether a lap of the run queue takes so long that a goroutine on the path of a
-// lock should avoid the end of that queue.
+// IsBusy reports whether run-queue latency is so high that goroutines on the lock path should avoid
+// going to the back of the queue.
 func (l *Lag) IsBusy() bool { return l.LapTime() >= busyLap }
 
-// Extension returns the time by which to extend the timeout of something that takes so many hops.
+// Extension returns how much to extend the timeout of an operation that takes the given number of
+// message hops.
 func (l *Lag) Extension(hops int) time.Duration {
 	if l == nil {
 		return 0
@@ -147,8 +149,8 @@ func (l *Lag) Extension(hops int) time.Duration {
 	return min(time.Duration(hops)*max(l.current, l.previous), MaxExtension)
 }
 
-// NextTick returns the next multiple of d on the wall clock. Polls that wait for it share their
-// wake-ups, which are most of the cost of an idle process.
+// NextTick returns the next multiple of d on the wall clock. Pollers that align to it wake up
+// together, which matters because wake-ups are most of an idle process's cost.
 func NextTick(d time.Duration) time.Time {
 	now := time.Now()
 	return now.Add(now.Truncate(d).Add(d).Sub(now)) // keeps the monotonic reading

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// maxQueuedLogs is how many records are queued while the handler is busy. Further records are
-// dropped, and a later record reports their number.
+// maxQueuedLogs is how many records can be queued while the handler is busy. Any more are dropped,
+// and a later record reports how many.
 const maxQueuedLogs = 1024
 
 // LogQueue queues records for a handler. It preserves their order and their timestamps.
@@ -20,7 +20,7 @@ type LogQueue struct {
 
 	mu      sync.Mutex // guards the fields below; the handler is never called under it
 	queue   []queuedRecord
-	dropped int // dropped records that are not reported yet
+	dropped int // dropped records not yet reported
 	closed  bool
 }
 
@@ -33,7 +33,7 @@ type queuedRecord struct {
 // NewLogQueue returns a LogQueue for h. The caller must call Close.
 func NewLogQueue(spawner *Spawner, h slog.Handler) *LogQueue {
 	l := &LogQueue{spawner: spawner, handler: h, wake: make(chan struct{}, 1), done: make(chan struct{})}
-	spawner.Go(l.run) // ends after Close, once the current call of the handler returns
+	spawner.Go(l.run) // exits after Close, once the current handler call returns
 	return l
 }
 
@@ -90,15 +90,15 @@ func (l *LogQueue) run() {
 	}
 }
 
-// handle passes one record on. The queue outlives a panic of the handler, so that the log can still
-// say why the Cluster stops.
+// handle passes one record to its handler. The queue survives a handler panic, so that we can still
+// log why the Cluster is stopping.
 func (l *LogQueue) handle(s queuedRecord) {
 	defer l.spawner.Catch(nil)
 	_ = s.to.Handle(context.Background(), s.record) // a logging error cannot be reported
 }
 
-// next removes and returns the oldest record. If the queue is empty, it returns a record that
-// reports the dropped ones. ok is false if there are none of these either.
+// next removes and returns the oldest record. If the queue is empty but records were dropped, it
+// returns a record that reports them. Otherwise ok is false.
 func (l *LogQueue) next() (s queuedRecord, ok, closed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -121,7 +121,7 @@ func (l *LogQueue) next() (s queuedRecord, ok, closed bool) {
 	return queuedRecord{}, false, l.closed
 }
 
-// queueHandler queues records in log for the handler to.
+// queueHandler is a slog.Handler that queues records in log, to be delivered to the handler in to.
 type queueHandler struct {
 	log *LogQueue
 	to  slog.Handler

@@ -4,13 +4,14 @@ import "context"
 
 type earlierCallsKey struct{}
 
-// WithEarlierCalls returns the context for a call of a store that may overlap earlier ones. count
-// returns how many of those still run.
+// WithEarlierCalls returns a context for a store call that may overlap earlier calls. count must
+// return how many of those are still running.
 func WithEarlierCalls(ctx context.Context, count func() int) context.Context {
 	return context.WithValue(ctx, earlierCallsKey{}, count)
 }
 
-// EarlierCalls returns how many calls still run that the caller has begun before that of ctx.
+// EarlierCalls returns how many of the caller's earlier store calls are still running, or 0 if ctx
+// didn't come from WithEarlierCalls.
 func EarlierCalls(ctx context.Context) int {
 	if count, ok := ctx.Value(earlierCallsKey{}).(func() int); ok {
 		return count()

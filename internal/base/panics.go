@@ -8,28 +8,28 @@ import (
 	"strings"
 )
 
-// ErrPanic matches the error for a panic that was caught.
+// ErrPanic matches any error that represents a recovered panic.
 var ErrPanic = errors.New("panic")
 
-// IsFatalPanic is nil in every program. Only package harness/fatalpanics sets it, before the tests
-// begin: many tests allow a Cluster to stop, and would otherwise pass after a panic.
+// IsFatalPanic is nil in production. Only package harness/fatalpanics sets it, before tests start,
+// because many tests tolerate a stopped Cluster and would otherwise pass despite a panic.
 var IsFatalPanic func(value any) bool
 
-// panicError leaves the stack out of its text, because the error of every later call wraps it, and
-// applications often send those to their clients.
+// panicError omits the stack trace from its message, because every later call returns an error that
+// wraps it, and applications often pass those on to their clients.
 type panicError struct {
 	cause    error
-	function string // the function that has panicked
+	function string // the function that panicked
 	stack    []byte
 }
 
 func (e *panicError) Error() string   { return fmt.Sprintf("panic: %v (in %s)", e.cause, e.function) }
 func (e *panicError) Unwrap() []error { return []error{ErrPanic, e.cause} }
 
-// PanicError returns the error for a value that the caller has just recovered. The error matches
-// ErrPanic, and the value too if that is an error.
+// PanicError converts a value that the caller just recovered into an error. The error matches
+// ErrPanic, and also the value itself if that is an error.
 func PanicError(value any) error {
-	if passedOn, ok := value.(*panicError); ok { // from the goroutine that the caller has waited for
+	if passedOn, ok := value.(*panicError); ok { // re-panicked on behalf of another goroutine
 		return passedOn
 	}
 	if IsFatalPanic != nil && IsFatalPanic(value) {
@@ -42,7 +42,7 @@ func PanicError(value any) error {
 	return &panicError{cause: cause, function: panickingFunction(), stack: debug.Stack()}
 }
 
-// panickingFunction returns the function outside the runtime that has begun the current panic.
+// panickingFunction returns the name of the non-runtime function that started the current panic.
 func panickingFunction() string {
 	callers := make([]uintptr, 32)
 	frames := runtime.CallersFrames(callers[:runtime.Callers(0, callers)])
@@ -56,7 +56,7 @@ func panickingFunction() string {
 	}
 }
 
-// WithStack adds the stack to the text of err, if err wraps a panic.
+// WithStack appends the stack trace to err's message if err wraps a panic.
 func WithStack(err error) error {
 	var panicked *panicError
 	if !errors.As(err, &panicked) {

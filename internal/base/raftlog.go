@@ -13,23 +13,23 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// NewRaftLog returns the logger for Raft. Raft warns of ordinary events, such as elections, so its
-// messages become debug messages. An error becomes a warning, at most once a minute, with two
-// exceptions. Ordinary errors stay at debug level, because this library reports missing servers
-// itself. So do errors that contain the text of one of known: those were logged before, or belong
-// to an orderly stop. If l is nil, nothing is logged.
+// NewRaftLog returns the logger for Raft. Raft warns about routine events such as elections, so we
+// log its messages at debug level. Its errors become warnings, each at most once a minute, with two
+// exceptions that stay at debug level. One is routine errors, because this library reports missing
+// servers itself. The other is errors containing the message of an error in known, which were
+// either already logged or are part of an orderly shutdown. If l is nil, nothing is logged.
 func NewRaftLog(l *slog.Logger, known ...error) hclog.Logger {
 	if l == nil {
 		return hclog.NewNullLogger()
 	}
-	// The level turns off only hclog's own output. A sink receives all messages, unformatted.
+	// The level only disables hclog's own output. Sinks still receive every message, unformatted.
 	intercept := hclog.NewInterceptLogger(&hclog.LoggerOptions{Level: hclog.Off, Output: io.Discard})
 	intercept.RegisterSink(&raftSink{to: l.Handler(), known: known})
 	return intercept
 }
 
-// raftAdvice ends each warning of Raft. Errors about other servers stay at debug level, so the
-// usual cause is the local disk. The repair is urgent: while snapshots fail, the log grows until
+// raftAdvice is appended to every Raft warning. Errors about other servers stay at debug level, so
+// the usual cause is the local disk. Fixing it is urgent: while snapshots fail, the log grows until
 // the disk is full and the process stops.
 const raftAdvice = "; if this persists, check the DataDir disk promptly, since it is usually full or read-only"
 
@@ -65,8 +65,8 @@ func (s *raftSink) Accept(_ string, level hclog.Level, msg string, args ...any) 
 	_ = s.to.Handle(ctx, r) // a logging error cannot be reported
 }
 
-// needsAttention reports whether an error of Raft is neither known nor ordinary. It has to compare
-// texts, because Raft's log has no codes. A wrong result changes only the level of a line.
+// needsAttention reports whether a Raft error is neither known nor routine. It has to compare
+// strings, because Raft's log messages have no codes. A wrong result only affects the log level.
 func (s *raftSink) needsAttention(msg string, attrs []slog.Attr) bool {
 	connectionBroke := msg == "failed to decode incoming command" || msg == "failed to flush response"
 	if connectionBroke {
@@ -75,22 +75,22 @@ func (s *raftSink) needsAttention(msg string, attrs []slog.Attr) bool {
 	return !slices.ContainsFunc(attrs, func(a slog.Attr) bool { return isOrdinary(a) || s.isKnown(a) })
 }
 
-// isOrdinary reports whether an attribute shows that an error is about a call to another server, or
-// about a log entry that a snapshot has replaced. In the second case the follower gets the
-// snapshot.
+// isOrdinary reports whether an attribute marks an error as routine: either a call to another
+// server failed, or a log entry was compacted into a snapshot. In the second case the follower
+// simply receives the snapshot.
 func isOrdinary(a slog.Attr) bool {
 	namesServer := a.Key == "peer" || a.Key == "target"
 	entryIsReplaced := a.Key == "error" && a.Value.String() == "log not found"
 	return namesServer || entryIsReplaced
 }
 
-// isKnown reports whether an attribute contains the text of one of the known errors.
+// isKnown reports whether an attribute contains the message of a known error.
 func (s *raftSink) isKnown(a slog.Attr) bool {
 	return slices.ContainsFunc(s.known, func(err error) bool { return strings.Contains(a.Value.String(), err.Error()) })
 }
 
-// raftAttrs pairs hclog's alternating keys and values. It formats errors and Stringers at once,
-// because the handler runs later, when Raft may have changed them.
+// raftAttrs pairs up hclog's alternating keys and values. It formats errors and Stringers
+// immediately, because Raft may have changed them by the time the handler runs.
 func raftAttrs(args []any) (attrs []slog.Attr) {
 	for pair := range slices.Chunk(args, 2) {
 		key, value := hclog.MissingKey, pair[len(pair)-1]

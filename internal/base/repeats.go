@@ -6,21 +6,21 @@ import (
 	"time"
 )
 
-// The shortest and the longest pause of Repeats.
+// The minimum and maximum intervals of a LogLimiter.
 const (
-	firstRepeat = 30 * time.Second // soon shows that the condition lasts
-	lastRepeat  = 10 * time.Minute // a long outage costs six lines in an hour
+	firstRepeat = 30 * time.Second // shows early on that the condition persists
+	lastRepeat  = 10 * time.Minute // a long outage costs six lines per hour
 )
 
-// Repeats decides when a message about a condition that lasts is logged again: after 30 seconds,
-// then after twice as long each time, at most ten minutes. The zero value logs at once. It is not
-// safe for concurrent use.
+// LogLimiter rate-limits the log message for a persistent condition. It allows a repeat after 30
+// seconds, and doubles the interval each time, up to ten minutes. The zero value allows the first
+// message immediately. It is not safe for concurrent use.
 type Repeats struct {
 	last time.Time
-	wait time.Duration // from last to the next message
+	wait time.Duration // interval from last to the next message
 }
 
-// Due reports whether the message is to be logged now.
+// Allow reports whether the message should be logged now, and if so assumes that it is.
 func (r *Repeats) Due(now time.Time) bool {
 	since := now.Sub(r.last)
 	if since < r.wait {
@@ -38,23 +38,24 @@ func (r *Repeats) Due(now time.Time) bool {
 
 const maxRepeatKeys = 64
 
-// KeyedRepeats is Repeats for many conditions, each with a key. The pause is ReminderInterval. At
-// most 64 keys are logged in a minute, because a key may contain an address, and an outsider can
-// have many. So keep such keys apart from those of important messages. The zero value is ready for
-// use, and safe for concurrent use.
+// KeyedLogLimiter rate-limits the log messages for many conditions, allowing one per key every
+// ReminderInterval. At most 64 keys are logged per minute, because a key may contain an address and
+// an unauthenticated peer can have many. Use a separate limiter for such keys, so that they can't
+// crowd out important messages. The zero value is ready to use and safe for concurrent use.
 type KeyedRepeats struct {
 	mu   sync.Mutex // guards last
 	last map[string]time.Time
 }
 
-// Due reports whether the message with key is to be logged now.
+// Allow reports whether the message for key should be logged now, and if so assumes that it is.
 func (r *KeyedRepeats) Due(now time.Time, key string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if at, ok := r.last[key]; ok && now.Sub(at) < ReminderInterval {
 		return false
 	}
-	// A key keeps its place past its next message, so new keys cannot displace a lasting condition.
+	// Keep each key until after its next message is due, so that new keys can't displace a persistent
+	// condition.
 	maps.DeleteFunc(r.last, func(_ string, at time.Time) bool { return now.Sub(at) >= 2*ReminderInterval })
 	if _, known := r.last[key]; !known && len(r.last) >= maxRepeatKeys {
 		return false

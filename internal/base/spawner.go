@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// Spawner starts all goroutines and timer callbacks of one Cluster, and catches their panics. Go
-// ends the whole process after a panic that nobody recovers, and that process is the application's.
-// The Cluster waits for Panicked, and then stops.
+// Spawner starts all of a Cluster's goroutines and timer callbacks, and recovers their panics. An
+// unrecovered panic would crash the whole application. Instead, the Cluster watches Panicked and
+// shuts down.
 //
-// A goroutine that panics delivers no result. So it must wake its waiters in a deferred call, and
-// they must not take the missing result for a success.
+// A goroutine that panics delivers no result. It must therefore wake its waiters in a deferred
+// call, and they must not mistake the missing result for success.
 //
-// A nil Spawner catches nothing, so a panic fails the test of a single part.
+// A nil Spawner recovers nothing, so a panic fails a unit test as usual.
 type Spawner struct {
 	once     sync.Once
 	err      error // written before panicked is closed
@@ -23,10 +23,11 @@ type Spawner struct {
 // NewSpawner returns a Spawner that has caught no panic.
 func NewSpawner() *Spawner { return &Spawner{panicked: make(chan struct{})} }
 
-// WaitGroup counts the goroutines of Spawner.GoIn. Unlike a sync.WaitGroup, it cannot start any.
+// WaitGroup tracks the goroutines started by Spawner.GoIn. Unlike a sync.WaitGroup, it has no Go
+// method that would bypass the Spawner.
 type WaitGroup struct{ wg sync.WaitGroup }
 
-// Wait blocks until all goroutines of the group have ended, and their panics are recorded.
+// Wait blocks until all goroutines in the group have exited and their panics are recorded.
 func (g *WaitGroup) Wait() { g.wg.Wait() }
 
 // Go runs f on a new goroutine.
@@ -42,9 +43,9 @@ func (s *Spawner) GoIn(group *WaitGroup, f func()) {
 	}()
 }
 
-// GoForApplication is GoIn for a goroutine that runs the application's own work, such as a job. f
-// calls that work through own. A panic there is not caught, because the application expects it to
-// end the program, as on any goroutine that it has started itself.
+// GoForApplication is like GoIn, for a goroutine that runs application code such as a job. f must
+// call that code through own. A panic inside own isn't recovered, because the application expects
+// it to crash the program, as it would on any goroutine it started itself.
 func (s *Spawner) GoForApplication(group *WaitGroup, f func(own func(work func()))) {
 	group.wg.Add(1)
 	go func() {
@@ -63,24 +64,24 @@ func (s *Spawner) GoForApplication(group *WaitGroup, f func(own func(work func()
 	}()
 }
 
-// AfterFunc is time.AfterFunc.
+// AfterFunc is like time.AfterFunc, but recovers a panic in f.
 func (s *Spawner) AfterFunc(d time.Duration, f func()) *time.Timer {
 	return time.AfterFunc(d, func() { s.Run(f) })
 }
 
-// AfterDone is context.AfterFunc.
+// AfterDone is like context.AfterFunc, but recovers a panic in f.
 func (s *Spawner) AfterDone(ctx context.Context, f func()) (stop func() bool) {
 	return context.AfterFunc(ctx, func() { s.Run(f) })
 }
 
-// Run calls f on this goroutine, and returns also if f panics.
+// Run calls f on the current goroutine, and returns even if f panics.
 func (s *Spawner) Run(f func()) {
 	defer s.Catch(nil)
 	f()
 }
 
-// Catch must be deferred directly. It catches a panic of the deferring function, and stores the
-// error in err unless that is nil. Functions that Raft or memberlist call need it, because those
+// Catch recovers a panic in the function that defers it, and stores the error in *err unless err is
+// nil. It must be deferred directly. Callbacks invoked by Raft or memberlist need it, because those
 // libraries start their own goroutines.
 func (s *Spawner) Catch(err *error) {
 	if s != nil {

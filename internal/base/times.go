@@ -2,42 +2,45 @@ package base
 
 import "time"
 
-// The timeouts and intervals that several packages share. Use one only to wait for the very thing
-// that it describes. Any other duration is a number of its own, with its reason.
+// Timeouts and intervals shared by several packages. Only use one for exactly what it describes.
+// Any other duration should be its own constant, with its own rationale.
 //
-// Safety does not depend on these values, because deadlines and leases follow from the settings. A
-// value that is too short costs a retry or an election, and one that is too long delays a recovery.
+// Safety doesn't depend on these values, because deadlines and leases are derived from the
+// settings. A value that is too short costs a retry or an election, and one that is too long delays
+// recovery.
 const (
-	// RoundTrip is a generous time for a message and its answer in one region.
+	// RoundTrip is a generous estimate of a network round trip within one region.
 	RoundTrip = 25 * time.Millisecond
 
-	// PollInterval is the pause between two attempts or checks while somebody waits for the result.
-	// A person hardly notices it.
+	// PollInterval is the interval between attempts or checks while someone is waiting for the result.
+	// It is short enough that a person barely notices.
 	PollInterval = 100 * time.Millisecond
 
-	// ProbeTimeout is the time in which a healthy process answers a dial, or a question that needs
-	// neither its disk nor other processes. It covers one lost packet, which TCP repeats after 200 ms.
+	// ProbeTimeout is how long a healthy process may take to respond to a dial, or to a request that
+	// involves neither its disk nor other processes. It allows for one lost packet, which TCP
+	// retransmits after 200 ms.
 	ProbeTimeout = 500 * time.Millisecond
 
-	// RefreshInterval is the pause between two checks in the background, for which nobody waits.
+	// RefreshInterval is the interval between background checks that nobody is waiting for.
 	RefreshInterval = time.Second
 
-	// CallTimeout is the time for a call that may need a new connection, a disk or a commit.
+	// CallTimeout is the timeout for a call that may need a new connection, a disk write or a commit.
 	CallTimeout = 2 * time.Second
 
-	// TaskTimeout is the time for work that consists of several calls, such as a change of the voters.
+	// TaskTimeout is the timeout for work that takes several calls, such as changing the voters.
 	TaskTimeout = 5 * time.Second
 
-	// GossipDelay is the time in which gossip tells all members that a process has come or failed.
+	// GossipDelay is how long gossip takes to inform all members that a process joined or failed.
 	GossipDelay = 10 * time.Second
 
-	// ReminderInterval is the pause before the log repeats a warning whose cause lasts.
+	// ReminderInterval is how often a warning about a persistent condition is logged again.
 	ReminderInterval = time.Minute
 
-	// IncidentMemory is how long a process remembers trouble that is over, so that an operator who was
-	// alerted still finds it.
+	// IncidentMemory is how long a process remembers a resolved problem, so that an operator
+	// responding to an alert can still find it.
 	IncidentMemory = 10 * time.Minute
 
-	// Idle is the time of a timer that has nothing to wait for. Its end costs only a wake-up.
+	// Idle is the duration for a timer that has nothing to wait for. If it fires, the only cost is a
+	// spurious wake-up.
 	Idle = time.Hour
 )

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// Wake sends a token on ch, unless the send would block. On a nil channel Wake does nothing.
+// Wake sends a signal on ch unless the send would block. It does nothing on a nil channel.
 //
-// Give ch a capacity of 1. A busy receiver then finds the token later, and several calls merge into
-// one token. The receiver must therefore check all of its work after each token.
+// Give ch a capacity of 1. A busy receiver then picks up the signal later, and multiple calls
+// coalesce into one. The receiver must therefore check for all pending work after each signal.
 func Wake(ch chan<- struct{}) {
 	select {
 	case ch <- struct{}{}:
@@ -16,7 +16,7 @@ func Wake(ch chan<- struct{}) {
 	}
 }
 
-// Sleep waits for d, for wake, which may be nil, or for the end of ctx. It returns ctx.Err().
+// Sleep waits until d elapses, wake fires or ctx is done, and returns ctx.Err(). wake may be nil.
 func Sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) error {
 	select {
 	case <-time.After(d):

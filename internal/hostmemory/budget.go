@@ -2,30 +2,32 @@ package hostmemory
 
 import "time"
 
-// MaxState limits the bytes that the locks take, so that they cannot exhaust the memory which they
-// share with the application. Its default follows from the memory limit of the process, less "the
-// rest": the live heap without the locks. Each garbage collection measures that rest, so it
-// includes the application, and all that the estimate of the locks omits.
+// MaxState limits the memory used by locks, so that they can't exhaust the heap they share with the
+// application. Its default is derived from the process's memory limit minus the "other heap",
+// meaning the live heap excluding locks. We measure that after each garbage collection, so it
+// covers both the application and anything that our estimate for the locks misses.
 //
-// A lower MaxState frees no memory, but only stops the locks from growing. So it never falls below
-// what the locks take at that moment, plus some headroom. The application's own peak then stops no
-// traffic. The headroom only slows a fall and never raises MaxState, so the locks cannot creep up.
+// Lowering MaxState frees no memory; it only stops the locks from growing. We therefore never lower
+// it below the locks' current usage plus some headroom, so that a spike in the application's memory
+// doesn't block lock traffic. The headroom only slows a decrease and never increases MaxState, so
+// the locks can't creep upward.
 
 const (
-	// leastRest is what the log of a busy replica takes. It counts from the start, so that traffic
-	// alone does not lower MaxState.
+	// minOtherHeap is roughly the size of a busy replica's log. We reserve it from the start, so that
+	// traffic alone doesn't lower MaxState.
 	leastRest = 16 << 20
 
-	// peakPeriod is the least time for which a peak of the rest counts. The locks must not take the
-	// room that a swinging heap needs again. Go collects at least once in this time.
+	// peakPeriod is the minimum time that we remember a peak in the other heap, so that locks don't
+	// take memory that a fluctuating application will soon need again. Go collects garbage at least
+	// once per period.
 	peakPeriod = 2 * time.Minute
 )
 
-// Locks describes the memory of the locks in this process. It is zero without a replica.
+// Locks describes the memory used by locks in this process. It is zero if there is no replica.
 type Locks struct {
-	State     int64 // the bytes that MaxState limits
+	State     int64 // bytes counted against MaxState
 	Heap      int64 // the part of State that is in use now
-	Restoring bool  // the replica reads a snapshot, which takes an unknown part of the heap
+	Restoring bool  // the replica is loading a snapshot, whose heap usage is unknown
 }
 
 // A Budget computes the default MaxState. It is not safe for concurrent use.
@@ -34,31 +36,36 @@ type Budget struct {
 	durable  bool
 	maxState int64
 
-	// A collection may see the locks of any moment since the end of the previous one.
+	// A collection may have measured the heap at any time since the previous one finished, so we track
+	// the locks' peak usage over that window.
 	collections uint64
-	lastLocks   Locks // as given to the last Update
-	mostLocks   Locks // since the Update before the last collection ended
+	lastLocks   Locks // as passed to the last Update
+	mostLocks   Locks // maximum since the Update preceding the last collection
 
-	peak, earlierPeak int64 // of the rest, since periodBegan and in the period before
+	peak, earlierPeak int64 // peak other heap, since periodBegan and in the previous period
 	periodBegan       time.Time
 }
 
-// NewBudget returns the Budget of a process that has a limit. durable says that it has a DataDir.
+// NewBudget returns the Budget for a process with a memory limit. durable indicates that it has a
+// DataDir.
 func NewBudget(l Limits, durable bool) *Budget {
 	b := &Budget{maxLive: l.maxLive(), durable: durable}
 	b.maxState = b.Capacity()
 	return b
 }
 
-// Capacity returns the greatest MaxState, which applies beside a small application.
+// Capacity returns the highest possible MaxState, which applies if the application uses little
+// memory.
 func (b *Budget) Capacity() int64 { return b.fitsBeside(0) }
 
-// headroom returns the bytes that new locks may take however large the application becomes.
+// headroom returns how many bytes remain available for new locks, however large the application
+// grows.
 func (b *Budget) headroom() int64 { return max(b.maxLive/16, MinState) }
 
-// fitsBeside returns the MaxState for a rest of the heap. A replica that has fallen behind keeps
-// its old locks until it has read the leader's snapshot, so a second copy must fit too. Without a
-// DataDir that copy is about half of the state, because the state then includes the snapshots.
+// maxStateFor returns the MaxState that fits alongside rest bytes of other heap. A lagging replica
+// keeps its old locks while it loads the leader's snapshot, so there must be space for a second
+// copy. Without a DataDir, that copy is only about half the state's size, because the state then
+// includes in-memory snapshots.
 func (b *Budget) fitsBeside(rest int64) int64 {
 	free := b.maxLive - max(rest, leastRest)
 	if b.durable {
@@ -67,8 +74,8 @@ func (b *Budget) fitsBeside(rest int64) int64 {
 	return max(free/3*2, b.headroom())
 }
 
-// Update takes a measurement, and returns MaxState. The result changes only in notable steps,
-// because gossip carries each change to all processes.
+// Update records a measurement and returns the new MaxState. Small changes are suppressed, because
+// each change is gossiped to every process.
 func (b *Budget) Update(now time.Time, h HeapSize, locks Locks) int64 {
 	b.mostLocks = greater(b.mostLocks, locks)
 	if h.Collections != b.collections {

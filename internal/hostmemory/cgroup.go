@@ -8,20 +8,21 @@ import (
 	"strings"
 )
 
-// unlimited is below the number by which cgroup v1 says "no limit", which depends on the page size.
+// unlimited is the threshold above which we treat a value as "no limit". cgroup v1 uses a larger
+// number for that, which varies with the page size.
 const unlimited = 1 << 62
 
-// A Cgroup is the place of a process in the hierarchy that has the memory controller.
+// A Cgroup is a process's location in the cgroup hierarchy that has the memory controller.
 type Cgroup struct {
 	Dir       string // an absolute path
-	LimitFile string // the name of the file with the limit at which the kernel kills
+	LimitFile string // name of the file containing the OOM kill limit
 	mount     string // Dir, or its highest visible ancestor
 }
 
-// FindCgroup returns the cgroup of this process. root is the root of the file system.
+// FindCgroup returns this process's cgroup. root is the root of the file system.
 func FindCgroup(root fs.FS) (_ Cgroup, found bool) {
 	name, isV1 := cgroupName(root)
-	if name == "" || slices.Contains(strings.Split(name, "/"), "..") { // outside of its namespace
+	if name == "" || slices.Contains(strings.Split(name, "/"), "..") { // outside our namespace
 		return Cgroup{}, false
 	}
 	limitFile := "memory.max"
@@ -30,7 +31,7 @@ func FindCgroup(root fs.FS) (_ Cgroup, found bool) {
 	}
 	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace
 	for line := range strings.Lines(readText(root, "/proc/self/mountinfo")) {
-		// ID, parent, device, root, mount point, further fields - type, source, options
+		// Format: ID, parent, device, root, mount point, other fields, "-", type, source, options.
 		front, back, _ := strings.Cut(line, " - ")
 		mount := strings.Fields(front)
 		if len(mount) < 5 || !isMemoryHierarchy(strings.Fields(back), isV1) {
@@ -45,8 +46,8 @@ func FindCgroup(root fs.FS) (_ Cgroup, found bool) {
 	return Cgroup{}, false
 }
 
-// cgroupName returns the path of this process in its hierarchy. A host may have both versions, and
-// v2 then has only the controllers that v1 lacks.
+// cgroupName returns this process's path in the memory controller's hierarchy. It prefers v1,
+// because on a host with both versions, v2 only gets the controllers that v1 doesn't use.
 func cgroupName(root fs.FS) (name string, isV1 bool) {
 	for line := range strings.SplitSeq(readText(root, "/proc/self/cgroup"), "\n") {
 		fields := strings.SplitN(line, ":", 3) // ID, controllers, path
@@ -61,7 +62,8 @@ func cgroupName(root fs.FS) (name string, isV1 bool) {
 	return name, false
 }
 
-// isMemoryHierarchy judges the type, source and options of a mount.
+// isMemoryHierarchy reports whether a mount's type, source and options identify it as the memory
+// controller's hierarchy.
 func isMemoryHierarchy(fields []string, isV1 bool) bool {
 	if len(fields) == 0 {
 		return false
@@ -74,14 +76,15 @@ func isMemoryHierarchy(fields []string, isV1 bool) bool {
 
 func listsMemory(list string) bool { return slices.Contains(strings.Split(list, ","), "memory") }
 
-// cgroupLimit returns the smallest limit of this process's cgroup and its ancestors, or 0. That
-// includes memory.high, which only v2 has. The kernel kills no process above it, but stalls it.
+// cgroupLimit returns the lowest limit on this process's cgroup and its ancestors, or 0 if there is
+// none. This includes cgroup v2's memory.high, above which the kernel throttles a process instead
+// of killing it.
 func cgroupLimit(root fs.FS) int64 {
 	group, found := FindCgroup(root)
 	if !found {
 		return 0
 	}
-	// Only v1 has this line. It includes the ancestors that a container cannot see.
+	// Only v1 has this line. It accounts for ancestors that aren't visible inside a container.
 	_, inherited, _ := strings.Cut(readText(root, group.Dir+"/memory.stat"), "hierarchical_memory_limit ")
 	least := parseLimit(inherited)
 	for dir := group.Dir; ; dir = path.Dir(dir) {
@@ -98,7 +101,8 @@ func cgroupLimit(root fs.FS) int64 {
 	return least
 }
 
-// parseLimit reads the first line of text. All but a positive number, such as "max", is no limit.
+// parseLimit parses the first line of text. Anything other than a positive number, such as "max",
+// means unlimited.
 func parseLimit(text string) int64 {
 	line, _, _ := strings.Cut(text, "\n")
 	limit, err := strconv.ParseInt(line, 10, 64)
@@ -108,7 +112,8 @@ func parseLimit(text string) int64 {
 	return limit
 }
 
-// readText returns the file at an absolute path, or "" if it cannot be read, as outside Linux.
+// readText returns the contents of the file at an absolute path, or "" if it can't be read, for
+// example on systems other than Linux.
 func readText(root fs.FS, name string) string {
 	content, _ := fs.ReadFile(root, strings.TrimPrefix(name, "/"))
 	return string(content)

@@ -5,27 +5,30 @@ import (
 	"time"
 )
 
-// Go's garbage collector does not know the cgroup. It lets the heap grow to twice its live size, or
-// to GOMEMLIMIT, which is often the whole limit. So a process with many locks starts the
-// collections earlier. With few locks, the heap is the application's affair.
+// Go's garbage collector isn't aware of the cgroup's memory limit. It lets the heap grow to twice
+// its live size, or up to GOMEMLIMIT, which is often set to the entire limit. To avoid an OOM kill,
+// a process with many locks triggers collections earlier. With few locks, we leave the heap to the
+// application.
 //
-// Go sees no reason to hurry with such a collection, so heavy traffic can outrun it. The replica
-// then stands still for a moment, which stops most allocations and frees the processor.
+// The runtime doesn't treat these collections as urgent, so heavy traffic can allocate faster than
+// they free memory. In that case we briefly stall the replica, which stops most allocations and
+// frees up CPU.
 //
-// None of this happens if GOMEMLIMIT is far enough below the limit. Go then collects in time by
-// itself, so further collections would only take the application's processor time and delay grants.
+// None of this happens if GOMEMLIMIT is far enough below the cgroup's limit. Go then collects in
+// time on its own, and extra collections would only waste the application's CPU and delay grants.
 
 const (
-	// maxThrottle bounds the wait for one collection, because it delays grants and renewals.
+	// maxThrottle bounds how long we wait for one collection, because waiting delays grants and
+	// renewals.
 	maxThrottle = 250 * time.Millisecond
 
-	// minPause is the least time between two collections. If the application fills the room again at
-	// once, each entry of the log would otherwise wait for a collection of its own.
+	// minGCInterval is the minimum time between collections. Without it, an application that
+	// immediately refills the heap would make every log entry wait for its own collection.
 	minPause = 25 * time.Millisecond
 )
 
-// A Collector starts garbage collections before Heap reaches the limit of the cgroup. It is safe
-// for concurrent use.
+// A Collector triggers garbage collections before Heap reaches the cgroup's limit. It is safe for
+// concurrent use.
 type Collector struct {
 	Heap   Heap
 	Limits Limits
@@ -35,17 +38,17 @@ type Collector struct {
 	// floating is how many bytes were allocated during the last collection. Go counts them as live,
 	// but most are garbage.
 	floating  int64
-	running   *collection // nil if none runs
+	running   *collection // nil if none is in progress
 	lastEnded time.Time
 }
 
 type collection struct {
-	throttleAt   int64            // bytes of HeapSize.Used
-	throttleEnds func() time.Time // maxThrottle after the first call
+	throttleAt   int64            // Throttle blocks once HeapSize.Used reaches this
+	throttleEnds func() time.Time // returns maxThrottle after the time it was first called
 	done         chan struct{}
 }
 
-// Applies reports whether a process with these locks collects early.
+// Applies reports whether a process with this much lock memory should collect early.
 func (c *Collector) Applies(locks Locks) bool {
 	if c.Limits.Cgroup == 0 || c.Limits.runtimeGuardsCgroup() {
 		return false
@@ -53,8 +56,9 @@ func (c *Collector) Applies(locks Locks) bool {
 	return locks.State >= c.Limits.Cgroup/64 || locks.Restoring
 }
 
-// Throttle starts a collection if new objects have filled a quarter of the room above the live
-// heap, and waits for it if they have filled half. The rest is for the runtime and for gaps.
+// Throttle starts a collection once new allocations fill a quarter of the space between the live
+// heap and the limit, and waits for it once they fill half. The remainder is left for runtime
+// overhead and fragmentation.
 func (c *Collector) Throttle() {
 	running, used := c.startIfDue()
 	if running == nil || used < running.throttleAt {
@@ -66,10 +70,11 @@ func (c *Collector) Throttle() {
 	}
 }
 
-// startIfDue returns the collection that runs, or nil, and the used bytes of the heap.
+// startIfDue starts a collection if one is needed. It returns the collection in progress, if any,
+// and the current heap usage in bytes.
 //
-// Pages that the application never touches count for the heap, but not for the cgroup. So the live
-// heap can be larger than the limit, and then shows nothing.
+// Pages that the application never touches count toward the heap but not the cgroup, so the live
+// heap can exceed the limit. It is then useless as a signal, and we don't collect.
 func (c *Collector) startIfDue() (running *collection, used int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -83,7 +88,7 @@ func (c *Collector) startIfDue() (running *collection, used int64) {
 			throttleEnds: sync.OnceValue(func() time.Time { return time.Now().Add(maxThrottle) }),
 			done:         make(chan struct{}),
 		}
-		c.Go(func() { c.collect(h) }) // ends with the collection
+		c.Go(func() { c.collect(h) }) // exits when the collection finishes
 	}
 	return c.running, h.Used
 }

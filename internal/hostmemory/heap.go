@@ -5,24 +5,24 @@ import (
 	"runtime/metrics"
 )
 
-// Heap is the heap of a process. Tests in virtual time invent one.
+// Heap is a process's heap. Tests that run in virtual time use a fake.
 type Heap interface {
 	Read() HeapSize
-	Collect() // blocks until the garbage is collected
+	Collect() // runs a garbage collection and waits for it to finish
 }
 
-// HeapSize describes a heap. Its sizes are bytes, and include the stacks of the goroutines.
+// HeapSize describes a heap. Sizes are in bytes, and include goroutine stacks.
 type HeapSize struct {
 	Collections uint64 // completed so far
-	Live        int64  // at the last collection
-	Used        int64  // now, with the garbage
-	Allocated   int64  // so far, without stacks
+	Live        int64  // as of the last collection
+	Used        int64  // current, including garbage
+	Allocated   int64  // cumulative, excluding stacks
 }
 
-// RuntimeHeap is the Heap of this process.
+// RuntimeHeap is the real Heap of this process.
 type RuntimeHeap struct{}
 
-// Read returns the current size. It does not stop other goroutines.
+// Read returns the current size, without stopping the world.
 func (RuntimeHeap) Read() HeapSize {
 	samples := []metrics.Sample{
 		{Name: "/gc/cycles/total:gc-cycles"},

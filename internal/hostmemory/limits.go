@@ -8,34 +8,35 @@ import (
 	"runtime/debug"
 )
 
-// MinState is the least MaxState. A smaller number probably lacks its unit.
+// MinState is the minimum MaxState. A smaller value probably means that the unit was left off.
 const MinState = 1 << 20
 
-// Limits holds the memory limits of a process, in bytes. 0 means that there is none.
+// Limits holds a process's memory limits in bytes, with 0 meaning unlimited.
 type Limits struct {
-	Cgroup  int64 // beyond it, the kernel kills or stalls the process
+	Cgroup  int64 // above this, the kernel kills or throttles the process
 	Runtime int64 // GOMEMLIMIT; the garbage collector works harder to stay below it
 }
 
 // Read returns the limits of this process.
 func Read() Limits {
 	l := Limits{Cgroup: cgroupLimit(os.DirFS("/"))}
-	if limit := debug.SetMemoryLimit(-1); limit != math.MaxInt64 { // a negative value only reads
+	if limit := debug.SetMemoryLimit(-1); limit != math.MaxInt64 { // -1 reads without setting
 		l.Runtime = limit
 	}
 	return l
 }
 
-// runtimeGuardsCgroup reports whether GOMEMLIMIT is at most 90% of the cgroup's limit. Go's own
-// collections then keep the process within the cgroup. The last tenth is for what GOMEMLIMIT does
-// not count, such as the program's code and the buffers of its sockets.
+// runtimeGuardsCgroup reports whether GOMEMLIMIT is at most 90% of the cgroup's limit, in which
+// case Go's own collections keep the process within it. The remaining 10% covers memory that
+// GOMEMLIMIT doesn't count, such as program code and socket buffers.
 func (l Limits) runtimeGuardsCgroup() bool {
-	const largestPage = 64 << 10 // the kernel rounds the limit that the user has set down to pages
+	const largestPage = 64 << 10 // the kernel rounds the configured limit down to whole pages
 	return l.Runtime != 0 && l.Runtime <= (l.Cgroup+largestPage)/10*9
 }
 
-// maxLive returns the greatest live heap that leaves room for the garbage and for the runtime, or 0
-// without limits. The cgroup needs more room, because only GOMEMLIMIT may be exceeded for a moment.
+// maxLive returns the largest live heap that leaves space for garbage and runtime overhead, or 0 if
+// there are no limits. The cgroup limit needs a wider margin because, unlike GOMEMLIMIT, it can't
+// be exceeded even briefly.
 func (l Limits) maxLive() int64 {
 	inCgroup, inRuntime := l.Cgroup/10*8, l.Runtime/10*9
 	if inCgroup == 0 || inRuntime == 0 {

@@ -7,13 +7,13 @@ import (
 	"strings"
 )
 
-// leastMillibytes tells the two meanings of the unit m apart. Docker means megabytes, but
-// Kubernetes means thousandths of a byte, and prints 0.1Gi as 107374182400m. This many megabytes
-// fit into no machine, and fewer thousandths are below MinState.
+// minMillibytes is the threshold for disambiguating the suffix "m". It means megabytes in Docker
+// but thousandths of a byte in Kubernetes, which prints 0.1Gi as 107374182400m. No machine has this
+// many megabytes, and fewer millibytes than this would be below MinState.
 const leastMillibytes = 1e9
 
-// ParseSize returns the bytes of a size such as 67108864, 6.7108864e+07, 64MiB, 64Mi, 64 MB or
-// 1.5g. As in Kubernetes, a unit with an i is a power of 1024, and any other a power of 1000.
+// ParseSize converts a size such as 67108864, 6.7108864e+07, 64MiB, 64Mi, 64 MB or 1.5g to bytes.
+// As in Kubernetes, units containing an i are powers of 1024, and the others are powers of 1000.
 func ParseSize(text string) (int64, error) {
 	units := map[string]float64{
 		"": 1, "k": 1e3, "m": 1e6, "g": 1e9, "t": 1e12,
@@ -28,7 +28,7 @@ func ParseSize(text string) (int64, error) {
 	if suffix == "m" && number >= leastMillibytes {
 		unit = 1e-3
 	}
-	bytes := math.Ceil(number * unit) // a fraction must not become 0, which means the default
+	bytes := math.Ceil(number * unit) // round up, because 0 would select the default
 	if bytes >= math.MaxInt64 {
 		return 0, errors.New("it is too large; use a size such as 64MiB")
 	}

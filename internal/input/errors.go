@@ -12,17 +12,18 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// Errors is the list of the errors so far. The zero value is empty.
+// Errors accumulates validation errors. The zero value is empty.
 type Errors []error
 
-// Invalid adds an error for an invalid value of field. reason is a format that describes the
-// problem and the remedy. The error matches ErrInvalid, and any error that a %w in reason wraps.
+// Invalid adds an error for an invalid value of field. reason is a format string that describes the
+// problem and how to fix it. The error matches ErrInvalid, and any error wrapped by a %w in reason.
 func (e *Errors) Invalid(field string, value any, reason string, args ...any) {
 	args = append([]any{base.ErrInvalid, field, value}, args...)
 	*e = append(*e, fmt.Errorf("%w %s %v: "+reason, args...))
 }
 
-// Limit adds an error for input that exceeds a bound of the library. The error matches ErrLimit.
+// Limit adds an error for input that exceeds one of the library's limits. The error matches
+// ErrLimit.
 func (e *Errors) Limit(bound string, args ...any) {
 	*e = append(*e, fmt.Errorf("%w: "+bound, append([]any{base.ErrLimit}, args...)...))
 }

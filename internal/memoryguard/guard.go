@@ -21,16 +21,16 @@ import (
 
 const (
 	guardShards     = 64
-	entryOverhead   = 160 // bytes per entry without its name, including the map and the heap
+	entryOverhead   = 160 // bytes per entry, excluding its name but including its map and heap slots
 	spaceOverhead   = 400 // additional bytes per space
 	maxSpaceDepth   = 16  // limits the nesting of spaces; later separators are ignored
 	spaceSeparators = "/:"
 )
 
-// Guard remembers the fences. It is safe for concurrent use.
+// Guard tracks the highest fencing token admitted for each key. It is safe for concurrent use.
 type Guard struct {
 	seed   maphash.Seed
-	limit  int // bytes of each shard
+	limit  int // maximum bytes per shard
 	shards [guardShards]guardShard
 }
 
@@ -40,24 +40,29 @@ type guardShard struct {
 }
 
 // keySpace is a set of keys with a common prefix.
+//
+// Invariant: the highest token ever admitted for a key is no higher than the token in its entry or,
+// if it has no entry, the floor of the innermost existing space on its path. To maintain this,
+// evict raises the floor to the evicted entry's token, and add passes the floor on to new spaces.
+// Otherwise eviction would let a stale holder through.
 type keySpace struct {
-	floor uint64 // an upper bound for the fences of the evicted keys
+	floor uint64 // upper bound on the tokens of evicted keys
 	bytes int    // the size of all entries, including inner spaces
 	keys  int    // the number of keys, including inner spaces
-	at    int    // the index in the outer space's heap largest
+	at    int    // index in the outer space's largest heap
 
 	entries map[string]*spaceEntry // by name
-	least   byFence                // the same entries, the least fence first
-	largest bySize                 // the inner spaces, the largest first
-	removed int                    // entries removed since the last compact
+	least   byFence                // min-heap of the same entries, by token
+	largest bySize                 // max-heap of the inner spaces, by size
+	removed int                    // entries removed since the last call to compact
 }
 
 // spaceEntry is a key or an inner space.
 type spaceEntry struct {
-	name  string    // a part of a key; the name of a space ends with its separator
-	fence uint64    // the greatest fence of the key, or of all keys of inner
+	name  string    // one segment of a key; a space's name includes its separator
+	fence uint64    // highest token for the key, or for any key in inner
 	inner *keySpace // nil for a key
-	at    int       // the index in the heap least
+	at    int       // index in keySpace.least
 }
 
 // New returns a guard that uses at most limit bytes. The limit must be at least 1 MiB.
@@ -65,8 +70,8 @@ func New(limit int) *Guard {
 	return &Guard{seed: maphash.MakeSeed(), limit: limit / guardShards}
 }
 
-// Admit reports whether no greater fence of key was admitted, and remembers fence. It also returns
-// false if that is no longer known.
+// Admit reports whether fence is at least as high as every token previously admitted for key, and
+// records it if so. It also returns false if eviction has made that impossible to determine.
 func (g *Guard) Admit(key string, fence uint64) bool {
 	s := g.shardOf(key)
 	s.mu.Lock()
@@ -80,7 +85,7 @@ func (g *Guard) Admit(key string, fence uint64) bool {
 	return true
 }
 
-// Admitted returns the greatest admitted fence of key, or 0 if the guard does not remember key.
+// Admitted returns the highest token admitted for key, or 0 if key is unknown or was evicted.
 func (g *Guard) Admitted(key string) uint64 {
 	s := g.shardOf(key)
 	s.mu.Lock()
@@ -103,7 +108,8 @@ func (g *Guard) shardOf(key string) *guardShard {
 	return &g.shards[maphash.String(g.seed, key)%guardShards]
 }
 
-// firstName returns the name of the entry for the rest of a key, in a space at the given depth.
+// firstName returns the first segment of rest, which is its entry's name in a space at the given
+// depth, and reports whether that entry is an inner space.
 func firstName(rest string, depth int) (name string, isSpace bool) {
 	if end := strings.IndexAny(rest, spaceSeparators) + 1; end > 0 && depth < maxSpaceDepth {
 		return rest[:end], true
@@ -111,7 +117,8 @@ func firstName(rest string, depth int) (name string, isSpace bool) {
 	return rest, false
 }
 
-// admit is Guard.Admit for the rest of a key. depth is the number of spaces around s.
+// admit implements Guard.Admit within s. rest is the key without s's prefix, and depth is the
+// number of enclosing spaces.
 func (s *keySpace) admit(rest string, fence uint64, depth int) bool {
 	name, isSpace := firstName(rest, depth)
 	e := s.entries[name]
@@ -132,10 +139,10 @@ func (s *keySpace) admit(rest string, fence uint64, depth int) bool {
 	return ok
 }
 
-// add makes an entry. A new space inherits the floor, because s may have evicted a space of that
-// name.
+// add creates an entry. A new inner space inherits the floor, because s may have evicted an earlier
+// space with the same name.
 func (s *keySpace) add(name string, fence uint64, isSpace bool) *spaceEntry {
-	e := &spaceEntry{name: strings.Clone(name), fence: fence} // name may be a part of a large request
+	e := &spaceEntry{name: strings.Clone(name), fence: fence} // don't pin the caller's buffer
 	if isSpace {
 		e.inner = &keySpace{floor: s.floor}
 		heap.Push(&s.largest, e.inner)
@@ -151,7 +158,7 @@ func (s *keySpace) add(name string, fence uint64, isSpace bool) *spaceEntry {
 	return e
 }
 
-// update calls change, and then counts the new size of inner.
+// update calls change, and then adjusts s's totals for inner's new size.
 func (s *keySpace) update(inner *keySpace, change func()) {
 	bytes, keys := inner.bytes, inner.keys
 	change()
@@ -164,8 +171,8 @@ func (s *keySpace) update(inner *keySpace, change func()) {
 
 // evict removes one entry from s or from an inner space. s must contain at least two keys.
 //
-// An inner space evicts first if it needs more memory than the list of all entries of s. That is
-// always true for the only entry of s.
+// We evict from the largest inner space if it uses more memory than the overhead of all of s's own
+// entries. That is always the case when it is the only entry, so s never evicts its only entry.
 func (s *keySpace) evict() {
 	if len(s.largest) > 0 {
 		if inner := s.largest[0]; inner.keys > 1 && inner.bytes > len(s.entries)*entryOverhead {
@@ -188,7 +195,7 @@ func (s *keySpace) evict() {
 	}
 }
 
-// compact frees the memory of removed entries, because maps and slices do not shrink.
+// compact reclaims the memory of removed entries, since maps and slices never shrink on their own.
 func (s *keySpace) compact() {
 	entries := make(map[string]*spaceEntry, len(s.entries))
 	maps.Copy(entries, s.entries)
@@ -198,7 +205,7 @@ func (s *keySpace) compact() {
 	s.largest = slices.Clone(s.largest)
 }
 
-// size returns the memory and the number of keys of e.
+// size returns e's size in bytes and the number of keys it contains.
 func (e *spaceEntry) size() (bytes, keys int) {
 	bytes = len(e.name) + len(e.name)/6 + entryOverhead
 	if e.inner == nil {

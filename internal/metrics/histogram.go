@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// bounds are the upper bounds of the buckets. Each metric exports a range of them.
+// bounds are the buckets' upper bounds. Each metric exports a contiguous subset of them.
 var bounds = [...]time.Duration{
 	100 * time.Microsecond, 300 * time.Microsecond, time.Millisecond, 3 * time.Millisecond,
 	10 * time.Millisecond, 30 * time.Millisecond, 100 * time.Millisecond, 300 * time.Millisecond,
@@ -13,13 +13,14 @@ var bounds = [...]time.Duration{
 }
 
 // Histogram counts durations in fixed buckets. The zero value is empty. It is not safe for
-// concurrent use: the session already holds a mutex when it measures, and atomics would cost more.
+// concurrent use, because the session already holds a mutex when it records a value and atomics
+// would only add cost.
 type Histogram struct {
 	counts [len(bounds) + 1]uint64 // not cumulative; the last bucket has no upper bound
 	sum    float64                 // ns; a million locks would overflow an int64 within three hours
 }
 
-// Add counts d.
+// Add records d.
 func (h *Histogram) Add(d time.Duration) {
 	i := 0
 	for i < len(bounds) && d > bounds[i] {
@@ -29,7 +30,7 @@ func (h *Histogram) Add(d time.Duration) {
 	h.sum += float64(d)
 }
 
-// export fills in the value of m, with the buckets whose bounds are from first to last.
+// export sets m's sum, count and buckets, including only the buckets with bounds in [first, last].
 func (h *Histogram) export(m *Metric, first, last time.Duration) {
 	m.Value = h.sum / float64(time.Second)
 	m.Buckets = make(map[float64]uint64, len(bounds))
@@ -44,20 +45,21 @@ func (h *Histogram) export(m *Metric, first, last time.Duration) {
 // recentSeconds is how long a Timer remembers its slowest operation.
 const recentSeconds = 60
 
-// Timer measures one kind of operation. It is safe for concurrent use. The zero value is empty.
+// Timer measures the latency of one kind of operation. It is safe for concurrent use, and the zero
+// value is ready to use.
 type Timer struct {
 	mu     sync.Mutex // guards the fields below
 	all    Histogram
-	recent [recentSeconds]slowest // a ring, by second
+	recent [recentSeconds]slowest // ring buffer, indexed by second
 }
 
-// slowest is the longest operation that ended in one second of Unix time.
+// slowest is the longest operation that completed during a given second of Unix time.
 type slowest struct {
 	second uint64
 	took   time.Duration
 }
 
-// Since records an operation that ends now. It does nothing if t is nil.
+// Since records an operation that started at began and just completed. It does nothing if t is nil.
 func (t *Timer) Since(began time.Time) {
 	if t == nil {
 		return
@@ -79,7 +81,7 @@ func (t *Timer) Histogram() Histogram {
 	return t.all
 }
 
-// Slowest returns the duration of the longest operation that ended in the last minute, or 0.
+// Slowest returns the duration of the longest operation completed in the last minute, or 0.
 func (t *Timer) Slowest() (took time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -9,19 +9,20 @@ import (
 	"unicode/utf8"
 )
 
-// MaxJobs is how many jobs have series of their own. Jobs that need attention come first.
+// MaxJobs is the maximum number of jobs that get their own time series. Jobs that need attention
+// take precedence.
 const MaxJobs = 1000
 
-// Jobs holds the totals of the jobs of one process.
+// Jobs holds one process's job totals.
 type Jobs struct {
 	Singleton, Cron, Shards Runs
 	Missed                  uint64
 }
 
-// Runs counts the runs that have ended.
+// Runs counts completed runs by result.
 type Runs struct{ OK, Failed uint64 }
 
-// Job holds values of jobs.Info.
+// Job holds the fields of jobs.Info that are exported as metrics.
 type Job struct {
 	Key, Kind                string
 	Running, Failures        int
@@ -29,8 +30,7 @@ type Job struct {
 	LastOK, Next             time.Time
 }
 
-// needsAttention reports whether the job has a problem that an operator has not silenced by a
-// pause.
+// needsAttention reports whether the job has a problem and hasn't been paused by an operator.
 func (j Job) needsAttention() bool {
 	hasProblem := j.Failures > 0 || j.Missed || j.NeverDue
 	return hasProblem && !j.Paused
@@ -83,9 +83,9 @@ func (l *list) jobs(all []Job) {
 	}
 }
 
-// keyLabel returns a distinct label for each key. It quotes a key that is not UTF-8, because a
-// label must be, and one with control characters, which a terminal would obey. It also quotes a key
-// that begins with a quote, because that key could otherwise get the same label as a quoted one.
+// keyLabel returns a label value that is unique to key. It quotes keys that contain invalid UTF-8,
+// which labels don't allow, or control characters, which a terminal would interpret. It also quotes
+// keys that start with a quote, so that they can't collide with the others.
 func keyLabel(key string) string {
 	isControl := func(r rune) bool { return unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Zl, unicode.Zp) }
 	if !utf8.ValidString(key) || strings.ContainsFunc(key, isControl) || strings.HasPrefix(key, `"`) {

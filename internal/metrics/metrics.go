@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Metric has the fields of distlock.Metric, which documents them.
+// Metric mirrors distlock.Metric, where its fields are documented.
 type Metric struct {
 	Name, Help string
 	Type       string
@@ -17,7 +17,7 @@ type Metric struct {
 	Buckets    map[float64]uint64
 }
 
-// Process holds all values of one process at one moment.
+// Process holds one process's metric values at a point in time.
 type Process struct {
 	Group, Member, Role string
 	Ready               bool
@@ -27,20 +27,20 @@ type Process struct {
 	Locks               Locks
 	Jobs                Jobs
 	Raft                *Raft    // nil on a client
-	Witness             *Witness // nil unless the process has the present state of a witness
-	Led                 *Led     // nil unless the process has been the leader
+	Witness             *Witness // nil unless the process has a current witness status
+	Led                 *Led     // nil if the process was never the leader
 	Cluster             *Cluster // nil unless the process is the leader
 
 	Certificate *Certificate // nil without Config.TLS
 }
 
-// Certificate holds values of tls.Expiry.
+// Certificate holds the fields of tls.Expiry that are exported as metrics.
 type Certificate struct {
 	Expiry   time.Time
 	Expiring bool
 }
 
-// Count is the value of a counter for one value of the label "reason".
+// Count is a counter's value for one "reason" label.
 type Count struct {
 	Reason string
 	N      uint64
@@ -54,13 +54,13 @@ type Locks struct {
 	SessionsLost  uint64
 }
 
-// Raft holds the values of a voter or standby.
+// Raft holds the values that only voters and standbys export.
 type Raft struct {
 	LogWrites          Histogram
 	AppliedIndex, Term uint64
 }
 
-// Witness holds values of witness.Status.
+// Witness holds the fields of witness.Status that are exported as metrics.
 type Witness struct {
 	InUse, Failing     bool
 	LastSuccess        time.Time
@@ -68,7 +68,8 @@ type Witness struct {
 	Takeovers          uint64
 }
 
-// Led holds the share of the cluster's counters that arose while the process was the leader.
+// LeaderCounters holds the portion of the cluster-wide counters that accrued while this process was
+// the leader.
 type Led struct{ Grants, Releases, Expirations uint64 }
 
 // Cluster holds the values that only the leader exports.
@@ -83,7 +84,7 @@ type Cluster struct {
 	Jobs                             []Job
 }
 
-// List returns the metrics of p. Metrics with the same name are adjacent.
+// List returns p's metrics. Metrics with the same name are adjacent.
 func (p *Process) List() []Metric {
 	l := list{group: p.Group, member: p.Member}
 	info := l.add("gauge", "info", "Always 1.", 1)
@@ -148,13 +149,13 @@ func (p *Process) List() []Metric {
 	return l.all
 }
 
-// list collects the metrics of one process.
+// list accumulates one process's metrics.
 type list struct {
 	group, member string
 	all           []Metric
 }
 
-// add appends a metric. The result is valid until the next call.
+// add appends a metric and returns a pointer to it, which is valid until the next call.
 func (l *list) add(kind, name, help string, value float64) *Metric {
 	l.all = append(l.all, Metric{
 		Name: "distlock_" + name, Help: help, Type: kind, Value: value,

@@ -9,10 +9,11 @@ import (
 	"strings"
 )
 
-// ContentType is the media type of the output of WriteText.
+// ContentType is the media type of WriteText's output.
 const ContentType = "text/plain; version=0.0.4; charset=utf-8"
 
-// usualLine estimates the bytes of a line, so that the text of many jobs is rarely copied.
+// usualLine is a typical line length in bytes. We use it to presize the buffer, which can be large
+// if there are many jobs.
 const usualLine = 128
 
 // WriteText writes the result of Process.List in Prometheus' text format 0.0.4.

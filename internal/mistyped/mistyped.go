@@ -25,19 +25,19 @@ var (
 	comment     = regexp.MustCompile(`\s#(\D|$)|^#(.*\s|$)|\s(;|//)\s`)
 	placeholder = regexp.MustCompile(`^<\w+([ _-]\S+)+>$`)
 
-	// unexpanded matches a variable of a shell, of Kubernetes or of Windows.
+	// unexpanded matches a shell, Kubernetes or Windows variable.
 	unexpanded = regexp.MustCompile(`\$[({A-Za-z_]|%[A-Za-z_]\w+%`)
-	// unrendered matches an action of a template, or a specifier of systemd.
+	// unrendered matches a template action or a systemd specifier.
 	unrendered = regexp.MustCompile(`\{\{.*\}\}|%[HIilmNn]\b`)
-	// unexpandedSecret asks for more than unexpanded, because a random secret may have any character.
+	// unexpandedSecret is stricter than unexpanded, because a random secret may contain any character.
 	unexpandedSecret = regexp.MustCompile("^(" + `\$\(.+\)|\$\{.+\}|\{\{.+\}\}|\$[A-Z_0-9]+|%[A-Z_0-9]+%|` + "`.+`)$" +
 		`|\$(\([A-Z_0-9]{3,}\)|\{[A-Z_0-9]{3,}[:}])`)
 
-	// secretPath asks for whole words in lower case, because base64 has slashes too.
+	// secretPath requires whole lowercase words, because base64 contains slashes too.
 	secretPath = regexp.MustCompile(`^(/[a-z]{3,}/|[.~]/|\.\./|file:|[A-Z]:\\)[\w./\\ -]+$|^/?[a-z0-9_.-]+(/[a-z0-9_.-]+)+$`)
 )
 
-// Value describes why value, which is no secret, is not what its author meant.
+// Value describes what looks mistyped in a setting that isn't a secret.
 func Value(value string) string {
 	switch {
 	case comment.MatchString(value):
@@ -50,7 +50,7 @@ func Value(value string) string {
 	return ""
 }
 
-// Secret is Value for a secret.
+// Secret is like Value, but for secrets, which may legitimately contain any character.
 func Secret(secret string) string {
 	switch {
 	case comment.MatchString(secret):
@@ -65,7 +65,7 @@ func Secret(secret string) string {
 	return ""
 }
 
-// SecretList describes brackets around a list of secrets, as in Go, JSON or YAML.
+// SecretList detects brackets around a list of secrets, as one would write in Go, JSON or YAML.
 func SecretList(list string) string {
 	for _, pair := range []string{"{}", "[]", "()"} {
 		if strings.HasPrefix(list, pair[:1]) && strings.HasSuffix(list, pair[1:]) {
@@ -75,8 +75,8 @@ func SecretList(list string) string {
 	return ""
 }
 
-// StrayCharacter describes a character at an end of value that a file or a variable has probably
-// added.
+// StrayCharacter detects a leading or trailing character in value that probably came from a file or
+// variable by accident.
 func StrayCharacter(value string) string {
 	first, _ := utf8.DecodeRuneInString(value)
 	last, _ := utf8.DecodeLastRuneInString(value)
@@ -102,7 +102,8 @@ func StrayCharacter(value string) string {
 	return ""
 }
 
-// Directory describes a mistake in the last element of dir, which is path or one of its parents.
+// Directory describes a mistake in the last element of dir, which must be path or one of its
+// parents.
 func Directory(dir, path string) string {
 	name := filepath.Base(dir)
 	isFirst := dir == name // the first element of a relative path
@@ -119,11 +120,11 @@ func Directory(dir, path string) string {
 	return ""
 }
 
-// HasVariable reports whether text has a variable of a shell, of Kubernetes or of Windows.
+// HasVariable reports whether text contains a shell, Kubernetes or Windows variable.
 func HasVariable(text string) bool { return unexpanded.MatchString(text) }
 
-// isURLScheme reports whether name is the scheme of path, as "file:" is of "file:///data". A single
-// letter is no scheme, because it names a drive of Windows.
+// isURLScheme reports whether name is path's URL scheme, like "file:" in "file:///data". A single
+// letter is a Windows drive, not a scheme.
 func isURLScheme(name, path string) bool {
 	return strings.HasSuffix(name, ":") && len(name) > len("C:") && strings.HasPrefix(path, name+"//")
 }

@@ -12,10 +12,11 @@ import (
 	"github.com/godistlock/distlock/internal/transport/discovery"
 )
 
-// lookupTimeout limits the lookup of the host in Bind, which may take several queries.
+// lookupTimeout is the timeout for resolving the host in Bind, which may take several DNS queries.
 const lookupTimeout = 5 * time.Second
 
-// splitOwn parses Bind or Advertise. If network is valid, it stands in place of host.
+// splitOwn parses Bind or Advertise. If the address is a CIDR block, it returns network instead of
+// host.
 func splitOwn(addr string) (host string, network netip.Prefix, port int, err error) {
 	if discovery.IsNetwork(addr) {
 		network, port, err = discovery.SplitNetwork(addr)
@@ -29,7 +30,7 @@ func (s *Settings) resolveBind(ctx context.Context, errs *input.Errors, m discov
 	given := strconv.Quote(s.Bind)
 	host, network, port, err := splitOwn(s.Bind)
 	if err != nil {
-		return // check has reported it
+		return // already reported by check
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
@@ -43,7 +44,7 @@ func (s *Settings) resolveBind(ctx context.Context, errs *input.Errors, m discov
 		errs.Invalid("Config.Bind", given, "%w; use one of this machine's IP addresses, or a CIDR block containing one", err)
 		return
 	}
-	if host != "" || network.IsValid() { // an empty host stays: it works with IPv4, IPv6 or both
+	if host != "" || network.IsValid() { // keep an empty host: it covers IPv4, IPv6 or both
 		s.Bind = netip.AddrPortFrom(ip, uint16(port)).String()
 	}
 	authenticates := s.Secret != "" || len(s.Secrets) > 0 || s.TLS != nil
@@ -63,12 +64,12 @@ func (s *Settings) resolveBind(ctx context.Context, errs *input.Errors, m discov
 	if err != nil && s.Advertise == "" {
 		errs.Invalid("Config.Bind", given, "%w; set Advertise", err)
 	}
-	if discovery.Loopback(s.ip) && !s.Setup.MeantAlone { // other machines may list this one
+	if discovery.Loopback(s.ip) && !s.Setup.MeantAlone { // other machines may have us as a seed
 		s.ip = ip
 	}
 }
 
-// resolveAdvertise replaces a network in Advertise with the machine's address in it.
+// resolveAdvertise replaces a CIDR block in Advertise with this machine's address in that block.
 func (s *Settings) resolveAdvertise(errs *input.Errors, m discovery.Machine) {
 	_, network, port, err := splitOwn(s.Advertise)
 	if err != nil || !network.IsValid() {
@@ -84,11 +85,11 @@ func (s *Settings) resolveAdvertise(errs *input.Errors, m discovery.Machine) {
 
 func (s *Settings) hasList() bool { return len(s.Peers) > 0 || s.Discover != nil }
 
-// seeksOthers reports whether the process looks for other processes.
+// seeksOthers reports whether the process has a way to find peers: a seed list or a witness.
 func (s *Settings) seeksOthers() bool { return s.hasList() || s.Witness != nil }
 
-// isLoopbackHere reports whether the host in Advertise is a name that this machine resolves only to
-// loopback. Debian and Ubuntu give a machine's own name the address 127.0.1.1.
+// isLoopbackHere reports whether the host in Advertise is a name that resolves only to loopback on
+// this machine. Debian and Ubuntu map a machine's own hostname to 127.0.1.1.
 func (s *Settings) isLoopbackHere(ctx context.Context, m discovery.Machine) bool {
 	host, _, err := discovery.SplitAddr(s.Advertise)
 	if _, notIP := netip.ParseAddr(host); err != nil || notIP == nil || host == "localhost" {
@@ -98,7 +99,8 @@ func (s *Settings) isLoopbackHere(ctx context.Context, m discovery.Machine) bool
 	return err == nil && !slices.ContainsFunc(ips, func(ip netip.Addr) bool { return !discovery.Loopback(ip) })
 }
 
-// PacketAddr returns the IP:port to which the others send gossip, or "" if Advertise gives it.
+// PacketAddr returns the IP:port to which peers should send gossip, or "" if they should use
+// Advertise.
 func (s *Settings) PacketAddr() string {
 	_, port, err := discovery.SplitAddr(s.Advertise)
 	if err != nil || !s.ip.IsValid() {
@@ -107,7 +109,8 @@ func (s *Settings) PacketAddr() string {
 	return netip.AddrPortFrom(s.ip, uint16(port)).String()
 }
 
-// OnlyLocal reports whether Peers names other machines although they cannot reach this process.
+// OnlyLocal reports whether Peers names other machines even though this process advertises a
+// loopback address, which they can't reach.
 func (s *Settings) OnlyLocal() bool {
 	if own, err := netip.ParseAddrPort(s.Advertise); err != nil || !discovery.Loopback(own.Addr()) {
 		return false

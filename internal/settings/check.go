@@ -15,15 +15,15 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Check adds the errors of single values to errs. It does not use the network. field returns the
-// name under which the user knows a field of Config.
+// Check validates each field of c and adds any errors to errs. It doesn't use the network. field
+// maps a Config field to the name that the user knows it by.
 func Check(errs *input.Errors, c Config, field func(string) string) {
 	s := &Settings{Config: c.withDefaults()}
 	s.check(errs, field)
 	c.checkPeers(errs, field)
 }
 
-// check is Check for all fields but Peers.
+// check implements Check for every field except Peers.
 func (s *Settings) check(errs *input.Errors, field func(string) string) {
 	errs.CheckLabel(field("Group"), s.Group, wire.MaxGroup)
 	if s.Zone != "" {
@@ -75,8 +75,9 @@ func checkAdvertise(addr string) error {
 	return discovery.Dialable(addr)
 }
 
-// checkDataDir rejects a path that would make a new directory beside the intended one, where the
-// log would be lost with the container. A directory that exists stays in use.
+// checkDataDir rejects a mistyped path that would create a new directory next to the intended
+// volume, where the log would be lost along with the container. If the directory already exists, it
+// only warns.
 func (s *Settings) checkDataDir(errs *input.Errors, field string) {
 	const checkVolume = "check that this directory is on the intended volume"
 	for dir := filepath.Clean(s.DataDir); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {

@@ -16,7 +16,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Defaults and bounds of a Config. They are part of the public API.
+// Config defaults and limits. Their values are part of the public API.
 const (
 	defaultBind        = "127.0.0.1:7950"
 	defaultGroup       = "distlock"
@@ -34,8 +34,8 @@ const (
 	maxZone       = 64 // bytes
 )
 
-// Config has the fields of distlock.Config, which documents them. That type is no alias of this
-// one, because users would not see its fields in its documentation.
+// Config mirrors distlock.Config, which documents the fields. That type isn't an alias for this
+// one, because its fields would then be missing from the public documentation.
 type Config struct {
 	Name           string
 	Bind           string
@@ -62,10 +62,10 @@ type Config struct {
 	Logger         *slog.Logger
 	Operator       func(*http.Request) (name string, err error)
 
-	SecretsMayBeSplit bool // ConfigFromEnv has split Secrets at a comma that may belong to a secret
+	SecretsMayBeSplit bool // ConfigFromEnv split Secrets at a comma that may be part of one
 }
 
-// Format prints c for every verb, without the fields that may have secrets.
+// Format prints c the same way for every verb, omitting the fields that may contain secrets.
 func (c Config) Format(f fmt.State, _ rune) {
 	c.Secret = ""
 	c.Secrets = nil
@@ -107,7 +107,7 @@ func setDefault[T comparable](field *T, value T) {
 	}
 }
 
-// tidy returns c without the spaces, quotes and empty entries in its addresses.
+// tidy returns c with spaces, quotes and empty entries removed from its addresses.
 func (c Config) tidy(errs *input.Errors) Config {
 	given := c.Peers
 	c.Bind = discovery.Trim(c.Bind)

@@ -15,8 +15,8 @@ import (
 // QuoteEachSecret is the advice for a list that may have been split inside a secret.
 const QuoteEachSecret = `in DISTLOCK_SECRETS, quote each secret and follow it with a comma: "new","old,one",`
 
-// checkSecrets checks Secret and Secrets. Its errors contain no secret. A secret keeps its exact
-// bytes, because the other processes may have the same odd one.
+// checkSecrets validates Secret and Secrets. Its errors never include a secret. It doesn't clean up
+// a secret that looks mistyped, because the other processes may be using the same bytes.
 func (s *Settings) checkSecrets(errs *input.Errors, field func(string) string) {
 	if s.Secret != "" {
 		s.checkSecret(errs, field("Secret"), s.Secret)
@@ -56,8 +56,8 @@ func (s *Settings) checkSecret(errs *input.Errors, field, secret string) {
 	}
 }
 
-// warnOfSecret is warn for a secret. Only the log gets mistake, because it would help a reader of
-// the dashboard to guess the secret.
+// warnOfSecret is like warn, but for a secret. The details only go to the log, because they could
+// help someone with dashboard access guess the secret.
 func (s *Settings) warnOfSecret(field, mistake string) {
 	text := field + " " + mistake
 	s.warnings = append(s.warnings, text)
@@ -65,7 +65,8 @@ func (s *Settings) warnOfSecret(field, mistake string) {
 	s.Setup.Mistakes = append(s.Setup.Mistakes, field+" looks wrong; the log says why")
 }
 
-// resolveSecrets builds the credentials from Secret, Secrets and TLS, unless there is an error.
+// resolveSecrets builds the credentials from Secret, Secrets and TLS. It does nothing if errs
+// already has errors.
 func (s *Settings) resolveSecrets(errs *input.Errors) {
 	if len(*errs) > 0 {
 		return

@@ -20,15 +20,15 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Settings is a validated Config with its defaults. The host in Bind is the IP address that was
-// validated. Name and Advertise are complete only after SetPort.
+// Settings is a validated Config with defaults applied. The host in Bind is replaced by the IP
+// address that was validated. Name and Advertise are only complete after SetPort.
 type Settings struct {
 	Config
-	Credentials   *tls.Credentials // nil without a secret and TLS
+	Credentials   *tls.Credentials // nil if there is neither a secret nor TLS
 	Setup         backend.OwnSetup // for the dashboard
-	SecretWarning string           // the first warning that is about a secret
+	SecretWarning string           // the first warning about a secret
 
-	// These say that the Config has left the field empty, so its value may follow the cluster.
+	// These are set if the Config left the field empty, so its value may adapt to the cluster.
 	HasDefaultWitnessTimeout, HasDefaultJoinTimeout bool
 
 	hostname string     // for the default Name
@@ -73,7 +73,8 @@ func (s *Settings) SetPort(port int) {
 	setDefault(&s.Advertise, netip.AddrPortFrom(s.ip, uint16(port)).String())
 }
 
-// warn notes a value that works but looks mistyped, for the log and the dashboard.
+// warn records a warning about a value that works but looks mistyped, for the log and the
+// dashboard.
 func (s *Settings) warn(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	s.warnings = append(s.warnings, text)

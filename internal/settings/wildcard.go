@@ -11,28 +11,28 @@ import (
 	"github.com/godistlock/distlock/internal/transport/discovery"
 )
 
-// This file finds the address of a process that listens on all addresses of its machine, and waits
-// for a network that comes up late. discovery/route.go chooses.
+// This file picks the address to advertise for a process that listens on a wildcard address,
+// waiting for the network to come up if necessary. discovery/route.go makes the actual choice.
 
 const (
-	// maxAddressWait limits the wait of Start. The documentation of Config.Advertise promises it.
+	// maxAddressWait is how long Start waits for an address. Config.Advertise documents this value.
 	maxAddressWait = 30 * time.Second
-	// guessAddressAfter is how long a process waits that has a likely address. It outlasts a repeated
-	// request of DHCP.
+	// guessAddressAfter is how long a process waits before settling for a likely address. It allows
+	// for one DHCP retry.
 	guessAddressAfter = 10 * time.Second
-	// addressRetry is the pause between two attempts. Each may ask a name server and the witness.
+	// addressRetry is the interval between attempts, each of which may query DNS and the witness.
 	addressRetry = 500 * time.Millisecond
 )
 
-// Search has the means with which AwaitAddress learns where the peers are.
+// Search holds what AwaitAddress needs to locate the peers.
 type Search struct {
 	Machine discovery.Machine
 	Seeds   func(context.Context) (discovery.Listing, error) // looks up Peers and Discover
-	Spawner *base.Spawner                                    // for the call of the witness
+	Spawner *base.Spawner                                    // for the witness call
 }
 
-// AwaitAddress replaces a wildcard in s.ip with the address at which peers reach this machine. It
-// waits until the machine has one, or ctx ends. joining says that the caller is Join.
+// AwaitAddress replaces a wildcard in s.ip with the address at which peers can reach this machine.
+// It waits until the machine has one or ctx is done. joining is set if the caller is Join.
 func (s *Settings) AwaitAddress(ctx context.Context, search Search, joining bool) error {
 	if !s.ip.IsUnspecified() {
 		return nil
@@ -43,7 +43,7 @@ func (s *Settings) AwaitAddress(ctx context.Context, search Search, joining bool
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	deadline, _ := ctx.Deadline() // the caller's may come first
+	deadline, _ := ctx.Deadline() // the caller's deadline may be earlier
 	guessAt := time.Now().Add(min(guessAddressAfter, time.Until(deadline)/3))
 	var repeats base.Repeats
 	for {
@@ -65,7 +65,8 @@ func (s *Settings) AwaitAddress(ctx context.Context, search Search, joining bool
 	}
 }
 
-// findAddress makes one attempt. Its results are those of discovery.Machine.AddrToward.
+// findAddress makes one attempt. Its results have the same meaning as
+// discovery.Machine.AddrToward's.
 func (s *Settings) findAddress(ctx context.Context, search Search) (netip.Addr, error) {
 	if ip, ok := search.Machine.SoleAddr(s.ip); ok {
 		return ip, nil
@@ -85,7 +86,7 @@ func (s *Settings) findAddress(ctx context.Context, search Search) (netip.Addr, 
 	return search.Machine.AddrToward(s.ip, known)
 }
 
-// witnessAnswers reports whether the witness can be read before ctx ends.
+// witnessReachable reports whether the witness can be read before ctx is done.
 func (s *Settings) witnessAnswers(ctx context.Context, spawner *base.Spawner) bool {
 	client := &witnessio.Client{Store: s.Witness, Group: s.Group, Spawner: spawner}
 	answered := make(chan bool, 1)

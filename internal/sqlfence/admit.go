@@ -11,17 +11,17 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Tx is a running transaction of any driver.
+// Tx is an open transaction, independent of the driver.
 type Tx interface {
 	Exec(ctx context.Context, query string, args ...any) error
 	// Scan runs a query that returns one row, and copies its columns to dest.
 	Scan(ctx context.Context, query string, args []any, dest ...any) error
 }
 
-// ErrNotStored means that the table does not keep the fence that Admit writes.
+// ErrNotStored means that the table didn't retain the fencing token that Admit wrote.
 var ErrNotStored = errors.New("the table did not store the fence: remove your own triggers, and create it with CreateTable")
 
-// CheckArguments returns an error if ctx is done, or if keys or fence must not be passed to Admit.
+// CheckArguments returns an error if ctx is done, or if keys or fence aren't valid for Admit.
 func CheckArguments(ctx context.Context, keys []string, fence uint64) error {
 	switch {
 	case len(keys) == 0:
@@ -44,16 +44,22 @@ func CheckArguments(ctx context.Context, keys []string, fence uint64) error {
 	return nil
 }
 
-// Admit stores fence for keys and locks their rows until tx ends. The error matches ErrStaleFence
-// if a key has a greater fence, or if a key has no row and the floor is greater.
+// Admit stores the fencing token for keys, and locks their rows until tx commits or rolls back. The
+// error matches ErrStaleFence if a key has a higher token, or if a key has no row and the floor is
+// higher.
+//
+// Invariant: once a transaction commits with a token, no later transaction is admitted with a lower
+// token for that key. The upsert never lowers a stored token, and its row lock is held until tx
+// finishes, so a newer holder can't be admitted between our check and our commit. Without that
+// lock, a paused holder could pass the check and then overwrite its successor's writes.
 func (t Table) Admit(ctx context.Context, tx Tx, keys []string, fence int64) error {
 	return admission{Table: t, tx: tx, fence: fence}.admit(ctx, keys)
 }
 
-// AdmitManaged is Admit for a transaction that the guard began itself, and must run before anything
-// else locks a row. In PostgreSQL, the statement that locks the rows also sets the idle timeout,
-// which saves a round trip. If it fails, the server releases the locks, so a client is never idle
-// with a row lock and no timeout.
+// AdmitManaged is like Admit for a transaction that the guard began itself, and must run before
+// anything else locks a row. In PostgreSQL, the statement that locks the rows also sets the idle
+// timeout, which saves a round trip. If that statement fails, the server releases the locks, so a
+// client is never idle with a row lock and no timeout.
 func (t Table) AdmitManaged(ctx context.Context, tx Tx, keys []string, fence int64) error {
 	if err := CheckArguments(ctx, keys, uint64(fence)); err != nil {
 		return err
@@ -73,18 +79,19 @@ func (a admission) admit(ctx context.Context, keys []string) error {
 	return err
 }
 
-// admission is one call of Admit. It always sends keys as parameters. MySQL converts parameters
-// between character sets but not binary literals, so a literal could select a different row.
+// admission holds the state of one Admit call. It always sends keys as parameters. MySQL converts
+// parameters between character sets but not binary literals, so a literal could select a different
+// row.
 type admission struct {
 	Table
 	tx    Tx
-	keys  []any // as bytes, each once, ascending: rows are locked in this order
+	keys  []any // as []byte, deduplicated and sorted; rows are locked in this order
 	fence int64
 
-	setsTimeout bool // raise also does the work of LimitPostgres
+	setsTimeout bool // raise also applies the LimitPostgres settings
 }
 
-// summary describes the rows of an admission after its write.
+// summary aggregates an admission's rows after the upsert.
 type summary struct{ rows, leastFence, greatestFence, leastAdmissions int64 }
 
 func (a admission) run(ctx context.Context) error {
@@ -94,7 +101,7 @@ func (a admission) run(ctx context.Context) error {
 		return err
 	case s.rows != int64(len(a.keys)) || s.leastFence < a.fence:
 		return ErrNotStored
-	case s.leastAdmissions == 1: // a row is new, so Prune may have removed a greater fence of its key
+	case s.leastAdmissions == 1: // a row is new, so Prune may have deleted a higher token for its key
 		if err := a.checkFloor(ctx); err != nil {
 			return err
 		}
@@ -105,7 +112,7 @@ func (a admission) run(ctx context.Context) error {
 	return nil
 }
 
-// raise stores the fence in each row that has no greater one.
+// raise stores the token in every row that doesn't already have a higher one.
 func (a admission) raise(ctx context.Context) (s summary, err error) {
 	summarize := "SELECT COUNT(*), COALESCE(MIN(fence), 0), COALESCE(MAX(fence), 0), COALESCE(MIN(admissions), 0)"
 	dest := []any{&s.rows, &s.leastFence, &s.greatestFence, &s.leastAdmissions}
@@ -126,8 +133,8 @@ func (a admission) raise(ctx context.Context) (s summary, err error) {
 	return s, err
 }
 
-// upsert returns the write of raise. It changes each row also for an equal fence, because Galera
-// detects conflicts between its nodes only in rows that have changed.
+// upsert returns the statement that raise executes. It modifies every row even if the token is
+// unchanged, because Galera only detects conflicts between its nodes on modified rows.
 func (a admission) upsert() (query string, args []any) {
 	rows := make([]string, len(a.keys))
 	for i, key := range a.keys {
@@ -144,8 +151,8 @@ func (a admission) upsert() (query string, args []any) {
 		" admissions = kept.admissions + 1, admitted_at = EXCLUDED.admitted_at", args
 }
 
-// selectRows returns a query of the admission's rows. In MySQL it is a locking read: a plain read
-// would fix the snapshot of the transaction, and hide the writes that a later Admit waits for.
+// selectRows returns a query for the admission's rows. In MySQL it is a locking read. A plain read
+// would pin the transaction's snapshot, hiding the writes that a later Admit waits for.
 func (a admission) selectRows(selection, order string) string {
 	query := selection + " FROM " + a.byKey() + " WHERE " + a.keyIn(len(a.keys)) + order
 	if a.dialect == MySQL {
@@ -154,14 +161,19 @@ func (a admission) selectRows(selection, order string) string {
 	return query
 }
 
-// checkFloor rejects a fence below the floor. Prune commits the floor before it removes a row, and
-// checkFloor runs after the insert. So the floor covers every earlier row of the key.
+// checkFloor rejects a token below the floor.
+//
+// Invariant: the floor read here is at least as high as any token that Prune deleted for these
+// keys. Prune commits the floor before it deletes a row, and we read the latest floor after
+// inserting ours. If we read it before the insert, Prune could delete a higher token in between,
+// and we would admit a stale one.
 func (a admission) checkFloor(ctx context.Context) error {
 	floor, err := a.readFloor(ctx)
 	if err != nil || floor <= a.fence {
 		return err
 	}
-	// The new rows must not admit the fence later, even if the caller does not roll back.
+	// Raise the new rows to the floor, so that they won't admit this token later even if the caller
+	// doesn't roll back.
 	update := fmt.Sprintf("UPDATE %s SET fence = %d WHERE %s AND admissions = 1", a.byKey(), floor, a.keyIn(len(a.keys)))
 	if err := a.tx.Exec(ctx, update, a.keys...); err != nil {
 		return err
@@ -170,7 +182,7 @@ func (a admission) checkFloor(ctx context.Context) error {
 		a.names(), base.ErrStaleFence, a.fence, floor)
 }
 
-// readFloor returns the latest floor, or fails if the transaction's snapshot is too old for that.
+// readFloor returns the latest floor, or fails if the transaction's snapshot is too old to see it.
 func (a admission) readFloor(ctx context.Context) (floor int64, err error) {
 	query := "SELECT COALESCE(MAX(fence), 0) FROM " + a.byKey() + " WHERE " + a.key() + " = " + a.floorKey()
 	switch a.dialect {
@@ -186,14 +198,15 @@ func (a admission) readFloor(ctx context.Context) (floor int64, err error) {
 	return floor, err
 }
 
-// refreshFloor returns a statement of PostgreSQL that fails with 40001 if the floor has changed
-// since the transaction's snapshot.
+// refreshFloor returns a PostgreSQL statement that fails with 40001 if the floor has changed since
+// the transaction's snapshot.
 func refreshFloor(table string) string {
 	return "INSERT INTO " + table + ` ("key", fence) SELECT '', 0` +
 		" WHERE current_setting('transaction_isolation') <> 'read committed' ON CONFLICT DO NOTHING"
 }
 
-// stale returns the error for a key with the greater fence newer. It names that key if it can.
+// stale returns the error for an admission that found the higher token newer. It identifies the key
+// that has that token, if it can.
 func (a admission) stale(ctx context.Context, newer int64) error {
 	const remedy = "for a newer holder; reacquire the lock"
 	key, _ := a.keys[0].([]byte)

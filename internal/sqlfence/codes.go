@@ -7,7 +7,7 @@ import (
 	"strconv"
 )
 
-// isRetryable reports whether err asks for a retry.
+// isRetryable reports whether err is a transient conflict that is worth retrying.
 func (t Table) isRetryable(err error) bool {
 	switch t.dialect {
 	case Postgres:
@@ -21,18 +21,18 @@ func (t Table) isRetryable(err error) bool {
 	return t.hasCode(err, busy, lockedSharedCache)
 }
 
-// mayLackColumn reports whether a missing column causes errors like err.
+// mayLackColumn reports whether err could be caused by a missing column.
 func (t Table) mayLackColumn(err error) bool {
-	// SQLite has one code for all mistakes in a statement.
+	// SQLite uses a single code for all statement errors.
 	return t.hasCode(err, map[string]string{Postgres: "42703", MySQL: "1054", SQLite: "1"}[t.dialect])
 }
 
-// mayLackTable reports whether a missing table causes errors like err.
+// mayLackTable reports whether err could be caused by a missing table.
 func (t Table) mayLackTable(err error) bool {
 	return t.hasCode(err, map[string]string{Postgres: "42P01", MySQL: "1146", SQLite: "1"}[t.dialect])
 }
 
-// isRefusal reports whether the account lacks a right, or the server lacks a feature.
+// isDenied reports whether err means that the user lacks a privilege or the server lacks a feature.
 func (t Table) isRefusal(err error) bool {
 	switch t.dialect {
 	case Postgres:
@@ -46,7 +46,7 @@ func (t Table) isRefusal(err error) bool {
 	return false
 }
 
-// isReadOnly reports whether the server has refused a write or a lock because it is read-only.
+// isReadOnly reports whether the server rejected a write or a lock because it is read-only.
 func (t Table) isReadOnly(err error) bool {
 	switch t.dialect {
 	case Postgres:
@@ -59,7 +59,8 @@ func (t Table) isReadOnly(err error) bool {
 	return false
 }
 
-// hasCode reports whether err, or an error that it wraps, has one of the database's codes.
+// hasCode reports whether err, or any error that it wraps, has one of the given database error
+// codes.
 func (t Table) hasCode(err error, codes ...string) bool {
 	if err == nil {
 		return false
@@ -70,8 +71,8 @@ func (t Table) hasCode(err error, codes ...string) bool {
 	return slices.Contains(codes, t.code(err)) || t.hasCode(errors.Unwrap(err), codes...)
 }
 
-// code returns the code of a driver's error, or "". It goes by the error's shape, so that no driver
-// is imported.
+// code returns the database error code in a driver's error, or "". It inspects the error's methods
+// and fields, to avoid importing any driver.
 func (t Table) code(err any) string {
 	switch t.dialect {
 	case Postgres:
@@ -90,7 +91,7 @@ func (t Table) code(err any) string {
 		if !ok {
 			return ""
 		}
-		if code&0xff == 5 { // all kinds of SQLITE_BUSY count as one
+		if code&0xff == 5 { // treat all SQLITE_BUSY variants alike
 			return "5"
 		}
 		return strconv.FormatInt(code, 10)
@@ -113,7 +114,8 @@ func sqliteCode(err any) (code int64, ok bool) {
 	return 0, false
 }
 
-// field returns the field name of err if err is a struct of type typeName, or else the zero Value.
+// field returns err's field with the given name if err is a struct of type typeName, or else the
+// zero Value.
 func field(err any, typeName, name string) reflect.Value {
 	v := reflect.Indirect(reflect.ValueOf(err))
 	if v.Kind() != reflect.Struct || v.Type().Name() != typeName {

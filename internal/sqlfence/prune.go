@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// pruneBatch is how many rows one statement changes. Their keys must fit into a socket's buffer:
-// otherwise a paused caller would keep the locking read from ending.
+// pruneBatch is how many rows one statement changes. Their keys must fit in a socket buffer, or a
+// paused caller would keep the locking read from completing.
 const pruneBatch = 50
 
-// Prune removes the rows that have admitted no fence for olderThan, and returns their number. Each
-// statement commits by itself, so a paused caller holds no lock.
+// Prune deletes the rows that haven't admitted a token for olderThan, and returns how many it
+// deleted. Each statement autocommits, so a paused caller holds no locks.
 func (t Table) Prune(ctx context.Context, db *sql.DB, olderThan time.Duration) (removed int64, err error) {
 	if t.lacksAutocommit(ctx, db) {
 		return 0, errNoAutocommit
@@ -25,7 +25,7 @@ func (t Table) Prune(ctx context.Context, db *sql.DB, olderThan time.Duration) (
 	return p.removed, nil
 }
 
-// pruning is one call of Prune.
+// pruning holds the state of one Prune call.
 type pruning struct {
 	Table
 	db      *sql.DB
@@ -42,8 +42,8 @@ func (p *pruning) run(ctx context.Context, olderThan time.Duration) error {
 		}
 		return p.db.QueryRowContext(ctx, "SELECT "+p.now()).Scan(&now)
 	})
-	// Until the table is protected, a row without a time must stay as it is, because ensureTrigger
-	// recognizes release v0.0.1 by such rows.
+	// Until the table is protected, leave rows without a timestamp alone, because ensureTrigger uses
+	// them to detect release v0.0.1.
 	if err == nil && isProtected {
 		_, err = p.change(ctx, fmt.Sprintf("UPDATE %s SET admitted_at = %d", p.byKey(), now), "admitted_at = 0")
 	}
@@ -58,13 +58,15 @@ func (p *pruning) run(ctx context.Context, olderThan time.Duration) error {
 	if err != nil || floor == 0 {
 		return err
 	}
-	// The DELETE compares each fence with the floor, because a running transaction may have raised a
-	// fence since.
+	// Invariant: a row is only deleted if its token is at or below the committed floor. Otherwise a
+	// stale holder could recreate the row with a lower token. The DELETE itself compares each token
+	// with the floor, because a concurrent transaction may have increased one since raiseFloor ran.
 	p.removed, err = p.change(ctx, p.deleteSQL(), fmt.Sprintf("%s AND fence <= %d", unused, floor))
 	return err
 }
 
-// raiseFloor raises the floor to the greatest fence of the unused rows, and returns that or 0.
+// raiseFloor advances the floor to the highest token among the unused rows. It returns that token,
+// or 0 if there are no such rows.
 func (p *pruning) raiseFloor(ctx context.Context, unused string) (floor int64, err error) {
 	query := fmt.Sprintf("SELECT COALESCE(MAX(fence), 0) FROM %s WHERE %s > %s AND %s", p.name, p.key(), p.floorKey(), unused)
 	if err := p.db.QueryRowContext(ctx, query).Scan(&floor); err != nil || floor == 0 {
@@ -75,8 +77,9 @@ func (p *pruning) raiseFloor(ctx context.Context, unused string) (floor int64, e
 	return floor, err
 }
 
-// deleteSQL returns a DELETE without its condition. In MySQL only the form for several tables takes
-// an index hint. MariaDB's sql_safe_updates refuses that form even for a list of primary keys.
+// deleteSQL returns a DELETE without its WHERE clause. In MySQL, only the multi-table form accepts
+// an index hint. MariaDB's sql_safe_updates rejects that form even for a list of primary keys, so
+// we turn it off for the statement.
 func (p *pruning) deleteSQL() string {
 	if p.dialect == MySQL {
 		return "/*M! SET STATEMENT sql_safe_updates = 0 FOR */ DELETE " + p.name + " FROM " + p.byKey()
@@ -84,8 +87,8 @@ func (p *pruning) deleteSQL() string {
 	return "DELETE FROM " + p.name
 }
 
-// change runs an UPDATE or a DELETE on the rows that meet a condition, in batches, and returns
-// their number. It skips the floor.
+// change runs an UPDATE or DELETE in batches on the rows that match condition, and returns how many
+// it changed. It skips the floor row.
 func (p *pruning) change(ctx context.Context, statement, condition string) (changed int64, err error) {
 	for after := []byte(""); ; {
 		value, args := p.storedKeys(after)
@@ -107,8 +110,8 @@ func (p *pruning) change(ctx context.Context, statement, condition string) (chan
 	}
 }
 
-// changeBatch changes the rows of keys, except those in use. A statement that waits for one row
-// would keep the other rows locked.
+// changeBatch changes the rows for keys, skipping any that are locked. A statement that waited for
+// one row would keep the others locked in the meantime.
 func (p *pruning) changeBatch(ctx context.Context, statement, condition string, keys [][]byte) (changed int64, err error) {
 	if p.dialect != SQLite {
 		list, args := p.storedKeys(keys...)
@@ -125,9 +128,10 @@ func (p *pruning) changeBatch(ctx context.Context, statement, condition string, 
 	return result.RowsAffected()
 }
 
-// storedKeys returns a comma-separated SQL list of keys that selectKeys has read, and its
-// arguments. MySQL gets binary literals, because it may convert a parameter to another character
-// set. The key would then miss its own row, and change could select the same batch forever.
+// storedKeys formats keys returned by selectKeys as a comma-separated SQL list, and returns the
+// matching arguments. For MySQL it uses binary literals, because a parameter may be converted to
+// another character set. The key would then no longer match its row, and change could select the
+// same batch forever.
 func (p *pruning) storedKeys(keys ...[]byte) (list string, args []any) {
 	values := make([]string, len(keys))
 	for i, key := range keys {

@@ -9,15 +9,15 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// The backoff between two attempts doubles from firstBackoff to maxBackoff. It begins at about the
-// length of a short transaction, because the conflict ends with the other transaction.
+// The backoff between attempts doubles from firstBackoff to maxBackoff. It starts at roughly the
+// length of a short transaction, because the conflict clears when the other transaction finishes.
 const (
 	firstBackoff = 5 * time.Millisecond
 	maxBackoff   = time.Second
 )
 
-// RetryTx is Retry for the transaction of a holder. If a long attempt fails, the error explains the
-// idle limit, because the drivers only report a broken connection.
+// RetryTx is Retry for a lock holder's transaction. If a long-running attempt fails, the error
+// mentions the idle timeout, because drivers only report a broken connection.
 func (t Table) RetryTx(ctx context.Context, attempt func() error) error {
 	return t.Retry(ctx, func() error {
 		began := time.Now()
@@ -32,8 +32,9 @@ func (t Table) RetryTx(ctx context.Context, attempt func() error) error {
 	})
 }
 
-// Retry calls attempt again after a serialization failure, a deadlock or a busy database, until
-// ctx ends. It retries ErrNotStored a few times, because Galera can roll back without an error.
+// Retry calls attempt, and retries after a serialization failure, a deadlock or a busy database
+// until ctx is done. It also retries ErrNotStored a few times, because Galera can roll back without
+// reporting an error.
 func (t Table) Retry(ctx context.Context, attempt func() error) error {
 	for backoff := firstBackoff; ; backoff = min(2*backoff, maxBackoff) {
 		err := attempt()

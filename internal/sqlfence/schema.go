@@ -7,14 +7,14 @@ import (
 	"strings"
 )
 
-// addedColumns are the columns that a table of release v0.0.1 lacks. The default of admissions is
-// 1 in CreateSQL, so the floor's row shows whether that release has made the table.
+// addedColumns are the columns missing from a table created by release v0.0.1. admissions defaults
+// to 2 here but to 1 in CreateSQL, so the floor row reveals whether that release created the table.
 var addedColumns = []struct{ name, definition string }{
 	{"admissions", "BIGINT NOT NULL DEFAULT 2"},
 	{"admitted_at", "BIGINT NOT NULL DEFAULT 0"},
 }
 
-// Create creates the table, its columns and its floor if they are missing.
+// Create creates the table, its columns and its floor row if they are missing.
 func (t Table) Create(ctx context.Context, tx Querier) error {
 	switch {
 	case tx == nil:
@@ -45,8 +45,8 @@ func (t Table) Create(ctx context.Context, tx Querier) error {
 				c.name, t.name, err, lines(t.migration(ctx, standardTx{tx})))
 		}
 	}
-	// Create inserts the floor, because a transaction that had to insert it would block other new
-	// keys. That does not matter in SQLite, which has one writer at a time anyway.
+	// Insert the floor row now, because a transaction that had to insert it would block other new
+	// keys. That doesn't matter in SQLite, which only has one writer at a time anyway.
 	if t.dialect == SQLite {
 		return nil
 	}
@@ -66,7 +66,7 @@ func (t Table) hasTable(ctx context.Context, tx Querier) bool {
 	return t.hasColumn(ctx, standardTx{tx}, "fence")
 }
 
-// hasColumn reports whether tx can see a column. It needs no right to change the table.
+// hasColumn reports whether tx can see a column. It doesn't require permission to alter the table.
 func (t Table) hasColumn(ctx context.Context, tx Tx, name string) bool {
 	var n int
 	if t.dialect == Postgres { // a failing query would abort tx
@@ -84,8 +84,8 @@ func (t Table) addColumnSQL(name, definition string) string {
 	return "ALTER TABLE " + t.name + " ADD COLUMN " + name + " " + definition
 }
 
-// migration returns the statements that add the columns that tx cannot see. In an aborted
-// transaction of PostgreSQL that is all of them, and the statements skip those that exist.
+// migration returns the statements that add the columns tx can't see. In an aborted PostgreSQL
+// transaction that is all of them, but the statements skip any that exist.
 func (t Table) migration(ctx context.Context, tx Tx) (statements []string) {
 	for _, c := range addedColumns {
 		if !t.hasColumn(ctx, tx, c.name) {
@@ -95,7 +95,7 @@ func (t Table) migration(ctx context.Context, tx Tx) (statements []string) {
 	return statements
 }
 
-// withMigration adds the statements of the migration to err if missing columns have caused it.
+// withMigration appends the migration statements to err if it was caused by missing columns.
 func (t Table) withMigration(ctx context.Context, tx Tx, err error) error {
 	if !t.mayLackColumn(err) || t.dialect != Postgres && !t.hasColumn(ctx, tx, "fence") {
 		return err
@@ -107,11 +107,12 @@ func (t Table) withMigration(ctx context.Context, tx Tx, err error) error {
 	return fmt.Errorf("%w; the table is missing columns: call CreateTable or run this migration:%s", err, lines(statements))
 }
 
-// lines formats statements for the end of an error.
+// lines formats statements for appending to an error message.
 func lines(statements []string) string { return "\n" + strings.Join(statements, ";\n") + ";" }
 
-// unlessPresent lets a CREATE statement of PostgreSQL succeed if its object exists. IF NOT EXISTS
-// fails there when two callers race, which would abort the transaction.
+// unlessPresent wraps a PostgreSQL CREATE statement so that it succeeds if the object already
+// exists. IF NOT EXISTS isn't enough: it fails when two callers race, which would abort the
+// transaction.
 func (t Table) unlessPresent(create string) string {
 	if t.dialect != Postgres {
 		return create
@@ -120,9 +121,9 @@ func (t Table) unlessPresent(create string) string {
 		"; EXCEPTION WHEN duplicate_table OR duplicate_object OR duplicate_function OR unique_violation THEN NULL; END $$"
 }
 
-// alter runs a statement that must wait for all open transactions of the table. Later transactions
-// wait behind it, so one paused holder would block all keys. On a pool, alter therefore gives up
-// after a second, with an error that asks for a retry.
+// alter runs a DDL statement that has to wait for all open transactions on the table. Later
+// transactions queue behind it, so one paused holder would block every key. When tx is a pool,
+// alter therefore times out after a second with a retryable error.
 func (t Table) alter(ctx context.Context, tx Querier, statement string) error {
 	db, canReserve := tx.(interface {
 		Conn(context.Context) (*sql.Conn, error)
@@ -131,7 +132,7 @@ func (t Table) alter(ctx context.Context, tx Querier, statement string) error {
 	case t.dialect == Postgres && isPool(tx):
 		statement = "DO $limit$ BEGIN SET LOCAL lock_timeout = '1s'; " + statement +
 			"; EXCEPTION WHEN lock_not_available THEN RAISE serialization_failure USING MESSAGE = SQLERRM; END $limit$"
-	case t.dialect == MySQL && canReserve: // the limit belongs to a session
+	case t.dialect == MySQL && canReserve: // the timeout is a session variable
 		conn, err := db.Conn(ctx)
 		if err != nil {
 			return err

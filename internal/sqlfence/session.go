@@ -2,24 +2,25 @@ package sqlfence
 
 import "time"
 
-// idleLimit is the time that the statements below set. distlock.SQLGuard.Tx promises this value.
+// idleLimit is the timeout that the statements below set. distlock.SQLGuard.Tx documents this
+// value.
 const idleLimit = 10 * time.Second
 
-// These statements make the database end the transaction of a paused client after 10 s, so that
-// newer holders can go on. One setting covers an idle client. The other covers a client that stops
-// in the middle of a large result.
+// These statements make the database abort a paused client's transaction after 10 s, so that newer
+// holders can proceed. One setting covers an idle client, and the other a client that stops in the
+// middle of reading a large result.
 const (
 	// LimitPostgres is for pgxfence up to v1.0.0-rc.2, which runs it before Admit.
 	LimitPostgres = "SELECT " + limitPostgresColumns
 
-	// limitPostgresColumns are two columns of a SELECT. Their settings last for the transaction.
+	// limitPostgresColumns are two SELECT columns that set the timeouts for the current transaction.
 	// Versions before 12 lack tcp_user_timeout.
 	limitPostgresColumns = "set_config('idle_in_transaction_session_timeout', '10000', true), " +
 		"CASE WHEN current_setting('tcp_user_timeout', true) IS NOT NULL THEN set_config('tcp_user_timeout', '10000', true) END"
 
-	// limitMySQL runs before the transaction, and restoreMySQL after it. MySQL and MariaDB each run
-	// the comment with their own version. Without autocommit, the statements after an early end
-	// of the transaction can still be rolled back.
+	// limitMySQL runs before the transaction, and restoreMySQL after it. MySQL and MariaDB each
+	// execute only their own versioned comment. Autocommit is turned off so that if the transaction is
+	// committed or rolled back early, the statements after that point can still be rolled back.
 	limitMySQL = "SET @distlock_idle = /*!80000 @@SESSION.wait_timeout, SESSION wait_timeout = 10 */" +
 		" /*M!100300 @@SESSION.idle_transaction_timeout, SESSION idle_transaction_timeout = 10," +
 		" @distlock_idle_write = @@SESSION.idle_write_transaction_timeout, SESSION idle_write_transaction_timeout = 10 */," +
@@ -27,7 +28,8 @@ const (
 		" @distlock_read = @@SESSION.net_read_timeout, SESSION net_read_timeout = 10," +
 		" @distlock_autocommit = @@SESSION.autocommit, SESSION autocommit = 0"
 
-	// restoreMySQL commits a transaction that is still open.
+	// restoreMySQL restores the session's settings. Re-enabling autocommit commits any transaction
+	// that is still open.
 	restoreMySQL = "SET SESSION /*!80000 wait_timeout */ /*M!100300 idle_transaction_timeout */ = @distlock_idle," +
 		" /*M!100300 SESSION idle_write_transaction_timeout = @distlock_idle_write, */" +
 		" SESSION net_write_timeout = @distlock_write, SESSION net_read_timeout = @distlock_read," +

@@ -9,13 +9,13 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// Querier has the methods that *sql.DB and *sql.Tx share.
+// Querier is the subset of methods that we need from both *sql.DB and *sql.Tx.
 type Querier interface {
 	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
 	QueryRowContext(ctx context.Context, query string, args ...any) *sql.Row
 }
 
-// AdmitStandard is Admit for database/sql. The error matches ErrInvalid if tx is no transaction.
+// AdmitStandard is Admit for database/sql. The error matches ErrInvalid if tx is not a transaction.
 func (t Table) AdmitStandard(ctx context.Context, tx Querier, keys []string, fence int64) error {
 	if err := checkTx(tx); err != nil {
 		return err
@@ -49,8 +49,9 @@ func checkTx(tx Querier) error {
 	return nil
 }
 
-// isPool reports whether q begins transactions and is none itself. Libraries give Begin their own
-// result types, so only the name counts. Some transactions have a Begin for savepoints.
+// isPool reports whether q can begin transactions and isn't one itself. Libraries give Begin their
+// own result types, so we match on the method name only. Commit is checked first, because some
+// transactions have a Begin method for savepoints.
 func isPool(q Querier) bool {
 	if _, isTx := q.(interface{ Commit() error }); isTx {
 		return false

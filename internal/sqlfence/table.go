@@ -11,28 +11,28 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// The dialects, with the values of distlock.Dialect.
+// The supported dialects. The values match distlock.Dialect.
 const (
 	Postgres = "postgres"
 	MySQL    = "mysql"
 	SQLite   = "sqlite"
 )
 
-// Table builds the statements for one table of fences.
+// Table builds the statements for one table of fencing tokens.
 type Table struct {
 	dialect string
 	name    string // quoted
 }
 
-// tableName allows 63 bytes in each part, because PostgreSQL cuts off longer names.
+// tableName allows 63 bytes in each part, because PostgreSQL truncates longer names.
 var tableName = regexp.MustCompile(`^([A-Za-z_]\w{0,62}\.)?[A-Za-z_]\w{0,62}$`)
 
-// NewTable checks a dialect and a name. The empty name means the default.
+// NewTable validates a dialect and a table name. An empty name selects the default.
 func NewTable(dialect, name string) (Table, error) {
 	return newTable("SQLGuard", dialect, cmp.Or(name, "distlock_fences"))
 }
 
-// newTable checks the fields Dialect and Table of the public type owner.
+// newTable validates a dialect and a table name. owner is the public type to name in errors.
 func newTable(owner, dialect, name string) (Table, error) {
 	switch {
 	case dialect != Postgres && dialect != MySQL && dialect != SQLite:
@@ -51,7 +51,7 @@ func newTable(owner, dialect, name string) (Table, error) {
 	return t, nil
 }
 
-// Name returns the quoted name of the table.
+// Name returns the quoted table name.
 func (t Table) Name() string { return t.name }
 
 // CreateSQL returns the statement that creates the table if it is missing.
@@ -67,7 +67,7 @@ func (t Table) CreateSQL() string {
 		"fence BIGINT NOT NULL, admissions BIGINT NOT NULL DEFAULT 1, admitted_at BIGINT NOT NULL DEFAULT 0)" + options
 }
 
-// InsertFloorSQL returns the statement that inserts the floor's row if it is missing.
+// InsertFloorSQL returns the statement that inserts the floor row if it is missing.
 func (t Table) InsertFloorSQL() string {
 	row := t.name + " (" + t.key() + ", fence) VALUES (" + t.floorKey() + ", 0)"
 	if t.dialect == MySQL {
@@ -76,7 +76,8 @@ func (t Table) InsertFloorSQL() string {
 	return "INSERT INTO " + row + " ON CONFLICT DO NOTHING"
 }
 
-// quote keeps the meaning that name has without quotes. PostgreSQL folds such names to lower case.
+// quote quotes name without changing what it refers to. PostgreSQL folds unquoted names to lower
+// case, so we do too.
 func (t Table) quote(name string) string {
 	switch t.dialect {
 	case MySQL:
@@ -96,8 +97,8 @@ func (t Table) floorKey() string {
 	return "x''"
 }
 
-// byKey returns the table for a statement that locks rows. MySQL would scan a small table, and so
-// lock the rows of other keys.
+// byKey returns the table reference for a statement that locks rows. Without an index hint, MySQL
+// would scan a small table and lock other keys' rows too.
 func (t Table) byKey() string {
 	if t.dialect == MySQL {
 		return t.name + " FORCE INDEX (PRIMARY)"
@@ -105,7 +106,7 @@ func (t Table) byKey() string {
 	return t.name
 }
 
-// now returns an expression for the milliseconds since 1970.
+// now returns a SQL expression for the current Unix time in milliseconds.
 func (t Table) now() string {
 	switch t.dialect {
 	case Postgres:
@@ -116,7 +117,7 @@ func (t Table) now() string {
 	return "CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)"
 }
 
-// placeholder returns the placeholder for the n-th argument of a statement, from 1.
+// placeholder returns the placeholder for a statement's nth argument, counting from 1.
 func (t Table) placeholder(n int) string {
 	if t.dialect == Postgres {
 		return "$" + strconv.Itoa(n)

@@ -25,9 +25,9 @@ func (t Table) RunTx(ctx context.Context, db *sql.DB, fn func(tx *sql.Tx) error)
 	})
 }
 
-// attempt prepares tx, runs fn, and ends tx.
+// attempt prepares tx, runs fn, and then commits or rolls back.
 func (t Table) attempt(ctx context.Context, tx *sql.Tx, fn func(tx *sql.Tx) error) error {
-	defer func() { _ = tx.Rollback() }() // after a commit it does nothing
+	defer func() { _ = tx.Rollback() }() // no-op after a commit
 	if t.dialect == MySQL {
 		if _, err := tx.ExecContext(ctx, savepoint); err != nil {
 			return fmt.Errorf("SQLGuard: preparing a transaction for Dialect %q: %w", t.dialect, err)
@@ -52,10 +52,11 @@ func (t Table) attempt(ctx context.Context, tx *sql.Tx, fn func(tx *sql.Tx) erro
 	return err
 }
 
-// savepoint detects an early end of the transaction: MySQL drops it at every commit and rollback.
+// savepoint lets us detect a transaction that finished early, because MySQL drops savepoints on
+// every commit and rollback.
 const savepoint = "SAVEPOINT distlock_guard"
 
-// attemptMySQL calls attempt on a reserved connection, because MySQL's limits belong to a session.
+// attemptMySQL calls attempt on a reserved connection, because MySQL's timeouts are per session.
 func (t Table) attemptMySQL(ctx context.Context, db *sql.DB, fn func(tx *sql.Tx) error) error {
 	conn, err := db.Conn(ctx)
 	if err != nil {
@@ -65,7 +66,8 @@ func (t Table) attemptMySQL(ctx context.Context, db *sql.DB, fn func(tx *sql.Tx)
 	if _, err := conn.ExecContext(ctx, limitMySQL); err != nil {
 		return fmt.Errorf("SQLGuard: preparing a connection for Dialect %q: %w", t.dialect, err)
 	}
-	// When ctx ends, database/sql rolls back in the background. restoreMySQL must not overtake that.
+	// When ctx is cancelled, database/sql rolls back in the background. Roll back explicitly, or
+	// restoreMySQL could run first and commit the transaction.
 	cleanup := []string{"ROLLBACK", restoreMySQL}
 	defer func() { cleanUp(ctx, conn, cleanup) }()
 	tx, err := conn.BeginTx(ctx, nil)
@@ -79,8 +81,8 @@ func (t Table) attemptMySQL(ctx context.Context, db *sql.DB, fn func(tx *sql.Tx)
 	return err
 }
 
-// cleanupTimeout limits cleanUp. It is short, because the caller's context may have ended, and a
-// failure costs only the connection.
+// cleanupTimeout bounds cleanUp. It is short, because the caller's context may already be done, and
+// a failure only costs us the connection.
 const cleanupTimeout = time.Second
 
 // cleanUp runs statements before conn returns to its pool. If one fails, the pool discards conn.
@@ -95,5 +97,5 @@ func cleanUp(ctx context.Context, conn *sql.Conn, statements []string) {
 	}
 }
 
-// discard closes conn's connection, so that it does not return to its pool.
+// discard closes conn's underlying connection, so that it isn't returned to the pool.
 func discard(conn *sql.Conn) { _ = conn.Raw(func(any) error { return driver.ErrBadConn }) }

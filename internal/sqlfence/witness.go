@@ -13,12 +13,13 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Witness keeps the record of each group in a row of group_name, version and record. A version is
-// random, so it does not repeat after a row was deleted. Each read and each write is one statement
-// outside a transaction. So a paused process holds no lock, and a pooler needs no session.
+// Witness stores each group's record in a row with the columns group_name, version and record.
+// Versions are random, so one isn't reused after a row is deleted. Every read and write is a single
+// statement outside a transaction, so a paused process holds no locks and a connection pooler needs
+// no session affinity.
 type Witness struct{ table Table }
 
-// NewWitness checks a dialect and the name of a table. The empty name means the default.
+// NewWitness validates a dialect and a table name. An empty name selects the default.
 func NewWitness(dialect, name string) (Witness, error) {
 	t, err := newTable("SQLWitness", dialect, cmp.Or(name, "distlock_witness"))
 	return Witness{t}, err
@@ -38,10 +39,10 @@ func (w Witness) CreateSQL() string {
 		"version " + short + " NOT NULL, record " + long + " NOT NULL)" + options
 }
 
-// Load returns the record of group and its version, which is "" if there is no row.
+// Load returns group's record and its version, which is "" if there is no row.
 func (w Witness) Load(ctx context.Context, db *sql.DB, group string) (record []byte, version string, err error) {
 	t := w.table
-	// MAX returns one row also if the group has none.
+	// With MAX, the query returns one row even if the group has none.
 	rest := ", MAX(version), MAX(record) FROM " + t.name + " WHERE group_name = " + t.placeholder(1)
 	var stored sql.NullString
 	err = w.call(ctx, db, group, func(s server) error {
@@ -53,7 +54,8 @@ func (w Witness) Load(ctx context.Context, db *sql.DB, group string) (record []b
 	return record, stored.String, nil
 }
 
-// Swap stores record if the row of group has version, or if there is no row and version is "".
+// Swap is a compare-and-swap. It stores record if group's row has the given version, or if there is
+// no row and version is "".
 func (w Witness) Swap(ctx context.Context, db *sql.DB, group, version string, record []byte) (next string, swapped bool, err error) {
 	t := w.table
 	next = rand.Text()
@@ -64,7 +66,7 @@ func (w Witness) Swap(ctx context.Context, db *sql.DB, group, version string, re
 		args = append(args, version)
 		query = "UPDATE " + t.name + " SET version = " + t.placeholder(1) + ", record = " + t.placeholder(2) +
 			" WHERE group_name = " + t.placeholder(3) + " AND version = " + t.placeholder(4)
-	} else if t.dialect != MySQL { // its INSERT IGNORE would hide other errors too
+	} else if t.dialect != MySQL { // MySQL's INSERT IGNORE would hide other errors too
 		query += " ON CONFLICT DO NOTHING"
 	}
 	change := write{table: t, query: query, args: args}
@@ -75,7 +77,7 @@ func (w Witness) Swap(ctx context.Context, db *sql.DB, group, version string, re
 	return next, true, nil
 }
 
-// text returns s as the argument for a column. MySQL must not apply a character set to it.
+// text converts s to a query argument. For MySQL it uses bytes, to avoid character set conversion.
 func (w Witness) text(s string) any {
 	if w.table.dialect == MySQL {
 		return []byte(s)
@@ -83,16 +85,16 @@ func (w Witness) text(s string) any {
 	return s
 }
 
-// call runs statement on a connection of db, and explains a failure.
+// call runs statement on one of db's connections, and adds troubleshooting advice to any error.
 func (w Witness) call(ctx context.Context, db *sql.DB, group string, statement func(server) error) error {
 	t := w.table
 	switch {
 	case db == nil:
 		return fmt.Errorf("%w SQLWitness.DB: there is no database (nil)", base.ErrInvalid)
-	case len(group) > wire.MaxGroup: // MySQL could cut it off
+	case len(group) > wire.MaxGroup: // MySQL could truncate it
 		return fmt.Errorf("%w group %.200q: it has %d bytes; use at most %d", base.ErrInvalid, group, len(group), wire.MaxGroup)
 	}
-	if t.dialect != SQLite { // it has no connection that can hang
+	if t.dialect != SQLite { // SQLite has no network connection that could hang
 		if err := awaitRoom(ctx, db); err != nil {
 			return fmt.Errorf("SQLWitness: %w", err)
 		}
@@ -112,7 +114,7 @@ func (w Witness) call(ctx context.Context, db *sql.DB, group string, statement f
 	return fmt.Errorf("SQLWitness: Table %s with Dialect %q: %w%s", t.name, t.dialect, err, w.advice(err))
 }
 
-// connect reserves a connection. Its error tells an exhausted pool from a slow database.
+// connect reserves a connection. Its error distinguishes an exhausted pool from a slow database.
 func connect(ctx context.Context, db *sql.DB) (*sql.Conn, error) {
 	conn, err := db.Conn(ctx)
 	if err == nil {
@@ -125,7 +127,7 @@ func connect(ctx context.Context, db *sql.DB) (*sql.Conn, error) {
 	return nil, fmt.Errorf("connecting to the database: %w", err)
 }
 
-// attempt runs statement. It creates the table if that is missing.
+// attempt runs statement, creating the table if it is missing.
 func (w Witness) attempt(ctx context.Context, conn *sql.Conn, statement func(server) error) error {
 	s, err := newServer(ctx, conn, w.table.dialect)
 	if err != nil {
@@ -134,7 +136,8 @@ func (w Witness) attempt(ctx context.Context, conn *sql.Conn, statement func(ser
 	if err := statement(s); !w.table.mayLackTable(err) {
 		return err
 	}
-	// A replica may lack the table because it is behind, and must not get one of its own.
+	// Check the server first. A replica may only lack the table because it is lagging, and we must not
+	// create a separate one there.
 	if err := s.read(ctx, "", nil); err != nil {
 		return err
 	}
@@ -148,10 +151,10 @@ func (w Witness) attempt(ctx context.Context, conn *sql.Conn, statement func(ser
 
 var errNoTable = errors.New("the table is missing and cannot be created")
 
-// advice returns what the user can do about an error of the database, or "".
+// advice returns a suggestion for fixing a database error, or "".
 func (w Witness) advice(err error) string {
-	const duplicateStatement, unknownStatement = "42P05", "26000" // of PostgreSQL
-	const unknownDatabase = "1049"                                // of MySQL
+	const duplicateStatement, unknownStatement = "42P05", "26000" // PostgreSQL
+	const unknownDatabase = "1049"                                // MySQL
 	switch t := w.table; {
 	case t.isReadOnly(err):
 		return "; connect to the primary"

@@ -8,32 +8,37 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// The cluster takes a lease from each write that the witness acknowledges. So the server must not
-// acknowledge a write that a failover can lose. PostgreSQL lets a statement ask for that. MySQL has
-// only settings for the whole server, so the witness can only check them (witness_semisync.go).
+// Invariant: a witness write that is acknowledged survives a database failover. The cluster renews
+// its lease on each acknowledgement, so if the promoted server lacked those writes, a second
+// cluster could take over there while the first still held its lease.
+//
+// We can only enforce this as far as the database's replication allows. PostgreSQL lets a statement
+// wait for the synchronous standbys. MySQL only has server-wide settings, so the witness can merely
+// check them (witness_semisync.go).
 
 const (
-	// commitsEarly is true if PostgreSQL answers before its synchronous standbys have stored a commit.
+	// commitsEarly is true if PostgreSQL acknowledges a commit before its synchronous standbys have
+	// stored it.
 	commitsEarly = "current_setting('synchronous_commit') IN ('off', 'local', 'remote_write')"
 
-	// awaitStandbys ends a write. The value lasts until the commit of that statement, so it does not
-	// reach other clients of a pooler.
+	// awaitStandbys is appended to a write. The setting only lasts until that statement commits, so it
+	// doesn't leak to a pooler's other clients.
 	awaitStandbys = " RETURNING CASE WHEN " + commitsEarly + " THEN set_config('synchronous_commit', 'on', true) END"
 )
 
-// write is the statement of one Swap, and what has become of it.
+// write tracks one Swap's statement across retries.
 type write struct {
 	table Table
 	query string
 	args  []any
 
-	stored      bool // the statement has changed the row
-	hasSetLevel bool // the statement has run with awaitStandbys
+	stored      bool // the statement changed the row
+	hasSetLevel bool // the statement ran with awaitStandbys
 }
 
-// run stores the row, and checks that it will last. After an error it may be called again.
+// run stores the row and checks that the write is durable. It may be called again after an error.
 func (w *write) run(ctx context.Context, s server) error {
-	if !w.stored { // a second statement would take its own version for a conflict
+	if !w.stored { // writing again would mistake our own version for a conflict
 		if err := w.store(ctx, s); err != nil || !w.stored {
 			return err
 		}
@@ -49,7 +54,7 @@ func (w *write) store(ctx context.Context, s server) error {
 	if err := s.checkBeforeWrite(ctx); err != nil {
 		return err
 	}
-	const duplicateKey = "1062" // of MySQL
+	const duplicateKey = "1062" // MySQL
 	result, err := w.exec(ctx, s)
 	if w.table.hasCode(err, duplicateKey) {
 		return nil
@@ -72,7 +77,7 @@ func (w *write) exec(ctx context.Context, s server) (sql.Result, error) {
 	return s.conn.ExecContext(ctx, w.query, w.args...)
 }
 
-// checkCommit returns the settings with which the server can lose writes, or "".
+// checkCommit describes any settings under which the server could lose writes, or returns "".
 func (w *write) checkCommit(ctx context.Context, s server) (risk string, err error) {
 	switch {
 	case s.hasSemisync:

@@ -9,21 +9,22 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// The calls of a witness overlap while its server is silent, so they can fill a pool that has a
-// limit. A further call must not wait in the queue of that pool. For a waiting call, database/sql
-// opens the next connection in the background, one at a time and without a deadline. One such
-// attempt that hangs would block the whole pool for minutes after the server is back.
+// While the database is unresponsive, witness calls pile up and can exhaust a size-limited pool.
+// Further calls must not wait in that pool's queue. For a queued call, database/sql opens
+// connections in the background, one at a time and without a deadline. A single hung attempt would
+// block the whole pool for minutes after the server is back.
 
-// poolWait is how long a call waits for another one to end. It is short, because the call needs its
-// own time to connect. The cluster repeats a call that has failed.
+// poolWait is how long a call waits for an earlier one to return. It is short, because the call
+// still needs time to connect. The cluster retries failed calls.
 const poolWait = time.Second
 
-// poolPoll is the pause between two looks at the pool, which does not announce a free connection.
+// poolPoll is the polling interval for the pool, which has no way to signal a free connection.
 const poolPoll = 25 * time.Millisecond
 
-// awaitRoom returns when the earlier calls leave a connection of db for this one.
+// awaitFreeConn waits until the witness's earlier calls are no longer using all of db's
+// connections.
 func awaitRoom(ctx context.Context, db *sql.DB) error {
-	limit := db.Stats().MaxOpenConnections // 0 means none
+	limit := db.Stats().MaxOpenConnections // 0 means unlimited
 	for began := time.Now(); limit > 0 && base.EarlierCalls(ctx) >= limit; {
 		if ctx.Err() != nil || time.Since(began) >= poolWait {
 			return fmt.Errorf("all %d of DB's connections are still waiting for the database to respond; "+

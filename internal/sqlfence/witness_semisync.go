@@ -11,32 +11,33 @@ import (
 	"time"
 )
 
-// A semisynchronous primary of MySQL or MariaDB waits for a replica, but by default only for 10 s.
-// Then it falls back, and acknowledges commits alone. If the replica has been promoted meanwhile,
-// each of the two servers would give a cluster its lease. So a write fails on a primary that has
-// lost its replicas.
+// A semisynchronous MySQL or MariaDB primary waits for a replica, but by default only for 10 s. It
+// then falls back to acknowledging commits on its own. If the replica was promoted in the meantime,
+// each of the two servers could give a different cluster its lease. We therefore fail writes on a
+// primary that has lost its replicas.
 //
-// A primary that has had no replica since its start is accepted, because that is the state of the
-// promoted server. An old primary looks the same after a restart. So the settings that allow the
-// fallback remain a risk, which the witness reports.
+// We accept a primary that has had no replica since it started, because that is what the promoted
+// server looks like. Unfortunately, so does the old primary after a restart. Settings that allow
+// the fallback therefore remain a risk, which the witness reports.
 //
-// The sign of an earlier replica is the count of acknowledged commits, which outlasts a demotion.
-// So a server that is promoted for the second time looks like one that has lost its replica. Only
-// an operator knows the difference, and can reset the count.
+// We infer that there was a replica from the count of commits acknowledged by one. That count
+// survives a demotion, so a server promoted for the second time looks like one that lost its
+// replica. Only an operator can tell the difference, and reset the count.
 
 // safeSemisyncTimeout is long enough for an operator to stop an old primary.
 const safeSemisyncTimeout = 24 * time.Hour
 
-// semisync is the state of semisynchronous replication on a primary. It is zero if that is off.
+// semisync is a primary's semisynchronous replication state. It is zero if the feature is off.
 type semisync struct {
-	prefix string            // how the names in values begin on this server
-	values map[string]string // the settings and the status, by their names in lower case
+	prefix string            // this server's prefix for the names in values
+	values map[string]string // settings and status variables, by lowercase name
 }
 
-// readSemisync uses a transaction, because a router may otherwise send SHOW to a replica. The
-// transaction locks nothing. It is no sql.Tx, whose end would ignore ctx.
+// readSemisync reads the server's semisync state. It uses a transaction, which takes no locks,
+// because a router might otherwise send SHOW to a replica. It avoids sql.Tx, whose Rollback would
+// ignore ctx.
 func readSemisync(ctx context.Context, conn *sql.Conn) (_ semisync, err error) {
-	// With MariaDB's sql_mode=ORACLE, BEGIN would open a block of statements.
+	// With MariaDB's sql_mode=ORACLE, BEGIN would open a statement block instead.
 	if _, err := conn.ExecContext(ctx, "START TRANSACTION"); err != nil {
 		return semisync{}, err
 	}
@@ -49,7 +50,7 @@ func readSemisync(ctx context.Context, conn *sql.Conn) (_ semisync, err error) {
 	if err := show(ctx, conn, "SHOW GLOBAL VARIABLES LIKE 'rpl_semi_sync%'", values); err != nil {
 		return semisync{}, err
 	}
-	// MariaDB and the older plugin of MySQL have the second prefix.
+	// MariaDB and MySQL's older plugin use the second prefix.
 	for _, prefix := range []string{"rpl_semi_sync_source_", "rpl_semi_sync_master_"} {
 		if values[prefix+"enabled"] == "ON" {
 			err := show(ctx, conn, "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync%'", values)
@@ -79,16 +80,18 @@ func show(ctx context.Context, conn *sql.Conn, statement string, values map[stri
 
 func (s semisync) value(name string) string { return s.values[s.prefix+name] }
 
-// isAlone reports whether the server commits without a replica. The status returns to ON only when
-// a replica has all commits. With wait_no_slave=OFF, MariaDB keeps it ON without any replica.
+// isAlone reports whether the server is committing without a replica. The status only returns to ON
+// once a replica has every commit. We also check the client count, because with wait_no_slave=OFF,
+// MariaDB keeps the status ON with no replica at all.
 func (s semisync) isAlone() bool { return s.value("status") == "OFF" || s.value("clients") == "0" }
 
-// errCommitsAlone advises LOCAL, because replicas would otherwise reset their counts too.
+// errCommitsAlone recommends FLUSH LOCAL, because replicas would otherwise reset their counts too.
 var errCommitsAlone = errors.New("the server has lost its semisynchronous replica or was promoted again, and is committing asynchronously; " +
 	"if another server is the primary, connect to it; otherwise attach a replica, or make sure that no other server " +
 	"accepts writes and run 'FLUSH LOCAL STATUS' on this one (MariaDB 11.5 and later: 'FLUSH LOCAL GLOBAL STATUS')")
 
-// refusal returns an error if a write that has ended before s was read must not count.
+// refusal returns an error if a write that completed before s was read may not have been
+// replicated, and must be treated as failed.
 func (s semisync) refusal() error {
 	hadReplica := s.value("yes_tx") != "0"
 	if !hadReplica || !s.isAlone() {
@@ -97,7 +100,7 @@ func (s semisync) refusal() error {
 	return errCommitsAlone
 }
 
-// risk names the settings that allow the fallback, or returns "".
+// risk describes the settings that allow the fallback to asynchronous commits, or returns "".
 func (s semisync) risk() string {
 	var changes []string
 	timeout, err := strconv.ParseUint(s.value("timeout"), 10, 64)

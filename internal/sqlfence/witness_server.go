@@ -7,10 +7,10 @@ import (
 	"fmt"
 )
 
-// A flaw is a state of a server or a connection in which a read may return an old record, or a
-// write may not last.
+// An unsafeCondition is a server or connection state in which a read may return a stale record, or
+// a write may be lost.
 type flaw struct {
-	condition string // in SQL; true if the server has the flaw
+	condition string // a SQL expression that is true in that state
 	err       error
 }
 
@@ -19,11 +19,11 @@ var (
 
 	postgresStandby = flaw{"pg_is_in_recovery()", errReplica}
 
-	// The value is compared as text, because it is 0 or 1 in MySQL, and a word from MariaDB 12 on.
+	// Compare the value as text, because it is 0 or 1 in MySQL but a word in MariaDB 12 and later.
 	// MySQL's super_read_only implies read_only.
 	mysqlReadOnly = flaw{"CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF')", errReplica}
 
-	// The readers of Amazon Aurora are marked by this variable.
+	// Amazon Aurora sets this variable on its readers.
 	innodbReadOnly = flaw{"@@global.innodb_read_only", errReplica}
 
 	noAutocommit = flaw{
@@ -31,7 +31,7 @@ var (
 		errors.New("the connection does not commit its writes; set autocommit=1 in the DSN"),
 	}
 
-	// With these three bits, a node catches up before each SELECT, UPDATE and INSERT.
+	// With these three bits set, a node catches up before each SELECT, UPDATE and INSERT.
 	galeraMayLag = flaw{
 		"@@session.wsrep_on AND (@@session.wsrep_sync_wait & 7) <> 7",
 		errors.New("this Galera node may return a stale record; set wsrep_sync_wait=7 in the DSN"),
@@ -43,15 +43,15 @@ var (
 	}
 )
 
-// server runs the statements of one call of a Witness. A router, such as ProxySQL, MaxScale or
-// Pgpool, may send each statement of one connection to another machine. So a read has the checks
-// for flaws in its own statement.
+// server runs the statements for one Witness call. A router such as ProxySQL, MaxScale or Pgpool
+// may send each statement on a connection to a different machine, so every read includes the checks
+// for unsafe conditions in the same statement.
 type server struct {
 	conn    *sql.Conn
 	dialect string
-	flaws   []flaw // those that this kind of server can have
+	flaws   []flaw // the ones that apply to this kind of server
 
-	hasSemisync bool // its software has semisynchronous replication, which may be off
+	hasSemisync bool // it supports semisynchronous replication, which may be off
 }
 
 func newServer(ctx context.Context, conn *sql.Conn, dialect string) (server, error) {
@@ -61,8 +61,8 @@ func newServer(ctx context.Context, conn *sql.Conn, dialect string) (server, err
 	case SQLite:
 		return server{conn: conn, dialect: dialect, flaws: []flaw{sqliteInMemory}}, nil
 	}
-	// A SELECT fails if it names a variable that the server lacks. SHOW only tells whether the
-	// software has these variables, because their values may be those of another machine.
+	// A SELECT fails if it references a variable that the server lacks, so find out which ones exist.
+	// Ignore the values that SHOW returns, because they may come from a different machine.
 	const optional = "SHOW VARIABLES WHERE Variable_name = 'wsrep_sync_wait' OR Variable_name LIKE 'rpl_semi_sync%enabled'"
 	variables := map[string]string{}
 	if err := show(ctx, conn, optional, variables); err != nil {
@@ -79,8 +79,9 @@ func newServer(ctx context.Context, conn *sql.Conn, dialect string) (server, err
 	return s, nil
 }
 
-// read runs a SELECT that returns one row, and fails if the machine that has run it has a flaw.
-// rest is the statement after a first column, so it is empty or begins with a comma.
+// read runs a SELECT that returns one row, and fails if the machine that ran it is in an unsafe
+// condition. rest is the part of the statement after the first column, so it is empty or begins
+// with a comma.
 func (s server) read(ctx context.Context, rest string, args []any, into ...any) error {
 	query := "SELECT CASE"
 	for i, f := range s.flaws {
@@ -91,8 +92,8 @@ func (s server) read(ctx context.Context, rest string, args []any, into ...any) 
 	case Postgres: // the comment makes Pgpool choose the primary
 		query = "/*NO LOAD BALANCE*/ " + query
 	case MySQL:
-		// Routers send a read with this clause to the primary. The lock also keeps the read from
-		// seeing a write that is not committed.
+		// Routers send locking reads to the primary. The lock also keeps the read from seeing an
+		// uncommitted write.
 		query += " FOR UPDATE"
 	}
 	var found int
@@ -105,13 +106,13 @@ func (s server) read(ctx context.Context, rest string, args []any, into ...any) 
 	return nil
 }
 
-// checkBeforeWrite fails if the machine that gets the writes has a flaw.
+// checkBeforeWrite fails if the machine that receives writes is in an unsafe condition.
 //
-// The check is not part of the write, because a replica of MySQL may run the text of a write again.
-// It would find itself read-only, and skip the write. If a failover comes between the check and the
-// write, a read-only server refuses the write itself, unless the account may override read_only.
+// The check is a separate statement because a MySQL replica may re-execute the write's SQL. It
+// would find itself read-only and skip the write. If a failover happens between the check and the
+// write, a read-only server rejects the write itself, unless the account can override read_only.
 func (s server) checkBeforeWrite(ctx context.Context) error {
-	if s.dialect == Postgres { // a standby refuses the writes of every account
+	if s.dialect == Postgres { // a standby rejects writes from every account
 		return nil
 	}
 	return s.read(ctx, "", nil)

@@ -7,22 +7,21 @@ import (
 	"testing"
 )
 
-// A decoder may allocate Factor bytes per input byte, plus Constant bytes for its reader, an error
-// text and concurrent allocations of the runtime.
+// A decoder may allocate Factor bytes per input byte, plus Constant bytes to cover its reader, an
+// error message and the runtime's concurrent allocations.
 const (
 	Factor   = 64
 	Constant = 64 << 10
 )
 
-// CheckBounded fails t if decode allocates more than a decoder may for n bytes of input.
+// CheckBounded fails t if decode allocates more than the limit for n bytes of input.
 func CheckBounded(t testing.TB, n int, decode func()) {
 	t.Helper()
 	CheckBoundedWith(t, n, Constant, decode)
 }
 
-// CheckBoundedWith is like CheckBounded with a different constant. The measurement includes
-// allocations of other goroutines, so CheckBoundedWith fails only if three attempts exceed the
-// limit.
+// CheckBoundedWith is like CheckBounded, but with a different constant. The measurement includes
+// other goroutines' allocations, so it only fails if three attempts all exceed the limit.
 func CheckBoundedWith(t testing.TB, n, constant int, decode func()) {
 	t.Helper()
 	limit := uint64(Factor*n + constant)

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// CheckRoundTrip fails t if body decodes to a value that changes when it is encoded and decoded.
+// CheckRoundTrip fails t if body decodes to a value that doesn't survive being encoded and decoded
+// again.
 func CheckRoundTrip[T any](t *testing.T, body []byte, decode func([]byte) (T, error), encode func(T) []byte) {
 	t.Helper()
 	v, err := decode(body)

@@ -22,8 +22,8 @@ type Log struct {
 	mu      sync.Mutex // guards the fields below
 	index   uint64
 	waiting []*entry
-	auto    bool // entries commit at once
-	lost    bool // leadership is lost: entries fail at once
+	auto    bool // entries commit immediately
+	lost    bool // leadership is lost, so entries fail immediately
 }
 
 type entry struct {
@@ -33,7 +33,7 @@ type entry struct {
 	err  error
 }
 
-// ErrLost is the error of entries after Lose.
+// ErrLost is the error that entries fail with after Lose.
 var ErrLost = errors.New("leadership lost while committing log")
 
 // Term is the Raft term of all entries.
@@ -79,7 +79,7 @@ func (f *Log) CommitOne() {
 	f.waiting = rest
 }
 
-// CommitAll commits all waiting entries. If auto is set, later entries commit at once.
+// CommitAll commits all waiting entries. If auto is set, later entries commit immediately.
 func (f *Log) CommitAll(auto bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -95,7 +95,7 @@ func (f *Log) commitLocked() {
 	f.waiting = nil
 }
 
-// Lose fails all waiting and later entries, as Raft does after it has lost the leadership.
+// Lose fails all waiting and future entries, as Raft does after losing leadership.
 func (f *Log) Lose() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -128,7 +128,7 @@ func (f *Log) InFlight() int {
 // Sink is a wire.Sink that records the leader's messages to a session.
 type Sink struct {
 	mu      sync.Mutex // guards the fields below
-	renewed []bool     // answers to renewals
+	renewed []bool     // whether each renewal succeeded
 	outs    []wire.Outcome
 }
 
@@ -139,7 +139,7 @@ func (s *Sink) Outcomes(_ uint64, outs []wire.Outcome) {
 	s.outs = append(s.outs, outs...)
 }
 
-// Renewed records whether a renewal has succeeded.
+// Renewed records whether a renewal succeeded.
 func (s *Sink) Renewed(_, _ uint64, ttl time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -5,7 +5,8 @@ package fatalpanics
 
 import "github.com/godistlock/distlock/internal/base"
 
-// Planted is the value of a panic that a test causes on purpose. It only stops the Cluster.
+// Planted is the panic value for tests that panic on purpose. It stops the Cluster without crashing
+// the binary.
 type Planted string
 
 func init() {

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// ErrTwo matches each error of Check.
+// ErrTwo is wrapped by every error that Check returns.
 var ErrTwo = errors.New("two holders, or a fence that did not rise")
 
-// Report says that a pod held a key at one moment.
+// Report records that a pod held a key at a given time.
 type Report struct {
 	At    time.Time
 	Pod   string
@@ -22,9 +22,10 @@ func (r Report) String() string {
 	return fmt.Sprintf("%s %s key=%q fence=%d", r.At.Format("15:04:05.000000"), r.Pod, r.Key, r.Fence)
 }
 
-// Check returns an error if a key has had two holders, or a fence that did not rise. Both look
-// alike: a holder reports at the beginning and at the end of its work, so of two that overlap, the
-// one with the smaller fence reports after the other. The earliest report must come first.
+// Check returns an error if a key had two holders at the same time, or if its fencing token didn't
+// increase. Both show up the same way: each holder reports at the start and end of its work, so if
+// two overlap, the one with the lower token reports after the other. history must be in
+// chronological order.
 func Check(history []Report) error {
 	latest := map[string]Report{}
 	for _, r := range history {

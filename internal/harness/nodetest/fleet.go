@@ -8,18 +8,18 @@ import (
 	"github.com/godistlock/distlock/internal/node"
 )
 
-// Fleet is a list of nodes of one cluster.
+// Fleet is a list of nodes in the same cluster.
 type Fleet []*Node
 
-// StartFleet starts count nodes of a cluster with the given number of voters. It waits until all
-// nodes know that the cluster is open.
+// StartFleet starts a cluster of count nodes with the given number of voters. It waits until every
+// node knows that the cluster has formed.
 func StartFleet(t *testing.T, count, voters int) Fleet {
 	t.Helper()
 	return StartFleetWith(t, count, func(_ int, c *node.Config) { c.Voters = voters })
 }
 
-// StartFleetWith is like StartFleet, but calls change on the configuration of each node. By default
-// all nodes vote.
+// StartFleetWith is like StartFleet, but calls change on each node's configuration. By default all
+// nodes vote.
 func StartFleetWith(t *testing.T, count int, change func(i int, c *node.Config)) Fleet {
 	t.Helper()
 	var addrs []string
@@ -49,7 +49,7 @@ func (f Fleet) Addrs() (out []string) {
 	return out
 }
 
-// Leader waits until a node leads, and returns that node and its leadership term.
+// Leader waits for a leader, and returns that node and its leadership term.
 func (f Fleet) Leader(t *testing.T) (*Node, *leader.Term) {
 	t.Helper()
 	var lead *Node

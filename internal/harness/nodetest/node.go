@@ -18,7 +18,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// awaitTimeout bounds a wait for an event. It is long, because tests share the processors.
+// awaitTimeout is how long to wait for an event. It is generous because tests compete for CPU.
 const awaitTimeout = time.Minute
 
 // Node is a running node with access to its log.
@@ -74,7 +74,7 @@ func Start(t *testing.T, c node.Config) *Node {
 	return n
 }
 
-// StartAlone starts a node that forms a cluster by itself. The channel receives its failure.
+// StartAlone starts a single-node cluster. If the node fails, the channel receives the error.
 func StartAlone(t *testing.T, hooks replica.Hooks) (*Node, chan error) {
 	t.Helper()
 	failed := make(chan error, 1)
@@ -86,8 +86,8 @@ func StartAlone(t *testing.T, hooks replica.Hooks) (*Node, chan error) {
 // Log returns the store of n's Raft log. The node must run Raft.
 func (n *Node) Log() store.Store { return *n.log.Load() }
 
-// OpenSession connects n to the leader and creates a session that reports to sink. It waits for the
-// end of the grace period first, because nothing renews the session.
+// OpenSession connects n to the leader and creates a session that reports to sink. Nothing renews
+// the session, so it first waits for the grace period to pass.
 func (n *Node) OpenSession(t *testing.T, sink *fakelog.Sink) (submit func(ops ...wire.Op)) {
 	t.Helper()
 	k, err := n.ConnectLeader(t.Context(), sink)
@@ -141,7 +141,7 @@ func awaitWithin(t *testing.T, n *Node, limit time.Duration, what string, cond f
 	}
 }
 
-// AwaitTerm waits until n leads an open cluster, and returns its leadership term.
+// AwaitTerm waits until n is the leader of a formed cluster, and returns its leadership term.
 func AwaitTerm(t *testing.T, n *Node) *leader.Term {
 	t.Helper()
 	deadline := time.NewTimer(awaitTimeout / 2)

@@ -11,7 +11,7 @@ import (
 	"github.com/godistlock/distlock/internal/transport/mux"
 )
 
-// virtualNet is the network of one test in virtual time.
+// virtualNet is the simulated network for one virtual-time test.
 type virtualNet struct {
 	*simnet.Net
 	hosts atomic.Int32
@@ -21,8 +21,8 @@ var virtualNets sync.Map // maps the *testing.T of each running Virtual call to 
 
 // Virtual runs f in virtual time. Inside f, Config puts each node on a simulated host.
 //
-// Use Virtual if a test has short time limits or needs the leader to stay the same. In real time, a
-// stall of the machine can cause an election.
+// Use Virtual if a test has tight timeouts or needs a stable leader. In real time, a machine stall
+// can trigger an election.
 func Virtual(t *testing.T, f func(*testing.T)) {
 	t.Helper()
 	virtualtime.Test(t, func(t *testing.T) {
@@ -32,7 +32,7 @@ func Virtual(t *testing.T, f func(*testing.T)) {
 	})
 }
 
-// Net returns the network of t, which must run in Virtual.
+// Net returns t's simulated network. t must be running in Virtual.
 func Net(t *testing.T) *simnet.Net {
 	t.Helper()
 	v, _ := virtualNets.Load(t)
@@ -43,7 +43,7 @@ func Net(t *testing.T) *simnet.Net {
 	return n.Net
 }
 
-// newHost returns the network and the address on which a new node of t listens.
+// newHost returns the network and listen address for a new node in test t.
 func newHost(t *testing.T) (network mux.Network, bind string) {
 	v, _ := virtualNets.Load(t)
 	n, ok := v.(*virtualNet)

@@ -4,7 +4,7 @@ package overload
 
 import "time"
 
-// occupy computes for d.
+// occupy spins for d.
 func occupy(d time.Duration) {
 	for began := time.Now(); time.Since(began) < d; {
 	}

@@ -1,4 +1,4 @@
-// Package overload reproduces a busy application's scheduling delay in a real process.
+// Package overload reproduces a busy application's scheduling lag in a real process.
 package overload
 
 import (
@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// timeSlice is how long Go lets a goroutine compute before it runs the next one.
+// timeSlice is how long the Go scheduler lets a CPU-bound goroutine run before preempting it.
 const timeSlice = 10 * time.Millisecond
 
-// Run limits this process to one processor, and lets goroutines compete for it until ctx ends. Each
-// of them adds 10 ms to the scheduling delay. The limit stays when Run returns.
+// Run sets GOMAXPROCS to 1 and runs the given number of busy goroutines until ctx is done. Each one
+// adds 10 ms of scheduling lag. Run doesn't restore GOMAXPROCS.
 func Run(ctx context.Context, goroutines int) {
 	runtime.GOMAXPROCS(1)
 	var busy sync.WaitGroup

@@ -13,11 +13,11 @@ import (
 	"github.com/godistlock/distlock/internal/harness/testseed"
 )
 
-// seedFlag guards the flag -rapid.seed, which is the only way to give rapid a seed.
+// seedFlag guards the -rapid.seed flag, which is the only way to seed rapid.
 var seedFlag sync.Mutex
 
-// Check calls rapid.Check once for each seed of the test's tier. The flag -rapid.seed, which a
-// failure prints, replaces those seeds.
+// Check calls rapid.Check once for each seed in the test's tier. The -rapid.seed flag, which is
+// printed on failure, overrides those seeds.
 func Check(t *testing.T, property func(*rapid.T)) {
 	t.Helper()
 	seedFlag.Lock()
@@ -27,8 +27,9 @@ func Check(t *testing.T, property func(*rapid.T)) {
 		return
 	}
 	defer setSeed(t, 0)
-	for _, seed := range testseed.Sweep(t, 3) { // each has rapid's 100 cases
-		// The cases of one check use the seeds that follow its first, and 0 means a random seed.
+	for _, seed := range testseed.Sweep(t, 3) { // rapid runs 100 cases per seed
+		// rapid derives each case's seed by counting up from the first, so space them out. Also avoid 0,
+		// which means a random seed.
 		setSeed(t, seed<<16|1)
 		rapid.Check(t, property)
 	}

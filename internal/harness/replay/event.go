@@ -9,15 +9,16 @@ import (
 	"time"
 )
 
-// Event is what a test tells the command tests/replay in one line of its output. One field is set.
+// Event is a message from a test to the tests/replay command, sent as one line of output. Exactly
+// one field is set.
 type Event struct {
-	Test      string       `json:",omitempty"` // the name of a test that is a simulation
+	Test      string       `json:",omitempty"` // the name of a simulation test
 	Fault     *Fault       `json:",omitempty"`
 	Allowance string       `json:",omitempty"` // see Run.Allow
 	End       *Fingerprint `json:",omitempty"`
 }
 
-// Fault is a random fault that a run has injected.
+// Fault is a random fault injected during a run.
 type Fault struct {
 	Number int
 	At     time.Duration
@@ -26,16 +27,16 @@ type Fault struct {
 
 func (f Fault) String() string { return fmt.Sprintf("fault %d at %s: %s", f.Number, f.At, f.Text) }
 
-// Fingerprint is equal for two runs only if they did the same.
+// Fingerprint summarizes a run. Two runs have the same one only if they behaved identically.
 type Fingerprint struct {
 	Simulated time.Duration
-	Steps     uint64 // how often a goroutine was resumed
+	Steps     uint64 // number of times a goroutine was resumed
 	Schedule  uint64 // a hash of those steps
-	Messages  uint64 // a hash of all that was sent
+	Messages  uint64 // a hash of everything sent
 }
 
-// Then returns the fingerprint of a test that enters another bubble after that of f. The steps and
-// the schedule of next already include those of f.
+// Then combines f with the fingerprint of the test's next bubble. next's Steps and Schedule are
+// cumulative, so they already include f's.
 func (f Fingerprint) Then(next Fingerprint) Fingerprint {
 	next.Simulated += f.Simulated
 	next.Messages ^= bits.RotateLeft64(f.Messages, 1)

@@ -16,12 +16,12 @@ import (
 	"github.com/godistlock/distlock/internal/harness/testseed"
 )
 
-// ListVariable names the environment variable under which tests report their names and do not run.
+// ListVariable is the environment variable that makes tests report their names instead of running.
 const ListVariable = "DISTLOCK_LIST"
 
-// switchRates are the choices for the mean number of operations on mutexes and channels between two
-// forced switches of the goroutine. Frequent switches find short races. Rare ones let a goroutine
-// get far ahead of the one that was interrupted. 0 forces none.
+// switchRates are the possible values for the mean number of mutex and channel operations between
+// forced goroutine switches. Frequent switches find narrow races, while rare ones let a goroutine
+// get far ahead of the one that was preempted. 0 disables forced switches.
 var switchRates = []uint64{0, 2, 8, 32, 256}
 
 // Run is one simulation.
@@ -33,21 +33,21 @@ type Run struct {
 	faults int        // includes the omitted ones
 }
 
-// Begin prepares the run of t. Call it just before t enters its synctest bubble.
+// Begin prepares a run for t. Call it just before t enters its synctest bubble.
 func Begin(t *testing.T) *Run {
 	t.Helper()
 	if Exact && os.Getenv(ListVariable) != "" {
 		send(Event{Test: t.Name()})
 		t.SkipNow()
 	}
-	// Tests with a fixed seed for their faults get new schedules too.
+	// Even tests that use a fixed seed for their faults get new schedules.
 	schedule := rand.New(rand.NewPCG(testseed.First(t), testseed.Schedule(t)))
 	end := seedRuntime(schedule.Uint64(), switchRates[schedule.IntN(len(switchRates))])
 	return &Run{omitted: testseed.Omitted(t), end: end}
 }
 
-// Inject gives a fault the next number, and reports whether the caller must cause it. at is the
-// virtual time since the beginning of the run.
+// Inject assigns the next number to a fault, and reports whether the caller should go ahead and
+// inject it. at is the virtual time since the run started.
 func (r *Run) Inject(at time.Duration, text string) (number int, happens bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -61,8 +61,8 @@ func (r *Run) Inject(at time.Duration, text string) (number int, happens bool) {
 	return r.faults, true
 }
 
-// Allow reports that a check has let something pass for this reason. A sweep counts the runs of
-// each reason, so that an excuse which hides too much stands out.
+// Allow reports that a check tolerated something for the given reason. A sweep counts the runs for
+// each reason, so that an exemption that hides too much stands out.
 func (r *Run) Allow(reason string) {
 	if Exact {
 		send(Event{Allowance: reason})
@@ -78,12 +78,12 @@ func (r *Run) End(simulated time.Duration, messages uint64) {
 	}
 }
 
-// StopInterrupting lets each goroutine run until it blocks, for the rest of the run. A test needs
-// that if it measures how calls share a message, because each interruption may split one.
+// StopInterrupting lets each goroutine run until it blocks, for the rest of the run. Tests that
+// measure batching need this, because any forced switch may split a batch.
 func StopInterrupting() { stopInterrupting() }
 
-// Print writes the result of text to standard output at once, so that a panic does not lose it. The
-// run goes on exactly as it would without the call, unless text blocks.
+// Print writes the result of text to standard output immediately, so that it isn't lost in a panic.
+// It doesn't affect the run's schedule unless text blocks.
 func Print(text func() string) {
 	aside(func() { fmt.Fprint(os.Stdout, text()) })
 }

@@ -11,13 +11,14 @@ import (
 // Exact reports whether the test was built with the deterministic runtime.
 const Exact = true
 
-// garbage is the number of bytes that a run allocates between two collections, at least. With less,
-// the collector takes more time. With more, the system takes more time to provide fresh pages.
+// garbage is the minimum number of bytes allocated between garbage collections. A lower value
+// spends more time collecting, and a higher one spends more time in the OS, getting fresh pages.
 const garbage = 16 << 20
 
-// seedRuntime prepares the runtime for a bubble. The caller calls end after that bubble.
+// seedRuntime prepares the runtime for a bubble. The caller must call end after leaving the bubble.
 func seedRuntime(seed, switchEvery uint64) (end func()) {
-	// The first use of the time zone takes mutexes. It must not matter whether a log is printed.
+	// Load the time zone now. Its first use takes mutexes, so otherwise printing a log would change
+	// the schedule.
 	time.Now().Zone()
 	done := make(chan struct{})
 	go watch(done)
@@ -25,8 +26,8 @@ func seedRuntime(seed, switchEvery uint64) (end func()) {
 	return func() { close(done) }
 }
 
-// watch ends a process whose bubble is stuck. A goroutine outside the bubble runs only while none
-// inside can, which is normal only during a collection.
+// watch crashes the process if its bubble is stuck. A goroutine outside the bubble only runs when
+// none inside can, which normally happens only during garbage collection.
 func watch(done <-chan struct{}) {
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()

@@ -18,23 +18,23 @@ import (
 	"github.com/godistlock/distlock/internal/harness/holders"
 )
 
-// Step is a version of the service. The values are the numbers of the page.
+// Step is a version of the service. The values match the step numbers in docs/migrating.md.
 type Step int
 
-// The steps.
+// The migration steps, in order.
 const (
 	Before  Step = iota // the old lock, and no cluster
-	Joined              // the old lock, in a member of the cluster
+	Joined              // the old lock, but the pod has joined the cluster
 	Both                // both locks
 	Dropped             // the new lock
 )
 
-// Program is the application in a pod. ctx ends at SIGTERM, and at a crash.
+// Program is the application that runs in a pod. ctx is cancelled on SIGTERM or a crash.
 type Program func(ctx context.Context, p *Pod)
 
 // Fleet is a set of pods. Only the test's goroutine may call its methods.
 type Fleet struct {
-	// These settings apply to the pods that start from now on.
+	// These settings apply to pods started after they are changed.
 	Group    string
 	Defaults []distlock.LockOption
 	MaxState int64
@@ -48,7 +48,7 @@ type Fleet struct {
 	started int
 
 	mu      sync.Mutex // guards the fields below, and Pod.working
-	pods    []*Pod     // those that run, the oldest first
+	pods    []*Pod     // running pods, oldest first
 	history []holders.Report
 }
 
@@ -56,7 +56,7 @@ type Fleet struct {
 type Pod struct {
 	Name    string
 	Step    Step
-	Cluster *distlock.Cluster // nil in the step Before
+	Cluster *distlock.Cluster // nil at step Before
 
 	fleet     *Fleet
 	index     int // in Fleet.network
@@ -70,7 +70,7 @@ type Pod struct {
 // New starts a pod for each of steps. Call it in a synctest bubble.
 func New(t *testing.T, program Program, steps ...Step) *Fleet {
 	f := &Fleet{Group: "shop", t: t, network: distlocktest.New(t, 1), witness: distlocktest.NewWitness(), program: program}
-	f.network.Kill(0) // only the network is needed, because the pods must found their own cluster
+	f.network.Kill(0) // we only need the network; the pods bootstrap their own cluster
 	for _, step := range steps {
 		f.Add(step)
 	}
@@ -96,12 +96,12 @@ func (f *Fleet) Start(step Step) *Pod {
 	if step != Before {
 		p.Cluster = f.startMember(cfg)
 	}
-	p.running.Go(func() { f.program(ctx, p) }) // ends with ctx
+	p.running.Go(func() { f.program(ctx, p) }) // exits when ctx is cancelled
 	f.t.Cleanup(p.running.Wait)
 	return p
 }
 
-// Config returns the settings of the service for a process on a new host.
+// Config returns the service's configuration for a process on a new host.
 func (f *Fleet) Config(name string) distlock.Config {
 	f.started++
 	cfg := f.network.Config(name)
@@ -130,27 +130,27 @@ func (f *Fleet) startMember(cfg distlock.Config) *distlock.Cluster {
 	return cluster
 }
 
-// Pods returns the pods that run, the oldest first.
+// Pods returns the running pods, oldest first.
 func (f *Fleet) Pods() []*Pod {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.pods)
 }
 
-// Stop sends SIGTERM to all of pods at once, and waits until they have exited.
+// Stop sends SIGTERM to the given pods simultaneously, and waits for them to exit.
 func (f *Fleet) Stop(pods ...*Pod) {
 	var stopping sync.WaitGroup
 	for _, p := range pods {
-		stopping.Go(p.stop) // ends with Leave
+		stopping.Go(p.stop) // exits when Leave returns
 	}
 	stopping.Wait()
 }
 
-// Crash kills all of pods at once. They release nothing.
+// Crash kills the given pods simultaneously. They don't release their locks.
 func (f *Fleet) Crash(pods ...*Pod) {
 	for _, p := range pods {
 		p.crashed.Store(true)
-		f.network.Kill(p.index) // before the work ends, or its release could still be sent
+		f.network.Kill(p.index) // first, or the pod could still send its release
 		p.terminate()
 	}
 	for _, p := range pods {
@@ -165,16 +165,16 @@ func (f *Fleet) remove(p *Pod) {
 	f.pods = slices.DeleteFunc(f.pods, func(other *Pod) bool { return other == p })
 }
 
-// Skip moves the wall clock of the jobs forward by d.
+// Skip advances the wall clock that jobs use by d.
 func (f *Fleet) Skip(d time.Duration) { f.network.Skip(d) }
 
-// Leader waits for the leader of the cluster.
+// Leader waits for the cluster to have a leader, and returns its pod.
 func (f *Fleet) Leader() *Pod {
 	index := f.network.Leader()
 	return f.find(func(p *Pod) bool { return p.index == index })
 }
 
-// Holder waits for a pod that is in Work.
+// Holder waits until a pod is inside Work, and returns it.
 func (f *Fleet) Holder() (holder *Pod) {
 	f.Await("a pod works", func() bool {
 		holder = f.find(func(p *Pod) bool { return p.working })
@@ -202,7 +202,7 @@ func (f *Fleet) Await(what string, happened func() bool) {
 	}
 }
 
-// Update is a rolling update to step. It calls between after it has replaced each pod.
+// Update performs a rolling update to step. It calls between after replacing each pod.
 func (f *Fleet) Update(step Step, between func()) {
 	isOutdated := func(p *Pod) bool { return p.Step != step }
 	for old := f.find(isOutdated); old != nil; old = f.find(isOutdated) {
@@ -212,8 +212,9 @@ func (f *Fleet) Update(step Step, between func()) {
 	}
 }
 
-// Switch takes each step, rolls it back, and takes it again. It calls event three times for each
-// step: when one pod has that step, when all but one have it, and when all have it.
+// Switch performs the whole migration: it rolls out each step, rolls it back, and rolls it out
+// again. It calls event three times per step: when one pod is at that step, when all but one are,
+// and when all are.
 func (f *Fleet) Switch(event func()) {
 	for step := Joined; step <= Dropped; step++ {
 		f.Update(step, once(event))
@@ -223,14 +224,14 @@ func (f *Fleet) Switch(event func()) {
 	}
 }
 
-// once is like sync.OnceFunc, which would turn a call of t.Fatal into a panic.
+// once is like sync.OnceFunc, except that it doesn't turn a t.Fatal in f into a panic.
 func once(f func()) func() {
 	var o sync.Once
 	return func() { o.Do(f) }
 }
 
-// CrashHolderAndLeader crashes and replaces the pod that works, and then the leader if there is a
-// cluster. The work must go on afterwards.
+// CrashHolderAndLeader crashes and replaces the pod that holds the lock, and then the leader if
+// there is a cluster. It fails the test unless work resumes afterwards.
 func (f *Fleet) CrashHolderAndLeader() {
 	replace := func(p *Pod) {
 		f.Crash(p)
@@ -243,7 +244,8 @@ func (f *Fleet) CrashHolderAndLeader() {
 	f.Holder()
 }
 
-// Finish stops all pods. Its error matches holders.ErrTwo if calls of Work have overlapped.
+// Finish stops all pods. It returns an error matching holders.ErrTwo if any calls to Work
+// overlapped.
 func (f *Fleet) Finish() error {
 	f.Stop(f.Pods()...)
 	f.mu.Lock()
@@ -254,11 +256,11 @@ func (f *Fleet) Finish() error {
 	return holders.Check(f.history)
 }
 
-// Work is what the locks protect. It lasts until ctx ends.
+// Work is the critical section that the locks protect. It blocks until ctx is done.
 func (p *Pod) Work(ctx context.Context) error {
 	f := p.fleet
 	f.mu.Lock()
-	order := uint64(len(f.history) + 1) // in place of a fence, which the old locks lack
+	order := uint64(len(f.history) + 1) // the old locks have no fencing tokens
 	f.history = append(f.history, holders.Report{At: time.Now(), Pod: p.Name, Fence: order})
 	p.working = true
 	f.mu.Unlock()
@@ -272,7 +274,7 @@ func (p *Pod) Work(ctx context.Context) error {
 	return nil
 }
 
-// HasCrashed reports whether p is dead. The store of the old lock must then ignore its calls.
+// HasCrashed reports whether p is dead, in which case the old lock's store must ignore its calls.
 func (p *Pod) HasCrashed() bool { return p.crashed.Load() }
 
 // IsReady reports whether p passes its readiness probe.

@@ -7,16 +7,16 @@ import (
 	"github.com/godistlock/distlock/internal/harness/verdict"
 )
 
-// Each run is also a scene for the dashboard: a recipe is green on a good day, an event that harms
-// callers is named, and the page is green again afterwards.
+// Each run also tests the dashboard. It must be green when nothing goes wrong, must name the cause
+// when an event affects callers, and must turn green again afterwards.
 
 const (
 	lookEvery = 5 * time.Second
-	// judgingTime outlasts the minute after which the dashboard judges a holder, and for which it
-	// remembers a failed call.
+	// judgingTime is a bit more than a minute, which is how long the dashboard waits before it
+	// evaluates a holder, and how long it remembers a failed call.
 	judgingTime = 75 * time.Second
 
-	// lostTick is the ID of the finding about a tick that may not have run.
+	// lostTick is the finding ID for a tick that may not have run.
 	lostTick = "job-missed"
 )
 
@@ -29,7 +29,7 @@ func (s *Scenario) wantCause(id string) {
 	}
 }
 
-// staysGreen watches the dashboard for d.
+// staysGreen fails the test unless the dashboard stays green for d.
 func (s *Scenario) staysGreen(d time.Duration) {
 	for range d / lookEvery {
 		<-time.After(lookEvery)
@@ -46,20 +46,21 @@ func (s *Scenario) end() {
 	case len(s.Pods()) == 0:
 	case s.Event == GoodDay:
 		s.staysGreen(judgingTime)
-	case s.Defaults == nil: // once for each event is enough
+	case s.Defaults == nil: // checking once per event is enough
 		s.awaitGreen()
 	}
 	s.Stop(s.Pods()...)
 }
 
-// awaitGreen does not wait the ten minutes for which the dashboard tells of lost locks. The scenes
-// of package dashboard do that.
+// awaitGreen waits for the dashboard to turn green, apart from findings that are expected to
+// linger. Lost locks are reported for ten minutes, and we leave waiting that out to package
+// dashboard's own tests.
 func (s *Scenario) awaitGreen() {
 	var remembered []string
 	if s.Event.Is(KilledLeader, KilledHolder, Takeover, AbruptExit) {
 		remembered = []string{"lost"}
 	}
-	if s.Event == AbruptExit { // a tick that has died with its pod stays failed until the next one
+	if s.Event == AbruptExit { // a job killed mid-run shows as failing until its next tick
 		remembered = append(remembered, "job-failing")
 	}
 	if s.hasLostTick {

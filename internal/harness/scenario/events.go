@@ -12,18 +12,19 @@ import (
 	"github.com/godistlock/distlock/internal/harness/rollout"
 )
 
-// Event is what happens to the service while the programs run. A new pod replaces each that ends.
+// Event is something that happens to the service while its programs are running. Every pod that
+// exits is replaced.
 type Event string
 
-// The events.
+// The events that Play can simulate.
 const (
 	GoodDay      Event = "good day"      // nothing happens
 	FirstStart   Event = "first start"   // the programs begin right after distlock.Start
 	Rollout      Event = "rollout"       // each pod stops when its successor is ready
 	KilledLeader Event = "killed leader" // the leader of the cluster dies
-	KilledHolder Event = "killed holder" // a pod dies in its work
-	Takeover     Event = "takeover"      // all pods die but the one that works
-	HotKey       Event = "hot key"       // one key gets three times the calls that it can serve
+	KilledHolder Event = "killed holder" // a pod dies in the middle of its work
+	Takeover     Event = "takeover"      // every pod dies except the holder
+	HotKey       Event = "hot key"       // one key gets three times the calls it can serve
 	FullState    Event = "full state"    // other locks fill Config.MaxState
 	AbruptExit   Event = "abrupt exit"   // a pod exits right after its call, without Leave
 )
@@ -36,19 +37,19 @@ func (e Event) Is(list ...Event) bool { return slices.Contains(list, e) }
 const (
 	replicas = 3
 
-	startTime = 20 * time.Second        // for a cluster to form, with its grace period
-	headStart = 3250 * time.Millisecond // of the programs, so that a fault meets running work
-	untilTick = 5 * time.Second         // from the beginning of the programs to Scenario.Tick
-	loadTime  = 20 * time.Second        // of HotKey and FullState
-	saleTime  = 500 * time.Millisecond  // for which a request holds its key
+	startTime = 20 * time.Second        // for a cluster to form, including its grace period
+	headStart = 3250 * time.Millisecond // lets work begin before a fault hits
+	untilTick = 5 * time.Second         // from program start to Scenario.Tick
+	loadTime  = 20 * time.Second        // duration of HotKey and FullState
+	saleTime  = 500 * time.Millisecond  // how long a request holds its key
 )
 
-// Play runs program in each pod, and plays the event. It returns when all pods are ready again.
-// Their programs continue.
+// Play runs program in each pod and simulates the event. It returns once all pods are ready again,
+// leaving their programs running.
 func (s *Scenario) Play(program rollout.Program) {
 	s.program = program
 	if s.Event == FullState {
-		s.MaxState = 1 << 20 // the least value
+		s.MaxState = 1 << 20 // the minimum
 	}
 	if s.Event != FirstStart {
 		<-time.After(time.Until(s.Tick) - untilTick - startTime)
@@ -119,14 +120,14 @@ func (s *Scenario) rollOut() {
 	}
 }
 
-// busyPod returns a pod that is in Work, or else the oldest.
+// busyPod returns a pod that is inside Work, or the oldest pod if none is.
 func (s *Scenario) busyPod() *Pod { return append(s.Workers(), s.Pods()...)[0] }
 
 func (s *Scenario) exitAfterCall() {
 	select {
 	case p := <-s.returned:
 		s.Crash(p)
-	case <-time.After(taskTime + time.Second): // the call of a job never returns
+	case <-time.After(taskTime + time.Second): // a call that runs a job never returns
 		s.Crash(s.busyPod())
 	}
 }
@@ -137,7 +138,7 @@ func (s *Scenario) overloadKey() {
 	defer calls.Wait()
 	for range loadTime / saleTime {
 		for _, p := range s.Pods() {
-			calls.Go(func() { // ends with its Wait, at which most calls give up
+			calls.Go(func() { // most calls time out after their Wait
 				_ = p.Cluster.Do(s.t.Context(), s.Key, sell, distlock.Wait(5*time.Second))
 			})
 		}
@@ -145,7 +146,7 @@ func (s *Scenario) overloadKey() {
 	}
 }
 
-// fillState takes large locks and then small ones, until the cluster refuses both.
+// fillState acquires large locks and then small ones, until the cluster rejects both.
 func (s *Scenario) fillState() (release func()) {
 	ctx, cluster := s.t.Context(), s.Leader().Cluster
 	var held []*distlock.Lock

@@ -12,16 +12,16 @@ import (
 	"github.com/godistlock/distlock"
 )
 
-// clientTimeout is how long a customer waits for an answer.
+// clientTimeout is how long a customer waits for a response.
 const clientTimeout = 25 * time.Second
 
-// Handler plays the event while customers POST /order to each pod, with the path values "sku" and
-// "id". It checks that each order is sold or its customer is told in time, that no deadline
-// interrupts a sale, and that the service sells whenever it can. It returns the number of confirmed
-// orders.
+// Handler simulates the event while customers POST /order to each pod, with the path values "sku"
+// and "id". It checks that each order either succeeds or gets an error response in time, that no
+// deadline interrupts a sale, and that the service keeps selling whenever it can. It returns the
+// number of confirmed orders.
 //
-// The handlers that we show have only a comment in place of their work, so the Locker that
-// newHandler gets adds a sale to each grant.
+// Our example handlers have just a comment where the real work would go, so the Locker passed to
+// newHandler performs a sale on each grant.
 func (s *Scenario) Handler(newHandler func(distlock.Locker) http.Handler) (confirmed int64) {
 	store := &shop{Scenario: s, newHandler: newHandler}
 	s.Play(store.serve)
@@ -39,11 +39,11 @@ type shop struct {
 	*Scenario
 	newHandler func(distlock.Locker) http.Handler
 
-	begun, confirmed atomic.Int64 // numbers of sales
+	begun, confirmed atomic.Int64 // sale counts
 	rushIsOver       atomic.Bool
 }
 
-// interval returns the time between two orders to one pod.
+// interval returns the time between orders sent to each pod.
 func (s *shop) interval() time.Duration {
 	if s.Event == HotKey && !s.rushIsOver.Load() {
 		return saleTime
@@ -51,12 +51,12 @@ func (s *shop) interval() time.Duration {
 	return 2 * replicas * saleTime // the key is held half of the time
 }
 
-// serve sends orders to p until ctx ends, and then lets them finish, as http.Server.Shutdown does.
+// serve sends orders to p until ctx is done, and then lets them finish, like http.Server.Shutdown.
 func (s *shop) serve(ctx context.Context, p *Pod) {
 	var orders sync.WaitGroup
 	defer orders.Wait()
 	for err := ctx.Err(); err == nil; err = Sleep(ctx, s.interval()) {
-		orders.Go(func() { s.order(p) }) // ends with clientTimeout
+		orders.Go(func() { s.order(p) }) // exits within clientTimeout
 	}
 }
 
@@ -89,7 +89,8 @@ func (s *shop) order(p *Pod) {
 	}
 }
 
-// sellingLocker is the Locker of one order. It sells before it passes a grant to the handler.
+// sellingLocker is the Locker for one order. It performs the sale before handing a grant to the
+// handler.
 type sellingLocker struct {
 	distlock.Locker
 	shop *shop

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Serve is Play for a call that must last as long as its pod.
+// Serve is like Play, for a call that must not return until its pod stops.
 func (s *Scenario) Serve(run func(context.Context, *Pod) error) {
 	s.Play(func(ctx context.Context, p *Pod) {
 		err := run(ctx, p)
@@ -17,8 +17,8 @@ func (s *Scenario) Serve(run func(context.Context, *Pod) error) {
 	})
 }
 
-// Singleton plays the event while each pod calls run. It checks that job never runs twice at a
-// time, and that it runs without interruption after the event.
+// Singleton simulates the event while each pod calls run. It checks that job never runs
+// concurrently with itself, and that it runs without interruption after the event.
 func (s *Scenario) Singleton(run func(ctx context.Context, p *Pod, job Func) error) {
 	var ends atomic.Int32
 	s.Serve(func(ctx context.Context, p *Pod) error {
@@ -35,9 +35,9 @@ func (s *Scenario) Singleton(run func(ctx context.Context, p *Pod, job Func) err
 	}
 }
 
-// Cron plays the event while each pod calls run, whose schedule must be due at Tick. It checks that
-// job runs once, or that its tick is reported after a takeover. mayMiss lists the events in which
-// the manual says that a tick can be missed without a report.
+// Cron simulates the event while each pod calls run, whose schedule must be due at Tick. It checks
+// that job runs exactly once, or that the missed tick is reported after a takeover. mayMiss lists
+// the events for which the manual allows a tick to be missed without a report.
 func (s *Scenario) Cron(run func(ctx context.Context, p *Pod, job func()) error, mayMiss ...Event) {
 	switch n := s.CountRuns(run); {
 	case n == 1, n == 0 && s.Event.Is(mayMiss...):
@@ -48,7 +48,7 @@ func (s *Scenario) Cron(run func(ctx context.Context, p *Pod, job func()) error,
 	}
 }
 
-// CountRuns is Cron without the check. It returns how often job has run.
+// CountRuns is like Cron, but returns the number of times job ran instead of checking it.
 func (s *Scenario) CountRuns(run func(ctx context.Context, p *Pod, job func()) error) int32 {
 	var runs atomic.Int32
 	s.Serve(func(ctx context.Context, p *Pod) error {
@@ -57,12 +57,12 @@ func (s *Scenario) CountRuns(run func(ctx context.Context, p *Pod, job func()) e
 			s.Returned(p)
 		})
 	})
-	<-time.After(taskTime) // the session of a dead pod ends
+	<-time.After(taskTime) // let a dead pod's session expire
 	return runs.Load()
 }
 
-// PassLostTick is for a daily job of RunCron, after Play. If the event has kept the job from
-// running at Tick, it lets a day pass, so that the next tick is due.
+// PassLostTick is called after Play by tests of a daily RunCron job. If the event prevented the job
+// from running at Tick, it skips ahead a day so that the next tick is due.
 func (s *Scenario) PassLostTick() {
 	if s.Event == Takeover {
 		s.wantReportedTick()
@@ -72,8 +72,9 @@ func (s *Scenario) PassLostTick() {
 	}
 }
 
-// wantReportedTick fails the test unless a job reports that it has not run at Tick. A cluster that
-// has taken over must not run that tick, because it cannot know whether the old one has.
+// wantReportedTick fails the test unless the dashboard reports that a job missed Tick. After a
+// takeover, the new cluster must not run that tick, because it can't know whether the old one
+// already did.
 func (s *Scenario) wantReportedTick() {
 	s.Within(taskTime, "the dashboard reports the tick", func() bool { return slices.Contains(s.dashboard().Causes, lostTick) })
 	s.hasLostTick = true

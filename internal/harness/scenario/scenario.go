@@ -21,7 +21,7 @@ import (
 // Pod is one process of the service.
 type Pod = rollout.Pod
 
-// setup is a value of Config.Defaults, with the events for it.
+// setup is a Config.Defaults value and the events to test it with.
 type setup struct {
 	name     string
 	defaults []distlock.LockOption
@@ -32,9 +32,10 @@ var noDefaults = setup{"no defaults", nil, append([]Event{GoodDay}, events...)}
 
 var setups = []setup{
 	noDefaults,
-	// Many programs set the options of their handlers for all calls.
+	// Many programs make the options meant for their HTTP handlers the default for all calls.
 	{"handler defaults", []distlock.LockOption{distlock.Wait(2 * time.Second), distlock.Caller(), distlock.AsyncUnlock()}, events},
-	// These break any call without its own Wait, and any long work without its own TTL.
+	// These break any call that doesn't set its own Wait, and any long task that doesn't set its own
+	// TTL.
 	{"tight defaults", []distlock.LockOption{distlock.Wait(time.Microsecond), distlock.TTL(time.Second)}, []Event{FirstStart, Rollout}},
 }
 
@@ -43,32 +44,32 @@ type Scenario struct {
 	*rollout.Fleet
 	Event Event
 
-	// Key is the key that other callers want in the event HotKey. Set it before Play.
+	// Key is the key that other callers contend for during HotKey. Set it before Play.
 	Key string
-	// Tick is a time in the middle of the event. To let a job be due then, set a later time before
-	// Play. Virtual time begins on 1 January 2000.
+	// Tick is a time in the middle of the event. To line it up with a job's schedule, set it to a
+	// later time before Play. Virtual time begins on 1 January 2000.
 	Tick time.Time
 
 	t        *testing.T
 	program  rollout.Program
 	begun    chan struct{} // closed when the programs may begin
-	returned chan *Pod     // from Returned to the event AbruptExit
+	returned chan *Pod     // sent by Returned, received by the AbruptExit event
 
 	hasLostTick bool // see wantReportedTick
 
 	mu      sync.Mutex      // guards workers
-	workers map[string]*Pod // the pod that is in Work, by resource
+	workers map[string]*Pod // the pod inside Work, by resource
 }
 
-// Run calls test in a subtest for each event and each set of defaults. test calls Play once, and
-// then checks the outcome. The pods stop gracefully when test returns.
+// Run calls test in a subtest for each event and each set of defaults. test should call Play once
+// and then check the outcome. The pods shut down gracefully when it returns.
 func Run(t *testing.T, test func(*testing.T, *Scenario)) { run(t, test, setups...) }
 
-// RunWithoutDefaults is Run for a whole program whose user cannot set Config.Defaults.
+// RunWithoutDefaults is like Run, for a complete program whose users can't set Config.Defaults.
 func RunWithoutDefaults(t *testing.T, test func(*testing.T, *Scenario)) { run(t, test, noDefaults) }
 
 func run(t *testing.T, test func(*testing.T, *Scenario), setups ...setup) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // in virtual time, further processors mostly spin
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // in virtual time, extra CPUs mostly spin
 	for _, setup := range setups {
 		for _, event := range setup.events {
 			t.Run(setup.name+"/"+string(event), func(t *testing.T) {
@@ -108,11 +109,11 @@ func (s *Scenario) Within(limit time.Duration, what string, happened func() bool
 	}
 }
 
-// Forever is the duration of work that ends only with its context.
+// Forever is the duration for work that runs until its context is done.
 const Forever = 1000 * time.Hour
 
-// Work stands for what a lock protects. It takes d, or returns the error of ctx. The test fails if
-// two calls for one resource overlap.
+// Work simulates a critical section that takes d. It returns ctx's error if ctx is done first. The
+// test fails if two calls for the same resource overlap.
 func (s *Scenario) Work(ctx context.Context, p *Pod, resource string, d time.Duration) error {
 	if other := s.swapWorker(resource, p); other != nil {
 		s.t.Errorf("%s works on %q beside %s", p.Name, resource, other.Name)
@@ -128,7 +129,7 @@ func (s *Scenario) swapWorker(resource string, p *Pod) (previous *Pod) {
 	return previous
 }
 
-// Workers returns the pod of each running call of Work.
+// Workers returns the pods that are currently inside Work, one entry per call.
 func (s *Scenario) Workers() (pods []*Pod) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -140,7 +141,7 @@ func (s *Scenario) Workers() (pods []*Pod) {
 	return pods
 }
 
-// Returned says that p has finished a call under test. The event AbruptExit ends p then.
+// Returned signals that p finished a call under test. The AbruptExit event kills p at that point.
 func (s *Scenario) Returned(p *Pod) {
 	select {
 	case s.returned <- p:
@@ -148,7 +149,7 @@ func (s *Scenario) Returned(p *Pod) {
 	}
 }
 
-// Sleep waits for d, or returns the error of ctx.
+// Sleep waits for d. It returns ctx's error if ctx is done first.
 func Sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):

@@ -10,14 +10,15 @@ import (
 	"github.com/godistlock/distlock"
 )
 
-// taskTime outlasts a session, so that a task can lose its lock.
+// taskTime is longer than the session TTL, so that a task can lose its lock.
 const taskTime = 15 * time.Second
 
 // Func is the work that a recipe protects.
 type Func = func(context.Context) error
 
-// Retry repeats call until it succeeds, as a supervisor restarts a program. It reports whether that
-// has happened before ctx ended. The test fails for each error that the event does not force.
+// Retry calls call until it succeeds, like a supervisor restarting a program. It reports whether
+// that happened before ctx was done. Any error that the event doesn't make unavoidable fails the
+// test.
 func (s *Scenario) Retry(ctx context.Context, call func() error) bool {
 	for {
 		err := call()
@@ -35,8 +36,8 @@ func (s *Scenario) Retry(ctx context.Context, call func() error) bool {
 	}
 }
 
-// Startup plays the event while each pod makes call at its start. It checks that each pod starts
-// within a minute after the event. If a holder may have died, that can take cooldown longer.
+// Startup simulates the event while each pod runs call at startup. It checks that every pod starts
+// within a minute of the event, plus cooldown if a holder may have died.
 func (s *Scenario) Startup(cooldown time.Duration, call func(context.Context, *Pod) error) {
 	var started sync.Map
 	s.Play(func(ctx context.Context, p *Pod) {
@@ -57,8 +58,8 @@ func (s *Scenario) Startup(cooldown time.Duration, call func(context.Context, *P
 	}
 }
 
-// Once is Startup for a task such as a migration, which does nothing if it has been done. It also
-// checks that one pod completes the task, and that no pod starts before.
+// Once is like Startup, for a run-once task such as a migration. It also checks that exactly one
+// pod completes the task, and that no pod starts before then.
 func (s *Scenario) Once(cooldown time.Duration, call func(ctx context.Context, p *Pod, task Func) error) {
 	var completed atomic.Int32
 	s.Startup(cooldown, func(ctx context.Context, p *Pod) error {

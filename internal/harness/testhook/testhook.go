@@ -16,12 +16,12 @@ type Environment = node.Environment
 // Machine returns the environment that distlock.Join uses.
 func Machine() Environment { return node.Reveal(new(distlock.Config)).Machine() }
 
-// Join is distlock.JoinContext in env.
+// Join is like distlock.JoinContext, but runs in env.
 func Join(ctx context.Context, cfg distlock.Config, env Environment) (*distlock.Cluster, error) {
 	return node.Reveal(&cfg).JoinIn(ctx, cfg, env)
 }
 
-// Start is distlock.Start in env.
+// Start is like distlock.Start, but runs in env.
 func Start(cfg distlock.Config, env Environment) (*distlock.Cluster, error) {
 	return node.Reveal(&cfg).StartIn(context.Background(), cfg, env)
 }
@@ -31,9 +31,10 @@ type Internals struct {
 	Group    string
 	Node     *node.Node
 	Sessions *session.Manager
-	Leaving  context.Context // ends when the Cluster begins to leave or stop
+	Leaving  context.Context // cancelled when the Cluster starts to leave or stop
 
-	// Unready and RoleStable are the two checks of /readyz. Both return nil in a ready process.
+	// Unready and RoleStable are the two checks behind /readyz. Both return nil if the process is
+	// ready.
 	Unready    func() error
 	RoleStable func(context.Context) error
 }

@@ -37,7 +37,7 @@ func New(t testing.TB) *Authority {
 	return a
 }
 
-// Intermediate makes an authority that a has signed. Its Pool is empty.
+// Intermediate returns a new authority signed by a. Its Pool is empty.
 func (a *Authority) Intermediate(t testing.TB) *Authority {
 	t.Helper()
 	key := newKey(t)
@@ -51,7 +51,7 @@ func (a *Authority) Intermediate(t testing.TB) *Authority {
 // DER returns the authority's certificate.
 func (a *Authority) DER() []byte { return a.cert.Raw }
 
-// Issue makes a certificate for some DNS names, with its key.
+// Issue returns a certificate and private key for the given DNS names.
 func (a *Authority) Issue(t testing.TB, until time.Time, uses []x509.ExtKeyUsage, names ...string) tls.Certificate {
 	t.Helper()
 	key := newKey(t)

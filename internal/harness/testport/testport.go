@@ -33,9 +33,9 @@ var (
 
 var taken sync.Map // addresses reserved by running tests
 
-// Pick returns n loopback addresses in r whose port is free for TCP and UDP. No other test of this
-// process gets them until t ends. Otherwise, another test's process could answer in place of a
-// process that is meant to be down.
+// Pick returns n loopback addresses in r whose ports are free for TCP and UDP. They stay reserved
+// within this process until t finishes. Otherwise, another test's process could respond in place of
+// one that is meant to be down.
 func (r Range) Pick(t testing.TB, n int) []string {
 	t.Helper()
 	var out []string
@@ -57,8 +57,9 @@ func (r Range) Pick(t testing.TB, n int) []string {
 	return out
 }
 
-// isFree binds addr for a moment. A child that is forked in that moment would keep the port until
-// its exec, so forks wait. On macOS, package net takes the same lock itself, which could deadlock.
+// isFree checks addr by briefly binding it. A child forked at that moment would hold the port until
+// it execs, so on Linux we block forks. On macOS, package net takes the same lock itself, so doing
+// that could deadlock.
 func isFree(addr string) bool {
 	if runtime.GOOS == "linux" {
 		finishForkCheck()
@@ -74,7 +75,8 @@ func isFree(addr string) bool {
 	return true
 }
 
-// finishForkCheck makes package os test for pidfds now. That test forks once, without the lock.
+// finishForkCheck triggers package os's one-time check for pidfd support, which forks without
+// taking ForkLock.
 var finishForkCheck = sync.OnceFunc(func() {
 	if self, err := os.FindProcess(os.Getpid()); err == nil {
 		_ = self.Release()

@@ -19,16 +19,16 @@ func Omitted(t testing.TB) Numbers {
 	return omitted
 }
 
-// Numbers is a set of positive numbers. Its text is a list of numbers and ranges, such as
-// "1-4,7,9-". A range without an end includes all higher numbers.
+// Numbers is a set of positive integers, written as a list of numbers and ranges such as
+// "1-4,7,9-". An open-ended range includes all higher numbers.
 type Numbers []span
 
-// span is a range that includes both ends.
+// span is an inclusive range.
 type span struct{ first, last int }
 
-const endless = 0 // span.last of a range without an end
+const endless = 0 // span.last for an open-ended range
 
-// ParseNumbers parses the text of a set. An empty text is the empty set.
+// ParseNumbers parses a set such as "1-4,7,9-". An empty string is the empty set.
 func ParseNumbers(text string) (Numbers, error) {
 	if text == "" {
 		return nil, nil
@@ -77,7 +77,7 @@ func (set Numbers) Has(n int) bool {
 	return slices.ContainsFunc(set, func(s span) bool { return n >= s.first && (n <= s.last || s.last == endless) })
 }
 
-// String returns the text that ParseNumbers accepts.
+// String formats the set in the syntax that ParseNumbers accepts.
 func (set Numbers) String() string {
 	parts := make([]string, len(set))
 	for i, s := range set {

@@ -19,10 +19,10 @@ import (
 	"testing"
 )
 
-// Long reports whether t is a test of the long tier, or a subtest of one.
+// Long reports whether t is a long-tier test, or a subtest of one.
 func Long(t testing.TB) bool { return strings.HasPrefix(t.Name(), "TestLong") }
 
-// ByTier returns short or long, by the tier in which t runs.
+// ByTier returns short or long, depending on t's tier.
 func ByTier[T any](t testing.TB, short, long T) T {
 	if Long(t) {
 		return long
@@ -30,13 +30,14 @@ func ByTier[T any](t testing.TB, short, long T) T {
 	return short
 }
 
-// First returns the first seed.
+// First returns the first seed: DISTLOCK_SEED, or 1 by default.
 func First(t testing.TB) uint64 {
 	t.Helper()
 	return number(t, "DISTLOCK_SEED", 1)
 }
 
-// Schedule returns which of a seed's orders of goroutines a run uses. The default is 0.
+// Schedule returns DISTLOCK_SCHEDULE, which selects one of the goroutine schedules for a seed. The
+// default is 0.
 func Schedule(t testing.TB) uint64 {
 	t.Helper()
 	return number(t, "DISTLOCK_SCHEDULE", 0)
@@ -69,8 +70,8 @@ func number(t testing.TB, variable string, unset uint64) uint64 {
 	return n
 }
 
-// Command returns the shell command that runs only t, with only this seed. dir is the path of t's
-// package from the root of the repository.
+// Command returns a shell command that reruns just t with the given seed. dir is the path of t's
+// package, relative to the repository root.
 func Command(t testing.TB, seed uint64, dir string) string {
 	levels := strings.Split(t.Name(), "/")
 	for i, name := range levels {

@@ -13,27 +13,27 @@ import (
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 )
 
-// Colour is the level of a verdict.
+// Colour is a verdict's severity.
 type Colour = diagnose.Level
 
-// The colours.
+// The colours, from healthy to worst.
 const (
 	Green = diagnose.OK
 	Amber = diagnose.Warn
 	Red   = diagnose.Bad
 )
 
-// Shown is what the dashboard of one process shows.
+// Shown is what one process's dashboard shows.
 type Shown struct {
 	Colour Colour
-	Causes []string // the IDs of the red and amber findings, the worst first, each once
-	Text   string   // the headline and all findings, for the message of a test
+	Causes []string // distinct IDs of the red and amber findings, worst first
+	Text   string   // the headline and all findings, for test failure messages
 }
 
 func (s Shown) String() string { return fmt.Sprintf("%s %v: %s", s.Colour, s.Causes, s.Text) }
 
-// Of asks the dashboard of c. That takes at most a second, and costs one commit. The answer can be
-// two seconds old.
+// Of queries c's dashboard, which takes at most a second and costs one commit. The result can be up
+// to two seconds old.
 func Of(c *distlock.Cluster) Shown {
 	answer := httptest.NewRecorder()
 	c.Handler().ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/overview", nil))
@@ -51,7 +51,7 @@ func Of(c *distlock.Cluster) Shown {
 	return s
 }
 
-// IsGreenBut reports whether s is green, or amber for no other causes than those given.
+// IsGreenBut reports whether s is green, or is amber only because of the given causes.
 func (s Shown) IsGreenBut(causes ...string) bool {
 	isOther := func(cause string) bool { return !slices.Contains(causes, cause) }
 	return s.Colour == Green || s.Colour == Amber && len(s.Causes) > 0 && !slices.ContainsFunc(s.Causes, isOther)

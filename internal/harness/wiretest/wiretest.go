@@ -12,14 +12,14 @@ import (
 	"github.com/vmihailenco/msgpack/v5/msgpcode"
 )
 
-// unknown holds the fields that a message gains. The first two are nil, because they may take the
-// place of an optional field that the message lacks.
+// unknown holds the extra fields to add to a message. The first two are nil because they may land
+// in the position of an optional field that the message omitted.
 var unknown = []any{
 	nil, nil, true, -1, uint64(1) << 63, 1.5, "text", []byte{0xc1}, time.Unix(1, 0),
 	[]any{[]any{}, []any{7, []any{"nested"}}}, map[string]any{"key": []any{1, 2}},
 }
 
-// Append returns body with unknown values after its end.
+// Append returns a copy of body with unknown values appended.
 func Append(t testing.TB, body []byte) []byte {
 	t.Helper()
 	body = bytes.Clone(body)
@@ -33,8 +33,8 @@ func Append(t testing.TB, body []byte) []byte {
 	return body
 }
 
-// Longer returns variants of body with unknown fields: in each record alone, in all records, and
-// after the end. arrays has a letter for each array of body, in the order of their first bytes: r
+// Longer returns variants of body with unknown fields added to each record in turn, to all records,
+// and at the end. arrays has one letter for each msgpack array in body, in order of appearance: r
 // for a record, l for a list.
 func Longer(t testing.TB, body []byte, arrays string) [][]byte {
 	t.Helper()
@@ -90,8 +90,8 @@ func Grow(t testing.TB, body []byte, arrays string) []byte {
 	return out.Bytes()
 }
 
-// CheckGrows fails t unless decode returns the same value for body and for each variant of Longer.
-// A variant whose last value is cut short must fail.
+// CheckGrows fails t unless decode returns the same value for body and for each variant from
+// Longer. It also checks that decode rejects each variant when it is truncated.
 func CheckGrows[T any](t *testing.T, body []byte, arrays string, decode func([]byte) (T, error)) {
 	t.Helper()
 	want, err := decode(body)

@@ -4,11 +4,11 @@ package catalog
 
 import "github.com/godistlock/distlock/internal/metrics"
 
-// Entry describes a metric, with the fields of distlock.Metric.
+// Entry describes a metric. Its fields are the same as in distlock.Metric.
 type Entry struct{ Name, Help, Type string }
 
-// OwnShares maps each counter of the whole cluster to the counter of a process's share in it. A new
-// leader exports the former with all that its predecessors have counted.
+// OwnShares maps each cluster-wide counter to the counter for a single process's contribution to
+// it. The cluster-wide value exported by a new leader includes everything its predecessors counted.
 func OwnShares() map[string]string {
 	return map[string]string{
 		"distlock_cluster_grants_total":      "distlock_leader_grants_total",
@@ -17,7 +17,7 @@ func OwnShares() map[string]string {
 	}
 }
 
-// All returns one entry for each name.
+// All returns one entry per metric name.
 func All() []Entry {
 	oneReason := []metrics.Count{{}}
 	leader := metrics.Process{

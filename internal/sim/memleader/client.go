@@ -8,8 +8,8 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// Client connects one process to a Leader by function calls. The caller holds Leader.Mu for all
-// methods except Connect.
+// Client connects one process to a Leader through direct function calls. The caller must hold
+// Leader.Mu for every method except Connect.
 type Client struct {
 	Leader *Leader
 
@@ -17,8 +17,8 @@ type Client struct {
 	unblocked chan struct{} // closed by Unblock; nil while the process may connect
 }
 
-// Connect implements session.Config.Connect. It blocks between Block and Unblock, or until ctx
-// ends.
+// Connect implements session.Config.Connect. While the Client is blocked, it waits for Unblock or
+// for ctx to be done.
 func (c *Client) Connect(ctx context.Context, sink wire.Sink) (wire.Link, error) {
 	for {
 		c.Leader.Mu.Lock()
@@ -38,7 +38,8 @@ func (c *Client) Connect(ctx context.Context, sink wire.Sink) (wire.Link, error)
 	}
 }
 
-// Block ends the link of a process that has connected, and prevents new links until Unblock.
+// Block closes the current link and prevents new ones until Unblock is called. The process must
+// have connected before.
 func (c *Client) Block() {
 	if c.unblocked == nil {
 		c.unblocked = make(chan struct{})
@@ -46,7 +47,7 @@ func (c *Client) Block() {
 	}
 }
 
-// Unblock ends Block.
+// Unblock allows the process to connect again.
 func (c *Client) Unblock() {
 	if c.unblocked != nil {
 		close(c.unblocked)
@@ -57,8 +58,8 @@ func (c *Client) Unblock() {
 // Blocked reports whether Block is in effect.
 func (c *Client) Blocked() bool { return c.unblocked != nil }
 
-// EndSession tells the process that its session has ended, also during Block. The leader releases
-// the locks when the process creates its next session.
+// EndSession notifies the process that its session has expired, even while the Client is blocked.
+// The leader releases the session's locks when the process creates its next session.
 func (c *Client) EndSession(session uint64) { wire.ReportEnded(c.link.sink, session) }
 
 // link is a wire.Link that calls the leader and the sink on the caller's goroutine.
@@ -69,7 +70,7 @@ type link struct {
 	ended  bool // guarded by leader.Mu
 }
 
-// call runs f with the leader's mutex, unless the link has ended.
+// call runs f while holding the leader's mutex. It returns ErrNotLeader if the link is closed.
 func (k *link) call(f func()) error {
 	k.leader.Mu.Lock()
 	defer k.leader.Mu.Unlock()
@@ -104,7 +105,7 @@ func (k *link) CloseSession(_ context.Context, session uint64) error {
 
 func (k *link) Done() <-chan struct{} { return k.done }
 
-func (k *link) Close() { _ = k.call(k.endLocked) } // fails only if the link has already ended
+func (k *link) Close() { _ = k.call(k.endLocked) } // fails only if already closed
 
 func (k *link) endLocked() {
 	if !k.ended {

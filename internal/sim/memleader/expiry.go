@@ -8,13 +8,13 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// timer measures a detached grant or a cooldown.
+// timer tracks the expiry of a detached grant or a cooldown.
 type timer struct {
 	raftfsm.Timer
 	end time.Time
 }
 
-// run applies the commands that depend on time, until Close.
+// run expires sessions and timers and checks for deadlocks, until Close.
 func (l *Leader) run() {
 	sleep := time.NewTimer(base.Idle)
 	defer sleep.Stop()
@@ -33,7 +33,7 @@ func (l *Leader) run() {
 	}
 }
 
-// expireSessions ends the sessions that are due, and returns the time until the next one.
+// expireSessions expires overdue sessions, and returns the time until the next expiry.
 func (l *Leader) expireSessions() time.Duration {
 	next := base.Idle
 	for id, s := range l.Sessions {
@@ -47,7 +47,7 @@ func (l *Leader) expireSessions() time.Duration {
 	return next
 }
 
-// expireTimers ends the timers that are due, and returns the time until the next one.
+// expireTimers fires overdue timers, and returns the time until the next one is due.
 func (l *Leader) expireTimers() time.Duration {
 	next := base.Idle
 	for _, t := range l.timers {
@@ -76,8 +76,8 @@ func (l *Leader) syncTimers() {
 	base.Wake(l.wake)
 }
 
-// resolveContention runs the real leader's search for deadlocks if it is due, and returns the time
-// until the next search.
+// resolveContention runs the real leader's deadlock detection if it is due, and returns the time
+// until the next run.
 func (l *Leader) resolveContention() time.Duration {
 	if !l.FSM.NeedsLeader() {
 		l.contention = leader.Contention{}

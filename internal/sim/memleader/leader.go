@@ -19,57 +19,57 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Leader stands for all successive leaders of one cluster.
+// Leader plays the role of every successive leader of one cluster.
 type Leader struct {
 	tb   testing.TB
-	wake chan struct{} // cap 1; makes run compute its next deadline
+	wake chan struct{} // cap 1; makes run recompute its next deadline
 	stop chan struct{}
 	wg   sync.WaitGroup
 
-	// Mu guards the fields below. The caller holds it for all methods except Close, so that a link can
-	// combine them with its own state. Sinks and Applied run with Mu held.
+	// Mu guards the fields below. The caller must hold it for every method except Close, which lets a
+	// link update its own state atomically with the call. Sinks and Applied run with Mu held.
 	Mu       sync.Mutex
 	FSM      *raftfsm.FSM
 	Term     uint64
 	Sessions map[uint64]*Session   // by ID
 	Sinks    map[uint64]wire.Sink  // by session
-	Applied  func(*raftfsm.Result) // if not nil, runs before the outcomes of an entry are delivered
+	Applied  func(*raftfsm.Result) // optional; called before an entry's outcomes are delivered
 
 	index      uint64
 	elected    chan struct{}    // closed by Elect; nil while there is a leader
-	timers     map[uint64]timer // by fence
+	timers     map[uint64]timer // by fencing token
 	contention leader.Contention
-	nextTick   time.Time // of contention; zero while the state machine needs none
+	nextTick   time.Time // next contention check; zero if none is needed
 }
 
-// Session records the renewals of a session.
+// Session tracks a session's renewals.
 type Session struct {
 	TTL      time.Duration
 	Last     time.Time
 	Renewals uint64
 }
 
-// New returns the leader of a cluster that has not opened yet. The caller must call Close.
+// New returns the leader of a cluster that is still forming (see Open). The caller must call Close.
 func New(tb testing.TB, ttl time.Duration) *Leader {
 	l := &Leader{
 		tb: tb, wake: make(chan struct{}, 1), stop: make(chan struct{}),
 		FSM: raftfsm.New(), Term: 1, Sessions: map[uint64]*Session{}, Sinks: map[uint64]wire.Sink{},
 	}
 	l.Apply(raftfsm.InitCluster{Cluster: wire.NewUUID(), Expect: 1, Voters: 1, TTL: ttl.Milliseconds()})
-	l.wg.Go(l.run) // ends with Close
+	l.wg.Go(l.run) // exits on Close
 	return l
 }
 
-// Close ends the leader's goroutine and waits for it.
+// Close stops the leader's goroutine and waits for it to exit.
 func (l *Leader) Close() {
 	close(l.stop)
 	l.wg.Wait()
 }
 
-// Open opens the cluster, so that it accepts sessions.
+// Open finishes forming the cluster, so that it accepts sessions.
 func (l *Leader) Open() { l.OpenAbove(0) }
 
-// OpenAbove is like Open. The fences exceed the wall clock and floor.
+// OpenAbove is like Open, but fencing tokens start above floor as well as above the wall clock.
 func (l *Leader) OpenAbove(floor uint64) {
 	l.Apply(raftfsm.ConfirmFounder{
 		Cluster: l.FSM.View().Cluster(), Server: wire.NewUUID(), Instance: wire.NewUUID(), Name: "founder",
@@ -117,7 +117,8 @@ func (l *Leader) deliver(res *raftfsm.Result) {
 	}
 }
 
-// Depose removes the leader until Elect. Nothing expires in that time.
+// Depose leaves the cluster without a leader until Elect is called. Nothing expires in the
+// meantime.
 func (l *Leader) Depose() {
 	if l.elected == nil {
 		l.elected = make(chan struct{})
@@ -155,12 +156,12 @@ func (l *Leader) Create(r wire.CreateSession, ttl time.Duration) wire.SessionRep
 	case got.Code == wire.CodeOK && s == nil:
 		l.Sessions[got.Session] = &Session{TTL: ttl, Last: time.Now()}
 	case got.Code == wire.CodeOK:
-		s.Last = time.Now() // a resent CreateSession counts as a renewal
+		s.Last = time.Now() // a resent CreateSession also renews the session
 	}
 	return reply
 }
 
-// Attach routes the outcomes of session to sink, and repeats its unconfirmed revocations.
+// Attach routes the session's outcomes to sink, and resends any unconfirmed revocations.
 func (l *Leader) Attach(session uint64, sink wire.Sink) {
 	l.Sinks[session] = sink
 	for _, o := range l.FSM.View().Revoked(session) {
@@ -173,14 +174,14 @@ func (l *Leader) Detach(sink wire.Sink) {
 	maps.DeleteFunc(l.Sinks, func(_ uint64, s wire.Sink) bool { return s == sink })
 }
 
-// Submit applies the operations of session. It tells sink if the session has ended.
+// Submit applies the session's operations. It notifies sink if the session no longer exists.
 func (l *Leader) Submit(session uint64, ops []wire.Op, sink wire.Sink) {
 	if l.Apply(raftfsm.Ops{Session: session, Ops: ops}).Code == wire.CodeSessionEnded {
 		wire.ReportEnded(sink, session)
 	}
 }
 
-// Renew renews session, and answers to sink.
+// Renew renews session and sends the reply to sink.
 func (l *Leader) Renew(session, attempt uint64, sink wire.Sink) {
 	var ttl time.Duration
 	if s := l.Sessions[session]; s != nil {

@@ -9,10 +9,10 @@ import (
 	"slices"
 )
 
-// SectorSize is the number of bytes that the disk writes completely or not at all.
+// SectorSize is the size in bytes of the disk's atomic write unit.
 const SectorSize = 512
 
-// ErrInjected is the error of a failed write or sync.
+// ErrInjected is returned by a failed write or sync.
 var ErrInjected = errors.New("simulated disk failure")
 
 // File is a simulated file. It is not safe for concurrent use.
@@ -20,14 +20,15 @@ type File struct {
 	Cache         []byte // the content that reads return
 	FailIn        int    // the FailIn-th write or sync from now fails; 0 for none
 	Capacity      int    // the size at which the disk is full, in bytes; 0 for no limit
-	Writes, Syncs int    // count the calls
+	Writes, Syncs int    // call counts
 
 	disk  []byte
 	dirty map[int]bool // offsets of the sectors that the next Sync writes
 	rand  *rand.Rand
 }
 
-// New returns a file with a durable copy of content. r decides the effects of each failure.
+// New returns a file that already has content durably stored. r determines the effects of each
+// failure.
 func New(content []byte, r *rand.Rand) *File {
 	return &File{Cache: bytes.Clone(content), disk: bytes.Clone(content), dirty: map[int]bool{}, rand: r}
 }
@@ -37,7 +38,7 @@ func (f *File) ReadAt(p []byte, offset int64) (int, error) {
 	return bytes.NewReader(f.Cache).ReadAt(p, offset)
 }
 
-// WriteAt writes to the cache, at the beginning of a sector. A failing call writes a prefix of p.
+// WriteAt writes to the cache. offset must be sector-aligned. A failing call writes a prefix of p.
 func (f *File) WriteAt(p []byte, offset int64) (n int, err error) {
 	f.Writes++
 	from := int(offset)
@@ -54,8 +55,8 @@ func (f *File) WriteAt(p []byte, offset int64) (n int, err error) {
 	return len(p), err
 }
 
-// Sync makes all writes durable. A failing call stores only some sectors. As on Linux, the others
-// stay in the cache, and no later Sync writes them.
+// Sync makes all writes durable. A failing call persists only some of the sectors. As on Linux, the
+// rest stay in the cache but are marked clean, so a later Sync won't write them.
 func (f *File) Sync() error {
 	f.Syncs++
 	if f.fails() {
@@ -69,7 +70,7 @@ func (f *File) Sync() error {
 // Close does nothing, so that a test can use the file again.
 func (f *File) Close() error { return nil }
 
-// LosePower stores a random subset of the unsynced sectors, and empties the cache.
+// LosePower persists a random subset of the unsynced sectors and discards the rest.
 func (f *File) LosePower() {
 	f.flush(f.rand.Float64())
 	f.Cache = append(f.Cache[:0], f.disk...)

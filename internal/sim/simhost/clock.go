@@ -8,7 +8,7 @@ import (
 // Clock is a host's clock. It can stop during a pause, jump forward afterwards, and drift.
 type Clock struct {
 	mu      sync.Mutex // guards the fields below
-	since   time.Time  // when the clock had the value at
+	since   time.Time  // the real time at which the clock read at
 	at      time.Duration
 	rate    float64
 	stopped bool
@@ -51,7 +51,7 @@ func (c *Clock) Stop() {
 	}
 }
 
-// Resume restarts the clock and adds the time for which it was stopped.
+// Resume restarts the clock, which jumps forward by the time it spent stopped.
 func (c *Clock) Resume() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -65,7 +65,7 @@ func (c *Clock) Stopped() bool {
 	return c.stopped
 }
 
-// Jump moves the clock forward by d, as a suspension of the machine does.
+// Jump moves the clock forward by d, as if the machine had been suspended.
 func (c *Clock) Jump(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

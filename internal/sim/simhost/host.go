@@ -26,10 +26,11 @@ type Host struct {
 	Clock *Clock // survives restarts of the process
 }
 
-// Proof identifies the machine, so that a restart proves the death of the previous instance.
+// Proof identifies the machine, so that a restarted process can prove that its previous instance is
+// dead.
 func (h Host) Proof() wire.Proof { return wire.Proof{Boot: "boot of " + h.IP, NetNS: "net:[1]"} }
 
-// Machine returns the host's network configuration: it has one address, and knows no names.
+// Machine returns the host's network configuration: a single address, and no DNS.
 func (h Host) Machine() discovery.Machine {
 	ip := netip.MustParseAddr(h.IP)
 	return discovery.Machine{
@@ -48,7 +49,7 @@ func (h Host) Pause() {
 	h.Net.Freeze(h.IP)
 }
 
-// Resume ends Pause. The clock jumps forward before the first message arrives.
+// Resume undoes Pause. The clock jumps forward before the first message arrives.
 func (h Host) Resume() {
 	h.Clock.Resume()
 	h.Net.Thaw(h.IP)
@@ -57,29 +58,31 @@ func (h Host) Resume() {
 // NewInstance returns the network for the next run of the process.
 func (h Host) NewInstance() *Instance { return &Instance{Network: h.Net.Host(h.IP)} }
 
-// Kill is the part of a crash that peers notice. The caller then closes the process's Cluster.
+// Kill simulates the part of a crash that peers can observe. The caller must then close the
+// process's Cluster.
 func (h Host) Kill(in *Instance) {
 	in.Stop()
 	h.Net.CloseHost(h.IP)
 }
 
-// Instance is the network of one run of a process.
+// Instance is the network as seen by one run of a process.
 type Instance struct {
 	mux.Network
 	stopped            atomic.Bool
 	dials, connections atomic.Int64
 }
 
-// Stop makes all later dials fail, so goroutines that are still stopping reach no peer.
+// Stop makes all later dials fail, so that goroutines that are still shutting down can't reach a
+// peer.
 func (in *Instance) Stop() { in.stopped.Store(true) }
 
 // Stopped reports whether Stop was called.
 func (in *Instance) Stopped() bool { return in.stopped.Load() }
 
-// Dials returns the number of attempts to dial.
+// Dials returns the number of dial attempts.
 func (in *Instance) Dials() int64 { return in.dials.Load() }
 
-// Connections returns the number of dials that have connected. Each of them begins a handshake.
+// Connections returns the number of successful dials, each of which starts a handshake.
 func (in *Instance) Connections() int64 { return in.connections.Load() }
 
 // Dial implements mux.Network.

@@ -26,33 +26,33 @@ type Log struct {
 	warnings io.Writer  // may be nil
 }
 
-// Line is a record of a process, or a text from the test.
+// Line is either a process's log record or a message from the test.
 type Line struct {
 	At     time.Duration // since NewLog
 	Member int           // -1: the test
-	Record *slog.Record  // nil for a text
+	Record *slog.Record  // nil for a test message
 	text   string
 	attrs  []slog.Attr
 }
 
-// NewLog returns a Log that keeps the records of at least the given level.
+// NewLog returns a Log that keeps records at or above the given level.
 func NewLog(level slog.Level) *Log { return &Log{began: time.Now(), level: level} }
 
-// Logger returns the logger of a process.
+// Logger returns a logger for the given process.
 func (g *Log) Logger(member int) *slog.Logger { return slog.New(&logHandler{log: g, member: member}) }
 
-// Watch calls f with each line, also with the records below the Log's level. Call it before the Log
-// is used.
+// Watch arranges for f to be called with every line, including records below the Log's level. Call
+// it before using the Log.
 func (g *Log) Watch(f func(Line)) { g.watch = f }
 
-// CopyWarnings also writes later warnings and errors to w. A nil w ends that.
+// CopyWarnings copies future warnings and errors to w. Pass nil to stop.
 func (g *Log) CopyWarnings(w io.Writer) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.warnings = w
 }
 
-// Add adds a text from the test.
+// Add logs a message from the test.
 func (g *Log) Add(member int, text string) { g.put(Line{Member: member, text: text}) }
 
 func (g *Log) put(l Line) {
@@ -92,7 +92,7 @@ func (g *Log) linesFromLocked(first int) (lines []Line) {
 	return lines
 }
 
-// String returns all lines, stamped.
+// String returns all retained lines, formatted by Line.Stamped.
 func (g *Log) String() string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -103,7 +103,7 @@ func (g *Log) String() string {
 	return b.String()
 }
 
-// Stamped returns the line with its time in seconds and its process.
+// Stamped returns the line prefixed with its time in seconds and its source.
 func (l Line) Stamped() string {
 	source := "test"
 	if l.Member >= 0 {
@@ -112,7 +112,7 @@ func (l Line) Stamped() string {
 	return fmt.Sprintf("%12.6f %-4s %s", l.At.Seconds(), source, l)
 }
 
-// String returns the record or the text as one line.
+// String formats the record or message as one line.
 func (l Line) String() string {
 	if l.Record == nil {
 		return l.text + "\n"
@@ -126,7 +126,7 @@ func (l Line) String() string {
 	return b.String()
 }
 
-// logHandler writes the records of one process to a Log.
+// logHandler writes one process's records to a Log.
 type logHandler struct {
 	log    *Log
 	member int

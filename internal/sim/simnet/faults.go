@@ -18,24 +18,25 @@ func (n *Net) SetDelay(from, to string, base, jitter time.Duration) {
 	l.delay, l.jitter = base, jitter
 }
 
-// SetInputDelay delays all that arrives at a host by d, as a process does that is stopped for
-// a moment. The host still accepts a connection at once, because its kernel does that.
+// SetInputDelay delays everything that arrives at a host by d, as if its process were briefly
+// stalled. Connections are still established immediately, because the kernel handles that.
 func (n *Net) SetInputDelay(ip string, d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.host(ip).inputDelay = d
 }
 
-// SetAcceptTime makes each Accept on the host ip take d, also if the dialer has given up. Further
-// streams wait in the backlog, as they do for a process that lacks the processor for handshakes.
+// SetAcceptTime makes each Accept on host ip take d, even if the dialer has already timed out.
+// Other streams wait in the backlog, as they would for a process too CPU-starved to keep up with
+// handshakes.
 func (n *Net) SetAcceptTime(ip string, d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.host(ip).acceptTime = d
 }
 
-// SetDialTime makes each Dial of the host ip take d longer, as a proxy does that needs time to
-// connect. Open streams stay fast.
+// SetDialTime adds d to each Dial from host ip, like a proxy that is slow to connect. Established
+// streams are unaffected.
 func (n *Net) SetDialTime(ip string, d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -73,8 +74,8 @@ func (n *Net) SetLosses(p float64) {
 	}
 }
 
-// Cut partitions a from b in both directions. Streams stall as in TCP: written data is delivered
-// after Heal, unless an end has given up. Dials wait, and packets are lost.
+// Cut partitions a from b in both directions. Streams stall as they would in TCP: written data is
+// delivered after Heal, unless one side has closed by then. Dials block, and packets are lost.
 func (n *Net) Cut(a, b string) { n.setPartitioned(true, [2]string{a, b}, [2]string{b, a}) }
 
 // CutOneWay is Cut in one direction.
@@ -83,7 +84,7 @@ func (n *Net) CutOneWay(from, to string) { n.setPartitioned(true, [2]string{from
 // Heal undoes Cut and CutOneWay between a and b.
 func (n *Net) Heal(a, b string) { n.setPartitioned(false, [2]string{a, b}, [2]string{b, a}) }
 
-// HealAll ends all partitions.
+// HealAll heals all partitions.
 func (n *Net) HealAll() {
 	n.mu.Lock()
 	pairs := slices.Collect(maps.Keys(n.links))
@@ -159,8 +160,8 @@ func (n *Net) CloseHost(ip string) {
 	n.resume()
 }
 
-// LimitSockets simulates a file descriptor limit. While the host has at least most sockets, it can
-// neither dial nor accept. 0 removes the limit.
+// LimitSockets simulates a file descriptor limit. While the host's socket count is at or above
+// most, it can neither dial nor accept. 0 removes the limit.
 func (n *Net) LimitSockets(ip string, most int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -198,7 +199,7 @@ func (h *host) open() int {
 	return count
 }
 
-// Action says how the network treats bytes that are written to a stream.
+// Action determines what the network does with bytes written to a stream.
 type Action int
 
 const (
@@ -207,13 +208,13 @@ const (
 	Reset          // drop the bytes, and reset both ends after earlier data has arrived
 )
 
-// Write is one call of a stream's Write.
+// Write describes one Write call on a stream.
 type Write struct {
 	Stream   uint64 // the stream's sequence number in the network
 	From, To string // hosts
-	Dialer   bool   // the writing end has dialed
+	Dialer   bool   // the writer is the side that dialed
 	Kind     wire.Kind
-	Offset   int // bytes written before in this direction
+	Offset   int // bytes previously written in this direction
 	Data     []byte
 }
 
@@ -237,13 +238,13 @@ func (n *Net) TapPackets(f func(from, to *net.UDPAddr, data []byte)) {
 // Loss is a scheduled one-time loss of stream data.
 type Loss struct {
 	from, to string
-	dialer   bool // the direction away from the dialing end
+	dialer   bool // applies to writes by the dialing side
 	kind     wire.Kind
 	left     int
 	done     chan struct{}
 }
 
-// appliesTo reports whether w is a write of the direction and the kind that l is scheduled for.
+// appliesTo reports whether w matches l's direction and stream kind.
 func (l *Loss) appliesTo(w Write) bool {
 	sameDirection := l.from == w.From && l.to == w.To && l.dialer == w.Dialer
 	return sameDirection && (l.kind == 0 || l.kind == w.Kind)
@@ -252,15 +253,14 @@ func (l *Loss) appliesTo(w Write) bool {
 // Done is closed when the bytes have been lost.
 func (l *Loss) Done() <-chan struct{} { return l.done }
 
-// LoseReplies schedules one loss of replies: bytes that the host from writes on streams of the
-// given kind (0 for any) that the host to has dialed. The parameter after is the number of bytes
-// that still pass, including mux's Welcome. The rest of that stream is lost, and the stream is
-// reset.
+// LoseReplies schedules a one-time loss of reply data. It applies to writes by host from, on
+// streams of the given kind (0 for any) that were dialed by host to. The first after bytes still
+// get through, including mux's Welcome. The rest is dropped, and the stream is reset.
 func (n *Net) LoseReplies(from, to string, kind wire.Kind, after int) *Loss {
 	return n.lose(&Loss{from: from, to: to, kind: kind, left: after})
 }
 
-// LoseRequests is like LoseReplies, but for streams that the host from has dialed.
+// LoseRequests is like LoseReplies, but for streams dialed by host from.
 func (n *Net) LoseRequests(from, to string, kind wire.Kind, after int) *Loss {
 	return n.lose(&Loss{from: from, to: to, kind: kind, left: after, dialer: true})
 }
@@ -273,8 +273,8 @@ func (n *Net) lose(l *Loss) *Loss {
 	return l
 }
 
-// actionFor decides what the network does with a write. It applies the losses in the order of
-// scheduling, then calls the tap without holding n.mu.
+// actionFor decides what the network does with a write. It checks the scheduled losses in order,
+// and if none fires, calls the tap without holding n.mu.
 func (n *Net) actionFor(w Write) (int, Action) {
 	n.mu.Lock()
 	tap := n.tap

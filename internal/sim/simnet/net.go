@@ -29,15 +29,14 @@ const DefaultDelay = 200 * time.Microsecond
 
 const (
 	window      = 256 << 10 // buffered bytes per stream direction; then Write blocks
-	backlog     = 128       // streams that wait for Accept; then Dial blocks
-	packetQueue = 1024      // packets that wait for ReadFrom; more are lost
+	backlog     = 128       // streams waiting for Accept; then Dial blocks
+	packetQueue = 1024      // packets waiting for ReadFrom; any more are dropped
 	maxPacket   = 65507     // bytes
-	firstPort   = 40000     // start of the ports picked for port 0
-	firstLocal  = 50000     // start of the ports picked for the dialing end
+	firstPort   = 40000     // base of the ports assigned for port 0
+	firstLocal  = 50000     // base of the ephemeral ports for dials
 )
 
-// Net is one network. Its methods may be called at any time from any goroutine; none of them
-// blocks.
+// Net is a simulated network. Its methods are safe for concurrent use and never block.
 type Net struct {
 	// mu guards the fields below and all hosts, streams and sockets. It is never held while waiting.
 	mu        sync.Mutex
@@ -118,8 +117,8 @@ func (l *link) sample() time.Duration {
 	return l.delay + time.Duration(l.rng.Int64N(int64(l.jitter)))
 }
 
-// sampleInput returns the time until the process on the host to sees what the link carries. to is
-// nil for an address without a host.
+// sampleInput returns the delay until the receiving process sees a transmission, including its
+// host's input delay. to is nil if there is no host at the address.
 func (l *link) sampleInput(to *host) time.Duration {
 	if to == nil {
 		return l.sample()
@@ -170,7 +169,7 @@ type host struct {
 	dialTime   time.Duration // see SetDialTime
 }
 
-// Listen takes ":0", ":port" or "ip:port" with the host's own ip or the unspecified one.
+// Listen accepts ":0", ":port" or "ip:port", where ip is the host's own or the unspecified address.
 func (h *host) Listen(bind string) (net.Listener, net.PacketConn, error) {
 	port, err := h.parseBind(bind)
 	if err != nil {
@@ -211,8 +210,8 @@ func (h *host) parseBind(bind string) (int, error) {
 
 func (h *host) tcp(port int) *net.TCPAddr { return &net.TCPAddr{IP: net.ParseIP(h.ip), Port: port} }
 
-// Dial connects to addr in one round trip. It fails if no listener is there, and waits while the
-// hosts are partitioned or frozen.
+// Dial connects to addr in one round trip. It fails if nothing is listening there, and blocks while
+// the hosts are partitioned or h is frozen.
 func (h *host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	fail := func(err error) (net.Conn, error) {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("%s: %w", addr, err)}
@@ -229,7 +228,7 @@ func (h *host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 	instance := h.instance
 	target := n.host(to.Addr().String())
-	for arrived := false; ; { // n.mu is held at the beginning of each round
+	for arrived := false; ; { // n.mu is held at the top of each iteration
 		var wait <-chan struct{}
 		var trip time.Duration
 		switch {
@@ -264,7 +263,8 @@ func (h *host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 }
 
-// Hold fails while h is at the limit set by LimitSockets. Its result does not count as a socket.
+// Hold fails while h is at the limit set by LimitSockets. The returned Closer doesn't use up a
+// socket.
 func (h *host) Hold() (io.Closer, error) {
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()
@@ -274,7 +274,7 @@ func (h *host) Hold() (io.Closer, error) {
 	return io.NopCloser(nil), nil
 }
 
-// pause blocks until wait is closed, or for d if wait is nil. It returns early when ctx ends.
+// pause blocks until wait is closed, or for d if wait is nil. It returns early if ctx is done.
 func pause(ctx context.Context, wait <-chan struct{}, d time.Duration) {
 	if wait == nil {
 		if d <= 0 {

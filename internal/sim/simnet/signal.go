@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// signal wakes all goroutines that wait for a change. Net.mu guards it.
+// signal wakes every goroutine that is waiting for a change. It is guarded by Net.mu.
 type signal struct{ ch chan struct{} }
 
-// wait returns a channel that the next raise closes.
+// wait returns a channel that is closed by the next call to raise.
 func (s *signal) wait() <-chan struct{} {
 	if s.ch == nil {
 		s.ch = make(chan struct{})
@@ -23,12 +23,12 @@ func (s *signal) raise() {
 	}
 }
 
-// deadline is a time that can change while a goroutine waits for it.
+// deadline is a timeout that can be changed while a goroutine is waiting on it.
 type deadline struct {
 	mu         sync.Mutex // guards the fields below
 	passed     chan struct{}
 	expired    bool // passed is closed
-	generation int  // counts calls of set, so that outdated timers do nothing
+	generation int  // incremented by set, to invalidate older timers
 	timer      *time.Timer
 }
 

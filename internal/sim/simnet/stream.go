@@ -28,7 +28,7 @@ const (
 	markReset      // the connection was reset
 )
 
-// segment is the data of one write in flight.
+// segment is one write's data in flight.
 type segment struct {
 	at   time.Time // arrival time
 	data []byte
@@ -58,8 +58,8 @@ func (h *half) push(p segment) {
 	h.arm()
 }
 
-// arm schedules the delivery of the segments in flight, unless the link is blocked. Net.resume
-// calls arm again when the block ends.
+// arm schedules delivery of the segments in flight, unless the link is blocked. Net.resume calls it
+// again once the link is unblocked.
 func (h *half) arm() {
 	if h.armed || len(h.inFlight) == 0 || !h.net.passable(h.from.host, h.to.host) {
 		return
@@ -124,7 +124,8 @@ type conn struct {
 	dialer        bool
 	closed        bool // guarded by Net.mu
 	read, write   deadline
-	// writing has capacity 1 and serializes Write. Waiting for a mutex would stop virtual time.
+	// writing serializes Write calls. It is a channel with capacity 1 because blocking on a mutex
+	// would stop virtual time.
 	writing chan struct{}
 }
 
@@ -227,8 +228,8 @@ func (c *conn) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// describe returns the Write for p. It records the dialer's first bytes, which identify the kind of
-// the stream.
+// describe returns the Write for p. It records the dialer's first bytes, which identify the
+// stream's kind.
 func (c *conn) describe(p []byte) Write {
 	n, s := c.host.net, c.stream
 	n.mu.Lock()
@@ -309,7 +310,7 @@ func (c *conn) Close() error {
 	return nil
 }
 
-// shut closes this end and tells the other; n.mu is held.
+// shut closes this end and notifies the peer. The caller holds Net.mu.
 func (c *conn) shut(m mark) {
 	if c.closed {
 		return
@@ -323,7 +324,7 @@ func (c *conn) shut(m mark) {
 	}
 	c.in.changed.raise()
 	c.out.changed.raise()
-	c.read.set(time.Time{}) // no timer outlives it
+	c.read.set(time.Time{}) // stop the deadline timers
 	c.write.set(time.Time{})
 	c.host.net.removeIfClosed(c.stream)
 }
@@ -354,7 +355,7 @@ func (l *listener) Accept() (net.Conn, error) {
 		if len(l.backlog) > 0 && !l.host.frozen {
 			c := l.backlog[0]
 			l.backlog = l.backlog[1:]
-			n.changed.raise() // a dial may have waited for room
+			n.changed.raise() // a dial may be waiting for backlog space
 			takes := l.host.acceptTime
 			n.mu.Unlock()
 			time.Sleep(takes) //nolint:forbidigo // simulates work, which nothing interrupts

@@ -11,8 +11,8 @@ import (
 // maxLine bounds a message. The longest messages are the histories of the process tests.
 const maxLine = 16 << 20
 
-// Pipe is one end of the conversation between a parent and a child. It sends messages of type S and
-// receives messages of type R, each as one line of JSON.
+// Pipe is one end of the message channel between a parent and a child. It sends messages of type S
+// and receives messages of type R, each as one line of JSON.
 type Pipe[S, R any] struct {
 	mu  sync.Mutex // one message at a time; guards out
 	out io.Writer
@@ -26,7 +26,7 @@ func NewPipe[S, R any](in io.Reader, out io.Writer) *Pipe[S, R] {
 	return &Pipe[S, R]{out: out, in: lines}
 }
 
-// Send writes a message. Several goroutines may call it at once.
+// Send writes a message. It is safe for concurrent use.
 func (p *Pipe[S, R]) Send(message S) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -6,9 +6,9 @@ import (
 	"net"
 )
 
-// FreeAddrs picks n loopback addresses whose port is free for TCP and UDP, from low up to but not
-// including high. Choose a range below the ephemeral ports: no outgoing connection then takes the
-// port of a child that restarts. Package testport lists the ranges in use.
+// FreeAddrs picks n loopback addresses with ports in [low, high) that are free for both TCP and
+// UDP. Choose a range below the ephemeral ports, so that an outgoing connection can't take a
+// child's port while the child restarts. Package testport lists the ranges in use.
 func FreeAddrs(n, low, high int) ([]string, error) {
 	var addrs []string
 	for _, offset := range rand.Perm(high - low) {

@@ -35,13 +35,13 @@ type Config struct {
 // Child is a running copy of this program. Its owner must call Wait.
 type Child struct {
 	In  io.WriteCloser // its standard input
-	Out io.Reader      // its standard output, which ends when the child exits; see Config.Stdout
+	Out io.Reader      // its standard output, until it exits; see Config.Stdout
 
 	cmd *exec.Cmd
 	log string
 }
 
-// Start starts a child.
+// Start runs a copy of this program as described by cfg.
 func Start(cfg Config) (*Child, error) {
 	exe, err := os.Executable()
 	if err != nil {
@@ -90,14 +90,14 @@ func (c *Child) Pid() int { return c.cmd.Process.Pid }
 // Signal sends a signal to the child.
 func (c *Child) Signal(s os.Signal) error { return c.cmd.Process.Signal(s) }
 
-// Kill ends the child, even a paused one. It does not wait.
+// Kill kills the child, even if it is paused. It doesn't wait for it to exit.
 func (c *Child) Kill() error { return c.cmd.Process.Kill() }
 
-// Wait waits for the child's exit, and returns nil if its exit code is 0. Wait closes Out, so read
-// Out to its end first.
+// Wait waits for the child to exit, and returns nil if its exit code is 0. Wait closes Out, so read
+// Out to EOF first.
 func (c *Child) Wait() error { return c.cmd.Wait() }
 
-// LogTail returns the last n bytes of Config.Log, or the reason why the file cannot be read.
+// LogTail returns the last n bytes of Config.Log, or the error message if the file can't be read.
 func (c *Child) LogTail(n int) string {
 	log, err := os.ReadFile(c.log)
 	if err != nil {

@@ -7,16 +7,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ownGroup also makes the kernel resume a paused child when its parent dies, so that the child sees
-// the end of its input. Linux does not do that by itself if a process of the same session adopts
-// the child, as process 1 of a container does.
+// ownGroup puts the child in its own process group. It also makes the kernel resume a paused child
+// when the parent dies, so that the child sees EOF on its input. Linux doesn't do that
+// automatically if the child is adopted by a process in the same session, such as a container's PID
+// 1.
 func ownGroup() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGCONT}
 }
 
-// awaitStopped waits until all threads of a child have stopped. One thread receives SIGSTOP, and
-// the others keep running until the kernel schedules that thread. On a busy machine, that takes
-// hundreds of milliseconds. awaitStopped does not reap the child.
+// awaitStopped waits until all of a child's threads have stopped, without reaping it. Only one
+// thread receives SIGSTOP, and the others keep running until the kernel schedules that one, which
+// takes hundreds of milliseconds on a busy machine.
 func awaitStopped(pid int) error {
 	for {
 		err := unix.Waitid(unix.P_PID, pid, nil, unix.WSTOPPED|unix.WNOWAIT, nil)

@@ -4,9 +4,10 @@ package subprocess
 
 import "syscall"
 
-// ownGroup relies on the rule for orphaned groups: when the parent dies, the kernel sends SIGHUP
-// and SIGCONT to a paused child.
+// ownGroup puts the child in its own process group. When the parent dies, the group is orphaned, so
+// the kernel sends SIGHUP and SIGCONT to a paused child.
 func ownGroup() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-// awaitStopped returns at once. On this system, waiting could take the exit status from Wait.
+// awaitStopped returns immediately. On this OS, waiting could consume the exit status that Wait
+// needs.
 func awaitStopped(int) error { return nil }

@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 )
 
-// Test calls synctest.Test with the runtime settings that the package comment describes.
+// Test calls synctest.Test with the runtime settings described in the package comment.
 func Test(t *testing.T, f func(*testing.T)) {
 	defer lessGC.hold()()
 	defer LimitProcessors()()
@@ -31,11 +31,11 @@ func LimitProcessors() (restore func()) {
 	return oneProcessor.hold()
 }
 
-// InBubble reports whether the caller runs in a synctest bubble. There it blocks like
+// InBubble reports whether the caller is running in a synctest bubble. Inside one, it blocks like
 // synctest.Wait.
 func InBubble() (inside bool) {
-	// Wait panics outside a bubble, and with this text if another goroutine of the bubble is in Wait.
-	// Only the text tells the two panics apart.
+	// Wait panics outside a bubble. It also panics inside one if another goroutine is already in Wait,
+	// and the message is the only way to distinguish the two cases.
 	defer func() {
 		if panicked := recover(); panicked == "wait already in progress" {
 			inside = true
@@ -50,14 +50,14 @@ var (
 	oneProcessor = setting{set: runtime.GOMAXPROCS, value: 1}
 )
 
-// setting is a setting of the runtime that parallel tests share.
+// setting is a reference-counted runtime setting, shared by parallel tests.
 type setting struct {
 	set   func(int) (previous int)
 	value int
 
 	mu       sync.Mutex // guards the fields below
 	users    int
-	previous int // the value before the first user
+	previous int // the original value, to restore
 }
 
 // hold applies the setting until all callers have called release.
