@@ -400,7 +400,7 @@ const logFlushTimeout = time.Second
 func (c *Cluster) followJoin(began time.Time) error {
 	s := c.settings
 	var last string
-	var repeats base.Repeats
+	var repeats base.LogLimiter
 	for wait := slowJoin; ; wait = stillJoining {
 		ctx, cancel := context.WithTimeout(c.leaving, wait)
 		err := c.awaitSessionAndLog(ctx)
@@ -418,7 +418,7 @@ func (c *Cluster) followJoin(began time.Time) error {
 			return err
 		}
 		reason := c.joinProgress()
-		if repeats.Due(time.Now()) || reason != last {
+		if repeats.Allow(time.Now()) || reason != last {
 			s.Logger.Info("still joining", "reason", reason)
 			last = reason
 		}

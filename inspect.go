@@ -156,8 +156,8 @@ func (c *Cluster) WatchHolders(ctx context.Context, key string) (<-chan []Holder
 	return out, nil
 }
 
-func (c *Cluster) query(ctx context.Context, what string, q wire.Query) (leader.Answer, error) {
-	return read(ctx, c, what, func() (leader.Answer, error) { return c.node.Query(ctx, q) })
+func (c *Cluster) query(ctx context.Context, what string, q wire.Query) (leader.QueryResult, error) {
+	return read(ctx, c, what, func() (leader.QueryResult, error) { return c.node.Query(ctx, q) })
 }
 
 // read calls ask once the process has joined, and wraps its error. If the Cluster is stopping, read

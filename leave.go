@@ -281,7 +281,7 @@ func (c *Cluster) leaveBriefly(ctx context.Context, goodbyeBy time.Time) {
 	case <-time.After(base.CallTimeout):
 	case <-ctx.Done():
 	}
-	limit := membership.GoodbyeTimeout
+	limit := membership.LeaveNoticeTimeout
 	if isClosed(c.joined) && c.sessions.Ready() {
 		limit = base.TaskTimeout
 	}
@@ -329,7 +329,7 @@ const maxLeaveWait = 45 * time.Second
 // leaveStepsTimeout limits Leave's final steps: closing the session, transferring leadership and
 // leaving the Raft configuration. The limit in Leave's documentation also includes the three leave
 // notices that follow (to the witness, the servers and gossip), each of which may take
-// membership.GoodbyeTimeout.
+// membership.LeaveNoticeTimeout.
 const leaveStepsTimeout = 10 * time.Second
 
 // stop shuts the Cluster down. failure is nil for Close and Leave.

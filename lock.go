@@ -38,7 +38,7 @@ type Lock struct {
 	grant   *session.Grant
 	keys    *[]string // the distinct keys of LockAll in the caller's order; otherwise nil
 	outer   *Lock     // the lock in which this one is nested, or nil
-	taker   session.Taker
+	taker   session.AcquireSite
 }
 
 // granted returns l's grant. It panics if l didn't come from a lock call, because methods such as
@@ -282,8 +282,8 @@ func (c *Cluster) request(try bool, opts []LockOption) (r session.Request, wait 
 // none.
 func (c *Cluster) nest(ctx context.Context, r *session.Request) *Lock {
 	outer, _ := ctx.Value(grantKey{}).(contextGrant)
-	r.Under = c.enclosing(outer.lock)
-	r.Outlives = r.Under != nil && session.Outlives(ctx, outer.ctx)
+	r.Parent = c.enclosing(outer.lock)
+	r.Outlives = r.Parent != nil && session.Outlives(ctx, outer.ctx)
 	return outer.lock
 }
 

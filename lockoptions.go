@@ -262,7 +262,7 @@ func (o *lockOptions) request(sessions *session.Manager) session.Request {
 		r.Weight = uint32(max(o.weight, 1))
 	}
 	if o.caller {
-		r.Where = sessions.CallSite()
+		r.CallSite = sessions.CallSite()
 	}
 	return r
 }

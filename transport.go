@@ -153,7 +153,7 @@ func (c *Cluster) nodeConfig(env environment, seeds func(context.Context) (disco
 		Config: bootstrap.Config{
 			Name: s.Name, Group: s.Group, Instance: wire.NewUUID(), Addr: s.Advertise, SelfAddr: discovery.LocalAddr(t.listener.Addr()),
 			Dir: s.DataDir, Identity: id, Expect: s.Expect, Voters: s.Voters, MayVote: !s.NoVote, SessionTTL: s.SessionTTL,
-			Alone: len(s.Peers) == 0 && s.Discover == nil, Loopback: discovery.ListensOnLoopback(t.listener.Addr()),
+			NoSeeds: len(s.Peers) == 0 && s.Discover == nil, Loopback: discovery.ListensOnLoopback(t.listener.Addr()),
 			OnlyLocal: s.OnlyLocal(), Witness: s.Witness, WitnessTimeout: s.WitnessTimeout, Proof: provenAt(proof, s.Advertise), Clock: env.Clock,
 			Platform: s.Platform, ChoosesTimeout: s.Platform != nil && s.HasDefaultWitnessTimeout,
 			Spawner: c.spawner, Logger: s.Logger, Hooks: env.Hooks,

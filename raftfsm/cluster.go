@@ -69,7 +69,7 @@ func (m *machine) confirmFounder(c ConfirmFounder) Reply {
 	switch {
 	case m.cluster.IsZero() || c.Cluster != m.cluster:
 		return Reply{Code: wire.CodeStale, Text: fmt.Sprintf("this is cluster %v, not %v", m.cluster, c.Cluster)}
-	case m.clusterEnded:
+	case m.terminated:
 		return Reply{Code: wire.CodeStale, Text: "the cluster has ended"}
 	case c.Server.IsZero():
 		return Reply{Code: wire.CodeInvalid, Text: "the founder has no server UUID"}
@@ -114,7 +114,7 @@ func (m *machine) dissolve(c Dissolve) Reply {
 	if m.open || m.cluster.IsZero() || c.Cluster != m.cluster {
 		return Reply{Code: wire.CodeStale}
 	}
-	m.clusterEnded = true
+	m.terminated = true
 	return Reply{}
 }
 
@@ -123,7 +123,7 @@ func (m *machine) retire(c Retire) Reply {
 	if !m.open || c.Term != m.term {
 		return Reply{Code: wire.CodeStale}
 	}
-	m.clusterEnded = true
+	m.terminated = true
 	return Reply{}
 }
 

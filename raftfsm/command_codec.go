@@ -8,25 +8,25 @@ import (
 
 // Tags that identify each command type in the log. A tag must never be reused.
 const (
-	numOps            = 1
-	numCreate         = 2
-	numClose          = 3
-	numExpire         = 4
-	numInitCluster    = 5
-	numConfirmFounder = 6
-	numEndGracePeriod = 7
-	numNoop           = 8
-	numDissolve       = 9
-	numUpdateTimers   = 10
-	numBind           = 13
-	numUnbind         = 14
-	numEndDue         = 15
-	numRejectDeadlock = 16
-	numSetTTL         = 17
-	numRetire         = 18
-	numRaiseFences    = 19
-	numSetWitness     = 20
-	numExtend         = 21
+	tagOps            = 1
+	tagCreate         = 2
+	tagClose          = 3
+	tagExpire         = 4
+	tagInitCluster    = 5
+	tagConfirmFounder = 6
+	tagEndGracePeriod = 7
+	tagNoop           = 8
+	tagDissolve       = 9
+	tagUpdateTimers   = 10
+	tagBind           = 13
+	tagUnbind         = 14
+	tagEndDue         = 15
+	tagRejectDeadlock = 16
+	tagSetTTL         = 17
+	tagRetire         = 18
+	tagRaiseFences    = 19
+	tagSetWitness     = 20
+	tagExtend         = 21
 )
 
 // Encode returns e in the log format.
@@ -50,26 +50,26 @@ func (e Entry) AppendTo(w *wire.Writer) {
 
 func (c Ops) encode(w *wire.Writer) {
 	w.Array(3)
-	w.Uint(numOps)
+	w.Uint(tagOps)
 	w.Uint(c.Session)
 	wire.EncodeOps(w, c.Ops)
 }
 
 func (c Create) encode(w *wire.Writer) {
 	w.Array(2)
-	w.Uint(numCreate)
+	w.Uint(tagCreate)
 	c.CreateSession.Encode(w)
 }
 
 func (c Close) encode(w *wire.Writer) {
 	w.Array(2)
-	w.Uint(numClose)
+	w.Uint(tagClose)
 	w.Uint(c.Session)
 }
 
 func (c Expire) encode(w *wire.Writer) {
 	w.Array(4)
-	w.Uint(numExpire)
+	w.Uint(tagExpire)
 	w.Uint(c.Session)
 	w.Uint(c.Term)
 	w.Uint(c.Seen)
@@ -77,7 +77,7 @@ func (c Expire) encode(w *wire.Writer) {
 
 func (c InitCluster) encode(w *wire.Writer) {
 	w.Array(7)
-	w.Uint(numInitCluster)
+	w.Uint(tagInitCluster)
 	w.UUID(c.Cluster)
 	w.Int(int64(c.Expect))
 	w.Int(int64(c.Voters))
@@ -88,7 +88,7 @@ func (c InitCluster) encode(w *wire.Writer) {
 
 func (c ConfirmFounder) encode(w *wire.Writer) {
 	w.Array(7)
-	w.Uint(numConfirmFounder)
+	w.Uint(tagConfirmFounder)
 	w.UUID(c.Cluster)
 	w.UUID(c.Server)
 	w.UUID(c.Instance)
@@ -99,27 +99,27 @@ func (c ConfirmFounder) encode(w *wire.Writer) {
 
 func (c EndGracePeriod) encode(w *wire.Writer) {
 	w.Array(2)
-	w.Uint(numEndGracePeriod)
+	w.Uint(tagEndGracePeriod)
 	w.Uint(c.Term)
 }
 
 func (c Bind) encode(w *wire.Writer) {
 	w.Array(3)
-	w.Uint(numBind)
+	w.Uint(tagBind)
 	w.UUID(c.Server)
 	w.String(c.Name)
 }
 
 func (c Unbind) encode(w *wire.Writer) {
 	w.Array(3)
-	w.Uint(numUnbind)
+	w.Uint(tagUnbind)
 	w.UUID(c.Server)
 	w.Uint(c.Term)
 }
 
 func (c EndDue) encode(w *wire.Writer) {
 	w.Array(4)
-	w.Uint(numEndDue)
+	w.Uint(tagEndDue)
 	w.Uint(c.Session)
 	w.Uint(c.Seq)
 	w.Uint(c.Moves)
@@ -127,7 +127,7 @@ func (c EndDue) encode(w *wire.Writer) {
 
 func (c RejectDeadlock) encode(w *wire.Writer) {
 	w.Array(2)
-	w.Uint(numRejectDeadlock)
+	w.Uint(tagRejectDeadlock)
 	w.Array(len(c.Links))
 	for _, l := range c.Links {
 		w.Array(6)
@@ -142,51 +142,51 @@ func (c RejectDeadlock) encode(w *wire.Writer) {
 
 func (c SetTTL) encode(w *wire.Writer) {
 	w.Array(3)
-	w.Uint(numSetTTL)
+	w.Uint(tagSetTTL)
 	w.Uint(c.Term)
 	w.Int(c.TTL)
 }
 
 func (c Retire) encode(w *wire.Writer) {
 	w.Array(2)
-	w.Uint(numRetire)
+	w.Uint(tagRetire)
 	w.Uint(c.Term)
 }
 
 func (c RaiseFences) encode(w *wire.Writer) {
 	w.Array(2)
-	w.Uint(numRaiseFences)
+	w.Uint(tagRaiseFences)
 	w.Uint(c.Term)
 }
 
 func (c SetWitness) encode(w *wire.Writer) {
 	w.Array(3)
-	w.Uint(numSetWitness)
+	w.Uint(tagSetWitness)
 	w.Uint(c.Term)
 	w.Bool(c.On)
 }
 
 func (c Extend) encode(w *wire.Writer) {
 	w.Array(3)
-	w.Uint(numExtend)
+	w.Uint(tagExtend)
 	c.Handle.Encode(w)
 	w.Int(c.Time)
 }
 
 func (c Noop) encode(w *wire.Writer) {
 	w.Array(1)
-	w.Uint(numNoop)
+	w.Uint(tagNoop)
 }
 
 func (c Dissolve) encode(w *wire.Writer) {
 	w.Array(2)
-	w.Uint(numDissolve)
+	w.Uint(tagDissolve)
 	w.UUID(c.Cluster)
 }
 
 func (c UpdateTimers) encode(w *wire.Writer) {
 	w.Array(3)
-	w.Uint(numUpdateTimers)
+	w.Uint(tagUpdateTimers)
 	w.Uint(c.Term)
 	w.Array(len(c.Timers))
 	for _, t := range c.Timers {
@@ -245,48 +245,48 @@ func decodeCommand(r *wire.Reader) Command {
 	var c Command
 	want := 0
 	switch num {
-	case numOps:
+	case tagOps:
 		want, c = 3, Ops{Session: r.Uint(), Ops: wire.DecodeOps(r)}
-	case numCreate:
+	case tagCreate:
 		want, c = 2, Create{wire.DecodeCreateSession(r)}
-	case numClose:
+	case tagClose:
 		want, c = 2, Close{Session: r.Uint()}
-	case numExpire:
+	case tagExpire:
 		want, c = 4, Expire{Session: r.Uint(), Term: r.Uint(), Seen: r.Uint()}
-	case numInitCluster:
+	case tagInitCluster:
 		want, c = 7, InitCluster{
 			Cluster: r.UUID(), Expect: number(r, MaxExpect), Voters: number(r, MaxVoters), GracePeriod: r.Bool(), Durable: r.Bool(), TTL: r.Int(),
 		}
-	case numConfirmFounder:
+	case tagConfirmFounder:
 		want, c = 7, ConfirmFounder{
 			Cluster: r.UUID(), Server: r.UUID(), Instance: r.UUID(), Name: r.Text(wire.MaxName), Clock: r.Int(),
 			Predecessors: decodeUUIDs(r, MaxPredecessors),
 		}
-	case numEndGracePeriod:
+	case tagEndGracePeriod:
 		want, c = 2, EndGracePeriod{Term: r.Uint()}
-	case numNoop:
+	case tagNoop:
 		want, c = 1, Noop{}
-	case numDissolve:
+	case tagDissolve:
 		want, c = 2, Dissolve{Cluster: r.UUID()}
-	case numUpdateTimers:
+	case tagUpdateTimers:
 		want, c = 3, decodeTimeCommand(r)
-	case numBind:
+	case tagBind:
 		want, c = 3, Bind{Server: r.UUID(), Name: r.Text(wire.MaxName)}
-	case numUnbind:
+	case tagUnbind:
 		want, c = 3, Unbind{Server: r.UUID(), Term: r.Uint()}
-	case numEndDue:
+	case tagEndDue:
 		want, c = 4, EndDue{Session: r.Uint(), Seq: r.Uint(), Moves: r.Uint()}
-	case numRejectDeadlock:
+	case tagRejectDeadlock:
 		want, c = 2, RejectDeadlock{Links: decodeEdges(r)}
-	case numSetTTL:
+	case tagSetTTL:
 		want, c = 3, SetTTL{Term: r.Uint(), TTL: r.Int()}
-	case numRetire:
+	case tagRetire:
 		want, c = 2, Retire{Term: r.Uint()}
-	case numRaiseFences:
+	case tagRaiseFences:
 		want, c = 2, RaiseFences{Term: r.Uint()}
-	case numSetWitness:
+	case tagSetWitness:
 		want, c = 3, SetWitness{Term: r.Uint(), On: r.Bool()}
-	case numExtend:
+	case tagExtend:
 		want, c = 3, Extend{Handle: wire.DecodeHandle(r), Time: duration(r)}
 	default:
 		r.Fail("unknown command %d", num)

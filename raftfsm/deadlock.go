@@ -225,7 +225,7 @@ func (s *search) followHolders(w *request, key string, at int) (found bool) {
 		if h.blocks() && l.needs(demand, h) {
 			s.path[at].Holder = wire.Origin{Session: h.session, Seq: h.seq}
 			s.path[at].Fence = h.fence
-			found = s.visitUnder(h, 0)
+			found = s.visitChildren(h, 0)
 		}
 		return !found && s.steps > 0
 	})
@@ -236,17 +236,17 @@ func (s *search) followHolders(w *request, key string, at int) (found bool) {
 }
 
 // visitChildren visits the waiting requests nested inside grant h, at any depth up to maxNesting.
-func (s *search) visitUnder(h *request, depth int) (found bool) {
+func (s *search) visitChildren(h *request, depth int) (found bool) {
 	if s.released.Has(marked{session: h.session, seq: h.seq}) || depth == maxNesting {
 		return false
 	}
-	s.s.nested.AscendRange(child{session: h.session, under: h.seq}, child{session: h.session, under: h.seq + 1}, func(c child) bool {
+	s.s.nested.AscendRange(child{session: h.session, parent: h.seq}, child{session: h.session, parent: h.seq + 1}, func(c child) bool {
 		s.steps--
 		n, _ := s.s.requests.Get(&request{session: c.session, seq: c.seq})
 		if n.state == waiting {
 			found = s.visit(n)
 		} else {
-			found = s.visitUnder(n, depth+1)
+			found = s.visitChildren(n, depth+1)
 		}
 		return !found && s.steps > 0
 	})

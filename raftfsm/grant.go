@@ -69,8 +69,8 @@ func (m *machine) removeHolder(l *lock, r *request) {
 // idle key.
 func (m *machine) grant(r *request) {
 	m.nextFence(r)
-	if r.under() != 0 {
-		m.nested.ReplaceOrInsert(child{r.session, r.under(), r.seq})
+	if r.parentSeq() != 0 {
+		m.nested.ReplaceOrInsert(child{r.session, r.parentSeq(), r.seq})
 	}
 	if r.isMultiKey() {
 		for _, key := range r.extras.keys {
@@ -98,7 +98,7 @@ func (m *machine) drop(r *request, why cause, count *uint64) {
 		}
 	}
 	if m.watched {
-		m.event(endedBy(why), r)
+		m.event(eventTypeFor(why), r)
 	}
 	if why != byUnlock && r.extras != nil && r.extras.cooldown > 0 {
 		m.startCooldown(r)
@@ -115,8 +115,8 @@ func (m *machine) drop(r *request, why cause, count *uint64) {
 
 // unlinkFromParent removes r from the index of nested requests.
 func (m *machine) unlinkFromParent(r *request) {
-	if r.under() != 0 {
-		m.nested.Delete(child{r.session, r.under(), r.seq})
+	if r.parentSeq() != 0 {
+		m.nested.Delete(child{r.session, r.parentSeq(), r.seq})
 	}
 }
 
@@ -135,7 +135,7 @@ func (m *machine) vacate(key string, r *request) {
 	}
 	l = m.mutableLock(l)
 	m.removeHolder(l, r)
-	m.noteProgress(l, r)
+	m.resetGaveUpOnProgress(l, r)
 	m.settleForces(l, r.fence)
 	m.dirty = append(m.dirty, key)
 }
@@ -144,7 +144,7 @@ func (m *machine) vacate(key string, r *request) {
 // same keys.
 func (m *machine) startCooldown(r *request) {
 	x := newExtras(details{keys: r.extras.keys, limit: r.extras.limit, cooldown: r.extras.cooldown})
-	x.timer = timer{ends: m.elapsed + x.cooldown, armed: m.index}
+	x.timer = timer{expiresAt: m.elapsed + x.cooldown, armed: m.index}
 	m.holders -= len(r.keys())
 	if r.mode != wire.Exclusive {
 		for _, key := range r.keys() {
@@ -159,7 +159,7 @@ func (m *machine) startCooldown(r *request) {
 	m.reportArmed(n)
 	for _, key := range n.keys() {
 		l := m.mutableLock(m.lock(key))
-		m.noteProgress(l, r)
+		m.resetGaveUpOnProgress(l, r)
 		m.settleForces(l, r.fence)
 		m.dirty = append(m.dirty, key)
 	}
@@ -212,7 +212,7 @@ func (m *machine) reassign(r *request, session, seq uint64, x *extras) *request 
 	return &c
 }
 
-func endedBy(why cause) EventType {
+func eventTypeFor(why cause) EventType {
 	switch why {
 	case byExpiry:
 		return evExpired

@@ -247,7 +247,7 @@ func (m *machine) countGaveUp(key string) {
 // resetGaveUpOnProgress resets l's abandoned-request counter if releasing r brought the waiters
 // closer to a grant, that is, if r was the oldest grant or l is a semaphore. Releasing a newer
 // shared grant doesn't help, because the older one still blocks them. l must be mutable.
-func (m *machine) noteProgress(l *lock, r *request) {
+func (m *machine) resetGaveUpOnProgress(l *lock, r *request) {
 	if l.gaveUp == 0 {
 		return
 	}

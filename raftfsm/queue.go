@@ -33,8 +33,8 @@ import (
 func (m *machine) enqueue(r *request, key string) {
 	r.ticket = m.ticket()
 	m.waiting++
-	if r.under() != 0 {
-		m.nested.ReplaceOrInsert(child{r.session, r.under(), r.seq})
+	if r.parentSeq() != 0 {
+		m.nested.ReplaceOrInsert(child{r.session, r.parentSeq(), r.seq})
 	}
 	if r.isMultiKey() {
 		for i, k := range r.extras.keys {
@@ -78,7 +78,7 @@ func (m *machine) stopWaiting(r *request) {
 	if !r.isMultiKey() {
 		return
 	}
-	m.endPrivilege(r)
+	m.clearPriority(r)
 	for _, key := range r.extras.keys {
 		l := m.mutableLock(m.lock(key))
 		l.wanted--
@@ -166,7 +166,7 @@ func (m *machine) serve(key string, budget int) {
 		if r.isMultiKey() {
 			r = m.nextSingle(l)
 		}
-		if r != nil && !m.hasEnded(r) {
+		if r != nil && !m.isOrphaned(r) {
 			m.serveNext(l, r)
 		}
 		return
@@ -181,7 +181,7 @@ func (m *machine) serve(key string, budget int) {
 // to r.
 func (m *machine) serveNext(l *lock, r *request) {
 	m.served += len(r.keysTo(&m.oneKey))
-	if m.hasEnded(r) {
+	if m.isOrphaned(r) {
 		m.takeRequest(r.session, r.seq)
 		m.event(evCancelled, r)
 		m.cancel(r)
@@ -199,7 +199,9 @@ func (m *machine) serveNext(l *lock, r *request) {
 
 // isOrphaned reports whether r belongs to a terminated session and is only waiting to be cleaned
 // up.
-func (m *machine) hasEnded(r *request) bool { return m.ended.Len() > 0 && m.session(r.session) == nil }
+func (m *machine) isOrphaned(r *request) bool {
+	return m.ended.Len() > 0 && m.session(r.session) == nil
+}
 
 // nextInLine returns the waiter that should get l now, or nil. A single-key request is never
 // overtaken.
@@ -324,7 +326,7 @@ func (s *state) dueRequests() (all []*request) {
 }
 
 // clearPriority takes away waiter r's priority, if it has any, and frees the keys it reserved.
-func (m *machine) endPrivilege(r *request) {
+func (m *machine) clearPriority(r *request) {
 	if !m.isDue(r) {
 		return
 	}
@@ -340,7 +342,7 @@ func (m *machine) endDue(c EndDue) Reply {
 	if !isWaiting(r) || r.fence != c.Moves || !m.isDue(r) {
 		return Reply{Code: wire.CodeStale}
 	}
-	m.endPrivilege(r)
+	m.clearPriority(r)
 	return Reply{}
 }
 
@@ -415,10 +417,10 @@ func shareKey(a, b []string) bool {
 // false.
 func (s *state) eachParent(r *request, f func(*request) bool) {
 	for range maxNesting {
-		if r.under() == 0 {
+		if r.parentSeq() == 0 {
 			return
 		}
-		r, _ = s.requests.Get(&request{session: r.session, seq: r.under()})
+		r, _ = s.requests.Get(&request{session: r.session, seq: r.parentSeq()})
 		if r == nil || r.state != granted || !f(r) {
 			return
 		}

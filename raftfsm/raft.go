@@ -40,7 +40,7 @@ type FSM struct {
 	durable                     atomic.Bool  // see Size
 	logged                      atomic.Int64 // total bytes of all applied entries
 	saved                       atomic.Pointer[savedSize]
-	needsLeader                 atomic.Bool // see NeedsLeader
+	needsMonitoring             atomic.Bool // see NeedsLeader
 }
 
 var (
@@ -148,7 +148,7 @@ func (f *FSM) ApplyBatch(logs []*raft.Log) []any {
 func (f *FSM) applyAll(logs []*raft.Log, answers []any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	defer f.noteSize()
+	defer f.publishSize()
 	for i, l := range logs {
 		if l.Type == raft.LogCommand {
 			f.logged.Add(int64(len(l.Data)))
@@ -222,8 +222,8 @@ func (f *FSM) replace(s state, size int64) {
 	f.view = nil
 	f.broken = nil
 	f.bindings.Store(s.bindings)
-	f.noteSize()
-	f.noteSnapshot(&f.m.state, size, f.logged.Load())
+	f.publishSize()
+	f.recordSnapshotSize(&f.m.state, size, f.logged.Load())
 }
 
 // snapshot implements raft.FSMSnapshot for a View.
@@ -238,7 +238,7 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 	if err := s.view.WriteSnapshot(out); err != nil {
 		return errors.Join(fmt.Errorf("save locks: %w", err), sink.Cancel())
 	}
-	s.fsm.noteSnapshot(&s.view.s, out.n, s.logged)
+	s.fsm.recordSnapshotSize(&s.view.s, out.n, s.logged)
 	return sink.Close()
 }
 

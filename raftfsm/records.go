@@ -87,11 +87,11 @@ func (r *request) hasTimer() bool { return r.extras != nil && r.extras.timer.arm
 func (r *request) isMultiKey() bool { return r.extras != nil && len(r.extras.keys) > 1 }
 
 // parentSeq returns the sequence number of r's parent, or 0 if r is not nested.
-func (r *request) under() uint64 {
+func (r *request) parentSeq() uint64 {
 	if r.extras == nil {
 		return 0
 	}
-	return r.extras.under
+	return r.extras.parent
 }
 
 // cloneExtras returns a non-nil copy of r.extras. The caller may modify it, except for its details,
@@ -152,7 +152,7 @@ type extras struct {
 type details struct {
 	keys     []string // all keys in ascending order; nil for a single key
 	limit    uint32   // semaphore capacity, in units
-	under    uint64   // seq of the lock this request is nested inside; 0 for none
+	parent   uint64   // seq of the lock this request is nested inside; 0 for none
 	ttl      int64    // in ms; passed on to an adopter
 	cooldown int64    // ms
 	value    []byte
@@ -190,8 +190,8 @@ func (x *extras) clone() *extras {
 
 // leaveParent clears x's parent. x must be a clone.
 func (x *extras) leaveParent() {
-	if x.under != 0 { // avoid writing to the shared noDetails
-		x.under = 0
+	if x.parent != 0 { // avoid writing to the shared noDetails
+		x.parent = 0
 	}
 }
 
@@ -199,7 +199,7 @@ func (x *extras) leaveParent() {
 func (x *details) hasOptions() bool {
 	hasTimes := x.ttl != 0 || x.cooldown != 0
 	hasDescription := len(x.value) > 0 || x.where != ""
-	involvesOthers := x.keys != nil || x.under != 0
+	involvesOthers := x.keys != nil || x.parent != 0
 	return hasTimes || hasDescription || involvesOthers
 }
 
@@ -232,10 +232,10 @@ func (s *extrasCache) intern(x *extras) *extras {
 
 // A timer records how long a detached grant or cooldown has left. Only the leader measures time.
 type timer struct {
-	ends     int64  // the value of state.elapsed at which the timer runs out
-	armed    uint64 // index of the entry that last started the timer; 0 if it is not running
-	revision uint64 // revision of the last OpSetTimeLimit
-	byHandle bool   // last set by Extend, so the original holder doesn't know the new expiry
+	expiresAt int64  // the value of state.elapsed at which the timer runs out
+	armed     uint64 // index of the entry that last started the timer; 0 if it is not running
+	revision  uint64 // revision of the last OpSetTimeLimit
+	byHandle  bool   // last set by Extend, so the original holder doesn't know the new expiry
 }
 
 // A lock is the record for a key that has holders or waiters. An idle key has no record.
@@ -328,7 +328,7 @@ type fenceRange struct {
 
 // A child is an index entry for a nested request, meaning a waiter or holder that was requested
 // while holding another lock (its parent) in the same session.
-type child struct{ session, under, seq uint64 }
+type child struct{ session, parent, seq uint64 }
 
 // A skippedRange is a range of tokens, (from, to], that RaiseFences skipped and no grant ever had.
 type skippedRange struct{ from, to uint64 }

@@ -184,13 +184,13 @@ func (m *machine) grantOrEnqueue(r *request, try bool) {
 // extrasOf returns the extras for a request with the given options, or nil if it needs none.
 func extrasOf(a *wire.RequestOptions, seq uint64) *extras {
 	x := details{
-		limit: a.Limit, ttl: a.TTL, cooldown: a.Cooldown, value: a.Value, where: a.Where, under: a.Under,
+		limit: a.Limit, ttl: a.TTL, cooldown: a.Cooldown, value: a.Value, where: a.Where, parent: a.Under,
 	}
 	if len(a.Keys) > 1 {
 		x.keys = a.Keys
 	}
-	if x.under >= seq { // a parent is always older than its children
-		x.under = 0
+	if x.parent >= seq { // a parent is always older than its children
+		x.parent = 0
 	}
 	if x.limit == 0 && !x.hasOptions() {
 		return nil
@@ -209,7 +209,7 @@ func (m *machine) checkRequest(ses *session, keys []string, limit uint32) (wire.
 	}
 	for _, key := range keys {
 		if l := m.lock(key); l != nil && !m.isSameKind(l, limit) {
-			return wire.CodeInvalid, m.otherKind(l)
+			return wire.CodeInvalid, m.kindMismatchText(l)
 		}
 	}
 	return wire.CodeOK, ""
@@ -244,7 +244,7 @@ func (m *machine) finish(ses *session, seq uint64, why cause) {
 			m.countGaveUp(r.key)
 		}
 		ses.requests--
-		m.end(ses, r, why)
+		m.tearDown(ses, r, why)
 	}
 }
 
@@ -267,7 +267,7 @@ func (m *machine) forget(ses *session, seq uint64) {
 			} else if r.state != granted {
 				m.takeRequest(r.session, r.seq)
 				ses.requests--
-				m.end(ses, r, byUnlock)
+				m.tearDown(ses, r, byUnlock)
 			}
 			return
 		}
@@ -277,7 +277,7 @@ func (m *machine) forget(ses *session, seq uint64) {
 
 // tearDown releases r's keys or cancels its wait, depending on its state. The caller must already
 // have removed r from m.requests.
-func (m *machine) end(ses *session, r *request, why cause) {
+func (m *machine) tearDown(ses *session, r *request, why cause) {
 	switch {
 	case r.state == waiting:
 		m.event(evCancelled, r)

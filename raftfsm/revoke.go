@@ -74,7 +74,7 @@ func (m *machine) force(ses *session, o *wire.Op) {
 	}
 	// Don't emit a notice for a detached grant, because jobs routinely force-unlock their own.
 	if g := m.firstHolder(l); !g.isDetached() {
-		m.noteForced(ses, o.Key, g)
+		m.reportForced(ses, o.Key, g)
 	}
 	f := fenceRange{key: o.Key, from: m.forcedTo(o.Key) + 1, to: m.youngestGrant(l)}
 	if old, ok := m.revoking.Get(f); ok {
@@ -99,12 +99,12 @@ func (m *machine) forceGrant(ses *session, o *wire.Op, l *lock) {
 		m.reject(ses, o, wire.CodeHeld, "its grant has another fence")
 		return
 	}
-	m.noteForced(ses, o.Key, g)
+	m.reportForced(ses, o.Key, g)
 	m.revoke(g, wire.CodeForced)
 	m.emitState(m.record(ses, o, o.Key, settled))
 }
 
-func (m *machine) noteForced(by *session, key string, g *request) {
+func (m *machine) reportForced(by *session, key string, g *request) {
 	m.res.Notices = append(m.res.Notices, Notice{Kind: LockForced, Member: m.member(g.session), Key: key, By: by.owner.Name})
 }
 

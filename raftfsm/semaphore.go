@@ -22,7 +22,7 @@ func (s *state) isSameKind(l *lock, limit uint32) bool {
 
 // kindMismatchText returns the error message for a request that fails isSameKind. The message is
 // stored in snapshots, so it must not change within a format version.
-func (s *state) otherKind(l *lock) string {
+func (s *state) kindMismatchText(l *lock) string {
 	switch {
 	case l.limit == 0:
 		return fmt.Sprintf("%q is in use as a lock, not as a semaphore; use another key, or the same kind everywhere", l.key)

@@ -122,7 +122,7 @@ func (m *machine) cleanUpSome(ses *session) {
 	for _, r := range some { // cancel waiters first, so that they can't get the freed keys
 		if r.state != granted {
 			m.takeRequest(r.session, r.seq)
-			m.end(ses, r, byUnlock)
+			m.tearDown(ses, r, byUnlock)
 		}
 	}
 	for _, r := range some {

@@ -18,13 +18,13 @@ type Size struct {
 
 // publishSize updates the values returned by Size and NeedsLeader after a batch. The caller must
 // hold f.mu.
-func (f *FSM) noteSize() {
+func (f *FSM) publishSize() {
 	f.waiting.Store(int64(f.m.waiting))
 	f.requests.Store(int64(f.m.requests.Len()))
 	f.sessions.Store(int64(f.m.sessions.Len()))
 	f.memory.Store(f.m.replicaMemory() + f.m.holderMemory())
 	f.durable.Store(f.m.durable)
-	f.needsLeader.Store(f.m.nested.Len() > 0 || f.m.due.Len() > 0)
+	f.needsMonitoring.Store(f.m.nested.Len() > 0 || f.m.due.Len() > 0)
 }
 
 // savedSize describes the last snapshot.
@@ -40,7 +40,7 @@ const itemBytes = 64
 // recordSnapshotSize remembers the size of a snapshot of v. Sessions are counted as items along
 // with requests. Otherwise, in a cluster with many sessions and few requests, each request would
 // appear to be huge.
-func (f *FSM) noteSnapshot(v *state, bytes, logged int64) {
+func (f *FSM) recordSnapshotSize(v *state, bytes, logged int64) {
 	f.saved.Store(&savedSize{bytes: bytes, items: int64(v.requests.Len() + v.sessions.Len()), logged: logged})
 }
 
@@ -67,7 +67,7 @@ func (f *FSM) Size() Size {
 // NeedsLeader reports whether the leader has any requests to monitor: either starving requests
 // whose priority it must time out, or nested ones that might be deadlocked. It does not take a
 // View.
-func (f *FSM) NeedsLeader() bool { return f.needsLeader.Load() }
+func (f *FSM) NeedsLeader() bool { return f.needsMonitoring.Load() }
 
 // Adds reports whether applying o now would add a request to the state, and whether that request
 // might wait. Both results are false for retries and for operations on an existing request or

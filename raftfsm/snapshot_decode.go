@@ -42,13 +42,13 @@ func decodeExtras(r *wire.Reader, version uint64) *extras {
 		x.keys = append(x.keys, r.String(wire.MaxKey))
 	}
 	x.limit = uint32(number(r, wire.MaxUnits))
-	x.under = r.Uint()
+	x.parent = r.Uint()
 	x.ttl = duration(r)
 	x.cooldown = duration(r)
 	x.value = r.Blob(wire.MaxValue)
 	x.where = r.Text(wire.MaxWhere)
 	x.adopted = r.Bool()
-	x.timer = timer{ends: duration(r), armed: r.Uint(), revision: r.Uint(), byHandle: byHandle}
+	x.timer = timer{expiresAt: duration(r), armed: r.Uint(), revision: r.Uint(), byHandle: byHandle}
 	x.origin = wire.Origin{Session: r.Uint(), Seq: r.Uint()}
 	x.nonce = r.UUID()
 	if byHandle && !r.Bool() {
@@ -118,7 +118,7 @@ func (l *loader) header(r *wire.Reader, maxVersion uint64) (header, error) {
 	l.voters = number(r, MaxVoters)
 	l.open = r.Bool()
 	l.gracePeriod = r.Bool()
-	l.clusterEnded = r.Bool()
+	l.terminated = r.Bool()
 	l.durable = r.Bool()
 	l.predecessors = decodeUUIDs(r, MaxPredecessors)
 	l.ttl = r.Int()
@@ -152,7 +152,7 @@ func (l *loader) header(r *wire.Reader, maxVersion uint64) (header, error) {
 		r.Fail("clock %d, fence %d", l.clock, l.fence)
 	case l.lastSession > maxCount || l.lastTicket > maxCount:
 		r.Fail("session %d, ticket %d", l.lastSession, l.lastTicket)
-	case l.clusterEnded && l.cluster.IsZero():
+	case l.terminated && l.cluster.IsZero():
 		r.Fail("dissolved without a cluster ID")
 	case l.open && !foundingIsComplete, !l.open && h.sessions > 0:
 		r.Fail("open %v with %d sessions, %d founders", l.open, h.sessions, len(l.founders))
@@ -344,9 +344,9 @@ func (x *extras) consistent(r *request) error {
 	held := r.state == granted || r.state == cooling
 	runs := x.timer.armed > 0
 	switch {
-	case x.under > wire.MaxSeq, x.origin.IsZero() != x.nonce.IsZero(), (x.origin.Session == 0) != (x.origin.Seq == 0),
+	case x.parent > wire.MaxSeq, x.origin.IsZero() != x.nonce.IsZero(), (x.origin.Session == 0) != (x.origin.Seq == 0),
 		x.adopted && x.origin.IsZero(), !x.origin.IsZero() && r.state != granted,
-		runs != (x.timer.ends > 0), !runs && x.timer.revision > 0, runs && !held,
+		runs != (x.timer.expiresAt > 0), !runs && x.timer.revision > 0, runs && !held,
 		x.timer.byHandle && !r.isDetached(),
 		r.state == cooling && (!runs || x.cooldown == 0),
 		r.session == noSession && r.state == granted && x.origin.IsZero():
@@ -458,8 +458,8 @@ func (l *loader) waiter(r *request) error {
 		}
 	}
 	l.waiting++
-	if r.under() != 0 {
-		l.nested.ReplaceOrInsert(child{r.session, r.under(), r.seq})
+	if r.parentSeq() != 0 {
+		l.nested.ReplaceOrInsert(child{r.session, r.parentSeq(), r.seq})
 	}
 	return nil
 }
@@ -495,8 +495,8 @@ func (l *loader) holder(r *request) error {
 	if r.extras == nil {
 		return nil
 	}
-	if r.under() != 0 {
-		l.nested.ReplaceOrInsert(child{r.session, r.under(), r.seq})
+	if r.parentSeq() != 0 {
+		l.nested.ReplaceOrInsert(child{r.session, r.parentSeq(), r.seq})
 	}
 	if o := r.extras.origin; !o.IsZero() {
 		if _, twice := l.moves.ReplaceOrInsert(move{o, r.session, r.seq}); twice {

@@ -22,7 +22,7 @@ func (s *state) encodeHeader(w *wire.Writer) {
 	w.Int(int64(s.voters))
 	w.Bool(s.open)
 	w.Bool(s.gracePeriod)
-	w.Bool(s.clusterEnded)
+	w.Bool(s.terminated)
 	w.Bool(s.durable)
 	encodeUUIDs(w, s.predecessors)
 	w.Int(s.ttl)
@@ -110,7 +110,7 @@ func (x *extras) encode(w *wire.Writer, elapsed int64) {
 		w.String(k)
 	}
 	w.Uint(uint64(x.limit))
-	w.Uint(x.under)
+	w.Uint(x.parent)
 	w.Int(x.ttl)
 	w.Int(x.cooldown)
 	w.Blob(x.value)

@@ -39,14 +39,14 @@ type trees struct {
 type state struct {
 	index, term uint64 // index and term of the last applied entry
 
-	cluster      wire.UUID
-	expect       int
-	voters       int
-	open         bool // the cluster has formed: all founders confirmed
-	gracePeriod  bool // no grants until EndGracePeriod; a predecessor's holders may be alive
-	clusterEnded bool // set by Dissolve while forming, or by Retire afterward
-	durable      bool // voters keep their logs on disk
-	witnessed    bool // see SetWitness
+	cluster     wire.UUID
+	expect      int
+	voters      int
+	open        bool // the cluster has formed: all founders confirmed
+	gracePeriod bool // no grants until EndGracePeriod; a predecessor's holders may be alive
+	terminated  bool // set by Dissolve while forming, or by Retire afterward
+	durable     bool // voters keep their logs on disk
+	witnessed   bool // see SetWitness
 
 	// predecessors lists the clusters that the founders abandoned, oldest first. The slice is
 	// replaced, never modified in place.
@@ -110,7 +110,7 @@ func newTrees(compared func()) trees {
 		}),
 		revoking: newTree(compared, func(a, b fenceRange) bool { return a.key < b.key }),
 		nested: newTree(compared, func(a, b child) bool {
-			return cmp.Or(cmp.Compare(a.session, b.session), cmp.Compare(a.under, b.under), cmp.Compare(a.seq, b.seq)) < 0
+			return cmp.Or(cmp.Compare(a.session, b.session), cmp.Compare(a.parent, b.parent), cmp.Compare(a.seq, b.seq)) < 0
 		}),
 		gaveUpKeys: newTree(compared, func(a, b keyCount) bool { return byCount(a, b) < 0 }),
 		laneKeys:   newTree(compared, cmp.Less[string]),
@@ -170,7 +170,7 @@ func (s *state) member(id uint64) string {
 // Invariant: no lock is granted before the cluster has formed, during its grace period, or after it
 // has terminated, since at those times another cluster may have holders of the same keys. All three
 // paths to a new grant (acquire, grantOrEnqueue and serve) check this first.
-func (s *state) granting() bool { return s.open && !s.gracePeriod && !s.clusterEnded }
+func (s *state) granting() bool { return s.open && !s.gracePeriod && !s.terminated }
 
 // next returns key's first entry in tree at or after the given position.
 func next(tree *btree.BTreeG[indexEntry], key string, at uint64) (found indexEntry, ok bool) {

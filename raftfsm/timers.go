@@ -15,7 +15,7 @@ import "github.com/godistlock/distlock/internal/wire"
 // left returns t's remaining time in ms. For a running timer it is at least 1, however much time
 // has elapsed.
 func (t timer) left(elapsed int64) int64 {
-	return t.ends - min(elapsed, max(0, t.ends-1))
+	return t.expiresAt - min(elapsed, max(0, t.expiresAt-1))
 }
 
 // passTime advances all timers.
@@ -89,7 +89,7 @@ func (m *machine) setTimer(ses *session, o *wire.Op) {
 	}
 	if r.extras == nil || o.Options.Revision > r.extras.timer.revision {
 		attached := !r.isDetached()
-		r = m.replaceTimer(r, timer{ends: m.elapsed + o.Options.Time, armed: m.index, revision: o.Options.Revision})
+		r = m.replaceTimer(r, timer{expiresAt: m.elapsed + o.Options.Time, armed: m.index, revision: o.Options.Revision})
 		m.reportArmed(r)
 		if attached {
 			m.event(evDetached, r)
@@ -109,7 +109,7 @@ func (m *machine) extend(c Extend) Reply {
 	case !r.isDetached():
 		return Reply{Code: wire.CodeInvalid}
 	}
-	r = m.replaceTimer(r, timer{ends: m.elapsed + c.Time, armed: m.index, revision: r.extras.timer.revision, byHandle: true})
+	r = m.replaceTimer(r, timer{expiresAt: m.elapsed + c.Time, armed: m.index, revision: r.extras.timer.revision, byHandle: true})
 	m.reportArmed(r)
 	return Reply{}
 }
@@ -131,7 +131,7 @@ func (m *machine) updateTimers(c UpdateTimers) Reply {
 		case r == nil || r.extras.timer.armed != t.Armed:
 		case t.Left > 0:
 			shorter := r.extras.timer
-			shorter.ends = min(shorter.ends, m.elapsed+t.Left)
+			shorter.expiresAt = min(shorter.expiresAt, m.elapsed+t.Left)
 			m.replaceTimer(r, shorter)
 		case r.state == cooling:
 			m.takeRequest(r.session, r.seq)

@@ -121,7 +121,7 @@ func (v *View) SkippedFence(fence uint64) bool {
 func (v *View) Dead() []wire.UUID { return slices.Clone(v.s.dead) }
 
 // Dissolved reports whether the cluster was shut down by Dissolve or Retire.
-func (v *View) Dissolved() bool { return v.s.clusterEnded }
+func (v *View) Dissolved() bool { return v.s.terminated }
 
 // HasConfirmed reports whether server has confirmed as a founder. It is always false once the
 // cluster has formed.

@@ -17,7 +17,7 @@ const (
 	lagPeriod = time.Second
 	// busyLatency is the run-queue latency at which a process is considered busy. At that point a
 	// message waits longer for a CPU than for the network.
-	busyLap = RoundTrip
+	busyLatency = RoundTrip
 )
 
 // Lag measures scheduling lag: how long this process's goroutines wait for a CPU. It is the
@@ -33,7 +33,7 @@ type Lag struct {
 	// here instead.
 	Yield func()
 
-	lap atomic.Int64 // see RunQueueLatency
+	runQueueLatency atomic.Int64 // see RunQueueLatency
 
 	mu                sync.Mutex    // guards the fields below
 	began             time.Time     // when the current period began
@@ -83,7 +83,7 @@ func (l *Lag) Measure(due time.Time) {
 	l.Note(due)
 	began := time.Now()
 	l.yield()
-	l.lap.Store(int64(time.Since(began)))
+	l.runQueueLatency.Store(int64(time.Since(began)))
 	l.Note(began)
 }
 
@@ -127,16 +127,16 @@ func (l *Lag) Watch(ctx context.Context) {
 }
 
 // RunQueueLatency returns how long the latest Measure waited for the other runnable goroutines.
-func (l *Lag) LapTime() time.Duration {
+func (l *Lag) RunQueueLatency() time.Duration {
 	if l == nil {
 		return 0
 	}
-	return time.Duration(l.lap.Load())
+	return time.Duration(l.runQueueLatency.Load())
 }
 
 // IsBusy reports whether run-queue latency is so high that goroutines on the lock path should avoid
 // going to the back of the queue.
-func (l *Lag) IsBusy() bool { return l.LapTime() >= busyLap }
+func (l *Lag) IsBusy() bool { return l.RunQueueLatency() >= busyLatency }
 
 // Extension returns how much to extend the timeout of an operation that takes the given number of
 // message hops.

@@ -38,10 +38,10 @@ func TestAProcessIsBusyOnlyWhileGoroutinesWait(t *testing.T) {
 		if l.Measure(time.Now().Add(-time.Second)); l.IsBusy() {
 			t.Error("a process is busy after a pause")
 		}
-		lap.Store(int64(2 * busyLap))
-		time.Sleep(lagPeriod + 3*busyLap)
-		if !l.IsBusy() || l.LapTime() != 2*busyLap {
-			t.Errorf("under load: busy %v, with a lap of %s", l.IsBusy(), l.LapTime())
+		lap.Store(int64(2 * busyLatency))
+		time.Sleep(lagPeriod + 3*busyLatency)
+		if !l.IsBusy() || l.RunQueueLatency() != 2*busyLatency {
+			t.Errorf("under load: busy %v, with a lap of %s", l.IsBusy(), l.RunQueueLatency())
 		}
 		lap.Store(0)
 		time.Sleep(PollInterval)

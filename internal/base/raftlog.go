@@ -37,7 +37,7 @@ const raftAdvice = "; if this persists, check the DataDir disk promptly, since i
 type raftSink struct {
 	to      slog.Handler
 	known   []error
-	repeats KeyedRepeats // by message; Raft's messages are constants
+	repeats KeyedLogLimiter // by message; Raft's messages are constants
 }
 
 // Accept implements hclog.SinkAdapter. It formats nothing at a disabled level.
@@ -54,7 +54,7 @@ func (s *raftSink) Accept(_ string, level hclog.Level, msg string, args ...any) 
 	attrs := raftAttrs(args)
 	warns := false
 	if mayWarn && s.needsAttention(msg, attrs) {
-		warns = s.repeats.Due(r.Time, msg)
+		warns = s.repeats.Allow(r.Time, msg)
 	}
 	if warns {
 		r.Level, r.Message = slog.LevelWarn, "raft: "+msg+raftAdvice

@@ -42,7 +42,7 @@ type Config struct {
 	Proof          wire.Proof         // lets others prove that this process has died
 	Clock          base.Clock         // times the witness lease
 
-	Alone     bool // neither Peers nor Discover is set
+	NoSeeds   bool // neither Peers nor Discover is set
 	Loopback  bool // bound to loopback
 	OnlyLocal bool // Peers names other machines, but they cannot reach Addr
 

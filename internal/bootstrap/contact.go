@@ -8,7 +8,7 @@ import (
 )
 
 // LeaderContact tracks how long this process has been without a leader.
-type Contact struct {
+type LeaderContact struct {
 	host     Host
 	identity *Identity
 	raft     *LocalRaft
@@ -21,7 +21,7 @@ type Contact struct {
 
 // SetLeaderLost records when the session lost the leader, unless a loss is already recorded. The
 // zero time means that the session is connected again.
-func (c *Contact) SetLeaderLost(at time.Time) {
+func (c *LeaderContact) SetLeaderLost(at time.Time) {
 	silentAt := c.raftSilentSince()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -31,7 +31,7 @@ func (c *Contact) SetLeaderLost(at time.Time) {
 }
 
 // LeaderLostAt returns when the session lost the leader, or zero while it is connected.
-func (c *Contact) LeaderLostAt() time.Time {
+func (c *LeaderContact) LeaderLostAt() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.lostAt
@@ -39,7 +39,7 @@ func (c *Contact) LeaderLostAt() time.Time {
 
 // leaderSilentSince returns when the local Raft last heard from a leader that has since become
 // unresponsive, or zero. It supplies witness.Facts.LeaderSilent.
-func (c *Contact) leaderSilentSince() time.Time {
+func (c *LeaderContact) leaderSilentSince() time.Time {
 	c.mu.Lock()
 	lostAt, silentAt := c.lostAt, c.silentAt
 	c.mu.Unlock()
@@ -51,7 +51,7 @@ func (c *Contact) leaderSilentSince() time.Time {
 
 // raftSilentSince returns when the local Raft last heard from a leader. It returns zero if Raft
 // isn't running or currently has a leader.
-func (c *Contact) raftSilentSince() time.Time {
+func (c *LeaderContact) raftSilentSince() time.Time {
 	if rep := c.raft.Replica(); rep != nil && rep.Leader().IsZero() {
 		return rep.Raft.LastContact()
 	}
@@ -59,10 +59,10 @@ func (c *Contact) raftSilentSince() time.Time {
 }
 
 // Leaderless reports whether neither the session nor the local Raft knows a leader.
-func (c *Contact) Leaderless() bool { return c.leaderlessFor() > 0 }
+func (c *LeaderContact) Leaderless() bool { return c.leaderlessFor() > 0 }
 
 // leaderlessFor returns how long this process has been without a leader, or 0 if it has one.
-func (c *Contact) leaderlessFor() time.Duration {
+func (c *LeaderContact) leaderlessFor() time.Duration {
 	lost := c.LeaderLostAt()
 	if lost.IsZero() || c.raftHasLeader() {
 		return 0
@@ -73,7 +73,7 @@ func (c *Contact) leaderlessFor() time.Duration {
 // raftHasLeader reports whether the local Raft knows of a leader that can serve requests. With a
 // witness, that also requires a valid lease, because a cluster that was replaced can still elect
 // leaders.
-func (c *Contact) raftHasLeader() bool {
+func (c *LeaderContact) raftHasLeader() bool {
 	rep := c.raft.Replica()
 	isLed := c.host.Term() != nil || rep != nil && !rep.Leader().IsZero()
 	return isLed && (!c.raft.Witnessed() || c.lease.Left(c.identity.ClusterID()) > 0)

@@ -10,11 +10,11 @@
 //	question                                   decided in            carried out in
 //	How do new processes form one cluster?     protocol              driver.go
 //	Why does a process abandon its cluster?    giveup                abandon.go
-//	Is a leaderless cluster gone for good?     rules/survey.go       recovery.go, quorumloss.go
+//	Is a leaderless cluster gone for good?     rules/quorumprobe.go       recovery.go, quorumloss.go
 //	May an operator terminate it?              rules/reform.go       reform.go
 //	Can another cluster be granting locks?     rules/roll.go         rollcall.go
 //	When does a new cluster begin to grant?    rules/grace.go        grace.go
-//	Which of two clusters terminates?          rules/meeting.go      splitbrain.go
+//	Which of two clusters terminates?          rules/splitbrain.go      splitbrain.go
 //	Does a process belong to this service?     rules/service.go      service.go
 //	When does a process take over?             witness/takeover.go   witnessio/watch.go
 //	Does a process have the right witness?     witness/follow.go     witnessio/follow.go
@@ -23,7 +23,7 @@
 //	May the application start without locks?   rules/startup.go      startup.go
 //
 // All probes go through probe_rpc.go, and all writes to the witness record through Witness.replace
-// (witnessio/write.go). rules.Wait.Next checks every precondition for the first grant. Parts
+// (witnessio/write.go). rules.GraceState.Next checks every precondition for the first grant. Parts
 // (parts.go) lists the stateful types. Operator-facing messages are in package advice.
 //
 // # A new cluster

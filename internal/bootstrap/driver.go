@@ -47,7 +47,7 @@ type Driver struct {
 	ended        *EndedClusters
 	durability   *Durability
 	ttl          *TTL
-	contact      *Contact
+	contact      *LeaderContact
 	heldLocks    *HeldLocks
 	voters       *Voters
 	prober       *Prober
@@ -57,16 +57,16 @@ type Driver struct {
 	grace        *Grace
 
 	// These fields are shared with other goroutines.
-	resumed chan struct{}                 // see Resumed
-	wait    atomic.Pointer[protocol.Wait] // see Wait
-	events  chan protocol.Input           // events waiting for the loop
-	calls   chan func()                   // functions passed to onLoop
+	resumed chan struct{}                       // see Resumed
+	wait    atomic.Pointer[protocol.JoinStatus] // see Wait
+	events  chan protocol.Input                 // events waiting for the loop
+	calls   chan func()                         // functions passed to onLoop
 
-	machine   *protocol.Machine
-	clock     base.Clock
-	sender    sender // who sent the last bootstrap message
-	rumors    rumors
-	absentees absentees
+	machine      *protocol.Machine
+	clock        base.Clock
+	sender       sender // who sent the last bootstrap message
+	rumors       rumors
+	unresponsive unresponsivePeers
 
 	polling     bool                     // a pollRaftStatus request is in flight
 	pollResults chan protocol.RaftStatus // delivers that request's result
@@ -83,19 +83,19 @@ type Driver struct {
 	votersComparedIn  wire.UUID // the last cluster checked by compareVoters
 
 	// See driver_raft.go.
-	replica            *replica.Replica  // nil while this process runs no Raft
-	memory             *replica.Memory   // in-memory Raft storage; unused with a DataDir
-	wroteConfiguration bool              // this process wrote the first Raft configuration
-	ledAt              time.Time         // when the replica started or last had a leader
-	startRequests      uint64            // number of start requests from the leader
-	checkingRole       bool              // a checkRole request is in flight
-	roleReplies        chan roleReply    // delivers that request's result
-	startFailureLog    base.KeyedRepeats // rate-limits the warning that Raft failed to start
+	replica            *replica.Replica     // nil while this process runs no Raft
+	memory             *replica.Memory      // in-memory Raft storage; unused with a DataDir
+	wroteConfiguration bool                 // this process wrote the first Raft configuration
+	ledAt              time.Time            // when the replica started or last had a leader
+	startRequests      uint64               // number of start requests from the leader
+	checkingRole       bool                 // a checkRole request is in flight
+	roleReplies        chan roleReply       // delivers that request's result
+	startFailureLog    base.KeyedLogLimiter // rate-limits the warning that Raft failed to start
 
 	// See recovery.go and reform.go.
 	recovery      recoveryState
-	latecomers    *latecomers       // nil until we have a termination to pass on
-	reformFileLog base.KeyedRepeats // rate-limits the unreadable "reform" file warning
+	staleJoiners  *staleJoiners        // nil until we have a termination to pass on
+	reformFileLog base.KeyedLogLimiter // rate-limits the unreadable "reform" file warning
 }
 
 func newDriver(e env, n Node, p Parts) *Driver {
@@ -106,8 +106,8 @@ func newDriver(e env, n Node, p Parts) *Driver {
 
 		resumed: make(chan struct{}), events: make(chan protocol.Input, maxQueuedEvents), calls: make(chan func()),
 		pollResults: make(chan protocol.RaftStatus, 1), roleReplies: make(chan roleReply, 1),
-		absentees: absentees{answers: make(map[wire.UUID]probeResult)},
-		clock:     base.MonotonicClock(), rumors: rumors{confirmed: make(map[rules.Rumor]time.Time)}, stored: e.cfg.Identity, memory: replica.NewMemory(),
+		unresponsive: unresponsivePeers{answers: make(map[wire.UUID]probeResult)},
+		clock:        base.MonotonicClock(), rumors: rumors{confirmed: make(map[rules.Rumor]time.Time)}, stored: e.cfg.Identity, memory: replica.NewMemory(),
 	}
 }
 
@@ -119,12 +119,12 @@ func (dr *Driver) Restore() error {
 		return err
 	}
 	cfg := &dr.cfg
-	alone := cfg.Alone && cfg.Witness == nil
+	alone := cfg.NoSeeds && cfg.Witness == nil
 	mayHaveDuplicate := cfg.Dir != "" && saved.Open && !alone
 	dr.identity.unique.Store(!mayHaveDuplicate)
 	dr.machine = protocol.New(protocol.Config{
 		Self:   protocol.Process{Server: saved.Server, Instance: cfg.Instance, Name: cfg.Name, MayVote: cfg.MayVote},
-		Expect: cfg.Expect, Voters: cfg.Voters, Alone: alone, Durable: cfg.Dir != "", NewID: wire.NewStampedUUID,
+		Expect: cfg.Expect, Voters: cfg.Voters, NoSeeds: alone, Durable: cfg.Dir != "", NewID: wire.NewStampedUUID,
 	}, saved)
 	dr.publishWait()
 	return nil
@@ -240,7 +240,7 @@ func (dr *Driver) tick() time.Duration {
 func (dr *Driver) Resumed() <-chan struct{} { return dr.resumed }
 
 // Wait reports what this process is waiting for until its cluster has formed. It does not block.
-func (dr *Driver) Wait() protocol.Wait { return *dr.wait.Load() }
+func (dr *Driver) Wait() protocol.JoinStatus { return *dr.wait.Load() }
 
 func (dr *Driver) publishWait() {
 	wait := dr.machine.Wait()
@@ -271,9 +271,9 @@ func (dr *Driver) callRoll() rules.Roll {
 	}
 	listing, _ := dr.peers.Listing()
 	slowEvery := callEvery * time.Duration(1+max(dr.peers.Gossip.Size(), len(listing.Addrs))/slowDials)
-	limit := hurried
+	limit := urgent
 	switch {
-	case dr.awaitsRoll() || dr.cfg.Alone:
+	case dr.awaitsRoll() || dr.cfg.NoSeeds:
 	case time.Since(dr.calledAt) >= slowEvery:
 		limit.dials = slowDials
 		dr.calledAt = time.Now()
@@ -314,7 +314,7 @@ func (dr *Driver) view() protocol.View {
 	}
 	for _, m := range members {
 		leavesWithoutCluster := m.Leaving && m.Cluster.IsZero()
-		runs := gossip.IsLive(m) && latest[m.Addr].Instance == m.Instance && !dr.absentees.has(m)
+		runs := gossip.IsLive(m) && latest[m.Addr].Instance == m.Instance && !dr.unresponsive.has(m)
 		v.Members = append(v.Members, protocol.Member{
 			Process: protocol.Process{Server: m.Server, Instance: m.Instance, Name: m.Name, MayVote: m.MayVote},
 			Alive:   runs && !leavesWithoutCluster,
@@ -423,20 +423,20 @@ func (dr *Driver) initCluster(ctx context.Context, term *leader.Term, spec wire.
 	}
 	_, err := term.Propose(ctx, raftfsm.InitCluster{
 		Cluster: spec.Cluster, Expect: spec.Expect, Voters: spec.Size, Durable: spec.Durable, TTL: dr.cfg.SessionTTL.Milliseconds(),
-		GracePeriod: rules.HasGracePeriod(dr.cfg.Alone, dr.cfg.Loopback, dr.cfg.Witness != nil),
+		GracePeriod: rules.HasGracePeriod(dr.cfg.NoSeeds, dr.cfg.Loopback, dr.cfg.Witness != nil),
 	})
 	return err
 }
 
 // bootstrapSingleNode bootstraps the cluster that this process wrote to the witness record,
 // abandoning its current cluster first if it has one.
-func (dr *Driver) foundAlone(claim witness.Claim) error {
+func (dr *Driver) bootstrapSingleNode(claim witness.Claim) error {
 	ev := protocol.ClusterEnded{Cluster: dr.machine.Cluster(), Reason: giveup.TakesOver, NextCluster: claim.Cluster, NextServer: claim.Server}
 	if ev.Cluster.IsZero() { // nothing to abandon
 		dr.step(ev)
 		return nil
 	}
-	return dr.giveUp(ev)
+	return dr.abandon(ev)
 }
 
 // post queues an event for the driver loop. The event is dropped if the node stops.
@@ -489,7 +489,7 @@ func (dr *Driver) confirm(cluster wire.UUID) {
 		Cluster: cluster, Server: dr.machine.Server(), Instance: dr.cfg.Instance, Name: dr.cfg.Name,
 		// The new cluster's fencing tokens must start above both our clock and the highest token we have
 		// seen.
-		Clock:        max(dr.cfg.Hooks.FirstFence(dr.fenceClock.Now()), int64(dr.peers.Fences.Greatest())),
+		Clock:        max(dr.cfg.Hooks.FirstFence(dr.fenceClock.Now()), int64(dr.peers.Fences.Highest())),
 		Predecessors: dr.ended.Latest(raftfsm.MaxPredecessors),
 	}
 	dr.host.Go(func() { // exits when the call times out
@@ -531,7 +531,7 @@ func (dr *Driver) reportRaftStatus() bool {
 // the leader added another server instead. At most one request is in flight.
 func (dr *Driver) pollRaftStatus() {
 	cluster := dr.machine.Cluster()
-	hearsLeader := dr.replica != nil && time.Since(dr.ledAt) < membership.SilentReplicaAfter
+	hearsLeader := dr.replica != nil && time.Since(dr.ledAt) < membership.ReplicaIdleTimeout
 	if hearsLeader || cluster.IsZero() || dr.polling {
 		return
 	}

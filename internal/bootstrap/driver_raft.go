@@ -184,7 +184,7 @@ func (dr *Driver) startFollower(cluster wire.UUID) error {
 	if err == nil || dr.host.Failure() != nil || dr.ctx.Err() != nil {
 		return err
 	}
-	if dr.startFailureLog.Due(time.Now(), err.Error()) { // the leader keeps retrying
+	if dr.startFailureLog.Allow(time.Now(), err.Error()) { // the leader keeps retrying
 		dr.cfg.Logger.Warn("this process cannot start Raft, so the cluster lacks a voter or a standby; the leader will retry; "+
 			"if this persists, check the DataDir disk, since it is usually full or read-only", "error", err)
 	}
@@ -251,7 +251,7 @@ func (dr *Driver) checkRole() {
 		return
 	}
 	roles, known := dr.raft.Roles()
-	if known && roles[dr.identity.ServerID()] != 0 && time.Since(rep.Raft.LastContact()) < membership.SilentReplicaAfter {
+	if known && roles[dr.identity.ServerID()] != 0 && time.Since(rep.Raft.LastContact()) < membership.ReplicaIdleTimeout {
 		return
 	}
 	dr.checkingRole = true

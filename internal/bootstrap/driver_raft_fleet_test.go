@@ -223,11 +223,11 @@ func TestLeaderRestartsRaftOnAStandby(t *testing.T) {
 		began := time.Now()
 		nodetest.Await(t, standby, "the standby runs Raft again", standby.LocalRaft.Runs)
 		const retry = 5 * time.Second // the interval at which the leader repeats its request
-		if took := time.Since(began); took > membership.SilentReplicaAfter+retry+10*time.Second {
+		if took := time.Since(began); took > membership.ReplicaIdleTimeout+retry+10*time.Second {
 			t.Errorf("the restart took %s", took)
 		}
 		nodetest.Await(t, lead, "the standby follows the log again", func() bool {
-			return l.SilentFor(standby.Identity.ServerID(), time.Now()) < leader.HeardWithin && l.CaughtUp(standby.Identity.ServerID())
+			return l.UnresponsiveFor(standby.Identity.ServerID(), time.Now()) < leader.HeardWithin && l.CaughtUp(standby.Identity.ServerID())
 		})
 	})
 }

@@ -37,7 +37,7 @@ func (dr *Driver) checkNameConflict() {
 		}
 		dr.nameProbedAt = time.Now()
 		dr.host.Go(func() { // exits when the probe times out
-			answer := dr.prober.askAt(dr.ctx, Question{Limit: shortProbeTimeout}, m.Addr)
+			answer := dr.prober.askAt(dr.ctx, ProbeRequest{Limit: shortProbeTimeout}, m.Addr)
 			if answer.IsFrom(m.Instance) {
 				dr.host.Fail(fmt.Errorf("%w: the process at %s is also named %q; give each process a unique name",
 					base.ErrNameTaken, m.Addr, m.Name))
@@ -120,7 +120,7 @@ func duplicatesOf(server, instance wire.UUID, addr string, members []gossip.Memb
 // server ID. It has to probe them, because gossip takes seconds to notice that a process has
 // exited.
 func (dr *Driver) findDuplicate(suspects []gossip.Member) (gossip.Member, bool) {
-	answers := dr.prober.Ask(dr.ctx, Question{Limit: shortProbeTimeout}, TargetsOf(suspects...)...)
+	answers := dr.prober.Ask(dr.ctx, ProbeRequest{Limit: shortProbeTimeout}, TargetsOf(suspects...)...)
 	for i, m := range suspects {
 		if answers[i].ShowsDuplicate(m.Server, dr.cfg.Instance) {
 			return m, true

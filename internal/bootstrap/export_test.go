@@ -46,7 +46,7 @@ var AnswerOf = answerOf
 
 func (pr *Prober) Liveness(m *gossip.Member) rules.Liveness {
 	p := pr.probeMembers([]gossip.Member{*m})[0]
-	liveness, _ := p.Judge(p.Answer)
+	liveness, _ := p.Classify(p.Answer)
 	return liveness
 }
 
@@ -56,7 +56,7 @@ func (dr *Driver) ReplicaConfig() replica.Config { return dr.replicaConfig(repli
 func (dr *Driver) View() protocol.View { return dr.view() }
 
 func (dr *Driver) GiveUp(ctx context.Context, ev protocol.ClusterEnded) error {
-	return dr.requestGiveUp(ctx, ev)
+	return dr.requestAbandon(ctx, ev)
 }
 
 func (dr *Driver) ReformLeaderless(ctx context.Context, cluster wire.UUID) error {
@@ -84,14 +84,16 @@ func (h *goCounter) Go(func()) bool {
 	return true
 }
 
-func (pr *Prober) Survey() rules.Survey { return pr.survey(pr.identity.ClusterID(), nil).Survey }
+func (pr *Prober) Survey() rules.QuorumProbe {
+	return pr.probeQuorum(pr.identity.ClusterID(), nil).QuorumProbe
+}
 
 func (id *Identity) ReformIsConfirmed() bool { return id.isReformConfirmed() }
 
 // LeadInSteps is a second Lead, for a term that grants no locks yet. The caller runs each round.
-func (gr *Grace) LeadInSteps(term *leader.Term) (round func() (rules.Wait, error)) {
+func (gr *Grace) LeadInSteps(term *leader.Term) (round func() (rules.GraceState, error)) {
 	l := &leadership{Grace: gr, term: term, connected: func() map[wire.UUID]bool { return nil }, rollCall: gr.rollCalls.begin()}
-	return func() (rules.Wait, error) {
+	return func() (rules.GraceState, error) {
 		_, _, err := l.round(gr.ctx)
 		return l.wait, err
 	}

@@ -14,7 +14,7 @@ import (
 
 func TestGossipOfAnotherClusterNeedsAConfirmation(t *testing.T) {
 	t.Parallel()
-	alone := func(_ int, c *node.Config) { c.Alone = true }
+	alone := func(_ int, c *node.Config) { c.NoSeeds = true }
 	n, other := nodetest.StartFleetWith(t, 1, alone)[0], nodetest.StartFleetWith(t, 1, alone)[0]
 	counts := func(m gossip.Member) (open bool) {
 		err := n.Driver.OnLoop(t.Context(), func() error {

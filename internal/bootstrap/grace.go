@@ -34,7 +34,7 @@ const (
 	logObstacleAfter = 2 * callEvery
 	// resolveReportedFor is how long the leader keeps trying to contact another cluster after it was
 	// reported.
-	meetReportedFor = 3 * callEvery
+	resolveReportedFor = 3 * callEvery
 )
 
 // Grace keeps a cluster from granting locks that another cluster may have granted.
@@ -50,20 +50,20 @@ type Grace struct {
 	witness      *witnessio.Witness
 	grants       *grantsReport
 
-	meeting    atomic.Bool       // a split-brain resolution is in progress
-	meetingLog base.KeyedRepeats // keyed by the other cluster
+	resolving     atomic.Bool          // a split-brain resolution is in progress
+	splitBrainLog base.KeyedLogLimiter // keyed by the other cluster
 }
 
 // leadership holds the state of one call to Lead.
 type leadership struct {
 	*Grace
-	term      *leader.Term
-	connected func() map[wire.UUID]bool
-	rollCall  *rollCall
-	metAt     time.Time // when the last split-brain resolution started
+	term       *leader.Term
+	connected  func() map[wire.UUID]bool
+	rollCall   *rollCall
+	resolvedAt time.Time // when the last split-brain resolution started
 
 	granting bool
-	wait     rules.Wait // only used until granting is set
+	wait     rules.GraceState // only used until granting is set
 	log      waitLog
 }
 
@@ -124,7 +124,7 @@ func (gr *Grace) awaitOpen(ctx context.Context, term *leader.Term) bool {
 // earlier if wake fires.
 func (l *leadership) round(ctx context.Context) (pause time.Duration, wake <-chan struct{}, err error) {
 	roll := l.callRoll(ctx)
-	l.meetIfDue(ctx, roll.Others)
+	l.resolveIfDue(ctx, roll.Others)
 	if l.granting {
 		if !roll.Fresh { // the planner is waiting to learn which servers are in the seed list
 			wake = l.rollCall.changed
@@ -138,14 +138,14 @@ func (l *leadership) round(ctx context.Context) (pause time.Duration, wake <-cha
 	}
 	record := l.witness.LastSeen()
 	facts := l.gather(roll, record)
-	var delay rules.Delay
+	var delay rules.GraceDecision
 	l.wait, delay = l.wait.Next(facts)
 	if delay.StartsOver {
 		l.rollCall = l.rollCalls.begin()
 	}
 	if delay.State != rules.Granting {
 		clock := advice.Clock{Now: time.Now(), Wall: l.cfg.Hooks.Now()}
-		isBlocked := delay.Obstacle != rules.NoObstacle || delay.State == rules.AwaitingRecord
+		isBlocked := delay.Blocker != rules.NoBlocker || delay.State == rules.AwaitingRecord
 		l.publish(advice.Delay(facts, delay, clock, l.witness.Failure()), delay.End, isBlocked)
 		pause = base.PollInterval
 		if delay.State == rules.AwaitingExpiry {
@@ -163,16 +163,16 @@ func (l *leadership) round(ctx context.Context) (pause time.Duration, wake <-cha
 
 // resolveIfDue starts split-brain resolution with a cluster found in others or reported by a
 // member, at most once per callEvery.
-func (l *leadership) meetIfDue(ctx context.Context, others []rules.Entry) {
-	if time.Since(l.metAt) < callEvery {
+func (l *leadership) resolveIfDue(ctx context.Context, others []rules.Entry) {
+	if time.Since(l.resolvedAt) < callEvery {
 		return
 	}
-	addrs := l.foreignPeers.addrsSince(time.Now().Add(-meetReportedFor))
+	addrs := l.foreignPeers.addrsSince(time.Now().Add(-resolveReportedFor))
 	for _, e := range others {
 		addrs = append(addrs, e.Addr)
 	}
-	if l.tryMeetOneOf(ctx, l.term, addrs) {
-		l.metAt = time.Now()
+	if l.tryResolveWithOneOf(ctx, l.term, addrs) {
+		l.resolvedAt = time.Now()
 	}
 }
 
@@ -187,18 +187,18 @@ func (l *leadership) callRoll(ctx context.Context) rules.Roll {
 		l.foreignPeers.noteRoll(roll, connected)
 		return roll
 	}
-	limit := hurried
+	limit := urgent
 	if l.granting {
 		limit = steady
 	}
 	roll := l.rollCall.call(ctx, limit, connected)
-	l.noteListed(roll)
+	l.reportListed(roll)
 	l.foreignPeers.noteRoll(roll, connected)
 	return roll
 }
 
 // reportListed tells the planner which processes roll found at seed addresses.
-func (l *leadership) noteListed(roll rules.Roll) {
+func (l *leadership) reportListed(roll rules.Roll) {
 	if !roll.Fresh {
 		return
 	}
@@ -216,18 +216,18 @@ func (l *leadership) noteListed(roll rules.Roll) {
 }
 
 // gather collects the inputs for deciding whether this leader may start granting locks.
-func (l *leadership) gather(roll rules.Roll, record witness.Seen) rules.Leader {
+func (l *leadership) gather(roll rules.Roll, record witness.ObservedRecord) rules.GraceInputs {
 	now := time.Now()
 	view := l.term.View()
 	claim, isClaimed := l.witness.BootstrappedClaim(view.Cluster())
 	someLack, _ := l.membership.WithoutWitness()
-	return rules.Leader{
+	return rules.GraceInputs{
 		Now: now, TermBegan: l.term.Began, Roll: roll,
 		IsNew: view.InGracePeriod(), Resumes: l.term.Resumes, HasPredecessors: len(view.Predecessors()) > 0,
 		OnLoopback: l.cfg.Loopback && l.peers.Gossip.Advertised().Addr().IsLoopback(),
 		LongestTTL: l.ttl.longest(), HeldUntil: l.heldLocks.elsewhere(),
 		HasWitness: l.witness.IsConfigured(), SomeLackWitness: someLack, Witnessed: view.Witnessed(),
-		CleanStart: isClaimed && claim.Clean, Alone: l.cfg.Alone,
+		CleanStart: isClaimed && claim.Clean, NoSeeds: l.cfg.NoSeeds,
 		RecordInUse: !record.Vacant(), RecordIsOwn: record.OwningCluster() == view.Cluster(), RecordTTL: record.SessionTTL,
 	}
 }
@@ -235,7 +235,7 @@ func (l *leadership) gather(roll rules.Roll, record witness.Seen) rules.Leader {
 // waitLog rate-limits the log messages about one grace period.
 type waitLog struct {
 	blockedSince time.Time // zero while nothing is blocking the first grant
-	repeats      base.Repeats
+	repeats      base.LogLimiter
 	logged       bool
 }
 
@@ -259,7 +259,7 @@ func (l *leadership) publish(text string, end time.Time, blocked bool) {
 	case log.blockedSince.IsZero():
 		log.blockedSince = now
 	case now.Sub(log.blockedSince) >= logObstacleAfter:
-		if log.repeats.Due(now) {
+		if log.repeats.Allow(now) {
 			log.logged = true
 			l.cfg.Logger.Warn("grace period: " + text)
 		}
@@ -304,7 +304,7 @@ func (gr *Grace) ConfirmGone(term *leader.Term) error {
 	switch {
 	case !term.View().InGracePeriod() || roll.Passed():
 		return errNothingToRepair
-	case roll.Obstacle() == rules.OtherCluster:
+	case roll.Blocker() == rules.OtherCluster:
 		return advice.OtherClusterAnswers(roll)
 	}
 	gr.identity.setReformConfirmed(true)

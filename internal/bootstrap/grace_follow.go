@@ -69,7 +69,7 @@ func (gr *Grace) Status() GraceStatus { return gr.grants.status() }
 // Done channel of the session's link, is closed.
 func (gr *Grace) Follow(cluster wire.UUID, ended <-chan struct{}) {
 	conn := gr.peers.LeaderConn()
-	leaderCanHold := conn == nil || conn.PeerRevision() >= wire.MeetRevision
+	leaderCanHold := conn == nil || conn.PeerRevision() >= wire.SplitBrainRevision
 	for hold := false; gr.identity.ClusterID() == cluster && !gr.Status().Grants; {
 		status, err := gr.askForStatus(conn, hold)
 		if err == nil {
@@ -100,7 +100,7 @@ func (gr *Grace) askForStatus(conn *rpc.Conn, hold bool) (GraceStatus, error) {
 	switch {
 	case conn == nil:
 		return GraceStatus{}, errors.New("the leadership term has ended")
-	case conn.PeerRevision() < wire.MeetRevision: // older leader: rely on the local replica
+	case conn.PeerRevision() < wire.SplitBrainRevision: // older leader: rely on the local replica
 		if fsm := gr.raft.fsm.Load(); fsm != nil && (!fsm.View().Open() || fsm.View().InGracePeriod()) {
 			return GraceStatus{Reason: raftfsm.GracePeriodText, End: time.Now().Add(gr.ttl.longest())}, nil
 		}
@@ -116,7 +116,7 @@ func (gr *Grace) askForStatus(conn *rpc.Conn, hold bool) (GraceStatus, error) {
 }
 
 // HandleGrace handles wire.CallGrace.
-func (gr *Grace) AnswerGrace(ctx context.Context, term *leader.Term, body []byte) ([]byte, error) {
+func (gr *Grace) HandleGrace(ctx context.Context, term *leader.Term, body []byte) ([]byte, error) {
 	r := wire.NewReader(body)
 	hold := r.Bool()
 	if err := r.End(); err != nil {

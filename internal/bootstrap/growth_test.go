@@ -45,5 +45,5 @@ func TestMessagesCanGrow(t *testing.T) {
 func TestGoodbyesCanGrow(t *testing.T) {
 	var set IDSet
 	set.Add(wire.UUID{1}, wire.UUID{2})
-	wiretest.CheckGrows(t, set.Encode(), "l", DecodeGoodbyes)
+	wiretest.CheckGrows(t, set.Encode(), "l", DecodeLeaveNotices)
 }

@@ -14,7 +14,7 @@ type HeldLocks struct {
 	host     Host
 	session  Session
 	identity *Identity
-	contact  *Contact
+	contact  *LeaderContact
 	ttl      *TTL
 
 	mu    sync.Mutex              // guards until

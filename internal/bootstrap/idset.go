@@ -61,8 +61,8 @@ func (set *IDSet) Encode() []byte {
 	return w.Bytes()
 }
 
-// DecodeLeaveNotices decodes the server IDs in a wire.CallGoodbye or its reply.
-func DecodeGoodbyes(body []byte) ([]wire.UUID, error) {
+// DecodeLeaveNotices decodes the server IDs in a wire.CallLeaveNotice or its reply.
+func DecodeLeaveNotices(body []byte) ([]wire.UUID, error) {
 	r := wire.NewReader(body)
 	var out []wire.UUID
 	for range r.Array(MaxRecent) {

@@ -22,7 +22,7 @@ type Parts struct {
 	Durability    *Durability        // whether this process and its cluster both use disks
 	Goodbyes      *IDSet             // servers that will never vote again
 	TTL           *TTL               // the cluster's SessionTTL
-	Contact       *Contact           // how long this process has been without a leader
+	Contact       *LeaderContact     // how long this process has been without a leader
 	HeldLocks     *HeldLocks         // how long each cluster's locks may still be held
 	Voters        *Voters            // the voters, even after gossip has dropped them
 
@@ -38,7 +38,7 @@ type Parts struct {
 // read files. Background work that the components start later stops when ctx is done.
 func New(ctx context.Context, cfg Config, n Node) Parts {
 	e := env{ctx: ctx, cfg: cfg, host: n.Host, peers: n.Peers, membership: n.Membership, fenceClock: n.FenceClock}
-	host := &witnessHost{introductions: newIntroductions()}
+	host := &witnessHost{syncs: newSyncLimiter()}
 
 	var p Parts
 	p.LocalRaft = &LocalRaft{env: e, raftHost: n.RaftHost}
@@ -50,7 +50,7 @@ func New(ctx context.Context, cfg Config, n Node) Parts {
 	p.Durability = &Durability{env: e, identity: p.Identity}
 	p.Goodbyes = new(IDSet)
 	p.TTL = &TTL{env: e}
-	p.Contact = &Contact{host: n.Host, identity: p.Identity, raft: p.LocalRaft, lease: p.Witness.Lease}
+	p.Contact = &LeaderContact{host: n.Host, identity: p.Identity, raft: p.LocalRaft, lease: p.Witness.Lease}
 	p.HeldLocks = &HeldLocks{
 		host: n.Host, session: n.Session, identity: p.Identity, contact: p.Contact, ttl: p.TTL, until: make(map[wire.UUID]time.Time),
 	}

@@ -42,13 +42,13 @@ func (pr *Prober) foreignMembers() []gossip.Member {
 }
 
 // syncLimiter starts gossip state syncs with other addresses, at most maxForeign at a time.
-type introductions chan struct{} // a semaphore
+type syncLimiter chan struct{} // a semaphore
 
-func newIntroductions() introductions { return make(introductions, maxForeign) }
+func newSyncLimiter() syncLimiter { return make(syncLimiter, maxForeign) }
 
 // begin starts a sync with addr in the background. It does nothing if too many are running, since
 // callers retry anyway.
-func (in introductions) begin(e *env, addr string) {
+func (in syncLimiter) begin(e *env, addr string) {
 	select {
 	case in <- struct{}{}:
 		e.host.Go(func() { // exits when the sync times out

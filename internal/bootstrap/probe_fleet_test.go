@@ -62,7 +62,7 @@ func httpServer(t *testing.T, c node.Config) {
 }
 
 // classify returns what a roll call makes of a, and the words for an operator.
-func classify(a rules.Answer) (rules.AddressState, string) {
+func classify(a rules.ProbeResult) (rules.AddressState, string) {
 	roll, _ := rules.RollCall{Instance: wire.NewUUID(), Addresses: []rules.Address{{Addr: "there", Listed: true, Answer: a}}}.Evaluate()
 	return roll.Entries[0].State, advice.Answer(a)
 }
@@ -111,7 +111,7 @@ func TestClassify(t *testing.T) {
 					})
 					c.there(t, there)
 					n := startWaiting(t, here, letter)
-					a := n.Prober.Ask(t.Context(), bootstrap.Question{Limit: base.CallTimeout}, rules.Target{Addr: there.Addr})[0]
+					a := n.Prober.Ask(t.Context(), bootstrap.ProbeRequest{Limit: base.CallTimeout}, rules.Target{Addr: there.Addr})[0]
 					if a.Identified() {
 						t.Fatalf("the roll call takes %+v for a process of this group", a)
 					}

@@ -63,7 +63,7 @@ func (dr *Driver) gatherMember() rules.Member {
 	return rules.Member{
 		Now: time.Now(), HasCluster: !dr.machine.Cluster().IsZero(), Joined: dr.machine.Joined(),
 		EndCommitted: dr.replica != nil && dr.machine.Open() && dr.replica.FSM.View().Dissolved(),
-		HasDataDir:   dr.cfg.Dir != "", ExpectsLogs: dr.durability.ExpectsLogs(),
+		HasDataDir:   dr.cfg.Dir != "", VotersAreDurable: dr.durability.ExpectsLogs(),
 		LeaderlessFor: dr.contact.leaderlessFor(), EverConnected: dr.peers.EverConnected(), SessionTTL: dr.ttl.OfCluster(),
 		Probing: dr.recovery.probing, NextProbe: dr.recovery.next,
 		FleetDelay: spread + backoffsPerAttempt*dr.peers.Backoff(),
@@ -79,10 +79,10 @@ func (dr *Driver) checkForEnd() {
 		// have been making way for processes with a DataDir, so let those bootstrap the successor.
 		hasGranted := !dr.replica.FSM.View().InGracePeriod()
 		// abandon can't fail here, because this reason applies even if there is a leader.
-		_ = dr.giveUp(protocol.ClusterEnded{Cluster: dr.machine.Cluster(), Reason: giveup.EndCommitted, Durable: hasGranted})
+		_ = dr.abandon(protocol.ClusterEnded{Cluster: dr.machine.Cluster(), Reason: giveup.EndCommitted, Durable: hasGranted})
 		m = dr.gatherMember()
 	}
-	dr.tellLatecomers()
+	dr.notifyStaleJoiners()
 	dr.correctEnded()
 	dr.reformByFile()
 	if !dr.membership.MayGo() { // a process that has left needs no leader
@@ -96,7 +96,7 @@ func (dr *Driver) stepRecovery(m rules.Member) {
 	switch m.Recovery() {
 	case rules.RememberMembers:
 		r.members = dr.peers.Gossip.Members()
-		dr.prober.discardSurvey()
+		dr.prober.discardDiagnostics()
 	case rules.AwaitElection:
 		r.addServers(dr.peers.Gossip.Members())
 	case rules.ProbeVoters:
@@ -111,7 +111,7 @@ func (dr *Driver) stepRecovery(m rules.Member) {
 // expediteRecovery probes the voters immediately if this process has no leader. Probes are normally
 // staggered so that the whole fleet doesn't dial the voters simultaneously. A takeover only
 // contacts a few processes, so those can skip the delay. It must run on the driver loop.
-func (dr *Driver) hurryRecovery() {
+func (dr *Driver) expediteRecovery() {
 	dr.voters.remember()
 	m := dr.gatherMember()
 	m.NextProbe = time.Time{}
@@ -146,9 +146,9 @@ func (dr *Driver) attemptRecovery(m rules.Member, cluster wire.UUID, before []go
 		}
 	}
 	ev := protocol.ClusterEnded{Cluster: cluster, Reason: giveup.None}
-	switch s := dr.prober.survey(cluster, before); s.Next() {
-	case rules.AskForGoodbyes:
-		dr.prober.askForGoodbyes()
+	switch s := dr.prober.probeQuorum(cluster, before); s.Next() {
+	case rules.RequestLeaveNotices:
+		dr.prober.askForLeaveNotices()
 	case rules.BelieveEnd:
 		ev.Reason = giveup.EndFoundByProbe
 	case rules.EndWithAllOthers:
@@ -164,7 +164,7 @@ func (dr *Driver) attemptRecovery(m rules.Member, cluster wire.UUID, before []go
 		if ev.Reason == giveup.None {
 			return nil
 		}
-		return dr.giveUp(ev)
+		return dr.abandon(ev)
 	})
 	if err != nil {
 		dr.cfg.Logger.Debug("the cluster is not given up yet", "cluster", cluster, "error", err)
@@ -183,7 +183,7 @@ func (dr *Driver) tryJoinOtherCluster(cluster wire.UUID) bool {
 		return false
 	}
 	dr.peers.Remember(other.Leader, other.Addr) // so that gossip can find the other cluster
-	err := dr.requestGiveUp(dr.ctx, protocol.ClusterEnded{Cluster: cluster, Reason: giveup.OtherClusterLeads})
+	err := dr.requestAbandon(dr.ctx, protocol.ClusterEnded{Cluster: cluster, Reason: giveup.OtherClusterLeads})
 	return err == nil
 }
 
@@ -193,10 +193,10 @@ func (dr *Driver) tryJoinOtherCluster(cluster wire.UUID) bool {
 func (dr *Driver) checkStoredCluster() {
 	dr.peers.RefreshSeeds(dr.ctx, discovery.MaxLookup)
 	addrs := dr.peers.KnownAddresses()
-	answers := dr.prober.Ask(dr.ctx, Question{Limit: roundTimeout}, anyoneAt(addrs[:min(len(addrs), maxNotified)])...)
+	answers := dr.prober.Ask(dr.ctx, ProbeRequest{Limit: roundTimeout}, anyoneAt(addrs[:min(len(addrs), maxNotified)])...)
 	if rules.EndedWhileStopped(answers, dr.heldLocks.inUse()) {
 		// abandon can't fail here, because this reason applies even if there is a leader.
-		_ = dr.giveUp(protocol.ClusterEnded{Cluster: dr.machine.Cluster(), Reason: giveup.EndedWhileStopped})
+		_ = dr.abandon(protocol.ClusterEnded{Cluster: dr.machine.Cluster(), Reason: giveup.EndedWhileStopped})
 		// Try gossip again. The successor's members rejected us while we belonged to the old cluster.
 		dr.peers.Gossip.Rediscover()
 	}
@@ -226,7 +226,7 @@ func (dr *Driver) HandleClusterEnded(ctx context.Context, ev protocol.ClusterEnd
 		}
 	}
 	ev.Reason = giveup.EndReported
-	return dr.requestGiveUp(ctx, ev)
+	return dr.requestAbandon(ctx, ev)
 }
 
 // withoutEnded filters out the members of clusters that this process has abandoned, including

@@ -22,10 +22,10 @@ const roundTimeout = 2 * base.ProbeTimeout
 // reports dead processes as alive for several seconds, and may miss live ones after a partition. We
 // therefore skip the members that s found gone and the potential voters that it found unresponsive,
 // and add everyone who responded, whether in s or in more.
-func (pr *Prober) notifyMembers(ev protocol.ClusterEnded, s survey, more ...gossip.Member) (allAgree bool) {
+func (pr *Prober) notifyMembers(ev protocol.ClusterEnded, s quorumProbe, more ...gossip.Member) (allAgree bool) {
 	live := append(s.membersFor(s.Running()), more...)
-	silent := s.membersFor(rules.Having(rules.Unproven, s.Voters, s.Others))
-	gone := s.membersFor(rules.Having(rules.Gone, s.Voters, s.Others))
+	silent := s.membersFor(rules.WithLiveness(rules.Unproven, s.Voters, s.Others))
+	gone := s.membersFor(rules.WithLiveness(rules.Gone, s.Voters, s.Others))
 	surveyed := slices.Concat(live, gone, slices.DeleteFunc(silent, func(m gossip.Member) bool { return !m.MayVote }))
 	for _, m := range pr.peers.Gossip.Members() {
 		isMember := m.Cluster == ev.Cluster && m.Open
@@ -39,7 +39,7 @@ func (pr *Prober) notifyMembers(ev protocol.ClusterEnded, s survey, more ...goss
 	var objects atomic.Bool
 	pr.peers.ForEach(live, func(m gossip.Member) {
 		_, err := pr.peers.CallAddrWithin(pr.ctx, limit, m.Addr, m.Server, wire.CallClusterEnded, EncodeClusterEnded(ev))
-		if err != nil && !peers.HasGivenUpCluster(err) && m.MayVote {
+		if err != nil && !peers.HasAbandonedCluster(err) && m.MayVote {
 			pr.cfg.Logger.Debug("a member does not forget the cluster", "member", m.Name, "error", err)
 			objects.Store(true)
 		}

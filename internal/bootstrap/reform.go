@@ -103,7 +103,7 @@ func (dr *Driver) confirmAtLeader(ctx context.Context, gone []string) error {
 
 // reformLeaderless implements Reform for a cluster that has no leader.
 func (dr *Driver) reformLeaderless(ctx context.Context, cluster wire.UUID, before []gossip.Member, gone []string) error {
-	s := dr.prober.surveyForReform(cluster, before)
+	s := dr.prober.probeQuorumForReform(cluster, before)
 	if s.EndReported() || dr.identity.ClusterID() != cluster { // it may have just terminated
 		return dr.reformAfterEnd(ctx, cluster, gone)
 	}
@@ -118,7 +118,7 @@ func (dr *Driver) reformLeaderless(ctx context.Context, cluster wire.UUID, befor
 	if err := dr.checkUnnamed(ctx, gone); err != nil {
 		return err
 	}
-	return dr.foundWithReachable(ctx, cluster, s)
+	return dr.bootstrapWithReachable(ctx, cluster, s)
 }
 
 // checkRememberedServers validates a Reform in a process that started after the voters stopped, and
@@ -129,7 +129,7 @@ func (dr *Driver) checkRememberedServers() error {
 	for server, p := range dr.peers.KnownServers() {
 		servers = append(servers, gossip.Member{Meta: gossip.Meta{Server: server, Name: p.Name, Addr: p.Addr}})
 	}
-	silent := rules.NamesOf(rules.Having(rules.Unproven, dr.prober.probeMembers(servers)))
+	silent := rules.NamesOf(rules.WithLiveness(rules.Unproven, dr.prober.probeMembers(servers)))
 	if len(servers) > 0 && len(silent) == 0 {
 		return nil
 	}
@@ -146,7 +146,7 @@ func (dr *Driver) reformAfterEnd(ctx context.Context, cluster wire.UUID, gone []
 	if err := dr.checkUnnamed(ctx, gone); err != nil {
 		return err
 	}
-	return dr.foundWithReachable(ctx, cluster, survey{})
+	return dr.bootstrapWithReachable(ctx, cluster, quorumProbe{})
 }
 
 // findSuccessor looks for a process that may hold locks in a cluster other than ended.
@@ -155,7 +155,7 @@ func (dr *Driver) findSuccessor(ctx context.Context, ended wire.UUID) (name stri
 	addrs := append(addrsOf(dr.prober.foreignMembers()), dr.peers.FounderAddresses()...)
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout+dr.peers.DialDelay())
 	defer cancel()
-	answers := dr.prober.Ask(ctx, Question{Limit: roundTimeout}, anyoneAt(addrs)...)
+	answers := dr.prober.Ask(ctx, ProbeRequest{Limit: roundTimeout}, anyoneAt(addrs)...)
 	return dr.recognizeAll(answers).Successor(answers, ended)
 }
 
@@ -166,7 +166,7 @@ func (dr *Driver) checkUnnamed(ctx context.Context, gone []string) error {
 		return nil
 	}
 	unnamed, unplaced := dr.splitByNames(gone)
-	answers := dr.prober.Ask(ctx, whoIsThere(), anyoneAt(addrsOf(unnamed))...)
+	answers := dr.prober.Ask(ctx, identityProbe(), anyoneAt(addrsOf(unnamed))...)
 	silent, mayHide := rules.UnnamedAddresses{Answers: answers, Unplaced: len(unplaced), Voters: dr.cfg.Voters}.MayHideCluster()
 	if !mayHide {
 		return nil
@@ -198,7 +198,7 @@ func (dr *Driver) splitByNames(gone []string) (unnamed []gossip.Member, unplaced
 // regardless of their Config.Expect. Those are the members that responded, plus the processes with
 // no cluster. All of them must receive the new Expect, because this process may not be able to
 // bootstrap a cluster itself.
-func (dr *Driver) foundWithReachable(ctx context.Context, cluster wire.UUID, s survey) error {
+func (dr *Driver) bootstrapWithReachable(ctx context.Context, cluster wire.UUID, s quorumProbe) error {
 	running := s.membersFor(s.Running())
 	more := dr.findReachable(cluster, running)
 	ev := protocol.ClusterEnded{Cluster: cluster, Reason: giveup.Reformed, Expect: 1 + len(running) + more.all}
@@ -216,7 +216,7 @@ func (dr *Driver) foundWithReachable(ctx context.Context, cluster wire.UUID, s s
 	if err != nil {
 		return err
 	}
-	if err := dr.despiteOldHeartbeat(ctx, errHasLeader, func() error { return dr.requestGiveUp(ctx, ev) }); err != nil {
+	if err := dr.despiteOldHeartbeat(ctx, errHasLeader, func() error { return dr.requestAbandon(ctx, ev) }); err != nil {
 		return err
 	}
 	// Processes that had already abandoned the cluster rejected our call while we were still a member.
@@ -243,7 +243,7 @@ func (dr *Driver) findReachable(cluster wire.UUID, counted []gossip.Member) (r r
 	})
 	// Don't use the caller's context. If it were cancelled, we would undercount and set Expect too
 	// low.
-	answers := dr.prober.Ask(dr.ctx, whoIsThere(), anyoneAt(addrsOf(others))...)
+	answers := dr.prober.Ask(dr.ctx, identityProbe(), anyoneAt(addrsOf(others))...)
 	for i, m := range others {
 		p := answers[i].Process()
 		if p.Instance != m.Instance {
@@ -269,7 +269,7 @@ func (dr *Driver) notifyFree(ctx context.Context, ev protocol.ClusterEnded, free
 		mu.Lock()
 		defer mu.Unlock()
 		switch {
-		case peers.HasGivenUpCluster(err):
+		case peers.HasAbandonedCluster(err):
 			refused = append(refused, m)
 		case err != nil:
 			failed = fmt.Errorf("%q was not notified; try again: %w", m.Name, err)
@@ -286,7 +286,7 @@ func (dr *Driver) reformByFile() {
 	}
 	gone, ok, err := store.ConsumeReformFile(dr.cfg.Dir)
 	if err != nil {
-		if dr.reformFileLog.Due(time.Now(), err.Error()) {
+		if dr.reformFileLog.Allow(time.Now(), err.Error()) {
 			dr.cfg.Logger.Warn(`the file "reform" in DataDir is not read: fix the error, then write the file again`,
 				"error", err)
 		}

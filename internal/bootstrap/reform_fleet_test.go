@@ -51,7 +51,7 @@ func TestReformConfirmsNothingAfterTheGracePeriod(t *testing.T) {
 		term := nodetest.AwaitTerm(t, n)
 		n.Grace.Follow(n.Identity.ClusterID(), nil) // returns when the cluster grants
 		cutOff(t, n.Config)
-		nodetest.Await(t, n, "the roll call fails", func() bool { return n.RollCalls.Latest().Obstacle() == rules.UnaccountedAddresses })
+		nodetest.Await(t, n, "the roll call fails", func() bool { return n.RollCalls.Latest().Blocker() == rules.UnaccountedAddresses })
 
 		// The operator is not told to stop the processes at the silent addresses.
 		wantRefusal(t, n.Driver.Reform(t.Context(), []string{"b"}), nothingToRepair)
@@ -71,7 +71,7 @@ func TestReformConfirmsNothingWhileAnotherClusterAnswers(t *testing.T) {
 		n := nodetest.Start(t, c)
 		nodetest.AwaitTerm(t, n)
 		nodetest.Net(t).HealAll()
-		nodetest.Await(t, n, "the other cluster answers", func() bool { return n.RollCalls.Latest().Obstacle() == rules.OtherCluster })
+		nodetest.Await(t, n, "the other cluster answers", func() bool { return n.RollCalls.Latest().Blocker() == rules.OtherCluster })
 		wantRefusal(t, n.Driver.Reform(t.Context(), nil), "a process that answers has not stopped")
 		wantNoConfirmation(t, n)
 	})

@@ -32,7 +32,7 @@ type rateLimit struct {
 var (
 	// urgent is the rate limit when the cluster is waiting on the result. Addresses are dialed least
 	// recently used first, so every 256 unresponsive ones delay a new or resuming cluster by 2 s.
-	hurried = rateLimit{dials: 256, lookUp: callEvery}
+	urgent = rateLimit{dials: 256, lookUp: callEvery}
 	// steady is the rate limit for a leader that is already granting locks.
 	steady = rateLimit{dials: 32, lookUp: 5 * callEvery}
 	// collectOnly gathers results without starting dials or repeating the lookup.
@@ -82,7 +82,7 @@ func (rs *RollCalls) omitsSelf() bool {
 
 // begin starts a new roll call with no results.
 func (rs *RollCalls) begin() *rollCall {
-	return &rollCall{RollCalls: rs, began: time.Now(), introductions: newIntroductions(), changed: make(chan struct{}, 1)}
+	return &rollCall{RollCalls: rs, began: time.Now(), syncs: newSyncLimiter(), changed: make(chan struct{}, 1)}
 }
 
 // rollCall repeatedly dials the seed list. Each address is dialed independently, so an unresponsive
@@ -93,9 +93,9 @@ func (rs *RollCalls) begin() *rollCall {
 // be used to rule out a cluster that has appeared since.
 type rollCall struct {
 	*RollCalls
-	began         time.Time
-	introductions introductions
-	changed       chan struct{} // signaled when a dial or lookup finishes
+	began   time.Time
+	syncs   syncLimiter
+	changed chan struct{} // signaled when a dial or lookup finishes
 
 	mu          sync.Mutex        // guards the fields below
 	visits      map[string]*visit // by address
@@ -109,8 +109,8 @@ type rollCall struct {
 // visit tracks the latest dial to one address.
 type visit struct {
 	addr    string
-	answer  rules.Answer // result of the last completed dial
-	at      time.Time    // when the last dial began
+	answer  rules.ProbeResult // result of the last completed dial
+	at      time.Time         // when the last dial began
 	dialing bool
 	leaves  bool // the member there has closed its session and is about to exit
 }
@@ -143,8 +143,8 @@ func (rc *rollCall) gatherAddresses() (rules.RollCall, map[string]gossip.Member)
 	facts := rules.RollCall{
 		Cluster: rc.identity.ClusterID(), Instance: rc.cfg.Instance, Expect: rc.cfg.Expect, Voters: rc.cfg.Voters,
 		HasWitness: rc.cfg.Witness != nil, ReformConfirmed: rc.identity.isReformConfirmed(),
-		IsFirstStart: rc.cfg.Witness != nil && !rc.cfg.Alone && !rc.witness.LastSeen().HasEnded(),
-		Fresh:        rc.cfg.Alone || !listedAt.Before(rc.began), FixedAddrs: len(listing.Fixed), FailedLookups: listing.Unknown,
+		IsFirstStart: rc.cfg.Witness != nil && !rc.cfg.NoSeeds && !rc.witness.LastSeen().HasEnded(),
+		Fresh:        rc.cfg.NoSeeds || !listedAt.Before(rc.began), FixedAddrs: len(listing.Fixed), FailedLookups: listing.Unknown,
 	}
 	members := gossip.LatestByAddr(rc.peers.Gossip.Members())
 	addrs := inFamily(listing.Addrs, rc.peers.Gossip.Advertised())
@@ -212,7 +212,7 @@ func inFamily(addrs []string, own netip.AddrPort) []string {
 
 // lookUpIfDue begins a lookup if one is due. rc.mu must be held.
 func (rc *rollCall) lookUpIfDue(limit rateLimit) {
-	if rc.cfg.Alone || rc.looking || time.Since(rc.lookedUp) < limit.lookUp {
+	if rc.cfg.NoSeeds || rc.looking || time.Since(rc.lookedUp) < limit.lookUp {
 		return
 	}
 	rc.lookedUp, rc.looking = time.Now(), true
@@ -276,14 +276,14 @@ func (rc *rollCall) wake() {
 
 // dial probes addr. If the process there isn't in our cluster and gossip doesn't know it, dial
 // starts a gossip sync with it, so that whichever of us has no cluster discovers the other's.
-func (rc *rollCall) dial(ctx context.Context, addr string) rules.Answer {
-	a := rc.prober.askAt(ctx, Question{Limit: base.CallTimeout}, addr)
+func (rc *rollCall) dial(ctx context.Context, addr string) rules.ProbeResult {
+	a := rc.prober.askAt(ctx, ProbeRequest{Limit: base.CallTimeout}, addr)
 	isKnown := func(m gossip.Member) bool {
 		return m.Instance == a.Welcome.Instance && m.Cluster == a.Welcome.Cluster && gossip.IsLive(m)
 	}
 	isOutsider := a.Identified() && a.Welcome.Cluster != rc.identity.ClusterID()
 	if isOutsider && !slices.ContainsFunc(rc.peers.Gossip.Members(), isKnown) {
-		rc.introductions.begin(&rc.env, addr)
+		rc.syncs.begin(&rc.env, addr)
 	}
 	return a
 }

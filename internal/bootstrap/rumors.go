@@ -55,7 +55,7 @@ func (dr *Driver) confirmedOnly(members []gossip.Member, own wire.UUID) (out []g
 
 // confirmRumor probes m, and records what it gossiped as confirmed if the response agrees.
 func (dr *Driver) confirmRumor(m gossip.Member) {
-	answer := dr.prober.askAt(dr.ctx, whoLeads(), m.Addr)
+	answer := dr.prober.askAt(dr.ctx, leaderProbe(), m.Addr)
 	if !rumorOf(m).IsConfirmed(m.Instance, answer) {
 		return
 	}

@@ -45,7 +45,7 @@ func (dr *Driver) CheckGossipPartner(addr string, p wire.Welcome) error {
 func (dr *Driver) mayFollow(m gossip.Member) bool {
 	r := dr.gatherResponder(m.Addr, wire.Welcome{Cluster: m.Cluster, Server: m.Server, Instance: m.Instance, Name: m.Name})
 	r.Listed = r.Listed || dr.foreignPeers.evidenceFor(m.Cluster) != rules.Unlisted
-	return r.Relation() == rules.SameService || dr.cfg.Alone && !r.HasWitness
+	return r.Relation() == rules.SameService || dr.cfg.NoSeeds && !r.HasWitness
 }
 
 // recognize classifies p, the process that responded at addr. If the address now belongs to an
@@ -57,7 +57,7 @@ func (dr *Driver) recognize(addr string, p wire.Welcome) rules.Relation {
 	if relation != rules.OtherService || !r.HasCluster {
 		return relation
 	}
-	isNews := dr.peers.NoteTaken(addr)
+	isNews := dr.peers.MarkReassigned(addr)
 	if isNews {
 		dr.cfg.Logger.Warn("another cluster with this Group has the address of an earlier member: it is not listed, so this process ignores it; "+
 			"give each service its own Group and Secret", "member", p.Name, "addr", addr)
@@ -66,7 +66,7 @@ func (dr *Driver) recognize(addr string, p wire.Welcome) rules.Relation {
 }
 
 // recognizeAll calls recognize for each process that identified itself in answers.
-func (dr *Driver) recognizeAll(answers []rules.Answer) rules.Relations {
+func (dr *Driver) recognizeAll(answers []rules.ProbeResult) rules.Relations {
 	relations := make(rules.Relations)
 	for _, a := range answers {
 		if a.Identified() {
@@ -93,8 +93,8 @@ func (dr *Driver) gatherResponder(addr string, p wire.Welcome) rules.Responder {
 		RememberedName: dr.peers.RemembersPeer(wire.Peer{Name: p.Name, Addr: addr}),
 		RecordedName:   slices.ContainsFunc(record.Servers, func(s witness.Server) bool { return s.Name == p.Name && s.Addr == addr }),
 		HasWitness:     dr.cfg.Witness != nil,
-		UnknownList:    !dr.cfg.Alone && (listedAt.IsZero() || len(listing.Unknown) > 0),
-		FixedList:      dr.cfg.Alone || len(listing.Addrs) > 0 && len(listing.Fixed) == len(listing.Addrs),
+		UnknownList:    !dr.cfg.NoSeeds && (listedAt.IsZero() || len(listing.Unknown) > 0),
+		FixedList:      dr.cfg.NoSeeds || len(listing.Addrs) > 0 && len(listing.Fixed) == len(listing.Addrs),
 	}
 }
 
@@ -111,7 +111,7 @@ type ForeignPeers struct {
 func (fp *ForeignPeers) note(found ...rules.ForeignPeer) {
 	fp.mu.Lock()
 	defer fp.mu.Unlock()
-	fp.found.Note(time.Now(), found...)
+	fp.found.Observe(time.Now(), found...)
 }
 
 func (fp *ForeignPeers) evidenceFor(cluster wire.UUID) rules.ListingEvidence {
@@ -164,7 +164,7 @@ func (fp *ForeignPeers) report(s rules.ForeignPeer) {
 }
 
 // HandleForeignPeer handles wire.CallForeignPeer, a member's report of a foreign peer.
-func (fp *ForeignPeers) AnswerForeignPeer(body []byte) error {
+func (fp *ForeignPeers) HandleForeignPeer(body []byte) error {
 	s, err := decodeForeignPeer(body)
 	if err != nil {
 		return err
@@ -198,7 +198,7 @@ func decodeForeignPeer(body []byte) (rules.ForeignPeer, error) {
 // matched to its seed list. awaitsList reports whether there are any. If so, the process must not
 // bootstrap a cluster, because one of them may turn out to be its own service's.
 func (dr *Driver) withoutUnrecognized(members []gossip.Member, roll rules.Roll) (_ []gossip.Member, awaitsList bool) {
-	isNewcomer := dr.machine.Cluster().IsZero() && !dr.peers.EverConnected() && !dr.cfg.Alone
+	isNewcomer := dr.machine.Cluster().IsZero() && !dr.peers.EverConnected() && !dr.cfg.NoSeeds
 	isOpen := func(m gossip.Member) bool { return m.Open && gossip.IsLive(m) }
 	if !isNewcomer || !slices.ContainsFunc(members, isOpen) {
 		return members, false

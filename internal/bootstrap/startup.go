@@ -24,7 +24,7 @@ import (
 // as an orchestrator stops running a startup probe after the first success.
 type Startup struct {
 	env
-	contact *Contact
+	contact *LeaderContact
 	grace   *Grace
 	prober  *Prober
 	witness *witnessio.Witness
@@ -73,18 +73,18 @@ func (s *Startup) decide(facts rules.Startup) rules.StartupVerdict {
 
 // gather returns the inputs for decide, except for the two durations that watch measures, along
 // with the witness record they are based on.
-func (s *Startup) gather() (rules.Startup, witness.Seen) {
+func (s *Startup) gather() (rules.Startup, witness.ObservedRecord) {
 	facts := rules.Startup{HasLeader: s.peers.EverConnected() && s.contact.LeaderLostAt().IsZero()}
 	facts.AwaitsGraceEnd = s.grace.Status().End.After(time.Now())
 	if !s.witness.IsConfigured() {
-		return facts, witness.Seen{}
+		return facts, witness.ObservedRecord{}
 	}
 	f := s.witness.Facts()
 	facts.Servers = len(f.Seen.Servers)
-	facts.BeatEvery = f.Seen.WritersBeatEvery(f.Timeout())
+	facts.HeartbeatInterval = f.Seen.WriterInterval(f.Timeout())
 	// No leader can write a heartbeat during a witness outage, so only count the time since the
 	// witness last recovered.
-	facts.NoBeatFor = min(f.Seen.UnchangedFor(), f.Seen.At.Sub(f.Seen.WorksSince))
+	facts.NoHeartbeatFor = min(f.Seen.UnchangedFor(), f.Seen.At.Sub(f.Seen.WorksSince))
 	switch {
 	case f.Failing:
 		facts.Record = rules.RecordUnreadable
@@ -137,14 +137,14 @@ func (s *streak) note(holds bool, roundBegan time.Time) time.Duration {
 
 // canDialItself reports whether this process can reach itself at its advertised address.
 func (s *Startup) canDialItself() bool {
-	return s.prober.askAt(s.ctx, whoIsThere(), s.cfg.Addr).Welcome.Instance == s.cfg.Instance
+	return s.prober.askAt(s.ctx, identityProbe(), s.cfg.Addr).Welcome.Instance == s.cfg.Instance
 }
 
 // showsUndialableLeader reports whether the only server in record is unreachable at its advertised
 // address, but responds as the leader at a seed address.
 func (s *Startup) showsUndialableLeader(record witness.Record) bool {
 	server := record.Servers[0]
-	advertised := s.prober.Ask(s.ctx, whoLeads(), rules.Target{Addr: server.Addr, Server: server.ID})[0]
+	advertised := s.prober.Ask(s.ctx, leaderProbe(), rules.Target{Addr: server.Addr, Server: server.ID})[0]
 	if advertised.Outcome == rules.Accepted {
 		return false
 	}
@@ -154,7 +154,7 @@ func (s *Startup) showsUndialableLeader(record witness.Record) bool {
 	}
 	listed = slices.DeleteFunc(slices.Clone(listed), func(addr string) bool { return addr == server.Addr })
 	for _, batch := range s.inBatches(listed, s.leaderAt) {
-		for _, answer := range s.prober.Ask(s.ctx, whoLeads(), anyoneAt(batch)...) {
+		for _, answer := range s.prober.Ask(s.ctx, leaderProbe(), anyoneAt(batch)...) {
 			if answer.LeadsOpenCluster() && answer.Leader.Cluster == record.Cluster {
 				s.leaderAt = answer.Addr
 				return true
@@ -184,7 +184,7 @@ func (s *Startup) findObstacle(facts rules.Startup) (_ rules.Sighting, found boo
 	_, err := s.peers.LookUpSeeds(s.ctx)
 	listing, _ := s.peers.Listing()
 	if len(listing.Addrs) == 0 || len(listing.Unknown) > 0 {
-		unknown := rules.Sighting{Answer: rules.Answer{Outcome: rules.LookupFailed}}
+		unknown := rules.Sighting{Answer: rules.ProbeResult{Outcome: rules.LookupFailed}}
 		if err != nil {
 			unknown.Answer.Detail = err.Error()
 		}
@@ -193,8 +193,8 @@ func (s *Startup) findObstacle(facts rules.Startup) (_ rules.Sighting, found boo
 		}
 	}
 	for _, batch := range s.inBatches(listing.Addrs, s.lastObstacle().Addr) {
-		answers := s.prober.Ask(s.ctx, whoLeads(), anyoneAt(batch)...)
-		statements := s.prober.Ask(s.ctx, whoRuns(), anyoneAt(rules.KnowALeader(answers))...)
+		answers := s.prober.Ask(s.ctx, leaderProbe(), anyoneAt(batch)...)
+		statements := s.prober.Ask(s.ctx, takeoverProbe(), anyoneAt(rules.KnowALeader(answers))...)
 		sightings := rules.Sightings(answers, statements)
 		if i := slices.IndexFunc(sightings, facts.MayHideLeader); i >= 0 {
 			return sightings[i], true

@@ -19,7 +19,7 @@ type Voters struct {
 	env
 	identity *Identity
 	raft     *LocalRaft
-	contact  *Contact
+	contact  *LeaderContact
 
 	records atomic.Pointer[map[wire.UUID]gossip.Member] // by server; nil at first
 }

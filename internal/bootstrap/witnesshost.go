@@ -22,14 +22,14 @@ import (
 // goroutines, so they may only access the Driver's mutable fields through onLoop.
 type witnessHost struct {
 	*Driver
-	introductions introductions
+	syncs syncLimiter
 }
 
 func witnessConfig(cfg Config) witnessio.Config {
 	return witnessio.Config{
 		Store: cfg.Witness, Platform: cfg.Platform, Group: cfg.Group, Name: cfg.Name, Addr: cfg.Addr, Proof: cfg.Proof,
 		WitnessTimeout: cfg.WitnessTimeout, SessionTTL: cfg.SessionTTL,
-		MayVote: cfg.MayVote, Alone: cfg.Alone, HasDataDir: cfg.Dir != "", ChoosesTimeout: cfg.ChoosesTimeout,
+		MayVote: cfg.MayVote, NoSeeds: cfg.NoSeeds, HasDataDir: cfg.Dir != "", ChoosesTimeout: cfg.ChoosesTimeout,
 		Instance: cfg.Instance, Clock: cfg.Clock, WallClock: cfg.Hooks.Now, Spawner: cfg.Spawner, Logger: cfg.Logger,
 	}
 }
@@ -41,10 +41,10 @@ func (h *witnessHost) Identity() witnessio.Identity {
 
 func (h *witnessHost) AddFacts(f *witness.Facts) {
 	f.ReformConfirmed = h.identity.isReformConfirmed()
-	f.GivenUp = h.identity.givenUp.Latest(witness.MaxServers)
+	f.AbandonedIDs = h.identity.givenUp.Latest(witness.MaxServers)
 	f.RollPassed = f.NeedsRollCall() && h.rollCalls.Latest().Passed()
 	f.HasGranted = h.grace.Status().Grants
-	f.ExpectsLogs = h.durability.ExpectsLogs()
+	f.VotersAreDurable = h.durability.ExpectsLogs()
 
 	roles, _ := h.raft.Roles()
 	f.MayLead = roles[f.Settings.Server.ID] != 0
@@ -57,14 +57,15 @@ func (h *witnessHost) AddFacts(f *witness.Facts) {
 
 // Reconcile abandons this process's cluster if the witness record shows that it was replaced.
 func (h *witnessHost) Reconcile(ctx context.Context, f witness.Facts) error {
-	if f.HasJustSeenBeat() { // the recorded cluster is alive, whatever an operator or probe claimed
+	// the recorded cluster is alive, whatever an operator or probe claimed
+	if f.HasJustSeenHeartbeat() {
 		h.ended.Drop(f.Seen.Cluster)
 		h.identity.setReformConfirmed(false)
 	}
 	if !f.IsReplaced(f.SeesForeignCluster() && h.gossipShows(f.Seen.Cluster)) {
 		return nil
 	}
-	return h.requestGiveUp(ctx, protocol.ClusterEnded{Cluster: f.Seen.Before.Cluster, Reason: giveup.ReplacedInWitness})
+	return h.requestAbandon(ctx, protocol.ClusterEnded{Cluster: f.Seen.Before.Cluster, Reason: giveup.ReplacedInWitness})
 }
 
 // gossipShows reports whether gossip knows a member of cluster, which must not be our own.
@@ -75,11 +76,11 @@ func (h *witnessHost) gossipShows(cluster wire.UUID) bool {
 func (h *witnessHost) HurryRecovery(ctx context.Context) error { return h.requestRecovery(ctx) }
 
 func (h *witnessHost) Bootstrap(useClaim func() witness.Claim) error {
-	return h.onLoop(h.ctx, func() error { return h.foundAlone(useClaim()) })
+	return h.onLoop(h.ctx, func() error { return h.bootstrapSingleNode(useClaim()) })
 }
 
 func (h *witnessHost) GiveUpUnrecorded(cluster wire.UUID) error {
-	return h.requestGiveUp(h.ctx, protocol.ClusterEnded{Cluster: cluster, Reason: giveup.NeverRecorded})
+	return h.requestAbandon(h.ctx, protocol.ClusterEnded{Cluster: cluster, Reason: giveup.NeverRecorded})
 }
 
 // FindServers starts a gossip sync with up to two of the servers in r, unless gossip already knows
@@ -96,7 +97,7 @@ func (h *witnessHost) FindServers(r witness.Record) {
 	for _, addr := range slices.Compact([]string{writer.Addr, random.Addr}) {
 		isKnown := slices.ContainsFunc(h.peers.Gossip.Members(), func(m gossip.Member) bool { return m.Addr == addr && votes(m) })
 		if addr != "" && !h.isOwnAddr(addr) && !isKnown {
-			h.introductions.begin(&h.env, addr)
+			h.syncs.begin(&h.env, addr)
 		}
 	}
 }

@@ -19,7 +19,7 @@ func TestTextOfAProcessThatStartsWhileTheWitnessIsDown(t *testing.T) {
 
 func TestLatencyIsUnknownIfNoCallGotAnAnswer(t *testing.T) {
 	var text strings.Builder
-	calls := wire.Tally{All: 20, NoAnswer: 20}
+	calls := wire.CallStats{All: 20, NoResponse: 20}
 	writeOverview(&text, diagnose.Diagnose(diagnose.Facts{Overview: diagnose.Overview{Proven: true}, Reports: &diagnose.Reports{Minute: calls}}))
 	const want = "Median time: cluster unknown, queue unknown. 99th percentile: unknown, unknown."
 	if !strings.Contains(text.String(), want) {

@@ -60,7 +60,7 @@ func (g *Gossip) NotifyPingComplete(n *memberlist.Node, _ time.Duration, payload
 	g.members.heard(n.Name)
 	g.members.probes.answered.Add(1)
 	if size, length := binary.Uvarint(payload); length > 0 { // older builds send no payload
-		g.members.answeredWithSize(n.Name, int(min(size, maxMembers)))
+		g.members.recordAckSize(n.Name, int(min(size, maxMembers)))
 	}
 	g.restAfterProbe()
 }
@@ -93,7 +93,7 @@ func (g *Gossip) NotifyMerge(peers []*memberlist.Node) (err error) {
 		if n.Name == g.node {
 			return nil
 		}
-		if !g.members.noteIfForeignNode(n) {
+		if !g.members.recordIfForeignNode(n) {
 			return nil
 		}
 		foreign++
@@ -117,7 +117,7 @@ func (g *Gossip) NotifyLeave(n *memberlist.Node) { g.put(n, Failed) }
 func (g *Gossip) put(n *memberlist.Node, s State) {
 	defer g.cfg.Spawner.Catch(nil)
 	if n.Name == g.node {
-		g.idle.noteActivity() // memberlist queued a broadcast about this process
+		g.idle.markActive() // memberlist queued a broadcast about this process
 		return
 	}
 	isNews := g.members.put(n, s)
@@ -125,12 +125,12 @@ func (g *Gossip) put(n *memberlist.Node, s State) {
 		g.notifyChanged()
 		return
 	}
-	g.idle.noteActivity()
+	g.idle.markActive()
 	base.Wake(g.share)
 }
 
 func (g *Gossip) notifyChanged() {
-	g.idle.noteActivity()
+	g.idle.markActive()
 	base.Wake(g.changed)
 	base.Wake(g.recheck)
 	base.Wake(g.share)

@@ -25,10 +25,10 @@ import (
 // cacheTimePerNode, multiplied by the number of nodes, is how long a cached list stays usable.
 // Scaling with the size means that a hub spends the same fraction of its time encoding lists,
 // however large the fleet.
-const reuseEach = 2 * time.Millisecond
+const cacheTimePerNode = 2 * time.Millisecond
 
 // cachedMemberList is an immutable copy of a member list that memberlist encoded for an exchange.
-type writtenList struct {
+type cachedMemberList struct {
 	nodes map[string]filter.Node // by name
 	until time.Time
 }
@@ -47,29 +47,29 @@ func (t *transport) trim(p []byte, reader Meta) []byte {
 	if !ok {
 		return p
 	}
-	t.keepList(x.Nodes)
+	t.cacheList(x.Nodes)
 	x.Nodes = slices.DeleteFunc(x.Nodes, func(n filter.Node) bool { return !wanted[n.Name] })
 	return t.filter.EncodeExchange(x)
 }
 
 // cacheList caches the nodes that memberlist just encoded. Below largeClusterSize it clears the
 // cache instead.
-func (t *transport) keepList(nodes []filter.Node) {
-	if len(nodes) < crowd {
-		t.written.Store(nil)
+func (t *transport) cacheList(nodes []filter.Node) {
+	if len(nodes) < largeClusterSize {
+		t.cachedList.Store(nil)
 		return
 	}
-	list := &writtenList{make(map[string]filter.Node, len(nodes)), time.Now().Add(time.Duration(len(nodes)) * reuseEach)}
+	list := &cachedMemberList{make(map[string]filter.Node, len(nodes)), time.Now().Add(time.Duration(len(nodes)) * cacheTimePerNode)}
 	for _, n := range nodes {
 		list.nodes[n.Name] = n
 	}
-	t.written.Store(list)
+	t.cachedList.Store(list)
 }
 
 // replyFromCache handles a stream message from reader without involving memberlist, and returns the
 // reply. It returns nil if memberlist has to handle the message.
-func (t *transport) answerFromList(message []byte, reader Meta) []byte {
-	list := t.written.Load()
+func (t *transport) replyFromCache(message []byte, reader Meta) []byte {
+	list := t.cachedList.Load()
 	if list == nil || time.Now().After(list.until) || reader.Instance.IsZero() {
 		return nil
 	}
@@ -79,7 +79,7 @@ func (t *transport) answerFromList(message []byte, reader Meta) []byte {
 	}
 	request, ok := t.filter.DecodeExchange(message)
 	// Each node may become a packet, and a long list could overflow memberlist's queue.
-	if !ok || len(request.Nodes) >= crowd {
+	if !ok || len(request.Nodes) >= largeClusterSize {
 		return nil
 	}
 	self := t.members.greeting()
@@ -105,7 +105,7 @@ func (t *transport) merge(n filter.Node, self string) {
 
 // excerpt returns the nodes in list that reader needs. It returns nil if reader needs the full
 // list, or if the entries it needs are stale.
-func (t *table) excerpt(list *writtenList, reader Meta) (nodes []filter.Node) {
+func (t *table) excerpt(list *cachedMemberList, reader Meta) (nodes []filter.Node) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	own := t.rows[reader.Instance.String()]
@@ -130,7 +130,7 @@ func (t *table) excerpt(list *writtenList, reader Meta) (nodes []filter.Node) {
 }
 
 // isCurrent reports whether l shows the process as alive, with exactly the metadata m.
-func (l *writtenList) isCurrent(m Meta) bool {
+func (l *cachedMemberList) isCurrent(m Meta) bool {
 	entry, isWritten := l.nodes[m.Instance.String()]
 	if !isWritten || entry.State != memberlist.StateAlive {
 		return false

@@ -32,23 +32,23 @@ func TestVirtualHubOfACrowdReusesItsList(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			virtualtime.Test(t, func(t *testing.T) {
 				const moment = 5 * time.Millisecond // enough for an exchange, but not for gossip
-				w := newWorld(t, crowd+3)
+				w := newWorld(t, largeClusterSize+3)
 				cluster := wire.NewUUID()
 				defer w.end()
-				for i := range crowd + 1 {
+				for i := range largeClusterSize + 1 {
 					w.startIn(cluster, i, keys)
 					time.Sleep(time.Millisecond)
 				}
 				time.Sleep(moment)
 				hub := w.procs[0]
-				written := hub.tr.written.Load()
+				written := hub.tr.cachedList.Load()
 
-				client := w.startIn(cluster, crowd+1, keys)
+				client := w.startIn(cluster, largeClusterSize+1, keys)
 				time.Sleep(moment)
-				if written == nil || hub.tr.written.Load() != written {
+				if written == nil || hub.tr.cachedList.Load() != written {
 					t.Error("memberlist has written its list again")
 				}
-				if !client.lists(hub.members.selfMeta()) || client.Size() < crowd {
+				if !client.lists(hub.members.selfMeta()) || client.Size() < largeClusterSize {
 					t.Errorf("the client lists %s, of %d", see(client.Gossip), client.Size())
 				}
 				if hub.members.metaOf(client.node) != client.members.selfMeta() {
@@ -72,14 +72,14 @@ func TestVirtualHubOfACrowdReusesItsList(t *testing.T) {
 				leads.Leader = true
 				hub.Update(leads)
 				hub.Members() // caches the list
-				client = w.startIn(cluster, crowd+2, keys)
+				client = w.startIn(cluster, largeClusterSize+2, keys)
 				time.Sleep(moment)
 				if !client.lists(leads) {
 					t.Error("the client has got an old entry of the hub")
 				}
-				time.Sleep(crowdDelay)
+				time.Sleep(clientBatchDelay)
 				if !hub.lists(client.members.selfMeta()) {
-					t.Errorf("the hub does not list the client after %s", crowdDelay)
+					t.Errorf("the hub does not list the client after %s", clientBatchDelay)
 				}
 			})
 		})
@@ -87,12 +87,12 @@ func TestVirtualHubOfACrowdReusesItsList(t *testing.T) {
 }
 
 // hubOfCrowd returns the table of a voter, its clients, and the list that it has written of them.
-func hubOfCrowd() (hub *table, clients []Meta, list *writtenList) {
+func hubOfCrowd() (hub *table, clients []Meta, list *cachedMemberList) {
 	self := meta("hub")
 	self.Voter = true
 	hub = newTable(self, nil)
-	clients = addClients(hub, "early", crowd, Alive)
-	list = &writtenList{nodes: map[string]filter.Node{}}
+	clients = addClients(hub, "early", largeClusterSize, Alive)
+	list = &cachedMemberList{nodes: map[string]filter.Node{}}
 	for _, m := range append(clients, self) {
 		list.nodes[m.Instance.String()] = filter.Node{Name: m.Instance.String(), Meta: m.encode()}
 	}
@@ -111,7 +111,7 @@ func addClients(hub *table, prefix string, n int, s State) (clients []Meta) {
 func TestExcerptHasEnoughOtherClients(t *testing.T) {
 	for _, late := range []State{Alive, Left} {
 		hub, _, list := hubOfCrowd()
-		addClients(hub, "late", 3*crowd, late)
+		addClients(hub, "late", 3*largeClusterSize, late)
 		short := 0
 		for range 1000 {
 			if len(hub.excerpt(list, meta("reader"))) != 1+maxOthers {

@@ -87,12 +87,12 @@ type Gossip struct {
 
 	slowLookups bool // used only by lookUpSeeds
 
-	changed       chan struct{} // cap 1: returned by Changed
-	update        chan struct{} // cap 1: our own metadata changed
-	recheck       chan struct{} // cap 1: reevaluate whether peers are missing
-	rediscover    chan struct{} // cap 1: Rediscover was called
-	gaveUpCluster chan struct{} // cap 1: this process abandoned a formed cluster
-	share         chan struct{} // cap 1: the member list changed; see shareChanges
+	changed          chan struct{} // cap 1: returned by Changed
+	update           chan struct{} // cap 1: our own metadata changed
+	recheck          chan struct{} // cap 1: reevaluate whether peers are missing
+	rediscover       chan struct{} // cap 1: Rediscover was called
+	abandonedCluster chan struct{} // cap 1: this process abandoned a formed cluster
+	share            chan struct{} // cap 1: the member list changed; see shareChanges
 
 	ctx    context.Context // cancelled by Close
 	cancel context.CancelFunc
@@ -134,7 +134,7 @@ func Start(cfg Config) (*Gossip, error) {
 	g := &Gossip{
 		cfg: cfg, log: cfg.Logger, node: cfg.Self.Instance.String(),
 		changed: make(chan struct{}, 1), update: make(chan struct{}, 1), recheck: make(chan struct{}, 1), rediscover: make(chan struct{}, 1),
-		share: make(chan struct{}, 1), gaveUpCluster: make(chan struct{}, 1),
+		share: make(chan struct{}, 1), abandonedCluster: make(chan struct{}, 1),
 		mlMu: make(chanMutex, 1), idle: idleSleep{wake: make(chan struct{}, 1)},
 	}
 	g.members.init(cfg.Self, cfg.Logger)
@@ -173,7 +173,7 @@ const (
 
 	// updateDelay is the wait after each metadata broadcast, which coalesces a burst of changes into
 	// one. It adds little latency, because memberlist only sends once per gossipInterval anyway.
-	updatePause = gossipInterval / 10
+	updateDelay = gossipInterval / 10
 
 	awarenessMax = 4 // maximum factor by which memberlist stretches probeInterval when it's slow
 )
@@ -202,7 +202,7 @@ func (g *Gossip) settings() *memberlist.Config {
 	c.DisableTcpPingsForNode = func(node string) bool { // called exactly when a direct probe fails
 		defer g.cfg.Spawner.Catch(nil)
 		g.members.missed(node)
-		g.idle.noteActivity()
+		g.idle.markActive()
 		return false
 	}
 	g.mlLog = &logWriter{spawner: g.cfg.Spawner, to: g.log}
@@ -238,7 +238,7 @@ func (g *Gossip) Update(m Meta) {
 	was := g.members.selfMeta()
 	if g.members.setSelf(m) {
 		if was.Open && !m.Open {
-			base.Wake(g.gaveUpCluster)
+			base.Wake(g.abandonedCluster)
 		}
 		base.Wake(g.update)
 		base.Wake(g.recheck)
@@ -253,19 +253,19 @@ func (g *Gossip) Update(m Meta) {
 func (g *Gossip) updater() {
 	again := time.NewTimer(base.Idle)
 	defer again.Stop()
-	repeats := len(repeatDelays) // rebroadcasts of the last change so far
+	repeats := len(rebroadcastDelays) // rebroadcasts of the last change so far
 	cluster := g.cfg.Self.Cluster
 	told := g.cfg.Self
 	// Peers may also miss the initial announcement, so in a small cluster we rebroadcast that too.
-	joined := time.After(repeatDelays[0])
+	joined := time.After(rebroadcastDelays[0])
 	for {
 		select {
 		case <-joined:
-			if g.members.firstRepeat() > 0 {
+			if g.members.firstRebroadcast() > 0 {
 				continue
 			}
 		case <-g.update:
-			repeats = g.members.firstRepeat()
+			repeats = g.members.firstRebroadcast()
 			joined = nil
 		case <-again.C:
 			repeats++
@@ -278,16 +278,16 @@ func (g *Gossip) updater() {
 			// UpdateNode blocks until the last copy is sent. We don't need to wait for that, so pass the
 			// shortest possible timeout.
 			_ = g.ml.UpdateNode(time.Nanosecond)
-			g.idle.noteActivity()
+			g.idle.markActive()
 		}
 		g.mlMu.unlock()
 		switch hasJoined := self.Open && !told.Open; {
-		case hasJoined && g.Size() < crowd:
+		case hasJoined && g.Size() < largeClusterSize:
 			// memberlist just queued a broadcast for every member it discovered, and it sends the longest
 			// first. Send enough pings to carry them all, so that ours is included.
-			g.tellLeader(1 + len(g.Members())/broadcastsPerPing)
+			g.notifyLeader(1 + len(g.Members())/broadcastsPerPing)
 		case self != told, repeats == 1:
-			g.tellLeader(1)
+			g.notifyLeader(1)
 		}
 		told = self
 		hasGivenUpCluster := self.Cluster.IsZero() && !cluster.IsZero()
@@ -295,11 +295,11 @@ func (g *Gossip) updater() {
 			g.syncWithFounders()
 		}
 		cluster = self.Cluster
-		if repeats < len(repeatDelays) {
-			again.Reset(repeatDelays[repeats])
+		if repeats < len(rebroadcastDelays) {
+			again.Reset(rebroadcastDelays[repeats])
 		}
 		select {
-		case <-time.After(updatePause):
+		case <-time.After(updateDelay):
 		case <-g.ctx.Done():
 			return
 		}
@@ -312,7 +312,7 @@ const broadcastsPerPing = 6
 // notifyLeader pings the leader directly, so that memberlist piggybacks its queued broadcasts on
 // the pings. The leader doesn't consider a new process ready until it has seen the process's
 // metadata, and ordinary gossip would take several rounds to deliver it.
-func (g *Gossip) tellLeader(pings int) {
+func (g *Gossip) notifyLeader(pings int) {
 	node, addr, ok := g.members.leader()
 	if !ok {
 		return
@@ -328,7 +328,7 @@ func (g *Gossip) tellLeader(pings int) {
 // uses only the last one, for two reasons. Each of its processes forwards a change at least eight
 // times, so only an unreachable process misses every copy. And when many processes join
 // simultaneously, their rebroadcasts would fill every packet.
-var repeatDelays = [...]time.Duration{4 * gossipInterval, 10 * gossipInterval, 30 * gossipInterval}
+var rebroadcastDelays = [...]time.Duration{4 * gossipInterval, 10 * gossipInterval, 30 * gossipInterval}
 
 // Leave announces that this process is leaving, so that peers list it as Left rather than Failed.
 // It usually takes a few hundred milliseconds, and never longer than timeout or maxLeave. The
@@ -383,7 +383,7 @@ func (t chanMutex) unlock() { <-t }
 
 // isLagging reports whether scheduling lag is too high for this process to read a probe's ack
 // before the probe times out.
-func (cfg *Config) isLate() bool {
+func (cfg *Config) isLagging() bool {
 	const hops = 8 // messages to wait for in a probe over a stream
 	return cfg.Lag.Extension(hops) > probeTimeout
 }

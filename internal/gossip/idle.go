@@ -27,7 +27,7 @@ type idleSleep struct {
 }
 
 // markActive wakes the gossip goroutine and keeps it awake for one probeInterval.
-func (s *idleSleep) noteActivity() {
+func (s *idleSleep) markActive() {
 	now := time.Now()
 	s.lastActivity.Store(&now)
 	base.Wake(s.wake)

@@ -72,15 +72,15 @@ func (b *seedTable) learn(seeds, old []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !slices.Equal(seeds, b.learned) {
-		b.current = b.note(b.current[:0], seeds)
+		b.current = b.appendAddrs(b.current[:0], seeds)
 		b.learned = slices.Clone(seeds)
 	}
-	b.old = b.note(b.old[:0], old)
+	b.old = b.appendAddrs(b.old[:0], old)
 }
 
 // appendAddrs records addrs as known and appends them to list, skipping this process's own
 // addresses. b.mu must be held.
-func (b *seedTable) note(list []netip.AddrPort, addrs []string) []netip.AddrPort {
+func (b *seedTable) appendAddrs(list []netip.AddrPort, addrs []string) []netip.AddrPort {
 	for _, s := range addrs[:min(len(addrs), maxSeeds)] {
 		ap, err := netip.ParseAddrPort(s)
 		if err != nil {
@@ -135,7 +135,7 @@ func (b *seedTable) pick(from []netip.AddrPort, n int, old bool, skip map[netip.
 }
 
 // finish records the outcome of an attempt to reach ap.
-func (b *seedTable) end(ap netip.AddrPort, answered bool) {
+func (b *seedTable) finish(ap netip.AddrPort, answered bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.inFlight, ap)
@@ -178,7 +178,7 @@ func (g *Gossip) joiner() {
 		g.lookUpSeeds()
 		enough := g.members.hasEnoughPeers()
 		n := minAttempts
-		if !enough && !g.cfg.isLate() {
+		if !enough && !g.cfg.isLagging() {
 			n = min(n+int(time.Since(since)/rampInterval), maxAttempts)
 		}
 		living := g.members.livingAt()
@@ -225,7 +225,7 @@ func (g *Gossip) lookUpSeeds() {
 	}
 	stopping := g.ctx.Err() != nil || g.cfg.Spawner.Err() != nil
 	if err != nil && !stopping {
-		if g.members.repeats.Due(time.Now(), "seeds") {
+		if g.members.repeats.Allow(time.Now(), "seeds") {
 			g.log.Warn("some names in Peers cannot be resolved: a running cluster is unaffected, but a new one may be delayed; "+
 				"if this persists, correct the name or fix DNS", "error", err)
 		}
@@ -243,7 +243,7 @@ func (g *Gossip) lookUpSeeds() {
 func (g *Gossip) attempt(ap netip.AddrPort) {
 	for more := true; more; ap, more = g.seeds.beginUntried() {
 		_, err := g.ml.Join([]string{ap.String()})
-		g.seeds.end(ap, err == nil)
+		g.seeds.finish(ap, err == nil)
 		if err == nil {
 			base.Wake(g.changed)
 			return
@@ -253,7 +253,7 @@ func (g *Gossip) attempt(ap netip.AddrPort) {
 		case <-g.ctx.Done():
 			return
 		}
-		if g.members.hasEnoughPeers() || g.cfg.isLate() {
+		if g.members.hasEnoughPeers() || g.cfg.isLagging() {
 			return
 		}
 	}
@@ -291,7 +291,7 @@ func (g *Gossip) pause(d, soon time.Duration) pauseResult {
 			if soon > 0 && !g.members.hasEnoughPeers() {
 				return pauseElapsed
 			}
-		case <-g.gaveUpCluster:
+		case <-g.abandonedCluster:
 			return pauseElapsed
 		case <-g.rediscover:
 			if soon > 0 && end != pauseShortened {

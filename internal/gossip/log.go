@@ -23,7 +23,7 @@ type logWriter struct {
 	mu       sync.Mutex // guards the fields below
 	failures int        // UDP-only probe failures, each within udpFailureGap of the last
 	failedAt time.Time
-	udp      base.Repeats
+	udp      base.LogLimiter
 }
 
 // udpBlocked appears in the line that memberlist logs when a probe fails over UDP but succeeds over
@@ -67,7 +67,7 @@ func (w *logWriter) countUDPFailure() bool {
 	if w.failures < udpFailures {
 		return false
 	}
-	return w.udp.Due(now)
+	return w.udp.Allow(now)
 }
 
 // inputKind is how a gossip message arrived. Its value appears in log messages.
@@ -96,7 +96,7 @@ func (t *transport) reject(what inputKind, from net.Addr, err error) {
 	if t.rejected != nil {
 		t.rejected(addr, why.Code(), "its gossip "+why.String())
 	}
-	if t.repeats.Due(time.Now(), host+" "+why.Code()) {
+	if t.repeats.Allow(time.Now(), host+" "+why.Code()) {
 		t.log.Warn(fmt.Sprintf("peer rejected: a gossip %s from %s %s", what, addr, why), "addr", addr)
 	}
 }

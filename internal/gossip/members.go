@@ -70,7 +70,7 @@ var (
 // own lock, so table must never call memberlist.
 type table struct {
 	log     *slog.Logger
-	repeats base.KeyedRepeats
+	repeats base.KeyedLogLimiter
 	stored  wire.UUID // Config.Stored
 	probes  probeCounts
 
@@ -84,7 +84,7 @@ type table struct {
 	living         int                         // rows that are Alive
 	superseded     int                         // Alive rows whose process has since restarted
 	servers        int                         // other Alive rows for which isServer is true
-	givenUp        wire.UUID                   // the cluster this process last abandoned
+	abandoned      wire.UUID                   // the cluster this process last abandoned
 	reportedSize   int                         // fleet size as reported by peers
 	foreign        map[wire.UUID]foreignMember // by instance
 	foreignCluster wire.UUID                   // the cluster of the latest foreign member
@@ -195,12 +195,12 @@ func parseNode(n *memberlist.Node) (Meta, error) {
 
 // recordIfForeignNode is like recordIfForeign, but takes a memberlist node. It also logs the
 // foreign cluster if it persists.
-func (t *table) noteIfForeignNode(n *memberlist.Node) bool {
+func (t *table) recordIfForeignNode(n *memberlist.Node) bool {
 	m, err := parseNode(n)
 	if err != nil {
 		return false
 	}
-	foreign := t.noteIfForeign(n.Name, m)
+	foreign := t.recordIfForeign(n.Name, m)
 	if foreign {
 		t.warnOfForeign(m)
 	}
@@ -208,7 +208,7 @@ func (t *table) noteIfForeignNode(n *memberlist.Node) bool {
 }
 
 // recordIfForeign records m if it belongs to another formed cluster, and reports whether it did.
-func (t *table) noteIfForeign(node string, m Meta) bool {
+func (t *table) recordIfForeign(node string, m Meta) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	foreign := t.isForeign(m) && !t.forged(node)
@@ -222,7 +222,7 @@ func (t *table) noteIfForeign(node string, m Meta) bool {
 func (t *table) admit(n *memberlist.Node) error {
 	m, err := parseNode(n)
 	if err != nil {
-		if t.repeats.Due(time.Now(), "malformed") {
+		if t.repeats.Allow(time.Now(), "malformed") {
 			t.log.Warn("peer rejected: its gossip cannot be read; "+
 				"check that it runs a compatible release of distlock, or block it from this port", "addr", n.Address(), "error", err)
 		}
@@ -233,7 +233,7 @@ func (t *table) admit(n *memberlist.Node) error {
 	case errors.Is(err, errForeign):
 		t.warnOfForeign(m)
 	case errors.Is(err, errFull):
-		if t.repeats.Due(time.Now(), "full") {
+		if t.repeats.Allow(time.Now(), "full") {
 			t.log.Warn("peer rejected: the cluster has too many members; stop any processes that don't need locks",
 				"member", m.Name, "addr", m.Addr)
 		}
@@ -294,7 +294,7 @@ func (t *table) put(n *memberlist.Node, s State) bool {
 	if s == Failed && m.Leaving {
 		s = Left
 	}
-	canWait := t.isInCrowd(r.Meta) && t.isInCrowd(m)
+	canWait := t.isBatchedClient(r.Meta) && t.isBatchedClient(m)
 	t.count(r, -1)
 	if wasAlive := r.State == Alive; wasAlive != (s == Alive) {
 		r.Since = now
@@ -315,7 +315,7 @@ func (t *table) put(n *memberlist.Node, s State) bool {
 	}
 	if !canWait {
 		t.listed = nil
-	} else if due := now.Add(crowdDelay); due.Before(t.listedUntil) {
+	} else if due := now.Add(clientBatchDelay); due.Before(t.listedUntil) {
 		t.listedUntil = due
 	}
 	if t.rows[n.Name] == nil {
@@ -426,11 +426,11 @@ func (g *Gossip) NoteDisplaced(server wire.UUID, addr string) {
 }
 
 // firstRebroadcast returns the index in rebroadcastDelays at which to start after a change.
-func (t *table) firstRepeat() int {
+func (t *table) firstRebroadcast() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.size() >= crowd {
-		return len(repeatDelays) - 1
+	if t.size() >= largeClusterSize {
+		return len(rebroadcastDelays) - 1
 	}
 	return 0
 }
@@ -486,7 +486,7 @@ func (t *table) warnOfForeign(m Meta) {
 	if !lasts {
 		return
 	}
-	if t.repeats.Due(time.Now(), "foreign") {
+	if t.repeats.Allow(time.Now(), "foreign") {
 		t.log.Error("two clusters of one group: a lock can have two holders; one cluster dissolves once the leaders can reach each other; "+
 			"if the other cluster has no leader, stop its processes and move their DataDirs aside",
 			"member", m.Name, "addr", m.Addr)

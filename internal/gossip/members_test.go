@@ -135,17 +135,17 @@ func TestTheLivingAreBounded(t *testing.T) {
 }
 
 func TestACrowdRepeatsLess(t *testing.T) {
-	const few = crowd - 1
+	const few = largeClusterSize - 1
 	voter := meta("me")
 	voter.Voter = true // so it lists all others
 	tab := newTable(voter, nil)
 	for i := range few {
-		if got := tab.firstRepeat(); got != 0 {
+		if got := tab.firstRebroadcast(); got != 0 {
 			t.Fatalf("among %d others the first repetition is number %d", i, got)
 		}
 		_ = tab.note(meta(fmt.Sprint(i)), Alive)
 	}
-	if got := tab.firstRepeat(); got != len(repeatDelays)-1 {
+	if got := tab.firstRebroadcast(); got != len(rebroadcastDelays)-1 {
 		t.Errorf("among %d others the first repetition is number %d", few, got)
 	}
 }
@@ -202,7 +202,7 @@ func TestForeignNeedsTwoOpenClusters(t *testing.T) {
 			if err := tab.note(b, Alive); (err == nil) != c.letIn {
 				t.Errorf("admitted with %v", err)
 			}
-			if foreign := tab.noteIfForeignNode(node(b)); foreign == c.letIn {
+			if foreign := tab.recordIfForeignNode(node(b)); foreign == c.letIn {
 				t.Errorf("foreign: %v", foreign)
 			}
 			if got := len(tab.listForeign()); (got == 0) != c.letIn {
@@ -271,7 +271,7 @@ func TestForgedMetadataDoesNotHideAMember(t *testing.T) {
 	if err := tab.note(lie, Alive); !errors.Is(err, errForged) {
 		t.Errorf("admitted with %v", err)
 	}
-	if tab.noteIfForeignNode(node(lie)) {
+	if tab.recordIfForeignNode(node(lie)) {
 		t.Error("the peer's member list is rejected")
 	}
 	if names(tab.list()) != "b alive, me alive" || len(tab.listForeign()) != 0 {
@@ -339,7 +339,7 @@ func TestMalformedNodesAreIgnored(t *testing.T) {
 			if tab.admit(n) == nil {
 				t.Errorf("%s: the peer is admitted", name)
 			}
-			if tab.put(n, Alive) || tab.noteIfForeignNode(n) {
+			if tab.put(n, Alive) || tab.recordIfForeignNode(n) {
 				t.Errorf("%s: noted", name)
 			}
 		}

@@ -33,7 +33,7 @@ const packetsWaiting = 512
 
 // readErrorBackoff keeps a socket with persistent read errors from spinning a CPU. It is short
 // because probe acks aren't read during the backoff.
-const readErrorPause = 20 * time.Millisecond
+const readErrorBackoff = 20 * time.Millisecond
 
 // udpCarrier carries packets over a UDP socket. Socket writes can block, so they happen on a
 // separate goroutine.
@@ -89,7 +89,7 @@ func (c *udpCarrier) receive() (packet, bool) {
 			return packet{c.buf[:n], from}, true
 		}
 		select { // the error is temporary; for example, Windows reports an undeliverable packet here
-		case <-time.After(readErrorPause):
+		case <-time.After(readErrorBackoff):
 		case <-c.ctx.Done():
 			return packet{}, false
 		}

@@ -27,14 +27,15 @@ const (
 // the whole list, so hubs publish client changes in batches. Only changes to servers are published
 // immediately.
 const (
-	crowd      = 64                     // processes
-	crowdDelay = 500 * time.Millisecond // batches many changes, yet adds little to gossip latency
+	largeClusterSize = 64 // processes
+	// batches many changes, yet adds little to gossip latency
+	clientBatchDelay = 500 * time.Millisecond
 )
 
 // isBatchedClient reports whether changes to m are batched, which is the case if m is a client and
 // this process is a server in a large cluster. t.mu must be held.
-func (t *table) isInCrowd(m Meta) bool {
-	isHubOfCrowd := t.self.Open && t.self.inRaft() && t.living >= crowd
+func (t *table) isBatchedClient(m Meta) bool {
+	isHubOfCrowd := t.self.Open && t.self.inRaft() && t.living >= largeClusterSize
 	return isHubOfCrowd && !m.inRaft()
 }
 
@@ -46,7 +47,7 @@ func (m Meta) inRaft() bool { return m.Voter || m.Standby || m.Leader }
 // them as alive for a few more seconds. If we treated them as servers, the next cluster's founders
 // wouldn't be hubs during that time, and might not find each other. t.mu must be held.
 func (t *table) isServer(m Meta) bool {
-	return m.inRaft() && (m.Cluster != t.givenUp || t.givenUp.IsZero())
+	return m.inRaft() && (m.Cluster != t.abandoned || t.abandoned.IsZero())
 }
 
 // switchCluster records that this process now belongs to the cluster next. t.mu must be held.
@@ -55,9 +56,9 @@ func (t *table) switchCluster(next wire.UUID) {
 	case next == t.self.Cluster:
 		return
 	case !t.self.Cluster.IsZero():
-		t.givenUp = t.self.Cluster
-	case next == t.givenUp:
-		t.givenUp = wire.UUID{}
+		t.abandoned = t.self.Cluster
+	case next == t.abandoned:
+		t.abandoned = wire.UUID{}
 	}
 	t.servers = 0
 	for _, r := range t.rows {
@@ -139,7 +140,7 @@ func (t *table) greeted(g greeting) {
 
 // recordAckSize records the fleet size from a probe ack, but only if node is a hub. Otherwise
 // clients could keep passing a stale size back and forth.
-func (t *table) answeredWithSize(node string, size int) {
+func (t *table) recordAckSize(node string, size int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if r := t.rows[node]; r != nil && t.isHub(r.Meta) {
@@ -250,7 +251,7 @@ func (t *table) neededBy(reader Meta) (rows []*row) {
 // candidatesFor returns a superset of the rows that neededBy is looking for. In a large cluster, it
 // avoids scanning every row where possible. t.mu must be held.
 func (t *table) candidatesFor(reader Meta) []*row {
-	if t.living < crowd || !t.hasServers() {
+	if t.living < largeClusterSize || !t.hasServers() {
 		return t.sorted
 	}
 	rows := append(slices.Collect(maps.Keys(t.inRaft)), t.instances(reader.Name)...)
@@ -310,7 +311,7 @@ func (g *Gossip) shareChanges() {
 			return
 		}
 		select {
-		case <-time.After(jitter(g.members.sharePause() + g.cfg.Lag.Extension(shareHops))):
+		case <-time.After(jitter(g.members.shareDelay() + g.cfg.Lag.Extension(shareHops))):
 		case <-g.ctx.Done():
 			return
 		}
@@ -327,7 +328,7 @@ func (g *Gossip) shareChanges() {
 	}
 }
 
-func (t *table) sharePause() time.Duration {
+func (t *table) shareDelay() time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	least := shareAfter

@@ -52,8 +52,8 @@ func TestClientTakesTheSizeOnlyFromTheAnswerOfAHub(t *testing.T) {
 	hub.Voter = true
 	tab.put(node(hub), Alive)
 	tab.put(node(other), Alive)
-	tab.answeredWithSize(hub.Instance.String(), 300)
-	tab.answeredWithSize(other.Instance.String(), 900)
+	tab.recordAckSize(hub.Instance.String(), 300)
+	tab.recordAckSize(other.Instance.String(), 900)
 	if got := tab.size(); got != 300 {
 		t.Errorf("the size is %d, want 300", got)
 	}

@@ -35,9 +35,9 @@ var errClosed = errors.New("gossip is closed")
 // every method returns immediately. The methods that memberlist calls recover from their own
 // panics.
 type transport struct {
-	spawner  *base.Spawner
-	isLate   func() bool
-	rejected func(addr, reason, text string) // Config.Rejected; may be nil
+	spawner   *base.Spawner
+	isLagging func() bool
+	rejected  func(addr, reason, text string) // Config.Rejected; may be nil
 
 	packets   packetCarrier
 	dial      func(ctx context.Context, addr string) (net.Conn, error)
@@ -47,15 +47,15 @@ type transport struct {
 	members   *table
 	log       *slog.Logger
 
-	ctx     context.Context // cancelled by Shutdown
-	cancel  context.CancelFunc
-	in      chan *memberlist.Packet // unbuffered; never closed, or memberlist would read nil
-	streams chan net.Conn
-	pings   pings
-	written atomic.Pointer[writtenList] // nil except in a large cluster
-	repeats base.KeyedRepeats           // rate-limits warnings, by host and reason
-	wg      base.WaitGroup              // tracks read and acceptLoop
-	once    sync.Once
+	ctx        context.Context // cancelled by Shutdown
+	cancel     context.CancelFunc
+	in         chan *memberlist.Packet // unbuffered; never closed, or memberlist would read nil
+	streams    chan net.Conn
+	pings      pings
+	cachedList atomic.Pointer[cachedMemberList] // nil except in a large cluster
+	repeats    base.KeyedLogLimiter             // rate-limits warnings, by host and reason
+	wg         base.WaitGroup                   // tracks read and acceptLoop
+	once       sync.Once
 
 	mu       sync.Mutex // guards conns, accepted and closed
 	conns    map[*stream]struct{}
@@ -67,7 +67,7 @@ var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
 func newTransport(cfg Config, f *filter.Filter, advertise netip.AddrPort, members *table, log *slog.Logger) *transport {
 	t := &transport{
-		isLate: cfg.isLate, dial: cfg.Dial, accept: cfg.Accept, advertise: advertise, members: members, log: log,
+		isLagging: cfg.isLagging, dial: cfg.Dial, accept: cfg.Accept, advertise: advertise, members: members, log: log,
 		spawner: cfg.Spawner, filter: f, rejected: cfg.Rejected,
 		in:      make(chan *memberlist.Packet),
 		streams: make(chan net.Conn),
@@ -108,7 +108,7 @@ func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (_ time.Time,
 		return time.Time{}, fmt.Errorf("gossip: %q is not a valid IP:port", a.Addr)
 	}
 	plain := t.filter.Plaintext(b)
-	if !t.pings.note(plain) {
+	if !t.pings.tryRecord(plain) {
 		return time.Time{}, errClosed
 	}
 	if t.shouldFakeAck() {
@@ -220,7 +220,7 @@ func (t *transport) Shutdown() error {
 		}
 		t.packets.close()
 		t.wg.Wait() // must come first, because an incoming packet can start another probe
-		t.answerPings()
+		t.ackPendingPings()
 	})
 	return nil
 }
@@ -228,7 +228,7 @@ func (t *transport) Shutdown() error {
 // ackPendingPings completes memberlist's outstanding probes by faking their acks. Every ack takes
 // effect, because t.in is unbuffered and memberlist handles a packet it has received before it
 // checks for shutdown.
-func (t *transport) answerPings() {
+func (t *transport) ackPendingPings() {
 	// Use a timeout, because nothing reads t.in if memberlist failed to start.
 	limit := time.NewTimer(base.PollInterval)
 	defer limit.Stop()
@@ -274,7 +274,7 @@ func (s *stream) Read(p []byte) (_ int, err error) {
 		if err := s.receive(); err != nil {
 			return 0, err
 		}
-		s.answerFromList()
+		s.replyFromCache()
 	}
 	if len(s.unread) == 0 {
 		return 0, io.EOF
@@ -291,7 +291,7 @@ func (s *stream) receive() error {
 	if err == nil {
 		if s.node != "" {
 			s.t.members.heard(s.node)
-			s.t.filter.Answered(s.node)
+			s.t.filter.RecordReply(s.node)
 		}
 		return nil
 	}
@@ -303,11 +303,11 @@ func (s *stream) receive() error {
 
 // replyFromCache replies to an incoming exchange from the cached member list, if possible.
 // memberlist then sees an empty stream.
-func (s *stream) answerFromList() {
+func (s *stream) replyFromCache() {
 	if !s.accepted {
 		return
 	}
-	if reply := s.t.answerFromList(s.unread, s.peer()); reply != nil {
+	if reply := s.t.replyFromCache(s.unread, s.peer()); reply != nil {
 		s.unread = nil
 		_, _ = s.Conn.Write(s.t.filter.SealStream(reply)) // on failure, the peer retries
 	}
@@ -367,7 +367,7 @@ const maxPingWait = probeInterval * awarenessMax
 
 // tryRecord records the outgoing plaintext packet b if it is a probe. It reports whether b may be
 // sent, which is true until take is called.
-func (p *pings) note(b []byte) bool {
+func (p *pings) tryRecord(b []byte) bool {
 	seq, ok := filter.PingSeq(b)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -397,13 +397,13 @@ func (p *pings) take() []uint32 {
 }
 
 // A lagging process waits for the real ack to only one in laggingProbeRatio probes.
-const lateProbes = 8
+const laggingProbeRatio = 8
 
 // shouldFakeAck reports whether the transport should ack the next probe itself. It does so for most
 // probes while this process is lagging, because we can't extend memberlist's timeouts to allow for
 // the lag. Each missed probe costs a handshake and a suspicion, which would slow every process on a
 // busy machine even more. The remaining probes still detect a dead process eventually.
-func (t *transport) shouldFakeAck() bool { return t.isLate() && rand.IntN(lateProbes) != 0 }
+func (t *transport) shouldFakeAck() bool { return t.isLagging() && rand.IntN(laggingProbeRatio) != 0 }
 
 // fakeAck acks an outgoing packet locally if it is a probe.
 func (t *transport) fakeAck(packet []byte) {

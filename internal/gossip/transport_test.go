@@ -194,12 +194,12 @@ func TestOutstandingPingsAreBounded(t *testing.T) {
 	}
 	var p pings
 	for i := range uint32(1000) {
-		p.note(ping(i))
+		p.tryRecord(ping(i))
 	}
 	if got := p.take(); len(got) != len(p.recent) {
 		t.Errorf("%d probes are answered, want the last %d", len(got), len(p.recent))
 	}
-	if p.note(ping(1)) {
+	if p.tryRecord(ping(1)) {
 		t.Error("a probe is sent although it will get no answer")
 	}
 }

@@ -15,7 +15,7 @@ import "time"
 const (
 	// minOtherHeap is roughly the size of a busy replica's log. We reserve it from the start, so that
 	// traffic alone doesn't lower MaxState.
-	leastRest = 16 << 20
+	minOtherHeap = 16 << 20
 
 	// peakPeriod is the minimum time that we remember a peak in the other heap, so that locks don't
 	// take memory that a fluctuating application will soon need again. Go collects garbage at least
@@ -40,7 +40,7 @@ type Budget struct {
 	// the locks' peak usage over that window.
 	collections uint64
 	lastLocks   Locks // as passed to the last Update
-	mostLocks   Locks // maximum since the Update preceding the last collection
+	peakLocks   Locks // maximum since the Update preceding the last collection
 
 	peak, earlierPeak int64 // peak other heap, since periodBegan and in the previous period
 	periodBegan       time.Time
@@ -56,7 +56,7 @@ func NewBudget(l Limits, durable bool) *Budget {
 
 // Capacity returns the highest possible MaxState, which applies if the application uses little
 // memory.
-func (b *Budget) Capacity() int64 { return b.fitsBeside(0) }
+func (b *Budget) Capacity() int64 { return b.maxStateFor(0) }
 
 // headroom returns how many bytes remain available for new locks, however large the application
 // grows.
@@ -66,8 +66,8 @@ func (b *Budget) headroom() int64 { return max(b.maxLive/16, MinState) }
 // keeps its old locks while it loads the leader's snapshot, so there must be space for a second
 // copy. Without a DataDir, that copy is only about half the state's size, because the state then
 // includes in-memory snapshots.
-func (b *Budget) fitsBeside(rest int64) int64 {
-	free := b.maxLive - max(rest, leastRest)
+func (b *Budget) maxStateFor(rest int64) int64 {
+	free := b.maxLive - max(rest, minOtherHeap)
 	if b.durable {
 		return max(free/2, b.headroom())
 	}
@@ -77,17 +77,17 @@ func (b *Budget) fitsBeside(rest int64) int64 {
 // Update records a measurement and returns the new MaxState. Small changes are suppressed, because
 // each change is gossiped to every process.
 func (b *Budget) Update(now time.Time, h HeapSize, locks Locks) int64 {
-	b.mostLocks = greater(b.mostLocks, locks)
+	b.peakLocks = maxLocks(b.peakLocks, locks)
 	if h.Collections != b.collections {
-		if !b.mostLocks.Restoring {
-			b.noteRest(now, h.Live-b.mostLocks.Heap)
+		if !b.peakLocks.Restoring {
+			b.recordOtherHeap(now, h.Live-b.peakLocks.Heap)
 		}
 		b.collections = h.Collections
-		b.mostLocks = greater(b.lastLocks, locks)
+		b.peakLocks = maxLocks(b.lastLocks, locks)
 	}
 	b.lastLocks = locks
 
-	fits := b.fitsBeside(max(b.peak, b.earlierPeak))
+	fits := b.maxStateFor(max(b.peak, b.earlierPeak))
 	lowered := max(fits, locks.State+b.headroom())
 	switch {
 	case fits >= min(b.maxState+b.headroom(), b.Capacity()):
@@ -98,7 +98,7 @@ func (b *Budget) Update(now time.Time, h HeapSize, locks Locks) int64 {
 	return b.maxState
 }
 
-func (b *Budget) noteRest(now time.Time, rest int64) {
+func (b *Budget) recordOtherHeap(now time.Time, rest int64) {
 	if now.Sub(b.periodBegan) >= peakPeriod {
 		b.earlierPeak = b.peak
 		b.peak = 0
@@ -107,6 +107,6 @@ func (b *Budget) noteRest(now time.Time, rest int64) {
 	b.peak = max(b.peak, rest)
 }
 
-func greater(a, b Locks) Locks {
+func maxLocks(a, b Locks) Locks {
 	return Locks{State: max(a.State, b.State), Heap: max(a.Heap, b.Heap), Restoring: a.Restoring || b.Restoring}
 }

@@ -24,7 +24,7 @@ const (
 
 	// minGCInterval is the minimum time between collections. Without it, an application that
 	// immediately refills the heap would make every log entry wait for its own collection.
-	minPause = 25 * time.Millisecond
+	minGCInterval = 25 * time.Millisecond
 )
 
 // A Collector triggers garbage collections before Heap reaches the cgroup's limit. It is safe for
@@ -43,9 +43,9 @@ type Collector struct {
 }
 
 type collection struct {
-	throttleAt   int64            // Throttle blocks once HeapSize.Used reaches this
-	throttleEnds func() time.Time // returns maxThrottle after the time it was first called
-	done         chan struct{}
+	throttleAt       int64            // Throttle blocks once HeapSize.Used reaches this
+	throttleDeadline func() time.Time // returns maxThrottle after the time it was first called
+	done             chan struct{}
 }
 
 // Applies reports whether a process with this much lock memory should collect early.
@@ -66,7 +66,7 @@ func (c *Collector) Throttle() {
 	}
 	select {
 	case <-running.done:
-	case <-time.After(time.Until(running.throttleEnds())):
+	case <-time.After(time.Until(running.throttleDeadline())):
 	}
 }
 
@@ -81,12 +81,12 @@ func (c *Collector) startIfDue() (running *collection, used int64) {
 	h := c.Heap.Read()
 	live := max(h.Live-c.floating, 0)
 	room := c.Limits.Cgroup - live
-	mayStart := c.running == nil && time.Since(c.lastEnded) >= minPause
+	mayStart := c.running == nil && time.Since(c.lastEnded) >= minGCInterval
 	if mayStart && room > 0 && h.Used-live > room/4 {
 		c.running = &collection{
-			throttleAt:   live + room/2,
-			throttleEnds: sync.OnceValue(func() time.Time { return time.Now().Add(maxThrottle) }),
-			done:         make(chan struct{}),
+			throttleAt:       live + room/2,
+			throttleDeadline: sync.OnceValue(func() time.Time { return time.Now().Add(maxThrottle) }),
+			done:             make(chan struct{}),
 		}
 		c.Go(func() { c.collect(h) }) // exits when the collection finishes
 	}

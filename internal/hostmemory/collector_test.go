@@ -46,7 +46,7 @@ func TestWhenACollectionIsDue(t *testing.T) {
 			collector := Collector{Limits: Limits{Cgroup: 256}, Heap: heap, Go: spawn}
 			for range 2 {
 				collector.Throttle()
-				time.Sleep(minPause)
+				time.Sleep(minGCInterval)
 			}
 			if collections := heap.collections.Load(); (collections == 2) != c.want {
 				t.Errorf("%+v: %d collections", c, collections)

@@ -10,7 +10,7 @@ import (
 // minMillibytes is the threshold for disambiguating the suffix "m". It means megabytes in Docker
 // but thousandths of a byte in Kubernetes, which prints 0.1Gi as 107374182400m. No machine has this
 // many megabytes, and fewer millibytes than this would be below MinState.
-const leastMillibytes = 1e9
+const minMillibytes = 1e9
 
 // ParseSize converts a size such as 67108864, 6.7108864e+07, 64MiB, 64Mi, 64 MB or 1.5g to bytes.
 // As in Kubernetes, units containing an i are powers of 1024, and the others are powers of 1000.
@@ -25,7 +25,7 @@ func ParseSize(text string) (int64, error) {
 	if err != nil || !isKnown {
 		return 0, errors.New("it is not a size, such as 64MiB, 64MB or a number of bytes")
 	}
-	if suffix == "m" && number >= leastMillibytes {
+	if suffix == "m" && number >= minMillibytes {
 		unit = 1e-3
 	}
 	bytes := math.Ceil(number * unit) // round up, because 0 would select the default

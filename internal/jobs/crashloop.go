@@ -64,7 +64,7 @@ func (s store) backOffAfterTakeover(j *savedJob, now time.Time) {
 	if most > 0 {
 		j.takenOverAt = now
 		s.Logger.Warn("job delayed: its process died shortly before the previous cluster failed; "+
-			"look for a panic or an OOM kill, and pause the job if it is the cause", "key", s.key, "pause", deathPause(most))
+			"look for a panic or an OOM kill, and pause the job if it is the cause", "key", s.key, "pause", crashBackoff(most))
 	}
 }
 
@@ -73,7 +73,7 @@ func (s store) backOffAfterTakeover(j *savedJob, now time.Time) {
 func (j *savedJob) stateAfterDeaths(deaths int) state {
 	s := j.state()
 	s.Deaths = deaths
-	s.NotBefore = j.takenOverAt.Add(deathPause(deaths))
+	s.NotBefore = j.takenOverAt.Add(crashBackoff(deaths))
 	if j.Kind != Cron { // a cron job's results are saved separately
 		s.Failures = deaths
 		s.Last = unknownRun(time.Time{}, j.takenOverAt, crashLoopText)

@@ -39,8 +39,8 @@ type cron struct {
 
 	// peak is the last wall clock reading before the clock was set back, if it was. peakAt is the
 	// monotonic time of that reading. See readClock.
-	peak, peakAt time.Time
-	skipped      base.Repeats
+	peak, peakAt  time.Time
+	futureTickLog base.LogLimiter
 
 	registration registration // publishes this process's rank and schedule profile
 	passedState  uint64       // token of the last state entry that we left to its Successor
@@ -48,10 +48,10 @@ type cron struct {
 	comparison
 
 	// The scheduler lock, and what this call last read while holding it.
-	turn    Lock
-	control record
-	marked  []time.Time // the ticks that have a marker, in ascending order
-	last    time.Time   // the next tick is the first one after it
+	schedulerLock Lock
+	control       record
+	marked        []time.Time // the ticks that have a marker, in ascending order
+	last          time.Time   // the next tick is the first one after it
 }
 
 // Cron implements distlock.Cluster.RunCron.
@@ -66,11 +66,11 @@ func (r *Runner) Cron(ctx context.Context, key string, request session.Request, 
 	c.review = time.NewTicker(firstReview)
 	defer c.review.Stop()
 	err = r.untilLeaving(ctx, func(ctx context.Context) error {
-		defer c.registration.end(ctx)
+		defer c.registration.release(ctx)
 		for !r.cancelled(ctx) {
-			turn, err := c.awaitTurn(ctx)
+			turn, err := c.awaitSchedulerLock(ctx)
 			if err == nil {
-				err = r.runOnce(ctx, turn, c.useTurn)
+				err = r.runOnce(ctx, turn, c.runAsScheduler)
 			}
 			if err == nil {
 				err = c.requestLateRetry(ctx)
@@ -93,7 +93,7 @@ func (r *Runner) Cron(ctx context.Context, key string, request session.Request, 
 
 // awaitSchedulerLock blocks until it acquires the scheduler lock, keeping this call's registration
 // up to date while it waits.
-func (c *cron) awaitTurn(ctx context.Context) (Lock, error) {
+func (c *cron) awaitSchedulerLock(ctx context.Context) (Lock, error) {
 	if err := c.register(ctx); err != nil {
 		return nil, err
 	}
@@ -101,7 +101,7 @@ func (c *cron) awaitTurn(ctx context.Context) (Lock, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.lockWhile(ctx, c.prefix+turnPart, request, &c.registration.lock, c.review.C, func() (bool, error) {
+	return c.lockWhile(ctx, c.prefix+schedulerLockPart, request, &c.registration.lock, c.review.C, func() (bool, error) {
 		c.review.Reset(reviewInterval)
 		if err := c.register(ctx); err != nil {
 			return false, err
@@ -111,15 +111,15 @@ func (c *cron) awaitTurn(ctx context.Context) (Lock, error) {
 }
 
 // runAsScheduler handles one run while holding the scheduler lock. It is a runFunc.
-func (c *cron) useTurn(ctx context.Context, turn Lock) (time.Duration, error) {
+func (c *cron) runAsScheduler(ctx context.Context, turn Lock) (time.Duration, error) {
 	defer c.listener.close(ctx)
-	c.turn = turn
+	c.schedulerLock = turn
 	rec, err := c.readState(ctx)
-	if err != nil || c.leavesToHeir(rec.latest(c.part)) {
+	if err != nil || c.yieldsToSuccessor(rec.latest(c.part)) {
 		return 0, err
 	}
 	c.load(rec)
-	c.Heir = "" // we're handling the run, so later holders needn't pass it on
+	c.Successor = "" // we're handling the run, so later holders needn't pass it on
 	if err := c.compareWithPlanner(ctx, rec.latest(c.part).Owner); err != nil {
 		return 0, err
 	}
@@ -159,7 +159,7 @@ func (c *cron) handleNextRun(ctx context.Context) error {
 			break
 		}
 	}
-	if err := c.awaitRecovery(ctx); err != nil {
+	if err := c.awaitCrashBackoff(ctx); err != nil {
 		return err
 	}
 	// Check periodically while waiting for the key, because a v0.1.0 holder runs ticks without
@@ -256,15 +256,15 @@ func (c *cron) runDue(ctx context.Context, l Lock) error {
 		c.finish(errors.New(lostText))
 		c.complete(ctx, tick, marker)
 		c.listener.close(ctx)
-		c.registration.end(ctx)
-		unlock(ctx, c.turn)
+		c.registration.release(ctx)
+		unlock(ctx, c.schedulerLock)
 	}
 	o, err := c.run(ctx, l, tick, func(ctx context.Context) error { return c.job(ctx, tick) }, abandon)
 	c.logFailure(c.key, o)
 	wanted := c.wantedRetry(tick, o)
 	switch {
 	case abandoned:
-		c.noteLateRetry(wanted)
+		c.prepareLateRetry(wanted)
 		return nil
 	case !o.called:
 	case o.err == nil || o.failure() != nil:
@@ -281,7 +281,7 @@ func (c *cron) runDue(ctx context.Context, l Lock) error {
 	repeat := (!o.called || interrupted) && !errors.Is(o.cause, errPaused)
 	if !repeat {
 		c.complete(ctx, tick, marker)
-		c.noteLateRetry(wanted)
+		c.prepareLateRetry(wanted)
 		return nil
 	}
 	if marker != nil {
@@ -290,8 +290,8 @@ func (c *cron) runDue(ctx context.Context, l Lock) error {
 	c.Next = before.Next
 	c.Triggered = before.Triggered
 	c.Retry = before.Retry
-	c.Heir = c.findHeir(ctx)
-	c.saveUnder(ctx, c.turn)
+	c.Successor = c.findSuccessor(ctx)
+	c.saveUnder(ctx, c.schedulerLock)
 	return err
 }
 
@@ -314,7 +314,7 @@ func (c *cron) complete(ctx context.Context, tick time.Time, marker Lock) {
 		c.From = tick
 		c.Planned = c.Next
 	}
-	c.saveUnder(ctx, c.turn)
+	c.saveUnder(ctx, c.schedulerLock)
 	c.discard(ctx, c.control.all(triggerPart)...)
 	if marker != nil {
 		c.removeMarkers(ctx, tick)
@@ -323,7 +323,7 @@ func (c *cron) complete(ctx context.Context, tick time.Time, marker Lock) {
 
 // findSuccessor returns the owner ID of the call that should rerun an interrupted tick, or "" if
 // there is none. It picks the newest process, because a rolling update replaces that one last.
-func (c *cron) findHeir(ctx context.Context) string {
+func (c *cron) findSuccessor(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	registered, _ := c.read(ctx, alivePart) // if this fails, any process may rerun the tick
@@ -337,8 +337,8 @@ func (c *cron) findHeir(ctx context.Context) string {
 // yieldsToSuccessor reports whether this call should release the scheduler lock so that it reaches
 // e.Successor, the call chosen to rerun an interrupted tick. Each call yields only once per run,
 // because the successor may have exited.
-func (c *cron) leavesToHeir(e entry) bool {
-	if e.Heir == "" || e.Heir == c.header.Owner || c.passedState == e.grant.Fence {
+func (c *cron) yieldsToSuccessor(e entry) bool {
+	if e.Successor == "" || e.Successor == c.header.Owner || c.passedState == e.grant.Fence {
 		return false
 	}
 	c.passedState = e.grant.Fence

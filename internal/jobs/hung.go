@@ -48,7 +48,7 @@ func (s *singleton) reportLostLock(ctx context.Context, run Run) {
 	s.registration.describe(entry{state: state{Current: run, Stopping: true}})
 	defer s.registration.describe(entry{}) // Singleton publishes it
 	for ctx.Err() == nil {
-		if err := s.registration.keep(ctx, s.store); err != nil {
+		if err := s.registration.ensureHeld(ctx, s.store); err != nil {
 			return // the job has returned, or the process is stopping
 		}
 		select {

@@ -15,7 +15,7 @@ const (
 	lateAfter = time.Minute
 	// blockedAfter is how long processes must wait before a job is reported as Blocked. It exceeds any
 	// backoff between two runs of a singleton or shard.
-	blockedAfter = 2 * maxPause
+	blockedAfter = 2 * maxBackoff
 )
 
 // Info describes a job, aggregated over all shards if it has any. It is sent as JSON in
@@ -145,7 +145,7 @@ func (info *Info) add(e entry, now time.Time, alive bool, hung *hang) {
 			info.Since = run.Started
 		}
 		if hung != nil {
-			s.end(e.Kind, hung.since, hung.text)
+			s.endRun(e.Kind, hung.since, hung.text)
 			s.Last.Err = hung.text // endRun truncates it, but operators need the whole key
 			break
 		}

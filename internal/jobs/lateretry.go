@@ -28,7 +28,7 @@ import (
 
 // prepareLateRetry saves wanted for requestLateRetry, unless the run's result was stored
 // successfully.
-func (c *cron) noteLateRetry(wanted retry) {
+func (c *cron) prepareLateRetry(wanted retry) {
 	if !wanted.At.IsZero() && c.state != c.saved {
 		c.lateRetry = &entry{state: state{Last: c.Last, Retry: wanted, Resumed: c.resumed}}
 	}

@@ -54,7 +54,7 @@ func (c *cron) markers(ctx context.Context) (ticks []time.Time, err error) {
 		case !isMarker:
 		case !tick.After(latestValid):
 			ticks = append(ticks, tick)
-		case c.skipped.Due(time.Now()):
+		case c.futureTickLog.Allow(time.Now()):
 			c.Logger.Warn("cron tick from the future ignored: check the clocks of all processes, because ticks can run twice; "+
 				"if a clock was ahead, force-unlock this key, or its tick will count as done", "key", l.Key)
 		}

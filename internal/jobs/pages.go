@@ -45,7 +45,7 @@ func ListPages(now time.Time, ask func(body []byte) ([]byte, error)) (all []Info
 }
 
 // HandlePage serves a CallJobs request from v.
-func AnswerPage(v *raftfsm.View, body []byte) ([]byte, error) {
+func HandlePage(v *raftfsm.View, body []byte) ([]byte, error) {
 	r := wire.NewReader(body)
 	after := r.String(wire.MaxKey)
 	now := time.UnixMicro(r.Int())

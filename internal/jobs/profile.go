@@ -92,7 +92,7 @@ func (p profile) agrees(o profile) bool {
 
 // stillMatches reports whether the published profile p is close enough to the freshly computed one
 // that it needn't be replaced.
-func (p profile) standsFor(current profile) bool {
+func (p profile) stillMatches(current profile) bool {
 	shared, _ := p.overlap(current)
 	return p.agrees(current) && len(shared) >= len(current.Digests)/2
 }
@@ -137,11 +137,11 @@ func (r record) scheduleGroups() (groups []ScheduleGroup) {
 
 // comparison is the state that a call needs to compare its schedule with those of other calls.
 type comparison struct {
-	profile    profile   // as published
-	profiledAt time.Time // when the profile was last checked
-	review     *time.Ticker
-	agreed     bool // a holder of the scheduler lock had the same profile
-	differed   base.Repeats
+	profile     profile   // as published
+	profiledAt  time.Time // when the profile was last checked
+	review      *time.Ticker
+	agreed      bool // a holder of the scheduler lock had the same profile
+	mismatchLog base.LogLimiter
 }
 
 // register acquires this call's registration lock if it isn't already held, and replaces it if the
@@ -149,7 +149,7 @@ type comparison struct {
 func (c *cron) register(ctx context.Context) error {
 	if time.Since(c.profiledAt) >= reviewInterval/2 {
 		c.profiledAt = time.Now()
-		if current := profileOf(c.next, c.wall()); !c.profile.standsFor(current) {
+		if current := profileOf(c.next, c.wall()); !c.profile.stillMatches(current) {
 			c.profile = current
 			c.agreed = false
 			c.registration.describe(entry{Rank: c.rank(), Schedule: current})
@@ -159,7 +159,7 @@ func (c *cron) register(ctx context.Context) error {
 			}
 		}
 	}
-	return c.registration.keep(ctx, c.store)
+	return c.registration.ensureHeld(ctx, c.store)
 }
 
 // compareWithHolder warns if the scheduler lock's holder has a different profile. One match is
@@ -169,11 +169,11 @@ func (c *cron) compareWithHolder(ctx context.Context) error {
 	if c.agreed {
 		return nil
 	}
-	turn, err := c.read(ctx, turnPart)
+	turn, err := c.read(ctx, schedulerLockPart)
 	if err != nil {
 		return err
 	}
-	holder, err := c.registrationOf(ctx, turn.latest(turnPart).Owner)
+	holder, err := c.registrationOf(ctx, turn.latest(schedulerLockPart).Owner)
 	if holder != nil {
 		c.agreed = c.profile.agrees(holder.Schedule)
 		if !c.agreed {
@@ -209,7 +209,7 @@ func (c *cron) registrationOf(ctx context.Context, owner string) (*entry, error)
 }
 
 func (c *cron) warnOfOtherSchedule(other entry) {
-	if c.differed.Due(time.Now()) {
+	if c.mismatchLog.Allow(time.Now()) {
 		c.Logger.Warn("cron schedules differ: another RunCron call has different ticks, so a tick may run twice or not at all; "+
 			"unless an update is changing the schedule, give all calls the same schedule and time zone", "key", c.key,
 			"member", other.grant.Member, "tick", c.next(c.wall()).UTC())

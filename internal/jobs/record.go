@@ -39,16 +39,16 @@ func Hidden(key, prefix string) bool {
 }
 
 const (
-	statePart        = "state/"
-	controlPart      = "control/"
-	pausedPart       = controlPart + "paused/"
-	resumedPart      = controlPart + "resumed/"
-	triggerPart      = controlPart + "trigger/"
-	retryPart        = controlPart + "retry/"
-	subscriptionPart = "bell" // all releases must use the same key
-	alivePart        = "alive/"
-	turnPart         = "turn"
-	candidatePart    = "candidate/"
+	statePart         = "state/"
+	controlPart       = "control/"
+	pausedPart        = controlPart + "paused/"
+	resumedPart       = controlPart + "resumed/"
+	triggerPart       = controlPart + "trigger/"
+	retryPart         = controlPart + "retry/"
+	subscriptionPart  = "bell" // all releases must use the same key
+	alivePart         = "alive/"
+	schedulerLockPart = "turn"
+	candidatePart     = "candidate/"
 
 	hashMark = "#" // starts a hashed ID; never occurs in an escaped key
 	maxID    = 256 // bytes; a longer key is hashed
@@ -118,7 +118,7 @@ type state struct {
 	Manual    bool      `json:"manual,omitempty"`
 	Missed    time.Time `json:"missed,omitzero"`
 	Retry     retry     `json:"retry,omitzero"`
-	Heir      string    `json:"heir,omitempty"`      // call that should rerun an interrupted tick
+	Successor string    `json:"heir,omitempty"`      // call that should rerun an interrupted tick
 	Triggered uint64    `json:"triggered,omitempty"` // token of the last trigger that was run
 	Resumed   uint64    `json:"resumed,omitempty"`   // token of the last resume applied to From
 	Inherited inherited `json:"inherited,omitzero"`
@@ -276,7 +276,7 @@ func (r record) paused() bool {
 }
 
 // endRun moves Current to Last and updates the failure count. failure is "" if the run didn't fail.
-func (s *state) end(kind Kind, now time.Time, failure string) {
+func (s *state) endRun(kind Kind, now time.Time, failure string) {
 	if len(failure) > maxError {
 		failure = strings.ToValidUTF8(failure[:maxError], "") + "…"
 	}
@@ -313,16 +313,16 @@ func (e entry) stateForNextHolder(now time.Time, alive bool) (s state, died bool
 	if died {
 		s.Deaths++
 		text = diedText
-		s.NotBefore = now.Add(deathPause(s.Deaths))
+		s.NotBefore = now.Add(crashBackoff(s.Deaths))
 	}
 	if !s.Panicked.IsZero() {
 		text = panickedText
 		// The key has already stayed locked long enough since the panic, so skip the backoff.
-		if now.Sub(s.Panicked) >= max(panicPause, deathPause(s.Deaths)) {
+		if now.Sub(s.Panicked) >= max(panicBackoff, crashBackoff(s.Deaths)) {
 			s.NotBefore = time.Time{}
 		}
 	}
-	s.end(e.Kind, now, text)
+	s.endRun(e.Kind, now, text)
 	s.TakenOver = e.Panicked.IsZero()
 	return s, died
 }

@@ -29,7 +29,7 @@ func TestLargestEntryFitsALockAndKeepsItsKey(t *testing.T) {
 	now := midnight.Add(time.Nanosecond)
 	run := Run{Process: strings.Repeat("n", wire.MaxName), Tick: now, Started: now}
 	s := state{Current: run, LastOK: now, NotBefore: now, From: now, Planned: now, Next: now, Missed: now, Triggered: wire.MaxFence}
-	s.end(Cron, now, strings.Repeat("\x00", 1<<20))
+	s.endRun(Cron, now, strings.Repeat("\x00", 1<<20))
 	s.Current = run
 	s.Panicked = now
 	s.Stopping, s.CancelledBy = true, "a rejected fencing token"

@@ -52,12 +52,12 @@ func (r *Runner) restoreAll(
 			continue
 		}
 		s := r.store(key, j.Kind, j.Shards)
-		s.endSavedRun(&j, now)
+		s.failOpenRun(&j, now)
 		adjust(s, &j, now)
 		entries := j.entries()
 		for _, part := range slices.Sorted(maps.Keys(entries)) {
 			e := entries[part]
-			e.part = part + token()
+			e.part = part + randomID()
 			keys = append(keys, s.prefix+e.part)
 			r.restoring.Add(1)
 			spawn(func() { s.restore(ctx, &j, e, lifetime) })
@@ -67,7 +67,7 @@ func (r *Runner) restoreAll(
 }
 
 // failOpenRun marks the run that was in progress when j was saved, if any, as failed.
-func (s store) endSavedRun(j *savedJob, now time.Time) {
+func (s store) failOpenRun(j *savedJob, now time.Time) {
 	if j.Running.IsZero() {
 		return
 	}

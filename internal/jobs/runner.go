@@ -20,11 +20,11 @@ import (
 const (
 	// panicBackoff is how long a key stays locked after its job panics. distlock.Cluster.RunSingleton
 	// documents this value.
-	panicPause = 10 * time.Second
+	panicBackoff = 10 * time.Second
 
 	// retryInterval is how long a job waits before retrying a request that was temporarily rejected.
 	// Retrying sooner would add load to a cluster that is already at a limit.
-	retryPause = time.Second
+	retryInterval = time.Second
 
 	// cleanupTimeout bounds the time spent removing an entry. It is short because the job's caller is
 	// waiting, and a later holder can remove the entry instead.
@@ -71,7 +71,7 @@ type Runner struct {
 	Force   func(ctx context.Context, key string) error
 	// HeartbeatWanted is signalled to request an early witness heartbeat. It is nil if there is no
 	// witness.
-	BeatWanted chan struct{}
+	HeartbeatWanted chan struct{}
 
 	sharded   sync.Map // keys with a Shards call in progress
 	running   sync.Map // maps each run's Lock to its context.CancelCauseFunc
@@ -214,17 +214,17 @@ func (r *Runner) cause(ctx context.Context) error {
 // only mean that too many other requests are pending, and lock retries until ctx is done.
 func (r *Runner) lock(ctx context.Context, key string, request session.Request) (Lock, error) {
 	request.Keys = []string{key}
-	var repeats base.Repeats
+	var repeats base.LogLimiter
 	for {
 		l, err := r.Acquire(ctx, request)
 		if !errors.Is(err, base.ErrLimit) || ctx.Err() != nil {
 			return l, err
 		}
-		if repeats.Due(time.Now()) {
+		if repeats.Allow(time.Now()) {
 			r.Logger.Warn("job delayed: its lock request is retried; if this persists, reduce usage of the limit named in the error",
 				"key", key, "error", err)
 		}
-		sleep(ctx, retryPause)
+		sleep(ctx, retryInterval)
 	}
 }
 
@@ -300,7 +300,7 @@ func (r *Runner) runOnce(ctx context.Context, l Lock, run runFunc) error {
 		if returned {
 			unlock(ctx, l)
 		} else { // run panicked or called runtime.Goexit
-			_ = l.Extend(context.WithoutCancel(ctx), panicPause) // does not block
+			_ = l.Extend(context.WithoutCancel(ctx), panicBackoff) // does not block
 		}
 	}()
 	held := l.Context(ctx)

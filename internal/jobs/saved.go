@@ -205,7 +205,7 @@ func (j *savedJob) setResults(s state) {
 		j.Last = s.Current
 	case s.Last.Err != "" && j.needsAttention():
 		j.Last = s.Last
-		if !slices.Contains(ownTexts, j.Last.Err) {
+		if !slices.Contains(builtinErrors, j.Last.Err) {
 			j.Last.Err = ""
 		}
 	}
@@ -213,6 +213,6 @@ func (j *savedJob) setResults(s state) {
 
 // builtinErrors are the only error messages that may be written to the witness. An application's
 // error can contain secrets, and the witness stores plain text outside the cluster.
-var ownTexts = []string{
+var builtinErrors = []string{
 	diedText, lostText, panickedText, unfinishedText, unrecordedText, unknownTickText, unknownRetryText, unknownTriggerText,
 }

@@ -66,7 +66,7 @@ func (r *Runner) Shards(ctx context.Context, key string, n int, request session.
 	s := &sharding{store: st, n: n, request: request, job: job}
 	defer s.endCall()
 	return r.untilLeaving(ctx, func(ctx context.Context) error {
-		defer s.registration.end(ctx)
+		defer s.registration.release(ctx)
 		defer s.wg.Wait()
 		for !r.cancelled(ctx) {
 			count, err := s.lockCount(ctx)
@@ -85,13 +85,13 @@ func (r *Runner) Shards(ctx context.Context, key string, n int, request session.
 func (s *sharding) lockCount(ctx context.Context) (Lock, error) {
 	// Apply the cooldown here too, since a different shard count uses other shard keys.
 	request := session.Request{Mode: wire.Units, Limit: uint32(s.n * countUnits), Weight: 1, Cooldown: s.request.Cooldown, Unmeasured: true}
-	var repeats base.Repeats
-	for ; ; sleep(ctx, retryPause) {
+	var repeats base.LogLimiter
+	for ; ; sleep(ctx, retryInterval) {
 		l, err := s.lock(ctx, s.key+countSuffix, request)
 		if !errors.Is(err, base.ErrInvalid) {
 			return l, err
 		}
-		if repeats.Due(time.Now()) {
+		if repeats.Allow(time.Now()) {
 			s.Logger.Warn("shards wait: other processes use another number of shards; "+
 				"finish or roll back the deployment that changes the shard count", "key", s.key,
 				"reason", fmt.Sprintf("this process uses %d, and starts when the others have stopped", s.n))
@@ -120,7 +120,7 @@ func (s *sharding) participate(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := s.registration.keep(ctx, s.store); err != nil {
+	if err := s.registration.ensureHeld(ctx, s.store); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -30,8 +30,8 @@ const rounds = 2
 // each further early return in the same process, until a healthy run in any process resets it.
 // distlock.Cluster.RunSingleton documents these values.
 const (
-	firstPause = time.Second
-	maxPause   = time.Minute
+	minBackoff = time.Second
+	maxBackoff = time.Minute
 
 	// steadyAfter is how long a run must last to reset the crash count and, for a singleton or shard,
 	// the failure count.
@@ -41,11 +41,11 @@ const (
 var errReturned = errors.New("the job returned before it was cancelled")
 
 // backoff returns minBackoff doubled the given number of times, capped at maxBackoff.
-func backoff(doublings int) time.Duration { return min(firstPause<<min(doublings, 16), maxPause) }
+func backoff(doublings int) time.Duration { return min(minBackoff<<min(doublings, 16), maxBackoff) }
 
 // crashBackoff returns the backoff after the given number of consecutive process crashes. It grows
 // faster than the backoff for early returns, because each crash may cost the cluster a voter.
-func deathPause(deaths int) time.Duration {
+func crashBackoff(deaths int) time.Duration {
 	if deaths < 1 {
 		return 0
 	}
@@ -71,7 +71,7 @@ func (r *Runner) Singleton(ctx context.Context, key string, request session.Requ
 	u := s.unit(key, 0, &s.listener)
 	run := u.restarting(job, func(ctx context.Context) { s.reportLostLock(ctx, u.Current) })
 	return r.untilLeaving(ctx, func(ctx context.Context) error {
-		defer s.registration.end(ctx)
+		defer s.registration.release(ctx)
 		defer s.close(ctx)
 		for !r.cancelled(ctx) {
 			l, err := s.awaitKey(ctx)
@@ -80,7 +80,7 @@ func (r *Runner) Singleton(ctx context.Context, key string, request session.Requ
 				s.rank = 0 // the job failed here, so let other processes go first
 			}
 			if err == nil && s.registration.outdated { // withdraw reportLostLock's report
-				err = s.registration.keep(ctx, s.store)
+				err = s.registration.ensureHeld(ctx, s.store)
 			}
 			if err != nil {
 				return err
@@ -93,7 +93,7 @@ func (r *Runner) Singleton(ctx context.Context, key string, request session.Requ
 // awaitKey waits as a candidate until it acquires the job's key. It returns nil, nil if the
 // candidate lock is lost.
 func (s *singleton) awaitKey(ctx context.Context) (l Lock, err error) {
-	self := candidatePart + token()
+	self := candidatePart + randomID()
 	candidate, err := s.take(ctx, self, entry{Rank: s.rank}, session.Request{Async: true})
 	if err != nil {
 		return nil, err
@@ -120,7 +120,7 @@ func (s *singleton) advance(ctx context.Context, self string, arriving bool) (Lo
 		if err != nil {
 			return nil, err
 		}
-		if better := rec.before(self); better != "" {
+		if better := rec.predecessor(self); better != "" {
 			s.close(ctx)
 			l, err := s.lock(ctx, s.prefix+better, session.Request{Mode: wire.Shared, Async: true, Unmeasured: true})
 			if err == nil {
@@ -133,12 +133,12 @@ func (s *singleton) advance(ctx context.Context, self string, arriving bool) (Lo
 		// Notify the listeners, so that the previous best candidate leaves the key's queue.
 		s.discard(ctx, entry{part: subscriptionPart})
 	}
-	if err := s.registration.keep(ctx, s.store); err != nil {
+	if err := s.registration.ensureHeld(ctx, s.store); err != nil {
 		return nil, err
 	}
 	best := func() (bool, error) {
 		rec, err := s.subscribeAndRead(ctx, "")
-		return rec.before(self) == "", err
+		return rec.predecessor(self) == "", err
 	}
 	if still, err := best(); err != nil || !still {
 		return nil, err
@@ -147,7 +147,7 @@ func (s *singleton) advance(ctx context.Context, self string, arriving bool) (Lo
 }
 
 // predecessor returns the candidate ranked immediately ahead of self, or "" if there is none.
-func (r record) before(self string) string {
+func (r record) predecessor(self string) string {
 	order := r.all(candidatePart)
 	slices.SortStableFunc(order, func(a, b entry) int { return cmp.Compare(b.Rank, a.Rank) })
 	if i := slices.IndexFunc(order, func(e entry) bool { return e.part == self }); i > 0 {
@@ -192,7 +192,7 @@ func (u *unit) runUnpaused(ctx context.Context, l Lock, job func(context.Context
 			<-u.listener.subscription.Context(ctx).Done()
 			continue
 		}
-		if err := u.awaitRecovery(ctx); err != nil {
+		if err := u.awaitCrashBackoff(ctx); err != nil {
 			return o, err
 		}
 		o, err = u.run(ctx, l, time.Time{}, job, abandon)

@@ -43,7 +43,7 @@ type store struct {
 
 func (r *Runner) store(key string, kind Kind, shards int) store {
 	id, hashed := idOf(key)
-	s := store{Runner: r, key: key, prefix: Prefix + id + "/", header: header{Kind: kind, Shards: shards, Owner: token()}, cleanups: new(base.WaitGroup)}
+	s := store{Runner: r, key: key, prefix: Prefix + id + "/", header: header{Kind: kind, Shards: shards, Owner: randomID()}, cleanups: new(base.WaitGroup)}
 	if hashed {
 		s.header.Key = []byte(key)
 	}
@@ -113,7 +113,7 @@ func (p *registration) describe(value entry) {
 }
 
 // ensureHeld acquires the lock, unless it is already held with the current value.
-func (p *registration) keep(ctx context.Context, s store) error {
+func (p *registration) ensureHeld(ctx context.Context, s store) error {
 	if p.lock != nil && p.lock.Err() == nil && !p.outdated {
 		return nil
 	}
@@ -121,13 +121,13 @@ func (p *registration) keep(ctx context.Context, s store) error {
 	if err != nil {
 		return err
 	}
-	p.end(ctx) // release the old lock last, so that the call never appears to be gone
+	p.release(ctx) // release the old lock last, so that the call never appears to be gone
 	p.lock = l
 	p.outdated = false
 	return nil
 }
 
-func (p *registration) end(ctx context.Context) {
+func (p *registration) release(ctx context.Context) {
 	if p.lock != nil {
 		unlock(ctx, p.lock)
 	}
@@ -135,7 +135,7 @@ func (p *registration) end(ctx context.Context) {
 
 // put writes e under a new random key in part, and returns e with that key set.
 func (s store) put(ctx context.Context, part string, e entry) (entry, error) {
-	e.part = part + token()
+	e.part = part + randomID()
 	lifetime := entryLifetime
 	if e.cancelledByCaller {
 		lifetime = cancelledLifetime
@@ -144,7 +144,7 @@ func (s store) put(ctx context.Context, part string, e entry) (entry, error) {
 	return e, err
 }
 
-func token() string { return rand.Text()[:16] }
+func randomID() string { return rand.Text()[:16] }
 
 // remove force-unlocks the entries' keys. It isn't an error if one is already unlocked.
 func (s store) remove(ctx context.Context, entries ...entry) error {

@@ -75,7 +75,7 @@ func (u *unit) load(rec record) {
 	if died && !u.NotBefore.IsZero() {
 		u.Logger.Warn("job delayed: its process died during the last run; "+
 			"check that process for a panic or an OOM kill, and pause the job if it is the cause", "key", u.lockKey,
-			"member", u.Last.Process, "pause", deathPause(u.Deaths))
+			"member", u.Last.Process, "pause", crashBackoff(u.Deaths))
 	}
 }
 
@@ -112,12 +112,12 @@ func (u *unit) saveUnder(ctx context.Context, l Lock) {
 
 // awaitCrashBackoff waits out the remaining backoff after a crash. The backoff is stored in the
 // state, so it still applies if the job moves to another process.
-func (u *unit) awaitRecovery(ctx context.Context) error {
-	if left := min(u.NotBefore.Sub(u.wall()), deathPause(u.Deaths)); left > 0 {
+func (u *unit) awaitCrashBackoff(ctx context.Context) error {
+	if left := min(u.NotBefore.Sub(u.wall()), crashBackoff(u.Deaths)); left > 0 {
 		if err := u.save(ctx); err != nil {
 			return err
 		}
-		base.Wake(u.BeatWanted) // see crashloop.go
+		base.Wake(u.HeartbeatWanted) // see crashloop.go
 		sleep(ctx, left)
 	}
 	u.NotBefore = time.Time{}
@@ -277,13 +277,13 @@ func (u *unit) finish(failure error) {
 		text = cmp.Or(fmt.Sprint(failure), "an error without a text")
 	}
 	u.Deaths = 0
-	u.end(u.header.Kind, now, text)
+	u.endRun(u.header.Kind, now, text)
 	u.count(u.header.Kind, failure != nil)
 }
 
 // interrupt records that the current run was cancelled, which is neither a failure nor a success.
 func (u *unit) interrupt(cause error) {
 	failures := u.Failures
-	u.end(u.header.Kind, u.wall(), "cancelled: "+cause.Error())
+	u.endRun(u.header.Kind, u.wall(), "cancelled: "+cause.Error())
 	u.Failures = failures
 }

@@ -19,7 +19,7 @@ import (
 var (
 	// The scheduler lock comes first, because in v0.2.0 it is the only sign that the process running a
 	// tick is alive.
-	participantParts = []string{turnPart, alivePart, candidatePart, subscriptionPart}
+	participantParts = []string{schedulerLockPart, alivePart, candidatePart, subscriptionPart}
 	coreParts        = []string{controlPart, statePart}
 )
 
@@ -183,7 +183,7 @@ func (x *excerpt) readAll() {
 
 // finishUnlockedShards marks cancelled runs as finished if their shard is no longer locked. The
 // next holder normally does that, but a paused shard has none, so its run would appear to hang.
-func (x *excerpt) endUnlockedShards() {
+func (x *excerpt) finishUnlockedShards() {
 	for i, e := range x.entries {
 		if e.Kind != Shards || !e.Stopping {
 			continue
@@ -196,7 +196,7 @@ func (x *excerpt) endUnlockedShards() {
 }
 
 func (x *excerpt) info(now time.Time) Info {
-	x.endUnlockedShards()
+	x.finishUnlockedShards()
 	x.entries.sort()
 	return x.entries.info(x.key, now.UTC())
 }

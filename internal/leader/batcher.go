@@ -194,12 +194,12 @@ func (b *batcher) proposeNext(inOrder chan struct{}) ([]item, proposal) {
 	for i := range items {
 		b.prepare(&items[i])
 	}
-	b.noteProposed(items)
+	b.recordProposed(items)
 	return items, b.propose(b.encode(items))
 }
 
 // recordProposed remembers how much memory the next entry accounts for; see recordApplied.
-func (b *batcher) noteProposed(items []item) {
+func (b *batcher) recordProposed(items []item) {
 	var bytes int64
 	for _, it := range items {
 		bytes += it.memory()
@@ -212,7 +212,7 @@ func (b *batcher) noteProposed(items []item) {
 // recordApplied subtracts the oldest in-flight entry from incoming, because the state machine now
 // accounts for it. This can't be left to finish, since a caller may receive its grant and send
 // another request before finish runs.
-func (b *batcher) noteApplied() {
+func (b *batcher) recordApplied() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.proposed) > 0 {

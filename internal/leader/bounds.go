@@ -39,7 +39,7 @@ func (b bounds) full(s raftfsm.Size) fullness {
 // sink, and they never reach the log. Resent requests always pass, as do operations that release,
 // shorten or adopt a grant. Jobs' requests are exempt from the members' memory limits, because jobs
 // have to keep running.
-func (t *Term) withinBounds(id uint64, ops []wire.Op, sink wire.Sink, size raftfsm.Size, rooms memoryRooms) []wire.Op {
+func (t *Term) withinBounds(id uint64, ops []wire.Op, sink wire.Sink, size raftfsm.Size, rooms headrooms) []wire.Op {
 	full := t.bounds.full(size)
 	var outs []wire.Outcome
 	kept := make([]wire.Op, 0, len(ops)) // a copy, because the sender may resend ops
@@ -52,7 +52,7 @@ func (t *Term) withinBounds(id uint64, ops []wire.Op, sink wire.Sink, size raftf
 		case waiter && full.waiting:
 			outs = append(outs, refusal(ops[i].Seq, fmt.Sprintf(
 				"%d requests are waiting across the cluster (maxWaiting); use TryLock, or reduce the number of concurrent waiters", t.bounds.waiting)))
-		case request && rooms.of(&ops[i]).free <= 0 && !t.IsOfJob(t.View(), &ops[i]):
+		case request && rooms.of(&ops[i]).free <= 0 && !t.IsJobRequest(t.View(), &ops[i]):
 			outs = append(outs, t.refuseForMemory(&ops[i], rooms.of(&ops[i])))
 		default:
 			if request {

@@ -86,7 +86,7 @@ func (b *batcher) tryToSubmit(q *clientQueue, p item) (progress <-chan struct{},
 	if b.closed {
 		return nil, true
 	}
-	if !b.hasRoom(q, p.size) {
+	if !b.hasCapacity(q, p.size) {
 		return q.progressLocked(), false
 	}
 	q.parts = append(q.parts, p)
@@ -97,7 +97,7 @@ func (b *batcher) tryToSubmit(q *clientQueue, p item) (progress <-chan struct{},
 		q.scheduled = true
 		b.turns = append(b.turns, q)
 	}
-	b.activity.note(q)
+	b.activity.markActive(q)
 	b.due = true
 	base.Wake(b.wake)
 	return nil, false
@@ -114,7 +114,7 @@ func (b *batcher) skip(q *clientQueue, ops int) {
 
 // hasCapacity reports whether q can accept operations of cost c. An empty queue accepts any
 // message.
-func (b *batcher) hasRoom(q *clientQueue, c wire.Cost) bool {
+func (b *batcher) hasCapacity(q *clientQueue, c wire.Cost) bool {
 	switch waits := q.queued.Total(); {
 	case waits == 0:
 		return true
@@ -275,7 +275,7 @@ func (a *activity) advance() {
 }
 
 // markActive counts q as active in the current period.
-func (a *activity) note(q *clientQueue) {
+func (a *activity) markActive(q *clientQueue) {
 	a.advance()
 	if q.active != a.period {
 		q.active = a.period

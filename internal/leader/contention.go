@@ -15,7 +15,7 @@ import (
 const ContentionTick = base.PollInterval
 
 const (
-	dueFor        = 2 * ContentionTick // length of a request's first period of priority
+	priorityFor   = 2 * ContentionTick // length of a request's first period of priority
 	maxDoublings  = 10                 // each later period is twice as long, up to this often
 	deadlockSteps = 50_000             // initial budget of a search: a few milliseconds
 	maxSteps      = 16 * deadlockSteps // largest budget, which can delay Term.End by 0.5 s
@@ -65,13 +65,13 @@ func (t *Term) resolveContention() {
 
 // Tick runs both tasks against view, and passes any resulting commands to propose.
 func (c *Contention) Tick(view *raftfsm.View, propose func(raftfsm.Command)) {
-	c.endPrivileges(view.Due(), propose)
+	c.expirePriorities(view.Due(), propose)
 	c.rejectDeadlocks(view, propose)
 }
 
 // expirePriorities proposes taking priority away from the starving requests that have had it long
 // enough.
-func (c *Contention) endPrivileges(due []raftfsm.Due, propose func(raftfsm.Command)) {
+func (c *Contention) expirePriorities(due []raftfsm.Due, propose func(raftfsm.Command)) {
 	now := time.Now()
 	known := c.due
 	c.due = make(map[raftfsm.Due]time.Time, len(due))
@@ -81,7 +81,7 @@ func (c *Contention) endPrivileges(due []raftfsm.Due, propose func(raftfsm.Comma
 			since = now
 		}
 		c.due[d] = since
-		if now.Sub(since) >= dueFor<<min(d.Turn()-1, maxDoublings) {
+		if now.Sub(since) >= priorityFor<<min(d.Turn()-1, maxDoublings) {
 			propose(raftfsm.EndDue(d))
 		}
 	}

@@ -145,7 +145,7 @@ func (t *Term) expire() {
 // logExpired logs that a process has lost its session. The message can safely claim that the voters
 // have a majority, because they just committed the expiry.
 func (t *Term) logExpired(member string, locks int) {
-	voters, answering, standbys := t.Answering()
+	voters, answering, standbys := t.CountResponsive()
 	text := "session expired: the process was killed, disconnected, or paused for longer than SessionTTL; the voters still have a majority"
 	survivesAnotherFailure := planner.Majority(voters, answering-1)
 	switch {
@@ -161,7 +161,7 @@ func (t *Term) logExpired(member string, locks int) {
 
 // CountResponsive returns the total number of voters, and how many voters and standbys are
 // responding to the leader.
-func (t *Term) Answering() (all, voters, standbys int) {
+func (t *Term) CountResponsive() (all, voters, standbys int) {
 	r := t.Replica.Raft
 	if r == nil {
 		return 0, 0, 0
@@ -169,7 +169,7 @@ func (t *Term) Answering() (all, voters, standbys int) {
 	now := time.Now()
 	for _, s := range r.GetConfiguration().Configuration().Servers {
 		server, err := wire.ParseUUID(string(s.ID))
-		answers := err == nil && (server == t.Replica.Server() || t.Answers(server, now))
+		answers := err == nil && (server == t.Replica.Server() || t.IsResponsive(server, now))
 		switch {
 		case s.Suffrage == raft.Voter && answers:
 			all++

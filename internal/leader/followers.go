@@ -17,7 +17,7 @@ const (
 
 // UnresponsiveFor returns the time since server last responded, or since the term began if it
 // hasn't responded yet.
-func (t *Term) SilentFor(server wire.UUID, now time.Time) time.Duration {
+func (t *Term) UnresponsiveFor(server wire.UUID, now time.Time) time.Duration {
 	heard, _ := t.Replica.LastContact(server, t.Number)
 	if heard.Before(t.Began) {
 		heard = t.Began
@@ -27,7 +27,7 @@ func (t *Term) SilentFor(server wire.UUID, now time.Time) time.Duration {
 
 // IsResponsive reports whether server has responded in this term, and within HeardWithin. Unlike
 // UnresponsiveFor, it doesn't treat the start of the term as a response.
-func (t *Term) Answers(server wire.UUID, now time.Time) bool {
+func (t *Term) IsResponsive(server wire.UUID, now time.Time) bool {
 	heard, _ := t.Replica.LastContact(server, t.Number)
 	return !heard.IsZero() && now.Sub(heard) <= HeardWithin
 }

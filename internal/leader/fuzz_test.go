@@ -81,7 +81,7 @@ func FuzzMessages(f *testing.F) {
 // FuzzCalls checks the decoders of call bodies. No decoder panics or allocates without bound, and
 // every decoded value survives a round trip.
 func FuzzCalls(f *testing.F) {
-	f.Add(Answer{Found: true, Fence: 5, Stats: raftfsm.Counters{Keys: 1, Grants: 7, LastFence: 9}}.Encode())
+	f.Add(QueryResult{Found: true, Fence: 5, Stats: raftfsm.Counters{Keys: 1, Grants: 7, LastFence: 9}}.Encode())
 	f.Add(encodeNewestPage([]raftfsm.LockInfo{
 		{Key: "a", Holders: []raftfsm.GrantInfo{{Key: "k", Member: "web-1", Fence: 5, Since: 1}}, Waiters: []raftfsm.WaiterInfo{{Member: "web-2", Since: 2}}},
 		{Key: "b", Mode: wire.Units, Limit: 5, Holders: []raftfsm.GrantInfo{{Fence: 5, Since: 1, Weight: 2, Detached: true, Value: []byte{7}, Where: "a.go:1"}}},
@@ -92,10 +92,10 @@ func FuzzCalls(f *testing.F) {
 		const decoders = 2
 		// Measure all decoders together, because measuring takes longer than decoding.
 		alloctest.CheckBoundedWith(t, decoders*len(body), decoders*alloctest.Constant, func() {
-			_, _ = DecodeAnswer(body)
+			_, _ = DecodeQueryResult(body)
 			_, _ = DecodePage(body)
 		})
-		alloctest.CheckRoundTrip(t, body, DecodeAnswer, Answer.Encode)
+		alloctest.CheckRoundTrip(t, body, DecodeQueryResult, QueryResult.Encode)
 		alloctest.CheckRoundTrip(t, body, DecodePage, encodeNewestPage)
 	})
 }

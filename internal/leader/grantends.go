@@ -17,13 +17,13 @@ type EndSink interface {
 // FollowGrant is like Query, for a revoked grant. If the grant still exists, sink is notified when
 // it is released, unless the term ends first. There is no need to unsubscribe, because a revoked
 // grant only lasts until its holder confirms or its session expires.
-func (t *Term) FollowGrant(ctx context.Context, q wire.Query, sink EndSink) (Answer, error) {
+func (t *Term) FollowGrant(ctx context.Context, q wire.Query, sink EndSink) (QueryResult, error) {
 	if err := t.Barrier(ctx); err != nil {
-		return Answer{}, err
+		return QueryResult{}, err
 	}
 	// Register the sink before reading the state, so that we can't miss a release between the two.
 	t.addEndSink(q.Fence, sink)
-	a := grantAnswer(t.View(), q)
+	a := queryGrant(t.View(), q)
 	if a.Fence != q.Fence {
 		t.mu.Lock()
 		defer t.mu.Unlock()

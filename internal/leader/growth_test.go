@@ -17,8 +17,8 @@ import (
 func encodeNewestPage(page []raftfsm.LockInfo) []byte { return EncodePage(page, wire.Revision) }
 
 func TestRepliesCanGrow(t *testing.T) {
-	answer := Answer{Found: true, Fence: 5, Stats: raftfsm.Counters{Keys: 1, LastFence: 9}}
-	wiretest.CheckGrows(t, answer.Encode(), "rr", DecodeAnswer)
+	answer := QueryResult{Found: true, Fence: 5, Stats: raftfsm.Counters{Keys: 1, LastFence: 9}}
+	wiretest.CheckGrows(t, answer.Encode(), "rr", DecodeQueryResult)
 	lock := raftfsm.LockInfo{
 		Key: "a", Holders: []raftfsm.GrantInfo{{Member: "web-1", Fence: 5, Where: "a.go:1"}}, Waiters: []raftfsm.WaiterInfo{{Member: "web-2", Since: 2}},
 	}

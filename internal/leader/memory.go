@@ -83,26 +83,26 @@ func (t *Term) Memory() MemoryUse {
 }
 
 // headroom is how much memory a member has left for new requests.
-type memoryRoom struct {
+type headroom struct {
 	MemoryLimit
 	free int64 // bytes; negative if over the limit
 }
 
 // isUsedUp reports whether requests are being rejected. It turns true slightly before the headroom
 // reaches zero, because in-flight requests are counted at their worst-case size.
-func (r memoryRoom) isUsedUp() bool { return r.free <= r.percent(1) }
+func (r headroom) isUsedUp() bool { return r.free <= r.percent(1) }
 
 // headrooms holds the smallest headroom of any member, separately for detached and other locks.
-type memoryRooms struct{ detached, attached memoryRoom }
+type headrooms struct{ detached, attached headroom }
 
-func (r *memoryRooms) of(o *wire.Op) memoryRoom {
+func (r *headrooms) of(o *wire.Op) headroom {
 	if o.Detaches() {
 		return r.detached
 	}
 	return r.attached
 }
 
-func (r *memoryRooms) take(bytes int64) {
+func (r *headrooms) take(bytes int64) {
 	r.detached.free -= bytes
 	r.attached.free -= bytes
 }
@@ -110,9 +110,9 @@ func (r *memoryRooms) take(bytes int64) {
 // minHeadroom returns the smallest headroom among the members that wanted more bytes could bring
 // near their limits, and warns about those that are already there. Usually size alone shows that no
 // member is close, which keeps the FSM's mutex off the hot path.
-func (t *Term) leastRooms(size raftfsm.Size, wanted int64) memoryRooms {
-	unlimited := memoryRoom{free: math.MaxInt64}
-	least := memoryRooms{unlimited, unlimited}
+func (t *Term) minHeadroom(size raftfsm.Size, wanted int64) headrooms {
+	unlimited := headroom{free: math.MaxInt64}
+	least := headrooms{unlimited, unlimited}
 	incoming := t.batch.incoming.Load()
 	for _, l := range t.memoryLimits() {
 		if size.Memory+incoming+wanted < l.percent(warningPercent) {
@@ -122,10 +122,10 @@ func (t *Term) leastRooms(size raftfsm.Size, wanted int64) memoryRooms {
 		t.warnIfNear(MemoryUse{l, used})
 		reserve := l.percent(reservePercent)
 		if free := l.Limit - used - reserve; free < least.detached.free {
-			least.detached = memoryRoom{l, free}
+			least.detached = headroom{l, free}
 		}
 		if free := max(l.Limit-used, reserve-t.Replica.FSM.AttachedMemory()); free < least.attached.free {
-			least.attached = memoryRoom{l, free}
+			least.attached = headroom{l, free}
 		}
 	}
 	least.take(incoming)
@@ -134,12 +134,12 @@ func (t *Term) leastRooms(size raftfsm.Size, wanted int64) memoryRooms {
 
 // Refuses reports whether there is too little memory for new detached locks, and for any new locks.
 func (t *Term) Refuses() (detached, all bool) {
-	rooms := t.leastRooms(t.Replica.FSM.Size(), 0)
+	rooms := t.minHeadroom(t.Replica.FSM.Size(), 0)
 	return rooms.detached.isUsedUp(), rooms.attached.isUsedUp()
 }
 
 func (t *Term) warnIfNear(u MemoryUse) {
-	if u.Used >= u.percent(warningPercent) && t.memoryWarnings.Due(time.Now(), "near") {
+	if u.Used >= u.percent(warningPercent) && t.memoryWarnings.Allow(time.Now(), "near") {
 		t.logger.Warn("the locks are near their memory limit: new detached locks fail at 90%; "+
 			"release the keys that are piling up (see the dashboard), or raise this member's memory limit or MaxState",
 			"member", u.Member,
@@ -149,7 +149,7 @@ func (t *Term) warnIfNear(u MemoryUse) {
 
 // refuseForMemory returns the outcome that rejects o for lack of memory, and logs a rate-limited
 // warning.
-func (t *Term) refuseForMemory(o *wire.Op, room memoryRoom) wire.Outcome {
+func (t *Term) refuseForMemory(o *wire.Op, room headroom) wire.Outcome {
 	problem := "the locks of the whole cluster fill"
 	if o.Detaches() {
 		problem = "a Detached lock may not use the last tenth of"
@@ -161,7 +161,7 @@ func (t *Term) refuseForMemory(o *wire.Op, room memoryRoom) wire.Outcome {
 	}
 	text := fmt.Sprintf("%s the %d MiB available for locks on %q (Config.MaxState); "+
 		"%s, or raise MaxState, which is based on free memory by default", problem, mebibytes(room.Limit), room.Member, remedy)
-	if t.memoryWarnings.Due(time.Now(), problem) {
+	if t.memoryWarnings.Allow(time.Now(), problem) {
 		t.logger.Warn("new locks are refused for lack of memory", "member", room.Member, "reason", text)
 	}
 	return refusal(o.Seq, text)

@@ -10,48 +10,48 @@ import (
 
 const (
 	// queryResultFields is the number of fields in an encoded QueryResult.
-	answerFields = 3
+	queryResultFields = 3
 
 	// maxCount bounds a decoded counter, so that it fits an int.
 	maxCount = 1<<31 - 1
 )
 
 // QueryResult is the response to a wire.Query. Which fields are set depends on the query's kind.
-type Answer struct {
+type QueryResult struct {
 	Found bool   // QueryGrant: the grant is held, and not revoked
 	Fence uint64 // QueryGrant: the grant's token or, if it is gone, the oldest holder's
 	Stats raftfsm.Counters
 }
 
 // Query waits for a Barrier and then evaluates q against the state.
-func (t *Term) Query(ctx context.Context, q wire.Query) (Answer, error) {
+func (t *Term) Query(ctx context.Context, q wire.Query) (QueryResult, error) {
 	if err := t.Barrier(ctx); err != nil {
-		return Answer{}, err
+		return QueryResult{}, err
 	}
 	v := t.View()
 	switch q.Kind {
 	case wire.QueryGrant:
-		return grantAnswer(v, q), nil
+		return queryGrant(v, q), nil
 	case wire.QueryStats:
-		return Answer{Stats: v.Counters()}, nil
+		return QueryResult{Stats: v.Counters()}, nil
 	}
-	return Answer{}, fmt.Errorf("query %d is not known", q.Kind)
+	return QueryResult{}, fmt.Errorf("query %d is not known", q.Kind)
 }
 
 // queryGrant evaluates a wire.QueryGrant.
-func grantAnswer(v *raftfsm.View, q wire.Query) Answer {
+func queryGrant(v *raftfsm.View, q wire.Query) QueryResult {
 	g, ok := v.Grant(q.Key, q.Fence)
 	if !ok && q.Fence != 0 {
 		oldest, _ := v.Grant(q.Key, 0)
-		return Answer{Fence: oldest.Fence}
+		return QueryResult{Fence: oldest.Fence}
 	}
-	return Answer{Found: ok && !g.Revoked, Fence: g.Fence}
+	return QueryResult{Found: ok && !g.Revoked, Fence: g.Fence}
 }
 
 // Encode encodes the reply to a CallQuery.
-func (a Answer) Encode() []byte {
+func (a QueryResult) Encode() []byte {
 	w := wire.NewWriter()
-	w.Array(answerFields)
+	w.Array(queryResultFields)
 	w.Bool(a.Found)
 	w.Uint(a.Fence)
 	encodeCounters(w, a.Stats)
@@ -59,10 +59,10 @@ func (a Answer) Encode() []byte {
 }
 
 // DecodeQueryResult decodes the reply to a CallQuery.
-func DecodeAnswer(body []byte) (Answer, error) {
+func DecodeQueryResult(body []byte) (QueryResult, error) {
 	r := wire.NewReader(body)
-	f := r.Fields("answer", answerFields)
-	a := Answer{Found: r.Bool(), Fence: r.Uint()}
+	f := r.Fields("answer", queryResultFields)
+	a := QueryResult{Found: r.Bool(), Fence: r.Uint()}
 	a.Stats = decodeCounters(r)
 	f.End()
 	return a, r.End()

@@ -10,7 +10,7 @@ import (
 )
 
 // queryOverWire returns the answer to q. It encodes and decodes both.
-func queryOverWire(t *testing.T, term *Term, q wire.Query) Answer {
+func queryOverWire(t *testing.T, term *Term, q wire.Query) QueryResult {
 	t.Helper()
 	q, err := wire.DecodeQuery(q.Encode())
 	if err != nil {
@@ -20,7 +20,7 @@ func queryOverWire(t *testing.T, term *Term, q wire.Query) Answer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a, err = DecodeAnswer(a.Encode())
+	a, err = DecodeQueryResult(a.Encode())
 	if err != nil {
 		t.Fatal(err)
 	}

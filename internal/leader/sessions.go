@@ -89,7 +89,7 @@ func (t *Term) detach(id uint64, sink wire.Sink) {
 func (t *Term) submit(id uint64, ops []wire.Op, sink wire.Sink, q *clientQueue) {
 	size := t.Replica.FSM.Size()
 	wanted := size.MemoryOf(ops)
-	rooms := t.leastRooms(size, wanted)
+	rooms := t.minHeadroom(size, wanted)
 	// Detached locks have the smaller headroom, so if they fit, everything does.
 	if t.bounds.full(size) != (fullness{}) || rooms.detached.free < wanted {
 		all := len(ops)

@@ -58,10 +58,10 @@ type Term struct {
 	// MemoryLimits returns the voters' and standbys' limits, and IsJobRequest reports whether a
 	// request came from a job. Both are set before Begin, and must not block. MemoryLimits may be nil.
 	MemoryLimits   func() []MemoryLimit
-	IsOfJob        func(*raftfsm.View, *wire.Op) bool
+	IsJobRequest   func(*raftfsm.View, *wire.Op) bool
 	limitCache     limitCache
 	jobShare       jobShare
-	memoryWarnings base.KeyedRepeats // see memory.go
+	memoryWarnings base.KeyedLogLimiter // see memory.go
 
 	Began    time.Time
 	once     sync.Once
@@ -131,7 +131,7 @@ func startWith(rep *replica.Replica, spawner *base.Spawner, number uint64, propo
 	term.batch.spawner = spawner
 	term.batch.prepare = term.prepareLimits
 	term.ServersRead = func(uint64) bool { return false }
-	term.IsOfJob = func(*raftfsm.View, *wire.Op) bool { return false }
+	term.IsJobRequest = func(*raftfsm.View, *wire.Op) bool { return false }
 	term.Began = time.Now()
 	term.timers.began = term.Began
 	// All three goroutines exit when the term ends.
@@ -290,7 +290,7 @@ func (t *Term) propose(ctx context.Context, it item) (raftfsm.Reply, error) {
 	ch := make(chan answer, 1)
 	it.done = func(r raftfsm.Reply, err error) {
 		if err == nil {
-			t.Replica.HurryStandbys()
+			t.Replica.ExpediteStandbys()
 			t.batch.add(item{done: func(raftfsm.Reply, error) {}})
 		}
 		ch <- answer{r, err}
@@ -333,7 +333,7 @@ func (t *Term) Deliver(r *raftfsm.Result) {
 		return
 	}
 	if r.Term == t.Number {
-		t.batch.noteApplied()
+		t.batch.recordApplied()
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -368,9 +368,9 @@ func (t *Term) Deliver(r *raftfsm.Result) {
 	}
 	t.pushEventsLocked(r)
 	t.explainGracePeriod(r.Outcomes)
-	t.noteUnsentLocked(r.Outcomes)
+	t.recordUnsentLocked(r.Outcomes)
 	t.pushLocked(r.Outcomes)
-	t.answerIgnoredLocked(r.Ignored)
+	t.replyToIgnoredLocked(r.Ignored)
 	t.reportEndsLocked(r.Revoked...)
 	for _, id := range r.Ended {
 		if s := t.sinks[id]; s != nil {

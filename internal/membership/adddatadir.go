@@ -17,7 +17,7 @@ import (
 // doesn't prove that the old pod is dead. The cluster therefore terminates while it can still
 // commit that decision, and the processes with a DataDir bootstrap its successor. A cluster with a
 // witness doesn't need proof of death, so it is exempt.
-func (mg *Manager) endForDataDirs(ctx context.Context, term *leader.Term, v planner.Situation) error {
+func (mg *Manager) terminateForDataDirs(ctx context.Context, term *leader.Term, v planner.Inputs) error {
 	state := term.View()
 	grants := state.Open() && !state.InGracePeriod() && !state.Dissolved()
 	if !grants || state.Durable() || state.Witnessed() {
@@ -52,7 +52,7 @@ func (mg *Manager) endForDataDirs(ctx context.Context, term *leader.Term, v plan
 }
 
 // lostVoters returns the process names of all lost voters.
-func (mg *Manager) lostVoters(v planner.Situation) map[string]bool {
+func (mg *Manager) lostVoters(v planner.Inputs) map[string]bool {
 	names := map[string]bool{}
 	for _, c := range v.Members {
 		if c.Lost && planner.SuffrageOf(v.Config, c.Server) == planner.Voter {

@@ -143,7 +143,7 @@ func setTTL(t *testing.T, l *leader.Term, ttl time.Duration) {
 func TestSessionTTLIsCommittedOnce(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Config(t, "a", nil)
-	c.Alone = true
+	c.NoSeeds = true
 	c.SessionTTL = 2*time.Second + time.Microsecond
 	n := nodetest.Start(t, c)
 	l := nodetest.AwaitTerm(t, n)

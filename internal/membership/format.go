@@ -16,9 +16,9 @@ import (
 // ServersCanRead reports whether every voter and standby, and any server about to be added, is
 // known to support the given log format. If not, it logs the server responsible, because the state
 // machine can't name that server when it rejects a second Limit.
-func (mg *Manager) ServersRead(term *leader.Term, format uint64) bool {
-	obstacle := mg.FormatObstacle(term, format)
-	if obstacle != "" && mg.obstacleLog.Due(time.Now(), obstacle) {
+func (mg *Manager) ServersCanRead(term *leader.Term, format uint64) bool {
+	obstacle := mg.FormatBlocker(term, format)
+	if obstacle != "" && mg.blockerLog.Allow(time.Now(), obstacle) {
 		mg.cfg.Logger.Warn("Extend and a second Limit are refused", "reason", obstacle)
 	}
 	return obstacle == ""
@@ -26,13 +26,13 @@ func (mg *Manager) ServersRead(term *leader.Term, format uint64) bool {
 
 // FormatBlocker returns a message that names a server that might not support format and explains
 // how to fix it, or "" if there is no such server. The message is truncated to wire.MaxReason.
-func (mg *Manager) FormatObstacle(term *leader.Term, format uint64) string {
-	servers, err := mg.ServersToName(term)
+func (mg *Manager) FormatBlocker(term *leader.Term, format uint64) string {
+	servers, err := mg.ServersToRecord(term)
 	if err != nil {
 		return asReason("the leader cannot list its servers: " + err.Error())
 	}
 	for _, m := range mg.host.LatestInstances(servers) {
-		if obstacle := formatObstacle(m, format); obstacle != "" {
+		if obstacle := formatBlocker(m, format); obstacle != "" {
 			return asReason(obstacle)
 		}
 	}
@@ -42,7 +42,7 @@ func (mg *Manager) FormatObstacle(term *leader.Term, format uint64) string {
 // formatBlocker is FormatBlocker for one server. If this process has never seen the server, we use
 // the format stamped into its ID by the release that generated it. If the server was downgraded
 // since then, it halts on the first entry it can't read, as it would after any late rollback.
-func formatObstacle(m gossip.Member, format uint64) string {
+func formatBlocker(m gossip.Member, format uint64) string {
 	switch {
 	case cmp.Or(m.Format, m.Server.StampedFormat()) >= format:
 		return ""

@@ -24,7 +24,7 @@ func TestWhichServerKeepsTheFormatBack(t *testing.T) {
 		"never met, and old ID": {plain, 0, gossip.Failed, `"m" is missing`},
 	} {
 		m := gossip.Member{Meta: gossip.Meta{Name: "m", Server: c.server, Format: c.announced}, State: c.state}
-		if got := formatObstacle(m, wire.Format); !strings.HasPrefix(got, c.want) || (got == "") != (c.want == "") {
+		if got := formatBlocker(m, wire.Format); !strings.HasPrefix(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}

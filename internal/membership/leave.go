@@ -41,7 +41,7 @@ const (
 
 	// LeaveNoticeTimeout bounds how long a departing process spends notifying others. It is short so
 	// that a dead peer can't hold up the shutdown.
-	GoodbyeTimeout = time.Second
+	LeaveNoticeTimeout = time.Second
 )
 
 // BeginLeave marks this process as leaving, and reports whether this is the first call. The node
@@ -297,8 +297,8 @@ func (mg *Manager) AwaitRemoval(ctx context.Context, term *leader.Term, server w
 		}
 		// An empty plan doesn't mean that the server may exit, because the planner also proposes nothing
 		// when no change is safe. MayKeep checks the remaining conditions.
-		if v := mg.situation(term, conf, index); index > 0 && index <= term.Replica.Raft.AppliedIndex() && planner.MayKeep(v, server) {
-			if mg.othersAnswer(ctx, term, v, server, len(v.VotersWithout(server))+1) {
+		if v := mg.plannerInputs(term, conf, index); index > 0 && index <= term.Replica.Raft.AppliedIndex() && planner.MayKeep(v, server) {
+			if mg.othersFormQuorum(ctx, term, v, server, len(v.VotersWithout(server))+1) {
 				return term.Barrier(ctx)
 			}
 		}

@@ -40,7 +40,7 @@ type Manager struct {
 
 	delayMeter delayMeter
 
-	obstacleLog base.KeyedRepeats // rate-limits the warning in ServersCanRead
+	blockerLog base.KeyedLogLimiter // rate-limits the warning in ServersCanRead
 
 	stopping atomic.Bool // BeginStop was called
 	leaving  atomic.Bool // BeginLeave was called
@@ -76,7 +76,7 @@ func (mg *Manager) askLeader(ctx context.Context, kind uint8, body []byte) ([]by
 
 // termState is the Manager's state for one leadership term.
 type termState struct {
-	settled planner.Situation // the last inputs that required no action; only Run uses it
+	settled planner.Inputs // the last inputs that required no action; only Run uses it
 
 	ttlSince time.Time // when this term began, or last committed a SessionTTL; only Run uses it
 
@@ -95,9 +95,9 @@ type termState struct {
 	assumed   wire.UUID                  // the leader, if it is listed only by assumption
 	shrunkAt  time.Time                  // see ShrunkAt
 
-	stopping  events // instances that have begun shutting down
-	added     events // servers added during this term
-	wasSilent events // in-memory servers that were recently unresponsive
+	stopping        events // instances that have begun shutting down
+	added           events // servers added during this term
+	wasUnresponsive events // in-memory servers that were recently unresponsive
 }
 
 // events maps a server or instance to the time of its latest event.
@@ -150,7 +150,7 @@ func (mg *Manager) stateOf(term *leader.Term) *termState {
 		mg.terms[term] = &termState{
 			ttlSince: term.Began,
 			leaving:  make(map[wire.UUID]gossip.Meta), backoff: make(map[wire.UUID]backoffState), dialBacks: make(map[wire.UUID]dialBack),
-			listed: make(events), stopping: make(events), added: make(events), wasSilent: make(events),
+			listed: make(events), stopping: make(events), added: make(events), wasUnresponsive: make(events),
 		}
 	}
 	return mg.terms[term]

@@ -113,13 +113,13 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	if index > term.Replica.Raft.AppliedIndex() {
 		return nil // the previous change isn't committed here yet
 	}
-	v := mg.situation(term, conf, index)
+	v := mg.plannerInputs(term, conf, index)
 	if v.HasShrunk && len(v.VotersWithout(wire.UUID{})) >= v.Voters {
 		ts.setShrunkAt(time.Time{})
 	}
 	if v.Equal(ts.settled) || planner.IsSettled(v) { // Equal avoids sorting the whole fleet
 		ts.settled = v
-		return mg.endForDataDirs(ctx, term, v)
+		return mg.terminateForDataDirs(ctx, term, v)
 	}
 	if mg.cfg.HasPeers && planner.NeedsProcessWithoutWitness(v) {
 		err := mg.host.Record().Release(ctx, term)
@@ -131,7 +131,7 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	change, ok := planner.Next(v)
 	if !ok {
 		mg.stepDownIfLeaving(term, v)
-		return mg.endForDataDirs(ctx, term, v)
+		return mg.terminateForDataDirs(ctx, term, v)
 	}
 	ts.setChanging(change.Server)
 	defer ts.setChanging(wire.UUID{})
@@ -148,7 +148,7 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	id, addr := raft.ServerID(change.Server.String()), raft.ServerAddress(change.Server.String())
 	// Replicate to the standbys now: a promotion waits for one to catch up, and a removed standby has
 	// to learn of its removal.
-	term.Replica.HurryStandbys()
+	term.Replica.ExpediteStandbys()
 	var f raft.IndexFuture
 	switch change.Kind {
 	case planner.AddNonvoter:
@@ -158,12 +158,12 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 		if err := mg.preparePromotion(ctx, term, change.Server); err != nil {
 			return fmt.Errorf("a standby is not promoted, because it does not answer: %w", err)
 		}
-		if !planner.MayPromote(mg.situation(term, conf, index), change.Server) {
+		if !planner.MayPromote(mg.plannerInputs(term, conf, index), change.Server) {
 			return nil // the standby may have begun shutting down during the slow check
 		}
 		f = term.Replica.Raft.AddVoter(id, addr, change.Index, changeTimeout)
 	case planner.Demote, planner.Remove:
-		if !mg.othersAnswer(ctx, term, v, change.Server, len(v.VotersWithout(change.Server))) {
+		if !mg.othersFormQuorum(ctx, term, v, change.Server, len(v.VotersWithout(change.Server))) {
 			return fmt.Errorf("server %s keeps its role: without it most voters do not answer", change.Server)
 		}
 		// Record the shrink before making the change, so that every witness heartbeat that omits the
@@ -211,11 +211,11 @@ func (mg *Manager) prepareServer(ctx context.Context, term *leader.Term, server 
 	if ctx.Err() != nil { // we aborted, so don't penalize the server
 		return ctx.Err()
 	}
-	return mg.stateOf(term).noteAnswer(server, err)
+	return mg.stateOf(term).updateBackoff(server, err)
 }
 
 // isVoteChangeDue reports whether the planner's next change adds or removes a voter.
-func isVoteChangeDue(v planner.Situation) bool {
+func isVoteChangeDue(v planner.Inputs) bool {
 	next, _ := planner.Next(v)
 	return next.Kind == planner.Promote || planner.SuffrageOf(v.Config, next.Server) == planner.Voter
 }
@@ -224,21 +224,21 @@ func isVoteChangeDue(v planner.Situation) bool {
 // aborts if the standby turns out to be shutting down, which often happens at the same time as the
 // leader.
 func (mg *Manager) preparePromotion(ctx context.Context, term *leader.Term, standby wire.UUID) error {
-	ctx, stop := mg.cancelWhen(ctx, term, func(v planner.Situation) bool { return planner.IsShuttingDown(v, standby) })
+	ctx, stop := mg.cancelWhen(ctx, term, func(v planner.Inputs) bool { return planner.IsShuttingDown(v, standby) })
 	defer stop()
-	return mg.stateOf(term).noteAnswer(standby, mg.checkStandby(ctx, term, standby))
+	return mg.stateOf(term).updateBackoff(standby, mg.checkStandby(ctx, term, standby))
 }
 
 // cancelWhen returns a context that is cancelled once the planner's inputs satisfy condition, or
 // Raft stops. The caller must call stop.
-func (mg *Manager) cancelWhen(ctx context.Context, term *leader.Term, condition func(planner.Situation) bool) (_ context.Context, stop func()) {
+func (mg *Manager) cancelWhen(ctx context.Context, term *leader.Term, condition func(planner.Inputs) bool) (_ context.Context, stop func()) {
 	var watcher base.WaitGroup
 	ctx, cancel := context.WithCancel(ctx)
 	mg.cfg.Spawner.GoIn(&watcher, func() { // exits when ctx is done
 		defer cancel()
 		for base.Sleep(ctx, reconcileInterval, nil) == nil {
 			conf, index, err := term.Replica.Configuration()
-			if err != nil || condition(mg.situation(term, conf, index)) {
+			if err != nil || condition(mg.plannerInputs(term, conf, index)) {
 				return
 			}
 		}
@@ -277,14 +277,14 @@ func (mg *Manager) askToRunRaft(ctx context.Context, server wire.UUID) error {
 
 // askInTime is askToRunRaft with a short timeout, for a server that should already be running Raft.
 func (mg *Manager) askInTime(ctx context.Context, term *leader.Term, server wire.UUID) error {
-	ctx, cancel := context.WithTimeout(ctx, term.Replica.Patience(server))
+	ctx, cancel := context.WithTimeout(ctx, term.Replica.ResponseTimeout(server))
 	defer cancel()
 	return mg.askToRunRaft(ctx, server)
 }
 
 // updateBackoff resets a candidate's backoff if err is nil, and extends it otherwise. It returns
 // err.
-func (ts *termState) noteAnswer(server wire.UUID, err error) error {
+func (ts *termState) updateBackoff(server wire.UUID, err error) error {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	if err == nil {

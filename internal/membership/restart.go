@@ -50,8 +50,8 @@ func (mg *Manager) restartRaftOn(ctx context.Context, term *leader.Term, asked e
 		if !shouldFollow || !inConfiguration(conf, m.Server) {
 			continue
 		}
-		wasAsked := asked.within(m.Server, restartRaftInterval) || mg.stateOf(term).addedWithin(m.Server, SilentReplicaAfter+mg.peers.Backoff())
-		if wasAsked || term.SilentFor(m.Server, now) < SilentReplicaAfter {
+		wasAsked := asked.within(m.Server, restartRaftInterval) || mg.stateOf(term).addedWithin(m.Server, ReplicaIdleTimeout+mg.peers.Backoff())
+		if wasAsked || term.UnresponsiveFor(m.Server, now) < ReplicaIdleTimeout {
 			continue
 		}
 		asked.note(m.Server, restartRaftInterval)

@@ -34,7 +34,7 @@ const (
 
 // ReplicaIdleTimeout is how long a voter or standby goes without hearing from a leader before it
 // checks whether it is still in the Raft configuration. It is longer than an election.
-const SilentReplicaAfter = 3 * time.Second
+const ReplicaIdleTimeout = 3 * time.Second
 
 // RaftRole is the leader's response to a RoleCall.
 type RaftRole struct {
@@ -173,7 +173,7 @@ func (mg *Manager) plannedRoles(term *leader.Term) (plannedRoles, error) {
 		return p, nil
 	}
 	at := time.Now()
-	v := mg.situation(term, conf, index)
+	v := mg.plannerInputs(term, conf, index)
 	p := plannedRoles{
 		at: at, of: conf.Servers, now: make(map[wire.UUID]planner.Suffrage), planned: make(map[wire.UUID]planner.Suffrage),
 		servers:       instancesOf(mg.host.Facts().Cluster, mg.peers.Gossip.Members()),
@@ -233,7 +233,7 @@ func (mg *Manager) risk(term *leader.Term, p plannedRoles, since time.Time) stri
 		heard, _ := term.Replica.LastContact(server, term.Number)
 		if server == self || heard.After(since) {
 			living++
-		} else if term.SilentFor(server, since) < riskFor {
+		} else if term.UnresponsiveFor(server, since) < riskFor {
 			silent = true
 		}
 	}

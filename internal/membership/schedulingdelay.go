@@ -101,7 +101,7 @@ func (mg *Manager) MeasureSchedulingDelay(ctx context.Context) {
 }
 
 // HandleSchedulingDelay handles wire.CallSchedulingDelay.
-func (mg *Manager) AnswerSchedulingDelay() ([]byte, error) {
+func (mg *Manager) HandleSchedulingDelay() ([]byte, error) {
 	delay, known := mg.delayMeter.read()
 	if !known {
 		return nil, errDelayUnknown
@@ -140,7 +140,7 @@ func (mg *Manager) gatherDelays(ctx context.Context, term *leader.Term, out chan
 func (mg *Manager) askForDelays(ctx context.Context, term *leader.Term) map[wire.UUID]planner.SchedulingDelay {
 	var mu sync.Mutex // guards delays
 	delays := make(map[wire.UUID]planner.SchedulingDelay)
-	mg.peers.ForEach(mg.fitVoters(term, gossip.IsLive), func(m gossip.Member) {
+	mg.peers.ForEach(mg.successorCandidates(term, gossip.IsLive), func(m gossip.Member) {
 		reply, err := mg.peers.CallAddr(ctx, m.Addr, m.Server, wire.CallSchedulingDelay, nil)
 		if err != nil {
 			return
@@ -165,7 +165,7 @@ func (mg *Manager) stepDownIfSlow(term *leader.Term, delays map[wire.UUID]planne
 	if err != nil || term.HasEnded() {
 		return
 	}
-	v := mg.situation(term, conf, index)
+	v := mg.plannerInputs(term, conf, index)
 	ttl, _ := term.Replica.FSM.SessionTTL()
 	successor, ok := planner.FasterVoter(v, delays, ttl)
 	if !ok {

@@ -33,7 +33,7 @@ const transferRetry = transferTimeout + time.Second
 // stepDownIfLeaving transfers leadership if this process is leaving or may not vote, because a
 // leader never removes itself. The successor must be a voter that is staying, or departing voters
 // would pass leadership back and forth.
-func (mg *Manager) stepDownIfLeaving(term *leader.Term, v planner.Situation) {
+func (mg *Manager) stepDownIfLeaving(term *leader.Term, v planner.Inputs) {
 	// A voter can't report that it is also stopping until it has found the new leader and connected.
 	// On busy processes, that takes longer than Run's first few iterations, so wait.
 	if time.Since(term.Began) < 2*mg.peers.Backoff() {
@@ -74,7 +74,7 @@ func (mg *Manager) stepDownIfUnreachable(term *leader.Term) {
 // a majority, because the next leader may be unable to reach this process.
 func (mg *Manager) reachableVoter(term *leader.Term) (successor wire.UUID, ok bool) {
 	voters, _ := mg.host.Facts().voters()
-	reachable := mg.fitVoters(term, func(m gossip.Member) bool { return !m.Exhausted })
+	reachable := mg.successorCandidates(term, func(m gossip.Member) bool { return !m.Exhausted })
 	if !planner.Majority(len(voters), len(reachable)) {
 		return wire.UUID{}, false
 	}
@@ -82,7 +82,7 @@ func (mg *Manager) reachableVoter(term *leader.Term) (successor wire.UUID, ok bo
 }
 
 // successorCandidates returns the other voters that could take over as leader now and satisfy fits.
-func (mg *Manager) fitVoters(term *leader.Term, fits func(gossip.Member) bool) (fit []gossip.Member) {
+func (mg *Manager) successorCandidates(term *leader.Term, fits func(gossip.Member) bool) (fit []gossip.Member) {
 	voters, _ := mg.host.Facts().voters()
 	now := time.Now()
 	for _, m := range mg.Members() {

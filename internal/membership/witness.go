@@ -54,7 +54,7 @@ func (mg *Manager) NoVoterHasWitness() bool {
 
 // ServersToRecord returns the servers that the witness record must list: the voters, the standbys,
 // and any server that is about to be added.
-func (mg *Manager) ServersToName(term *leader.Term) ([]wire.UUID, error) {
+func (mg *Manager) ServersToRecord(term *leader.Term) ([]wire.UUID, error) {
 	ts := mg.stateOf(term)
 	// Read changing before the configuration. It is cleared once the server has been added, so in the
 	// opposite order we could miss the server in both places.
@@ -128,7 +128,7 @@ func (mg *Manager) voterWithWitness(ctx context.Context, term *leader.Term) wire
 	ctx, cancel := context.WithTimeout(ctx, base.TaskTimeout)
 	defer cancel()
 	var first atomic.Pointer[wire.UUID]
-	mg.peers.ForEach(mg.fitVoters(term, func(m gossip.Member) bool { return m.Witness }), func(m gossip.Member) {
+	mg.peers.ForEach(mg.successorCandidates(term, func(m gossip.Member) bool { return m.Witness }), func(m gossip.Member) {
 		// Release v0.2.0 doesn't support CallTryWitness, but it calls its witness continuously, so the
 		// flag that it gossips is current.
 		works := !m.WitnessDown

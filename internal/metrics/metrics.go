@@ -26,10 +26,10 @@ type Process struct {
 	Failures            []Count
 	Locks               Locks
 	Jobs                Jobs
-	Raft                *Raft    // nil on a client
-	Witness             *Witness // nil unless the process has a current witness status
-	Led                 *Led     // nil if the process was never the leader
-	Cluster             *Cluster // nil unless the process is the leader
+	Raft                *Raft           // nil on a client
+	Witness             *Witness        // nil unless the process has a current witness status
+	AsLeader            *LeaderCounters // nil if the process was never the leader
+	Cluster             *Cluster        // nil unless the process is the leader
 
 	Certificate *Certificate // nil without Config.TLS
 }
@@ -70,13 +70,13 @@ type Witness struct {
 
 // LeaderCounters holds the portion of the cluster-wide counters that accrued while this process was
 // the leader.
-type Led struct{ Grants, Releases, Expirations uint64 }
+type LeaderCounters struct{ Grants, Releases, Expirations uint64 }
 
 // Cluster holds the values that only the leader exports.
 type Cluster struct {
 	Keys, Holders, Waiters, Sessions int
 	Grants, Releases, Expirations    uint64
-	Voters, VotersAnswering          int
+	Voters, VotersResponding         int
 	StateBytes, MaxStateBytes        int64
 	Alone                            bool
 	Verdict                          int
@@ -122,7 +122,7 @@ func (p *Process) List() []Metric {
 			l.counter("witness_takeovers_total", "Takeovers counted in the group's witness record.", w.Takeovers)
 		}
 	}
-	if led := p.Led; led != nil {
+	if led := p.AsLeader; led != nil {
 		const whileLeading = "Total while this process was the leader."
 		l.counter("leader_grants_total", "Granted locks. "+whileLeading, led.Grants)
 		l.counter("leader_releases_total", "Released locks. "+whileLeading, led.Releases)
@@ -140,7 +140,7 @@ func (p *Process) List() []Metric {
 		l.counter("cluster_releases_total", "Released locks. "+total, c.Releases)
 		l.counter("cluster_expirations_total", "Locks that timed out or lost their session. "+total, c.Expirations)
 		l.gauge("cluster_voters", "Voters.", c.Voters)
-		l.gauge("cluster_voters_answering", "Voters responding to the leader.", c.VotersAnswering)
+		l.gauge("cluster_voters_answering", "Voters responding to the leader.", c.VotersResponding)
 		l.flag("cluster_alone", "1 if the cluster is a single process without peers (the no-peers finding).", c.Alone)
 		l.gauge("cluster_verdict", "Dashboard status: 0 is green, 1 is amber, 2 is red.", c.Verdict)
 		l.raftHistogram("cluster_commit_seconds", "Time from a Raft proposal to its result.", &c.Commits)

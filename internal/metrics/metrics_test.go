@@ -14,7 +14,7 @@ import (
 
 func leaderMetrics() []Metric {
 	one := []Count{{Reason: "any"}}
-	return (&Process{Failures: one, Locks: Locks{Lost: one}, Certificate: &Certificate{}, Raft: &Raft{}, Led: &Led{}, Witness: &Witness{InUse: true}, Cluster: &Cluster{Jobs: []Job{{Kind: "cron"}}}}).List()
+	return (&Process{Failures: one, Locks: Locks{Lost: one}, Certificate: &Certificate{}, Raft: &Raft{}, AsLeader: &LeaderCounters{}, Witness: &Witness{InUse: true}, Cluster: &Cluster{Jobs: []Job{{Kind: "cron"}}}}).List()
 }
 
 func TestDocumentListsAllMetrics(t *testing.T) {

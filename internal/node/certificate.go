@@ -18,7 +18,7 @@ const certificateCheck = 15 * time.Second
 // watchCertificate keeps n.expiry up to date, and warns before the user's certificates expire. It
 // returns when the node stops.
 func (n *Node) watchCertificate() {
-	var soon, expired base.Repeats
+	var soon, expired base.LogLimiter
 	for {
 		e := n.Config.Credentials.OwnExpiry()
 		if !e.At.IsZero() { // don't clear the alert if the certificate source fails
@@ -26,12 +26,12 @@ func (n *Node) watchCertificate() {
 		}
 		switch {
 		case e.Expired:
-			if expired.Due(time.Now()) {
+			if expired.Allow(time.Now()) {
 				n.Config.Logger.Warn("certificate expired: the other processes reject this one; renew it, "+
 					"and restart this process unless it reloads its certificate", "reason", expiryText(&e))
 			}
 		case e.Due != nil:
-			if soon.Due(time.Now()) {
+			if soon.Allow(time.Now()) {
 				n.Config.Logger.Warn("certificate expires soon: this process will then lose its locks; renew it, "+
 					"and restart this process unless it reloads its certificate", "reason", expiryText(&e))
 			}
@@ -39,14 +39,14 @@ func (n *Node) watchCertificate() {
 		select {
 		case <-n.ctx.Done():
 			return
-		case <-time.After(checkPause(e)):
+		case <-time.After(nextCheckDelay(e)):
 		}
 	}
 }
 
 // nextCheckDelay returns the time until the next check. It shrinks as expiry approaches, so that
 // even a one-minute certificate gets a warning.
-func checkPause(e tls.Expiry) time.Duration {
+func nextCheckDelay(e tls.Expiry) time.Duration {
 	if e.At.IsZero() || e.Expired {
 		return certificateCheck
 	}

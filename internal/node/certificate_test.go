@@ -14,7 +14,7 @@ func TestACheckFallsIntoTheNoticeOfEachCertificate(t *testing.T) {
 		for _, lifetime := range []time.Duration{30 * time.Second, time.Minute, time.Hour} {
 			end := time.Now().Add(lifetime)
 			for time.Until(end) > lifetime/10 {
-				time.Sleep(checkPause(tls.Expiry{At: end}))
+				time.Sleep(nextCheckDelay(tls.Expiry{At: end}))
 			}
 			if notice := time.Until(end); notice < lifetime/20 {
 				t.Errorf("a certificate of %s gets its warning %s before its end", lifetime, notice)

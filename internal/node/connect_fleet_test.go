@@ -25,7 +25,7 @@ func (s *goneSink) Renewed(session, _ uint64, ttl time.Duration) {
 
 func TestSessionOfAGivenUpClusterEnds(t *testing.T) {
 	t.Parallel()
-	n := nodetest.StartFleetWith(t, 1, func(_ int, c *node.Config) { c.Alone = true })[0]
+	n := nodetest.StartFleetWith(t, 1, func(_ int, c *node.Config) { c.NoSeeds = true })[0]
 	sink := &goneSink{}
 	link, err := n.ConnectLeader(t.Context(), sink)
 	if err != nil {
@@ -41,7 +41,7 @@ func TestSessionOfAGivenUpClusterEnds(t *testing.T) {
 // A server may found the next cluster between a handshake and its reply.
 func TestNoLinkToTheLeaderOfAnotherCluster(t *testing.T) {
 	t.Parallel()
-	n := nodetest.StartFleetWith(t, 1, func(_ int, c *node.Config) { c.Alone = true })[0]
+	n := nodetest.StartFleetWith(t, 1, func(_ int, c *node.Config) { c.NoSeeds = true })[0]
 	nodetest.Await(t, n, "the cluster is open", n.Identity.Open)
 	if own, other := n.MayJoin(wire.LeaderReply{Cluster: n.Identity.ClusterID()}), n.MayJoin(wire.LeaderReply{Cluster: wire.NewUUID()}); !own || other {
 		t.Errorf("may join its own cluster: %v; another one: %v", own, other)

@@ -14,7 +14,7 @@ import (
 
 // handleCall serves the calls that concern the cluster rather than a session. revision is the
 // caller's wire.Revision.
-func (n *Node) answer(ctx context.Context, from wire.Hello, revision, kind uint8, body []byte) ([]byte, error) {
+func (n *Node) handleCall(ctx context.Context, from wire.Hello, revision, kind uint8, body []byte) ([]byte, error) {
 	switch kind {
 	case wire.CallFindLeader:
 		return wire.EncodeLeaderReply(n.leaderReply(ctx)), nil
@@ -22,8 +22,8 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, revision, kind uint8
 		return n.Prober.LogState().Encode(), nil
 	case wire.CallBootstrap:
 		return nil, n.Driver.HandleMessage(ctx, from, body)
-	case wire.CallGoodbye:
-		servers, err := bootstrap.DecodeGoodbyes(body)
+	case wire.CallLeaveNotice:
+		servers, err := bootstrap.DecodeLeaveNotices(body)
 		if err != nil {
 			return nil, err
 		}
@@ -36,19 +36,19 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, revision, kind uint8
 		}
 		err = n.Driver.HandleClusterEnded(ctx, ev, from)
 		if ev.Expect > 0 && n.EndedClusters.Has(ev.Cluster) { // only Reform sets Expect
-			n.Dashboard.NoteReform(from.Name)
+			n.Dashboard.RecordReform(from.Name)
 		}
 		return nil, err
 	case wire.CallOverview, wire.CallKeys, wire.CallLogWrite:
-		return n.Dashboard.Answer(ctx, kind, body)
+		return n.Dashboard.HandleCall(ctx, kind, body)
 	case wire.CallReport, wire.CallWorstKeys:
 		return nil, n.Dashboard.Receive(kind, body)
-	case wire.CallInquire:
-		return n.Driver.AnswerInquiry(ctx)
+	case wire.CallTakeoverProbe:
+		return n.Driver.HandleTakeoverProbe(ctx)
 	case wire.CallTryWitness:
-		return nil, n.Witness.AnswerTry(ctx)
+		return nil, n.Witness.HandleTryWitness(ctx)
 	case wire.CallSchedulingDelay:
-		return n.Membership.AnswerSchedulingDelay()
+		return n.Membership.HandleSchedulingDelay()
 	case wire.CallStartRaft:
 		call, err := wire.DecodeStartRaftCall(body)
 		if err != nil {
@@ -63,17 +63,17 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, revision, kind uint8
 	}
 	switch kind {
 	case wire.CallGrace:
-		return n.Grace.AnswerGrace(ctx, term, body)
+		return n.Grace.HandleGrace(ctx, term, body)
 	case wire.CallConfirmReform:
 		return nil, n.Grace.ConfirmGone(term)
-	case wire.CallMeet:
-		return n.Grace.AnswerMeeting(ctx, term, body)
+	case wire.CallSplitBrain:
+		return n.Grace.HandleSplitBrain(ctx, term, body)
 	case wire.CallForeignPeer:
-		return nil, n.ForeignPeers.AnswerForeignPeer(body)
+		return nil, n.ForeignPeers.HandleForeignPeer(body)
 	case wire.CallLease:
-		return n.Witness.AnswerLease(ctx, term, from.Server, body)
+		return n.Witness.HandleLease(ctx, term, from.Server, body)
 	case wire.CallEnd:
-		return nil, n.Witness.AnswerEnd(ctx, term)
+		return nil, n.Witness.HandleEnd(ctx, term)
 	case wire.CallHolders:
 		return term.Holders(ctx, revision, body)
 	case wire.CallInspect:
@@ -81,9 +81,9 @@ func (n *Node) answer(ctx context.Context, from wire.Hello, revision, kind uint8
 	case wire.CallRoster:
 		return term.Roster(ctx, body)
 	case wire.CallJobs:
-		return answerJobs(ctx, term, body)
+		return handleJobs(ctx, term, body)
 	case wire.CallExtend:
-		return n.answerExtend(ctx, term, body)
+		return n.handleExtend(ctx, term, body)
 	case wire.CallQuery:
 		q, err := wire.DecodeQuery(body)
 		if err != nil {
@@ -160,7 +160,7 @@ func (n *Node) leaderReply(ctx context.Context) wire.LeaderReply {
 func (n *Node) AskLeader(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
 	if n.IsLeader() {
 		// The handlers for leader calls don't need the caller's Hello.
-		return n.answer(ctx, wire.Hello{}, wire.Revision, kind, body)
+		return n.handleCall(ctx, wire.Hello{}, wire.Revision, kind, body)
 	}
 	return n.Peers.CallLeader(ctx, kind, body)
 }

@@ -49,7 +49,7 @@ func (n *Node) Extend(ctx context.Context, h wire.Handle, d time.Duration) error
 }
 
 // handleExtend handles wire.CallExtend.
-func (n *Node) answerExtend(ctx context.Context, term *leader.Term, body []byte) ([]byte, error) {
+func (n *Node) handleExtend(ctx context.Context, term *leader.Term, body []byte) ([]byte, error) {
 	call, err := wire.DecodeExtendCall(body)
 	if err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ func (n *Node) answerExtend(ctx context.Context, term *leader.Term, body []byte)
 	}
 	reply := wire.ExtendReply{Code: code}
 	if code == wire.CodeOldServer {
-		reply.Reason = n.Membership.FormatObstacle(term, raftfsm.ExtendVersion)
+		reply.Reason = n.Membership.FormatBlocker(term, raftfsm.ExtendVersion)
 	}
 	return reply.Encode(), nil
 }

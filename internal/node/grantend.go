@@ -21,14 +21,14 @@ import (
 // backoff between these bounds. A running holder confirms a revocation within one commit, while a
 // dead one takes a full SessionTTL.
 const (
-	firstEndPause = time.Millisecond
-	lastEndPause  = 200 * time.Millisecond
+	minGrantPoll = time.Millisecond
+	maxGrantPoll = 200 * time.Millisecond
 )
 
 // maxGrantQueries bounds the concurrent grant reads on the session's connection. Thousands of calls
 // may be waiting for a dead holder, and other reads must not queue behind them. Additional queries
 // block until there is a slot or their context is done.
-const maxEndQuestions = rpc.MaxCalls / 2
+const maxGrantQueries = rpc.MaxCalls / 2
 
 var errNoLink = errors.New("this process has no link to a leader")
 
@@ -38,13 +38,13 @@ func (n *Node) AwaitGrantEnd(ctx context.Context, key string, fence uint64) erro
 	told, stop := n.Peers.GrantEnds.Listen(fence)
 	defer stop()
 	q := wire.Query{Kind: wire.QueryGrant, Key: key, Fence: fence}
-	for pause := firstEndPause; ; pause = min(2*pause, lastEndPause) {
+	for pause := minGrantPoll; ; pause = min(2*pause, maxGrantPoll) {
 		grant, err := peers.RetryRead(ctx, n.Peers, func() (followedGrant, error) { return n.followGrant(ctx, q) })
 		if err != nil || grant.Fence != fence {
 			return err
 		}
 		var again <-chan time.Time
-		if !grant.leaderTells {
+		if !grant.leaderNotifies {
 			again = time.After(pause + base.Jitter(pause))
 		}
 		select {
@@ -61,16 +61,16 @@ func (n *Node) AwaitGrantEnd(ctx context.Context, key string, fence uint64) erro
 
 // followedGrant is the leader's response to a query about a revoked grant.
 type followedGrant struct {
-	leader.Answer
-	leaderTells bool            // the leader will notify us when the grant is gone
-	leaderLost  <-chan struct{} // closed once that notification can no longer arrive
+	leader.QueryResult
+	leaderNotifies bool            // the leader will notify us when the grant is gone
+	leaderLost     <-chan struct{} // closed once that notification can no longer arrive
 }
 
 // followGrant makes one attempt to read the grant that q selects.
 func (n *Node) followGrant(ctx context.Context, q wire.Query) (followedGrant, error) {
 	if term := n.term.Load(); term != nil && term.IsReady() {
 		a, err := term.FollowGrant(ctx, q, &n.Peers.GrantEnds)
-		return followedGrant{Answer: a, leaderTells: true, leaderLost: term.Done()}, err
+		return followedGrant{QueryResult: a, leaderNotifies: true, leaderLost: term.Done()}, err
 	}
 	conn := n.Peers.LeaderConn()
 	if conn == nil {
@@ -80,10 +80,10 @@ func (n *Node) followGrant(ctx context.Context, q wire.Query) (followedGrant, er
 	if conn.PeerRevision() < wire.FollowRevision {
 		kind = wire.CallQuery
 	}
-	body, err := inSlot(ctx, n.endQuestions, func() ([]byte, error) { return conn.Call(ctx, kind, q.Encode()) })
+	body, err := inSlot(ctx, n.grantQueries, func() ([]byte, error) { return conn.Call(ctx, kind, q.Encode()) })
 	if err != nil {
 		return followedGrant{}, err
 	}
-	a, err := leader.DecodeAnswer(body)
-	return followedGrant{Answer: a, leaderTells: kind == wire.CallFollowGrant, leaderLost: conn.Done()}, err
+	a, err := leader.DecodeQueryResult(body)
+	return followedGrant{QueryResult: a, leaderNotifies: kind == wire.CallFollowGrant, leaderLost: conn.Done()}, err
 }

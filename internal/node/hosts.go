@@ -66,7 +66,7 @@ func (h membershipHost) Facts() membership.Facts {
 }
 
 func (h membershipHost) RolesChanged() {
-	h.Witness.BeatSoon()
+	h.Witness.TriggerHeartbeat()
 	h.Announce()
 	h.Notify()
 }

@@ -54,11 +54,11 @@ func (n *Node) ListJobs(ctx context.Context, now time.Time) ([]jobs.Info, error)
 	return jobs.List(grants, now), nil
 }
 
-func answerJobs(ctx context.Context, term *leader.Term, body []byte) ([]byte, error) {
+func handleJobs(ctx context.Context, term *leader.Term, body []byte) ([]byte, error) {
 	if err := term.Barrier(ctx); err != nil {
 		return nil, err
 	}
-	return jobs.AnswerPage(term.View(), body)
+	return jobs.HandlePage(term.View(), body)
 }
 
 // Roster returns key's roster. If known is up to date, the leader doesn't resend it. The read is

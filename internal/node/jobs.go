@@ -18,8 +18,8 @@ import (
 // created until the node has started.
 func (n *Node) AttachJobs(r *jobs.Runner) {
 	if n.Witness.IsConfigured() {
-		r.BeatWanted = make(chan struct{}, 1)
-		n.Go(func() { n.Witness.RequestBeats(r.BeatWanted) })
+		r.HeartbeatWanted = make(chan struct{}, 1)
+		n.Go(func() { n.Witness.RequestHeartbeats(r.HeartbeatWanted) })
 	}
 	n.jobs.Store(r)
 }
@@ -64,7 +64,7 @@ func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, r witness.Rec
 		n.warnOfAllJobs("this process has not started in time")
 		return
 	}
-	keys, err := restore(n.Jobs(), n.whileRestoreCounts(term), saved, n.Go)
+	keys, err := restore(n.Jobs(), n.restoreContext(term), saved, n.Go)
 	if err != nil {
 		n.warnOfAllJobs(err.Error())
 		return
@@ -91,7 +91,7 @@ func (n *Node) IsRestoringJobs() bool {
 // The context is therefore cancelled when this process leaves the cluster, or if it steps down
 // during the grace period. The next leader then finds the state in the witness record and restores
 // it again.
-func (n *Node) whileRestoreCounts(term *leader.Term) context.Context {
+func (n *Node) restoreContext(term *leader.Term) context.Context {
 	ctx, cancel := context.WithCancel(n.ctx)
 	cluster, termEnded := term.View().Cluster(), term.Done()
 	n.Go(func() { // exits when we leave the cluster or the node stops
@@ -167,7 +167,7 @@ func (n *Node) watchJobState() {
 		cluster := n.Identity.ClusterID()
 		rep := n.LocalRaft.Replica()
 		if last != nil && last.View().Cluster() != cluster {
-			n.warnOfGivenUpJobs(last.View())
+			n.warnOfAbandonedJobs(last.View())
 			last = nil
 		}
 		var forget <-chan time.Time
@@ -187,7 +187,7 @@ func (n *Node) watchJobState() {
 	}
 }
 
-func (n *Node) warnOfGivenUpJobs(view *raftfsm.View) {
+func (n *Node) warnOfAbandonedJobs(view *raftfsm.View) {
 	switch {
 	case n.Membership.Leaving():
 	case !view.Witnessed():

@@ -143,9 +143,9 @@ func (n *Node) beginTerm(rep *replica.Replica) {
 	term.Resumes = n.Config.Dir != "" && n.TTL.WasStalled()
 	term.Predecessor = rep.LastFollowed()
 	term.Clock = n.fenceClock.Now
-	term.ServersRead = func(format uint64) bool { return n.Membership.ServersRead(term, format) }
+	term.ServersRead = func(format uint64) bool { return n.Membership.ServersCanRead(term, format) }
 	term.MemoryLimits = func() []leader.MemoryLimit { return n.Membership.MemoryLimits(term) }
-	term.IsOfJob = jobs.IsOwnRequest
+	term.IsJobRequest = jobs.IsOwnRequest
 	if n.Config.Witness != nil {
 		term.Lease = n.Witness.Lease
 	}
@@ -213,7 +213,7 @@ func (n *Node) RouteResult(r *raftfsm.Result) {
 		term.Deliver(r)
 	}
 	if r.Opened || len(r.Notices) > 0 {
-		n.Dashboard.NoteResult(r)
+		n.Dashboard.RecordResult(r)
 	}
 	if r.Opened {
 		n.Notify() // wakes bootstrap.Driver

@@ -52,7 +52,7 @@ func (n *Node) LeaveBy(ctx context.Context, goodbyeBy time.Time) error {
 	if hadLeader && isRemoved {
 		departure = bootstrap.ClusterGoesOn
 	}
-	n.Prober.SayGoodbyeWithin(each, departure)
+	n.Prober.SendLeaveNoticeWithin(each, departure)
 	if gerr := n.Gossip.Leave(each); gerr != nil {
 		n.Config.Logger.Debug("the other processes find out by themselves that this process left", "error", gerr)
 	}
@@ -63,7 +63,7 @@ func (n *Node) LeaveBy(ctx context.Context, goodbyeBy time.Time) error {
 // by goodbyeBy.
 func timeForStep(goodbyeBy time.Time, steps int) time.Duration {
 	if goodbyeBy.IsZero() {
-		return membership.GoodbyeTimeout
+		return membership.LeaveNoticeTimeout
 	}
-	return min(membership.GoodbyeTimeout, time.Until(goodbyeBy)/time.Duration(steps))
+	return min(membership.LeaveNoticeTimeout, time.Until(goodbyeBy)/time.Duration(steps))
 }

@@ -10,7 +10,7 @@ import (
 func (n *Node) Metrics() metrics.Process {
 	p := metrics.Process{
 		Group: n.Config.Group, Member: n.Config.Name, Role: "client",
-		LeaderChanges: n.leaderChanges.Load(), RejectedPeers: len(n.mux.RejectedPeers()), Led: n.led.read(),
+		LeaderChanges: n.leaderChanges.Load(), RejectedPeers: len(n.mux.RejectedPeers()), AsLeader: n.led.read(),
 	}
 	rep := n.LocalRaft.Replica()
 	self := n.Meta()
@@ -41,13 +41,13 @@ func (n *Node) Metrics() metrics.Process {
 func (n *Node) clusterMetrics(term *leader.Term) *metrics.Cluster {
 	view := term.View()
 	c := jobs.Counters(view)
-	voters, answering, _ := term.Answering()
+	voters, answering, _ := term.CountResponsive()
 	memory := term.Memory()
 	return &metrics.Cluster{
 		StateBytes: memory.Used, MaxStateBytes: memory.Limit,
 		Keys: c.Keys, Holders: c.Holders, Waiters: c.Waiters, Sessions: c.Sessions,
 		Grants: c.Grants, Releases: c.Releases, Expirations: c.Expirations,
-		Voters: voters, VotersAnswering: answering, Commits: n.commits.Histogram(),
+		Voters: voters, VotersResponding: answering, Commits: n.commits.Histogram(),
 		Alone: n.Dashboard.RunsAlone(), Verdict: n.Dashboard.Severity(term), Jobs: jobs.Metrics(view, n.Config.Hooks.Now()),
 	}
 }

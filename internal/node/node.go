@@ -100,7 +100,7 @@ type Node struct {
 
 	termPauses atomic.Int32  // see PauseTerms
 	commits    metrics.Timer // commit latency across all of this process's terms
-	led        ledCounters
+	led        leaderCounters
 	delayed    atomic.Int64 // calls waiting in awaitNextLeader
 
 	streams     *streams
@@ -110,7 +110,7 @@ type Node struct {
 	jobs         atomic.Pointer[jobs.Runner]
 	listings     leader.Semaphore
 	shortReads   chan struct{} // see maxShortReads
-	endQuestions chan struct{} // see maxGrantQueries
+	grantQueries chan struct{} // see maxGrantQueries
 
 	mu      sync.Mutex // guards the fields below
 	conns   map[*peerConn]*rpc.Conn
@@ -141,7 +141,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	gc := gossip.Config{
 		Self: n.Meta(), Stored: n.Identity.ServerID(), Group: cfg.Group, Packets: cfg.Packets, Spawner: cfg.Spawner, Logger: cfg.Logger,
 		Seeds: n.Peers.LookUpSeeds, Remembered: n.Peers.Remembered, Resolver: cfg.Resolver, Lag: &n.Peers.Lag,
-		Advertise: cfg.PacketAddr, Dial: n.dialingGossip(gossipStarted), Accept: n.accepting(wire.KindGossip), Rejected: n.mux.NoteRejectedGossip,
+		Advertise: cfg.PacketAddr, Dial: n.dialingGossip(gossipStarted), Accept: n.accepting(wire.KindGossip), Rejected: n.mux.RecordRejectedGossip,
 		PacketStreams: gossip.PacketStreams{Local: cfg.Listener.Addr(), Dial: n.dialing(wire.KindPacket), Accept: n.accepting(wire.KindPacket)},
 	}
 	if cfg.Credentials != nil {
@@ -179,7 +179,7 @@ func compose(cfg Config) *Node {
 	n := &Node{
 		Config: cfg, started: gossip.Millis(cfg.Hooks.Now()), changed: make(chan struct{}), conns: make(map[*peerConn]*rpc.Conn),
 		listings: make(leader.Semaphore, leader.MaxListings), shortReads: make(chan struct{}, maxShortReads),
-		endQuestions: make(chan struct{}, maxEndQuestions),
+		grantQueries: make(chan struct{}, maxGrantQueries),
 		leaveBegun:   make(chan struct{}), fenceClock: leader.NewFenceClock(cfg.Hooks.Now),
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
@@ -194,14 +194,14 @@ func compose(cfg Config) *Node {
 	n.Peers.Lag.Yield = cfg.Hooks.Yield
 	n.Membership = membership.NewManager(n.ctx, membershipHost{n}, membership.Config{
 		Name: cfg.Name, Instance: cfg.Instance, Durable: cfg.Dir != "", Expect: cfg.Expect, SessionTTL: cfg.SessionTTL,
-		Addr: cfg.Addr, MayVote: cfg.MayVote, HasPeers: !cfg.Alone, Spawner: cfg.Spawner, Logger: cfg.Logger,
+		Addr: cfg.Addr, MayVote: cfg.MayVote, HasPeers: !cfg.NoSeeds, Spawner: cfg.Spawner, Logger: cfg.Logger,
 	}, n.Peers)
 	n.Parts = bootstrap.New(n.ctx, cfg.Config, bootstrap.Node{
 		Host: n, RaftHost: n, Session: n, Peers: n.Peers, Membership: n.Membership, FenceClock: n.fenceClock, Started: n.started,
 	})
 	n.Dashboard = backend.New(n.ctx, n, backend.Config{
 		Name: cfg.Name, Group: cfg.Group, Instance: cfg.Instance, Addr: cfg.Addr, Dir: cfg.Dir, Zone: cfg.Zone, Expect: cfg.Expect,
-		Alone: cfg.Alone, Loopback: cfg.Loopback, OnlyLocal: cfg.OnlyLocal, HasWitness: cfg.Witness != nil,
+		NoSeeds: cfg.NoSeeds, Loopback: cfg.Loopback, OnlyLocal: cfg.OnlyLocal, HasWitness: cfg.Witness != nil,
 		Setup: cfg.Setup, Spawner: cfg.Spawner, Logger: cfg.Logger, Hooks: cfg.Hooks,
 	}, backend.Sources{
 		Peers: n.Peers, Membership: n.Membership, Bootstrap: n.Parts, Meta: n.Meta,
@@ -292,7 +292,7 @@ func (n *Node) Close() error {
 // quorum. Every lock's Done channel must already be closed.
 func (n *Node) Abort() error {
 	if n.LocalRaft.Runs() || n.Identity.Open() {
-		n.Config.Spawner.Run(n.Prober.SayGoodbye)
+		n.Config.Spawner.Run(n.Prober.SendLeaveNotice)
 	}
 	return n.Close()
 }

@@ -15,13 +15,13 @@ import (
 
 // Query performs a linearizable read: the leader commits a barrier and then reads its state. If the
 // response is lost or the leader changes, Query retries until ctx is done.
-func (n *Node) Query(ctx context.Context, q wire.Query) (leader.Answer, error) {
-	return peers.RetryRead(ctx, n.Peers, func() (leader.Answer, error) {
+func (n *Node) Query(ctx context.Context, q wire.Query) (leader.QueryResult, error) {
+	return peers.RetryRead(ctx, n.Peers, func() (leader.QueryResult, error) {
 		body, err := n.askShort(ctx, wire.CallQuery, q.Encode())
 		if err != nil {
-			return leader.Answer{}, err
+			return leader.QueryResult{}, err
 		}
-		return leader.DecodeAnswer(body)
+		return leader.DecodeQueryResult(body)
 	})
 }
 

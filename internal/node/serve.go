@@ -77,7 +77,7 @@ func (p *peerConn) Call(ctx context.Context, c *rpc.Conn, kind uint8, body []byt
 	case wire.CallRelay:
 		return p.relay(ctx, c, body)
 	default:
-		return p.node.answer(ctx, p.hello, c.PeerRevision(), kind, body)
+		return p.node.handleCall(ctx, p.hello, c.PeerRevision(), kind, body)
 	}
 }
 

@@ -32,7 +32,7 @@ type streams struct {
 	shared    *stream       // nil until the first is opened; may be closed
 	refusal   error         // the last ErrLimit returned for a roster watch
 	refusedAt time.Time
-	warned    base.Repeats
+	warned    base.LogLimiter
 }
 
 func newStreams(n *Node) *streams {
@@ -60,14 +60,14 @@ func (ss *streams) openUnlessRefused(ctx context.Context, s *subscription) error
 	if s.keys.Prefix {
 		return ss.open(ctx, s)
 	}
-	if time.Since(ss.refusedAt) < rosterPollPause {
+	if time.Since(ss.refusedAt) < rosterPollInterval {
 		return ss.refusal
 	}
 	err := ss.open(ctx, s)
 	if errors.Is(err, base.ErrLimit) {
 		ss.refusal = err
 		ss.refusedAt = time.Now()
-		if ss.warned.Due(ss.refusedAt) {
+		if ss.warned.Allow(ss.refusedAt) {
 			ss.node.Config.Logger.Warn("job delayed: its watch will be retried; if this persists, reduce usage of the limit named in the error",
 				"key", s.keys.Key, "error", err)
 		}
@@ -101,7 +101,7 @@ func (ss *streams) open(ctx context.Context, s *subscription) error {
 	if err == nil {
 		ss.shared = st
 	} else if errors.As(err, new(*rpc.RemoteError)) && conn.PeerRevision() < wire.StreamRevision {
-		term, err = st.watchAlone(ctx, s)
+		term, err = st.watchLegacy(ctx, s)
 	}
 	if err != nil {
 		return err
@@ -158,7 +158,7 @@ func (st *stream) subscribe(ctx context.Context, s *subscription) (term uint64, 
 
 // watchLegacy is subscribe for a leader running an earlier release, which only supports one prefix
 // watch per connection.
-func (st *stream) watchAlone(ctx context.Context, s *subscription) (term uint64, _ error) {
+func (st *stream) watchLegacy(ctx context.Context, s *subscription) (term uint64, _ error) {
 	st.single.Store(true)
 	prefix := wire.NewWriter()
 	prefix.String(s.keys.Key)

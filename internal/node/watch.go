@@ -21,7 +21,7 @@ const maxWatches = 256
 
 // rosterPollInterval is the minimum interval between reads of a roster when the leader rejects its
 // watch. It is long because such a leader is already serving over a thousand RunShards calls.
-const rosterPollPause = 5 * time.Second
+const rosterPollInterval = 5 * time.Second
 
 // Watch returns the events for keys that begin with prefix, in commit order. The channel is closed
 // when ctx is done or the node stops. Watch returns only after the leader has enabled events and
@@ -209,7 +209,7 @@ func (w *watch) subscribeLocal(ctx context.Context, term *leader.Term, s *subscr
 // subscription starts with EventMissed, which makes the reader re-read the state.
 func (w *watch) poll() *subscription {
 	s := w.newSubscription()
-	timer := w.node.Config.Spawner.AfterFunc(rosterPollPause+base.Jitter(rosterPollPause), s.finish)
+	timer := w.node.Config.Spawner.AfterFunc(rosterPollInterval+base.Jitter(rosterPollInterval), s.finish)
 	s.end = func() { timer.Stop() }
 	return s
 }

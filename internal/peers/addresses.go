@@ -17,8 +17,8 @@ type addressBook struct {
 
 type addressEntry struct {
 	wire.Peer
-	at    uint64 // the value of addressBook.updates at the last update
-	taken bool   // another service now has the address; see MarkReassigned
+	at         uint64 // the value of addressBook.updates at the last update
+	reassigned bool   // another service now has the address; see MarkReassigned
 }
 
 // learn records server's address. It keeps the known name if p has none.
@@ -45,7 +45,7 @@ func (b *addressBook) learn(server wire.UUID, p wire.Peer) {
 }
 
 // setName records the name that server reported in a handshake.
-func (b *addressBook) answered(server wire.UUID, name string) {
+func (b *addressBook) setName(server wire.UUID, name string) {
 	if p, ok := b.entries[server]; ok {
 		p.Name = name
 		b.entries[server] = p
@@ -115,7 +115,7 @@ func (ps *Peers) Remembered() []string {
 	defer ps.mu.Unlock()
 	var out []string
 	for _, p := range ps.addrs.entries {
-		if p.Addr != ps.cfg.Addr && !p.taken && !slices.Contains(out, p.Addr) {
+		if p.Addr != ps.cfg.Addr && !p.reassigned && !slices.Contains(out, p.Addr) {
 			out = append(out, p.Addr)
 		}
 	}
@@ -146,12 +146,12 @@ func (ps *Peers) RemembersPeer(p wire.Peer) bool {
 // MarkReassigned removes addr from Remembered because it now belongs to another service, and
 // reports whether addr was remembered. AddrOf still returns it. That is safe because the handshake
 // rejects a dial that targets the wrong server.
-func (ps *Peers) NoteTaken(addr string) (wasRemembered bool) {
+func (ps *Peers) MarkReassigned(addr string) (wasRemembered bool) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	for server, e := range ps.addrs.entries {
-		if e.Addr == addr && !e.taken {
-			e.taken = true
+		if e.Addr == addr && !e.reassigned {
+			e.reassigned = true
 			ps.addrs.entries[server] = e
 			wasRemembered = true
 		}

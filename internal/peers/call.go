@@ -76,7 +76,7 @@ func (ps *Peers) Dial(ctx context.Context, addr string, kind wire.Kind, target w
 	}
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	ps.addrs.answered(w.Server, w.Name)
+	ps.addrs.setName(w.Server, w.Name)
 	return conn, w, nil
 }
 
@@ -108,7 +108,7 @@ func (ps *Peers) ForEachIndex(n int, f func(i int)) {
 
 // HasAbandonedCluster reports whether a call's error shows that the remote process no longer
 // belongs to the caller's cluster.
-func HasGivenUpCluster(err error) bool {
+func HasAbandonedCluster(err error) bool {
 	var refused *mux.RefusedError
 	if !errors.As(err, &refused) {
 		return false

@@ -13,9 +13,9 @@ import (
 
 // fenceRecord tracks the highest fencing tokens that this process has seen.
 type fenceRecord struct {
-	mu      sync.Mutex // guards the fields below
-	seen    wire.SeenFence
-	givenUp uint64 // the highest token from any cluster that this process abandoned
+	mu        sync.Mutex // guards the fields below
+	seen      wire.SeenFence
+	abandoned uint64 // the highest token from any cluster that this process abandoned
 }
 
 // Latest returns the highest token received from the most recent cluster, and the leadership term
@@ -28,17 +28,17 @@ func (r *fenceRecord) Latest() wire.SeenFence {
 
 // Highest returns the highest token that this process has received, or has seen in the state of a
 // cluster that it abandoned.
-func (r *fenceRecord) Greatest() uint64 {
+func (r *fenceRecord) Highest() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return max(r.seen.Fence, r.givenUp)
+	return max(r.seen.Fence, r.abandoned)
 }
 
 // Keep records the highest token of a cluster that this process is abandoning.
 func (r *fenceRecord) Keep(fence uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.givenUp = max(r.givenUp, r.seen.Fence, fence)
+	r.abandoned = max(r.abandoned, r.seen.Fence, fence)
 }
 
 // Add records the tokens of the grants in outs, which were sent by the leadership term from. It

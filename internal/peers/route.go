@@ -290,7 +290,7 @@ func (ps *Peers) noteRoute(server, via wire.UUID) {
 	d, ok := ps.relayRoutes[server]
 	now := time.Now()
 	isNewRelay := !ok && !via.IsZero()
-	if isNewRelay && !ps.tryMakeRoomLocked(now) {
+	if isNewRelay && !ps.ensureRouteCapacityLocked(now) {
 		return
 	}
 	switch {
@@ -310,7 +310,7 @@ func (ps *Peers) noteRoute(server, via wire.UUID) {
 
 // ensureRouteCapacityLocked reports whether relayRoutes can take another entry, evicting expired
 // routes if necessary.
-func (ps *Peers) tryMakeRoomLocked(now time.Time) bool {
+func (ps *Peers) ensureRouteCapacityLocked(now time.Time) bool {
 	if len(ps.relayRoutes) < maxRelayRoutes {
 		return true
 	}

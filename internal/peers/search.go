@@ -41,7 +41,7 @@ const (
 	maxDoublings = 3
 	// replyTimeout bounds one call. It allows for a held reply plus a few round trips to a distant or
 	// busy member.
-	answerTimeout = 3 * time.Second
+	replyTimeout = 3 * time.Second
 	// rediscoverAfter is how long a search runs before it makes gossip look for more members. An
 	// election is faster than this, so by then the leader may be a member that gossip hasn't found.
 	rediscoverAfter = time.Second
@@ -72,7 +72,7 @@ func (ps *Peers) askInterval() time.Duration {
 // that long before trying elsewhere, because each extra handshake takes CPU time away from the
 // reply.
 func (ps *Peers) timeToServeAll() time.Duration {
-	return min(time.Duration(ps.Gossip.Size())*serveTimePerMember, answerTimeout/2, ps.cfg.SessionTTL/6)
+	return min(time.Duration(ps.Gossip.Size())*serveTimePerMember, replyTimeout/2, ps.cfg.SessionTTL/6)
 }
 
 // firstPause returns how long a search waits to hear of a new leader before making its first call.
@@ -127,7 +127,7 @@ func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask fun
 		a.onGone = gone
 		ps.host.Go(func() { // exits when ctx is done
 			defer ps.trackAttempt(a)()
-			one, end := context.WithTimeout(withAttempt(ctx, a), max(answerTimeout, ps.queueTime())+ps.Backoff())
+			one, end := context.WithTimeout(withAttempt(ctx, a), max(replyTimeout, ps.queueTime())+ps.Backoff())
 			defer end()
 			found, leader := ask(one, server)
 			select {
@@ -155,7 +155,7 @@ func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask fun
 	askNext := func() time.Duration {
 		waitUntil := ps.currentHandover().waitEnds(lastChance)
 		for server, q := range asked {
-			if until := q.began.Add(ps.patience(q, lastChance)); q.pending > 0 && server != lost && until.After(waitUntil) {
+			if until := q.began.Add(ps.hedgeDelay(q, lastChance)); q.pending > 0 && server != lost && until.After(waitUntil) {
 				waitUntil = until
 			}
 		}
@@ -257,7 +257,7 @@ func (q *leaderProbe) isQueued() bool { return q.pending > 0 && q.last.accepted.
 // hedgeDelay returns how long a search waits for q's last call before it also queries other
 // members. A wait in an accept queue is cut off at lastChance: the member may be paused, and that
 // is the last moment at which another one could still save the session.
-func (ps *Peers) patience(q *leaderProbe, lastChance time.Time) time.Duration {
+func (ps *Peers) hedgeDelay(q *leaderProbe, lastChance time.Time) time.Duration {
 	switch {
 	case q.isQueued() && q.began.Before(lastChance):
 		return min(ps.queueTime(), lastChance.Sub(q.began))
@@ -271,7 +271,7 @@ func (ps *Peers) patience(q *leaderProbe, lastChance time.Time) time.Duration {
 
 // begin records the start of a call. leader is true if the member is the presumed leader.
 func (q *leaderProbe) begin(leader bool) {
-	pause := answerTimeout
+	pause := replyTimeout
 	if leader {
 		pause = leaderRetry << min(q.times, maxDoublings-1)
 	}

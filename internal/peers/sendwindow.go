@@ -29,7 +29,7 @@ type sendWindow struct {
 	mu      sync.Mutex // guards the fields below
 	size    int
 	sent    sum
-	taken   sum // the part of sent that the leader acknowledged
+	acked   sum // the part of sent that the leader acknowledged
 	asking  bool
 	waiting bool          // a send is blocked
 	moved   chan struct{} // closed when ask returns; nil if no send is blocked
@@ -78,7 +78,7 @@ func (p *sendWindow) admit(ops []wire.Op) {
 }
 
 // pendingLocked returns the cost of the unacknowledged operations.
-func (p *sendWindow) pendingLocked() int { return p.sent.cost.Minus(p.taken.cost).Total() }
+func (p *sendWindow) pendingLocked() int { return p.sent.cost.Minus(p.acked.cost).Total() }
 
 func (p *sendWindow) askLocked() {
 	if !p.asking && !p.off {
@@ -94,19 +94,19 @@ func (p *sendWindow) run() {
 		about := p.sent
 		p.mu.Unlock()
 		window, err := p.ask(p.ctx, about.ops)
-		again = p.answered(about, window, err)
+		again = p.handleAck(about, window, err)
 	}
 }
 
 // handleAck records the result of ask, and reports whether run must request another
 // acknowledgement.
-func (p *sendWindow) answered(about sum, window int, err error) bool {
+func (p *sendWindow) handleAck(about sum, window int, err error) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err != nil { // the leader stepped down or the connection closed, so stop blocking sends
 		p.off = true
 	} else {
-		p.taken = about
+		p.acked = about
 		p.size = min(max(window, wire.MinQueue), wire.MaxQueue)
 	}
 	if p.moved != nil {

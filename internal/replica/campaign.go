@@ -31,7 +31,7 @@ const (
 	// firstPreVoteBackoff is the delay before the first pre-vote is retried. It is short, because
 	// another voter may notice the leader's death only a moment later. The backoff doubles up to
 	// HeartbeatInterval.
-	firstPreVotePause = HeartbeatInterval / 16
+	firstPreVoteBackoff = HeartbeatInterval / 16
 	// electionStagger spaces out the followers' campaigns to avoid split votes. See rank.go for the
 	// order in which they campaign.
 	electionStagger = HeartbeatInterval / 2
@@ -49,11 +49,11 @@ type suspicion struct {
 	// Each of these fields holds the contact that was most recent when the event occurred. An event is
 	// only valid while that contact is still the most recent, so a new heartbeat invalidates all
 	// three.
-	silent    contactID // the leader's heartbeats timed out
+	timedOut  contactID // the leader's heartbeats timed out
 	gone      contactID // the leader's process is gone
 	confirmed contactID // another voter requested a pre-vote
 
-	campaignEnds time.Time // when this server's latest campaign times out
+	campaignDeadline time.Time // when this server's latest campaign times out
 }
 
 // contactID identifies a contact with a leader, or with a candidate that this server voted for.
@@ -127,16 +127,16 @@ func (r *Replica) suspects() (silent, gone bool) {
 	last := r.lastContact()
 	r.suspicion.mu.Lock()
 	defer r.suspicion.mu.Unlock()
-	return r.suspicion.silent == last, r.suspicion.gone == last
+	return r.suspicion.timedOut == last, r.suspicion.gone == last
 }
 
 // followerState is the state that watch keeps while this server isn't the leader.
 type followerState struct {
-	began  time.Time // when this server started or stepped down
-	silent bool      // as of the last signal on Replica.Changes
+	began          time.Time // when this server started or stepped down
+	leaderTimedOut bool      // as of the last signal on Replica.Changes
 
 	preVoteAfter contactID     // the last contact before the latest pre-vote
-	pause        time.Duration // delay between the next pre-vote and its retry
+	backoff      time.Duration // delay between the next pre-vote and its retry
 	nextPreVote  time.Time     // excludes the extension for scheduling lag
 }
 
@@ -155,12 +155,12 @@ func (r *Replica) follow(f *followerState) time.Time {
 	}
 	r.suspicion.mu.Lock()
 	if silent {
-		r.suspicion.silent = last
+		r.suspicion.timedOut = last
 	}
-	campaignEnds := r.suspicion.campaignEnds
+	campaignEnds := r.suspicion.campaignDeadline
 	r.suspicion.mu.Unlock()
-	if silent != f.silent {
-		f.silent = silent
+	if silent != f.leaderTimedOut {
+		f.leaderTimedOut = silent
 		base.Wake(r.Changes)
 	}
 	if !silent && !gone {
@@ -170,7 +170,7 @@ func (r *Replica) follow(f *followerState) time.Time {
 	}
 	if f.preVoteAfter != last {
 		f.preVoteAfter = last
-		f.pause = firstPreVotePause
+		f.backoff = firstPreVoteBackoff
 		f.nextPreVote = time.Time{}
 	}
 	voters := r.voters()
@@ -185,10 +185,10 @@ func (r *Replica) follow(f *followerState) time.Time {
 		// A server that is shutting down has probably missed its own removal, and every pre-vote would
 		// open new streams, so retry less often.
 		if r.isStopping() {
-			f.pause = 2 * SuspectAfter
+			f.backoff = 2 * SuspectAfter
 		}
-		f.nextPreVote = time.Now().Add(f.pause + base.Jitter(f.pause/2))
-		f.pause = min(2*f.pause, HeartbeatInterval)
+		f.nextPreVote = time.Now().Add(f.backoff + base.Jitter(f.backoff/2))
+		f.backoff = min(2*f.backoff, HeartbeatInterval)
 	}
 	return f.nextPreVote.Add(extension)
 }
@@ -272,10 +272,10 @@ func (r *Replica) sleep(d time.Duration) error {
 func (r *Replica) beginCampaign(last contactID, length time.Duration) bool {
 	r.suspicion.mu.Lock()
 	defer r.suspicion.mu.Unlock()
-	if r.lastContact() != last || time.Until(r.suspicion.campaignEnds) > 0 {
+	if r.lastContact() != last || time.Until(r.suspicion.campaignDeadline) > 0 {
 		return false
 	}
-	r.suspicion.campaignEnds = time.Now().Add(length)
+	r.suspicion.campaignDeadline = time.Now().Add(length)
 	return true
 }
 
@@ -286,7 +286,7 @@ func (r *Replica) winsPreVote(voters []raft.Server) bool {
 		return false
 	}
 	req := &raft.RequestPreVoteRequest{RPCHeader: r.header(), Term: r.Raft.CurrentTerm() + 1, LastLogIndex: index, LastLogTerm: term}
-	r.candidates.note(r.lastContact(), r.id(), logEnd{term, index})
+	r.candidates.record(r.lastContact(), r.id(), logEnd{term, index})
 	answers := make(chan bool, len(voters))
 	for _, v := range voters {
 		if v.ID == r.id() {

@@ -27,8 +27,8 @@ func TestANewReplicaHasHadNoPreVote(t *testing.T) {
 		f := followerState{began: time.Now().Add(-SuspectAfter)}
 		time.Sleep(SuspectAfter + HeartbeatInterval/3)
 		r.follow(&f)
-		if f.pause != firstPreVotePause {
-			t.Errorf("after a silence, the pause before the second pre-vote is %v; want %v", f.pause, firstPreVotePause)
+		if f.backoff != firstPreVoteBackoff {
+			t.Errorf("after a silence, the pause before the second pre-vote is %v; want %v", f.backoff, firstPreVoteBackoff)
 		}
 	})
 }

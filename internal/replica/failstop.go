@@ -33,7 +33,7 @@ const (
 	closeWait = base.CallTimeout
 	// diskRunQueueWaits is how many times an operation may have to wait in the run queue of a busy
 	// process: once to start its goroutine, and once after each system call.
-	diskLaps = 4
+	diskRunQueueWaits = 4
 )
 
 // ErrPoisoned is wrapped by the errors of a poisoned replica, one that a failure has stopped
@@ -99,15 +99,15 @@ type failStop struct {
 
 	lastWrite atomic.Int64 // duration of the last write, capped at MuteAfter
 
-	ending atomic.Bool   // set by the first terminate call; others wait for dead
-	dead   chan struct{} // closed when err is set and OnPoison has returned
-	err    error         // written before dead is closed
+	terminating atomic.Bool   // set by the first terminate call; others wait for dead
+	dead        chan struct{} // closed when err is set and OnPoison has returned
+	err         error         // written before dead is closed
 
 	// callbackLock serializes OnMute and OnPoison, and guards slow and terminated. It is a channel
 	// because a callback may block, and blocking on a mutex stalls virtual time in tests.
 	callbackLock chan struct{}
 	slow         int  // operations in flight for longer than MuteAfter
-	ended        bool // OnMute is no longer called
+	terminated   bool // OnMute is no longer called
 
 	ops     sync.Mutex    // guards the fields below
 	running int           // operations in flight in the store
@@ -147,13 +147,13 @@ func (g *failStop) Err() error {
 // Poison calls OnPoison and then makes all operations fail. Only the first call has an effect;
 // later calls wait for the first.
 func (g *failStop) Poison(err error) {
-	g.end(fmt.Errorf("%w: %w", ErrPoisoned, err), withCallback)
+	g.terminate(fmt.Errorf("%w: %w", ErrPoisoned, err), withCallback)
 }
 
 // Release unblocks all callers that wait for the store; they get an error. Use it during a
 // shutdown, after Raft's traffic has stopped: call raft.Shutdown, then Release, then wait for the
 // shutdown. A hanging disk then can't block the shutdown.
-func (g *failStop) Release() { g.end(ErrReleased, withoutCallback) }
+func (g *failStop) Release() { g.terminate(ErrReleased, withoutCallback) }
 
 // Values for terminate's notify argument, which controls whether it calls OnPoison.
 const (
@@ -161,13 +161,13 @@ const (
 	withoutCallback = false
 )
 
-func (g *failStop) end(err error, notify bool) {
-	if !g.ending.CompareAndSwap(false, true) {
+func (g *failStop) terminate(err error, notify bool) {
+	if !g.terminating.CompareAndSwap(false, true) {
 		<-g.dead
 		return
 	}
 	g.callbackLock <- struct{}{}
-	g.ended = true
+	g.terminated = true
 	if notify {
 		g.cfg.Spawner.Run(func() { g.cfg.OnPoison(err) })
 	}
@@ -293,7 +293,7 @@ func (g *failStop) run(what string, op func() error) error {
 	if !g.cfg.Lag.IsBusy() {
 		g.cfg.Lag.Measure(time.Now()) // the overload may have only just started
 	}
-	timer.Reset(g.cfg.MuteAfter/2 + min(diskLaps*g.cfg.Lag.LapTime(), base.MaxExtension))
+	timer.Reset(g.cfg.MuteAfter/2 + min(diskRunQueueWaits*g.cfg.Lag.RunQueueLatency(), base.MaxExtension))
 	if ended, err := await(); ended {
 		return err
 	}
@@ -342,7 +342,7 @@ func (g *failStop) mute(d int) {
 	before := g.slow
 	g.slow += d
 	isFirstOrLast := before == 0 || g.slow == 0
-	if isFirstOrLast && !g.ended {
+	if isFirstOrLast && !g.terminated {
 		g.cfg.OnMute(g.slow > 0)
 	}
 }

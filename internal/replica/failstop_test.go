@@ -179,7 +179,7 @@ func TestABusyProcessGivesItsDiskMoreTime(t *testing.T) {
 		const lap = 500 * time.Millisecond
 		g, f, d := faultyFailStop()
 		g.cfg.Lag = &base.Lag{Yield: func() { time.Sleep(lap) }}
-		f.fail(func(string) error { time.Sleep(diskLaps * lap); return nil })
+		f.fail(func(string) error { time.Sleep(diskRunQueueWaits * lap); return nil })
 		mustDo(t, g.StoreLogs(entries(1, 1, 1)))
 		d.want(t)
 		f.fail(func(string) error { time.Sleep(3 * time.Second); return nil })

@@ -128,7 +128,7 @@ func TestGarbageForRaft(t *testing.T) {
 func TestMemberWithoutItsSnapshotStops(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Config(t, "a", nil)
-	c.Alone = true
+	c.NoSeeds = true
 	c.Dir = t.TempDir()
 	n := nodetest.Start(t, c)
 	nodetest.AwaitTerm(t, n)
@@ -146,7 +146,7 @@ func TestMemberWithoutItsSnapshotStops(t *testing.T) {
 
 	again := nodetest.Config(t, "a", nil)
 	failed := make(chan error, 1)
-	again.Alone = true
+	again.NoSeeds = true
 	again.Dir = c.Dir
 	again.Failed = func(err error) { failed <- err }
 	if again.Identity, _, err = store.LoadIdentity(c.Dir); err != nil {

@@ -58,7 +58,7 @@ func (h localLog) adapt(a *raft.AppendEntriesRequest) {
 
 // tryAckKnownSnapshot acknowledges a snapshot without involving Raft if the snapshot contains
 // nothing new, and reports whether it did.
-func (h localLog) tryAnswerKnownSnapshot(rpc raft.RPC) bool {
+func (h localLog) tryAckKnownSnapshot(rpc raft.RPC) bool {
 	s := rpc.Command.(*raft.InstallSnapshotRequest)
 	if !h.has(s.LastLogIndex, s.LastLogTerm) {
 		return false

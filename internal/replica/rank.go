@@ -26,7 +26,7 @@ type candidates struct {
 // record records a pre-vote request. Only each voter's first request since the given contact is
 // kept. A log grows when a slow write completes, so otherwise two voters could each conclude that
 // their own log is the longer one.
-func (c *candidates) note(after contactID, voter raft.ServerID, log logEnd) {
+func (c *candidates) record(after contactID, voter raft.ServerID, log logEnd) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.after != after {

@@ -22,11 +22,11 @@ func TestVotersCampaignByLogAndThenByID(t *testing.T) {
 		"the term beats the length": {logs{self: own, "b": {1, 20}}, 0},
 	} {
 		var asked candidates
-		asked.note(contactID{term: 1}, "d", logEnd{2, 99}) // in an earlier election
+		asked.record(contactID{term: 1}, "d", logEnd{2, 99}) // in an earlier election
 		for voter, log := range c.known {
-			asked.note(contactID{term: 2}, voter, log)
+			asked.record(contactID{term: 2}, voter, log)
 		}
-		asked.note(contactID{term: 2}, self, logEnd{2, 99}) // the others may not know of that growth
+		asked.record(contactID{term: 2}, self, logEnd{2, 99}) // the others may not know of that growth
 		if got := asked.rank(voters, self, leader); got != c.want {
 			t.Errorf("%s: %d voters come earlier, want %d", name, got, c.want)
 		}

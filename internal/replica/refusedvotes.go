@@ -43,7 +43,7 @@ func (r *Replica) editVoteRequest(command any) error {
 		c.ID = acceptedID(running.GetConfiguration().Configuration(), candidate)
 		isVoter := bytes.Equal(c.ID, candidate)
 		if isVoter {
-			r.candidates.note(r.lastContact(), raft.ServerID(candidate), logEnd{c.LastLogTerm, c.LastLogIndex})
+			r.candidates.record(r.lastContact(), raft.ServerID(candidate), logEnd{c.LastLogTerm, c.LastLogIndex})
 			r.confirmSuspicion()
 		}
 		if leader := r.suspectedLeader(running); leader != "" {

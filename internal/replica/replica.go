@@ -144,7 +144,7 @@ func Start(cfg Config, bootstrap *raft.Configuration) (*Replica, error) {
 			return err
 		}
 		r.confs.changed = r.Changes
-		fsm := r.store.FSM(&measuredFSM{FSM: r.FSM, throttle: r.throttle, applied: r.noteApplied})
+		fsm := r.store.FSM(&measuredFSM{FSM: r.FSM, throttle: r.throttle, applied: r.onApplied})
 		filtered := lateEntryFilter{r.confs.Log(), &r.proposer}
 		r.Raft, err = raft.NewRaft(conf, fsm, caughtLog{filtered, cfg.Spawner}, r.parallel, r.confs.Snapshots(), caughtTransport{pacedTransport{r.transport, r}, cfg.Spawner})
 		r.running.Store(r.Raft)
@@ -246,7 +246,7 @@ func (r *Replica) applied() uint64 {
 }
 
 // onApplied runs on Raft's FSM goroutine after each batch of entries.
-func (r *Replica) noteApplied(logs []*raft.Log) {
+func (r *Replica) onApplied(logs []*raft.Log) {
 	r.standbys.count(logs)
 	r.compactIfDue(logs)
 }
@@ -340,7 +340,7 @@ func (r *Replica) Shutdown() (err error) {
 			stopped := r.Raft.Shutdown()
 			close(r.stopped)
 			r.transport.release()
-			r.cfg.Streams.endDials()
+			r.cfg.Streams.cancelDials()
 			r.store.Release() // Raft's traffic has stopped, so unblock calls stuck on the disk
 			//nolint:forbidigo // the future of Shutdown only waits for Raft's goroutines
 			e := stopped.Error()

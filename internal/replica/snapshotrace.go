@@ -51,7 +51,7 @@ func (v *validator) install(rpc raft.RPC) {
 	if !v.forward(raft.RPC{Command: heartbeat, RespChan: make(chan raft.RPCResponse, 1)}) {
 		return
 	}
-	if v.local.tryAnswerKnownSnapshot(rpc) {
+	if v.local.tryAckKnownSnapshot(rpc) {
 		return
 	}
 	v.installing.Store(true)

@@ -25,26 +25,26 @@ const (
 	standbyBatch = 64 * entryCost
 	// expediteWindow is long enough for the few commits in a promotion. If they take longer than this,
 	// the pacing delay is small by comparison.
-	hurryTime = 250 * time.Millisecond
+	expediteWindow = 250 * time.Millisecond
 )
 
 // standbyPacer decides when to cut short the pacing delay for all standbys. The zero value is ready
 // to use.
 type standbyPacer struct {
-	mu         sync.Mutex    // guards the fields below
-	due        chan struct{} // closed to cut delays short; created on demand
-	grown      int64         // logCost applied since resume was last closed
-	hurryUntil time.Time
+	mu            sync.Mutex    // guards the fields below
+	resume        chan struct{} // closed to cut delays short; created on demand
+	grown         int64         // logCost applied since resume was last closed
+	expediteUntil time.Time
 }
 
 // ExpediteStandbys briefly suspends pacing, so that the leader replicates to its standbys without
 // delay.
-func (r *Replica) HurryStandbys() {
+func (r *Replica) ExpediteStandbys() {
 	p := &r.standbys
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.hurryUntil = time.Now().Add(hurryTime)
-	p.endPausesLocked()
+	p.expediteUntil = time.Now().Add(expediteWindow)
+	p.resumeLocked()
 }
 
 // count records entries that this server has applied.
@@ -55,30 +55,30 @@ func (p *standbyPacer) count(logs []*raft.Log) {
 		p.grown += logCost(l)
 	}
 	if p.grown >= standbyBatch {
-		p.endPausesLocked()
+		p.resumeLocked()
 	}
 }
 
-func (p *standbyPacer) endPausesLocked() {
+func (p *standbyPacer) resumeLocked() {
 	p.grown = 0
-	if p.due != nil {
-		close(p.due)
-		p.due = nil
+	if p.resume != nil {
+		close(p.resume)
+		p.resume = nil
 	}
 }
 
 // resumeSignal returns a channel that is closed when the pacing delay should be cut short, or nil
 // if pacing is suspended.
-func (p *standbyPacer) nextDue() <-chan struct{} {
+func (p *standbyPacer) resumeSignal() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if time.Now().Before(p.hurryUntil) {
+	if time.Now().Before(p.expediteUntil) {
 		return nil
 	}
-	if p.due == nil {
-		p.due = make(chan struct{})
+	if p.resume == nil {
+		p.resume = make(chan struct{})
 	}
-	return p.due
+	return p.resume
 }
 
 // pacedTransport delays responses from standbys. It sits above transport, so LastContact sees each
@@ -93,7 +93,7 @@ func (t pacedTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddress,
 		return t.transport.AppendEntries(id, addr, req, resp)
 	}
 	// Measure the delay from the time of sending, so that a slow standby doesn't fall further behind.
-	sent, due := time.Now(), t.replica.standbys.nextDue()
+	sent, due := time.Now(), t.replica.standbys.resumeSignal()
 	if err := t.transport.AppendEntries(id, addr, req, resp); err != nil {
 		return err
 	}

@@ -26,8 +26,8 @@ type Streams struct {
 
 	// dials is the parent context of every dial. Replica.Shutdown cancels it, because Raft waits for
 	// its dials during shutdown, and may even start new ones to an unreachable machine.
-	dials    context.Context
-	endDials context.CancelFunc
+	dials       context.Context
+	cancelDials context.CancelFunc
 }
 
 // Network connects a replica to the other servers.
@@ -49,7 +49,7 @@ var errStreamsClosed = errors.New("raft streams are closed")
 // NewStreams returns the Raft streams of server.
 func NewStreams(server wire.UUID, network Network) *Streams {
 	s := &Streams{Network: network, server: server, done: make(chan struct{})}
-	s.dials, s.endDials = context.WithCancel(context.Background())
+	s.dials, s.cancelDials = context.WithCancel(context.Background())
 	return s
 }
 

@@ -97,11 +97,11 @@ func (r *Replica) lead(l *leaderState, term uint64) time.Time {
 			r.startUnlessRunning(&r.transport.contact(s.ID).heartbeatPending, func() { r.sendHeartbeat(s, term) })
 		}
 	}
-	if !r.hearsMajority(l, servers) {
+	if !r.hasQuorumContact(l, servers) {
 		// Let the other goroutines run and then check again, because they may be about to deliver
 		// responses.
 		r.cfg.Lag.Measure(time.Now())
-		if !r.hearsMajority(l, servers) {
+		if !r.hasQuorumContact(l, servers) {
 			r.Resign(term)
 		}
 	}
@@ -134,7 +134,7 @@ func (r *Replica) sendHeartbeat(to raft.Server, term uint64) {
 }
 
 // hasQuorumContact reports whether a majority of voters have responded to this leader recently.
-func (r *Replica) hearsMajority(l *leaderState, servers []raft.Server) bool {
+func (r *Replica) hasQuorumContact(l *leaderState, servers []raft.Server) bool {
 	voters, answering := 0, 0
 	for _, s := range servers {
 		if s.Suffrage != raft.Voter {
@@ -143,7 +143,7 @@ func (r *Replica) hearsMajority(l *leaderState, servers []raft.Server) bool {
 		voters++
 		heard, _ := r.transport.contactWith(s.ID, l.term)
 		silence := min(time.Since(heard), time.Since(l.began))
-		if s.ID == r.id() || silence < r.patience(s.ID) {
+		if s.ID == r.id() || silence < r.responseTimeout(s.ID) {
 			answering++
 		}
 	}
@@ -158,11 +158,11 @@ func (r *Replica) HasRefused(server wire.UUID, term uint64) bool {
 
 // ResponseTimeout returns how long a leader waits for a response from server before considering it
 // unresponsive.
-func (r *Replica) Patience(server wire.UUID) time.Duration {
-	return r.patience(raft.ServerID(server.String()))
+func (r *Replica) ResponseTimeout(server wire.UUID) time.Duration {
+	return r.responseTimeout(raft.ServerID(server.String()))
 }
 
-func (r *Replica) patience(id raft.ServerID) time.Duration {
+func (r *Replica) responseTimeout(id raft.ServerID) time.Duration {
 	roundTrip := time.Duration(r.transport.contact(id).roundTrip.Load())
 	return 2*SuspectAfter + r.cfg.Lag.Extension(2*callHops) + 2*roundTrip
 }
@@ -178,11 +178,11 @@ func (r *Replica) Resign(term uint64) {
 // enterTerm makes this server a follower in term, unless it has already reached that term. Raft has
 // no method for this, so we send it a vote request for that term.
 func (r *Replica) enterTerm(term uint64) {
-	_ = r.validator.deliver(r.hopelessRequest(term)) // fails only if Raft stops
+	_ = r.validator.deliver(r.unwinnableVoteRequest(term)) // fails only if Raft stops
 }
 
 // unwinnableVoteRequest returns a request that makes Raft advance to term and then deny the vote,
 // because the request claims an empty log. With term 0, it has no effect.
-func (r *Replica) hopelessRequest(term uint64) *raft.RequestVoteRequest {
+func (r *Replica) unwinnableVoteRequest(term uint64) *raft.RequestVoteRequest {
 	return &raft.RequestVoteRequest{RPCHeader: r.header(), Term: term, LeadershipTransfer: true}
 }

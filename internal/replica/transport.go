@@ -73,7 +73,7 @@ func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req
 	case err != nil:
 		t.markDown(id)
 	case resp.Success:
-		t.answered(id, req.Term, req.PrevLogEntry+uint64(len(req.Entries)))
+		t.recordResponse(id, req.Term, req.PrevLogEntry+uint64(len(req.Entries)))
 	}
 	return err
 }
@@ -92,7 +92,7 @@ func (t *transport) heartbeat(id raft.ServerID, addr raft.ServerAddress, req *ra
 	if err == nil {
 		t.contact(id).refusedIn.Store(0)
 		t.markUp(id)
-		t.answered(id, req.Term, 0)
+		t.recordResponse(id, req.Term, 0)
 	}
 	return err
 }
@@ -131,7 +131,7 @@ func (t *transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, r
 	case err != nil:
 		t.markDown(id)
 	case resp.Success:
-		t.answered(id, req.Term, req.LastLogIndex)
+		t.recordResponse(id, req.Term, req.LastLogIndex)
 	}
 	return err
 }
@@ -147,7 +147,7 @@ func (t *transport) contact(id raft.ServerID) *contact {
 
 // recordResponse records that id responded to the leader of term, and that its log matches up to
 // index matched (0 if unknown).
-func (t *transport) answered(id raft.ServerID, term, matched uint64) {
+func (t *transport) recordResponse(id raft.ServerID, term, matched uint64) {
 	c := t.contact(id)
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -18,7 +18,7 @@ func TestMatchedIndexBelongsToOneTerm(t *testing.T) {
 		{"a late answer of the first term", 1, 110, 2, 0},
 		{"an answer to entries of the next term", 2, 90, 2, 90},
 	} {
-		trans.answered(id, c.term, c.matched)
+		trans.recordResponse(id, c.term, c.matched)
 		if _, got := trans.contactWith(id, c.asks); got != c.want {
 			t.Errorf("%s: the log matches up to %d, want %d", c.name, got, c.want)
 		}

@@ -52,7 +52,7 @@ func (r *Replica) warm(to raft.Server) {
 	for range warmStreams {
 		r.cfg.Spawner.GoIn(&calls, func() { // exits when the RPC returns or times out
 			// Ignore the result. If this fails, the election just dials a new stream.
-			_ = r.transport.raftTransport.RequestVote(to.ID, to.Address, r.hopelessRequest(0), &raft.RequestVoteResponse{})
+			_ = r.transport.raftTransport.RequestVote(to.ID, to.Address, r.unwinnableVoteRequest(0), &raft.RequestVoteResponse{})
 		})
 	}
 	calls.Wait()

@@ -44,7 +44,7 @@ type blocker struct {
 func (m *Manager) queuedLocked(g *Grant, o *wire.Outcome) {
 	x := g.extrasLocked()
 	isFirstReport := x.blocker.description == ""
-	if isFirstReport && g.givesUpAt != 0 {
+	if isFirstReport && g.callerDeadline != 0 {
 		m.scheduleBlockerRefreshLocked(g)
 	}
 	// If the holder hasn't changed, keep the earlier report: only the first response to a request
@@ -66,7 +66,7 @@ func (m *Manager) queuedLocked(g *Grant, o *wire.Outcome) {
 // short wait is refreshed three quarters of the way through, so that the description is recent.
 func (m *Manager) scheduleBlockerRefreshLocked(g *Grant) {
 	const longestWait = wire.MaxTime * time.Millisecond // keeps a distant deadline from overflowing
-	untilDeadline := min(g.givesUpAt-time.Since(m.started), longestWait)
+	untilDeadline := min(g.callerDeadline-time.Since(m.started), longestWait)
 	lead := min(untilDeadline/4, maxRefreshLead)
 	m.setDeadlineLocked(g, m.now+untilDeadline-lead)
 }

@@ -29,16 +29,16 @@ const (
 
 // These errors explain why a Manager has no session yet; see Pending.
 var (
-	errNoLeader  = fmt.Errorf("%w: no leader is known", base.ErrNoQuorum)
-	errNoAnswer  = fmt.Errorf("%w: the leader does not answer", base.ErrNoQuorum)
-	errNameInUse = errors.New("an earlier session with this name has not expired yet")
+	errNoLeader           = fmt.Errorf("%w: no leader is known", base.ErrNoQuorum)
+	errLeaderUnresponsive = fmt.Errorf("%w: the leader does not answer", base.ErrNoQuorum)
+	errNameInUse          = errors.New("an earlier session with this name has not expired yet")
 )
 
 // sink receives the leader's responses on one link.
 type sink struct {
-	m           *Manager
-	lastHeard   time.Duration // guarded by m.mu; when the link last responded, or connected
-	hasAnswered bool          // guarded by m.mu; the link has delivered a response
+	m            *Manager
+	lastHeard    time.Duration // guarded by m.mu; when the link last responded, or connected
+	hasResponded bool          // guarded by m.mu; the link has delivered a response
 }
 
 var _ wire.DeadlineSink = (*sink)(nil)
@@ -60,7 +60,7 @@ func (m *Manager) connectLoop() {
 			m.useLink(link, s, failedAttempts)
 		}
 		m.mu.Lock()
-		answered := s.hasAnswered
+		answered := s.hasResponded
 		m.mu.Unlock()
 		switch {
 		case !answered:
@@ -109,7 +109,7 @@ func (m *Manager) useLink(link wire.Link, s *sink, failedAttempts int) {
 	for m.ctx.Err() == nil && m.needsLink() {
 		fresh := false
 		if m.Session() == 0 {
-			m.setPending(errNoAnswer)
+			m.setPending(errLeaderUnresponsive)
 			var ok bool
 			fresh, ok = m.create(link, s, failedAttempts)
 			if !ok {
@@ -155,7 +155,7 @@ func (m *Manager) setPending(what error) {
 // failedAttempts, because several failures in a row suggest that every link is slow. Callers add an
 // allowance for Config.Lag.
 func (m *Manager) linkTimeout(s *sink, failedAttempts int) time.Duration {
-	if s.hasAnswered {
+	if s.hasResponded {
 		return m.timeBase() / 3
 	}
 	return m.timeBase() / 8 * time.Duration(2+min(failedAttempts, 4))
@@ -224,8 +224,8 @@ func (m *Manager) create(link wire.Link, s *sink, failedAttempts int) (fresh, ok
 			}
 			return false, false
 		}
-		s.answered()
-		pause := m.rejectionPause()
+		s.recordResponse()
+		pause := m.rejectionBackoff()
 		switch reply.Code {
 		case wire.CodeOK:
 			m.conflict = nameConflict{}
@@ -259,7 +259,7 @@ func (m *Manager) create(link wire.Link, s *sink, failedAttempts int) (fresh, ok
 
 // rejectionBackoff returns how long to wait after the leader rejects a session. It is roughly one
 // renewal interval, because handleNameTaken can't learn anything new sooner than that.
-func (m *Manager) rejectionPause() time.Duration { return max(m.ttl()/6, minRetry) }
+func (m *Manager) rejectionBackoff() time.Duration { return max(m.ttl()/6, minRetry) }
 
 // aliveAfterIncreases is how many times a conflicting session's renewal count must increase before
 // we conclude that its process is alive. A single increase could be a delayed renewal from a dead

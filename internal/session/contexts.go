@@ -41,7 +41,7 @@ func (c *contexts) derive(parent context.Context) context.Context {
 // cancelAll cancels every derived context, including those that derive returns later. The first
 // cause wins. The caller may hold mutexes, because context.AfterFunc callbacks run in their own
 // goroutines.
-func (c *contexts) end(cause error) {
+func (c *contexts) cancelAll(cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.cause != nil {

@@ -51,7 +51,7 @@ func (m *Manager) checkDeadlines() (left time.Duration, due bool) {
 	defer m.mu.Unlock()
 	now := m.cfg.Clock.Now()
 	m.checkLocked(now)
-	m.searchForgottenLocked(now)
+	m.detectLeaksLocked(now)
 	m.pollPostponedLocked(now)
 	left = time.Until(base.NextTick(m.ttl() / 20))
 	if m.session != 0 {

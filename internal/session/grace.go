@@ -61,7 +61,7 @@ func (m *Manager) pollPostponedLocked(now time.Duration) {
 }
 
 // retryPostponedLocked retries all postponed requests.
-func (m *Manager) repeatPostponedLocked() {
+func (m *Manager) retryPostponedLocked() {
 	for _, g := range m.postponed.tries {
 		if g.isPostponed() {
 			m.retryLocked(g)

@@ -106,8 +106,8 @@ type Grant struct {
 	key   string // the first key; "" while only a handle identifies the grant
 	fence uint64
 
-	givesUpAt time.Duration         // relative to m.started; 0 if none
-	taker     atomic.Pointer[Taker] // set by Track; cleared by a leak scan or Done
+	callerDeadline time.Duration               // relative to m.started; 0 if none
+	acquireSite    atomic.Pointer[AcquireSite] // set by Track; cleared by a leak scan or Done
 
 	kind       requestKind
 	try        bool
@@ -143,7 +143,7 @@ type Grant struct {
 // except that mode and keys follow the same rule as Grant.key.
 type extras struct {
 	req      *Request             // nil for a plain request (see isPlain), and once it is held
-	under    *Grant               // see Request.Parent
+	parent   *Grant               // see Request.Parent
 	options  *wire.RequestOptions // sent with the current sequence number; nil for OpAcquire
 	handle   *wire.Handle         // set for OpRelease, OpAdopt, OpReturn and an adopted grant
 	keys     []string             // set if the request is not plain, or the grant was adopted
@@ -359,7 +359,7 @@ func (g *Grant) releaseAndWait(ctx context.Context) error {
 		defer m.mu.Unlock()
 		return g.resultLocked()
 	case <-ctx.Done():
-		return m.waitEnded(g, ctx.Err())
+		return m.waitError(g, ctx.Err())
 	}
 }
 
@@ -447,7 +447,7 @@ func (g *Grant) awaitRelease(ctx context.Context, wake chan struct{}) error {
 			if isFinished, result := g.releaseResult(nil); isFinished {
 				return result
 			}
-			return g.m.waitEnded(g, ctx.Err())
+			return g.m.waitError(g, ctx.Err())
 		}
 	}
 }

@@ -38,7 +38,7 @@ func try(r Request) Request {
 }
 
 func under(g *Grant, r Request) Request {
-	r.Under = g
+	r.Parent = g
 	return r
 }
 
@@ -105,7 +105,7 @@ func TestEveryKindOfLockExcludesConflicts(t *testing.T) {
 
 		valued := of("v")
 		valued.Value = []byte("hello")
-		valued.Where = "main.go:7"
+		valued.CallSite = "main.go:7"
 		g = mustRequest(t, a, valued)
 		if i, ok := c.FSM.View().Grant("v", 0); !ok || string(i.Value) != "hello" || i.Where != "main.go:7" {
 			t.Errorf("value: %+v", i)
@@ -141,7 +141,7 @@ func TestInvalidRequestsAreNotSent(t *testing.T) {
 		{Request{Keys: []string{"k"}, TTL: -1}, base.ErrInvalid},
 		{Request{Keys: []string{"k"}, Cooldown: 31 * 24 * time.Hour}, base.ErrLimit},
 		{Request{Keys: []string{"k"}, Value: make([]byte, wire.MaxValue+1)}, base.ErrLimit},
-		{Request{Keys: []string{"k"}, Where: strings.Repeat("w", wire.MaxWhere+1)}, base.ErrLimit},
+		{Request{Keys: []string{"k"}, CallSite: strings.Repeat("w", wire.MaxWhere+1)}, base.ErrLimit},
 	} {
 		_, err := m.Lock(bg, r.Request)
 		wantErr(t, err, r.want)

@@ -29,7 +29,7 @@ func (m *Manager) EndContexts(cause error) {
 		case g.contexts == nil:
 			g.contexts = ended
 		default:
-			g.contexts.end(cause)
+			g.contexts.cancelAll(cause)
 		}
 	}
 }

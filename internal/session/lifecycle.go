@@ -132,7 +132,7 @@ func (m *Manager) CloseSession(ctx context.Context) error {
 		}
 		if link != nil {
 			if err := link.CloseSession(ctx, session); err == nil {
-				m.noteClosed(session)
+				m.markClosed(session)
 				return nil
 			}
 			if ctx.Err() == nil {
@@ -150,7 +150,7 @@ func (m *Manager) CloseSession(ctx context.Context) error {
 }
 
 // markClosed records that the leader closed session at our request.
-func (m *Manager) noteClosed(session uint64) {
+func (m *Manager) markClosed(session uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.session == session {

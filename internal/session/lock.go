@@ -19,8 +19,8 @@ type Request struct {
 	// Detached lock has no TTL.
 	TTL, Cooldown, Detached time.Duration
 	Value                   []byte // shown next to the holder; must not be modified afterwards
-	Where                   string // the caller's source location, for diagnostics
-	Under                   *Grant // the enclosing lock, from the same Manager; may be nil
+	CallSite                string // the caller's source location, for diagnostics
+	Parent                  *Grant // the enclosing lock, from the same Manager; may be nil
 	// Outlives is set if the request isn't cancelled when Parent is released. Parent's holder is then
 	// not considered to be waiting for the request, so the two can't form a deadlock.
 	Outlives bool
@@ -75,9 +75,9 @@ func (m *Manager) Lock(ctx context.Context, r Request) (*Grant, error) {
 	case !r.isPlain():
 		kept := r // a plain request stays on the stack
 		kept.usesReserve = r.Detached != 0 && ctx.Value(reserveKey{}) != nil
-		g.extras = &extras{req: &kept, under: r.Under, outlives: r.Outlives, keys: r.Keys, mode: r.Mode, ttl: r.TTL}
-	case r.Under != nil:
-		g.extras = &extras{under: r.Under, outlives: r.Outlives}
+		g.extras = &extras{req: &kept, parent: r.Parent, outlives: r.Outlives, keys: r.Keys, mode: r.Mode, ttl: r.TTL}
+	case r.Parent != nil:
+		g.extras = &extras{parent: r.Parent, outlives: r.Outlives}
 	}
 	if r.Background {
 		g.extrasLocked().orderlyCancel = true // g is not shared yet
@@ -92,7 +92,7 @@ func (m *Manager) Lock(ctx context.Context, r Request) (*Grant, error) {
 func (r *Request) isPlain() bool {
 	oneExclusiveKey := len(r.Keys) == 1 && r.Mode == wire.Exclusive
 	hasTimes := r.TTL != 0 || r.Cooldown != 0 || r.Detached != 0
-	hasDescription := len(r.Value) > 0 || r.Where != ""
+	hasDescription := len(r.Value) > 0 || r.CallSite != ""
 	return oneExclusiveKey && !hasTimes && !hasDescription
 }
 
@@ -110,8 +110,8 @@ func (r *Request) validate() error {
 		return fmt.Errorf("%w: %d units of %d", base.ErrInvalid, r.Weight, r.Limit)
 	case len(r.Value) > wire.MaxValue:
 		return fmt.Errorf("%w: a value of %d bytes, at most %d", base.ErrLimit, len(r.Value), wire.MaxValue)
-	case len(r.Where) > wire.MaxWhere:
-		return fmt.Errorf("%w: a source location of %d bytes, at most %d", base.ErrLimit, len(r.Where), wire.MaxWhere)
+	case len(r.CallSite) > wire.MaxWhere:
+		return fmt.Errorf("%w: a source location of %d bytes, at most %d", base.ErrLimit, len(r.CallSite), wire.MaxWhere)
 	}
 	for i, k := range r.Keys {
 		switch {
@@ -149,7 +149,7 @@ func (m *Manager) buildOptionsLocked(g *Grant) {
 	if x == nil || g.kind != kindLock {
 		return
 	}
-	under := m.underLocked(x)
+	under := m.parentSeqLocked(x)
 	r := x.req
 	switch {
 	case r == nil && under == 0:
@@ -159,7 +159,7 @@ func (m *Manager) buildOptionsLocked(g *Grant) {
 	default:
 		x.options = &wire.RequestOptions{
 			Keys: r.Keys, Mode: r.Mode, Limit: r.Limit, Weight: r.Weight, Under: under,
-			TTL: millis(r.TTL), Cooldown: millis(r.Cooldown), Value: r.Value, Where: r.Where,
+			TTL: millis(r.TTL), Cooldown: millis(r.Cooldown), Value: r.Value, Where: r.CallSite,
 			Detaches: r.Detached != 0 && !r.usesReserve,
 		}
 	}
@@ -167,12 +167,12 @@ func (m *Manager) buildOptionsLocked(g *Grant) {
 
 // parentSeqLocked returns the sequence number of the innermost enclosing lock that the session
 // still has, or 0 if there is none.
-func (m *Manager) underLocked(x *extras) uint64 {
-	for x != nil && x.under != nil && !x.outlives {
-		if g := x.under; m.reqs[g.seq] == g {
+func (m *Manager) parentSeqLocked(x *extras) uint64 {
+	for x != nil && x.parent != nil && !x.outlives {
+		if g := x.parent; m.reqs[g.seq] == g {
 			return g.seq
 		}
-		x = x.under.extras
+		x = x.parent.extras
 	}
 	return 0
 }

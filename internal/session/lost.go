@@ -47,7 +47,7 @@ func (m *Manager) reportOverrunLocked(g *Grant) {
 	if g.isTallied() && !g.extras.overtaken { // an overtaken call was already counted as failed
 		m.tally.calls.Expired++
 	}
-	if m.overrunLog.Due(time.Now(), g.key) {
+	if m.overrunLog.Allow(time.Now(), g.key) {
 		m.cfg.Logger.Warn("lock expired: its holder was still working and may overlap with the next one; "+
 			"check any data written without a fencing token, and raise the TTL or Detached expiry",
 			"key", listKeysLocked([]*Grant{g}, maxLoggedKeys), "fence", g.fence)

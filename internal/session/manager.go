@@ -97,7 +97,7 @@ type Manager struct {
 	queue     []wire.Op           // operations to send on link, in order
 	wakeups   wakeups
 	postponed postponedTries
-	forgotten forgottenSearch
+	leaks     leakDetector
 
 	// lapsedFence is the highest token of a detached grant that has expired here, but that the leader
 	// may still keep for this session. See unknownOutcomeLocked.
@@ -113,8 +113,8 @@ type Manager struct {
 	lostLocks lossCounts
 	tally     tally
 
-	overtakenLog base.Repeats      // see overtaken.go
-	overrunLog   base.KeyedRepeats // see lost.go
+	overtakenLog base.LogLimiter      // see overtaken.go
+	overrunLog   base.KeyedLogLimiter // see lost.go
 
 	refused error // why new requests are refused; nil while they are accepted
 	gone    bool  // the Manager is closed, and the leader has removed its session

@@ -88,7 +88,7 @@ func (m *Manager) outcomeLocked(o *wire.Outcome) {
 	// A TryLock that is rejected as invalid reveals nothing about the grace period, and the next
 	// requests that we poll with may be invalid too, so retry them all.
 	if clusterGrants || g.try && o.Code == wire.CodeInvalid {
-		m.repeatPostponedLocked()
+		m.retryPostponedLocked()
 	}
 }
 

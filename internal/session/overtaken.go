@@ -39,7 +39,7 @@ func (g *Grant) NoteError(err error) {
 	if g.isTallied() {
 		m.tally.calls.Overtaken++
 	}
-	if m.overtakenLog.Due(time.Now()) {
+	if m.overtakenLog.Allow(time.Now()) {
 		m.cfg.Logger.Warn("a guard refuses the fence of a lock that is still held: another cluster has probably written to the same store; "+
 			"look for a process with a different Group or witness, and stop it", "key", key, "fence", g.fence, "error", refusal)
 	}

@@ -65,7 +65,7 @@ func (m *Manager) renewLoop(link wire.Link, s *sink, session uint64, fresh bool,
 // because its acknowledgements are processed late, when the deadline is already close.
 func (m *Manager) renewAfter() time.Duration {
 	d := m.timeBase() / 6
-	d = max(d-renewalHops*m.cfg.Lag.LapTime(), d/3)
+	d = max(d-renewalHops*m.cfg.Lag.RunQueueLatency(), d/3)
 	return d - base.Jitter(d/10)
 }
 
@@ -122,7 +122,7 @@ func (s *sink) Renewed(session, number uint64, ttl time.Duration) {
 		m.deadline = max(m.deadline, a.sent+m.validFor())
 		m.dropCommittedForgetsLocked(number)
 		s.lastHeard = now
-		s.hasAnswered = true
+		s.hasResponded = true
 		return
 	}
 }
@@ -138,11 +138,11 @@ func (s *sink) TimeLeft() time.Duration {
 }
 
 // recordResponse records that the leader has responded on this link.
-func (s *sink) answered() {
+func (s *sink) recordResponse() {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
 	s.lastHeard = s.m.cfg.Clock.Now()
-	s.hasAnswered = true
+	s.hasResponded = true
 }
 
 // untilLinkTimeout returns how much longer the Manager should wait for a response on s's link. The

@@ -34,7 +34,7 @@ func (m *Manager) Revoke(ctx context.Context, key string, fence uint64) error {
 func (m *Manager) await(ctx context.Context, g *Grant) (err error) {
 	began := time.Since(m.started)
 	if deadline, ok := ctx.Deadline(); ok {
-		g.givesUpAt = deadline.Sub(m.started)
+		g.callerDeadline = deadline.Sub(m.started)
 	}
 	defer m.tallyFailure(g, began, &err)
 	woken := m.wakes.Get().(chan struct{})
@@ -94,7 +94,7 @@ func (m *Manager) refusalLocked(g *Grant) error {
 		return nil
 	}
 	m.checkLocked(m.cfg.Clock.Now())
-	if g.extras != nil && g.extras.under != nil && g.extras.under.isHeld() {
+	if g.extras != nil && g.extras.parent != nil && g.extras.parent.isHeld() {
 		return nil
 	}
 	return m.refused
@@ -173,7 +173,7 @@ func (m *Manager) takenLocked(g *Grant) {
 	x.blocker = blocker{}
 	m.clearDeadlineLocked(g) // cancels the blocker refresh
 	switch {
-	case x.req == nil && x.under == nil && x.handle == nil: // the extras only described the wait
+	case x.req == nil && x.parent == nil && x.handle == nil: // the extras only described the wait
 		g.extras = nil
 	case x.detached != nil:
 		m.detached++
@@ -195,7 +195,7 @@ func (m *Manager) withdraw(g *Grant, ended error) error {
 	if g.state == finished { // the final outcome arrived first
 		return g.resultLocked()
 	}
-	err := m.waitEndedLocked(g, ended, now)
+	err := m.waitErrorLocked(g, ended, now)
 	g.wake = nil
 	if m.session == 0 { // no live session has a copy of the request
 		m.removeLocked(g)
@@ -260,9 +260,9 @@ func (m *Manager) shrinkLocked() {
 // is responsible for notifying the leader, if necessary.
 func (m *Manager) closeDoneLocked(g *Grant, why error) {
 	g.err = why
-	g.taker.Store(nil)
+	g.acquireSite.Store(nil)
 	if g.contexts != nil {
-		g.contexts.end(why)
+		g.contexts.cancelAll(why)
 		g.contexts = nil
 	}
 	if g.done != nil {
@@ -312,17 +312,17 @@ func (m *Manager) notifyIfDrainedLocked() {
 }
 
 // waitError returns the error for a Release whose context is done.
-func (m *Manager) waitEnded(g *Grant, ended error) error {
+func (m *Manager) waitError(g *Grant, ended error) error {
 	now := m.cfg.Clock.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.waitEndedLocked(g, ended, now)
+	return m.waitErrorLocked(g, ended, now)
 }
 
 // waitErrorLocked wraps ended, the context's error. It adds ErrNoQuorum if there is no leader, if
 // the leader is unresponsive, or if there was no leader for more than half of the wait. Otherwise
 // it adds ErrBusy if g was waiting for its key.
-func (m *Manager) waitEndedLocked(g *Grant, ended error, now time.Duration) error {
+func (m *Manager) waitErrorLocked(g *Grant, ended error, now time.Duration) error {
 	noLeader := m.link == nil || !m.maySend() || m.renewalOverdueLocked(now)
 	if x := g.extras; x != nil && x.beganUnlinked && !noLeader {
 		noLeader = m.linkedAt-x.began > (now-x.began)/2

@@ -23,16 +23,16 @@ const (
 	standbyWait = time.Minute
 	// minFailedWait is how long a cancelled call must have waited to be counted as a failure. An HTTP
 	// server cancels a request when its client times out, but also when it is simply no longer needed.
-	patience = 100 * time.Millisecond
+	minFailedWait = 100 * time.Millisecond
 	// Two failed calls for the same key are attributed to a retry loop if they are at most this far
 	// apart. The gap for Lock is short, because such a loop barely needs to sleep, and with a longer
 	// one we would mistake occasional requests behind a hung holder for a leader election.
-	tryPause  = 30 * time.Second
-	waitPause = 3 * time.Second
+	maxTryLockGap = 30 * time.Second
+	maxLockGap    = 3 * time.Second
 
 	watchedAfter = 2 * time.Second // soon enough to report before the key is deemed stuck
 	// leakedAfter keeps us from reporting a short-lived program that holds its lock until it exits.
-	forgottenAfter = time.Minute
+	leakedAfter = time.Minute
 
 	// maxPolled bounds the keys in tally.turnedAway. The map is cleared when it fills up, so a key
 	// that is polled for a leader election may then be reported as stuck.
@@ -44,7 +44,7 @@ const (
 
 // A tally counts lock calls. Its times are durations since Manager.started.
 type tally struct {
-	calls      wire.Tally
+	calls      wire.CallStats
 	turnedAway map[string]time.Duration // when a call for each key last timed out or was rejected
 }
 
@@ -130,7 +130,7 @@ func (m *Manager) tallyFailure(g *Grant, began time.Duration, err *error) {
 		return
 	}
 	now := time.Since(m.started)
-	isAbandoned := errors.Is(*err, context.Canceled) && now-began >= patience && now-began <= standbyWait
+	isAbandoned := errors.Is(*err, context.Canceled) && now-began >= minFailedWait && now-began <= standbyWait
 	timedOut := isAbandoned || errors.Is(*err, context.DeadlineExceeded)
 	isTurnedAway := g.try || timedOut
 	m.mu.Lock()
@@ -145,7 +145,7 @@ func (m *Manager) tallyFailure(g *Grant, began time.Duration, err *error) {
 		m.tally.turnAway(b, g.try, began, now)
 		m.tally.addTimeInCluster(g, b.at-began)
 	case timedOut && g.seq != 0: // seq is 0 if ctx was already done when the call began
-		c.NoAnswer++
+		c.NoResponse++
 	default:
 		return
 	}
@@ -155,9 +155,9 @@ func (m *Manager) tallyFailure(g *Grant, began time.Duration, err *error) {
 // turnAway counts a call that failed because its key was held.
 func (t *tally) turnAway(b blockage, try bool, began, now time.Duration) {
 	k := wire.KeyCalls{Key: []byte(b.key)}
-	pollPause := waitPause
+	pollPause := maxLockGap
 	if try {
-		pollPause = tryPause
+		pollPause = maxTryLockGap
 		k.Refused = 1
 	} else {
 		k.GaveUp = 1
@@ -166,7 +166,7 @@ func (t *tally) turnAway(b blockage, try bool, began, now time.Duration) {
 	}
 	switch last, known := t.turnedAway[b.key]; {
 	case b.bySelf, began < last:
-		k.Crowded = 1
+		k.Concurrent = 1
 	case known && began-last <= pollPause:
 		k.Repeated = 1
 	}
@@ -179,11 +179,11 @@ func (t *tally) turnAway(b blockage, try bool, began, now time.Duration) {
 }
 
 // TakeCalls returns the statistics collected since it was last called, and resets them.
-func (m *Manager) TakeCalls() wire.Tally {
+func (m *Manager) TakeCalls() wire.CallStats {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	calls := m.tally.calls
-	m.tally.calls = wire.Tally{}
+	m.tally.calls = wire.CallStats{}
 	return calls
 }
 
@@ -199,10 +199,10 @@ func (m *Manager) Holdings() (h wire.Holdings, known bool) {
 	for _, g := range m.reqs {
 		switch age := now - g.takenAt; {
 		case !g.isHeld() || !g.isTallied() || age < watchedAfter:
-		case age >= forgottenAfter && g.isForgotten():
+		case age >= leakedAfter && g.isLeaked():
 			h.Unreachable = true
-			h.Forgotten++
-			if h.Forgotten == 1 || g.fence < h.OldestFence {
+			h.Leaked++
+			if h.Leaked == 1 || g.fence < h.OldestFence {
 				h.OldestKey, h.OldestFence = []byte(g.key), g.fence
 			}
 		case g.isWatched():

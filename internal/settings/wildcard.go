@@ -45,7 +45,7 @@ func (s *Settings) AwaitAddress(ctx context.Context, search Search, joining bool
 	defer cancel()
 	deadline, _ := ctx.Deadline() // the caller's deadline may be earlier
 	guessAt := time.Now().Add(min(guessAddressAfter, time.Until(deadline)/3))
-	var repeats base.Repeats
+	var repeats base.LogLimiter
 	for {
 		ip, err := s.findAddress(ctx, search)
 		mustGuess := ip.IsValid() && time.Now().After(guessAt)
@@ -53,7 +53,7 @@ func (s *Settings) AwaitAddress(ctx context.Context, search Search, joining bool
 			s.ip = ip
 			return nil
 		}
-		if repeats.Due(time.Now()) {
+		if repeats.Allow(time.Now()) {
 			s.Logger.Info("waiting for the network", "reason", err.Error())
 		}
 		select {
@@ -73,21 +73,21 @@ func (s *Settings) findAddress(ctx context.Context, search Search) (netip.Addr, 
 	}
 	ctx, cancel := context.WithTimeout(ctx, discovery.MaxLookup)
 	defer cancel()
-	var known discovery.Surroundings
+	var known discovery.PeerHints
 	if s.hasList() {
 		known.Listing, known.LookupError = search.Seeds(ctx)
-		known.Answered = len(known.Unknown) == 0
+		known.NetworkUp = len(known.Unknown) == 0
 		return search.Machine.AddrToward(s.ip, known)
 	}
 	if ip, err := search.Machine.AddrToward(s.ip, known); err == nil {
 		return ip, nil
 	}
-	known.Answered = s.Witness == nil || s.witnessAnswers(ctx, search.Spawner)
+	known.NetworkUp = s.Witness == nil || s.witnessReachable(ctx, search.Spawner)
 	return search.Machine.AddrToward(s.ip, known)
 }
 
 // witnessReachable reports whether the witness can be read before ctx is done.
-func (s *Settings) witnessAnswers(ctx context.Context, spawner *base.Spawner) bool {
+func (s *Settings) witnessReachable(ctx context.Context, spawner *base.Spawner) bool {
 	client := &witnessio.Client{Store: s.Witness, Group: s.Group, Spawner: spawner}
 	answered := make(chan bool, 1)
 	client.Load(ctx, discovery.MaxLookup, func(r witnessio.Reply) { answered <- r.Err == nil })

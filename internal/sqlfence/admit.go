@@ -92,22 +92,22 @@ type admission struct {
 }
 
 // summary aggregates an admission's rows after the upsert.
-type summary struct{ rows, leastFence, greatestFence, leastAdmissions int64 }
+type summary struct{ rows, minFence, maxFence, minAdmissions int64 }
 
 func (a admission) run(ctx context.Context) error {
 	s, err := a.raise(ctx)
 	switch {
 	case err != nil:
 		return err
-	case s.rows != int64(len(a.keys)) || s.leastFence < a.fence:
+	case s.rows != int64(len(a.keys)) || s.minFence < a.fence:
 		return ErrNotStored
-	case s.leastAdmissions == 1: // a row is new, so Prune may have deleted a higher token for its key
+	case s.minAdmissions == 1: // a row is new, so Prune may have deleted a higher token for its key
 		if err := a.checkFloor(ctx); err != nil {
 			return err
 		}
 	}
-	if s.greatestFence > a.fence {
-		return a.stale(ctx, s.greatestFence)
+	if s.maxFence > a.fence {
+		return a.stale(ctx, s.maxFence)
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ func (a admission) run(ctx context.Context) error {
 // raise stores the token in every row that doesn't already have a higher one.
 func (a admission) raise(ctx context.Context) (s summary, err error) {
 	summarize := "SELECT COUNT(*), COALESCE(MIN(fence), 0), COALESCE(MAX(fence), 0), COALESCE(MIN(admissions), 0)"
-	dest := []any{&s.rows, &s.leastFence, &s.greatestFence, &s.leastAdmissions}
+	dest := []any{&s.rows, &s.minFence, &s.maxFence, &s.minAdmissions}
 	if a.setsTimeout { // an aggregate always yields one row, so these columns are always evaluated
 		summarize += ", " + limitPostgresColumns
 		dest = append(dest, new(any), new(any))

@@ -33,7 +33,7 @@ func (t Table) mayLackTable(err error) bool {
 }
 
 // isDenied reports whether err means that the user lacks a privilege or the server lacks a feature.
-func (t Table) isRefusal(err error) bool {
+func (t Table) isDenied(err error) bool {
 	switch t.dialect {
 	case Postgres:
 		const noRight, noSchema, unsupported = "42501", "3F000", "0A000"

@@ -63,7 +63,7 @@ func (t Table) createTrigger(ctx context.Context, db *sql.DB) error {
 	statements := t.triggerSQL()
 	for _, statement := range statements {
 		err := t.alter(ctx, db, statement)
-		if t.isRefusal(err) {
+		if t.isDenied(err) {
 			migration := lines(append(statements, t.setProtectedSQL()))
 			return fmt.Errorf("processes running an older release need a trigger to reject pruned tokens: %w; "+
 				"run this migration, or only its last statement if none are still running:%s", err, migration)

@@ -95,7 +95,7 @@ func (w Witness) call(ctx context.Context, db *sql.DB, group string, statement f
 		return fmt.Errorf("%w group %.200q: it has %d bytes; use at most %d", base.ErrInvalid, group, len(group), wire.MaxGroup)
 	}
 	if t.dialect != SQLite { // SQLite has no network connection that could hang
-		if err := awaitRoom(ctx, db); err != nil {
+		if err := awaitFreeConn(ctx, db); err != nil {
 			return fmt.Errorf("SQLWitness: %w", err)
 		}
 	}
@@ -162,7 +162,7 @@ func (w Witness) advice(err error) string {
 		return "; behind PgBouncer, disable the driver's prepared statements (pgx: default_query_exec_mode=exec)"
 	case t.hasCode(err, unknownDatabase):
 		return "; create the database, then run SQLWitness.TableSQL in a migration"
-	case errors.Is(err, errNoTable) || t.isRefusal(err): // MySQL hides whether the table exists
+	case errors.Is(err, errNoTable) || t.isDenied(err): // MySQL hides whether the table exists
 		return "; run SQLWitness.TableSQL in a migration, and grant SELECT, INSERT and UPDATE on the table"
 	}
 	return ""

@@ -69,7 +69,7 @@ func (w *write) store(ctx context.Context, s server) error {
 func (w *write) exec(ctx context.Context, s server) (sql.Result, error) {
 	if s.dialect == Postgres {
 		result, err := s.conn.ExecContext(ctx, w.query+awaitStandbys, w.args...)
-		w.hasSetLevel = !w.table.isRefusal(err) // some servers deny set_config to ordinary accounts
+		w.hasSetLevel = !w.table.isDenied(err) // some servers deny set_config to ordinary accounts
 		if w.hasSetLevel {
 			return result, err
 		}

@@ -23,7 +23,7 @@ const poolPoll = 25 * time.Millisecond
 
 // awaitFreeConn waits until the witness's earlier calls are no longer using all of db's
 // connections.
-func awaitRoom(ctx context.Context, db *sql.DB) error {
+func awaitFreeConn(ctx context.Context, db *sql.DB) error {
 	limit := db.Stats().MaxOpenConnections // 0 means unlimited
 	for began := time.Now(); limit > 0 && base.EarlierCalls(ctx) >= limit; {
 		if ctx.Err() != nil || time.Since(began) >= poolWait {

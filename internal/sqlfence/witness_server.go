@@ -9,7 +9,7 @@ import (
 
 // An unsafeCondition is a server or connection state in which a read may return a stale record, or
 // a write may be lost.
-type flaw struct {
+type unsafeCondition struct {
 	condition string // a SQL expression that is true in that state
 	err       error
 }
@@ -17,27 +17,27 @@ type flaw struct {
 var (
 	errReplica = errors.New("the server is read-only, like a replica, so its record may be stale; connect to the primary")
 
-	postgresStandby = flaw{"pg_is_in_recovery()", errReplica}
+	postgresStandby = unsafeCondition{"pg_is_in_recovery()", errReplica}
 
 	// Compare the value as text, because it is 0 or 1 in MySQL but a word in MariaDB 12 and later.
 	// MySQL's super_read_only implies read_only.
-	mysqlReadOnly = flaw{"CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF')", errReplica}
+	mysqlReadOnly = unsafeCondition{"CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF')", errReplica}
 
 	// Amazon Aurora sets this variable on its readers.
-	innodbReadOnly = flaw{"@@global.innodb_read_only", errReplica}
+	innodbReadOnly = unsafeCondition{"@@global.innodb_read_only", errReplica}
 
-	noAutocommit = flaw{
+	noAutocommit = unsafeCondition{
 		"NOT @@session.autocommit",
 		errors.New("the connection does not commit its writes; set autocommit=1 in the DSN"),
 	}
 
 	// With these three bits set, a node catches up before each SELECT, UPDATE and INSERT.
-	galeraMayLag = flaw{
+	galeraMayLag = unsafeCondition{
 		"@@session.wsrep_on AND (@@session.wsrep_sync_wait & 7) <> 7",
 		errors.New("this Galera node may return a stale record; set wsrep_sync_wait=7 in the DSN"),
 	}
 
-	sqliteInMemory = flaw{
+	sqliteInMemory = unsafeCondition{
 		"(SELECT file FROM pragma_database_list WHERE name = 'main') = ''",
 		errors.New("the database is in memory or temporary, so other processes cannot see it; use a file"),
 	}
@@ -47,9 +47,9 @@ var (
 // may send each statement on a connection to a different machine, so every read includes the checks
 // for unsafe conditions in the same statement.
 type server struct {
-	conn    *sql.Conn
-	dialect string
-	flaws   []flaw // the ones that apply to this kind of server
+	conn             *sql.Conn
+	dialect          string
+	unsafeConditions []unsafeCondition // the ones that apply to this kind of server
 
 	hasSemisync bool // it supports semisynchronous replication, which may be off
 }
@@ -57,9 +57,9 @@ type server struct {
 func newServer(ctx context.Context, conn *sql.Conn, dialect string) (server, error) {
 	switch dialect {
 	case Postgres:
-		return server{conn: conn, dialect: dialect, flaws: []flaw{postgresStandby}}, nil
+		return server{conn: conn, dialect: dialect, unsafeConditions: []unsafeCondition{postgresStandby}}, nil
 	case SQLite:
-		return server{conn: conn, dialect: dialect, flaws: []flaw{sqliteInMemory}}, nil
+		return server{conn: conn, dialect: dialect, unsafeConditions: []unsafeCondition{sqliteInMemory}}, nil
 	}
 	// A SELECT fails if it references a variable that the server lacks, so find out which ones exist.
 	// Ignore the values that SHOW returns, because they may come from a different machine.
@@ -68,10 +68,10 @@ func newServer(ctx context.Context, conn *sql.Conn, dialect string) (server, err
 	if err := show(ctx, conn, optional, variables); err != nil {
 		return server{}, err
 	}
-	s := server{conn: conn, dialect: dialect, flaws: []flaw{mysqlReadOnly, innodbReadOnly, noAutocommit}}
+	s := server{conn: conn, dialect: dialect, unsafeConditions: []unsafeCondition{mysqlReadOnly, innodbReadOnly, noAutocommit}}
 	for name := range variables {
 		if name == "wsrep_sync_wait" {
-			s.flaws = append(s.flaws, galeraMayLag)
+			s.unsafeConditions = append(s.unsafeConditions, galeraMayLag)
 		} else {
 			s.hasSemisync = true
 		}
@@ -84,7 +84,7 @@ func newServer(ctx context.Context, conn *sql.Conn, dialect string) (server, err
 // with a comma.
 func (s server) read(ctx context.Context, rest string, args []any, into ...any) error {
 	query := "SELECT CASE"
-	for i, f := range s.flaws {
+	for i, f := range s.unsafeConditions {
 		query += fmt.Sprintf(" WHEN %s THEN %d", f.condition, i)
 	}
 	query += " ELSE -1 END" + rest
@@ -100,8 +100,8 @@ func (s server) read(ctx context.Context, rest string, args []any, into ...any) 
 	if err := s.conn.QueryRowContext(ctx, query, args...).Scan(append([]any{&found}, into...)...); err != nil {
 		return err
 	}
-	if found >= 0 && found < len(s.flaws) {
-		return s.flaws[found].err
+	if found >= 0 && found < len(s.unsafeConditions) {
+		return s.unsafeConditions[found].err
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ const (
 	CallHolders         uint8 = 36 // key or prefix -> a page of its grants
 	CallInspect         uint8 = 37 // key or prefix -> a page of its holders and waiters
 	CallClusterEnded    uint8 = 32 // a cluster lost quorum for good; the receiver abandons it
-	CallGoodbye         uint8 = 33 // leave notice: servers that will never vote or lead again
+	CallLeaveNotice     uint8 = 33 // leave notice: servers that will never vote or lead again
 	CallMembers         uint8 = 34 // -> the leader's member list
 	CallLog             uint8 = 35 // -> the position and voters of the receiver's Raft log
 	CallOverview        uint8 = 40 // -> the leader's view of the cluster, for the dashboard
@@ -36,10 +36,10 @@ const (
 	CallLogWrite        uint8 = 42 // -> duration of the receiver's slowest recent log write
 	CallGrace           uint8 = 43 // whether to wait -> why the leader isn't granting locks yet
 	CallConfirmReform   uint8 = 44 // Reform: no cluster runs at unaccounted-for addresses
-	CallMeet            uint8 = 45 // split brain: another cluster's status -> the receiver's
+	CallSplitBrain      uint8 = 45 // split brain: another cluster's status -> the receiver's
 	CallEnd             uint8 = 46 // last members leaving: terminate and update the witness
 	CallLease           uint8 = 47 // whether to heartbeat first -> leader's remaining lease
-	CallInquire         uint8 = 48 // pre-takeover probe -> receiver's identity and cluster
+	CallTakeoverProbe   uint8 = 48 // pre-takeover probe -> receiver's identity and cluster
 	CallTryWitness      uint8 = 49 // the leader checks that a voter can write to the witness
 	CallStopping        uint8 = 50 // an instance is about to leave; reassign its vote now
 	CallForeignPeer     uint8 = 51 // a member found a foreign process at a seed address

@@ -35,7 +35,7 @@ const StreamRevision = 5
 const LeaseRevision = 4
 
 // SplitBrainRevision is the first Revision that handles CallGrace and CallSplitBrain.
-const MeetRevision = 3
+const SplitBrainRevision = 3
 
 // HolderRevision is the first Revision that reads Outcome.Holder.
 const HolderRevision = 2

@@ -15,11 +15,11 @@ import (
 const MaxReported = 64
 
 // CallStats summarizes the lock calls that completed during some period. The zero value is empty.
-type Tally struct {
-	All      int `json:"All"`
-	GaveUp   int `json:"GaveUp"`   // cancelled or timed out while queued
-	NoAnswer int `json:"NoAnswer"` // cancelled or timed out before the leader replied
-	Rejected int `json:"Rejected"` // hit a limit, or rejected to break a deadlock
+type CallStats struct {
+	All        int `json:"All"`
+	GaveUp     int `json:"GaveUp"`   // cancelled or timed out while queued
+	NoResponse int `json:"NoAnswer"` // cancelled or timed out before the leader replied
+	Rejected   int `json:"Rejected"` // hit a limit, or rejected to break a deadlock
 	// Interrupted counts calls to Do that were granted, but spent most of their deadline queued and
 	// had too little time left for their work.
 	Interrupted int `json:"Interrupted,omitempty"`
@@ -31,21 +31,21 @@ type Tally struct {
 
 	// Cluster is the time from a call to the leader's first response, excluding calls that had to wait
 	// for a leader. Queue is the time from that response to the grant, for granted calls only.
-	Cluster Spread    `json:"Cluster"`
-	Queue   Spread    `json:"Queue"`
-	Keys    WorstKeys `json:"Keys"`
+	Cluster LatencyHistogram `json:"Cluster"`
+	Queue   LatencyHistogram `json:"Queue"`
+	Keys    WorstKeys        `json:"Keys"`
 }
 
 // Failed returns the number of calls that failed.
-func (c *Tally) Failed() int {
-	return c.GaveUp + c.NoAnswer + c.Rejected + c.Interrupted + c.Overtaken + c.Expired
+func (c *CallStats) Failed() int {
+	return c.GaveUp + c.NoResponse + c.Rejected + c.Interrupted + c.Overtaken + c.Expired
 }
 
 // Add adds o to c.
-func (c *Tally) Add(o *Tally) {
+func (c *CallStats) Add(o *CallStats) {
 	c.All += o.All
 	c.GaveUp += o.GaveUp
-	c.NoAnswer += o.NoAnswer
+	c.NoResponse += o.NoResponse
 	c.Rejected += o.Rejected
 	c.Interrupted += o.Interrupted
 	c.Overtaken += o.Overtaken
@@ -59,20 +59,20 @@ func (c *Tally) Add(o *Tally) {
 
 // LatencyHistogram counts durations from 1 µs to 2 min, with eight buckets per power of two. The
 // buckets in package metrics are too coarse to estimate a median.
-type Spread [200]uint32
+type LatencyHistogram [200]uint32
 
 // Add records d.
-func (s *Spread) Add(d time.Duration) { s.AddN(d, 1) }
+func (s *LatencyHistogram) Add(d time.Duration) { s.AddN(d, 1) }
 
 // AddN records d n times.
-func (s *Spread) AddN(d time.Duration, n int) {
+func (s *LatencyHistogram) AddN(d time.Duration, n int) {
 	micros := uint64(max(0, d.Microseconds()))
 	shift := max(0, bits.Len64(micros)-4)
 	s[min(8*shift+int(micros>>shift), len(s)-1)] += uint32(n)
 }
 
 // Count returns the number of recorded durations.
-func (s *Spread) Count() (all int) {
+func (s *LatencyHistogram) Count() (all int) {
 	for _, n := range s {
 		all += int(n)
 	}
@@ -81,7 +81,7 @@ func (s *Spread) Count() (all int) {
 
 // Quantile returns the q-quantile of the recorded durations, accurate to within 7%. It returns 0 if
 // s is empty.
-func (s *Spread) Quantile(q float64) time.Duration {
+func (s *LatencyHistogram) Quantile(q float64) time.Duration {
 	left := int(math.Ceil(q * float64(s.Count())))
 	for i, n := range s {
 		left -= int(n)
@@ -104,8 +104,8 @@ type KeyCalls struct {
 	// These classify the calls counted in GaveUp and Refused. Repeated calls closely followed another
 	// one from the same process, as in a polling loop. Concurrent calls overlapped another one, or
 	// came from the holder's own process.
-	Repeated int `json:"Repeated"`
-	Crowded  int `json:"Crowded"`
+	Repeated   int `json:"Repeated"`
+	Concurrent int `json:"Crowded"`
 
 	Waited  float64       `json:"Waited"`  // total seconds spent queued, over all calls
 	Longest time.Duration `json:"Longest"` // longest time spent queued
@@ -137,7 +137,7 @@ func (ks *WorstKeys) Add(calls ...KeyCalls) {
 		k.Refused += c.Refused
 		k.Interrupted += c.Interrupted
 		k.Repeated += c.Repeated
-		k.Crowded += c.Crowded
+		k.Concurrent += c.Concurrent
 		k.Waited += c.Waited
 		k.Longest = max(k.Longest, c.Longest)
 		if c.Last.After(k.Last) {
@@ -175,7 +175,7 @@ type Holdings struct {
 	Watched []uint64 `json:"Watched"` // the lowest tokens of watched locks, sorted
 
 	// Leaked counts old locks that have no time limit and that the program no longer references.
-	Forgotten   int    `json:"Forgotten"`
+	Leaked      int    `json:"Forgotten"`
 	OldestKey   []byte `json:"OldestKey"`
 	OldestFence uint64 `json:"OldestFence"`
 	// Unreachable is set whenever Leaked is. Older releases omit it, and count every unwatched lock as

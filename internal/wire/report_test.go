@@ -9,7 +9,7 @@ import (
 
 func TestQuantilesAreWithinSevenPercent(t *testing.T) {
 	for d := 20 * time.Microsecond; d < 2*time.Minute; d += d / 50 {
-		var s Spread
+		var s LatencyHistogram
 		for _, each := range []time.Duration{-1, d, time.Hour} {
 			s.Add(each)
 		}

@@ -541,7 +541,7 @@ func TestVirtualAClusterResumesAfterItsWitnessWasReadOnly(t *testing.T) {
 		for _, m := range all[1:] {
 			m.WitnessLine().ReadOnly.Store(false)
 		}
-		time.Sleep(3 * witness.BeatEvery(witnessedTimeout))
+		time.Sleep(3 * witness.HeartbeatInterval(witnessedTimeout))
 		all[0].WitnessLine().ReadOnly.Store(false)
 		w.run(witnessedResume, all...)
 		w.wantDetached(all[1], "detached", true)

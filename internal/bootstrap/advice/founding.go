@@ -8,7 +8,7 @@ import (
 
 // Founding explains why a process isn't in a formed cluster yet, or returns "" if it is. A new
 // cluster has formed once enough processes, its founders, have confirmed it.
-func Founding(w protocol.Wait) string {
+func Founding(w protocol.JoinStatus) string {
 	var stranded, failure string
 	if len(w.Stranded) > 0 {
 		stranded = "members of a cluster that is not open and has no leader: " + protocol.QuoteNames(w.Stranded)
@@ -19,7 +19,7 @@ func Founding(w protocol.Wait) string {
 	return join(foundingCause(w), stranded, failure, w.Difference)
 }
 
-func foundingCause(w protocol.Wait) string {
+func foundingCause(w protocol.JoinStatus) string {
 	names := protocol.QuoteNames(w.Names)
 	switch w.Cause {
 	case protocol.NoCause:
@@ -38,7 +38,7 @@ func foundingCause(w protocol.Wait) string {
 	case protocol.Invitation:
 		return fmt.Sprintf("this process is waiting for an invitation from %q, which forms the cluster because its name sorts first; "+
 			"if it fails to, the next process in name order will", w.Name)
-	case protocol.SilentAddress:
+	case protocol.UnresponsiveAddress:
 		return fmt.Sprintf("a configured address is not responding; this process will wait up to %v for it before forming a cluster", w.Limit)
 	case protocol.OwnTurn:
 		return "this process is about to invite the others to form a cluster"
@@ -61,11 +61,11 @@ func foundingCause(w protocol.Wait) string {
 }
 
 // NotOpen explains why a founder's cluster is still forming.
-func NotOpen(w protocol.Wait) string {
+func NotOpen(w protocol.JoinStatus) string {
 	return fmt.Sprintf("cluster %v is not open yet: %s", w.Cluster, whyNotOpen(w))
 }
 
-func whyNotOpen(w protocol.Wait) string {
+func whyNotOpen(w protocol.JoinStatus) string {
 	founders := fmt.Sprintf("it needs %d processes (Expect) and has %d: %s", w.Needed, len(w.Names), protocol.QuoteNames(w.Names))
 	switch w.Cause {
 	case protocol.EndIsCommitted:
@@ -86,7 +86,7 @@ func whyNotOpen(w protocol.Wait) string {
 	return founders + "; its leader has not yet committed the other processes' membership"
 }
 
-func missingFirstVoters(w protocol.Wait) string {
+func missingFirstVoters(w protocol.JoinStatus) string {
 	names := protocol.QuoteNames(w.Names)
 	switch {
 	case w.Unnamed > 0 && len(w.Names) > 0:

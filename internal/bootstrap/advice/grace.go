@@ -13,7 +13,7 @@ import (
 const GraceUnknown = "this process is asking the leader whether the cluster grants locks"
 
 // Delay explains why the leader l isn't granting locks yet. witnessFailure may be nil.
-func Delay(l rules.Leader, d rules.Delay, c Clock, witnessFailure error) string {
+func Delay(l rules.GraceInputs, d rules.GraceDecision, c Clock, witnessFailure error) string {
 	text := wire.GracePeriodText
 	if !l.IsNew {
 		text = wire.NotResumedText
@@ -23,10 +23,10 @@ func Delay(l rules.Leader, d rules.Delay, c Clock, witnessFailure error) string 
 		return text + "; the wait ends at " + c.text(d.End) + ", once any locks from a previous cluster have expired"
 	case d.State == rules.AwaitingRecord:
 		return DelayByWitness(cmp.Or(witnessFailure, errors.New("the leader has not yet read the witness")))
-	case d.Obstacle == rules.NoObstacle:
+	case d.Blocker == rules.NoBlocker:
 		return text + ": its leader is checking the listed addresses for another cluster"
 	}
-	return text + ": " + Obstacle(d.Obstacle, l.Roll, l.Now.Sub(l.TermBegan))
+	return text + ": " + Obstacle(d.Blocker, l.Roll, l.Now.Sub(l.TermBegan))
 }
 
 // DelayByWitness explains that the grace period is continuing because err prevents the leader from
@@ -36,10 +36,10 @@ func DelayByWitness(err error) string { return wire.GracePeriodText + ": " + err
 const preventSplit = "; to prevent another split, check Peers, Expect and Witness, and that no other service has this Group"
 
 // SplitBrain describes the outcome of split-brain resolution between our cluster and another.
-func Meeting(own, other rules.Summary) string {
+func SplitBrain(own, other rules.Summary) string {
 	outcome := "this cluster is dissolving, and its processes will join the other one"
 	switch {
-	case other.EndsFor(own):
+	case other.YieldsTo(own):
 		outcome = "the other cluster is dissolving, and its processes will join this one"
 	case own.Granted:
 		outcome = "this cluster is dissolving, all its locks are lost, and its processes will join the other one"

@@ -13,11 +13,11 @@ const GoneAfter = 30 * time.Second
 // Reform. Peers are also unresponsive during a normal startup, when Reform could give a lock two
 // holders. It is shorter than GoneAfter so that the advice appears in the error of a Join with the
 // default timeout.
-const namesReformAfter = GoneAfter - 5*time.Second
+const suggestReformAfter = GoneAfter - 5*time.Second
 
 // lastResort returns reform, a message that suggests Reform, or "" if it's too early to suggest it.
 func lastResort(waited time.Duration, reform string) string {
-	if waited < namesReformAfter {
+	if waited < suggestReformAfter {
 		return ""
 	}
 	return reform

@@ -47,10 +47,10 @@ func (p Process) wrongAddress() string {
 		return "no packet has arrived at " + p.Addr + ": open the port for TCP and UDP"
 	case p.Unreached:
 		return setAdvertise + "; if the address is correct, UDP is blocked, because no packet has arrived there"
-	case p.Alone && p.seesTooFew():
+	case p.NoSeeds && p.seesTooFew():
 		return "this process has no Peers: set Peers or Discover"
 	case !isStuck || p.ListsOwnAddr:
-	case hasAlias, roll.Answering()+1 >= p.Expect && roll.Obstacle() == rules.NoObstacle:
+	case hasAlias, roll.Answering()+1 >= p.Expect && roll.Blocker() == rules.NoBlocker:
 		return setAdvertise
 	}
 	return ""

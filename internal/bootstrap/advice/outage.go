@@ -12,7 +12,7 @@ import (
 type Outage struct {
 	Voters, Answering int
 	Durable           bool
-	Alone             bool // no other process responds
+	Isolated          bool // no other process responds
 	Missing           []Missing
 
 	// Process.Advise and Process.BeforeOpening set these.
@@ -125,7 +125,7 @@ func (p Process) nextStep(o Outage) string {
 	}
 	ifGone := lastResort(p.WaitedFor, "if they are gone for good, "+reform)
 	switch {
-	case o.Voters == 0 && p.WaitedFor < namesReformAfter: // it may still be opening its log
+	case o.Voters == 0 && p.WaitedFor < suggestReformAfter: // it may still be opening its log
 		return "this process does not yet know who the voters are"
 	case o.Voters == 0:
 		return join("this process does not know who the voters are: start or reconnect them", ifGone)
@@ -139,9 +139,9 @@ func (p Process) nextStep(o Outage) string {
 		return "the missing voters are running again, but with empty data directories; restart them with the old ones; if those are lost for good, " + reform
 	case slices.ContainsFunc(missing, func(m Missing) bool { return m.Mapped }):
 		return "ports are mapped, so a restart does not prove that the old process has stopped; if the missing voters have stopped, " + reform
-	case p.witnessDecides() && p.Alone: // the record has only the old addresses
+	case p.witnessDecides() && p.NoSeeds: // the record has only the old addresses
 		return join("start or reconnect the missing voters, with their data directories; if they all have new addresses, set Peers or Discover", ifGone)
-	case p.WaitedFor < namesReformAfter:
+	case p.WaitedFor < suggestReformAfter:
 		return "start or reconnect the missing voters"
 	case o.Durable:
 		return join("start or reconnect the missing voters, with their data directories", ifGone)

@@ -20,7 +20,7 @@ type Process struct {
 	Addr      string // the advertised address
 	Dir       string // the DataDir, or ""
 	Expect    int
-	Alone     bool // neither Peers nor Discover is set
+	NoSeeds   bool // neither Peers nor Discover is set
 	OnlyLocal bool // Peers names other machines, but they cannot reach Addr
 	Unreached bool // the process reaches others, but no packet has ever arrived at Addr
 	NoFiles   bool // the process is out of file descriptors
@@ -43,7 +43,7 @@ type Process struct {
 	WitnessError error          // why witness calls are failing, if Witness.Failing is set
 
 	// The remaining fields are only needed until the cluster has formed.
-	Founding   protocol.Wait
+	Founding   protocol.JoinStatus
 	Roll       rules.Roll
 	GossipSize int
 	LiveAddrs  map[string]bool // addresses that have a live process, according to gossip
@@ -83,13 +83,13 @@ func (p Process) seesTooFew() bool {
 // with advice. rejected indicates that running processes are rejecting this one.
 func (p Process) missingAddresses(rejected bool) string {
 	roll := p.Roll
-	obstacle := p.Roll.Obstacle()
+	obstacle := p.Roll.Blocker()
 	tooFew := p.seesTooFew()
 	if rejected && !roll.HasOtherSecret() && obstacle == rules.UnaccountedAddresses {
-		obstacle = rules.NoObstacle // its message would suggest Reform
+		obstacle = rules.NoBlocker // its message would suggest Reform
 	}
 	rejected = rejected || roll.HasOtherSecret()
-	blocked := obstacle != rules.NoObstacle
+	blocked := obstacle != rules.NoBlocker
 	missing := slices.DeleteFunc(roll.Missing(), func(e rules.Entry) bool {
 		namedInObstacle := blocked && e.State != rules.Closed
 		mayAnswerSoon := e.State == rules.Pending && (!tooFew || p.LiveAddrs[e.Addr])
@@ -105,7 +105,7 @@ func (p Process) missingAddresses(rejected bool) string {
 	}
 	hasOtherRemedy := blocked || rejected
 	switch {
-	case hasOtherRemedy || p.Alone:
+	case hasOtherRemedy || p.NoSeeds:
 	case len(missing) > 0:
 		remedy = "check that Peers is correct, that the missing processes are running, " +
 			"and that the port is open for TCP and UDP between all processes"

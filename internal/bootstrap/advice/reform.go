@@ -28,7 +28,7 @@ func ReformRefused(r rules.ReformRefusal, voters rules.VoterCount) error {
 
 // NotOpened returns Reform's error for a cluster that has a leader but is still forming. w
 // describes what it is waiting for.
-func NotOpened(w protocol.Wait) error {
+func NotOpened(w protocol.JoinStatus) error {
 	return fmt.Errorf("the cluster has a leader, but has not opened: %s", Founding(w))
 }
 

@@ -30,7 +30,7 @@ var outcomes = map[rules.Outcome]string{
 
 // Answer explains why a probe didn't find a process of this group. It returns "" for a result that
 // needs no explanation.
-func Answer(a rules.Answer) string { return cmp.Or(outcomes[a.Outcome], a.Detail) }
+func Answer(a rules.ProbeResult) string { return cmp.Or(outcomes[a.Outcome], a.Detail) }
 
 func entry(e rules.Entry) string {
 	switch {
@@ -57,8 +57,8 @@ const nothingListed = "Peers and Discover list no processes, not even this one, 
 	"so there may be a running cluster that this process cannot find"
 
 // Obstacle explains o, the reason why the roll call r is failing, and what an operator can do about
-// it. waited is how long the process has been waiting. It returns "" for rules.NoObstacle.
-func Obstacle(o rules.Obstacle, r rules.Roll, waited time.Duration) string {
+// it. waited is how long the process has been waiting. It returns "" for rules.NoBlocker.
+func Obstacle(o rules.RollCallBlocker, r rules.Roll, waited time.Duration) string {
 	switch o {
 	case rules.OtherCluster:
 		return "another cluster of this group is running; if it has no leader, start or reconnect its voters, or stop these processes: " + entries(r.Foreign())
@@ -67,12 +67,12 @@ func Obstacle(o rules.Obstacle, r rules.Roll, waited time.Duration) string {
 		switch {
 		case r.HasOtherSecret():
 			remedy = "give all processes the same Secret, or remove the addresses from Peers or Discover"
-		case waited < namesReformAfter:
+		case waited < suggestReformAfter:
 			remedy = "make them reachable, or remove them from Peers or Discover"
 		}
 		return "another cluster may be running at addresses that are unaccounted for; " + remedy + ": " + entries(r.Failed())
 	case rules.NothingListed:
-		if waited < namesReformAfter {
+		if waited < suggestReformAfter {
 			return nothingListed + "; DNS can take a few seconds to list a new process"
 		}
 		return nothingListed + "; correct them, remove them if no cluster runs without the witness, or confirm with Reform that none does"
@@ -85,7 +85,7 @@ func Obstacle(o rules.Obstacle, r rules.Roll, waited time.Duration) string {
 // Reform wouldn't help.
 func Gone(r rules.Roll, tooFew bool) (gone []string) {
 	var waitedFor []rules.Entry
-	switch obstacle := r.Obstacle(); {
+	switch obstacle := r.Blocker(); {
 	case obstacle == rules.OtherCluster, r.HasOtherSecret():
 	case tooFew && len(r.Missing()) == 0, obstacle == rules.NothingListed:
 		return []string{unnamed}

@@ -11,7 +11,7 @@ import (
 // HeldBack explains why the application isn't allowed to start before locking works. obstacle is
 // the last address at which a leader couldn't be ruled out, or zero. seen is zero without a
 // witness.
-func HeldBack(verdict rules.StartupVerdict, obstacle rules.Sighting, seen witness.Seen) string {
+func HeldBack(verdict rules.StartupVerdict, obstacle rules.Sighting, seen witness.ObservedRecord) string {
 	const mayWork = "locking may be working without this process: "
 	switch {
 	case verdict == rules.AwaitReadiness:
@@ -35,7 +35,7 @@ func HeldBack(verdict rules.StartupVerdict, obstacle rules.Sighting, seen witnes
 
 // stopRecordedServers advises which processes to stop, if we have seen the recorded cluster
 // running.
-func stopRecordedServers(seen witness.Seen) string {
+func stopRecordedServers(seen witness.ObservedRecord) string {
 	if seen.Vacant() || seen.Advanced != seen.Cluster || len(seen.Servers) == 0 {
 		return ""
 	}

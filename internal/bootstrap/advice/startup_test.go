@@ -15,7 +15,7 @@ func TestHeldBackNamesOnlyProcessesThatRun(t *testing.T) {
 	record := witness.Record{State: witness.InMemory, Cluster: cluster, Servers: []witness.Server{{Name: "a"}, {Name: "b"}}}
 	const stop = `stop all processes of that release, including "a" and "b"`
 	for advanced, want := range map[wire.UUID]bool{cluster: true, {}: false} {
-		text := HeldBack(rules.AwaitRecord, rules.Sighting{}, witness.Seen{Record: record, Version: "1", Advanced: advanced})
+		text := HeldBack(rules.AwaitRecord, rules.Sighting{}, witness.ObservedRecord{Record: record, Version: "1", Advanced: advanced})
 		if got := strings.Contains(text, stop); got != want {
 			t.Errorf("%q says which processes to stop: got %t, want %t", text, got, want)
 		}

@@ -18,11 +18,11 @@ func (p Process) witnessDecides() bool { return p.Witness != nil && p.Witness.De
 
 func (p Process) witnessNeedsReform() bool { return p.Witness != nil && p.Witness.NeedsReform() }
 
-func (p Process) witnessWait() witness.Wait {
+func (p Process) witnessWait() witness.WaitReason {
 	if p.Witness == nil {
 		return witness.NoWait
 	}
-	return p.Witness.Wait()
+	return p.Witness.WaitReason()
 }
 
 // witnessText explains why the process is waiting on the witness, or returns "" if it isn't.
@@ -93,7 +93,7 @@ func AwaitsVerification(failure error) string {
 
 // OtherWitness explains why a process is stopping: it never sees its cluster's witness heartbeats,
 // even though the leader's writes are being acknowledged.
-func OtherWitness(s witness.Seen, cluster wire.UUID) string {
+func OtherWitness(s witness.ObservedRecord, cluster wire.UUID) string {
 	found := "its record belongs to another cluster"
 	switch {
 	case s.Version == "":

@@ -5,8 +5,8 @@
 // good reason, because the new cluster could grant locks that the old one is still granting.
 //
 // Each Reason documents its condition and the pure function that evaluates it. For a formed
-// cluster, only bootstrap.Driver.giveUp acts on a Reason: it calls Check, then passes the Reason to
-// protocol.Machine, which sequences the steps. This package has no side effects.
+// cluster, only bootstrap.Driver.abandon acts on a Reason: it calls Check, then passes the Reason
+// to protocol.Machine, which sequences the steps. This package has no side effects.
 //
 // A restart needs no Reason. An in-memory process loses its membership when it restarts, and so
 // does a process that had not finished joining.
@@ -109,19 +109,19 @@ type rule struct {
 	// bootstraps one.
 	hasSuccessor bool
 	// notifiesMembers means that the process then notifies the members that gossip still knows about.
-	tellsOthers bool
+	notifiesMembers bool
 	// text describes the reason in the debug log.
 	text string
 }
 
 var table = [numReasons]rule{
-	EndCommitted:      {despiteLeader: true, hasSuccessor: true, tellsOthers: true, text: "its log holds its end"},
-	MajorityGone:      {tellsOthers: true, text: "most of its voters are permanently gone"},
-	EndFoundByProbe:   {tellsOthers: true, text: "a probe has shown that it has ended"},
+	EndCommitted:      {despiteLeader: true, hasSuccessor: true, notifiesMembers: true, text: "its log holds its end"},
+	MajorityGone:      {notifiesMembers: true, text: "most of its voters are permanently gone"},
+	EndFoundByProbe:   {notifiesMembers: true, text: "a probe has shown that it has ended"},
 	EndReported:       {text: "another process has reported its end"},
 	EndedWhileStopped: {despiteLeader: true, hasSuccessor: true, text: "it has ended while this process was stopped"},
 	OtherClusterLeads: {hasSuccessor: true, text: "it has no leader, and another cluster has one"},
-	Reformed:          {tellsOthers: true, text: "an operator has called Reform"},
+	Reformed:          {notifiesMembers: true, text: "an operator has called Reform"},
 	ReplacedInWitness: {despiteLeader: true, hasSuccessor: true, text: "the witness names another cluster"},
 	TakesOver:         {despiteLeader: true, text: "this process takes over"},
 	NeverRecorded:     {text: "it has lost its leader before the witness named it"},
@@ -138,7 +138,7 @@ var table = [numReasons]rule{
 func (r Reason) HasSuccessor() bool { return table[r].hasSuccessor }
 
 // NotifiesMembers reports whether a process that acted on r should notify the other members.
-func (r Reason) TellsOthers() bool { return table[r].tellsOthers }
+func (r Reason) NotifiesMembers() bool { return table[r].notifiesMembers }
 
 // LogText returns the description of r for the debug log.
 func (r Reason) LogText() string { return table[r].text }

@@ -36,8 +36,8 @@ func TestCheck(t *testing.T) {
 				t.Errorf("reason %d in %+v: verdict %d, want %d", r, p, got, want.verdicts[i])
 			}
 		}
-		if r.HasSuccessor() != want.successor || r.TellsOthers() != want.tells {
-			t.Errorf("reason %d: HasSuccessor is %t, and TellsOthers is %t", r, r.HasSuccessor(), r.TellsOthers())
+		if r.HasSuccessor() != want.successor || r.NotifiesMembers() != want.tells {
+			t.Errorf("reason %d: HasSuccessor is %t, and TellsOthers is %t", r, r.HasSuccessor(), r.NotifiesMembers())
 		}
 	}
 }

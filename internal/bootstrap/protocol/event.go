@@ -177,7 +177,7 @@ type (
 	}
 
 	// WarnOfWait requests a log warning that the cluster has been leaderless for a long time.
-	WarnOfWait struct{ Wait Wait }
+	WarnOfWait struct{ Wait JoinStatus }
 )
 
 func (EndSession) action()     {}

@@ -46,7 +46,7 @@ type Config struct {
 	Self     Process
 	Expect   int
 	Voters   int  // size of the Raft group
-	Alone    bool // no Peers or Discover, so with Expect 1 there is nobody to wait for
+	NoSeeds  bool // no Peers or Discover, so with Expect 1 there is nobody to wait for
 	Durable  bool // the process has a DataDir
 	NewID    func() wire.UUID
 	Timeouts Timeouts // zero means DefaultTimeouts
@@ -92,9 +92,9 @@ type Machine struct {
 	since        time.Duration // when the invitation was accepted
 
 	// State of a process that belongs to a cluster.
-	bound  bound
-	memory wire.UUID            // the formed cluster known to be in-memory, if any
-	names  map[wire.UUID]string // the known names of the initial voters
+	forming formingState
+	memory  wire.UUID            // the formed cluster known to be in-memory, if any
+	names   map[wire.UUID]string // the known names of the initial voters
 }
 
 // New returns a Machine that starts at its first Step. Pass the zero Saved for a new process.
@@ -147,9 +147,9 @@ func (m *Machine) Step(now time.Duration, ev Input) []Action {
 	// A long gap means that this process was paused. Shift the timestamps so that the pause isn't
 	// mistaken for time without a leader or peers.
 	if gap := now - m.now; gap > m.t.Leaderless {
-		m.bound.at += gap
-		m.bound.leaderAt += gap
-		m.bound.openAt += gap
+		m.forming.at += gap
+		m.forming.leaderAt += gap
+		m.forming.openAt += gap
 	}
 	m.now = max(m.now, now)
 	m.out = nil
@@ -171,7 +171,7 @@ func (m *Machine) Step(now time.Duration, ev Input) []Action {
 	case RaftStatus:
 		m.onRaftStatus(ev)
 	case Confirmed:
-		m.onRaftStatus(RaftStatus{Cluster: ev.Cluster, Leader: true, Leading: m.bound.status.Leading, Initialized: true, Open: ev.Open, Confirmed: true})
+		m.onRaftStatus(RaftStatus{Cluster: ev.Cluster, Leader: true, Leading: m.forming.status.Leading, Initialized: true, Open: ev.Open, Confirmed: true})
 	case Stopped:
 		m.onStopped(ev)
 	case ClusterEnded:
@@ -180,11 +180,11 @@ func (m *Machine) Step(now time.Duration, ev Input) []Action {
 	switch {
 	case m.s.Open:
 	case m.s.Cluster.IsZero():
-		m.driveFree()
+		m.driveUnjoined()
 	case m.s.Spec.IsZero():
 		m.driveJoining()
 	default:
-		m.driveBound()
+		m.driveForming()
 	}
 	if !m.s.Spec.IsZero() {
 		m.learnNames()
@@ -201,7 +201,7 @@ func (m *Machine) begin() {
 		m.s.Cluster = wire.UUID{}
 		m.save()
 	case !m.s.Cluster.IsZero():
-		m.bound = newBound(m.now)
+		m.forming = newFormingState(m.now)
 		m.enter(wire.UUID{})
 	case m.s.Spec.Inviter == m.s.Server: // we were inviting, and that round died with the restart
 		m.refuse()
@@ -256,7 +256,7 @@ func (m *Machine) remind(r *reminder, warning Action) {
 }
 
 // recordMismatch records and logs that a peer's Config differs from ours, as described by text.
-func (m *Machine) noteDifference(text string) {
+func (m *Machine) recordMismatch(text string) {
 	m.differs, m.differsAt = text, m.now
 	m.remind(&m.warnedOfConfig, Log{Text: "Config differs: " + text, Warn: true})
 }

@@ -40,7 +40,7 @@ func has[A Action](acts []Action) bool {
 
 func TestSingleProcessBootstrapsAtOnce(t *testing.T) {
 	self := Process{Server: wire.UUID{1}, Instance: wire.UUID{2}, Name: "a", MayVote: true}
-	m := New(Config{Self: self, Expect: 1, Voters: 3, Alone: true, NewID: sequentialIDs(9)}, Saved{})
+	m := New(Config{Self: self, Expect: 1, Voters: 3, NoSeeds: true, NewID: sequentialIDs(9)}, Saved{})
 	acts := m.Step(time.Second, Tick{})
 	start := find[StartRaft](t, acts)
 	if !start.Bootstrap || len(start.Voters) != 1 || start.Voters[0] != self.Server {

@@ -50,7 +50,7 @@ func (m *Machine) onInvite(from Process, msg wire.Bootstrap) {
 	case !m.expects(c) || m.refusesKind(c):
 		answer.Verdict = wire.VerdictRefused
 		answer.Text = m.describeDifference(from, c)
-		m.noteDifference(answer.Text)
+		m.recordMismatch(answer.Text)
 	case !m.mayAccept(from):
 		answer.Verdict, answer.Text = wire.VerdictBusy, m.s.Spec.Name
 	case m.inviter.Instance == from.Instance && msg.Round < m.inviterRound:
@@ -142,7 +142,7 @@ func (m *Machine) onAnswer(from Process, msg wire.Bootstrap) {
 			}
 		case wire.VerdictRefused, wire.VerdictKnown:
 			if msg.Text != "" {
-				m.noteDifference(msg.Text)
+				m.recordMismatch(msg.Text)
 			}
 			m.abort(fmt.Sprintf("%q refused", p.Name), &p)
 		}

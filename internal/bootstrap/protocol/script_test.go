@@ -14,7 +14,7 @@ func withDataDir(c *Config) { c.Durable = true }
 
 func withoutVote(c *Config) { c.Self.MayVote = false }
 
-func withoutPeers(c *Config) { c.Alone = true }
+func withoutPeers(c *Config) { c.NoSeeds = true }
 
 func withExpect(n int) func(*Config) { return func(c *Config) { c.Expect = n } }
 

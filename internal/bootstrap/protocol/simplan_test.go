@@ -228,7 +228,7 @@ func (s *sim) report() string {
 			fmt.Fprintf(&b, "%s never began\n", p.name)
 			continue
 		}
-		fmt.Fprintf(&b, "%s up %v open %v saved %+v status %+v refused %v says %q\n", p.name, p.up, p.m.Open(), p.m.s, p.m.bound.status, p.m.bound.refused, p.m.Waiting())
+		fmt.Fprintf(&b, "%s up %v open %v saved %+v status %+v refused %v says %q\n", p.name, p.up, p.m.Open(), p.m.s, p.m.forming.status, p.m.forming.refused, p.m.Waiting())
 	}
 	return b.String()
 }

@@ -24,17 +24,17 @@ const (
 
 	// The process belongs to no cluster.
 
-	Starting        // no View has arrived yet
-	TooFewProcesses // only the unjoined processes in Names are visible; Needed are required
-	DuplicateName   // two unjoined processes are both called Name
-	NoneMayVote     // the unjoined processes in Names all have NoVote
-	RollCall        // the caller's roll call has not passed
-	Invitation      // waiting for an invitation from Name
-	SilentAddress   // waiting up to Limit for a seed address to respond
-	OwnTurn         // about to invite the others
-	Acceptances     // invited Count processes; waiting up to Limit for Names to accept
-	Inviter         // accepted Name's invitation; waiting up to Limit for the bootstrap
-	Admission       // asking to join the forming Cluster, whose leader is Name
+	Starting            // no View has arrived yet
+	TooFewProcesses     // only the unjoined processes in Names are visible; Needed are required
+	DuplicateName       // two unjoined processes are both called Name
+	NoneMayVote         // the unjoined processes in Names all have NoVote
+	RollCall            // the caller's roll call has not passed
+	Invitation          // waiting for an invitation from Name
+	UnresponsiveAddress // waiting up to Limit for a seed address to respond
+	OwnTurn             // about to invite the others
+	Acceptances         // invited Count processes; waiting up to Limit for Names to accept
+	Inviter             // accepted Name's invitation; waiting up to Limit for the bootstrap
+	Admission           // asking to join the forming Cluster, whose leader is Name
 
 	// The process is joining Cluster, which has formed.
 
@@ -55,7 +55,7 @@ const (
 )
 
 // JoinStatus describes why a process isn't in a formed cluster yet.
-type Wait struct {
+type JoinStatus struct {
 	Cause                          Cause
 	Cluster                        wire.UUID
 	Name                           string
@@ -71,16 +71,16 @@ type Wait struct {
 }
 
 // Wait reports what this process is waiting for until its cluster has formed.
-func (m *Machine) Wait() (w Wait) {
+func (m *Machine) Wait() (w JoinStatus) {
 	switch {
 	case m.s.Open:
 		return w
 	case m.s.Cluster.IsZero():
-		w = m.waitFree()
+		w = m.waitUnjoined()
 	case m.s.Spec.IsZero():
 		w = m.waitJoining()
 	default:
-		w = m.waitBound()
+		w = m.waitForming()
 	}
 	if m.now-m.differsAt < remindEvery {
 		w.Difference = m.differs
@@ -89,17 +89,17 @@ func (m *Machine) Wait() (w Wait) {
 }
 
 // waitUnjoined implements Wait for a process that belongs to no cluster.
-func (m *Machine) waitFree() Wait {
+func (m *Machine) waitUnjoined() JoinStatus {
 	leader, isLed := m.lowestClusterLeader()
 	switch {
 	case m.round != nil:
-		return Wait{Cause: Acceptances, Count: len(m.round.invited), Names: m.round.missing(), Limit: m.t.Invite}
+		return JoinStatus{Cause: Acceptances, Count: len(m.round.invited), Names: m.round.missing(), Limit: m.t.Invite}
 	case !m.s.Accepted.IsZero():
-		return Wait{Cause: Inviter, Name: m.s.Spec.Name, Limit: m.t.Withdraw}
+		return JoinStatus{Cause: Inviter, Name: m.s.Spec.Name, Limit: m.t.Withdraw}
 	case isLed:
-		return Wait{Cause: Admission, Cluster: leader.Cluster, Name: leader.Name}
-	case !m.begun || !m.viewed && !m.cfg.Alone:
-		return Wait{Cause: Starting}
+		return JoinStatus{Cause: Admission, Cluster: leader.Cluster, Name: leader.Name}
+	case !m.begun || !m.viewed && !m.cfg.NoSeeds:
+		return JoinStatus{Cause: Starting}
 	}
 	c := m.countPeers()
 	w := m.waitIdle(c)
@@ -110,30 +110,30 @@ func (m *Machine) waitFree() Wait {
 
 // waitIdle implements Wait for an unjoined process that has neither sent nor accepted an
 // invitation.
-func (m *Machine) waitIdle(c peerCounts) Wait {
+func (m *Machine) waitIdle(c peerCounts) JoinStatus {
 	switch {
 	case len(c.free) < m.cfg.Expect:
-		return Wait{Cause: TooFewProcesses, Names: c.free, Needed: m.cfg.Expect}
+		return JoinStatus{Cause: TooFewProcesses, Names: c.free, Needed: m.cfg.Expect}
 	case c.duplicateName() != "":
-		return Wait{Cause: DuplicateName, Name: c.duplicateName()}
+		return JoinStatus{Cause: DuplicateName, Name: c.duplicateName()}
 	case c.candidates == 0:
-		return Wait{Cause: NoneMayVote, Names: c.free}
+		return JoinStatus{Cause: NoneMayVote, Names: c.free}
 	case m.blocked && (m.turn || c.lower == 0):
-		return Wait{Cause: RollCall}
+		return JoinStatus{Cause: RollCall}
 	case c.lower > 0:
-		return Wait{Cause: Invitation, Name: c.lowest}
+		return JoinStatus{Cause: Invitation, Name: c.lowest}
 	case m.unanswered && m.cfg.Expect == 1:
-		return Wait{Cause: SilentAddress, Limit: m.t.NextInviter}
+		return JoinStatus{Cause: UnresponsiveAddress, Limit: m.t.NextInviter}
 	case m.unanswered:
-		return Wait{Cause: SilentAddress, Limit: m.t.Settle}
+		return JoinStatus{Cause: UnresponsiveAddress, Limit: m.t.Settle}
 	}
-	return Wait{Cause: OwnTurn}
+	return JoinStatus{Cause: OwnTurn}
 }
 
 // waitJoining implements Wait for a process that has seen a formed cluster but isn't a member yet.
-func (m *Machine) waitJoining() Wait {
+func (m *Machine) waitJoining() JoinStatus {
 	if leader, led := m.leaderOf(m.s.Cluster); led {
-		return Wait{Cause: LeaderOfOpen, Cluster: m.s.Cluster, Name: leader.Name}
+		return JoinStatus{Cause: LeaderOfOpen, Cluster: m.s.Cluster, Name: leader.Name}
 	}
 	var members []string
 	for _, p := range m.peers {
@@ -142,25 +142,25 @@ func (m *Machine) waitJoining() Wait {
 		}
 	}
 	if len(members) > 0 {
-		return Wait{Cause: NoLeaderOfOpen, Cluster: m.s.Cluster, Names: members}
+		return JoinStatus{Cause: NoLeaderOfOpen, Cluster: m.s.Cluster, Names: members}
 	}
-	return Wait{Cause: NoMemberOfOpen, Cluster: m.s.Cluster, Limit: m.t.Joining}
+	return JoinStatus{Cause: NoMemberOfOpen, Cluster: m.s.Cluster, Limit: m.t.Joining}
 }
 
 // waitForming implements Wait for a member of a forming cluster.
-func (m *Machine) waitBound() Wait {
-	b := &m.bound
+func (m *Machine) waitForming() JoinStatus {
+	b := &m.forming
 	switch {
 	case b.endedAt >= 0:
-		return Wait{Cause: EndIsCommitted, Cluster: m.s.Cluster}
+		return JoinStatus{Cause: EndIsCommitted, Cluster: m.s.Cluster}
 	case b.stopping:
-		return Wait{Cause: CheckingLog, Cluster: m.s.Cluster}
+		return JoinStatus{Cause: CheckingLog, Cluster: m.s.Cluster}
 	case !m.hasLeader():
 		return m.waitForLeader()
 	case !b.status.Initialized:
-		return Wait{Cause: FirstEntry, Cluster: m.s.Cluster}
+		return JoinStatus{Cause: FirstEntry, Cluster: m.s.Cluster}
 	}
-	w := Wait{Cluster: m.s.Cluster, Names: append(m.namesIn(m.s.Cluster), m.cfg.Self.Name), Needed: m.s.Spec.Expect}
+	w := JoinStatus{Cluster: m.s.Cluster, Names: append(m.namesIn(m.s.Cluster), m.cfg.Self.Name), Needed: m.s.Spec.Expect}
 	switch {
 	case len(w.Names) < w.Needed:
 		w.Cause = TooFewFounders
@@ -173,9 +173,9 @@ func (m *Machine) waitBound() Wait {
 }
 
 // waitForLeader reports whether enough voters are alive for an election, and which are missing.
-func (m *Machine) waitForLeader() Wait {
+func (m *Machine) waitForLeader() JoinStatus {
 	voters := m.s.Spec.Voters
-	w := Wait{Cause: MissingVoters, Cluster: m.s.Cluster, Voters: len(voters), Needed: len(voters)/2 + 1, Durable: m.cfg.Durable}
+	w := JoinStatus{Cause: MissingVoters, Cluster: m.s.Cluster, Voters: len(voters), Needed: len(voters)/2 + 1, Durable: m.cfg.Durable}
 	for _, v := range voters {
 		isAlive := v == m.s.Server || slices.ContainsFunc(m.peers, func(p Member) bool { return p.Server == v && p.Cluster == m.s.Cluster })
 		switch name, isNamed := m.names[v]; {

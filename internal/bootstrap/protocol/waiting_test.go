@@ -182,7 +182,7 @@ func TestHigherNameWaitsForTheRollCallOnlyInItsTurn(t *testing.T) {
 func TestWaitForASilentAddressNamesItsLimit(t *testing.T) {
 	m := machine("a")
 	m.Step(0, View{Members: peers("bc"), Unanswered: true})
-	if w := m.Wait(); w.Cause != SilentAddress || w.Limit != m.t.Settle {
+	if w := m.Wait(); w.Cause != UnresponsiveAddress || w.Limit != m.t.Settle {
 		t.Errorf("Wait() = %+v, want SilentAddress with limit %v", w, m.t.Settle)
 	}
 }

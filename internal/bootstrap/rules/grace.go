@@ -48,11 +48,11 @@ const (
 
 // WitnessAction is what a leader must write to the witness before its first grant. If the write
 // fails, the leader repeats the grace period check.
-type Preparation uint8
+type WitnessAction uint8
 
 // The possible witness actions. witnessio.Witness.PrepareFirstGrant performs them.
 const (
-	NoPreparation Preparation = iota
+	NoPreparation WitnessAction = iota
 	// CoverFences advances the fencing tokens past the record's ceiling, which bounds all earlier
 	// tokens, and then moves the ceiling above the new tokens.
 	CoverFences
@@ -62,14 +62,14 @@ const (
 )
 
 // GraceInputs is the state of a leader that isn't granting locks yet.
-type Leader struct {
+type GraceInputs struct {
 	Now, TermBegan time.Time
 
 	IsNew           bool // the cluster has never granted a lock
 	Resumes         bool // the cluster is durable, and may have been down for any length of time
 	HasPredecessors bool // its founders belonged to an earlier cluster
 	OnLoopback      bool // only this machine can reach this process
-	Alone           bool // this process has neither Peers nor Discover
+	NoSeeds         bool // this process has neither Peers nor Discover
 	Roll            Roll
 
 	LongestTTL time.Duration // the longest SessionTTL that any member announces
@@ -89,31 +89,31 @@ type Leader struct {
 // MustWait reports whether the leader has to go through GraceState.Next before it grants locks. A
 // resuming durable cluster with a witness doesn't, because the record kept other clusters from
 // starting while it was down.
-func (l Leader) MustWait() bool { return l.IsNew || l.Resumes && !l.Witnessed }
+func (l GraceInputs) MustWait() bool { return l.IsNew || l.Resumes && !l.Witnessed }
 
 // GraceState is what a leader remembers between checks. The zero value is the initial state.
-type Wait struct {
+type GraceState struct {
 	CheckedAt   time.Time
 	PassedSince time.Time     // start of the current run of passing roll calls, or zero
 	LongestTTL  time.Duration // the longest SessionTTL that the wait must outlast
 }
 
 // GraceDecision is the result of GraceState.Next.
-type Delay struct {
+type GraceDecision struct {
 	State       LeaderState
-	Obstacle    Obstacle    // for CallingRoll
-	StartsOver  bool        // for CallingRoll: all responses so far are stale
-	End         time.Time   // for AwaitingExpiry
-	Preparation Preparation // for Granting
+	Blocker     RollCallBlocker // for CallingRoll
+	StartsOver  bool            // for CallingRoll: all responses so far are stale
+	End         time.Time       // for AwaitingExpiry
+	Preparation WitnessAction   // for Granting
 }
 
 // Next returns the updated state and the leader's decision, given the latest inputs.
-func (w Wait) Next(l Leader) (Wait, Delay) {
+func (w GraceState) Next(l GraceInputs) (GraceState, GraceDecision) {
 	wasPaused := !w.CheckedAt.IsZero() && l.Now.Sub(w.CheckedAt) > pausedAfter
 	w.CheckedAt = l.Now
 	if wasPaused { // another cluster may have granted locks while we were paused
 		w.PassedSince = time.Time{}
-		return w, Delay{State: CallingRoll, StartsOver: true}
+		return w, GraceDecision{State: CallingRoll, StartsOver: true}
 	}
 	if l.Witnessed { // the record takes the place of the roll call
 		l.Roll = Roll{Fresh: true}
@@ -138,24 +138,24 @@ func (w Wait) Next(l Leader) (Wait, Delay) {
 		if !roll.withoutPending().Passed() {
 			w.PassedSince = time.Time{}
 		}
-		return w, Delay{State: CallingRoll, Obstacle: roll.Obstacle()}
+		return w, GraceDecision{State: CallingRoll, Blocker: roll.Blocker()}
 	}
 	if w.PassedSince.IsZero() {
 		w.PassedSince = l.Now
 	}
-	if end := w.end(l); end.After(l.Now) {
-		return w, Delay{State: AwaitingExpiry, End: end}
+	if end := w.expiry(l); end.After(l.Now) {
+		return w, GraceDecision{State: AwaitingExpiry, End: end}
 	}
 	// The lease was inherited from an earlier leader, so we may not have read our cluster's record
 	// yet. Wait until we have, because the grace period depends on its SessionTTL, and the first token
 	// on its ceiling.
 	if l.preparation() == CoverFences && !l.RecordIsOwn {
-		return w, Delay{State: AwaitingRecord}
+		return w, GraceDecision{State: AwaitingRecord}
 	}
-	return w, Delay{State: Granting, Preparation: l.preparation()}
+	return w, GraceDecision{State: Granting, Preparation: l.preparation()}
 }
 
-func (l Leader) preparation() Preparation {
+func (l GraceInputs) preparation() WitnessAction {
 	switch {
 	case !l.IsNew, !l.HasWitness:
 		return NoPreparation
@@ -168,12 +168,12 @@ func (l Leader) preparation() Preparation {
 }
 
 // expiry returns the time by which all locks granted by other clusters will have expired.
-func (w Wait) end(l Leader) time.Time {
+func (w GraceState) expiry(l GraceInputs) time.Time {
 	var length time.Duration
 	switch {
 	case !l.IsNew:
 		length = w.LongestTTL
-	case l.CleanStart && l.Alone: // with seeds, a cluster may have run without the witness since
+	case l.CleanStart && l.NoSeeds: // with seeds, a cluster may have run without the witness since
 		return w.PassedSince
 	case l.Witnessed && l.RecordInUse:
 		// This is the grace period after a takeover. It starts after the swap, when the old cluster can
@@ -193,7 +193,7 @@ func (w Wait) end(l Leader) time.Time {
 
 // isFirstOnLoopback reports whether this is a loopback cluster in which every seed address
 // responded, and nothing points to an earlier cluster.
-func (l Leader) isFirstOnLoopback() bool {
+func (l GraceInputs) isFirstOnLoopback() bool {
 	knowsEarlierCluster := l.RecordInUse || l.HasPredecessors || !l.HeldUntil.IsZero()
 	return l.OnLoopback && l.Roll.AllPresent() && !knowsEarlierCluster
 }

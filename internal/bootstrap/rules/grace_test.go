@@ -13,21 +13,21 @@ const sec = time.Second
 var start = time.Unix(1000, 0)
 
 func TestWait(t *testing.T) {
-	type change = func(*Leader)
+	type change = func(*GraceInputs)
 	at := func(states ...AddressState) change {
-		return func(l *Leader) {
+		return func(l *GraceInputs) {
 			for _, p := range states {
 				l.Roll.Entries = append(l.Roll.Entries, Entry{Addr: "host", State: p})
 			}
 		}
 	}
-	same := func(*Leader) {}
-	foreign := func(l *Leader) { l.Roll.Others = []Entry{{Addr: "host", State: Foreign}} }
-	stale := func(l *Leader) { l.Roll.Fresh = false }
-	held := func(l *Leader) { l.HeldUntil = start.Add(25 * sec) }
-	resumes := func(l *Leader) { l.IsNew = false }
-	loopback := func(l *Leader) { l.OnLoopback = true }
-	takeover := func(l *Leader) { l.Witnessed, l.RecordInUse, l.RecordTTL = true, true, 30*sec }
+	same := func(*GraceInputs) {}
+	foreign := func(l *GraceInputs) { l.Roll.Others = []Entry{{Addr: "host", State: Foreign}} }
+	stale := func(l *GraceInputs) { l.Roll.Fresh = false }
+	held := func(l *GraceInputs) { l.HeldUntil = start.Add(25 * sec) }
+	resumes := func(l *GraceInputs) { l.IsNew = false }
+	loopback := func(l *GraceInputs) { l.OnLoopback = true }
+	takeover := func(l *GraceInputs) { l.Witnessed, l.RecordInUse, l.RecordTTL = true, true, 30*sec }
 	const calling, granting = -1, -2
 	type check struct {
 		after  time.Duration
@@ -44,21 +44,21 @@ func TestWait(t *testing.T) {
 		{"another cluster restarts it (ANSWERS_PASS)", same, []check{{0, same, 10 * sec}, {11 * sec, foreign, calling}, {12 * sec, same, 22 * sec}}},
 		{"so do silent addresses (TWO_UNACCOUNTED)", same, []check{{0, same, 10 * sec}, {sec, at(Off, Off), calling}, {2 * sec, same, 12 * sec}}},
 		{"new addresses only delay it", same, []check{{0, same, 10 * sec}, {11 * sec, at(Pending, Pending), calling}, {12 * sec, same, granting}}},
-		{"the longest SessionTTL stays (SHORTER_TTL)", same, []check{{0, func(l *Leader) { l.LongestTTL = 20 * sec }, 20 * sec}, {sec, same, 20 * sec}}},
+		{"the longest SessionTTL stays (SHORTER_TTL)", same, []check{{0, func(l *GraceInputs) { l.LongestTTL = 20 * sec }, 20 * sec}, {sec, same, 20 * sec}}},
 		{"reported locks last longer", held, []check{{0, same, 25 * sec}, {25 * sec, same, granting}}},
 
 		{"on loopback it is short", loopback, []check{{0, at(Present), LoopbackGrace}}},
 		{"unless a process is missing (UNLISTED_HOLDER)", loopback, []check{{0, at(Closed), 10 * sec}}},
-		{"or a predecessor is known", loopback, []check{{0, func(l *Leader) { l.HasPredecessors = true }, 10 * sec}}},
-		{"or locks were reported", loopback, []check{{0, func(l *Leader) { l.HeldUntil = start }, 10 * sec}}},
-		{"or the record names a cluster", loopback, []check{{0, func(l *Leader) { l.RecordInUse = true }, 10 * sec}}},
+		{"or a predecessor is known", loopback, []check{{0, func(l *GraceInputs) { l.HasPredecessors = true }, 10 * sec}}},
+		{"or locks were reported", loopback, []check{{0, func(l *GraceInputs) { l.HeldUntil = start }, 10 * sec}}},
+		{"or the record names a cluster", loopback, []check{{0, func(l *GraceInputs) { l.RecordInUse = true }, 10 * sec}}},
 
 		{"a takeover waits for the record's SessionTTL (NO_GRACE, OWN_TTL)", takeover, []check{{0, same, 30 * sec}}},
-		{"and not for reported locks", takeover, []check{{0, func(l *Leader) { l.HeldUntil = start.Add(time.Hour) }, 30 * sec}}},
-		{"a clean start does not wait", takeover, []check{{0, func(l *Leader) { held(l); l.CleanStart, l.Alone = true, true }, granting}}},
-		{"a takeover without Peers does", takeover, []check{{0, func(l *Leader) { l.Alone = true }, 30 * sec}}},
-		{"a blank record is not clean (BLANK_IS_CLEAN)", takeover, []check{{0, func(l *Leader) { l.RecordInUse = false }, 30 * sec}}},
-		{"and does not bound reported locks", held, []check{{0, func(l *Leader) { l.Witnessed = true }, 25 * sec}}},
+		{"and not for reported locks", takeover, []check{{0, func(l *GraceInputs) { l.HeldUntil = start.Add(time.Hour) }, 30 * sec}}},
+		{"a clean start does not wait", takeover, []check{{0, func(l *GraceInputs) { held(l); l.CleanStart, l.NoSeeds = true, true }, granting}}},
+		{"a takeover without Peers does", takeover, []check{{0, func(l *GraceInputs) { l.NoSeeds = true }, 30 * sec}}},
+		{"a blank record is not clean (BLANK_IS_CLEAN)", takeover, []check{{0, func(l *GraceInputs) { l.RecordInUse = false }, 30 * sec}}},
+		{"and does not bound reported locks", held, []check{{0, func(l *GraceInputs) { l.Witnessed = true }, 25 * sec}}},
 
 		{"a cluster resumes despite silence", resumes, []check{{0, at(Off, Off, Unclear), granting}}},
 		{"but dials first (NO_DIAL)", resumes, []check{{0, at(Pending), calling}}},
@@ -67,13 +67,13 @@ func TestWait(t *testing.T) {
 		{"and the holders of an ended one (END_CLEARS_HELD_FOR)", resumes, []check{{0, held, 25 * sec}}},
 		{"without them it does not wait on loopback", resumes, []check{{0, loopback, granting}}},
 	} {
-		var w Wait
+		var w GraceState
 		for _, check := range c.checks {
 			l := newLeader()
 			l.Now = start.Add(check.after)
 			c.leader(&l)
 			check.change(&l)
-			var d Delay
+			var d GraceDecision
 			w.CheckedAt = l.Now // the table leaves out the checks that change nothing
 			w, d = w.Next(l)
 			got := map[LeaderState]time.Duration{CallingRoll: calling, AwaitingExpiry: d.End.Sub(start), Granting: granting}[d.State]
@@ -85,24 +85,24 @@ func TestWait(t *testing.T) {
 }
 
 // newLeader returns the leader of a new cluster whose roll call passes.
-func newLeader() Leader {
-	return Leader{Now: start, TermBegan: start, IsNew: true, LongestTTL: 10 * sec, Roll: Roll{Fresh: true, Expect: 3, Voters: 3}}
+func newLeader() GraceInputs {
+	return GraceInputs{Now: start, TermBegan: start, IsNew: true, LongestTTL: 10 * sec, Roll: Roll{Fresh: true, Expect: 3, Voters: 3}}
 }
 
 func TestAPauseRestartsTheWait(t *testing.T) {
 	l := newLeader()
-	var w Wait
+	var w GraceState
 	for _, check := range []struct {
 		after time.Duration
-		want  Delay
+		want  GraceDecision
 	}{
-		{0, Delay{State: AwaitingExpiry, End: start.Add(10 * sec)}},
-		{5 * sec, Delay{State: AwaitingExpiry, End: start.Add(10 * sec)}},
-		{10*sec + 1, Delay{State: CallingRoll, StartsOver: true}},
-		{11 * sec, Delay{State: AwaitingExpiry, End: start.Add(21 * sec)}},
+		{0, GraceDecision{State: AwaitingExpiry, End: start.Add(10 * sec)}},
+		{5 * sec, GraceDecision{State: AwaitingExpiry, End: start.Add(10 * sec)}},
+		{10*sec + 1, GraceDecision{State: CallingRoll, StartsOver: true}},
+		{11 * sec, GraceDecision{State: AwaitingExpiry, End: start.Add(21 * sec)}},
 	} {
 		l.Now = start.Add(check.after)
-		var got Delay
+		var got GraceDecision
 		w, got = w.Next(l)
 		if got != check.want {
 			t.Errorf("after %v: got %+v, want %+v", check.after, got, check.want)
@@ -111,23 +111,23 @@ func TestAPauseRestartsTheWait(t *testing.T) {
 }
 
 func TestFirstGrantWithAWitness(t *testing.T) {
-	grants := func(p Preparation) Delay { return Delay{State: Granting, Preparation: p} }
-	waits := Delay{State: AwaitingExpiry, End: start.Add(10 * sec)}
+	grants := func(p WitnessAction) GraceDecision { return GraceDecision{State: Granting, Preparation: p} }
+	waits := GraceDecision{State: AwaitingExpiry, End: start.Add(10 * sec)}
 	silent := Entry{Addr: "host", State: Off}
 	for name, c := range map[string]struct {
-		change func(*Leader)
+		change func(*GraceInputs)
 		after  time.Duration
-		want   Delay
+		want   GraceDecision
 	}{
-		"a first cluster adds the witness": {func(*Leader) {}, 10 * sec, grants(AddWitness)},
-		"after its grace period":           {func(*Leader) {}, 0, waits},
-		"unless a member lacks it":         {func(l *Leader) { l.SomeLackWitness = true }, 10 * sec, grants(NoPreparation)},
-		"or the leader":                    {func(l *Leader) { l.HasWitness = false }, 10 * sec, grants(NoPreparation)},
-		"a cluster that resumes does not":  {func(l *Leader) { l.IsNew = false }, 0, grants(NoPreparation)},
+		"a first cluster adds the witness": {func(*GraceInputs) {}, 10 * sec, grants(AddWitness)},
+		"after its grace period":           {func(*GraceInputs) {}, 0, waits},
+		"unless a member lacks it":         {func(l *GraceInputs) { l.SomeLackWitness = true }, 10 * sec, grants(NoPreparation)},
+		"or the leader":                    {func(l *GraceInputs) { l.HasWitness = false }, 10 * sec, grants(NoPreparation)},
+		"a cluster that resumes does not":  {func(l *GraceInputs) { l.IsNew = false }, 0, grants(NoPreparation)},
 
-		"with Peers, a clean end saves no wait": {func(l *Leader) { l.Witnessed, l.CleanStart = true, true }, 0, waits},
-		"a later leader has read no record":     {func(l *Leader) { l.Witnessed = true }, 10 * sec, Delay{State: AwaitingRecord}},
-		"with its own, silence is no obstacle": {func(l *Leader) {
+		"with Peers, a clean end saves no wait": {func(l *GraceInputs) { l.Witnessed, l.CleanStart = true, true }, 0, waits},
+		"a later leader has read no record":     {func(l *GraceInputs) { l.Witnessed = true }, 10 * sec, GraceDecision{State: AwaitingRecord}},
+		"with its own, silence is no obstacle": {func(l *GraceInputs) {
 			l.Witnessed, l.RecordIsOwn = true, true
 			l.Roll.Entries = []Entry{silent, silent}
 		}, 10 * sec, grants(CoverFences)},
@@ -136,17 +136,17 @@ func TestFirstGrantWithAWitness(t *testing.T) {
 		l.Now = start.Add(c.after)
 		l.HasWitness = true
 		c.change(&l)
-		if _, got := (Wait{PassedSince: start}).Next(l); got != c.want {
+		if _, got := (GraceState{PassedSince: start}).Next(l); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
 	}
 }
 
 func TestOnlyAnotherClusterIsAnObstacleToResuming(t *testing.T) {
-	l := Leader{Now: start, TermBegan: start, Roll: Roll{Expect: 3, Voters: 3, Entries: []Entry{{State: Off}, {State: Off}}}}
-	for isNew, want := range map[bool]Obstacle{true: UnaccountedAddresses, false: NoObstacle} {
+	l := GraceInputs{Now: start, TermBegan: start, Roll: Roll{Expect: 3, Voters: 3, Entries: []Entry{{State: Off}, {State: Off}}}}
+	for isNew, want := range map[bool]RollCallBlocker{true: UnaccountedAddresses, false: NoBlocker} {
 		l.IsNew = isNew
-		if _, d := (Wait{}).Next(l); d.State != CallingRoll || d.Obstacle != want {
+		if _, d := (GraceState{}).Next(l); d.State != CallingRoll || d.Blocker != want {
 			t.Errorf("new is %t: got %+v, want the obstacle %d", isNew, d, want)
 		}
 	}
@@ -182,14 +182,14 @@ func TestFencesLag(t *testing.T) {
 
 func TestWhichTermsBeginWithAWait(t *testing.T) {
 	for name, c := range map[string]struct {
-		leader Leader
+		leader GraceInputs
 		want   bool
 	}{
-		"a new cluster":                   {Leader{IsNew: true}, true},
-		"a takeover":                      {Leader{IsNew: true, Witnessed: true}, true},
-		"a durable cluster resumes":       {Leader{Resumes: true}, true},
-		"its witness has kept others out": {Leader{Resumes: true, Witnessed: true}, false},
-		"an ordinary election":            {Leader{}, false},
+		"a new cluster":                   {GraceInputs{IsNew: true}, true},
+		"a takeover":                      {GraceInputs{IsNew: true, Witnessed: true}, true},
+		"a durable cluster resumes":       {GraceInputs{Resumes: true}, true},
+		"its witness has kept others out": {GraceInputs{Resumes: true, Witnessed: true}, false},
+		"an ordinary election":            {GraceInputs{}, false},
 	} {
 		if got := c.leader.MustWait(); got != c.want {
 			t.Errorf("%s: got %t", name, got)

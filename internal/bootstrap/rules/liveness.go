@@ -57,7 +57,7 @@ type Server struct {
 // because two processes can't share a port. That doesn't hold behind a NAT or a proxy, where one
 // address may lead to several processes, and mapped reports this case. A leave notice only counts
 // if s doesn't respond, because another process may have passed it on by mistake.
-func (s Server) Judge(a Answer) (l Liveness, mapped bool) {
+func (s Server) Classify(a ProbeResult) (l Liveness, mapped bool) {
 	sameServer := a.Replied() && a.Welcome.Server == s.ID
 	sameName := a.Outcome == Declined && a.Welcome.Name == s.Name
 	switch {
@@ -104,25 +104,25 @@ func (v VoterCount) LeavesRecoveryToVoters(runsRaft bool) bool {
 }
 
 // RejectReason is why a member rejects a report that its cluster has terminated.
-type Objection uint8
+type RejectReason uint8
 
 // The possible results of VoterCount.CheckReport.
 const (
-	NoObjection     Objection = iota
-	MajorityAnswers           // a majority of the voters responds to this process
-	LocksMayBeHeld            // see MayStillGrant
+	NotRejected     RejectReason = iota
+	MajorityAnswers              // a majority of the voters responds to this process
+	LocksMayBeHeld               // see MayStillGrant
 )
 
 // CheckReport decides whether a member should accept another process's report that their cluster
 // has terminated (giveup.EndReported). v comes from the member's own probes, so that one mistaken
 // process can't terminate a cluster. fromMember means that the reporter still belongs to the
 // cluster, as it does during Reform.
-func (v VoterCount) CheckReport(fromMember, inUse bool) Objection {
+func (v VoterCount) CheckReport(fromMember, inUse bool) RejectReason {
 	switch {
 	case v.MajorityRuns():
 		return MajorityAnswers
 	case !fromMember && v.MayStillGrant(inUse):
 		return LocksMayBeHeld
 	}
-	return NoObjection
+	return NotRejected
 }

@@ -14,11 +14,11 @@ const firstProbeAfter = 2 * time.Second
 type Member struct {
 	Now time.Time
 
-	HasCluster   bool // the process belongs to a cluster
-	Joined       bool // that cluster has formed, as far as the process knows
-	EndCommitted bool // the cluster had formed, and its termination is in the local log
-	HasDataDir   bool
-	ExpectsLogs  bool // missing voters can come back with their logs
+	HasCluster       bool // the process belongs to a cluster
+	Joined           bool // that cluster has formed, as far as the process knows
+	EndCommitted     bool // the cluster had formed, and its termination is in the local log
+	HasDataDir       bool
+	VotersAreDurable bool // missing voters can come back with their logs
 
 	LeaderlessFor time.Duration // 0 if the process knows a leader
 	EverConnected bool          // the process's session has reached a leader before
@@ -90,7 +90,7 @@ func (m Member) Recovery() RecoveryStep {
 // leader its locks have expired. A member of a durable cluster stays, because that cluster can
 // resume with its locks.
 func (m Member) MayJoinOtherCluster() bool {
-	return !m.ExpectsLogs && m.LeaderlessFor >= m.SessionTTL
+	return !m.VotersAreDurable && m.LeaderlessFor >= m.SessionTTL
 }
 
 // EndedWhileStopped reports whether a process that starts with a log should abandon the stored
@@ -98,7 +98,7 @@ func (m Member) MayJoinOtherCluster() bool {
 // inUse means that one of the stored cluster's locks may still be held. In that case reports of its
 // termination are ignored, because an operator may have mistakenly called Reform in a minority
 // partition.
-func EndedWhileStopped(answers []Answer, inUse bool) bool {
+func EndedWhileStopped(answers []ProbeResult, inUse bool) bool {
 	for _, a := range answers {
 		if a.ReportsEnd() {
 			return !inUse

@@ -37,11 +37,11 @@ func TestMember(t *testing.T) {
 }
 
 func TestReasonsWithoutASurvey(t *testing.T) {
-	reportsEnd := []Answer{{Outcome: TimedOut}, {Outcome: Declined, Welcome: wire.Welcome{Refusal: wire.RefusedClusterEnded}}}
+	reportsEnd := []ProbeResult{{Outcome: TimedOut}, {Outcome: Declined, Welcome: wire.Welcome{Refusal: wire.RefusedClusterEnded}}}
 	for name, c := range map[string]struct{ got, want bool }{
 		"a SessionTTL without a leader (LEADERLESS_STAY)": {Member{LeaderlessFor: sec, SessionTTL: sec}.MayJoinOtherCluster(), true},
 		"its locks may be held":                           {Member{LeaderlessFor: sec - 1, SessionTTL: sec}.MayJoinOtherCluster(), false},
-		"its cluster can resume":                          {Member{LeaderlessFor: sec, SessionTTL: sec, ExpectsLogs: true}.MayJoinOtherCluster(), false},
+		"its cluster can resume":                          {Member{LeaderlessFor: sec, SessionTTL: sec, VotersAreDurable: true}.MayJoinOtherCluster(), false},
 		"a peer reports the end":                          {EndedWhileStopped(reportsEnd, false), true},
 		"but the cluster is in use":                       {EndedWhileStopped(reportsEnd, true), false},
 		"silence is no report":                            {EndedWhileStopped(reportsEnd[:1], false), false},
@@ -53,12 +53,12 @@ func TestReasonsWithoutASurvey(t *testing.T) {
 }
 
 func TestJudge(t *testing.T) {
-	from := func(o Outcome, r wire.Refusal, server wire.UUID, name string, direct bool) Answer {
-		return Answer{Outcome: o, Welcome: wire.Welcome{Refusal: r, Server: server, Name: name}, Direct: direct}
+	from := func(o Outcome, r wire.Refusal, server wire.UUID, name string, direct bool) ProbeResult {
+		return ProbeResult{Outcome: o, Welcome: wire.Welcome{Refusal: r, Server: server, Name: name}, Direct: direct}
 	}
 	for _, c := range []struct {
 		name              string
-		answer            Answer
+		answer            ProbeResult
 		want, withGoodbye Liveness
 		mapped            bool
 	}{
@@ -69,11 +69,11 @@ func TestJudge(t *testing.T) {
 		{"behind a NAT", from(Declined, wire.RefusedTarget, self, "a", false), Unproven, Gone, true},
 		{"another name", from(Declined, wire.RefusedTarget, self, "b", true), Unproven, Gone, false},
 		{"its name in another group", from(OtherGroup, wire.RefusedGroup, self, "a", true), Unproven, Gone, false},
-		{"a closed port (FIREWALL)", Answer{Outcome: NothingListens}, Unproven, Gone, false},
-		{"silence", Answer{Outcome: TimedOut}, Unproven, Gone, false},
+		{"a closed port (FIREWALL)", ProbeResult{Outcome: NothingListens}, Unproven, Gone, false},
+		{"silence", ProbeResult{Outcome: TimedOut}, Unproven, Gone, false},
 	} {
-		got, mapped := Server{ID: peer, Name: "a"}.Judge(c.answer)
-		withGoodbye, _ := Server{ID: peer, Name: "a", ReportedGone: true}.Judge(c.answer)
+		got, mapped := Server{ID: peer, Name: "a"}.Classify(c.answer)
+		withGoodbye, _ := Server{ID: peer, Name: "a", ReportedGone: true}.Classify(c.answer)
 		if got != c.want || withGoodbye != c.withGoodbye || mapped != c.mapped {
 			t.Errorf("%s: got %d, with a goodbye %d, mapped %t", c.name, got, withGoodbye, mapped)
 		}
@@ -86,16 +86,16 @@ func TestCheckReport(t *testing.T) {
 		name              string
 		v                 VoterCount
 		fromMember, inUse bool
-		want              Objection
+		want              RejectReason
 	}{
 		{"a majority answers", VoterCount{All: 3, Running: 2}, true, false, MajorityAnswers},
-		{"half of the voters answer", VoterCount{All: 4, Running: 2}, false, true, NoObjection},
+		{"half of the voters answer", VoterCount{All: 4, Running: 2}, false, true, NotRejected},
 		{"an outsider ends no durable cluster in use", silent, false, true, LocksMayBeHeld},
-		{"a member does", silent, true, true, NoObjection},
-		{"its locks have expired", silent, false, false, NoObjection},
-		{"its majority is gone", VoterCount{All: 3, Running: 1, Durable: true}, false, true, NoObjection},
+		{"a member does", silent, true, true, NotRejected},
+		{"its locks have expired", silent, false, false, NotRejected},
+		{"its majority is gone", VoterCount{All: 3, Running: 1, Durable: true}, false, true, NotRejected},
 		{"a silent voter would complete it", VoterCount{All: 3, Running: 1, Unproven: 1, Durable: true}, false, true, LocksMayBeHeld},
-		{"a memory cluster", VoterCount{All: 3, Running: 1, Unproven: 2}, false, true, NoObjection},
+		{"a memory cluster", VoterCount{All: 3, Running: 1, Unproven: 2}, false, true, NotRejected},
 	} {
 		if got := c.v.CheckReport(c.fromMember, c.inUse); got != c.want {
 			t.Errorf("%s: got %d, want %d", c.name, got, c.want)
@@ -104,7 +104,7 @@ func TestCheckReport(t *testing.T) {
 }
 
 func TestSilenceProvesNothingAboutAServerWithoutID(t *testing.T) {
-	if got, _ := (Server{Name: "a"}).Judge(Answer{Outcome: TimedOut}); got != Unproven {
+	if got, _ := (Server{Name: "a"}).Classify(ProbeResult{Outcome: TimedOut}); got != Unproven {
 		t.Errorf("got %d", got)
 	}
 }

@@ -54,7 +54,7 @@ const (
 
 // CheckReform decides whether Reform may terminate the cluster (giveup.Reformed). gone holds the
 // names that the operator passed. An empty list stands for all unresponsive members.
-func (s Survey) CheckReform(gone []string) ReformRefusal {
+func (s QuorumProbe) CheckReform(gone []string) ReformRefusal {
 	switch {
 	case s.VotersRun():
 		return ReformRefusal{Kind: VotersCanElect}
@@ -63,7 +63,7 @@ func (s Survey) CheckReform(gone []string) ReformRefusal {
 	}
 	// A responding process may share its name with a stopped voter, because a voter that lost its data
 	// can come back under its old name.
-	stopped := NamesOf(s.Unproven(), Having(Replaced, s.Voters))
+	stopped := NamesOf(s.Unproven(), WithLiveness(Replaced, s.Voters))
 	for _, p := range s.Running() {
 		if slices.Contains(gone, p.Name) && !slices.Contains(stopped, p.Name) {
 			return ReformRefusal{Kind: NamedButRunning, Running: wire.Peer{Name: p.Name, Addr: p.Answer.Addr}}
@@ -87,7 +87,7 @@ func NamesOf(all ...[]Probed) (names []string) {
 // UnnamedAddresses holds the probe results for the seed addresses that the operator didn't name in
 // Reform.
 type UnnamedAddresses struct {
-	Answers  []Answer
+	Answers  []ProbeResult
 	Unplaced int // how many of the operator's names have no known address
 	Voters   int // Config.Voters
 }

@@ -28,7 +28,7 @@ type Entry struct {
 	Addr   string // "" for a failed lookup
 	Fixed  bool   // the address has its own entry in Peers
 	State  AddressState
-	Answer Answer // the reason for State
+	Answer ProbeResult // the reason for State
 }
 
 // Server returns the ID of the server at the address, or zero if no process in this group
@@ -95,18 +95,18 @@ func (r Roll) mayHideCluster() bool {
 }
 
 // RollCallBlocker is a reason why a roll call will keep failing until someone intervenes.
-type Obstacle uint8
+type RollCallBlocker uint8
 
 // The possible results of Roll.Blocker.
 const (
-	NoObstacle           Obstacle = iota // it passes, or is waiting for first responses
-	OtherCluster                         // see Roll.Foreign
-	UnaccountedAddresses                 // see Roll.Failed
-	NothingListed                        // see Roll.EmptyList
+	NoBlocker            RollCallBlocker = iota // it passes, or is waiting for first responses
+	OtherCluster                                // see Roll.Foreign
+	UnaccountedAddresses                        // see Roll.Failed
+	NothingListed                               // see Roll.EmptyList
 )
 
 // Blocker returns the reason why r fails, if there is a persistent one.
-func (r Roll) Obstacle() Obstacle {
+func (r Roll) Blocker() RollCallBlocker {
 	switch {
 	case len(r.Foreign()) > 0:
 		return OtherCluster
@@ -115,7 +115,7 @@ func (r Roll) Obstacle() Obstacle {
 	case r.Fresh && r.needsList():
 		return NothingListed
 	}
-	return NoObstacle
+	return NoBlocker
 }
 
 // Unaccounted returns the addresses at which another cluster's voter could be running undetected.

@@ -21,7 +21,7 @@ func rollOf(text string) rules.Roll {
 	r := rules.Roll{Fresh: true, Listed: true, AtFixed: true, Expect: 3, Voters: 3}
 	for i, word := range strings.Fields(text) {
 		word, fixed := strings.CutSuffix(word, "*")
-		e := rules.Entry{Fixed: fixed, State: states[word], Answer: rules.Answer{Outcome: rules.LookupFailed, Detail: word}}
+		e := rules.Entry{Fixed: fixed, State: states[word], Answer: rules.ProbeResult{Outcome: rules.LookupFailed, Detail: word}}
 		if word != "unknown" {
 			e.Addr = fmt.Sprint("host", i)
 			e.Answer = answerWith(word)
@@ -34,8 +34,8 @@ func rollOf(text string) rules.Roll {
 }
 
 // answerWith returns an answer that the advice describes with word.
-func answerWith(word string) rules.Answer {
-	return rules.Answer{Outcome: rules.Refused, Detail: word, Welcome: wire.Welcome{Name: word}}
+func answerWith(word string) rules.ProbeResult {
+	return rules.ProbeResult{Outcome: rules.Refused, Detail: word, Welcome: wire.Welcome{Name: word}}
 }
 
 func describe(entries []rules.Entry) string {
@@ -106,7 +106,7 @@ func TestRollPassed(t *testing.T) {
 			if c.change != nil {
 				c.change(&r)
 			}
-			obstacle := advice.Obstacle(r.Obstacle(), r, advice.GoneAfter)
+			obstacle := advice.Obstacle(r.Blocker(), r, advice.GoneAfter)
 			if r.Passed() != (c.want == passes) {
 				t.Errorf("%s: Passed is %t", c.entries, r.Passed())
 			}
@@ -116,7 +116,7 @@ func TestRollPassed(t *testing.T) {
 			if obstacle != "" && strings.Contains(obstacle, "Reform") != (len(r.Foreign()) == 0) {
 				t.Errorf("%s: %q must offer Reform exactly if it helps", c.entries, obstacle)
 			}
-			if early := advice.Obstacle(r.Obstacle(), r, 0); strings.Contains(early, "Reform") {
+			if early := advice.Obstacle(r.Blocker(), r, 0); strings.Contains(early, "Reform") {
 				t.Errorf("%s: %q offers Reform in a normal start", c.entries, early)
 			}
 		})
@@ -126,7 +126,7 @@ func TestRollPassed(t *testing.T) {
 func TestObstacleNamesFewAddresses(t *testing.T) {
 	const maxNamed = 8
 	r := rollOf(strings.Repeat("off ", maxNamed+5))
-	got := advice.Obstacle(r.Obstacle(), r, advice.GoneAfter)
+	got := advice.Obstacle(r.Blocker(), r, advice.GoneAfter)
 	if strings.Count(got, "(off)") != maxNamed || !strings.HasSuffix(got, "and 5 more") {
 		t.Errorf("got %q, want %d addresses and a count of the other 5", got, maxNamed)
 	}
@@ -147,8 +147,8 @@ func TestRollAllPresentAndMissing(t *testing.T) {
 			t.Errorf("%s: AllPresent is %t, and Missing is %v", entries, r.AllPresent(), r.Missing())
 		}
 	}
-	if r := (rules.Roll{}); r.AllPresent() || r.Passed() || r.Obstacle() != rules.NoObstacle {
-		t.Errorf("before a roll call: AllPresent is %t, Passed is %t, Obstacle is %d", r.AllPresent(), r.Passed(), r.Obstacle())
+	if r := (rules.Roll{}); r.AllPresent() || r.Passed() || r.Blocker() != rules.NoBlocker {
+		t.Errorf("before a roll call: AllPresent is %t, Passed is %t, Obstacle is %d", r.AllPresent(), r.Passed(), r.Blocker())
 	}
 }
 
@@ -156,14 +156,14 @@ func TestAnEmptyListBlocksTheFirstStart(t *testing.T) {
 	for name, c := range map[string]struct {
 		roll     rules.Roll
 		passes   bool
-		obstacle rules.Obstacle
+		obstacle rules.RollCallBlocker
 	}{
-		"before the lookup": {rules.Roll{EmptyList: true}, false, rules.NoObstacle},
+		"before the lookup": {rules.Roll{EmptyList: true}, false, rules.NoBlocker},
 		"after the lookup":  {rules.Roll{EmptyList: true, Fresh: true}, false, rules.NothingListed},
-		"after Reform":      {rules.Roll{EmptyList: true, Fresh: true, ReformConfirmed: true}, true, rules.NoObstacle},
+		"after Reform":      {rules.Roll{EmptyList: true, Fresh: true, ReformConfirmed: true}, true, rules.NoBlocker},
 	} {
-		if r := c.roll; r.Passed() != c.passes || r.Obstacle() != c.obstacle {
-			t.Errorf("%s: passed %t, obstacle %d", name, r.Passed(), r.Obstacle())
+		if r := c.roll; r.Passed() != c.passes || r.Blocker() != c.obstacle {
+			t.Errorf("%s: passed %t, obstacle %d", name, r.Passed(), r.Blocker())
 		}
 	}
 }
@@ -199,7 +199,7 @@ func TestWhoAnswersARollCall(t *testing.T) {
 		"no secret":                    {rules.OneSidedTLS, 0, true, nil},
 		"another program":              {rules.OtherProgram, 0, false, []string{"a", "b"}},
 	} {
-		a := rules.Answer{Outcome: c.outcome, Welcome: wire.Welcome{Server: wire.UUID{1}}}
+		a := rules.ProbeResult{Outcome: c.outcome, Welcome: wire.Welcome{Server: wire.UUID{1}}}
 		r := rules.Roll{Entries: []rules.Entry{{Addr: "a", Answer: a}, {Addr: "b", Answer: a}}}
 		if r.Answering() != c.answering || r.HasOtherSecret() != c.otherSecret || !slices.Equal(r.Misdirected(), c.misdirected) {
 			t.Errorf("%s: %d answer, another secret %t, misdirected %v", name, r.Answering(), r.HasOtherSecret(), r.Misdirected())

@@ -31,9 +31,9 @@ type RollCall struct {
 type Address struct {
 	Addr          string
 	Listed, Fixed bool
-	Own           bool   // Addr leads to this process
-	Announced     bool   // Addr is this process's advertised address
-	Answer        Answer // the result of the last finished probe
+	Own           bool        // Addr leads to this process
+	Announced     bool        // Addr is this process's advertised address
+	Answer        ProbeResult // the result of the last finished probe
 	Gossip        Gossip
 }
 
@@ -55,7 +55,7 @@ func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 		roll.Expect = max(roll.Expect, leastExpect)
 	}
 	for _, text := range c.FailedLookups {
-		roll.Entries = append(roll.Entries, Entry{State: Unclear, Answer: Answer{Outcome: LookupFailed, Detail: text}})
+		roll.Entries = append(roll.Entries, Entry{State: Unclear, Answer: ProbeResult{Outcome: LookupFailed, Detail: text}})
 	}
 	listsOmitOwners := false
 	for _, a := range c.Addresses {
@@ -91,7 +91,7 @@ func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 // entryOf evaluates another process's address.
 func (c RollCall) entryOf(a Address) (e Entry, needsProbe bool) {
 	e = Entry{Addr: a.Addr, Fixed: a.Fixed, State: c.stateAt(a), Answer: a.Answer}
-	ownMember := Entry{Addr: a.Addr, Fixed: a.Fixed, State: Present, Answer: Answer{Outcome: Accepted, Welcome: wire.Welcome{Server: a.Gossip.Server}}}
+	ownMember := Entry{Addr: a.Addr, Fixed: a.Fixed, State: Present, Answer: ProbeResult{Outcome: Accepted, Welcome: wire.Welcome{Server: a.Gossip.Server}}}
 	inOwnCluster := a.Gossip.Known && a.Gossip.Cluster == c.Cluster
 	switch {
 	case inOwnCluster && (c.Cluster.IsZero() || c.Connected[a.Gossip.Instance]):

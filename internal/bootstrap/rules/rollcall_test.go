@@ -9,27 +9,27 @@ import (
 var own, other, ended, self, peer = wire.UUID{1}, wire.UUID{2}, wire.UUID{3}, wire.UUID{4}, wire.UUID{5}
 
 func TestEvaluateAnAddress(t *testing.T) {
-	in := func(cluster wire.UUID) Answer {
-		return Answer{Outcome: Declined, Welcome: wire.Welcome{Instance: peer, Cluster: cluster}}
+	in := func(cluster wire.UUID) ProbeResult {
+		return ProbeResult{Outcome: Declined, Welcome: wire.Welcome{Instance: peer, Cluster: cluster}}
 	}
 	gossip := func(cluster wire.UUID, open bool) Gossip {
 		return Gossip{Known: true, Instance: peer, Cluster: cluster, Open: open}
 	}
-	silent, none := Answer{Outcome: TimedOut}, wire.UUID{}
+	silent, none := ProbeResult{Outcome: TimedOut}, wire.UUID{}
 	for _, c := range []struct {
 		name            string
 		cluster         wire.UUID
-		answer          Answer
+		answer          ProbeResult
 		gossip          Gossip
 		connected       bool
 		want            AddressState
 		isOther, probed bool
 	}{
-		{"no answer yet", own, Answer{}, Gossip{}, false, Pending, false, true},
+		{"no answer yet", own, ProbeResult{}, Gossip{}, false, Pending, false, true},
 		{"silence", own, silent, Gossip{}, false, Off, false, true},
-		{"a closed port", own, Answer{Outcome: NothingListens}, Gossip{}, false, Closed, false, true},
-		{"another secret", own, Answer{Outcome: OtherSecret}, Gossip{}, false, Unclear, false, true},
-		{"another group", own, Answer{Outcome: OtherGroup, Welcome: wire.Welcome{Cluster: other}}, Gossip{}, false, Present, false, true},
+		{"a closed port", own, ProbeResult{Outcome: NothingListens}, Gossip{}, false, Closed, false, true},
+		{"another secret", own, ProbeResult{Outcome: OtherSecret}, Gossip{}, false, Unclear, false, true},
+		{"another group", own, ProbeResult{Outcome: OtherGroup, Welcome: wire.Welcome{Cluster: other}}, Gossip{}, false, Present, false, true},
 		{"a free process", own, in(none), Gossip{}, false, Present, false, true},
 		{"another cluster (ANSWERS_PASS)", own, in(other), Gossip{}, false, Foreign, true, true},
 		{"also before it opens (ONLY_OPEN_BLOCKS)", own, in(other), gossip(other, false), false, Foreign, true, true},
@@ -41,10 +41,10 @@ func TestEvaluateAnAddress(t *testing.T) {
 		{"a member that has not connected", own, in(own), Gossip{}, false, Present, false, true},
 		{"an ended cluster", own, in(ended), Gossip{}, false, Present, true, true},
 		{"it has joined since it answered", own, in(other), Gossip{}, true, Present, false, false},
-		{"a connected member", own, Answer{}, gossip(own, true), true, Present, false, false},
+		{"a connected member", own, ProbeResult{}, gossip(own, true), true, Present, false, false},
 		{"a member that only others reach", own, silent, gossip(own, true), false, Present, false, true},
 		{"its answer outranks gossip", own, in(other), gossip(own, true), false, Foreign, true, true},
-		{"two free processes that gossip", none, Answer{}, gossip(none, false), false, Present, false, false},
+		{"two free processes that gossip", none, ProbeResult{}, gossip(none, false), false, Present, false, false},
 	} {
 		roll, needProbe := RollCall{
 			Cluster: c.cluster, Instance: self, Connected: map[wire.UUID]bool{peer: c.connected}, Ended: map[wire.UUID]bool{ended: true},
@@ -67,7 +67,7 @@ func TestEvaluateFindsThisProcess(t *testing.T) {
 		want found
 	}{
 		"its own address":  {Address{Listed: true, Fixed: true, Own: true, Announced: true}, found{listed: true, atFixed: true}},
-		"a mapped address": {Address{Listed: true, Answer: Answer{Outcome: Accepted, Welcome: wire.Welcome{Instance: self}}}, found{listed: true, alias: "host"}},
+		"a mapped address": {Address{Listed: true, Answer: ProbeResult{Outcome: Accepted, Welcome: wire.Welcome{Instance: self}}}, found{listed: true, alias: "host"}},
 		"lists of others":  {Address{Listed: true, Gossip: Gossip{OmitsSelf: true}}, found{assumed: true, atFixed: true, entries: 1}},
 		"an unlisted peer": {Address{Gossip: Gossip{OmitsSelf: true}}, found{}},
 	} {

@@ -11,7 +11,7 @@ type Rumor struct {
 
 // IsConfirmed reports whether a, the result of probing the instance that spread r, confirms the
 // rumor. A member of a formed cluster confirms it by declining a caller from another cluster.
-func (r Rumor) IsConfirmed(instance wire.UUID, a Answer) bool {
+func (r Rumor) IsConfirmed(instance wire.UUID, a ProbeResult) bool {
 	if p := a.Process(); p.Instance != instance || p.Cluster != r.Cluster {
 		return false
 	}

@@ -20,7 +20,7 @@ func TestWhichAnswersConfirmARumor(t *testing.T) {
 		"it has changed its cluster":      {Declined, peer, own, false, false, false},
 		"it has another Group":            {OtherGroup, peer, other, false, false, false},
 	} {
-		a := Answer{Outcome: c.outcome, Welcome: wire.Welcome{Instance: c.instance, Cluster: c.cluster}, Leader: wire.LeaderReply{Leads: c.leads}}
+		a := ProbeResult{Outcome: c.outcome, Welcome: wire.Welcome{Instance: c.instance, Cluster: c.cluster}, Leader: wire.LeaderReply{Leads: c.leads}}
 		for open, want := range map[bool]bool{true: c.confirmsOpen, false: c.confirmsLeader} {
 			if got := (Rumor{Cluster: other, Open: open}).IsConfirmed(peer, a); got != want {
 				t.Errorf("%s, open is %t: got %t", name, open, got)

@@ -83,8 +83,8 @@ type Relations map[string]Relation
 
 // Relevant returns the pre-takeover probe results whose TakeoverStatus counts. A process without a
 // cluster always counts, because it can't block the takeover and may supply a proof of death.
-func (r Relations) Relevant(answers []Answer) []Answer {
-	return slices.DeleteFunc(slices.Clone(answers), func(a Answer) bool {
+func (r Relations) Relevant(answers []ProbeResult) []ProbeResult {
+	return slices.DeleteFunc(slices.Clone(answers), func(a ProbeResult) bool {
 		isOtherService := r[a.Addr] == OtherService && !a.Welcome.Cluster.IsZero()
 		return a.Outcome != Accepted || isOtherService
 	})
@@ -92,7 +92,7 @@ func (r Relations) Relevant(answers []Answer) []Answer {
 
 // Successor returns the name of a process in this service that may hold locks in a cluster other
 // than ended.
-func (r Relations) Successor(answers []Answer, ended wire.UUID) (name string, found bool) {
+func (r Relations) Successor(answers []ProbeResult, ended wire.UUID) (name string, found bool) {
 	for _, a := range answers {
 		if p := a.Process(); p.HeldFor > 0 && p.Cluster != ended && r[a.Addr] != OtherService {
 			return p.Name, true
@@ -144,7 +144,7 @@ type ForeignPeers map[ForeignPeer]sightings
 type sightings struct{ first, last time.Time }
 
 // Observe records that the given foreign peers are in the seed list at the time now.
-func (fp ForeignPeers) Note(now time.Time, found ...ForeignPeer) {
+func (fp ForeignPeers) Observe(now time.Time, found ...ForeignPeer) {
 	maps.DeleteFunc(fp, func(_ ForeignPeer, seen sightings) bool { return now.Sub(seen.last) >= foreignPeerKeptFor })
 	for _, s := range found {
 		seen, known := fp[s]

@@ -46,7 +46,7 @@ func TestWhoseStatementCounts(t *testing.T) {
 		"any process without a cluster": {OtherService, Accepted, wire.UUID{}, true},
 		"a process that declines":       {SameService, Declined, other, false},
 	} {
-		answers := []Answer{{Addr: "host", Outcome: c.outcome, Welcome: wire.Welcome{Cluster: c.cluster}}}
+		answers := []ProbeResult{{Addr: "host", Outcome: c.outcome, Welcome: wire.Welcome{Cluster: c.cluster}}}
 		if got := (Relations{"host": c.relation}).Relevant(answers); (len(got) == 1) != c.want {
 			t.Errorf("%s: got %+v", name, got)
 		}
@@ -64,7 +64,7 @@ func TestSuccessor(t *testing.T) {
 		"a holder in the ended cluster": {SameService, wire.Welcome{Name: "b", Cluster: ended, HeldFor: 1}, ""},
 		"a holder in another service":   {OtherService, wire.Welcome{Name: "b", Cluster: other, HeldFor: 1}, ""},
 	} {
-		got, found := Relations{"host": c.relation}.Successor([]Answer{{Addr: "host", Outcome: Declined, Welcome: c.process}}, ended)
+		got, found := Relations{"host": c.relation}.Successor([]ProbeResult{{Addr: "host", Outcome: Declined, Welcome: c.process}}, ended)
 		if got != c.want || found != (c.want != "") {
 			t.Errorf("%s: got %q, %t", name, got, found)
 		}
@@ -90,8 +90,8 @@ func TestListingEvidenceForACluster(t *testing.T) {
 		"it was forgotten meanwhile":   {listed, 10 * time.Minute, 0, NewlyListed},
 	} {
 		foreignPeers := ForeignPeers{}
-		foreignPeers.Note(start, c.peer)
-		foreignPeers.Note(start.Add(c.between), c.peer)
+		foreignPeers.Observe(start, c.peer)
+		foreignPeers.Observe(start.Add(c.between), c.peer)
 		if got := foreignPeers.EvidenceFor(other, start.Add(c.between+c.age)); got != c.want {
 			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
@@ -100,8 +100,8 @@ func TestListingEvidenceForACluster(t *testing.T) {
 
 func TestAddressesOfRecentForeignPeers(t *testing.T) {
 	foreignPeers := ForeignPeers{}
-	foreignPeers.Note(start, ForeignPeer{Addr: "old"})
-	foreignPeers.Note(start.Add(1), ForeignPeer{Addr: "b"}, ForeignPeer{Addr: "a"})
+	foreignPeers.Observe(start, ForeignPeer{Addr: "old"})
+	foreignPeers.Observe(start.Add(1), ForeignPeer{Addr: "b"}, ForeignPeer{Addr: "a"})
 	if got := foreignPeers.AddrsSince(start); !slices.Equal(got, []string{"a", "b"}) {
 		t.Errorf("got %v", got)
 	}

@@ -42,12 +42,12 @@ const (
 // Sighting is what one seed address revealed about a leader.
 type Sighting struct {
 	Addr      string // "" if the seed list is empty, or a lookup has never succeeded
-	Answer    Answer
+	Answer    ProbeResult
 	HasLeader bool
 }
 
 // KnowALeader returns the addresses of the responders whose Raft server has a leader.
-func KnowALeader(answers []Answer) (addrs []string) {
+func KnowALeader(answers []ProbeResult) (addrs []string) {
 	for _, a := range answers {
 		if !a.Leader.Leader.IsZero() {
 			addrs = append(addrs, a.Addr)
@@ -59,10 +59,10 @@ func KnowALeader(answers []Answer) (addrs []string) {
 // Sightings combines answers with statements, the TakeoverStatus responses from the addresses that
 // KnowALeader returned. A status can override a reported leader, because Raft also elects leaders
 // that have no lease, and those can't serve anyone.
-func Sightings(answers, statements []Answer) (all []Sighting) {
+func Sightings(answers, statements []ProbeResult) (all []Sighting) {
 	hasLeader := make(map[string]bool)
 	for _, a := range statements {
-		hasLeader[a.Addr] = a.Outcome != Accepted || a.Statement.Runs
+		hasLeader[a.Addr] = a.Outcome != Accepted || a.TakeoverStatus.Runs
 	}
 	for _, a := range answers {
 		all = append(all, Sighting{Addr: a.Addr, Answer: a, HasLeader: hasLeader[a.Addr]})
@@ -75,10 +75,10 @@ type Startup struct {
 	HasLeader      bool
 	AwaitsGraceEnd bool // the leader announced the end of its grace period, which is still ahead
 
-	Record    RecordState
-	BeatEvery time.Duration // the interval at which a healthy leader writes the record
-	NoBeatFor time.Duration // how long all reads have succeeded with the same heartbeat
-	Servers   int           // the number of voters and standbys in the record
+	Record            RecordState
+	HeartbeatInterval time.Duration // the interval at which a healthy leader writes the record
+	NoHeartbeatFor    time.Duration // how long all reads have succeeded with the same heartbeat
+	Servers           int           // the number of voters and standbys in the record
 
 	LeaderlessFor time.Duration // how long MayHideLeader has been false for every seed address
 	// UndialableFor is how long the recorded leader has been responding at a seed address but not at
@@ -102,7 +102,7 @@ const (
 // Verdict decides whether the application may start now.
 func (s Startup) Verdict() StartupVerdict {
 	isReadable := s.Record != RecordUnreadable
-	missesTwoBeats := s.NoBeatFor >= 2*s.BeatEvery
+	missesTwoBeats := s.NoHeartbeatFor >= 2*s.HeartbeatInterval
 	switch {
 	// Wait for readiness even if heartbeats have stopped, because the leader's lease is still valid.
 	case s.HasLeader && s.Record != RecordVacant:

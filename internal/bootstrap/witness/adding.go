@@ -25,13 +25,13 @@ func (c Cluster) ReadyToAdd(allHaveWitness bool) bool {
 }
 
 // AddStep is what a leader should do next to add the witness.
-type Adding uint8
+type AddStep uint8
 
 // The possible results of Cluster.AddStep.
 const (
 	// AwaitOtherCluster means do nothing for now. The recorded cluster may still have holders, or may
 	// belong to another service that is restarting.
-	AwaitOtherCluster Adding = iota
+	AwaitOtherCluster AddStep = iota
 	// JoinOtherCluster means commit the witness even though the record names another cluster. All
 	// members then abandon this cluster, which is harmless because it hasn't granted any locks.
 	JoinOtherCluster
@@ -44,7 +44,7 @@ const (
 
 // AddStep returns what c's leader should do to add the witness, given the record s that it just
 // read.
-func (c Cluster) Adding(s Seen) Adding {
+func (c Cluster) AddStep(s ObservedRecord) AddStep {
 	// Don't count time during which our own calls failed, because the other leader may have been
 	// unable to write then too.
 	silentFor := s.At.Sub(later(s.UnchangedSince, s.WorksSince))
@@ -64,7 +64,7 @@ func (c Cluster) Adding(s Seen) Adding {
 
 // Clashes reports whether the record belongs to a cluster other than c, and c's leader has seen
 // that cluster's heartbeat advance.
-func (c Cluster) Clashes(s Seen) bool {
+func (c Cluster) Clashes(s ObservedRecord) bool {
 	return !s.Cluster.IsZero() && s.Cluster != c.ID && s.Advanced == s.Cluster
 }
 
@@ -90,7 +90,7 @@ func (c Cluster) Blank(was Record, own Settings) Record {
 // lease too.
 func (c Cluster) Provisional(timeout, sessionTTL time.Duration) Lease {
 	r := Record{Cluster: c.ID, Ceiling: c.LastFence + micros(MinTimeout)}
-	return r.Lease(Times{Timeout: min(timeout, maxProvisional), SessionTTL: sessionTTL})
+	return r.Lease(Timeouts{Timeout: min(timeout, maxProvisional), SessionTTL: sessionTTL})
 }
 
 // MayRelease reports whether c may stop using the witness. clock is the leader's current time.

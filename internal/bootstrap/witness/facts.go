@@ -11,7 +11,7 @@ type Settings struct {
 	Server              Server
 	Timeout, SessionTTL time.Duration
 	MayVote             bool
-	Alone               bool // neither Peers nor Discover is set
+	NoSeeds             bool // neither Peers nor Discover is set
 	HasDataDir          bool
 	HasPlatform         bool
 	ChoosesTimeout      bool // Timeout is the default; a platform allows a longer one
@@ -22,7 +22,7 @@ type Facts struct {
 	Now      time.Time
 	Settings Settings
 
-	Seen Seen // the record as last observed
+	Seen ObservedRecord // the record as last observed
 	// Failing means that the last read failed, or that the last swap failed and no other process has
 	// written since.
 	Failing      bool
@@ -30,15 +30,15 @@ type Facts struct {
 	Report       Report // the latest report from a leader, possibly of an earlier cluster
 	Terminations TerminationReports
 
-	MayWrite   bool        // one of its swaps has returned without an error
-	GivenUp    []wire.UUID // its earlier server IDs, whose Raft has stopped
-	RollPassed bool        // NeedsRollCall is true, and the latest roll call passed
+	MayWrite     bool        // one of its swaps has returned without an error
+	AbandonedIDs []wire.UUID // its earlier server IDs, whose Raft has stopped
+	RollPassed   bool        // NeedsRollCall is true, and the latest roll call passed
 
 	Membership
-	Open            bool // the process's cluster has formed
-	HasGranted      bool // a leader has reported that the grace period is over
-	ExpectsLogs     bool // missing voters can come back with their logs
-	ReformConfirmed bool // an operator confirmed that the recorded cluster has stopped
+	Open             bool // the process's cluster has formed
+	HasGranted       bool // a leader has reported that the grace period is over
+	VotersAreDurable bool // missing voters can come back with their logs
+	ReformConfirmed  bool // an operator confirmed that the recorded cluster has stopped
 
 	Configuration []wire.UUID // the servers in the local Raft configuration
 
@@ -84,14 +84,14 @@ func (f Facts) State() State {
 // cluster may be running without the witness.
 func (f Facts) Decides() bool {
 	isInUse := f.Seen.namesCluster() || f.Now.Before(f.Seen.UnchangedSince.Add(f.foreignRecordDelay()))
-	return f.Settings.Alone || !f.Seen.IsRead() || isInUse
+	return f.Settings.NoSeeds || !f.Seen.IsRead() || isInUse
 }
 
 // NeedsRollCall reports whether a takeover also requires a roll call. It does after a clean
 // shutdown if the process has a seed list, because a cluster may have started without the witness
 // since then.
 func (f Facts) NeedsRollCall() bool {
-	return f.Seen.ShowsCleanEnd() && !f.Settings.Alone && !f.namesOwnCluster()
+	return f.Seen.ShowsCleanEnd() && !f.Settings.NoSeeds && !f.namesOwnCluster()
 }
 
 // SeesForeignCluster reports whether the process has seen heartbeats from another cluster but
@@ -102,7 +102,7 @@ func (f Facts) SeesForeignCluster() bool {
 
 // HasJustSeenHeartbeat reports whether the last call showed that the recorded cluster was still
 // running after this process lost its leader.
-func (f Facts) HasJustSeenBeat() bool {
+func (f Facts) HasJustSeenHeartbeat() bool {
 	return !f.Seen.RanAfter.IsZero() && !f.Seen.RanAfter.Before(f.LeaderLost)
 }
 

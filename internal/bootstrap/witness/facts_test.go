@@ -16,7 +16,7 @@ const (
 var (
 	start            = time.Unix(1000, 0)
 	own, other, none = wire.UUID{1}, wire.UUID{2}, wire.UUID{}
-	settings         = Settings{Server: server(1), Timeout: 4 * sec, SessionTTL: 2 * sec, MayVote: true, Alone: true}
+	settings         = Settings{Server: server(1), Timeout: 4 * sec, SessionTTL: 2 * sec, MayVote: true, NoSeeds: true}
 )
 
 // server returns the nth server, which has a machine of its own.
@@ -33,7 +33,7 @@ func voter(changes ...change) Facts {
 	member := Membership{Cluster: own, Witnessed: true}
 	f := Facts{
 		Now: start.Add(w), Settings: settings, Membership: member, Open: true, HasGranted: true, MayLead: true, LeaderLost: start,
-		Seen: Seen{
+		Seen: ObservedRecord{
 			Record:  Record{State: InMemory, Cluster: own, Beat: 7, Timeout: w, SessionTTL: 10 * sec, Challenged: true},
 			Version: "7", Before: member, At: start.Add(w), UnchangedSince: start, WorksSince: start, ChallengedSince: start.Add(w - notice),
 		},
@@ -52,10 +52,10 @@ func free(f *Facts) {
 }
 func led(f *Facts)         { f.LeaderLost = time.Time{} }
 func leads(f *Facts)       { f.Leads = true }
-func peers(f *Facts)       { f.Settings.Alone = false }
+func peers(f *Facts)       { f.Settings.NoSeeds = false }
 func noVote(f *Facts)      { f.Settings.MayVote = false }
 func client(f *Facts)      { f.MayLead = false }
-func onDisk(f *Facts)      { f.ExpectsLogs, f.Settings.HasDataDir = true, true }
+func onDisk(f *Facts)      { f.VotersAreDurable, f.Settings.HasDataDir = true, true }
 func reformed(f *Facts)    { f.ReformConfirmed = true }
 func failing(f *Facts)     { f.Failing = true }
 func adding(f *Facts)      { f.Witnessed, f.Seen.Before.Witnessed = false, false }
@@ -67,7 +67,7 @@ func ended(f *Facts)       { f.Seen.State = Ended }
 func durable(f *Facts)     { f.Seen.State = Durable }
 func stopped(f *Facts)     { f.Seen.State = Stopped }
 func namesOther(f *Facts)  { f.Seen.Cluster = other }
-func unread(f *Facts)      { f.Seen = Seen{} }
+func unread(f *Facts)      { f.Seen = ObservedRecord{} }
 func claimed(f *Facts)     { f.Claim.Cluster, f.Seen.Cluster = other, other }
 func seesForeign(f *Facts) { f.Seen.ForeignRanAfter = start }
 func otherBeats(f *Facts)  { f.Seen.Cluster, f.Seen.Advanced = other, other }
@@ -115,37 +115,37 @@ func TestSeen(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name    string
-		was     Seen
+		was     ObservedRecord
 		r       Record
 		version string
 		beats   bool
 		since   time.Time
 	}{
 		{"a new beat counts from the reply", was, with(func(r *Record) { r.Beat++ }), "8", true, now},
-		{"the same number, after a failover", was, with(func(r *Record) { r.Stamp++ }), "8", true, now},
+		{"the same number, after a failover", was, with(func(r *Record) { r.Nonce++ }), "8", true, now},
 		{"the same beat", was, was.Record, "7", false, start},
 		{"the same beat after a failed call", was.AfterFailure(), was.Record, "7", false, start},
 		{"a mark is no beat", voter(unchallenged).Seen, was.Record, "8", false, start},
-		{"the first read", Seen{}, was.Record, "8", false, now},
+		{"the first read", ObservedRecord{}, was.Record, "8", false, now},
 		{"a backup that is being restored", voter(noRecord).Seen, was.Record, "8", false, now},
 		{"a clean end", was, with(func(r *Record) { r.Beat, r.State = 8, Ended }), "8", false, now},
 		{"a deletion", was, Record{}, "", false, now},
 	} {
-		got := c.was.Next(Result{Record: c.r, Version: c.version, At: now, Before: was.Before})
+		got := c.was.Observe(Result{Record: c.r, Version: c.version, At: now, Before: was.Before})
 		isRight := got.UnchangedSince.Equal(c.since) && got.Timeout == w && got.IsRead()
 		if !isRight || (got.Advanced == own) != c.beats || !got.ForeignRanAfter.IsZero() {
 			t.Errorf("%s: the next state is %+v", c.name, got)
 		}
 	}
-	changed := was.Next(Result{Version: "8", At: now})
-	if got := changed.Next(Result{Version: "8", At: now}).Outdated; got != was.Version {
+	changed := was.Observe(Result{Version: "8", At: now})
+	if got := changed.Observe(Result{Version: "8", At: now}).Outdated; got != was.Version {
 		t.Errorf("the outdated version is %q", got)
 	}
 	next := Result{Record: with(func(r *Record) { r.Beat++ }), Version: "8", At: now}
-	if got := was.Next(next); !got.ForeignRanAfter.Equal(was.At) {
+	if got := was.Observe(next); !got.ForeignRanAfter.Equal(was.At) {
 		t.Errorf("a process without a cluster has not noted the beat: %+v", got)
 	}
-	if got := was.AfterFailure().Next(next); !got.WorksSince.Equal(now) {
+	if got := was.AfterFailure().Observe(next); !got.WorksSince.Equal(now) {
 		t.Errorf("after a failure, the calls work since %v", got.WorksSince)
 	}
 }

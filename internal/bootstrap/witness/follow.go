@@ -15,9 +15,9 @@ const VerifyAttempts = 3
 
 // Report is the leader's response to a member's lease request.
 type Report struct {
-	Lease     Lease // the leader's remaining lease; Cluster is set even if there is none
-	Witnessed bool  // the cluster has committed the witness
-	Beaten    bool  // a heartbeat that started after the request was acknowledged
+	Lease          Lease // the leader's remaining lease; Cluster is set even if there is none
+	Witnessed      bool  // the cluster has committed the witness
+	HeartbeatAcked bool  // a heartbeat that started after the request was acknowledged
 
 	// These fields are only shown to operators.
 	Timeout     time.Duration // the record's witness timeout
@@ -34,12 +34,12 @@ type Report struct {
 func (f Facts) HasReport() bool { return !f.Cluster.IsZero() && f.Report.Lease.Cluster == f.Cluster }
 
 // Unverified reports whether the process has yet to prove that it can use its cluster's record.
-func (f Facts) Unverified() bool { return f.LacksBeat() || f.LacksWrite() }
+func (f Facts) Unverified() bool { return f.LacksHeartbeat() || f.LacksWrite() }
 
 // LacksHeartbeat reports whether the process has yet to see its cluster's heartbeat advance. Until
 // it does, it may be reading a different record, such as a copy. It would take that record over the
 // first time it lost its leader, while the real cluster kept running.
-func (f Facts) LacksBeat() bool { return f.mustVerify() && f.Seen.Advanced != f.Cluster }
+func (f Facts) LacksHeartbeat() bool { return f.mustVerify() && f.Seen.Advanced != f.Cluster }
 
 // LacksWrite reports whether the process has yet to prove that it has write access. Without it, the
 // process could become a leader that can't write heartbeats.
@@ -52,7 +52,7 @@ func (f Facts) mustVerify() bool {
 
 // NextLeaseRequest returns when the process should next request a Report from its leader. ok is
 // false if it doesn't need one.
-func (f Facts) NextAsk(last Attempt) (next time.Time, ok bool) {
+func (f Facts) NextLeaseRequest(last Attempt) (next time.Time, ok bool) {
 	mayHaveLeader := f.hasLeader() || f.Leaving && f.MayLead // Leave has closed its session
 	if f.Leads || !f.Open || !mayHaveLeader {
 		return next, false
@@ -62,13 +62,13 @@ func (f Facts) NextAsk(last Attempt) (next time.Time, ok bool) {
 	case last.Cluster != f.Cluster, last.Platform != f.Settings.Server.Platform:
 		return f.Now, true
 	case f.Unverified():
-		return last.Ended.Add(f.waitingPause(last)), true
+		return last.Ended.Add(f.pollDelay(last)), true
 	case f.MayLead && last.Failed:
-		return last.Ended.Add(retryPause(w)), true
+		return last.Ended.Add(retryBackoff(w)), true
 	case f.MayLead:
-		return last.Began.Add(BeatEvery(w)), true
+		return last.Began.Add(HeartbeatInterval(w)), true
 	case !f.HasReport() || !f.Report.Witnessed: // the cluster may add the witness later
-		return last.Ended.Add(f.waitingPause(last)), true
+		return last.Ended.Add(f.pollDelay(last)), true
 	}
 	return next, false
 }

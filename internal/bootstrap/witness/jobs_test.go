@@ -24,7 +24,7 @@ func TestSavedJobsStayUntilTheFirstGrant(t *testing.T) {
 		{name: "a first grant with nothing to restore", inGracePeriod: true, aboutToGrant: true},
 	} {
 		c := Cluster{ID: wire.UUID{2}, InGracePeriod: step.inGracePeriod}
-		data, err := c.NextBeat(r, Leader{Settings: own, AboutToGrant: step.aboutToGrant, Jobs: Jobs{HasState: step.hasJobs}}).Encode()
+		data, err := c.NextHeartbeat(r, HeartbeatInputs{Settings: own, AboutToGrant: step.aboutToGrant, Jobs: Jobs{HasState: step.hasJobs}}).Encode()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -39,21 +39,21 @@ func TestBeatsCarryTheStateOfTheJobs(t *testing.T) {
 	const clean, earlier, current = `["clean"]`, `["earlier"]`, `["current"]`
 	ended := Record{Jobs: []byte(clean)}
 	failed := Record{RecentJobs: []byte(earlier), OmittedJobs: 1, UnsavedJobs: true}
-	read := Leader{Jobs: Jobs{HasState: true, Data: []byte(current), Omitted: 2}}
+	read := HeartbeatInputs{Jobs: Jobs{HasState: true, Data: []byte(current), Omitted: 2}}
 	granting, inGrace := Cluster{ID: wire.UUID{2}}, Cluster{ID: wire.UUID{2}, InGracePeriod: true}
 	for name, c := range map[string]struct {
 		got          Record
 		jobs, recent string
 		omitted      int
 	}{
-		"a beat":                          {granting.NextBeat(failed, read), "", current, 2},
-		"the last job has gone":           {granting.NextBeat(failed, Leader{}), "", "", 0},
-		"the leader still reads":          {granting.NextBeat(failed, Leader{Jobs: Jobs{IsPending: true}}), "", earlier, 1},
+		"a beat":                          {granting.NextHeartbeat(failed, read), "", current, 2},
+		"the last job has gone":           {granting.NextHeartbeat(failed, HeartbeatInputs{}), "", "", 0},
+		"the leader still reads":          {granting.NextHeartbeat(failed, HeartbeatInputs{Jobs: Jobs{IsPending: true}}), "", earlier, 1},
 		"a takeover":                      {Claim{}.Record(failed, Settings{}), "", earlier, 1},
-		"its grace period":                {inGrace.NextBeat(failed, Leader{}), "", earlier, 1},
-		"its first grant":                 {inGrace.NextBeat(failed, Leader{AboutToGrant: true}), "", earlier, 1},
-		"a grace period after an end":     {inGrace.NextBeat(ended, read), clean, "", 0},
-		"the first grant after an end":    {inGrace.NextBeat(ended, Leader{AboutToGrant: true}), "", clean, 0},
+		"its grace period":                {inGrace.NextHeartbeat(failed, HeartbeatInputs{}), "", earlier, 1},
+		"its first grant":                 {inGrace.NextHeartbeat(failed, HeartbeatInputs{AboutToGrant: true}), "", earlier, 1},
+		"a grace period after an end":     {inGrace.NextHeartbeat(ended, read), clean, "", 0},
+		"the first grant after an end":    {inGrace.NextHeartbeat(ended, HeartbeatInputs{AboutToGrant: true}), "", clean, 0},
 		"a clean end":                     {granting.EndRecord(failed, Settings{}), "", "", 0},
 		"the cluster releases its record": {granting.Released(failed, Settings{}), "", "", 0},
 	} {

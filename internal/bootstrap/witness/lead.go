@@ -34,24 +34,24 @@ type Cluster struct {
 }
 
 // LeaderAction is what a leader does with the record in one round.
-type Duty uint8
+type LeaderAction uint8
 
 // The possible results of Cluster.NextAction.
 const (
-	NoDuty Duty = iota // the cluster has no ID yet, or has terminated
-	Add                // read the record and try to add the witness; see adding.go
-	Beat
+	NoAction LeaderAction = iota // the cluster has no ID yet, or has terminated
+	Add                          // read the record and try to add the witness; see adding.go
+	Heartbeat
 )
 
 // NextAction returns what c's leader should do in its next round.
-func (c Cluster) Duty() Duty {
+func (c Cluster) NextAction() LeaderAction {
 	switch {
 	case c.ID.IsZero() || c.Ended:
-		return NoDuty
+		return NoAction
 	case !c.Witnessed:
 		return Add
 	}
-	return Beat
+	return Heartbeat
 }
 
 // successor returns the starting point for the record that replaces r. It names no cluster yet.
@@ -76,7 +76,7 @@ func (r Record) successor(own Settings) Record {
 // heartbeat over r. A blank record may have inherited a higher ceiling from another cluster since c
 // last advanced them.
 func (c Cluster) MustRaiseFences(r Record) bool {
-	return c.mayBeat(r) && r.Cluster.IsZero() && r.Ceiling > c.LastFence
+	return c.mayHeartbeat(r) && r.Cluster.IsZero() && r.Ceiling > c.LastFence
 }
 
 // mayHeartbeat reports whether c's leader may replace r with a heartbeat.
@@ -84,14 +84,14 @@ func (c Cluster) MustRaiseFences(r Record) bool {
 // Invariant: a leader never writes a heartbeat over another cluster's record. This is what makes a
 // takeover final. Otherwise the old cluster could regain a lease while its successor is granting
 // locks.
-func (c Cluster) mayBeat(r Record) bool {
+func (c Cluster) mayHeartbeat(r Record) bool {
 	isOwnOrUnused := r.OwningCluster() == c.ID || r.OwningCluster().IsZero()
 	needsLease := c.Witnessed && !c.Ended
 	return isOwnOrUnused && !r.HasEnded() && needsLease
 }
 
 // HeartbeatInputs is the leader state that goes into a heartbeat.
-type Leader struct {
+type HeartbeatInputs struct {
 	Settings     Settings
 	Clock        time.Time     // the current time on the clock that tokens follow
 	SessionTTL   time.Duration // the longest TTL that any of the cluster's sessions may have
@@ -107,7 +107,7 @@ type Leader struct {
 
 	// TimeoutsStableFor is how long this term has been asking for the same Timeouts, measured from the
 	// first acknowledged heartbeat that did.
-	SteadyFor time.Duration
+	TimeoutsStableFor time.Duration
 	// HasOldMember means that some member runs a release that may hold on to a lease with longer
 	// Timeouts: v0.2.0 derives a lease from every read, and v0.3.0 never lowers its SessionTTL.
 	HasOldMember bool
@@ -131,11 +131,11 @@ type Peer struct {
 }
 
 // NextHeartbeat returns the heartbeat that c's leader writes over was.
-func (c Cluster) NextBeat(was Record, l Leader) Record {
+func (c Cluster) NextHeartbeat(was Record, l HeartbeatInputs) Record {
 	r := was.successor(l.Settings)
 	r.State, r.Cluster = InMemory, c.ID
 	r.Processes = c.Sessions
-	times := c.recordedTimes(was, l)
+	times := c.recordedTimeouts(was, l)
 	r.Timeout, r.SessionTTL = times.Timeout, times.SessionTTL
 	r.ShrunkAt = l.voterMissingSince(was)
 	r.Servers, r.Complete = l.servers(was)
@@ -150,7 +150,7 @@ func (c Cluster) NextBeat(was Record, l Leader) Record {
 		}
 		return r
 	}
-	r.Ceiling = max(r.Ceiling, l.ceiling(c.LastFence, l.Times(was).Timeout))
+	r.Ceiling = max(r.Ceiling, l.ceiling(c.LastFence, l.Timeouts(was).Timeout))
 	switch {
 	case c.Durable && l.IsLast:
 		r.State = Stopped
@@ -188,9 +188,9 @@ func (c Cluster) withJobs(r Record, jobs Jobs) Record {
 // After a takeover, the tokens are ahead of the clock. They then get less headroom, roughly the
 // duration of a takeover. Otherwise every crash in a crash loop would push them another witness
 // timeout, w, ahead.
-func (l Leader) ceiling(lastFence uint64, w time.Duration) uint64 {
+func (l HeartbeatInputs) ceiling(lastFence uint64, w time.Duration) uint64 {
 	clock := uint64(max(0, l.Clock.UnixMicro()))
-	return max(clock+micros(w), lastFence+micros(max(l.SessionTTL, BeatEvery(w))))
+	return max(clock+micros(w), lastFence+micros(max(l.SessionTTL, HeartbeatInterval(w))))
 }
 
 func micros(d time.Duration) uint64 { return uint64(max(0, d.Microseconds())) }
@@ -198,7 +198,7 @@ func micros(d time.Duration) uint64 { return uint64(max(0, d.Microseconds())) }
 // peers returns all servers, starting with the leader. It fills in missing details from was,
 // because gossip and the session table may have forgotten a server that is still in the Raft
 // configuration.
-func (l Leader) peers(was Record) (all []Peer) {
+func (l HeartbeatInputs) peers(was Record) (all []Peer) {
 	for _, p := range append([]Peer{{Server: l.Settings.Server, Votes: true, SharesLease: true}}, l.OtherServers...) {
 		earlier, wasNamed := was.server(p.ID)
 		p.Proof = cmp.Or(p.Proof, earlier.Proof)
@@ -213,7 +213,7 @@ func (l Leader) peers(was Record) (all []Peer) {
 // servers returns the server list for the heartbeat that replaces was. The list is complete unless
 // one of the servers runs an old release that, as the next leader, could add a server without
 // listing it first.
-func (l Leader) servers(was Record) (servers []Server, complete bool) {
+func (l HeartbeatInputs) servers(was Record) (servers []Server, complete bool) {
 	complete = true
 	for _, p := range l.peers(was) {
 		if !p.SharesLease {

@@ -27,12 +27,14 @@ func TestWhatALeaderMayWrite(t *testing.T) {
 	holders := granting(func(c *Cluster) { c.Ended, c.HoldsLocks = true, true })
 	mine := Record{State: InMemory, Cluster: own, Ceiling: 60}
 	theirs := Record{State: InMemory, Cluster: other, Ceiling: 60}
-	mayRecordEnd := func(r Record) bool { return Change{Ending, over, over.EndRecord(r, settings)}.IsLegal(Seen{Record: r}) }
+	mayRecordEnd := func(r Record) bool {
+		return Change{Ending, over, over.EndRecord(r, settings)}.IsLegal(ObservedRecord{Record: r})
+	}
 	for name, holds := range map[string]bool{
-		"it beats in its own record, and in a blank one":    c.Duty() == Beat && c.mayBeat(mine) && c.mayBeat(Record{}),
-		"not in another one":                                !c.mayBeat(theirs),
-		"not after the end":                                 !c.mayBeat(Record{Cluster: own, State: Ended}) && !over.mayBeat(mine) && over.Duty() == NoDuty,
-		"not before the commit":                             unflagged.Duty() == Add && Cluster{}.Duty() == NoDuty,
+		"it beats in its own record, and in a blank one":    c.NextAction() == Heartbeat && c.mayHeartbeat(mine) && c.mayHeartbeat(Record{}),
+		"not in another one":                                !c.mayHeartbeat(theirs),
+		"not after the end":                                 !c.mayHeartbeat(Record{Cluster: own, State: Ended}) && !over.mayHeartbeat(mine) && over.NextAction() == NoAction,
+		"not before the commit":                             unflagged.NextAction() == Add && Cluster{}.NextAction() == NoAction,
 		"a blank ceiling raises the fences":                 c.MustRaiseFences(Record{Ceiling: 60}) && !c.MustRaiseFences(mine),
 		"a memory cluster may end cleanly":                  c.MayEndCleanly() && over.hasEndedCleanly() && mayRecordEnd(mine),
 		"not a durable one":                                 !disk.MayEndCleanly(),
@@ -46,8 +48,8 @@ func TestWhatALeaderMayWrite(t *testing.T) {
 		"only a durable cluster removes the witness":        disk.MayRemove(true) && !disk.MayRemove(false) && !c.MayRemove(true),
 		"the provisional lease is short, whatever W is":     c.Provisional(time.Hour, sec).Length == 16*sec && c.Provisional(w, sec).Ceiling == 50+2_000_000,
 		"and never longer than a beat's":                    c.Provisional(5*sec, sec).Length == 4*sec,
-		"not in the blank record of another cluster":        !c.mayBeat(Record{Owner: other}) && c.mayBeat(c.Released(mine, settings)),
-		"not after the release is committed":                !unflagged.mayBeat(Record{Owner: own}),
+		"not in the blank record of another cluster":        !c.mayHeartbeat(Record{Owner: other}) && c.mayHeartbeat(c.Released(mine, settings)),
+		"not after the release is committed":                !unflagged.mayHeartbeat(Record{Owner: own}),
 		"a release waits for the clock":                     c.MayRelease(time.UnixMicro(50)) && !c.MayRelease(time.UnixMicro(49)) && !grace.MayRelease(start),
 		"a released record keeps the ceiling":               c.Released(mine, settings).Ceiling == 60 && c.Released(mine, settings).Vacant(),
 		"adding keeps that mark until the first beat":       c.Blank(c.Released(mine, settings), settings).State == Released,
@@ -72,20 +74,20 @@ func TestNextBeat(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		cluster      Cluster
-		leader       Leader
+		leader       HeartbeatInputs
 		was, ceiling uint64
 		ttl          time.Duration
 		durable      bool
 	}{
-		{"above the clock; the times stay", granting(nil), Leader{Clock: time.UnixMicro(70)}, 0, 70 + timeout, 10 * sec, false},
-		{"fences that are ahead get less room", granting(ahead), Leader{SessionTTL: 2 * sec}, 0, 9*timeout + room, 10 * sec, false},
-		{"the ceiling stays", granting(nil), Leader{}, 3 * timeout, 3 * timeout, 10 * sec, false},
-		{"a longer SessionTTL", granting(nil), Leader{SessionTTL: time.Minute}, 0, 50 + 60_000_000, time.Minute, false},
-		{"in the grace period", granting(grace), Leader{}, 9, 9, 10 * sec, false},
-		{"before the first grant", granting(grace), Leader{AboutToGrant: true}, 9, timeout, 10 * sec, true},
+		{"above the clock; the times stay", granting(nil), HeartbeatInputs{Clock: time.UnixMicro(70)}, 0, 70 + timeout, 10 * sec, false},
+		{"fences that are ahead get less room", granting(ahead), HeartbeatInputs{SessionTTL: 2 * sec}, 0, 9*timeout + room, 10 * sec, false},
+		{"the ceiling stays", granting(nil), HeartbeatInputs{}, 3 * timeout, 3 * timeout, 10 * sec, false},
+		{"a longer SessionTTL", granting(nil), HeartbeatInputs{SessionTTL: time.Minute}, 0, 50 + 60_000_000, time.Minute, false},
+		{"in the grace period", granting(grace), HeartbeatInputs{}, 9, 9, 10 * sec, false},
+		{"before the first grant", granting(grace), HeartbeatInputs{AboutToGrant: true}, 9, timeout, 10 * sec, true},
 	} {
 		c.leader.Settings = settings
-		r := c.cluster.NextBeat(Record{Cluster: own, Ceiling: c.was, Timeout: w, SessionTTL: 10 * sec, Challenged: true}, c.leader)
+		r := c.cluster.NextHeartbeat(Record{Cluster: own, Ceiling: c.was, Timeout: w, SessionTTL: 10 * sec, Challenged: true}, c.leader)
 		got := []any{r.Cluster, r.Timeout, r.Ceiling, r.SessionTTL, r.IsDurable(), r.Challenged}
 		want := []any{own, w, c.ceiling, c.ttl, c.durable, false}
 		if !slices.Equal(got, want) {
@@ -116,7 +118,7 @@ func TestABeatNamesTheServers(t *testing.T) {
 		{"a durable cluster", true, nil, Peer{Server: server(2), SharesLease: true}, server(2), false},
 	} {
 		cluster := granting(func(cluster *Cluster) { cluster.Durable = c.durable })
-		r := cluster.NextBeat(Record{Cluster: own, Servers: c.was}, Leader{Settings: settings, OtherServers: []Peer{c.peer}})
+		r := cluster.NextHeartbeat(Record{Cluster: own, Servers: c.was}, HeartbeatInputs{Settings: settings, OtherServers: []Peer{c.peer}})
 		if !slices.Equal(r.Servers, []Server{settings.Server, c.want}) || r.Complete != c.complete {
 			t.Errorf("%s: got %+v", c.name, r)
 		}
@@ -130,7 +132,7 @@ func TestAdding(t *testing.T) {
 		name    string
 		facts   Facts
 		inGrace bool
-		want    Adding
+		want    AddStep
 	}{
 		{"no record", voter(noRecord), false, WriteBlank},
 		{"a blank record", voter(blank), false, WriteBlank},
@@ -147,7 +149,7 @@ func TestAdding(t *testing.T) {
 		{"it has granted nothing", voter(namesOther, after(expired)), true, JoinOtherCluster},
 	} {
 		cluster := Cluster{ID: own, Open: true, InGracePeriod: c.inGrace}
-		if got := cluster.Adding(c.facts.Seen); got != c.want {
+		if got := cluster.AddStep(c.facts.Seen); got != c.want {
 			t.Errorf("%s: got %d, want %d", c.name, got, c.want)
 		}
 	}
@@ -165,7 +167,7 @@ func TestTheStateOfABeat(t *testing.T) {
 		"locks on disks outlast a grace period": {Cluster{InGracePeriod: true}, false, Durable, Durable},
 	} {
 		c.cluster.ID = own
-		if got := c.cluster.NextBeat(recordOf(own, c.was), Leader{Settings: settings, IsLast: c.isLast}).State; got != c.want {
+		if got := c.cluster.NextHeartbeat(recordOf(own, c.was), HeartbeatInputs{Settings: settings, IsLast: c.isLast}).State; got != c.want {
 			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
 	}

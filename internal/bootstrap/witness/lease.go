@@ -26,7 +26,7 @@ type Lease struct {
 // Invariant: the lease expires before any candidate finishes waiting. A candidate waits r.Timeout
 // from reading r, which can only happen after the swap started, and the lease is 20% shorter than
 // that to allow for clock drift.
-func (r Record) Lease(t Times) Lease {
+func (r Record) Lease(t Timeouts) Lease {
 	return Lease{Cluster: r.Cluster, Length: leaseLength(t.Timeout), Ceiling: r.Ceiling, SessionTTL: t.SessionTTL}
 }
 

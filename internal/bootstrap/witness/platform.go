@@ -53,36 +53,36 @@ func (r Record) Lacks(s Server) bool {
 // TerminationReports holds the servers that the platform reported as terminated. The reports are
 // only valid while the record still shows the heartbeat in Beat.
 type TerminationReports struct {
-	Beat  Record
-	Ended []wire.UUID
+	Beat       Record
+	Terminated []wire.UUID
 }
 
 // With returns t plus a termination report for one of r's servers. It drops any reports that were
 // collected for a different heartbeat.
 func (t TerminationReports) With(r Record, server wire.UUID) TerminationReports {
-	if !t.Beat.SameBeat(r) {
+	if !t.Beat.SameHeartbeat(r) {
 		t = TerminationReports{Beat: r}
 	}
-	t.Ended = append(slices.Clip(t.Ended), server)
+	t.Terminated = append(slices.Clip(t.Terminated), server)
 	return t
 }
 
 // terminationsCountAt returns the time at which the leader will have missed two heartbeats. Periods
 // in which this process's calls failed don't count, because the leader's may have failed too.
 func (f Facts) terminationsCountAt() time.Time {
-	return later(f.silentSince(), f.Seen.WorksSince).Add(2 * BeatEvery(f.Timeout()))
+	return later(f.waitingSince(), f.Seen.WorksSince).Add(2 * HeartbeatInterval(f.Timeout()))
 }
 
 // hasMissedTwoHeartbeats reports whether the process is leaderless, and a read at or after
 // terminationsCountAt found a Complete record unchanged.
-func (f Facts) hasMissedTwoBeats() bool {
+func (f Facts) hasMissedTwoHeartbeats() bool {
 	return f.isLeaderless() && f.Seen.namesAllServers() && !f.Seen.At.Before(f.terminationsCountAt())
 }
 
-func (f Facts) terminationsCount() bool { return f.Settings.HasPlatform && f.hasMissedTwoBeats() }
+func (f Facts) terminationsCount() bool { return f.Settings.HasPlatform && f.hasMissedTwoHeartbeats() }
 
 func (f Facts) isReportedTerminated(s Server) bool {
-	return f.terminationsCount() && f.Terminations.Beat.SameBeat(f.Seen.Record) && slices.Contains(f.Terminations.Ended, s.ID)
+	return f.terminationsCount() && f.Terminations.Beat.SameHeartbeat(f.Seen.Record) && slices.Contains(f.Terminations.Terminated, s.ID)
 }
 
 // ServersToCheck returns the servers that the process should query the platform about now.

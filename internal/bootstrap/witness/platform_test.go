@@ -57,7 +57,7 @@ func TestWhenTerminationReportsAllowATakeover(t *testing.T) {
 		"and then only one termination report": {[]change{all, nextBeat, declaredGone(1)}, none, false},
 	} {
 		f := voter(append([]change{onPlatform, newcomer}, c.changes...)...)
-		if got := f.MustInquire() && f.MayTakeOver([]rules.Statement{{Server: c.answer}}); got != c.want {
+		if got := f.MustProbe() && f.MayTakeOver([]rules.TakeoverStatus{{Server: c.answer}}); got != c.want {
 			t.Errorf("%s: it takes over: %t", name, got)
 		}
 	}

@@ -40,7 +40,7 @@ type Record struct {
 	// Transition.KeepsHeartbeat is true. Nonce is random. It is needed because two swaps can have the
 	// same Beat if a witness failover loses an unacknowledged write.
 	Beat  uint64
-	Stamp uint32
+	Nonce uint32
 
 	// Timeout is the witness timeout, an upper bound on every leader's lease. SessionTTL is an upper
 	// bound on how long a session keeps its locks after a renewal.
@@ -98,7 +98,7 @@ type stored struct {
 	Servers    []storedServer `json:"servers"`
 
 	Owner      string `json:"owner,omitzero"`
-	Stamp      uint32 `json:"stamp,omitzero"`
+	Nonce      uint32 `json:"stamp,omitzero"`
 	Stopped    bool   `json:"stopped,omitzero"`
 	Released   bool   `json:"released,omitzero"`
 	Challenged bool   `json:"challenged,omitzero"`
@@ -140,8 +140,8 @@ func (r Record) OwningCluster() wire.UUID { return cmp.Or(r.Cluster, r.Owner) }
 
 // SameHeartbeat reports whether r and o come from the same heartbeat, and so differ at most in
 // their challenge flag and tombstones.
-func (r Record) SameBeat(o Record) bool {
-	return r.Cluster == o.Cluster && r.Beat == o.Beat && r.Stamp == o.Stamp
+func (r Record) SameHeartbeat(o Record) bool {
+	return r.Cluster == o.Cluster && r.Beat == o.Beat && r.Nonce == o.Nonce
 }
 
 // server returns the server with the given ID, if r lists it.
@@ -162,7 +162,7 @@ func (r Record) Encode() ([]byte, error) {
 		return nil, fmt.Errorf("the fencing token ceiling would be %d, above the limit of %d: check the clock", r.Ceiling, uint64(maxCeiling))
 	}
 	s := stored{
-		Format: Format, Cluster: idText(r.Cluster), Owner: idText(r.Owner), Beat: r.Beat, Stamp: r.Stamp, Ceiling: r.Ceiling,
+		Format: Format, Cluster: idText(r.Cluster), Owner: idText(r.Owner), Beat: r.Beat, Nonce: r.Nonce, Ceiling: r.Ceiling,
 		Timeout: r.Timeout.String(), SessionTTL: r.SessionTTL.String(),
 		Durable: r.IsDurable(), Stopped: r.State == Stopped, Ended: r.State == Ended, Released: r.State == Released, Challenged: r.Challenged,
 		Takeovers: r.Takeovers, Processes: r.Processes,
@@ -264,7 +264,7 @@ func decode(data []byte) (r Record, err error) {
 		return r, fmt.Errorf("its ceiling is above %d", uint64(maxCeiling))
 	}
 	r = Record{
-		Beat: s.Beat, Stamp: s.Stamp, Ceiling: s.Ceiling, Takeovers: s.Takeovers, Processes: max(0, s.Processes),
+		Beat: s.Beat, Nonce: s.Nonce, Ceiling: s.Ceiling, Takeovers: s.Takeovers, Processes: max(0, s.Processes),
 		Challenged: s.Challenged,
 		Complete:   s.Complete && len(s.Servers) > 0 && len(s.Servers) <= MaxServers,
 		Jobs:       s.Jobs, UnsavedJobs: s.UnsavedJobs, RecentJobs: s.RecentJobs, OmittedJobs: max(0, s.OmittedJobs),

@@ -43,7 +43,7 @@ func TestLaterFieldsOfTheRecordStay(t *testing.T) {
 	unmarked := example()
 	unmarked.Cluster = none
 	unmarked.Owner = other
-	unmarked.Stamp = 11
+	unmarked.Nonce = 11
 	unmarked.Servers = []Server{server(1)}
 	unmarked.State = Released
 	unmarked.Challenged = true
@@ -145,7 +145,7 @@ func FuzzRecord(f *testing.F) {
 		if data, err = r.Encode(); err != nil {
 			t.Fatal(err)
 		}
-		if again, err := Decode(data); err != nil || !again.SameBeat(r) || again.Ceiling != r.Ceiling || again.Timeout != r.Timeout {
+		if again, err := Decode(data); err != nil || !again.SameHeartbeat(r) || again.Ceiling != r.Ceiling || again.Timeout != r.Timeout {
 			t.Errorf("%+v becomes %+v, %v", r, again, err)
 		}
 	})

@@ -22,39 +22,39 @@ const (
 
 	// challengeHeartbeats is how many heartbeat intervals a leader gets to respond to a challenge.
 	// That is enough for a hung call, the backoff after it, a read and a swap.
-	noticeBeats = 4
+	challengeHeartbeats = 4
 
 	// MinRequestedInterval is the minimum interval between heartbeats that members request.
-	RequestedBeatPause = time.Second / 4
+	MinRequestedInterval = time.Second / 4
 )
 
 const (
 	// pollInterval is the delay between calls while a process waits for something to change. It
 	// doesn't scale with the witness timeout, because the change can happen at any time.
-	waitingPause = time.Second
+	pollInterval = time.Second
 	// proofInterval replaces pollInterval for the few processes that are collecting proofs of death,
 	// until that looks unlikely to succeed. Survivors take about a second to abandon their cluster.
-	proofPause = 250 * time.Millisecond
+	proofInterval = 250 * time.Millisecond
 	// jitterPerProcess spreads out the reads of leaderless processes. Together they make at most 50
 	// reads per second, until the jitter reaches its cap of half the witness timeout.
-	searchEach = 20 * time.Millisecond
+	jitterPerProcess = 20 * time.Millisecond
 	// maxLifetime is when a hung call is cancelled. It leaves a driver time to try several hosts.
 	maxLifetime = 30 * time.Second
 )
 
 // HeartbeatInterval returns the interval between heartbeats for the witness timeout w.
-func BeatEvery(w time.Duration) time.Duration { return min(w/beatPart, maxBeat) }
+func HeartbeatInterval(w time.Duration) time.Duration { return min(w/beatPart, maxBeat) }
 
 // WriterInterval returns the heartbeat interval of the leader that wrote r. Release v0.2.0,
 // recognizable by its missing nonce, doesn't cap the interval.
-func (r Record) WritersBeatEvery(w time.Duration) time.Duration {
-	if r.Stamp == 0 && !r.Vacant() {
+func (r Record) WriterInterval(w time.Duration) time.Duration {
+	if r.Nonce == 0 && !r.Vacant() {
 		return w / beatPart
 	}
-	return BeatEvery(w)
+	return HeartbeatInterval(w)
 }
 
-func retryPause(w time.Duration) time.Duration { return min(w/retryPart, waitingPause) }
+func retryBackoff(w time.Duration) time.Duration { return min(w/retryPart, pollInterval) }
 
 // Timeout returns the witness timeout in effect: the recorded cluster's, or this process's own if
 // the record is vacant.
@@ -99,7 +99,7 @@ func CallLimits(w, lastTook, leaseLeft time.Duration) Limits {
 		lifetime = min(w/5*3, maxLifetime)
 		patience = min(patience, max(leaseLeft/2, lastTook+lastTook/4))
 	}
-	wait := max(BeatEvery(w), min(w/4, waitingPause), patience)
+	wait := max(HeartbeatInterval(w), min(w/4, pollInterval), patience)
 	return Limits{Wait: min(wait, lifetime), Lifetime: lifetime}
 }
 
@@ -130,9 +130,9 @@ type Attempt struct {
 
 // pollDelay returns pollInterval plus a jitter that grows with the fleet size, because the whole
 // fleet may be polling.
-func (f Facts) waitingPause(last Attempt) time.Duration {
-	spread := min(time.Duration(max(f.FleetSize, f.Seen.Processes))*searchEach, f.Timeout()/2)
-	return waitingPause + time.Duration(last.Jitter*float64(spread))
+func (f Facts) pollDelay(last Attempt) time.Duration {
+	spread := min(time.Duration(max(f.FleetSize, f.Seen.Processes))*jitterPerProcess, f.Timeout()/2)
+	return pollInterval + time.Duration(last.Jitter*float64(spread))
 }
 
 // NextRead returns when the process should next read the record. ok is false if no read is needed.
@@ -142,27 +142,27 @@ func (f Facts) NextRead(last Attempt) (next time.Time, ok bool) {
 	case f.Leads || !f.Watches():
 		return next, false
 	case last.Began.Before(f.LeaderSilent): // the wait for a takeover starts with this read
-		return f.LeaderSilent.Add(proofPause), true
+		return f.LeaderSilent.Add(proofInterval), true
 	case f.hasLeader() && f.Failing:
-		return last.Ended.Add(BeatEvery(w)), true
+		return last.Ended.Add(HeartbeatInterval(w)), true
 	// This read only serves to warn the operator about a voter that couldn't renew the lease if it
 	// were elected.
 	case f.hasLeader():
 		return last.Ended.Add(w), true
 	}
 	// Wait before the first read, because most elections finish within the delay.
-	due := []time.Time{later(f.LeaderLost, last.Ended).Add(f.waitingPause(last))}
+	due := []time.Time{later(f.LeaderLost, last.Ended).Add(f.pollDelay(last))}
 	if f.MayLead && last.Ended.Before(f.LeaderLost) { // its last read may predate its own listing
-		due = append(due, f.LeaderLost.Add(proofPause))
+		due = append(due, f.LeaderLost.Add(proofInterval))
 	}
 	if f.RollPassed && !last.RollPassed {
 		due = append(due, last.Ended)
 	}
 	hasJustGivenUp := last.Cluster != f.Cluster
-	if f.disprovesOne() && (hasJustGivenUp || f.Now.Sub(f.LeaderLost) < f.Settings.SessionTTL) {
-		due = append(due, last.Ended.Add(proofPause))
+	if f.provesOneGone() && (hasJustGivenUp || f.Now.Sub(f.LeaderLost) < f.Settings.SessionTTL) {
+		due = append(due, last.Ended.Add(proofInterval))
 	}
-	if at, veto := f.TakeoverAt(); veto == NoVeto {
+	if at, veto := f.TakeoverAt(); veto == NoBlocker {
 		steps := []time.Time{f.challengeTime(), at}
 		if f.Settings.HasPlatform && f.MayLead {
 			steps = append(steps, f.terminationsCountAt())
@@ -193,12 +193,12 @@ func (r Round) Next() AfterRound {
 	w := r.Timeout
 	switch {
 	case !r.Cluster.Witnessed || r.Cluster.ID.IsZero():
-		return AfterRound{Pause: min(BeatEvery(w), waitingPause)}
+		return AfterRound{Pause: min(HeartbeatInterval(w), pollInterval)}
 	case !r.Failed:
-		return AfterRound{Pause: BeatEvery(w) - r.Took}
+		return AfterRound{Pause: HeartbeatInterval(w) - r.Took}
 	}
 	return AfterRound{
-		Pause:   retryPause(w),
+		Pause:   retryBackoff(w),
 		Stalled: r.WitnessFails && r.LeaseLeft == 0,
 		// A handover disrupts the cluster, so wait until half of the lease is used up.
 		HandOver: r.WitnessFails && r.LeaseLeft < w*2/5,

@@ -16,21 +16,21 @@ func TestNextRead(t *testing.T) {
 	}{
 		{"a follower", voter(led), read, 3*sec + settings.Timeout},
 		{"after a failure", voter(led, failing), read, 3*sec + settings.Timeout/8},
-		{"its Raft hears no leader", voter(led, func(f *Facts) { f.LeaderSilent = start.Add(4 * sec) }), read, 4*sec + proofPause},
+		{"its Raft hears no leader", voter(led, func(f *Facts) { f.LeaderSilent = start.Add(4 * sec) }), read, 4*sec + proofInterval},
 		{"it has read since", voter(led, func(f *Facts) { f.LeaderSilent = start }), read, 3*sec + settings.Timeout},
 		{"the leader", voter(leads), read, 0},
 		{"a client", voter(client, led), read, 0},
 		{"without a leader", voter(noVote), read, 4 * sec},
 		{"in a fleet", voter(noVote, func(f *Facts) { f.FleetSize = 100 }), read, 6 * sec},
 		{"in a huge fleet", voter(noVote, func(f *Facts) { f.Seen.Processes = 10000 }), read, 4*sec + w/2},
-		{"a server that has just lost its leader", voter(func(f *Facts) { f.LeaderLost = start.Add(4 * sec) }), read, 4*sec + proofPause},
-		{"it collects a proof of death", voter(restartedInPlace, after(sec)), read, 3*sec + proofPause},
+		{"a server that has just lost its leader", voter(func(f *Facts) { f.LeaderLost = start.Add(4 * sec) }), read, 4*sec + proofInterval},
+		{"it collects a proof of death", voter(restartedInPlace, after(sec)), read, 3*sec + proofInterval},
 		{"and that fails", voter(restartedInPlace, noVote), read, 4 * sec},
 		{"after one SessionTTL", voter(restartedInPlace, after(settings.SessionTTL)), read, 4 * sec},
 		{"it has no part of a proof", voter(after(sec)), read, 4 * sec},
 		{"a client that has just lost its leader", voter(client, func(f *Facts) { f.LeaderLost = start.Add(4 * sec) }), read, 5 * sec},
 		{"a failure without a leader", voter(noVote, failing), read, 4 * sec},
-		{"it has given up its cluster since", voter(restartedInPlace, free), read, 3*sec + proofPause},
+		{"it has given up its cluster since", voter(restartedInPlace, free), read, 3*sec + proofInterval},
 		{"its roll call has passed since", voter(ended, free, peers, func(f *Facts) { f.RollPassed = true }), read, 3 * sec},
 		{"a survivor, when termination reports count", voter(onPlatform), justBefore(twoBeats), twoBeats},
 		{"a whole fleet must not read then", voter(onPlatform, client), justBefore(twoBeats), twoBeats - 1 + sec},
@@ -82,7 +82,7 @@ func TestFollowing(t *testing.T) {
 		{"without a leader", voter(), asked, true, 0},
 		{"the leader", voter(led, leads), asked, false, 0},
 	} {
-		next, ok := c.facts.NextAsk(c.last)
+		next, ok := c.facts.NextLeaseRequest(c.last)
 		isOnTime := ok == (c.after > 0) && (!ok || next.Sub(start) == c.after)
 		if !isOnTime || c.facts.Unverified() != c.unverified {
 			t.Errorf("%s: asks %t, after %v, and is unverified %t", c.name, ok, next.Sub(start), c.facts.Unverified())

@@ -57,7 +57,7 @@ const (
 
 // KeepsHeartbeat reports whether t changes at most the challenge flag or the tombstones. Such a
 // write confers no lease, and doesn't restart any candidate's wait.
-func (t Transition) KeepsBeat() bool {
+func (t Transition) KeepsHeartbeat() bool {
 	return t == Challenging || t == MarkingAsLeft || t == TestingAccess
 }
 
@@ -70,7 +70,7 @@ type Change struct {
 
 // IsLegal reports whether c may replace was. It only checks the state transition. The other files
 // in this package decide when a change is due.
-func (c Change) IsLegal(was Seen) bool {
+func (c Change) IsLegal(was ObservedRecord) bool {
 	from, to := was.State, c.Record.State
 	isMark := was.Version != "" && to == from // must not recreate a deleted record
 	switch c.Transition {
@@ -78,9 +78,9 @@ func (c Change) IsLegal(was Seen) bool {
 		staysReleased := from == Released && to == Released
 		return staysReleased || from.IsOneOf(Blank, InMemory, Ended) && to == Blank
 	case Beating:
-		return c.By.mayBeat(was.Record) && to.IsOneOf(InMemory, Durable, Stopped)
+		return c.By.mayHeartbeat(was.Record) && to.IsOneOf(InMemory, Durable, Stopped)
 	case Releasing:
-		return c.By.mayBeat(was.Record) && to == Released
+		return c.By.mayHeartbeat(was.Record) && to == Released
 	case Ending: // one cluster's shutdown implies nothing about another's locks
 		isOwnEnd := c.By.hasEndedCleanly() && was.Cluster == c.By.ID
 		return isOwnEnd && from == InMemory && to == Ended

@@ -69,7 +69,7 @@ func TestOnlyTheseChangesAreLegal(t *testing.T) {
 	} {
 		for _, from := range allStates {
 			for _, to := range allStates {
-				was := Seen{Record: recordOf(c.user, from), Version: c.version}
+				was := ObservedRecord{Record: recordOf(c.user, from), Version: c.version}
 				if got := (Change{c.transition, c.by, recordOf(own, to)}).IsLegal(was); got != slices.Contains(c.want, move{from, to}) {
 					t.Errorf("%s, from state %d to %d: legal is %t", c.name, from, to, got)
 				}
@@ -81,7 +81,7 @@ func TestOnlyTheseChangesAreLegal(t *testing.T) {
 func TestOnlyMarksAndTriesKeepTheBeat(t *testing.T) {
 	for transition := Reserving; transition <= TestingAccess; transition++ {
 		want := slices.Contains([]Transition{Challenging, MarkingAsLeft, TestingAccess}, transition)
-		if got := transition.KeepsBeat(); got != want {
+		if got := transition.KeepsHeartbeat(); got != want {
 			t.Errorf("transition %d: got %t", transition, got)
 		}
 	}

@@ -67,12 +67,12 @@ func (f Facts) Status(failure string, leaseLeft time.Duration) Status {
 // expectedTakeover returns when this process or another is expected to take over, or zero if none
 // is.
 func (f Facts) expectedTakeover() time.Time {
-	switch wait := f.Wait(); {
+	switch wait := f.WaitReason(); {
 	case wait == ForOwnTakeover:
 		at, _ := f.TakeoverAt()
 		return at
 	case wait == ForOtherTakeover && !f.recordNeedsReform(): // others saw the same heartbeats
-		return f.leaseEnd()
+		return f.leaseExpiry()
 	}
 	return time.Time{}
 }
@@ -84,5 +84,5 @@ func (f Facts) sharesRecord() bool {
 		goesOnWithout := f.HasGranted && !f.Witnessed
 		return goesOnWithout && !f.Seen.HasEnded() && Cluster{ID: f.Cluster}.Clashes(f.Seen)
 	}
-	return f.SeesForeignCluster() && f.Wait() == ForContact
+	return f.SeesForeignCluster() && f.WaitReason() == ForContact
 }

@@ -37,11 +37,11 @@ import (
 // witness may do so if the other one has shut down or expired. See adding.go.
 
 // TakeoverBlocker is a reason why a process must not take over, no matter how long it waits.
-type Veto uint8
+type TakeoverBlocker uint8
 
 // The blockers, in the order in which they are checked.
 const (
-	NoVeto Veto = iota
+	NoBlocker TakeoverBlocker = iota
 	// MayNotVote means that the process has NoVote set, so it can't bootstrap a cluster.
 	MayNotVote
 	// Leaving means that the process is shutting down, and would leave the new cluster immediately.
@@ -63,7 +63,7 @@ const (
 	NeedsReform
 )
 
-func (f Facts) veto() Veto {
+func (f Facts) blocker() TakeoverBlocker {
 	isMember := !f.Cluster.IsZero()
 	hasJoined := f.Open || f.MayLead
 	switch {
@@ -76,15 +76,15 @@ func (f Facts) veto() Veto {
 	case !f.Seen.IsRead():
 		return NotObserved
 	case f.Seen.HasEnded() && f.namesOwnCluster():
-		return NoVeto
-	case f.Seen.Vacant() && isMember, !f.Seen.namesCluster() && !f.Settings.Alone:
+		return NoBlocker
+	case f.Seen.Vacant() && isMember, !f.Seen.namesCluster() && !f.Settings.NoSeeds:
 		return RollCallDecides
 	case hasJoined && !f.namesOwnCluster():
 		return NamesOtherCluster
 	case f.recordNeedsReform():
 		return NeedsReform
 	}
-	return NoVeto
+	return NoBlocker
 }
 
 // recordNeedsReform reports whether a takeover needs an operator's confirmation, because the record
@@ -107,18 +107,18 @@ func (f Facts) recordNeedsReform() bool {
 // Invariant: the wait uses the record's Timeout rather than our own, and starts no earlier than our
 // first read of the current heartbeat. Every lease started before that read and lasts at most 0.8
 // of that Timeout, so it expires first. See tests/model/lease.pml.
-func (f Facts) leaseEnd() time.Time {
+func (f Facts) leaseExpiry() time.Time {
 	s := f.Seen
 	if s.NeverExisted() || s.HasEnded() {
 		return s.UnchangedSince
 	}
-	return f.silentSince().Add(s.Timeout)
+	return f.waitingSince().Add(s.Timeout)
 }
 
 // waitingSince returns when the process started waiting for the next heartbeat. This is never
 // earlier than when it lost its leader, because a process that reads a copy of the record has been
 // seeing an unchanged heartbeat all along.
-func (f Facts) silentSince() time.Time {
+func (f Facts) waitingSince() time.Time {
 	return later(f.Seen.UnchangedSince, cmp.Or(f.LeaderSilent, f.LeaderLost))
 }
 
@@ -126,51 +126,53 @@ func (f Facts) silentSince() time.Time {
 // clean shutdown. Such addresses wouldn't block a takeover after a crash either. No lease is
 // outstanding, so there is no need to sit out a long witness timeout, and the delay is capped at
 // one SessionTTL.
-func (f Facts) rollCallEnd() time.Time {
-	return f.silentSince().Add(min(f.Settings.Timeout, f.Settings.SessionTTL))
+func (f Facts) rollCallDeadline() time.Time {
+	return f.waitingSince().Add(min(f.Settings.Timeout, f.Settings.SessionTTL))
 }
 
 // needsChallenge reports whether the recorded cluster may have a healthy leader that is just
 // waiting for the witness to recover.
 func (f Facts) needsChallenge() bool { return !f.Seen.Vacant() && f.Seen.Version != "" }
 
-func (f Facts) notice() time.Duration { return noticeBeats * BeatEvery(f.Timeout()) }
+func (f Facts) challengeWindow() time.Duration {
+	return challengeHeartbeats * HeartbeatInterval(f.Timeout())
+}
 
 // challengeTime returns when to write the challenge, so that the leader's time to respond runs out
 // just as the takeover becomes due.
 func (f Facts) challengeTime() time.Time {
-	return f.leaseEnd().Add(f.foreignRecordDelay() - f.notice())
+	return f.leaseExpiry().Add(f.foreignRecordDelay() - f.challengeWindow())
 }
 
 // TakeoverAt returns when the process may take over if the record doesn't change, or else what
 // blocks it. A proof of death can bring the takeover forward, and a late challenge delays it.
-func (f Facts) TakeoverAt() (time.Time, Veto) {
-	if veto := f.veto(); veto != NoVeto {
+func (f Facts) TakeoverAt() (time.Time, TakeoverBlocker) {
+	if veto := f.blocker(); veto != NoBlocker {
 		return time.Time{}, veto
 	}
-	at := f.leaseEnd().Add(f.foreignRecordDelay())
+	at := f.leaseExpiry().Add(f.foreignRecordDelay())
 	if f.NeedsRollCall() && !f.RollPassed {
-		at = later(at, f.rollCallEnd())
+		at = later(at, f.rollCallDeadline())
 	}
 	if s := f.Seen; f.needsChallenge() && s.Challenged {
 		// If one of our calls failed, restart the leader's time to respond, because its calls may have
 		// failed too.
-		at = later(at, later(s.ChallengedSince, s.WorksSince).Add(f.notice()))
+		at = later(at, later(s.ChallengedSince, s.WorksSince).Add(f.challengeWindow()))
 	}
-	return at, NoVeto
+	return at, NoBlocker
 }
 
 // isOverdue reports whether TakeoverAt has passed and any required challenge has been written.
 func (f Facts) isOverdue() bool {
 	at, veto := f.TakeoverAt()
 	isChallenged := f.Seen.Challenged || !f.needsChallenge()
-	return veto == NoVeto && isChallenged && !at.After(f.Now)
+	return veto == NoBlocker && isChallenged && !at.After(f.Now)
 }
 
 // MustChallenge reports whether the process should rewrite the record with Challenged set. The
 // caller must have just read the record.
 func (f Facts) MustChallenge() bool {
-	isCandidate := f.veto() == NoVeto && f.State() != Claiming
+	isCandidate := f.blocker() == NoBlocker && f.State() != Claiming
 	isDue := f.needsChallenge() && !f.Seen.Challenged && !f.challengeTime().After(f.Now)
 	return isCandidate && isDue
 }
@@ -185,14 +187,14 @@ func (r Record) Challenge() Change {
 type Claim struct {
 	Cluster      wire.UUID // zero before the first attempt
 	Server       wire.UUID // the server ID under which the process will bootstrap it
-	Over         string    // the record version that the swap replaces
+	BaseVersion  string    // the record version that the swap replaces
 	Clean        bool      // that version guarantees that no lock is held
 	Bootstrapped bool
 }
 
 // NewClaim returns an attempt to replace s with cluster. Both IDs must be new.
-func NewClaim(cluster, server wire.UUID, s Seen) Claim {
-	return Claim{Cluster: cluster, Server: server, Over: s.Version, Clean: s.HasEnded() || s.NeverExisted()}
+func NewClaim(cluster, server wire.UUID, s ObservedRecord) Claim {
+	return Claim{Cluster: cluster, Server: server, BaseVersion: s.Version, Clean: s.HasEnded() || s.NeverExisted()}
 }
 
 func (c Claim) isOpen() bool { return !c.Cluster.IsZero() && !c.Bootstrapped }
@@ -203,7 +205,7 @@ func (c Claim) isOpen() bool { return !c.Cluster.IsZero() && !c.Bootstrapped }
 // the ID, because an earlier swap may still be applied. A different version needs a new ID, because
 // it may need a different grace period: a claim over a clean shutdown must not be mistaken for one
 // over a cluster that has granted locks since.
-func (c Claim) Fits(s Seen) bool { return c.isOpen() && c.Over == s.Version }
+func (c Claim) ReusableFor(s ObservedRecord) bool { return c.isOpen() && c.BaseVersion == s.Version }
 
 // Record returns the record that c writes over was. Unless the founder has a DataDir, the record is
 // Complete, so the next takeover can use a fast path even if the founder dies right away.

@@ -11,50 +11,50 @@ func TestTakeoverAt(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		facts Facts
-		veto  Veto
+		veto  TakeoverBlocker
 		after time.Duration
 	}{
-		{"the record's W counts", voter(), NoVeto, w},
-		{"from the loss of the leader too", voter(func(f *Facts) { f.LeaderLost = start.Add(sec) }), NoVeto, w + sec},
-		{"Raft notices that first", voter(func(f *Facts) { f.LeaderSilent, f.LeaderLost = start.Add(sec), start.Add(5*sec) }), NoVeto, w + sec},
-		{"a late challenge", voter(func(f *Facts) { f.Seen.ChallengedSince = start.Add(w) }), NoVeto, w + notice},
-		{"after a failed call, not another W", voter(func(f *Facts) { f.Seen.WorksSince = start.Add(w) }), NoVeto, w + notice},
-		{"a non-member", voter(free, seesForeign), NoVeto, w + settings.SessionTTL},
-		{"a non-member after a clean end", voter(free, seesForeign, ended), NoVeto, settings.SessionTTL},
+		{"the record's W counts", voter(), NoBlocker, w},
+		{"from the loss of the leader too", voter(func(f *Facts) { f.LeaderLost = start.Add(sec) }), NoBlocker, w + sec},
+		{"Raft notices that first", voter(func(f *Facts) { f.LeaderSilent, f.LeaderLost = start.Add(sec), start.Add(5*sec) }), NoBlocker, w + sec},
+		{"a late challenge", voter(func(f *Facts) { f.Seen.ChallengedSince = start.Add(w) }), NoBlocker, w + notice},
+		{"after a failed call, not another W", voter(func(f *Facts) { f.Seen.WorksSince = start.Add(w) }), NoBlocker, w + notice},
+		{"a non-member", voter(free, seesForeign), NoBlocker, w + settings.SessionTTL},
+		{"a non-member after a clean end", voter(free, seesForeign, ended), NoBlocker, settings.SessionTTL},
 		{"NoVote", voter(noVote), MayNotVote, 0},
 		{"leaving", voter(func(f *Facts) { f.Leaving = true }), Leaving, 0},
 		{"a link to a leader", voter(led), HasLeader, 0},
 		{"the leader", voter(leads), HasLeader, 0},
 		{"before the first read", voter(unread), NotObserved, 0},
 		{"a member of another cluster", voter(namesOther), NamesOtherCluster, 0},
-		{"no record", voter(noRecord, free), NoVeto, 0},
+		{"no record", voter(noRecord, free), NoBlocker, 0},
 		{"no record, with Peers", voter(noRecord, free, peers), RollCallDecides, 0},
 		{"no record, in a cluster", voter(noRecord), RollCallDecides, 0},
-		{"a blank record", voter(blank, free), NoVeto, w},
+		{"a blank record", voter(blank, free), NoBlocker, w},
 		{"a released record", voter(released, free), NeedsReform, 0},
 		{"a released record, with Peers", voter(released, free, peers), RollCallDecides, 0},
-		{"a released record, after Reform", voter(released, free, reformed), NoVeto, w},
-		{"a deleted record", voter(func(f *Facts) { f.Seen.Version = "" }), NoVeto, w},
-		{"the own clean end", voter(ended, peers), NoVeto, 0},
-		{"a clean end", voter(ended, free), NoVeto, 0},
-		{"a clean end, with Peers", voter(ended, free, peers, func(f *Facts) { f.RollPassed = true }), NoVeto, 0},
-		{"if addresses stay silent", voter(ended, free, peers), NoVeto, settings.SessionTTL},
-		{"at most W, as after a crash", voter(ended, free, peers, func(f *Facts) { f.Settings.SessionTTL = w }), NoVeto, settings.Timeout},
+		{"a released record, after Reform", voter(released, free, reformed), NoBlocker, w},
+		{"a deleted record", voter(func(f *Facts) { f.Seen.Version = "" }), NoBlocker, w},
+		{"the own clean end", voter(ended, peers), NoBlocker, 0},
+		{"a clean end", voter(ended, free), NoBlocker, 0},
+		{"a clean end, with Peers", voter(ended, free, peers, func(f *Facts) { f.RollPassed = true }), NoBlocker, 0},
+		{"if addresses stay silent", voter(ended, free, peers), NoBlocker, settings.SessionTTL},
+		{"at most W, as after a crash", voter(ended, free, peers, func(f *Facts) { f.Settings.SessionTTL = w }), NoBlocker, settings.Timeout},
 		{"a deleted clean end", voter(ended, free, peers, deleted), RollCallDecides, 0},
 		{"a client of another cluster", voter(namesOther, client), NamesOtherCluster, 0},
-		{"it is only joining that one", voter(namesOther, client, func(f *Facts) { f.Open = false }), NoVeto, w},
+		{"it is only joining that one", voter(namesOther, client, func(f *Facts) { f.Open = false }), NoBlocker, w},
 		{"the clean end of another cluster", voter(ended, namesOther), RollCallDecides, 0},
 		{"a durable record", voter(durable, free), NeedsReform, 0},
-		{"Reform waits too", voter(durable, free, reformed), NoVeto, w},
+		{"Reform waits too", voter(durable, free, reformed), NoBlocker, w},
 		{"Reform frees no open member", voter(durable, reformed), NeedsReform, 0},
-		{"DataDir is removed", voter(stopped, free), NoVeto, w},
+		{"DataDir is removed", voter(stopped, free), NoBlocker, w},
 		{"DataDir is only empty", voter(stopped, free, onDisk), NeedsReform, 0},
 		{"a client of the stopped cluster", voter(stopped), NeedsReform, 0},
-		{"no record, read before the search began", voter(noRecord, free, func(f *Facts) { f.LeaderLost = start.Add(sec) }), NoVeto, 0},
-		{"a failed call before the challenge", voter(unchallenged, func(f *Facts) { f.Seen.WorksSince = start.Add(w) }), NoVeto, w},
+		{"no record, read before the search began", voter(noRecord, free, func(f *Facts) { f.LeaderLost = start.Add(sec) }), NoBlocker, 0},
+		{"a failed call before the challenge", voter(unchallenged, func(f *Facts) { f.Seen.WorksSince = start.Add(w) }), NoBlocker, w},
 	} {
 		at, veto := c.facts.TakeoverAt()
-		if veto != c.veto || veto == NoVeto && at.Sub(start) != c.after {
+		if veto != c.veto || veto == NoBlocker && at.Sub(start) != c.after {
 			t.Errorf("%s: veto %d, after %v; want %d, after %v", c.name, veto, at.Sub(start), c.veto, c.after)
 		}
 	}
@@ -71,7 +71,7 @@ const (
 
 func actOf(f Facts) act {
 	switch {
-	case f.MustInquire() && f.MayTakeOver(nil):
+	case f.MustProbe() && f.MayTakeOver(nil):
 		return takesOver
 	case f.MustChallenge():
 		return challenges
@@ -86,7 +86,7 @@ func TestStateAndSteps(t *testing.T) {
 		state State
 		act   act
 		step  Step
-		wait  Wait
+		wait  WaitReason
 	}{
 		{"a takeover is due", voter(), Holding, takesOver, FindServers, ForOwnTakeover},
 		{"not yet", voter(after(w - 1)), Holding, nothing, FindServers, ForOwnTakeover},
@@ -137,7 +137,7 @@ func TestStateAndSteps(t *testing.T) {
 		{"a non-member beside a running cluster", voter(free, fresh, seesForeign), Watching, nothing, FindServers, ForContact},
 	} {
 		f := c.facts
-		if got, want := []any{f.State(), actOf(f), f.AfterRead(), f.Wait()}, []any{c.state, c.act, c.step, c.wait}; !slices.Equal(got, want) {
+		if got, want := []any{f.State(), actOf(f), f.AfterRead(), f.WaitReason()}, []any{c.state, c.act, c.step, c.wait}; !slices.Equal(got, want) {
 			t.Errorf("%s: state, act, step and wait are %v, want %v", c.name, got, want)
 		}
 	}
@@ -182,9 +182,9 @@ func TestClaim(t *testing.T) {
 	r := c.Record(seen.Record, settings)
 	clean := NewClaim(other, next, voter(ended).Seen)
 	for name, holds := range map[string]bool{
-		"a retry keeps its ID":                            c.Fits(seen),
-		"another version needs a new ID":                  !c.Fits(changed),
-		"an ID founds one cluster":                        !done.Fits(seen),
+		"a retry keeps its ID":                            c.ReusableFor(seen),
+		"another version needs a new ID":                  !c.ReusableFor(changed),
+		"an ID founds one cluster":                        !done.ReusableFor(seen),
 		"a takeover is counted, and is not clean":         r.Cluster == other && r.Takeovers == 1 && !c.Clean,
 		"it names only the founder, with its next ID":     r.Complete && len(r.Servers) == 1 && r.Servers[0].ID == next,
 		"a founder with a log can return":                 !c.Record(seen.Record, voter(onDisk).Settings).Complete,

@@ -58,38 +58,38 @@ func (f Facts) AfterRead() Step {
 // neverReachedRecord reports whether the process is in an in-memory cluster that formed, but has
 // neither granted a lock nor been named in the record.
 func (f Facts) neverReachedRecord() bool {
-	inMemoryCluster := f.Open && !f.ExpectsLogs
+	inMemoryCluster := f.Open && !f.VotersAreDurable
 	return inMemoryCluster && !f.namesOwnCluster() && !f.HasGranted
 }
 
 // NeedsReform reports whether heartbeats have stopped, but the process can't take over until an
 // operator calls Reform.
 func (f Facts) NeedsReform() bool {
-	return f.recordNeedsReform() && (f.Seen.State == Released || f.Seen.UnchangedFor() >= f.notice())
+	return f.recordNeedsReform() && (f.Seen.State == Released || f.Seen.UnchangedFor() >= f.challengeWindow())
 }
 
 // WaitReason explains how the witness is involved in a process's wait for a leader.
-type Wait uint8
+type WaitReason uint8
 
 // The possible results of Facts.WaitReason.
 const (
-	NoWait           Wait = iota // the witness is not the cause
-	ForRepair                    // witness calls are failing
-	ForFirstRead                 // no call has returned yet
-	ForVoter                     // the record is vacant, and this process has NoVote
-	ForFounder                   // the record is vacant; some process will bootstrap
-	ForRollCall                  // see NeedsRollCall
-	ForReform                    // see NeedsReform
-	ForOwnTakeover               // heartbeats stopped, and this process will take over
-	ForOtherTakeover             // heartbeats stopped, but this process can't take over
-	ForOwner                     // the record is vacant, but a foreign cluster may return
-	ForContact                   // the recorded cluster may be up, but hasn't been reached
+	NoWait           WaitReason = iota // the witness is not the cause
+	ForRepair                          // witness calls are failing
+	ForFirstRead                       // no call has returned yet
+	ForVoter                           // the record is vacant, and this process has NoVote
+	ForFounder                         // the record is vacant; some process will bootstrap
+	ForRollCall                        // see NeedsRollCall
+	ForReform                          // see NeedsReform
+	ForOwnTakeover                     // heartbeats stopped, and this process will take over
+	ForOtherTakeover                   // heartbeats stopped, but this process can't take over
+	ForOwner                           // the record is vacant, but a foreign cluster may return
+	ForContact                         // the recorded cluster may be up, but hasn't been reached
 )
 
 // WaitReason returns what the process is waiting for.
-func (f Facts) Wait() Wait {
+func (f Facts) WaitReason() WaitReason {
 	s := f.Seen
-	beatsStopped := s.UnchangedFor() >= 2*BeatEvery(f.Timeout()) // two missed heartbeats
+	beatsStopped := s.UnchangedFor() >= 2*HeartbeatInterval(f.Timeout()) // two missed heartbeats
 	switch {
 	case !f.Decides() || f.hasLeader():
 		return NoWait
@@ -103,7 +103,7 @@ func (f Facts) Wait() Wait {
 		return ForReform
 	case s.Vacant() && f.Cluster.IsZero() && f.SeesForeignCluster():
 		return ForOwner
-	case f.NeedsRollCall() && f.veto() == NoVeto:
+	case f.NeedsRollCall() && f.blocker() == NoBlocker:
 		return ForRollCall
 	case s.Vacant() && f.Cluster.IsZero():
 		return ForFounder
@@ -111,7 +111,7 @@ func (f Facts) Wait() Wait {
 		return NoWait
 	case f.NeedsReform():
 		return ForReform
-	case beatsStopped && f.veto() == NoVeto:
+	case beatsStopped && f.blocker() == NoBlocker:
 		return ForOwnTakeover
 	case beatsStopped:
 		return ForOtherTakeover

@@ -20,14 +20,14 @@ import (
 
 // addIfReady runs one round for a leader whose cluster doesn't use the witness yet, and adds the
 // witness if it can.
-func (w *Witness) addIfReady(ctx context.Context, term *leader.Term, clashLog *base.Repeats) (added bool, err error) {
+func (w *Witness) addIfReady(ctx context.Context, term *leader.Term, clashLog *base.LogLimiter) (added bool, err error) {
 	if err := w.readAndReconcile(ctx); err != nil {
 		return false, err
 	}
 	c := clusterOf(term.View())
 	seen := w.LastSeen()
 	if c.Clashes(seen) && !seen.HasEnded() && !c.InGracePeriod {
-		if clashLog.Due(time.Now()) {
+		if clashLog.Allow(time.Now()) {
 			w.cfg.Logger.Warn("another cluster uses the record of the witness, so this one goes on without it; give each service its own Group, "+
 				"and do not delete the record, which the other cluster needs",
 				"reason", advice.RecordedCluster(seen.Record))
@@ -48,7 +48,7 @@ const warnOfUnusedAfter = 10 * time.Second
 // unusedLog rate-limits warnIfUnused.
 type unusedLog struct {
 	since   time.Time // zero while the witness is in use
-	repeats base.Repeats
+	repeats base.LogLimiter
 }
 
 // warnIfUnused logs a warning if this process's cluster has been running without the witness for
@@ -65,17 +65,17 @@ func (w *Witness) warnIfUnused() {
 	if f.Now.Sub(w.unused.since) < warnOfUnusedAfter {
 		return
 	}
-	if w.unused.repeats.Due(f.Now) {
+	if w.unused.repeats.Allow(f.Now) {
 		w.cfg.Logger.Warn("this cluster runs without its witness, so a lost majority may need an operator; set Witness or NoVote on every process")
 	}
 }
 
 // add commits the witness in a cluster that started without it. If it has to write the record, it
 // only replaces the version in seen.
-func (w *Witness) add(ctx context.Context, term *leader.Term, seen witness.Seen) error {
+func (w *Witness) add(ctx context.Context, term *leader.Term, seen witness.ObservedRecord) error {
 	c := clusterOf(term.View())
 	began := w.cfg.Clock.Now()
-	adding := c.Adding(seen)
+	adding := c.AddStep(seen)
 	switch adding {
 	case witness.AwaitOtherCluster:
 		return errOtherCluster
@@ -109,7 +109,7 @@ func SetWitness(ctx context.Context, term *leader.Term, on bool) error {
 
 // PrepareFirstGrant performs the action p before a new cluster's first grant. judged is the record
 // that the grace period and p were computed from.
-func (w *Witness) PrepareFirstGrant(ctx context.Context, term *leader.Term, p rules.Preparation, judged witness.Seen) error {
+func (w *Witness) PrepareFirstGrant(ctx context.Context, term *leader.Term, p rules.WitnessAction, judged witness.ObservedRecord) error {
 	if p == rules.NoPreparation {
 		return nil
 	}
@@ -136,7 +136,7 @@ func (w *Witness) PrepareFirstGrant(ctx context.Context, term *leader.Term, p ru
 // then moves the ceiling above the new tokens, so that the next takeover can do the same. See the
 // FENCES cases of tests/model/takeover.pml.
 func (w *Witness) coverFences(ctx context.Context, term *leader.Term) error {
-	if !w.beats.isAboutToGrant(term.Leadership()) {
+	if !w.heartbeats.isAboutToGrant(term.Leadership()) {
 		if err := term.RaiseFences(ctx, w.LastSeen().Ceiling); err != nil {
 			return err
 		}
@@ -145,9 +145,9 @@ func (w *Witness) coverFences(ctx context.Context, term *leader.Term) error {
 			return err
 		}
 		w.node.RestoreJobs(ctx, term, seen.Record)
-		w.beats.setAboutToGrant(term.Leadership())
+		w.heartbeats.setAboutToGrant(term.Leadership())
 	}
-	if err := w.beat(ctx, term); err != nil {
+	if err := w.heartbeat(ctx, term); err != nil {
 		return err
 	}
 	// Check again, because Leave may have cancelled the restore requests in the meantime.
@@ -176,7 +176,7 @@ func (w *Witness) Release(ctx context.Context, term *leader.Term) error {
 		return err
 	}
 	return w.withCallLock(ctx, func() error {
-		err := w.update(ctx, beatAttempts, func(was witness.Seen) (write, error) {
+		err := w.update(ctx, heartbeatAttempts, func(was witness.ObservedRecord) (write, error) {
 			c, err := confirmedCluster(ctx, term)
 			return writeOf(witness.Releasing, c, c.Released(was.Record, w.settings())), err
 		})

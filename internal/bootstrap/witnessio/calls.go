@@ -23,13 +23,13 @@ import (
 
 // callState is what the process has learned from its calls so far.
 type callState struct {
-	seen     witness.Seen
+	seen     witness.ObservedRecord
 	results  uint64 // the number of times seen was updated
 	upToDate bool   // seen is the current version, as far as this process knows
 	// The durations of the last successful load and swap. Swaps often take much longer.
 	loadTook, swapTook time.Duration
 	late               chan struct{} // closed by the next result; nil if no read is waiting
-	ownStamp           uint32        // the nonce of the last heartbeat that we tried to write
+	ownNonce           uint32        // the nonce of the last heartbeat that we tried to write
 
 	expired int // the number of calls that timed out since the witness last worked
 
@@ -41,7 +41,7 @@ type callState struct {
 	// cause is the last error that the store returned during the current failure. It is more
 	// informative than our own timeout, but may arrive much later.
 	cause   error
-	repeats base.Repeats
+	repeats base.LogLimiter
 	warned  bool // a failure was logged, but the recovery hasn't been yet
 }
 
@@ -135,11 +135,11 @@ func (w *Witness) readAndReconcile(ctx context.Context) error {
 // an earlier call that finishes late.
 func (w *Witness) read(ctx context.Context) error {
 	results := w.results()
-	if err := w.makeRoom(ctx); err != nil || w.results() != results {
+	if err := w.awaitCallSlot(ctx); err != nil || w.results() != results {
 		return err
 	}
 	c, nextResult := w.newCall(loadCall)
-	w.client.load(c, w.ending(c))
+	w.client.load(c, w.replyHandler(c))
 	return w.await(ctx, c, nextResult)
 }
 
@@ -156,7 +156,7 @@ func (w *Witness) isUpToDate() bool {
 }
 
 // invalidateSeen forces the next update to read the record first.
-func (w *Witness) distrustSeen() {
+func (w *Witness) invalidateSeen() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.calls.upToDate = false
@@ -173,7 +173,7 @@ func (w *Witness) await(ctx context.Context, c *call, enough <-chan struct{}) er
 	case <-enough:
 		return nil
 	case <-ctx.Done():
-		w.distrustSeen()
+		w.invalidateSeen()
 		return ctx.Err()
 	case <-timer.C:
 	}
@@ -202,12 +202,12 @@ func (w *Witness) forgetDurations(waited time.Duration) {
 }
 
 // replyHandler returns the callback that handles c's reply.
-func (w *Witness) ending(c *call) func(Reply) {
+func (w *Witness) replyHandler(c *call) func(Reply) {
 	return func(reply Reply) {
 		// Node.Go does nothing once the node is shutting down, but by then the caller's context is done,
 		// so nobody is left waiting.
 		w.node.Go(func() { // exits promptly
-			err := w.end(c, reply)
+			err := w.recordReply(c, reply)
 			c.cancel()
 			c.ended <- err
 		})
@@ -215,7 +215,7 @@ func (w *Witness) ending(c *call) func(Reply) {
 }
 
 // recordReply updates the call state with c's reply, and returns the call's result.
-func (w *Witness) end(c *call, reply Reply) error {
+func (w *Witness) recordReply(c *call, reply Reply) error {
 	isRefused := c.isSwap && reply.Version == ""
 	switch {
 	case w.ctx.Err() != nil, errors.Is(c.ctx.Err(), context.Canceled): // we cancelled the call
@@ -232,7 +232,7 @@ func (w *Witness) end(c *call, reply Reply) error {
 	} else {
 		w.storeSuccess(c, reply)
 	}
-	hadWarned := w.endFailure()
+	hadWarned := w.clearFailure()
 	if hadWarned {
 		w.cfg.Logger.Info("the witness works again")
 	}
@@ -279,12 +279,12 @@ func (w *Witness) storeSuccess(c *call, reply Reply) {
 	}
 	// A new heartbeat from another process shows that writes work again, so clear swapErr. Reading
 	// back our own isn't enough: the store may apply our writes without ever acknowledging them.
-	isOthersBeat := !reply.Record.SameBeat(s.seen.Record) && reply.Record.Stamp != s.ownStamp
+	isOthersBeat := !reply.Record.SameHeartbeat(s.seen.Record) && reply.Record.Nonce != s.ownNonce
 	if c.isSwap || isOthersBeat {
 		s.swapErr = nil
 	}
 	if c.results == s.results { // otherwise seen may be newer
-		s.seen = s.seen.Next(witness.Result{Record: reply.Record, Version: reply.Version, At: now, Before: c.before})
+		s.seen = s.seen.Observe(witness.Result{Record: reply.Record, Version: reply.Version, At: now, Before: c.before})
 		s.results++
 		s.upToDate = true
 		s.loadErr = nil
@@ -297,7 +297,7 @@ func (w *Witness) storeSuccess(c *call, reply Reply) {
 
 // clearFailure resets the failure state if the witness is working again. It reports whether a
 // warning was logged for that failure.
-func (w *Witness) endFailure() (hadWarned bool) {
+func (w *Witness) clearFailure() (hadWarned bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	s := &w.calls
@@ -368,7 +368,7 @@ func (w *Witness) storeFailure(c *call, err error, hasEnded bool) (warningDue bo
 	*field = cmp.Or(s.cause, err)
 	s.seen = s.seen.AfterFailure()
 	s.upToDate = s.upToDate && isOutdated
-	isRepeatDue := s.repeats.Due(time.Now())
+	isRepeatDue := s.repeats.Allow(time.Now())
 	warningDue = isRepeatDue || explainsWarning
 	s.warned = s.warned || warningDue
 	return warningDue

@@ -27,7 +27,7 @@ func TestOnlyTheBeatOfARunningClusterGivesALease(t *testing.T) {
 		wantLease bool
 	}{
 		{"a beat", beatIn(r), true},
-		{"a challenge", witness.Seen{Record: r}.Challenge(), false},
+		{"a challenge", witness.ObservedRecord{Record: r}.Challenge(), false},
 		{"the mark of a server that leaves", r.MarkAsLeft(r.Servers[0].ID), false},
 		{"the try of a voter", witness.Change{Transition: witness.TestingAccess, By: witness.Cluster{ID: r.Cluster}, Record: r}, false},
 		{"a clean end", witness.Change{Transition: witness.Ending, By: ended, Record: end}, false},
@@ -70,7 +70,7 @@ func TestReadingAnOwnUnacknowledgedBeatEndsNoFailure(t *testing.T) {
 		s.Heal()
 		r = s.get(t)
 		r.Beat++
-		r.Stamp++
+		r.Nonce++
 		s.put(t, r)
 		if err := w.ReadRecord(); err != nil {
 			t.Fatal(err)

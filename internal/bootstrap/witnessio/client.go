@@ -78,7 +78,7 @@ func (c *Client) swap(cl *call, version string, r witness.Record, done func(Repl
 		next, swapped, err := c.Store.Swap(base.WithRiskReport(ctx, func(text string) { risk = text }), c.Group, version, data)
 		isRefused := err == nil && !swapped
 		if !isRefused { // otherwise every new process would log the warning
-			c.noteRisk(risk)
+			c.recordRisk(risk)
 		}
 		switch {
 		case err != nil:

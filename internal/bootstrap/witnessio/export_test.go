@@ -24,7 +24,7 @@ func (w *Witness) ReadRecord() error {
 }
 
 func (w *Witness) WriteRecord(c witness.Change) error {
-	return w.update(w.ctx, 1, func(witness.Seen) (write, error) { return write{Change: c}, nil })
+	return w.update(w.ctx, 1, func(witness.ObservedRecord) (write, error) { return write{Change: c}, nil })
 }
 
 func (w *Witness) FollowOnce() error { return w.followOnce() }

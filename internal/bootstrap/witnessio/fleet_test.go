@@ -82,7 +82,7 @@ func (s *recordStore) startAlone(t *testing.T, dir string) (*nodetest.Node, *lea
 	t.Helper()
 	return nodetest.StartFleetWith(t, 1, func(_ int, c *node.Config) {
 		s.configure(c)
-		c.Alone = true
+		c.NoSeeds = true
 		c.Dir = dir
 		c.SessionTTL = recordedTTL
 	}).Leader(t)

@@ -29,12 +29,12 @@ var errNoLink = errors.New("this process has no link to a leader")
 // may hang.
 func (w *Witness) Follow() {
 	if w.IsConfigured() {
-		w.repeat(w.followOnce, witness.Facts.NextAsk, witness.Attempt{})
+		w.repeat(w.followOnce, witness.Facts.NextLeaseRequest, witness.Attempt{})
 	}
 }
 
 func (w *Witness) followOnce() error {
-	report, err := w.askLeader(atOnce)
+	report, err := w.requestLease(immediately)
 	if err != nil {
 		return err
 	}
@@ -48,19 +48,19 @@ func (w *Witness) followOnce() error {
 // verifyRecord reads the record until it sees a new heartbeat from the cluster that sent report. If
 // it misses too many, this process has the wrong witness, and verifyRecord fails the node.
 func (w *Witness) verifyRecord(report witness.Report) (err error) {
-	for misses := 0; err == nil && w.Facts().LacksBeat(); misses++ {
+	for misses := 0; err == nil && w.Facts().LacksHeartbeat(); misses++ {
 		if err := w.withCallLock(w.ctx, func() error { return w.readAndReconcile(w.ctx) }); err != nil {
 			return err
 		}
 		switch {
-		case !w.Facts().LacksBeat() || w.host.Identity().Cluster != report.Lease.Cluster:
+		case !w.Facts().LacksHeartbeat() || w.host.Identity().Cluster != report.Lease.Cluster:
 			return nil
 		case misses == witness.VerifyAttempts:
 			w.node.Fail(fmt.Errorf("%w Config.Witness: %s", base.ErrInvalid, advice.OtherWitness(w.LastSeen(), report.Lease.Cluster)))
 			return nil
 		}
-		report, err = w.askLeader(afterNewBeat)
-		if !report.Beaten { // with no new heartbeat, the next read wouldn't be a real miss
+		report, err = w.requestLease(afterHeartbeat)
+		if !report.HeartbeatAcked { // with no new heartbeat, the next read wouldn't be a real miss
 			break
 		}
 	}
@@ -73,14 +73,14 @@ func (w *Witness) verifyRecord(report witness.Report) (err error) {
 // to actual changes, such as row-level security.
 func (w *Witness) verifyWriting() error {
 	f := w.Facts()
-	if f.LacksBeat() || !f.LacksWrite() {
+	if f.LacksHeartbeat() || !f.LacksWrite() {
 		return nil
 	}
 	outdated := f.Seen
 	outdated.Version = f.Seen.Outdated
 	err := w.withCallLock(w.ctx, func() error {
 		// Check again, because an earlier, slow swap may have finished while we waited.
-		if err := w.makeRoom(w.ctx); err != nil || !w.Facts().LacksWrite() {
+		if err := w.awaitCallSlot(w.ctx); err != nil || !w.Facts().LacksWrite() {
 			return err
 		}
 		return w.replace(w.ctx, outdated, writeOf(witness.TestingAccess, witness.Cluster{ID: f.Cluster}, outdated.Record))
@@ -133,8 +133,8 @@ func (w *Witness) listsVerifiedMember() bool {
 type replyTime uint8
 
 const (
-	atOnce replyTime = iota
-	afterNewBeat
+	immediately replyTime = iota
+	afterHeartbeat
 )
 
 // requestLease fetches a report from the leader, and adopts the lease in it.
@@ -142,7 +142,7 @@ const (
 // Invariant: a shared lease expires no later than the leader's own. The leader sends only its
 // remaining time, and we count that from before we sent the request. Counting from the response
 // would extend the lease by the network delay, which is unbounded. See tests/model/passing.pml.
-func (w *Witness) askLeader(when replyTime) (witness.Report, error) {
+func (w *Witness) requestLease(when replyTime) (witness.Report, error) {
 	asked := w.cfg.Clock.Now()
 	report, err := w.callForReport(when)
 	if err != nil {
@@ -162,12 +162,12 @@ func (w *Witness) askLeader(when replyTime) (witness.Report, error) {
 
 func (w *Witness) callForReport(when replyTime) (witness.Report, error) {
 	limit := base.CallTimeout + w.peers.Backoff()
-	if when == afterNewBeat {
-		limit += maxBeatWait
+	if when == afterHeartbeat {
+		limit += maxHeartbeatWait
 	}
 	ctx, cancel := context.WithTimeout(w.ctx, limit)
 	defer cancel()
-	request := encodeLeaseRequest(when == afterNewBeat, w.settings().Server)
+	request := encodeLeaseRequest(when == afterHeartbeat, w.settings().Server)
 	var body []byte
 	var err error
 	switch conn := w.peers.LeaderConn(); {
@@ -199,7 +199,7 @@ func (w *Witness) guessReport(ctx context.Context) (witness.Report, error) {
 }
 
 // HandleLease handles a wire.CallLease request from the given server.
-func (w *Witness) AnswerLease(ctx context.Context, term *leader.Term, from wire.UUID, body []byte) ([]byte, error) {
+func (w *Witness) HandleLease(ctx context.Context, term *leader.Term, from wire.UUID, body []byte) ([]byte, error) {
 	wantsBeat, caller, err := decodeLeaseRequest(body)
 	if err != nil {
 		return nil, err
@@ -209,15 +209,15 @@ func (w *Witness) AnswerLease(ctx context.Context, term *leader.Term, from wire.
 		w.descriptions.add(caller)
 	}
 	if w.LastSeen().Lacks(caller) {
-		base.Wake(w.beats.requested)
+		base.Wake(w.heartbeats.requested)
 	}
 	c := clusterOf(term.View())
 	report := witness.Report{Witnessed: c.Witnessed}
 	if wantsBeat && c.Witnessed {
-		report.Beaten = w.awaitBeat(ctx, term, w.beats.requested) == nil
+		report.HeartbeatAcked = w.awaitHeartbeat(ctx, term, w.heartbeats.requested) == nil
 	}
 	f, failure := w.gatherOwn()
-	report.Lease = w.Lease.Rest(c.ID)
+	report.Lease = w.Lease.Remaining(c.ID)
 	report.Error = textOf(failure)
 	report.Timeout = f.Timeout()
 	report.Takeovers = f.Seen.Takeovers

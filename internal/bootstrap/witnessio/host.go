@@ -24,11 +24,11 @@ type Config struct {
 
 	// These fields describe this process, both in the record and to package witness. See
 	// witness.Settings.
-	Name, Addr                 string
-	Proof                      wire.Proof
-	WitnessTimeout, SessionTTL time.Duration
-	MayVote, Alone, HasDataDir bool
-	ChoosesTimeout             bool
+	Name, Addr                   string
+	Proof                        wire.Proof
+	WitnessTimeout, SessionTTL   time.Duration
+	MayVote, NoSeeds, HasDataDir bool
+	ChoosesTimeout               bool
 
 	Instance  wire.UUID        // identifies this process in gossip
 	Clock     base.Clock       // measures the lease
@@ -62,7 +62,7 @@ type Host interface {
 	Reconcile(ctx context.Context, f witness.Facts) error
 	// Inquire runs the pre-takeover probe. It returns the responses from all known processes,
 	// including r's servers and this process itself.
-	Inquire(r witness.Record) []rules.Statement
+	Inquire(r witness.Record) []rules.TakeoverStatus
 	// HurryRecovery makes a leaderless process probe its voters immediately.
 	HurryRecovery(ctx context.Context) error
 

@@ -31,7 +31,7 @@ type jobReader struct {
 
 // jobsForHeartbeat returns the latest job state that the leader has read in term. The caller must
 // hold the call lock.
-func (w *Witness) jobsForBeat(term *leader.Term) witness.Jobs {
+func (w *Witness) jobsForHeartbeat(term *leader.Term) witness.Jobs {
 	// Check this before taking the view, so that if the restore has finished, the view includes it.
 	isRestoring := w.node.IsRestoringJobs()
 	view := term.View()
@@ -73,14 +73,14 @@ func (r *jobReader) keep(s jobs.Summary) {
 
 // RequestHeartbeats asks the leader for an early heartbeat whenever it receives from wanted, so
 // that job state reaches the record sooner. It blocks until the node shuts down.
-func (w *Witness) RequestBeats(wanted <-chan struct{}) {
+func (w *Witness) RequestHeartbeats(wanted <-chan struct{}) {
 	for {
 		select {
 		case <-wanted:
 		case <-w.ctx.Done():
 			return
 		}
-		ctx, cancel := context.WithTimeout(w.ctx, maxBeatWait)
+		ctx, cancel := context.WithTimeout(w.ctx, maxHeartbeatWait)
 		// If this fails, the next regular heartbeat will carry the state.
 		_, _ = w.node.AskLeader(ctx, wire.CallLease, encodeLeaseRequest(true, w.settings().Server))
 		cancel()

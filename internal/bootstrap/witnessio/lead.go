@@ -24,10 +24,10 @@ import (
 const (
 	// heartbeatAttempts allows one retry, because a challenge or a tombstone changes the version and
 	// so makes the first swap fail.
-	beatAttempts = 2
+	heartbeatAttempts = 2
 	// maxHeartbeatWait limits the wait for the next heartbeat. It allows for two calls to a slow
 	// witness.
-	maxBeatWait = 10 * time.Second
+	maxHeartbeatWait = 10 * time.Second
 )
 
 // clusterOf extracts the cluster state that package witness needs from view.
@@ -54,10 +54,10 @@ func (w *Witness) Lead(term *leader.Term) {
 		w.leadWithoutWitness(ctx, term)
 		return
 	}
-	w.distrustSeen() // another leader may have written since our last read
+	w.invalidateSeen() // another leader may have written since our last read
 	defer w.forgetJobs(term)
 	var handingOver atomic.Bool
-	var clashLog base.Repeats
+	var clashLog base.LogLimiter
 	for warned := false; ; {
 		began := time.Now()
 		err := w.withCallLock(ctx, func() error { return w.leadOnce(ctx, term, &clashLog) })
@@ -67,7 +67,7 @@ func (w *Witness) Lead(term *leader.Term) {
 		c := clusterOf(term.View())
 		failure := w.Failure()
 		next := witness.Round{
-			Cluster: c, Timeout: cmp.Or(w.beats.timeout(), w.cfg.WitnessTimeout), Took: time.Since(began),
+			Cluster: c, Timeout: cmp.Or(w.heartbeats.timeout(), w.cfg.WitnessTimeout), Took: time.Since(began),
 			Failed: err != nil, WitnessFails: failure != nil, LeaseLeft: w.Lease.Left(c.ID),
 		}.Next()
 		if next.Stalled && !warned && !term.HasEnded() {
@@ -84,7 +84,7 @@ func (w *Witness) Lead(term *leader.Term) {
 				w.membership.HandOverToWitness(ctx, term, func() bool { return w.Failure() != nil })
 			})
 		}
-		if w.pauseBeats(ctx, began, next.Pause) != nil {
+		if w.awaitNextRound(ctx, began, next.Pause) != nil {
 			return
 		}
 	}
@@ -92,13 +92,13 @@ func (w *Witness) Lead(term *leader.Term) {
 
 // awaitNextRound sleeps for pause, or until an early heartbeat is requested. began is when the last
 // round started. It returns an error if ctx is done.
-func (w *Witness) pauseBeats(ctx context.Context, began time.Time, pause time.Duration) error {
+func (w *Witness) awaitNextRound(ctx context.Context, began time.Time, pause time.Duration) error {
 	end := time.Now().Add(pause)
 	select {
 	case <-time.After(pause):
-	case <-w.beats.urgent:
-	case <-w.beats.requested:
-		return base.Sleep(ctx, min(time.Until(end), time.Until(began.Add(witness.RequestedBeatPause))), w.beats.urgent)
+	case <-w.heartbeats.urgent:
+	case <-w.heartbeats.requested:
+		return base.Sleep(ctx, min(time.Until(end), time.Until(began.Add(witness.MinRequestedInterval))), w.heartbeats.urgent)
 	case <-ctx.Done():
 	}
 	return ctx.Err()
@@ -106,16 +106,16 @@ func (w *Witness) pauseBeats(ctx context.Context, began time.Time, pause time.Du
 
 // awaitHeartbeat signals request, and waits until the witness acknowledges a heartbeat that started
 // after this call. It returns an error as soon as witness calls start failing.
-func (w *Witness) awaitBeat(ctx context.Context, term *leader.Term, request chan struct{}) error {
+func (w *Witness) awaitHeartbeat(ctx context.Context, term *leader.Term, request chan struct{}) error {
 	if err := w.Failure(); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, maxBeatWait)
+	ctx, cancel := context.WithTimeout(ctx, maxHeartbeatWait)
 	defer cancel()
-	earlier, _, _ := w.beats.state()
+	earlier, _, _ := w.heartbeats.state()
 	base.Wake(request)
 	for {
-		_, acked, onAck := w.beats.state()
+		_, acked, onAck := w.heartbeats.state()
 		if acked > earlier {
 			return nil
 		}
@@ -144,37 +144,37 @@ func (w *Witness) NameServers(ctx context.Context, term *leader.Term) error {
 	if !term.View().Witnessed() {
 		return nil
 	}
-	return w.awaitBeat(ctx, term, w.beats.urgent)
+	return w.awaitHeartbeat(ctx, term, w.heartbeats.urgent)
 }
 
 // TriggerHeartbeat makes a leader write its next heartbeat without delay, because its servers have
 // changed. A stale entry in the record could keep a candidate from proving that all servers are
 // gone.
-func (w *Witness) BeatSoon() { base.Wake(w.beats.urgent) }
+func (w *Witness) TriggerHeartbeat() { base.Wake(w.heartbeats.urgent) }
 
 // leadOnce runs one round of Lead.
-func (w *Witness) leadOnce(ctx context.Context, term *leader.Term, clashLog *base.Repeats) error {
-	switch clusterOf(term.View()).Duty() {
-	case witness.NoDuty:
+func (w *Witness) leadOnce(ctx context.Context, term *leader.Term, clashLog *base.LogLimiter) error {
+	switch clusterOf(term.View()).NextAction() {
+	case witness.NoAction:
 		return nil
 	case witness.Add:
 		if added, err := w.addIfReady(ctx, term, clashLog); !added {
 			return err
 		}
 	}
-	return w.beat(ctx, term)
+	return w.heartbeat(ctx, term)
 }
 
 // heartbeat builds the next heartbeat and swaps it into the record.
-func (w *Witness) beat(ctx context.Context, term *leader.Term) error {
-	return w.update(ctx, beatAttempts, func(was witness.Seen) (write, error) {
+func (w *Witness) heartbeat(ctx context.Context, term *leader.Term) error {
+	return w.update(ctx, heartbeatAttempts, func(was witness.ObservedRecord) (write, error) {
 		if clusterOf(term.View()).MustRaiseFences(was.Record) {
 			if err := term.RaiseFences(ctx, was.Ceiling); err != nil {
 				return write{}, err
 			}
 		}
-		jobs := w.jobsForBeat(term)
-		number := w.beats.begin()
+		jobs := w.jobsForHeartbeat(term)
+		number := w.heartbeats.begin()
 		began := time.Now()
 		l, err := w.gatherLeader(term)
 		if err != nil {
@@ -189,11 +189,11 @@ func (w *Witness) beat(ctx context.Context, term *leader.Term) error {
 		}
 		l.Jobs = jobs
 		_, l.SessionTTL = term.Replica.FSM.SessionTTL()
-		times := l.Times(was.Record)
-		l.SteadyFor = w.beats.choose(number, began, term.Leadership(), times)
-		next := writeOf(witness.Beating, c, c.NextBeat(was.Record, l))
+		times := l.Timeouts(was.Record)
+		l.TimeoutsStableFor = w.heartbeats.choose(number, began, term.Leadership(), times)
+		next := writeOf(witness.Beating, c, c.NextHeartbeat(was.Record, l))
 		next.times = times
-		next.acknowledged = func() { w.beats.acknowledge(number) }
+		next.acknowledged = func() { w.heartbeats.acknowledge(number) }
 		return next, nil
 	})
 }
@@ -208,10 +208,10 @@ func confirmedCluster(ctx context.Context, term *leader.Term) (witness.Cluster, 
 
 // gatherLeader collects the inputs for a heartbeat, except for Jobs, SessionTTL and
 // TimeoutsStableFor.
-func (w *Witness) gatherLeader(term *leader.Term) (witness.Leader, error) {
-	l := witness.Leader{Settings: w.settings(), Clock: w.fenceClock.Now(), IsLast: w.membership.Leaving() && !w.membership.OthersStay()}
-	l.AboutToGrant = w.beats.isAboutToGrant(term.Leadership())
-	servers, err := w.membership.ServersToName(term)
+func (w *Witness) gatherLeader(term *leader.Term) (witness.HeartbeatInputs, error) {
+	l := witness.HeartbeatInputs{Settings: w.settings(), Clock: w.fenceClock.Now(), IsLast: w.membership.Leaving() && !w.membership.OthersStay()}
+	l.AboutToGrant = w.heartbeats.isAboutToGrant(term.Leadership())
+	servers, err := w.membership.ServersToRecord(term)
 	if err != nil {
 		return l, err
 	}
@@ -277,13 +277,13 @@ func (w *Witness) hasOldMember() bool {
 
 // HandleTryWitness handles wire.CallTryWitness. It rewrites the record unchanged, to prove that
 // this voter could write heartbeats if it were the leader.
-func (w *Witness) AnswerTry(ctx context.Context) error {
+func (w *Witness) HandleTryWitness(ctx context.Context) error {
 	if !w.IsConfigured() {
 		return errors.New("this process has no witness")
 	}
 	return w.withCallLock(ctx, func() error {
-		w.distrustSeen()
-		return w.update(ctx, beatAttempts, func(was witness.Seen) (write, error) {
+		w.invalidateSeen()
+		return w.update(ctx, heartbeatAttempts, func(was witness.ObservedRecord) (write, error) {
 			return writeOf(witness.TestingAccess, witness.Cluster{ID: w.host.Identity().Cluster}, was.Record), nil
 		})
 	})

@@ -58,7 +58,7 @@ func (l *Lease) Close() {
 }
 
 // Remaining returns the unexpired part of cluster's lease. Its Length is 0 if there is none.
-func (l *Lease) Rest(cluster wire.UUID) witness.Lease {
+func (l *Lease) Remaining(cluster wire.UUID) witness.Lease {
 	h := l.held.Load()
 	if h == nil || h.Cluster != cluster {
 		return witness.Lease{Cluster: cluster}
@@ -69,7 +69,7 @@ func (l *Lease) Rest(cluster wire.UUID) witness.Lease {
 }
 
 // Left returns the time until cluster's lease expires, or 0 if there is none.
-func (l *Lease) Left(cluster wire.UUID) time.Duration { return l.Rest(cluster).Length }
+func (l *Lease) Left(cluster wire.UUID) time.Duration { return l.Remaining(cluster).Length }
 
 // Covers reports whether cluster's leader may currently grant the fencing token fence and renew
 // sessions for ttl.

@@ -15,7 +15,7 @@ import (
 
 // awaitCallSlot returns nil once the next call may start. It returns an error if the process may
 // not overlap calls and an earlier one is still hanging.
-func (w *Witness) makeRoom(ctx context.Context) error {
+func (w *Witness) awaitCallSlot(ctx context.Context) error {
 	running := w.runningCalls()
 	if w.Facts().MayOverlap() {
 		if len(running) >= witness.MaxCalls { // keep the older ones, in case the store is just slow

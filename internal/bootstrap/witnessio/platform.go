@@ -25,9 +25,9 @@ const maxLocatePause = 30 * time.Second
 type platform struct {
 	PlatformClient
 	locating sync.Once
-	tried    chan struct{} // closed once the first call to Self has returned
-	asking   atomic.Bool   // collectTerminations is running
-	askLog   base.Repeats  // owned by collectTerminations
+	tried    chan struct{}   // closed once the first call to Self has returned
+	asking   atomic.Bool     // collectTerminations is running
+	askLog   base.LogLimiter // owned by collectTerminations
 }
 
 func newPlatform(cfg Config) *platform {
@@ -47,7 +47,7 @@ func (w *Witness) beginLocating() {
 
 // locate queries the platform until it learns this process's Location, and then publishes it.
 func (w *Witness) locate() {
-	var log base.Repeats
+	var log base.LogLimiter
 	hasTried := sync.OnceFunc(func() { close(w.platform.tried) })
 	defer hasTried()
 	for pause := base.RefreshInterval; ; pause = min(2*pause, maxLocatePause) {
@@ -56,7 +56,7 @@ func (w *Witness) locate() {
 			w.mu.Lock()
 			w.location = location
 			w.mu.Unlock()
-			w.BeatSoon()
+			w.TriggerHeartbeat()
 			w.node.Announce() // gossip the zone
 			w.node.Notify()
 			return
@@ -90,11 +90,11 @@ func (w *Witness) awaitLocation() {
 	}
 }
 
-func (w *Witness) warnOfPlatform(log *base.Repeats, err error) {
+func (w *Witness) warnOfPlatform(log *base.LogLimiter, err error) {
 	if w.ctx.Err() != nil {
 		return
 	}
-	if log.Due(time.Now()) {
+	if log.Allow(time.Now()) {
 		w.cfg.Logger.Warn("a call of the platform has failed; this process will retry; "+
 			"fix the error if it persists, because until then a takeover may have to wait for WitnessTimeout", "error", printableText(err))
 	}
@@ -102,7 +102,7 @@ func (w *Witness) warnOfPlatform(log *base.Repeats, err error) {
 
 // queryPlatform checks whether the ServersToCheck have terminated. It only waits briefly, so that a
 // slow platform doesn't hold up a takeover. Results that arrive later are used in the next round.
-func (w *Witness) askPlatform() {
+func (w *Witness) queryPlatform() {
 	f := w.Facts()
 	servers, needsEach := f.ServersToCheck()
 	if len(servers) == 0 {

@@ -47,7 +47,7 @@ func encodeReport(report witness.Report, now time.Time) []byte {
 	w.Uint(report.Lease.Ceiling)
 	millis(report.Lease.SessionTTL)
 	w.Bool(report.Witnessed)
-	w.Bool(report.Beaten)
+	w.Bool(report.HeartbeatAcked)
 	millis(report.Timeout)
 	w.Uint(report.Takeovers)
 	w.String(strings.ToValidUTF8(report.Error[:min(len(report.Error), wire.MaxReason)], ""))
@@ -68,7 +68,7 @@ func decodeReport(body []byte, now time.Time) (witness.Report, error) {
 	f := r.Fields("report", reportFields)
 	report := witness.Report{
 		Lease:     witness.Lease{Cluster: r.UUID(), Length: millis(witness.MaxTimeout), Ceiling: r.Uint(), SessionTTL: millis(wire.MaxHeldFor)},
-		Witnessed: r.Bool(), Beaten: r.Bool(), Timeout: millis(witness.MaxTimeout), Takeovers: r.Uint(), Error: r.Text(wire.MaxReason),
+		Witnessed: r.Bool(), HeartbeatAcked: r.Bool(), Timeout: millis(witness.MaxTimeout), Takeovers: r.Uint(), Error: r.Text(wire.MaxReason),
 	}
 	if age := millis(maxReportedAge); age < maxReportedAge {
 		report.LastSuccess = now.Add(-age)

@@ -10,7 +10,7 @@ func (c *Client) Risk() string {
 
 // recordRisk saves risk, and logs a warning only if it is new, because every heartbeat reports it
 // again.
-func (c *Client) noteRisk(risk string) {
+func (c *Client) recordRisk(risk string) {
 	c.mu.Lock()
 	isNew := risk != "" && risk != c.risk
 	c.risk = risk

@@ -29,14 +29,14 @@ func (w *Witness) watchOnce() error {
 	if err := w.readAndReconcile(w.ctx); err != nil {
 		return err
 	}
-	w.askPlatform()
+	w.queryPlatform()
 	// A fast takeover needs every survivor to abandon the old cluster, so check now whether we should.
 	if f := w.Facts(); f.MayLead && len(f.PresumedGone()) > 0 {
 		if err := w.host.HurryRecovery(w.ctx); err != nil {
 			return err
 		}
 	}
-	err := w.update(w.ctx, beatAttempts, func(was witness.Seen) (write, error) { return write{Change: w.planTakeover(was)}, nil })
+	err := w.update(w.ctx, heartbeatAttempts, func(was witness.ObservedRecord) (write, error) { return write{Change: w.planTakeover(was)}, nil })
 	if err != nil && !errors.Is(err, errRecordChanged) {
 		return err
 	}
@@ -53,7 +53,7 @@ func (w *Witness) watchOnce() error {
 
 // planTakeover returns the change to write over was: a takeover if one is allowed, and otherwise
 // any tombstones or challenge that are due.
-func (w *Witness) planTakeover(was witness.Seen) witness.Change {
+func (w *Witness) planTakeover(was witness.ObservedRecord) witness.Change {
 	// Invariant: the decision is based on the very version that the swap replaces, even if a late
 	// result updates the observed record in the meantime. The swap then fails if any heartbeat was
 	// written that we didn't take into account. The probe also runs after that version was read, as
@@ -63,13 +63,13 @@ func (w *Witness) planTakeover(was witness.Seen) witness.Change {
 		f.Seen = was
 		return f
 	}
-	if facts().MustInquire() {
+	if facts().MustProbe() {
 		answers := w.host.Inquire(was.Record)
 		if facts().MayTakeOver(answers) {
 			w.awaitLocation()
 			return witness.Change{Transition: witness.TakingOver, Record: w.claimOver(was).Record(was.Record, w.settings())}
 		}
-		if marks := facts().Marks(answers); marks.Transition != witness.NoTransition {
+		if marks := facts().Tombstones(answers); marks.Transition != witness.NoTransition {
 			return marks
 		}
 	}
@@ -81,10 +81,10 @@ func (w *Witness) planTakeover(was witness.Seen) witness.Change {
 
 // claimOver returns the Claim with which to replace was. It saves the claim before the swap,
 // because the swap may succeed even if its reply is lost.
-func (w *Witness) claimOver(was witness.Seen) witness.Claim {
+func (w *Witness) claimOver(was witness.ObservedRecord) witness.Claim {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.claim.Fits(was) {
+	if !w.claim.ReusableFor(was) {
 		w.claim = witness.NewClaim(wire.NewUUID(), wire.NewStampedUUID(), was)
 	}
 	return w.claim

@@ -36,7 +36,7 @@ type Witness struct {
 	// callLock is held while a goroutine waits for witness calls. It is a channel because blocking on
 	// a mutex would keep virtual time from advancing in tests.
 	callLock     chan struct{}
-	beats        beats
+	heartbeats   heartbeatState
 	descriptions descriptions
 	cleanEnd     atomic.Pointer[cleanEnd]  // nil until this process has committed one
 	jobReader    atomic.Pointer[jobReader] // for the last term to write a heartbeat, or nil
@@ -57,7 +57,7 @@ func New(ctx context.Context, cfg Config, d Deps) *Witness {
 		ctx: ctx, cfg: cfg, host: d.Host, node: d.Node, raft: d.Replica, peers: d.Peers, membership: d.Membership, fenceClock: d.FenceClock,
 		client: newClient(cfg), platform: newPlatform(cfg), began: time.Now(),
 		Lease: &Lease{Clock: cfg.Clock}, callLock: make(chan struct{}, 1),
-		beats: beats{urgent: make(chan struct{}, 1), requested: make(chan struct{}, 1), onAck: make(chan struct{})},
+		heartbeats: heartbeatState{urgent: make(chan struct{}, 1), requested: make(chan struct{}, 1), onAck: make(chan struct{})},
 	}
 }
 
@@ -78,7 +78,7 @@ func (w *Witness) settings() witness.Settings {
 	w.mu.Unlock()
 	return witness.Settings{
 		Server: server, Timeout: w.cfg.WitnessTimeout, SessionTTL: w.cfg.SessionTTL,
-		MayVote: w.cfg.MayVote, Alone: w.cfg.Alone, HasDataDir: w.cfg.HasDataDir,
+		MayVote: w.cfg.MayVote, NoSeeds: w.cfg.NoSeeds, HasDataDir: w.cfg.HasDataDir,
 		HasPlatform: w.platform != nil, ChoosesTimeout: w.cfg.ChoosesTimeout,
 	}
 }
@@ -131,7 +131,7 @@ func (w *Witness) Facts() witness.Facts {
 }
 
 // LastSeen returns the record as of the latest successful call.
-func (w *Witness) LastSeen() witness.Seen {
+func (w *Witness) LastSeen() witness.ObservedRecord {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.calls.seen

@@ -18,7 +18,7 @@ func TestALeaseCoversOnlyItsRecord(t *testing.T) {
 		l := Lease{Clock: base.MonotonicClock()}
 		r := witness.Record{Cluster: wire.UUID{1}, Ceiling: 100, Timeout: 20 * time.Second, SessionTTL: 10 * time.Second}
 		time.Sleep(time.Second) // the swap takes this long
-		l.Extend(0, r.Lease(witness.Times{Timeout: r.Timeout, SessionTTL: r.SessionTTL}))
+		l.Extend(0, r.Lease(witness.Timeouts{Timeout: r.Timeout, SessionTTL: r.SessionTTL}))
 		if l.Covers(wire.UUID{2}, 0, 0) || l.Covers(r.Cluster, r.Ceiling+1, 0) || l.Covers(r.Cluster, 0, r.SessionTTL+1) {
 			t.Error("the lease covers more than its record")
 		}
@@ -41,7 +41,7 @@ func TestLeasesArriveInAnyOrder(t *testing.T) {
 		l.Extend(time.Second, newer)
 		l.Extend(0, witness.Lease{Cluster: wire.UUID{2}, Length: time.Hour})
 		l.Extend(0, witness.Lease{Cluster: own, Length: time.Minute, Ceiling: 5, SessionTTL: time.Second})
-		if got := l.Rest(own); got != newer {
+		if got := l.Remaining(own); got != newer {
 			t.Errorf("after two late answers the lease is %+v, want %+v", got, newer)
 		}
 		l.Close()
@@ -61,7 +61,7 @@ func TestALongerSessionTTLEndsWithItsLease(t *testing.T) {
 		l.Extend(1, witness.Lease{Cluster: own, Length: time.Hour, SessionTTL: time.Second})
 		time.Sleep(time.Second)
 		if l.Covers(own, 0, time.Minute) || !l.Covers(own, 0, time.Second) {
-			t.Errorf("the lease is %+v", l.Rest(own))
+			t.Errorf("the lease is %+v", l.Remaining(own))
 		}
 	})
 }

@@ -22,8 +22,8 @@ var (
 // write is a change that a process wants to make. The zero value changes nothing.
 type write struct {
 	witness.Change
-	times        witness.Times // for the resulting lease; zero means the Config's
-	acknowledged func()        // may be nil; see call
+	times        witness.Timeouts // for the resulting lease; zero means the Config's
+	acknowledged func()           // may be nil; see call
 }
 
 // replace writes next if it is a legal change and the stored record is still was. It returns nil
@@ -33,48 +33,48 @@ type write struct {
 // acknowledged. The lease counts from before the call, because a candidate may read the heartbeat
 // and start its wait before the call returns. A challenge or a tombstone confers none, because it
 // doesn't restart that wait. See tests/model/lease.pml.
-func (w *Witness) replace(ctx context.Context, was witness.Seen, next write) error {
+func (w *Witness) replace(ctx context.Context, was witness.ObservedRecord, next write) error {
 	if next.Transition == witness.NoTransition {
 		return nil
 	}
 	if !next.IsLegal(was) {
-		w.distrustSeen() // make the next round read, so the Host learns of the other cluster
+		w.invalidateSeen() // make the next round read, so the Host learns of the other cluster
 		return errOtherCluster
 	}
-	if err := w.makeRoom(ctx); err != nil {
+	if err := w.awaitCallSlot(ctx); err != nil {
 		return err
 	}
 	r := next.Record
-	isNewBeat := !next.Transition.KeepsBeat()
+	isNewBeat := !next.Transition.KeepsHeartbeat()
 	if isNewBeat {
 		r.Beat = was.Beat + 1
-		r.Stamp = w.newStamp()
+		r.Nonce = w.newNonce()
 	}
 	began := w.cfg.Clock.Now()
 	c, _ := w.newCall(swapCall)
 	c.acknowledged = func() {
 		if isNewBeat && !r.Vacant() {
-			w.Lease.Extend(began, r.Lease(cmp.Or(next.times, w.settings().Times())))
+			w.Lease.Extend(began, r.Lease(cmp.Or(next.times, w.settings().Timeouts())))
 		}
 		if next.acknowledged != nil {
 			next.acknowledged()
 		}
 	}
-	w.client.swap(c, was.Version, r, w.ending(c))
+	w.client.swap(c, was.Version, r, w.replyHandler(c))
 	return w.await(ctx, c, nil)
 }
 
-func (w *Witness) newStamp() uint32 {
+func (w *Witness) newNonce() uint32 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.calls.ownStamp = rand.Uint32()
-	return w.calls.ownStamp
+	w.calls.ownNonce = rand.Uint32()
+	return w.calls.ownNonce
 }
 
 // update applies the change that plan returns for the current record. If our copy of the record may
 // be stale, it calls readAndReconcile first. If another process writes in between, it retries, for
 // at most attempts tries in total.
-func (w *Witness) update(ctx context.Context, attempts int, plan func(was witness.Seen) (write, error)) error {
+func (w *Witness) update(ctx context.Context, attempts int, plan func(was witness.ObservedRecord) (write, error)) error {
 	var refused []string // the versions over which a swap was rejected
 	for {
 		if !w.isUpToDate() {

@@ -133,12 +133,12 @@ func (reformError) Is(target error) bool { return target == diagnose.ErrConflict
 func (b *Backend) Reform(ctx context.Context, gone []string) error {
 	err := b.bootstrap.Driver.Reform(ctx, gone)
 	if err == nil {
-		b.NoteReform(b.cfg.Name)
+		b.RecordReform(b.cfg.Name)
 	}
 	return err
 }
 
 // RecordReform adds an event stating that the named process reformed the cluster.
-func (b *Backend) NoteReform(by string) {
+func (b *Backend) RecordReform(by string) {
 	b.history.add(diagnose.Note{At: b.cfg.Hooks.Now(), Level: diagnose.Warn, Text: "cluster reformed from " + by + "; all locks were lost", Member: by})
 }

@@ -28,7 +28,7 @@ type Config struct {
 	Dir         string // the DataDir, or ""
 	Zone        string // "" if it is not known
 	Expect      int
-	Alone       bool // the process has no Peers and no Discover
+	NoSeeds     bool // the process has no Peers and no Discover
 	Loopback    bool // the process is bound to loopback
 	OnlyLocal   bool // Peers lists other machines, but they cannot reach Addr
 	HasWitness  bool
@@ -85,11 +85,11 @@ type Backend struct {
 
 	witnessOutage atomic.Pointer[diagnose.WitnessOutage] // the last completed outage
 
-	served   *cache[diagnose.Overview] // for HTTP clients
-	built    *cache[[]byte]            // for other processes, while this process leads
-	servers  *cache[[]serverFacts]     // responses from the voters and standbys
-	prefixes *cache[[]diagnose.Prefix]
-	judged   *cache[int] // for the metrics, while this process leads
+	served        *cache[diagnose.Overview] // for HTTP clients
+	built         *cache[[]byte]            // for other processes, while this process leads
+	servers       *cache[[]serverFacts]     // responses from the voters and standbys
+	prefixes      *cache[[]diagnose.Prefix]
+	severityCache *cache[int] // for the metrics, while this process leads
 
 	fetching, building semaphore // limit key listings; a request served by the leader needs both
 	acting             semaphore // limits job actions
@@ -113,8 +113,8 @@ func New(ctx context.Context, host Host, cfg Config, from Sources) *Backend {
 		peers: from.Peers, membership: from.Membership, bootstrap: bootstrapParts{from.Bootstrap}, meta: from.Meta, rejectedPeers: from.RejectedPeers,
 		absences: absences{early: make(map[wire.UUID]time.Time)},
 		served:   newCache[diagnose.Overview](cacheFor), built: newCache[[]byte](cacheFor), servers: newCache[[]serverFacts](serverFactsFor),
-		prefixes: newCache[[]diagnose.Prefix](prefixesFor),
-		judged:   newCache[int](cacheFor),
-		fetching: make(semaphore, maxPages), building: make(semaphore, maxPages), acting: make(semaphore, maxJobActions),
+		prefixes:      newCache[[]diagnose.Prefix](prefixesFor),
+		severityCache: newCache[int](cacheFor),
+		fetching:      make(semaphore, maxPages), building: make(semaphore, maxPages), acting: make(semaphore, maxJobActions),
 	}
 }

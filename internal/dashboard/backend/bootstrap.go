@@ -21,7 +21,7 @@ const maxWitnessError = 1000 // characters; the message comes from user code
 // that cluster grants no locks.
 type bootstrapParts struct{ bootstrap.Parts }
 
-func (a bootstrapParts) isOpen() bool                    { return a.Identity.Open() }
+func (a bootstrapParts) isFormed() bool                  { return a.Identity.Open() }
 func (a bootstrapParts) serverID() wire.UUID             { return a.Identity.ServerID() }
 func (a bootstrapParts) raftClusterID() wire.UUID        { return a.Identity.RaftClusterID() }
 func (a bootstrapParts) replica() *replica.Replica       { return a.LocalRaft.Replica() }
@@ -47,14 +47,14 @@ func isRestartOf(later, earlier gossip.Member) bool { return bootstrap.IsRestart
 
 // addRollCallBlocker records in v why the roll call is holding up the grace period. v.At, v.Leader
 // and v.Resumes must already be set.
-func (a bootstrapParts) addObstacle(v *diagnose.Facts) {
+func (a bootstrapParts) addRollCallBlocker(v *diagnose.Facts) {
 	roll := a.RollCalls.Latest()
 	if !v.Resumes {
 		v.Unaccounted = advice.Gone(roll, false)
 	}
 	// Unresponsive addresses don't block a cluster that is resuming.
-	if obstacle := roll.Obstacle(); !v.Resumes || obstacle == rules.OtherCluster {
-		v.Obstacle = advice.Obstacle(obstacle, roll, v.At.Sub(v.Leader.Since))
+	if obstacle := roll.Blocker(); !v.Resumes || obstacle == rules.OtherCluster {
+		v.RollCallBlocker = advice.Obstacle(obstacle, roll, v.At.Sub(v.Leader.Since))
 	}
 }
 
@@ -101,8 +101,8 @@ func (a bootstrapParts) replacesFailedCluster(state *raftfsm.View) bool {
 }
 
 // dial opens a new connection to each member at its advertised address.
-func (a bootstrapParts) dial(ctx context.Context, limit time.Duration, members []gossip.Member) []rules.Answer {
-	return a.Prober.Ask(ctx, bootstrap.Question{Limit: limit}, bootstrap.TargetsOf(members...)...)
+func (a bootstrapParts) dial(ctx context.Context, limit time.Duration, members []gossip.Member) []rules.ProbeResult {
+	return a.Prober.Ask(ctx, bootstrap.ProbeRequest{Limit: limit}, bootstrap.TargetsOf(members...)...)
 }
 
 // stillInTheirClusters returns the members that respond within limit and confirm that they are
@@ -110,7 +110,7 @@ func (a bootstrapParts) dial(ctx context.Context, limit time.Duration, members [
 func (a bootstrapParts) stillInTheirClusters(ctx context.Context, limit time.Duration, members []gossip.Member) (confirmed []gossip.Member) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	question := bootstrap.Question{Limit: limit, AsOutsider: true}
+	question := bootstrap.ProbeRequest{Limit: limit, AsNonMember: true}
 	for i, answer := range a.Prober.Ask(ctx, question, bootstrap.TargetsOf(members...)...) {
 		if answer.Process().Cluster == members[i].Cluster {
 			confirmed = append(confirmed, members[i])

@@ -41,7 +41,7 @@ type dialCheck struct {
 	ended     time.Time // when the last check finished
 	reachedAt map[wire.UUID]time.Time
 	failed    map[wire.UUID]bool // in the last check
-	log       base.Repeats
+	log       base.LogLimiter
 }
 
 // WatchDials periodically looks for running voters that this process can't dial, and for processes
@@ -52,7 +52,7 @@ func (b *Backend) WatchDials() {
 		b.refreshConflicts()
 		undialable := c.check()
 		b.undialable.Store(&undialable)
-		if len(undialable) > 0 && c.log.Due(time.Now()) {
+		if len(undialable) > 0 && c.log.Allow(time.Now()) {
 			b.cfg.Logger.Warn("a voter runs but cannot be dialed: set its Advertise to an address that the others can reach, or check the network",
 				"member", undialable[0].Name, "addr", undialable[0].Addr)
 		}

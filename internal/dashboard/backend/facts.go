@@ -42,7 +42,7 @@ func (b *Backend) leaderFacts(ctx context.Context, term *leader.Term, committed 
 	v, followers := b.termFacts(term, committed, members)
 	b.addPrefixes(ctx, term, &v.Memory)
 	awaitForeign := b.probeForeignMembers(ctx, serverFactsTimeout)
-	if servers, err := b.servers.get(ctx, func() ([]serverFacts, error) { return b.askServers(ctx, followers), ctx.Err() }); err == nil {
+	if servers, err := b.servers.get(ctx, func() ([]serverFacts, error) { return b.queryServers(ctx, followers), ctx.Err() }); err == nil {
 		addServerFacts(&v, servers, members)
 	}
 	v.Conflicts = awaitForeign()
@@ -66,7 +66,7 @@ func (b *Backend) termFacts(term *leader.Term, committed uint64, members []membe
 	if d := term.Delay.Load(); d != nil {
 		v.Resumes = !v.Grace
 		v.Grace, v.GraceEnd = true, d.End
-		b.bootstrap.addObstacle(&v)
+		b.bootstrap.addRollCallBlocker(&v)
 	}
 	v.Setup = b.setup.Load()
 	v.Witness = b.bootstrap.witness()
@@ -106,10 +106,10 @@ func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uin
 			behind := committed - min(committed, matched)
 			row.Behind = &behind
 		}
-		silent := term.SilentFor(m.Server, v.At)
+		silent := term.UnresponsiveFor(m.Server, v.At)
 		restarted := slices.ContainsFunc(members, func(o membership.Member) bool { return isRestartOf(o.Member, m) })
 		if silent <= leader.HeardWithin && !restarted {
-			if !term.Answers(m.Server, v.At) { // too early in the term to declare it failed
+			if !term.IsResponsive(m.Server, v.At) { // too early in the term to declare it failed
 				row.State = string(gossip.Suspect)
 				v.Members = append(v.Members, row)
 				continue
@@ -174,7 +174,7 @@ func (b *Backend) ownFacts() serverFacts {
 }
 
 // queryServers returns the serverFacts of this process and of each follower that responds.
-func (b *Backend) askServers(ctx context.Context, followers []gossip.Member) []serverFacts {
+func (b *Backend) queryServers(ctx context.Context, followers []gossip.Member) []serverFacts {
 	ctx, cancel := context.WithTimeout(ctx, serverFactsTimeout)
 	defer cancel()
 	var mu sync.Mutex // guards all
@@ -226,8 +226,8 @@ func addServerFacts(v *diagnose.Facts, servers []serverFacts, members []membersh
 func (b *Backend) localFacts(probed advice.Outage) diagnose.Facts {
 	v := diagnose.Facts{
 		LeaderLost: b.leaderLost(), LocksEnd: b.bootstrap.sessionDeadline(), Durable: probed.Durable,
-		Missing: probed.Missing, Advice: probed.Advice, Alone: probed.Alone, ShutOut: probed.Rejected, Unaccounted: probed.Unaccounted,
-		NoVoters: probed.Voters == 0 && b.bootstrap.isOpen(),
+		Missing: probed.Missing, Advice: probed.Advice, Isolated: probed.Isolated, ShutOut: probed.Rejected, Unaccounted: probed.Unaccounted,
+		NoVoters: probed.Voters == 0 && b.bootstrap.isFormed(),
 	}
 	v.At = time.Now()
 	v.Voters = votersOf(probed.Voters, probed.Answering)

@@ -124,7 +124,7 @@ func (r *history) openedAt() time.Time {
 
 // markReplacement records that cluster replaced an earlier one, whose locks were all lost. It is
 // idempotent.
-func (r *history) noteReplacement(cluster wire.UUID) {
+func (r *history) markReplacement(cluster wire.UUID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if cluster == r.cluster && r.opened.After(r.replaced) {
@@ -153,7 +153,7 @@ func (r *history) addTo(v *diagnose.Facts) {
 }
 
 // RecordResult adds the events of an applied log entry to the history. It does not block.
-func (b *Backend) NoteResult(res *raftfsm.Result) {
+func (b *Backend) RecordResult(res *raftfsm.Result) {
 	b.history.addResult(b.bootstrap.raftClusterID(), res)
 }
 

@@ -57,7 +57,7 @@ func (b *Backend) Keys(ctx context.Context, q diagnose.KeyQuery) (diagnose.KeyPa
 		return diagnose.KeyPage{}, err
 	}
 	defer b.fetching.release()
-	return ask[diagnose.KeyPage](ctx, b, wire.CallKeys, encodeQuery(q))
+	return callLeader[diagnose.KeyPage](ctx, b, wire.CallKeys, encodeQuery(q))
 }
 
 // maxQueryText is the length to which query strings are truncated. It is one byte more than the
@@ -82,7 +82,7 @@ func decodeQuery(body []byte) (diagnose.KeyQuery, error) {
 	return q, r.End()
 }
 
-func (b *Backend) answerKeys(ctx context.Context, term *leader.Term, body []byte) ([]byte, error) {
+func (b *Backend) handleKeys(ctx context.Context, term *leader.Term, body []byte) ([]byte, error) {
 	q, err := decodeQuery(body)
 	if err != nil {
 		return nil, err

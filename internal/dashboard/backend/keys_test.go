@@ -25,7 +25,7 @@ func TestRequestsForKeysWaitForASlot(t *testing.T) {
 		if _, err := b.Keys(ctx, diagnose.KeyQuery{}); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != actionTimeout {
 			t.Errorf("Keys: %v after %v", err, time.Since(began))
 		}
-		if _, err := b.answerKeys(ctx, nil, encodeQuery(diagnose.KeyQuery{})); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := b.handleKeys(ctx, nil, encodeQuery(diagnose.KeyQuery{})); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("answerKeys: %v", err)
 		}
 	})

@@ -18,14 +18,14 @@ const noLeaderPhrase = "no leader: no locks can be granted; "
 type leaderLog struct {
 	lost    time.Time // when the leader was lost; zero if a leader is known, or none ever was
 	known   bool      // a leader has been known
-	repeats base.Repeats
+	repeats base.LogLimiter
 	logged  bool
 	emptied bool // the last message reported that all missing voters lost their data
 }
 
 // observe records whether a leader is known, and whether all missing voters have restarted without
 // their data. It returns how long the cluster has been leaderless, and whether to log now.
-func (l *leaderLog) note(now time.Time, leader, emptied bool) (took time.Duration, log bool) {
+func (l *leaderLog) observe(now time.Time, leader, emptied bool) (took time.Duration, log bool) {
 	switch {
 	case leader && l.logged:
 		took = now.Sub(l.lost)
@@ -37,7 +37,7 @@ func (l *leaderLog) note(now time.Time, leader, emptied bool) (took time.Duratio
 	case l.lost.IsZero():
 		l.lost = now
 	case now.Sub(l.lost) >= diagnose.NoLeaderAfter:
-		if l.repeats.Due(now) || emptied && !l.emptied {
+		if l.repeats.Allow(now) || emptied && !l.emptied {
 			l.logged = true
 			l.emptied = emptied
 			return now.Sub(l.lost), true
@@ -50,7 +50,7 @@ func (l *leaderLog) note(now time.Time, leader, emptied bool) (took time.Duratio
 // must not be called concurrently.
 func (b *Backend) LogLeader() {
 	leader := b.peers.ConnectedLeader()
-	isOpen := b.bootstrap.isOpen()
+	isOpen := b.bootstrap.isFormed()
 	if leader.IsZero() && time.Since(b.leaderLog.lost) < b.peers.QueueDelay() {
 		return // logging probes the voters, so avoid a fleet-wide stampede
 	}
@@ -59,7 +59,7 @@ func (b *Backend) LogLeader() {
 	if !b.leaderLog.lost.IsZero() && b.bootstrap.Durability.ExpectsLogs() && isOpen {
 		emptied = votersEmptied(b.outageByGossip())
 	}
-	took, due := b.leaderLog.note(time.Now(), !leader.IsZero() && isOpen, emptied)
+	took, due := b.leaderLog.observe(time.Now(), !leader.IsZero() && isOpen, emptied)
 	switch {
 	case !due:
 	case !leader.IsZero():
@@ -77,7 +77,7 @@ func votersEmptied(o advice.Outage) bool {
 
 // logNoLeader probes the voters and logs the missing ones.
 func (b *Backend) logNoLeader(took time.Duration) {
-	if !b.bootstrap.isOpen() { // we abandoned the cluster and are bootstrapping again
+	if !b.bootstrap.isFormed() { // we abandoned the cluster and are bootstrapping again
 		b.cfg.Logger.Warn(noLeaderPhrase+b.Waiting(), "took", took.Round(time.Second))
 		return
 	}

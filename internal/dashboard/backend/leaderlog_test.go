@@ -31,7 +31,7 @@ func TestLeaderLogReportsOnlyLongOutages(t *testing.T) {
 		{170 * time.Second, true, 100 * time.Second, false},
 		{171 * time.Second, true, 0, false},
 	} {
-		took, log := l.note(start.Add(c.after), c.leader, c.emptied)
+		took, log := l.observe(start.Add(c.after), c.leader, c.emptied)
 		if log != (c.took > 0) || log && took != c.took {
 			t.Errorf("after %v, leader known %v: %v without a leader, logged %v; want %v", c.after, c.leader, took, log, c.took)
 		}

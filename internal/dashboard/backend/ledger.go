@@ -31,7 +31,7 @@ type ledger struct {
 
 type recentStep struct {
 	began time.Time
-	calls wire.Tally
+	calls wire.CallStats
 }
 
 // A period is one five-minute bucket of the last hour. The body of wire.CallWorstKeys is a list of
@@ -50,7 +50,7 @@ func (l *ledger) add(r *report, state *raftfsm.View, now time.Time) {
 	}
 	l.holdings[r.Member] = r.Holdings
 	if n := len(l.minute); n == 0 || now.Sub(l.minute[n-1].began).Abs() >= step {
-		l.noteUsualLocked()
+		l.updateBaselineLocked()
 		l.minute = append(l.minute, recentStep{began: now})
 	}
 	l.expireLocked(now)
@@ -60,14 +60,14 @@ func (l *ledger) add(r *report, state *raftfsm.View, now time.Time) {
 	for i := range r.Calls.Keys {
 		k := &r.Calls.Keys[i]
 		k.Last = now
-		l.noteWatchedLocked(k, state, now)
+		l.markWatchedLocked(k, state, now)
 		l.version++
 	}
 	l.minute[len(l.minute)-1].calls.Add(&r.Calls)
 	l.hour[len(l.hour)-1].Keys.Add(r.Calls.Keys...)
 }
 
-func (l *ledger) minuteLocked() (calls wire.Tally) {
+func (l *ledger) minuteLocked() (calls wire.CallStats) {
 	for i := range l.minute {
 		calls.Add(&l.minute[i].calls)
 	}
@@ -76,7 +76,7 @@ func (l *ledger) minuteLocked() (calls wire.Tally) {
 
 // updateBaselineLocked stores the last minute's median latency in the current period, if it is the
 // lowest so far.
-func (l *ledger) noteUsualLocked() {
+func (l *ledger) updateBaselineLocked() {
 	calls := l.minuteLocked()
 	if n := len(l.hour); n > 0 && calls.Cluster.Count() >= diagnose.MinCalls {
 		l.hour[n-1].Usual = lowerKnown(l.hour[n-1].Usual, max(calls.Cluster.Quantile(0.5), time.Microsecond))
@@ -87,7 +87,7 @@ func (l *ledger) noteUsualLocked() {
 func lowerKnown(a, b time.Duration) time.Duration { return min(cmp.Or(a, b), cmp.Or(b, a)) }
 
 // markWatchedLocked sets k.Watched if the key's holder is watching its lock for loss.
-func (l *ledger) noteWatchedLocked(k *wire.KeyCalls, state *raftfsm.View, now time.Time) {
+func (l *ledger) markWatchedLocked(k *wire.KeyCalls, state *raftfsm.View, now time.Time) {
 	if g, held := state.Grant(string(k.Key), 0); held && slices.Contains(l.holdings[g.Member].Watched, g.Fence) {
 		k.Watched = now
 	}
@@ -100,7 +100,7 @@ func (l *ledger) expireLocked(now time.Time) {
 }
 
 // dropExpired drops the holdings of processes that no longer have a session.
-func (l *ledger) dropEnded(state *raftfsm.View) {
+func (l *ledger) dropExpired(state *raftfsm.View) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	maps.DeleteFunc(l.holdings, func(name string, _ wire.Holdings) bool {
@@ -112,7 +112,7 @@ func (l *ledger) dropEnded(state *raftfsm.View) {
 func (l *ledger) copyHour(now time.Time) (hour []period, version uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.noteUsualLocked()
+	l.updateBaselineLocked()
 	l.expireLocked(now)
 	for _, p := range l.hour {
 		p.Keys = slices.Clone(p.Keys)
@@ -139,7 +139,7 @@ func (l *ledger) sum(state *raftfsm.View, now time.Time) *diagnose.Reports {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.expireLocked(now)
-	r := &diagnose.Reports{Minute: l.minuteLocked(), Latest: new(wire.Tally)}
+	r := &diagnose.Reports{Minute: l.minuteLocked(), Latest: new(wire.CallStats)}
 	for i := range l.minute {
 		if now.Sub(l.minute[i].began) < latestFor {
 			r.Latest.Add(&l.minute[i].calls)
@@ -154,7 +154,7 @@ func (l *ledger) sum(state *raftfsm.View, now time.Time) *diagnose.Reports {
 		return cmp.Or(cmp.Compare(b.Harm(), a.Harm()), bytes.Compare(a.Key, b.Key))
 	})
 	for _, k := range keys {
-		l.noteWatchedLocked(&k, state, now)
+		l.markWatchedLocked(&k, state, now)
 		r.Hour = append(r.Hour, diagnose.ReportedKey{KeyCalls: k, Holder: soleHolder(state, string(k.Key))})
 	}
 	for _, h := range l.holdings {
@@ -162,7 +162,7 @@ func (l *ledger) sum(state *raftfsm.View, now time.Time) *diagnose.Reports {
 			continue
 		}
 		if g, held := state.Grant(string(h.OldestKey), h.OldestFence); held { // otherwise h is outdated
-			r.NoteForgotten(h.Forgotten, diagnose.HeldKey{Key: h.OldestKey, Holder: holderOf(state, g)})
+			r.AddLeaked(h.Leaked, diagnose.HeldKey{Key: h.OldestKey, Holder: holderOf(state, g)})
 		}
 	}
 	return r

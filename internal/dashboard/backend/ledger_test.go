@@ -17,9 +17,9 @@ func TestTheLedgerIsBoundedAndForgetsAfterAnHour(t *testing.T) {
 	for i := range 2000 {
 		now = now.Add(3 * time.Second)
 		keys := wire.WorstKeys{{Key: fmt.Appendf(nil, "%-*d", wire.MaxKey, i), GaveUp: 1}}
-		l.add(&report{Member: fmt.Sprint(i), Calls: wire.Tally{All: 1, Keys: keys}}, state, now)
+		l.add(&report{Member: fmt.Sprint(i), Calls: wire.CallStats{All: 1, Keys: keys}}, state, now)
 	}
-	l.dropEnded(state)
+	l.dropExpired(state)
 	hour, _ := l.copyHour(now)
 	body, _ := json.Marshal(hour)
 	if got, err := decode[[]period](body); err != nil || len(got) != maxPeriods || len(body) > rpc.MaxBody {

@@ -47,7 +47,7 @@ func (b *Backend) probeOutage(ctx context.Context) advice.Outage {
 	probes.Wait()
 
 	reachesVoter := o.Answering > 1 || o.Answering == 1 && !b.isVoter()
-	o.Alone = !reachesOthers && !reachesVoter
+	o.Isolated = !reachesOthers && !reachesVoter
 	silent := slices.DeleteFunc(others, func(m gossip.Member) bool { return answering[targetOf(m)] || parts.Goodbyes.Has(m.Server) })
 	slices.SortFunc(silent, func(a, b gossip.Member) int { return cmp.Compare(a.Name, b.Name) })
 	for _, m := range silent {
@@ -121,7 +121,7 @@ func (b *Backend) outageOf(voters []gossip.Member, all int, answers func(gossip.
 	}
 	o.Answering = all - len(o.Missing)
 	if len(o.Missing) > 0 {
-		for _, m := range b.bootstrap.Prober.SilentCandidates() {
+		for _, m := range b.bootstrap.Prober.UnresponsiveCandidates() {
 			add(m, b.describeCandidate(m))
 		}
 	}

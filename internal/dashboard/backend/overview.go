@@ -50,7 +50,8 @@ func (b *Backend) Overview(ctx context.Context) diagnose.Overview {
 // contact other processes, so it misses a second cluster, and followers' certificate warnings and
 // failed dials.
 func (b *Backend) Severity(term *leader.Term) int {
-	severity, _ := b.judged.get(context.WithoutCancel(b.ctx), func() (int, error) { // cannot fail
+	// cannot fail
+	severity, _ := b.severityCache.get(context.WithoutCancel(b.ctx), func() (int, error) {
 		v, _ := b.termFacts(term, 0, b.membership.Members())
 		return b.diagnose(v).Verdict.Level.Severity(), nil
 	})
@@ -64,7 +65,7 @@ func (b *Backend) facts() diagnose.Facts {
 	defer cancel()
 	lost := b.leaderLost()
 	leaderless := !lost.IsZero() && time.Since(lost) >= diagnose.NoLeaderAfter
-	if ctx.Err() != nil || !b.bootstrap.isOpen() || leaderless {
+	if ctx.Err() != nil || !b.bootstrap.isFormed() || leaderless {
 		return b.localFacts(b.probeOutage(ctx))
 	}
 	// If the leader is slow, start probing the voters in parallel. There would be no time left to do
@@ -81,7 +82,7 @@ func (b *Backend) facts() diagnose.Facts {
 		}
 		probed = b.probeOutage(ctx)
 	})
-	v, err := ask[diagnose.Facts](ctx, b, wire.CallOverview, nil)
+	v, err := callLeader[diagnose.Facts](ctx, b, wire.CallOverview, nil)
 	if err == nil {
 		cancel()
 		probe.Wait()
@@ -156,14 +157,14 @@ func notNull[T any](list []T) []T {
 // leaderLost returns when this process lost its leader, or zero if it has one. With a witness, a
 // Raft leader only counts while it may hold a lease.
 func (b *Backend) leaderLost() time.Time {
-	if b.bootstrap.isOpen() && !b.bootstrap.lacksWitnessLease() && !b.peers.ConnectedLeader().IsZero() {
+	if b.bootstrap.isFormed() && !b.bootstrap.lacksWitnessLease() && !b.peers.ConnectedLeader().IsZero() {
 		return time.Time{}
 	}
 	return b.bootstrap.leaderLostAt()
 }
 
 // HandleCall serves wire.CallOverview, wire.CallKeys and wire.CallLogWrite.
-func (b *Backend) Answer(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
+func (b *Backend) HandleCall(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
 	b.Calls.Add(1)
 	if kind == wire.CallLogWrite && len(body) > 0 {
 		return json.Marshal(b.ownFacts())
@@ -176,7 +177,7 @@ func (b *Backend) Answer(ctx context.Context, kind uint8, body []byte) ([]byte, 
 	case term == nil:
 		return nil, leader.ErrNotLeader
 	case kind == wire.CallKeys:
-		return b.answerKeys(ctx, term, body)
+		return b.handleKeys(ctx, term, body)
 	}
 	return b.built.get(ctx, func() ([]byte, error) {
 		// Read the commit index first. The barrier returns before all followers have its entry, which
@@ -191,7 +192,7 @@ func (b *Backend) Answer(ctx context.Context, kind uint8, body []byte) ([]byte, 
 }
 
 // callLeader sends an RPC to the leader and decodes the response. It retries until ctx is done.
-func ask[T any](ctx context.Context, b *Backend, kind uint8, body []byte) (none T, _ error) {
+func callLeader[T any](ctx context.Context, b *Backend, kind uint8, body []byte) (none T, _ error) {
 	reply, err := peers.RetryRead(ctx, b.peers, func() ([]byte, error) {
 		// A page of keys can be large, and must not delay renewals on the session's connection.
 		if conn := b.peers.LeaderConn(); conn != nil && kind == wire.CallOverview {

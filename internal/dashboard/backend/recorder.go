@@ -44,9 +44,9 @@ type recorder struct {
 	opened  time.Time // as recordReplacement last saw it
 	witness witnessWatch
 
-	setupAt  time.Time                // when watchSetup last ran
-	unlisted map[wire.UUID]time.Time  // when each voter was first found to be unlisted
-	warned   map[string]*base.Repeats // by finding ID
+	setupAt  time.Time                   // when watchSetup last ran
+	unlisted map[wire.UUID]time.Time     // when each voter was first found to be unlisted
+	warned   map[string]*base.LogLimiter // by finding ID
 }
 
 // Run records graph samples and events while this process runs Raft, without any network traffic.
@@ -127,7 +127,7 @@ func (r *recorder) recordReplacement(fsm *raftfsm.FSM) {
 	}
 	r.opened = opened
 	if state := fsm.View(); r.bootstrap.replacesFailedCluster(state) {
-		r.history.noteReplacement(state.Cluster())
+		r.history.markReplacement(state.Cluster())
 	}
 }
 
@@ -167,7 +167,7 @@ func (r *recorder) recordLeader(rep *replica.Replica, now time.Time) {
 // recordMembers records membership changes. Identical changes to several clients are merged into
 // one event.
 func (r *recorder) recordMembers(now time.Time) {
-	if !r.bootstrap.isOpen() { // "cluster opened" covers the founders
+	if !r.bootstrap.isFormed() { // "cluster opened" covers the founders
 		r.gossiped, r.members = nil, nil
 		return
 	}
@@ -193,20 +193,20 @@ func (r *recorder) recordMembers(now time.Time) {
 		switch c, changed := changeOf(old, m.Member); {
 		case !changed:
 		case gossip.IsLive(m.Member) && roleOf(m.Member) != diagnose.Client:
-			r.noteMembers(now, "", []string{m.Name}, c)
+			r.addMemberEvent(now, "", []string{m.Name}, c)
 		case gossip.IsLive(m.Member) || roleOf(old) == diagnose.Client:
 			clients[c] = append(clients[c], m.Name)
 		case m.Server == r.deposed && now.Sub(r.deposedAt) < detectionTime:
-			r.noteMembers(r.deposedAt, "leader ", []string{m.Name}, c)
+			r.addMemberEvent(r.deposedAt, "leader ", []string{m.Name}, c)
 		default:
-			r.noteMembers(now, roleOf(old)+" ", []string{m.Name}, c)
+			r.addMemberEvent(now, roleOf(old)+" ", []string{m.Name}, c)
 		}
 	}
 	byTextAndName := func(a, b change) int {
 		return cmp.Or(cmp.Compare(a.text, b.text), cmp.Compare(clients[a][0], clients[b][0]))
 	}
 	for _, c := range slices.SortedFunc(maps.Keys(clients), byTextAndName) {
-		r.noteMembers(now, "", clients[c], c)
+		r.addMemberEvent(now, "", clients[c], c)
 	}
 }
 
@@ -239,7 +239,7 @@ func changeOf(old, m gossip.Member) (_ change, changed bool) {
 	return change{}, false
 }
 
-func (r *recorder) noteMembers(at time.Time, role string, names []string, c change) {
+func (r *recorder) addMemberEvent(at time.Time, role string, names []string, c change) {
 	e := diagnose.Note{At: r.onWall(at), Level: diagnose.Info, Text: role + advice.Names(names) + " " + c.text}
 	if c.isFailure {
 		e.Level = diagnose.Warn

@@ -29,15 +29,15 @@ const (
 
 // Session supplies the data for this process's reports. Package session documents the methods.
 type Session interface {
-	TakeCalls() wire.Tally
+	TakeCalls() wire.CallStats
 	Holdings() (_ wire.Holdings, known bool)
 }
 
 // A report is the body of wire.CallReport.
 type report struct {
-	Member   string        `json:"Member"`
-	Calls    wire.Tally    `json:"Calls,omitzero"`
-	Holdings wire.Holdings `json:"Holdings"`
+	Member   string         `json:"Member"`
+	Calls    wire.CallStats `json:"Calls,omitzero"`
+	Holdings wire.Holdings  `json:"Holdings"`
 }
 
 // A route identifies the current leadership term and how to reach it. It is zero if there is no
@@ -55,8 +55,8 @@ type reporter struct {
 	next  report
 	began time.Time // when next started accumulating calls
 
-	route route
-	told  wire.Holdings // the holdings last sent over route
+	route        route
+	sentHoldings wire.Holdings // the holdings last sent over route
 
 	copiedAt time.Time
 	copied   map[wire.UUID]uint64 // the version of the worst keys that each follower was sent
@@ -74,7 +74,7 @@ func (b *Backend) Report(s Session) {
 		r.gather(s)
 		r.send()
 		if term := b.host.Term(); term != nil && time.Since(r.copiedAt) >= copyEvery {
-			b.ledger.dropEnded(term.View())
+			b.ledger.dropExpired(term.View())
 			r.copyWorstKeys(term)
 		}
 	}
@@ -85,7 +85,7 @@ func (r *reporter) hasCalls() bool { return r.next.Calls.All+r.next.Calls.Failed
 func (r *reporter) gather(s Session) {
 	// Drop calls that we couldn't send in time, because the leader would count them as recent.
 	if !r.hasCalls() || time.Since(r.began) >= recentFor {
-		r.next.Calls = wire.Tally{}
+		r.next.Calls = wire.CallStats{}
 		r.began = time.Now()
 	}
 	calls := s.TakeCalls()
@@ -99,9 +99,9 @@ func (r *reporter) send() {
 	to := route{r.host.Term(), r.peers.LeaderConn()}
 	if to != r.route {
 		r.route = to
-		r.told = wire.Holdings{}
+		r.sentHoldings = wire.Holdings{}
 	}
-	hasNews := r.hasCalls() || !reflect.DeepEqual(r.next.Holdings, r.told)
+	hasNews := r.hasCalls() || !reflect.DeepEqual(r.next.Holdings, r.sentHoldings)
 	if !hasNews || to == (route{}) {
 		return
 	}
@@ -112,8 +112,8 @@ func (r *reporter) send() {
 		defer cancel()
 		_, _ = to.conn.Call(ctx, wire.CallReport, body) // see the top of this file
 	}
-	r.next.Calls = wire.Tally{}
-	r.told = r.next.Holdings
+	r.next.Calls = wire.CallStats{}
+	r.sentHoldings = r.next.Holdings
 }
 
 // copyWorstKeys sends the worst keys to the followers that lack their latest version.
@@ -127,7 +127,7 @@ func (r *reporter) copyWorstKeys(term *leader.Term) {
 	var behind []gossip.Member
 	copied := make(map[wire.UUID]uint64)
 	for _, m := range r.bootstrap.latestInstances(slices.Collect(maps.Keys(roles))) {
-		if !term.Answers(m.Server, r.copiedAt) {
+		if !term.IsResponsive(m.Server, r.copiedAt) {
 			continue
 		}
 		copied[m.Instance] = version

@@ -38,13 +38,13 @@ func (r *recorder) watchSetup(now time.Time) {
 	setup := r.setupOf(term, now)
 	r.setupAt = now
 	r.setup.Store(&setup)
-	warned := make(map[string]*base.Repeats)
+	warned := make(map[string]*base.LogLimiter)
 	for _, f := range setup.Risks() {
 		warned[f.ID] = r.warned[f.ID]
 		if warned[f.ID] == nil {
-			warned[f.ID] = new(base.Repeats)
+			warned[f.ID] = new(base.LogLimiter)
 		}
-		if warned[f.ID].Due(now) {
+		if warned[f.ID].Allow(now) {
 			r.cfg.Logger.Warn("risky setup", "cause", f.ID, "reason", f.Text+" "+f.Help)
 		}
 	}
@@ -64,7 +64,7 @@ func (r *recorder) isOnLoopback() bool {
 	return r.cfg.Loopback && r.peers.Gossip.Advertised().Addr().IsLoopback()
 }
 
-func (r *recorder) hasNoPeers() bool { return r.cfg.Alone && r.peers.Gossip.Size() <= 1 }
+func (r *recorder) hasNoPeers() bool { return r.cfg.NoSeeds && r.peers.Gossip.Size() <= 1 }
 
 // RunsAlone reports whether the "no-peers" finding applies to this process. It does not block.
 func (b *Backend) RunsAlone() bool { return b.setup.Load().RunsAlone() }
@@ -98,7 +98,7 @@ func (r *recorder) setupOf(term *leader.Term, now time.Time) diagnose.Setup {
 		name := r.peers.NameOf(server)
 		if server == r.bootstrap.serverID() {
 			name = r.cfg.Name
-		} else if term.SilentFor(server, now) > leader.HeardWithin { // reported separately
+		} else if term.UnresponsiveFor(server, now) > leader.HeardWithin { // reported separately
 			continue
 		}
 		if r.membership.IsUnlisted(term, server) {

@@ -54,7 +54,7 @@ func (b *Backend) gatherProcess() advice.Process {
 	listing, _ := b.peers.Listing()
 	p := advice.Process{
 		Clock: advice.Clock{Now: time.Now(), Wall: b.cfg.Hooks.Now()},
-		Addr:  b.cfg.Addr, Dir: b.cfg.Dir, Expect: b.cfg.Expect, Alone: b.cfg.Alone, OnlyLocal: b.cfg.OnlyLocal,
+		Addr:  b.cfg.Addr, Dir: b.cfg.Dir, Expect: b.cfg.Expect, NoSeeds: b.cfg.NoSeeds, OnlyLocal: b.cfg.OnlyLocal,
 		HasCluster: !id.Cluster.IsZero(), Open: id.Open, ExpectsLogs: parts.Durability.ExpectsLogs(), DiskHangs: parts.LocalRaft.DiskHangs(),
 		Listed: listing.Addrs, ListsOwnAddr: parts.RollCalls.ListsSelf(), Rejections: b.recentRejections(),
 		Unreached: b.peers.Gossip.Unreached(), NoFiles: b.host.LacksDescriptors(),

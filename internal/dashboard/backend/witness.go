@@ -52,6 +52,6 @@ func addWitnessProblems(v *diagnose.Facts, m gossip.Member) {
 	// An unverified server joined before the cluster started using the witness, and keeps its role.
 	isServer := m.Voter || m.Standby
 	if m.Unverified && callsFail && !isServer {
-		v.AwaitProof = append(v.AwaitProof, m.Name)
+		v.Unverified = append(v.Unverified, m.Name)
 	}
 }

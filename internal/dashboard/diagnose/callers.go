@@ -68,15 +68,15 @@ type WorstKey struct {
 	Last      time.Time `json:"last"`
 	Election  bool      `json:"election,omitempty"`
 
-	Interrupted int `json:"interrupted,omitempty"` // as in wire.Tally
+	Interrupted int `json:"interrupted,omitempty"` // as in wire.CallStats
 }
 
 // Reports aggregates what the processes have reported to the leader.
 type Reports struct {
-	Minute wire.Tally `json:"Minute"`
+	Minute wire.CallStats `json:"Minute"`
 	// Latest is the most recent part of Minute. It is nil if the leader runs an older release.
-	Latest *wire.Tally   `json:"Latest,omitempty"`
-	Hour   []ReportedKey `json:"Hour"` // the worst first
+	Latest *wire.CallStats `json:"Latest,omitempty"`
+	Hour   []ReportedKey   `json:"Hour"` // the worst first
 	// Usual is the baseline cluster latency: the lowest one-minute median, or 0 if unknown.
 	Usual time.Duration `json:"Usual"`
 
@@ -98,7 +98,7 @@ type HeldKey struct {
 }
 
 // AddLeaked records that a process has leaked n locks, of which oldest is the oldest.
-func (r *Reports) NoteForgotten(n int, oldest HeldKey) {
+func (r *Reports) AddLeaked(n int, oldest HeldKey) {
 	r.Forgotten += n
 	r.Unreachable = true
 	r.OldestForgotten = append(r.OldestForgotten, oldest)
@@ -118,11 +118,11 @@ func (r *Reports) IsElection(key string) bool {
 func (k ReportedKey) isElection() bool {
 	isWatched := k.Last.Sub(k.Watched) < watchedFor
 	isPolled := k.Repeated > 0 && 3*k.Repeated >= k.GaveUp+k.Refused
-	return isWatched && isPolled && k.Crowded < minCrowded
+	return isWatched && isPolled && k.Concurrent < minCrowded
 }
 
 // withoutPolls returns a copy of calls that excludes unsuccessful election polls.
-func (r *Reports) withoutPolls(calls *wire.Tally) wire.Tally {
+func (r *Reports) withoutPolls(calls *wire.CallStats) wire.CallStats {
 	c := *calls
 	c.Keys = nil
 	for _, k := range calls.Keys {
@@ -153,7 +153,7 @@ func (v *Facts) callers() {
 // queueTimes returns the distribution of queue waits, including calls that timed out. Processes
 // only report those waits as totals for their worst keys, so each such call is counted at its key's
 // average. This also excludes election polls, which only the leader can recognize.
-func queueTimes(c *wire.Tally) *wire.Spread {
+func queueTimes(c *wire.CallStats) *wire.LatencyHistogram {
 	times := c.Queue
 	listed := 0
 	for _, k := range c.Keys {
@@ -170,7 +170,7 @@ func queueTimes(c *wire.Tally) *wire.Spread {
 	return &times
 }
 
-func latencyOf(s *wire.Spread) Latency {
+func latencyOf(s *wire.LatencyHistogram) Latency {
 	return Latency{Median: millis(s.Quantile(0.5)), P99: millis(s.Quantile(0.99)), Unknown: s.Count() == 0}
 }
 
@@ -204,11 +204,11 @@ func (r *Reports) worstKeys() (all []WorstKey) {
 }
 
 // failedPercent returns the share of the calls in c that have failed.
-func failedPercent(c *wire.Tally) int { return 100 * c.Failed() / max(c.All, 1) }
+func failedPercent(c *wire.CallStats) int { return 100 * c.Failed() / max(c.All, 1) }
 
 // failing adds a finding if too many of c, the last minute's calls, failed. The finding is red for
 // as long as the failures continue.
-func (v *Facts) failing(c *wire.Tally) {
+func (v *Facts) failing(c *wire.CallStats) {
 	failed, percent := c.Failed(), failedPercent(c)
 	isBadLuck := failed < minFailed || percent < minPercent
 	if isBadLuck && c.Overtaken == 0 { // another cluster's token is never just noise
@@ -247,7 +247,7 @@ func (v *Facts) failing(c *wire.Tally) {
 	}
 	cause(c.GaveUp, "gave up in a queue"+worstOf(c.Keys, func(k wire.KeyCalls) float64 { return float64(k.GaveUp) }), help)
 	cause(c.Interrupted, "ran out of time inside Do after a long wait"+worstOf(c.Keys, func(k wire.KeyCalls) float64 { return float64(k.Interrupted) }), interruptedHelp)
-	cause(c.NoAnswer, "got no answer in time", "The cluster had no leader, or was slower than the callers' timeouts. "+
+	cause(c.NoResponse, "got no answer in time", "The cluster had no leader, or was slower than the callers' timeouts. "+
 		`If this persists, see the other findings, or search the logs for "no leader".`)
 	cause(c.Rejected, "hit a limit or a deadlock", "The callers' errors name the limit or the keys.")
 	cause(c.Expired, "ran past their lock's expiry", `Search the logs for "lock expired", which names the keys. `+
@@ -264,13 +264,13 @@ func (v *Facts) failing(c *wire.Tally) {
 }
 
 // timedOutIn reports whether any of the given calls timed out waiting for k.
-func (k ReportedKey) timedOutIn(calls *wire.Tally) bool {
+func (k ReportedKey) timedOutIn(calls *wire.CallStats) bool {
 	return slices.ContainsFunc(calls.Keys, func(c wire.KeyCalls) bool { return c.GaveUp > 0 && bytes.Equal(c.Key, k.Key) })
 }
 
 // failedHolder returns the name of a process whose failure explains the last minute's timeouts, or
 // "". If calls are still timing out well after its session expired, they must have another cause.
-func (v *Facts) failedHolder(minute, latest *wire.Tally) string {
+func (v *Facts) failedHolder(minute, latest *wire.CallStats) string {
 	for _, k := range v.Reports.Hour {
 		isDown := slices.ContainsFunc(v.Members, func(m Member) bool { return m.Name == k.Holder.Member && m.State != Alive })
 		if isDown && k.timedOutIn(minute) {
@@ -306,7 +306,7 @@ func worstOf(keys wire.WorstKeys, measure func(wire.KeyCalls) float64) (text str
 	return text
 }
 
-func (v *Facts) slowCluster(c *wire.Tally) {
+func (v *Facts) slowCluster(c *wire.CallStats) {
 	median := c.Cluster.Quantile(0.5)
 	usual := v.Reports.Usual
 	hasSlowed := usual > 0 && median >= max(slowCluster, slowFactor*usual)
@@ -323,7 +323,7 @@ func (v *Facts) slowCluster(c *wire.Tally) {
 	v.warn("the cluster is responding slowly", f)
 }
 
-func (v *Facts) slowQueue(c *wire.Tally) {
+func (v *Facts) slowQueue(c *wire.CallStats) {
 	wait := c.Queue.Quantile(0.9)
 	key := worstOf(c.Keys, func(k wire.KeyCalls) float64 { return k.Waited })
 	if c.Queue.Count() >= MinCalls && wait >= slowQueue && key != "" {

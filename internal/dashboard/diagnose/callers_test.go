@@ -12,7 +12,7 @@ func TestFindingsAboutCallers(t *testing.T) {
 	now := time.Date(2026, 12, 17, 14, 2, 11, 0, time.UTC)
 	old := Holder{Member: "a", Since: now.Add(-time.Minute)}
 	timed := func(n int, usual, cluster, queue time.Duration) Reports {
-		r := Reports{Usual: usual, Minute: wire.Tally{Keys: wire.WorstKeys{{Waited: 1}}}}
+		r := Reports{Usual: usual, Minute: wire.CallStats{Keys: wire.WorstKeys{{Waited: 1}}}}
 		for range n {
 			r.Minute.Cluster.Add(cluster)
 			r.Minute.Queue.Add(queue)
@@ -21,17 +21,17 @@ func TestFindingsAboutCallers(t *testing.T) {
 	}
 	at := func(k wire.KeyCalls, h Holder) Reports {
 		k.Last = now
-		return Reports{Minute: wire.Tally{All: 20, GaveUp: k.GaveUp, Keys: wire.WorstKeys{k}}, Hour: []ReportedKey{{k, h}}}
+		return Reports{Minute: wire.CallStats{All: 20, GaveUp: k.GaveUp, Keys: wire.WorstKeys{k}}, Hour: []ReportedKey{{k, h}}}
 	}
 	for name, c := range map[string]struct {
 		reports Reports
 		want    string
 	}{
-		"few failures":          {Reports{Minute: wire.Tally{All: 4, GaveUp: 4}}, "ok"},
-		"rare failures":         {Reports{Minute: wire.Tally{All: 501, GaveUp: 5}}, "ok"},
-		"some failures":         {Reports{Minute: wire.Tally{All: 500, NoAnswer: 5}}, "bad failing"},
-		"failures have ended":   {Reports{Minute: wire.Tally{All: 500, NoAnswer: 300}, Latest: &wire.Tally{All: 101, GaveUp: 1}}, "warn failing"},
-		"many failures":         {Reports{Minute: wire.Tally{All: 20, Rejected: 5}}, "bad failing"},
+		"few failures":          {Reports{Minute: wire.CallStats{All: 4, GaveUp: 4}}, "ok"},
+		"rare failures":         {Reports{Minute: wire.CallStats{All: 501, GaveUp: 5}}, "ok"},
+		"some failures":         {Reports{Minute: wire.CallStats{All: 500, NoResponse: 5}}, "bad failing"},
+		"failures have ended":   {Reports{Minute: wire.CallStats{All: 500, NoResponse: 300}, Latest: &wire.CallStats{All: 101, GaveUp: 1}}, "warn failing"},
+		"many failures":         {Reports{Minute: wire.CallStats{All: 20, Rejected: 5}}, "bad failing"},
 		"between regions":       {timed(10, 140*ms, 150*ms, 0), "ok"},
 		"slower, but fast":      {timed(10, ms, 50*ms, 0), "ok"},
 		"slower":                {timed(10, 20*ms, 150*ms, 0), "warn slow-cluster"},
@@ -41,11 +41,11 @@ func TestFindingsAboutCallers(t *testing.T) {
 		"election":              {at(wire.KeyCalls{GaveUp: 20, Repeated: 18, Watched: now}, old), "ok"},
 		"retries behind a leak": {at(wire.KeyCalls{GaveUp: 20, Repeated: 18}, old), "bad failing"},
 		"single requests":       {at(wire.KeyCalls{GaveUp: 20, Repeated: 2, Watched: now}, old), "bad failing"},
-		"crowded requests":      {at(wire.KeyCalls{GaveUp: 20, Repeated: 15, Crowded: 3, Watched: now}, old), "bad failing"},
+		"crowded requests":      {at(wire.KeyCalls{GaveUp: 20, Repeated: 15, Concurrent: 3, Watched: now}, old), "bad failing"},
 		"polled job":            {at(wire.KeyCalls{Refused: 20, Repeated: 18}, old), "ok refusing"},
-		"refused requests":      {at(wire.KeyCalls{Refused: 20, Crowded: 3}, old), "ok refusing"},
-		"young holder":          {at(wire.KeyCalls{Refused: 20, Crowded: 3}, Holder{Member: "a", Since: now}), "ok"},
-		"detached holder":       {at(wire.KeyCalls{Refused: 20, Crowded: 3}, Holder{Since: old.Since}), "ok"},
+		"refused requests":      {at(wire.KeyCalls{Refused: 20, Concurrent: 3}, old), "ok refusing"},
+		"young holder":          {at(wire.KeyCalls{Refused: 20, Concurrent: 3}, Holder{Member: "a", Since: now}), "ok"},
+		"detached holder":       {at(wire.KeyCalls{Refused: 20, Concurrent: 3}, Holder{Since: old.Since}), "ok"},
 		"an old leader guesses": {Reports{Forgotten: 9, OldestForgotten: []HeldKey{{Holder: old}}}, "ok"},
 		"forgotten":             {Reports{Forgotten: 1, Unreachable: true, OldestForgotten: []HeldKey{{Holder: old}}}, "warn forgotten"},
 	} {
@@ -62,7 +62,7 @@ func TestFindingsAboutCallers(t *testing.T) {
 
 func TestAnEarlierCrashDoesNotHideAHotKey(t *testing.T) {
 	now := time.Date(2026, 12, 17, 14, 2, 11, 0, time.UTC)
-	calls := wire.Tally{All: 20, GaveUp: 10}
+	calls := wire.CallStats{All: 20, GaveUp: 10}
 	o := Diagnose(Facts{
 		Overview: Overview{At: now, Proven: true},
 		Reports:  &Reports{Minute: calls, Latest: &calls},
@@ -88,7 +88,7 @@ func TestQueueTimeIncludesCallsThatGaveUp(t *testing.T) {
 		"most keys are not listed": {100, 10_000, timeouts, "2 s, 2 s"},
 		"an election polls":        {100, 10, polls, "0 ms, 0 ms"},
 	} {
-		r := Reports{Minute: wire.Tally{All: c.granted + c.gaveUp, GaveUp: c.gaveUp, Keys: wire.WorstKeys{c.key}}, Hour: []ReportedKey{{KeyCalls: c.key}}}
+		r := Reports{Minute: wire.CallStats{All: c.granted + c.gaveUp, GaveUp: c.gaveUp, Keys: wire.WorstKeys{c.key}}, Hour: []ReportedKey{{KeyCalls: c.key}}}
 		for range c.granted {
 			r.Minute.Queue.Add(0)
 		}

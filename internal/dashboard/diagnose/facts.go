@@ -13,7 +13,7 @@ type Facts struct {
 
 	Stopped    bool      `json:"-"` // the serving process has stopped
 	Failure    string    `json:"-"` // the error that stopped it, if any
-	Alone      bool      `json:"-"` // the serving process can't reach any other process
+	Isolated   bool      `json:"-"` // the serving process can't reach any other process
 	ShutOut    bool      `json:"-"` // running processes reject the serving process; see Advice
 	NoVoters   bool      `json:"-"` // the serving process has a cluster, but does not know its voters
 	NoSession  bool      `json:"-"` // the serving process has had no session in its cluster yet
@@ -35,7 +35,7 @@ type Facts struct {
 	WitnessDown []string `json:"WitnessDown"` // voters whose witness calls are failing
 	// Unverified lists the processes that haven't yet been able to verify that they use the cluster's
 	// witness.
-	AwaitProof []string `json:"AwaitProof"`
+	Unverified []string `json:"AwaitProof"`
 
 	// WitnessOutage is the last witness outage that kept the cluster from granting locks.
 	WitnessOutage *WitnessOutage `json:"WitnessOutage,omitempty"`
@@ -50,7 +50,7 @@ type Facts struct {
 	Resumes  bool      `json:"Resumes"`  // the cluster is not new
 	// RollCallBlocker explains what is holding up the grace period and how to fix it. It is "" if no
 	// intervention is needed.
-	Obstacle string `json:"Obstacle"`
+	RollCallBlocker string `json:"Obstacle"`
 	// Unaccounted lists the addresses that keep a new cluster from forming or granting locks, in cases
 	// where Reform would help.
 	Unaccounted []string `json:"Unaccounted"`

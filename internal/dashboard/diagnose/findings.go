@@ -64,7 +64,7 @@ func (v *Facts) noMajority() {
 		gone = nil
 	}
 	// An isolated process cannot tell whether the others have died or still grant locks.
-	alone := v.Alone && len(gone) > 0 && len(restarted) == 0
+	alone := v.Isolated && len(gone) > 0 && len(restarted) == 0
 	if alone {
 		f.Text = v.From + " cannot reach any other process. Check their dashboards first. " + f.Text
 	}
@@ -154,10 +154,10 @@ func (v *Facts) gracePeriod() {
 	verdict := kind + "no locks are granted yet."
 	f := Finding{ID: "grace-period", Level: Warn, Since: v.Leader.Since, Text: verdict + " The leader is checking the listed addresses for another cluster."}
 	switch {
-	case v.Obstacle != "":
+	case v.RollCallBlocker != "":
 		f.Level = Bad
 		f.Text = verdict
-		f.Help = sentence(v.Obstacle)
+		f.Help = sentence(v.RollCallBlocker)
 	case !v.GraceEnd.IsZero():
 		f.Text = kind + "locks are granted from " + v.clock(v.GraceEnd) + ", once any locks from a previous cluster have expired."
 	}

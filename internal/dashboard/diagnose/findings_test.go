@@ -69,9 +69,9 @@ func TestFindings(t *testing.T) {
 		"gone": {func(v *Facts) { outage(v, 30); v.Missing[0].Dead = true },
 			none + "14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks expired by 14:01:49, unless they are detached." + nextStep +
 				"\ngone bad Missing since 14:01:41, but possibly still running: shop-3." + gone},
-		"an isolated voter": {func(v *Facts) { outage(v, 30); v.Alone = true },
+		"an isolated voter": {func(v *Facts) { outage(v, 30); v.Isolated = true },
 			alone + nextStep + "\ngone bad Missing since 14:01:41, but possibly still running: shop-2, shop-3." + gone},
-		"an isolated client": {func(v *Facts) { outage(v, 30); v.Alone, v.Voters.Answering = true, 0 },
+		"an isolated client": {func(v *Facts) { outage(v, 30); v.Isolated, v.Voters.Answering = true, 0 },
 			alone + nextStep + " shop-1 cannot reach any voter, so its dashboard does not offer Reform: use a surviving voter's dashboard. " +
 				"If there is none, " +
 				"list every missing process in a file named reform in the DataDir of shop-1, one per line, or pass their names to Cluster.Reform." + risk},
@@ -104,7 +104,7 @@ func TestFindings(t *testing.T) {
 			"grace-period warn New cluster: locks are granted from 14:02:20, once any locks from a previous cluster have expired."},
 		"a blocked grace period": {func(v *Facts) {
 			v.Grace = true
-			v.Obstacle = "start them"
+			v.RollCallBlocker = "start them"
 			v.Unaccounted = []string{"a:1"}
 			v.Leader.Since = ago(30)
 		},
@@ -215,8 +215,8 @@ func TestFindings(t *testing.T) {
 			"no-witness warn a and b have no Witness. The cluster will use the witness once every process that can vote has it." + lacks},
 		"a process lacks the witness": {func(v *Facts) { witness(v, 15, ""); v.NoWitness = []string{"a"} },
 			ok + "\nno-witness info a has no Witness, and so cannot vote." + lacks},
-		"a takeover needs no Reform": {func(v *Facts) { outage(v, 30); witness(v, 0, ""); v.Alone = true }, alone + nextStep},
-		"a durable cluster with a witness needs Reform": {func(v *Facts) { outage(v, 30); witness(v, 0, ""); v.Alone, v.Durable = true, true },
+		"a takeover needs no Reform": {func(v *Facts) { outage(v, 30); witness(v, 0, ""); v.Isolated = true }, alone + nextStep},
+		"a durable cluster with a witness needs Reform": {func(v *Facts) { outage(v, 30); witness(v, 0, ""); v.Isolated, v.Durable = true, true },
 			alone + nextStep + "\ngone bad Missing since 14:01:41, but possibly still running: shop-2, shop-3." + strings.TrimSuffix(gone, risk) +
 				" The witness allows Reform only if the missing processes have no leader." + drops},
 		"a witness prevents a split": {func(v *Facts) {

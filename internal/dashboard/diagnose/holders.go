@@ -119,14 +119,14 @@ func (v *Facts) stuckKey(k Key) Finding {
 
 func (v *Facts) longHolders() {
 	if v.Reports != nil {
-		v.forgotten()
+		v.leakedLocks()
 		v.refusing()
 	}
 }
 
 // leakedLocks reports locks that the program no longer references. Nothing can unlock them, so they
 // block their keys indefinitely.
-func (v *Facts) forgotten() {
+func (v *Facts) leakedLocks() {
 	n := v.Reports.Forgotten
 	if !v.Reports.Unreachable {
 		return

@@ -181,13 +181,13 @@ func (v *Facts) witnessShared() {
 }
 
 func (v *Facts) unverified() {
-	n := len(v.AwaitProof)
+	n := len(v.Unverified)
 	if n == 0 {
 		return
 	}
 	v.warn(plural(n, "a new process is waiting", "new processes are waiting")+" for the witness", Finding{
 		ID:   "witness-proof",
-		Text: advice.Names(v.AwaitProof) + plural(n, " has not yet verified that it has", " have not yet verified that they have") + " the same witness as the cluster.",
+		Text: advice.Names(v.Unverified) + plural(n, " has not yet verified that it has", " have not yet verified that they have") + " the same witness as the cluster.",
 		Help: "Until then, a process cannot vote or become ready. It must be able to read the witness, and the leader must be able to write to it. " +
 			"See their logs for the error.",
 	})

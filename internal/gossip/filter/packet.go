@@ -96,4 +96,4 @@ func (f *Filter) SealPacket(p []byte, node string) []byte {
 
 // RecordReply records that node replied on a stream, so that its next packets aren't dropped as
 // late.
-func (f *Filter) Answered(node string) { f.replays.answered(node) }
+func (f *Filter) RecordReply(node string) { f.replays.recordReply(node) }

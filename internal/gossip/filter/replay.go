@@ -138,7 +138,7 @@ func (r *replayDetector) remember(from wire.UUID) *sender {
 // recordReply records that node replied on a stream, which resets the baseline for isLate. A
 // machine's clock stops while it is suspended, so without this, all its packets would look late
 // after it resumes.
-func (r *replayDetector) answered(node string) {
+func (r *replayDetector) recordReply(node string) {
 	id, err := wire.ParseUUID(node)
 	if err != nil {
 		return

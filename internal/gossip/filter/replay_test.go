@@ -49,7 +49,7 @@ func TestEachPacketCountsOnce(t *testing.T) {
 		time.Sleep(time.Hour)
 		a.start = a.start.Add(time.Hour) // the clock stood still
 		want("a packet after a suspension", takes(b, send()), false)
-		b.answered(a.self.String())
+		b.recordReply(a.self.String())
 		want("a packet after an answer on a stream", takes(b, send()), true)
 	})
 }

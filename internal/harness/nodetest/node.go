@@ -79,7 +79,7 @@ func StartAlone(t *testing.T, hooks replica.Hooks) (*Node, chan error) {
 	t.Helper()
 	failed := make(chan error, 1)
 	c := Config(t, "m", nil)
-	c.Alone, c.Hooks, c.Failed = true, hooks, func(err error) { failed <- err }
+	c.NoSeeds, c.Hooks, c.Failed = true, hooks, func(err error) { failed <- err }
 	return Start(t, c), failed
 }
 

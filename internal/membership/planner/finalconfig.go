@@ -10,7 +10,7 @@ const maxLookahead = 64
 // FinalConfig returns the configuration that results from all pending changes, assuming that every
 // live nonvoter catches up and nothing else happens. A server whose suffrage differs in the result
 // is about to change roles.
-func FinalConfig(v Situation) []Server {
+func FinalConfig(v Inputs) []Server {
 	config := append([]Server(nil), v.Config...)
 	members := append([]Candidate(nil), v.Members...)
 	for i := range members {

@@ -37,7 +37,7 @@ func (m Memory) isNearlyFull(role Suffrage) bool {
 
 // ExcludeTooSmall clears MayVote for members that have too little memory for a role. memory is
 // indexed like v.Members. It is kept out of Inputs, which would otherwise change with every lock.
-func (v *Situation) ExcludeTooSmall(memory []Memory) {
+func (v *Inputs) ExcludeTooSmall(memory []Memory) {
 	if !slices.ContainsFunc(memory, func(m Memory) bool { return m.isNearlyFull(0) }) {
 		return
 	}

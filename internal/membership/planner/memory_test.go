@@ -34,7 +34,7 @@ func TestExcludeTooSmall(t *testing.T) {
 		"their applications have grown":  {500, "LLLa", "vvgc", "...."},
 		"small pods beside a large one":  {130, "Lsss", "vvgc", "...."},
 	} {
-		v := Situation{Voters: 3, Leader: wire.UUID{1}}
+		v := Inputs{Voters: 3, Leader: wire.UUID{1}}
 		var memory []Memory
 		for i, role := range c.roles {
 			id := wire.UUID{byte(i + 1)}

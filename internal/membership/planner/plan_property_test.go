@@ -129,8 +129,8 @@ func (w *world) indexOf(u wire.UUID) int {
 
 func (w *world) votes(u wire.UUID) bool { return SuffrageOf(w.config, u) == Voter }
 
-func (w *world) view() Situation {
-	v := Situation{Index: 1, Config: slices.Clone(w.config), Voters: w.voters, Standbys: w.standbys, Leader: w.leader, Durable: w.durable, Witnessed: w.witnessed, Dead: w.dead}
+func (w *world) view() Inputs {
+	v := Inputs{Index: 1, Config: slices.Clone(w.config), Voters: w.voters, Standbys: w.standbys, Leader: w.leader, Durable: w.durable, Witnessed: w.witnessed, Dead: w.dead}
 	for _, u := range w.ids {
 		v.Members = append(v.Members, *w.procs[u])
 	}

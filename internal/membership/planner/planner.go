@@ -62,7 +62,7 @@ type Candidate struct {
 	// Unresponsive means that an in-memory voter or standby hasn't responded to the leader for about a
 	// second, or that its port is closed. The planner starts replacing it. It is never set for a
 	// durable server.
-	Silent bool
+	Unresponsive bool
 	// LeaveWaitExpired means that the server has been Unresponsive for several seconds, so a voter
 	// that wants to leave should stop waiting for it (see shrink.go).
 	LeaveWaitExpired bool
@@ -100,7 +100,7 @@ type Candidate struct {
 }
 
 // Inputs holds everything that the planner bases a decision on.
-type Situation struct {
+type Inputs struct {
 	Index    uint64 // index of the committed configuration, on which a change must be based
 	Config   []Server
 	Voters   int // desired number of voters; values below 1 mean 1
@@ -123,7 +123,7 @@ type Situation struct {
 }
 
 // VotersWithout returns the voters other than server.
-func (v Situation) VotersWithout(server wire.UUID) (voters []wire.UUID) {
+func (v Inputs) VotersWithout(server wire.UUID) (voters []wire.UUID) {
 	for _, s := range v.Config {
 		if s.Suffrage == Voter && s.ID != server {
 			voters = append(voters, s.ID)
@@ -173,7 +173,7 @@ type Change struct {
 //
 // The rules are ordered by urgency: changes that protect the majority come before changes that
 // users have requested.
-func Next(v Situation) (Change, bool) {
+func Next(v Inputs) (Change, bool) {
 	p := newPlan(v)
 	for _, rule := range p.rules() {
 		if c, ok := rule(p); ok {
@@ -195,7 +195,7 @@ func (p *plan) rules() []rule {
 	moveVotes := []rule{(*plan).promote, (*plan).shrink, (*plan).removeLost, (*plan).removeDeparting, (*plan).removeSurplus}
 	switch {
 	case !p.members[p.Leader].Stopping:
-		return slices.Concat([]rule{(*plan).removeDead, (*plan).dropNonvoter}, moveVotes, []rule{(*plan).dropSilent, (*plan).addNonvoter})
+		return slices.Concat([]rule{(*plan).removeDead, (*plan).dropNonvoter}, moveVotes, []rule{(*plan).dropUnresponsive, (*plan).addNonvoter})
 	case p.successor().IsZero():
 		return slices.Concat([]rule{(*plan).removeDead}, moveVotes, []rule{(*plan).addNonvoter, (*plan).dropNonvoter})
 	}
@@ -205,7 +205,7 @@ func (p *plan) rules() []rule {
 // Successor returns the voter to which a departing leader should transfer leadership. It returns
 // false if the leader stays or has no successor. It also returns false while a change is due, so
 // that the new leader inherits as few changes as possible.
-func Successor(v Situation) (wire.UUID, bool) {
+func Successor(v Inputs) (wire.UUID, bool) {
 	successor := newPlan(v).successor()
 	if successor.IsZero() {
 		return wire.UUID{}, false
@@ -218,7 +218,7 @@ func Successor(v Situation) (wire.UUID, bool) {
 
 // NeedsProcessWithoutWitness reports whether a voter must be replaced and the only candidates have
 // no witness. This happens when an operator removes the witness in a rolling update.
-func NeedsProcessWithoutWitness(v Situation) bool {
+func NeedsProcessWithoutWitness(v Inputs) bool {
 	p := newPlan(v)
 	going := len(filter(p.voters, func(s wire.UUID) bool { return p.mustGo(s) || p.lost(s) || p.Dead[s] }))
 	mustReplace := going > 0 || p.HasShrunk
@@ -239,21 +239,21 @@ func NeedsProcessWithoutWitness(v Situation) bool {
 }
 
 // HasSpare reports whether more processes are eligible to vote than the cluster needs.
-func HasSpare(v Situation) bool {
+func HasSpare(v Inputs) bool {
 	p := newPlan(v)
 	fit := filter(slices.Concat(p.voters, p.nonvoters, p.outside), func(s wire.UUID) bool { return p.eligible(s) && !p.members[s].LivenessUnknown })
 	return len(fit) > p.Voters
 }
 
 // IsSettled reports whether v requires no action from the leader.
-func IsSettled(v Situation) bool {
+func IsSettled(v Inputs) bool {
 	_, changes := Next(v)
 	_, handsOver := Successor(v)
 	return !changes && !handsOver && !NeedsProcessWithoutWitness(v)
 }
 
 // Equal reports whether v and o are identical, and therefore yield the same plan.
-func (v Situation) Equal(o Situation) bool {
+func (v Inputs) Equal(o Inputs) bool {
 	sameMembers := slices.Equal(v.Members, o.Members) // much faster than reflection
 	v.Members, o.Members = nil, nil
 	return sameMembers && reflect.DeepEqual(v, o)
@@ -261,20 +261,20 @@ func (v Situation) Equal(o Situation) bool {
 
 // plan is Inputs plus lookup tables. All server lists are in order of preference.
 type plan struct {
-	Situation
-	members   map[wire.UUID]Candidate
-	voters    []wire.UUID
-	nonvoters []wire.UUID // excluding the unresponsive ones below
-	silent    []wire.UUID // nonvoters that don't count as standbys, but may return
-	outside   []wire.UUID // eligible servers that are not in the configuration
+	Inputs
+	members      map[wire.UUID]Candidate
+	voters       []wire.UUID
+	nonvoters    []wire.UUID // excluding the unresponsive ones below
+	unresponsive []wire.UUID // nonvoters that don't count as standbys, but may return
+	outside      []wire.UUID // eligible servers that are not in the configuration
 
 	displaced wire.UUID          // the voter being replaced by a better-placed server, or zero
 	replacers map[wire.UUID]bool // candidates for that vote, until one is promoted
 }
 
-func newPlan(v Situation) *plan {
+func newPlan(v Inputs) *plan {
 	v.Voters, v.Standbys = max(v.Voters, 1), max(v.Standbys, 0)
-	p := &plan{Situation: v, members: make(map[wire.UUID]Candidate, len(v.Members))}
+	p := &plan{Inputs: v, members: make(map[wire.UUID]Candidate, len(v.Members))}
 	for _, c := range v.Members {
 		if old, ok := p.members[c.Server]; ok && !c.Server.IsZero() && !better(c, old) {
 			continue
@@ -290,7 +290,7 @@ func newPlan(v Situation) *plan {
 		case s.Suffrage == Voter:
 			p.voters = append(p.voters, s.ID)
 		case p.mayReturn(s.ID):
-			p.silent = append(p.silent, s.ID)
+			p.unresponsive = append(p.unresponsive, s.ID)
 		default:
 			p.nonvoters = append(p.nonvoters, s.ID)
 		}
@@ -300,7 +300,7 @@ func newPlan(v Situation) *plan {
 			p.outside = append(p.outside, id)
 		}
 	}
-	for _, list := range [][]wire.UUID{p.voters, p.nonvoters, p.silent, p.outside} {
+	for _, list := range [][]wire.UUID{p.voters, p.nonvoters, p.unresponsive, p.outside} {
 		slices.SortFunc(list, p.order)
 	}
 	if slices.ContainsFunc(v.Members, func(c Candidate) bool { return p.members[c.Server].Stopping }) {
@@ -391,7 +391,7 @@ func (p *plan) mayReturn(s wire.UUID) bool {
 	c := p.members[s]
 	ends := c.Stopping || c.Leaving || p.Dead[s]
 	isExpected := !c.Lost || p.CannotAdd
-	return c.Silent && !ends && isExpected
+	return c.Unresponsive && !ends && isExpected
 }
 
 // isPresent reports whether voter s is neither departing nor lost.
@@ -399,12 +399,12 @@ func (p *plan) isPresent(s wire.UUID) bool { return !p.departing(s) && !p.lost(s
 
 // isUnresponsiveOrStopping reports whether voter s needs a replacement but keeps its vote until it
 // has one.
-func (p *plan) isSilentOrStopping(s wire.UUID) bool {
-	return p.members[s].Silent || p.members[s].Stopping
+func (p *plan) isUnresponsiveOrStopping(s wire.UUID) bool {
+	return p.members[s].Unresponsive || p.members[s].Stopping
 }
 
 // isHealthy reports whether voter s needs no replacement.
-func (p *plan) isHealthy(s wire.UUID) bool { return p.isPresent(s) && !p.isSilentOrStopping(s) }
+func (p *plan) isHealthy(s wire.UUID) bool { return p.isPresent(s) && !p.isUnresponsiveOrStopping(s) }
 
 // vacancies returns how many new voters are needed, including all replacements.
 func (p *plan) vacancies() int { return max(p.Voters-len(filter(p.voters, p.isHealthy)), 0) }
@@ -481,12 +481,12 @@ func (p *plan) dropNonvoter() (Change, bool) {
 }
 
 // dropUnresponsive removes an unresponsive nonvoter once its replacements have caught up.
-func (p *plan) dropSilent() (Change, bool) {
+func (p *plan) dropUnresponsive() (Change, bool) {
 	ready := filter(p.nonvoters, func(s wire.UUID) bool { return p.members[s].CaughtUp })
-	if len(p.silent) == 0 || len(ready) < p.vacancies()+p.Standbys {
+	if len(p.unresponsive) == 0 || len(ready) < p.vacancies()+p.Standbys {
 		return Change{}, false
 	}
-	return Change{Kind: Remove, Server: p.silent[0], Reason: "this nonvoter is silent, and another has its place"}, true
+	return Change{Kind: Remove, Server: p.unresponsive[0], Reason: "this nonvoter is silent, and another has its place"}, true
 }
 
 func falseFirst(a, b bool) int {
@@ -514,12 +514,12 @@ func (p *plan) promotable() []wire.UUID {
 }
 
 // MayPromote reports whether server could fill a vacancy now.
-func MayPromote(v Situation, server wire.UUID) bool {
+func MayPromote(v Inputs, server wire.UUID) bool {
 	return slices.Contains(newPlan(v).promotable(), server)
 }
 
 // IsShuttingDown reports whether server is ineligible for a role because it is stopping or leaving.
-func IsShuttingDown(v Situation, server wire.UUID) bool {
+func IsShuttingDown(v Inputs, server wire.UUID) bool {
 	c := newPlan(v).members[server]
 	return c.Stopping || c.Leaving
 }
@@ -548,7 +548,7 @@ func (p *plan) removeLost() (Change, bool) {
 		switch {
 		case !p.safeToRemove(s):
 		case even && p.lost(s):
-			return p.takeVote(s, "it is lost, and without it the group tolerates one more failure"), true
+			return p.dropVoter(s, "it is lost, and without it the group tolerates one more failure"), true
 		case p.blocksDeparture(s):
 			return Change{Kind: Remove, Server: s, Reason: "it is missing, and another voter leaves"}, true
 		}
@@ -574,7 +574,7 @@ func (p *plan) removeDeparting() (Change, bool) {
 		case p.mustGo(s) && !p.awaitsReplacement(s) && !p.keeps(s):
 			return Change{Kind: Remove, Server: s, Reason: "it leaves or may not vote"}, true
 		case p.replaced(s):
-			return p.takeVote(s, "its vote has gone to a server that is listed or spreads the voters better"), true
+			return p.dropVoter(s, "its vote has gone to a server that is listed or spreads the voters better"), true
 		}
 	}
 	return Change{}, false
@@ -601,7 +601,7 @@ func (p *plan) keeps(s wire.UUID) bool {
 
 // MayKeep reports whether a leaving voter can exit now and stay in the configuration (see keeps).
 // This requires that no change is pending and that the other live voters form a quorum.
-func MayKeep(v Situation, server wire.UUID) bool {
+func MayKeep(v Inputs, server wire.UUID) bool {
 	p := newPlan(v)
 	isFollowingVoter := server != p.Leader && slices.Contains(p.voters, server)
 	if _, due := Next(v); due || !isFollowingVoter || !p.keeps(server) {
@@ -612,7 +612,7 @@ func MayKeep(v Situation, server wire.UUID) bool {
 }
 
 // dropVoter demotes voter s if it can be a standby, and otherwise removes it.
-func (p *plan) takeVote(s wire.UUID, reason string) Change {
+func (p *plan) dropVoter(s wire.UUID, reason string) Change {
 	if p.eligible(s) || p.mayReturn(s) {
 		return Change{Kind: Demote, Server: s, Reason: reason}
 	}
@@ -640,7 +640,7 @@ func (p *plan) removeSurplus() (Change, bool) {
 	hasHealthyToSpare := len(filter(p.voters, p.isHealthy)) > p.Voters
 	for _, s := range worst {
 		if p.safeToRemove(s) && (hasHealthyToSpare || !p.isHealthy(s)) {
-			return p.takeVote(s, "there are more voters than wanted"), true
+			return p.dropVoter(s, "there are more voters than wanted"), true
 		}
 	}
 	return Change{}, false

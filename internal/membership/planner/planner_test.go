@@ -27,8 +27,8 @@ func label(u wire.UUID) string { return strings.TrimRight(string(u[:]), "\x00") 
 //	1 to 4 its zone  W, X, Y or Z its machine  P, Q or R its node  (none: unknown)
 //
 // Servers are listed from the oldest to the youngest.
-func view(voters, standbys int, text string) Situation {
-	v := Situation{Index: 7, Voters: voters, Standbys: standbys, Format: 2, Dead: map[wire.UUID]bool{}}
+func view(voters, standbys int, text string) Inputs {
+	v := Inputs{Index: 7, Voters: voters, Standbys: standbys, Format: 2, Dead: map[wire.UUID]bool{}}
 	for i, word := range strings.Fields(text) {
 		name, flags, _ := strings.Cut(word, ":")
 		has := func(f string) bool { return strings.Contains(flags, f) }
@@ -37,7 +37,7 @@ func view(voters, standbys int, text string) Situation {
 			Alive: !has("-") && !has("+") && !has("!") && !has("?") && !has("q"), Lost: has("!"), UnknownToGossip: has("?"),
 			MayVote: !has("x") && !has("w"), LacksWitness: has("w"), AwaitsWitness: has("a"),
 			Leaving: has("l"), Overdue: has("d"), CaughtUp: !has("c"), Unlisted: has("u"), Format: 2,
-			Silent: has("q"), LeaveWaitExpired: has("A"), LivenessUnknown: has("f"), Stopping: has("s"), Findable: !has("u") && !has("p"),
+			Unresponsive: has("q"), LeaveWaitExpired: has("A"), LivenessUnknown: has("f"), Stopping: has("s"), Findable: !has("u") && !has("p"),
 		}
 		if at := strings.IndexAny(flags, "1234"); at >= 0 {
 			c.Zone = uint32(flags[at])

@@ -44,7 +44,7 @@ func (d SchedulingDelay) survivesElection(sessionTTL time.Duration) bool {
 // FasterVoter returns the voter to which a slow leader should transfer leadership, if any. Speed
 // isn't worth any risk, so the leader stays if a change is pending, or unless delays shows that
 // every live voter would keep its locks through the transfer.
-func FasterVoter(v Situation, delays map[wire.UUID]SchedulingDelay, sessionTTL time.Duration) (wire.UUID, bool) {
+func FasterVoter(v Inputs, delays map[wire.UUID]SchedulingDelay, sessionTTL time.Duration) (wire.UUID, bool) {
 	leader := delays[v.Leader]
 	if !leader.SeeksFasterVoter(sessionTTL) || !IsSettled(v) {
 		return wire.UUID{}, false

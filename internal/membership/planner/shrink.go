@@ -32,9 +32,9 @@ func (p *plan) shrink() (Change, bool) {
 		var c Change
 		switch {
 		case p.lost(s):
-			c = p.takeVote(s, "it is lost, and would delay a takeover")
+			c = p.dropVoter(s, "it is lost, and would delay a takeover")
 		case p.members[s].LeaveWaitExpired && slices.ContainsFunc(p.VotersWithout(s), p.cannotLeave):
-			c = p.takeVote(s, "it is silent, and another voter leaves")
+			c = p.dropVoter(s, "it is silent, and another voter leaves")
 		default:
 			continue
 		}

@@ -72,8 +72,8 @@ func TestSilenceAndStopsCostNoVote(t *testing.T) {
 			p.Stopping = rapid.Bool().Draw(t, "stops")
 			if u != w.leader && w.indexOf(u) >= 0 && rapid.Bool().Draw(t, "falls silent") {
 				p.Alive = false
-				p.Silent = w.majority()
-				p.Alive = !p.Silent
+				p.Unresponsive = w.majority()
+				p.Alive = !p.Unresponsive
 			}
 		}
 		w.mixed = true // a server may get back the vote that it has lost for the spread
@@ -83,7 +83,7 @@ func TestSilenceAndStopsCostNoVote(t *testing.T) {
 		}
 		var needsReplacement, spare bool
 		for u, p := range w.procs {
-			isSilentOrStopping := p.Silent || p.Stopping
+			isSilentOrStopping := p.Unresponsive || p.Stopping
 			needsReplacement = needsReplacement || w.votes(u) && isSilentOrStopping
 			spare = spare || !w.votes(u) && !isSilentOrStopping && p.Findable
 		}

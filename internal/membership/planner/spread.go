@@ -41,7 +41,7 @@ func (p *plan) groupOf(servers []wire.UUID) group {
 
 // voterGroup returns the voters that need no replacement.
 func (p *plan) voterGroup() group {
-	return p.groupOf(filter(p.voters, func(s wire.UUID) bool { return !p.mustGo(s) && !p.lost(s) && !p.isSilentOrStopping(s) }))
+	return p.groupOf(filter(p.voters, func(s wire.UUID) bool { return !p.mustGo(s) && !p.lost(s) && !p.isUnresponsiveOrStopping(s) }))
 }
 
 // standbyGroup returns the group against which a nonvoter's cost is computed. Each nonvoter

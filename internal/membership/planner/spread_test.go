@@ -15,7 +15,7 @@ import (
 // steps returns all changes and leadership transfers that follow from v, in short words: "+a" adds
 // a nonvoter, "^a" promotes, "_a" demotes, "-a" removes, and ">a" transfers. Nonvoters catch up
 // only if the planner waits, which is "~".
-func steps(v Situation) string {
+func steps(v Inputs) string {
 	var words []string
 	for len(words) < 50 {
 		behind := slices.IndexFunc(v.Members, func(c Candidate) bool { return !c.CaughtUp && SuffrageOf(v.Config, c.Server) == Nonvoter })

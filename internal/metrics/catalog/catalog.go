@@ -22,7 +22,7 @@ func All() []Entry {
 	oneReason := []metrics.Count{{}}
 	leader := metrics.Process{
 		Failures: oneReason, Locks: metrics.Locks{Lost: oneReason}, Certificate: new(metrics.Certificate),
-		Raft: new(metrics.Raft), Led: new(metrics.Led), Witness: &metrics.Witness{InUse: true}, Cluster: &metrics.Cluster{Jobs: []metrics.Job{{Kind: "cron"}}},
+		Raft: new(metrics.Raft), AsLeader: new(metrics.LeaderCounters), Witness: &metrics.Witness{InUse: true}, Cluster: &metrics.Cluster{Jobs: []metrics.Job{{Kind: "cron"}}},
 	}
 	var all []Entry
 	for _, m := range leader.List() {

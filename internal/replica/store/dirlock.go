@@ -20,10 +20,10 @@ var ErrLocked = errors.New("in use by another process")
 // DirLock is an exclusive lock on a DataDir. It excludes other processes, as well as other Clusters
 // in this process.
 type DirLock struct {
-	f    *os.File
-	id   string
-	dir  string
-	made []string // directories that LockDir created, innermost first
+	f       *os.File
+	id      string
+	dir     string
+	created []string // directories that LockDir created, innermost first
 
 	remarks []string
 }
@@ -42,7 +42,7 @@ func LockDir(dir string) (*DirLock, error) {
 		removeEmpty(made)
 		return nil, err
 	}
-	l.dir, l.made = dir, made
+	l.dir, l.created = dir, made
 	return l, nil
 }
 
@@ -71,7 +71,7 @@ func lockDir(dir string) (*DirLock, error) {
 	if err := os.MkdirAll(dir, dirMode); err != nil {
 		return nil, dirError(dir, err)
 	}
-	if err := checkNotEarlier(dir); err != nil {
+	if err := checkNotLegacy(dir); err != nil {
 		return nil, err
 	}
 	if err := checkNotForeign(dir); err != nil {
@@ -185,12 +185,12 @@ func (l *DirLock) Abandon() error {
 		return l.Release()
 	}
 	if runtime.GOOS == "windows" { // Windows can't remove an open file
-		defer removeEmpty(append([]string{path}, l.made...))
+		defer removeEmpty(append([]string{path}, l.created...))
 		return l.Release()
 	}
 	// Remove the file while still holding the lock. A process that has already opened it will notice
 	// that it is gone and retry.
-	removeEmpty(append([]string{path}, l.made...))
+	removeEmpty(append([]string{path}, l.created...))
 	return l.Release()
 }
 

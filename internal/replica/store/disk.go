@@ -15,7 +15,7 @@ import (
 )
 
 // maxRetainedScratch is the largest scratch buffer, in bytes, that is kept for reuse after a write.
-const keptScratch = 1 << 20
+const maxRetainedScratch = 1 << 20
 
 // disk is a Store backed by a write-ahead log. Each change is written as one record (see
 // record.go), which is durable before the method returns. The stable values and each entry's
@@ -221,7 +221,7 @@ func (d *disk) write(r record) (wal.Position, error) {
 	d.scratch.Reset()
 	r.encode(d.scratch)
 	p := d.scratch.Bytes()
-	if cap(p) > keptScratch {
+	if cap(p) > maxRetainedScratch {
 		d.scratch = wire.NewWriter()
 	}
 	at, err := d.wal.Append(p)

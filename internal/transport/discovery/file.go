@@ -73,7 +73,7 @@ func parsePeersFile(file []byte) (peers []string, fault error) {
 	if err != nil {
 		return nil, err
 	}
-	var f faults
+	var f errorList
 	n := 0
 	for line := range strings.Lines(text) {
 		n++

@@ -22,7 +22,7 @@ const (
 	maxTargets = 4096 // SRV targets resolved in one call
 	maxPorts   = 64   // ports per target
 	maxPerHost = 64   // addresses per target, which is a single host
-	maxFaults  = 16   // errors of each kind that are reported in full
+	maxErrors  = 16   // errors of each kind that are reported in full
 )
 
 // Resolver looks up names. *net.Resolver implements it.
@@ -48,7 +48,7 @@ func resolveEach(ctx context.Context, spawner *base.Spawner, peers []string, res
 	if resolver == nil {
 		resolver = net.DefaultResolver
 	}
-	var f faults
+	var f errorList
 	if len(peers) > MaxPeers {
 		f.add(fmt.Errorf("%d peers, only the first %d are used", len(peers), MaxPeers))
 		peers = peers[:MaxPeers]
@@ -110,15 +110,15 @@ func isAbsent(err error) bool {
 }
 
 // errorList keeps the first maxErrors errors and counts the rest.
-type faults struct {
+type errorList struct {
 	named []error
 	more  int
 }
 
-func (f *faults) add(err error) {
+func (f *errorList) add(err error) {
 	switch {
 	case err == nil:
-	case len(f.named) < maxFaults:
+	case len(f.named) < maxErrors:
 		f.named = append(f.named, err)
 	default:
 		f.more++
@@ -126,7 +126,7 @@ func (f *faults) add(err error) {
 }
 
 // err joins the errors. what is the noun used to report how many were omitted.
-func (f *faults) err(what string) error {
+func (f *errorList) err(what string) error {
 	if f.more == 0 {
 		return errors.Join(f.named...)
 	}
@@ -160,7 +160,7 @@ func (s *search) peer(ctx context.Context, peer string) ([]netip.AddrPort, error
 // because its process just exited, service returns the other addresses along with an error.
 func (s *search) service(ctx context.Context, name string) ([]netip.AddrPort, error) {
 	records, err := s.records(ctx, name)
-	var f faults
+	var f errorList
 	f.add(err)
 	ports := map[string][]uint16{} // by target
 	var hosts []string

@@ -147,7 +147,7 @@ func TestResolveEndsWithItsContext(t *testing.T) {
 	if !slices.Equal(got, []string{"10.0.0.1:2"}) || !errors.Is(err, context.Canceled) {
 		t.Errorf("got %q, %v: want the address beside context.Canceled", got, err)
 	}
-	if more := fmt.Sprintf("and %d more peers", len(peers)-1-maxFaults); !strings.HasSuffix(err.Error(), more) {
+	if more := fmt.Sprintf("and %d more peers", len(peers)-1-maxErrors); !strings.HasSuffix(err.Error(), more) {
 		t.Errorf("the error doesn't end in %q:\n%v", more, err)
 	}
 }

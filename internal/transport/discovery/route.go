@@ -17,12 +17,12 @@ import (
 // peers.
 
 // PeerHints is what a process has learned about its peers before it opens its port.
-type Surroundings struct {
+type PeerHints struct {
 	Listing
 	LookupError error // the error from looking up Listing, or nil
 	// NetworkUp is true if the seed lookup or a witness call succeeded, or if the process needs
 	// neither. The network it depends on is then up, even if the machine has no default route.
-	Answered bool
+	NetworkUp bool
 }
 
 // SoleAddr returns the default route's source address, and reports whether it is the machine's only
@@ -37,8 +37,8 @@ func (m Machine) SoleAddr(bound netip.Addr) (_ netip.Addr, ok bool) {
 // AddrToward returns the address at which the peers in s can reach a listener on the wildcard
 // address bound. A non-nil error explains why the network may not be up yet, in which case the
 // returned address is either a guess or invalid.
-func (m Machine) AddrToward(bound netip.Addr, s Surroundings) (netip.Addr, error) {
-	remote := beyondLoopback(s.Addrs)
+func (m Machine) AddrToward(bound netip.Addr, s PeerHints) (netip.Addr, error) {
+	remote := remoteHosts(s.Addrs)
 	if ip, ok := m.sourceToward(bound, remote); ok {
 		return ip, nil
 	}
@@ -53,11 +53,11 @@ func (m Machine) AddrToward(bound netip.Addr, s Surroundings) (netip.Addr, error
 	switch {
 	case err != nil:
 		return netip.Addr{}, err
-	case Loopback(ip) && (!s.Answered || s.LookupError != nil):
+	case Loopback(ip) && (!s.NetworkUp || s.LookupError != nil):
 		return netip.Addr{}, errOnlyLoopback
 	case Loopback(ip) && !slices.ContainsFunc(s.Addrs, isLocalhost):
 		return ip, errOnlyLoopback
-	case !s.Answered:
+	case !s.NetworkUp:
 		return ip, errors.New("the machine has no default route, and knows no peer")
 	}
 	return ip, nil
@@ -85,7 +85,7 @@ func (m Machine) defaultSource(bound netip.Addr) (_ netip.Addr, ok bool) {
 const maxRoutes = 256
 
 // remoteHosts returns up to maxRoutes non-loopback IP addresses from addrs.
-func beyondLoopback(addrs []string) (hosts []netip.Addr) {
+func remoteHosts(addrs []string) (hosts []netip.Addr) {
 	for _, addr := range addrs {
 		ap, err := netip.ParseAddrPort(addr)
 		if err == nil && !Loopback(ap.Addr()) && len(hosts) < maxRoutes {

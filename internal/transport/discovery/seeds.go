@@ -47,7 +47,7 @@ func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string,
 	dynamic := &source{spawner: spawner, names: names}
 	peers := func(ctx context.Context) (l Listing, err error) {
 		r, err := static.resolve(ctx, configured)
-		l = Listing{Addrs: flatten(r.found), Fixed: fixedAmong(configured, r.found), FromFailedLookup: setOf(r.kept), Unknown: r.unknown}
+		l = Listing{Addrs: flatten(r.found), Fixed: fixedAmong(configured, r.found), FromFailedLookup: setOf(r.cached), Unknown: r.unknown}
 		l.Literal = make(map[string]bool)
 		for i, addrs := range r.found {
 			if !isName(configured[i]) && len(addrs) > 0 {
@@ -75,8 +75,8 @@ func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string,
 		switch age {
 		case noResult:
 			r.unknown = []string{"Config.Discover: " + derr.Error()}
-		case keptResult:
-			r.kept = r.found
+		case cachedResult:
+			r.cached = r.found
 		}
 		derr = errors.Join(derr, rerr)
 		if derr != nil {
@@ -85,7 +85,7 @@ func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string,
 		looked.Wait()
 		l.Addrs = slices.Concat(l.Addrs, flatten(r.found))
 		l.Unknown = slices.Concat(l.Unknown, r.unknown)
-		kept := setOf(r.kept) // use a new map, because l's may be shared
+		kept := setOf(r.cached) // use a new map, because l's may be shared
 		maps.Copy(kept, l.FromFailedLookup)
 		l.FromFailedLookup = kept
 		return l, errors.Join(err, derr)
@@ -134,7 +134,7 @@ type source struct {
 // resolved is the result of source.resolve.
 type resolved struct {
 	found   [][]netip.AddrPort // the addresses of each peer
-	kept    [][]netip.AddrPort // see Listing.FromFailedLookup
+	cached  [][]netip.AddrPort // see Listing.FromFailedLookup
 	unknown []string           // see Listing.Unknown
 }
 
@@ -159,7 +159,7 @@ func (s *source) resolve(ctx context.Context, peers []string) (resolved, error) 
 		} else if earlier, known := s.last[peer]; known {
 			last[peer] = earlier
 			found[i] = slices.Concat(earlier, found[i])
-			r.kept = append(r.kept, earlier)
+			r.cached = append(r.cached, earlier)
 		} else {
 			r.unknown = append(r.unknown, fmt.Sprintf("peer %q: %v", peer, failed[i]))
 		}
@@ -185,15 +185,15 @@ type discoverer struct {
 type resultAge uint8
 
 const (
-	noResult   resultAge = iota // no call has succeeded yet
-	keptResult                  // an earlier call, because the latest one failed
+	noResult     resultAge = iota // no call has succeeded yet
+	cachedResult                  // an earlier call, because the latest one failed
 	newResult
 )
 
 // latest calls Discover. If that fails without returning any peers, it returns the previous result
 // along with the error.
 func (d *discoverer) latest(ctx context.Context) ([]string, resultAge, error) {
-	peers, err := d.found(ctx)
+	peers, err := d.await(ctx)
 	peers = SplitLists(peers)
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -202,7 +202,7 @@ func (d *discoverer) latest(ctx context.Context) ([]string, resultAge, error) {
 		d.last, d.known = peers, true
 		return peers, newResult, err
 	case d.known:
-		return d.last, keptResult, err
+		return d.last, cachedResult, err
 	}
 	return nil, noResult, err
 }
@@ -216,7 +216,7 @@ type discovered struct {
 
 // await waits for Discover's result or for ctx to be done. If Discover hasn't returned by then, the
 // next call to await waits for the same result.
-func (d *discoverer) found(ctx context.Context) ([]string, error) {
+func (d *discoverer) await(ctx context.Context) ([]string, error) {
 	a := d.call()
 	select {
 	case <-a.done:

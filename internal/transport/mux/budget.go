@@ -41,11 +41,11 @@ func (b *bucket) spend(now time.Time, d time.Duration) time.Duration {
 // any other host, the authenticator might be a replay. Those handshakes are charged to a separate
 // bucket, so that a flood of unauthenticated connections can't lock out new members.
 type budget struct {
-	mu                 sync.Mutex // guards the fields below
-	outsiders, replays bucket
-	proven             map[string]bool // hosts that have completed a handshake
-	failures           map[string]int  // by host
-	since              time.Time       // when failures was last cleared
+	mu                       sync.Mutex // guards the fields below
+	unauthenticated, replays bucket
+	proven                   map[string]bool // hosts that have completed a handshake
+	failures                 map[string]int  // by host
+	since                    time.Time       // when failures was last cleared
 }
 
 // attempt tracks the cost of one handshake.
@@ -73,24 +73,24 @@ func (b *budget) allows(now time.Time, a *attempt) bool {
 	if a.limit == 0 { // count the attempt as a failure until it succeeds
 		a.limit = failingBurst + (unknownBurst-failingBurst)/time.Duration(b.countFailure(a.host))
 	}
-	return b.outsiders.spend(now, 0) < a.limit
+	return b.unauthenticated.spend(now, 0) < a.limit
 }
 
 // chargeStep records the CPU time used by one step of handshake a. A preauthenticated handshake is
 // only charged to a bucket if it fails, because a thousand members may connect simultaneously.
-func (b *budget) computed(now time.Time, a *attempt, took time.Duration) {
+func (b *budget) chargeStep(now time.Time, a *attempt, took time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	took = min(took+wakeCost, maxStep)
 	a.spent += took
 	if !a.preauthenticated {
-		b.outsiders.spend(now, took)
+		b.unauthenticated.spend(now, took)
 	}
 }
 
 // settle updates the budget when handshake a finishes. A successful outgoing handshake also marks
 // its host as proven.
-func (b *budget) end(now time.Time, a *attempt, succeeded bool) {
+func (b *budget) settle(now time.Time, a *attempt, succeeded bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
@@ -102,7 +102,7 @@ func (b *budget) end(now time.Time, a *attempt, succeeded bool) {
 		delete(b.failures, a.host)
 		b.proven[a.host] = true
 		if !a.preauthenticated {
-			b.outsiders.spend(now, -a.spent) // refund the cost, since the peer is a member
+			b.unauthenticated.spend(now, -a.spent) // refund the cost, since the peer is a member
 		}
 	case a.preauthenticated && !b.proven[a.host]:
 		b.replays.spend(now, a.spent)

@@ -19,7 +19,7 @@ const usualCost = 500 * time.Microsecond // of one handshake
 func (b *budget) try(now time.Time, host string, preauthenticated bool, cost time.Duration, succeeds bool) bool {
 	a := attempt{host: host, preauthenticated: preauthenticated}
 	ok := b.step(now, &a, cost)
-	b.end(now, &a, ok && succeeds)
+	b.settle(now, &a, ok && succeeds)
 	return ok
 }
 
@@ -28,7 +28,7 @@ func (b *budget) step(now time.Time, a *attempt, cost time.Duration) bool {
 	if !b.allows(now, a) {
 		return false
 	}
-	b.computed(now, a, cost-wakeCost)
+	b.chargeStep(now, a, cost-wakeCost)
 	return true
 }
 
@@ -307,7 +307,7 @@ func TestDebtKeepsOnlyFailingHostsOut(t *testing.T) {
 			if b.step(now, a, dear) {
 				spent += dear
 			}
-			b.end(now, a, false)
+			b.settle(now, a, false)
 		}
 		if spent > unknownBurst {
 			t.Errorf("preauthenticated %t: the certificates took %s", preauthenticated, spent)
@@ -352,7 +352,7 @@ func TestManyHostsShareOneBudget(t *testing.T) {
 			if b.step(now, a, dear) {
 				spent += dear
 			}
-			b.end(now, a, false)
+			b.settle(now, a, false)
 		}
 	}
 	if most := flood/10 + bucketSize; spent > most || spent < most/2 {

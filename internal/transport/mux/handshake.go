@@ -308,9 +308,9 @@ func (m *Mux) secure(c *Conn, deadline time.Time, server bool) error {
 		}
 		m.mu.Unlock()
 		_ = c.raw.SetDeadline(deadline) // fails only if closed; the next read reports that
-		return func() { m.budget.computed(time.Now(), &a, time.Since(began)) }, nil
+		return func() { m.budget.chargeStep(time.Now(), &a, time.Since(began)) }, nil
 	})
-	m.budget.end(time.Now(), &a, err == nil)
+	m.budget.settle(time.Now(), &a, err == nil)
 	if err != nil {
 		return err
 	}
@@ -427,13 +427,13 @@ func (m *Mux) logRefusal(c *Conn, h wire.Hello, a wire.Welcome, err error) {
 		reason, advice := "handshake", handshakeAdvice
 		if s, ok := rejectionReason(err); ok {
 			reason, advice = s, credentialsAdvice
-			m.rejectedPeers.note(RejectedPeer{Addr: c.host, Name: h.Name, Reason: reason, Text: err.Error(), Incoming: true})
+			m.rejectedPeers.record(RejectedPeer{Addr: c.host, Name: h.Name, Reason: reason, Text: err.Error(), Incoming: true})
 		}
 		switch {
 		case ClosedByPeer(err) || errors.Is(err, net.ErrClosed):
 			// Probably a health check, or a process that is shutting down.
 			m.log.Debug("connection closed before its handshake", "addr", c.RemoteAddr().String(), "member", h.Name, "error", err)
-		case m.logDue(c.host, reason):
+		case m.shouldLog(c.host, reason):
 			m.log.Warn("peer rejected: "+advice, "addr", c.RemoteAddr().String(), "member", h.Name, "reason", reason, "error", err)
 		}
 		return
@@ -443,8 +443,8 @@ func (m *Mux) logRefusal(c *Conn, h wire.Hello, a wire.Welcome, err error) {
 		m.log.Debug("stream refused for now", "addr", c.RemoteAddr().String(), "member", h.Name, "kind", string(rune(h.Kind)), "reason", reason, "error", a.Text)
 		return
 	}
-	m.rejectedPeers.note(RejectedPeer{Addr: c.host, Name: h.Name, Reason: reason, Text: rejectionText(a), Incoming: true})
-	if needsWarning(a.Refusal) && m.logDue(c.host, reason) {
+	m.rejectedPeers.record(RejectedPeer{Addr: c.host, Name: h.Name, Reason: reason, Text: rejectionText(a), Incoming: true})
+	if needsWarning(a.Refusal) && m.shouldLog(c.host, reason) {
 		m.log.Warn("peer rejected: "+refusalAdvice(a.Refusal), "addr", c.RemoteAddr().String(), "member", h.Name, "reason", reason, "error", a.Text)
 	}
 }

@@ -97,7 +97,7 @@ func (l *load) tryOpen(host string) bool {
 }
 
 // release frees the slot held by a handshake or an open stream.
-func (l *load) end(host string, pending bool) {
+func (l *load) release(host string, pending bool) {
 	if pending {
 		l.add(host, count{pending: -1})
 		return

@@ -67,21 +67,21 @@ type Config struct {
 type Mux struct {
 	cfg     Config
 	log     *slog.Logger
-	repeats base.KeyedRepeats // see shouldLog
-	ctx     context.Context   // cancelled by Close, which aborts dials in progress
+	repeats base.KeyedLogLimiter // see shouldLog
+	ctx     context.Context      // cancelled by Close, which aborts dials in progress
 	cancel  context.CancelFunc
 	// wg tracks the accept loop and incoming handshakes. Close waits for them.
 	wg base.WaitGroup
 
-	mu      sync.Mutex // guards the fields below
-	closed  bool       // Close has been called
-	ended   bool       // the accept channels are closed
-	streams map[*Conn]struct{}
-	muted   map[wire.Kind]bool
-	accept  map[wire.Kind]chan *Conn
-	load    load               // counts the incoming streams
-	pending map[*Conn]struct{} // incoming streams that are still handshaking
-	refused bucket             // rate-limits the accept loop
+	mu           sync.Mutex // guards the fields below
+	closed       bool       // Close has been called
+	acceptClosed bool       // the accept channels are closed
+	streams      map[*Conn]struct{}
+	muted        map[wire.Kind]bool
+	accept       map[wire.Kind]chan *Conn
+	load         load               // counts the incoming streams
+	pending      map[*Conn]struct{} // incoming streams that are still handshaking
+	refused      bucket             // rate-limits the accept loop
 
 	rejectedPeers rejectedPeers
 	reserve       reserve
@@ -136,7 +136,7 @@ func (m *Mux) channel(kind wire.Kind) chan *Conn {
 	if ch == nil {
 		ch = make(chan *Conn)
 		m.accept[kind] = ch
-		if m.ended {
+		if m.acceptClosed {
 			close(ch)
 		}
 	}
@@ -192,7 +192,7 @@ func (m *Mux) Close() error {
 		return nil
 	}
 	m.mu.Lock()
-	m.ended = true
+	m.acceptClosed = true
 	for _, ch := range m.accept {
 		close(ch) // safe: only handshakes send, and they have all exited
 	}
@@ -239,7 +239,7 @@ func (m *Mux) untrack(c *Conn) {
 		c.expiry.Stop()
 	}
 	if c.incoming {
-		m.load.end(c.host, c.pending)
+		m.load.release(c.host, c.pending)
 	}
 }
 
@@ -288,7 +288,7 @@ func (m *Mux) acceptLoop() {
 			return
 		}
 		m.acceptError.Store(&err)
-		if m.logDue("", "accept") {
+		if m.shouldLog("", "accept") {
 			m.log.Warn("other processes cannot connect to this process; it will retry; "+
 				"if this persists, look for a file descriptor leak, or raise the limit",
 				"addr", m.Addr().String(), "error", err)
@@ -315,7 +315,9 @@ func (m *Mux) mustPause() bool {
 
 // shouldLog rate-limits log messages. It reports whether one about host and reason may be logged
 // now.
-func (m *Mux) logDue(host, reason string) bool { return m.repeats.Due(time.Now(), host+" "+reason) }
+func (m *Mux) shouldLog(host, reason string) bool {
+	return m.repeats.Allow(time.Now(), host+" "+reason)
+}
 
 // pause waits for d, or until Close.
 func (m *Mux) pause(d time.Duration) {
@@ -337,14 +339,14 @@ func (m *Mux) AcceptError() error {
 func (m *Mux) incoming(raw net.Conn) {
 	c := &Conn{mux: m, host: hostOf(raw), incoming: true, pending: true, closing: make(chan struct{})}
 	c.use(raw)
-	m.makeRoom(c.host)
+	m.evictIfFull(c.host)
 	if !m.beginHandshake(c) {
 		raw.Close() // no Hello was read, so no refusal is sent
 		m.chargeRejection()
 		if m.ctx.Err() != nil {
 			return
 		}
-		if m.logDue(c.host, "pending") {
+		if m.shouldLog(c.host, "pending") {
 			m.log.Warn("stream closed: too many handshakes are pending; "+floodAdvice, "addr", c.host)
 		}
 		return
@@ -425,7 +427,7 @@ func (m *Mux) open(ctx context.Context, addr string, kind wire.Kind, target wire
 			m.refusedBy(addr, refused.Welcome, refused)
 			return nil, refused.Welcome, refused
 		case errors.As(err, &rejected):
-			m.noteRejection(rejected)
+			m.recordRejection(rejected)
 			return nil, wire.Welcome{}, rejected
 		}
 		return nil, wire.Welcome{}, fmt.Errorf("dial %s: %w", addr, err)

@@ -24,7 +24,7 @@ type Network interface {
 // maxPortAttempts is how many ports Listen tries while looking for one that is free for both TCP
 // and UDP. Hyper-V reserves UDP-only ranges of 100 ports, often several in a row, and Windows
 // assigns TCP ports in ascending order, so we need enough attempts to get past all those ranges.
-const portTries = 2000
+const maxPortAttempts = 2000
 
 // keepAlive detects dead peers on streams that have no deadline, such as those served by Raft's
 // handlers (docs/contributing/hazards.md, row 19). The kernel measures these times in whole
@@ -55,7 +55,7 @@ func (s system) Listen(bind string) (net.Listener, net.PacketConn, error) {
 	n, err := strconv.Atoi(port)
 	anyPort := port == "" || err == nil && n == 0
 	if anyPort {
-		tries = portTries
+		tries = maxPortAttempts
 	}
 	// Bind TCP first, because TCP ports are more likely to be in use.
 	for try := 1; ; try++ {

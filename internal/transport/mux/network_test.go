@@ -56,7 +56,7 @@ func TestListenTriesAnotherPort(t *testing.T) {
 		{"127.0.0.1:", syscall.EADDRINUSE, 3, 4},
 		{"127.0.0.1:0", syscall.EACCES, 3, 4},
 		{"127.0.0.1:0", 10013, 1000, 1001}, // Hyper-V has reserved ten ranges in a row
-		{"127.0.0.1:0", syscall.EADDRINUSE, portTries, portTries},
+		{"127.0.0.1:0", syscall.EADDRINUSE, maxPortAttempts, maxPortAttempts},
 		{"127.0.0.1:0", syscall.EMFILE, 3, 1},
 		{"127.0.0.1:50000", syscall.EADDRINUSE, 3, 1},
 		{"127.0.0.1:50000", syscall.EACCES, 3, 1},

@@ -6,13 +6,13 @@ import "time"
 const floodAdvice = "a short burst is normal when many processes start; if this persists, block that address from this port"
 
 // evictIfFull evicts one pending handshake if there is no slot for another handshake from host.
-func (m *Mux) makeRoom(host string) {
+func (m *Mux) evictIfFull(host string) {
 	victim := m.chooseVictim(host)
 	if victim == nil {
 		return
 	}
 	victim.abort()
-	if m.logDue(victim.host, "crowd") {
+	if m.shouldLog(victim.host, "crowd") {
 		m.log.Warn("a stream in its handshake was closed to make room: this address has too many; "+floodAdvice, "addr", victim.host)
 	}
 }

@@ -35,7 +35,7 @@ import (
 const (
 	// pollsPerRunQueueLatency is how many times a reader polls its socket in the time it takes every
 	// runnable goroutine to run once.
-	pollsPerLap = 32
+	pollsPerRunQueueLatency = 32
 	// maxPolling limits the number of polling readers, since a leader may have thousands of readers.
 	// They would waste CPU, and overflow a P's 256-slot local run queue into the global one.
 	maxPolling = 64
@@ -68,7 +68,7 @@ func socketOf(endpoint any) syscall.RawConn {
 
 func (p *polledConn) Read(b []byte) (int, error) {
 	if m := p.stream.mux; m.cfg.Lag.IsBusy() {
-		if m.polling.Add(1) <= maxPolling || p.stream.isVital() {
+		if m.polling.Add(1) <= maxPolling || p.stream.isCritical() {
 			m.pollWhileBusy(p.mustWait)
 		}
 		m.polling.Add(-1)
@@ -90,7 +90,7 @@ func (p *polledConn) mustWait() (blocks bool) {
 // isCritical reports whether c polls regardless of maxPolling. Every lock in the cluster depends on
 // Raft's streams, and every lock in this process depends on a stream that it dialed. There are few
 // of either.
-func (c *Conn) isVital() bool {
+func (c *Conn) isCritical() bool {
 	c.mux.mu.Lock()
 	defer c.mux.mu.Unlock()
 	return c.kind == wire.KindRaft || !c.incoming
@@ -110,7 +110,7 @@ func (m *Mux) acceptNext() (net.Conn, error) {
 // pollWhileBusy polls until mustWait returns false or this process is no longer busy.
 func (m *Mux) pollWhileBusy(mustWait func() bool) {
 	for m.cfg.Lag.IsBusy() && mustWait() {
-		pause := min(m.cfg.Lag.LapTime()/pollsPerLap, base.RoundTrip)
+		pause := min(m.cfg.Lag.RunQueueLatency()/pollsPerRunQueueLatency, base.RoundTrip)
 		time.Sleep(pause) //nolint:forbidigo // a timer must wake the reader; mustWait notices a Close
 	}
 }

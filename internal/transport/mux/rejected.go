@@ -40,12 +40,12 @@ type rejectedPeers struct {
 type rejectedKey struct{ addr, reason string }
 
 // record records a rejected handshake, evicting the oldest one if the map is full.
-func (s *rejectedPeers) note(x RejectedPeer) {
+func (s *rejectedPeers) record(x RejectedPeer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	x.Last = time.Now()
 	key := rejectedKey{x.Addr, x.Reason}
-	if !hasRoom(s.streams, key) {
+	if !hasCapacity(s.streams, key) {
 		delete(s.streams, slices.MinFunc(slices.Collect(maps.Keys(s.streams)), func(a, b rejectedKey) int {
 			return s.streams[a].Last.Compare(s.streams[b].Last)
 		}))
@@ -55,7 +55,7 @@ func (s *rejectedPeers) note(x RejectedPeer) {
 
 // RecordRejectedGossip records that the gossip layer dropped input from addr. reason is one word,
 // and text describes the problem. All ports on a host share one entry.
-func (m *Mux) NoteRejectedGossip(addr, reason, text string) {
+func (m *Mux) RecordRejectedGossip(addr, reason, text string) {
 	key := rejectedKey{addr, text}
 	if host, _, err := net.SplitHostPort(addr); err == nil {
 		key.addr = host
@@ -63,14 +63,14 @@ func (m *Mux) NoteRejectedGossip(addr, reason, text string) {
 	s := &m.rejectedPeers
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if hasRoom(s.gossip, key) {
+	if hasCapacity(s.gossip, key) {
 		s.gossip[key] = RejectedPeer{Addr: addr, Reason: reason, Text: text, Incoming: true, Last: time.Now()}
 	}
 }
 
 // hasCapacity reports whether share can store an entry for key, removing expired entries if
 // necessary.
-func hasRoom(share map[rejectedKey]RejectedPeer, key rejectedKey) bool {
+func hasCapacity(share map[rejectedKey]RejectedPeer, key rejectedKey) bool {
 	if _, ok := share[key]; ok {
 		return true
 	}
@@ -141,20 +141,20 @@ func (m *Mux) refusedBy(addr string, a wire.Welcome, err error) {
 		return
 	}
 	reason := refusalName(a.Refusal)
-	m.rejectedPeers.note(RejectedPeer{Addr: addr, Name: a.Name, Reason: reason, Text: err.Error()})
+	m.rejectedPeers.record(RejectedPeer{Addr: addr, Name: a.Name, Reason: reason, Text: err.Error()})
 	// This message shares its rate limit with the "peer rejected" message.
-	if needsWarning(a.Refusal) && m.logDue(hostIn(addr), reason) {
+	if needsWarning(a.Refusal) && m.shouldLog(hostIn(addr), reason) {
 		m.log.Warn("peer rejected this process: "+refusalAdvice(a.Refusal), "addr", addr, "member", a.Name, "reason", reason, "error", err)
 	}
 }
 
 // recordRejection records and logs an authentication failure on a dialed stream.
-func (m *Mux) noteRejection(err *RejectedPeerError) {
+func (m *Mux) recordRejection(err *RejectedPeerError) {
 	if m.ctx.Err() != nil {
 		return
 	}
-	m.rejectedPeers.note(RejectedPeer{Addr: err.Addr, Name: err.Name, Reason: err.Reason, Text: err.Err.Error()})
-	if m.logDue(hostIn(err.Addr), err.Reason) {
+	m.rejectedPeers.record(RejectedPeer{Addr: err.Addr, Name: err.Name, Reason: err.Reason, Text: err.Err.Error()})
+	if m.shouldLog(hostIn(err.Addr), err.Reason) {
 		m.log.Warn("peer rejected: "+credentialsAdvice, "addr", err.Addr, "member", err.Name, "reason", err.Reason, "error", err.Err)
 	}
 }

@@ -13,7 +13,7 @@ func TestOldestRejectedHandshakeIsEvicted(t *testing.T) {
 		virtualtime.Test(t, func(t *testing.T) {
 			m, _, _ := start(t, nil)
 			for i := range 2 * maxRejectedPeers {
-				m.rejectedPeers.note(RejectedPeer{Addr: fmt.Sprintf("%03d", i)})
+				m.rejectedPeers.record(RejectedPeer{Addr: fmt.Sprintf("%03d", i)})
 				time.Sleep(apart)
 			}
 			all := m.RejectedPeers()
@@ -31,20 +31,20 @@ func TestOldestRejectedHandshakeIsEvicted(t *testing.T) {
 func TestRejectedGossipEvictsNothing(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		m, _, _ := start(t, nil)
-		m.rejectedPeers.note(RejectedPeer{Addr: "10.9.9.9:1", Reason: "group"})
-		m.NoteRejectedGossip("10.0.0.1:1", "secret", "its gossip is encrypted")
+		m.rejectedPeers.record(RejectedPeer{Addr: "10.9.9.9:1", Reason: "group"})
+		m.RecordRejectedGossip("10.0.0.1:1", "secret", "its gossip is encrypted")
 		for i := range 2 * maxRejectedPeers {
 			time.Sleep(time.Second)
-			m.NoteRejectedGossip(fmt.Sprintf("10.1.0.%d:1", i), "noise", "its gossip cannot be read")
+			m.RecordRejectedGossip(fmt.Sprintf("10.1.0.%d:1", i), "noise", "its gossip cannot be read")
 		}
-		m.NoteRejectedGossip("10.0.0.1:2", "secret", "its gossip is encrypted")
+		m.RecordRejectedGossip("10.0.0.1:2", "secret", "its gossip is encrypted")
 		all := m.RejectedPeers()
 		want := RejectedPeer{Addr: "10.0.0.1:2", Reason: "secret", Text: "its gossip is encrypted", Incoming: true, Last: time.Now()}
 		if len(all) != 1+maxRejectedPeers || all[0].Reason != "group" || all[1] != want {
 			t.Errorf("rejected peers: %+v", all)
 		}
 		time.Sleep(rejectedPeerTTL)
-		m.NoteRejectedGossip("10.2.0.1", "group", "its gossip is from another group")
+		m.RecordRejectedGossip("10.2.0.1", "group", "its gossip is from another group")
 		if all := m.RejectedPeers(); len(all) != 1 || all[0].Addr != "10.2.0.1" {
 			t.Errorf("after the others have expired: %+v", all)
 		}

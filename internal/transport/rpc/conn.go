@@ -51,7 +51,7 @@ type Conn struct {
 	ctx     context.Context // parent of incoming calls' contexts; cancelled by Fail
 	cancel  context.CancelFunc
 	done    chan struct{}        // closed when the connection breaks
-	ended   chan struct{}        // closed when all goroutines have exited
+	exited  chan struct{}        // closed when all goroutines have exited
 	wake    chan struct{}        // capacity 1: queue is no longer empty
 	wg      base.WaitGroup       // writer and handlers; the reader waits for them
 	writeBy time.Time            // the write deadline; only the writer uses it
@@ -63,7 +63,7 @@ type Conn struct {
 	err       error         // why the connection broke
 	queue     []byte        // frames waiting for the writer
 	writing   int           // size of the write in progress, in bytes
-	room      chan struct{} // closed after the next write; nil if no sender is waiting
+	drained   chan struct{} // closed after the next write; nil if no sender is waiting
 	pong      bool          // a pong is already queued
 	lastID    uint64
 	calls     map[uint64]chan<- result      // outgoing; each channel is buffered for one result
@@ -89,7 +89,7 @@ func newConn(nc net.Conn, h Handler, spawner *base.Spawner) *Conn {
 	}
 	c := &Conn{
 		nc: nc, handler: h, spawner: spawner,
-		done: make(chan struct{}), ended: make(chan struct{}), wake: make(chan struct{}, 1),
+		done: make(chan struct{}), exited: make(chan struct{}), wake: make(chan struct{}, 1),
 		calls: map[uint64]chan<- result{}, running: map[uint64]context.CancelFunc{},
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
@@ -103,7 +103,7 @@ func (c *Conn) start() {
 
 // run reads until the connection breaks, and then waits for the other goroutines.
 func (c *Conn) run() {
-	defer close(c.ended)
+	defer close(c.exited)
 	c.Fail(c.read())
 	if to := c.onward.Load(); to != nil {
 		to.Fail(fmt.Errorf("the other side of the splice: %w", c.Err()))
@@ -115,7 +115,7 @@ func (c *Conn) run() {
 // Close breaks the connection, drops any queued frames and waits for its goroutines to exit.
 func (c *Conn) Close() error {
 	c.Fail(net.ErrClosed)
-	<-c.ended
+	<-c.exited
 	return nil
 }
 
@@ -172,8 +172,8 @@ func (c *Conn) SendWait(ctx context.Context, kind uint8, body []byte) error {
 	if len(body) > MaxBody {
 		return ErrTooLarge
 	}
-	err := c.enqueueWithRoom(frame{typ: frameMessage, kind: kind, body: body}, ctx.Done())
-	if errors.Is(err, errNoRoom) {
+	err := c.enqueueWait(frame{typ: frameMessage, kind: kind, body: body}, ctx.Done())
+	if errors.Is(err, errQueueFull) {
 		return context.Cause(ctx)
 	}
 	return err

@@ -426,7 +426,7 @@ func TestKeepaliveBreaksASilentConnection(t *testing.T) {
 			}
 		}()
 		<-x.Done()
-		if d := time.Since(begin); d != BrokenAfter || !errors.Is(x.Err(), ErrSilent) {
+		if d := time.Since(begin); d != BrokenAfter || !errors.Is(x.Err(), ErrUnresponsive) {
 			t.Errorf("%v after %v", x.Err(), d)
 		}
 		<-busy

@@ -12,7 +12,7 @@ var (
 	// ErrSlow accompanies ErrBroken if the peer read so slowly that MaxQueued bytes were queued.
 	ErrSlow = errors.New("the other side does not keep up")
 	// ErrUnresponsive accompanies ErrBroken if nothing was received for BrokenAfter.
-	ErrSilent = errors.New("nothing heard from the other side")
+	ErrUnresponsive = errors.New("nothing heard from the other side")
 	// ErrTooLarge means that a body exceeds MaxBody. Nothing is sent, and the connection stays open.
 	ErrTooLarge = fmt.Errorf("message of more than %d bytes", MaxBody)
 )

@@ -24,11 +24,11 @@ func (c *Conn) enqueue(f frame) error {
 }
 
 // errQueueFull is returned by enqueueWait if it is cancelled while the queue is still full.
-var errNoRoom = errors.New("no room for the frame")
+var errQueueFull = errors.New("no room for the frame")
 
 // enqueueWait waits until fewer than MaxRelayQueue bytes are queued, and then queues a frame for
 // the writer. It returns errQueueFull if cancelled is closed first.
-func (c *Conn) enqueueWithRoom(f frame, cancelled <-chan struct{}) error {
+func (c *Conn) enqueueWait(f frame, cancelled <-chan struct{}) error {
 	for {
 		room, err := c.offer(f, MaxRelayQueue-1)
 		if room == nil {
@@ -38,7 +38,7 @@ func (c *Conn) enqueueWithRoom(f frame, cancelled <-chan struct{}) error {
 		case <-room:
 		case <-c.done:
 		case <-cancelled:
-			return errNoRoom
+			return errQueueFull
 		}
 	}
 }
@@ -52,10 +52,10 @@ func (c *Conn) offer(f frame, limit int) (room <-chan struct{}, broken error) {
 		return nil, c.err
 	}
 	if c.writing+len(c.queue) > max(limit, 0) {
-		if c.room == nil {
-			c.room = make(chan struct{})
+		if c.drained == nil {
+			c.drained = make(chan struct{})
 		}
-		return c.room, nil
+		return c.drained, nil
 	}
 	if len(c.queue) == 0 { // otherwise the writer was already woken
 		base.Wake(c.wake)
@@ -90,9 +90,9 @@ func (c *Conn) write() {
 		}
 		c.mu.Lock()
 		c.writing = 0
-		if c.room != nil {
-			close(c.room)
-			c.room = nil
+		if c.drained != nil {
+			close(c.drained)
+			c.drained = nil
 		}
 		c.mu.Unlock()
 	}
@@ -146,7 +146,7 @@ func (h *keepaliveReader) Read(p []byte) (int, error) {
 		idle := now.Sub(h.last)
 		next := h.last.Add(PingAfter)
 		if idle >= BrokenAfter {
-			return 0, fmt.Errorf("%w for %v", ErrSilent, idle.Round(time.Millisecond))
+			return 0, fmt.Errorf("%w for %v", ErrUnresponsive, idle.Round(time.Millisecond))
 		}
 		if idle >= PingAfter {
 			_ = h.c.enqueue(frame{typ: framePing}) // on failure, the next read fails too
@@ -216,18 +216,18 @@ func (c *Conn) dispatch(f frame) error {
 
 // resolve delivers r to the pending call with the given ID, or drops it if there is none.
 func (c *Conn) resolve(id uint64, r result) {
-	if ch := c.unregister(c.noteAnswer(id)); ch != nil {
+	if ch := c.unregister(c.observeReply(id)); ch != nil {
 		ch <- r
 	}
 }
 
 // serve starts an incoming call, or replies with CodeBusy if a limit is reached.
 func (c *Conn) serve(f frame) error {
-	c.noteCall(f.id)
+	c.observeCall(f.id)
 	ctx, err := c.admit(f)
 	if errors.Is(err, errBusy) {
 		// Ignore the error: if the connection is broken, the next read fails too.
-		_ = c.enqueue(frame{typ: frameFailed, id: c.answerID(f.id), kind: CodeBusy, body: []byte(errBusy.Error())})
+		_ = c.enqueue(frame{typ: frameFailed, id: c.replyID(f.id), kind: CodeBusy, body: []byte(errBusy.Error())})
 		return nil
 	}
 	if err != nil {
@@ -236,7 +236,7 @@ func (c *Conn) serve(f frame) error {
 	body := append([]byte(nil), f.body...)
 	size := len(body)
 	c.spawner.GoIn(&c.wg, func() { // exits when the handler returns, which it must once ctx is done
-		answer := c.answer(ctx, f.id, f.kind, body)
+		answer := c.runHandler(ctx, f.id, f.kind, body)
 		c.release(f.id, size)
 		_ = c.enqueue(answer) // if this fails, the caller gets ErrBroken
 	})
@@ -272,9 +272,9 @@ func (c *Conn) release(id uint64, size int) {
 }
 
 // runHandler calls the handler and returns its result as a frame.
-func (c *Conn) answer(ctx context.Context, id uint64, kind uint8, body []byte) frame {
+func (c *Conn) runHandler(ctx context.Context, id uint64, kind uint8, body []byte) frame {
 	reply, err := c.handler.Call(ctx, c, kind, body)
-	id = c.answerID(id) // after the handler, which may have spliced c
+	id = c.replyID(id) // after the handler, which may have spliced c
 	if err == nil && len(reply) > MaxBody {
 		err = ErrTooLarge
 	}

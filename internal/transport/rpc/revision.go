@@ -31,7 +31,7 @@ func callID(serial uint64) uint64 { return wire.Revision<<callerShift | serial&s
 
 // replyID returns the ID to use when replying to call id. A spliced connection doesn't announce its
 // revision, because the caller's subsequent frames go to a different process.
-func (c *Conn) answerID(id uint64) uint64 {
+func (c *Conn) replyID(id uint64) uint64 {
 	if id>>callerShift == 0 || c.onward.Load() != nil {
 		return id
 	}
@@ -39,10 +39,10 @@ func (c *Conn) answerID(id uint64) uint64 {
 }
 
 // observeCall records the caller's revision from an incoming call's ID.
-func (c *Conn) noteCall(id uint64) { c.peerRevision.Store(uint32(id >> callerShift)) }
+func (c *Conn) observeCall(id uint64) { c.peerRevision.Store(uint32(id >> callerShift)) }
 
 // observeReply records the callee's revision from a reply's ID, and returns the original call ID.
-func (c *Conn) noteAnswer(id uint64) uint64 {
+func (c *Conn) observeReply(id uint64) uint64 {
 	c.peerRevision.Store(uint32(id & calleeMask >> calleeShift))
 	return id &^ calleeMask
 }

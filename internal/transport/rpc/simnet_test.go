@@ -83,7 +83,7 @@ func TestPausedPeerIsDisconnected(t *testing.T) {
 				}
 				begin := time.Now()
 				fault(n)
-				if _, err := x.Call(t.Context(), 1, nil); !errors.Is(err, ErrBroken) || !errors.Is(err, ErrSilent) {
+				if _, err := x.Call(t.Context(), 1, nil); !errors.Is(err, ErrBroken) || !errors.Is(err, ErrUnresponsive) {
 					t.Errorf("got %v", err)
 				}
 				if d := time.Since(begin); d < BrokenAfter-PingAfter || d > BrokenAfter {

@@ -29,8 +29,8 @@ func (c *Conn) Splice(nc net.Conn) *Conn {
 // or either connection breaks. c doesn't respond to pings while it waits, so its peer will break
 // the connection after BrokenAfter.
 func (c *Conn) forward(f frame, to *Conn) error {
-	err := to.enqueueWithRoom(f, c.done)
-	if errors.Is(err, errNoRoom) {
+	err := to.enqueueWait(f, c.done)
+	if errors.Is(err, errQueueFull) {
 		return c.Err()
 	}
 	return err

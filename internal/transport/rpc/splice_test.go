@@ -154,7 +154,7 @@ func TestSpliceAppliesBackpressure(t *testing.T) {
 	}
 	until(t, func() bool { return waiting(onward) >= MaxRelayQueue })
 	// Wait until the relay blocks.
-	until(t, func() bool { onward.mu.Lock(); defer onward.mu.Unlock(); return onward.room != nil })
+	until(t, func() bool { onward.mu.Lock(); defer onward.mu.Unlock(); return onward.drained != nil })
 	if got := waiting(onward); got > MaxRelayQueue+2*size {
 		t.Errorf("%d bytes wait in the middle", got)
 	}
@@ -178,7 +178,7 @@ func TestSpliceEndsWhileItWaits(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	until(t, func() bool { onward.mu.Lock(); defer onward.mu.Unlock(); return onward.room != nil })
+	until(t, func() bool { onward.mu.Lock(); defer onward.mu.Unlock(); return onward.drained != nil })
 	middle.Close() // waits for its reader
 	<-near.Done()
 	<-onward.Done()

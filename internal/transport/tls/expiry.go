@@ -46,9 +46,9 @@ func expiryOf(certs []*x509.Certificate, now time.Time) (e Expiry) {
 	if len(certs) == 0 {
 		return e
 	}
-	e.At = endOf(certs)
+	e.At = earliestExpiry(certs)
 	e.Expired = now.After(e.At)
-	for _, cert := range slices.SortedStableFunc(slices.Values(certs), compareEnds) {
+	for _, cert := range slices.SortedStableFunc(slices.Values(certs), compareExpiry) {
 		notice := min(cert.NotAfter.Sub(cert.NotBefore)/noticeShare, maxNotice)
 		if cert.NotAfter.Sub(now) <= notice {
 			e.Due = cert
@@ -82,14 +82,14 @@ type served struct {
 
 // servedTTL is how long a cached GetCertificate result is trusted. If nobody has dialed this
 // process for longer than that, the user may have renewed the certificate in the meantime.
-const servedFor = time.Minute
+const servedTTL = time.Minute
 
 // serverCertificate returns the certificate that dialers see, or nil if it is not known.
 func (p *pki) serverCertificate() *tls.Certificate {
 	if len(p.given.Certificates) > 0 { // members send no SNI, so crypto/tls prefers this
 		return &p.given.Certificates[0]
 	}
-	if s := p.served.Load(); s != nil && time.Since(s.at) < servedFor {
+	if s := p.served.Load(); s != nil && time.Since(s.at) < servedTTL {
 		return s.cert
 	}
 	return nil
@@ -106,9 +106,11 @@ func (c *Conn) ValidFor() (d time.Duration, expires bool) {
 }
 
 func longestLived(paths [][]*x509.Certificate) []*x509.Certificate {
-	return slices.MaxFunc(paths, func(a, b []*x509.Certificate) int { return endOf(a).Compare(endOf(b)) })
+	return slices.MaxFunc(paths, func(a, b []*x509.Certificate) int { return earliestExpiry(a).Compare(earliestExpiry(b)) })
 }
 
-func endOf(path []*x509.Certificate) time.Time { return slices.MinFunc(path, compareEnds).NotAfter }
+func earliestExpiry(path []*x509.Certificate) time.Time {
+	return slices.MinFunc(path, compareExpiry).NotAfter
+}
 
-func compareEnds(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }
+func compareExpiry(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }

@@ -232,19 +232,19 @@ func covers(leaf *x509.Certificate, name string) bool {
 func (p *pki) verifySubject(leaf *x509.Certificate, peer Subject) error {
 	if !covers(leaf, peer.Name) {
 		return fmt.Errorf("its certificate is for %s, but it claims the name %q: the name must match one of the certificate's DNS names",
-			listed(leaf.DNSNames), peer.Name)
+			formatNames(leaf.DNSNames), peer.Name)
 	}
 	return nil
 }
 
-const maxListed = 8 // DNS names listed in an error message
+const maxNamesShown = 8 // DNS names listed in an error message
 
-func listed(names []string) string {
+func formatNames(names []string) string {
 	if len(names) == 0 {
 		return "no DNS name"
 	}
-	text := fmt.Sprintf("%q", names[:min(len(names), maxListed)])
-	if len(names) > maxListed {
+	text := fmt.Sprintf("%q", names[:min(len(names), maxNamesShown)])
+	if len(names) > maxNamesShown {
 		text += " and more"
 	}
 	return text
@@ -274,7 +274,7 @@ func (c *Credentials) CheckOwn(self Subject) error {
 	if !covers(chain[0], self.Name) {
 		return fmt.Errorf("this process's certificate is for %s, and not for its Name %q: set Name to one of the certificate's DNS names; "+
 			"processes that share a certificate need a wildcard in it, and names that match it",
-			listed(chain[0].DNSNames), self.Name)
+			formatNames(chain[0].DNSNames), self.Name)
 	}
 	return nil
 }

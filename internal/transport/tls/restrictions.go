@@ -99,7 +99,7 @@ func (c *Credentials) DropUnfitServerName(self Subject) (reason string) {
 	case strings.EqualFold(name, self.Name):
 		reason = fmt.Sprintf("%q is the Name of this process alone", name)
 	case leaf != nil && leaf.VerifyHostname(name) != nil:
-		reason = fmt.Sprintf("this process's certificate is for %s, and not for %q", listed(leaf.DNSNames), name)
+		reason = fmt.Sprintf("this process's certificate is for %s, and not for %q", formatNames(leaf.DNSNames), name)
 	default:
 		return ""
 	}

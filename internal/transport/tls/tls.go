@@ -168,7 +168,7 @@ func (c *Credentials) handshake(m *metered, conf *tls.Config, server bool) (*Con
 		if err != nil {
 			return err
 		}
-		validUntil = endOf(longestLived(s.VerifiedChains))
+		validUntil = earliestExpiry(longestLived(s.VerifiedChains))
 		if restrict == nil {
 			return nil
 		}
@@ -307,7 +307,7 @@ func explain(err error) error {
 		return &RejectedPeerError{Text: "its certificate is not trusted here", Err: err}
 	case errors.As(err, &record):
 		return err // package mux checks whether the peer is a distlock process without TLS
-	case errors.As(err, &alert), isAlertOfPeer(err):
+	case errors.As(err, &alert), isRemoteAlert(err):
 		return refused(err)
 	}
 	return err
@@ -315,14 +315,14 @@ func explain(err error) error {
 
 // isRemoteAlert reports whether err is a TLS alert sent by the peer. It compares the operation
 // name, because crypto/tls doesn't export the alert's type.
-func isAlertOfPeer(err error) bool {
+func isRemoteAlert(err error) bool {
 	var remote *net.OpError
 	return errors.As(err, &remote) && remote.Op == "remote error"
 }
 
 // refused converts a TLS alert from the peer to a *RejectedPeerError. Other errors are unchanged.
 func refused(err error) error {
-	if !isAlertOfPeer(err) {
+	if !isRemoteAlert(err) {
 		return err
 	}
 	return &RejectedPeerError{Text: "the peer rejects this process: it has a different Secret or certificate authority; " +

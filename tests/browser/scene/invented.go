@@ -111,7 +111,7 @@ func witnessView() diagnose.Facts {
 func afterOutageView() diagnose.Facts {
 	v := healthyView()
 	v.Witness = diagnose.Witness{InUse: true, Timeout: 180, LastSuccess: ago(2), LeaseLeft: 141.5, Lease: 144}
-	v.WitnessOutage, v.AwaitProof = &diagnose.WitnessOutage{From: ago(200), To: ago(60)}, []string{"shop-6"}
+	v.WitnessOutage, v.Unverified = &diagnose.WitnessOutage{From: ago(200), To: ago(60)}, []string{"shop-6"}
 	v.Expired = []diagnose.Note{{At: ago(59), Text: "session of shop-3 expired; 4 locks released", Member: "shop-3"}}
 	return v
 }

@@ -46,7 +46,7 @@ func (ch *recordChecker) check(c recordChange) {
 	for _, h := range ch.swarm.AllHosts() {
 		ch.checkLease(h)
 	}
-	if !c.now.SameBeat(c.was) {
+	if !c.now.SameHeartbeat(c.was) {
 		ch.noteBeat(c.now)
 	}
 	if c.was.Vacant() {
@@ -57,7 +57,7 @@ func (ch *recordChecker) check(c recordChange) {
 		return
 	}
 	// A mark may come from any process, and the writer of a late swap may no longer lead.
-	if c.late || c.now.SameBeat(c.was) {
+	if c.late || c.now.SameHeartbeat(c.was) {
 		return
 	}
 	if writer := ch.nodeOf(ch.swarm.Host(c.writer), c.was.Cluster); writer != nil {
@@ -173,7 +173,7 @@ func (ch *recordChecker) checkLeader(writer *node.Node, c recordChange) {
 
 // checkCopy is FaultyWitness.replaced of a copy. A mark in it does no harm.
 func (ch *recordChecker) checkCopy(c recordChange) {
-	if !c.now.SameBeat(c.was) {
+	if !c.now.SameHeartbeat(c.was) {
 		ch.swarm.World.Errorf("a copy of the record is in use: m%d has written %+v", c.writer.Index, c.now)
 	}
 }

@@ -143,7 +143,7 @@ func (ch *tickChecker) noteSwap(c recordChange) {
 		switch owner := c.now.OwningCluster(); {
 		case isForeign && owner != c.was.OwningCluster():
 			l.beats, l.unsaved = 0, recordWasTaken
-		case !l.since.IsZero() && owner == l.newest && !c.now.SameBeat(c.was):
+		case !l.since.IsZero() && owner == l.newest && !c.now.SameHeartbeat(c.was):
 			l.beats++
 			if l.beats == beatsToSave {
 				l.unsaved = ""

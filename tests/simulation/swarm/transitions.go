@@ -37,7 +37,7 @@ func (c recordChange) isInTheList() bool {
 	by := witness.Cluster{ID: c.now.OwningCluster(), Witnessed: true, Ended: c.now.HasEnded()}
 	for t := witness.Reserving; t <= witness.TestingAccess; t++ {
 		change := witness.Change{Transition: t, By: by, Record: c.now}
-		if t.KeepsBeat() == c.now.SameBeat(c.was) && change.IsLegal(witness.Seen{Record: c.was, Version: "stored"}) {
+		if t.KeepsHeartbeat() == c.now.SameHeartbeat(c.was) && change.IsLegal(witness.ObservedRecord{Record: c.was, Version: "stored"}) {
 			return true
 		}
 	}
@@ -56,7 +56,7 @@ func (ch *recordChecker) checkTransition(c recordChange) {
 	for _, server := range now.Servers {
 		ch.forbid(c, !server.Left && isMarkedAsLeft(was, server.ID), "a mark is lost")
 	}
-	if now.SameBeat(was) {
+	if now.SameHeartbeat(was) {
 		ch.forbid(c, !reflect.DeepEqual(withoutMarks(was), withoutMarks(now)), "more than a mark changes without a beat")
 		return
 	}

@@ -50,7 +50,7 @@ func Open(file File, visit func(at Position, record []byte) error) (*Log, error)
 func (l *Log) scan() (durable Position, err error) {
 	content := make([]byte, segmentSize)
 	if _, err := l.file.ReadAt(content[:sectorSize], 0); err != nil {
-		return 0, endIsCorrupt(err)
+		return 0, eofAsCorrupt(err)
 	}
 	l.header, err = decodeHeader(content[:sectorSize])
 	if err != nil {
@@ -60,7 +60,7 @@ func (l *Log) scan() (durable Position, err error) {
 	for slot := range l.header.slots {
 		offset := slotOffset(slot)
 		if _, err := l.file.ReadAt(content, offset); err != nil {
-			return 0, endIsCorrupt(err)
+			return 0, eofAsCorrupt(err)
 		}
 		use, err := scanSlot(content, offset)
 		if err != nil {

@@ -15,7 +15,7 @@ const (
 	// append blocks while they are zero-filled.
 	maxGrowth = 16
 	// maxRetainedBuffer is the largest scratch buffer, in bytes, that is kept for reuse after a write.
-	keptBuffer = 1 << 20
+	maxRetainedBuffer = 1 << 20
 )
 
 // File is a Log's underlying storage. Sync must make the file's data and size durable.
@@ -150,7 +150,7 @@ func slotOffset(slot uint64) int64 { return headerSpace + int64(slot)*segmentSiz
 
 func (l *Log) write(at Position, record []byte) error {
 	sectors := appendSectors(slices.Grow(l.buffer[:0], sectorsFor(len(record))*sectorSize), at, record)
-	if cap(sectors) <= keptBuffer {
+	if cap(sectors) <= maxRetainedBuffer {
 		l.buffer = sectors
 	}
 	return l.transfer(l.file.WriteAt, at, sectors)
@@ -172,14 +172,14 @@ func (l *Log) transfer(readOrWrite func([]byte, int64) (int, error), at Position
 		within := int(at%segmentSectors) * sectorSize
 		n := min(len(sectors), segmentSize-within)
 		if _, err := readOrWrite(sectors[:n], offset+int64(within)); err != nil {
-			return endIsCorrupt(err)
+			return eofAsCorrupt(err)
 		}
 		at, sectors = at+Position(n/sectorSize), sectors[n:]
 	}
 	return nil
 }
 
-func endIsCorrupt(err error) error {
+func eofAsCorrupt(err error) error {
 	if errors.Is(err, io.EOF) {
 		return corrupt("it is too short")
 	}

@@ -1,0 +1,68 @@
+package base
+
+import (
+	"maps"
+	"sync"
+	"time"
+)
+
+// The minimum and maximum intervals of a LogLimiter.
+const (
+	firstRepeat = 30 * time.Second // shows early on that the condition persists
+	lastRepeat  = 10 * time.Minute // a long outage costs six lines per hour
+)
+
+// LogLimiter rate-limits the log message for a persistent condition. It allows a repeat after 30
+// seconds, and doubles the interval each time, up to ten minutes. The zero value allows the first
+// message immediately. It is not safe for concurrent use.
+type LogLimiter struct {
+	last time.Time
+	wait time.Duration // interval from last to the next message
+}
+
+// Allow reports whether the message should be logged now, and if so assumes that it is.
+func (r *LogLimiter) Allow(now time.Time) bool {
+	since := now.Sub(r.last)
+	if since < r.wait {
+		return false
+	}
+	conditionIsNew := r.wait == 0 || since > 2*lastRepeat
+	if conditionIsNew {
+		r.wait = firstRepeat
+	} else {
+		r.wait = min(2*r.wait, lastRepeat)
+	}
+	r.last = now
+	return true
+}
+
+const maxRepeatKeys = 64
+
+// KeyedLogLimiter rate-limits the log messages for many conditions, allowing one per key every
+// ReminderInterval. At most 64 keys are logged per minute, because a key may contain an address and
+// an unauthenticated peer can have many. Use a separate limiter for such keys, so that they can't
+// crowd out important messages. The zero value is ready to use and safe for concurrent use.
+type KeyedLogLimiter struct {
+	mu   sync.Mutex // guards last
+	last map[string]time.Time
+}
+
+// Allow reports whether the message for key should be logged now, and if so assumes that it is.
+func (r *KeyedLogLimiter) Allow(now time.Time, key string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if at, ok := r.last[key]; ok && now.Sub(at) < ReminderInterval {
+		return false
+	}
+	// Keep each key until after its next message is due, so that new keys can't displace a persistent
+	// condition.
+	maps.DeleteFunc(r.last, func(_ string, at time.Time) bool { return now.Sub(at) >= 2*ReminderInterval })
+	if _, known := r.last[key]; !known && len(r.last) >= maxRepeatKeys {
+		return false
+	}
+	if r.last == nil {
+		r.last = map[string]time.Time{}
+	}
+	r.last[key] = now
+	return true
+}

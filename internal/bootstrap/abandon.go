@@ -1,0 +1,75 @@
+package bootstrap
+
+import (
+	"context"
+	"errors"
+
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
+	"github.com/godistlock/distlock/internal/bootstrap/giveup"
+	"github.com/godistlock/distlock/internal/bootstrap/protocol"
+	"github.com/godistlock/distlock/internal/replica/store"
+)
+
+var errHasLeader = errors.New("this process knows a leader of that cluster")
+
+// abandon is the only place where this process abandons a formed cluster. Package giveup lists the
+// reasons. It returns errHasLeader if ev.Reason assumes that the cluster is leaderless but we know
+// of a leader. Otherwise, unless the reason no longer applies, the Done channels of all our locks
+// in ev.Cluster are closed by the time it returns. It must run on the driver loop.
+func (dr *Driver) abandon(ev protocol.ClusterEnded) error {
+	p := giveup.Process{Belongs: ev.Cluster == dr.machine.Cluster(), Open: dr.machine.Open(), HasLeader: !dr.contact.Leaderless()}
+	switch ev.Reason.Check(p) {
+	case giveup.HasLeader:
+		return errHasLeader
+	case giveup.Outdated:
+		return nil
+	}
+	if p.Belongs {
+		dr.keepForSuccessor()
+		dr.logAbandonment(ev)
+	}
+	// Record the termination before calling step, which closes the session and persists this set. A
+	// session that attaches concurrently then finds the cluster in the set (node.sessionLink.Attach).
+	dr.ended.Add(ev.Cluster)
+	dr.peers.Gossip.Rediscover() // look for the successor
+	dr.step(ev)
+	if ev.Expect > 0 && !dr.machine.Open() { // only Reform sets Expect
+		dr.identity.setReformConfirmed(true)
+	}
+	if ev.Reason.NotifiesMembers() {
+		dr.staleJoiners = newStaleJoiners(ev)
+	}
+	return nil
+}
+
+// requestAbandon runs abandon on the driver loop and waits for the result.
+func (dr *Driver) requestAbandon(ctx context.Context, ev protocol.ClusterEnded) error {
+	return dr.onLoop(ctx, func() error { return dr.abandon(ev) })
+}
+
+// keepForSuccessor saves what the next cluster needs before the log is deleted: the last fencing
+// token, which its own tokens must exceed, and the IDs of earlier terminated clusters.
+func (dr *Driver) keepForSuccessor() {
+	if dr.replica == nil {
+		return
+	}
+	state := dr.replica.FSM.View()
+	dr.peers.Fences.Keep(state.Counters().LastFence)
+	dr.ended.Add(state.Predecessors()...)
+}
+
+// logAbandonment warns if this process is losing locks. It also archives any on-disk log, in case
+// the operator made a mistake.
+func (dr *Driver) logAbandonment(ev protocol.ClusterEnded) {
+	switch {
+	case dr.cfg.Dir != "" && store.HasLog(dr.cfg.Dir):
+		folder, err := store.KeepCopy(dr.cfg.Dir, ev.Cluster)
+		reason := "the log was moved to " + folder
+		if err != nil {
+			reason = err.Error()
+		}
+		dr.cfg.Logger.Warn(advice.LogGivenUp(ev), "reason", reason)
+	case dr.session.HasSession() && !dr.membership.Leaving() && dr.grace.Status().Grants:
+		dr.cfg.Logger.Warn(advice.LocksGivenUp(ev))
+	}
+}

@@ -1,0 +1,110 @@
+package bootstrap
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/membership"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// A process that shuts down gracefully sends a leave notice (wire.CallLeaveNotice). The notice
+// promises that its server will never vote or lead again and that it no longer holds any locks. It
+// proves that the server is gone, so other processes don't have to wait for it. See recovery.go.
+
+const (
+	maxNotified = 64  // processes contacted by SendLeaveNotice or checkStoredCluster
+	maxAsked    = 256 // calls per round, across the whole fleet
+	minAsked    = 2   // minimum calls per process and round
+)
+
+// Departure describes the state in which a process leaves its cluster, which determines who needs
+// its leave notice.
+type Departure uint8
+
+// The two ways of leaving a cluster.
+const (
+	ClusterMayEnd Departure = iota // a successor's founders may need the notice
+	ClusterGoesOn                  // the cluster has a leader and doesn't need this process
+)
+
+// SendLeaveNotice permanently stops this process's Raft traffic. It then sends its own leave
+// notice, along with those it has received, to the members that run Raft and to the configured
+// addresses. It does nothing with a DataDir, because only an in-memory server is sure never to
+// return.
+func (pr *Prober) SendLeaveNotice() {
+	pr.SendLeaveNoticeWithin(membership.LeaveNoticeTimeout, ClusterMayEnd)
+}
+
+// SendLeaveNoticeWithin is like SendLeaveNotice, but the caller chooses the timeout and Departure.
+func (pr *Prober) SendLeaveNoticeWithin(timeout time.Duration, departure Departure) {
+	if pr.cfg.Dir != "" {
+		return
+	}
+	// Invariant: Raft is muted before the notice is sent. Recipients count this server as gone, so a
+	// later vote could give a quorum to a cluster that they have already written off.
+	pr.raft.mute(true)
+	pr.goodbyes.Add(pr.identity.ServerID())
+	// Send the notice even if the context passed to Leave is done.
+	ctx, cancel := context.WithTimeout(pr.ctx, timeout)
+	defer cancel()
+	body := pr.goodbyes.Encode()
+	var to []gossip.Member
+	for _, m := range pr.peers.Gossip.Members() {
+		if pr.isOtherLive(m) && runsRaft(m) {
+			to = append(to, m)
+		}
+	}
+	staying := slices.DeleteFunc(slices.Clone(to), func(m gossip.Member) bool { return m.Leaving })
+	// With a witness, recovery never depends on a notice from a process that has no Raft role.
+	if departure == ClusterGoesOn && pr.cfg.Witness != nil && len(staying) > 0 {
+		to = staying
+	} else {
+		to = pr.addFounders(ctx, to, timeout/2) // we have little time left
+	}
+	pr.peers.ForEach(to[:min(len(to), maxNotified)], func(m gossip.Member) {
+		if _, err := pr.peers.CallAddr(ctx, m.Addr, wire.UUID{}, wire.CallLeaveNotice, body); err != nil {
+			pr.cfg.Logger.Debug("the goodbye was not delivered", "addr", m.Addr, "error", err)
+		}
+	})
+}
+
+// addFounders appends to members the addresses at which a successor cluster may start. It waits up
+// to limit for them to be resolved.
+func (pr *Prober) addFounders(ctx context.Context, members []gossip.Member, limit time.Duration) []gossip.Member {
+	pr.peers.RefreshSeeds(ctx, limit)
+	for _, addr := range pr.peers.FounderAddresses() {
+		if !slices.ContainsFunc(members, func(m gossip.Member) bool { return m.Addr == addr }) {
+			members = append(members, gossip.Member{Meta: gossip.Meta{Addr: addr}})
+		}
+	}
+	return members
+}
+
+// askForLeaveNotices asks a sample of live processes for the leave notices they have received. This
+// process may have missed one while it was partitioned or paused.
+func (pr *Prober) askForLeaveNotices() {
+	live := slices.DeleteFunc(slices.Clone(pr.peers.Gossip.Members()), func(m gossip.Member) bool { return !pr.isOtherLive(m) })
+	ctx, cancel := context.WithTimeout(pr.ctx, base.ProbeTimeout+pr.peers.DialDelay())
+	defer cancel()
+	pr.peers.ForEach(pr.sample(live), func(m gossip.Member) {
+		body, err := pr.peers.CallAddr(ctx, m.Addr, wire.UUID{}, wire.CallLeaveNotice, pr.goodbyes.Encode())
+		if err != nil {
+			return
+		}
+		if servers, err := DecodeLeaveNotices(body); err == nil {
+			pr.goodbyes.Add(servers...)
+		}
+	})
+}
+
+// sample shuffles members and returns a few of them. The larger the fleet, the smaller the sample,
+// because all processes probe simultaneously when they lose their leader.
+func (pr *Prober) sample(members []gossip.Member) []gossip.Member {
+	rand.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
+	return members[:min(len(members), max(minAsked, maxAsked/pr.peers.Gossip.Size()))]
+}

@@ -1,0 +1,212 @@
+package bootstrap
+
+import (
+	"context"
+	"errors"
+	"net"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
+	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/peers"
+	"github.com/godistlock/distlock/internal/transport/mux"
+	"github.com/godistlock/distlock/internal/transport/rpc"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// Gossip can be seconds out of date, so decisions about a cluster are based on probes. A probe is a
+// short-lived connection that identifies the process at an address. How it fails matters too: a
+// refused connection shows that nothing is listening on the port, while a timeout proves nothing.
+//
+// Every probe goes through this file. It classifies the responses, and package rules draws the
+// conclusions.
+
+// ProbeRequest describes a probe.
+type ProbeRequest struct {
+	Kind ProbeKind
+	// Limit is the timeout for the dial and handshake on a healthy network. Peers.DialDelay is added
+	// to it.
+	Limit time.Duration
+	// AsNonMember omits our cluster and server IDs from the handshake, so that members of another
+	// cluster accept the probe.
+	AsNonMember bool
+}
+
+// ProbeKind selects the RPC that a probe makes after the handshake, if any.
+type ProbeKind uint8
+
+// Each kind but the first fills in one more field of the response.
+const (
+	ProbeHandshake      ProbeKind = iota
+	ProbeLeader                   // rules.ProbeResult.Leader
+	ProbeTakeoverStatus           // rules.ProbeResult.Statement
+)
+
+// identityProbe returns the usual request, which only performs the handshake.
+func identityProbe() ProbeRequest { return ProbeRequest{Limit: base.ProbeTimeout} }
+
+// leaderProbe returns a request for the target's leader. Its timeout allows for a busy process.
+func leaderProbe() ProbeRequest { return ProbeRequest{Kind: ProbeLeader, Limit: base.CallTimeout} }
+
+// takeoverProbe returns the request for a pre-takeover probe. Its timeout is short so that dead
+// addresses don't hold up the takeover.
+func takeoverProbe() ProbeRequest {
+	return ProbeRequest{Kind: ProbeTakeoverStatus, Limit: base.ProbeTimeout, AsNonMember: true}
+}
+
+// Ask probes all targets concurrently and returns their results in the same order.
+func (pr *Prober) Ask(ctx context.Context, q ProbeRequest, targets ...rules.Target) []rules.ProbeResult {
+	answers := make([]rules.ProbeResult, len(targets))
+	pr.peers.ForEachIndex(len(targets), func(i int) {
+		answer, conn := pr.probe(ctx, q, targets[i])
+		if conn != nil {
+			conn.Close()
+		}
+		answers[i] = answer
+	})
+	return answers
+}
+
+// askAt probes a single address, accepting whichever server is there.
+func (pr *Prober) askAt(ctx context.Context, q ProbeRequest, addr string) rules.ProbeResult {
+	return pr.Ask(ctx, q, rules.Target{Addr: addr})[0]
+}
+
+// anyoneAt returns a target for each address that accepts whichever server is there.
+func anyoneAt(addrs []string) (targets []rules.Target) {
+	for _, addr := range addrs {
+		targets = append(targets, rules.Target{Addr: addr})
+	}
+	return targets
+}
+
+// TargetsOf returns a target for each member that only accepts that member's server ID.
+func TargetsOf(members ...gossip.Member) (targets []rules.Target) {
+	for _, m := range members {
+		targets = append(targets, rules.Target{Addr: m.Addr, Server: m.Server})
+	}
+	return targets
+}
+
+func addrsOf(members []gossip.Member) (addrs []string) {
+	for _, m := range members {
+		addrs = append(addrs, m.Addr)
+	}
+	return addrs
+}
+
+// probe probes one target. If it made an RPC after the handshake and that succeeded, it also
+// returns the connection, which the caller must close.
+func (pr *Prober) probe(ctx context.Context, q ProbeRequest, t rules.Target) (rules.ProbeResult, *rpc.Conn) {
+	answer, stream := pr.handshake(ctx, q, t)
+	answer.Addr = t.Addr
+	if answer.Outcome != rules.Accepted {
+		return answer, nil
+	}
+	if q.Kind == ProbeHandshake {
+		stream.Close()
+		return answer, nil
+	}
+	// The process is clearly alive, so allow more time for the RPC. Mistaking it for unresponsive
+	// could permit a takeover.
+	ctx, cancel := context.WithTimeout(ctx, base.CallTimeout+pr.peers.Backoff())
+	defer cancel()
+	conn := rpc.New(stream, peers.NoHandler{}, pr.cfg.Spawner)
+	var err error
+	switch q.Kind {
+	case ProbeLeader:
+		answer.Leader, err = callForLeader(ctx, conn)
+	case ProbeTakeoverStatus:
+		answer.TakeoverStatus, err = callForStatement(ctx, conn)
+	}
+	if err != nil {
+		conn.Close()
+		const connected = true
+		return rules.ProbeResult{Addr: t.Addr, Outcome: outcomeOf(connected, err)}, nil
+	}
+	return answer, conn
+}
+
+func (pr *Prober) handshake(ctx context.Context, q ProbeRequest, t rules.Target) (_ rules.ProbeResult, stream net.Conn) {
+	if t.Addr == "" {
+		return rules.ProbeResult{Outcome: rules.LookupFailed}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, q.Limit+pr.peers.DialDelay())
+	defer cancel()
+	ctx, connected := peers.WatchConnect(ctx)
+	var welcome wire.Welcome
+	var err error
+	if q.AsNonMember {
+		stream, welcome, err = pr.peers.DialAsOutsider(ctx, t.Addr)
+	} else {
+		stream, welcome, err = pr.peers.Dial(ctx, t.Addr, wire.KindCall, t.Server)
+	}
+	return answerOf(welcome, connected(), err), stream
+}
+
+func callForLeader(ctx context.Context, conn *rpc.Conn) (wire.LeaderReply, error) {
+	body, err := conn.Call(ctx, wire.CallFindLeader, nil)
+	if err != nil {
+		return wire.LeaderReply{}, err
+	}
+	return wire.DecodeLeaderReply(body)
+}
+
+func callForStatement(ctx context.Context, conn *rpc.Conn) (rules.TakeoverStatus, error) {
+	body, err := conn.Call(ctx, wire.CallTakeoverProbe, nil)
+	if err == nil {
+		return decodeStatement(body)
+	}
+	// Older releases don't implement CallTakeoverProbe, so fall back to asking whether the process
+	// leads.
+	reply, err := callForLeader(ctx, conn)
+	leads := rules.ProbeResult{Leader: reply}.LeadsOpenCluster()
+	return rules.TakeoverStatus{Cluster: reply.Cluster, Runs: leads, IsLed: leads}, err
+}
+
+// answerOf classifies the result of a dial. connected reports whether the TCP connection was
+// established.
+func answerOf(w wire.Welcome, connected bool, err error) rules.ProbeResult {
+	var refused *mux.RefusedError
+	if !errors.As(err, &refused) {
+		return rules.ProbeResult{Outcome: outcomeOf(connected, err), Welcome: w}
+	}
+	a := rules.ProbeResult{Welcome: refused.Welcome, Direct: refused.Direct}
+	switch refusal := refused.Welcome.Refusal; {
+	case peers.HasAbandonedCluster(err):
+		a.Outcome = rules.Declined
+	case refusal == wire.RefusedGroup:
+		a.Outcome = rules.OtherGroup
+	case refusal == wire.RefusedPlain || refusal == wire.RefusedTLS:
+		a.Outcome, a.Detail = rules.OneSidedTLS, refused.Why()
+	default:
+		a.Outcome, a.Detail = rules.Refused, refused.Why()
+	}
+	return a
+}
+
+// outcomeOf classifies a dial that didn't get an explicit refusal in the handshake.
+func outcomeOf(connected bool, err error) rules.Outcome {
+	var rejected *mux.RejectedPeerError
+	timedOut := errors.Is(err, context.DeadlineExceeded)
+	switch {
+	case err == nil:
+		return rules.Accepted
+	case errors.As(err, &rejected):
+		return rules.OtherSecret
+	case mux.IsAnotherProgram(err):
+		return rules.OtherProgram
+	case connected && timedOut:
+		return rules.Hangs
+	case connected:
+		return rules.Disconnects
+	case mux.NothingListens(err):
+		return rules.NothingListens
+	case timedOut:
+		return rules.TimedOut
+	case mux.OutOfFiles(err):
+		return rules.NoFiles
+	}
+	return rules.NoRoute
+}

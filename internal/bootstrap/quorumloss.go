@@ -1,0 +1,302 @@
+package bootstrap
+
+import (
+	"cmp"
+	"maps"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
+	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/membership/planner"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// A member without a leader can't tell an election or a partition from the permanent loss of its
+// majority, and only the last of these justifies abandoning the cluster. The quorum-loss probe
+// finds out which it is.
+//
+// This file probes the members of a leaderless cluster. Package rules evaluates the responses
+// (rules.QuorumProbe).
+
+// quorumProbe is the result of a quorum-loss probe, plus what gossip knows about the probed
+// servers.
+type quorumProbe struct {
+	rules.QuorumProbe
+	members map[wire.UUID]gossip.Member // by server
+}
+
+// membersFor returns the gossip members for the given probe results. It takes instance IDs from the
+// responses, because gossip may still have an earlier instance.
+func (s quorumProbe) membersFor(some []rules.Probed) (members []gossip.Member) {
+	for _, p := range some {
+		m := s.members[p.ID]
+		if p.Answer.Welcome.Server == p.ID {
+			m.Instance = p.Answer.Welcome.Instance
+		}
+		members = append(members, m)
+	}
+	return members
+}
+
+// probeQuorum runs a quorum-loss probe of cluster. before is the gossip member list from when we
+// last had a leader.
+func (pr *Prober) probeQuorum(cluster wire.UUID, before []gossip.Member) quorumProbe {
+	if !pr.raft.Runs() { // a client only needs to find one live voter
+		first := rules.QuorumProbe{Cluster: cluster, Voters: pr.probeMembers(pr.anyVoter(cluster))}
+		if len(first.Running()) > 0 {
+			return quorumProbe{QuorumProbe: first}
+		}
+	}
+	return pr.completeProbe(pr.probeVoters(cluster, before))
+}
+
+// probeQuorumForReform is like probeQuorum, but probes every member, because an operator wants to
+// terminate cluster.
+func (pr *Prober) probeQuorumForReform(cluster wire.UUID, before []gossip.Member) quorumProbe {
+	s, others := pr.probeVoters(cluster, before)
+	s.ForReform = true
+	return pr.completeProbe(s, others)
+}
+
+// completeProbe probes any further processes that s needs, given the voters' responses.
+func (pr *Prober) completeProbe(s quorumProbe, others []gossip.Member) quorumProbe {
+	if !s.NeedsOthers() {
+		pr.candidates.Store(nil)
+		return s
+	}
+	if !s.NeedsAllOthers() {
+		others = pr.sample(others)
+	}
+	s.Others = pr.probeMembers(others)
+	if s.NeedsOthers() {
+		s.Foreign = pr.probeMembers(pr.sample(pr.foreignMembers()))
+	}
+	if s.NeedsReplacements() {
+		replaced := s.membersFor(rules.WithLiveness(rules.Replaced, s.Voters))
+		s.Replacements = pr.Ask(pr.ctx, leaderProbe(), anyoneAt(addrsOf(replaced))...)
+		s.Replacements = append(s.Replacements, pr.Ask(pr.ctx, leaderProbe(), anyoneAt(s.Referrals())...)...)
+	}
+	pr.keepForOperator(s)
+	return s
+}
+
+// anyVoter returns one random voter of cluster that gossip considers alive, or nil.
+func (pr *Prober) anyVoter(cluster wire.UUID) []gossip.Member {
+	members := pr.peers.Gossip.Members()
+	for _, i := range rand.Perm(len(members)) {
+		if m := members[i]; m.Voter && m.Cluster == cluster && gossip.IsLive(m) {
+			return []gossip.Member{m}
+		}
+	}
+	return nil
+}
+
+// probeVoters starts a quorum-loss probe with cluster's voters, and also returns the remaining
+// members. If a voter has a newer Raft configuration than this process, it starts over with that
+// configuration.
+func (pr *Prober) probeVoters(cluster wire.UUID, before []gossip.Member) (quorumProbe, []gossip.Member) {
+	own := pr.LogState()
+	for log := own; ; {
+		voters, others := pr.splitMembers(log.Roles, cluster, before)
+		s := quorumProbe{members: make(map[wire.UUID]gossip.Member), QuorumProbe: rules.QuorumProbe{
+			Cluster: cluster, RunsRaft: pr.raft.Runs(), HasDataDir: pr.cfg.Dir != "", Witnessed: pr.raft.Witnessed(),
+			Votes: log.Roles[pr.identity.ServerID()] == planner.Voter,
+		}}
+		for _, m := range slices.Concat(voters, others) {
+			s.members[m.Server] = m
+		}
+		s.Voters = pr.probeMembers(voters)
+		newest := pr.newestLog(log, s.membersFor(s.Running()))
+		if maps.Equal(newest.Roles, log.Roles) {
+			s.InUse = pr.heldLocks.inUse() // just updated by the probes' handshakes
+			pr.keepNewerLog(own, log)
+			return s, others
+		}
+		log = newest
+	}
+}
+
+// splitMembers returns the voters and the other members of cluster, both without this process. If
+// roles is empty, it takes the voters from gossip.
+func (pr *Prober) splitMembers(roles map[wire.UUID]planner.Suffrage, cluster wire.UUID, before []gossip.Member) (voters, others []gossip.Member) {
+	known := len(roles) > 0
+	for _, m := range membersOf(cluster, before, pr.peers.Gossip.Members()) {
+		_, inConfiguration := roles[m.Server]
+		switch {
+		case m.Instance == pr.cfg.Instance || m.Server == pr.identity.ServerID():
+		case roles[m.Server] == planner.Voter, !known && runsRaft(m):
+			voters = append(voters, m)
+		case inConfiguration || gossip.IsLive(m):
+			others = append(others, m)
+		}
+	}
+	if known {
+		voters = append(voters, pr.unlistedVoters(roles, voters)...)
+		others = append(others, pr.unlistedStandbys(roles, others)...)
+	}
+	return voters, others
+}
+
+// runsRaft reports whether m advertises a Raft role.
+func runsRaft(m gossip.Member) bool { return m.Voter || m.Standby || m.Leader }
+
+// isUnlisted reports whether server is neither this process nor in listed.
+func (pr *Prober) isUnlisted(server wire.UUID, listed []gossip.Member) bool {
+	return server != pr.identity.ServerID() && !slices.ContainsFunc(listed, func(m gossip.Member) bool { return m.Server == server })
+}
+
+// unlistedVoters returns the voters in roles that gossip doesn't know about.
+func (pr *Prober) unlistedVoters(roles map[wire.UUID]planner.Suffrage, listed []gossip.Member) (out []gossip.Member) {
+	for server, role := range roles {
+		if role == planner.Voter && pr.isUnlisted(server, listed) {
+			out = append(out, pr.voters.remembered(server))
+		}
+	}
+	return out
+}
+
+// unlistedStandbys returns the standbys in roles that a durable process knows only from its
+// DataDir, for example after a restart. They may have been promoted to voters behind a partition.
+func (pr *Prober) unlistedStandbys(roles map[wire.UUID]planner.Suffrage, listed []gossip.Member) (out []gossip.Member) {
+	if pr.cfg.Dir == "" {
+		return nil
+	}
+	for server, p := range pr.peers.KnownServers() {
+		role, inConfiguration := roles[server]
+		if inConfiguration && role != planner.Voter && pr.isUnlisted(server, listed) {
+			meta := gossip.Meta{Server: server, Name: p.Name, Addr: p.Addr, MayVote: true, Standby: true}
+			out = append(out, gossip.Member{Meta: meta, State: gossip.Failed})
+		}
+	}
+	return out
+}
+
+// membersOf returns cluster's past and present members, with the latest instance of each server. A
+// process is marked as a voter if it is one in either before or now. A process that has just
+// started and doesn't advertise a server ID yet is omitted, since it will run checkStoredCluster
+// itself.
+func membersOf(cluster wire.UUID, before, now []gossip.Member) []gossip.Member {
+	var out []gossip.Member
+	listed := make(map[wire.UUID]int) // instance or server -> index in out, plus 1
+	for _, m := range slices.Concat(before, now) {
+		if m.Cluster != cluster || m.Server.IsZero() {
+			continue
+		}
+		i := max(listed[m.Instance], listed[m.Server])
+		if i == 0 {
+			out = append(out, m)
+			i = len(out)
+		}
+		listed[m.Instance], listed[m.Server] = i, i
+		old := &out[i-1]
+		votes := old.Voter || m.Voter
+		if m.Instance != old.Instance && gossip.IsLaterInstance(m, *old) {
+			*old = m
+		}
+		old.Voter = votes
+	}
+	return out
+}
+
+// probeMembers probes each member's server and returns the results in the same order.
+func (pr *Prober) probeMembers(members []gossip.Member) (all []rules.Probed) {
+	answers := pr.Ask(pr.ctx, identityProbe(), TargetsOf(members...)...)
+	presumedGone := pr.witness.PresumedGone()
+	for i, m := range members {
+		server := rules.Server{
+			ID: m.Server, Name: m.Name, ReportedGone: pr.goodbyes.Has(m.Server) || slices.Contains(presumedGone, m.Server),
+			Alive: gossip.IsLive(m), MayVote: m.MayVote, Standby: m.Standby, Durable: m.Durable,
+		}
+		switch liveness, mapped := server.Classify(answers[i]); {
+		case liveness == rules.Replaced:
+			pr.goodbyes.Add(m.Server) // remember the proof, in case the replacement exits too
+		case mapped:
+			pr.mapped.Add(m.Server)
+		}
+		all = append(all, rules.Probed{Server: server, Answer: answers[i]})
+	}
+	return all
+}
+
+// keepForOperator saves the unresponsive members in s, so that operator messages can name them.
+func (pr *Prober) keepForOperator(s quorumProbe) {
+	candidates := s.membersFor(s.Candidates())
+	if s.Count().Durable { // recovery needs Reform anyway, so they aren't the blocker
+		candidates = nil
+	}
+	slices.SortFunc(candidates, func(a, b gossip.Member) int { return cmp.Compare(a.Name, b.Name) })
+	pr.candidates.Store(&candidates)
+	if s.ForReform {
+		unproven := s.membersFor(s.Unproven())
+		pr.unproven.Store(&unproven)
+	}
+}
+
+// keepNewerLog stores newest for NewestVoters, if the configuration in own is outdated.
+func (pr *Prober) keepNewerLog(own, newest LogState) {
+	if len(own.Roles) == 0 || maps.Equal(own.Roles, newest.Roles) {
+		pr.newerLog.Store(nil)
+		return
+	}
+	pr.newerLog.Store(&newest)
+}
+
+// NewestVoters is like Voters.Others, but uses the newest configuration found by the last
+// quorum-loss probe, as Reform does. A voter that was shut down first has missed later changes.
+// Going by its own log, a majority might seem to be running when in fact all the votes belong to a
+// missing process.
+func (pr *Prober) NewestVoters() (others []gossip.Member, all int) {
+	log := pr.newerLog.Load()
+	if log == nil {
+		return pr.voters.Others()
+	}
+	var servers []wire.UUID
+	for server, role := range log.Roles {
+		if role != planner.Voter {
+			continue
+		}
+		all++
+		if server != pr.identity.ServerID() {
+			servers = append(servers, server)
+		}
+	}
+	return pr.voters.LatestInstances(servers), all
+}
+
+// addNeededByReform adds unresponsive addresses to NeededByReform, using each address as the name.
+func (pr *Prober) addNeededByReform(addrs []string) {
+	all := pr.NeededByReform()
+	for _, addr := range addrs {
+		if !slices.ContainsFunc(all, func(m gossip.Member) bool { return m.Addr == addr }) {
+			all = append(all, gossip.Member{Meta: gossip.Meta{Name: addr, Addr: addr}})
+		}
+	}
+	pr.unproven.Store(&all)
+}
+
+// discardDiagnostics clears the diagnostics saved by the last quorum-loss probe.
+func (pr *Prober) discardDiagnostics() {
+	pr.candidates.Store(nil)
+	pr.unproven.Store(nil)
+	pr.newerLog.Store(nil)
+}
+
+// UnresponsiveCandidates returns the processes that block recovery even though they aren't known to
+// be voters, sorted by name. They don't respond, and this process may have missed their promotion.
+func (pr *Prober) UnresponsiveCandidates() []gossip.Member { return cloneOf(pr.candidates.Load()) }
+
+// NeededByReform returns the members that the operator must name, according to the last Reform
+// attempt.
+func (pr *Prober) NeededByReform() []gossip.Member { return cloneOf(pr.unproven.Load()) }
+
+// IsMapped reports whether server appears to have restarted, but a NAT or proxy keeps us from
+// treating that as proof of death.
+func (pr *Prober) IsMapped(server wire.UUID) bool { return pr.mapped.Has(server) }
+
+func cloneOf(members *[]gossip.Member) []gossip.Member {
+	if members == nil {
+		return nil
+	}
+	return slices.Clone(*members)
+}

@@ -1,0 +1,148 @@
+package rules
+
+import (
+	"slices"
+
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// This file evaluates a quorum-loss probe, in which a leaderless process probes the members of its
+// cluster. An in-memory cluster that has lost most of its voters can never elect a leader again, so
+// its survivors must terminate it. But unresponsive voters may be granting locks behind a
+// partition, so the survivors only do that when the loss is certain.
+
+// Probed is a server together with the result of probing its address.
+type Probed struct {
+	Server
+	Answer ProbeResult
+}
+
+// WithLiveness returns the servers in the given lists that are classified as l.
+func WithLiveness(l Liveness, all ...[]Probed) []Probed {
+	return slices.DeleteFunc(slices.Concat(all...), func(p Probed) bool {
+		liveness, _ := p.Classify(p.Answer)
+		return liveness != l
+	})
+}
+
+// QuorumProbe holds everything that a process has heard from the members of its leaderless cluster.
+// The whole fleet may be probing at the same time, so each list is only filled in if the earlier
+// ones are inconclusive.
+type QuorumProbe struct {
+	Cluster   wire.UUID
+	ForReform bool // an operator wants to terminate the cluster, so probe all members
+
+	RunsRaft, Votes, HasDataDir bool // these describe this process
+	Witnessed                   bool // the cluster has committed the witness
+	InUse                       bool // some member had a leader within the last SessionTTL
+
+	Voters  []Probed // excluding this process
+	Others  []Probed // the other members; see NeedsOthers
+	Foreign []Probed // members of other clusters, which may know that ours has terminated
+	// Replacements holds the processes found in place of Replaced voters, and the leaders that they
+	// refer to.
+	Replacements []ProbeResult
+}
+
+// Count summarizes the voters' probe results, including this process if it votes.
+func (s QuorumProbe) Count() VoterCount {
+	count := VoterCount{All: len(s.Voters), Running: len(WithLiveness(Running, s.Voters)), Unproven: len(WithLiveness(Unproven, s.Voters))}
+	count.Durable = s.RunsRaft && s.HasDataDir || slices.ContainsFunc(s.Voters, func(p Probed) bool { return p.Durable })
+	if s.Votes {
+		count.All++
+		count.Running++
+	}
+	return count
+}
+
+// VotersRun reports whether a majority of the voters responded, or this process should leave
+// recovery to the voters.
+func (s QuorumProbe) VotersRun() bool {
+	count := s.Count()
+	return count.MajorityRuns() || !s.ForReform && count.LeavesRecoveryToVoters(s.RunsRaft)
+}
+
+// EndReported reports whether some process claims that the cluster has terminated, and the claim is
+// credible.
+func (s QuorumProbe) EndReported() bool {
+	isReported := slices.ContainsFunc(slices.Concat(s.Voters, s.Others, s.Foreign), func(p Probed) bool { return p.Answer.ReportsEnd() })
+	const fromMember = false
+	return isReported && s.Count().CheckReport(fromMember, s.InUse) == NotRejected
+}
+
+// NeedsOthers reports whether the results so far are inconclusive, so that non-voters have to be
+// probed too.
+func (s QuorumProbe) NeedsOthers() bool { return !s.VotersRun() && !s.EndReported() }
+
+// NeedsAllOthers reports whether every non-voter must be probed, because s may terminate the
+// cluster. Otherwise it is enough to probe a few, in case they know more than we do.
+func (s QuorumProbe) NeedsAllOthers() bool { return s.ForReform || s.Count().MajorityGone() }
+
+// NeedsReplacements reports whether Replacements must be filled in, because finding a leader there
+// is the only thing that could still keep the cluster from being terminated.
+func (s QuorumProbe) NeedsReplacements() bool { return s.ForReform || s.Next() == EndWithAllOthers }
+
+// Running returns the members that responded and still belong to the cluster.
+func (s QuorumProbe) Running() []Probed { return WithLiveness(Running, s.Voters, s.Others) }
+
+// Candidates returns the unresponsive non-voters that may have been promoted behind a partition.
+// Other members can only hold locks, and the next grace period outlasts those. With a witness there
+// are no candidates, because the record keeps a new cluster from granting alongside this one. An
+// in-memory cluster never promotes a process that has a DataDir.
+func (s QuorumProbe) Candidates() []Probed {
+	count := s.Count()
+	isInMemory := count.All > 0 && !count.Durable
+	return slices.DeleteFunc(WithLiveness(Unproven, s.Others), func(p Probed) bool {
+		isUnfit := isInMemory && p.Durable
+		mayHaveVote := p.MayVote && (p.Standby || p.Alive && !isUnfit)
+		return s.Witnessed || !mayHaveVote
+	})
+}
+
+// Unproven returns the unresponsive members that could be part of a majority on the other side of a
+// partition.
+func (s QuorumProbe) Unproven() []Probed {
+	return append(WithLiveness(Unproven, s.Voters), s.Candidates()...)
+}
+
+// FindsLeader reports whether the cluster is still running with different voters. This happens if
+// they all restarted, one at a time, while this process was partitioned.
+func (s QuorumProbe) FindsLeader() bool {
+	return slices.ContainsFunc(s.Replacements, func(a ProbeResult) bool { return a.Leader.Leads && a.Welcome.Cluster == s.Cluster })
+}
+
+// Referrals returns the addresses at which the Replacements believe the cluster's leader to be.
+func (s QuorumProbe) Referrals() (addrs []string) {
+	for _, a := range s.Replacements {
+		if a.Welcome.Cluster == s.Cluster {
+			addrs = append(addrs, a.Referral())
+		}
+	}
+	return addrs
+}
+
+// QuorumProbeStep is what a member does after a quorum-loss probe.
+type QuorumProbeStep uint8
+
+// The possible results of QuorumProbe.Next.
+const (
+	KeepCluster         QuorumProbeStep = iota
+	RequestLeaveNotices                 // a missed leave notice may be the proof that we lack
+	BelieveEnd                          // abandon the cluster: giveup.EndFoundByProbe
+	EndWithAllOthers                    // notify all members, and if they agree: giveup.MajorityGone
+)
+
+// Next returns what the member should do, given the results in s.
+func (s QuorumProbe) Next() QuorumProbeStep {
+	switch {
+	case s.EndReported():
+		return BelieveEnd
+	case s.Count().Durable: // only an operator can know that the voters won't return with their logs
+		return KeepCluster
+	case s.VotersRun(), s.FindsLeader():
+		return KeepCluster
+	case len(s.Unproven()) > 0:
+		return RequestLeaveNotices
+	}
+	return EndWithAllOthers
+}

@@ -1,0 +1,231 @@
+package bootstrap
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
+	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/transport/rpc"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+// A partition or an incorrect seed list can leave one service with two clusters: split brain. To
+// resolve it, the two leaders exchange summaries of their clusters, and the loser terminates its
+// own.
+//
+// This file implements the exchange. Package rules picks the loser (rules.Summary.YieldsTo).
+
+var errNoCluster = errors.New("no leader of another open cluster answers")
+
+// summarize builds our cluster's summary for comparison with other. It first commits a barrier, so
+// that a deposed leader can't speak for the cluster with stale state.
+func (gr *Grace) summarize(ctx context.Context, term *leader.Term, other rules.Summary) (rules.Summary, error) {
+	if err := term.Barrier(ctx); err != nil {
+		return rules.Summary{}, err
+	}
+	v := term.View()
+	if !v.Open() || v.Dissolved() {
+		return rules.Summary{}, errNoCluster
+	}
+	own := rules.Summary{
+		Cluster: v.Cluster(), Granted: v.Counters().Grants > 0, Predecessors: v.Predecessors(), Durable: v.Durable(),
+		Bootstrapped: v.Bootstrapped(), LastFence: v.Counters().LastFence,
+		Leader: gr.identity.ServerID(), Peer: wire.Peer{Name: gr.cfg.Name, Addr: gr.cfg.Addr},
+		Leased:   v.Witnessed() && gr.witness.Lease.Left(v.Cluster()) > 0,
+		Lone:     gr.cfg.NoSeeds && gr.peers.Gossip.Size() == 1,
+		Evidence: gr.foreignPeers.evidenceFor(other.Cluster),
+	}
+	listing, _ := gr.peers.Listing()
+	if slices.Contains(listing.Addrs, other.Addr) { // even if our probes can't reach it
+		own.Evidence = max(own.Evidence, rules.NewlyListed)
+	}
+	return own, nil
+}
+
+// tryResolveWithOneOf starts split-brain resolution with the cluster at a random one of addrs,
+// unless a resolution is already in progress.
+func (gr *Grace) tryResolveWithOneOf(ctx context.Context, term *leader.Term, addrs []string) (begun bool) {
+	if len(addrs) == 0 {
+		return false
+	}
+	if !gr.resolving.CompareAndSwap(false, true) {
+		return false
+	}
+	addr := addrs[rand.IntN(len(addrs))]
+	return gr.host.Go(func() { // exits when the calls time out
+		defer gr.resolving.Store(false)
+		if err := gr.resolveSplitBrain(ctx, term, addr); err != nil {
+			gr.cfg.Logger.Debug("another cluster was not met; the leader will retry", "addr", addr, "error", err)
+		}
+	})
+}
+
+// resolveSplitBrain exchanges summaries with the leader of the cluster at addr, and acts on the
+// result.
+func (gr *Grace) resolveSplitBrain(ctx context.Context, term *leader.Term, addr string) error {
+	const calls = 3 // find the leader, connect to it, exchange summaries
+	ctx, cancel := context.WithTimeout(ctx, calls*(base.CallTimeout+gr.peers.Backoff()))
+	defer cancel()
+	conn, other, err := gr.prober.connectToOtherLeader(ctx, addr)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	own, err := gr.summarize(ctx, term, other)
+	if err != nil {
+		return err
+	}
+	if !other.CannotEnd {
+		body, err := conn.Call(ctx, wire.CallSplitBrain, encodeSummary(own))
+		if err != nil {
+			return err
+		}
+		other, err = decodeSummary(body)
+		if err != nil {
+			return err
+		}
+	}
+	return gr.endOrOvertake(ctx, term, own, other)
+}
+
+// HandleSplitBrain handles wire.CallSplitBrain, the other side of resolveSplitBrain.
+func (gr *Grace) HandleSplitBrain(ctx context.Context, term *leader.Term, body []byte) ([]byte, error) {
+	other, err := decodeSummary(body)
+	if err != nil {
+		return nil, err
+	}
+	own, err := gr.summarize(ctx, term, other)
+	if err != nil {
+		return nil, err
+	}
+	return encodeSummary(own), gr.endOrOvertake(ctx, term, own, other)
+}
+
+// endOrOvertake acts on a pair of summaries. If our cluster loses, it commits its own termination,
+// and the members then abandon it (giveup.EndCommitted). If it wins, it advances its fencing tokens
+// past the loser's, so that guards prefer its holders.
+//
+// Invariant: at most one of the two clusters terminates, because both leaders evaluate the same
+// pair of summaries with the same deterministic rule. Otherwise the service could lose both.
+func (gr *Grace) endOrOvertake(ctx context.Context, term *leader.Term, own, other rules.Summary) error {
+	if own.Cluster == other.Cluster {
+		return errNoCluster
+	}
+	wins := other.YieldsTo(own)
+	bothStay := !wins && !own.YieldsTo(other)
+	if bothStay {
+		if gr.splitBrainLog.Allow(time.Now(), "apart from "+other.Cluster.String()) {
+			gr.cfg.Logger.Warn("two clusters with one Group stay apart: they do not list each other; "+
+				"if they are separate services, give them different Groups; otherwise list all processes in Peers or Discover", "member", other.Name, "addr", other.Addr)
+		}
+		return nil
+	}
+	if gr.splitBrainLog.Allow(time.Now(), other.Cluster.String()) || !wins {
+		gr.logResolution(own, other)
+	}
+	if wins {
+		return term.RaiseFences(ctx, other.LastFence)
+	}
+	gr.peers.Remember(other.Leader, other.Addr) // so that gossip can find the winner
+	_, err := term.Propose(ctx, raftfsm.Retire{Term: term.Number})
+	return err
+}
+
+// logResolution logs which cluster terminates. This is only an error if the loser has granted a
+// lock. Processes that start simultaneously can bootstrap two clusters, which then merge
+// harmlessly.
+func (gr *Grace) logResolution(own, other rules.Summary) {
+	if own.LoserHasGranted(other) {
+		gr.cfg.Logger.Error(advice.SplitBrain(own, other), "member", other.Name, "addr", other.Addr)
+		return
+	}
+	gr.cfg.Logger.Info(advice.SplitBrain(own, other), "member", other.Name, "addr", other.Addr)
+}
+
+// findOtherLeader is like connectToOtherLeader, but closes the connection.
+func (pr *Prober) findOtherLeader(addr string) (_ rules.Summary, found bool) {
+	ctx, cancel := context.WithTimeout(pr.ctx, base.CallTimeout)
+	defer cancel()
+	conn, other, err := pr.connectToOtherLeader(ctx, addr)
+	if err != nil {
+		return rules.Summary{}, false
+	}
+	conn.Close()
+	return other, true
+}
+
+// connectToOtherLeader connects to the leader of the process at addr, provided it leads a formed
+// cluster other than ours. The returned Summary only has the cluster, the leader and CannotEnd set.
+func (pr *Prober) connectToOtherLeader(ctx context.Context, addr string) (*rpc.Conn, rules.Summary, error) {
+	q := leaderProbe()
+	q.AsNonMember = true
+	for range 2 { // follow at most one referral to the leader
+		a, conn := pr.probe(ctx, q, rules.Target{Addr: addr})
+		if conn == nil {
+			break
+		}
+		if other, found := rules.OtherLeader(a, pr.identity.ClusterID()); found {
+			other.CannotEnd = conn.PeerRevision() < wire.SplitBrainRevision
+			return conn, other, nil
+		}
+		conn.Close()
+		addr = a.Referral()
+	}
+	return nil, rules.Summary{}, errNoCluster
+}
+
+const (
+	summaryFields         = 12
+	requiredSummaryFields = 9 // without Leased, Evidence and Lone
+)
+
+func encodeSummary(s rules.Summary) []byte {
+	w := wire.NewWriter()
+	w.Array(summaryFields)
+	w.UUID(s.Cluster)
+	w.Bool(s.Granted)
+	w.Bool(s.Durable)
+	w.Int(s.Bootstrapped)
+	w.Uint(s.LastFence)
+	w.UUID(s.Leader)
+	w.String(s.Name)
+	w.String(s.Addr)
+	w.Array(len(s.Predecessors))
+	for _, id := range s.Predecessors {
+		w.UUID(id)
+	}
+	w.Bool(s.Leased)
+	w.Uint(uint64(s.Evidence))
+	w.Bool(s.Lone)
+	return w.Bytes()
+}
+
+func decodeSummary(body []byte) (rules.Summary, error) {
+	r := wire.NewReader(body)
+	f := r.Fields("summary", requiredSummaryFields)
+	s := rules.Summary{
+		Cluster: r.UUID(), Granted: r.Bool(), Durable: r.Bool(), Bootstrapped: r.Int(), LastFence: r.Uint(),
+		Leader: r.UUID(), Peer: wire.Peer{Name: r.Text(wire.MaxName), Addr: r.Text(wire.MaxAddr)},
+	}
+	for range r.Array(raftfsm.MaxPredecessors) {
+		s.Predecessors = append(s.Predecessors, r.UUID())
+	}
+	if f.More() {
+		s.Leased = r.Bool()
+	}
+	if f.More() {
+		s.Evidence = rules.ListingEvidence(min(r.Uint(), uint64(rules.LongListed)))
+	}
+	if f.More() {
+		s.Lone = r.Bool()
+	}
+	f.End()
+	return s, r.End()
+}

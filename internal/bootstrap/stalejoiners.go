@@ -1,0 +1,80 @@
+package bootstrap
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap/protocol"
+	"github.com/godistlock/distlock/internal/gossip"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// notifyStaleFor is how long we keep notifying stale joiners that a cluster has terminated. It is
+// longer than gossip takes to notice that the cluster's members are dead.
+const notifyStaleFor = 3 * base.GossipDelay
+
+// staleJoiners tracks the processes that may try to join a terminated cluster because gossip still
+// reports its dead members as alive. A process that knows of the termination notifies them.
+type staleJoiners struct {
+	ended protocol.ClusterEnded
+	since time.Time
+	busy  atomic.Bool // notifications are in flight
+
+	mu   sync.Mutex              // guards told
+	told map[wire.UUID]time.Time // time of the last notification, by instance
+}
+
+func newStaleJoiners(ev protocol.ClusterEnded) *staleJoiners {
+	// The reduced Expect is only meant for the successor's founders. A stale joiner that received it
+	// might bootstrap yet another cluster on its own.
+	ev.Expect = 0
+	return &staleJoiners{ended: ev, since: time.Now(), told: make(map[wire.UUID]time.Time)}
+}
+
+// isDue reports whether m should be notified now.
+func (l *staleJoiners) isDue(m gossip.Member) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	at, told := l.told[m.Instance]
+	return !told || m.Cluster == l.ended.Cluster && time.Since(at) >= recoverEvery
+}
+
+func (l *staleJoiners) note(instance wire.UUID) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.told[instance] = time.Now()
+}
+
+// notifyStaleJoiners sends the notifications that are due, in the background. It runs on the driver
+// loop.
+func (dr *Driver) notifyStaleJoiners() {
+	l := dr.staleJoiners
+	if l == nil || l.busy.Load() {
+		return
+	}
+	if !dr.ended.Has(l.ended.Cluster) || time.Since(l.since) > notifyStaleFor {
+		return
+	}
+	var due []gossip.Member
+	for _, m := range dr.peers.Gossip.Members() {
+		if dr.isOtherLive(m) && l.isDue(m) {
+			due = append(due, m)
+		}
+	}
+	if len(due) == 0 {
+		return
+	}
+	l.busy.Store(true)
+	dr.host.Go(func() { // exits when the calls time out
+		defer l.busy.Store(false)
+		dr.peers.ForEach(due, func(m gossip.Member) {
+			// Don't require a particular server ID, because whichever process has this address now needs to
+			// know too.
+			if _, err := dr.peers.CallAddr(dr.ctx, m.Addr, wire.UUID{}, wire.CallClusterEnded, EncodeClusterEnded(l.ended)); err == nil {
+				l.note(m.Instance)
+			}
+		})
+	})
+}

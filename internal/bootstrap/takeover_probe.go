@@ -1,0 +1,107 @@
+package bootstrap
+
+import (
+	"context"
+	"slices"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// A witness record that has stopped changing may just be a copy, while its cluster is still
+// running. The record alone is therefore never enough for a takeover, in which a new cluster
+// replaces the recorded one. The candidate first probes the other processes.
+//
+// This file implements both sides of that pre-takeover probe. Package witness evaluates the
+// responses.
+
+// Inquire runs the pre-takeover probe. It returns this process's own status, plus those of the
+// processes at the addresses in r, Peers and gossip. If one of them belongs to a running cluster,
+// it also starts a gossip sync with that process.
+func (h *witnessHost) Inquire(r witness.Record) (answers []rules.TakeoverStatus) {
+	if !h.cfg.NoSeeds {
+		h.peers.RefreshSeeds(h.ctx, base.ProbeTimeout)
+	}
+	addrs := h.peers.FounderAddresses()
+	for _, s := range r.Servers {
+		addrs = append(addrs, s.Addr)
+	}
+	slices.Sort(addrs)
+	addrs = slices.DeleteFunc(slices.Compact(addrs), func(addr string) bool { return addr == "" || h.isOwnAddr(addr) })
+
+	all := h.prober.Ask(h.ctx, takeoverProbe(), anyoneAt(addrs)...)
+	for _, a := range h.recognizeAll(all).Relevant(all) {
+		answers = append(answers, a.TakeoverStatus)
+		if a.TakeoverStatus.Runs {
+			h.syncs.begin(&h.env, a.Addr)
+		}
+	}
+	if own, err := h.ownStatement(h.ctx); err == nil {
+		answers = append(answers, own)
+	}
+	// Share any proof of death with quorum-loss recovery, so that the survivors abandon their cluster
+	// sooner.
+	h.prober.goodbyes.Add(r.ProvenGone(answers)...)
+	return answers
+}
+
+// ownStatement returns this process's response to a pre-takeover probe.
+//
+// Invariant: the response never shows a new server ID while the old server's Raft is still running,
+// because the candidate takes a new ID as proof that the old server can't lead again. The driver
+// loop changes the ID shortly before it stops Raft, so we read the state on that loop.
+func (dr *Driver) ownStatement(ctx context.Context) (rules.TakeoverStatus, error) {
+	answer := make(chan rules.TakeoverStatus, 1)
+	err := dr.onLoop(ctx, func() error {
+		f := dr.witness.Facts()
+		answer <- f.TakeoverStatus(dr.witness.Lease.Left(f.Cluster) > 0)
+		return nil
+	})
+	if err != nil {
+		return rules.TakeoverStatus{}, err
+	}
+	return <-answer, nil
+}
+
+// HandleTakeoverProbe handles wire.CallTakeoverProbe. Processes without a witness respond too.
+func (dr *Driver) HandleTakeoverProbe(ctx context.Context) ([]byte, error) {
+	// The candidate is waiting for us to abandon our cluster, so check now whether we should.
+	if err := dr.requestRecovery(ctx); err != nil {
+		return nil, err
+	}
+	a, err := dr.ownStatement(ctx)
+	return encodeStatement(a), err
+}
+
+// requestRecovery runs expediteRecovery on the driver loop and waits for it.
+func (dr *Driver) requestRecovery(ctx context.Context) error {
+	return dr.onLoop(ctx, func() error { dr.expediteRecovery(); return nil })
+}
+
+// statementFields is the number of fields that release v0.3.0 sends. IsLed comes after them.
+const statementFields = 4
+
+func encodeStatement(a rules.TakeoverStatus) []byte {
+	w := wire.NewWriter()
+	w.Array(statementFields + 1)
+	w.UUID(a.Server)
+	w.UUID(a.Cluster)
+	a.Proof.Encode(w)
+	w.Bool(a.Runs)
+	w.Bool(a.IsLed)
+	return w.Bytes()
+}
+
+func decodeStatement(body []byte) (rules.TakeoverStatus, error) {
+	r := wire.NewReader(body)
+	f := r.Fields("answer", statementFields)
+	a := rules.TakeoverStatus{Server: r.UUID(), Cluster: r.UUID(), Proof: wire.DecodeProof(r), Runs: r.Bool()}
+	a.IsLed = a.Runs
+	if f.More() {
+		a.IsLed = r.Bool()
+	}
+	f.End()
+	return a, r.End()
+}

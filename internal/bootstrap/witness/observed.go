@@ -1,0 +1,130 @@
+package witness
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// Clocks on different machines needn't agree, so the record contains no expiry time. Instead, each
+// process uses its own clock to measure how long the record has gone unchanged.
+
+// Membership identifies the cluster that a process belongs to.
+type Membership struct {
+	Cluster   wire.UUID // zero if the process has no cluster
+	Witnessed bool      // the process knows that Cluster has committed the witness
+}
+
+// Result is what a successful call revealed about the record.
+type Result struct {
+	Record  Record
+	Version string     // "" if the witness has no record
+	At      time.Time  // when the call returned
+	Before  Membership // the membership when the call started
+}
+
+// ObservedRecord is the record as a process last saw it, along with the timing of its observations.
+type ObservedRecord struct {
+	// Record is zero if the process has never seen one. If the record is deleted, its last value stays
+	// here, so that the process still honors its timeouts and ceiling.
+	Record
+	Version string // "" if the witness has no record
+	// Outdated is an earlier version of the record, or "" if none is known.
+	Outdated string
+	// Before is the process's membership when the last call started. The record says nothing about a
+	// cluster that the process joined after that.
+	Before Membership
+
+	// Each of these is the time at which a successful call returned.
+	//
+	// Invariant: an observation is never dated earlier than the write that it observed, so a wait that
+	// counts from it outlasts the writer's lease. Using the start of the call would break this,
+	// because a slow read can return a heartbeat that was written in the meantime.
+	At              time.Time // the latest call; zero before the first
+	UnchangedSince  time.Time // the first call that returned this heartbeat
+	ChallengedSince time.Time // the first call that returned it as Challenged, or zero
+	WorksSince      time.Time // the first call since the last failure, or zero
+
+	// Advanced is the last cluster whose heartbeat changed between two consecutive calls. This proves
+	// that the cluster was running, and that it writes to this very record rather than to a copy.
+	Advanced wire.UUID
+	// TookOver is the last cluster that appeared together with an increase in Takeovers.
+	TookOver wire.UUID
+	// RanAfter is a time after which the recorded cluster is known to have been running. It is when
+	// the previous call returned if the latest call showed a new heartbeat, and zero otherwise.
+	RanAfter time.Time
+	// ForeignRanAfter is the latest RanAfter for which both calls showed the same cluster and this
+	// process wasn't a member of it.
+	ForeignRanAfter time.Time
+}
+
+// IsRead reports whether any call has succeeded yet.
+func (s ObservedRecord) IsRead() bool { return !s.At.IsZero() }
+
+// NeverExisted reports whether the process has never seen a record in the witness.
+func (s ObservedRecord) NeverExisted() bool { return s.isZero() }
+
+// ShowsCleanEnd reports whether the record shows a clean shutdown and hasn't been deleted.
+func (s ObservedRecord) ShowsCleanEnd() bool { return s.HasEnded() && s.Version != "" }
+
+// namesCluster reports whether the record names a cluster, even one that shut down cleanly.
+func (s ObservedRecord) namesCluster() bool { return !s.Vacant() || s.ShowsCleanEnd() }
+
+// namesAllServers reports whether the record is Complete and hasn't been deleted.
+func (s ObservedRecord) namesAllServers() bool { return s.Complete && s.Version != "" }
+
+// UnchangedFor returns the time between the first and the latest call that returned this heartbeat.
+func (s ObservedRecord) UnchangedFor() time.Duration { return s.At.Sub(s.UnchangedSince) }
+
+// Observe returns s updated with the result of a successful call.
+func (s ObservedRecord) Observe(r Result) ObservedRecord {
+	if r.Version == "" {
+		r.Record = s.Record
+	}
+	next := s
+	next.Record = r.Record
+	next.Version = r.Version
+	next.Before = r.Before
+	next.At = r.At
+	if s.Version != r.Version {
+		next.Outdated = cmp.Or(s.Version, s.Outdated)
+	}
+	createdOrDeleted := (r.Version == "") != (s.Version == "")
+	if !s.IsRead() || createdOrDeleted || !r.Record.SameHeartbeat(s.Record) {
+		next.UnchangedSince = r.At
+		next.ChallengedSince = time.Time{}
+	}
+	if r.Record.Challenged && next.ChallengedSince.IsZero() {
+		next.ChallengedSince = r.At
+	}
+	if s.WorksSince.IsZero() {
+		next.WorksSince = r.At
+	}
+	next.RanAfter = time.Time{}
+	if !s.showsHeartbeat(r) {
+		return next
+	}
+	next.Advanced = r.Record.Cluster
+	next.RanAfter = s.At
+	if r.Record.Takeovers > s.Takeovers {
+		next.TookOver = r.Record.Cluster
+	}
+	if r.Record.Cluster == s.Cluster && r.Record.Cluster != r.Before.Cluster {
+		next.ForeignRanAfter = s.At
+	}
+	return next
+}
+
+// AfterFailure returns s updated for a failed call.
+func (s ObservedRecord) AfterFailure() ObservedRecord {
+	s.WorksSince = time.Time{}
+	return s
+}
+
+// showsHeartbeat reports whether r proves that the recorded cluster is running. The first record
+// that a process sees proves nothing, because it may be old or come from a backup that is being
+// restored.
+func (s ObservedRecord) showsHeartbeat(r Result) bool {
+	return s.Version != "" && !r.Record.SameHeartbeat(s.Record) && !r.Record.Vacant()
+}

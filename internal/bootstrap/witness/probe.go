@@ -1,0 +1,114 @@
+package witness
+
+import (
+	"slices"
+
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// Before a takeover, the candidate probes every address that it knows. The responses can either
+// block the takeover or allow it early.
+//
+// A response from a running cluster blocks it, because the record may be a copy or a leftover from
+// an earlier use. This check only works if someone responds. A process with the wrong record can
+// still bootstrap a second cluster if it knows no address of the running one, or if that cluster is
+// partitioned or paused. A deleted record has the same risk: the leader recreates it, but a process
+// without a seed list that starts before then bootstraps a second cluster.
+//
+// The responses allow an early takeover if they help to show that every server is gone (see
+// Facts.allGone). Only a tombstone or a kernel-level proof of death establishes that (see
+// rules/liveness.go), although a platform's termination report is accepted in place of a proof.
+
+// provesGone reports whether the response a proves that s can never lead again: its process either
+// died, or abandoned the cluster and took a new server ID.
+//
+// Invariant: a was obtained after the read that returned s. Otherwise a could carry the process's
+// old ID, and we would declare its current one dead.
+func provesGone(a rules.TakeoverStatus, s Server) bool {
+	return a.Server != s.ID && a.Proof.ProvesDead(s.Proof)
+}
+
+// ProvenGone returns the servers in r that the probe responses prove to be gone.
+func (r Record) ProvenGone(answers []rules.TakeoverStatus) (gone []wire.UUID) {
+	for _, s := range r.Servers {
+		if slices.ContainsFunc(answers, func(a rules.TakeoverStatus) bool { return provesGone(a, s) }) {
+			gone = append(gone, s.ID)
+		}
+	}
+	return gone
+}
+
+// withoutLease is the hasLease argument for a status that only serves as a proof of death, where
+// the lease is irrelevant.
+const withoutLease = false
+
+// TakeoverStatus returns the process's response to a pre-takeover probe.
+func (f Facts) TakeoverStatus(hasLease bool) rules.TakeoverStatus {
+	couldLead := f.MayLead && hasLease
+	runs := f.Open && (f.hasLeader() || couldLead)
+	own := f.Settings.Server
+	return rules.TakeoverStatus{Server: own.ID, Cluster: f.Cluster, Proof: own.Proof, Runs: runs, IsLed: f.hasLeader()}
+}
+
+// MustProbe reports whether the process should run a pre-takeover probe now. The caller must have
+// just read the record.
+func (f Facts) MustProbe() bool {
+	if f.blocker() != NoBlocker || f.State() == Claiming {
+		return f.owesTombstones()
+	}
+	return f.isOverdue() || f.provesOneGone() || f.allGone(nil)
+}
+
+// provesOneGone reports whether this process can prove by itself that at least one recorded server
+// is gone. Only such processes probe for the remaining proofs, which keeps a large fleet from
+// probing all at once.
+func (f Facts) provesOneGone() bool {
+	return f.Seen.Complete && len(f.gone([]rules.TakeoverStatus{f.TakeoverStatus(withoutLease)})) > 0
+}
+
+// MayTakeOver reports whether the process may take over, given the responses to its pre-takeover
+// probe.
+//
+// Invariant: it returns true only if the recorded cluster can no longer use a lease, either because
+// the lease has expired (isOverdue) or because no server is left to use it (allGone). Otherwise the
+// old cluster could renew sessions during the new one's grace period, and those locks would outlast
+// it.
+func (f Facts) MayTakeOver(answers []rules.TakeoverStatus) bool {
+	if f.blocker() != NoBlocker || slices.ContainsFunc(answers, f.forbids) {
+		return false
+	}
+	return f.isOverdue() || f.allGone(answers)
+}
+
+// forbids reports whether the response a comes from a running cluster, which must not be replaced.
+// A cluster whose clean shutdown is recorded is exempt, because its last processes may still have a
+// lease and so appear to be running.
+func (f Facts) forbids(a rules.TakeoverStatus) bool {
+	hasEnded := f.Seen.HasEnded() && a.Cluster == f.Seen.Cluster
+	return a.Runs && !hasEnded
+}
+
+// gone returns the servers that this process knows to be gone, plus those that the responses prove
+// to be.
+func (f Facts) gone(answers []rules.TakeoverStatus) []wire.UUID {
+	return append(f.KnownGone(), f.Seen.ProvenGone(answers)...)
+}
+
+// allGone reports whether no server of the recorded cluster can ever lead again, in which case a
+// takeover needn't wait for the lease. It returns false until foreignRecordDelay has passed.
+//
+// Invariant: the record is Complete, and every server in it is accounted for. A majority isn't
+// enough: a tombstone only promises that a server won't lead, and its Raft may still be running and
+// forming a quorum with one that does. A termination report is ignored if the server itself
+// responded to the probe. See MAJORITY_SUFFICES and DESPITE_ANSWER in tests/model/marks.pml.
+func (f Facts) allGone(answers []rules.TakeoverStatus) bool {
+	gone := f.gone(answers)
+	mayLead := func(s Server) bool {
+		isProvenGone := s.Left || slices.Contains(gone, s.ID)
+		hasAnswered := slices.ContainsFunc(answers, func(a rules.TakeoverStatus) bool { return a.Server == s.ID })
+		return !isProvenGone && (hasAnswered || !f.isReportedTerminated(s))
+	}
+	hasWaited := !f.Seen.UnchangedSince.Add(f.foreignRecordDelay()).After(f.Now)
+	return f.Seen.namesAllServers() && hasWaited && !slices.ContainsFunc(f.Seen.Servers, mayLead)
+}

@@ -1,0 +1,102 @@
+package witness
+
+import (
+	"time"
+)
+
+// This file decides when the record's two timeouts increase and decrease. A successor cluster waits
+// for the record's Timeout, so that the old lease expires, and then for its SessionTTL, so that the
+// old locks do.
+//
+// Invariant: both recorded values are at least as large as those used by any outstanding lease or
+// session. They can be increased immediately, but decreasing either too soon would let a successor
+// grant a lock that is still held. See lowering.pml and renewal.pml in tests/model.
+
+// LongTimeout is a witness timeout long enough to ride out a two-minute witness outage.
+const LongTimeout = 3 * time.Minute
+
+// minVoterAge is how long every voter must have been running before the witness timeout increases
+// to LongTimeout. Lowering it again takes minutes, so it must not increase on account of
+// short-lived voters, such as the extra pod in a two-replica rollout or pods in a crash loop. Once
+// the timeout is long, new voters don't shorten it, or every rollout would remove the protection
+// against witness outages.
+const minVoterAge = time.Minute
+
+// maxVacancy is how long a voter that was demoted for being unresponsive still counts toward
+// LongTimeout. Kubernetes takes five minutes to replace the pod on a dead node, and locks must
+// survive a witness outage during that time too.
+const maxVacancy = 10 * time.Minute
+
+// Timeouts holds the limits of one lease. For as long as the lease lasts, the record's values are
+// at least this large.
+type Timeouts struct{ Timeout, SessionTTL time.Duration }
+
+// Timeouts returns the process's configured timeouts.
+func (s Settings) Timeouts() Timeouts { return Timeouts{Timeout: s.Timeout, SessionTTL: s.SessionTTL} }
+
+// Timeouts returns the timeouts that the leader wants for the heartbeat that replaces was.
+func (l HeartbeatInputs) Timeouts(was Record) Timeouts {
+	t := Timeouts{Timeout: l.Settings.Timeout, SessionTTL: max(l.Settings.SessionTTL, l.SessionTTL)}
+	mayBeLong := was.Timeout >= LongTimeout || l.YoungestVoterAge >= minVoterAge
+	if l.Settings.ChoosesTimeout && mayBeLong && l.affordsLongTimeout(was) {
+		t.Timeout = max(t.Timeout, LongTimeout)
+	}
+	return t
+}
+
+// affordsLongTimeout reports whether no single failure could force a takeover to wait for the full
+// witness timeout. The platform must know every server. It can't vouch for processes on a dead
+// machine, so a majority of the voters must also survive the loss of any one machine. An expected
+// replacement is counted as a voter on a machine of its own. Zones are ignored.
+func (l HeartbeatInputs) affordsLongTimeout(was Record) bool {
+	mostOnOne := 0
+	byMachine := make(map[string]int)
+	for _, p := range l.peers(was) {
+		if p.Platform.ID == "" {
+			return false
+		}
+		if p.Votes {
+			byMachine[p.Platform.Machine]++
+			mostOnOne = max(mostOnOne, byMachine[p.Platform.Machine])
+		}
+	}
+	voters := l.voters()
+	if !l.voterMissingSince(was).IsZero() {
+		voters = l.WantedVoters
+	}
+	return voters-mostOnOne > voters/2
+}
+
+// voters returns the number of voters, including the leader.
+func (l HeartbeatInputs) voters() int {
+	count := 1
+	for _, p := range l.OtherServers {
+		if p.Votes {
+			count++
+		}
+	}
+	return count
+}
+
+// voterMissingSince returns ShrunkAt for the heartbeat that replaces was. A vacancy can preserve
+// LongTimeout, but never causes a switch to it.
+func (l HeartbeatInputs) voterMissingSince(was Record) time.Time {
+	since := later(was.ShrunkAt, l.ShrunkAt)
+	isRecent := l.Clock.Sub(since).Abs() < maxVacancy // an earlier leader's clock may be ahead
+	if !isRecent || l.voters() >= l.WantedVoters || was.Timeout < LongTimeout {
+		return time.Time{}
+	}
+	return since
+}
+
+// recordedTimeouts returns the timeouts to store in the heartbeat that replaces was. Increases take
+// effect immediately. A decrease waits until this term has used the lower values for a full
+// was.Timeout, by which time every lease with the old values has expired. It also waits for the end
+// of the grace period, when earlier clusters' locks have expired.
+func (c Cluster) recordedTimeouts(was Record, l HeartbeatInputs) Timeouts {
+	t := l.Timeouts(was)
+	if l.TimeoutsStableFor >= was.Timeout && !c.InGracePeriod && !l.HasOldMember {
+		return t
+	}
+	return Timeouts{Timeout: max(t.Timeout, was.Timeout), SessionTTL: max(t.SessionTTL, was.SessionTTL)}
+}

@@ -1,0 +1,91 @@
+package witness
+
+import (
+	"slices"
+
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// A takeover needn't wait for the lease if all of the old cluster's servers are gone, but often no
+// single process knows that about all of them. Each process therefore writes a tombstone
+// (Server.Left) for the servers that it knows about first-hand. Tombstones accumulate in the
+// record, so their writers don't have to be running at the same time.
+//
+// Invariant: a server with a tombstone never serves requests as leader again. Candidates trust
+// tombstones without checking, so a wrong one could let a takeover start while that server still
+// uses its lease. The only sources are KnownGone and GoneAfterLeaving, never a probe response or a
+// termination report. See marks.pml and founder.pml in tests/model.
+
+// MarkAsLeft returns the change that adds tombstones for the given servers. It returns the zero
+// Change if each of them either has one already or isn't listed in r.
+func (r Record) MarkAsLeft(ids ...wire.UUID) (c Change) {
+	r.Servers = slices.Clone(r.Servers)
+	for i, s := range r.Servers {
+		if !s.Left && !s.ID.IsZero() && slices.Contains(ids, s.ID) {
+			r.Servers[i].Left = true
+			c = Change{Transition: MarkingAsLeft, Record: r}
+		}
+	}
+	return c
+}
+
+// KnownGone returns the recorded servers that this process knows first-hand to be gone: its own
+// abandoned server IDs, and earlier processes whose port or DataDir it now holds.
+func (f Facts) KnownGone() (gone []wire.UUID) {
+	for _, s := range f.Seen.Servers {
+		// Skip servers with our own Proof. It is the same for all of this process's server IDs, and the
+		// record may already list the one that we are about to take.
+		isPredecessor := s.Proof != f.Settings.Server.Proof && provesGone(f.TakeoverStatus(withoutLease), s)
+		if isPredecessor || slices.Contains(f.AbandonedIDs, s.ID) {
+			gone = append(gone, s.ID)
+		}
+	}
+	return gone
+}
+
+// GoneAfterLeaving is like KnownGone, but adds the process's current server ID and the one in its
+// Claim. The process must have closed its lease permanently before it writes tombstones for them.
+func (f Facts) GoneAfterLeaving() []wire.UUID {
+	return append(f.KnownGone(), f.Settings.Server.ID, f.Claim.Server)
+}
+
+// MayBeNamed reports whether the record may list one of the GoneAfterLeaving servers without a
+// tombstone.
+func (f Facts) MayBeNamed() bool {
+	return f.Claim.ReusableFor(f.Seen) || f.Seen.MarkAsLeft(f.GoneAfterLeaving()...).Transition != NoTransition
+}
+
+// Tombstones returns the tombstones to write after a pre-takeover probe with these responses. It
+// returns none while the cluster has a leader, because the leader will remove those servers anyway,
+// and every write makes one of its heartbeat swaps fail.
+func (f Facts) Tombstones(answers []rules.TakeoverStatus) Change {
+	isLed := func(a rules.TakeoverStatus) bool { return a.IsLed && a.Cluster == f.Seen.Cluster }
+	if !f.Seen.namesAllServers() || slices.ContainsFunc(answers, isLed) {
+		return Change{}
+	}
+	return f.Seen.MarkAsLeft(f.KnownGone()...)
+}
+
+// owesTombstones reports whether the process may have tombstones to write. This applies even if it
+// can't take over itself, because another process's takeover may be waiting for them.
+func (f Facts) owesTombstones() bool {
+	return f.Settings.MayVote && f.isLeaderless() && f.Tombstones(nil).Transition != NoTransition
+}
+
+// PresumedGone returns the servers that have a tombstone or a termination report, and those that
+// were removed without this process noticing. A survivor abandons its cluster if these servers
+// don't respond and no majority is left without them.
+func (f Facts) PresumedGone() (gone []wire.UUID) {
+	for _, id := range f.Configuration {
+		if _, isNamed := f.Seen.server(id); !isNamed && f.namesOwnCluster() && f.hasMissedTwoHeartbeats() {
+			gone = append(gone, id)
+		}
+	}
+	for _, s := range f.Seen.Servers {
+		if s.Left || f.isReportedTerminated(s) {
+			gone = append(gone, s.ID)
+		}
+	}
+	return gone
+}

@@ -1,0 +1,136 @@
+package witnessio
+
+import (
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// This file holds the state that a leader keeps between heartbeats.
+
+// heartbeatState numbers this process's heartbeats, so that a goroutine can wait for one that
+// starts after a given point.
+type heartbeatState struct {
+	// A send on either channel asks Lead for an early heartbeat. Both have a buffer of one.
+	urgent    chan struct{} // immediately
+	requested chan struct{} // rate-limited by witness.MinRequestedInterval
+
+	mu           sync.Mutex // guards the fields below
+	begun, acked uint64
+	onAck        chan struct{}   // closed and replaced on each acknowledgement
+	aboutToGrant wire.Leadership // the term that is ending the grace period
+	series       series          // the series that the latest heartbeat belongs to
+}
+
+// series is a run of consecutive heartbeats with the same term and the same Timeouts.
+type series struct {
+	term    wire.Leadership
+	times   witness.Timeouts
+	first   uint64    // the number of its first heartbeat
+	ackedAt time.Time // when one of them was first acknowledged, or zero
+}
+
+// begin assigns a number to a heartbeat that is starting now.
+func (b *heartbeatState) begin() uint64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.begun++
+	return b.begun
+}
+
+// choose records the term and timeouts of the given heartbeat, and returns
+// witness.HeartbeatInputs.TimeoutsStableFor as of began.
+//
+// Invariant: began precedes the heartbeat's barrier commit. The commit only proves that this term
+// was still leading up to that point. Afterwards, another leader may be renewing sessions with
+// longer timeouts, so counting that time could lower the record's timeouts too soon.
+func (b *heartbeatState) choose(number uint64, began time.Time, term wire.Leadership, times witness.Timeouts) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.series.term != term || b.series.times != times {
+		b.series = series{term: term, times: times, first: number}
+	}
+	if b.series.ackedAt.IsZero() {
+		return 0
+	}
+	return began.Sub(b.series.ackedAt)
+}
+
+// acknowledge records that the witness stored the given heartbeat.
+func (b *heartbeatState) acknowledge(number uint64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if number >= b.series.first && b.series.ackedAt.IsZero() {
+		b.series.ackedAt = time.Now()
+	}
+	b.acked = max(b.acked, number)
+	close(b.onAck)
+	b.onAck = make(chan struct{})
+}
+
+// timeout returns the witness timeout chosen for the latest heartbeat, or 0 if there was none.
+func (b *heartbeatState) timeout() time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.series.times.Timeout
+}
+
+func (b *heartbeatState) state() (begun, acked uint64, onAck <-chan struct{}) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.begun, b.acked, b.onAck
+}
+
+// isAboutToGrant returns the value of witness.HeartbeatInputs.AboutToGrant for term.
+func (b *heartbeatState) isAboutToGrant(term wire.Leadership) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.aboutToGrant == term
+}
+
+func (b *heartbeatState) setAboutToGrant(term wire.Leadership) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.aboutToGrant = term
+}
+
+// describedFor is how long a leader caches a description. It can be short, because a server resends
+// its description with every lease request, and the record retains it.
+const describedFor = time.Minute
+
+// descriptions caches the Proof and PlatformIdentity recently reported by each member, so that the
+// first heartbeat to list a new server already carries what a takeover needs to prove it dead.
+type descriptions struct {
+	mu       sync.Mutex // guards byServer
+	byServer map[wire.UUID]description
+}
+
+type description struct {
+	witness.Server
+	at time.Time
+}
+
+func (d *descriptions) add(s witness.Server) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.byServer == nil {
+		d.byServer = make(map[wire.UUID]description)
+	}
+	d.byServer[s.ID] = description{Server: s, at: time.Now()}
+}
+
+// of returns the cached description of server, or the zero value.
+func (d *descriptions) of(server wire.UUID) witness.Server {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.byServer[server].Server
+}
+
+func (d *descriptions) dropOld() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	maps.DeleteFunc(d.byServer, func(_ wire.UUID, e description) bool { return time.Since(e.at) > describedFor })
+}

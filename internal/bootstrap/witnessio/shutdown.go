@@ -1,0 +1,180 @@
+package witnessio
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/internal/jobs"
+	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/peers"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+// This file contains the writes that a cluster's last processes make on their way out. After a
+// crash, the next cluster has to wait for the old lease and locks to expire. A graceful shutdown
+// can spare it some or all of that wait.
+
+// lastAttempts is enough attempts for every server to make its final write at the same time,
+// because one swap wins in each round.
+const lastAttempts = witness.MaxServers
+
+// EndCleanly asks the leader to terminate the cluster, because no process that may vote is staying.
+// It blocks for at most base.CallTimeout. If no clean shutdown gets recorded, the next start is a
+// takeover.
+func (w *Witness) EndCleanly(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, base.CallTimeout)
+	defer cancel()
+	for round := 0; ; round++ {
+		was := w.peers.LeaderState()
+		view := w.raft.View()
+		if view == nil {
+			return
+		}
+		c := clusterOf(view)
+		leaderRecordsIt := c.Ended && w.node.Term() == nil
+		hasNews := c.MayEndCleanly() || c.MayRecordStop()
+		if !hasNews || leaderRecordsIt {
+			return
+		}
+		if _, err := w.node.AskLeader(ctx, wire.CallEnd, nil); err == nil {
+			return
+		}
+		if err := w.peers.WaitRetry(ctx, was, peers.RetryPause(round)); err != nil {
+			return // ctx is done, or the node is shutting down
+		}
+	}
+}
+
+// endingCluster is like clusterOf, but also sets HoldsLocks. Detached locks don't count, because
+// they have no session and are lost with their cluster.
+func endingCluster(view *raftfsm.View) witness.Cluster {
+	c := clusterOf(view)
+	view.EachHolder("", true, func(g raftfsm.GrantInfo) bool {
+		c.HoldsLocks = g.Session != 0
+		return !c.HoldsLocks
+	})
+	return c
+}
+
+// cleanEnd is a cluster termination that this process committed, and may record as a clean
+// shutdown.
+type cleanEnd struct {
+	cluster witness.Cluster
+	jobs    []byte
+}
+
+// HandleEnd handles wire.CallEnd. If this process is leaving too and no process holds a lock, it
+// terminates the cluster and records a clean shutdown. A durable cluster only records that it is
+// stopping.
+func (w *Witness) HandleEnd(ctx context.Context, term *leader.Term) error {
+	if err := term.Barrier(ctx); err != nil {
+		return err
+	}
+	if !w.IsConfigured() || !w.membership.Leaving() {
+		return nil
+	}
+	switch c := endingCluster(term.View()); {
+	case c.MayRecordStop():
+		return w.withCallLock(ctx, func() error { return w.heartbeat(ctx, term) })
+	case !c.MayEndCleanly() || c.HoldsLocks:
+		return nil
+	case w.node.IsRestoringJobs(): // we would overwrite the saved jobs with a subset
+		return nil
+	}
+	if _, err := term.Propose(ctx, raftfsm.Retire{Term: term.Number}); err != nil {
+		return err
+	}
+	saved, lost := jobs.Save(term.View(), w.cfg.WallClock())
+	lost.Log(w.cfg.Logger, jobs.RecordFull)
+	w.cleanEnd.Store(&cleanEnd{cluster: endingCluster(term.View()), jobs: saved})
+	return w.withCallLock(ctx, func() error { return w.recordEnd(ctx) })
+}
+
+// recordEnd writes the clean-shutdown record, if this process committed a termination and the
+// transition is still legal.
+func (w *Witness) recordEnd(ctx context.Context) error {
+	end := w.cleanEnd.Load()
+	if end == nil || w.LastSeen().HasEnded() {
+		return nil
+	}
+	err := w.update(ctx, lastAttempts, func(was witness.ObservedRecord) (write, error) {
+		r := end.cluster.EndRecord(was.Record, w.settings())
+		r.Jobs, r.UnsavedJobs = end.jobs, false
+		return writeOf(witness.Ending, end.cluster, r), nil
+	})
+	if err != nil && !errors.Is(err, errOtherCluster) {
+		return fmt.Errorf("the end of the cluster is not recorded: %w", err)
+	}
+	return nil
+}
+
+// WriteLast makes the final write for a process that leaves without being removed from the cluster,
+// so that a takeover needn't wait for its lease. It records the clean shutdown if there is one, and
+// tombstones otherwise. It waits for a slow witness until ctx is done, but for no less than least.
+// If the store returns an error, it stops trying.
+func (w *Witness) WriteLast(ctx context.Context, least time.Duration) {
+	if !w.IsConfigured() || w.cfg.HasDataDir {
+		return
+	}
+	if !w.raft.Witnessed() && !w.Facts().MayBeNamed() {
+		return
+	}
+	brief, cancel := context.WithTimeout(context.WithoutCancel(ctx), least)
+	defer cancel()
+	err := w.writeLastBy(ctx)
+	if err != nil && ctx.Err() != nil {
+		err = w.writeLastBy(brief)
+	}
+	if err != nil {
+		w.cfg.Logger.Debug("the witness does not know that this server has left, so a takeover waits for its lease", "error", err)
+	}
+}
+
+func (w *Witness) writeLastBy(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return w.withCallLock(ctx, func() error {
+		w.finalHeartbeat(ctx)
+		// Invariant: the lease is closed before this server's tombstone is written. A candidate that sees
+		// the tombstone no longer waits for our lease, so we must not serve another request as leader.
+		w.Lease.Close()
+		for {
+			err := w.recordEnd(ctx)
+			if err == nil {
+				err = w.markAsLeft(ctx)
+			}
+			isSlow := err != nil && len(w.runningCalls()) > 0
+			if !isSlow || base.Sleep(ctx, base.PollInterval, nil) != nil {
+				return err
+			}
+		}
+	})
+}
+
+// finalHeartbeat removes from the record the servers that this leader just removed from Raft. It
+// only waits briefly, because the other voters may be gone already.
+func (w *Witness) finalHeartbeat(ctx context.Context) {
+	if term := w.node.Term(); term != nil && term.IsReady() && w.cleanEnd.Load() == nil {
+		ctx, cancel := context.WithTimeout(ctx, base.ProbeTimeout)
+		defer cancel()
+		_ = w.heartbeat(ctx, term) // best effort: the tombstone helps even without it
+	}
+}
+
+// markAsLeft writes tombstones for this server and for those that it knows to be gone. The lease
+// must already be closed.
+func (w *Witness) markAsLeft(ctx context.Context) error {
+	if end := w.cleanEnd.Load(); end != nil && w.LastSeen().HasEnded() {
+		return nil
+	}
+	w.invalidateSeen() // the last read may predate this server's listing
+	return w.update(ctx, lastAttempts, func(was witness.ObservedRecord) (write, error) {
+		return write{Change: was.MarkAsLeft(w.Facts().GoneAfterLeaving()...)}, nil
+	})
+}

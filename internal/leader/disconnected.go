@@ -1,0 +1,162 @@
+package leader
+
+import (
+	"slices"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+// A session without a link is disconnected: its process is either dead or reconnecting. Its
+// requests keep their queue positions, but if one of them is granted, the key would be stuck until
+// the session expires. To avoid that, the leader reclaims the grant by proposing an OpFinish on the
+// session's behalf.
+//
+// Invariant: a process never learns of a grant that the leader reclaims. Otherwise it would use the
+// lock while the next waiter also held it. This holds because:
+//
+//   - No earlier term sent the grant, since its token is higher than any that this term inherited.
+//   - This term hasn't sent it, since the session has been disconnected ever since the first
+//     OutGranted.
+//   - This term won't send it, since it drops every OutGranted for the request until the OpFinish
+//     is applied.
+//   - No later term can send it ahead of the OpFinish. A term only accepts links after committing
+//     an entry of its own, and none of this term's entries can follow that one (replica.Proposer).
+//
+// If the process reconnects, it resends the request, which the state machine ignores. The leader
+// responds with a revocation, and the process joins the back of the queue with a new request.
+//
+// Since the process never had the lock, no cooldown runs. Watchers do see the grant and its
+// release, and the token is used up.
+
+const (
+	// reconnectGrace is how long a session must be disconnected before the leader reclaims its grants.
+	// A live process needs several round trips to reconnect and complete its handshakes.
+	reconnectGrace = 10 * base.RoundTrip
+	// failoverGrace replaces reconnectGrace at the start of a term, because a process may wait up to
+	// 3.3 s for the previous leader to respond, and then still has to find this one. It doesn't apply
+	// to the previous leader's own session, since that process has most likely failed.
+	failoverGrace = 4 * time.Second
+)
+
+// maxWithdrawals is the most requests that one command withdraws. Each may have wire.MaxKeys keys.
+const maxWithdrawals = 64
+
+// KeepUnsentGrants sets whether disconnected sessions keep their grants instead of having them
+// reclaimed. It must be on while a v0.1.0 server could become the leader, because that release
+// wouldn't respond when the process resends a reclaimed request.
+func (t *Term) KeepUnsentGrants(keep bool) { t.keepsUnsent.Store(keep) }
+
+// recordUnsentLocked records new grants to disconnected sessions. Tokens increase in outcome order,
+// so a grant whose token isn't above lastFence is a duplicate, and may already have been sent.
+func (t *Term) recordUnsentLocked(outs []raftfsm.Routed) {
+	for i := range outs {
+		o := &outs[i]
+		if o.Kind != wire.OutGranted || o.Fence <= t.lastFence {
+			continue
+		}
+		t.lastFence = o.Fence
+		if t.sinks[o.Session] != nil || !t.IsReady() {
+			continue
+		}
+		id := o.Session
+		if s := t.sessions[id]; s != nil {
+			s.unsent = append(s.unsent, o.Seq)
+			if len(s.unsent) == 1 {
+				// The proposal does nothing once the term has ended.
+				t.spawner.AfterFunc(time.Until(s.graceEnds), func() { t.reclaimUnsent(id) })
+			}
+		}
+	}
+}
+
+// isGoneLocked reports whether session id is disconnected and has run out of time to reconnect.
+func (t *Term) isGoneLocked(id uint64) bool {
+	s := t.sessions[id]
+	return s != nil && t.sinks[id] == nil && time.Until(s.graceEnds) <= 0
+}
+
+// reclaimUnsent proposes releasing session id's unsent grants, unless the session has reconnected.
+func (t *Term) reclaimUnsent(id uint64) {
+	for session, ops := range t.withdraw(id) {
+		for part := range slices.Chunk(ops, 2*maxWithdrawals) {
+			t.batch.add(opsItem(session, part, func(_ raftfsm.Reply, err error) {
+				if err != nil {
+					return // the requests may still exist
+				}
+				t.mu.Lock()
+				defer t.mu.Unlock()
+				for _, o := range part {
+					delete(t.withdrawn, wire.Origin{Session: session, Seq: o.Seq})
+				}
+			}))
+		}
+	}
+}
+
+// withdraw marks session id's unsent grants as withdrawn, and returns the operations that release
+// them, by session. It also withdraws any disconnected waiters that are next in line, because each
+// of them would otherwise block the key for another commit.
+func (t *Term) withdraw(id uint64) map[uint64][]wire.Op {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.isGoneLocked(id) {
+		return nil
+	}
+	unsent := t.sessions[id].unsent
+	t.sessions[id].unsent = nil
+	if t.keepsUnsent.Load() {
+		return nil
+	}
+	ops := make(map[uint64][]wire.Op)
+	end := func(r wire.Origin, keys int) bool {
+		if t.withdrawn[r] || !t.isGoneLocked(r.Session) {
+			return false
+		}
+		t.withdrawn[r] = true
+		// The OpForget keeps the statistics from counting this as a waiter that timed out.
+		ops[r.Session] = append(ops[r.Session], wire.Op{Kind: wire.OpForget, Seq: r.Seq}, wire.Op{Kind: wire.OpFinish, Seq: r.Seq, Keys: keys})
+		return true
+	}
+	// A request that is still waiting in this view can't have been sent a grant, because the view is
+	// at least as recent as the last Deliver.
+	view := t.View()
+	for _, seq := range unsent {
+		view.EachInLine(wire.Origin{Session: id, Seq: seq}, end)
+	}
+	return ops
+}
+
+// appendOutcomeLocked appends what the session should see of o. For a withdrawn request, it drops
+// OutGranted, and inserts a retryOutcome before OutEnded, because the session may have resent the
+// request and be waiting for a response.
+func (t *Term) appendOutcomeLocked(outs []wire.Outcome, o *raftfsm.Routed) []wire.Outcome {
+	if len(t.withdrawn) > 0 && t.withdrawn[wire.Origin{Session: o.Session, Seq: o.Seq}] {
+		switch o.Kind {
+		case wire.OutGranted:
+			return outs
+		case wire.OutEnded:
+			outs = append(outs, retryOutcome(o.Seq))
+		}
+	}
+	return append(outs, o.Outcome)
+}
+
+// replyToIgnoredLocked responds to resent requests that have already finished. A process can only
+// still be waiting for such a request if a leader withdrew it. In every other case, the process
+// harmlessly ignores or confirms the response.
+func (t *Term) replyToIgnoredLocked(ignored []wire.Origin) {
+	outs := make([]raftfsm.Routed, len(ignored))
+	for i, r := range ignored {
+		outs[i] = raftfsm.Routed{Session: r.Session, Outcome: retryOutcome(r.Seq)}
+	}
+	t.pushLocked(outs)
+}
+
+// retryOutcome returns an outcome that makes a process of any release retry a waiting request under
+// a new sequence number.
+func retryOutcome(seq uint64) wire.Outcome {
+	return wire.Outcome{Kind: wire.OutRevoked, Seq: seq, Code: wire.CodeForced}
+}

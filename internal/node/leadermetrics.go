@@ -1,0 +1,63 @@
+package node
+
+import (
+	"sync"
+
+	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/metrics"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+// leaderCounters accumulates how much the cluster's counters increased while this process was the
+// leader. It is safe for concurrent use.
+type leaderCounters struct {
+	mu     sync.Mutex // guards the fields below
+	hasLed bool
+	totals metrics.LeaderCounters
+	term   *leader.Term     // nil while this process isn't the leader
+	seen   raftfsm.Counters // the cluster's counters when totals was last updated
+}
+
+// begin starts counting for term, which must have applied all entries from earlier terms.
+func (l *leaderCounters) begin(term *leader.Term) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.hasLed = true
+	l.term = term
+	l.seen = term.View().Counters()
+}
+
+// end adds the current term's remaining increments and stops counting.
+func (l *leaderCounters) end() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.catchUpLocked()
+	l.term = nil
+}
+
+// read returns the totals, or nil if this process has never led.
+func (l *leaderCounters) read() *metrics.LeaderCounters {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.hasLed {
+		return nil
+	}
+	l.catchUpLocked()
+	totals := l.totals
+	return &totals
+}
+
+func (l *leaderCounters) catchUpLocked() {
+	if l.term == nil {
+		return
+	}
+	view := l.term.View()
+	if view.Term() != l.term.Number { // includes the next leader's entries, which it counts itself
+		return
+	}
+	now := view.Counters()
+	l.totals.Grants += now.Grants - l.seen.Grants
+	l.totals.Releases += now.Releases - l.seen.Releases
+	l.totals.Expirations += now.Expirations - l.seen.Expirations
+	l.seen = now
+}

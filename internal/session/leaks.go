@@ -1,0 +1,129 @@
+package session
+
+import (
+	"context"
+	"runtime"
+	"slices"
+	"time"
+	"weak"
+)
+
+// Locks don't expire by default, so a forgotten Unlock blocks the key for as long as the process
+// runs. The Manager only warns about a leaked lock when it is certain: the program no longer has
+// any pointer to it. It never releases such a lock, because the work may still be running.
+//
+// Most locks are released within milliseconds and shouldn't burden the garbage collector, so a
+// grant only gets a weak pointer once a periodic scan finds it still held.
+
+const (
+	searchInterval = time.Second
+	// maxVisits bounds both the tracked grants and the new requests that one scan visits, because the
+	// scan holds Manager.mu.
+	maxVisits = 1024
+)
+
+// AcquireSite describes the call that acquired a grant. It must be a field of the value through
+// which the program unlocks, so that both become unreachable together.
+type AcquireSite struct {
+	stack   [siteFrames]uintptr
+	request <-chan struct{} // the Done channel of the request's context
+}
+
+// Track makes the Manager warn if the program leaks g. ctx is the request's context. skip is the
+// number of library frames on the stack, not counting Track.
+func (g *Grant) Track(ctx context.Context, taker *AcquireSite, skip int) {
+	runtime.Callers(skip+2, taker.stack[:])
+	taker.request = ctx.Done()
+	g.acquireSite.Store(taker)
+}
+
+// leakDetector holds the state of the periodic scan for leaked locks. Manager.mu guards it.
+type leakDetector struct {
+	next    time.Duration   // when the next scan is due, on cfg.Clock
+	tracked []*trackedGrant // in the order they will be visited
+}
+
+type trackedGrant struct {
+	AcquireSite
+	grant    *Grant
+	original weak.Pointer[AcquireSite]
+}
+
+// detectLeaksLocked warns once about each leaked grant, logging one line per call site.
+func (m *Manager) detectLeaksLocked(now time.Duration) {
+	s := &m.leaks
+	if now < s.next {
+		return
+	}
+	s.next = now + searchInterval
+	type finding struct {
+		first *trackedGrant
+		locks int
+	}
+	var found []finding
+	visits := min(len(s.tracked), maxVisits)
+	inUse := slices.DeleteFunc(slices.Clone(s.tracked[:visits]), func(t *trackedGrant) bool {
+		if !t.grant.needsUnlock() {
+			return true
+		}
+		if !t.isUnreachable() {
+			return false
+		}
+		t.grant.extrasLocked().unreachable = true
+		if i := slices.IndexFunc(found, func(f finding) bool { return f.first.stack == t.stack }); i >= 0 {
+			found[i].locks++
+		} else {
+			found = append(found, finding{first: t, locks: 1})
+		}
+		return true
+	})
+	clear(s.tracked[:visits])
+	s.tracked = append(s.tracked[visits:], inUse...)
+	for _, f := range found {
+		m.cfg.Logger.Warn("forgotten Unlock: the program dropped its last reference to a lock that is still held; use Do, or defer Unlock; "+
+			"to free the key now, restart this process",
+			"key", f.first.grant.key, "fence", f.first.grant.fence, "caller", describeStack(f.first.stack[:]), "locks", f.locks)
+	}
+	m.trackMoreLocked()
+}
+
+// trackMoreLocked starts tracking newly held grants. Map iteration order is random, so repeated
+// calls eventually reach every request.
+func (m *Manager) trackMoreLocked() {
+	s := &m.leaks
+	visited := 0
+	for _, g := range m.reqs {
+		if visited == maxVisits {
+			return
+		}
+		visited++
+		if taker := g.acquireSite.Swap(nil); taker != nil && g.needsUnlock() {
+			s.tracked = append(s.tracked, &trackedGrant{AcquireSite: *taker, grant: g, original: weak.Make(taker)})
+		}
+	}
+}
+
+// needsUnlock reports whether g is held and depends on Unlock to release it: it has no time limit,
+// and the program never took its handle.
+func (g *Grant) needsUnlock() bool {
+	expires := g.extras != nil && g.extras.index > 0
+	return g.isHeld() && !expires && !g.hasHandle
+}
+
+func (g *Grant) isLeaked() bool { return g.extras != nil && g.extras.unreachable && g.needsUnlock() }
+
+// isUnreachable reports whether the program has dropped its last reference to the grant.
+func (t *trackedGrant) isUnreachable() bool {
+	// A program that holds a lock for its whole lifetime may keep nothing but the Done channel.
+	isForLife := t.grant.done != nil && t.requestRuns()
+	return t.original.Value() == nil && !isForLife
+}
+
+func (t *trackedGrant) requestRuns() bool {
+	select {
+	case <-t.request:
+		return false
+	default:
+		return true
+	}
+}
