@@ -22,8 +22,8 @@ const (
 // instruments maps the name of a Prometheus series to its instrument.
 type instruments map[string]metric.Float64Observable
 
-// registerCallback makes meter read the cluster's metrics at each collection. It creates the
-// instruments of all roles, because the process may become the leader later.
+// registerCallback makes meter read the cluster's metrics on every collection. It creates the
+// instruments for every role up front, because the process may become the leader later.
 func registerCallback(meter metric.Meter, cluster *distlock.Cluster) (metric.Registration, error) {
 	byName := instruments{}
 	var all []metric.Observable
@@ -48,9 +48,10 @@ func registerCallback(meter metric.Meter, cluster *distlock.Cluster) (metric.Reg
 	}, all...)
 }
 
-// withOwnShares replaces each counter of the whole cluster with this process's share in it. The SDK
-// takes the first value of a series as its first delta, so a new leader would report all earlier
-// grants again. A callback cannot tell which temporality its reader has.
+// withOwnShares replaces each cluster-wide counter with this process's share of it. The SDK treats
+// the first value of a series as its first delta, so a new leader would otherwise report all
+// earlier grants again. We always do this, because a callback can't find out its reader's
+// temporality.
 func withOwnShares(all []distlock.Metric) []distlock.Metric {
 	for total, share := range catalog.OwnShares() {
 		all = slices.DeleteFunc(all, func(m distlock.Metric) bool { return m.Name == total })
@@ -74,9 +75,9 @@ func seriesNames(m catalog.Entry) []string {
 	return []string{m.Name}
 }
 
-// newInstrument sets a unit only if series ends with it, because the Prometheus exporter appends it
-// to the name. For the same reason the series of a histogram are gauges: a counter's name gets
-// "_total".
+// newInstrument creates the instrument for a series, such that the Prometheus exporter restores the
+// original name. The exporter appends the unit to the name, so we only set one if series ends with
+// it. It also appends "_total" to counters, so a histogram's series have to be gauges.
 func newInstrument(meter metric.Meter, series string, m catalog.Entry) (metric.Float64Observable, error) {
 	name := instrumentName(series)
 	help := metric.WithDescription(m.Help)
@@ -108,7 +109,7 @@ func instrumentName(name string) string {
 	return strings.ReplaceAll(strings.TrimSuffix(strings.TrimSuffix(name, "_total"), "_seconds"), "_", ".")
 }
 
-// attributes combines the labels of m with more.
+// attributes returns m's labels plus more, as a measurement option.
 func attributes(m distlock.Metric, more ...attribute.KeyValue) metric.MeasurementOption {
 	for name, value := range m.Labels {
 		more = append(more, attribute.String(name, validText(value)))

@@ -15,7 +15,7 @@ import (
 	"github.com/godistlock/distlock"
 )
 
-// maxKeys bounds the keys in a span. The package comment names the number.
+// maxKeys limits the number of keys recorded in a span. Keep the package comment in sync.
 const maxKeys = 16
 
 // observer records each wait and hold as a span and in a histogram.
@@ -23,7 +23,7 @@ type observer struct {
 	tracer       trace.Tracer
 	waits, holds metric.Float64Histogram
 	group        string
-	process      metric.MeasurementOption // the attributes group and member
+	process      metric.MeasurementOption // the "group" and "member" attributes
 }
 
 func newObserver(tracer trace.Tracer, meter metric.Meter, all []distlock.Metric) (*observer, error) {
@@ -65,7 +65,7 @@ func (o *observer) waited(ctx context.Context, w distlock.WaitInfo) {
 func (o *observer) held(ctx context.Context, h distlock.Hold) {
 	o.holds.Record(ctx, h.Took.Seconds(), o.process)
 	if errors.Is(h.Err, distlock.ErrUnlocked) {
-		h.Err = nil // the normal end of a lock
+		h.Err = nil // a normal release isn't an error
 	}
 	_, span := o.tracer.Start(ctx, "distlock hold", trace.WithTimestamp(h.Began))
 	o.describe(span, h.Keys, h.Mode, h.Fence, h.Err)

@@ -18,14 +18,14 @@ import (
 var errNotLeader = errors.New("gocronlock: this process is not the leader")
 
 const (
-	// maxRunDelay is how long the goroutine that calls Run may need to start on a busy machine.
+	// maxRunDelay is how long we allow for the goroutine that calls Run to start on a busy machine.
 	maxRunDelay = time.Second
-	// electionPoll delays the first run of a job by little, and each poll costs a commit.
+	// electionPoll trades the delay of a job's first run against load, since each poll costs a commit.
 	electionPoll = 50 * time.Millisecond
 
-	maxSessionTTL = time.Minute // the bound of Config.SessionTTL
-	// maxElection outlasts the grace period of a new cluster, which answers reads but grants no key.
-	// That takes one SessionTTL, and begins again with each new leader.
+	maxSessionTTL = time.Minute // the maximum Config.SessionTTL
+	// maxElection must outlast a new cluster's grace period, during which it serves reads but grants
+	// no locks. The grace period lasts one SessionTTL and restarts with each new leader.
 	maxElection = 10 * maxSessionTTL
 )
 
@@ -41,10 +41,10 @@ const (
 type Elector struct {
 	cluster *distlock.Cluster
 	key     string
-	term    atomic.Pointer[context.Context] // ends with the latest leadership; nil before the first
+	term    atomic.Pointer[context.Context] // the latest leadership's context; nil before the first
 	running atomic.Bool                     // Run has been called
-	elected atomic.Bool                     // another process has been the leader
-	waited  *sync.Map                       // has each jobID that has waited for the first leader
+	elected atomic.Bool                     // we have seen another process as the leader
+	waited  *sync.Map                       // the jobIDs that already waited for the first election
 }
 
 // NewElector returns an Elector. Processes that call Run with the same key elect a leader.
@@ -72,7 +72,7 @@ func (e *Elector) IsLeader(ctx context.Context) error {
 		}
 	}
 	term := e.term.Load()
-	// After a pause of the process, the lock reports its loss before the context does.
+	// Check the lock too: after a process pause, it reports its loss before the context does.
 	if term == nil || (*term).Err() != nil || distlock.LockFrom(*term).Err() != nil {
 		return errNotLeader
 	}
@@ -102,7 +102,8 @@ func (e *Elector) awaitElection(ctx context.Context) {
 	}
 }
 
-// jobID tells the jobs of one process apart. gocron passes each job's own context.
+// jobID distinguishes a process's jobs. gocron gives each job its own context, so we use that
+// context's Done channel.
 type jobID <-chan struct{}
 
 func jobOf(ctx context.Context) jobID { return ctx.Done() }

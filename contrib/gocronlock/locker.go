@@ -12,9 +12,10 @@ import (
 	"github.com/godistlock/distlock"
 )
 
-// gocron passes a job's name, but neither its tick nor its interval, and jobs without a name share
-// that of their function. Only one thing is certain: a scheduler asks once for each run. So the
-// process that has started a name keeps it for minGap, and runs everything that it asks for.
+// gocron gives us a job's name but not its tick or interval, and unnamed jobs share the name of
+// their function. All we can rely on is that a scheduler calls Lock once per run. A process that
+// starts a job therefore claims the job's name for minGap, and during that "gap" it may start any
+// job with that name. The claim is a detached lock; see beginGap.
 
 // NewLocker returns a Locker that allows a job to start unless it is already running or another
 // process started a job with the same name within the last minGap. Set minGap to about 80% of the
@@ -47,31 +48,32 @@ type locker struct {
 	cluster *distlock.Cluster
 	minGap  time.Duration
 
-	mu    sync.Mutex // guards names, and the field jobs of each
+	mu    sync.Mutex // guards names and each name's jobs map
 	names map[string]*name
 }
 
-// name is what one process knows about the jobs of one name.
+// name is this process's state for all jobs that share a name.
 type name struct {
 	key  string
 	jobs map[jobID]*job
 
-	gate    chan struct{}  // its element guards the fields below, and those of each job
-	started distlock.Fence // of the last gap that this process has begun
-	lock    *distlock.Lock // of key; the running jobs share it
+	gate    chan struct{}  // a semaphore that guards the fields below and those of each job
+	started distlock.Fence // the token of the last gap that this process claimed
+	lock    *distlock.Lock // the lock on key, shared by the running jobs
 	running int
 }
 
-// job is one job of a scheduler.
+// job is the state of a single gocron job.
 type job struct {
 	*name
 	busy      bool
-	refusedBy distlock.Fence // the gap that has refused the last run
+	refusedBy distlock.Fence // the token of the gap that blocked the last run
 	refusedAt time.Time
-	refusals  int // the ticks that refusedBy has refused
+	refusals  int // the number of ticks that this gap has blocked
 }
 
-// job returns the job that has ctx. The locker forgets it when ctx ends.
+// job returns the state of the job that ctx belongs to, creating it if necessary. The state is
+// discarded when ctx is done.
 func (l *locker) job(ctx context.Context, key string) *job {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -94,9 +96,12 @@ func (l *locker) job(ctx context.Context, key string) *job {
 	return n.jobs[id]
 }
 
-// patience returns how many ticks of j one gap refuses before j replaces it. After one, the gap's
-// process may merely be a moment late. To replace it then is harmless, unless another job of that
-// name was just refused: the gap's process would be refused too, and nobody would run that job.
+// maxRefusals returns how many of j's ticks another process's gap may block before j replaces it.
+//
+// After one blocked tick, the gap's owner may just be running slightly late. Replacing its gap is
+// then harmless, unless another job with the same name was just blocked here. The owner would be
+// blocked for that job too, and nobody would run it. Jobs that share a name therefore wait for two
+// ticks.
 func (l *locker) patience(j *job) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -107,15 +112,17 @@ func (l *locker) patience(j *job) int {
 }
 
 const (
-	// longest is the greatest Wait and TTL. It replaces those of Config.Defaults, which are meant for
-	// requests: a short Wait would skip a run, and a short TTL would let a run overlap the next.
+	// longest is the maximum Wait and TTL. We use it to override Config.Defaults, which are meant for
+	// requests: a short Wait would skip a run, and a short TTL would let runs overlap.
 	longest = 30 * 24 * time.Hour
 
-	gapSuffix  = "@gocron" // the leader knows it, and grants it when it refuses other detached locks
+	// The leader recognizes gapSuffix, and grants these keys even while it is rejecting other detached
+	// locks.
+	gapSuffix  = "@gocron"
 	editSuffix = gapSuffix + "/edit"
-	maxName    = 1024 - len(editSuffix) // a key has at most 1,024 bytes
+	maxName    = 1024 - len(editSuffix) // keys are limited to 1,024 bytes
 
-	retryPause = time.Second // adds little load to a cluster that is at a limit
+	retryPause = time.Second // long enough not to add much load to a cluster at its limits
 )
 
 func (l *locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
@@ -128,7 +135,8 @@ func (l *locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
 	}
 	j := l.job(ctx, key)
 	asked := time.Now()
-	// After a longer wait, the gap of a process that has run this tick may be over.
+	// If we waited any longer, another process might run this tick and have its gap expire, and we
+	// would run the tick again.
 	ctx, cancel := context.WithTimeout(ctx, l.minGap/2)
 	defer cancel()
 	for {
@@ -144,8 +152,8 @@ func (l *locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
 	}
 }
 
-// isTransient reports whether err describes a passing state of the cluster. gocron would skip the
-// run, although no other process may have started it.
+// isTransient reports whether err reflects a temporary cluster condition that we should retry. If
+// we returned it, gocron would skip the run even though no other process may have started it.
 func isTransient(err error) bool {
 	if errors.Is(err, distlock.ErrHeld) {
 		return false
@@ -153,7 +161,7 @@ func isTransient(err error) bool {
 	return errors.Is(err, distlock.ErrLimit) || errors.Is(err, distlock.ErrSessionLost)
 }
 
-// start makes one attempt to start the run for which gocron has asked at the given time.
+// start makes one attempt to start a run of j. asked is when gocron called Lock.
 func (l *locker) start(ctx context.Context, j *job, asked time.Time) (gocron.Lock, error) {
 	select {
 	case j.gate <- struct{}{}:
@@ -179,9 +187,12 @@ func (l *locker) start(ctx context.Context, j *job, asked time.Time) (gocron.Loc
 	return &jobRun{job: j}, nil
 }
 
-// beginGap records a start in a lock that is left to expire: a short job ends before the other
-// processes reach the same tick. It replaces the gap of this process, and a gap that has refused
-// earlier runs of j too, because its process has then started nothing for a whole interval.
+// beginGap claims j's name for minGap, or returns an error matching distlock.ErrHeld if another
+// process has claimed it. The claim is a detached lock that we leave to expire, because a short job
+// may finish before the other processes reach the same tick.
+//
+// An existing gap is replaced if it is our own, or if it already blocked earlier runs of j, which
+// means that its owner hasn't started anything for a whole interval.
 func (l *locker) beginGap(ctx context.Context, j *job, asked time.Time) error {
 	key := j.key + gapSuffix
 	return l.cluster.Do(ctx, j.key+editSuffix, func(ctx context.Context, _ distlock.Fence) error {
@@ -221,7 +232,8 @@ type jobRun struct {
 	ended bool // guarded by gate
 }
 
-// Unlock releases the name after the last of its running jobs.
+// Unlock marks the run as finished, and releases the name's lock if no other job with that name is
+// running.
 func (r *jobRun) Unlock(ctx context.Context) error {
 	r.gate <- struct{}{}
 	defer func() { <-r.gate }()

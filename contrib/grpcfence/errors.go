@@ -26,11 +26,11 @@ const (
 // lock's context, or the client interceptor is not installed.
 var ErrMissing = errors.New("a fence is required")
 
-// kind is a kind of rejection.
+// kind describes how one type of rejection is represented in gRPC and in Go.
 type kind struct {
 	code   codes.Code
 	reason string
-	is     error // the sentinel that the result of Error matches
+	is     error // the sentinel that Error's result matches
 }
 
 var (

@@ -44,7 +44,7 @@ type Key func(ctx context.Context, method string, req any) string
 // admitted. RequireFence panics if g or key is nil.
 func RequireFence(g distlock.Guard, key Key, opts ...Option) (grpc.UnaryServerInterceptor, grpc.StreamServerInterceptor) {
 	if g == nil || key == nil {
-		panic("grpcfence: RequireFence needs a guard and a key") // fail now, not in the first call
+		panic("grpcfence: RequireFence needs a guard and a key") // fail at startup, not on a call
 	}
 	s := &server{guard: g, key: key, free: make(map[string]bool)}
 	for _, o := range opts {
@@ -70,7 +70,7 @@ func Except(methods ...string) Option {
 type server struct {
 	guard distlock.Guard
 	key   Key
-	free  map[string]bool // methods and services that need no fence
+	free  map[string]bool // methods and services that don't require a token
 }
 
 func (s *server) isFree(method string) bool {
@@ -114,7 +114,7 @@ func (s *server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	return err
 }
 
-// guardedStream checks the fence again before it passes each message to the handler.
+// guardedStream rechecks the fencing token before delivering each message to the handler.
 type guardedStream struct {
 	grpc.ServerStream
 	server    *server

@@ -14,7 +14,7 @@ import (
 	"github.com/godistlock/distlock/contrib/kubewitness/internal/kube"
 )
 
-// clientGo implements [kube.Leases] with a client of client-go.
+// clientGo implements [kube.Leases] on top of client-go.
 type clientGo struct{ leases typed.LeaseInterface }
 
 func (c clientGo) Get(ctx context.Context, name string) (kube.Metadata, error) {
@@ -47,7 +47,8 @@ func translate(lease *coordinationv1.Lease, err error) (kube.Metadata, error) {
 	}, nil
 }
 
-// translateError wraps err, so that the functions of apierrors still recognize it.
+// translateError converts an API error to a kube.StatusError. It wraps err, so that the apierrors
+// helpers still recognize it.
 func translateError(err error) error {
 	var refusal apierrors.APIStatus
 	if !errors.As(err, &refusal) {
@@ -55,7 +56,8 @@ func translateError(err error) error {
 	}
 	status := refusal.Status()
 	translated := &kube.StatusError{Code: int(status.Code), Err: err}
-	// For the answer of a proxy, client-go takes the details from the request.
+	// If the response came from a proxy, client-go fills in the details from our own request, so they
+	// prove nothing.
 	if status.Details != nil && !apierrors.IsUnexpectedServerError(err) {
 		translated.Resource, translated.Name = status.Details.Kind, status.Details.Name
 	}

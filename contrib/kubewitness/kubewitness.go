@@ -70,8 +70,8 @@ func New(leases typed.LeaseInterface) distlock.Witness { return kube.NewWitness(
 // [Configure] sets this witness along with the other recommended settings.
 func InCluster() (distlock.Witness, error) { return inCluster(kube.OwnEnvironment()) }
 
-// inCluster calls through client-go, because callers may test for its errors. It does not use
-// rest.InClusterConfig, which only logs a missing certificate or token.
+// inCluster returns a witness that uses client-go, because callers may check for its errors. We
+// avoid rest.InClusterConfig, which only logs a missing certificate or token.
 func inCluster(e kube.Environment) (distlock.Witness, error) {
 	a, err := kube.OpenAccount(e)
 	if errors.Is(err, kube.ErrNoServer) {
@@ -83,7 +83,7 @@ func inCluster(e kube.Environment) (distlock.Witness, error) {
 		Host:      a.URL,
 		Transport: a.Transport,
 		UserAgent: kube.UserAgent,
-		QPS:       -1, // no rate limiter, because the cluster limits the rate of its own calls
+		QPS:       -1, // no rate limiter, because distlock already paces its calls
 	})
 	if err != nil {
 		return nil, fmt.Errorf("kubewitness: %w", err)

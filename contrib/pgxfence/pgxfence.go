@@ -82,7 +82,7 @@ func (g Guard) Tx(ctx context.Context, db DB, lock *distlock.Lock, fn func(tx pg
 }
 
 // inTransaction reports whether db is a connection with an open transaction. PostgreSQL would
-// ignore a second BEGIN, and the next COMMIT would end the outer transaction.
+// ignore our BEGIN, and our COMMIT would then commit the outer transaction.
 func inTransaction(db DB) bool {
 	if pooled, ok := db.(interface{ Conn() *pgx.Conn }); ok {
 		db = pooled.Conn()

@@ -12,7 +12,7 @@ import (
 
 const (
 	reserved = "fence:{" // the prefix of all keys that this package creates
-	slots    = 16384     // in a Redis Cluster
+	slots    = 16384     // the number of hash slots in a Redis Cluster
 )
 
 // FenceKey returns the name of the hash that stores the fencing tokens for key's Redis Cluster
@@ -25,8 +25,8 @@ func FenceKey(key string) string {
 	return reserved + strconv.Itoa(slotTags()[slot(key)]) + "}:slot"
 }
 
-// withFenceKeys validates keys and returns a copy, followed by the hash and the sorted set of each
-// guarded key.
+// withFenceKeys validates keys and returns a copy with two more keys appended for each guarded key:
+// its token hash and its sorted set of last-use times.
 func withFenceKeys(keys []string, guarded int) ([]string, error) {
 	if guarded < 1 || guarded > len(keys) {
 		return nil, fmt.Errorf("%w script: it guards %d of %d keys", distlock.ErrInvalid, guarded, len(keys))
@@ -47,9 +47,9 @@ func withFenceKeys(keys []string, guarded int) ([]string, error) {
 	return all, nil
 }
 
-// slotTags returns, for each slot, the smallest positive number that hashes to the slot. The
-// numbers are part of stored names and must never change. The user's own hash tag cannot replace
-// them: a floor stays forever, and the number of hash tags has no bound.
+// slotTags returns, for each slot, the smallest positive number that hashes to it. These numbers
+// are part of stored key names and must never change. We can't use the caller's hash tags instead,
+// because a floor is kept forever and the number of hash tags is unbounded.
 var slotTags = sync.OnceValue(func() []int {
 	tags := make([]int, slots)
 	for n, missing := 1, slots; missing > 0; n++ {
@@ -61,8 +61,8 @@ var slotTags = sync.OnceValue(func() []int {
 	return tags
 })
 
-// slot returns the slot of key by the Redis Cluster specification: the CRC-16/XMODEM of the hash
-// tag, or of the whole key if it has no hash tag.
+// slot returns key's hash slot as defined by the Redis Cluster specification: the CRC-16/XMODEM of
+// the hash tag, or of the whole key if it has no hash tag.
 func slot(key string) uint16 {
 	_, rest, _ := strings.Cut(key, "{")
 	if end := strings.Index(rest, "}"); end > 0 {

@@ -9,8 +9,8 @@ import (
 	"github.com/godistlock/distlock"
 )
 
-// legacyName returns the name of the string in which release v0.0.1 stores the fence of key. It is
-// in the slot of key, unless key has a "}" and no hash tag.
+// legacyName returns the name of the Redis string in which v0.0.1 stored key's fencing token. It
+// hashes to the same slot as key, unless key contains a "}" but no hash tag.
 func legacyName(key string) string {
 	if strings.Contains(key, "}") {
 		return key + ":fence"
@@ -18,14 +18,15 @@ func legacyName(key string) string {
 	return "fence:{" + key + "}"
 }
 
-// legacyKey says how a script finds the fence that release v0.0.1 stored for a guarded key.
+// legacyKey describes how a script finds the token that v0.0.1 stored for a guarded key.
 type legacyKey struct {
 	name      string // "" if the script must not touch the key
-	declared  bool   // name is in KEYS, so Redis refuses the call unless the script can reach it
-	elsewhere string // the fence that a separate call found in another slot, or "0"
+	declared  bool   // name is in KEYS, so Redis refuses the call if it is inaccessible
+	elsewhere string // the token that a separate call read from another slot, or "0"
 }
 
-// legacyKeys returns the legacy key of each guarded key. A name among keys is the caller's data.
+// legacyKeys returns the legacy key for each guarded key. If a legacy name is itself one of keys,
+// it holds the caller's data and we leave it alone.
 func legacyKeys(keys []string, guarded int) []legacyKey {
 	legacy := make([]legacyKey, guarded)
 	for i, key := range keys[:guarded] {
@@ -37,20 +38,23 @@ func legacyKeys(keys []string, guarded int) []legacyKey {
 	return legacy
 }
 
-// refusesKeys reports whether Redis has refused a call because of its keys: an ACL forbids one, or
-// they are in several slots, or their slot migrates and one of them is not on the node.
+// refusesKeys reports whether Redis refused a call because of its keys: an ACL forbids one, they
+// span several slots, or their slot is migrating and one of them isn't on this node.
 func refusesKeys(err error) bool {
 	return isReply(err, "NOPERM ") || isReply(err, "CROSSSLOT ") || isReply(err, "TRYAGAIN ") || isReply(err, "ASK ")
 }
 
-// probeLegacyKeys changes c after the refusal, so that its legacy keys stop it only if they must.
-// It asks for each key in a call of its own, which Redis routes to the node that has the key.
+// probeLegacyKeys adjusts c after Redis refused it, so that its legacy keys only block the retry
+// when they have to. It queries each key in a separate call, which Redis routes to the node that
+// holds the key.
 //
-//   - A key with a fence stays declared. During a migration the script then runs only beside it.
-//   - A key that is missing or forbidden is not declared. The script still tries to read it: an
-//     ACL may allow that much, and an old process may create the key before the script runs.
-//   - A key in another slot of a Redis Cluster is read and raised here. That need not be atomic:
-//     release v0.0.1 could use such a key only in Raise, which writes no data.
+//   - A key that holds a token stays declared. During a slot migration, the script then only runs
+//     on the node that has this key.
+//   - A missing or forbidden key is no longer declared. The script still tries to read it, because
+//     an ACL may allow reads, and an old process may create the key before the script runs.
+//   - A key in a different Redis Cluster slot is read and raised here. This doesn't have to be
+//     atomic with the script, because v0.0.1 could only use such a key in Raise, which writes no
+//     data.
 func (r *Redis) probeLegacyKeys(ctx context.Context, c *call, refusal error) error {
 	for i := range c.legacy {
 		key := &c.legacy[i]
@@ -77,19 +81,20 @@ func (r *Redis) probeLegacyKeys(ctx context.Context, c *call, refusal error) err
 	return nil
 }
 
-// probeScript raises a legacy key and returns the fence that it had, or "0".
+// probeScript raises the token in a legacy key, and returns the previous token or "0".
 var probeScript = compile(1, luaLegacy+`
 	local stored = readLegacy(KEYS[1])
 	raiseLegacy(KEYS[1], stored, ARGV[1])
 	return stored or '0'`)
 
-// luaLegacy reads and raises legacy keys. A user's own key can have such a name, so readLegacy
-// accepts only a fence in the form that v0.0.1 wrote. It fails if it sees a string that it may not
-// read, because the string can be a greater fence.
+// luaLegacy reads and raises legacy keys. An application's own key could have a legacy name, so
+// readLegacy only accepts a token in the exact format that v0.0.1 wrote. It fails if the key is a
+// string that it isn't allowed to read, because that string could be a higher token.
 //
-// raiseLegacy also spares two kinds of numbers. Release v0.0.1 sets no TTL. And the fences of
-// grants start at the microseconds since 1970, so a number below 10^14 does not come from the same
-// source as a fence above it. If an ACL forbids the write, the call goes on.
+// raiseLegacy leaves two more kinds of number alone. One is a number with a TTL, since v0.0.1 never
+// set one. The other is a number below 10^14 when the new token isn't: real tokens start at the
+// microseconds since 1970, so the two can't have the same source. If an ACL forbids the write, the
+// call proceeds anyway.
 const luaLegacy = `
 	local function readLegacy(name)
 		local text = redis.pcall('GET', name)

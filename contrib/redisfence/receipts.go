@@ -6,20 +6,21 @@ import (
 	"sync"
 )
 
-// ticket identifies a call, so that Redis runs it once however many copies arrive.
+// ticket identifies a call, so that Redis executes it only once no matter how often it is resent.
 //
 // A lane carries one call at a time, like a client session in section 6.3 of the Raft dissertation.
-// Redis keeps one receipt for each lane: the number, nonce and result of its latest call. The next
-// call replaces the receipt, and a late copy of an earlier call has a smaller number. So the memory
-// depends on how many calls overlap, and not on how many are made.
+// Redis keeps one receipt per lane, holding the number, nonce and result of the lane's latest call.
+// The next call overwrites the receipt, and a delayed duplicate of an earlier call is recognized by
+// its lower number. Memory use therefore depends on the number of concurrent calls rather than the
+// total.
 type ticket struct {
 	lane   string // the receipt's field in the slot's hash, or "" if the call needs no receipt
 	number uint64
-	nonce  string // tells apart the calls of processes that were cloned with their lanes
+	nonce  string // distinguishes calls from cloned processes, which inherit the same lanes
 }
 
-// lanePool issues tickets. Each slot has its own lanes, so that calls for different slots do not
-// add to each other's receipts.
+// lanePool issues tickets. Each slot has its own lanes, so that concurrent calls to other slots
+// don't increase the number of receipts that a slot stores.
 type lanePool struct {
 	mu    sync.Mutex // guards all fields
 	idle  map[uint16][]string
@@ -29,7 +30,7 @@ type lanePool struct {
 // lanes is shared by all clients, because a program may call New for each request.
 var lanes lanePool
 
-// take returns a ticket for a lane that no other call uses.
+// take returns a ticket on a lane that no other call is using.
 func (p *lanePool) take(slot uint16) ticket {
 	t := ticket{nonce: rand.Text()}
 	t.lane = "call:" + t.nonce
@@ -43,7 +44,7 @@ func (p *lanePool) take(slot uint16) ticket {
 	return t
 }
 
-// release lets a later call use the lane of t.
+// release returns t's lane to the pool.
 func (p *lanePool) release(slot uint16, t ticket) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -53,7 +54,8 @@ func (p *lanePool) release(slot uint16, t ticket) {
 	p.idle[slot] = append(p.idle[slot], t.lane)
 }
 
-// forget drops the idle lanes, because another process uses them too.
+// forget discards the idle lanes. It is called when we find that a clone of this process is using
+// the same ones.
 func (p *lanePool) forget() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -62,12 +64,12 @@ func (p *lanePool) forget() {
 
 func (t ticket) args() []any { return []any{t.lane, strconv.FormatUint(t.number, 10), t.nonce} }
 
-// luaResults converts a body's result to text and back. cjson loses digits, and miniredis, with
-// which users test, has no cmsgpack.
+// luaResults serializes a script body's result for the receipt. We need our own format because
+// cjson loses precision, and miniredis, which users test with, lacks cmsgpack.
 //
-// A string is "s", its length, ":" and its bytes; a number is the same with "n". A table is its
-// keys and values between "{" and "}". "t" is true and "-" is nil. "f" is false, or another value
-// that Redis returns as a null, such as cjson.null.
+// A string is encoded as "s", its length, ":" and its bytes, and a number likewise with "n". A
+// table is its keys and values between "{" and "}". "t" is true and "-" is nil. "f" is false, or
+// any other value that Redis returns as null, such as cjson.null.
 const luaResults = `
 	local function encode(value, out)
 		local kind = type(value)

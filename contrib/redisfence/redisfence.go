@@ -85,7 +85,7 @@ func (r *Redis) Run(ctx context.Context, s *Script, fence distlock.Fence, keys [
 	return answer, err
 }
 
-// call is one use of a script.
+// call is one invocation of a script.
 type call struct {
 	script *Script
 	fence  distlock.Fence
@@ -106,7 +106,8 @@ func newCall(s *Script, fence distlock.Fence, keys []string, args []any) (*call,
 	return &call{script: s, fence: fence, keys: all, args: args, legacy: legacyKeys(keys, s.guarded)}, nil
 }
 
-// admit sends c, a second time if its legacy keys may have stopped it, and decodes a rejection.
+// admit sends c, and converts a stale-token reply to a staleError. If Redis refuses the call for a
+// reason that the legacy keys could explain, admit probes those keys and retries once.
 func (r *Redis) admit(ctx context.Context, c *call) (any, error) {
 	answer, err := r.send(ctx, c)
 	if refusesKeys(err) {
@@ -142,16 +143,16 @@ func (r *Redis) send(ctx context.Context, c *call) (any, error) {
 	return r.run(ctx, c.script, keys, append(args, c.ticket.args()...))
 }
 
-// staleError reports that key admits no fence below least.
+// staleError reports that key rejected fence because fence is lower than least.
 type staleError struct {
 	key          string
 	fence, least distlock.Fence
-	legacy       bool // least is in the legacy key
-	floor        bool // least is the floor of the slot
+	legacy       bool // least came from the legacy key
+	floor        bool // least is the slot's floor
 }
 
-// Unwrap lets Do report a foreign fence. The floor is no sign of one, because it has the fences of
-// other keys.
+// Unwrap returns a base.OvertakenError, which lets Do report a token issued by another cluster. A
+// rejection by the floor isn't evidence of that, because the floor comes from other keys' tokens.
 func (e staleError) Unwrap() error {
 	if e.floor {
 		return distlock.ErrStaleFence
@@ -181,7 +182,7 @@ func (r *Redis) Set(ctx context.Context, key string, fence distlock.Fence, value
 func (r *Redis) Raise(ctx context.Context, key string, fence distlock.Fence) (distlock.Fence, error) {
 	c, err := newCall(raiseScript, fence, []string{key}, nil)
 	if err == nil {
-		_, err = r.admit(ctx, c) // a second copy does no harm, so the call needs no ticket
+		_, err = r.admit(ctx, c) // raising is idempotent, so the call needs no ticket
 	}
 	var rejected staleError
 	switch {
@@ -193,7 +194,8 @@ func (r *Redis) Raise(ctx context.Context, key string, fence distlock.Fence) (di
 	return fence, nil
 }
 
-// run sends the script's source only if the server has not cached it, or its hash is unknown.
+// run executes s with EVALSHA, and falls back to EVAL if the server hasn't cached the script or we
+// don't have its hash.
 func (r *Redis) run(ctx context.Context, s *Script, keys []string, args []any) (answer any, err error) {
 	if s.sha != "" {
 		answer, err = r.evalSHA(ctx, s.sha, keys, args)
@@ -207,8 +209,8 @@ func (r *Redis) run(ctx context.Context, s *Script, keys []string, args []any) (
 	return answer, err
 }
 
-// isReply reports whether err is an error reply of Redis that begins with code. A Client has no
-// other way to tell the code.
+// isReply reports whether err is a Redis error reply that starts with code. The Client interface
+// gives us no other way to get the error code.
 func isReply(err error, code string) bool { return err != nil && strings.HasPrefix(err.Error(), code) }
 
 func checkFence(fence distlock.Fence) error {

@@ -21,8 +21,8 @@ type Script struct {
 //
 // Redis has no rollback, so if the body fails, its earlier writes and the new tokens persist.
 func NewScript(guarded int, body string) *Script {
-	// The check takes no line of its own, so that errors have the line numbers of body. The body is
-	// an argument, so that it sees none of the check's variables.
+	// We collapse the check onto the body's first line, so that line numbers in errors match body. The
+	// body is passed as a function argument, so that it can't see the check's variables.
 	check := fmt.Sprintf(luaCheck, guarded)
 	check = strings.Join(strings.Fields(luaLegacy+luaResults+check), " ")
 	return compile(guarded, "return (function(body) "+check+" end)(function() "+body+"\nend)")
@@ -41,34 +41,40 @@ var (
 	setScript   = NewScript(1, `return redis.call('SET', KEYS[1], ARGV[1])`)
 )
 
-// These words begin the error replies of luaCheck.
+// Prefixes and suffixes of luaCheck's error replies.
 const (
-	// stale is followed by the key's index (from 1) and the required fence, and by inLegacyKey or
-	// inFloor if that fence is not the key's own.
+	// stale is followed by the key's 1-based index and the minimum acceptable token. If that token
+	// isn't the key's own, inLegacyKey or inFloor is appended.
 	stale       = "STALEFENCE "
 	inLegacyKey = " legacy"
 	inFloor     = " floor"
-	// overtaken answers a call whose lane already has the receipt of a later call.
+	// overtaken is the reply to a call whose lane already holds a later call's receipt.
 	overtaken = "OVERTAKEN "
 )
 
-// luaCheck removes the arguments that send appended to KEYS and ARGV, and then does this:
+// luaCheck is the guard that wraps every script. It pops the arguments that send appended to KEYS
+// and ARGV, and then does the following:
 //
-//  1. Answer a resent call from its receipt. This comes first, because a newer holder may have
+//  1. Reply to a resent call from its receipt. This comes first, because a newer holder may have
 //     arrived since the call ran.
-//  2. Compare the fence with each key's fence, or with the slot's floor if the key has none, and
-//     with the key's legacy fence. A legacy name that has a fence of its own is the user's data.
-//  3. Store the fence and the time of this use, in milliseconds.
-//  4. Remove up to 8 expired fences of each slot. That is more than step 3 adds, and few enough not
-//     to block the server. The floor rises first, because a failed script is not rolled back.
-//  5. Store a receipt, and remove up to 8 that are older than 10 minutes. A client without
-//     Retention may lack the permission to remove them, which must not fail its calls.
-//  6. Run the body, and add its result to the receipt. If the body fails, the receipt has none.
+//  2. Compare the token with each key's token (or the slot's floor, if the key has none) and with
+//     the key's legacy token. A legacy name that has a token of its own is application data.
+//  3. Store the token and the current time, in milliseconds.
+//  4. Prune up to 8 expired tokens per slot. That is more than step 3 adds, but few enough not to
+//     block the server.
+//  5. Store a receipt, and prune up to 8 that are older than 10 minutes. A client without
+//     Retention may not be allowed to delete them, and that must not fail its calls.
+//  6. Run the body and add its result to the receipt. If the body fails, no result is stored.
 //
-// The times of receipts are shifted below zero, where the expiry of fences does not look, in this
-// release and in v0.1.0. Keys of their own would need new ACL rules.
+// Invariant: the lowest token that a key accepts never decreases. Step 4 raises the floor before it
+// deletes a token, because Redis doesn't roll back a failed script. In the other order, a failure
+// in between would let a stale holder write.
 //
-// Fences are stored as text: Lua compares them exactly, but loses digits when it formats them.
+// Receipts share the tokens' sorted set, because separate keys would need new ACL rules. Their
+// timestamps are shifted below zero, a range that token pruning ignores both here and in v0.1.0.
+//
+// Tokens are stored as strings, because Lua compares them exactly but loses digits when it formats
+// them.
 const luaCheck = `
 	local function pop() return table.remove(ARGV) end
 	local nonce = pop()

@@ -11,20 +11,20 @@ import (
 	"github.com/godistlock/distlock"
 )
 
-// maxStalls is how many attempts in a row may fail without a change of the object. One is too few:
-// a store can report a conflict before the other write is visible.
+// maxStalls is how many consecutive attempts may fail while the object stays unchanged. One would
+// be too few, because a store can report a conflict before the competing write is visible.
 const maxStalls = 16
 
-// retries backs off between the attempts of one call, and ends them if nobody makes progress.
-// Progress is a body that the call has not read before: every write has a new nonce. The ETag
-// cannot show progress, because a wrong ETag is the usual fault.
+// retries backs off between one call's attempts, and stops retrying if no writer is making
+// progress. Every write has a new nonce, so we detect progress as a body that this call hasn't read
+// before. We can't rely on the ETag, because a wrong ETag is the most common cause of a stall.
 type retries struct {
 	seen             map[[sha256.Size]byte]bool
 	attempts, stalls int
 }
 
-// wait follows a failed attempt that has read body and etag. It waits for a random backoff, which
-// grows to at most a second, or returns an error if the call must end.
+// wait is called after a failed attempt that read body and etag. It sleeps for a random backoff
+// that grows to at most one second, or returns an error if the caller should stop retrying.
 func (r *retries) wait(ctx context.Context, body []byte, etag string) error {
 	if r.seen == nil {
 		r.seen = map[[sha256.Size]byte]bool{}
@@ -48,8 +48,8 @@ func (r *retries) wait(ctx context.Context, body []byte, etag string) error {
 	}
 }
 
-// stallCause explains why writes with etag fail. The package does not remove quotes by itself: a
-// store that ignores the malformed condition would admit late writes.
+// stallCause suggests why writes conditioned on etag keep failing. We don't strip the ETag's quotes
+// automatically, because a store that ignores the malformed precondition would accept stale writes.
 func stallCause(etag string) string {
 	if etag == "" {
 		return "Get returns no ETag; the store must allow If-None-Match: *, and Get must return the ETag of an existing object"

@@ -47,7 +47,7 @@ func Update(ctx context.Context, b Bucket, key string, fence distlock.Fence, cha
 		return fmt.Errorf("%w fence %d: must be between 1 and %d", distlock.ErrInvalid, fence, uint64(most))
 	}
 	nonce := rand.Text()
-	var content []byte // the result of change for the object with the ETag source
+	var content []byte // what change returned for the version whose ETag is source
 	var source string
 	var retry retries
 	for try := 0; ; try++ {
@@ -63,11 +63,12 @@ func Update(ctx context.Context, b Bucket, key string, fence distlock.Fence, cha
 		}
 		switch {
 		case slices.Contains(old.nonces, nonce):
-			return nil // an earlier copy of this write was stored
+			return nil // an earlier attempt at this write succeeded
 		case old.fence > fence:
 			return fmt.Errorf("object %q: %w", key, &base.OvertakenError{Fence: uint64(fence), Admitted: uint64(old.fence)})
 		}
-		// For the same ETag an earlier copy may still arrive, so both must have the same content.
+		// If the ETag is unchanged, an earlier attempt may still be applied, so we must resend the same
+		// content.
 		if try == 0 || etag != source {
 			if content, err = change(old.content); err != nil {
 				return err
@@ -106,10 +107,10 @@ func Get(ctx context.Context, b Bucket, key string) ([]byte, distlock.Fence, err
 	return o.content, o.fence, nil
 }
 
-// object is a decoded object: its header line and its content.
+// object is the decoded form of a stored object, which is a header line followed by the content.
 type object struct {
 	fence   distlock.Fence
-	nonces  []string // identify the latest writes, newest first
+	nonces  []string // identify the most recent writes, newest first
 	content []byte
 }
 

@@ -11,13 +11,15 @@ import (
 	"github.com/godistlock/distlock"
 )
 
-// A store may test a condition and write in two steps. It then rejects a write that comes late, but
-// accepts several that come together. Whether they overlap is chance, so Verify repeats its race.
+// A store might check the precondition and write in two separate steps. It would then reject a late
+// write but accept several concurrent ones. Whether writes actually overlap is down to chance, so
+// Verify repeats the race.
 const (
 	racers = 3
 	races  = 20
 
-	// raceTime ends the repeats early, because a store may delay each concurrent write by a second.
+	// raceTime caps the time spent on races, because a store may delay each concurrent write by a
+	// second.
 	raceTime = 2 * time.Second
 )
 
@@ -40,7 +42,7 @@ func Verify(ctx context.Context, b Bucket, key string) error {
 		if err != nil {
 			return err
 		}
-		// Other errors are no fault here, because some stores limit the rate of writes to one object.
+		// Ignore other errors, because some stores rate-limit writes to a single object.
 		if err := p.race(ctx, etag); errors.Is(err, distlock.ErrInvalid) {
 			return err
 		}
@@ -51,13 +53,13 @@ func Verify(ctx context.Context, b Bucket, key string) error {
 	return nil
 }
 
-// probe is the object on which Verify tests a store.
+// probe is the object that Verify uses to test a store.
 type probe struct {
 	bucket Bucket
 	key    string
 }
 
-// write stores a content that the object has never had.
+// write stores a unique body, on the condition that the object still has etag.
 func (p probe) write(ctx context.Context, etag string) error {
 	return p.bucket.Put(ctx, p.key, object{1, []string{rand.Text()}, nil}.encode(), etag)
 }
@@ -71,7 +73,7 @@ func (p probe) checkConditions(ctx context.Context) error {
 			return err
 		}
 		switch err := p.race(ctx, etag); {
-		case errors.Is(err, ErrChanged): // another process may do the same
+		case errors.Is(err, ErrChanged): // another process may be running Verify too
 		case err != nil:
 			return err
 		default:
@@ -92,13 +94,13 @@ func (p probe) checkConditions(ctx context.Context) error {
 	}
 }
 
-// race sends several writes with one condition at once, and returns nil if exactly one succeeds.
-// It returns ErrChanged if all fail their condition.
+// race sends several concurrent writes with the same precondition, and returns nil if exactly one
+// succeeds. It returns ErrChanged if they all fail the precondition.
 func (p probe) race(ctx context.Context, etag string) error {
 	var results [racers]error
 	var writes sync.WaitGroup
 	for i := range results {
-		writes.Go(func() { results[i] = p.write(ctx, etag) }) // ends with ctx
+		writes.Go(func() { results[i] = p.write(ctx, etag) }) // exits when ctx is done
 	}
 	writes.Wait()
 

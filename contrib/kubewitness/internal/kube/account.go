@@ -17,10 +17,10 @@ import (
 // ErrNoServer means that the environment does not name an API server.
 var ErrNoServer = errors.New("kubewitness: KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT must be defined")
 
-// Environment is what the kubelet gives each container.
+// Environment holds the API server settings that the kubelet provides to every container.
 type Environment struct {
-	Host, Port string // of the API server
-	Dir        string // has the files of the service account
+	Host, Port string // the API server's address
+	Dir        string // the directory with the ServiceAccount's files
 }
 
 // OwnEnvironment returns the Environment of this process.
@@ -32,21 +32,21 @@ func OwnEnvironment() Environment {
 	}
 }
 
-// isPod reports whether any part of e exists.
+// isPod reports whether we seem to be running in a pod, meaning that any part of e is present.
 func (e Environment) isPod() bool {
 	_, err := os.Stat(e.Dir)
 	return e.Host != "" || e.Port != "" || err == nil
 }
 
-// Account is a pod's access to its API server.
+// Account holds what a pod needs to call its API server.
 type Account struct {
 	URL       string
-	Transport http.RoundTripper // follows the rotation of the token and the CA
+	Transport http.RoundTripper // picks up token and CA rotations
 	Namespace string
 	claims    claims
 }
 
-// OpenAccount reads the files of the service account. It calls no server.
+// OpenAccount reads the ServiceAccount's files. It doesn't contact the API server.
 func OpenAccount(e Environment) (Account, error) {
 	if e.Host == "" || e.Port == "" {
 		return Account{}, ErrNoServer
@@ -70,7 +70,7 @@ func OpenAccount(e Environment) (Account, error) {
 	return Account{URL: server.String(), Transport: bearer{tokenFile, transport}, Namespace: namespace, claims: claimsOf(token)}, nil
 }
 
-// claims name the objects for which the kubelet has requested a token.
+// claims identifies the pod and node that a kubelet-issued token is bound to.
 type claims struct {
 	Pod, Node struct {
 		Name string
@@ -78,8 +78,9 @@ type claims struct {
 	}
 }
 
-// claimsOf returns empty claims for any other token, which is still good for the witness. It checks
-// no signature, because the API server does that at each call.
+// claimsOf parses the claims of a kubelet-issued token. Any other token yields empty claims, but
+// still works for the witness. We don't verify the signature, because the API server does that on
+// every call.
 func claimsOf(token string) claims {
 	parts := strings.Split(token, ".")
 	if len(parts) != 3 {
@@ -104,7 +105,8 @@ func readLine(file string) (string, error) {
 	return text, err
 }
 
-// bearer reads the token for each request, because the kubelet replaces it.
+// bearer is an http.RoundTripper that adds the token to each request. It rereads the file every
+// time, because the kubelet rotates the token.
 type bearer struct {
 	file string
 	next http.RoundTripper

@@ -13,17 +13,17 @@ import (
 	"time"
 )
 
-// caTransport trusts the CAs that a file has at the time of each request. The kubelet replaces that
-// file when the CA of the cluster rotates.
+// caTransport is an http.RoundTripper that rereads its trusted CAs from a file before each request.
+// The kubelet replaces that file when the Kubernetes cluster's CA rotates.
 type caTransport struct {
 	file string
 
 	mu        sync.Mutex      // guards ca and transport
-	ca        string          // the last usable text of file
+	ca        string          // the file's last valid contents
 	transport *http.Transport // trusts ca
 }
 
-// newCATransport returns a transport for file, whose text is ca.
+// newCATransport returns a transport for file, whose current contents are ca.
 func newCATransport(file, ca string) (*caTransport, error) {
 	transport, err := trusting(ca)
 	if err != nil {
@@ -32,7 +32,8 @@ func newCATransport(file, ca string) (*caTransport, error) {
 	return &caTransport{file: file, ca: ca, transport: transport}, nil
 }
 
-// trusting returns a transport with the proxy and the timeouts that client-go has.
+// trusting returns a transport that trusts ca, with the same proxy settings and timeouts as
+// client-go.
 func trusting(ca string) (*http.Transport, error) {
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM([]byte(ca)) {
@@ -51,13 +52,14 @@ func trusting(ca string) (*http.Transport, error) {
 		TLSClientConfig:     &tls.Config{RootCAs: roots, NextProtos: []string{"http/1.1"}},
 		TLSHandshakeTimeout: 10 * time.Second,
 		IdleConnTimeout:     90 * time.Second,
-		// Idle connections die silently with their server, and each one then costs the leader an
-		// attempt. Calls seldom overlap unless the server is slow, so one is enough.
+		// An idle connection breaks unnoticed when its server dies, and each broken one costs the leader
+		// an attempt. Calls rarely overlap unless the server is slow, so one is enough.
 		MaxIdleConnsPerHost: 1,
 	}, nil
 }
 
-// RoundTrip keeps the last CAs while the file is not usable, because somebody may be writing it.
+// RoundTrip keeps using the previous CAs while the file is invalid, because it may be in the middle
+// of being rewritten.
 func (c *caTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	c.mu.Lock()
 	fileErr := c.reload()
@@ -78,7 +80,7 @@ func (c *caTransport) reload() error {
 	if err != nil || ca == c.ca {
 		return err
 	}
-	if isCutOff([]byte(ca)) { // the lost part may be the CA that is in use
+	if isCutOff([]byte(ca)) { // the missing part may contain the current CA
 		return errors.New(c.file + " ends in the middle of a certificate")
 	}
 	transport, err := trusting(ca)
@@ -91,7 +93,8 @@ func (c *caTransport) reload() error {
 	return nil
 }
 
-// isCutOff reports whether a line after the last complete PEM block begins another block.
+// isTruncated reports whether text was cut short, meaning that another PEM block starts after the
+// last complete one.
 func isCutOff(text []byte) bool {
 	block, tail := pem.Decode(text)
 	for block != nil {

@@ -9,11 +9,11 @@ import (
 	"sync/atomic"
 )
 
-// StatusError is an answer whose status is no success.
+// StatusError is an HTTP response with a non-success status.
 type StatusError struct {
 	Code int
-	// Resource and Name say which object the answer is about. They are empty unless the API server
-	// itself has named the object.
+	// Resource and Name identify the object that the error refers to. They are only set if the API
+	// server itself named the object.
 	Resource, Name string
 	Err            error
 }
@@ -21,7 +21,7 @@ type StatusError struct {
 func (e *StatusError) Error() string { return e.Err.Error() }
 func (e *StatusError) Unwrap() error { return e.Err }
 
-// statusOf returns the StatusError in err, or one with the Code 0.
+// statusOf returns the StatusError in err's chain. If there is none, the result has Code 0.
 func statusOf(err error) *StatusError {
 	var status *StatusError
 	if errors.As(err, &status) {
@@ -33,7 +33,7 @@ func statusOf(err error) *StatusError {
 // object is the target of a call.
 type object struct {
 	kind, resource, name string
-	rights               string // the rules that a Role needs, for the error
+	rights               string // the RBAC rules that the call needs, for error messages
 }
 
 func leaseOf(group string) object {
@@ -42,15 +42,15 @@ func leaseOf(group string) object {
 	return object{kind: "Lease", resource: "leases", name: name, rights: rights}
 }
 
-// call is one call of a client. That may be several requests: after the status 429 or 5xx with
-// Retry-After, the client waits and sends the request again.
+// call tracks one client call. A call may send several requests, because the client retries after a
+// 429 or 5xx response with Retry-After.
 type call struct {
 	object
 	verb           string
 	sent, answered atomic.Int32
 }
 
-// begin returns a context that counts the requests.
+// begin starts a call. Requests made with the returned context update the call's counters.
 func begin(ctx context.Context, verb string, target object) (context.Context, *call) {
 	c := &call{object: target, verb: verb}
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
@@ -59,7 +59,8 @@ func begin(ctx context.Context, verb string, target object) (context.Context, *c
 	}), c
 }
 
-// outcome turns the result of a write into the results of Swap.
+// outcome converts the result of a write into Swap's results. A conflict only proves that the swap
+// failed if we sent a single request, because a retry may conflict with its own first attempt.
 func (c *call) outcome(lease Metadata, err error) (next string, swapped bool, _ error) {
 	switch {
 	case err == nil:
@@ -72,14 +73,14 @@ func (c *call) outcome(lease Metadata, err error) (next string, swapped bool, _ 
 	return "", false, nil
 }
 
-// isMissing reports whether err says that the object does not exist. The status 404 alone may be
-// about the namespace, or come from a proxy.
+// isMissing reports whether err means that the call's object doesn't exist. A 404 isn't enough,
+// because it could refer to the namespace or come from a proxy.
 func (c *call) isMissing(err error) bool {
 	status := statusOf(err)
 	return status.Code == http.StatusNotFound && status.Resource == c.resource && status.Name == c.name
 }
 
-// explain adds the call to err, and the likely cause.
+// explain wraps err with a description of the call and a hint about the likely cause.
 func (c *call) explain(err error) error {
 	var hint string
 	switch {

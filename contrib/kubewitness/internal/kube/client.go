@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// Each client gives the API server these names.
+// Both the built-in client and client-go identify themselves to the API server with these names.
 const (
 	UserAgent    = "distlock-kubewitness"
 	FieldManager = "distlock"
@@ -65,13 +65,13 @@ func (c client) callLease(ctx context.Context, r request) (Metadata, error) {
 	if err := c.call(ctx, r, &lease); err != nil {
 		return Metadata{}, err
 	}
-	if lease.UID == "" { // the status 200 of a proxy must not count as a write
+	if lease.UID == "" { // don't mistake a proxy's 200 for a successful write
 		return Metadata{}, errors.New("the response has no UID")
 	}
 	return lease.Metadata, nil
 }
 
-// getPod sends no resourceVersion, so that no outdated cache answers.
+// getPod doesn't send a resourceVersion, so that the read isn't served from a stale cache.
 func (c client) getPod(ctx context.Context, name string) (*podObject, error) {
 	path := "/api/v1/namespaces/" + url.PathEscape(c.account.Namespace) + "/pods/" + url.PathEscape(name)
 	var pod podObject
@@ -79,7 +79,8 @@ func (c client) getPod(ctx context.Context, name string) (*podObject, error) {
 	return &pod, err
 }
 
-// call sends r, and decodes the answer into result. It repeats r only if the server asks for that.
+// call sends r and decodes the response into result. It only retries if the server requests that
+// with Retry-After.
 func (c client) call(ctx context.Context, r request, result any) error {
 	for retries := 0; ; retries++ {
 		a, err := c.send(ctx, r)
@@ -98,7 +99,8 @@ func (c client) call(ctx context.Context, r request, result any) error {
 	}
 }
 
-// send follows no redirect, because the transport would give the token to any host.
+// send makes one HTTP request. It doesn't follow redirects, because the transport would send our
+// token to any host.
 func (c client) send(ctx context.Context, r request) (answer, error) {
 	out, err := http.NewRequestWithContext(ctx, r.method, c.account.URL+r.path, bytes.NewReader(r.body))
 	if err != nil {
@@ -124,7 +126,7 @@ func (c client) send(ctx context.Context, r request) (answer, error) {
 	return answer{code: response.StatusCode, header: response.Header, body: body}, nil
 }
 
-// retryAfter reports whether the server asks for the request again, and after which pause.
+// retryAfter reports whether the server requested a retry, and after what delay.
 func (a answer) retryAfter() (pause time.Duration, asked bool) {
 	if a.code != http.StatusTooManyRequests && a.code < http.StatusInternalServerError {
 		return 0, false
@@ -145,7 +147,7 @@ func (a answer) decode(result any) error {
 
 func (a answer) refusal() *StatusError {
 	var status statusObject
-	if json.Unmarshal(a.body, &status) != nil || status.Kind != "Status" { // as from a proxy
+	if json.Unmarshal(a.body, &status) != nil || status.Kind != "Status" { // e.g. from a proxy
 		return &StatusError{Code: a.code, Err: fmt.Errorf("status %d: %.200q", a.code, bytes.TrimSpace(a.body))}
 	}
 	return &StatusError{

@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	defaultGroup = "distlock" // that of Config.Group
+	defaultGroup = "distlock" // the default for Config.Group
 	defaultPort  = "7950"
-	maxZone      = 64 // the bytes of the longest Config.Zone
-	maxService   = 63 // the bytes of the longest name of a Service
+	maxZone      = 64 // maximum length of Config.Zone, in bytes
+	maxService   = 63 // maximum length of a Service name, in bytes
 )
 
-// Configure is incluster.Configure in the given environment.
+// Configure implements incluster.Configure for the given environment.
 func Configure(cfg *distlock.Config, e Environment) error {
 	meantAlone := cfg.Expect == 1 && isLoopback(cfg.Bind)
 	if meantAlone || !e.isPod() {
@@ -31,7 +31,7 @@ func Configure(cfg *distlock.Config, e Environment) error {
 	return nil
 }
 
-// isLoopback reports whether bind is on loopback. It looks no name up.
+// isLoopback reports whether bind is a loopback address. It doesn't resolve host names.
 func isLoopback(bind string) bool {
 	host, _, _ := net.SplitHostPort(strings.TrimSpace(bind))
 	if network, err := netip.ParsePrefix(host); err == nil {
@@ -40,7 +40,7 @@ func isLoopback(bind string) bool {
 	return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
 }
 
-// configurePod fills the empty fields of cfg. It changes nothing if it fails.
+// configurePod fills in the unset fields of cfg. On error, cfg is unchanged.
 func configurePod(cfg *distlock.Config, e Environment) error {
 	a, err := OpenAccount(e)
 	if err != nil {
@@ -66,7 +66,8 @@ func configurePod(cfg *distlock.Config, e Environment) error {
 	return nil
 }
 
-// peerPort returns the port of the other pods. Start reports a bind that is invalid.
+// peerPort returns the port that the other pods listen on. It falls back to the default if bind is
+// invalid, and leaves it to Start to report the error.
 func peerPort(bind string) string {
 	_, port, _ := net.SplitHostPort(bind)
 	if port == "" || port == "0" {
@@ -75,7 +76,8 @@ func peerPort(bind string) string {
 	return port
 }
 
-// zoneOf returns a Zone that only this node has. A node's name may be too long for a Zone.
+// zoneOf returns a Zone that is unique to the node. Names too long for a Zone are truncated and
+// given a hash suffix.
 func zoneOf(node string) string {
 	if len(node) <= maxZone {
 		return node

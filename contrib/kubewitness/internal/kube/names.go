@@ -6,10 +6,11 @@ import (
 	"strings"
 )
 
-const maxGroup = 64 // the bytes of the longest Config.Group
+const maxGroup = 64 // maximum length of Config.Group, in bytes
 
-// leaseName returns group if that is a valid name. Any other result is longer than a Config.Group,
-// so two groups never share a Lease.
+// leaseName returns the name of group's Lease. That is group itself if it's a valid Kubernetes
+// name, and otherwise a sanitized form with a hash. The latter is always longer than any
+// Config.Group, so two groups never share a Lease.
 func leaseName(group string) string {
 	if len(group) <= maxGroup && isSubdomain(group) {
 		return group
@@ -20,7 +21,7 @@ func leaseName(group string) string {
 	return fmt.Sprintf("%s-%x", strings.Join(words, "-"), sha256.Sum256([]byte(group)))
 }
 
-// isSubdomain reports whether name consists of labels with dots between them.
+// isSubdomain reports whether name is a sequence of dot-separated DNS labels.
 func isSubdomain(name string) bool {
 	for label := range strings.SplitSeq(name, ".") {
 		if !isLabel(label) {

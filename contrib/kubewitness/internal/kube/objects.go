@@ -2,8 +2,8 @@ package kube
 
 import "time"
 
-// Metadata has the fields of an ObjectMeta that this package uses. A write is a merge patch, which
-// keeps all other fields.
+// Metadata is the subset of ObjectMeta that this package uses. Updates are merge patches, so they
+// preserve all other fields.
 type Metadata struct {
 	Name            string            `json:"name,omitempty"`
 	Namespace       string            `json:"namespace,omitempty"`
@@ -13,12 +13,13 @@ type Metadata struct {
 	Annotations     map[string]string `json:"annotations,omitempty"`
 }
 
-// leaseObject needs no kind, because the API server takes that from the path.
+// leaseObject is the JSON form of a Lease. It omits the kind, which the API server infers from the
+// URL path.
 type leaseObject struct {
 	Metadata `json:"metadata"`
 }
 
-// podObject has the fields of a Pod that the platform reads.
+// podObject is the subset of a Pod that the platform reads.
 type podObject struct {
 	Metadata `json:"metadata"`
 	Spec     struct {
@@ -46,7 +47,7 @@ type containerStatus struct {
 
 type termination struct{ FinishedAt time.Time }
 
-// statusObject is the body of the API server's refusals.
+// statusObject is the body of an API server error response.
 type statusObject struct {
 	Kind, Message string
 	Details       struct{ Kind, Name string }

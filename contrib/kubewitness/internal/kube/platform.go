@@ -10,19 +10,20 @@ import (
 	"time"
 )
 
-// errNoPod is the API server's own answer that a pod does not exist.
+// errNoPod means that the API server itself, rather than a proxy, reported that a pod doesn't
+// exist.
 var errNoPod = errors.New("the pod does not exist")
 
-// zoneLabel is the label that Kubernetes copies from the Node when it schedules a pod. That is the
-// feature PodTopologyLabelsAdmission, which is on by default from 1.35.
+// zoneLabel is the label that Kubernetes copies from the Node to a pod when scheduling it. This
+// requires the PodTopologyLabelsAdmission feature, which is enabled by default since 1.35.
 const zoneLabel = "topology.kubernetes.io/zone"
 
-// platform is a [distlock.Platform] that reads Pod objects. Only its zone changes.
+// platform is a [distlock.Platform] that reads Pod objects. All fields except zone are immutable.
 type platform struct {
 	client client
 	group  string
-	self   process      // without the Lease, which may not exist yet
-	zone   atomic.Value // the string that Self has found
+	self   process      // lease is unset, because the Lease may not exist yet
+	zone   atomic.Value // a string, set by Self
 }
 
 func newPlatform(a Account, group string) *platform {
@@ -36,8 +37,9 @@ func newPlatform(a Account, group string) *platform {
 	}}
 }
 
-// Self first reads this process's own pod. Otherwise a pod that this API server does not show would
-// get an ID, and would seem to have ended.
+// Self returns this process's ID and its node's name. It first checks that the API server knows our
+// pod. Otherwise we'd hand out an ID for a pod that nobody can look up, and the process would
+// appear to have terminated.
 func (p *platform) Self(ctx context.Context) (id, machine string, err error) {
 	self := p.self
 	if self.podName == "" || self.pod == "" {
@@ -57,14 +59,14 @@ func (p *platform) Self(ctx context.Context) (id, machine string, err error) {
 	if self.lease, err = p.readLeaseUID(ctx); err != nil {
 		return "", "", err
 	}
-	// This process runs, so an end that the status already shows is that of a predecessor. It can
-	// look later than began if the node's clock was set back.
+	// This process is running, so any exit that the status already shows was a predecessor's. That
+	// exit can appear to be later than began if the node's clock was set back.
 	self.began = max(self.began, self.containerFinished(pod))
 	p.zone.Store(pod.Labels[zoneLabel])
 	return self.id(), pod.Spec.NodeName, nil
 }
 
-// Zone returns the zone of the pod that Self has read, or "".
+// Zone returns the zone label from the pod that Self read, or "".
 func (p *platform) Zone() string {
 	zone, _ := p.zone.Load().(string)
 	return zone
@@ -80,7 +82,8 @@ func (p *platform) Gone(ctx context.Context, id string) (bool, error) {
 	case err != nil, !other.hasEnded(pod):
 		return false, err
 	}
-	// The Lease comes last, because a whole fleet may be asking about a pod that has not ended.
+	// Check that the ID refers to this Kubernetes cluster and namespace. We read the Lease last to
+	// save requests, because a whole fleet may be polling a pod that is still running.
 	lease, err := p.readLeaseUID(ctx)
 	return err == nil && lease == other.lease, err
 }

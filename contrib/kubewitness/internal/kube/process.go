@@ -8,24 +8,27 @@ import (
 	"strings"
 )
 
-// idFormat begins each ID. Other releases read the IDs, so another meaning needs another prefix.
+// idFormat is the prefix of every process ID. Other releases parse these IDs, so any change in
+// meaning needs a new prefix.
 const idFormat = "pod"
 
-// process is the content of a platform's ID.
+// process is the decoded form of the ID that the platform assigns to a process.
 //
-// A container runs many times in one pod, and the ID must tell these runs apart. The container ID
-// and the restart count in the pod's status cannot, because the status lags: a new process may read
-// those of its predecessor. So the ID has a time. The runs of a container never overlap, so a run
-// that has finished after that time was the process's own, or a later one.
+// A container can restart many times within one pod, and the ID must distinguish those runs. We
+// can't use the container ID or restart count from the pod's status, because the status lags and a
+// new process may read its predecessor's values. Instead, the ID includes a start time. Runs of a
+// container never overlap, so a run that finished after that time is either the process's own or a
+// later one. Either way, the process is dead.
 type process struct {
-	// lease stands for the Kubernetes cluster and the namespace. A copy of the record lies in a Lease
-	// with another UID, in a place where the running pods do not exist.
+	// lease is the witness Lease's UID, which identifies the Kubernetes cluster and namespace. A copy
+	// of the record lives in a Lease with a different UID, somewhere the running pods don't exist and
+	// would wrongly appear to be gone.
 	lease     string
 	podName   string
 	pod       string
 	container string // "" if unknown
-	began     int64  // Unix seconds on the node's clock, which also dates the container's end
-	nonce     string // for processes that begin in the same second
+	began     int64  // Unix seconds on the node's clock, which also timestamps container exits
+	nonce     string // distinguishes processes that start in the same second
 }
 
 func (p process) id() string {
@@ -48,26 +51,29 @@ func parseProcess(id string) (p process, ok bool) {
 	}, err == nil && began > 0
 }
 
-// hasEnded judges by the pod that now has the name podName. Kubernetes cuts its times to whole
-// seconds, so an end in the second of began may be that of a predecessor.
+// hasTerminated reports whether p is dead, given the pod that currently has the name podName.
 //
-// The pod's conditions and deletionTimestamp prove nothing, because controllers also set them for a
-// node that is only unreachable.
+// Invariant: a running process must never be reported as terminated, because that could let a
+// takeover skip its wait while the old cluster is still granting locks. Kubernetes truncates
+// timestamps to whole seconds, so an exit in the same second as began may be a predecessor's, and
+// the comparison has to be strict. We also ignore the pod's conditions and deletionTimestamp,
+// because controllers set them even when the node is merely unreachable.
 func (p process) hasEnded(pod *podObject) bool {
 	return pod.UID != p.pod || pod.Status.isTerminal() || p.containerFinished(pod) > p.began
 }
 
-// isTerminal reports whether all containers have ended for good. An evicted pod often shows that
-// only by its phase, because the kubelet removes its containers together with their times.
+// isTerminal reports whether all of the pod's containers have terminated permanently. For an
+// evicted pod the phase is often the only evidence, because the kubelet removes the containers
+// along with their timestamps.
 //
-// Two parts of Kubernetes write these phases. The kubelet holds them back while a container may run
-// (mergePodStatus). It can be early for a pod that it rejects after its own restart, but it kills
-// that pod within seconds. The pod garbage collector writes Failed just before a forced deletion,
-// which counts as an end anyway.
+// Two Kubernetes components set these phases. The kubelet withholds them while a container may
+// still be running (see its mergePodStatus). It can set one early for a pod that it rejects after a
+// kubelet restart, but it kills that pod within seconds. The pod garbage collector sets Failed just
+// before it force-deletes a pod, and we treat deletion as termination anyway.
 func (s podStatus) isTerminal() bool { return s.Phase == "Failed" || s.Phase == "Succeeded" }
 
-// containerFinished returns when the process's container last finished, in Unix seconds, or 0. If
-// the container is unknown, it returns the earliest of these times among all that it could be.
+// containerFinished returns when the process's container last exited, in Unix seconds, or 0. If we
+// don't know which container that is, it returns the earliest such time among all the candidates.
 func (p process) containerFinished(pod *podObject) int64 {
 	if p.container != "" {
 		return lastFinish(pod.Status, p.container)
@@ -80,7 +86,7 @@ func (p process) containerFinished(pod *podObject) int64 {
 		times = append(times, lastFinish(pod.Status, c.Name))
 	}
 	for _, c := range pod.Spec.InitContainers {
-		if c.RestartPolicy != nil { // a sidecar; other init containers end before the main ones start
+		if c.RestartPolicy != nil { // a sidecar; other init containers exit before the main ones start
 			times = append(times, lastFinish(pod.Status, c.Name))
 		}
 	}
@@ -90,8 +96,9 @@ func (p process) containerFinished(pod *podObject) int64 {
 	return slices.Min(times)
 }
 
-// lastFinish returns 0 for a container that the kubelet has merely lost sight of. The kubelet calls
-// such a container terminated, but gives it no time.
+// lastFinish returns when the named container last exited, in Unix seconds, or 0. It also returns 0
+// if the kubelet merely lost track of the container, which it reports as terminated but without a
+// timestamp.
 func lastFinish(status podStatus, container string) (last int64) {
 	for _, s := range slices.Concat(status.ContainerStatuses, status.InitContainerStatuses, status.EphemeralContainerStatuses) {
 		for _, end := range []*termination{s.State.Terminated, s.LastState.Terminated} {
@@ -103,9 +110,9 @@ func lastFinish(status podStatus, container string) (last int64) {
 	return last
 }
 
-// containerIn finds a container's name in its /proc/self/mountinfo, or returns "". No API tells a
-// container its name, but the kubelet mounts the termination log from UID/containers/NAME/RANDOM.
-// A sandbox such as gVisor may hide that path.
+// containerIn extracts a container's name from its /proc/self/mountinfo, or returns "". There is no
+// API for a container to learn its own name, but the kubelet mounts the termination log from
+// UID/containers/NAME/RANDOM. A sandbox such as gVisor may hide that path.
 func containerIn(mounts, pod string) string {
 	source := regexp.MustCompile(`(?m)^\S+ \S+ \S+ \S*/` + regexp.QuoteMeta(pod) + `/containers/([a-z0-9-]{1,63})/\w+ `)
 	if found := source.FindAllStringSubmatch(mounts, 2); len(found) == 1 {

@@ -13,24 +13,24 @@ import (
 
 const (
 	recordKey = "distlock/record"
-	// previousKey makes each swap a change. The API server keeps the resourceVersion after a write
-	// that changes nothing.
+	// previousKey ensures that every swap modifies the Lease. The API server doesn't change the
+	// resourceVersion for a no-op write.
 	previousKey = "distlock/previous-version"
-	// noBackupLabel with the value "true" makes Velero leave an object out of its backups.
+	// noBackupLabel, when set to "true", makes Velero exclude an object from its backups.
 	noBackupLabel = "velero.io/exclude-from-backup"
 )
 
-// Leases is a client for the Leases of one namespace. It returns a refusal of the server as a
+// Leases is a client for the Leases in one namespace. It returns the server's error responses as a
 // [*StatusError].
 type Leases interface {
-	// Get sends no resourceVersion, so that no outdated cache answers.
+	// Get must not send a resourceVersion, so that the read isn't served from a stale cache.
 	Get(ctx context.Context, name string) (Metadata, error)
 	Create(ctx context.Context, lease Metadata) (Metadata, error)
 	// Patch applies a JSON merge patch.
 	Patch(ctx context.Context, name string, patch []byte) (Metadata, error)
 }
 
-// NewWitness returns a witness that keeps its records in leases.
+// NewWitness returns a witness that stores its records in Kubernetes Leases.
 func NewWitness(leases Leases) distlock.Witness { return witness{leases} }
 
 type witness struct{ leases Leases }
@@ -57,7 +57,7 @@ func (w witness) Swap(ctx context.Context, group, version string, record []byte)
 	}
 	meta := Metadata{
 		Annotations: map[string]string{recordKey: string(record)},
-		Labels:      map[string]string{noBackupLabel: "true"}, // a Lease of an earlier release lacks it
+		Labels:      map[string]string{noBackupLabel: "true"}, // Leases from earlier releases lack it
 	}
 	if version == "" {
 		ctx, c := begin(ctx, "create", leaseOf(group))
@@ -66,10 +66,10 @@ func (w witness) Swap(ctx context.Context, group, version string, record []byte)
 	}
 	uid, resourceVersion, _ := strings.Cut(version, "/")
 	if uid == "" || resourceVersion == "" {
-		return "", false, nil // no Lease has this version, and the patch would have no condition
+		return "", false, nil // no Lease has this version, and the patch would be unconditional
 	}
-	// An update would create a Lease that was deleted, and would drop the labels of others. A merge
-	// patch does neither, and its resourceVersion is a condition too.
+	// We use a merge patch because an update would recreate a deleted Lease and drop labels that
+	// others added. The resourceVersion in a patch still acts as a precondition.
 	meta.UID = uid
 	meta.ResourceVersion = resourceVersion
 	meta.Annotations[previousKey] = resourceVersion
@@ -81,7 +81,8 @@ func (w witness) Swap(ctx context.Context, group, version string, record []byte)
 	return c.outcome(w.leases.Patch(ctx, c.name, patch))
 }
 
-// versionOf includes the UID, because resourceVersions start again with a new etcd.
+// versionOf returns the witness version of a Lease. It includes the UID because resourceVersions
+// start over when etcd is replaced.
 func versionOf(lease Metadata) string {
 	return lease.UID + "/" + lease.ResourceVersion
 }
