@@ -1,5 +1,6 @@
-# Shortens the output of "go test -v". It keeps the output of failed tests, the times of slow tests
-# and the lines that belong to no test. A test that skips becomes a line for the table of .ci/run.
+# Condenses the output of "go test -v". It keeps the output of failed tests, the durations of slow
+# tests, and any lines that don't belong to a test. Each skipped test becomes a "SKIPPED:" line for
+# .ci/run's summary table.
 
 /^=== (RUN|PAUSE|CONT|NAME) / { test = $3; next }
 
@@ -19,10 +20,10 @@
 	next
 }
 
-# A package whose tests a filter leaves out has checked nothing.
+# If a filter excluded all of a package's tests, nothing was checked, so report a skip.
 /^ok .*\[no tests to run\]$/ { print "SKIPPED: no test of " $2 " has run"; next }
 
 $0 != "PASS" { print; fflush() }
 
-# A panic or a timeout has ended these tests.
+# These tests were interrupted by a panic or a timeout.
 END { for (test in output) print "--- unfinished: " test output[test] }

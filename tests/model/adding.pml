@@ -1,22 +1,25 @@
-/* A cluster that began without a record adds the witness: its leader swaps in a blank record, takes
-   a provisional lease, commits the flag, and then beats. A cluster that the roll call founds over
-   a missing or blank record does the same before its first grant. A takeover replaces an ended one.
+/* Checks adding a witness to a cluster that started without a record. The leader swaps in a blank
+   record, takes a provisional lease, commits the witness flag, and then writes a heartbeat. A
+   cluster that bootstraps through a roll call while the record is missing or blank does the same
+   before its first grant. The record of a terminated cluster (an "ended" record) is replaced by a
+   takeover.
 
-   Place 0 may start with a cluster that grants without a witness. Until the record names that
-   cluster, only the roll call protects it, and rollcall.pml checks that. All other roll calls may
-   be wrong here. WitnessTimeout and SessionTTL are one tick each.
+   Place 0 may start out with a cluster that is granting without a witness. Until the record names
+   that cluster, only the roll call protects it, which rollcall.pml checks. Every other roll call is
+   allowed to be wrong here. WitnessTimeout and SessionTTL are one tick each.
 
-   The search is bounded: two clusters at a time, and any number in a row; three fences.
+   Search bounds: two clusters at a time, and any number in sequence; three fencing tokens.
 
-   The library differs from this model:
-   - A process can be only joining a cluster. Here it counts as free, and that cluster goes on
-     without it.
-   - The provisional lease lasts 0.8 W, and at most 16 s, so that it covers the calls of a slow
-     witness.
-   - A process of a durable cluster without the flag gives it up if it has no leader, sees
-     another cluster beat, and finds that cluster in gossip. power.pml has this rule, without
-     disks.
-   - A roll call has steps, which rollcall.pml checks. Here it is right or wrong as a whole. */
+   Differences from the library:
+   - In the library, a process can be partway through joining a cluster. Here such a process is
+     free, and the cluster carries on without it.
+   - In the library, the provisional lease lasts for 80% of the witness timeout, up to 16 s, so that
+     it covers calls to a slow witness.
+   - In the library, a member of a durable cluster without the flag abandons the cluster if it has
+     no leader, sees another cluster's heartbeats, and finds that cluster through gossip. power.pml
+     models this rule, without disks.
+   - A real roll call takes several steps, which rollcall.pml checks. Here it is a single step that
+     is either right or wrong. */
 #include "witness.h"
 
 #ifdef FENCES
@@ -27,21 +30,21 @@
 
 #define FREE     0
 #define GRACE    1
-#define OPENING  2 /* the leader has written the beat that ends the grace period */
+#define OPENING  2 /* the leader wrote the heartbeat that completes the grace period */
 #define GRANTING 3
 
 byte phase[2], grace[2], fence[2];
-byte quiet;      /* the time since the last swap; a process may have read the record ever since */
-bit sawBlank[2]; /* a leader without the flag has written a blank record */
-byte owner = NOBODY; /* the cluster that has written the blank record */
-bit flag[2];     /* the cluster has committed that its leader needs a lease */
+byte quiet;      /* ticks since the last swap; a process may have been watching throughout */
+bit sawBlank[2]; /* the leader wrote a blank record before the flag was committed */
+byte owner = NOBODY; /* the cluster that wrote the blank record */
+bit flag[2];     /* the cluster committed the witness flag, so its leader needs a lease */
 byte lease[2], leaseCeiling[2];
-bit unnamed;     /* the first cluster runs, and the record has never named it */
+bit unnamed;     /* the first cluster is running, and the record has never named it */
 bit onDisk;      /* the first cluster is durable */
-bit leftOver;    /* the record had ended before the first cluster began */
+bit leftOver;    /* the record was already ended when the first cluster started */
 
-/* durableStays: A durable cluster that has granted is replaced only after Reform, or by a
-   process without a DataDir after all its processes have left. */
+/* durableStays: A durable cluster that has granted a lock is only replaced after Reform, or by a
+     process without a DataDir after all of the cluster's processes have left. */
 bit durableStays = true;
 
 #define blank     (cluster[record] == BLANK && wait[record] > 0)
@@ -51,7 +54,7 @@ bit durableStays = true;
 #define isDurable (me == 0 && onDisk)
 #define headroom  (fence[me] < CEILING -> fence[me] + 1 : CEILING)
 
-/* New processes find the first cluster through Peers. But a durable one may have stopped. */
+/* New processes find the first cluster through Peers, unless it is durable and currently down. */
 #if defined(WRONG_PEERS) || defined(DURABLE)
 #define findsNone true
 #elif defined(EMPTY_LIST_PASSES)
@@ -60,8 +63,8 @@ bit durableStays = true;
 #define findsNone (!unnamed)
 #endif
 
-/* A process without Peers replaces a vacant record. The conditions are that no such process runs
-   beside a cluster that the record does not name. */
+/* A process without Peers replaces a vacant record. Assumption: no such process runs alongside a
+   cluster that the record doesn't name. */
 #if defined(TAKES_MISSING)
 #define replacesAtOnce missing
 #elif defined(OLD_RECORD)
@@ -75,8 +78,8 @@ bit durableStays = true;
 #define replacesBlank (blank && findsNone && mayWin)
 #endif
 
-/* With Peers, an ended record needs a roll call, or a wait if addresses stay silent. The condition
-   is that no cluster without the witness runs at these addresses. */
+/* With Peers, replacing an ended record takes a roll call, or a wait if some addresses remain
+   unresponsive. Assumption: no cluster without the witness is running at those addresses. */
 #if defined(TAKES_ENDED)
 #define replacesEnded ended[record]
 #elif defined(SILENT_CLUSTER)
@@ -85,8 +88,8 @@ bit durableStays = true;
 #define replacesEnded (ended[record] && findsNone)
 #endif
 
-/* The condition that no other cluster wins the record between the flag of a durable cluster and its
-   first beat. That needs a pause of the durable cluster just then. */
+/* Assumption: no other cluster wins the record between a durable cluster's commit of the flag and
+   its first heartbeat. That would take a pause of the durable cluster at exactly that point. */
 #ifdef LOSES_BLANK
 #define mayWin true
 #else
@@ -112,7 +115,7 @@ inline write(c) {
   quiet = 0; owner = (c == BLANK -> me : NOBODY); leftOver = false
 }
 
-/* During the grace period, a beat leaves the ceiling alone. */
+/* A heartbeat doesn't change the ceiling during the grace period. */
 inline beat() {
   write(me);
   ceiling[record] = (phase[me] == GRACE -> ceiling[record] : max(ceiling[record], headroom));
@@ -126,7 +129,8 @@ inline start(time) { phase[me] = GRACE; grace[me] = time }
 proctype place(byte me) {
 end:
   do
-  :: d_step { /* The processes have read a missing or blank record, some time ago. */
+  :: d_step {
+       /* The processes bootstrap, having read a missing or blank record at some earlier time. */
        phase[me] == FREE && findsNone -> start(1)
      }
   :: d_step { /* A takeover. Without Peers, it also replaces a blank record. */
@@ -152,10 +156,10 @@ end:
 #endif
        write(me)
      }
-#ifdef ENDED_STAYS /* The new cluster has a process without the witness, and so does not add it. */
+#ifdef ENDED_STAYS /* The new cluster has a member without the witness, so it doesn't add it. */
   :: d_step { phase[me] == FREE && replacesEnded && holds == 0 -> phase[me] = GRANTING }
 #endif
-  :: d_step { /* The leader writes a blank record, which gives the provisional lease. */
+  :: d_step { /* The leader writes a blank record, which earns it the provisional lease. */
 #ifdef BLANKS_WITH_FLAG
        phase[me] != FREE && (vacant || stale) ->
 #else
@@ -171,10 +175,11 @@ end:
 #ifdef LEASE_FROM_NOW
   :: d_step { sawBlank[me] -> lease[me] = leaseOf(1); sawBlank[me] = false }
 #endif
-  :: d_step { /* A new cluster needs no blank record for the flag: it has no holder yet. */
+  :: d_step {
+       /* A new cluster has no holders yet, so it can commit the flag without a blank record. */
        sawBlank[me] || phase[me] == GRACE -> flag[me] = true
      }
-  :: d_step { /* The cluster beats over its own blank record. */
+  :: d_step { /* The cluster overwrites its own blank record with a heartbeat. */
 #ifdef BEATS_WITHOUT_FLAG
        sawBlank[me] && owner == me ->
 #else
@@ -195,7 +200,7 @@ end:
      }
   :: d_step { phase[me] == OPENING -> phase[me] = GRANTING }
   :: atomic {
-       /* resume.pml checks the grants of a durable cluster that returns without a lease. */
+       /* resume.pml checks grants by a durable cluster that resumes without a lease. */
        phase[me] == GRANTING && (!flag[me] || lease[me] > 0) && !(isDurable && unnamed) ->
 #if defined(DURABLE)
        goal(isDurable && phase[1] == GRANTING,
@@ -217,15 +222,15 @@ end:
        :: skip
        fi
      }
-  :: d_step { /* A durable cluster reads the ID of another one, and forgets its grants. */
+  :: d_step { /* A durable cluster reads another cluster's ID, and discards its grants. */
        isDurable && flag[me] && (foreign || blank && owner != me) ->
        durableStays = false;
        assert(durableStays)
      }
-  :: d_step { /* The processes die, or yield. The holder may hear nothing. */
+  :: d_step { /* The processes die or yield. The holder may never find out. */
        phase[me] != FREE && !isDurable ->
        if
-       :: me == 0 && unnamed -> unnamed = false; greatest = 0 /* see fences.pml for these fences */
+       :: me == 0 && unnamed -> unnamed = false; greatest = 0 /* fences.pml checks these tokens */
        :: else
        fi;
        cluster[record] = (cluster[record] == me -> EARLIER : cluster[record]);

@@ -1,16 +1,16 @@
-/* One candidate that replaces the cluster OLD, for lease.pml, passing.pml and lowering.pml. Its own
-   configuration has the short times. Its calls may fail: a failure is a step that it does not take,
-   and so does not restart its wait. */
+/* A takeover candidate that replaces cluster OLD, shared by lease.pml, passing.pml and
+   lowering.pml. It is configured with the short timeouts. A failed witness call is modeled as a
+   step not taken, so it doesn't restart the candidate's wait. */
 #include "witness.h"
 
 #define OLD 0
 #define NEW 1
 
-#define SHORT 1 /* the two values of WitnessTimeout and of SessionTTL */
+#define SHORT 1 /* the two possible values of WitnessTimeout and SessionTTL */
 #define LONG  2
 
-bit unchanged; /* the record is as the candidate has read it */
-byte waited;   /* the time since that read, or since the takeover */
+bit unchanged; /* the record hasn't changed since the candidate read it */
+byte waited;   /* ticks since that read, or since the takeover */
 
 #define runs (cluster[record] == OLD)
 
@@ -44,7 +44,7 @@ inline tickCandidate() {
 proctype candidate() {
 end:
   do
-  :: d_step { runs && !unchanged -> unchanged = true } /* It reads. */
+  :: d_step { runs && !unchanged -> unchanged = true } /* Read the record. */
   :: d_step {
        runs && unchanged && waited >= takeoverWait ->
        cluster[record] = NEW; unchanged = false; waited = 0

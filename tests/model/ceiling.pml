@@ -1,15 +1,17 @@
-/* A crash loop does not drive the fences ahead of the clock. Each takeover raises them to the
-   ceiling, and a proof of death lets the next one follow after only a grace period.
+/* Checks that a crash loop doesn't push fencing tokens ever further ahead of the clock. The risk is
+   that each takeover advances tokens to the ceiling, and with proof of death the next takeover can
+   follow after just one grace period.
 
-   Fences and the ceiling are distances from the clock.
+   Tokens and the ceiling are stored as offsets from the clock.
 
-   The search is bounded: W is three SessionTTL; the beat interval is at most one. */
+   Search bounds: the witness timeout W is three SessionTTLs; the heartbeat interval is at most one
+   SessionTTL. */
 #include "witness.h"
 
 #define W 6
 
 byte fence, grace;
-/* fencesStayNear: After any number of takeovers, the fences are at most W ahead of the clock. */
+/* fencesStayNear: After any number of takeovers, tokens are at most W ahead of the clock. */
 bit fencesStayNear = true;
 
 #ifdef STACKS_MARGIN
@@ -21,8 +23,8 @@ bit fencesStayNear = true;
 active proctype clusters() {
 end:
   do
-  :: d_step { grace == 0 -> ceiling[record] = max(ceiling[record], wanted) } /* A beat. */
-  :: d_step { grace = TTL + 1 } /* A takeover. The last unit stands for the raise that is due. */
+  :: d_step { grace == 0 -> ceiling[record] = max(ceiling[record], wanted) } /* Heartbeat. */
+  :: d_step { grace = TTL + 1 } /* Takeover. The extra 1 means tokens have yet to advance. */
   :: atomic {
        grace == 1 ->
        fence = ceiling[record]; ceiling[record] = max(ceiling[record], wanted); grace = 0;

@@ -1,38 +1,40 @@
-/* The waits that serve availability. After an outage of the witness, a candidate must not replace a
-   cluster whose leader can write whenever the candidate can. And when a cluster dies, its survivor
-   takes over before a non-member does: a process that has seen the cluster beat and could not join.
+/* Checks the waits that exist for availability. After a witness outage, a candidate must not
+   replace a cluster whose leader can write whenever the candidate can. And when a cluster dies, a
+   survivor must take over before a non-member does. A non-member is a process that saw the
+   cluster's heartbeats but couldn't join it.
 
-   A tick is the beat interval. In each tick the leader tries one beat, and the candidate has one
-   turn, in any order. An outage fails all calls, or only swaps.
+   A tick is one heartbeat interval. In each tick, the leader attempts one heartbeat and the
+   candidate takes one step, in either order. An outage fails either all calls or only swaps.
 
-   The search is bounded: one candidate and one non-member; W is four beats. */
+   Search bounds: one candidate and one non-member; the witness timeout W is four heartbeat
+   intervals. */
 #include "witness.h"
 
 #define W      4
 #define NOTICE 2
-#define EXTRA  3 /* SessionTTL, which the non-member waits longer */
+#define EXTRA  3 /* the non-member's additional wait, one SessionTTL */
 
 #define WORKS     0
 #define READ_ONLY 1
 #define DOWN      2
 byte store;
-bit noticed;   /* a call of the candidate has failed in this outage */
-bit recovered; /* the leader has beaten since the last outage */
+bit noticed;   /* one of the candidate's calls failed during this outage */
+bit recovered; /* the leader has written a heartbeat since the last outage */
 bit hadOutage;
 
 bit alive = true;
 bit leaderDone, candidateDone;
-bit challenged; /* the flag in the record */
-bit beaten;     /* the record has a beat that the candidate has not read */
-byte quiet;     /* the time since that beat */
+bit challenged; /* the record's challenge flag */
+bit beaten;     /* the record has a heartbeat that the candidate hasn't read */
+byte quiet;     /* ticks since the last heartbeat */
 
-byte waited;    /* the time since the candidate has first read the beat */
-bit sawFlag;    /* it has read the flag since its last failed call */
-byte notice;    /* the time since then */
+byte waited;    /* ticks since the candidate first read the current heartbeat */
+bit sawFlag;    /* the candidate has read the challenge flag since its last failed call */
+byte notice;    /* ticks since that read */
 bit replaced;
 
-/* workingClusterStays: A cluster whose leader can write whenever the candidate can is not
-   replaced.
+/* workingClusterStays: A cluster whose leader can write whenever the candidate can is never
+     replaced.
    survivorFirst: A survivor of a dead cluster takes over before a non-member does. */
 bit workingClusterStays = true, survivorFirst = true;
 
@@ -110,7 +112,7 @@ end:
           fi
        fi
      }
-  :: d_step { /* The non-member has read the last beat at once. */
+  :: d_step { /* Worst case: the non-member read the last heartbeat as soon as it was written. */
        quiet >= nonMemberWait && !alive && !hadOutage && !replaced -> require(survivorFirst, false)
      }
   :: d_step { store == WORKS -> beginOutage(DOWN) }

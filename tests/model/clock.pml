@@ -1,19 +1,20 @@
-/* Fences follow the earlier of the wall clock and a steady clock, which accepts a step only after
-   that has lasted. So a short step forward leaves no trace, and fences rise after a restart in
-   memory without a witness.
+/* Checks the clock behind fencing tokens. Tokens track the earlier of the wall clock and a steady
+   clock, which only adopts a wall-clock step once the step has persisted. A brief forward step
+   therefore has no effect, and tokens keep increasing when an in-memory cluster without a witness
+   restarts.
 
-   One leader runs at a time. All times are distances from the true time. */
+   One leader runs at a time. All times are offsets from the true time. */
 #include "witness.h"
 
-#define STEP    4 /* the error of a wrong clock */
+#define STEP    4 /* the offset of an incorrect clock */
 #define LASTING 2 /* ten minutes */
 
 short wall, steady;
-byte lasted;  /* the time for which the two have differed */
-bit setLate;  /* the process has started with a wrong clock, which is still wrong */
-byte settling; /* the rest of the ten minutes since a clock that was behind has been set */
-short last = -1 - STEP; /* the greatest fence of all clusters */
-bit inUse;    /* the present cluster has granted */
+byte lasted;  /* ticks for which wall and steady have differed */
+bit setLate;  /* the process started with an incorrect clock that hasn't been corrected yet */
+byte settling; /* what remains of the ten minutes after a lagging clock was corrected */
+short last = -1 - STEP; /* the highest token issued by any cluster */
+bit inUse;    /* the current cluster has granted a lock */
 
 #if defined(WALL_ONLY)
 #define now wall
@@ -31,8 +32,8 @@ bit inUse;    /* the present cluster has granted */
 #define accepts (lasted >= LASTING)
 #endif
 
-/* The conditions: a step is undone within ten minutes, and a leader's clock has not been behind
-   during the last ten minutes. */
+/* Assumptions: a clock step is reverted within ten minutes, and a leader's clock hasn't been behind
+   at any point in the last ten minutes. */
 #ifdef STEP_LASTS
 #define mayTick true
 #else
@@ -57,7 +58,7 @@ active proctype leader() {
 end:
   do
   :: d_step { wall == 0 && steady == 0 -> wall = STEP }
-  :: d_step { /* The clock is set right. */
+  :: d_step { /* The clock is corrected. */
        wall != 0 -> settling = (wall < 0 -> LASTING : 0); wall = 0; lasted = 0; setLate = false
      }
   :: atomic {
@@ -67,7 +68,7 @@ end:
        require(fencesRise, inUse || now > last);
        last = max(last, now); inUse = true
      }
-  :: atomic { /* A restart in memory, and its grace period. */
+  :: atomic { /* The in-memory cluster restarts and waits out its grace period. */
        mayTick ->
        tick();
        if :: wall = 0 :: wall = STEP :: wall = -STEP fi;

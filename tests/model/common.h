@@ -1,4 +1,5 @@
-/* Sets of addresses, time, and the one key for which rollcall.pml and resume.pml compete. */
+/* Definitions shared by the models: address sets, timers, and the one key that clusters compete
+   for. */
 
 #define only(i)     (1 << (i))
 #define has(set, i) (((set) >> (i)) & 1)
@@ -7,8 +8,9 @@
 
 #define TTL 2 /* SessionTTL, in ticks */
 
-/* A holder closes Done after a part of SessionTTL on its own clock. LEASE is that time on the
-   clock of another machine: at most SessionTTL, if the rates differ by less than a fifth. */
+/* A holder closes Done after a fraction of SessionTTL, measured on its own clock. LEASE is that
+   duration on another machine's clock. It is at most SessionTTL as long as the clock rates differ
+   by less than 20%. */
 #ifdef SLOW_CLOCK
 #define LEASE (TTL + 1)
 #else
@@ -16,16 +18,16 @@
 #endif
 
 #define NOBODY  2
-#define EARLIER 3 /* a cluster that is gone, and whose number is free again */
+#define EARLIER 3 /* a defunct cluster whose number is free to be reused */
 
-byte holds;            /* the time for which the holder still relies on its lock */
+byte holds;            /* ticks for which the holder will keep relying on its lock */
 byte grantor = NOBODY; /* the cluster that granted this lock */
 
-/* An assertion tests a variable, so that the verifier's message names the property.
-   oneHolder: No cluster grants while the holder of another cluster relies on its lock. */
+/* Each property is a variable, so that the verifier prints its name when the assertion fails.
+   oneHolder: No cluster grants the key while another cluster's holder still relies on its lock. */
 bit oneHolder = true;
 
-/* Cluster c grants the key, or renews the lease of its holder. */
+/* Cluster c grants the key or renews the holder's session. */
 inline grant(c) {
   oneHolder = (holds == 0 || grantor == c);
   assert(oneHolder);

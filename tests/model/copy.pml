@@ -1,16 +1,16 @@
-/* A new process may have a copy of the record: a restored dump, or a cloned namespace. It must not
-   vote, and must not replace the cluster that it has found. A clone, whose Peers lists only
-   other clones, must take no lock either.
+/* Checks a new process whose witness holds a copy of the record, for example from a restored dump
+   or a cloned namespace. Such a process must neither become a voter nor replace the cluster it
+   found. A clone, whose Peers lists only other clones, must not acquire locks either.
 
-   A candidate with the true record reaches nobody. Only one successor is followed. SessionTTL is
-   one tick.
+   A candidate that has the real record can't reach any server. The model follows only one
+   successor. SessionTTL is one tick.
 
-   The search is bounded: one new process; one takeover.
+   Search bounds: one new process; one takeover.
 
-   The library differs from this model:
-   - Three kinds of server can lead without having verified their witness: one that has voted
-     before the cluster added the witness, one that returns with its DataDir, and one that an old
-     build has added. */
+   Differences from the library:
+   - In the library, three kinds of server can become leader without having verified their witness:
+     one that was a voter before the cluster added the witness, one that restarts from its DataDir,
+     and one that was added by an old build. */
 #include "witness.h"
 
 #define OLD 0
@@ -24,25 +24,25 @@
 #define STOPPED  3
 
 bit copied, clone;
-bit restored;  /* the store of the process has a record */
+bit restored;  /* the process's store contains a record */
 byte state;
-bit hasRead;   /* its last read has shown a record */
-bit advanced;  /* since that read, its store has got another beat */
-bit rewritten; /* since that read, its store has got another version */
-bit requested; /* since that read, the leader has reported a beat */
+bit hasRead;   /* its last read returned a record */
+bit advanced;  /* its store has received a new heartbeat since that read */
+bit rewritten; /* its store has received a new version since that read */
+bit requested; /* the leader has reported writing a heartbeat since that read */
 byte rounds;
 bit leaderless;
-byte lost;     /* the time since it has lost its leader */
+byte lost;     /* ticks since the process lost its leader */
 
-bit alive = true; /* the old cluster has a majority */
-bit electing;     /* it has no leader just now */
+bit alive = true; /* the old cluster has a quorum */
+bit electing;     /* the old cluster is temporarily leaderless */
 byte lease;
-byte quiet;       /* the time since the last beat in the true record */
+byte quiet;       /* ticks since the last heartbeat in the real record */
 bit replaced, copyReplaced;
 byte grace;
 
-/* cloneTakesNoLock: A process of a cloned service takes no lock in the original's cluster.
-   rightWitnessStays: A process with the cluster's witness does not stop with ErrInvalid. */
+/* cloneTakesNoLock: A process of a cloned service never acquires a lock in the original's cluster.
+   rightWitnessStays: A process that has the cluster's real witness never stops with ErrInvalid. */
 bit cloneTakesNoLock = true, rightWitnessStays = true;
 
 #if defined(NAME_IS_PROOF)
@@ -61,7 +61,7 @@ bit cloneTakesNoLock = true, rightWitnessStays = true;
 #define mayVote (state == PROVEN)
 #endif
 
-/* The clones list each other. They have all joined, and none of them has the proof. */
+/* The clones only list each other. All of them have joined, but none has verified its witness. */
 #ifdef ANY_PEER_VOUCHES
 #define peerVouches true
 #else
@@ -74,8 +74,9 @@ bit cloneTakesNoLock = true, rightWitnessStays = true;
 #define waitedEnough (lost >= W)
 #endif
 
-/* The conditions of the dial: the process reaches some server unless it is cut off for less than W,
-   and a cluster that runs has a lease at that time. The server need not lead. */
+/* Assumptions for the pre-takeover probe: the process reaches some server, unless it has been
+   partitioned for less than W, and a running cluster holds a lease at that moment. The server
+   doesn't have to be the leader. */
 #ifdef UNREACHABLE
 #define reachesServer false
 #else
@@ -111,7 +112,7 @@ active proctype process() {
 end:
   do
   :: d_step { !restored -> restored = true; advanced = true; rewritten = true }
-  :: d_step { restored -> rewritten = true } /* A challenge, or a server is marked. */
+  :: d_step { restored -> rewritten = true } /* A challenge or a tombstone is written. */
 #ifdef MARK_IS_BEAT
   :: d_step { restored -> advanced = true }
 #endif
@@ -120,7 +121,7 @@ end:
 #ifdef FAILED_BEAT_COUNTS
   :: requested = true
 #endif
-  :: atomic { /* The process reads. */
+  :: atomic { /* The process reads the record. */
        state == UNPROVEN ->
        if
        :: showsProof -> state = PROVEN; rounds = 0
@@ -136,10 +137,10 @@ end:
        fi
      }
   :: atomic { mayVote -> printf("reached: a vote after the proof\n"); state = VOTER }
-  :: d_step { /* It leads, and beats in its own store. */
+  :: d_step { /* The process becomes leader and writes heartbeats to its own store. */
        state == VOTER && alive && copied && restored && !copyReplaced -> lease = leaseOf(W)
      }
-  :: atomic { /* It opens a session, and takes a lock. */
+  :: atomic { /* The process opens a session and acquires a lock. */
        state != STOPPED && (state != UNPROVEN || peerVouches) ->
        goal(state == UNPROVEN, "reached: a lock before the proof\n");
        require(cloneTakesNoLock, !clone)

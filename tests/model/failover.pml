@@ -1,13 +1,15 @@
-/* A store with synchronous replication fails over, and its old primary keeps running.
+/* Checks a witness store with synchronous replication that fails over while its old primary keeps
+   running.
 
-   The primary shows a write at once, and acknowledges it when the standby has it too. A failover
-   loses the writes in between. From then on each call may reach either node, and the old primary
-   acknowledges nothing. If the caller ends the wait for the standby, the primary reports success.
+   A write is visible on the primary immediately, but is only acknowledged once it reaches the
+   standby. A failover loses any write between those two points. Afterward a call may reach either
+   node, and the old primary acknowledges nothing. If the caller cancels the wait for the standby,
+   the primary reports success.
 
-   The writes are numbered. That number stands for the version and for the stamp, which are both
-   random. WitnessTimeout and SessionTTL are one tick each.
+   Writes are numbered. The number stands in for both the record's version and its nonce, which are
+   random in the library. WitnessTimeout and SessionTTL are one tick each.
 
-   The search is bounded: one failover; four writes; one takeover. */
+   Search bounds: one failover; four writes; one takeover. */
 #include "witness.h"
 
 #define OLD 0
@@ -18,18 +20,18 @@
 #define STANDBY 1
 
 byte writes;
-bit names[WRITES + 1];  /* the cluster in each write; write 0 is the first record */
-byte beat[WRITES + 1];  /* its beat number */
-byte shows[2];          /* the last write of each node */
+bit names[WRITES + 1];  /* the cluster named by each write; write 0 is the initial record */
+byte beat[WRITES + 1];  /* the heartbeat number in each write */
+byte shows[2];          /* the latest write on each node */
 bit failedOver;
 
-byte swap[2], age[2];   /* the write of a cluster's beat under way, and the time since its start */
+byte swap[2], age[2];   /* each cluster's in-flight write, and the ticks since it started */
 bit replicated[2];      /* the standby has that write */
 byte lease[2];
 
 bit hasRead;
-byte seen, waited; /* the candidate's last read, and the time since it has first read that beat */
-bit claimed;       /* it has sent a takeover, and keeps that version: a new one needs a new ID */
+byte seen, waited; /* the write that the candidate last read, and ticks since it first saw it */
+bit claimed;       /* it sent a takeover, and keeps that version; another needs a new ID */
 bit founded;
 byte grace;
 
@@ -69,7 +71,7 @@ end:
   :: d_step { swap[c] > 0 && !failedOver -> extend(c) }
 #endif
   :: d_step { replicated[c] -> extend(c) }
-  :: d_step { /* The context of the swap ends. */
+  :: d_step { /* The swap's context is done. */
        swap[c] > 0 ->
 #ifdef ANSWER_AFTER_CONTEXT
        extend(c)
@@ -107,7 +109,7 @@ end:
        !founded ->
        write(node, NEW); claimed = true
      }
-  :: d_step { /* The reply, or a read, shows the candidate its own ID. */
+  :: d_step { /* The candidate sees its own ID, in the reply or in a later read. */
        serves(node) && names[shows[node]] == NEW && !founded -> founded = true; grace = 1
      }
   od

@@ -1,14 +1,15 @@
-/* Rule 5, and the fences of rule 4. Cluster 0 runs from the start, and cluster 1 starts at any
-   time. Under the conditions, its roll call passes only after cluster 0 has stopped. Outside them
-   both grant, and they may never meet.
+/* Checks rule 5, and the part of rule 4 that concerns fencing tokens. Cluster 0 runs from the
+   start, and cluster 1 starts at any time. If the assumptions hold, cluster 1's roll call only
+   passes after cluster 0 has stopped. Otherwise both grant locks, and they may never find each
+   other.
 
-   The search is bounded: six ticks; two grants for each cluster. */
+   Search bounds: six ticks; two grants per cluster. */
 
 #define TTL    2 /* SessionTTL, in ticks */
-#define BEHIND 2 /* the leader raises fences that are this far behind its clock */
+#define BEHIND 2 /* the leader advances the token counter once it lags the clock by this much */
 #define END    6 /* the last tick */
-#define GRANTS 2 /* for each cluster */
-#define TICK   8 /* a tick in the unit of fences, which is more than all grants use */
+#define GRANTS 2 /* per cluster */
+#define TICK   8 /* tokens per tick, which is more than all the grants together consume */
 #ifdef WALL_CLOCKS_DIFFER
 #define SKEW TTL
 #else
@@ -22,14 +23,14 @@
 #define STOPPED  4
 
 byte now, grace;
-bit split;        /* the roll call has missed a running cluster */
+bit split;        /* the roll call missed a running cluster */
 byte phase[2];
 bit ahead[2];     /* the leader's clock is SKEW ahead */
-byte fence[2];    /* the counter in the cluster's log */
+byte fence[2];    /* the token counter in the cluster's log */
 byte grants[2];
-byte greatest[2]; /* the fence of the cluster's last grant */
-byte quiet[2];    /* the ticks since that grant, until they exceed BEHIND + SKEW */
-byte reported[2]; /* the other cluster's fence, as a member has reported it to this one */
+byte greatest[2]; /* the token of the cluster's last grant */
+byte quiet[2];    /* ticks since that grant, capped just above BEHIND + SKEW */
+byte reported[2]; /* the other cluster's token, as reported to this one by a joining member */
 
 bit risesToNextCluster = true, overtakesUnmet = true, risesAboveReported = true;
 

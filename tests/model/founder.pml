@@ -1,23 +1,25 @@
-/* The record of a takeover is complete, and names the server ID that its founder will take. Until
-   the founder bootstraps, it answers with its old ID, which seems to disprove the named one. A
-   competitor may then take over, but only from a version that no beat has replaced.
+/* Checks the window between a takeover and the founder's bootstrap. The record that a takeover
+   writes is complete, and names the server ID that the founder is about to adopt. Until the founder
+   bootstraps, it responds to probes with its old ID, which makes the named server look gone. A
+   competitor may then take over, but only if no heartbeat has replaced the version that it read.
 
-   Each of two places has a process, which is the only server of the clusters that it founds.
+   There are two places with one process each. A process is the only server in any cluster that it
+   bootstraps.
 
-   The search is bounded: two processes; any number of takeovers. */
+   Search bounds: two processes; any number of takeovers. */
 #include "witness.h"
 
 #define me    _pid
 #define other (1 - _pid)
-#define own   (me + 1) /* the WitnessTimeout and the SessionTTL of a place */
+#define own   (me + 1) /* each place's WitnessTimeout and SessionTTL */
 
 #define FREE    0
-#define CLAIMED 1 /* the witness has applied its swap */
-#define FOUNDED 2 /* it has the named ID */
+#define CLAIMED 1 /* the witness applied the process's takeover swap */
+#define FOUNDED 2 /* the process adopted the ID named in the record */
 
 byte phase[2], grace[2], lease[2];
-bit opened[2];    /* a beat has ended the grace period */
-bit disproved[2]; /* since its read of this version, an answer has shown another ID than the named one */
+bit opened[2];    /* a heartbeat completed the grace period */
+bit disproved[2]; /* since reading this version, the process got a response with a different ID */
 bit marked;
 byte quiet;
 
@@ -37,7 +39,9 @@ end:
 #ifdef MARKS_BY_ANSWER
   :: d_step { disproved[me] -> marked = true; written() }
 #endif
-#ifdef MARKS_NEXT_ID /* The record has the founder's proof and another ID, like that of a predecessor. */
+#ifdef MARKS_NEXT_ID
+  /* The record has the founder's process identity but a different server ID, just as a
+     predecessor's entry would. */
   :: d_step { phase[me] == CLAIMED && cluster[record] == me -> marked = true; written() }
 #endif
   :: atomic {
@@ -53,7 +57,7 @@ end:
        phase[me] = CLAIMED; grace[me] = ttl[record]; marked = false; quiet = 0; written()
      }
   :: d_step { phase[me] == CLAIMED -> phase[me] = FOUNDED }
-  :: d_step { /* A beat. It keeps the mark. */
+  :: d_step { /* A heartbeat, which preserves the tombstone. */
        phase[me] == FOUNDED && cluster[record] == me ->
 #ifndef ANSWER_OUTLASTS_BEAT
        written();
@@ -65,7 +69,7 @@ end:
        goal(grantor == other, "reached: a grant after a takeover\n");
        grantFor(me, own)
      }
-  :: d_step { /* The process dies, or gives up its cluster. */
+  :: d_step { /* The process dies or abandons its cluster. */
        cluster[record] = (cluster[record] == me -> EARLIER : cluster[record]);
        grantor = (grantor == me -> EARLIER : grantor);
        phase[me] = FREE; grace[me] = 0; lease[me] = 0; opened[me] = false; disproved[me] = false

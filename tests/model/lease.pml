@@ -1,30 +1,32 @@
-/* The lease that a beat gives: a cluster stops granting before its successor begins, however long
-   each call takes, and while a rolling update raises WitnessTimeout and changes SessionTTL.
+/* Checks the lease that a witness heartbeat earns: a cluster stops granting before its successor
+   starts. This must hold no matter how long each call takes, and even while a rolling update
+   increases WitnessTimeout and changes SessionTTL.
 
-   The model follows one voter. That voter may lead at any time, and may beat although it leads no
-   more. The beats of all other voters, and swaps that are applied after their call has failed, can
-   change the record at any time.
+   The model follows one voter, which may be the leader at any time and may keep sending heartbeats
+   after it is deposed. The record can also change at any time, through another voter's heartbeat or
+   a swap that is applied after its call failed.
 
-   The search is bounded: one voter in detail, and any beats of the others; one takeover; two
-   fences. */
+   Search bounds: one voter in detail, plus arbitrary heartbeats from the others; one takeover; two
+   fencing tokens. */
 #include "candidate.h"
 
-#define CEILING  2 /* bounds the fences of the old cluster */
-#define PATIENCE 1 /* the loop waits this long for a call, and the call lives on */
+#define CEILING  2 /* caps the old cluster's tokens */
+#define PATIENCE 1 /* how long the loop waits for a call; the call keeps running afterward */
 
 #define IDLE     0
 #define SWAPPING 1
-#define SWAPPED  2 /* the witness has answered, and the reply is on its way */
+#define SWAPPED  2 /* the witness applied the swap, and the reply is in flight */
 
 byte own;       /* the voter's WitnessTimeout */
-byte call, age; /* its call, and the time since the start of that call */
-bit current;    /* the record has the version that the call replaces */
+byte call, age; /* the state of its witness call, and the ticks since that call started */
+bit current;    /* the record still has the version that the call expects */
 byte lease, leaseTTL, leaseCeiling;
-byte fence;     /* the last fence of the old cluster */
+byte fence;     /* the old cluster's last token */
 
 inline written() { current = false; beaten() }
 
-/* beat turns r into the next beat of a leader with any SessionTTL and any clock. */
+/* beat updates r to the next heartbeat, written by a leader with an arbitrary SessionTTL and
+   clock. */
 inline beat(r) {
   if
   :: skip
@@ -54,7 +56,7 @@ init {
   };
 end:
   do
-  :: atomic { /* The voter has read the record. With an older version, a swap could only fail. */
+  :: atomic { /* The voter reads the record. We skip stale reads, whose swap could only fail. */
        call == IDLE && runs ->
        copy(sent, record); beat(sent);
 #ifndef KEEPS_TIMEOUT
@@ -93,11 +95,11 @@ end:
        hangUp()
      }
 #ifdef MARK_RENEWS
-  :: d_step { /* The voter writes the same beat again, with a mark: a challenge. */
+  :: d_step { /* The voter rewrites the same heartbeat, adding only a challenge. */
        call == IDLE && runs && own <= wait[record] -> copy(sent, record); extend(0); hangUp()
      }
 #endif
-  :: atomic { /* The voter leads, and answers the holder. */
+  :: atomic { /* The voter is the leader, and serves the holder's request. */
        lease > 0 ->
        goal(fence == CEILING && leaseTTL == LONG, "reached: the last fence, and a long renewal\n");
 #ifdef ANY_TTL
@@ -114,7 +116,7 @@ end:
        :: skip
        fi
      }
-  :: atomic { /* Another voter beats, or a late swap arrives. */
+  :: atomic { /* Another voter writes a heartbeat, or a delayed swap is applied. */
        runs ->
        if :: wait[record] = LONG :: skip fi;
        beat(record); written()

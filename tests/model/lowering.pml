@@ -1,12 +1,13 @@
-/* A leader chooses WitnessTimeout for each beat. It lowers that of the record once all longer leases
-   have ended.
+/* Checks decreases of the record's WitnessTimeout. The leader chooses a timeout for each heartbeat,
+   but only lowers the recorded one after all longer leases have expired.
 
-   Server 0 always chooses the long timeout, and server 1 either one. Leases pass between servers, so
-   one counter has the longest lease of them all. Each swap gives its whole lease when it is applied,
-   which is the longest of all the cases in lease.pml. A process of an old build takes a lease of the
-   record's timeout from each beat that it reads, also while it is no server.
+   Server 0 always chooses the long timeout, and server 1 may choose either. Servers share leases,
+   so a single counter tracks the longest one. A swap earns its full lease at the moment it is
+   applied, which is the longest lease of any case in lease.pml. A process running an old build
+   derives a lease, using the record's timeout, from every heartbeat it reads, even while it isn't a
+   server.
 
-   The search is bounded: two servers and one old build; one takeover. */
+   Search bounds: two servers and one old build; one takeover. */
 #include "candidate.h"
 
 #define own(i) (i == 0 -> LONG : choice)
@@ -18,20 +19,20 @@
 
 bit leader;
 byte lease;
-byte call[2];   /* a server's beat */
-bit current[2]; /* the record has the version that the server has read */
-byte stored[2]; /* the timeout that it has read, and then the one that it writes */
+byte call[2];   /* the state of each server's heartbeat */
+bit current[2]; /* the record still has the version that the server read */
+byte stored[2]; /* the timeout that the server read, and later the one it is writing */
 
-/* A run is a series of short beats in one term. Server 1 keeps its run until its next election,
-   because it may not know that it is deposed. */
+/* A "run" is a series of heartbeats with the short timeout, all in one term. Server 1 keeps its run
+   until it is next elected, because it may not know that it was deposed. */
 byte choice = SHORT;
-bit ofRun;    /* its swap has begun in this run */
-bit replying; /* the acknowledgement of such a swap is on its way, and later beats may overtake it */
-bit settled;  /* one has arrived */
-byte since;   /* the time since the first of them */
+bit ofRun;    /* server 1's swap started during this run */
+bit replying; /* such a swap's acknowledgement is in flight; later heartbeats may overtake it */
+bit settled;  /* at least one such acknowledgement has arrived */
+byte since;   /* ticks since the first one arrived */
 
 #define ABSENT 0
-#define UNSEEN 1 /* it runs, and gossip has not shown it to the leader */
+#define UNSEEN 1 /* the old build is running, but gossip hasn't reported it to the leader */
 #define CLIENT 2
 #define SERVER 3
 byte oldBuild, oldLease;
@@ -74,7 +75,7 @@ inline chooseLong() {
 proctype server(bit i) {
 end:
   do
-  :: d_step { /* An election. A beat that has not been sent ends with its term. */
+  :: d_step { /* An election. A heartbeat that wasn't sent during its term is dropped. */
        leader != i ->
        leader = i;
        if

@@ -1,25 +1,31 @@
-/* Marks and the platform's report: a survivor gives up its cluster, and a takeover needs no wait.
+/* Checks the two decisions that rely on tombstones ("marks" in the code below) and the platform's
+   termination reports: a survivor abandons its cluster, and a candidate takes over without waiting
+   for the witness timeout.
 
-   The record is complete, and names three voters; names.pml has changes of the configuration. One
-   process asks about them, one at a time. It is server 0 until that has stopped. A tick is the beat
-   interval, and also SessionTTL. A beat is one step, and all servers share its lease.
+   The record is complete and names three voters; names.pml covers configuration changes. A single
+   process probes them, one at a time. That process is server 0 until server 0 stops. A tick is both
+   the heartbeat interval and SessionTTL. A heartbeat is a single step, and all servers share its
+   lease.
 
-   With the switch WRONG, the platform may say of any server that it has ended. These limit the harm:
-     ANSWERS    each server that runs answers the inquiry
-     BEATS      a cluster with a majority beats within less than two intervals
-     CORRECTED  the reports are wrong only in inquiries on which nobody acts
-   With FENCES, only the fences are checked. NO_SURVIVOR and NO_TAKEOVER each leave out one of the
-   two decisions, so that a mutant shows the harm of the other.
+   With WRONG, the platform may report any server as terminated. Three switches limit the damage:
+   - ANSWERS: every running server responds to the pre-takeover probe.
+   - BEATS: a cluster with a quorum writes heartbeats less than two intervals apart.
+   - CORRECTED: reports are only wrong during probes that nobody acts on.
 
-   The search is bounded: three voters; one asker; one takeover; W is three beats.
+   With FENCES, only fencing tokens are checked. NO_SURVIVOR and NO_TAKEOVER each remove one of the
+   two decisions, so that a case can show the damage done by the other.
 
-   If none of the three limits applies, a survivor may give up a cluster that has a majority, and
-   a candidate may cause two holders while the old lease and its renewals last. Even then, the
-   old cluster's fences stay below the new ones.
+   Search bounds: three voters; one prober; one takeover; the witness timeout W is three heartbeat
+   intervals.
 
-   The library differs from this model:
-   - Only voters count towards a survivor's majority, and a beat may have followed its read. Here
-     all servers vote, and a survivor decides on the present record. */
+   If none of the three limits applies, a survivor may abandon a cluster that still has a quorum,
+   and a takeover may result in two holders until the old lease and the sessions it renewed expire.
+   Even then, the old cluster's tokens stay below the new cluster's.
+
+   Differences from the library:
+   - In the library, a survivor only counts voters toward the majority, and a heartbeat may have
+     been written since it read the record. Here every server is a voter, and a survivor decides
+     based on the current record. */
 #include "witness.h"
 
 #define OLD 0
@@ -33,23 +39,23 @@
 #define CEILING 0
 #endif
 
-byte running = ALL; /* the servers whose Raft runs */
-byte open = ALL;    /* those of them that have not closed their lease */
+byte running = ALL; /* the servers that are running Raft */
+byte open = ALL;    /* the subset that hasn't closed its lease */
 byte lease, leaseCeiling;
 byte marks[2];
-bit marking;        /* the swap of a mark is under way */
+bit marking;        /* a swap that adds a tombstone is in flight */
 
-byte quiet;   /* the time since the last beat; the asker may have read the record ever since */
-byte excused; /* the servers for which the inquiry has a proof or a report */
+byte quiet;   /* ticks since the last heartbeat; the prober may have been watching throughout */
+byte excused; /* the servers for which the probe has proof of death or a termination report */
 bit replaced;
 byte grace;
 
-byte written; /* for a property: all marks that the witness has acknowledged */
-/* marksAddUp: No mark erases another one.
-   majorityStays: A survivor does not give up a cluster in which a majority of the voters runs
-   and is not leaving.
-   fencesStayBelow: All fences of a replaced cluster are below those of its successor, also while
-   both grant. */
+byte written; /* every tombstone that the witness acknowledged; only used by a property */
+/* marksAddUp: Writing a tombstone never erases another one.
+   majorityStays: A survivor never abandons a cluster in which a majority of voters is running and
+     not leaving.
+   fencesStayBelow: All of a replaced cluster's tokens are lower than its successor's, even while
+     both are granting. */
 bit marksAddUp = true, majorityStays = true, fencesStayBelow = true;
 
 #define leads (size(running) >= 2 && open != 0)
@@ -115,7 +121,8 @@ inline storeMarks(set) {
   require(marksAddUp, marks[record] == written)
 }
 
-/* A mark whose read and swap have nothing in between. It makes a swap under way fail. */
+/* mark writes a tombstone with nothing between the read and the swap. Any in-flight swap fails as a
+   result. */
 inline mark(i) {
   storeMarks(marks[record] | only(i));
 #ifndef NO_COMPARE
@@ -126,19 +133,19 @@ inline mark(i) {
 proctype server(byte i) {
 end:
   do
-  :: d_step { open = open & ~only(i) } /* It begins to leave. */
-  :: d_step { stop(i) }                /* It dies, or gives up its server ID. */
-  :: d_step { !replaced && knowsGone(i) -> mark(i) } /* It writes that, or its successor does. */
-  :: d_step { /* The same, with a slow swap. */
+  :: d_step { open = open & ~only(i) } /* The server starts to leave. */
+  :: d_step { stop(i) }                /* It dies or discards its server ID. */
+  :: d_step { !replaced && knowsGone(i) -> mark(i) } /* It or its successor writes a tombstone. */
+  :: d_step { /* The same, but the swap is slow. */
        !replaced && knowsGone(i) && i == 2 -> marks[sent] = marks[record] | only(i); marking = true
      }
-#ifdef LEASE_REOPENS /* A late acknowledgement or a passed lease arrives. */
+#ifdef LEASE_REOPENS /* A late acknowledgement or a shared lease arrives. */
   :: d_step { has(running, i) -> open = open | only(i) }
 #endif
 #ifdef STORES_REPORT
   :: d_step { !replaced && has(excused, i) -> mark(i) }
 #endif
-  :: d_step { /* It rejoins. A beat names its new ID in place of the old one. */
+  :: d_step { /* The server rejoins, and a heartbeat replaces its old ID with the new one. */
        !replaced && leads && !has(running, i) ->
 #ifndef REJOINS_UNNAMED
        beat();
@@ -148,7 +155,7 @@ end:
 #endif
        running = running | only(i); open = open | only(i)
      }
-  :: d_step { /* The inquiry gets the kernel's proof, or a report. */
+  :: d_step { /* The probe gets proof of death from the kernel, or a termination report. */
        !replaced && (!has(running, i) || reportCounts(i)) -> excused = excused | only(i)
      }
   od
@@ -160,7 +167,7 @@ end:
   do
   :: d_step { !replaced && leads -> beat() }
   :: d_step { marking -> storeMarks(marks[sent]); hangUp() }
-  :: excused = 0 /* A new inquiry begins. */
+  :: excused = 0 /* A new probe starts. */
 #if !defined(FENCES) && !defined(NO_SURVIVOR)
   :: atomic {
        mayAct && has(open & ~gone, 0) && hasNoMajority ->
@@ -180,7 +187,7 @@ end:
 #endif
 #ifdef FENCES
   :: d_step { leads && lease > 0 -> greatest = leaseCeiling }
-  :: atomic { /* The first fence of the new cluster is above the record's ceiling. */
+  :: atomic { /* The new cluster's first token is above the record's ceiling. */
        replaced && grace == 0 ->
        goal(leads && lease > 0, "reached: both clusters grant\n");
        require(fencesStayBelow, greatest <= ceiling[record])

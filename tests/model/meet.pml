@@ -1,40 +1,44 @@
-/* Rule 4, outside the conditions: two clusters exist, and exactly one remains after they meet.
+/* Checks rule 4, split-brain resolution. The assumptions have been violated and two clusters exist.
+   Once they find each other, exactly one must remain.
 
-   Each leader compares its own cluster with the other leader's last claim. A claim takes any time
-   and may be out of date, because a cluster may grant its first lock meanwhile. A leader repeats
-   its claim until it has arrived. So every run is finite, and init checks its last state.
+   Each leader compares its own cluster with the last claim (a cluster summary) that it received
+   from the other leader. A claim can be delayed arbitrarily and may be stale on arrival, because
+   the sender may have granted its first lock since. A leader resends its claim until it is
+   delivered. Every run is therefore finite, and init checks the final state.
 
-   With LISTS, a leader may not list the other cluster, and may have a lease of its own witness.
-   Each list has stayed the same for so long that it is not out of date.
+   With LISTS, a leader's seed list may omit the other cluster, and a leader may hold a lease from
+   its own witness. Both seed lists have been stable for long enough that neither is stale.
 
-   The search is bounded: two clusters of two members; one lost majority.
+   Search bounds: two clusters with two members each; one loss of quorum.
 
-   The library differs from this model:
-   - A leader can commit its first grant between its decision to end the cluster and the commit
-     of that end. Both clusters may then end, and their processes bootstrap a new one.
-     GRANTS_WHILE_YIELDING shows it.
-   - Lists and leases can change. If one does between two meetings that overlap, both clusters
-     may end too. A single process with a lease and no list counts as listing each cluster that
-     lists it. */
+   Differences from the library:
+   - In the library, a leader can commit its first grant between deciding to terminate its cluster
+     and committing the termination. Both clusters may then terminate, and their processes bootstrap
+     a new one. GRANTS_WHILE_YIELDING demonstrates this.
+   - In the library, seed lists and leases can change. A change between two overlapping resolutions
+     can also make both clusters terminate. A lone process with a lease and no seed list is treated
+     as listing every cluster that lists it. */
 
-bit oldBuild[2]; /* the leader cannot yield */
+bit oldBuild[2]; /* the leader runs an old build and can't yield */
 bit granted[2];
 bit successor[2]; /* the cluster names the other one as its predecessor */
 bit durable[2];
-bit later[2];    /* the bootstrap time; the cluster's number is its ID */
-bit lists[2] = 1; /* the leader lists a process of the other cluster */
+bit later[2];    /* bootstrapped later than the other; the array index is the cluster ID */
+bit lists[2] = 1; /* the leader's seed list includes a process of the other cluster */
 bit leased[2];
 
 #define RUNS       0
-#define YIELDS     1 /* the leader has decided, and the end is not committed yet */
+#define YIELDS     1 /* the leader has decided to terminate, but hasn't committed that yet */
 #define ENDED      2
 #define LEADERLESS 3
 byte state[2];
 byte members[2] = 2;
-byte sent[2], heard[2]; /* the rank in the claim on its way to a cluster, and in the last one */
-bit failed;             /* a cluster has lost its majority */
+/* the rank in the claim in flight to a cluster, and in the last one it received */
+byte sent[2], heard[2];
+bit failed;             /* one of the clusters has lost quorum */
 
-/* The first difference decides, so the rule is a comparison of numbers. 0 is no claim. */
+/* The first criterion that differs decides, so we encode the criteria as the bits of one number. 0
+   means no claim. */
 #ifdef NO_TIE_BREAK
 #define lowerID(c) 0
 #else
@@ -49,7 +53,8 @@ bit failed;             /* a cluster has lost its majority */
 #define mayGrant(c) (state[c] == RUNS)
 #endif
 
-#define noLease    (!leased[0] && !leased[1]) /* a follower may list the other cluster */
+/* a follower's seed list may include the other cluster */
+#define noLease    (!leased[0] && !leased[1])
 #define oneService (lists[0] || lists[1] || successor[0] || successor[1] || noLease)
 #define ignores(c) (leased[c] && !lists[c])
 
@@ -63,10 +68,10 @@ bit failed;             /* a cluster has lost its majority */
 #define yields(c) (heard[c] > rank(c) && oneService && !ignores(c) || heard[c] && ignores(1 - c) && lists[c])
 #endif
 
-/* oneRemains: In the end, one cluster has all members.
-   notBothYield: The two clusters do not both end.
-   servicesStayApart: Two clusters that do not list each other both stay.
-   leasedStays: A cluster with a lease does not end for one that it does not list. */
+/* oneRemains: In the final state, one cluster has all the members.
+   notBothYield: At most one cluster terminates.
+   servicesStayApart: If neither seed list includes the other cluster, both clusters survive.
+   leasedStays: A cluster that holds a lease never yields to one that isn't in its seed list. */
 bit oneRemains = true, notBothYield = true, servicesStayApart = true, leasedStays = true;
 
 proctype cluster(bit c) {
@@ -94,7 +99,7 @@ inline choose(x) {
   if :: x = 0 :: x = 1 fi
 }
 
-/* atMostOne sets a property of one cluster or of none. */
+/* atMostOne sets x for at most one of the clusters. */
 #define atMostOne(x) if :: skip :: x[0] = 1 :: x[1] = 1 fi
 
 init {
@@ -121,7 +126,7 @@ init {
        oneRemains = (state[0] == RUNS && members[0] == 4 || state[1] == RUNS && members[1] == 4);
        assert(oneRemains);
        printf("reached: one cluster has all members\n")
-    :: else -> skip /* Nobody lists the other, or the winner has lost its majority and recovers. */
+    :: else -> skip /* Neither lists the other, or the winner lost quorum and is recovering. */
     fi
   }
 }

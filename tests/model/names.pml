@@ -1,21 +1,23 @@
-/* The proof of death: a takeover needs no wait if each server in a complete record is gone.
+/* Checks proof of death: a takeover may skip the witness timeout if the record is complete and
+   every server it names is gone.
 
-   No lease ends here, so only the names protect the old cluster. Any server of the configuration
-   may be promoted and may become the only voter, so the cluster grants while one of them runs. An
-   election includes the first commit of its term, which settles an uncommitted change.
+   Leases never expire here, so only the record's server list protects the old cluster. Any server
+   in the Raft configuration may be promoted and become the only voter, so the cluster can grant as
+   long as one of them is running. An election includes the first commit of the new term, which
+   resolves any uncommitted configuration change.
 
-   The named servers die in the step of the takeover, because a server that dies earlier only takes
-   fewer steps. Server 0 has founded the cluster by a takeover, whose record names it, and may leave.
-   With the switch OLD_BUILD, server 2 has an old build.
+   The named servers die in the same step as the takeover, because a server that died earlier would
+   only take fewer steps. Server 0 bootstrapped the cluster through a takeover whose record names
+   it, and it may leave. With OLD_BUILD, server 2 runs an old build.
 
-   The search is bounded: three servers; one takeover.
+   Search bounds: three servers; one takeover.
 
-   The library differs from this model:
-   - The call of Raft that adds a server follows a check of the term, so the process could lose
-     and win an election in between. Its next beat names the server then. Here a leader adds a
-     server only in the term in which it has named it.
-   - A server that leaves marks its name, and later beats keep the mark. Here it strikes its
-     name. */
+   Differences from the library:
+   - The library checks the term and then calls Raft to add a server, so the process could lose and
+     regain leadership in between. Its next heartbeat then names the server. Here a leader only adds
+     a server in the same term in which it named it.
+   - In the library, a departing server puts a tombstone on its entry, and later heartbeats preserve
+     it. Here the server deletes its entry. */
 #include "witness.h"
 
 #define OLD 0
@@ -30,19 +32,19 @@
 
 byte committed = only(0), latest = only(0); /* the Raft configuration */
 byte leader;
-bit witnessed; /* the cluster has committed the flag */
-byte left;     /* servers that have given up their lease for good; they may still lead in Raft */
+bit witnessed; /* the cluster committed the witness flag */
+byte left;     /* servers that permanently gave up their lease; one may still be the Raft leader */
 
 #define leads (has(committed | latest, leader) && !replaced)
 
 /* The leader adds one server at a time. */
 #define NONE    0
-#define WAITING 1 /* the next snapshot will have the server */
-#define LISTED  2 /* the beat under way has it */
-#define NAMED   3 /* the leader may add it */
+#define WAITING 1 /* the next snapshot will include the server */
+#define LISTED  2 /* the in-flight heartbeat includes it */
+#define NAMED   3 /* that heartbeat was acknowledged, so the leader may add the server */
 byte pending, stage;
 
-/* The leader's beat. */
+/* The state of the leader's heartbeat. */
 #define IDLE     0
 #define READ     1
 #define PREPARED 2
@@ -50,19 +52,19 @@ byte pending, stage;
 #define SWAPPED  4
 byte step;
 
-#define late 2 /* a swap whose call has failed, or whose leader is deposed */
+#define late 2 /* the index of a swap whose call failed or whose leader was deposed */
 byte names[3];
 bit complete[3];
-bit current[3]; /* the swap has the version of the record */
+bit current[3]; /* the swap expects the record's current version */
 
-bit beaten; /* the witness has stored a beat, without which the cluster grants nothing */
+bit beaten; /* the witness has stored a heartbeat; until then the cluster grants nothing */
 bit replaced;
 byte survivors; /* the servers that can grant after the takeover */
 byte grace;
 
-/* Only mutants set these. */
-byte misjudged;    /* servers that can grant, although an answer seems to prove them gone */
-byte acknowledged; /* the names in the last acknowledged beat */
+/* These are only set by switches that disable a rule. */
+byte misjudged;    /* servers that can still grant, although a response seems to prove them gone */
+byte acknowledged; /* the servers named in the last acknowledged heartbeat */
 bit unlisted;      /* the snapshots omit the pending server */
 
 inline drop(r) { names[r] = 0; complete[r] = false; current[r] = false }
@@ -83,11 +85,11 @@ inline endBeat() {
 
 inline endAdding() { pending = 0; stage = NONE; unlisted = false }
 
-/* The leader stops waiting for its beat. A swap that it has sent may still arrive. */
+/* The leader stops waiting for its heartbeat. A swap that was already sent may still be applied. */
 inline abandonBeat() {
   if
 #ifdef NO_COMMIT
-  :: step == SWAPPING -> /* The leader reads again, and repeats the swap without a commit. */
+  :: step == SWAPPING -> /* The leader rereads and retries the swap without a commit. */
 #else
   :: step == SWAPPING && current[sent] ->
 #endif
@@ -97,7 +99,7 @@ inline abandonBeat() {
   endBeat()
 }
 
-/* The record is not complete if one of these servers has an old build. */
+/* The record is incomplete if any of these servers runs an old build. */
 #if defined(DESPITE_OLD_BUILD)
 #define examined only(leader)
 #elif defined(PENDING_BUILD_IGNORED)
@@ -124,7 +126,7 @@ inline snapshot() {
 proctype server(byte i) {
 end:
   do
-  :: d_step { /* The leader wants to add it. */
+  :: d_step { /* The leader decides to add this server. */
        leads && stage == NONE && !has(latest, i) ->
        pending = only(i);
 #ifdef PENDING_ONLY_WITH_FLAG
@@ -132,11 +134,11 @@ end:
 #endif
        stage = (needsNoBeat -> NAMED : WAITING)
      }
-  :: d_step { /* The leader removes it. */
+  :: d_step { /* The leader removes this server. */
        leads && latest == committed && has(latest, i) && latest != only(i) ->
        latest = latest & ~only(i)
      }
-  :: atomic { /* It wins an election. */
+  :: atomic { /* This server wins an election. */
        has(committed | latest, i) && !replaced ->
        if
        :: has(latest, i) -> committed = latest
@@ -144,23 +146,23 @@ end:
        fi;
        abandonBeat(); endAdding(); leader = i
      }
-  :: d_step { /* It gives up its lease, and strikes its name. */
+  :: d_step { /* This server gives up its lease and deletes its entry from the record. */
        i == 0 && has(names[record], i) ->
 #ifndef STRIKES_EARLY
        left = only(i);
 #endif
        names[record] = names[record] & ~only(i); written()
      }
-#ifdef NAME_PROVES /* A process in another network has its name and address. */
+#ifdef NAME_PROVES /* A process on another network has the same name and address. */
   :: d_step { has(names[record], i) -> misjudged = only(i) }
 #endif
-#ifdef ANSWER_BEFORE_READ /* Its process has answered under the server ID that it had before. */
+#ifdef ANSWER_BEFORE_READ /* The process responded earlier, under its previous server ID. */
   :: d_step { !witnessed && !has(latest | committed | pending, i) -> misjudged = only(i) }
 #endif
-#ifdef ANSWERS_BEFORE_STOP /* Its process shows a new server ID, and Raft still runs. */
+#ifdef ANSWERS_BEFORE_STOP /* The process reports a new server ID while Raft is still running. */
   :: d_step { has(latest, i) -> misjudged = only(i) }
 #endif
-#ifdef COMPLETE_IF_DURABLE /* It returns with its directory, on another machine. */
+#ifdef COMPLETE_IF_DURABLE /* The server comes back on another machine with its DataDir. */
   :: d_step { replaced && i == 0 -> survivors = only(i) }
 #endif
   od
@@ -181,7 +183,7 @@ end:
   :: d_step { leads && step == READ -> snapshot(); step = PREPARED }
   :: d_step { leads && step == PREPARED -> committed = latest; step = SWAPPING }
 #endif
-  :: d_step { /* The names do not fit. */
+  :: d_step { /* The server list doesn't fit in the record. */
        step == SWAPPING && names[sent] == ALL ->
 #ifndef CUT_STAYS_COMPLETE
        complete[sent] = false;
@@ -202,7 +204,7 @@ end:
   od
 }
 
-/* A leader that has left can still add the server that it has named. */
+/* A leader that has left can still add a server that it already named. */
 #define servers (committed | latest | (stage == NAMED && has(left, leader) -> pending : 0))
 #define dead    (names[record] & ~misjudged)
 
@@ -224,7 +226,7 @@ end:
        goal(names[record] == 0, "reached: the only server has struck its name\n");
        goal(!has(names[record] | left, 0), "reached: a removed server needs no proof\n");
        replaced = true; survivors = servers & ~dead & ~left;
-       holds = 1; grantor = OLD; /* The old cluster may have granted until just now. */
+       holds = 1; grantor = OLD; /* The old cluster may have been granting until this moment. */
 #ifndef NO_GRACE
        grace = 1;
 #endif

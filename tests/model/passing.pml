@@ -1,21 +1,22 @@
-/* The leader passes its lease on, so that an election does not wait for the witness.
+/* Checks lease sharing. The leader passes its lease to other servers, so that a newly elected
+   leader doesn't have to wait for the witness.
 
-   Each of two servers may lead at any time, and may ask the other one. So a lease can also come
-   back to the server that has earned it. A beat is one step, because that gives the longest lease
-   of all the cases in lease.pml.
+   Either of the two servers may be the leader at any time, and may request the other's lease, so a
+   lease can come back to the server that earned it. A heartbeat is a single step, because that
+   yields the longest lease of any case in lease.pml.
 
-   The search is bounded: two servers; one request at a time; one takeover. */
+   Search bounds: two servers; one request at a time; one takeover. */
 #include "candidate.h"
 
 #define IDLE     0
 #define ASKING   1
-#define ANSWERED 2 /* the answer is on its way */
+#define ANSWERED 2 /* the response is in flight */
 
-#define ANSWER 2 /* the index of the lease in that answer; 0 and 1 are the servers */
+#define ANSWER 2 /* the index of the lease in that response; 0 and 1 are the servers */
 byte lease[3], leaseTTL[3], leaseCeiling[3];
-byte call, age; /* one request at a time, and the time since its start */
+byte call, age; /* the state of the one request, and the ticks since it started */
 bit asker;
-bit beats[2];   /* for a goal: the server has written a beat */
+bit beats[2];   /* the server has written a heartbeat; only used by a goal */
 byte fence;
 
 inline take(i, time, terms, most) {
@@ -84,7 +85,7 @@ init {
   atomic { begin(); wait[record] = LONG; run server(0); run server(1) };
 end:
   do
-  :: d_step { call != IDLE -> hangUp() } /* The request or its answer is lost. */
+  :: d_step { call != IDLE -> hangUp() } /* The request or its response is lost. */
   :: d_step {
        tickCandidate(); expire(0); expire(1);
        age = (call != IDLE -> min(age + 1, leaseOf(LONG)) : 0)

@@ -1,28 +1,28 @@
-/* The record has no power over a cluster that has not committed the witness.
+/* Checks that the record has no authority over a cluster that hasn't committed the witness flag.
 
-   A cluster runs and grants, and the model follows one of its members. At first the record names
-   another cluster. That is one of the same service, which gossip may show, or the cluster of
-   another service with the same Group, which gossip never shows. If it stops, the own cluster adds
-   the witness, and may be replaced later.
+   The model follows one member of a cluster that is running and granting locks. Initially the
+   record names another cluster. That cluster belongs either to the same service, in which case
+   gossip may reveal it, or to a different service with the same Group, which gossip never reveals.
+   If it stops, the member's cluster adds the witness, and may itself be replaced later.
 
-   The search is bounded: one member. */
+   Search bounds: one member. */
 #include "witness.h"
 
 #define OWN   0
 #define OTHER 1
 
 bit sameService, otherRuns = true;
-bit flag, knowsFlag; /* the cluster has committed the witness, and the member has learned that */
-bit replaced;        /* a takeover has followed */
+bit flag, knowsFlag; /* the cluster committed the witness flag; the member knows that it did */
+bit replaced;        /* the member's cluster was later replaced by a takeover */
 bit hasLeader = true;
 
 bit reading;
 bit flagBefore;      /* knowsFlag at the start of the read */
 bit showsOther, showsBeat;
-bit beaten;          /* the other cluster has beaten since the last read */
+bit beaten;          /* the other cluster has written a heartbeat since the last read */
 
-/* A member gives up its cluster only if that is replaced, or if it has no leader and finds
-   a foreign cluster of its service. */
+/* clusterStays: A member only abandons its cluster if the cluster was replaced, or if the member
+     has no leader and finds another cluster of the same service. */
 bit clusterStays = true;
 
 #if defined(YIELDS_WITHOUT_FLAG)
@@ -82,7 +82,7 @@ end:
        fi;
        reading = false; flagBefore = false; showsOther = false; showsBeat = false
      }
-  :: atomic { /* The member takes over. Only a cluster with the flag stops granting for that. */
+  :: atomic { /* The member takes over. Its old cluster only stops granting if it has the flag. */
        !hasLeader && mayTakeOver && !otherRuns -> require(oneHolder, flag)
      }
   od

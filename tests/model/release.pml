@@ -1,43 +1,44 @@
-/* A cluster gives its witness up without a stop: its leader releases the record, and then commits
-   that it needs no lease. It may add the witness again, any number of times.
+/* Checks removing the witness from a running cluster. The leader releases the record, and then
+   commits that it no longer needs a lease. The cluster may add the witness again any number of
+   times.
 
-   The cluster has begun with a takeover. So its fences are ahead of the clock, and the cluster that
-   it has replaced may still have a majority, and may reach the witness again at any time. A roll
-   call passes only when the cluster has died. WitnessTimeout and SessionTTL are one tick each.
+   The cluster started with a takeover. Its fencing tokens are therefore ahead of the clock, and the
+   cluster it replaced may still have a quorum and regain access to the witness at any time. A roll
+   call only passes once the cluster has died. WitnessTimeout and SessionTTL are one tick each.
 
-   The search is bounded: one earlier and one later cluster.
+   Search bounds: one predecessor and one successor.
 
-   The library differs from this model:
-   - A roll call has steps, which rollcall.pml checks, and its conditions apply from the release
-     on. Here it is right or wrong as a whole. */
+   Differences from the library:
+   - A real roll call takes several steps, which rollcall.pml checks, and its assumptions apply from
+     the release onward. Here it is a single step that is either right or wrong. */
 #include "witness.h"
 
 #define OWN    0
 #define NEXT   1
 #define FORMER EARLIER
-#define AHEAD  3 /* the distance of the first fences from the clock */
+#define AHEAD  3 /* how far the first tokens are ahead of the clock */
 
-bit released; /* the flag in the record, which names no cluster then */
-bit losable;  /* the store has not acknowledged the release, and a failover would undo it */
-byte quiet;   /* the time since the last beat or blank record */
+bit released; /* the record's "released" flag; such a record names no cluster */
+bit losable;  /* the store hasn't acknowledged the release, so a failover would undo it */
+byte quiet;   /* ticks since the last heartbeat or blank record was written */
 
 bit alive = true, flag = true;
 byte lease;
-byte ahead = AHEAD; /* how far the fences are ahead of the clock */
-byte greatestAhead; /* the same for the last fence that a holder has got */
+byte ahead = AHEAD; /* how far tokens are currently ahead of the clock */
+byte greatestAhead; /* the same, for the last token issued to a holder */
 
 #define IDLE         0
-#define SENT         1 /* the leader has swapped the release in, and has no reply */
+#define SENT         1 /* the leader swapped in the release, but has no reply yet */
 #define ACKNOWLEDGED 2
-#define BLANKED      3 /* it has written the blank record that adds the witness again */
+#define BLANKED      3 /* the leader wrote a blank record, to add the witness again */
 byte step;
-bit lateReply; /* only for a mutant: the acknowledgement of an earlier release is on its way */
+bit lateReply; /* an earlier release's acknowledgement is in flight (LATE_REPLY_COUNTS only) */
 
 bit hasNext, nextHasWitness;
 byte grace;
 byte formerLease;
 
-#define blank (cluster[record] == BLANK) /* OWN is its owner */
+#define blank (cluster[record] == BLANK) /* a blank record always belongs to OWN */
 #define isOwn (cluster[record] == OWN || blank)
 
 #ifdef FENCES_AHEAD
@@ -62,8 +63,10 @@ active proctype own() {
   cluster[record] = OWN;
 end:
   do
-  :: d_step { /* A beat, also over the release: the leader has changed, or has got no reply. */
-#ifdef NO_COMMIT /* A deposed leader reads again, and does not learn of the commit. */
+  :: d_step {
+       /* A heartbeat. It may overwrite the release, if the leader changed or never got the
+          reply. */
+#ifdef NO_COMMIT /* A deposed leader rereads the record, unaware of the commit. */
        alive && isOwn ->
 #else
        alive && isOwn && flag ->
@@ -112,7 +115,7 @@ end:
 #elif defined(REFORM_FOR_RUNNING)
 #define mayTakeOver (cluster[record] == OWN || released && !flag)
 #else
-#define mayTakeOver (cluster[record] == OWN || released && !alive) /* the second needs Reform */
+#define mayTakeOver (cluster[record] == OWN || released && !alive) /* the latter needs Reform */
 #endif
 
 #ifdef WRONG_PEERS
@@ -125,7 +128,7 @@ active proctype next() {
 end:
   do
   :: d_step { !hasNext && mayTakeOver && quiet >= 1 -> write(NEXT); found(true, 1) }
-  :: d_step { /* Processes with Peers and a witness found a cluster, which adds it. */
+  :: d_step { /* Processes with Peers and a witness bootstrap a cluster, which adds the witness. */
        !hasNext && blank && rollCallPasses ->
 #ifdef RELEASED_IS_CLEAN
        found(true, !released);
@@ -134,8 +137,9 @@ end:
 #endif
        write(NEXT)
      }
-  :: d_step { !hasNext && !flag && rollCallPasses -> found(false, 1) } /* They have no witness. */
-  :: atomic { /* With a witness the fences rise above the ceiling, and otherwise to the clock. */
+  :: d_step { !hasNext && !flag && rollCallPasses -> found(false, 1) } /* Without a witness. */
+  :: atomic {
+       /* Tokens advance past the ceiling if there is a witness, and to the clock otherwise. */
        hasNext && grace == 0 ->
        goal(!nextHasWitness, "reached: a grant by a next cluster without a witness\n");
        grantFor(NEXT, 1);

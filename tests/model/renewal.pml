@@ -1,10 +1,12 @@
-/* A leader lowers the record's SessionTTL, once no lease allows a longer renewal.
+/* Checks decreases of the record's SessionTTL. The leader only lowers it once no outstanding lease
+   permits a longer session renewal.
 
-   The cluster has just taken over from one with the long SessionTTL. Its own may change at any time.
-   Server 1 beats in detail. All servers may die at any time, and a takeover then follows at once.
-   lowering.pml has the rules of the count that WitnessTimeout and SessionTTL share.
+   The cluster has just taken over from one that used the long SessionTTL, and its own SessionTTL
+   may change at any time. Only server 1's heartbeats are modeled in detail. All servers may die at
+   any time, in which case a takeover follows immediately. WitnessTimeout and SessionTTL share the
+   timer that delays a decrease, and lowering.pml checks that timer's rules.
 
-   The search is bounded: two servers; a constant W; SessionTTL is one or four ticks. */
+   Search bounds: two servers; a constant witness timeout W; SessionTTL is one or four ticks. */
 #include "witness.h"
 
 #define OLD 0
@@ -18,14 +20,14 @@
 #define COMMITTED 2
 #define SWAPPING  3
 
-byte need = SHORT; /* the longest time for which a session of the cluster may be valid */
+byte need = SHORT; /* the longest that any of the cluster's sessions may remain valid */
 byte grace = LONG;
 bit leader;
 byte lease[2], leaseTTL[2];
 
-byte call, choice; /* the beat of server 1, and the SessionTTL that it has needed then */
-bit isDue;         /* that beat has found the count at W */
-bit settled;       /* a short beat of this term is acknowledged, and no long one has begun since */
+byte call, choice; /* the state of server 1's heartbeat, and the value of need that it captured */
+bit isDue;         /* the timer had reached W when that heartbeat started */
+bit settled;       /* a short heartbeat was acknowledged this term, and no long one started since */
 byte since;
 
 #ifdef AT_ONCE
@@ -62,7 +64,7 @@ init {
 #endif
   :: leader = 0
   :: d_step { call == IDLE -> leader = 1; restart() }
-  :: d_step { /* Server 0 beats, so the swap of server 1 fails. */
+  :: d_step { /* Server 0 writes a heartbeat, which makes server 1's swap fail. */
        leader == 0 -> ttl[record] = max(ttl[record], need); take(0, W, need); hangUp()
      }
   :: d_step { lease[0] > 0 -> take(1, lease[0], leaseTTL[0]) }
@@ -100,6 +102,6 @@ init {
   :: d_step {
        down(holds); down(grace); expire(0); expire(1); since = (settled -> min(since + 1, W) : 0)
      }
-  :: d_step { require(oneHolder, holds <= ttl[record]) } /* The next grace period would suffice. */
+  :: d_step { require(oneHolder, holds <= ttl[record]) } /* Check the next grace period. */
   od
 }

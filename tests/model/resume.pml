@@ -1,35 +1,35 @@
-/* The last part of rule 4: a durable cluster that resumes has no holder at the same time as a
-   cluster that started while it was stopped.
+/* Checks the last part of rule 4: a durable cluster that resumes never has a holder at the same
+   time as a cluster that started while it was down.
 
-   The durable cluster has three voters, which stop and return with their logs. Clusters in memory
-   come and go at other addresses, by rules 1 and 2. rollcall.pml checks those against each other,
-   so one at a time is enough here.
+   The durable cluster has three voters, which stop and restart with their logs intact. In-memory
+   clusters come and go at other addresses, following rules 1 and 2. rollcall.pml checks those
+   against each other, so one at a time is enough here.
 
-   The search is bounded: three durable voters; one other cluster at a time.
+   Search bounds: three durable voters; one other cluster at a time.
 
-   The library differs from this model:
-   - Only a leader that has met a cluster knows its HeldFor after it has ended. Here every leader
-     does. The conditions exclude the other case.
-   - A new leader skips its dials if its session was renewed within half a SessionTTL, which is
-     too short for another cluster's grace period. */
+   Differences from the library:
+   - In the library, a leader only knows a terminated cluster's HeldFor if it had contact with that
+     cluster. Here every leader does. The assumptions rule out the other case.
+   - In the library, a new leader skips its probes if its session was renewed within the last half
+     SessionTTL, which is too short for another cluster's grace period to have elapsed. */
 #include "common.h"
 
 #define DURABLE 0
 #define MEMORY  1
 
-#define NONE     0 /* the durable cluster has no majority; no cluster in memory exists */
+#define NONE     0 /* the durable cluster has no quorum, or no in-memory cluster exists */
 #define CALLING  1
 #define BLOCKED  2
 #define GRACE    3
 #define GRANTING 4
 
 byte phase[2], grace[2];
-byte running;   /* the durable voters that run */
-byte restarted; /* those of them that have had no leader since their start */
-byte asked, missing; /* the roll call of the cluster in memory */
-byte heldFor;   /* the HeldFor that the members of a cluster in memory report after its end */
+byte running;   /* the durable voters that are running */
+byte restarted; /* the subset that hasn't had a leader since it started */
+byte asked, missing; /* the state of the in-memory cluster's roll call */
+byte heldFor;   /* the HeldFor that former members report after the in-memory cluster terminates */
 
-/* found says whether an answer makes the durable leader wait. */
+/* found reports whether any probe response forces the durable leader to wait. */
 #if defined(NO_DIAL)
 #define found false
 #elif defined(ONLY_IN_USE)
@@ -40,14 +40,15 @@ byte heldFor;   /* the HeldFor that the members of a cluster in memory report af
 #define found (phase[MEMORY] != NONE || heldFor > 0)
 #endif
 
-/* The condition that no other cluster has stopped, with all its voters, within SessionTTL. */
+/* Assumption: no other cluster lost all of its voters within the last SessionTTL. */
 #ifdef RESUME_AT_ONCE
 #define settled true
 #else
 #define settled (grantor != EARLIER || holds <= heldFor)
 #endif
 
-/* The condition that no voter of a running cluster returns where a roll call has just been. */
+/* Assumption: no voter of a running cluster restarts at an address that the current roll call has
+   already probed. */
 #ifdef VOTES_MOVE
 #define passed(i) false
 #else
@@ -82,7 +83,7 @@ end:
        :: else
        fi
      }
-  :: atomic { /* The roll call gets its result for this address. */
+  :: atomic { /* The roll call probes this address. */
        phase[MEMORY] == CALLING && !has(asked, _pid) ->
        if
        :: !has(running, _pid) -> asked = asked | only(_pid)
@@ -96,7 +97,7 @@ end:
 active proctype durable() {
 end:
   do
-  :: atomic { /* An election. A leader forgets how long its predecessor has waited. */
+  :: atomic { /* An election. The new leader doesn't know how long its predecessor waited. */
        size(running) >= 2 ->
        if
        :: enter(DURABLE, CALLING)
@@ -105,7 +106,7 @@ end:
 #endif
        fi
      }
-  :: atomic { /* The leader dials all listed addresses. */
+  :: atomic { /* The leader probes every seed address. */
        phase[DURABLE] == CALLING && settled ->
        if
        :: found -> enter(DURABLE, BLOCKED)
@@ -151,10 +152,11 @@ end:
        grant(MEMORY);
        phase[MEMORY] = GRANTING
      }
-  :: d_step { /* The cluster yields, by rule 4. Its holder may be cut off, and hear nothing. */
+  :: d_step {
+       /* The cluster yields under rule 4. Its holder may be partitioned and never find out. */
        phase[MEMORY] != NONE && phase[DURABLE] != NONE -> vanish(); heldFor = TTL
      }
-  :: d_step { /* The processes are killed, except the holder. */
+  :: d_step { /* Every process except the holder is killed. */
        phase[MEMORY] != NONE || heldFor > 0 -> vanish(); heldFor = 0
      }
   :: d_step { down(grace[DURABLE]); down(grace[MEMORY]); down(holds); down(heldFor) }

@@ -1,23 +1,24 @@
-/* A rolling update gives the processes another account, which may be unable to write. A new process
-   gets a role only after the witness has answered one of its swaps without an error. That swap has a
-   version which a beat has replaced, so it changes nothing.
+/* Checks a rolling update that switches the processes to new credentials, which may lack write
+   access to the witness. A new process only gets a role after one of its swaps returns without an
+   error. That trial swap expects a version that a heartbeat has already replaced, so it changes
+   nothing.
 
-   The update stops an old server after each new one has got its role.
+   The update stops an old server each time a new one gets its role.
 
-   The search is bounded: three servers. */
+   Search bounds: three servers. */
 #include "witness.h"
 
 #define SERVERS 3
 
-bit mayWrite;  /* the new account */
-byte updated;  /* the number of servers that have it */
+bit mayWrite;  /* the new credentials have write access */
+byte updated;  /* the number of servers that use them */
 bit hasRead;
-bit outdated;  /* a beat has replaced the version that the new process has read */
+bit outdated;  /* a heartbeat replaced the version that the new process read */
 bit proven;
-bit disturbed; /* the record has another version than the leader knows */
+bit disturbed; /* the record's version differs from the one the leader knows */
 
-/* writerStays: A rolling update leaves a server that can write the record.
-   beatSucceeds: The trial swap of a new process makes no beat fail. */
+/* writerStays: A rolling update always leaves a server that can write the record.
+   beatSucceeds: A new process's trial swap never makes a heartbeat fail. */
 bit writerStays = true, beatSucceeds = true;
 
 #ifdef SWAPS_CURRENT

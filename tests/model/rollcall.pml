@@ -1,23 +1,23 @@
-/* Rules 1 to 3 for clusters in memory: no two clusters have a holder at the same time.
+/* Checks rules 1 to 3 of package bootstrap for in-memory clusters: two clusters never have a holder
+   at the same time.
 
-   Two clusters exist at a time, and any number one after the other. The network has no state: any
-   process may be silent for any question, and any running majority may commit. That includes every
-   partition and every pause. An address without a voter is free: it may have no process, a process
-   without a cluster, or a member that discovery omits. The holder is such a member, so no roll call
-   finds it, except on loopback.
+   The network is stateless: any process may ignore any probe, and any running majority may commit.
+   This covers every possible partition and process pause. An address without a voter is "free". It
+   may have no process, a process that hasn't joined a cluster, or a member that discovery omits.
+   The holder is such a member, so no roll call finds it, except on loopback.
 
-   STANDBYS adds the listed members without a vote. A vote moves between them and the voters at any
-   time, also in the middle of a roll call.
+   STANDBYS adds non-voting members that are in the seed list. They can be promoted, and voters
+   demoted, at any time, even during a roll call.
 
-   The search is bounded: 3 to 6 addresses; Voters 1 or 3; two clusters at a time, and any number
-   in a row. */
+   Search bounds: 3 to 6 addresses; Voters is 1 or 3; two clusters at a time, and any number in
+   sequence. */
 #include "common.h"
 
 #ifndef N
-#define N 4 /* addresses */
+#define N 4 /* the number of addresses */
 #endif
 #ifndef LISTED
-#define LISTED N /* discovery can give only the first LISTED addresses */
+#define LISTED N /* only the first LISTED addresses can be in the seed list */
 #endif
 #ifndef VOTERS
 #define VOTERS 3
@@ -32,8 +32,8 @@
 #define FEWEST 2
 #endif
 
-/* TOLERATED is the number of addresses that may be unaccounted for. With a FIXED list, it is enough
-   that Expect addresses are accounted for. */
+/* TOLERATED is how many addresses a roll call may leave unaccounted for. With a FIXED seed list, it
+   only has to account for Expect of them. */
 #if defined(LEFT_TO_EXPECT)
 #define TOLERATED N
 #elif defined(TWO_UNACCOUNTED)
@@ -47,22 +47,22 @@
 #endif
 
 #define NONE     0
-#define BOUND    1 /* bootstrapped, but not open */
-#define OPEN     2 /* no roll call has passed */
+#define BOUND    1 /* bootstrapped, but still forming */
+#define OPEN     2 /* formed, but no roll call has passed */
 #define CALLING  3
 #define GRACE    4
 #define GRANTING 5
 
 byte phase[2];
-byte voters[2];   /* the addresses of the voters that run */
-byte standbys[2]; /* the addresses of the other members that a roll call finds */
-byte dead[2];     /* the number of voters that have died, and are still in the configuration */
-byte asked[2];    /* the addresses for which the roll call has a result */
+byte voters[2];   /* the addresses of the running voters */
+byte standbys[2]; /* the addresses of the non-voters that a roll call can find */
+byte dead[2];     /* the number of dead voters still in the Raft configuration */
+byte asked[2];    /* the addresses that the roll call has finished probing */
 byte missing[2];  /* how many of them are unaccounted for */
-byte grace[2];    /* the rest of the grace period */
-bit reformed[2];  /* Reform vouches for the addresses */
-byte unaware[2];  /* voters that do not know yet that their cluster is open */
-byte holder;      /* on loopback: the set of the holder's address */
+byte grace[2];    /* ticks left in the grace period */
+bit reformed[2];  /* the operator called Reform, so unresponsive addresses are ignored */
+byte unaware[2];  /* voters that haven't yet learned that their cluster has formed */
+byte holder;      /* the holder's address, as a set; only used with LOOPBACK */
 
 #define ALL        (only(N) - 1)
 #define members(c) (voters[c] | standbys[c])
@@ -72,21 +72,21 @@ byte holder;      /* on loopback: the set of the holder's address */
 
 #if defined(UNLISTED_VOTES)
 #define eligible(c) ALL
-#elif defined(STANDBYS) /* Cluster 1 has two addresses of its own, which keeps the search small. */
+#elif defined(STANDBYS) /* Reserve two addresses for cluster 1, to keep the search small. */
 #define eligible(c) (c == 1 -> 3 : ALL & ~3)
 #else
 #define eligible(c) (only(LISTED) - 1) /* rule 3 */
 #endif
 
-/* The condition that cluster c gives no vote to a process that has joined it at an address which
-   the other cluster's roll call had already passed. */
+/* Assumption: cluster c doesn't promote a process that joined it at an address that the other
+   cluster's current roll call had already probed. */
 #ifdef VOTES_MOVE
 #define passed(c, i) false
 #else
 #define passed(c, i) has(asked[1 - c], i)
 #endif
 
-/* A name may drop any address at any time, unless a condition keeps it listed. */
+/* Discovery may drop any address at any time, unless an assumption keeps it in the seed list. */
 #if defined(UNLISTED_VOTER)
 #define unlisted(i) true
 #elif defined(UNLISTED_HOLDER)
@@ -103,7 +103,7 @@ byte holder;      /* on loopback: the set of the holder's address */
 #define refuses(i) has(free & ~holder, i)
 #endif
 
-/* blocks says whether the answer of process i fails the roll call of cluster c. */
+/* blocks reports whether a response from process i fails cluster c's roll call. */
 #if defined(ANSWERS_PASS)
 #define blocks(c, i) false
 #elif defined(ONLY_OPEN_BLOCKS)
@@ -116,7 +116,7 @@ byte holder;      /* on loopback: the set of the holder's address */
 #define blocks(c, i) has(members(1 - c) | holder, i)
 #endif
 
-/* The condition on Reform: no voter hides behind an address for which the operator vouches. */
+/* Assumption: when the operator calls Reform, no unresponsive address hides a running voter. */
 #if defined(REFORM_FOR_RUNNING) || defined(REFORM_THEN_START)
 #define mayBeSilent(c, i) true
 #else
@@ -127,8 +127,8 @@ inline reset(c, next) {
   phase[c] = next; asked[c] = 0; missing[c] = 0; grace[c] = 0
 }
 
-/* The roll call of cluster c gets its result for address i. Only processes of the other cluster are
-   silent, because more silence could only fail the roll call. */
+/* Cluster c's roll call probes address i. Only the other cluster's processes are ever unresponsive,
+   because additional unresponsive addresses could only make the roll call fail. */
 inline call(c, i) {
   if
   :: unlisted(i) || refuses(i) || !blocks(c, i) -> asked[c] = asked[c] | only(i)
@@ -143,7 +143,8 @@ inline call(c, i) {
   fi
 }
 
-/* The leader of cluster c changes the vote of process i. A replacement needs one more voter. */
+/* When cluster c's leader may promote or demote process i. Replacing a voter temporarily takes one
+   extra voter. */
 #define mayChange(c) (phase[c] >= OPEN && commits(c))
 #define mayPromote(c, i) \
   (has(free & eligible(c), i) && !passed(c, i) && mayChange(c) && allVoters(c) <= VOTERS)
@@ -155,7 +156,7 @@ inline remove(c, i) {
   unaware[c] = unaware[c] & ~only(i)
 }
 
-/* Only cluster 0 has room for standbys. */
+/* Only cluster 0 has enough addresses for standbys. */
 #define mayAdd(i)  (has(free & eligible(0), i) && !passed(0, i) && mayChange(0))
 #define mayMove(i) (has(standbys[0], i) && mayChange(0) && allVoters(0) <= VOTERS)
 
@@ -171,7 +172,7 @@ inline kill(c, i) {
 proctype address(byte i) {
 end:
   do
-  :: d_step { /* The process stops. Another one may start here, without its memory. */
+  :: d_step { /* The process exits. Another may start at this address, with no state. */
        has(members(0) | members(1) | holder, i) ->
        kill(0, i); kill(1, i);
        holds = (has(holder, i) -> 0 : holds);
@@ -197,7 +198,7 @@ end:
   od
 }
 
-/* pick chooses any subset of the candidates. */
+/* pick sets chosen to an arbitrary subset of candidates. */
 inline pick(chosen, candidates) {
   if :: chosen = 0 :: chosen = candidates & 1 fi;
   if :: skip :: chosen = chosen | candidates & 2 fi;
@@ -211,7 +212,7 @@ proctype cluster(bit c) {
   byte set;
 end:
   do
-  :: atomic { /* A bootstrap. The inviter's roll call could only prevent it, and is left out. */
+  :: atomic { /* Bootstrap. We omit the inviter's roll call, which could only prevent this step. */
        phase[c] == NONE && (size(free) >= EXPECT || reformed[c]) ->
        pick(set, (free & eligible(c)));
        if
@@ -234,7 +235,7 @@ end:
 #ifdef INVITER_STARTS_GRACE
   :: d_step { phase[c] == BOUND && commits(c) -> phase[c] = GRACE }
 #else
-  :: d_step { /* The cluster opens, and at first only its leader knows that. */
+  :: d_step { /* The cluster forms. At first only its leader knows. */
        phase[c] == BOUND && commits(c) ->
        phase[c] = OPEN;
        unaware[c] = unaware[c] & (unaware[c] - 1)
@@ -246,10 +247,12 @@ end:
 #ifdef NO_ROLL_CALL
        asked[c] = ALL
 #elif defined(STANDBYS)
-       asked[c] = eligible(c) /* the other cluster cannot be there */
+       asked[c] = eligible(c) /* the other cluster can't be at these addresses */
 #endif
      }
-  :: d_step { /* The roll call has passed. A paused leader repeats none, so none is required. */
+  :: d_step {
+       /* The roll call passes. We don't require repeated roll calls, because a paused leader
+          wouldn't run any. */
        phase[c] == CALLING && asked[c] == ALL ->
 #if defined(NO_GRACE)
        set = 0;
@@ -270,7 +273,7 @@ end:
   :: atomic {
        phase[c] >= GRACE && grace[c] == 0 && commits(c) ->
 #ifdef LOOPBACK
-       if /* The holder keeps its lock, or one process takes the key. */
+       if /* Either the holder keeps its lock, or some process acquires the key. */
        :: holds > 0 && grantor == c -> set = holder
        :: set = 1
        :: set = 2
@@ -299,7 +302,7 @@ end:
   :: d_step { /* The leader removes a dead voter. */
        dead[c] > 0 && commits(c) && allVoters(c) > FEWEST -> dead[c]--
      }
-  :: d_step { /* The survivors forget the cluster: by proof of death, by Reform or by rule 4. */
+  :: d_step { /* The survivors abandon the cluster, after proof of death, Reform or rule 4. */
        phase[c] != NONE && (!commits(c) || phase[1 - c] >= OPEN) ->
        reset(c, NONE);
        voters[c] = 0; standbys[c] = 0; dead[c] = 0; unaware[c] = 0; reformed[c] = false;

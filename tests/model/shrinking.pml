@@ -1,11 +1,14 @@
-/* A memory cluster with a witness takes the vote of a silent server, also without a replacement.
+/* Checks that an in-memory cluster with a witness can demote an unresponsive voter even if there is
+   no replacement for it.
 
-   There are three servers. Server 2 may fall silent and return, server 1 may stop gracefully, and
-   the witness may fail. A change and a beat are one step each; names.pml has their parts. No lease
-   ends here, so only the names protect the old cluster. The leader may be slow, so the properties
-   of progress are checked when it has nothing left to do.
+   There are three servers. Server 2 may become unresponsive and recover, server 1 may shut down
+   gracefully, and the witness may fail. A configuration change and a heartbeat are a single step
+   each; names.pml models them in detail. Leases never expire here, so only the record's server list
+   protects the old cluster. The leader may be slow, so progress properties are only checked once it
+   has nothing left to do.
 
-   The search is bounded: three servers, of which one falls silent and one stops; one takeover. */
+   Search bounds: three servers, of which one becomes unresponsive and one shuts down; one
+   takeover. */
 #include "witness.h"
 
 #define OLD 0
@@ -15,7 +18,7 @@
 #define LEAVER 1
 #define WEAK   2
 
-/* For how long the server WEAK has been silent. */
+/* How long server WEAK has been unresponsive. */
 #define ANSWERS 0
 #define BRIEFLY 1
 #define ABSENT  2
@@ -25,15 +28,14 @@ byte silence;
 byte voters = ALL, servers = ALL, names = ALL;
 byte running = ALL;
 bit leaving, witnessFails;
-bit wasLost; /* since WEAK was last added */
+bit wasLost; /* WEAK has been LOST at some point since it was last added */
 bit replaced;
 
-/* majorityAnswers: After the leader has taken a vote, most of the remaining voters answer.
-   stopEnds: A graceful stop waits only briefly for a silent voter.
-   restartSuffices: The record does not keep the name of a lost server, whose end nobody could
-   prove.
-   voteReturns: A silent voter that returns before it is lost gets its vote back, also while the
-   witness fails. */
+/* majorityAnswers: After a demotion, a majority of the remaining voters is responsive.
+   stopEnds: An unresponsive voter only delays a graceful shutdown briefly.
+   restartSuffices: The record stops naming a lost server, since nobody could prove it dead.
+   voteReturns: An unresponsive voter that recovers before it is considered lost is promoted again,
+     even during a witness outage. */
 bit majorityAnswers = true, stopEnds = true, restartSuffices = true, voteReturns = true;
 
 #define answering       (running & (silence == ANSWERS -> ALL : ALL & ~only(WEAK)))
@@ -107,7 +109,9 @@ end:
   :: silence = ANSWERS
   :: witnessFails = !witnessFails
   :: d_step { has(running, LEAVER) -> leaving = true }
-  :: atomic { /* The named servers restart in place, which a silent one could not prove. */
+  :: atomic {
+       /* The named servers restart in place, which proves their old processes dead. An unresponsive
+          server can't supply that proof. */
        !replaced && !witnessFails && (names & running & ~answering) == 0 ->
        goal(silence == LOST, "reached: a takeover beside a lost server\n");
        running = running & ~names; replaced = true

@@ -1,21 +1,26 @@
-/* Any number of clusters follow each other through the record of a witness: by a takeover, after a
-   clean end, or after Reform. No two have a holder at the same time, fences rise, and a durable
-   cluster that has granted is replaced only after Reform, or after it has stopped and DataDir has
-   been removed. No process has Peers; adding.pml has those.
+/* Checks a succession of clusters that share one witness record. Each replaces its predecessor
+   through a takeover, after a clean shutdown, or after Reform. The properties are:
+   - Two clusters never have a holder at the same time.
+   - Fencing tokens always increase.
+   - A durable cluster that has granted a lock is only replaced after Reform, or after it has
+     stopped and DataDir has been removed.
 
-   Each of two places has a process that reads the record, or the cluster that it has founded. A
-   cluster pauses whenever it takes no step. A beat is one step here, because that gives the longest
-   lease of all the cases in lease.pml.
+   No process has Peers; adding.pml covers that case.
 
-   The search is bounded: two clusters at a time, and any number in a row; four fences.
+   There are two slots, called places. Each holds either a process that is watching the record or
+   the cluster that this process bootstrapped. A cluster that takes no steps is effectively paused.
+   A heartbeat is a single step, because that yields the longest lease of any case in lease.pml.
 
-   The library differs from this model:
-   - There are many keys, so a clean end must consider all grants of sessions. */
+   Search bounds: two clusters at a time, and any number in sequence; four tokens.
+
+   Differences from the library:
+   - The library has many keys, so a clean shutdown must consider every grant that a session
+     holds. */
 #include "witness.h"
 
-/* The switches TIMES, FENCES and DURABLE take no rule out. Each adds to what can happen. */
+/* Unlike other switches, TIMES, FENCES and DURABLE don't disable a rule. They add behaviors. */
 #ifdef TIMES
-#define own(i) i + 1 /* the WitnessTimeout and the SessionTTL of a place */
+#define own(i) i + 1 /* each place's WitnessTimeout and SessionTTL */
 #else
 #define own(i) 1
 #endif
@@ -32,28 +37,28 @@
 
 #define FREE     0 /* the process has no cluster */
 #define GRACE    1
-#define OPENING  2 /* the leader has written the beat that ends the grace period */
+#define OPENING  2 /* the leader wrote the heartbeat that completes the grace period */
 #define GRANTING 3
-#define RETIRED  4 /* the cluster has committed its end */
+#define RETIRED  4 /* the cluster committed its own termination */
 
 byte phase[2], grace[2];
-byte quiet;     /* the time since the last swap; a process may have read the record ever since */
-bit flying[2];  /* a swap is under way, with the record's version */
-bit tried[2];   /* the process has sent a swap with its present ID */
+byte quiet;     /* ticks since the last swap; a process may have been watching for all of them */
+bit flying[2];  /* a swap is in flight, and expects the record's current version */
+bit tried[2];   /* the process sent a swap under its current ID */
 bit atOnce[2];  /* that swap replaces a vacant record */
-bit reform[2];  /* an operator has called Reform, perhaps by mistake */
+bit reform[2];  /* an operator called Reform, possibly by mistake */
 byte lease[2], leaseTTL[2], leaseCeiling[2], fence[2];
-bit orphan;     /* a swap is under way whose ID no process knows any more */
-bit isStopped;  /* the flag "stopped" in the record */
+bit orphan;     /* a swap is in flight for an ID that no process remembers */
+bit isStopped;  /* the record's "stopped" flag */
 
-/* These variables serve only the properties and the goals. */
-bit promised;   /* the recorded cluster is durable, and has granted */
-bit left;       /* its processes have left, and it has not beaten since */
-bit vouched;    /* since the last change of the record, an operator has given that cluster up */
-/* durableStays: A durable cluster that has granted is replaced only after Reform, or by a
-   process without a DataDir after all its processes have left. */
+/* These variables are only used by properties and goals. */
+bit promised;   /* the recorded cluster is durable and has granted a lock */
+bit left;       /* its processes left, and it has written no heartbeat since */
+bit vouched;    /* an operator wrote that cluster off after the record last changed */
+/* durableStays: A durable cluster that has granted a lock is only replaced after Reform, or by a
+     process without a DataDir after all of the cluster's processes have left. */
 bit durableStays = true;
-byte takeovers; /* since the last grant, up to 2 */
+byte takeovers; /* takeovers since the last grant, capped at 2 */
 
 #define me     _pid
 #define vacant (cluster[record] == BLANK || ended[record])
@@ -87,7 +92,7 @@ byte takeovers; /* since the last grant, up to 2 */
 #define mayEnd (phase[me] == GRANTING && idle && !onDisk(me))
 #endif
 
-/* Every swap changes the version, so that all other swaps under way fail. */
+/* Every swap changes the version, which makes all other in-flight swaps fail. */
 inline written() {
   quiet = 0; flying[0] = false; flying[1] = false; orphan = false;
 #ifndef REFORM_LASTS
@@ -99,7 +104,7 @@ inline written() {
   left = false; vouched = false
 }
 
-/* The witness stores the first record of cluster c, whose founder has the times t. */
+/* The witness stores cluster c's first record. t is the founder's WitnessTimeout and SessionTTL. */
 inline replace(c, t) {
   durableStays = (!promised || vouched);
   assert(durableStays);
@@ -150,11 +155,11 @@ end:
        dropID();
        atOnce[me] = vacant;
 #endif
-       vouched = vouched || left && !onDisk(me); /* The operator has removed DataDir. */
+       vouched = vouched || left && !onDisk(me); /* The operator removed DataDir. */
        tried[me] = true; flying[me] = true
      }
   :: d_step { flying[me] -> replace(me, own(me)) }
-  :: d_step { /* The reply, or a later read, shows the process its own ID. */
+  :: d_step { /* The process sees its own ID, in the reply or in a later read. */
        phase[me] == FREE && tried[me] && cluster[record] == me ->
        forget();
        phase[me] = GRACE;
@@ -166,7 +171,7 @@ end:
 #endif
      }
   :: d_step { phase[me] == GRACE && cluster[record] == me -> beat() }
-  :: d_step { /* An election starts the grace period again. */
+  :: d_step { /* An election restarts the grace period. */
        phase[me] == OPENING -> phase[me] = GRACE; grace[me] = ttl[record]
      }
   :: d_step {
@@ -212,8 +217,8 @@ end:
        fi
 #endif
      }
-  :: d_step { mayEnd -> phase[me] = RETIRED; grace[me] = 0 } /* The leader commits the end. */
-  :: d_step { /* It records that end. */
+  :: d_step { mayEnd -> phase[me] = RETIRED; grace[me] = 0 } /* Commit the termination. */
+  :: d_step { /* The leader records the termination in the witness. */
 #if defined(ENDS_ANY_RECORD)
        phase[me] == RETIRED ->
 #elif defined(ENDS_BEFORE_COMMIT)
@@ -232,12 +237,12 @@ end:
 #ifdef LOWERS_IN_GRACE
   :: d_step { phase[me] == GRACE && cluster[record] == me -> ceiling[record] = fence[me]; written() }
 #endif
-  :: d_step { dropID(); forget() } /* The processes die, or yield. The holder may hear nothing. */
+  :: d_step { dropID(); forget() } /* The processes die or yield. The holder may never find out. */
 #ifdef KEEPS_ID
   :: d_step { phase[me] != FREE -> forget(); grantor = (grantor == me -> EARLIER : grantor) }
 #endif
 #ifdef DURABLE
-  :: d_step { /* The last processes leave. They may return with their disks at any time. */
+  :: d_step { /* The last processes leave. They may come back with their disks at any time. */
        phase[me] == GRANTING && onDisk(me) && cluster[record] == me && !ended[record] ->
        beat(); isStopped = true; left = true
      }

@@ -1,13 +1,14 @@
-/* The record, the lease and the properties that the models of the witness share. */
+/* Definitions shared by the witness models: the record, the lease and the common properties. */
 #include "common.h"
 
 #define max(a, b) ((a) > (b) -> (a) : (b))
 #define min(a, b) ((a) < (b) -> (a) : (b))
 #define up(age, most) age = (age < (most) -> age + 1 : age)
 
-/* A lease lasts for a part of WitnessTimeout on the voter's clock. On the candidate's clock that is
-   at most WitnessTimeout, if the rates differ by less than a fifth. The leader answers while its
-   counter is above 0, and so also in the tick in which the candidate's wait ends. */
+/* A lease lasts for a fraction of WitnessTimeout on the voter's clock. On the takeover candidate's
+   clock that is at most WitnessTimeout, as long as the clock rates differ by less than 20%. The
+   leader serves requests while its counter is above 0, which includes the tick in which the
+   candidate's wait elapses. */
 #ifdef SLOW_VOTER
 #define leaseOf(wait) ((wait) + 2)
 #else
@@ -16,9 +17,9 @@
 
 #define BLANK NOBODY /* the record names no cluster */
 
-/* The fields of a record. They are arrays, because spin's counterexamples omit structures. */
-#define record 0 /* the stored one */
-#define sent   1 /* what a swap under way writes */
+/* The record's fields. We use parallel arrays because Spin's counterexamples omit structs. */
+#define record 0 /* the record stored in the witness */
+#define sent   1 /* the record that an in-flight swap is writing */
 byte cluster[2] = BLANK;
 byte wait[2], ttl[2]; /* WitnessTimeout and SessionTTL; 0 if there is no record */
 byte ceiling[2];
@@ -29,17 +30,17 @@ inline copy(to, from) {
   ceiling[to] = ceiling[from]; durable[to] = durable[from]; ended[to] = ended[from]
 }
 
-/* A model clears what it does not read any more, so that equal states look equal. */
+/* The models zero any variable they no longer read, so that Spin merges equivalent states. */
 inline clear(r) {
   cluster[r] = BLANK; wait[r] = 0; ttl[r] = 0; ceiling[r] = 0; durable[r] = false; ended[r] = false
 }
 
 #define goal(condition, text) if :: condition -> printf(text) :: else fi
 
-byte greatest; /* the greatest fence that any holder has got */
-bit fencesRise = true; /* each fence is greater than all earlier ones */
+byte greatest; /* the highest fencing token issued to any holder */
+bit fencesRise = true; /* property: each token is higher than all earlier ones */
 
-/* A holder gets the fence that follows last. */
+/* deliver issues the token after last to a holder. */
 inline deliver(last) {
   last++;
   fencesRise = (last > greatest);
@@ -47,10 +48,10 @@ inline deliver(last) {
   greatest = last
 }
 
-/* require checks a property, which is a variable of that name. */
+/* require asserts condition through the property's variable, so that a failure names it. */
 #define require(property, condition) property = (condition); assert(property)
 
-/* Cluster c grants the key, or renews the lease of its holder, for the given time. */
+/* Cluster c grants the key, or renews the holder's session, for the given number of ticks. */
 inline grantFor(c, time) {
   oneHolder = (holds == 0 || grantor == c);
   assert(oneHolder);
