@@ -121,7 +121,7 @@ type Cluster struct {
 	done      chan struct{}
 	err       error // written before done is closed
 	failed    chan error
-	owner     base.WaitGroup // the goroutine that waits for failed
+	owner     base.WaitGroup // waits for watchFailure
 }
 
 // cancels holds the cancel functions for a Cluster's contexts.

@@ -227,7 +227,7 @@ func (c *Cluster) leaveBy(ctx context.Context, plan stopPlan) (err error) {
 	if err := c.usable(); err != nil {
 		return err
 	}
-	defer c.spawner.Catch(&err)                     // as in Reform
+	defer c.spawner.Catch(&err)                     // Peers.ForEach propagates panics
 	cause := fmt.Errorf("distlock: %w", ErrLeaving) // unique to this call; see the check below
 	c.leave(cause)
 	if !errors.Is(context.Cause(c.leaving), cause) { // another Leave or Close got there first
@@ -275,7 +275,7 @@ func (c *Cluster) leaveBy(ctx context.Context, plan stopPlan) (err error) {
 // no session, there may be no leader to approve its departure either, so it only tries briefly
 // before sending its leave notice.
 func (c *Cluster) leaveBriefly(ctx context.Context, goodbyeBy time.Time) {
-	defer c.spawner.Catch(nil) // as in Reform
+	defer c.spawner.Catch(nil) // Peers.ForEach propagates panics from its goroutines
 	select {
 	case <-c.node.Driver.Resumed(): // only the stored log shows whether we are a voter
 	case <-time.After(base.CallTimeout):
@@ -334,10 +334,14 @@ const leaveStepsTimeout = 10 * time.Second
 
 // stop shuts the Cluster down. failure is nil for Close and Leave.
 //
-// Invariant: every lock's Done is closed, and Raft is stopped, before the port is closed and the
+// Invariant: every lock's Done is closed, and Raft is shut down, before the port is closed and the
 // directory unlocked. The next process to get that port or directory takes it as proof that this
-// one is dead (see provenAt), so in any other order, our keys could be granted again while their
-// holders were still running.
+// one is dead (see provenAt). In any other order, our keys could be granted again while their
+// holders were still running, or our cluster could be replaced while we still led it.
+//
+// If the disk hangs, node.Close stops waiting for Raft's goroutines and closes the port anyway.
+// They can't reach other processes after that, because the port's streams are closed with it, but a
+// write that is already blocked may complete after the directory is unlocked.
 func (c *Cluster) stop(failure error) {
 	// We avoid sync.Once, because a second caller blocked on its mutex would keep time from advancing
 	// in a synctest bubble.

@@ -81,8 +81,8 @@ type (
 		TTL         int64 // ms; the cluster's SessionTTL, see SetTTL
 	}
 
-	// ConfirmFounder records that a process has permanently accepted Cluster.
-	// Reply: CodeOK, or CodeStale for another cluster.
+	// ConfirmFounder records that a process has permanently accepted Cluster. Reply: CodeOK,
+	// CodeInvalid if Server is zero, or CodeStale if this is another cluster or it has terminated.
 	ConfirmFounder struct {
 		Cluster, Server, Instance wire.UUID
 		Name                      string
@@ -159,9 +159,10 @@ type (
 	// Term is over or the cluster is still forming.
 	Retire struct{ Term uint64 }
 
-	// RaiseFences advances the fencing token counter to the entry's Wall. Leaders propose it
-	// periodically in case another cluster has issued higher tokens. Reply: CodeOK, or CodeStale if
-	// Term is over or the cluster is still forming.
+	// RaiseFences advances the fencing token counter to the entry's Wall. A leader proposes it at the
+	// start of its term, and whenever another cluster may have issued higher tokens or the counter has
+	// fallen far behind the clock. Reply: CodeOK, or CodeStale if Term is over or the cluster is still
+	// forming.
 	RaiseFences struct{ Term uint64 }
 
 	// SetWitness sets whether leaders need a witness lease. It requires WitnessVersion and may precede

@@ -235,7 +235,8 @@ func (s *search) followHolders(w *request, key string, at int) (found bool) {
 	return found
 }
 
-// visitChildren visits the waiting requests nested inside grant h, at any depth up to maxNesting.
+// visitChildren visits the waiting requests nested inside grant h, at any depth up to maxNesting,
+// and reports whether it found a cycle.
 func (s *search) visitChildren(h *request, depth int) (found bool) {
 	if s.released.Has(marked{session: h.session, seq: h.seq}) || depth == maxNesting {
 		return false

@@ -1,6 +1,6 @@
 // Package raftfsm implements a cluster's lock table. All replicas must agree on every grant, so the
 // table is a deterministic state machine that turns committed log entries into grants. It uses no
-// clocks, I/O, goroutines or randomness, and the same entries always produce byte-identical state.
+// clocks, I/O, goroutines or randomness, and the same entries always produce identical snapshots.
 //
 // Entries arrive through [FSM] (raft.go). apply.go dispatches their commands (command.go) and
 // requests.go applies the lock operations, producing a [Result]. The data structures are in

@@ -9,7 +9,7 @@ type cause uint8
 
 const (
 	byUnlock cause = iota // the holder unlocked it; the only cause that skips the cooldown
-	// Another process released it using its handle, or the holder closed its session.
+	// byOthers: another process released it using its handle, or the holder closed its session.
 	byOthers
 	byExpiry // its time limit passed, or its session expired or was lost
 	byForce  // it was force-unlocked (OpForce)
@@ -62,11 +62,11 @@ func (m *machine) removeHolder(l *lock, r *request) {
 
 // grant gives r all of its keys atomically. r must be mutable and not in any queue.
 //
-// Invariant: a key has either one exclusive holder, or only shared holders, or semaphore holders
-// whose weights fit within the limit each named when it was granted. grant doesn't check this
-// itself. Its callers first check every key with blockedAt (see lock.fits), and nothing else runs
-// in between. The only other way to create a grant is the fast path in acquire, which requires an
-// idle key.
+// Invariant: a key has either one exclusive holder, or only shared holders, or only semaphore
+// holders. A semaphore grant never takes the units in use above its own request's limit. grant
+// doesn't check any of this itself. checkRequest keeps locks and semaphores from sharing a key, and
+// grant's callers check every key with blockedAt (see lock.fits) immediately beforehand. The only
+// other way to create a grant is the fast path in acquire, which requires an idle key.
 func (m *machine) grant(r *request) {
 	m.nextFence(r)
 	if r.parentSeq() != 0 {

@@ -19,11 +19,11 @@ import (
 // and gets priority: its keys are reserved, so no newer request can acquire them. The exception is
 // a request nested inside a lock that the starving request is waiting for, since blocking it would
 // deadlock. The leader takes the priority away after a timeout (EndDue), and the count starts over.
-// As a result, a free key is only withheld while an older request has priority. The trade-off is
-// that a multi-key request can still starve behind holders that outlast its priority.
+// As a result, a free key is only reserved for a multi-key request while that request has priority.
+// The trade-off is that it can still starve behind holders that outlast its priority.
 //
 // Freed keys are served after all of an entry's commands have run, or earlier if a new request
-// wants them. The requests that one entry grants or moves may have at most maxServed keys in total.
+// wants them. An entry stops granting and moving requests once they add up to maxServed keys.
 // Beyond that budget, a key goes only to its next single-key waiter, and any further waiters keep
 // it in the backlog for later entries. A key in the backlog has waiters, so it isn't idle. During
 // the grace period, every key with waiters goes into the backlog.
@@ -265,9 +265,9 @@ func (m *machine) moveToQueue(r *request, key string) {
 	m.countMove(r)
 }
 
-// countMove records that r moved or was overtaken, and gives it priority on every movesToDue-th
-// move. The count is frozen while r has priority, because the leader uses it to identify the period
-// it is timing. r must be mutable.
+// countMove records that r moved or was overtaken, and gives r priority each time the count reaches
+// a multiple of movesToDue. The count is frozen while r has priority, because EndDue uses it to
+// identify which period of priority timed out. r must be mutable.
 func (m *machine) countMove(r *request) {
 	if m.isDue(r) {
 		return

@@ -148,7 +148,8 @@ type extras struct {
 	nonce   wire.UUID   // the original session's nonce, for verifying handles
 }
 
-// details holds the extras that a plain detached grant does not need.
+// details holds the request options and the failure message. They are split from extras so that a
+// detached grant without options doesn't pay for them.
 type details struct {
 	keys     []string // all keys in ascending order; nil for a single key
 	limit    uint32   // semaphore capacity, in units
@@ -250,9 +251,9 @@ type lock struct {
 	gaveUp  uint16 // abandoned waiters; not in snapshots (see contended.go)
 	holders uint32 // includes the exclusive holder and cooldowns
 	used    uint32 // semaphore units in use
-	// limit is 0 for a plain lock. For a semaphore, it is the limit from an arbitrary request for this
-	// key. Replicas can differ on the value, and agree only on the kind of key that it implies (see
-	// isSameKind).
+	// limit is 0 for a plain lock. For a semaphore, it is the limit named by one of the key's
+	// requests. Replicas may have picked different requests, so they agree only on the kind of key
+	// that the value implies (see isSameKind).
 	limit uint32
 	mode  wire.Mode // mode of the holders, if there are any
 
@@ -266,7 +267,9 @@ func (l *lock) isAwaited() bool { return l.waiters > 0 || l.wanted > 0 || l.forc
 func (l *lock) idle() bool { return l.holders == 0 && !l.isAwaited() }
 
 // fits reports whether r is compatible with l's current holders, including cooldowns and grants
-// that were revoked but not yet released. It ignores waiters. Mutual exclusion rests on this check.
+// that were revoked but not yet released. It ignores waiters. Mutual exclusion rests on this check,
+// which assumes that r has passed isSameKind: a semaphore request would otherwise fit alongside an
+// exclusive holder.
 func (l *lock) fits(r *request) bool {
 	switch {
 	case l.holders == 0:
@@ -284,7 +287,7 @@ type session struct {
 	gen      uint64 // see machine.gen
 	id       uint64
 	next     uint64              // the highest sequence number seen, plus one
-	renewed  uint64              // index of the last entry with its Create, including retries
+	renewed  uint64              // index of the entry that last created or renewed it; see Expire
 	owner    *wire.CreateSession // as received; never changes
 	requests uint32              // live requests
 	revoked  uint32              // revoked grants that it has yet to release

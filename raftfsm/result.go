@@ -7,11 +7,11 @@ import (
 // Result is the output of applying one entry. It must not be modified.
 type Result struct {
 	Index, Term uint64
-	// Err reports why the entry could not be applied. If it is non-nil, the state is unchanged and the
-	// fields below are empty.
+	// Err reports why the entry could not be applied. If it is non-nil, the fields below are empty
+	// and, unless it matches ErrBroken, the state is unchanged.
 	Err        error
 	Replies    []Reply  // one per command
-	Outcomes   []Routed // in order of occurrence; none for sessions already terminated
+	Outcomes   []Routed // in order of occurrence
 	Created    []uint64 // sessions that were created, or renewed by a retried Create
 	Ended      []uint64 // sessions that were closed, expired or proven dead
 	Notices    []Notice // why sessions terminated, and which keys were force-unlocked

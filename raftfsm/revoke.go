@@ -11,11 +11,11 @@ import (
 // Revocation. Before another process can release or adopt a grant, it must revoke it.
 //
 // Invariant: a revoked grant keeps its keys until the holder acknowledges that it closed Done
-// (OpConfirm) or releases the grant, or until the holder's session or the grant's time limit runs
-// out. revoke only sets a flag and notifies the holder, so lock.fits still counts the grant.
-// Freeing the keys sooner would let the next holder start while the previous one still believes it
-// has the lock. A detached grant without a session has nobody to notify, and is released
-// immediately.
+// (OpConfirm) or releases the grant, the holder's session terminates, or a time limit that the
+// holder set runs out. revoke only sets a flag and notifies the holder, so lock.fits still counts
+// the grant. Freeing the keys sooner would let the next holder start while the previous one still
+// believes it has the lock. A detached grant without a session has nobody to notify, so its
+// revocation completes immediately.
 
 // byOrigin returns the grant originally made to request o, wherever it has moved since, or nil if
 // it was released.
@@ -145,8 +145,8 @@ func (m *machine) revokeSome(f fenceRange) {
 	}
 }
 
-// forcedTo returns the token up to which a waiting OpForce already covers all of key's grants, or 0
-// if unknown.
+// forcedTo returns a token such that a waiting OpForce already covers all of key's grants up to it,
+// which saves revoking them again. It returns 0 if it finds no such OpForce.
 func (m *machine) forcedTo(key string) (fence uint64) {
 	m.forces.DescendLessOrEqual(force{key: key, fence: fenceEnd}, func(f force) bool {
 		if f.key == key && m.request(f.session, f.seq).state == forcing {

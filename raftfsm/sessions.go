@@ -62,10 +62,11 @@ func (m *machine) close(c Close) Reply {
 
 // expire terminates a session whose TTL ran out, unless the leader's measurement is stale.
 //
-// Invariant: an Expire takes effect only if the session's deadline wasn't reset after the leader
-// measured it. A different leader may have renewed the session, which the term check rules out, and
-// so may a retried Create committed in between, which changes ses.renewed. Without these checks, we
-// could give away locks that their holder still relies on.
+// Invariant: an Expire has no effect if the term changed or a retried Create was applied after the
+// leader took its measurement. In the first case another leader may have renewed the session, and
+// in the second the process measures a new deadline from its retry. Expiring the session could then
+// give away locks that their holder still relies on. Ordinary renewals bypass the log, so the
+// leader has to account for those itself (see internal/leader/expiry.go).
 func (m *machine) expire(c Expire) Reply {
 	ses := m.session(c.Session)
 	if ses == nil || c.Term != m.term || c.Seen != ses.renewed {

@@ -34,7 +34,7 @@ type savedSize struct {
 	logged int64 // FSM.logged at that time
 }
 
-// itemBytes is how many more bytes a request or session takes in a snapshot than in the log.
+// itemBytes is roughly how much larger a request or session is in a snapshot than in the log.
 const itemBytes = 64
 
 // recordSnapshotSize remembers the size of a snapshot of v. Sessions are counted as items along

@@ -8,8 +8,8 @@ import (
 	"github.com/google/btree"
 )
 
-// treeDegree is the degree of all trees: wide enough that a tree of a million items has four
-// levels.
+// treeDegree is the degree of all B-trees. It is high enough that a tree of a million items has
+// only four levels.
 const treeDegree = 32
 
 // trees holds the state's collections. sessions and names point to the same session records.

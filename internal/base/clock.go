@@ -46,7 +46,8 @@ func NewEstimate(source Clock) *Estimate {
 	return e
 }
 
-// UpperBound returns a time that is never behind the source and less than maxAge ahead of it.
+// UpperBound returns a time that is less than maxAge ahead of the source. It is never behind the
+// source, except for up to maxAge if a wall clock step hides a suspension (see Estimate).
 func (e *Estimate) UpperBound() time.Duration {
 	if e.cheap == nil {
 		return e.source.Now()

@@ -121,7 +121,8 @@ func (l *LogQueue) next() (s queuedRecord, ok, closed bool) {
 	return queuedRecord{}, false, l.closed
 }
 
-// queueHandler is a slog.Handler that queues records in log, to be delivered to the handler in to.
+// queueHandler is a slog.Handler that adds records to a LogQueue, which later delivers them to the
+// wrapped handler.
 type queueHandler struct {
 	log *LogQueue
 	to  slog.Handler

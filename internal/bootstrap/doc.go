@@ -10,11 +10,11 @@
 //	question                                   decided in            carried out in
 //	How do new processes form one cluster?     protocol              driver.go
 //	Why does a process abandon its cluster?    giveup                abandon.go
-//	Is a leaderless cluster gone for good?     rules/quorumprobe.go       recovery.go, quorumloss.go
+//	Is a leaderless cluster gone for good?     rules/quorumprobe.go  recovery.go, quorumloss.go
 //	May an operator terminate it?              rules/reform.go       reform.go
 //	Can another cluster be granting locks?     rules/roll.go         rollcall.go
 //	When does a new cluster begin to grant?    rules/grace.go        grace.go
-//	Which of two clusters terminates?          rules/splitbrain.go      splitbrain.go
+//	Which of two clusters terminates?          rules/splitbrain.go   splitbrain.go
 //	Does a process belong to this service?     rules/service.go      service.go
 //	When does a process take over?             witness/takeover.go   witnessio/watch.go
 //	Does a process have the right witness?     witness/follow.go     witnessio/follow.go
@@ -63,15 +63,17 @@
 // formed, so whichever formed later is sure to look while the other is already visible. With a
 // witness, only one compare-and-swap can succeed on a given version of the record.
 //
-// An old cluster can't come back unnoticed. An in-memory server never returns, because a restart or
-// an abandoned cluster gives the process a new server ID (identity.go). A durable cluster can
-// return, so its members first ask whether it was replaced (checkStoredCluster), and its leader
-// needs either the witness lease or a roll call in which no other cluster responds. That roll call
-// doesn't wait for unresponsive addresses, so it relies on the successor being reachable.
+// An old cluster could also come back. An in-memory server never does, because a restart or an
+// abandoned cluster gives the process a new server ID (identity.go). A durable cluster can return,
+// so its members first ask whether it was replaced (checkStoredCluster), and its leader needs
+// either the witness lease or a roll call in which no other cluster responds. Unresponsive
+// addresses don't fail that roll call, so it only protects against a successor that is reachable.
 //
-// Abandoning a cluster by mistake is therefore not a safety problem in itself. The process loses
-// its locks, but the cluster it bootstraps next still has to pass both steps. The exception is
-// Reform, which substitutes the operator's word for step 1.
+// A process that abandons a running cluster by mistake loses its locks, and the cluster it
+// bootstraps next still has to pass both steps. Its roll calls no longer fail on the abandoned
+// cluster's members, because it believes that cluster has terminated. But as long as those members
+// have a leader, their handshakes keep reporting locks (HeldLocks), which extends the wait in step
+// 2. Reform is the exception, because the operator vouches for the unresponsive addresses.
 //
 // The argument depends on the assumptions in docs/guarantees.md, such as a complete seed list or an
 // intact witness record. If they are violated, rules 4 and 5 below limit the damage.

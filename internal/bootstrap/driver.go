@@ -35,7 +35,7 @@ const (
 
 // Driver feeds events to this process's protocol.Machine and carries out the resulting actions. The
 // goroutine that calls Run, the driver loop, owns the mutable fields. It is the only goroutine that
-// changes the Identity or starts and stops the local replica.
+// changes the Identity's IDs or starts and stops the local replica.
 type Driver struct {
 	env
 	raftHost RaftHost
@@ -147,8 +147,9 @@ func (dr *Driver) Run() {
 	leads := false
 	for {
 		changed := dr.host.Changed()
-		// By the time a leader steps down, it has already waited twice as long as a follower would. Tick
-		// soon, because waiting for an idle tick would double the delay before recovery again.
+		// A leader only steps down after waiting twice as long as a follower waits for its leader.
+		// Schedule the next tick soon, so that quorum-loss recovery isn't delayed further by an idle
+		// tick.
 		hasLed := leads
 		leads = dr.host.Term() != nil
 		if hasLed && !leads {
@@ -298,8 +299,8 @@ func (dr *Driver) view() protocol.View {
 	if own := dr.machine.Cluster(); !own.IsZero() && !dr.machine.Joined() && !dr.machine.Open() {
 		members = dr.confirmedOnly(members, own)
 	}
-	// Do this before withoutEnded, or a dead instance could be taken for the latest one at its
-	// address.
+	// Find the latest instance at each address before withoutEnded filters the list. Otherwise a dead
+	// instance could be taken for the latest one.
 	latest := gossip.LatestByAddr(members)
 	if !dr.machine.Open() {
 		members = dr.withoutEnded(members)

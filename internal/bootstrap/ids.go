@@ -74,7 +74,7 @@ func (id *Identity) set(server, cluster wire.UUID) {
 // SetCluster records this process's cluster and announces it to gossip.
 func (id *Identity) SetCluster(cluster wire.UUID, open bool) {
 	if open {
-		id.ended.Drop(cluster) // or we would reject calls from our own cluster
+		id.ended.Drop(cluster) // otherwise we could reject calls from our own cluster
 	}
 	id.mu.Lock()
 	id.ids.Cluster = cluster

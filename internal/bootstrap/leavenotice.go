@@ -60,11 +60,12 @@ func (pr *Prober) SendLeaveNoticeWithin(timeout time.Duration, departure Departu
 		}
 	}
 	staying := slices.DeleteFunc(slices.Clone(to), func(m gossip.Member) bool { return m.Leaving })
-	// With a witness, recovery never depends on a notice from a process that has no Raft role.
+	// With ClusterGoesOn, this process no longer has a Raft role. If there is also a witness, no
+	// recovery depends on our notice, so we only notify the Raft servers that are staying.
 	if departure == ClusterGoesOn && pr.cfg.Witness != nil && len(staying) > 0 {
 		to = staying
 	} else {
-		to = pr.addFounders(ctx, to, timeout/2) // we have little time left
+		to = pr.addFounders(ctx, to, timeout/2) // keep half the timeout for the notices
 	}
 	pr.peers.ForEach(to[:min(len(to), maxNotified)], func(m gossip.Member) {
 		if _, err := pr.peers.CallAddr(ctx, m.Addr, wire.UUID{}, wire.CallLeaveNotice, body); err != nil {

@@ -36,11 +36,11 @@ type ProbeRequest struct {
 // ProbeKind selects the RPC that a probe makes after the handshake, if any.
 type ProbeKind uint8
 
-// Each kind but the first fills in one more field of the response.
+// Each kind except ProbeHandshake also fills in the result field named beside it.
 const (
 	ProbeHandshake      ProbeKind = iota
 	ProbeLeader                   // rules.ProbeResult.Leader
-	ProbeTakeoverStatus           // rules.ProbeResult.Statement
+	ProbeTakeoverStatus           // rules.ProbeResult.TakeoverStatus
 )
 
 // identityProbe returns the usual request, which only performs the handshake.

@@ -88,9 +88,9 @@ func (rs *RollCalls) begin() *rollCall {
 // rollCall repeatedly dials the seed list. Each address is dialed independently, so an unresponsive
 // one doesn't delay the others.
 //
-// Invariant: every result comes from a dial that started after the rollCall was created. Its owner
-// creates a new one whenever the cluster or the leadership changes, so an old "nobody here" can't
-// be used to rule out a cluster that has appeared since.
+// Invariant: every dial result comes from a dial that started after the rollCall was created. A
+// leader creates a new rollCall for each term, and again after its process was paused, so an
+// outdated result can't rule out a cluster that has appeared since.
 type rollCall struct {
 	*RollCalls
 	began   time.Time

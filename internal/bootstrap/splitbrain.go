@@ -112,8 +112,9 @@ func (gr *Grace) HandleSplitBrain(ctx context.Context, term *leader.Term, body [
 // and the members then abandon it (giveup.EndCommitted). If it wins, it advances its fencing tokens
 // past the loser's, so that guards prefer its holders.
 //
-// Invariant: at most one of the two clusters terminates, because both leaders evaluate the same
-// pair of summaries with the same deterministic rule. Otherwise the service could lose both.
+// One exchange terminates at most one of the two clusters, because both leaders apply the same
+// deterministic rule to the same pair of summaries. Two overlapping exchanges can see different
+// summaries and terminate both. That loses the locks, but doesn't violate mutual exclusion.
 func (gr *Grace) endOrOvertake(ctx context.Context, term *leader.Term, own, other rules.Summary) error {
 	if own.Cluster == other.Cluster {
 		return errNoCluster

@@ -62,9 +62,9 @@ func (t *TTL) OfCluster() time.Duration {
 
 // fromLeader returns the SessionTTL received from the leader, or 0 if there is none yet.
 //
-// Invariant: after a change, the previous value still applies for one previous TTL if it was
-// longer. Sessions renewed just before the change last that long, and reporting less would let a
-// successor cluster grant their locks too early.
+// Invariant: after a decrease, fromLeader keeps returning the old value until that much time has
+// passed. Sessions renewed just before the change last that long, and reporting less would let a
+// successor cluster grant their locks too early. Only the most recent change is remembered.
 func (t *TTL) fromLeader() time.Duration {
 	ttl := t.current.Load()
 	if end := t.previousEnd.Load(); end != nil && time.Now().Before(*end) {

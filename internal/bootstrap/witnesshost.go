@@ -57,7 +57,8 @@ func (h *witnessHost) AddFacts(f *witness.Facts) {
 
 // Reconcile abandons this process's cluster if the witness record shows that it was replaced.
 func (h *witnessHost) Reconcile(ctx context.Context, f witness.Facts) error {
-	// the recorded cluster is alive, whatever an operator or probe claimed
+	// A new heartbeat proves that the recorded cluster is alive, whatever an operator or a probe
+	// claimed.
 	if f.HasJustSeenHeartbeat() {
 		h.ended.Drop(f.Seen.Cluster)
 		h.identity.setReformConfirmed(false)

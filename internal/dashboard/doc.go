@@ -5,6 +5,6 @@
 // package diagnose turns it into an Overview, and Handler renders that as JSON or text. The page is
 // a single document with inline CSS and JavaScript that polls the JSON.
 //
-// The routes must work during an outage and never cause one, so requests block for at most a
-// second, and a flood of them cannot starve Raft of CPU (see renderer).
+// The routes must work during an outage and never cause one. Every wait for the cluster therefore
+// times out within a second, and a flood of requests cannot starve Raft of CPU (see renderer).
 package dashboard

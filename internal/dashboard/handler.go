@@ -77,8 +77,8 @@ func endpointName(r *http.Request) string {
 	if _, ok := endpoints[last]; ok && last != "" {
 		return last
 	}
-	// Only fall back to the page if we're sure that it was intended. Otherwise last may be a
-	// misspelled "readyz", which must not return 200.
+	// Only fall back to the page if we're sure that the caller wants it. Otherwise a health check with
+	// a misspelled path, such as /redyz, would get a 200.
 	query := r.URL.Query()
 	isRoot := last == "" || strings.HasSuffix(r.Pattern, "/"+last) // the handler is mounted here
 	if isRoot || query.Has("endpoint") || accepts(r, "Accept", "text/html") {
@@ -96,7 +96,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	e, ok := endpoints[endpointName(r)]
 	switch {
 	case !ok:
-		names := slices.Sorted(maps.Keys(endpoints))[1:] // the page has no name
+		names := slices.Sorted(maps.Keys(endpoints))[1:] // drop the page's own name, ""
 		http.Error(w, "unknown endpoint; for the page, add a trailing slash or ?endpoint=. Endpoints: "+strings.Join(names, ", "), http.StatusNotFound)
 	case r.Method == e.method, r.Method == http.MethodHead && e.method == http.MethodGet:
 		if err := e.serve(h, w, r); err != nil {
@@ -178,7 +178,8 @@ func (h *Handler) keys(w http.ResponseWriter, r *http.Request) error {
 		writeKeyPage(w, keys)
 		return nil
 	}
-	// Keys limits its own concurrency, so skip the renderer. This only fails if the connection breaks.
+	// Keys limits its own concurrency, so skip the renderer. Encoding only fails if the connection
+	// breaks, in which case there is nobody to report the error to.
 	_ = asJSON(w, "", struct {
 		diagnose.KeyPage
 		CanForce bool `json:"can_force,omitempty"`

@@ -35,7 +35,7 @@ func (r *renderer) render(w io.Writer, write func(io.Writer) error) error {
 func (r *renderer) inSlot(body *bytes.Buffer, write func(io.Writer) error) error {
 	r.makeSlot.Do(func() { r.slot = make(chan struct{}, 1) })
 	select {
-	case r.slot <- struct{}{}: // a free slot must not race with the timer
+	case r.slot <- struct{}{}: // try this first, so that the timer can't beat a free slot
 	default:
 		select {
 		case r.slot <- struct{}{}:

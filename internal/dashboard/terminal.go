@@ -15,7 +15,7 @@ const AnyURL = "$URL"
 // Advised is an Overview together with the URL to use in suggested commands.
 type Advised struct {
 	diagnose.Overview
-	URL string // quoted for a shell; "" if the commands don't need one
+	URL string // quoted for a shell; "" if the commands don't need a URL
 }
 
 // WriteText formats a response the same way as the text endpoints. The distlock CLI fetches JSON

@@ -59,7 +59,8 @@ func writeAdvised(w io.Writer, o diagnose.Overview, address string) {
 	}
 	if len(o.Waiting) > 0 {
 		line("")
-		writeKeys(w, cmp.Or(o.Stale, o.At), o.Waiting) // stale locks may have been released since
+		// Measure the age of stale locks as of o.Stale, since they may have been released afterwards.
+		writeKeys(w, cmp.Or(o.Stale, o.At), o.Waiting)
 	}
 	if o.WaitingPartial {
 		line("Too many waiters: some keys may be missing.")
@@ -207,7 +208,7 @@ func writeWorstKeys(w io.Writer, now time.Time, keys []diagnose.WorstKey) {
 	writeTable(w, rows)
 }
 
-// maxColumn is the maximum column width in characters. It matches the longest pod name.
+// maxColumn is the maximum column width in characters. It fits a pod name of up to 63 characters.
 const maxColumn = 63
 
 // writeTable writes rows, which must be of equal length, in aligned columns. A cell wider than

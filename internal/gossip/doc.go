@@ -5,9 +5,10 @@
 // # The list is only a hint
 //
 // Gossip is always stale: it reports a dead process as alive for seconds, and may show a formed
-// (open) cluster as still forming. It is therefore never used to authorize a peer, expire a session
-// or remove a voter. Each run of a process (an instance) is a new memberlist node, and instances.go
-// identifies the latest.
+// (open) cluster as still forming. It is therefore never used to authorize a peer or expire a
+// session. The leader consults it when choosing voters, but a reported failure alone removes none.
+// Each run of a process (an instance) is a new memberlist node, and instances.go identifies the
+// latest.
 //
 // Each process publishes a Meta of up to 512 bytes. It describes one Raft server, so a second Raft
 // group would have to publish its roles elsewhere. Members of different formed clusters don't list

@@ -49,7 +49,8 @@ type Config struct {
 	// discovery.MaxLookup.
 	Seeds func(ctx context.Context) ([]string, error)
 	// Remembered returns addresses where other processes ran earlier. It may be nil. These addresses
-	// have a separate concurrency limit, so stale ones never delay an attempt to reach a seed.
+	// have a separate concurrency limit in each search round, so that stale ones don't crowd out the
+	// seeds.
 	Remembered func() []string
 	// Resolver resolves the names from Remembered. Nil means the system's resolver.
 	Resolver discovery.Resolver

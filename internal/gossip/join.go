@@ -51,9 +51,9 @@ type seedTable struct {
 	exchanged bool                    // at least one exchange succeeded
 	tried     map[netip.AddrPort]bool // known addresses; true once an attempt has finished
 	learned   []string                // the last result of Seeds
-	current   []netip.AddrPort        // learned, parsed and minus our own addresses
+	current   []netip.AddrPort        // the addresses in learned, parsed and without our own
 	old       []netip.AddrPort        // the last resolved result of Remembered
-	inFlight  map[netip.AddrPort]bool // running attempts; true for a remembered address
+	inFlight  map[netip.AddrPort]bool // running attempts; true if picked as a remembered address
 }
 
 func (b *seedTable) init(advertise netip.AddrPort, bound net.Addr) {
@@ -166,13 +166,14 @@ func (g *Gossip) Exchanged() bool {
 	return b.exchanged
 }
 
-// joiner searches for peers until Close. An attempt at one address never delays another attempt.
+// joiner searches for peers until Close. Attempts run on their own goroutines, so a slow one
+// doesn't hold up the next round.
 func (g *Gossip) joiner() {
 	if g.cfg.Seeds == nil {
 		return
 	}
 	wait := firstRetry      // next backoff in fast mode
-	soon := firstRediscover // what Rediscover shortens the next slow wait to
+	soon := firstRediscover // length of the next slow wait if Rediscover is called
 	since := time.Now()     // when fast mode began
 	for {
 		g.lookUpSeeds()

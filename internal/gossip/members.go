@@ -54,8 +54,9 @@ const (
 
 	foreignLogDelay = 5 * time.Second // how long two clusters may coexist before we log it
 
-	suspectAfter = probeInterval / 2 // allows for the indirect and stream probes
-	// If a peer isn't Failed after suspectFor, it must have responded to another process.
+	suspectAfter = probeInterval / 2 // leaves time for the indirect and stream probes to succeed
+	// suspectFor is how long a missed probe marks a peer Suspect. If memberlist hasn't declared the
+	// peer Failed by then, it must have responded to another process.
 	suspectFor = 20 * probeInterval
 )
 
@@ -83,7 +84,7 @@ type table struct {
 	inRaft         map[*row]bool               // Alive rows that announce a Raft role
 	living         int                         // rows that are Alive
 	superseded     int                         // Alive rows whose process has since restarted
-	servers        int                         // other Alive rows for which isServer is true
+	servers        int                         // present rows for which isServer is true
 	abandoned      wire.UUID                   // the cluster this process last abandoned
 	reportedSize   int                         // fleet size as reported by peers
 	foreign        map[wire.UUID]foreignMember // by instance

@@ -47,7 +47,7 @@ type Meta struct {
 
 	Witness     bool // it has a Config.Witness
 	WitnessDown bool // its witness calls are failing
-	SharesLease bool // it has a witness, and its build gets the lease from the leader
+	SharesLease bool // it has a witness, and its release can get the lease from the leader
 	Unverified  bool // it has a witness, but hasn't yet seen its cluster's heartbeat there
 
 	Zone    FailureDomain // hash of its Config.Zone

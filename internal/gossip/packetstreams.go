@@ -48,7 +48,7 @@ type streamCarrier struct {
 	wg      base.WaitGroup // tracks acceptLoop and one goroutine per stream
 	in      chan packet
 
-	mu      sync.Mutex // guards the fields below; never held while blocking
+	mu      sync.Mutex // guards the fields below
 	closed  bool
 	dests   map[netip.AddrPort]*destination
 	dialing int // number of dials in progress

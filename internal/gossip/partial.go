@@ -28,7 +28,7 @@ const (
 // immediately.
 const (
 	largeClusterSize = 64 // processes
-	// batches many changes, yet adds little to gossip latency
+	// clientBatchDelay is long enough to batch many changes, yet adds little to gossip latency.
 	clientBatchDelay = 500 * time.Millisecond
 )
 
@@ -298,7 +298,7 @@ const (
 	shareAfter     = gossipInterval       // minimum while the cluster is forming
 	shareOpenAfter = probeInterval        // minimum once formed; the leader gets updates directly
 	shareHops      = 8                    // messages per exchange; a lagging hub waits longer
-	shareEach      = 5 * time.Millisecond // per process, since longer lists cost more to send
+	shareEach      = 5 * time.Millisecond // minimum per live process, since longer lists cost more
 )
 
 // shareChanges exchanges member lists with a peer after each change to the list. It runs until
@@ -338,9 +338,10 @@ func (t *table) shareDelay() time.Duration {
 	return max(least, time.Duration(t.living)*shareEach)
 }
 
-// partners chooses the peers for the next exchanges. partner is another hub, or empty if every
-// process has the full list anyway. failed is a process that was just declared Failed. In a large
-// fleet, or without UDP, it might otherwise never find out and refute it.
+// partners chooses the peers for the next exchanges. partner is another hub, or empty if this
+// process is a client or every process has the full list anyway. failed is a process that was just
+// declared Failed, or empty. In a large fleet, or without UDP, that process might otherwise never
+// learn of the verdict and refute it.
 func (t *table) partners() (partner, failed string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -368,17 +369,18 @@ func (t *table) partners() (partner, failed string) {
 	return partner, failed
 }
 
-// A process can miss gossip packets, and memberlist takes 15 seconds or more to make up for them.
-// In the two cases below that's too slow, so the process exchanges member lists over a stream.
+// A process can miss gossip packets, and memberlist takes 15 seconds or more to repair the loss.
+// That's too slow for syncWithVoter and syncWithFounders, which exchange member lists over a stream
+// instead.
 
 const (
 	syncWithin     = base.GossipDelay // staggers the exchanges of clients that start together
 	foundersSynced = 2                // how many processes syncWithFounders contacts
 )
 
-// syncWithVoter makes a client in a large cluster exchange lists with a voter or standby, once per
-// cluster. A client that joined through other clients may be missing a voter, and the voters may
-// not know about it. syncWithVoter runs until Close.
+// syncWithVoter makes a client with a partial member list exchange lists with a voter or standby,
+// once per cluster. A client that joined through other clients may be missing a voter, and the
+// voters may not know about it. syncWithVoter runs until Close.
 func (g *Gossip) syncWithVoter() {
 	var synced wire.UUID // the cluster of the last exchange
 	for {
@@ -404,8 +406,8 @@ func (g *Gossip) syncWithVoter() {
 
 // syncWithFounders notifies the likely founders of the next cluster that this process abandoned its
 // own. It uses streams because, after several restarts, most packets are addressed to dead
-// instances and are dropped by their successors. A large cluster has enough live receivers and
-// doesn't need this. syncWithFounders doesn't block.
+// instances and are dropped by their successors. A larger fleet has enough live receivers and
+// doesn't need this (see founderAddresses). syncWithFounders doesn't block.
 func (g *Gossip) syncWithFounders() {
 	for _, addr := range g.members.founderAddresses() {
 		// The goroutine exits on memberlist's stream timeout or Shutdown.
@@ -443,8 +445,8 @@ func (t *table) hubAddresses() (addrs []string) {
 	return addrs
 }
 
-// founderAddresses returns the addresses of the lowest-named live processes that may vote. In a
-// large cluster it returns none.
+// founderAddresses returns the addresses of the lowest-named live processes that may vote. It
+// returns none if the fleet has more than maxFounders+maxOthers processes.
 func (t *table) founderAddresses() (addrs []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

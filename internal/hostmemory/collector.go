@@ -44,7 +44,7 @@ type Collector struct {
 
 type collection struct {
 	throttleAt       int64            // Throttle blocks once HeapSize.Used reaches this
-	throttleDeadline func() time.Time // returns maxThrottle after the time it was first called
+	throttleDeadline func() time.Time // maxThrottle after this function's first call
 	done             chan struct{}
 }
 

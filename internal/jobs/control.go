@@ -106,8 +106,9 @@ func writeResume(ctx context.Context, s store, rec record) error {
 	return s.replace(ctx, resumedPart, superseded)
 }
 
-// execute runs cmd on the job with the given key. It returns once the superseded entries have been
-// deleted and each of the job's processes has either seen the notification or lost its session.
+// execute runs cmd on the job with the given key. It returns once each of the job's processes has
+// either seen the notification or lost its session, and the best-effort deletion of the superseded
+// entries has finished.
 func (r *Runner) execute(ctx context.Context, key string, cmd command) error {
 	s := r.store(key, "", 0) // only the record knows the job's kind and shards
 	defer s.cleanups.Wait()

@@ -8,10 +8,10 @@
 //   - A singleton (singleton.go) holds its key while it backs off, which rate-limits restarts
 //     across the cluster. The newest process acquires the key next.
 //   - Cron processes (cron.go) take turns holding a scheduler lock, and lock the job's key only
-//     during a run. A detached lock records where the next one should continue. They also compare
+//     during a run. Detached locks record which ticks have started. The processes also compare
 //     their schedules (profile.go).
 //   - Each process computes its own share of the shards (shards.go) and runs a singleton for each.
-//     Conflicting plans cause a wait, never an overlap. spread.go balances across keys.
+//     Conflicting plans cause a wait, never an overlap. spread.go balances several jobs.
 //
 // Each job has a record, also made of locks (record.go). The holder records when each run starts
 // and finishes (unit.go), so its successor can detect a crash and back off. Operators write pauses

@@ -31,7 +31,7 @@ type Info struct {
 	HasProcess bool      `json:"HasProcess"` // some process runs the job or waits to run it
 	Paused     bool      `json:"Paused"`
 	Triggered  bool      `json:"Triggered"` // a run was requested and has not started
-	Next       time.Time `json:"Next"`      // zero unless a cron job is not paused and has a next tick
+	Next       time.Time `json:"Next"`      // a cron job's next tick; zero if none, or if paused
 	// Last is the most recently finished run or, while Failing is set, the most recent failure.
 	Last   Run       `json:"Last"`
 	LastOK time.Time `json:"LastOK"` // when the last successful run finished
@@ -93,7 +93,8 @@ func (r record) info(key string, now time.Time) Info {
 			info.add(e, now, liveOwners[e.Owner], r.hangOf(e, info.lockKey(unit), now))
 		}
 	}
-	if e, found := r.locklessRun(); found && len(info.Running) == 0 { // a run that no state entry has
+	// Include a run that is continuing without its lock, which no state entry shows any more.
+	if e, found := r.locklessRun(); found && len(info.Running) == 0 {
 		info.add(e, now, true, hangWithoutLock(e))
 	}
 	slices.Sort(info.Running)

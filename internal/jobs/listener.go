@@ -25,8 +25,8 @@ var errPaused = errors.New("the job is paused")
 // locks' Done channels. A listener subscribes before it reads, so it can't miss a notification.
 //
 // Unlike a watch, the lock needs no connection of its own, and costs the leader nothing while the
-// record is unchanged. It is detached because the cluster reports any other force-unlock to the
-// operator.
+// record is unchanged. We use a detached lock because force-unlocking an ordinary one is reported
+// to the operator.
 type listener struct {
 	store
 	subscription Lock // nil before the first subscribeAndRead

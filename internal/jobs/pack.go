@@ -61,7 +61,7 @@ func (j *savedJob) encode(level detail) []byte {
 	if level >= withLastRun {
 		form.Last = j.Last
 	}
-	item, _ := json.Marshal(form) // only times can fail, and ours came from JSON
+	item, _ := json.Marshal(form) // can't fail: all times were decoded from valid JSON
 	return item
 }
 

@@ -14,8 +14,9 @@ import (
 )
 
 // A new cluster's first leader requests the entries saved by the previous cluster before it starts
-// granting locks. The entries are then granted together with the jobs' first locks, so no job
-// starts without its restored state.
+// granting locks. The entries are then granted together with the jobs' first locks, so jobs start
+// with their restored state. The leader only waits a limited time for those requests (see
+// node.Node.RestoreJobs), and a job may start before an entry that is late.
 
 // The values of Run.Err in a restored state.
 const (
@@ -126,7 +127,9 @@ func (s store) restore(ctx context.Context, j *savedJob, e entry, lifetime time.
 	}
 	switch {
 	case err == nil:
-		_ = s.notifyListeners(ctx) // only needed if the entry is late; listeners also reread
+		// The job may have started before the entry was granted. If this notification fails, its
+		// listeners find the entry when they next resubscribe.
+		_ = s.notifyListeners(ctx)
 	case ctx.Err() == nil:
 		lossOf(j).Log(s.Logger, "it could not be restored: "+err.Error())
 	}

@@ -32,7 +32,7 @@ type savedJob struct {
 	From    time.Time `json:"from,omitzero"`
 	Next    time.Time `json:"next,omitzero"`
 	Retry   retry     `json:"retry,omitzero"`
-	Trigger bool      `json:"trigger,omitempty"` // a requested run has not finished
+	Trigger bool      `json:"trigger,omitempty"` // a requested run has not started
 
 	Inherited inherited `json:"inherited,omitzero"`
 	Failures  int       `json:"failures,omitempty"`

@@ -100,8 +100,9 @@ func (s *sharding) lockCount(ctx context.Context) (Lock, error) {
 }
 
 // run participates in the job for as long as count is held. When stopping, it keeps count until the
-// last job has returned, so that a process with a different shard count can't start early. If a
-// lock was lost it doesn't wait, so that one slow job doesn't delay the other shards.
+// last job has returned, so that a process with a different shard count can't start early. If count
+// was lost, it returns without waiting, so that one slow job doesn't keep this process from
+// rejoining and running its other shards.
 func (s *sharding) run(ctx context.Context, count Lock) (_ time.Duration, err error) {
 	for err == nil && !s.cancelled(ctx) {
 		err = s.participate(ctx)

@@ -99,7 +99,9 @@ func (s *singleton) awaitKey(ctx context.Context) (l Lock, err error) {
 		return nil, err
 	}
 	defer unlock(ctx, candidate)
-	ctx, cancel := context.WithCancel(ctx) // the key must not be nested in the candidate's lock
+	// Don't derive ctx from candidate.Context, or the request for the job's key would be nested in the
+	// candidate lock.
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s.Spawner.AfterDone(candidate.Context(context.Background()), cancel)
 	for arriving := true; l == nil && err == nil; arriving = false {

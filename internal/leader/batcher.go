@@ -38,11 +38,11 @@ type item struct {
 	cmd  raftfsm.Command
 	size wire.Cost // the operations and bytes in cmd
 
-	raiseTo int64 // the entry's Wall, which raftfsm.RaiseFences reads; otherwise 0
+	raiseTo int64 // the target of a raftfsm.RaiseFences, sent as the entry's Wall; otherwise 0
 	canWait bool  // the item may wait up to maxRenewalDelay to share an entry
 
-	lastResent uint64 // see Term.lastResent
-	isDurable  bool   // see raftfsm.Size
+	lastResent uint64 // requests up to this sequence number are resends; see Term.lastResent
+	isDurable  bool   // raftfsm.Size.Durable, for estimating the item's memory
 
 	// done is called once, on a goroutine of the batcher, with the command's reply or the reason why
 	// its outcome is unknown. It must not block.

@@ -12,8 +12,9 @@ import (
 
 // With a single queue, a process that sends thousands of operations would delay everyone else.
 // Instead, each connection has its own bounded queue, and the batcher fills entries from them
-// round-robin, so a request from a quiet process makes it into one of the next two entries.
-// Renewals and reads only need a commit, and bypass the queues.
+// round-robin. Unless there are more busy queues than fit into an entry, a request from a quiet
+// process makes it into one of the next two entries. Renewals and reads only need a commit, and
+// bypass the queues.
 
 const (
 	// maxShare bounds one queue's share of an entry while other queues are active. Their operations
@@ -34,7 +35,7 @@ type clientQueue struct {
 	batch *batcher
 	gone  <-chan struct{} // closed when the connection closes; unblocks submit
 
-	hasNewRequest atomic.Bool // see Term.lastResent
+	hasNewRequest atomic.Bool // the resends are over; see Term.lastResent
 
 	// Guarded by batch.mu:
 	parts     []item // made by opsItem

@@ -16,7 +16,7 @@ const ContentionTick = base.PollInterval
 
 const (
 	priorityFor   = 2 * ContentionTick // length of a request's first period of priority
-	maxDoublings  = 10                 // each later period is twice as long, up to this often
+	maxDoublings  = 10                 // how often that period may double on later turns
 	deadlockSteps = 50_000             // initial budget of a search: a few milliseconds
 	maxSteps      = 16 * deadlockSteps // largest budget, which can delay Term.End by 0.5 s
 	restFactor    = 20                 // searches use at most 1/20 of a core

@@ -110,8 +110,9 @@ func (t *Term) nextCheck(sessions time.Time) time.Time {
 // survives.
 //
 // An ordinary renewal can still arrive after we decide, and even be acknowledged before the Expire
-// commits. That is safe: the process's own deadline has passed by then, and it ignores late
-// acknowledgements.
+// commits. That is safe. Until the acknowledgement arrives, the process's deadline depends only on
+// renewals that we received at least a TTL ago, so it has already passed. The process checks its
+// deadline before it handles an acknowledgement, and never revives a lost session.
 func (t *Term) expire() {
 	now := time.Now()
 	due := make(map[uint64]uint64) // session ID to the last known entry that renewed the session

@@ -69,8 +69,8 @@ func (t *Term) memoryLimits() []MemoryLimit {
 	return c.limits
 }
 
-// Memory returns the usage of the member that is closest to its limit, as a fraction. If no member
-// has a limit, it returns the usage of a replica that holds no locks itself.
+// Memory returns the usage of the member that has used the largest fraction of its limit. If no
+// member has a limit, it returns the usage of a replica that holds no locks itself.
 func (t *Term) Memory() MemoryUse {
 	fullest := MemoryUse{Used: t.Replica.FSM.MemoryIn("")}
 	for i, l := range t.memoryLimits() {
@@ -107,9 +107,9 @@ func (r *headrooms) take(bytes int64) {
 	r.attached.free -= bytes
 }
 
-// minHeadroom returns the smallest headroom among the members that wanted more bytes could bring
-// near their limits, and warns about those that are already there. Usually size alone shows that no
-// member is close, which keeps the FSM's mutex off the hot path.
+// minHeadroom returns the smallest headroom of any member, and warns about members that are near
+// their limits. It skips those that would stay below warningPercent even with another wanted bytes.
+// Usually size alone rules out every member, which keeps the FSM's mutex off the hot path.
 func (t *Term) minHeadroom(size raftfsm.Size, wanted int64) headrooms {
 	unlimited := headroom{free: math.MaxInt64}
 	least := headrooms{unlimited, unlimited}

@@ -13,8 +13,8 @@ const (
 	slowCommit = 500 * time.Millisecond
 
 	// resumeMargin is what a new leader adds to the timers that it resumes: slowCommit, plus a
-	// millisecond for rounding. The margin is never written to the state, so it doesn't accumulate
-	// across leader changes.
+	// millisecond for rounding. The state machine never lets an update increase a timer's remaining
+	// time, so the margin doesn't accumulate across leader changes.
 	resumeMargin = slowCommit + time.Millisecond
 )
 

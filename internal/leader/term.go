@@ -61,7 +61,7 @@ type Term struct {
 	IsJobRequest   func(*raftfsm.View, *wire.Op) bool
 	limitCache     limitCache
 	jobShare       jobShare
-	memoryWarnings base.KeyedLogLimiter // see memory.go
+	memoryWarnings base.KeyedLogLimiter // rate-limits the warnings in memory.go
 
 	Began    time.Time
 	once     sync.Once
@@ -144,7 +144,8 @@ func startWith(rep *replica.Replica, spawner *base.Spawner, number uint64, propo
 // Begin commits an entry in this term, waits for the Lease, advances the fencing tokens, and then
 // marks the term ready.
 //
-// Invariant: every inherited session gets a full TTL, counted from after this term's first commit.
+// Invariant: every inherited session gets a full TTL, counted from no earlier than this leader's
+// election. (It counts from the end of Begin, unless Deliver saw the session's creation first.)
 // Renewals aren't replicated, and the previous leader may have acknowledged one just before it lost
 // leadership. With any less, we could expire a session whose process still relies on its locks.
 func (t *Term) Begin() error {
@@ -267,9 +268,9 @@ func (t *Term) Propose(ctx context.Context, c raftfsm.Command) (raftfsm.Reply, e
 	return t.propose(ctx, item{cmd: c})
 }
 
-// RaiseFences makes all future tokens higher than both above and Clock, in µs. If above is 0 and
-// the Lease doesn't cover the clock's value, it does nothing, because exceeding the lease would end
-// the term.
+// RaiseFences makes all future tokens higher than both above and Clock, in µs. It has no effect on
+// a cluster that is still forming. If above is 0 and the Lease doesn't cover the clock's value, it
+// does nothing, because exceeding the lease would end the term.
 func (t *Term) RaiseFences(ctx context.Context, above uint64) error {
 	clock := uint64(max(1, t.Clock().UnixMicro()))
 	if above == 0 && !t.covers(clock) {

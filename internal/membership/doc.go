@@ -1,7 +1,7 @@
 // Package membership decides which servers vote. Processes come and go without operator
 // involvement, and every change must preserve quorum.
 //
-// On the leader, Manager.Run asks package planner for one change four times a second and applies it
+// On the leader, Manager.Run asks package planner for one change five times a second and applies it
 // (reconcile.go). The planner maintains a live majority, preferring processes in the seed list and
 // then long-running ones. A new process doesn't start Raft until the leader tells it to. Other
 // members use Manager to leave and to query their role.

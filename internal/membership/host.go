@@ -65,11 +65,11 @@ type Facts struct {
 	DiskErr     error            // non-nil while the local disk is hung
 
 	WitnessFails    bool  // this process's witness calls are failing
-	VerificationErr error // non-nil until it has verified that it uses its cluster's witness
+	VerificationErr error // non-nil until this process has verified its witness
 }
 
 // roles returns the role of each server in the local Raft configuration. known is false if this
-// process has none.
+// process has no configuration.
 func (f Facts) roles() (roles map[wire.UUID]planner.Suffrage, known bool) {
 	if f.Replica == nil {
 		return nil, false
@@ -77,7 +77,8 @@ func (f Facts) roles() (roles map[wire.UUID]planner.Suffrage, known bool) {
 	return f.Replica.Roles()
 }
 
-// voters returns the voters in the local Raft configuration. known is as for roles.
+// voters returns the voters in the local Raft configuration. known is false if this process has no
+// configuration.
 func (f Facts) voters() (voters map[wire.UUID]bool, known bool) {
 	roles, known := f.roles()
 	voters = make(map[wire.UUID]bool)

@@ -35,8 +35,8 @@ const (
 	maxReplacementWait = 10 * time.Second
 	// slowLeave is how long a leave must take before we log it. A typical handover is faster.
 	slowLeave = 3 * time.Second
-	// standbyLeaveTimeout bounds how long a departing standby waits for the leader. The cluster rarely
-	// depends on that wait.
+	// standbyLeaveTimeout bounds how long a departing standby waits for the leader to remove it. It is
+	// short, because the cluster can almost always do without a standby.
 	standbyLeaveTimeout = base.CallTimeout
 
 	// LeaveNoticeTimeout bounds how long a departing process spends notifying others. It is short so
@@ -48,7 +48,7 @@ const (
 // then calls LeaveRaft, and finally EndLeave.
 func (mg *Manager) BeginLeave() (first bool) { return !mg.leaving.Swap(true) }
 
-// EndLeave records that this process no longer waits for the leader.
+// EndLeave records that this process has stopped waiting for the leader's permission to leave.
 func (mg *Manager) EndLeave() { mg.mayGo.Store(true) }
 
 // Leaving reports whether BeginLeave was called.
@@ -67,12 +67,14 @@ func (mg *Manager) MayGo() bool { return mg.mayGo.Load() }
 
 // LeaveRaft blocks until the leader allows this voter or standby to leave.
 //
-// A voter stays until the leader commits its removal. The leader first promotes a replacement, if
-// one is ready in time, and waits until the remaining voters form a quorum, so voters leave one at
-// a time. A voter with a DataDir may stay in the configuration (see planner.MayKeep).
+// A voter stays until the leader has dropped it from the latest Raft configuration, which may not
+// be committed yet. The leader first promotes a replacement, if one is ready in time, and waits
+// until the remaining voters form a quorum, so voters leave one at a time. A voter with a DataDir
+// may stay in the configuration (see planner.MayKeep). If no other process could replace this one,
+// LeaveRaft returns without the leader's permission.
 //
-// unanswered is true if the leader never agreed, in which case the server may still be in the
-// configuration. That is only an error for a voter without a DataDir.
+// unanswered is true if the request to leave failed, in which case the server may still be in the
+// configuration. LeaveRaft only treats that as an error for a voter without a DataDir.
 func (mg *Manager) LeaveRaft(ctx context.Context) (unanswered bool, _ error) {
 	self := mg.host.Facts()
 	server := self.Server

@@ -28,8 +28,8 @@ func (mg *Manager) NoteListed(term *leader.Term, servers []wire.UUID) {
 }
 
 // NoteRollCallEnded records that term's roll call has a result for every address, so any server it
-// didn't find is unlisted. If assumed is true, this process is treated as listed until the next
-// call.
+// didn't find is unlisted. assumed means that this process isn't in its own seed list but is
+// presumably in the others'. It is then treated as listed until the next roll call finishes.
 func (mg *Manager) NoteRollCallEnded(term *leader.Term, assumed bool) {
 	ts := mg.stateOf(term)
 	self := mg.host.Facts().Server

@@ -92,7 +92,7 @@ type termState struct {
 	dialBacks map[wire.UUID]dialBack     // by instance
 	listed    events                     // when the roll call last found each server
 	listKnown bool                       // a roll call has finished, so listed is complete
-	assumed   wire.UUID                  // the leader, if it is listed only by assumption
+	assumed   wire.UUID                  // this server, if the roll call only assumes it's listed
 	shrunkAt  time.Time                  // see ShrunkAt
 
 	stopping        events // instances that have begun shutting down
@@ -129,9 +129,9 @@ type plannedRoles struct {
 	servers map[wire.UUID]wire.UUID // server IDs of this cluster's live instances
 	// awaitsWitness holds the servers that can't get a role yet (see Candidate.AwaitsWitness).
 	awaitsWitness map[wire.UUID]bool
-	lacksWitness  map[wire.UUID]bool // can only get a role once the witness is released
-	cannotRead    map[wire.UUID]bool // allowed to vote, but can't read the log format
-	cannotVote    map[wire.UUID]bool // barred from voting by the plan
+	lacksWitness  map[wire.UUID]bool // servers that need the witness to be released first
+	cannotRead    map[wire.UUID]bool // servers that may vote, but can't read the log format
+	cannotVote    map[wire.UUID]bool // servers that the planner won't consider as voters
 	hasSpare      bool               // see planner.HasSpare
 }
 

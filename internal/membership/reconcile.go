@@ -135,10 +135,13 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	}
 	ts.setChanging(change.Server)
 	defer ts.setChanging(wire.UUID{})
-	if !term.StillWrites(v.Format) { // must follow setChanging; ServersCanRead reads it
+	// Call setChanging before StillWrites and prepareServer, so that ServersToRecord includes the new
+	// server. Both the check before a format upgrade (ServersCanRead) and the witness heartbeat rely
+	// on that list.
+	if !term.StillWrites(v.Format) {
 		return nil
 	}
-	if change.Kind == planner.AddNonvoter { // must follow setChanging; ServersToRecord reads it
+	if change.Kind == planner.AddNonvoter {
 		if err := mg.prepareServer(ctx, term, change.Server); err != nil {
 			return err
 		}
@@ -220,9 +223,9 @@ func isVoteChangeDue(v planner.Inputs) bool {
 	return next.Kind == planner.Promote || planner.SuffrageOf(v.Config, next.Server) == planner.Voter
 }
 
-// preparePromotion checks that standby is responsive. That takes seconds under overload, so it
-// aborts if the standby turns out to be shutting down, which often happens at the same time as the
-// leader.
+// preparePromotion checks that standby is responsive. The check takes seconds under overload, so we
+// abort it if the standby turns out to be shutting down. Standbys are often stopped at the same
+// time as the leader.
 func (mg *Manager) preparePromotion(ctx context.Context, term *leader.Term, standby wire.UUID) error {
 	ctx, stop := mg.cancelWhen(ctx, term, func(v planner.Inputs) bool { return planner.IsShuttingDown(v, standby) })
 	defer stop()

@@ -38,19 +38,19 @@ const ReplicaIdleTimeout = 3 * time.Second
 
 // RaftRole is the leader's response to a RoleCall.
 type RaftRole struct {
-	Suffrage planner.Suffrage // in the committed configuration; 0 for a client
+	Suffrage planner.Suffrage // in the leader's configuration; 0 for a client
 	Pending  string           // describes an upcoming role change; "" if there is none
 	// Risk explains why the cluster would lose quorum if one more process stopped. It is "" if there
 	// is no such risk, or if waiting wouldn't remove it.
 	Risk string
 }
 
-// IsChanging reports whether the leader plans to change the role. Released builds signal this only
-// through a non-empty Pending.
+// IsChanging reports whether the leader plans to change the role. We test Pending because that is
+// the only indication a leader running an earlier release sends.
 func (r RaftRole) IsChanging() bool { return r.Pending != "" }
 
-// HasRisk reports whether stopping another process is risky. Released builds signal this only
-// through a non-empty Risk.
+// HasRisk reports whether stopping another process is risky. We test Risk because that is the only
+// indication a leader running an earlier release sends.
 func (r RaftRole) HasRisk() bool { return r.Risk != "" }
 
 // RoleCall asks the leader for an instance's role.
@@ -119,7 +119,8 @@ func (p plannedRoles) promotes(server wire.UUID) bool {
 }
 
 // formatRisk returns RaftRole.Risk for a process that can never replace a voter because it can't
-// read the log. Without this check, a rollback would stop every process that can.
+// read the log. Without this check, a rollback would go on until it had stopped every process that
+// can read it.
 func (p plannedRoles) formatRisk(server wire.UUID) string {
 	if !p.cannotRead[server] || p.hasSpare {
 		return ""

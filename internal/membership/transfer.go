@@ -141,10 +141,10 @@ func (mg *Manager) transferLeadership(term *leader.Term, successor wire.UUID) {
 	}
 }
 
-// awaitWholeLog waits until server has every entry of the finished term, and reports whether it
-// does. If it didn't, Raft would have its replication goroutine send the rest. If that goroutine is
-// blocked or has exited, the transfer never completes and the leader rejects every entry (raft
-// #696).
+// awaitWholeLog waits until server has every entry of the finished term, and reports whether it got
+// them in time. For a successor that is behind, Raft's transfer relies on the replication goroutine
+// to send the rest. If that goroutine is blocked or has exited, the transfer never completes and
+// the leader rejects every entry (raft #696).
 func awaitWholeLog(ctx context.Context, term *leader.Term, server wire.UUID, limit time.Duration) bool {
 	for began := time.Now(); time.Since(began) < limit; {
 		_, matched := term.Replica.LastContact(server, term.Number)

@@ -35,7 +35,7 @@ type Guard struct {
 }
 
 type guardShard struct {
-	mu  sync.Mutex // guards all
+	mu  sync.Mutex // guards the field all
 	all keySpace
 }
 

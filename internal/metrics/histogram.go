@@ -17,7 +17,7 @@ var bounds = [...]time.Duration{
 // would only add cost.
 type Histogram struct {
 	counts [len(bounds) + 1]uint64 // not cumulative; the last bucket has no upper bound
-	sum    float64                 // ns; a million locks would overflow an int64 within three hours
+	sum    float64                 // ns; a float, as a million held locks overflow int64 in 3 h
 }
 
 // Add records d.

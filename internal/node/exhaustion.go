@@ -27,7 +27,7 @@ const (
 type shortage struct {
 	checked time.Time
 	since   time.Time // zero if there is no shortage
-	last    time.Time // the last check that found the same shortage as the previous one
+	last    time.Time // when a check last confirmed an ongoing shortage
 }
 
 // checkShortage updates unreachable and exhausted.

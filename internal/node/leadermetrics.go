@@ -52,7 +52,8 @@ func (l *leaderCounters) catchUpLocked() {
 		return
 	}
 	view := l.term.View()
-	if view.Term() != l.term.Number { // includes the next leader's entries, which it counts itself
+	// Once the state includes a later term's entries, the increments belong to that term's leader.
+	if view.Term() != l.term.Number {
 		return
 	}
 	now := view.Counters()

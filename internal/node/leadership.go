@@ -70,7 +70,8 @@ func (n *Node) leadershipLoop() {
 		n.checkShortage()
 		n.countLeaderChange()
 		leader, _ := n.Peers.LeaderHint()
-		if leader != lastLeader && n.Membership.Leaving() { // it no longer has a session to notice this
+		// A process that is leaving has no session to notice the leader change, so record it here.
+		if leader != lastLeader && n.Membership.Leaving() {
 			n.Contact.SetLeaderLost(time.Now())
 		}
 		n.Dashboard.LogLeader()

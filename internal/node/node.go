@@ -93,7 +93,7 @@ type Node struct {
 	shortage      shortage
 	leaderChanges atomic.Uint64
 	lastLeader    wire.UUID
-	ledUntil      time.Time // when the last ready term was over; only leadershipLoop uses it
+	ledUntil      time.Time // when our last ready term finished; only leadershipLoop uses it
 
 	expiry   atomic.Pointer[tls.Expiry] // see watchCertificate; nil without Config.TLS
 	maxState atomic.Int64               // see watchMemory; 0: no limit

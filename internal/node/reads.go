@@ -93,7 +93,8 @@ const maxShortReads = 32
 // askShort makes one call to the leader, for which it expects a short reply. It uses the session's
 // connection if there is one, because a dial costs many times more than the call.
 func (n *Node) askShort(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
-	if n.IsLeader() { // no connection to protect, so any number of reads can share a barrier
+	// A leader has no connection to protect, so it lets any number of reads share a barrier.
+	if n.IsLeader() {
 		return n.AskLeader(ctx, kind, body)
 	}
 	return inSlot(ctx, n.shortReads, func() ([]byte, error) {

@@ -23,8 +23,8 @@ import (
 const queueTimePerMember = 20 * time.Millisecond
 
 // queueTime returns how long a call should wait in a server's accept queue. It never drops below
-// the estimate with which a pending call started, because the estimate dips when a client becomes a
-// standby even though the queue is no shorter.
+// the estimate that any pending call started with, because the estimate dips when a client becomes
+// a standby even though the queue is no shorter.
 func (ps *Peers) queueTime() time.Duration {
 	wait := ps.estimateQueueTime()
 	ps.mu.Lock()

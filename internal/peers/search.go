@@ -182,7 +182,7 @@ func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask fun
 			switch {
 			case due > 0:
 				wait = min(wait, due)
-			case best.IsZero(), q.pending == 0 && asked[best].pending > 0: // unresponsive members last
+			case best.IsZero(), q.pending == 0 && asked[best].pending > 0: // prefer idle members
 				best = server
 			}
 		}
@@ -263,7 +263,8 @@ func (ps *Peers) hedgeDelay(q *leaderProbe, lastChance time.Time) time.Duration 
 		return min(ps.queueTime(), lastChance.Sub(q.began))
 	case q.isQueued():
 		return ps.queueTime()
-	case q.pending > 0 && q.last.gone.Load(): // common in gossip after a rolling update
+	// Don't wait for a server that is gone. After a rolling update, gossip may still list many.
+	case q.pending > 0 && q.last.gone.Load():
 		return 0
 	}
 	return ps.timeToServeAll()

@@ -13,8 +13,8 @@ import (
 
 // A follower suspects its leader when heartbeats time out, or immediately if the leader's process
 // is reported gone. It then requests pre-votes from the voters (Ongaro's thesis, 9.6). A voter
-// grants one only if it also suspects the leader, so a single process with a bad connection or a
-// false report can't depose the leader.
+// grants one only if it also suspects the leader or knows of none, so a single process with a bad
+// connection or a false report can't depose the leader.
 //
 // An overloaded follower waits longer for the leader, because it may have missed heartbeats itself.
 // It drops that extension once it is running normally and another voter has lost contact too, which
@@ -106,9 +106,9 @@ func (r *Replica) confirmSuspicion() {
 }
 
 // extension returns how much to extend a timeout that spans the given number of hops, to allow for
-// scheduling lag. It returns 0 if, since the contact last, another voter has suspected the leader
-// and this process has been scheduled on time. In that case, local lag can't explain the missing
-// heartbeats.
+// scheduling lag. last is the most recent contact with the leader. If another voter has suspected
+// the leader since then, and this process has been scheduled on time, local lag can't explain the
+// missing heartbeats, and extension returns 0.
 func (r *Replica) extension(last contactID, hops int) time.Duration {
 	r.suspicion.mu.Lock()
 	defer r.suspicion.mu.Unlock()
@@ -133,7 +133,7 @@ func (r *Replica) suspects() (silent, gone bool) {
 // followerState is the state that watch keeps while this server isn't the leader.
 type followerState struct {
 	began          time.Time // when this server started or stepped down
-	leaderTimedOut bool      // as of the last signal on Replica.Changes
+	leaderTimedOut bool      // the value last announced on Replica.Changes
 
 	preVoteAfter contactID     // the last contact before the latest pre-vote
 	backoff      time.Duration // delay between the next pre-vote and its retry
@@ -237,8 +237,9 @@ func (r *Replica) campaign(voters []raft.Server, last contactID) {
 			return
 		}
 	}
-	// Synchronize with Raft's main loop, which may still be persisting a vote for another server. That
-	// vote would be a new contact. Entering term 0 has no other effect.
+	// Synchronize with Raft's main loop, which may still be persisting a vote for another server. Such
+	// a vote is a new contact, and beginCampaign must see it. enterTerm(0) changes nothing, but waits
+	// for the main loop to respond.
 	r.enterTerm(0)
 	length := SuspectAfter + 2*(roundTrip+voteOnDisk) + r.cfg.Lag.Extension(callHops)
 	if !r.beginCampaign(last, length) {
@@ -267,8 +268,8 @@ func (r *Replica) sleep(d time.Duration) error {
 	}
 }
 
-// beginCampaign reserves the next length of time for a campaign. It returns false if there has been
-// a newer contact than last, or if the previous campaign hasn't timed out yet.
+// beginCampaign records the start of a campaign that will time out after length. It returns false
+// if there has been a newer contact than last, or if the previous campaign hasn't timed out yet.
 func (r *Replica) beginCampaign(last contactID, length time.Duration) bool {
 	r.suspicion.mu.Lock()
 	defer r.suspicion.mu.Unlock()

@@ -57,7 +57,7 @@ func (c *walkedConn) Read(p []byte) (int, error) {
 		return passed, refused
 	case passed < n:
 		c.buffered = slices.Clone(p[passed:n])
-		return passed, nil // Conn returns err again at its next Read
+		return passed, nil // the next Conn.Read will return err again
 	}
 	return n, err
 }
@@ -83,10 +83,11 @@ func (c *acceptedConn) Read(p []byte) (int, error) {
 	return n, c.SetReadDeadline(time.Time{})
 }
 
-// Write sends Raft's response to the last request, after which Raft reads the next one. If Raft
-// rejects a snapshot based on its header, it responds without reading the body, and would then
-// decode the unchecked body as requests. To prevent that, all reads after such a response return
-// io.EOF. A Raft leader closes the stream at that point anyway.
+// Write sends Raft's response to the last request, after which Raft reads the next one. If a
+// snapshot request is rejected up front, by checkRequest or for its protocol version, the response
+// is sent without reading the body. Raft would then decode the unchecked body as requests. To
+// prevent that, all reads after such a response return io.EOF. A Raft leader closes the stream at
+// that point anyway.
 func (c *acceptedConn) Write(p []byte) (int, error) {
 	if c.walker.pending > 0 {
 		c.err = io.EOF
@@ -139,7 +140,7 @@ type walker struct {
 	left   [maxNested + 1]uint64 // values remaining at each depth, including map keys
 	list   [maxNested + 1]bool   // whether the container at each depth is a list or a map
 
-	seen    [32]byte // the current header; for field names and a snapshot's size also the value
+	seen    [32]byte // the current header, plus the value for field names and Size
 	have    int      // bytes received in seen
 	need    int      // bytes to collect in seen before checking them
 	checked bool     // the header has been checked, but its value hasn't

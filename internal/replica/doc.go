@@ -4,10 +4,10 @@
 //
 // A [Replica] is one server in one Raft group. [Start] wraps Raft in these layers:
 //
-//	network:   pacedTransport, transport, currentTermOnly, validator, durableTransport,
-//	           pools, Streams
-//	log:       lateEntryFilter, configurations, store.CacheRecent, throttledLog, parallelLog,
-//	           failStop, store.Store
+//	network:   caughtTransport, pacedTransport, transport, currentTermOnly, validator,
+//	           durableTransport, pools, Streams
+//	log:       caughtLog, lateEntryFilter, configurations, store.CacheRecent, throttledLog,
+//	           parallelLog, failStop, store.Store
 //	snapshots: configurations, failStop, the snapshot stores in package store
 //	state:     failStop, measuredFSM, raftfsm.FSM
 //

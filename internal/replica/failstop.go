@@ -81,10 +81,11 @@ type failStopConfig struct {
 //   - NewRaft, BootstrapCluster and similar functions panic in their caller. Call them inside Do,
 //     which turns a Goexit or a panic into an error.
 //
-// Invariant: Raft's traffic has stopped before Raft sees any storage failure, because failed
+// Invariant: Raft's traffic has stopped before Raft sees a failure of the Store, because failed
 // operations don't return until OnPoison has. Raft may still consider itself the leader for a
 // while, but it can't reach any other process. Otherwise it could go on voting or replicating based
-// on state that isn't on disk.
+// on state that isn't on disk. This doesn't apply to errors from a healthy Store (isOrdinary), to
+// errors from the snapshot store, or to operations that Release interrupts during shutdown.
 //
 // If the store can hang, each operation runs on its own goroutine, so that Raft can continue when
 // the operation is abandoned (on PoisonAfter or Release). The goroutine stays in its
@@ -150,9 +151,9 @@ func (g *failStop) Poison(err error) {
 	g.terminate(fmt.Errorf("%w: %w", ErrPoisoned, err), withCallback)
 }
 
-// Release unblocks all callers that wait for the store; they get an error. Use it during a
-// shutdown, after Raft's traffic has stopped: call raft.Shutdown, then Release, then wait for the
-// shutdown. A hanging disk then can't block the shutdown.
+// Release makes all pending and future operations fail, without calling OnPoison. Use it only
+// during shutdown: call raft.Shutdown, then Release, then wait for the shutdown. A hanging disk
+// then can't block the shutdown.
 func (g *failStop) Release() { g.terminate(ErrReleased, withoutCallback) }
 
 // Values for terminate's notify argument, which controls whether it calls OnPoison.
@@ -298,7 +299,8 @@ func (g *failStop) run(what string, op func() error) error {
 		return err
 	}
 	g.mute(+1)
-	// This runs after poisonOnFailure, so no traffic flows between muting and poisoning.
+	// Unmuting is deferred until after poisonOnFailure, so that traffic can't resume between muting
+	// and poisoning.
 	defer g.mute(-1)
 	timer.Reset(g.cfg.PoisonAfter - g.cfg.MuteAfter)
 	if ended, err := await(); ended {

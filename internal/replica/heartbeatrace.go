@@ -14,7 +14,8 @@ import (
 // Workaround: route heartbeats through Raft's main loop.
 //
 // Invariant: only the main loop changes Raft's term or role, so neither can change while that loop
-// is appending an entry.
+// is appending an entry. The one exception is Raft.Shutdown, which sets the state to Shutdown from
+// its caller's goroutine but leaves the term alone.
 
 // SetHeartbeatHandler ignores Raft's handler and sets v.heartbeat in its place.
 func (v *validator) SetHeartbeatHandler(func(raft.RPC)) {

@@ -27,8 +27,8 @@ type Hooks struct {
 	NoSetupWarnings bool
 }
 
-// Now returns the wall-clock time. It is used for display and for a cluster's first fencing token,
-// never to expire a lock or a session.
+// Now returns the wall-clock time. It is used for display, for job schedules and as a lower bound
+// for fencing tokens, never to expire a lock or a session.
 func (h Hooks) Now() time.Time {
 	if h.Wall == nil {
 		return time.Now()

@@ -341,7 +341,7 @@ func (r *Replica) Shutdown() (err error) {
 			close(r.stopped)
 			r.transport.release()
 			r.cfg.Streams.cancelDials()
-			r.store.Release() // Raft's traffic has stopped, so unblock calls stuck on the disk
+			r.store.Release() // unblocks Raft's goroutines if they are stuck on the disk
 			//nolint:forbidigo // the future of Shutdown only waits for Raft's goroutines
 			e := stopped.Error()
 			r.background.Wait()

@@ -29,9 +29,10 @@ import (
 //  4. Every other write waits for the pending one. Raft saves a new term before it votes or
 //     accepts another leader's request, so a former leader acknowledges only durable entries.
 //
-// There is one exception: if the pending write fails just before a configuration entry, Raft may
-// consider it committed. By then Raft has stepped down, and the poisoned member neither applies nor
-// sends anything.
+// There is one exception. If the pending write fails while a configuration entry is waiting for it,
+// Raft still switches to the new configuration, and may then consider the unwritten entries
+// committed. By then Raft has stepped down, and the poisoned member neither applies nor sends
+// anything.
 //
 // At most one write is pending at a time. It goes through the failStop, which detects a hung disk,
 // poisons the member on error, and releases all waiters on shutdown.
@@ -81,8 +82,8 @@ func (p *parallelLog) flush() error {
 
 func (p *parallelLog) StoreLog(l *raft.Log) error { return p.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs is only called from Raft's main loop. That loop is also the only one to change Raft's
-// state and configuration, so both are stable during the call.
+// StoreLogs is only called from Raft's main loop. Apart from a shutdown, only that loop changes
+// Raft's state and configuration, so both are stable during the call.
 func (p *parallelLog) StoreLogs(logs []*raft.Log) error {
 	if err := p.flush(); err != nil {
 		return err

@@ -44,8 +44,10 @@ func (v *validator) install(rpc raft.RPC) {
 	//
 	//   - Raft only receives it after finishing the previous request. That request may contain the
 	//     snapshot's entries, and tryAckKnownSnapshot must see them.
-	//   - Unlike a snapshot, a heartbeat turns a candidate into a follower. A candidate would count
-	//     votes from the snapshot's configuration against the quorum size of its old one.
+	//   - Unlike a snapshot, a heartbeat for the current term turns a candidate in Raft's own pre-vote
+	//     phase into a follower. Such a candidate would otherwise request votes from the snapshot's
+	//     configuration, but count them against its old quorum size. A candidate started by TimeoutNow
+	//     stays a candidate, but it has already requested its votes from the old configuration.
 	s := rpc.Command.(*raft.InstallSnapshotRequest)
 	heartbeat := &raft.AppendEntriesRequest{RPCHeader: s.RPCHeader, Term: s.Term}
 	if !v.forward(raft.RPC{Command: heartbeat, RespChan: make(chan raft.RPCResponse, 1)}) {

@@ -20,8 +20,9 @@ const (
 	// standbyInterval is the time between requests that carry entries. It limits a standby to 40
 	// requests per second; a longer interval would save little more.
 	standbyInterval = 25 * time.Millisecond
-	// standbyBatch is the log growth, measured by logCost, that cuts a pacing delay short. It is at
-	// most 64 entries, so a standby is considered caught up under any load.
+	// standbyBatch is the log growth, measured by logCost, that cuts a pacing delay short. It amounts
+	// to at most 64 entries, so that even under heavy load, pacing doesn't put a standby too far
+	// behind to count as caught up.
 	standbyBatch = 64 * entryCost
 	// expediteWindow is long enough for the few commits in a promotion. If they take longer than this,
 	// the pacing delay is small by comparison.

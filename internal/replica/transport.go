@@ -45,7 +45,7 @@ type transport struct {
 type contact struct {
 	heartbeatPending atomic.Bool   // a heartbeat is in flight
 	roundTrip        atomic.Int64  // duration of the last heartbeat or vote RPC
-	refusedIn        atomic.Uint64 // term in which its port refused us; 0 once it responds
+	refusedIn        atomic.Uint64 // term in which the server refused a dial; 0 once it responds
 	warming          atomic.Bool   // Replica.warm is running
 	warmed           time.Time     // when Replica.warm last started; owned by Replica.watch
 
@@ -60,8 +60,8 @@ func newTransport(t raftTransport, replicatesTo func(raft.ServerID, uint64) bool
 }
 
 func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	// Drop Raft's own heartbeats, which are too infrequent to be useful, but report success so that
-	// Raft's lease never expires. Replica.lead sends the real heartbeats and decides when to step
+	// Drop Raft's own heartbeats, which are too infrequent to be useful. Returning no error keeps
+	// Raft's lease from expiring. Replica.lead sends the real heartbeats and decides when to step
 	// down.
 	if isHeartbeat(req) {
 		return nil

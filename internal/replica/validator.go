@@ -33,7 +33,7 @@ type validator struct {
 	edit          func(command any) error
 	follows       func(leader raft.ServerID, term uint64) bool
 	heartbeats    chan raft.RPC             // queued for Raft's main loop
-	installations chan raft.RPC             // snapshots that now hold snapshotting
+	installations chan raft.RPC             // snapshots for which snapshotting was acquired
 	snapshotting  chan struct{}             // held while a snapshot is taken or installed
 	installing    atomic.Bool               // Raft is receiving or restoring a snapshot
 	own           chan raft.RPC             // requests this server sends to itself

@@ -243,7 +243,8 @@ func (m *Manager) notifyLocked() {
 }
 
 // TimeLeft returns how long the session's grants stay valid without another renewal, and the
-// cluster's SessionTTL. left is 0 if there is no session. "distlock run" passes it to a second
+// cluster's SessionTTL. left is 0 if the session was lost or closed, or there hasn't been one yet.
+// Stop doesn't reset it, so callers must watch Done too. "distlock run" passes left to a second
 // process, which can stop the work in time even if this process is paused.
 func (m *Manager) TimeLeft() (left, ttl time.Duration) {
 	m.mu.Lock()

@@ -13,7 +13,8 @@ import (
 // lock, so the next session releases the grant (see newReturnLocked).
 //
 // Detached locks are meant for code that can't notice when it loses a lock. Once Lock has returned,
-// the Manager therefore never frees the key on its own, not even after closing Done.
+// the Manager therefore only frees the key if the caller unlocks it or the leader revokes it.
+// Closing Done for any other reason leaves the key locked.
 
 const (
 	// maxRestarts is how many times one lock call restarts the timer after a slow confirmation. That

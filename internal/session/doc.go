@@ -43,7 +43,8 @@
 //   - update.go, handle.go, detached.go, expiry.go and contexts.go: features of a grant
 //   - blocker.go, callsite.go and leaks.go: diagnostics for stuck keys
 //   - connect.go, renew.go and deadline.go: leader changes, renewals and the loss of the session
-//   - observers.go and reasons.go: reports of lock calls, and counts of failures and losses
+//   - observers.go, reasons.go and tally.go: reports and statistics of lock calls
+//   - lost.go and overtaken.go: warnings that two holders may have overlapped
 //   - lifecycle.go and leave.go: start and shutdown
 //
 // # Adding a lock option

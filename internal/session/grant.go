@@ -52,7 +52,7 @@ import (
 //	held       the TTL expires                       finishing  OpExpire
 //	held       OutRevoked                            finishing  OpConfirm, OpFinish
 //	held       a detached grant's deadline passes    finished   - [6]
-//	held       OutEnded                              finished   -
+//	held       OutEnded                              finished   - [6]
 //	held       session lost                          finished   - [6]
 //	finishing  OutEnded                              finished   -
 //	finishing  session lost                          finished   - [5]
@@ -63,9 +63,9 @@ import (
 //	[1] Sent by a placeholder Grant, which starts in finishing under the old sequence number.
 //	    unknownOutcomeLocked and withdrawal create such placeholders too.
 //	[2] An adoption sends OpExpire instead.
-//	[3] Except CodeSessionEnded, which means that the session is lost.
+//	[3] Except CodeSessionEnded, which in any state means that the session is lost.
 //	[4] Preceded by OpForget if isOrderlyCancel.
-//	[5] A detached grant that was unlocked or never returned also gets an OpReturn.
+//	[5] A detached grant also gets an OpReturn, if it was unlocked or no caller ever took it.
 //	[6] If the grant is detached, a later Release sends an OpReturn.
 //
 // An OpReturn is a request of its own, which starts in waiting. An outcome that isn't listed leaves
@@ -152,15 +152,15 @@ type extras struct {
 
 	beganUnlinked bool          // the request began while there was no link
 	orderlyCancel bool          // see isOrderlyCancel
-	postponed     bool          // see grace.go
-	unreachable   bool          // see leaks.go
-	overtaken     bool          // see overtaken.go
-	working       bool          // see WorkContext
-	overran       bool          // see lost.go
-	unawaited     bool          // see newReturnLocked
+	postponed     bool          // a TryLock waiting out a grace period; see grace.go
+	unreachable   bool          // the program leaked the lock; see leaks.go
+	overtaken     bool          // a guard rejected the token; see overtaken.go
+	working       bool          // the holder has called WorkContext
+	overran       bool          // an overrun was already reported; see lost.go
+	unawaited     bool          // Drain doesn't wait for this OpReturn
 	began         time.Duration // when the request began; set only with beganUnlinked
 	blocker       blocker       // set while the request waits in a queue, or is postponed
-	blockage      blockage      // see tally.go
+	blockage      blockage      // what first blocked the request; see tally.go
 
 	ttl      time.Duration // starts when Lock returns; 0 means none
 	deadline time.Duration // see byDeadline; on cfg.Clock, and valid while index > 0
@@ -425,7 +425,7 @@ func (m *Manager) AwaitReleases(ctx context.Context) error {
 	return nil
 }
 
-// pendingReleases returns a channel for each unfinished release of an Async grant.
+// pendingReleases returns a channel for each unfinished background release.
 func (m *Manager) pendingReleases() (ended []<-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -28,7 +28,9 @@ type Request struct {
 	Call       *Call // records the blocker, the grant and its release; may be nil
 	Unmeasured bool  // the lock only stores data, and is left out of the metrics
 	Async      bool  // Release does not wait for the leader; see AwaitReleases
-	Background bool  // made by a job: the wait isn't measured; see isOrderlyCancel
+	// Background marks a request made by a job. Its wait is left out of the metrics, and cancelling it
+	// isn't counted as a timeout (see isOrderlyCancel).
+	Background bool
 
 	usesReserve bool // see WithReserve
 }

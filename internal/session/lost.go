@@ -31,7 +31,7 @@ func (g *Grant) WorkContext(parent context.Context) context.Context {
 func (g *Grant) beginWork() *contexts {
 	g.m.mu.Lock()
 	defer g.m.mu.Unlock()
-	if g.extras != nil { // otherwise g has no expiry
+	if g.extras != nil { // a grant without extras has no time limit to overrun
 		g.extras.working = true
 	}
 	return g.derivedLocked()

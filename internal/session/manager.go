@@ -113,8 +113,8 @@ type Manager struct {
 	lostLocks lossCounts
 	tally     tally
 
-	overtakenLog base.LogLimiter      // see overtaken.go
-	overrunLog   base.KeyedLogLimiter // see lost.go
+	overtakenLog base.LogLimiter      // rate-limits NoteError's warning
+	overrunLog   base.KeyedLogLimiter // rate-limits reportOverrunLocked's warning
 
 	refused error // why new requests are refused; nil while they are accepted
 	gone    bool  // the Manager is closed, and the leader has removed its session

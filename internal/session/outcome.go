@@ -85,8 +85,8 @@ func (m *Manager) outcomeLocked(o *wire.Outcome) {
 		m.revokedLocked(g, revocation(o.Code))
 	}
 	clusterGrants := o.Kind == wire.OutGranted || isBehindOthers
-	// A TryLock that is rejected as invalid reveals nothing about the grace period, and the next
-	// requests that we poll with may be invalid too, so retry them all.
+	// If the TryLock that we polled with is rejected as invalid, we learn nothing about the grace
+	// period. The next ones in line may be invalid too, so retry them all instead of one per poll.
 	if clusterGrants || g.try && o.Code == wire.CodeInvalid {
 		m.retryPostponedLocked()
 	}

@@ -30,12 +30,15 @@ const (
 	maxTryLockGap = 30 * time.Second
 	maxLockGap    = 3 * time.Second
 
-	watchedAfter = 2 * time.Second // soon enough to report before the key is deemed stuck
+	// watchedAfter is how long a lock must be held before Holdings reports it as watched. The report
+	// has to reach the dashboard before it would flag the key as stuck.
+	watchedAfter = 2 * time.Second
 	// leakedAfter keeps us from reporting a short-lived program that holds its lock until it exits.
 	leakedAfter = time.Minute
 
-	// maxPolled bounds the keys in tally.turnedAway. The map is cleared when it fills up, so a key
-	// that is polled for a leader election may then be reported as stuck.
+	// maxPolled bounds the keys in tally.turnedAway. The map is cleared when it fills up. We then
+	// briefly fail to recognize retry loops, so the dashboard may report the key of a leader election
+	// as stuck.
 	maxPolled = 256
 	// maxScanned bounds the requests that Holdings visits, because it blocks all lock calls while it
 	// runs. With more requests than this, the previous report of leaked locks remains in effect.

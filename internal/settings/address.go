@@ -64,7 +64,7 @@ func (s *Settings) resolveBind(ctx context.Context, errs *input.Errors, m discov
 	if err != nil && s.Advertise == "" {
 		errs.Invalid("Config.Bind", given, "%w; set Advertise", err)
 	}
-	if discovery.Loopback(s.ip) && !s.Setup.MeantAlone { // other machines may have us as a seed
+	if discovery.Loopback(s.ip) && !s.Setup.MeantAlone { // other machines may list us in Peers
 		s.ip = ip
 	}
 }

@@ -46,7 +46,7 @@ func Resolve(ctx context.Context, c Config, m discovery.Machine) (*Settings, inp
 	s.HasDefaultJoinTimeout = c.JoinTimeout == 0
 	field := func(name string) string { return "Config." + name }
 	s.check(&errs, field)
-	c.checkPeers(&errs, field) // with the user's indexes
+	c.checkPeers(&errs, field) // uses c, so that errors cite the user's original indexes
 	s.resolveName(&errs)
 	s.resolveBind(ctx, &errs, m)
 	s.resolveAdvertise(&errs, m)

@@ -205,8 +205,8 @@ func refreshFloor(table string) string {
 		" WHERE current_setting('transaction_isolation') <> 'read committed' ON CONFLICT DO NOTHING"
 }
 
-// stale returns the error for an admission that found the higher token newer. It identifies the key
-// that has that token, if it can.
+// stale returns the error for an admission that was rejected because a row holds a higher token,
+// newer. It identifies that row's key, if it can.
 func (a admission) stale(ctx context.Context, newer int64) error {
 	const remedy = "for a newer holder; reacquire the lock"
 	key, _ := a.keys[0].([]byte)

@@ -14,7 +14,8 @@ var addedColumns = []struct{ name, definition string }{
 	{"admitted_at", "BIGINT NOT NULL DEFAULT 0"},
 }
 
-// Create creates the table, its columns and its floor row if they are missing.
+// Create creates the table and its columns if they are missing. Except in SQLite, it also inserts
+// the floor row.
 func (t Table) Create(ctx context.Context, tx Querier) error {
 	switch {
 	case tx == nil:

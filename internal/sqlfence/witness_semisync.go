@@ -112,7 +112,8 @@ func (s semisync) risk() string {
 			changes = append(changes, "set "+s.prefix+name+"=ON")
 		}
 	}
-	if s.isAlone() { // first, because the other changes would block all commits
+	// List this change first, because without a replica the other changes would block all commits.
+	if s.isAlone() {
 		changes = append([]string{"attach a semisynchronous replica"}, changes...)
 	}
 	if len(changes) == 0 {

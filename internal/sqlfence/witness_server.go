@@ -19,11 +19,11 @@ var (
 
 	postgresStandby = unsafeCondition{"pg_is_in_recovery()", errReplica}
 
-	// Compare the value as text, because it is 0 or 1 in MySQL but a word in MariaDB 12 and later.
-	// MySQL's super_read_only implies read_only.
+	// mysqlReadOnly compares the value as text, because it is 0 or 1 in MySQL but a word in MariaDB 12
+	// and later. MySQL's super_read_only implies read_only.
 	mysqlReadOnly = unsafeCondition{"CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF')", errReplica}
 
-	// Amazon Aurora sets this variable on its readers.
+	// innodbReadOnly detects Amazon Aurora's readers, which set this variable.
 	innodbReadOnly = unsafeCondition{"@@global.innodb_read_only", errReplica}
 
 	noAutocommit = unsafeCondition{
@@ -31,7 +31,8 @@ var (
 		errors.New("the connection does not commit its writes; set autocommit=1 in the DSN"),
 	}
 
-	// With these three bits set, a node catches up before each SELECT, UPDATE and INSERT.
+	// galeraMayLag requires three bits of wsrep_sync_wait, which make a node catch up before each
+	// SELECT, UPDATE and INSERT.
 	galeraMayLag = unsafeCondition{
 		"@@session.wsrep_on AND (@@session.wsrep_sync_wait & 7) <> 7",
 		errors.New("this Galera node may return a stale record; set wsrep_sync_wait=7 in the DSN"),

@@ -29,6 +29,6 @@
 //  4. If the type is also stored, write the field there only under a new version number.
 //
 // Hello, Welcome and gossip messages cannot grow: the receiver's revision is unknown, and every
-// release must interoperate with revision 0. The padding in gossip.Meta has spare bytes that all
+// release must interoperate with revision 0. The filler in gossip.Meta has spare bytes that all
 // revisions ignore. Changing the frame layout requires a new ProtocolVersion.
 package wire

@@ -32,7 +32,8 @@ type Hello struct {
 
 	// HeldFor is how much longer a process may rely on a lock granted by Cluster, in whole
 	// milliseconds. A new cluster bootstrapped alongside Cluster waits this long before its first
-	// grant. HeldFor is 0 if Cluster is still forming.
+	// grant. HeldFor is 0 if Cluster is still forming, or if the sender neither leads nor has a
+	// session.
 	HeldFor time.Duration
 }
 

@@ -87,16 +87,16 @@ type RequestOptions struct {
 	Detaches bool   // an OpSetTimeLimit will follow; a hint for the leader, not stored in the log
 	Limit    uint32 // Units: the semaphore's capacity
 	Weight   uint32 // Units: how many units to acquire
-	Under    uint64 // sequence number of the enclosing lock in this session; 0: none
-	TTL      int64  // ms until the holder expires the grant; 0: none; restarts on adoption
-	Cooldown int64  // ms that the keys stay blocked after the grant is lost; 0: none
+	Under    uint64 // seq of the lock this request is nested inside; 0 for none
+	TTL      int64  // ms until the holder expires the grant, or 0; restarts on adoption
+	Cooldown int64  // ms that the keys stay blocked after the grant is lost, or 0
 	Value    []byte
 	Where    string
 
-	Time     int64  // OpSetTimeLimit: ms
+	Time     int64  // OpSetTimeLimit: ms until the grant expires
 	Revision uint64 // OpSetTimeLimit: a higher revision replaces the previous time limit
 
-	Fence uint64 // OpForce
+	Fence uint64 // OpForce: the token of the grant to revoke
 
 	Handle Handle // OpRelease, OpAdopt, OpReturn
 }

@@ -10,9 +10,8 @@ const (
 // CallRole reply.
 const MaxReason = 512
 
-// LeaderCall checks whether the receiver is the leader. If the newest leader that the receiver
-// knows of is still LastLeader in Term, it delays its reply for a bounded time, in case one is
-// elected.
+// LeaderCall checks whether the receiver is the leader. If the receiver knows of no leader newer
+// than LastLeader in Term, it delays its reply for a bounded time, in case a new one is elected.
 type LeaderCall struct {
 	LastLeader UUID      // the caller's previous leader; zero if none
 	Term       uint64    // LastLeader's term
@@ -219,14 +218,14 @@ func DecodeAtMost(r *Reader, limit uint64) uint64 {
 // leader would grant held keys again, with lower tokens, while their holders still rely on them.
 //
 // To detect this, every process remembers the highest fencing token it has received, even after
-// losing its session, and sends it in the first RPC on each new connection to a leader. If the
-// leader began its term with a lower token than one from an earlier leader, it shuts its member
-// down. Renewals don't need to carry the token, because every token received on a connection comes
-// from the same leader.
+// losing its session, and sends it in the first RPC on each new connection to a leader. If that
+// token came from an earlier leader of this cluster but is higher than the counter that the current
+// leader inherited, grants were lost, and the leader shuts down its own member. Renewals don't need
+// to carry the token, because every token received on a connection comes from the same leader.
 //
 // Each leader also advances the token counter to its clock, which could hide the loss. The state
-// therefore records the ranges that were skipped, and a process that has received a token in one of
-// them is likewise proof that grants were lost.
+// therefore records the ranges that were skipped. A reported token in one of those ranges likewise
+// proves that grants were lost.
 
 // Leadership uniquely identifies one process's term as leader. The Raft term number isn't enough,
 // because a voter restored from an old copy can win the same term twice.

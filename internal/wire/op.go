@@ -61,8 +61,8 @@ type Op struct {
 	Options *RequestOptions // OpRequest, OpSetTimeLimit, OpRelease, OpAdopt, OpReturn, OpForce
 
 	// Keys is how many keys the request has, with 0 meaning 1. The leader uses it to limit the work in
-	// one entry. It is only set for OpFinish, OpConfirm, OpExpire and OpDowngrade; the other kinds
-	// list their keys.
+	// one entry. It is only set for OpFinish, OpConfirm, OpExpire and OpDowngrade, which touch all of
+	// a request's keys without naming them.
 	Keys int
 }
 
@@ -197,7 +197,7 @@ const (
 	OutGranted OutcomeKind = 1 // the request is granted; sets Fence and Since
 	OutFailed  OutcomeKind = 2 // the request holds nothing; Code and Text give the reason
 	OutEnded   OutcomeKind = 3 // the request is finished; acknowledges OpFinish
-	OutRevoked OutcomeKind = 4 // revoked for Code; the holder must close Done and send OpConfirm
+	OutRevoked OutcomeKind = 4 // the grant was revoked; the holder must close Done and confirm
 	OutSettled OutcomeKind = 5 // an OpForce or OpRelease has completed
 )
 
@@ -214,7 +214,7 @@ const (
 	CodeInvalid      Code = 5 // ErrInvalid; Text gives the reason
 	CodeNameTaken    Code = 6 // a session with that name exists
 	CodeSessionEnded Code = 7 // the session does not exist
-	CodeNotOpen      Code = 8 // the cluster is still forming
+	CodeNotOpen      Code = 8 // the cluster is still forming, or isn't granting locks yet
 	CodeStale        Code = 9 // the command was based on outdated state and had no effect
 )
 

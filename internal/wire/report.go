@@ -10,8 +10,9 @@ import (
 // aggregates across the cluster. They are sent as JSON, so fields may be added but their tags must
 // not change.
 
-// MaxReported bounds the length of WorstKeys and Holdings.Watched. If an election's lock doesn't
-// fit in the report, it may be mistaken for a stuck key.
+// MaxReported bounds the length of WorstKeys and Holdings.Watched. If a process watches more locks
+// than this, the dashboard may mistake one that is held on purpose, such as an election's, for a
+// stuck key.
 const MaxReported = 64
 
 // CallStats summarizes the lock calls that completed during some period. The zero value is empty.
@@ -178,7 +179,7 @@ type Holdings struct {
 	Leaked      int    `json:"Forgotten"`
 	OldestKey   []byte `json:"OldestKey"`
 	OldestFence uint64 `json:"OldestFence"`
-	// Unreachable is set whenever Leaked is. Older releases omit it, and count every unwatched lock as
-	// leaked.
+	// Unreachable indicates that Leaked counts only unreferenced locks. It is set whenever Leaked is
+	// nonzero, except by older releases, which count every unwatched lock as leaked.
 	Unreachable bool `json:"Unreachable,omitempty"`
 }

@@ -19,13 +19,16 @@ type Proof struct {
 	Started int64
 }
 
-// ProvesDead reports whether the existence of process p proves that process old is dead.
+// ProvesDead reports whether the existence of process p proves that process old is dead. A Proof
+// also matches itself, so a caller that needs old to have exited must check that p is a different
+// instance.
 //
-// Invariant: it never returns true for a live process, because that process's locks are then
-// released without waiting for its session to expire. The kernel lets only one process at a time
-// bind an address in a network namespace, or lock a file. If both ran on the same boot and held the
-// same resource, and p didn't start before old, then old must have let go of it first. This relies
-// on a process keeping both resources for as long as it uses its locks.
+// Invariant: for two different processes, it never returns true while old can still use its locks,
+// because those locks are then released without waiting for old's session to expire. The kernel
+// lets only one process at a time bind an address in a network namespace, or lock a file. If both
+// ran on the same boot and held the same resource, and p didn't start before old, then old must
+// have released it first. This relies on a process keeping both resources for as long as it uses
+// its locks.
 func (p Proof) ProvesDead(old Proof) bool {
 	if p.Boot == "" || p.Boot != old.Boot || p.Started < old.Started {
 		return false

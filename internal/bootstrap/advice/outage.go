@@ -16,7 +16,7 @@ type Outage struct {
 	Missing           []Missing
 
 	// Process.Advise and Process.BeforeOpening set these.
-	Rejected    bool     // processes we need are rejecting us; Advice starts with that
+	Rejected    bool     // required peers reject this process; Advice explains why
 	Unaccounted []string // see Gone; replaces Missing until the cluster has formed
 	Advice      string   // the operator's next step
 

@@ -29,9 +29,9 @@ func HeldBack(verdict rules.StartupVerdict, obstacle rules.Sighting, seen witnes
 	return join(mayWork+"it cannot ask "+obstacle.Addr+" ("+cause+")", stopRejectingProcesses(obstacle))
 }
 
-// A process can't tell whether its own settings are wrong or the running release's are, and a
-// rolling update can't fix the latter. The next two functions therefore leave that decision to the
-// operator.
+// When settings differ, a process can't tell whether its own are wrong or the running release's
+// are, and a rolling update can't fix the latter. The next two functions therefore advise stopping
+// the running release only if the operator knows that it is the one at fault.
 
 // stopRecordedServers advises which processes to stop, if we have seen the recorded cluster
 // running.

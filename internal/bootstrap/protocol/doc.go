@@ -51,8 +51,8 @@
 //     never participates in a cluster it has refused, so no voter ever returns without its log.
 //   - Before confirming, a process may abandon a leaderless cluster if its log is empty or, when
 //     running in memory, a cluster with no other members. After confirming, it only abandons a
-//     cluster that is provably dead or that lost to a formed one. Package giveup lists every
-//     reason.
+//     cluster that is dead or that lost to a formed one, or when the caller sends ClusterEnded.
+//     Package giveup lists every reason.
 //
 // While a witness is authoritative (witness.Facts.Decides), the caller blocks all invitations. The
 // process that wins the record skips the first two steps and becomes the sole founder
@@ -62,8 +62,9 @@
 // # Guarantees
 //
 // The following hold even without a roll call, provided any two sets of Expect processes overlap. A
-// process that crashes and restarts without a DataDir is a new process for this purpose. In larger
-// fleets, package bootstrap's five rules keep a second cluster from granting locks.
+// process that restarts is a new process for this purpose if it has no DataDir or its cluster is
+// in-memory (see Machine.save). The guarantees don't extend past a ClusterEnded event. After one,
+// and in larger fleets, package bootstrap's five rules keep a second cluster from granting locks.
 //
 //   - Invariant: at most one cluster ever forms. Two formed clusters would share a process that
 //     confirmed both. But a process only confirms a second cluster if its first is dead, and so

@@ -119,8 +119,9 @@ type Action interface{ action() }
 type (
 	// EndSession closes this process's session and the Done channels of all its locks.
 	//
-	// Invariant: EndSession precedes the Save that changes the server ID. From then on, other members
-	// treat this process as a new one that holds no locks, and a successor may grant them again.
+	// Invariant: when a process abandons a formed cluster, EndSession precedes the Save that changes
+	// the server ID. From then on, other members treat this process as a new one that holds no locks,
+	// and a successor may grant them again.
 	EndSession struct{}
 
 	// Save stores Saved, durably if there is a DataDir. Later actions must wait until it is stored. If

@@ -126,9 +126,12 @@ func (m *Machine) driveForming() {
 }
 
 // dead reports whether so many initial voters have refused the cluster that the rest can't make a
-// quorum. Refusals are permanent, so such a cluster can't commit the confirmations it still needs.
-// A voter refuses only if it never stored one of the cluster's entries, or if it abandoned the
-// cluster for a reason listed in package giveup.
+// quorum. Refusals are permanent, so the initial voters can't commit any further confirmations.
+//
+// A voter that refuses either never stored one of the cluster's entries, or has abandoned the
+// cluster for a reason listed in package giveup. If most voters never stored an entry, nothing was
+// ever committed. Otherwise earlier entries may have been, so dead doesn't prove that the cluster
+// never formed.
 func (m *Machine) dead() bool {
 	v := len(m.s.Spec.Voters)
 	return v-len(m.forming.refused) < v/2+1
@@ -147,7 +150,8 @@ func (m *Machine) initAndConfirm() {
 	//
 	// Invariant: Saved.Confirmed is stored before the confirmation is sent. Otherwise a restarted
 	// process could forget that it had confirmed, abandon this cluster in checkLeaderless, and be
-	// counted as a founder of two clusters.
+	// counted as a founder of two clusters. This only protects durable clusters, because no member of
+	// an in-memory cluster remembers it after a restart (see save).
 	hasCommitted := b.status.Leader && b.status.Initialized
 	if !hasCommitted || b.status.Confirmed || m.now < b.confirm {
 		return

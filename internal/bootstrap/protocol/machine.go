@@ -141,8 +141,7 @@ func (m *Machine) Open() bool { return m.s.Open }
 // roll call and its timeouts allow.
 func (m *Machine) HasTurn() bool { return m.turn }
 
-// Step handles one event and returns the actions to perform. now must come from a monotonic clock
-// that keeps running while the machine is suspended.
+// Step handles one event and returns the actions to perform. now must come from a monotonic clock.
 func (m *Machine) Step(now time.Duration, ev Input) []Action {
 	// A long gap means that this process was paused. Shift the timestamps so that the pause isn't
 	// mistaken for time without a leader or peers.
@@ -215,6 +214,10 @@ func (m *Machine) act(a Action) { m.out = append(m.out, a) }
 
 // save emits a Save. A process with a DataDir records its membership of an in-memory cluster as
 // merely joining, because that cluster may be gone by the time the process restarts.
+//
+// That record omits the process's acceptance or confirmation of the forming cluster. After a
+// restart it may therefore confirm a second cluster, just like a process without a DataDir. It
+// can't vote twice, because it is never a voter in an in-memory cluster.
 func (m *Machine) save() {
 	s := m.s.clone()
 	if c := s.Spec; m.cfg.Durable && !c.IsZero() && !c.Durable {

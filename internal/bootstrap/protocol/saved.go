@@ -20,8 +20,10 @@ type Saved struct {
 	Cluster   wire.UUID        // the cluster that this process belongs to
 	Spec      wire.ClusterSpec // describes Accepted or Cluster, until the cluster has formed
 	Bootstrap bool             // this server bootstraps Cluster
-	// Confirmed means that this server may have confirmed Cluster. While Cluster is forming, it is
-	// only reset on proof that Cluster is dead or that another cluster has formed.
+	// Confirmed means that this server may have confirmed Cluster, so it must not abandon Cluster
+	// merely for lack of a leader. A forming cluster is then only abandoned if it is dead, if another
+	// cluster has formed, or on ClusterEnded. The flag isn't persisted for a forming in-memory
+	// cluster; see Machine.save.
 	Confirmed bool
 	Open      bool      // Cluster has formed
 	Expect    int       // if nonzero, caps Config.Expect until the next cluster has formed

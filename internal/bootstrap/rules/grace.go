@@ -30,7 +30,8 @@ const (
 
 // HasGracePeriod reports whether a new cluster starts with a grace period. A process on loopback
 // without a seed list doesn't need one, because no earlier cluster can have had other members. With
-// a witness there is always a grace period, because the record is prepared at its end.
+// a witness there is always a grace period, because the leader performs its WitnessAction at the
+// end of it.
 func HasGracePeriod(alone, loopback, hasWitness bool) bool {
 	return !alone || !loopback || hasWitness
 }
@@ -146,9 +147,9 @@ func (w GraceState) Next(l GraceInputs) (GraceState, GraceDecision) {
 	if end := w.expiry(l); end.After(l.Now) {
 		return w, GraceDecision{State: AwaitingExpiry, End: end}
 	}
-	// The lease was inherited from an earlier leader, so we may not have read our cluster's record
-	// yet. Wait until we have, because the grace period depends on its SessionTTL, and the first token
-	// on its ceiling.
+	// If we inherited the lease from an earlier leader, we may not have read our cluster's record yet.
+	// Wait until we have, because the grace period depends on its SessionTTL, and the first token on
+	// its ceiling.
 	if l.preparation() == CoverFences && !l.RecordIsOwn {
 		return w, GraceDecision{State: AwaitingRecord}
 	}

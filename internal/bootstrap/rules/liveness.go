@@ -51,7 +51,7 @@ type Server struct {
 	Alive, MayVote, Standby, Durable bool
 }
 
-// Classify returns what a, the result of probing s's address, proves about s.
+// Classify returns what the result of probing s's address proves about s.
 //
 // If a different server with the same name responds, s has stopped or taken a new server ID,
 // because two processes can't share a port. That doesn't hold behind a NAT or a proxy, where one

@@ -13,7 +13,7 @@ type ProbeResult struct {
 	Addr    string
 	Outcome Outcome
 	Welcome wire.Welcome // zero unless Replied is true
-	Direct  bool         // a refusal shows that there is no NAT or proxy in between
+	Direct  bool         // the probe was refused, with no NAT or proxy in between
 	Detail  string       // why the process refused, for operators
 
 	// Each of these is zero unless the probe requested it and the Outcome is Accepted.

@@ -15,12 +15,14 @@ type AddressState uint8
 
 // The address states. The order matters: Pending and later leave the address unaccounted for.
 const (
-	Present AddressState = iota // a process in no, this or a terminated cluster, or in another group
-	Foreign                     // a process in another cluster of this group
-	Closed                      // the connection was refused, so no process has the port
-	Pending                     // the first probe is still running
-	Off                         // the machine is unreachable
-	Unclear                     // the connection or the lookup gave no usable result
+	// Present means that a process responded, and that it belongs to this cluster, a terminated
+	// cluster, no cluster or a different Group.
+	Present AddressState = iota
+	Foreign              // a process in another cluster of this group
+	Closed               // the connection was refused, so no process has the port
+	Pending              // the first probe is still running
+	Off                  // the machine is unreachable
+	Unclear              // the connection or the lookup gave no usable result
 )
 
 // Entry is a roll call's result for one address.
@@ -43,9 +45,11 @@ type Roll struct {
 	Entries []Entry // the seed addresses, except our own; failed lookups come first
 	Others  []Entry // responders from other clusters, whether or not they are seeds
 
-	Fresh           bool   // the addresses were looked up for this roll call
-	Listed          bool   // this process is in its own seed list
-	Assumed         bool   // not Listed, but every process's list seems to omit that process
+	Fresh  bool // the addresses were looked up for this roll call
+	Listed bool // this process is in its own seed list
+	// Assumed means that this process isn't in its own seed list, but is presumably in the others'
+	// lists, because at least one seed omits itself too.
+	Assumed         bool
 	AtFixed         bool   // this process has a fixed seed address
 	Alias           string // our seed address, if it differs from the advertised one; or ""
 	ReformConfirmed bool   // an operator confirmed that nothing runs at unresponsive addresses

@@ -14,8 +14,10 @@ type RollCall struct {
 	Cluster, Instance wire.UUID // this process's IDs; Cluster may be zero
 	Expect, Voters    int
 	HasWitness        bool
-	IsFirstStart      bool // it has a witness and seeds, and no clean shutdown is recorded
-	ReformConfirmed   bool
+	// IsFirstStart means that this process has a witness and a seed list, and hasn't seen a clean
+	// shutdown in the record.
+	IsFirstStart    bool
+	ReformConfirmed bool
 
 	Fresh         bool     // the addresses were looked up for this roll call
 	FixedAddrs    int      // the number of fixed addresses, across all address families
@@ -79,7 +81,8 @@ func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 			roll.Others = append(roll.Others, e)
 		}
 	}
-	// If every process omits itself from its own seed list, assume that we are in the others' lists.
+	// If another seed also omits itself from its own list, all of them probably do, so assume that we
+	// are in the others' lists.
 	if !roll.Listed && listsOmitOwners {
 		roll.Assumed = true
 		roll.AtFixed = c.FixedAddrs > 0

@@ -21,8 +21,8 @@ import (
 //     Peers, or if the loser has granted nothing and has no lease.
 //   - If neither does, both keep running, unless one is the other's successor.
 //
-// A cluster that holds a witness lease never yields to one that isn't in its seed list. The other
-// cluster terminates instead, after StaleFor.
+// Unless it is Lone, a cluster that holds a witness lease never yields to one that isn't in its
+// seed list. The other cluster terminates instead, after StaleFor.
 
 // Summary describes a cluster to another cluster's leader. Both leaders compare the same two
 // summaries, so they agree on which cluster terminates.
@@ -38,9 +38,9 @@ type Summary struct {
 	LastFence    uint64
 	Leased       bool            // the cluster holds an unexpired witness lease
 	Evidence     ListingEvidence // how reliably its seed list points to the other cluster
-	// Lone means that the cluster is a single process without a seed list. Its grants and its lease
-	// don't protect it from terminating, because otherwise one new process with the wrong witness
-	// could terminate the cluster of its whole service.
+	// Lone means that the cluster is a single process without a seed list. If it is outranked, neither
+	// its grants nor its lease delay or prevent its termination. Otherwise one new process with the
+	// wrong witness could terminate the cluster of its whole service.
 	Lone bool
 
 	Leader wire.UUID

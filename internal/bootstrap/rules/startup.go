@@ -35,8 +35,8 @@ type RecordState uint8
 const (
 	RecordUnreadable RecordState = iota // the process has no witness, or its calls fail
 	RecordAwaited                       // the first call hasn't returned yet
-	RecordVacant                        // it is missing, or names no cluster that may be running
-	RecordInUse                         // it names a cluster
+	RecordVacant                        // the record is missing, or names no running cluster
+	RecordInUse                         // the record names a cluster that may be running
 )
 
 // Sighting is what one seed address revealed about a leader.
@@ -124,7 +124,7 @@ func (s Startup) Verdict() StartupVerdict {
 // HasSoleServer reports whether the record names a cluster with only one server.
 func (s Startup) HasSoleServer() bool { return s.Record == RecordInUse && s.Servers == 1 }
 
-// MayHideLeader reports whether a working cluster could be behind at's address.
+// MayHideLeader reports whether a working cluster could be behind the sighting's address.
 func (s Startup) MayHideLeader(at Sighting) bool {
 	switch at.Answer.Outcome {
 	case Accepted:

@@ -7,11 +7,14 @@ import (
 // This file decides how a running cluster starts or stops using the witness. The record and the
 // Raft log can't be updated atomically, so the order of the writes matters.
 //
-// Invariant: the record names a cluster only while that cluster's leaders need a lease. Otherwise a
-// candidate could see no heartbeats and take over while the cluster is still granting locks. To add
-// the witness, a leader therefore writes a blank record, then commits that leaders need a lease,
-// and only then writes the first heartbeat. To release the witness, it blanks the record first and
-// commits afterwards. See adding.pml and release.pml in tests/model.
+// Invariant: while the record names a cluster, that cluster grants nothing without a lease.
+// Otherwise a candidate could see no heartbeats and take over while the cluster is still granting
+// locks. To add the witness, a leader therefore writes a blank record, then commits that leaders
+// need a lease, and only then writes the first heartbeat. To release the witness, it blanks the
+// record first and commits afterwards. See adding.pml and release.pml in tests/model.
+//
+// The one exception is Cluster.MayRemove, which relies on a durable record being protected from
+// takeovers.
 
 // maxProvisional caps the timeout of a provisional lease. It is long enough for three calls to a
 // slow witness, but short enough that the lease soon expires if another cluster has replaced the
@@ -85,9 +88,9 @@ func (c Cluster) Blank(was Record, own Settings) Record {
 // its first heartbeat. timeout is the leader's witness timeout. The lease counts from the start of
 // the swap that wrote the blank record.
 //
-// Invariant: every record that names c is written after this lease starts, with at least these
-// timeouts and this ceiling. A candidate that waits out such a record has therefore waited out this
-// lease too.
+// Invariant: c's first heartbeat is written after this lease starts, with at least these timeouts
+// and, once c is granting locks, at least this ceiling. A candidate that waits out that heartbeat
+// has therefore waited out this lease too.
 func (c Cluster) Provisional(timeout, sessionTTL time.Duration) Lease {
 	r := Record{Cluster: c.ID, Ceiling: c.LastFence + micros(MinTimeout)}
 	return r.Lease(Timeouts{Timeout: min(timeout, maxProvisional), SessionTTL: sessionTTL})

@@ -26,7 +26,9 @@
 //     they did, so the next cluster can skip W.
 //   - Adding and releasing (adding.go). With a seed list (Peers or Discover), the roll call is
 //     authoritative while the record is blank, because a cluster may be running without the
-//     witness. The record only names a cluster while that cluster has raftfsm.SetWitness committed.
+//     witness. A cluster commits raftfsm.SetWitness before its first heartbeat, so stopped
+//     heartbeats mean stopped grants. The only exception is a durable cluster whose voters no
+//     longer have a witness configured (Cluster.MayRemove).
 //
 // state.go defines the record's states and legal transitions, facts.go the inputs, and schedule.go
 // when calls are due. The package is pure: witnessio.Witness gathers the inputs and does the I/O.
@@ -34,15 +36,16 @@
 // # Takeover timeline
 //
 // Assume the worst case: the old cluster is only partitioned, and keeps granting for as long as it
-// is allowed to. Each side measures elapsed time on its own clocks. The old side stops by itself:
+// is allowed to. Each side measures elapsed time on its own clocks. The old side stops by itself,
+// no later than this:
 //
 //	t0                    The leader starts the swap of its last acknowledged heartbeat.
 //	t0 + 0.8 W            The lease expires, on the leader and on every server that shares it.
-//	                      No further grant or session renewal is acknowledged.
+//	                      No grant or session renewal that commits later is acknowledged.
 //	t0 + 0.8 W + 0.8 TTL  The last holder's session deadline passes, and its locks are lost.
 //
-// The new side waits, using values of W and TTL that it reads from the record. H is the heartbeat
-// interval, min(W/8, 5 s).
+// The new side waits at least this long, using the values of W and TTL in the record. H is the
+// heartbeat interval, min(W/8, 5 s).
 //
 //	t1 > t0        The candidate has lost its leader, and a read has returned that heartbeat
 //	               (or a later, unacknowledged one). Any new heartbeat restarts the wait.
@@ -64,7 +67,8 @@
 //     instead, and it never overwrites another cluster's record (Cluster.mayHeartbeat). The same
 //     comparison lets only one of several candidates win.
 //   - The old locks have expired by t3 + TTL. A holder trusts its session for 0.8 TTL from when it
-//     sent the last renewal that was acknowledged (package session). It sent that renewal before
+//     sent the last renewal that was acknowledged (package session). A leader only acknowledges a
+//     renewal if it still has the lease after receiving it, so the holder sent that renewal before
 //     the lease expired, and therefore before t2. The grace period lasts a full TTL
 //     (rules.GraceState), and starts over if the new cluster is itself taken over.
 //   - The candidate waits long enough even if it is configured differently, because the record's W
@@ -74,7 +78,7 @@
 //     was paused past its deadline may still believe that it holds the lock, but a guard that has
 //     seen a new token rejects its writes.
 //
-// The two factors of 0.8 are the margin for clock drift. 0.8 W on the old leader's clock is at most
+// The two factors of 0.8 are the margin for clock drift. 0.8 W on an old server's clock is at most
 // W on the candidate's, provided that the former runs at least 80% as fast as the latter. The same
 // goes for TTL, on the clocks of the holder and the new leader. Clocks never need to be
 // synchronized.
@@ -87,14 +91,18 @@
 //
 // Waiting for W only establishes that the old cluster can no longer use a lease. A candidate skips
 // that wait, and the challenge, if it knows this by other means: the record is Complete, meaning
-// that it lists every server that could lead, and each of those servers is gone (Facts.allGone).
-// No server can be missing from the list, because it must appear in an acknowledged heartbeat
-// before it is added to Raft, and a heartbeat that the candidate hasn't read makes its swap fail.
-// There are three kinds of evidence that a server is gone, and they can be mixed:
+// that it lists every server that could lead, and each of those servers is gone (Facts.allGone). No
+// server can be missing from the list. It must appear in an acknowledged heartbeat before it is
+// added to Raft, it stays listed until its removal is committed, and a heartbeat that the candidate
+// hasn't read makes the candidate's swap fail. There are three kinds of evidence that a server is
+// gone, and they can be mixed:
 //
 //   - Proof of death (probe.go). A process with a different server ID now holds the server's port
 //     or DataDir lock on the same kernel. Either the old process exited, or it stopped Raft and
-//     took a new ID.
+//     took a new ID. A process that has just taken over, but hasn't yet adopted the ID that it
+//     recorded, also looks gone. Replacing it is safe, because its first grant needs a heartbeat.
+//     That heartbeat and the second takeover race to replace the same version, so only one
+//     succeeds.
 //   - Tombstone (tombstones.go). A process recorded that the server will never lead again. It does
 //     so for itself only after permanently closing its lease, for its own earlier IDs only after
 //     their Raft has stopped, and for a predecessor only with a proof of death.
@@ -102,28 +110,29 @@
 //     terminated, two heartbeats are missing, and the server doesn't respond to the probe. Unlike
 //     the other two, this is trusted rather than proven. If the platform is wrong about a cluster
 //     that is also unreachable and missing heartbeats, two holders are possible until the old lease
-//     and its sessions expire. Even then, every old token is below every new one, so guarded
-//     writes stay safe.
+//     and its sessions expire. Even then, every old token is below every new one, so guarded writes
+//     stay safe.
 //
 // The evidence is collected before the swap, so the last renewal still precedes t2, and the rest of
 // the argument is unchanged. In particular, the full grace period still applies, because holders
 // can outlive every server.
 //
 // A clean shutdown needs no wait for W either. The leader records it only after committing the
-// cluster's termination, and only if no session holds a lock (Cluster.hasEndedCleanly), so no
-// lock is held and none can be granted. A process without a seed list therefore skips the grace
-// period too, as it does if it has never seen a record. With a seed list, it still needs a roll
-// call and a grace period, because a cluster may have run without the witness since.
+// cluster's termination, and only if no session holds a lock (Cluster.hasEndedCleanly), so no lock
+// is held and none can be granted. A process without a seed list therefore skips the grace period
+// too, as it does if it has never seen a record. With a seed list, a cluster may have run without
+// the witness since. The process then waits for a roll call to pass, though only until
+// Facts.rollCallDeadline, and the full grace period applies.
 //
 // Reform is not a fast path: it permits the takeover of a durable or released record, but shortens
 // neither wait.
 //
 // # Assumptions and models
 //
-// The argument assumes that the store compares versions atomically and never loses an acknowledged
-// write, that all processes use the same record, and that nobody edits, restores or deletes it. It
-// covers locks that belong to a session. Detached locks are lost with their cluster, and the grace
-// period doesn't wait for them.
+// The argument assumes that the store compares versions atomically, never reuses a version and
+// never loses an acknowledged write, that all processes use the same record, and that nobody edits,
+// restores or deletes it. It covers locks that belong to a session. Detached locks are lost with
+// their cluster, and the grace period doesn't wait for them.
 //
 // The Spin models in tests/model check these rules, and cases.txt shows what breaks without each
 // one. See takeover.pml and lease.pml for the timeline, passing.pml for shared leases,

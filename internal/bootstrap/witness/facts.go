@@ -30,8 +30,8 @@ type Facts struct {
 	Report       Report // the latest report from a leader, possibly of an earlier cluster
 	Terminations TerminationReports
 
-	MayWrite     bool        // one of its swaps has returned without an error
-	AbandonedIDs []wire.UUID // its earlier server IDs, whose Raft has stopped
+	MayWrite     bool        // some swap by this process has returned without an error
+	AbandonedIDs []wire.UUID // this process's earlier server IDs, whose Raft has stopped
 	RollPassed   bool        // NeedsRollCall is true, and the latest roll call passed
 
 	Membership

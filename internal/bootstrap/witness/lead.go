@@ -15,10 +15,10 @@ import (
 // needs: an upper bound on the fencing tokens (the ceiling), the longest SessionTTL, the servers
 // that could lead, and the job state.
 //
-// Invariant: the leader reads the record, then commits an entry, and only then swaps in the
-// heartbeat. This keeps a deposed leader from overwriting its successor's record with stale
-// contents. If the successor wrote before the read, the commit fails, and if it wrote after the
-// read, the swap fails.
+// Invariant: the leader learns the record's version, from a read or from its own last swap, then
+// commits an entry, and only then swaps in the heartbeat. This keeps a deposed leader from
+// overwriting the next leader's heartbeat with stale contents. If the next leader wrote before that
+// version was learned, the commit fails, and if it wrote afterwards, the swap fails.
 
 // Cluster is the committed state of a cluster, as its leader sees it.
 type Cluster struct {
@@ -105,8 +105,8 @@ type HeartbeatInputs struct {
 	// YoungestVoterAge is how long the leader has known every voter, including itself, to be alive.
 	YoungestVoterAge time.Duration
 
-	// TimeoutsStableFor is how long this term has been asking for the same Timeouts, measured from the
-	// first acknowledged heartbeat that did.
+	// TimeoutsStableFor is how long this term has been using the same Timeouts, measured from when the
+	// first heartbeat with those values was acknowledged.
 	TimeoutsStableFor time.Duration
 	// HasOldMember means that some member runs a release that may hold on to a lease with longer
 	// Timeouts: v0.2.0 derives a lease from every read, and v0.3.0 never lowers its SessionTTL.

@@ -6,8 +6,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Lease permits a cluster's leaders to serve requests. It is a period during which no other cluster
-// can take over the record.
+// Lease permits a cluster's leaders to serve requests. While it lasts, no other cluster can take
+// over the record unless all of this one's servers are gone.
 //
 // If a witness outage outlasts the lease, the cluster stalls. Its leader stops acknowledging
 // session renewals, so holders lose their locks within 0.8 SessionTTL. When the witness recovers,

@@ -20,11 +20,16 @@ import (
 // Facts.allGone). Only a tombstone or a kernel-level proof of death establishes that (see
 // rules/liveness.go), although a platform's termination report is accepted in place of a proof.
 
-// provesGone reports whether the response a proves that s can never lead again: its process either
-// died, or abandoned the cluster and took a new server ID.
+// provesGone reports whether the probe response proves that s can never lead again: its process
+// either died, or abandoned the cluster and took a new server ID.
 //
-// Invariant: a was obtained after the read that returned s. Otherwise a could carry the process's
-// old ID, and we would declare its current one dead.
+// Invariant: the response was obtained after the read that returned s. Otherwise it could carry the
+// process's old ID, and we would declare its current one dead.
+//
+// That can still happen to a process that has taken over but not yet bootstrapped, because its
+// Claim records the ID that it is about to adopt. This is safe, because it can't grant a lock
+// before writing a heartbeat. Either that heartbeat makes our swap fail, or our swap makes the
+// heartbeat fail. See tests/model/founder.pml.
 func provesGone(a rules.TakeoverStatus, s Server) bool {
 	return a.Server != s.ID && a.Proof.ProvesDead(s.Proof)
 }
@@ -71,9 +76,9 @@ func (f Facts) provesOneGone() bool {
 // probe.
 //
 // Invariant: it returns true only if the recorded cluster can no longer use a lease, either because
-// the lease has expired (isOverdue) or because no server is left to use it (allGone). Otherwise the
-// old cluster could renew sessions during the new one's grace period, and those locks would outlast
-// it.
+// the lease has expired (isOverdue) or because no server is left to use it (allGone, which trusts
+// the platform's termination reports). Otherwise the old cluster could renew sessions during the
+// new one's grace period, and their locks would outlast it.
 func (f Facts) MayTakeOver(answers []rules.TakeoverStatus) bool {
 	if f.blocker() != NoBlocker || slices.ContainsFunc(answers, f.forbids) {
 		return false
@@ -81,9 +86,9 @@ func (f Facts) MayTakeOver(answers []rules.TakeoverStatus) bool {
 	return f.isOverdue() || f.allGone(answers)
 }
 
-// forbids reports whether the response a comes from a running cluster, which must not be replaced.
-// A cluster whose clean shutdown is recorded is exempt, because its last processes may still have a
-// lease and so appear to be running.
+// forbids reports whether the probe response comes from a running cluster, which must not be
+// replaced. A cluster whose clean shutdown is recorded is exempt, because its last processes may
+// still have a lease and so appear to be running.
 func (f Facts) forbids(a rules.TakeoverStatus) bool {
 	hasEnded := f.Seen.HasEnded() && a.Cluster == f.Seen.Cluster
 	return a.Runs && !hasEnded

@@ -189,7 +189,8 @@ func (r Record) Encode() ([]byte, error) {
 			s.dropRecentJobs(len(data) - MaxRecord)
 			continue
 		}
-		if len(s.Servers) <= 1 && s.Jobs != nil { // only another writer could make Jobs so big
+		// We never save this much job state, so some other writer must have stored it.
+		if len(s.Servers) <= 1 && s.Jobs != nil {
 			s.Jobs, s.UnsavedJobs = nil, true
 			continue
 		}

@@ -35,10 +35,11 @@ const (
 	// proofInterval replaces pollInterval for the few processes that are collecting proofs of death,
 	// until that looks unlikely to succeed. Survivors take about a second to abandon their cluster.
 	proofInterval = 250 * time.Millisecond
-	// jitterPerProcess spreads out the reads of leaderless processes. Together they make at most 50
-	// reads per second, until the jitter reaches its cap of half the witness timeout.
+	// jitterPerProcess spreads out the reads of leaderless processes. Together they average fewer than
+	// 100 reads per second, until the jitter reaches its cap of half the witness timeout.
 	jitterPerProcess = 20 * time.Millisecond
-	// maxLifetime is when a hung call is cancelled. It leaves a driver time to try several hosts.
+	// maxLifetime caps how long a hung call runs before it is cancelled. It leaves a driver time to
+	// try several hosts.
 	maxLifetime = 30 * time.Second
 )
 
@@ -114,8 +115,8 @@ func (l Limits) Single(expired int) Limits {
 	return Limits{Wait: l.Wait, Lifetime: min(lifetime, l.Lifetime)}
 }
 
-// Watches reports whether the process monitors the witness. Standbys do, as well as voters, because
-// they can be promoted and elected during a witness outage.
+// Watches reports whether the process monitors the witness. Voters and leaderless processes do. So
+// do standbys, because they can be promoted and elected during a witness outage.
 func (f Facts) Watches() bool { return f.MayLead || !f.hasLeader() }
 
 // Attempt describes a non-leader's most recent round of calls.
@@ -152,7 +153,8 @@ func (f Facts) NextRead(last Attempt) (next time.Time, ok bool) {
 	}
 	// Wait before the first read, because most elections finish within the delay.
 	due := []time.Time{later(f.LeaderLost, last.Ended).Add(f.pollDelay(last))}
-	if f.MayLead && last.Ended.Before(f.LeaderLost) { // its last read may predate its own listing
+	// A server reads again promptly, because its last read may predate the heartbeat that listed it.
+	if f.MayLead && last.Ended.Before(f.LeaderLost) {
 		due = append(due, f.LeaderLost.Add(proofInterval))
 	}
 	if f.RollPassed && !last.RollPassed {

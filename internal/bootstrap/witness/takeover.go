@@ -33,8 +33,8 @@ import (
 // That proves that writes work, so if several more heartbeats are missed, the witness isn't to
 // blame.
 //
-// Only one other write can replace another cluster's record: a running cluster that is adding the
-// witness may do so if the other one has shut down or expired. See adding.go.
+// Only one other write can replace a record that names another cluster: a running cluster that is
+// adding the witness may do so if the other one has shut down or expired. See adding.go.
 
 // TakeoverBlocker is a reason why a process must not take over, no matter how long it waits.
 type TakeoverBlocker uint8
@@ -105,8 +105,9 @@ func (f Facts) recordNeedsReform() bool {
 // provided that the record doesn't change.
 //
 // Invariant: the wait uses the record's Timeout rather than our own, and starts no earlier than our
-// first read of the current heartbeat. Every lease started before that read and lasts at most 0.8
-// of that Timeout, so it expires first. See tests/model/lease.pml.
+// first read of the current heartbeat. Every outstanding lease derives from a swap that started
+// before that read, and lasts at most 0.8 of that Timeout from then, so it expires first. See
+// tests/model/lease.pml.
 func (f Facts) leaseExpiry() time.Time {
 	s := f.Seen
 	if s.NeverExisted() || s.HasEnded() {
@@ -210,9 +211,9 @@ func (c Claim) ReusableFor(s ObservedRecord) bool { return c.isOpen() && c.BaseV
 // Record returns the record that c writes over was. Unless the founder has a DataDir, the record is
 // Complete, so the next takeover can use a fast path even if the founder dies right away.
 //
-// Timeout drops to the founder's own, because no earlier lease is left. SessionTTL and the ceiling
-// carry over, because earlier locks may still be held, and this cluster may itself be replaced
-// during its grace period.
+// Timeout is reset to the founder's own, because no earlier lease can still be used. The ceiling
+// carries over. SessionTTL doesn't decrease unless was is a clean shutdown, because earlier locks
+// may still be held, and this cluster may itself be replaced during its grace period.
 func (c Claim) Record(was Record, own Settings) Record {
 	own.Server.ID = c.Server
 	r := was.successor(own)

@@ -17,7 +17,8 @@ func (f Facts) IsReplaced(gossipShowsOther bool) bool {
 	// Our leader has a lease, so it must be using a different record than the one we read.
 	case f.hasLeader() && !f.Leads:
 		return false
-	case own.Witnessed: // its cluster can never get a lease again
+	// Our cluster needs a lease, and can never get one again.
+	case own.Witnessed:
 		return true
 	}
 	// A process that restarted from its log may not know that its cluster needs a lease. But the

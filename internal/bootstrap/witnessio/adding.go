@@ -157,7 +157,8 @@ func (w *Witness) coverFences(ctx context.Context, term *leader.Term) error {
 // CheckRelease returns the reason why Release would fail right now, or nil.
 func (w *Witness) CheckRelease(term *leader.Term) error {
 	switch {
-	case w.hasOldMember(): // as a deposed leader, it could overwrite the released record
+	// If such a member were a deposed leader, it could overwrite the released record.
+	case w.hasOldMember():
 		return errors.New("a member with a witness runs an earlier release")
 	case !clusterOf(term.View()).MayRelease(w.fenceClock.Now()):
 		return errors.New("the fencing tokens are ahead of the clock, which is normal for up to WitnessTimeout after a takeover")

@@ -283,7 +283,8 @@ func (w *Witness) storeSuccess(c *call, reply Reply) {
 	if c.isSwap || isOthersBeat {
 		s.swapErr = nil
 	}
-	if c.results == s.results { // otherwise seen may be newer
+	// If another call updated seen while c was running, keep that result, because it may be newer.
+	if c.results == s.results {
 		s.seen = s.seen.Observe(witness.Result{Record: reply.Record, Version: reply.Version, At: now, Before: c.before})
 		s.results++
 		s.upToDate = true

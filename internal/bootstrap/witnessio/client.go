@@ -77,7 +77,9 @@ func (c *Client) swap(cl *call, version string, r witness.Record, done func(Repl
 		risk := c.Risk()
 		next, swapped, err := c.Store.Swap(base.WithRiskReport(ctx, func(text string) { risk = text }), c.Group, version, data)
 		isRefused := err == nil && !swapped
-		if !isRefused { // otherwise every new process would log the warning
+		// Ignore a refused swap's risk. Every new process makes one to test its write access, and would
+		// otherwise log the warning.
+		if !isRefused {
 			c.recordRisk(risk)
 		}
 		switch {

@@ -15,7 +15,7 @@ import (
 // starts after a given point.
 type heartbeatState struct {
 	// A send on either channel asks Lead for an early heartbeat. Both have a buffer of one.
-	urgent    chan struct{} // immediately
+	urgent    chan struct{} // served immediately
 	requested chan struct{} // rate-limited by witness.MinRequestedInterval
 
 	mu           sync.Mutex // guards the fields below

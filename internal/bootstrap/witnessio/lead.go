@@ -199,8 +199,8 @@ func (w *Witness) heartbeat(ctx context.Context, term *leader.Term) error {
 }
 
 // confirmedCluster commits a barrier, and returns the state of term's cluster. A leader calls it
-// between reading and writing the record, so that a deposed leader can't overwrite its successor's
-// heartbeat.
+// between reading and writing the record, so that a deposed leader can't overwrite the next
+// leader's heartbeat.
 func confirmedCluster(ctx context.Context, term *leader.Term) (witness.Cluster, error) {
 	err := term.Barrier(ctx)
 	return clusterOf(term.View()), err
@@ -221,8 +221,8 @@ func (w *Witness) gatherLeader(term *leader.Term) (witness.HeartbeatInputs, erro
 	roles, _ := w.raft.Roles()
 	l.WantedVoters = view.Voters()
 	l.YoungestVoterAge = youngestVoterAge(roles, members)
-	// Read this after the roles. It changes before they do, so we never see a demotion without its
-	// timestamp.
+	// Read ShrunkAt after the roles. It is set before they change, so we never see a demotion without
+	// its timestamp.
 	if at := w.membership.ShrunkAt(term); !at.IsZero() {
 		l.ShrunkAt = l.Clock.Add(-time.Since(at))
 	}

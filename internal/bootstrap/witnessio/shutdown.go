@@ -19,8 +19,8 @@ import (
 // crash, the next cluster has to wait for the old lease and locks to expire. A graceful shutdown
 // can spare it some or all of that wait.
 
-// lastAttempts is enough attempts for every server to make its final write at the same time,
-// because one swap wins in each round.
+// lastAttempts limits the attempts for a process's final write. One swap wins in each round, so
+// this is enough even if all servers leave at the same time.
 const lastAttempts = witness.MaxServers
 
 // EndCleanly asks the leader to terminate the cluster, because no process that may vote is staying.
@@ -115,8 +115,8 @@ func (w *Witness) recordEnd(ctx context.Context) error {
 
 // WriteLast makes the final write for a process that leaves without being removed from the cluster,
 // so that a takeover needn't wait for its lease. It records the clean shutdown if there is one, and
-// tombstones otherwise. It waits for a slow witness until ctx is done, but for no less than least.
-// If the store returns an error, it stops trying.
+// tombstones otherwise. It waits for a slow witness until ctx is done or the duration least has
+// passed, whichever is later. If the store returns an error, it stops trying.
 func (w *Witness) WriteLast(ctx context.Context, least time.Duration) {
 	if !w.IsConfigured() || w.cfg.HasDataDir {
 		return

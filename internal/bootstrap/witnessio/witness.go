@@ -38,7 +38,7 @@ type Witness struct {
 	callLock     chan struct{}
 	heartbeats   heartbeatState
 	descriptions descriptions
-	cleanEnd     atomic.Pointer[cleanEnd]  // nil until this process has committed one
+	cleanEnd     atomic.Pointer[cleanEnd]  // nil until this process commits a termination
 	jobReader    atomic.Pointer[jobReader] // for the last term to write a heartbeat, or nil
 
 	mu           sync.Mutex     // guards the fields below

@@ -22,17 +22,17 @@ var (
 // write is a change that a process wants to make. The zero value changes nothing.
 type write struct {
 	witness.Change
-	times        witness.Timeouts // for the resulting lease; zero means the Config's
-	acknowledged func()           // may be nil; see call
+	times        witness.Timeouts // for the resulting lease; zero means the configured timeouts
+	acknowledged func()           // optional; see call.acknowledged
 }
 
 // replace writes next if it is a legal change and the stored record is still was. It returns nil
 // only if there is nothing to write, or the store acknowledged the swap in time.
 //
-// Invariant: a write confers a lease only if it is a new heartbeat, names a running cluster, and is
-// acknowledged. The lease counts from before the call, because a candidate may read the heartbeat
-// and start its wait before the call returns. A challenge or a tombstone confers none, because it
-// doesn't restart that wait. See tests/model/lease.pml.
+// Invariant: replace extends the lease only if the write is a new heartbeat or a takeover, and the
+// store acknowledged it. The lease counts from before the call, because a candidate may read the
+// write and start its wait before the call returns. A challenge or a tombstone confers no lease,
+// because it doesn't restart that wait. See tests/model/lease.pml.
 func (w *Witness) replace(ctx context.Context, was witness.ObservedRecord, next write) error {
 	if next.Transition == witness.NoTransition {
 		return nil

@@ -53,8 +53,8 @@ func (b *Backend) Force(ctx context.Context, revoke func(context.Context, string
 	}
 }
 
-// shownFor is how long ConfirmGone may reuse the last overview. The page polls more often than
-// this.
+// shownFor is how long ConfirmGone may reuse the last overview. An open page polls more often than
+// this, so a confirmation from the page rarely needs a new one.
 const shownFor = 3 * time.Second
 
 // ConfirmGone reforms the cluster and logs the action, provided that gone lists exactly the names
@@ -64,7 +64,8 @@ const shownFor = 3 * time.Second
 func (b *Backend) ConfirmGone(ctx context.Context, operator string, gone []string) error {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
-	// A recent list is enough: Reform probes all members again, and fails if the list is wrong.
+	// A recent overview is good enough, because Reform probes the members again and rejects a list
+	// that is out of date.
 	gone = slices.Compact(slices.Sorted(slices.Values(gone)))
 	o := b.shown.Load()
 	if o == nil || b.cfg.Hooks.Now().Sub(o.At) > shownFor || !slices.Equal(gone, o.Gone) {
@@ -124,7 +125,7 @@ func (b *Backend) reformFor(operator string, gone []string) error {
 }
 
 // reformError matches diagnose.ErrConflict but doesn't use its message, "nothing was changed",
-// because a failed reform may have reached some members.
+// because a failed reform may already have taken effect on some members.
 type reformError struct{ error }
 
 func (reformError) Is(target error) bool { return target == diagnose.ErrConflict }

@@ -80,22 +80,24 @@ type Backend struct {
 	history   history
 	ledger    ledger
 	absences  absences
-	leaderLog leaderLog              // only LogLeader uses it
+	leaderLog leaderLog              // only used by LogLeader
 	refusal   atomic.Pointer[string] // see SetRefusal
 
 	witnessOutage atomic.Pointer[diagnose.WitnessOutage] // the last completed outage
 
-	served        *cache[diagnose.Overview] // for HTTP clients
-	built         *cache[[]byte]            // for other processes, while this process leads
+	served        *cache[diagnose.Overview] // the overview that HTTP clients get
+	built         *cache[[]byte]            // the encoded facts that this process serves as leader
 	servers       *cache[[]serverFacts]     // responses from the voters and standbys
 	prefixes      *cache[[]diagnose.Prefix]
 	severityCache *cache[int] // for the metrics, while this process leads
 
-	fetching, building semaphore // limit key listings; a request served by the leader needs both
+	// fetching limits listings on the serving process, and building limits them on the leader. They
+	// are separate because a request to the leader's own dashboard needs both.
+	fetching, building semaphore
 	acting             semaphore // limits job actions
 
-	lastFromLeader diagnose.Overview                 // guarded by served
-	shown          atomic.Pointer[diagnose.Overview] // the last value of served
+	lastFromLeader diagnose.Overview                 // guarded by served.slot
+	shown          atomic.Pointer[diagnose.Overview] // the overview most recently cached in served
 	reforming      atomic.Bool
 	setup          atomic.Pointer[diagnose.Setup]        // the last result of watchSetup
 	undialable     atomic.Pointer[[]diagnose.Undialable] // the last result of WatchDials

@@ -9,7 +9,9 @@ import (
 type cache[T any] struct {
 	keep time.Duration
 
-	slot  chan struct{} // guards the fields below; a mutex would stop virtual time
+	// slot is a lock that guards the fields below. It is a channel because blocking on a mutex would
+	// keep virtual time from advancing in tests.
+	slot  chan struct{}
 	value T
 	until time.Time
 }

@@ -21,8 +21,9 @@ import (
 // Only a fresh dial reveals the problem, so the leader dials each voter at its advertised address,
 // and each follower dials the leader. The result is only used to alert the operator.
 //
-// Without a DataDir, such a voter restarts as a new server and never regains its vote. To catch
-// that case, the leader also dials potential replacements whenever it is short of voters.
+// Without a DataDir, an undialable voter restarts as a new server and never regains its vote. To
+// catch that case, the leader also dials the processes that could be promoted whenever it is short
+// of voters.
 
 const (
 	// dialCheckEvery is the minimum time between checks. It exceeds the session renewal interval, so
@@ -40,7 +41,7 @@ type dialCheck struct {
 
 	ended     time.Time // when the last check finished
 	reachedAt map[wire.UUID]time.Time
-	failed    map[wire.UUID]bool // in the last check
+	failed    map[wire.UUID]bool // whose dial failed in the last check
 	log       base.LogLimiter
 }
 
@@ -84,9 +85,9 @@ func (c *dialCheck) check() (undialable []diagnose.Undialable) {
 	return undialable
 }
 
-// votersHeardSince returns the other voters that this process has heard from since the given time,
-// plus a candidate for each missing voter. A follower only hears from its leader, and a client
-// doesn't hear from any.
+// votersHeardSince returns the other voters that this process has heard from since the given time.
+// On the leader, it adds a promotable process for each voter that is missing. A follower only hears
+// from its leader, and a client hears from no voter.
 func (b *Backend) votersHeardSince(since time.Time) []gossip.Member {
 	if term := b.host.Term(); term != nil {
 		voters := b.bootstrap.latestInstances(slices.Collect(maps.Keys(b.bootstrap.voters())))

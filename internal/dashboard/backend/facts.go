@@ -35,8 +35,8 @@ const (
 	serverFactsTimeout = 8 * base.RoundTrip
 )
 
-// leaderFacts collects the facts on the leader, which must have just passed a barrier. A follower's
-// lag is measured against the log index in committed.
+// leaderFacts collects the facts on the leader, which must have just confirmed its leadership with
+// a barrier. committed is the log index against which followers' replication lag is measured.
 func (b *Backend) leaderFacts(ctx context.Context, term *leader.Term, committed uint64) diagnose.Facts {
 	members := b.membership.Members()
 	v, followers := b.termFacts(term, committed, members)
@@ -125,7 +125,8 @@ func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uin
 		}
 		row.State = diagnose.Failed
 		row.Since = v.At.Add(-silent)
-		if !gossip.IsLive(m) && !m.Since.IsZero() && m.Since.Before(row.Since) { // predates the term
+		// The member may have failed before this term began, in which case only gossip knows when.
+		if !gossip.IsLive(m) && !m.Since.IsZero() && m.Since.Before(row.Since) {
 			row.Since = m.Since
 		}
 		if !restarted { // otherwise the new instance gets the row for this name
@@ -213,7 +214,8 @@ func addServerFacts(v *diagnose.Facts, servers []serverFacts, members []membersh
 	}
 	zones := make(map[string]string)
 	for _, m := range members {
-		if zone := names[m.Zone]; zone != "" && zones[m.Name] == "" { // the current instance is first
+		// If a name has several instances, the current one comes first.
+		if zone := names[m.Zone]; zone != "" && zones[m.Name] == "" {
 			zones[m.Name] = zone
 		}
 	}
@@ -356,10 +358,11 @@ func onePerName(members []membership.Member) []membership.Member {
 // addRejected adds the first peer that this process rejected or was rejected by.
 func (b *Backend) addRejected(v *diagnose.Facts) {
 	rejected := b.rejectedPeers()
-	for _, incoming := range []bool{false, true} { // only outgoing dials know the seed address
+	// Prefer an outgoing dial, because it has the peer's seed address.
+	for _, incoming := range []bool{false, true} {
 		for _, x := range rejected {
-			// Peers from another cluster are reported in Conflicts instead, and only until the clusters
-			// merge.
+			// Peers from another cluster are reported in Conflicts instead, which clears as soon as the
+			// split brain is resolved.
 			if v.Rejected == "" && x.Incoming == incoming && x.Reason != "cluster" {
 				v.Rejected, v.RejectedAt = x.Describe(), b.onWall(x.Last)
 			}

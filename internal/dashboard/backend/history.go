@@ -19,7 +19,7 @@ const (
 
 	maxEvents  = 256
 	maxExpired = 16
-	maxRoutine = 2 // the most recent start and exit
+	maxRoutine = 2 // enough for the most recent start and exit
 
 	maxFormerVoters = 16
 )
@@ -51,7 +51,7 @@ type history struct {
 	samples     ring[sample]
 	events      ring[diagnose.Note]
 	routine     ring[diagnose.Note] // see change.isRoutine
-	expired     ring[diagnose.Note] // kept apart for the "lost" finding, so it isn't evicted
+	expired     ring[diagnose.Note] // for the "lost" finding; other events can't evict these
 	opened      time.Time           // when the cluster formed
 	replaced    time.Time           // when a new cluster last wiped out an earlier one's locks
 	voters      map[wire.UUID]bool

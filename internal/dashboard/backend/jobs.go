@@ -101,8 +101,9 @@ func addJobs(v *diagnose.Facts, state *raftfsm.View, now time.Time) {
 // the job instead.
 func isRecord(key string) bool { return strings.HasPrefix(key, jobs.Prefix) }
 
-// withoutJobs subtracts n singleton candidates from k's waiter count. If other requests are waiting
-// too, the candidates stay in the listed queue, because those requests are waiting behind them.
+// withoutJobs subtracts n from k's waiter count, for the processes waiting to run a singleton job.
+// If other requests are waiting too, those processes stay in the listed queue, because the requests
+// are waiting behind them.
 func withoutJobs(k raftfsm.Summary, n int) raftfsm.Summary {
 	k.AllWaiters -= n
 	if k.AllWaiters == 0 {

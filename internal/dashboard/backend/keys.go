@@ -19,7 +19,8 @@ const (
 	pageBytes = 384 << 10
 	rowBytes  = 100 // approximate size of a key, holder or waiter, excluding strings
 	maxNext   = 3
-	// queueSample is how many of a key's waiters isUnserved examines. The rest are assumed to be new.
+	// queueSample is how many of a key's waiters isUnserved examines. It assumes that the rest arrived
+	// after the last grant.
 	queueSample = 1000
 
 	// maxPages limits how many pages a process fetches concurrently, and how many a leader builds
@@ -136,8 +137,8 @@ func pageOf(state *raftfsm.View, q diagnose.KeyQuery, now time.Time) diagnose.Ke
 	return page
 }
 
-// summaryOf describes a key that is in use, including up to listed holders and up to listed
-// waiters.
+// summaryOf describes a key that is in use. listed caps both the holders and the waiters in the
+// result.
 func summaryOf(state *raftfsm.View, key string, listed int) (summary raftfsm.Summary) {
 	state.EachSummary(key, "", listed, func(first raftfsm.Summary) bool {
 		summary = first

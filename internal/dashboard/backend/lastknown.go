@@ -69,7 +69,7 @@ func (b *Backend) LastJobs(ctx context.Context) (known diagnose.KnownJobs, _ err
 // is nil on a client, and on a replica that hasn't caught up since this process started.
 //
 // A restarted replica has at most its last snapshot until it learns the commit index from a leader.
-// Once it has applied this process's own session, we know that it is past that point.
+// We consider it caught up once its state includes this process's own session.
 func (b *Backend) ownCopy() (state *raftfsm.View, at time.Time) {
 	rep := b.bootstrap.replica()
 	if rep == nil {

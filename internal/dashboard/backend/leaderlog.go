@@ -33,7 +33,7 @@ func (l *leaderLog) observe(now time.Time, leader, emptied bool) (took time.Dura
 		*l = leaderLog{known: true}
 	case leader:
 		*l = leaderLog{known: true}
-	case !l.known: // Join reports what it is waiting for
+	case !l.known: // during startup, Join reports what it is waiting for
 	case l.lost.IsZero():
 		l.lost = now
 	case now.Sub(l.lost) >= diagnose.NoLeaderAfter:
@@ -52,10 +52,11 @@ func (b *Backend) LogLeader() {
 	leader := b.peers.ConnectedLeader()
 	isOpen := b.bootstrap.isFormed()
 	if leader.IsZero() && time.Since(b.leaderLog.lost) < b.peers.QueueDelay() {
-		return // logging probes the voters, so avoid a fleet-wide stampede
+		// Logging probes the voters, so stagger it to keep the whole fleet from probing at once.
+		return
 	}
 	emptied := false
-	// Only a durable cluster needs this advice, because an in-memory cluster recovers automatically.
+	// Lost data only matters in a durable cluster, because an in-memory one recovers automatically.
 	if !b.leaderLog.lost.IsZero() && b.bootstrap.Durability.ExpectsLogs() && isOpen {
 		emptied = votersEmptied(b.outageByGossip())
 	}

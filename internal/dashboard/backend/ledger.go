@@ -14,8 +14,10 @@ import (
 )
 
 const (
-	recentFor    = time.Minute
-	latestFor    = 3 * reportEvery // the "current" window; includes a full report per process
+	recentFor = time.Minute
+	// latestFor is the window for diagnose.Reports.Latest. It is long enough to include a full report
+	// from every process.
+	latestFor    = 3 * reportEvery
 	periodLength = 5 * time.Minute
 	maxPeriods   = int(time.Hour / periodLength)
 )
@@ -93,7 +95,8 @@ func (l *ledger) markWatchedLocked(k *wire.KeyCalls, state *raftfsm.View, now ti
 	}
 }
 
-// expireLocked drops what is too old, or too far ahead because the clock was set back.
+// expireLocked drops buckets that are too old, or too far in the future because the clock was set
+// back.
 func (l *ledger) expireLocked(now time.Time) {
 	l.minute = slices.DeleteFunc(l.minute, func(s recentStep) bool { return now.Sub(s.began).Abs() >= recentFor })
 	l.hour = slices.DeleteFunc(l.hour, func(p period) bool { return now.Sub(p.Began).Abs() >= time.Hour })

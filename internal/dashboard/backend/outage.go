@@ -129,7 +129,8 @@ func (b *Backend) outageOf(voters []gossip.Member, all int, answers func(gossip.
 	return o
 }
 
-// describeCandidate describes m, an unresponsive candidate.
+// describeCandidate describes m, an unresponsive process that isn't known to be a voter but may
+// have been promoted.
 func (b *Backend) describeCandidate(m gossip.Member) advice.Missing {
 	d, _ := b.describeMissing(m)
 	d.Candidate = true
@@ -162,12 +163,13 @@ func (b *Backend) describeMissing(m gossip.Member) (d advice.Missing, inMemory b
 // absences remembers which instances were missing at the start of an outage.
 type absences struct {
 	mu    sync.Mutex              // guards early
-	early map[wire.UUID]time.Time // when each was last found missing
+	early map[wire.UUID]time.Time // when each instance was last found missing
 }
 
-// since returns when m went missing. This is normally lost, the start of the outage, unless gossip
-// saw m fail earlier or much later. A later time is ignored if m was already missing when the
-// outage began, because gossip is slow when few processes are left to confirm a suspicion.
+// since returns when m went missing. It normally returns lost, the start of the outage, but uses
+// gossip's time of failure if that is earlier or much later. The later time is ignored if m was
+// already missing when the outage began, because gossip is slow when few processes are left to
+// confirm a suspicion.
 func (a *absences) since(m gossip.Member, lost time.Time) time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()

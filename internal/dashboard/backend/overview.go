@@ -50,7 +50,7 @@ func (b *Backend) Overview(ctx context.Context) diagnose.Overview {
 // contact other processes, so it misses a second cluster, and followers' certificate warnings and
 // failed dials.
 func (b *Backend) Severity(term *leader.Term) int {
-	// cannot fail
+	// get can't fail here, because its context is never cancelled and compute returns no error.
 	severity, _ := b.severityCache.get(context.WithoutCancel(b.ctx), func() (int, error) {
 		v, _ := b.termFacts(term, 0, b.membership.Members())
 		return b.diagnose(v).Verdict.Level.Severity(), nil
@@ -154,8 +154,8 @@ func notNull[T any](list []T) []T {
 	return list
 }
 
-// leaderLost returns when this process lost its leader, or zero if it has one. With a witness, a
-// Raft leader only counts while it may hold a lease.
+// leaderLost returns when this process lost its leader, or zero if it has one. With a witness, the
+// leader also counts as lost while this process knows of no lease.
 func (b *Backend) leaderLost() time.Time {
 	if b.bootstrap.isFormed() && !b.bootstrap.lacksWitnessLease() && !b.peers.ConnectedLeader().IsZero() {
 		return time.Time{}

@@ -29,7 +29,7 @@ type recorder struct {
 	*Backend
 
 	sampled        time.Time    // the end of the last step
-	fsm            *raftfsm.FSM // the source of grants and gaveUp; nil before the first step
+	fsm            *raftfsm.FSM // the FSM that the counters below were read from, or nil
 	grants, gaveUp uint64
 
 	term      uint64
@@ -41,11 +41,11 @@ type recorder struct {
 	gossiped []gossip.Member // the gossip list that members was built from
 	members  []membership.Member
 
-	opened  time.Time // as recordReplacement last saw it
+	opened  time.Time // history.opened as of the last recordReplacement
 	witness witnessWatch
 
 	setupAt  time.Time                   // when watchSetup last ran
-	unlisted map[wire.UUID]time.Time     // when each voter was first found to be unlisted
+	unlisted map[wire.UUID]time.Time     // when each voter left the seed list
 	warned   map[string]*base.LogLimiter // by finding ID
 }
 
@@ -167,13 +167,13 @@ func (r *recorder) recordLeader(rep *replica.Replica, now time.Time) {
 // recordMembers records membership changes. Identical changes to several clients are merged into
 // one event.
 func (r *recorder) recordMembers(now time.Time) {
-	if !r.bootstrap.isFormed() { // "cluster opened" covers the founders
+	if !r.bootstrap.isFormed() { // the "cluster opened" event covers the founders
 		r.gossiped, r.members = nil, nil
 		return
 	}
 	gossiped := r.peers.Gossip.Members()
 	if len(gossiped) == 0 || len(r.gossiped) > 0 && &gossiped[0] == &r.gossiped[0] {
-		return // gossip replaces its list at every change
+		return // unchanged, since gossip allocates a new list for every change
 	}
 	before := r.members
 	r.gossiped = gossiped

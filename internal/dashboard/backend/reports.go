@@ -110,7 +110,7 @@ func (r *reporter) send() {
 	} else if body, err := json.Marshal(&r.next); err == nil {
 		ctx, cancel := context.WithTimeout(r.ctx, reportEvery)
 		defer cancel()
-		_, _ = to.conn.Call(ctx, wire.CallReport, body) // see the top of this file
+		_, _ = to.conn.Call(ctx, wire.CallReport, body) // best effort; never resent
 	}
 	r.next.Calls = wire.CallStats{}
 	r.sentHoldings = r.next.Holdings
@@ -141,7 +141,7 @@ func (r *reporter) copyWorstKeys(term *leader.Term) {
 		return
 	}
 	r.peers.ForEach(behind, func(m gossip.Member) {
-		_, _ = r.peers.CallAddr(r.ctx, m.Addr, m.Server, wire.CallWorstKeys, body) // best effort too
+		_, _ = r.peers.CallAddr(r.ctx, m.Addr, m.Server, wire.CallWorstKeys, body) // best effort
 	})
 }
 

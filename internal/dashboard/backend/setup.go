@@ -52,9 +52,10 @@ func (r *recorder) watchSetup(now time.Time) {
 }
 
 // mayHaveRisks reports whether the deployment is worth checking for risks. Test clusters aren't. On
-// loopback, the only risk is a process that is running alone by mistake, which is what an empty
-// environment produces. A witness doesn't help in that case, because such a process also has the
-// default Group, and therefore a different witness record from the rest of its service.
+// loopback, the only risk is a process that is running alone by mistake, which happens when it
+// starts without its environment variables. A witness doesn't help in that case, because such a
+// process also has the default Group, and therefore a different witness record from the rest of its
+// service.
 func (r *recorder) mayHaveRisks() bool {
 	aloneByMistake := r.hasNoPeers() && !r.cfg.Setup.MeantAlone
 	return !r.cfg.Hooks.NoSetupWarnings && (!r.isOnLoopback() || aloneByMistake)
@@ -98,8 +99,8 @@ func (r *recorder) setupOf(term *leader.Term, now time.Time) diagnose.Setup {
 		name := r.peers.NameOf(server)
 		if server == r.bootstrap.serverID() {
 			name = r.cfg.Name
-		} else if term.UnresponsiveFor(server, now) > leader.HeardWithin { // reported separately
-			continue
+		} else if term.UnresponsiveFor(server, now) > leader.HeardWithin {
+			continue // other findings cover unresponsive voters
 		}
 		if r.membership.IsUnlisted(term, server) {
 			unlisted[server] = cmp.Or(r.unlisted[server], now)

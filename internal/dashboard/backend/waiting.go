@@ -63,8 +63,8 @@ func (b *Backend) gatherProcess() advice.Process {
 		p.WaitedFor = time.Since(lost)
 		p.OnlyNoVote = !slices.ContainsFunc(b.peers.Gossip.Members(), func(m gossip.Member) bool { return m.MayVote && gossip.IsLive(m) })
 	}
-	// Streams also stall just before the election that follows a leader pause, so don't report stalls
-	// right away.
+	// Streams also stall briefly when the leader is paused, until another is elected. To avoid blaming
+	// the network for that, wait before reporting a stall.
 	p.Stalls = b.peers.StreamsStall() && (!b.peers.EverConnected() || p.WaitedFor >= base.GossipDelay)
 	if !b.peers.EverConnected() {
 		_, p.LeaderAddr = b.peers.LeaderHint()

@@ -7,9 +7,9 @@ import (
 	"github.com/godistlock/distlock/internal/gossip"
 )
 
-// This file records periods in which a witness outage kept the cluster from granting locks. Nothing
-// else shows this afterwards, and the sessions that expired would look like those of killed
-// processes.
+// This file records periods in which a witness outage kept the cluster from granting locks.
+// Otherwise the outage would leave no trace, and the sessions that expired during it would look
+// like those of killed processes.
 
 // witnessWatch is the recorder's view of the witness. Every voter and standby tracks it, because
 // any of them may be the leader after the outage.
@@ -49,7 +49,8 @@ func addWitnessProblems(v *diagnose.Facts, m gossip.Member) {
 	}
 	// Every new process is briefly unverified. It only stays that way if witness calls are failing.
 	callsFail := m.WitnessDown || v.Witness.Error != ""
-	// An unverified server joined before the cluster started using the witness, and keeps its role.
+	// Leave out unverified voters and standbys. They joined before the cluster started using the
+	// witness, and keep their roles.
 	isServer := m.Voter || m.Standby
 	if m.Unverified && callsFail && !isServer {
 		v.Unverified = append(v.Unverified, m.Name)

@@ -31,8 +31,12 @@ const (
 	verySlowCluster = 300 * time.Millisecond
 	slowQueue       = time.Second // threshold for the 90th percentile
 
-	minCrowded = 3               // a restarted candidate may run into its own name briefly
-	watchedFor = 2 * time.Minute // long enough to span a change of holder or leader
+	// minCrowded is the number of concurrent calls at which a key no longer looks like an election. It
+	// allows a few, because a restarted process may briefly contend with its own old lock.
+	minCrowded = 3
+	// watchedFor is how long a key counts as watched after a holder was last seen watching it. It is
+	// long enough to span a change of holder or leader.
+	watchedFor = 2 * time.Minute
 
 	// latestLag is the maximum age of a call in Reports.Latest, which covers 15 s of reports that are
 	// each sent every 5 s.
@@ -112,9 +116,9 @@ func (r *Reports) IsElection(key string) bool {
 }
 
 // isElection reports whether the key is used like a leader election: the holder watches its lock,
-// and every other process polls for it in a single loop. A leaked lock fails the first test. Hung
-// work fails the second, because its requests overlap, also come from the holder's process, or
-// aren't repeated.
+// and every other process polls for it in a single loop. A leaked lock doesn't qualify, because
+// nobody watches it. Nor does a lock held by hung work, because the requests for it overlap, come
+// from the holder's own process, or aren't repeated.
 func (k ReportedKey) isElection() bool {
 	isWatched := k.Last.Sub(k.Watched) < watchedFor
 	isPolled := k.Repeated > 0 && 3*k.Repeated >= k.GaveUp+k.Refused
@@ -133,7 +137,8 @@ func (r *Reports) withoutPolls(calls *wire.CallStats) wire.CallStats {
 			c.Keys = append(c.Keys, k)
 		}
 	}
-	c.All = max(c.All, c.Failed()) // a call that fails after its grant may be in an earlier tally
+	// A call that fails after its grant may have been counted in All by an earlier report.
+	c.All = max(c.All, c.Failed())
 	return c
 }
 
@@ -151,8 +156,8 @@ func (v *Facts) callers() {
 }
 
 // queueTimes returns the distribution of queue waits, including calls that timed out. Processes
-// only report those waits as totals for their worst keys, so each such call is counted at its key's
-// average. This also excludes election polls, which only the leader can recognize.
+// only report the timed-out waits as per-key totals, so each one is counted at its key's average.
+// Using per-key totals also lets us leave out election polls, which only the leader can recognize.
 func queueTimes(c *wire.CallStats) *wire.LatencyHistogram {
 	times := c.Queue
 	listed := 0
@@ -241,7 +246,7 @@ func (v *Facts) failing(c *wire.CallStats) {
 	if slices.ContainsFunc(v.Reports.Hour, func(k ReportedKey) bool { return k.Holder.Detached && k.timedOutIn(c) }) {
 		help = detachedHelp
 	}
-	if n := len(v.stuckKeys()); n > 0 { // those findings have the help
+	if n := len(v.stuckKeys()); n > 0 { // the "stuck" findings already give advice
 		headline += ", and " + stuckText(n)
 		help = ""
 	}

@@ -51,8 +51,8 @@ type Facts struct {
 	// RollCallBlocker explains what is holding up the grace period and how to fix it. It is "" if no
 	// intervention is needed.
 	RollCallBlocker string `json:"Obstacle"`
-	// Unaccounted lists the addresses that keep a new cluster from forming or granting locks, in cases
-	// where Reform would help.
+	// Unaccounted lists the unresponsive addresses that keep a new cluster from forming or granting
+	// locks. It is only set if Reform would help.
 	Unaccounted []string `json:"Unaccounted"`
 
 	// Setup is nil without a leader, in distlocktest, and on loopback unless NoPeers is set.

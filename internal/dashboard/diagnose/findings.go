@@ -37,7 +37,7 @@ func (v *Facts) noMajority() {
 	headline := f.Text
 	var missing, restarted, gone []string
 	for _, m := range v.Missing {
-		// Candidates only hold up recovery in a cluster without DataDirs.
+		// Possible voters (Candidate) only hold up recovery in an in-memory cluster.
 		isAwaited := !m.Rejects && (!m.Candidate || !v.Durable)
 		if m.Restarted {
 			restarted = append(restarted, m.Name)
@@ -166,8 +166,8 @@ func (v *Facts) gracePeriod() {
 }
 
 // noSession keeps the headline from claiming that locks are being granted while the serving process
-// can't request one. After a power cut this applies to every process, even though they have a
-// leader.
+// can't request one. After a power failure, this is true of every process for a while, even though
+// the cluster has a leader.
 func (v *Facts) noSession() {
 	if v.NoSession && v.Proven && !v.Grace {
 		v.add(Warn, v.From+" cannot acquire locks yet.", Finding{

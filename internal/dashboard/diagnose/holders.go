@@ -27,8 +27,9 @@ const (
 )
 
 // HasGrown reports whether a key's queue has grown since its last grant. first holds the front of
-// the queue, and all is its total length. One request per process is ignored, because that is how a
-// process waits to take over. A fixed pool of workers doesn't count as growth either.
+// the queue, all is its total length, and processes is the number of sessions. One request per
+// process is ignored, because it may just be standing by to take over. So are requests that arrived
+// within rejoinTime of the grant, so that a fixed pool of workers doesn't count as growth.
 func HasGrown(first []Waiter, all, processes int, lastGrant time.Time) bool {
 	growth := 0
 	waits := make(map[string]bool)

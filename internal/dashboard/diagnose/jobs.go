@@ -54,7 +54,7 @@ type Job struct {
 	Last       JobRun    `json:"last,omitzero"` // absent until a run has finished
 	LastOK     time.Time `json:"last_ok,omitzero"`
 	Failures   int       `json:"failures,omitempty"`    // consecutive failed runs
-	FailedOver bool      `json:"failed_over,omitempty"` // the only failure was a takeover
+	FailedOver bool      `json:"failed_over,omitempty"` // the only failure was an ordinary failover
 	Missed     time.Time `json:"missed,omitzero"`       // a tick that was skipped or is overdue
 	NeverDue   bool      `json:"never_due,omitempty"`
 	Problem    string    `json:"problem,omitempty"` // the ID of its worst finding
@@ -97,8 +97,8 @@ func (j Job) Result() string {
 // excludes hung runs.
 func (j Job) hasOpenRun() bool { return j.Runs > 0 || len(j.Running) > 0 }
 
-// obeysPause reports whether j is paused and isn't hung: it has either stopped or still has time
-// to.
+// obeysPause reports whether j is paused and isn't hung, meaning that it has stopped or still has
+// time to stop.
 func (j Job) obeysPause() bool {
 	hangs := j.Runs == 0 && len(j.Running) > 0
 	return j.Paused && !hangs

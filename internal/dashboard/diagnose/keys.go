@@ -47,7 +47,7 @@ type Key struct {
 	Key         string   `json:"key"`
 	KeyBase64   []byte   `json:"key_base64,omitempty"` // only if the key is not valid UTF-8
 	Mode        string   `json:"mode"`                 // "exclusive", "shared" or "limit"
-	Limit       int      `json:"limit,omitempty"`      // of a semaphore
+	Limit       int      `json:"limit,omitempty"`      // the semaphore's capacity
 	Waiters     int      `json:"waiters"`
 	GaveUp      int      `json:"gave_up"` // requests abandoned behind the oldest holder
 	Next        []string `json:"next"`    // the processes of the first three waiters

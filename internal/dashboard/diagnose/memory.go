@@ -5,15 +5,14 @@ import (
 	"strings"
 )
 
-// refusingPercent is the percentage of MaxState at which a leader that keeps no reserve refuses all
-// locks.
+// refusingPercent is the percentage of MaxState at which a v0.4 leader refuses all new locks.
 const refusingPercent = 99
 
 // Memory describes the voter or standby that is nearest to its MaxState.
 type Memory struct {
 	Member string `json:"Member"`
-	Used   int64  `json:"Used"` // bytes; Limit is 0 if no voter or standby has one
-	Limit  int64  `json:"Limit"`
+	Used   int64  `json:"Used"`  // in bytes
+	Limit  int64  `json:"Limit"` // in bytes; 0 if no voter or standby has a limit
 
 	RefusesDetached bool     `json:"RefusesDetached"` // the leader refuses new detached locks
 	RefusesAll      bool     `json:"RefusesAll"`
@@ -23,8 +22,9 @@ type Memory struct {
 // IsNearLimit reports whether memory use is high enough to produce a finding.
 func (m Memory) IsNearLimit() bool { return m.percent() >= fullPercent }
 
-// isFull reports whether all new locks are being refused. A v0.4 leader keeps no reserve and
-// doesn't report refusals, so for it we go by the percentage.
+// isFull reports whether all new locks are being refused. A v0.4 leader doesn't report refusals,
+// and doesn't refuse detached locks any earlier than others, so in that case we go by the
+// percentage.
 func (m Memory) isFull() bool {
 	return m.RefusesAll || !m.RefusesDetached && m.percent() >= refusingPercent
 }

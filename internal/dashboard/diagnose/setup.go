@@ -35,7 +35,7 @@ var riskHeadlines = map[string]string{
 }
 
 // RunsAlone reports whether the cluster is a single process with no way to find others. A witness
-// only helps it find processes on other machines if they can reach it. s may be nil.
+// counts as a way to find them, unless the process is on loopback. s may be nil.
 func (s *Setup) RunsAlone() bool { return s != nil && s.NoPeers && (s.Loopback || !s.Witness) }
 
 // Risks returns the findings about s, for the dashboard and the log. s may be nil.

@@ -93,7 +93,7 @@ func (v *Facts) witnessFails() {
 	w := v.Witness
 	lacksLeader := v.lacksLeaderFor(NoLeaderAfter)
 	f := Finding{ID: "witness", Since: w.LastSuccess, Help: sentence(w.Error)}
-	if lacksLeader && strings.Contains(v.Advice, w.Error) { // noMajority already shows it
+	if lacksLeader && strings.Contains(v.Advice, w.Error) { // the "no-majority" finding shows it
 		f.Help = ""
 	}
 	left := seconds(w.LeaseLeft)
@@ -173,7 +173,8 @@ func (v *Facts) witnessShared() {
 	case v.Proven:
 		f.Text = "Another cluster is using the witness record, so this one is running without it." + names
 		v.warn("another service is using the witness", f)
-	case v.lacksLeaderFor(advice.GoneAfter): // a new process sees heartbeats before joining
+	// Wait before raising the alarm, because a new process sees heartbeats shortly before it joins.
+	case v.lacksLeaderFor(advice.GoneAfter):
 		f.Text = "A cluster is using the witness record, and " + v.From + " cannot join it." + names
 		f.Help += " If these processes belong to this service, check the secret and the network."
 		v.alarm(noLocks, f)

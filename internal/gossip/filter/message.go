@@ -27,7 +27,7 @@ const (
 	labelMark = 244 // precedes a label
 )
 
-// Limits on a single message. memberlist's messages have at most seven fields.
+// Limits on a single message. memberlist's messages have at most eight fields.
 const (
 	maxFields    = 16
 	maxFieldName = 32

@@ -14,7 +14,9 @@ import (
 // An attacker can't read an encrypted packet, but can record and replay it. memberlist would then
 // treat a message from an earlier cluster as current. To prevent that, each encrypted packet has a
 // trailer, the stamp, with its sender, its receiver and the sender's uptime. A process accepts a
-// packet at most once, and only if it is addressed to this instance and isn't late.
+// packet only if it is addressed to this instance, and isn't a duplicate or late. Those last two
+// checks compare it with the sender's earlier packets, so they can't reject the first packet from a
+// new or evicted sender.
 
 const (
 	// stampSize is the number of bytes that a stamp adds to an encrypted packet.

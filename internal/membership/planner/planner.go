@@ -90,7 +90,7 @@ type Candidate struct {
 	// process has none.
 	LacksWitness bool
 
-	Unlisted bool // its address isn't in the seed list, so a roll call would miss it
+	Unlisted bool // the process isn't in the seed list, so a roll call would miss it
 	Findable bool // a roll call found the process, or a witness makes that unnecessary
 
 	// Failure domains. Processes with the same value may fail together; 0 means unknown.
@@ -311,9 +311,9 @@ func newPlan(v Inputs) *plan {
 	return p
 }
 
-// ignoreStopsIfNobodyStays clears Stopping on all processes if nobody else can vote. Their
-// remaining requests still need locks, so they have to take over the votes of those that leave
-// first.
+// ignoreStopsIfNobodyStays clears Stopping on all processes if no process that is staying can vote.
+// The stopping processes still need locks for their remaining requests, so they have to take over
+// the votes of those that leave first.
 func (p *plan) ignoreStopsIfNobodyStays() {
 	for s, c := range p.members {
 		if p.eligible(s) && (c.Findable || SuffrageOf(p.Config, s) == Voter) {
@@ -587,10 +587,10 @@ func (p *plan) awaitsReplacement(s wire.UUID) bool {
 	return replacementComes && !p.members[s].Overdue
 }
 
-// keeps reports whether a leaving durable voter stays in the configuration. It does if the number
-// of voters is odd, no other voter is missing, and it has no replacement. Removing it would gain
-// nothing, since the quorum is 2 for both 3 voters and 2. And if another voter died after the
-// removal, the survivor and the returning server couldn't form a quorum.
+// keeps reports whether the leaving durable voter s should stay in the configuration, which is the
+// case if the number of voters is odd, no other voter is missing, and s has no replacement.
+// Removing s would gain nothing, since the quorum is 2 with either three voters or two. And if
+// another voter died after the removal, s couldn't restore the quorum by coming back.
 func (p *plan) keeps(s wire.UUID) bool {
 	odd := len(p.voters)%2 != 0
 	unreplaced := len(p.voters) <= p.Voters

@@ -33,8 +33,8 @@ type DirLock struct {
 //
 // LockDir rejects a directory that needs converting from v0.0.1, or that contains unrecognized
 // files and no identity file. It also rejects one if the directory or any of our files is
-// world-writable or owned by another user. It never writes to a rejected directory, and leaves
-// nothing behind on error.
+// world-writable or owned by another user. It never writes to a rejected directory. On error, it
+// removes the directories that it created, if they are still empty.
 func LockDir(dir string) (*DirLock, error) {
 	made := missingDirs(dir)
 	l, err := lockDir(dir)

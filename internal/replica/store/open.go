@@ -12,8 +12,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// lockTimeout is how long OpenDisk waits for another process to close the file, which takes that
-// process one disk write.
+// lockTimeout is how long OpenDisk waits for another process to close the log file. Closing takes
+// only one disk write.
 const lockTimeout = time.Second
 
 // OpenDisk opens or creates the log in dir, which must exist and be locked with LockDir.

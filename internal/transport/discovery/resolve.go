@@ -13,8 +13,8 @@ import (
 )
 
 // Limits for Resolve, which are needed because peers come from user code and a name may have any
-// number of records. Resolve ignores anything beyond them. Exceeding MaxPeers or maxTargets is also
-// reported in its error.
+// number of records. Resolve ignores anything beyond them. It reports an error if MaxPeers or
+// maxTargets is exceeded, but applies MaxAddrs, maxPorts and maxPerHost silently.
 const (
 	MaxPeers   = 4096 // peers in the input
 	MaxAddrs   = 8192 // addresses in the result
@@ -212,8 +212,8 @@ func (s *search) service(ctx context.Context, name string) ([]netip.AddrPort, er
 	return all, err
 }
 
-// incompleteError wraps the error for an SRV name if the addresses of any of its targets are
-// unknown.
+// incompleteError wraps the error for an SRV name if looking up one of its targets failed for a
+// reason other than "not found".
 type incompleteError struct{ error }
 
 func (e incompleteError) Unwrap() error { return e.error }

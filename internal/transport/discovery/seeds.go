@@ -15,7 +15,7 @@ import (
 
 // MaxLookup is the timeout for looking up the seed list. It is longer than the five seconds after
 // which most resolvers try their second name server. If a lookup times out, its previous result is
-// used, and if there is none, the roll call fails.
+// used, and if there is none, the lookup is recorded in Listing.Unknown.
 const MaxLookup = 6 * time.Second
 
 // Listing is the resolved seed list: the addresses where other processes may be running. Callers
@@ -32,7 +32,9 @@ type Listing struct {
 	// FromFailedLookup contains the addresses taken from a cached result because the latest lookup
 	// failed.
 	FromFailedLookup map[string]bool
-	// Unknown contains the error message of each failed lookup that has no cached result.
+	// Unknown contains the error message of each failed lookup that has no cached result. An empty
+	// Unknown doesn't prove that Addrs is complete: the limits in resolve.go may have truncated the
+	// list, or Discover may have returned some peers along with an error.
 	Unknown []string
 }
 
@@ -142,7 +144,8 @@ type resolved struct {
 //
 // Invariant: a failed lookup never looks like an empty one. It yields either the cached addresses
 // or an entry in unknown. Otherwise a DNS outage could convince a roll call that no other cluster
-// is running.
+// is running. This doesn't cover truncation: peers beyond MaxPeers aren't looked up, and aren't
+// recorded in unknown either.
 func (s *source) resolve(ctx context.Context, peers []string) (resolved, error) {
 	found, failed, err := resolveEach(ctx, s.spawner, peers, s.names)
 	r := resolved{found: found}

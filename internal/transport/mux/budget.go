@@ -14,7 +14,7 @@ const (
 	failingBurst = 50 * time.Millisecond  // for hosts whose handshakes keep failing
 	unknownBurst = 300 * time.Millisecond // for hosts with no failures
 	replayBurst  = 150 * time.Millisecond // for preauthenticated hosts with manyFailures
-	maxStep      = 50 * time.Millisecond  // a longer step must have been waiting for a CPU
+	maxStep      = 50 * time.Millisecond  // cap per step; any excess was spent waiting for a CPU
 	wakeCost     = 20 * time.Microsecond  // the system call and wake-up before each step
 
 	manyFailures = 8
@@ -37,9 +37,9 @@ func (b *bucket) spend(now time.Time, d time.Duration) time.Duration {
 // budget limits the CPU time spent on handshakes with unauthenticated peers.
 //
 // A handshake is preauthenticated if its first message contains a valid authenticator (see package
-// tls). The budget never rejects such a handshake from a host that has completed one before. From
-// any other host, the authenticator might be a replay. Those handshakes are charged to a separate
-// bucket, so that a flood of unauthenticated connections can't lock out new members.
+// tls). The budget never rejects such a handshake from a host that it remembers completing one.
+// From any other host, the authenticator might be a replay. Those handshakes are charged to a
+// separate bucket, so that a flood of unauthenticated connections can't lock out new members.
 type budget struct {
 	mu                       sync.Mutex // guards the fields below
 	unauthenticated, replays bucket

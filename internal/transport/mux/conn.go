@@ -28,8 +28,9 @@ type Conn struct {
 	kind    wire.Kind
 	pending bool // the incoming handshake is in progress
 	member  bool // the dialer showed a valid authenticator or certificate
-	// Until protectedUntil, other handshakes from the same host can't evict this one. It is zero until
-	// the first message arrives. They can never evict a member's handshake.
+	// Until protectedUntil, this handshake isn't evicted for being idle or stalled, and a member's
+	// never is. Either can still be evicted when all slots are taken; see chooseVictim. protectedUntil
+	// is zero until the first message arrives.
 	protectedUntil time.Time
 	cause          error       // why the Mux closed it
 	expiry         *time.Timer // see closeAtExpiry; may be nil

@@ -19,9 +19,10 @@
 // is sent in plaintext.
 //
 // Both messages state how much longer locks from the sender's cluster may be held, and
-// Config.OnHandshake receives this even if the stream is refused. Members reject calls from other
-// clusters, so a leader contacts them with DialAsOutsider. NothingListens and IsAnotherProgram
-// classify an address from its dial error.
+// Config.OnHandshake receives this even if the stream is refused. The value is zero in refusals
+// that come from the Mux rather than from Config.Admit. Members reject calls from other clusters,
+// so a leader contacts them with DialAsOutsider. NothingListens and IsAnotherProgram classify an
+// address from its dial error.
 //
 // # Open streams
 //

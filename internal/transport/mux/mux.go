@@ -40,9 +40,9 @@ type Config struct {
 	Dial     func(ctx context.Context, addr string) (net.Conn, error)
 	Hold     func() (io.Closer, error) // see Network.Hold
 
-	// Self describes this process. The Mux sends the result when it dials, and uses it to fill in any
-	// Welcome fields that Admit leaves zero. The Mux sets Version, Kind and Target itself. Self is
-	// called concurrently and must not block.
+	// Self describes this process. The Mux sends the result when it dials. It also uses it to fill in
+	// a Welcome's Cluster, Server, Instance and Name if they are zero, but not HeldFor. The Mux sets
+	// Version, Kind and Target itself. Self is called concurrently and must not block.
 	Self func(kind wire.Kind, target wire.UUID) wire.Hello
 
 	// Admit accepts an incoming stream, or refuses it with a nonzero Refusal. The Mux itself refuses

@@ -17,9 +17,10 @@ func (m *Mux) evictIfFull(host string) {
 	}
 }
 
-// chooseVictim returns the handshake for evictIfFull to close, or nil. Unless another host has more
-// pending handshakes, it picks an idle or stalled one from host itself. This keeps an attacker that
-// shares a member's address from locking that member out.
+// chooseVictim returns the handshake for evictIfFull to close, or nil. If busiestHost finds another
+// host that should lose a slot, unprovenFirst makes the choice. Otherwise chooseVictim picks an
+// idle or stalled handshake from host itself, which keeps an attacker that shares a member's
+// address from locking that member out.
 func (m *Mux) chooseVictim(host string) *Conn {
 	m.mu.Lock()
 	defer m.mu.Unlock()

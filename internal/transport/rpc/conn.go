@@ -142,8 +142,8 @@ func (c *Conn) Fail(cause error) {
 // Done returns a channel that is closed when the connection breaks or is closed.
 func (c *Conn) Done() <-chan struct{} { return c.done }
 
-// Err returns nil until Done is closed, and then an error that matches ErrBroken. After Close the
-// error also matches net.ErrClosed.
+// Err returns nil until the connection breaks, and then an error that matches ErrBroken. If Close
+// broke the connection, the error also matches net.ErrClosed.
 func (c *Conn) Err() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

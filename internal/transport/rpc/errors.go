@@ -9,7 +9,8 @@ var (
 	// ErrBroken means that the connection failed or was closed. The outcome of any pending call is
 	// unknown.
 	ErrBroken = errors.New("connection broken")
-	// ErrSlow accompanies ErrBroken if the peer read so slowly that MaxQueued bytes were queued.
+	// ErrSlow accompanies ErrBroken if the peer read so slowly that MaxQueued bytes were queued or a
+	// write timed out.
 	ErrSlow = errors.New("the other side does not keep up")
 	// ErrUnresponsive accompanies ErrBroken if nothing was received for BrokenAfter.
 	ErrUnresponsive = errors.New("nothing heard from the other side")

@@ -98,9 +98,10 @@ func (c *Conn) write() {
 	}
 }
 
-// put writes p, and fails if the peer doesn't read some of it within twice BrokenAfter. Otherwise a
-// peer that sends but never reads would pin the queue in memory forever. put renews the deadline
-// only occasionally, to avoid timer updates on a busy connection.
+// put writes p, and fails if the peer stops reading. Otherwise a peer that sends but never reads
+// would pin the queue in memory forever. To avoid timer updates on a busy connection, put renews
+// the deadline only occasionally, so each chunk of writeStep bytes gets between one and two times
+// BrokenAfter.
 func (c *Conn) put(p []byte) error {
 	for len(p) > 0 {
 		now := time.Now()

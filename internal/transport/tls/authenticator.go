@@ -36,8 +36,8 @@ type replayCache struct {
 	recent, old map[string]struct{}
 }
 
-// accept reports whether text is a valid authenticator under one of keys, and hasn't been accepted
-// by this process before. text must be authenticatorSize bytes long.
+// accept reports whether text is a valid authenticator under one of keys, and its nonce isn't in
+// the cache. text must be authenticatorSize bytes long.
 func (c *replayCache) accept(text string, keys [][]byte) bool {
 	nonce, mac := text[:nonceSize], text[nonceSize:]
 	for _, key := range keys {

@@ -9,9 +9,10 @@
 // authenticators (see below). No key reveals the other keys or the secret.
 //
 // At startup, a process generates a key pair and signs a certificate with the CA key. A TLS server
-// presents its certificate before verifying the client's, so it contains only an HMAC of the group,
-// name and server ID. A process trusts the CAs of all its secrets and signs with the first.
-// Certificates never expire, so clock skew is harmless; rotating the secret invalidates them.
+// presents its certificate before verifying the client's, so the certificate contains only an HMAC
+// of the group, name and server ID. A process trusts the CAs of all its secrets and signs with the
+// first. Certificates never expire, so clock skew is harmless; rotating the secret invalidates
+// them.
 //
 // Anyone with the secret can issue a certificate for any name, so names guard against mistakes such
 // as a copied configuration, not against impersonation.
@@ -19,13 +20,14 @@
 // # Denial of service
 //
 // The dialer's first message contains an authenticator: a nonce and its HMAC under a key that only
-// members know. A handshake with a valid one is preauthenticated. Each process accepts an
-// authenticator once, so an attacker cannot replay it there. Another process, or the same one after
-// a restart, accepts the replay, and the handshake fails later.
+// members know. A handshake with a valid one is preauthenticated. Each process remembers at least
+// the last maxNonces authenticators that it accepted, and rejects replays of them. A replay is
+// accepted if it is older, or is sent to another or a restarted process, but the handshake then
+// fails at a later step.
 //
 // With a secret, the acceptor rejects handshakes that lack an authenticator before doing any
 // asymmetric cryptography. With a PKI, the key is the cluster ID, and the authenticator is optional
-// because new members don't know it yet. Package mux limits the CPU spent on failed handshakes. It
-// prefers hosts with no failures, and never refuses a preauthenticated handshake from a host that
-// has completed one before.
+// because new members don't know it yet. Package mux limits the CPU spent on failed handshakes.
+// That limit favors hosts with no failures, and doesn't apply to a preauthenticated handshake from
+// a host that is known to have completed one.
 package tls

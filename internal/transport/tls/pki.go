@@ -250,9 +250,9 @@ func formatNames(names []string) string {
 	return text
 }
 
-// CheckOwn verifies this process's certificate the way its peers will, so that mistakes surface at
-// startup. It is a no-op when using a secret, or if the certificate is only available from
-// GetCertificate.
+// CheckOwn verifies this process's client certificate the way its peers will, so that mistakes
+// surface at startup. It is a no-op when using a secret, or if GetClientCertificate returns nil. It
+// doesn't call GetCertificate, which needs a real handshake.
 func (c *Credentials) CheckOwn(self Subject) error {
 	p, ok := c.provider.(*pki)
 	if !ok {
@@ -295,7 +295,7 @@ func parseOwn(cert *tls.Certificate) ([]*x509.Certificate, error) {
 	return chain, nil
 }
 
-// own returns this process's client certificate, or nil if it is only available during a handshake.
+// own returns this process's client certificate, or nil if GetClientCertificate returns none.
 func (p *pki) own() (*tls.Certificate, error) {
 	if p.given.GetClientCertificate == nil {
 		return &p.given.Certificates[0], nil

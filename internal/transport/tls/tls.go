@@ -44,8 +44,8 @@ const (
 // provider supplies and verifies certificates. It is implemented by secrets and pki.
 type provider interface {
 	// dialing and accepting return the base configuration for each side. User code may fetch a
-	// certificate or signature from another machine, so the accepting configuration calls wait before
-	// running it, and wait's result afterwards, to let other handshakes run in between. The
+	// certificate or signature from another machine. To let other handshakes run in the meantime, the
+	// accepting configuration calls wait before running user code, and end afterwards. The
 	// configuration's VerifyConnection, if any, runs after verify and receives its paths as
 	// VerifiedChains.
 	dialing() *tls.Config
@@ -56,7 +56,7 @@ type provider interface {
 	// certificate returns this process's certificate, or nil if the base configuration provides it.
 	certificate(self Subject) (*tls.Certificate, error)
 	// verify returns the paths from chain to a trusted root. server is true on the accepting side. An
-	// attacker can send any chain, so the cost of a rejection must not depend on the chain.
+	// attacker can send any chain, so no chain may be expensive to reject.
 	verify(chain []*x509.Certificate, server bool) (paths [][]*x509.Certificate, err error)
 	// verifySubject returns an error unless the verified leaf belongs to peer.
 	verifySubject(leaf *x509.Certificate, peer Subject) error

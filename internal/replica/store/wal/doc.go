@@ -1,9 +1,10 @@
 // Package wal implements a single-file write-ahead log that survives power loss. Every grant in a
-// durable cluster waits for an append, so an append must cost only one sync.
+// durable cluster waits for an append, so an append should cost only one sync.
 //
 // The file is divided into slots that each hold one log segment. Slots are zero-filled before first
-// use and reused after Trim, so an append never changes file metadata and needs just one write and
-// one fdatasync. The design follows hashicorp/raft-wal.
+// use and reused after Trim. Unless the file has to grow, an append therefore changes no file
+// metadata, and needs just one fdatasync and one write per segment. The design follows
+// hashicorp/raft-wal.
 //
 // Records occupy whole 512-byte sectors, each of which is checksummed and identifies its record.
 // After a power loss, a sector holds either its old or its new contents, with a valid checksum
