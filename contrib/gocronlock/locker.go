@@ -102,7 +102,7 @@ func (l *locker) job(ctx context.Context, key string) *job {
 // then harmless, unless another job with the same name was just blocked here. The owner would be
 // blocked for that job too, and nobody would run it. Jobs that share a name therefore wait for two
 // ticks.
-func (l *locker) patience(j *job) int {
+func (l *locker) maxRefusals(j *job) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(j.jobs) > 1 {
@@ -122,7 +122,7 @@ const (
 	editSuffix = gapSuffix + "/edit"
 	maxName    = 1024 - len(editSuffix) // keys are limited to 1,024 bytes
 
-	retryPause = time.Second // long enough not to add much load to a cluster at its limits
+	retryDelay = time.Second // long enough not to add much load to a cluster at its limits
 )
 
 func (l *locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
@@ -145,7 +145,7 @@ func (l *locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
 			return run, err
 		}
 		select {
-		case <-time.After(retryPause):
+		case <-time.After(retryDelay):
 		case <-ctx.Done():
 			return nil, errors.Join(err, ctx.Err())
 		}
@@ -207,7 +207,7 @@ func (l *locker) beginGap(ctx context.Context, j *job, asked time.Time) error {
 				j.refusals = 0
 			}
 			newTick := asked.After(j.refusedAt)
-			if gap != j.started && (!newTick || j.refusals < l.patience(j)) {
+			if gap != j.started && (!newTick || j.refusals < l.maxRefusals(j)) {
 				j.refusedAt = time.Now()
 				if newTick || j.refusals == 0 {
 					j.refusals++

@@ -80,7 +80,7 @@ func (c *caTransport) reload() error {
 	if err != nil || ca == c.ca {
 		return err
 	}
-	if isCutOff([]byte(ca)) { // the missing part may contain the current CA
+	if isTruncated([]byte(ca)) { // the missing part may contain the current CA
 		return errors.New(c.file + " ends in the middle of a certificate")
 	}
 	transport, err := trusting(ca)
@@ -95,7 +95,7 @@ func (c *caTransport) reload() error {
 
 // isTruncated reports whether text was cut short, meaning that another PEM block starts after the
 // last complete one.
-func isCutOff(text []byte) bool {
+func isTruncated(text []byte) bool {
 	block, tail := pem.Decode(text)
 	for block != nil {
 		block, tail = pem.Decode(tail)

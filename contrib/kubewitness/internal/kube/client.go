@@ -20,8 +20,8 @@ const (
 )
 
 const (
-	maxRetries = 10       // as in client-go
-	maxAnswer  = 16 << 20 // bytes; etcd stores objects of at most 1.5 MiB by default
+	maxRetries  = 10       // as in client-go
+	maxResponse = 16 << 20 // bytes; etcd stores objects of at most 1.5 MiB by default
 )
 
 // client calls the API server with net/http. It implements [Leases].
@@ -116,12 +116,12 @@ func (c client) send(ctx context.Context, r request) (answer, error) {
 		return answer{}, fmt.Errorf("%s: %w", c.account.URL, err)
 	}
 	defer response.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer+1))
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxResponse+1))
 	if err != nil {
 		return answer{}, fmt.Errorf("reading the response: %w", err)
 	}
-	if len(body) > maxAnswer {
-		return answer{}, fmt.Errorf("the response is longer than %d bytes", maxAnswer)
+	if len(body) > maxResponse {
+		return answer{}, fmt.Errorf("the response is longer than %d bytes", maxResponse)
 	}
 	return answer{code: response.StatusCode, header: response.Header, body: body}, nil
 }

@@ -79,7 +79,7 @@ func (p *platform) Gone(ctx context.Context, id string) (bool, error) {
 	}
 	switch pod, err := p.readPod(ctx, other.podName); {
 	case errors.Is(err, errNoPod):
-	case err != nil, !other.hasEnded(pod):
+	case err != nil, !other.hasTerminated(pod):
 		return false, err
 	}
 	// Check that the ID refers to this Kubernetes cluster and namespace. We read the Lease last to

@@ -58,7 +58,7 @@ func parseProcess(id string) (p process, ok bool) {
 // timestamps to whole seconds, so an exit in the same second as began may be a predecessor's, and
 // the comparison has to be strict. We also ignore the pod's conditions and deletionTimestamp,
 // because controllers set them even when the node is merely unreachable.
-func (p process) hasEnded(pod *podObject) bool {
+func (p process) hasTerminated(pod *podObject) bool {
 	return pod.UID != p.pod || pod.Status.isTerminal() || p.containerFinished(pod) > p.began
 }
 

@@ -55,7 +55,7 @@ func TestHasEnded(t *testing.T) {
 		if err := json.Unmarshal(fmt.Appendf(nil, `{"metadata": {"uid": "u"}, "spec": {%s}, "status": {%s}}`, c.spec, c.status), &pod); err != nil {
 			t.Fatal(err)
 		}
-		if got := (process{pod: "u", container: c.container, began: began}).hasEnded(&pod); got != c.want {
+		if got := (process{pod: "u", container: c.container, began: began}).hasTerminated(&pod); got != c.want {
 			t.Errorf("%s: got %v", c.name, got)
 		}
 	}
