@@ -114,125 +114,44 @@ func (ps *Peers) Connect(ctx context.Context, sink wire.Sink, accept func(wire.L
 // drop. search returns false if ctx is done, or if this process becomes the leader or joins or
 // leaves a cluster. lastChance may be zero; see hedgeDelay.
 func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask func(context.Context, wire.UUID) (*T, wire.UUID), drop func(*T)) (*T, bool) {
-	type answer struct {
-		server, leader wire.UUID
-		found          *T
-	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	answers := make(chan answer)
-	gone := make(chan struct{}, 1)
-	asked := map[wire.UUID]*leaderProbe{}
-	start := func(server wire.UUID, a *attempt) {
-		a.onGone = gone
-		ps.host.Go(func() { // exits when ctx is done
-			defer ps.trackAttempt(a)()
-			one, end := context.WithTimeout(withAttempt(ctx, a), max(replyTimeout, ps.queueTime())+ps.Backoff())
-			defer end()
-			found, leader := ask(one, server)
-			select {
-			case answers <- answer{server, leader, found}:
-			case <-ctx.Done():
-				if found != nil {
-					drop(found)
-				}
-			}
-		})
-	}
+	calls := searchCalls[T]{ps: ps, ask: ask, drop: drop, replies: make(chan searchReply[T]), gone: make(chan struct{}, 1)}
 	began := time.Now()
-	was := ps.LeaderState()
-	pause := nextRetry + ps.askInterval()
-	ps.mu.Lock()
-	lost := ps.last // if it doesn't respond, it is probably paused or gone
-	ps.mu.Unlock()
-	named := ps.currentHandover().next // the leader according to another member
-
-	if lost == named { // we became the leader after that link, and are handing leadership back
-		lost = wire.UUID{}
-	}
-	// askNext queries the most likely member that is due. It returns the time until it should be
-	// called again.
-	askNext := func() time.Duration {
-		waitUntil := ps.currentHandover().waitEnds(lastChance)
-		for server, q := range asked {
-			if until := q.began.Add(ps.hedgeDelay(q, lastChance)); q.pending > 0 && server != lost && until.After(waitUntil) {
-				waitUntil = until
-			}
-		}
-		wait := max(sameRetry, time.Until(waitUntil)) // cut short by a reply or a leader change
-		var best wire.UUID
-		for _, server := range append([]wire.UUID{named}, ps.leaderCandidates()...) {
-			if server.IsZero() || server == ps.host.ServerID() {
-				continue
-			}
-			if asked[server] == nil {
-				asked[server] = &leaderProbe{}
-			}
-			q := asked[server]
-			due := time.Until(q.again)
-			if q.isQueued() {
-				due = max(due, ps.queueTime()+ps.Backoff()-time.Since(q.began))
-			}
-			// Query a newly presumed leader immediately. All other calls wait for the pending ones.
-			presumedLeader := server == named || server == was.leader
-			askAtOnce := presumedLeader && server != lost && q.pending == 0
-			if !askAtOnce {
-				due = max(due, time.Until(waitUntil))
-			}
-			switch {
-			case due > 0:
-				wait = min(wait, due)
-			case best.IsZero(), q.pending == 0 && asked[best].pending > 0: // prefer idle members
-				best = server
-			}
-		}
-		if !best.IsZero() {
-			asked[best].begin(best == named || best == was.leader)
-			asked[best].last.named.Store(best == named)
-			start(best, asked[best].last)
-			wait = pause/2 + base.Jitter(pause)
-			pause = min(2*pause, maxRetry+ps.askInterval())
-		}
-		return wait
-	}
-	next := time.NewTimer(ps.firstPause(was.leader, lost))
+	schedule := newSearchSchedule(ps, lastChance)
+	next := time.NewTimer(ps.firstPause(schedule.known.leader, schedule.lost))
 	defer next.Stop()
 	for {
 		changed := ps.host.Changed()
 		now := ps.LeaderState()
-		if now.Leads || now.Ready != was.Ready {
+		if now.Leads || now.Ready != schedule.known.Ready {
 			return nil, false
 		}
-		if now != was {
-			if q := asked[now.leader]; q != nil {
-				q.elected()
-			}
-			was = now
-			pause = nextRetry + ps.askInterval()
+		if now != schedule.known {
+			schedule.leaderChanged(now)
 			next.Reset(0)
 		}
 		select {
 		case <-next.C:
-			next.Reset(askNext())
+			server, wait := schedule.pick()
+			if !server.IsZero() {
+				calls.start(ctx, server, schedule.begin(server))
+				wait = schedule.backOff()
+			}
+			next.Reset(wait)
 			if time.Since(began) >= rediscoverAfter+max(ps.timeToServeAll(), ps.QueueDelay()) {
 				ps.Gossip.Rediscover()
 			}
-		case a := <-answers:
-			if a.found != nil {
-				return a.found, true
+		case reply := <-calls.replies:
+			if reply.found != nil {
+				return reply.found, true
 			}
-			asked[a.server].end()
-			if a.server == ps.currentHandover().next {
+			schedule.end(reply.server, reply.leader)
+			if reply.server == ps.currentHandover().next {
 				ps.handover.Store(nil)
 			}
-			if !a.leader.IsZero() {
-				named = a.leader
-			}
-			if q := asked[named]; q != nil && q.pending > 0 {
-				q.last.named.Store(true)
-			}
 			next.Reset(0)
-		case <-gone:
+		case <-calls.gone:
 			next.Reset(0)
 		case <-changed:
 		case <-ctx.Done():
@@ -243,63 +162,39 @@ func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask fun
 	}
 }
 
-// leaderProbe tracks one search's calls to one member.
-type leaderProbe struct {
-	times, pending int       // total calls, and calls still in flight
-	began          time.Time // when the last call began
-	again          time.Time // when the member may be queried again
-	last           *attempt  // nil before the first call
+// searchCalls runs the calls of one search, each in its own goroutine.
+type searchCalls[T any] struct {
+	ps      *Peers
+	ask     func(context.Context, wire.UUID) (*T, wire.UUID)
+	drop    func(*T)
+	replies chan searchReply[T]
+	gone    chan struct{} // cap 1; signalled when a pending call finds that its member is gone
 }
 
-// isQueued reports whether the last call is waiting in the member's accept queue.
-func (q *leaderProbe) isQueued() bool { return q.pending > 0 && q.last.accepted.Load() }
-
-// hedgeDelay returns how long a search waits for q's last call before it also queries other
-// members. A wait in an accept queue is cut off at lastChance: the member may be paused, and that
-// is the last moment at which another one could still save the session.
-func (ps *Peers) hedgeDelay(q *leaderProbe, lastChance time.Time) time.Duration {
-	switch {
-	case q.isQueued() && q.began.Before(lastChance):
-		return min(ps.queueTime(), lastChance.Sub(q.began))
-	case q.isQueued():
-		return ps.queueTime()
-	// Don't wait for a server that is gone. After a rolling update, gossip may still list many.
-	case q.pending > 0 && q.last.gone.Load():
-		return 0
-	}
-	return ps.timeToServeAll()
+// searchReply is the result of one call to server.
+type searchReply[T any] struct {
+	server wire.UUID
+	leader wire.UUID // the leader according to server, or zero
+	found  *T        // nil if the search must continue
 }
 
-// begin records the start of a call. leader is true if the member is the presumed leader.
-func (q *leaderProbe) begin(leader bool) {
-	pause := replyTimeout
-	if leader {
-		pause = leaderRetry << min(q.times, maxDoublings-1)
-	}
-	q.times++
-	q.pending++
-	q.last = &attempt{}
-	q.began = time.Now()
-	q.again = time.Now().Add(pause)
-}
-
-// end records that a call returned without a result.
-func (q *leaderProbe) end() {
-	q.pending--
-	if q.pending == 0 {
-		pause := sameRetry << min(q.times-1, maxDoublings)
-		q.again = time.Now().Add(pause/2 + base.Jitter(pause))
-	}
-}
-
-// elected resets the backoff when the member becomes the presumed leader. Its last reply is now
-// stale, but if a call is pending we give that one time to return first.
-func (q *leaderProbe) elected() {
-	q.times = 1
-	q.again = time.Now()
-	if q.pending > 0 {
-		q.again = q.again.Add(leaderRetry)
-	}
+// start calls server in the background. If ctx is done before the reply is received from c.replies,
+// the result is dropped.
+func (c *searchCalls[T]) start(ctx context.Context, server wire.UUID, a *attempt) {
+	a.onGone = c.gone
+	c.ps.host.Go(func() { // exits when ctx is done
+		defer c.ps.trackAttempt(a)()
+		callCtx, cancel := context.WithTimeout(withAttempt(ctx, a), max(replyTimeout, c.ps.queueTime())+c.ps.Backoff())
+		defer cancel()
+		found, leader := c.ask(callCtx, server)
+		select {
+		case c.replies <- searchReply[T]{server, leader, found}:
+		case <-ctx.Done():
+			if found != nil {
+				c.drop(found)
+			}
+		}
+	})
 }
 
 // linkTo returns a link to server if it is the leader. Otherwise it returns nil and the leader that
