@@ -14,13 +14,66 @@ import (
 )
 
 // plannerInputs builds the planner's input from the Raft configuration, the replicated state and
-// gossip.
+// gossip. It has no side effects.
 func (mg *Manager) plannerInputs(term *leader.Term, conf raft.Configuration, index uint64) planner.Inputs {
-	ts := mg.stateOf(term)
-	state := term.View()
+	o := mg.observe(term, conf, index)
+	o.ts.mu.Lock()
+	defer o.ts.mu.Unlock()
+	return o.inputsLocked()
+}
+
+// beginRound is plannerInputs for the reconcile loop, which also keeps two pieces of the term's
+// state up to date: whether unsent grants may be reclaimed, and which servers were recently
+// unresponsive.
+func (mg *Manager) beginRound(term *leader.Term, conf raft.Configuration, index uint64) planner.Inputs {
+	o := mg.observe(term, conf, index)
+	term.KeepUnsentGrants(o.hasLegacyServer())
+	o.ts.mu.Lock()
+	defer o.ts.mu.Unlock()
+	v := o.inputsLocked()
+	for _, c := range v.Members {
+		if c.Unresponsive {
+			o.ts.wasUnresponsive.note(c.Server, base.GossipDelay)
+		}
+	}
+	return v
+}
+
+// observation holds the inputs that the leader gathers before it locks its termState.
+type observation struct {
+	mg    *Manager
+	term  *leader.Term
+	ts    *termState
+	state *raftfsm.View
+	now   time.Time
+
+	cluster   planner.Inputs                 // the fields that don't depend on ts
+	roles     map[wire.UUID]planner.Suffrage // of the servers in the Raft configuration
+	members   []gossip.Member
+	zones     nodeZones
+	connected map[wire.UUID]bool // the instances that have a connection to the leader
+}
+
+func (mg *Manager) observe(term *leader.Term, conf raft.Configuration, index uint64) *observation {
+	o := &observation{mg: mg, term: term, ts: mg.stateOf(term), state: term.View()}
 	self := mg.host.Facts()
-	v := planner.Inputs{Index: index, Voters: state.Voters(), Standbys: standbys, Leader: self.Server, Durable: state.Durable(), Dead: make(map[wire.UUID]bool)}
-	roles := make(map[wire.UUID]planner.Suffrage)
+	o.cluster = planner.Inputs{
+		Index: index, Voters: o.state.Voters(), Standbys: standbys, Leader: self.Server,
+		Durable: o.state.Durable(), Witnessed: o.state.Witnessed(), CannotAdd: o.state.Witnessed() && self.WitnessFails,
+	}
+	o.cluster.Config, o.roles = serversOf(conf)
+	o.now = time.Now()
+	o.cluster.Dead = o.deadServers()
+	o.members = mg.peers.Gossip.Members()
+	o.zones = zonesOfNodes(o.members)
+	o.connected = mg.host.ConnectedTo(term)
+	o.cluster.Format = term.Format()
+	return o
+}
+
+// serversOf returns the servers in conf, both in order and by ID.
+func serversOf(conf raft.Configuration) (servers []planner.Server, roles map[wire.UUID]planner.Suffrage) {
+	roles = make(map[wire.UUID]planner.Suffrage)
 	for _, s := range conf.Servers {
 		id, err := wire.ParseUUID(string(s.ID))
 		if err != nil {
@@ -30,101 +83,117 @@ func (mg *Manager) plannerInputs(term *leader.Term, conf raft.Configuration, ind
 		if s.Suffrage == raft.Voter {
 			suffrage = planner.Voter
 		}
-		v.Config = append(v.Config, planner.Server{ID: id, Suffrage: suffrage})
+		servers = append(servers, planner.Server{ID: id, Suffrage: suffrage})
 		roles[id] = suffrage
 	}
-	now := time.Now()
-	// As in package rules, a leave notice only proves a server dead once it has stopped responding.
-	for id := range roles {
-		v.Dead[id] = mg.host.SaidGoodbye(id) && term.UnresponsiveFor(id, now) > leader.HeardWithin
+	return servers, roles
+}
+
+// deadServers returns the servers that are proven dead. As in package rules, a leave notice only
+// counts once its server has stopped responding.
+func (o *observation) deadServers() map[wire.UUID]bool {
+	dead := make(map[wire.UUID]bool)
+	for id := range o.roles {
+		dead[id] = o.mg.host.SaidGoodbye(id) && o.term.UnresponsiveFor(id, o.now) > leader.HeardWithin
 	}
-	for _, dead := range state.Dead() {
-		v.Dead[dead] = true
+	for _, id := range o.state.Dead() {
+		dead[id] = true
 	}
-	members := mg.peers.Gossip.Members()
-	zones := zonesOfNodes(members)
-	connected := mg.host.ConnectedTo(term)
-	v.Format = term.Format()
-	term.KeepUnsentGrants(slices.ContainsFunc(members, func(m gossip.Member) bool {
-		return roles[m.Server] != 0 && m.Format < raftfsm.WitnessVersion // a server running v0.1.0
-	}))
-	v.Members = make([]planner.Candidate, 0, len(members))
-	memory := make([]planner.Memory, 0, len(members))
-	ts.mu.Lock()
-	defer ts.mu.Unlock()
-	v.ListPending = !ts.listKnown && !state.Witnessed() // with a witness, there's no roll call
-	v.Witnessed = state.Witnessed()
-	v.HasShrunk = !ts.shrunkAt.IsZero()
-	v.CannotAdd = state.Witnessed() && self.WitnessFails
-	responses := make(map[wire.UUID]responsiveness, len(roles))
-	for id := range roles {
-		if id != self.Server {
-			responses[id] = ts.responsivenessLocked(term, id, now)
-		}
-		if responses[id].unresponsive && !v.Durable {
-			ts.wasUnresponsive.note(id, base.GossipDelay)
+	return dead
+}
+
+// hasLegacyServer reports whether a voter or standby runs v0.1.0.
+func (o *observation) hasLegacyServer() bool {
+	return slices.ContainsFunc(o.members, func(m gossip.Member) bool {
+		return o.roles[m.Server] != 0 && m.Format < raftfsm.WitnessVersion
+	})
+}
+
+// inputsLocked completes the planner's input. The caller must hold o.ts.mu.
+func (o *observation) inputsLocked() planner.Inputs {
+	v := o.cluster
+	v.ListPending = !o.ts.listKnown && !v.Witnessed // with a witness, there's no roll call
+	v.HasShrunk = !o.ts.shrunkAt.IsZero()
+	responses := make(map[wire.UUID]responsiveness, len(o.roles))
+	for id := range o.roles {
+		if id != v.Leader {
+			responses[id] = o.ts.responsivenessLocked(o.term, id, o.now)
 		}
 	}
-	for _, m := range members {
-		if m.Cluster != state.Cluster() {
-			continue
+	v.Members = make([]planner.Candidate, 0, len(o.members))
+	memory := make([]planner.Memory, 0, len(o.members))
+	for _, m := range o.members {
+		if m.Cluster == o.state.Cluster() {
+			v.Members = append(v.Members, o.candidateLocked(m, responses[m.Server]))
+			memory = append(memory, memoryOf(o.term, m))
 		}
-		role := roles[m.Server]
-		heard := responses[m.Server]
-		backoff := now.Before(ts.backoff[m.Server].until)
-		// Gossip reports a process as alive even if it can't accept connections.
-		alive := gossip.IsLive(m) && !(m.Exhausted && heard.longUnresponsive)
-		// A standby that the leader can't reach is useless. It is added again once it responds.
-		lost := heard.longUnresponsive && (!alive || role == planner.Nonvoter)
-		if role != 0 && !v.Durable {
-			alive = !heard.unresponsive // gossip takes seconds to notice a failure or a recovery
-		}
-		// A candidate that didn't respond is skipped for a while, so that others get a chance.
-		postponed := role == 0 && backoff
-		// A server can only be added once it has verified its witness and the leader can write it to the
-		// witness record.
-		hasNoRole := state.Witnessed() && m.Witness && role == 0
-		awaitsWitness := hasNoRole && (m.Unverified || v.CannotAdd)
-		// An open connection isn't enough if the server was recently unresponsive, because a connection
-		// to a machine that vanished stays open.
-		livenessUnknown := role == 0 && (!connected[m.Instance] || ts.wasUnresponsive.within(m.Server, base.GossipDelay))
-		fits := mayVoteIn(m, state.Durable(), state.Witnessed())
-		v.Members = append(v.Members, planner.Candidate{
-			Server: m.Server, Name: m.Name,
-			Alive:            alive && !lost,
-			MayVote:          fits && !postponed,
-			AwaitsWitness:    fits && awaitsWitness,
-			LacksWitness:     !fits && mayVoteIn(m, state.Durable(), false),
-			Stopping:         ts.stopping.has(m.Instance) || m.Instance == mg.cfg.Instance && mg.stopping.Load(),
-			Leaving:          m.Leaving || ts.isLeavingLocked(m),
-			Overdue:          m.Overdue,
-			Unresponsive:     heard.unresponsive && !v.Durable,
-			LeaveWaitExpired: heard.leaveWaitExpired && !v.Durable,
-			LivenessUnknown:  livenessUnknown,
-			Lost:             lost,
-			CaughtUp:         role != 0 && !backoff && keepsUp(term, m.Server, now),
-			Unlisted:         ts.isUnlistedLocked(m.Server),
-			Findable:         state.Witnessed() || ts.listed.has(m.Server),
-			Format:           m.Format,
-			Since:            m.Started,
-			Zone:             uint32(zones.zoneOf(m)),
-			PlatformNode:     uint32(m.Zone),
-			Kernel:           uint32(m.Machine),
-		})
-		memory = append(memory, memoryOf(term, m))
 	}
 	v.ExcludeTooSmall(memory)
-	for _, s := range v.Config { // add the servers that gossip doesn't know
+	for _, s := range v.Config {
 		if !hasCandidate(v.Members, s.ID) {
-			_, leaving := ts.leaving[s.ID]
-			heard := responses[s.ID]
-			v.Members = append(v.Members, planner.Candidate{
-				Server: s.ID, Leaving: leaving, Unresponsive: heard.unresponsive && !v.Durable, LeaveWaitExpired: heard.leaveWaitExpired && !v.Durable,
-				Lost: heard.longUnresponsive, UnknownToGossip: heard.unresponsive,
-			})
+			v.Members = append(v.Members, o.unknownCandidateLocked(s.ID, responses[s.ID]))
 		}
 	}
 	return v
+}
+
+// candidateLocked describes a member that gossip knows. heard is zero unless it runs Raft.
+func (o *observation) candidateLocked(m gossip.Member, heard responsiveness) planner.Candidate {
+	ts, durable, witnessed := o.ts, o.cluster.Durable, o.cluster.Witnessed
+	role := o.roles[m.Server]
+	backoff := o.now.Before(ts.backoff[m.Server].until)
+	// Gossip reports a process as alive even if it can't accept connections.
+	alive := gossip.IsLive(m) && !(m.Exhausted && heard.longUnresponsive)
+	// A standby that the leader can't reach is useless. It is added again once it responds.
+	lost := heard.longUnresponsive && (!alive || role == planner.Nonvoter)
+	if role != 0 && !durable {
+		alive = !heard.unresponsive // gossip takes seconds to notice a failure or a recovery
+	}
+	// A candidate that didn't respond is skipped for a while, so that others get a chance.
+	postponed := role == 0 && backoff
+	// A server can only be added once it has verified its witness and the leader can write it to the
+	// witness record.
+	hasNoRole := witnessed && m.Witness && role == 0
+	awaitsWitness := hasNoRole && (m.Unverified || o.cluster.CannotAdd)
+	// An open connection isn't enough if the server was recently unresponsive, because a connection
+	// to a machine that vanished stays open.
+	livenessUnknown := role == 0 && (!o.connected[m.Instance] || ts.wasUnresponsive.within(m.Server, base.GossipDelay))
+	fits := mayVoteIn(m, durable, witnessed)
+	return planner.Candidate{
+		Server: m.Server, Name: m.Name,
+		Alive:            alive && !lost,
+		MayVote:          fits && !postponed,
+		AwaitsWitness:    fits && awaitsWitness,
+		LacksWitness:     !fits && mayVoteIn(m, durable, false),
+		Stopping:         ts.stopping.has(m.Instance) || m.Instance == o.mg.cfg.Instance && o.mg.stopping.Load(),
+		Leaving:          m.Leaving || ts.isLeavingLocked(m),
+		Overdue:          m.Overdue,
+		Unresponsive:     heard.unresponsive && !durable,
+		LeaveWaitExpired: heard.leaveWaitExpired && !durable,
+		LivenessUnknown:  livenessUnknown,
+		Lost:             lost,
+		CaughtUp:         role != 0 && !backoff && keepsUp(o.term, m.Server, o.now),
+		Unlisted:         ts.isUnlistedLocked(m.Server),
+		Findable:         witnessed || ts.listed.has(m.Server),
+		Format:           m.Format,
+		Since:            m.Started,
+		Zone:             uint32(o.zones.zoneOf(m)),
+		PlatformNode:     uint32(m.Zone),
+		Kernel:           uint32(m.Machine),
+	}
+}
+
+// unknownCandidateLocked describes a server in the Raft configuration that gossip doesn't know.
+func (o *observation) unknownCandidateLocked(server wire.UUID, heard responsiveness) planner.Candidate {
+	_, leaving := o.ts.leaving[server]
+	return planner.Candidate{
+		Server:           server,
+		Leaving:          leaving,
+		Unresponsive:     heard.unresponsive && !o.cluster.Durable,
+		LeaveWaitExpired: heard.leaveWaitExpired && !o.cluster.Durable,
+		Lost:             heard.longUnresponsive,
+		UnknownToGossip:  heard.unresponsive,
+	}
 }
 
 // mayVoteIn reports whether m's settings allow it to vote in the given kind of cluster.

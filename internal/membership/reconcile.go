@@ -113,7 +113,7 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	if index > term.Replica.Raft.AppliedIndex() {
 		return nil // the previous change isn't committed here yet
 	}
-	v := mg.plannerInputs(term, conf, index)
+	v := mg.beginRound(term, conf, index)
 	if v.HasShrunk && len(v.VotersWithout(wire.UUID{})) >= v.Voters {
 		ts.setShrunkAt(time.Time{})
 	}
