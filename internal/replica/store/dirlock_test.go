@@ -157,10 +157,6 @@ func TestIdentity(t *testing.T) {
 	if info, err := os.Stat(filepath.Join(dir, identityFile)); err != nil || info.Mode().Perm() != 0o600 && runtime.GOOS != "windows" {
 		t.Fatalf("got mode %v, %v, want permissions 0600", info.Mode(), err)
 	}
-	mustDo(t, got.CheckGroup(dir, "shop"))
-	if err := got.CheckGroup(dir, "bank"); err == nil || !strings.Contains(err.Error(), strconv.Quote(dir)) || !strings.Contains(err.Error(), "shop") {
-		t.Fatalf("CheckGroup() = %v, want an error that names the directory and its group", err)
-	}
 	mustDo(t, got.CheckName(dir, "web-1"))
 	mustDo(t, Identity{}.CheckName(dir, "web-1"))
 	if err := got.CheckName(dir, "web-2"); err == nil || !strings.Contains(err.Error(), strconv.Quote(dir)) || !strings.Contains(err.Error(), `"web-1"`) ||

@@ -45,14 +45,6 @@ type Identity struct {
 	former wire.UUID // the previous server, whose log may still need wiping, or zero
 }
 
-// CheckGroup returns an error if the directory belongs to another group.
-func (id Identity) CheckGroup(dir, group string) error {
-	if id.Group == group {
-		return nil
-	}
-	return fmt.Errorf("DataDir %q belongs to group %q, this process to %q: give it another directory, or set Group to %q", dir, id.Group, group, id.Group)
-}
-
 // CheckName returns an error if the directory belongs to a process with a different name. With a
 // PKI, v0.1.0 members would reject the server if its name changed.
 func (id Identity) CheckName(dir, name string) error {
