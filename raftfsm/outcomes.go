@@ -99,7 +99,7 @@ func (m *machine) appendHolder(p []byte, l *lock, h *request) []byte {
 	if h.isDetached() {
 		p = append(p, "held detached"...)
 	} else {
-		p = append(p, "held by "...)
+		p = append(p, wire.HeldByText...)
 		p = appendQuote(p, m.member(h.session))
 	}
 	p = append(p, " (fence "...)

@@ -262,7 +262,7 @@ func blockingHolder(o *wire.Outcome) string {
 
 // holderInText returns the process named in an outcome's message, or "".
 func holderInText(text string) string {
-	rest, ok := strings.CutPrefix(wire.WithoutKey(text), "held by ")
+	rest, ok := strings.CutPrefix(wire.WithoutKey(text), wire.HeldByText)
 	if !ok {
 		return ""
 	}

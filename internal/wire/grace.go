@@ -12,6 +12,10 @@ const (
 	NotResumedText  = "the cluster in DataDir does not resume yet"
 )
 
+// HeldByText precedes the holder's quoted name in an outcome's message. Sessions parse it, and
+// snapshots store it, so it must not change either.
+const HeldByText = "held by "
+
 // ClusterWaits reports whether a request was queued or rejected because the cluster isn't granting
 // any locks, rather than because its key is held.
 //
