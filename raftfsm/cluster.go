@@ -50,7 +50,7 @@ func (m *machine) setTTL(c SetTTL) Reply {
 // setWitness sets whether leaders need a witness lease.
 func (m *machine) setWitness(c SetWitness) Reply {
 	switch {
-	case m.format < WitnessVersion: // older snapshot formats have no field for it
+	case m.format < WitnessVersion: // older snapshots can't store the witness setting
 		return Reply{Code: wire.CodeInvalid, Text: fmt.Sprintf("a witness needs version %d of the log", WitnessVersion)}
 	case c.Term != m.term:
 		return Reply{Code: wire.CodeStale}
@@ -141,8 +141,9 @@ func (m *machine) raiseFences(c RaiseFences) Reply {
 	return Reply{}
 }
 
-// endGracePeriod lets the cluster start granting locks. It needn't look for waiters, because
-// enqueue already put their keys in the backlog, which serveAll starts on in this same entry.
+// endGracePeriod lets the cluster start granting locks. It needn't look for requests that queued
+// during the grace period: enqueue put their keys in the backlog, and serveAll starts serving the
+// backlog at the end of this entry.
 func (m *machine) endGracePeriod(c EndGracePeriod) Reply {
 	if !m.gracePeriod || c.Term != m.term {
 		return Reply{Code: wire.CodeStale}

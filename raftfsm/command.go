@@ -24,7 +24,7 @@ const ExtendVersion = 3
 
 // Limits on a single log entry.
 const (
-	MaxEntry    = 8 << 20 // bytes
+	MaxEntry    = 8 << 20 // maximum encoded size in bytes
 	MaxCommands = 16_384
 )
 
@@ -38,7 +38,9 @@ func versionError(what string, version, maxVersion uint64) error {
 // Entry is the payload of a Raft log entry. Its commands are applied in order, as a single step.
 type Entry struct {
 	Version uint64
-	Term    uint64 // the term of the proposer; commands are checked against the log's term
+	// Term is the Raft term in which the entry was proposed. Commands are checked against the term of
+	// the Raft log entry, not against this field.
+	Term uint64
 	// Wall is the leader's wall clock in µs since 1970. It is used for display and by RaiseFences.
 	Wall     int64
 	Commands []Command
@@ -78,7 +80,7 @@ type (
 		Voters      int
 		GracePeriod bool
 		Durable     bool  // voters keep their logs on disk
-		TTL         int64 // ms; the cluster's SessionTTL, see SetTTL
+		TTL         int64 // the cluster's initial SessionTTL in ms
 	}
 
 	// ConfirmFounder records that a process has permanently accepted Cluster. Reply: CodeOK,
@@ -139,8 +141,9 @@ type (
 		Term   uint64
 	}
 
-	// EndDue takes away a starving request's priority (see queue.go) once the leader has timed it out.
-	// Reply: CodeOK, or CodeStale if the request no longer has priority or its move count has changed.
+	// EndDue takes away the priority that a starving multi-key request was given (see queue.go), once
+	// the leader has timed that priority out. Reply: CodeOK, or CodeStale if the request no longer has
+	// priority or its move count differs from Moves.
 	EndDue struct{ Session, Seq, Moves uint64 }
 
 	// RejectDeadlock breaks the deadlock cycle in Links by rejecting the first edge's request. Reply:
@@ -152,7 +155,7 @@ type (
 	// again to discard the old value. Reply: CodeOK, CodeInvalid, or CodeStale if Term is over.
 	SetTTL struct {
 		Term uint64
-		TTL  int64 // ms
+		TTL  int64 // the new SessionTTL in ms
 	}
 
 	// Retire permanently stops a formed cluster from granting locks. Reply: CodeOK, or CodeStale if
@@ -185,7 +188,7 @@ type Timer struct {
 	Key   string
 	Fence uint64
 	Armed uint64 // index of the entry that last started the timer, as seen by the leader
-	Left  int64  // ms
+	Left  int64  // time remaining in ms
 	Keys  int    // number of keys freed on expiry; set only in a Result or View
 }
 

@@ -52,7 +52,7 @@ func (v *View) MostRequests() (most int) {
 type Summary struct {
 	LockInfo
 	MoreHolders int // holders that are not listed; may include cooldowns
-	AllWaiters  int // includes the listed waiters
+	AllWaiters  int // total number of waiters, listed or not
 	GaveUp      int // waiters that cancelled while behind the oldest holder; at most 65,535
 	// BlockedSince is the GrantInfo.Since of the oldest holder (the newest, for a semaphore), or 0 if
 	// there is no holder.
@@ -90,10 +90,10 @@ func (v *View) EachSummary(prefix, after string, listed int, f func(Summary) boo
 	v.eachLock(prefix, after, func(l *lock) bool { return f(v.summary(l, listed)) })
 }
 
-// Contended returns up to limit keys with waiting or abandoned requests, sorted by abandoned
-// requests (fewer than 3 count as 0) and then by waiters. The look argument caps both the waiters
-// and the keys scanned, and partial reports whether the scan was cut short. The cost is independent
-// of the number of held keys.
+// Contended returns up to limit keys with waiting or abandoned requests, sorted by the number of
+// abandoned requests (fewer than 3 count as 0) and then by the number of waiters. It scans at most
+// look waiters and look keys, and partial reports whether that cut the scan short. The cost is
+// independent of the number of held keys.
 func (v *View) Contended(limit, look int) (keys []Summary, partial bool) {
 	// Looking up every key would be too slow, so we only consider the top keys by abandoned requests
 	// and the top keys by queue length.
@@ -120,11 +120,11 @@ func (v *View) Contended(limit, look int) (keys []Summary, partial bool) {
 	return keys, max(v.s.waiting, v.s.laneKeys.Len()) > look
 }
 
-// longestQueues scans the first look entries produced by ascend, which must be sorted by key, and
-// returns up to limit of the most frequent keys.
+// longestQueues returns up to limit keys that have the most waiters. ascend must produce one entry
+// per waiter, sorted by key, and at most look entries are scanned.
 func longestQueues(ascend func(btree.ItemIteratorG[indexEntry]), limit, look int) (top []keyCount) {
 	var run keyCount
-	shortest := 0 // a run must exceed this length to make it into top
+	shortest := 0 // a key needs more waiters than this to make it into top
 	endRun := func() {
 		if run.n <= shortest {
 			return

@@ -24,7 +24,7 @@ func (m *machine) tryMarkSeen(ses *session, seq uint64) bool {
 		if !m.tryAddGap(ses, right) {
 			return false
 		}
-		m.gaps.ReplaceOrInsert(left) // replaces g
+		m.gaps.ReplaceOrInsert(left) // overwrites g, which starts at the same number
 		return true
 	}
 	m.gaps.Delete(g)

@@ -9,10 +9,11 @@ type cause uint8
 
 const (
 	byUnlock cause = iota // the holder unlocked it; the only cause that skips the cooldown
-	// byOthers: another process released it using its handle, or the holder closed its session.
+	// byOthers means that another process released the grant using its handle, or that the holder
+	// closed its session.
 	byOthers
-	byExpiry // its time limit passed, or its session expired or was lost
-	byForce  // it was force-unlocked (OpForce)
+	byExpiry // the grant's time limit passed, or its session expired or was lost
+	byForce  // the grant was force-unlocked (OpForce)
 )
 
 // nextFence marks r as granted and assigns it the next fencing token. r must be mutable.

@@ -5,9 +5,9 @@ package raftfsm
 // KeyCounts holds the counts for a key in use.
 type KeyCounts struct {
 	Key     string
-	Holders int    // includes cooldowns
-	Waiters int    // see Summary.AllWaiters
-	GaveUp  int    // see Summary.GaveUp
+	Holders int    // number of grants and cooldowns on the key
+	Waiters int    // number of requests in the key's queue
+	GaveUp  int    // waiters that cancelled while behind the oldest holder
 	Session uint64 // the exclusive holder's session; otherwise not a valid session ID
 }
 
@@ -36,8 +36,9 @@ func (v *View) CountHolders(key string) (n int) {
 	return n
 }
 
-// HasNestedWaiter reports whether any nested request is waiting, a precondition for deadlock. Only
-// requests with tickets after LastTicket can become nested waiters.
+// HasNestedWaiter reports whether any request made while holding another lock is waiting, a
+// precondition for deadlock. If it returns false, that remains so until another request is queued,
+// which increases LastTicket.
 func (v *View) HasNestedWaiter() (found bool) {
 	probe := new(request)
 	v.s.nested.Ascend(func(c child) bool {

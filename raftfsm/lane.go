@@ -14,13 +14,15 @@ import "github.com/google/btree"
 // mutableLock). An empty lane is kept as long as any multi-key waiter wants the key, because that
 // waiter could move into it at any time.
 
-// A waiter is an entry in a lane. Older requests have lower tickets.
+// A waiter is a multi-key request's entry in a key's queue (its lane). Older requests have lower
+// tickets.
 type waiter struct{ ticket, session, seq uint64 }
 
-// laneMaker returns a constructor for empty lanes. See newTrees for compared.
+// laneMaker returns a constructor for empty lanes. If compared is not nil, the lanes call it on
+// every comparison, which lets tests measure their cost.
 func laneMaker(compared func()) func() *btree.BTreeG[waiter] {
 	byTicket := counted(compared, func(a, b waiter) bool { return a.ticket < b.ticket })
-	free := btree.NewFreeListG[waiter](0) // shared; otherwise each tree would allocate its own
+	free := btree.NewFreeListG[waiter](0) // one for all lanes, or each would allocate its own
 	return func() *btree.BTreeG[waiter] { return btree.NewWithFreeListG(treeDegree, byTicket, free) }
 }
 
@@ -48,7 +50,8 @@ func (s *state) removeWaiter(l *lock, r *request) {
 	}
 }
 
-// dropUnwantedLane frees l's lane if no multi-key waiter wants the key anymore. l must be mutable.
+// dropUnwantedLane frees l's lane (its queue of multi-key requests) if no multi-key waiter wants
+// the key anymore. l must be mutable.
 func (s *state) dropUnwantedLane(l *lock) {
 	if l.wanted == 0 && l.lane != nil {
 		l.lane = nil

@@ -42,9 +42,17 @@ const maxForces = 1000
 // free key goes only to its next single-key waiter, and multi-key waiters are left for later
 // entries.
 const (
-	movesToDue   = 32   // moves before a multi-key request gets priority
-	maxServed    = 1500 // total keys across the requests that one entry dequeues
-	maxShare     = 16   // how much of maxServed one backlog key may use at a time
-	maxNesting   = 64   // how many ancestors of a nested request we follow
-	maxOvertaken = 16   // how far into a lane a multi-key request can overtake others
+	// movesToDue is how many times a multi-key request must change queues or be overtaken before it
+	// gets priority.
+	movesToDue = 32
+	// maxServed limits the work of one entry: the total number of keys in the requests that it takes
+	// off their queues.
+	maxServed = 1500
+	// maxShare is how much of maxServed a key in the backlog may use before the next key gets a turn.
+	maxShare = 16
+	// maxNesting is how many levels of locks nested inside other locks we follow.
+	maxNesting = 64
+	// maxOvertaken is how many of a key's oldest multi-key waiters are considered for the next grant.
+	// One further back can't overtake them.
+	maxOvertaken = 16
 )

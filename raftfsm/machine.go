@@ -21,7 +21,7 @@ type machine struct {
 	// the current generation is "mutable" and can be modified in place.
 	gen uint64
 
-	wall        int64    // Wall of the current entry
+	wall        int64    // the leader's wall clock in the current entry (Entry.Wall)
 	res         *Result  // result of the current entry
 	dirty       []string // keys that may have become free; served at the end of the entry
 	served      int      // how much of maxServed this entry has used
@@ -40,10 +40,13 @@ type machine struct {
 	// recent is a direct-mapped cache of trees.locks, since serving a multi-key waiter looks up the
 	// same locks many times. To keep it coherent, only putLock and deleteLock modify that tree.
 	recent [1 << recentBits]*lock
-	// recentRequests likewise caches trees.requests, which only putRequest and takeRequest modify.
+	// recentRequests is a direct-mapped cache of trees.requests. To keep it coherent, only putRequest
+	// and takeRequest modify that tree.
 	recentRequests [2 << recentBits]*request
 
-	orderlyCancel wire.Origin // last waiter to get an OpForget; not in snapshots (contended.go)
+	// orderlyCancel is the last waiting request that got an OpForget. If it is then cancelled, it
+	// doesn't count as abandoned (see contended.go). It isn't stored in snapshots.
+	orderlyCancel wire.Origin
 }
 
 func newMachine() *machine { return &machine{state: newState()} }
@@ -170,7 +173,8 @@ func (m *machine) mutableSession(ses *session) *session {
 	return &c
 }
 
-// mutableRequest is like mutableSession, for a request.
+// mutableRequest returns r if it is mutable. Otherwise it replaces r with a clone and returns the
+// clone.
 func (m *machine) mutableRequest(r *request) *request {
 	if r.gen == m.gen {
 		return r
@@ -181,7 +185,8 @@ func (m *machine) mutableRequest(r *request) *request {
 	return &c
 }
 
-// mutableLock is like mutableSession, for a lock.
+// mutableLock returns l if it is mutable. Otherwise it replaces l with a clone and returns the
+// clone.
 func (m *machine) mutableLock(l *lock) *lock {
 	if l.gen == m.gen {
 		return l
@@ -203,10 +208,11 @@ func (m *machine) lockFor(key string, limit uint32) *lock {
 	return l
 }
 
-// at is like state.at, but does not allocate.
+// at returns the request that p points to. Unlike state.at, it doesn't allocate.
 func (m *machine) at(p indexEntry) *request { return m.request(p.session, p.seq) }
 
-// member is like state.member, but does not allocate.
+// member returns the name of the process that owns a session, or "" if there is none. Unlike
+// state.member, it doesn't allocate.
 func (m *machine) member(id uint64) string {
 	if ses := m.anySession(id); ses != nil {
 		return ses.owner.Name
@@ -228,7 +234,7 @@ func (m *machine) firstHolder(l *lock) *request {
 		}
 		return nil
 	}
-	if p, ok := next(m.holds, l.key, 0); ok && p.at < fenceEnd { // higher ranks are cooldowns
+	if p, ok := next(m.holds, l.key, 0); ok && p.at < fenceEnd { // cooldowns sort at fenceEnd and up
 		return m.at(p)
 	}
 	return nil

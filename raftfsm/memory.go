@@ -14,15 +14,15 @@ const (
 	lockBytes    = 100
 	extrasBytes  = 80
 	detailsBytes = 112
-	indexBytes   = 84 // an entry in any of the other trees
+	indexBytes   = 84 // an entry in an index tree, such as trees.queue or trees.holds
 	sessionBytes = 512
 	stringBytes  = 16  // each additional key in a key list
-	timerBytes   = 116 // only used on the leader, but any replica may become leader
+	timerBytes   = 116 // a running timer; only the leader has them, but any replica may lead
 
-	savedRequestBytes = 35 // in a snapshot
+	savedRequestBytes = 35 // a request's encoded size in a snapshot
 	savedExtrasBytes  = 40
 
-	heldRequestBytes = 176 // in the process that made the request
+	heldRequestBytes = 176 // a request's heap use in the process that made it
 	heldExtrasBytes  = 320
 )
 
@@ -33,7 +33,7 @@ const savedCopies = 3
 // A tally holds running totals over all requests that can't be derived from the tree sizes.
 type tally struct {
 	payload int64 // bytes in keys, values and messages
-	extras  int64 // requests with extras
+	extras  int64 // number of requests whose extras field is set
 	details int64 // requests with options or a failure message
 	timers  int64 // requests with a timer
 
@@ -131,7 +131,8 @@ func (v *View) EachRequestSize(f func(key string, bytes int64) bool) {
 	v.s.requests.Ascend(func(r *request) bool { return f(r.key, r.footprint().memory(v.s.durable)) })
 }
 
-// MemoryOf is like Size.MemoryOf, but assumes an in-memory cluster, where requests cost the most.
+// MemoryOf returns an upper bound on the memory that ops add to the state. Unlike Size.MemoryOf, it
+// always assumes an in-memory cluster, where requests cost the most.
 func MemoryOf(ops []wire.Op) int64 { return Size{}.MemoryOf(ops) }
 
 // MemoryOf returns an upper bound on how much ops add to s.Memory, assuming all requests are new.
@@ -151,8 +152,8 @@ func (s Size) MemoryOf(ops []wire.Op) (n int64) {
 
 // A footprint is an upper bound on the bytes used by one or more requests.
 type footprint struct {
-	heap  int64 // on a replica that also made the requests itself
-	saved int64 // in a snapshot
+	heap  int64 // heap bytes on a replica that also made the requests itself
+	saved int64 // bytes in a snapshot
 }
 
 // footprintOf returns the footprint of one request. A request with options may also need an index

@@ -118,7 +118,8 @@ func (m *machine) appendHolder(p []byte, l *lock, h *request) []byte {
 }
 
 // queued returns the OutQueued outcome for waiter r, which identifies the holder it is waiting for.
-// The message includes the number of other waiters, prefixed by bound ("up to " or "").
+// The message reports all other waiters as being ahead of r. The caller passes "up to " as bound if
+// that count is only an upper bound, and "" if it is exact.
 func (m *machine) queued(r *request, bound string) wire.Outcome {
 	o := wire.Outcome{Kind: wire.OutQueued, Seq: r.seq}
 	l := m.lock(r.key)

@@ -102,8 +102,8 @@ func (m *machine) cancel(r *request) {
 // serveAll serves the backlog and then the keys freed by this entry. It runs after all of the
 // entry's commands, when a multi-key request has the best chance of finding all its keys free.
 func (m *machine) serveAll() {
-	// Bound the number of keys separately, because a key with no eligible waiter doesn't add to
-	// m.served.
+	// Limit the number of keys visited as well as m.served. A key with no eligible waiter doesn't add
+	// to m.served, so that budget alone wouldn't bound this loop.
 	for keys := 0; keys < maxServed && m.canServeBacklog(); keys++ {
 		m.backlogCursor = m.nextInBacklog()
 		m.backlog.Delete(m.backlogCursor)
@@ -281,8 +281,8 @@ func (m *machine) countMove(r *request) {
 	}
 }
 
-// countOvertakes must be called just before r is granted. For each of r's keys, it credits the
-// oldest multi-key waiter with a move if r is overtaking it.
+// countOvertakes must be called just before r is granted. For each of r's keys, if r is overtaking
+// the oldest multi-key waiter, it counts that toward the waiter's priority (see countMove).
 func (m *machine) countOvertakes(r *request) {
 	if m.laneKeys.Len() == 0 {
 		return
@@ -388,8 +388,8 @@ func (s *state) isReserved(key string, r *request) bool {
 	return ok && p.at < r.age() && !s.parentBlocks(r, s.at(p))
 }
 
-// parentBlocks reports whether r is nested inside a grant that holds one of the keys that the
-// starving request due is waiting for.
+// parentBlocks reports whether r is nested inside a grant that blocks a starving request, by
+// holding one of its keys. The argument due is that starving request.
 func (s *state) parentBlocks(r, due *request) (found bool) {
 	s.eachParent(r, func(g *request) bool {
 		found = shareKey(g.keys(), due.extras.keys)

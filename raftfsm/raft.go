@@ -20,8 +20,8 @@ var ErrBroken = errors.New("the lock state machine is broken")
 
 // FSM adapts the state machine to hashicorp/raft. Apply and ApplyBatch return *Result values.
 type FSM struct {
-	observe    func(*Result) // set before raft starts
-	restored   func(error)   // set before raft starts
+	observe    func(*Result) // the OnResult callback; set before raft starts
+	restored   func(error)   // the OnRestore callback; set before raft starts
 	reader     *wire.Reader  // used by the applying goroutine only
 	maxVersion uint64        // newest format accepted; set before raft starts
 
@@ -33,14 +33,15 @@ type FSM struct {
 	m      *machine
 	view   *View // cached View of the current state, or nil
 	broken error
-	watch  bool // see Watch
+	watch  bool // results include events; set by Watch
 
-	waiting, requests, sessions atomic.Int64 // see Size
-	memory                      atomic.Int64 // see Size
-	durable                     atomic.Bool  // see Size
+	waiting, requests, sessions atomic.Int64 // current counts, for lock-free reads
+	memory                      atomic.Int64 // published as Size.Memory
+	durable                     atomic.Bool  // published as Size.Durable
 	logged                      atomic.Int64 // total bytes of all applied entries
 	saved                       atomic.Pointer[savedSize]
-	needsMonitoring             atomic.Bool // see NeedsLeader
+	// needsMonitoring is true while there are nested or starving requests. NeedsLeader returns it.
+	needsMonitoring atomic.Bool
 }
 
 var (

@@ -36,7 +36,7 @@ const noSession = 1<<62 + 1
 // A request is the record for (session, seq), from its first arrival until it finishes. Both
 // holders and waiters are requests; a grant has no separate record.
 type request struct {
-	gen     uint64 // see machine.gen
+	gen     uint64 // copy-on-write generation (machine.gen) that may modify this record
 	session uint64
 	seq     uint64
 	// key is a grant's first key, the key that a waiter is queued on, or the key that a revoking
@@ -47,7 +47,7 @@ type request struct {
 	// requestState). Waiters have no token and reuse the field to count moves (see countMove).
 	fence   uint64
 	since   int64  // when it entered this state, in µs since 1970 on the leader's wall clock
-	weight  uint32 // semaphore units
+	weight  uint32 // semaphore units requested or held
 	state   requestState
 	mode    wire.Mode
 	revoked bool      // the grant was revoked, and its holder must release it
@@ -63,7 +63,8 @@ func (r *request) keys() []string {
 	return []string{r.key}
 }
 
-// keysTo is like keys, but does not allocate. The result is valid until the buffer is reused.
+// keysTo returns all of r's keys without allocating. A single key is stored in the buffer one, so
+// the result is valid only until that buffer is reused.
 func (r *request) keysTo(one *[1]string) []string {
 	if r.isMultiKey() {
 		return r.extras.keys
@@ -154,8 +155,8 @@ type details struct {
 	keys     []string // all keys in ascending order; nil for a single key
 	limit    uint32   // semaphore capacity, in units
 	parent   uint64   // seq of the lock this request is nested inside; 0 for none
-	ttl      int64    // in ms; passed on to an adopter
-	cooldown int64    // ms
+	ttl      int64    // the grant's time to live in ms; passed on to an adopter
+	cooldown int64    // ms that the keys stay blocked after the grant is lost
 	value    []byte
 	where    string
 	text     string // human-readable reason for a failure
@@ -241,15 +242,15 @@ type timer struct {
 
 // A lock is the record for a key that has holders or waiters. An idle key has no record.
 type lock struct {
-	gen     uint64 // see machine.gen
+	gen     uint64 // copy-on-write generation (machine.gen) that may modify this record
 	key     string
 	session uint64 // the exclusive holder's session, or 0; other holders are in trees.holds
 	seq     uint64 // the exclusive holder's sequence number
 	waiters uint32 // requests in its queue
 	wanted  uint32 // multi-key waiters that want this key, whichever queue they are in
 	forces  uint16 // requests waiting for grants they revoked on this key to be released
-	gaveUp  uint16 // abandoned waiters; not in snapshots (see contended.go)
-	holders uint32 // includes the exclusive holder and cooldowns
+	gaveUp  uint16 // waiters that cancelled, for diagnostics; not in snapshots
+	holders uint32 // number of grants and cooldowns, including an exclusive one
 	used    uint32 // semaphore units in use
 	// limit is 0 for a plain lock. For a semaphore, it is the limit named by one of the key's
 	// requests. Replicas may have picked different requests, so they agree only on the kind of key
@@ -284,15 +285,15 @@ func (l *lock) fits(r *request) bool {
 
 // A session represents one process, and owns its requests.
 type session struct {
-	gen      uint64 // see machine.gen
+	gen      uint64 // copy-on-write generation (machine.gen) that may modify this record
 	id       uint64
 	next     uint64              // the highest sequence number seen, plus one
 	renewed  uint64              // index of the entry that last created or renewed it; see Expire
-	owner    *wire.CreateSession // as received; never changes
+	owner    *wire.CreateSession // the request that created the session; never changes
 	requests uint32              // live requests
 	revoked  uint32              // revoked grants that it has yet to release
-	gaps     uint32              // number of its ranges in trees.gaps
-	end      endReason           // set only in trees.ended
+	gaps     uint32              // number of ranges of skipped sequence numbers
+	end      endReason           // why it terminated; zero while it is live
 }
 
 // An endReason is the reason a session was terminated.
@@ -307,8 +308,8 @@ const (
 // A gap is a range of unseen sequence numbers below session.next. Their requests may still arrive.
 type gap struct{ session, from, to uint64 }
 
-// An indexEntry points from a key to one of its requests. The sort position, at, is a ticket for
-// waiters and a rank for holders.
+// An indexEntry points from a key to one of its requests. The field at orders the key's entries: it
+// holds request.ticket for a waiter, and request.rank for a holder.
 type indexEntry struct {
 	key          string
 	at           uint64

@@ -73,8 +73,9 @@ func (m *machine) begin(ses *session, o *wire.Op) bool {
 			return false
 		}
 	}
-	// If we can't store the rejection, we must leave the number unseen. Otherwise a resend would look
-	// like a finished request and get no response.
+	// At this limit we can't even store the request as failed, so we must leave its sequence number
+	// unseen. Otherwise a resend would look like a duplicate of a finished request and get no
+	// response.
 	if ses.requests >= 2*MaxRequests {
 		m.emit(ses.id, tooManyRequests(o.Seq))
 		return false
@@ -168,7 +169,8 @@ func (m *machine) grantOrEnqueue(r *request, try bool) {
 	switch {
 	case try:
 		m.fail(r, wire.CodeHeld, m.whyNotFree(l, r))
-		m.res.Outcomes[len(m.res.Outcomes)-1].Holder = m.holderName(l) // not stored with the failure
+		// The stored failure has no holder, so add it to the outcome that fail just emitted.
+		m.res.Outcomes[len(m.res.Outcomes)-1].Holder = m.holderName(l)
 		return
 	case l != nil && l.waiters >= MaxWaiters:
 		m.fail(r, wire.CodeLimit, tooManyWaiters)
@@ -189,7 +191,8 @@ func extrasOf(a *wire.RequestOptions, seq uint64) *extras {
 	if len(a.Keys) > 1 {
 		x.keys = a.Keys
 	}
-	if x.parent >= seq { // a parent is always older than its children
+	// A parent must be older than the request nested inside it, so ignore one that isn't.
+	if x.parent >= seq {
 		x.parent = 0
 	}
 	if x.limit == 0 && !x.hasOptions() {
@@ -272,7 +275,9 @@ func (m *machine) forget(ses *session, seq uint64) {
 			return
 		}
 	}
-	m.tryMarkSeen(ses, seq) // if this fails, the request itself already failed with MaxGaps
+	// Mark seq as seen, so that a late duplicate of the request is ignored. If there is no room for
+	// another gap, the request itself was already rejected for exceeding MaxGaps.
+	m.tryMarkSeen(ses, seq)
 }
 
 // tearDown releases r's keys or cancels its wait, depending on its state. The caller must already

@@ -17,7 +17,7 @@ type Result struct {
 	Notices    []Notice // why sessions terminated, and which keys were force-unlocked
 	Armed      []Timer  // timers that were started or restarted
 	Disarmed   []uint64 // fencing tokens of the timers that were stopped
-	Wall       int64    // µs since 1970 on the leader's wall clock
+	Wall       int64    // the entry's time on the leader's wall clock, in µs since 1970
 	Events     []Event  // in order of occurrence; empty unless enabled by FSM.Watch
 	HasBacklog bool     // work remains, so the leader must commit another entry
 	// Opened reports whether this entry confirmed the last founder. From then on, the cluster accepts
@@ -46,14 +46,14 @@ const MaxCounted = 10_000
 type Notice struct {
 	Kind    NoticeKind
 	Member  string // owner of the session, or of the oldest force-unlocked grant
-	Locks   int    // View.HeldBy just before the session terminated
+	Locks   int    // grants that the session held when it terminated (see View.HeldBy)
 	Key, By string // for LockForced: the key and the process that force-unlocked it
 }
 
 // Reply is the response to a command.
 type Reply struct {
 	Code    wire.Code
-	Session uint64 // for Create: the new session, or the existing session with that name
+	Session uint64 // for Create: the new session, or the one that already has the name
 	Text    string // human-readable explanation
 }
 

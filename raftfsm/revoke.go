@@ -72,7 +72,8 @@ func (m *machine) force(ses *session, o *wire.Op) {
 		m.reject(ses, o, wire.CodeLimit, tooManyForces)
 		return
 	}
-	// Don't emit a notice for a detached grant, because jobs routinely force-unlock their own.
+	// Don't emit an operator notice for a detached grant, because jobs routinely force-unlock their
+	// own detached grants.
 	if g := m.firstHolder(l); !g.isDetached() {
 		m.reportForced(ses, o.Key, g)
 	}
@@ -145,8 +146,8 @@ func (m *machine) revokeSome(f fenceRange) {
 	}
 }
 
-// forcedTo returns a token such that a waiting OpForce already covers all of key's grants up to it,
-// which saves revoking them again. It returns 0 if it finds no such OpForce.
+// forcedTo returns the token up to which key's grants are already being revoked by a waiting
+// OpForce, so that a new OpForce can skip them. It returns 0 if it finds no waiting OpForce.
 func (m *machine) forcedTo(key string) (fence uint64) {
 	m.forces.DescendLessOrEqual(force{key: key, fence: fenceEnd}, func(f force) bool {
 		if f.key == key && m.request(f.session, f.seq).state == forcing {
@@ -226,7 +227,8 @@ func (m *machine) revoke(r *request, code wire.Code) {
 		m.finishRevocation(nil, r, &m.releases)
 		return
 	}
-	if ses := m.session(r.session); ses != nil { // a terminated session is losing its grants anyway
+	// Only notify a live session. A terminated one loses its grants during cleanup anyway.
+	if ses := m.session(r.session); ses != nil {
 		m.mutableSession(ses).revoked++
 		m.emit(r.session, revocation(r))
 	}
@@ -288,8 +290,9 @@ func (m *machine) moveTo(ses *session, r, a *request) {
 	}
 }
 
-// settleForces responds to those of l's revoking requests whose grants have all been released.
-// ended is the token of the grant that was just released. l must be mutable.
+// settleForces responds to the requests that revoked grants on l, if all the grants they were
+// waiting for are now released. The argument ended is the token of the grant that was just
+// released. l must be mutable.
 //
 // A key with many holders can have a thousand revoking requests, so we avoid scanning them all. We
 // only visit those that are now complete, and those waiting for exactly this token.

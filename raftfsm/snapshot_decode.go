@@ -85,8 +85,8 @@ type loader struct {
 	semaphores  []*lock    // semaphores with holders, validated later by check
 	extrasCache extrasCache
 
-	// Reusable search keys, as in machine. A replica's memory use peaks during a restore, so we avoid
-	// creating garbage.
+	// Reusable search keys for tree lookups. A replica's memory use peaks during a restore, so we
+	// avoid allocating a key for each lookup.
 	probeSession session
 	probeLock    lock
 }
@@ -430,7 +430,9 @@ func (l *loader) pendingRevocation(in *wire.Reader) error {
 	if err := in.Err(); err != nil {
 		return err
 	}
-	last, _ := l.revoking.Max() // the first key is compared with "", so empty keys are rejected
+	// Keys must be strictly ascending. For the first item last.key is "", so an empty key is rejected
+	// too.
+	last, _ := l.revoking.Max()
 	validRange := f.from > 0 && f.from <= f.to && f.to <= l.fence
 	if f.key <= last.key || !validRange {
 		return fmt.Errorf("invalid pending revocation of grants %d to %d of key %q", f.from, f.to, f.key)
@@ -506,8 +508,9 @@ func (l *loader) holder(r *request) error {
 	return nil
 }
 
-// mayHoldBeside is like lock.fits, but leaves semaphore limits to loader.check. A later grant with
-// a higher limit may have legitimately pushed usage above r's own limit.
+// mayHoldBeside reports whether r can hold k alongside k's other holders. Unlike lock.fits, it
+// leaves semaphore limits to loader.check, because a later grant with a higher limit may have
+// legitimately pushed usage above r's own limit.
 func mayHoldBeside(k *lock, r *request) bool {
 	if r.mode == wire.Units {
 		return k.used+r.weight <= wire.MaxUnits

@@ -17,11 +17,11 @@ type trees struct {
 	sessions   *btree.BTreeG[*session]   // live sessions, by id
 	ended      *btree.BTreeG[*session]   // terminated sessions awaiting cleanup, by id
 	names      *btree.BTreeG[*session]   // live sessions, by name
-	gaps       *btree.BTreeG[gap]        // by session and first number
+	gaps       *btree.BTreeG[gap]        // unseen sequence numbers, by session and start
 	requests   *btree.BTreeG[*request]   // by session and seq
 	locks      *btree.BTreeG[*lock]      // by key
 	queue      *btree.BTreeG[indexEntry] // single-key waiters, by key and ticket
-	laneKeys   *btree.BTreeG[string]     // keys whose lock has a lane
+	laneKeys   *btree.BTreeG[string]     // keys with a queue of multi-key requests (a lane)
 	forces     *btree.BTreeG[force]      // revoking requests, by key, fence and ticket
 	revoking   *btree.BTreeG[fenceRange] // grants that an OpForce has yet to revoke, by key
 	holds      *btree.BTreeG[indexEntry] // non-exclusive holders, by key and rank
@@ -29,7 +29,7 @@ type trees struct {
 	nested     *btree.BTreeG[child]      // nested requests, by parent
 	backlog    *btree.BTreeG[string]     // keys whose waiters have yet to be served
 	moves      *btree.BTreeG[move]       // grants that changed owner, by origin
-	gaveUpKeys *btree.BTreeG[keyCount]   // keys by descending lock.gaveUp; not in snapshots
+	gaveUpKeys *btree.BTreeG[keyCount]   // keys by most cancelled waiters; not in snapshots
 
 	newLane func() *btree.BTreeG[waiter]
 }
@@ -46,13 +46,15 @@ type state struct {
 	gracePeriod bool // no grants until EndGracePeriod; a predecessor's holders may be alive
 	terminated  bool // set by Dissolve while forming, or by Retire afterward
 	durable     bool // voters keep their logs on disk
-	witnessed   bool // see SetWitness
+	witnessed   bool // leaders need a witness lease; set by SetWitness
 
 	// predecessors lists the clusters that the founders abandoned, oldest first. The slice is
 	// replaced, never modified in place.
 	predecessors []wire.UUID
 
-	ttl, previousTTL int64 // ms; see SetTTL
+	// ttl is the cluster's SessionTTL in ms, and previousTTL is its value before the last SetTTL.
+	// Sessions expire after the longer of the two.
+	ttl, previousTTL int64
 
 	elapsed int64 // ms added by PassTime since the last restore; see timers.go
 
@@ -62,12 +64,12 @@ type state struct {
 	founders []wire.UUID
 
 	fence       uint64         // the last fencing token issued or skipped
-	skipped     []skippedRange // oldest first; replaced, never modified in place
+	skipped     []skippedRange // token ranges never issued, oldest first; never modified in place
 	lastSession uint64
 	lastTicket  uint64
 	dead        []wire.UUID // servers proven dead, oldest first; never modified in place
 
-	bindings *Bindings // replaced, never modified in place
+	bindings *Bindings // the name bound to each server; replaced, never modified in place
 
 	format  uint64 // highest entry version applied so far; snapshots use this version
 	holders int    // current grants, counted once per key, without cooldowns
@@ -76,11 +78,13 @@ type state struct {
 
 	backlogCursor string // the last key that was served from the backlog
 
-	movesToDue uint64 // equals the constant movesToDue, except in tests
+	// movesToDue is how often a multi-key request must move or be overtaken to get priority. Only
+	// tests change it from the constant of the same name.
+	movesToDue uint64
 
-	grants, releases, expirations uint64 // a multi-key request counts once
+	grants, releases, expirations uint64 // running totals; a multi-key request counts once
 
-	gaveUp uint64 // abandoned waiters; not in snapshots (see contended.go)
+	gaveUp uint64 // total waiters that cancelled, for diagnostics; not in snapshots
 
 	trees
 }

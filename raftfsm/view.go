@@ -19,7 +19,7 @@ type SessionInfo struct {
 	Server   wire.UUID
 	Instance wire.UUID
 	Boot     string // identifies the kernel boot the process is running under; "" if unknown
-	Renewed  uint64 // index of the latest Create entry, including retries; see Expire
+	Renewed  uint64 // log index of the session's latest Create, including retries
 	Requests int    // active requests
 	Revoked  int    // revocations it has yet to acknowledge
 }
@@ -30,22 +30,23 @@ type GrantInfo struct {
 	Session  uint64 // 0 if the grant has outlived its session
 	Seq      uint64
 	Fence    uint64
-	Since    int64  // µs since 1970
+	Since    int64  // when it was granted, in µs since 1970
 	Member   string // name of the session's process; "" if detached
 	Mode     wire.Mode
-	Weight   uint32 // semaphore units
+	Weight   uint32 // semaphore units held
 	Revoked  bool
 	Detached bool
 	Value    []byte
 	Where    string // call site in the holder's code
-	TTL      int64  // ms, as requested; 0 for none
+	TTL      int64  // the requested time to live in ms; 0 for none
 	// Left is the approximate time remaining in ms, or 0 if unknown. A View has no clock, so it sets
 	// Left only for detached grants. See LeftAt.
 	Left int64
 }
 
-// LeftAt is like Left, but also covers grants with a TTL, given the leader's wall clock in µs since
-// 1970. It returns 0 once the TTL has elapsed, because only the holder knows about extensions.
+// LeftAt returns the grant's remaining time in ms, given the leader's wall clock in µs since 1970.
+// Unlike the Left field, it also covers grants with a TTL. It returns 0 once the original TTL has
+// elapsed, because only the holder knows whether it extended the grant.
 func (g GrantInfo) LeftAt(wall int64) int64 {
 	if g.Detached || g.TTL == 0 {
 		return g.Left
@@ -58,15 +59,17 @@ func (g GrantInfo) LeftAt(wall int64) int64 {
 type WaiterInfo struct {
 	Session uint64
 	Seq     uint64
-	Since   int64 // µs since 1970
+	Since   int64 // when it started waiting, in µs since 1970
 	Member  string
 }
 
 // LockInfo describes a key in use.
 type LockInfo struct {
-	Key     string
-	Mode    wire.Mode    // mode of the holders, or of the first waiter if there is no holder
-	Limit   uint32       // from the newest holder, or else a cooldown or waiter; 0 for a lock
+	Key  string
+	Mode wire.Mode // mode of the holders, or of the first waiter if there is no holder
+	// Limit is the semaphore's capacity, or 0 for a plain lock. Requests may name different limits, so
+	// it is taken from the newest holder, or else from a cooldown or waiter.
+	Limit   uint32
 	Holders []GrantInfo  // in token order; empty in the grace period or if only a cooldown remains
 	Waiters []WaiterInfo // in the order in which they will be served
 }
@@ -184,8 +187,8 @@ func (v *View) Sessions() []SessionInfo {
 	return all
 }
 
-// Proof returns where server's process is running, or the zero value if it has no session. It scans
-// all sessions.
+// Proof returns the wire.Proof that identifies the process running server, or the zero value if
+// server has no session. It scans all sessions.
 func (v *View) Proof(server wire.UUID) (proof wire.Proof) {
 	v.s.sessions.Ascend(func(ses *session) bool {
 		if ses.owner.Server == server {
@@ -352,8 +355,9 @@ func (s *state) eachWaiter(key string, f func(*request) bool) {
 	visitSinglesBefore(youngest)
 }
 
-// EachInLine calls f with a grant and its key count, if the grant still exists. If f returns true,
-// it goes on to visit each key's waiters, oldest first. Returning false skips to the next key.
+// EachInLine visits a grant and the requests waiting behind it. If the grant still exists, it first
+// calls f with the grant and its number of keys. If f returns true, it then calls f for the waiters
+// of each of those keys, oldest first; returning false for a waiter skips to the next key.
 func (v *View) EachInLine(grant wire.Origin, f func(r wire.Origin, keys int) bool) {
 	g := v.s.at(indexEntry{session: grant.Session, seq: grant.Seq})
 	if g == nil || g.state != granted {

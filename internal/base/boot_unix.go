@@ -29,6 +29,6 @@ func (boot) Now() time.Duration {
 	return time.Duration(ts.Nano())
 }
 
-// systemCall tells NewEstimate that reading this clock is expensive. Go has no vDSO fast path for
-// it.
+// systemCall is a marker method. It tells NewEstimate that each reading of this clock costs a real
+// system call, because Go has no vDSO fast path for it.
 func (boot) systemCall() {}

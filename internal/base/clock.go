@@ -15,8 +15,8 @@ func MonotonicClock() Clock { return monotonic{time.Now()} }
 
 func (m monotonic) Now() time.Duration { return time.Since(m.start) }
 
-// maxAge is how long an Estimate extrapolates from one reading of its source. It is also the
-// Estimate's maximum error, so it is far below any SessionTTL.
+// maxAge is how long an Estimate extrapolates from one reading of its source clock. That is also
+// the Estimate's maximum error, so it must be far below any SessionTTL.
 const maxAge = time.Millisecond
 
 // Estimate reads a Clock with fewer system calls. It can run slightly ahead, so use it to check
@@ -27,17 +27,19 @@ const maxAge = time.Millisecond
 // length of the suspension, the monotonic clock forces one within maxAge.
 type Estimate struct {
 	source Clock
-	cheap  func() (wall, mono time.Duration) // nil if source needs no system call
+	// cheap reads Go's wall and monotonic clocks. It is nil if source needs no system call, in which
+	// case source is read directly.
+	cheap func() (wall, mono time.Duration)
 
-	wall, mono time.Duration // Go's clocks, sampled just before reading was taken
-	reading    time.Duration
+	wall, mono time.Duration // Go's clocks, sampled just before the last read of source
+	reading    time.Duration // the result of the last read of source
 }
 
 // NewEstimate returns an Estimate of source. It is exact unless source needs a system call.
 func NewEstimate(source Clock) *Estimate {
 	e := &Estimate{source: source}
 	if _, ok := source.(interface{ systemCall() }); ok {
-		start := time.Now().Add(-maxAge) // the first call reads source
+		start := time.Now().Add(-maxAge) // backdated, so the first UpperBound call reads source
 		e.cheap = func() (wall, mono time.Duration) {
 			now := time.Now()
 			return time.Duration(now.UnixNano()), now.Sub(start)

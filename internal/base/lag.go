@@ -33,12 +33,14 @@ type Lag struct {
 	// here instead.
 	Yield func()
 
-	runQueueLatency atomic.Int64 // see RunQueueLatency
+	runQueueLatency atomic.Int64 // how long the latest Measure waited for a CPU, in nanoseconds
 
 	mu                sync.Mutex    // guards the fields below
 	began             time.Time     // when the current period began
 	current, previous time.Duration // the longest delay in each of the last two periods
-	lateFrom          time.Time     // start of the last delay of at least half the lag
+	// lateFrom is when the most recent significant delay began. A delay is significant if it is at
+	// least half as long as the longest one in the last two periods.
+	lateFrom time.Time
 }
 
 // Note records how late a timer woke its goroutine, given when it was due. This detects a process
@@ -61,7 +63,8 @@ func (l *Lag) Note(due time.Time) {
 	}
 }
 
-// LateSince reports whether a delay of at least half the current lag started after t.
+// LateSince reports whether this process suffered a significant scheduling delay that began after
+// t. A delay is significant if it was at least half the lag at the time.
 func (l *Lag) LateSince(t time.Time) bool {
 	if l == nil {
 		return false
@@ -134,8 +137,8 @@ func (l *Lag) RunQueueLatency() time.Duration {
 	return time.Duration(l.runQueueLatency.Load())
 }
 
-// IsBusy reports whether run-queue latency is so high that goroutines on the lock path should avoid
-// going to the back of the queue.
+// IsBusy reports whether runnable goroutines wait at least busyLatency for a CPU. If so, code that
+// handles lock requests should avoid anything that sends it to the back of Go's run queue.
 func (l *Lag) IsBusy() bool { return l.RunQueueLatency() >= busyLatency }
 
 // Extension returns how much to extend the timeout of an operation that takes the given number of
@@ -153,5 +156,5 @@ func (l *Lag) Extension(hops int) time.Duration {
 // together, which matters because wake-ups are most of an idle process's cost.
 func NextTick(d time.Duration) time.Time {
 	now := time.Now()
-	return now.Add(now.Truncate(d).Add(d).Sub(now)) // keeps the monotonic reading
+	return now.Add(now.Truncate(d).Add(d).Sub(now)) // unlike Truncate, Add keeps the monotonic clock
 }

@@ -8,8 +8,8 @@ import (
 
 // The minimum and maximum intervals of a LogLimiter.
 const (
-	firstRepeat = 30 * time.Second // shows early on that the condition persists
-	lastRepeat  = 10 * time.Minute // a long outage costs six lines per hour
+	firstRepeat = 30 * time.Second // short, to show early on that the condition persists
+	lastRepeat  = 10 * time.Minute // at this interval, a long outage logs six lines per hour
 )
 
 // LogLimiter rate-limits the log message for a persistent condition. It allows a repeat after 30
@@ -17,7 +17,7 @@ const (
 // message immediately. It is not safe for concurrent use.
 type LogLimiter struct {
 	last time.Time
-	wait time.Duration // interval from last to the next message
+	wait time.Duration // how long after the last message the next one is allowed
 }
 
 // Allow reports whether the message should be logged now, and if so assumes that it is.
@@ -54,8 +54,8 @@ func (r *KeyedLogLimiter) Allow(now time.Time, key string) bool {
 	if at, ok := r.last[key]; ok && now.Sub(at) < ReminderInterval {
 		return false
 	}
-	// Keep each key until after its next message is due, so that new keys can't displace a persistent
-	// condition.
+	// Keep each key for two intervals, so that it is still in the map when its next message is due.
+	// Otherwise new keys could fill the map and suppress the messages for a persistent condition.
 	maps.DeleteFunc(r.last, func(_ string, at time.Time) bool { return now.Sub(at) >= 2*ReminderInterval })
 	if _, known := r.last[key]; !known && len(r.last) >= maxRepeatKeys {
 		return false

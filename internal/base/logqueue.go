@@ -15,7 +15,7 @@ const maxQueuedLogs = 1024
 type LogQueue struct {
 	spawner *Spawner
 	handler slog.Handler
-	wake    chan struct{} // cap 1: a record was queued, or Close was called
+	wake    chan struct{} // signaled when a record is queued or Close is called; capacity 1
 	done    chan struct{} // closed when run has returned
 
 	mu      sync.Mutex // guards the fields below; the handler is never called under it

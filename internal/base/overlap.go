@@ -4,8 +4,8 @@ import "context"
 
 type earlierCallsKey struct{}
 
-// WithEarlierCalls returns a context for a store call that may overlap earlier calls. count must
-// return how many of those are still running.
+// WithEarlierCalls returns a context for a call to the witness store that may overlap the caller's
+// earlier calls. count must return how many of those are still running.
 func WithEarlierCalls(ctx context.Context, count func() int) context.Context {
 	return context.WithValue(ctx, earlierCallsKey{}, count)
 }

@@ -15,8 +15,9 @@ var ErrPanic = errors.New("panic")
 // because many tests tolerate a stopped Cluster and would otherwise pass despite a panic.
 var IsFatalPanic func(value any) bool
 
-// panicError omits the stack trace from its message, because every later call returns an error that
-// wraps it, and applications often pass those on to their clients.
+// panicError is a recovered panic. Its message omits the stack trace, because after a panic every
+// API call returns an error that wraps this one, and applications often pass those errors on to
+// their own clients.
 type panicError struct {
 	cause    error
 	function string // the function that panicked
@@ -29,7 +30,7 @@ func (e *panicError) Unwrap() []error { return []error{ErrPanic, e.cause} }
 // PanicError converts a value that the caller just recovered into an error. The error matches
 // ErrPanic, and also the value itself if that is an error.
 func PanicError(value any) error {
-	if passedOn, ok := value.(*panicError); ok { // re-panicked on behalf of another goroutine
+	if passedOn, ok := value.(*panicError); ok { // already converted on another goroutine
 		return passedOn
 	}
 	if IsFatalPanic != nil && IsFatalPanic(value) {

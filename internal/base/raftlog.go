@@ -22,7 +22,8 @@ func NewRaftLog(l *slog.Logger, known ...error) hclog.Logger {
 	if l == nil {
 		return hclog.NewNullLogger()
 	}
-	// The level only disables hclog's own output. Sinks still receive every message, unformatted.
+	// Level Off only disables hclog's own output. A registered sink still receives every message,
+	// unformatted.
 	intercept := hclog.NewInterceptLogger(&hclog.LoggerOptions{Level: hclog.Off, Output: io.Discard})
 	intercept.RegisterSink(&raftSink{to: l.Handler(), known: known})
 	return intercept
@@ -37,7 +38,7 @@ const raftAdvice = "; if this persists, check the DataDir disk promptly, since i
 type raftSink struct {
 	to      slog.Handler
 	known   []error
-	repeats KeyedLogLimiter // by message; Raft's messages are constants
+	repeats KeyedLogLimiter // keyed by message text, which is constant in Raft's log calls
 }
 
 // Accept implements hclog.SinkAdapter. It formats nothing at a disabled level.
@@ -65,8 +66,9 @@ func (s *raftSink) Accept(_ string, level hclog.Level, msg string, args ...any) 
 	_ = s.to.Handle(ctx, r) // a logging error cannot be reported
 }
 
-// needsAttention reports whether a Raft error is neither known nor routine. It has to compare
-// strings, because Raft's log messages have no codes. A wrong result only affects the log level.
+// needsAttention reports whether a Raft error deserves a warning, because it is neither routine nor
+// one of the errors in s.known. It has to compare strings, because Raft's log messages have no
+// codes. A wrong result only affects the log level.
 func (s *raftSink) needsAttention(msg string, attrs []slog.Attr) bool {
 	connectionBroke := msg == "failed to decode incoming command" || msg == "failed to flush response"
 	if connectionBroke {

@@ -4,8 +4,9 @@ import "context"
 
 type riskKey struct{}
 
-// WithRiskReport returns a context for a store write, on which ReportRisk calls report. We use the
-// context because, unlike an extra method on the store, it passes through a user's wrapper.
+// WithRiskReport returns a context for a write to the witness store. If the store passes it to
+// ReportRisk, report is called. The callback travels in the context because an extra method on the
+// store would be hidden if a user wrapped the store in their own type.
 func WithRiskReport(ctx context.Context, report func(risk string)) context.Context {
 	return context.WithValue(ctx, riskKey{}, report)
 }

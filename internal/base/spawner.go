@@ -43,9 +43,10 @@ func (s *Spawner) GoIn(group *WaitGroup, f func()) {
 	}()
 }
 
-// GoForApplication is like GoIn, for a goroutine that runs application code such as a job. f must
-// call that code through own. A panic inside own isn't recovered, because the application expects
-// it to crash the program, as it would on any goroutine it started itself.
+// GoForApplication is like GoIn, for a goroutine that runs application code such as a job. f
+// receives a wrapper, own, and must call the application's code through it. A panic in that code
+// isn't recovered, because the application expects it to crash the program, as it would on any
+// goroutine it started itself.
 func (s *Spawner) GoForApplication(group *WaitGroup, f func(own func(work func()))) {
 	group.wg.Add(1)
 	go func() {
@@ -89,7 +90,8 @@ func (s *Spawner) Catch(err *error) {
 	}
 }
 
-// record keeps the first panic. value is the result of recover.
+// record converts value, the result of recover, to an error and stores it in *result unless result
+// is nil. The Spawner itself only keeps the first panic.
 func (s *Spawner) record(value any, result *error) {
 	if value == nil {
 		return

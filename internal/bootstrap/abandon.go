@@ -28,12 +28,13 @@ func (dr *Driver) abandon(ev protocol.ClusterEnded) error {
 		dr.keepForSuccessor()
 		dr.logAbandonment(ev)
 	}
-	// Record the termination before calling step, which closes the session and persists this set. A
-	// session that attaches concurrently then finds the cluster in the set (node.sessionLink.Attach).
+	// Add the cluster to dr.ended before calling step, which closes the session and persists that set.
+	// A session that is connecting concurrently then sees that its cluster has terminated
+	// (node.sessionLink.Attach).
 	dr.ended.Add(ev.Cluster)
-	dr.peers.Gossip.Rediscover() // look for the successor
+	dr.peers.Gossip.Rediscover() // look for the cluster that replaces this one
 	dr.step(ev)
-	if ev.Expect > 0 && !dr.machine.Open() { // only Reform sets Expect
+	if ev.Expect > 0 && !dr.machine.Open() { // only an operator's Reform sets Expect
 		dr.identity.setReformConfirmed(true)
 	}
 	if ev.Reason.NotifiesMembers() {

@@ -38,16 +38,18 @@ type Config struct {
 	Witness        witnessio.Store // nil if there is none
 	WitnessTimeout time.Duration
 	Platform       witnessio.Platform // nil if there is none
-	ChoosesTimeout bool               // see witness.Settings
-	Proof          wire.Proof         // lets others prove that this process has died
-	Clock          base.Clock         // times the witness lease
+	// ChoosesTimeout means that there is a Platform and WitnessTimeout wasn't configured, so the
+	// leader may raise the timeout.
+	ChoosesTimeout bool
+	Proof          wire.Proof // kernel resources that let others prove that this process has died
+	Clock          base.Clock // the clock that times the witness lease
 
 	NoSeeds   bool // neither Peers nor Discover is set
-	Loopback  bool // bound to loopback
-	OnlyLocal bool // Peers names other machines, but they cannot reach Addr
+	Loopback  bool // this process listens on a loopback address
+	OnlyLocal bool // Addr is a loopback address, although Peers names other machines
 
 	Spawner *base.Spawner
-	Logger  *slog.Logger // must neither block nor call back; see base.LogQueue
+	Logger  *slog.Logger // must not block or call back into the library; see base.LogQueue
 	Hooks   replica.Hooks
 }
 
@@ -81,7 +83,7 @@ type Node struct {
 	Peers      *peers.Peers
 	Membership *membership.Manager
 	FenceClock *leader.FenceClock
-	Started    uint64 // this process's start time, as in gossip.Meta
+	Started    uint64 // this process's wall-clock start time (gossip.Meta.Started)
 }
 
 // env holds the external dependencies that most components share. It is immutable and contains none

@@ -14,9 +14,11 @@ type LeaderContact struct {
 	raft     *LocalRaft
 	lease    *witnessio.Lease
 
-	mu       sync.Mutex // guards the fields below
-	lostAt   time.Time
-	silentAt time.Time // raftSilentSince as of lostAt, kept in case the replica stops
+	mu     sync.Mutex // guards the fields below
+	lostAt time.Time
+	// silentAt is when the local Raft last heard from a leader, as sampled when the session lost its
+	// leader. We keep a copy because the replica may stop.
+	silentAt time.Time
 }
 
 // SetLeaderLost records when the session lost the leader, unless a loss is already recorded. The

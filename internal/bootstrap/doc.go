@@ -40,7 +40,9 @@
 // # Why only one cluster grants locks
 //
 // Invariant: a cluster makes its first grant only when no other cluster of the group can grant
-// locks and every lock granted by an earlier cluster has expired.
+// locks and every session-bound lock granted by an earlier cluster has expired. Detached locks,
+// which don't belong to a session, aren't covered. They are lost with their cluster, so a successor
+// may grant their keys while the old holders are still working.
 //
 // Two clusters may well exist at the same time, for example on both sides of a partition. What we
 // control is the first grant. A new cluster starts in a grace period, during which its state
@@ -52,12 +54,15 @@
 //     keeps its voters in the seed list, so the roll call either reaches one of them or finds too
 //     many addresses unresponsive. It fails in both cases. With a witness, the evidence is the
 //     record. A leader only serves requests while it holds the witness lease, and a successor only
-//     replaces the record, by compare-and-swap, once that lease has expired or the old servers are
-//     proven gone. Package witness has the timeline.
-//  2. The old locks have expired. A cluster that has lost its quorum or lease can't renew sessions,
-//     so its holders drop their locks within one SessionTTL. The leader waits that long, counting
-//     from the moment step 1 first held, and starts over if it stops holding. The wait is only
-//     shortened when no old holder can exist, as on a first start on loopback (rules/grace.go).
+//     replaces the record, by compare-and-swap, once that lease has expired or every old server is
+//     gone. A server counts as gone if that is proven, or if the platform (such as Kubernetes)
+//     reports that it has terminated. That report is trusted rather than proven, so a wrong one can
+//     give a lock two holders. Package witness has the timeline.
+//  2. The old session-bound locks have expired. A cluster that has lost its quorum or lease can't
+//     renew sessions, so its holders drop their locks within one SessionTTL. The leader waits that
+//     long, counting from the moment step 1 first held, and starts over if it stops holding. The
+//     wait is only shortened when no old holder can exist, as on a first start on loopback
+//     (rules/grace.go).
 //
 // Two new clusters can't slip past each other. Each only counts roll calls that started after it
 // formed, so whichever formed later is sure to look while the other is already visible. With a
@@ -80,9 +85,9 @@
 //
 // # The five rules
 //
-// These rules stop a new cluster from granting a lock already granted by another. None relies on
-// timely delivery, so an unresponsive process can only delay a new cluster. tests/model checks them
-// under the assumptions in docs/guarantees.md.
+// These rules stop a new cluster from granting a session-bound lock already granted by another.
+// None relies on timely delivery, so an unresponsive process can only delay a new cluster.
+// tests/model checks them under the assumptions in docs/guarantees.md.
 //
 //  1. Roll call. An active cluster has two voters in the seed list, or one if Voters is 1. A roll
 //     call therefore passes if no member of another cluster responds and fewer than that many
@@ -111,7 +116,9 @@
 // # Terminating a cluster
 //
 // The survivors of an in-memory cluster terminate it once a majority of voters is provably gone.
-// rules/liveness.go explains what we accept as proof, and why.
+// rules/liveness.go explains what we accept as proof, and why. With a witness, they also count an
+// unresponsive voter that is merely presumed gone, for example because the platform reports that it
+// has terminated (witness.Facts.PresumedGone).
 //
 // Reform replaces that proof with the operator's word that the unreachable members have stopped.
 // Roll calls then ignore unresponsive addresses until the first grant. Without a witness, only rule

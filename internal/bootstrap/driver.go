@@ -40,7 +40,7 @@ type Driver struct {
 	env
 	raftHost RaftHost
 	session  Session
-	started  uint64 // see Node.Started
+	started  uint64 // this process's wall-clock start time (gossip.Meta.Started)
 
 	identity     *Identity
 	raft         *LocalRaft
@@ -57,8 +57,8 @@ type Driver struct {
 	grace        *Grace
 
 	// These fields are shared with other goroutines.
-	resumed chan struct{}                       // see Resumed
-	wait    atomic.Pointer[protocol.JoinStatus] // see Wait
+	resumed chan struct{}                       // closed once the stored state is restored
+	wait    atomic.Pointer[protocol.JoinStatus] // what this process is waiting for to join
 	events  chan protocol.Input                 // events waiting for the loop
 	calls   chan func()                         // functions passed to onLoop
 
@@ -69,32 +69,32 @@ type Driver struct {
 	unresponsive unresponsivePeers
 
 	polling     bool                     // a pollRaftStatus request is in flight
-	pollResults chan protocol.RaftStatus // delivers that request's result
+	pollResults chan protocol.RaftStatus // delivers the result of pollRaftStatus
 
 	rollCall *rollCall  // nil while this process has a cluster
 	roll     rules.Roll // the latest result of rollCall
-	calledAt time.Time  // when the last throttled roll call ran; see slowDials
+	calledAt time.Time  // when the last throttled (diagnostic) roll call ran
 
-	// See identity.go and duplicates.go.
+	// State for storing the identity (identity.go) and detecting duplicates (duplicates.go).
 	stored            store.Identity // the identity file's contents
 	storedAt          time.Time
 	nameProbedAt      time.Time // when a process with the same name was last probed
 	duplicateProbedAt time.Time // when a process with the same identity was last probed
 	votersComparedIn  wire.UUID // the last cluster checked by compareVoters
 
-	// See driver_raft.go.
+	// State for running the local Raft replica (driver_raft.go).
 	replica            *replica.Replica     // nil while this process runs no Raft
 	memory             *replica.Memory      // in-memory Raft storage; unused with a DataDir
-	wroteConfiguration bool                 // this process wrote the first Raft configuration
+	wroteConfiguration bool                 // we bootstrapped the replica's first Raft configuration
 	ledAt              time.Time            // when the replica started or last had a leader
-	startRequests      uint64               // number of start requests from the leader
+	startRequests      uint64               // how often the leader has asked us to start Raft
 	checkingRole       bool                 // a checkRole request is in flight
-	roleReplies        chan roleReply       // delivers that request's result
+	roleReplies        chan roleReply       // delivers the leader's response to checkRole
 	startFailureLog    base.KeyedLogLimiter // rate-limits the warning that Raft failed to start
 
-	// See recovery.go and reform.go.
+	// State for recovering from a loss of quorum (recovery.go and reform.go).
 	recovery      recoveryState
-	staleJoiners  *staleJoiners        // nil until we have a termination to pass on
+	staleJoiners  *staleJoiners        // who to notify of a terminated cluster, or nil
 	reformFileLog base.KeyedLogLimiter // rate-limits the unreadable "reform" file warning
 }
 
@@ -147,9 +147,9 @@ func (dr *Driver) Run() {
 	leads := false
 	for {
 		changed := dr.host.Changed()
-		// A leader only steps down after waiting twice as long as a follower waits for its leader.
-		// Schedule the next tick soon, so that quorum-loss recovery isn't delayed further by an idle
-		// tick.
+		// If this process has just stopped leading, tick soon. A leader waits twice as long as a follower
+		// before it concludes that it has lost contact, so it is already late to start quorum-loss
+		// recovery and shouldn't also sit out an idle tick.
 		hasLed := leads
 		leads = dr.host.Term() != nil
 		if hasLed && !leads {
@@ -159,7 +159,9 @@ func (dr *Driver) Run() {
 		if dr.rollCall != nil && dr.awaitsRoll() {
 			answered = dr.rollCall.changed
 		}
-		for range maxStatusSteps { // each of init, confirm and form can trigger the next
+		// Loop, because each bootstrap step (initializing the cluster, confirming this founder, forming)
+		// changes the Raft status and can enable the next one.
+		for range maxStatusSteps {
 			acted := dr.reportRaftStatus()
 			if !acted {
 				break
@@ -200,7 +202,7 @@ func (dr *Driver) onGossip() {
 		wasFree := dr.machine.Cluster().IsZero()
 		dr.step(dr.view())
 		dr.peers.NoteAddresses()
-		if wasFree { // poll now, because a rolling update is waiting for us to join
+		if wasFree { // poll now, because a rolling update may be waiting for us to join
 			dr.pollRaftStatus()
 		}
 		dr.ttl.updateLongest()
@@ -227,7 +229,7 @@ func (dr *Driver) tick() time.Duration {
 	dr.ttl.updateLongest()
 	dr.storeAddresses()
 	if _, at := dr.peers.Listing(); time.Since(at) < 2*idleTick {
-		dr.host.Announce() // gossip.Meta.OmitsSelf may have changed
+		dr.host.Announce() // gossip whether we're still in our own seed list (Meta.OmitsSelf)
 	}
 	interval := idleTick
 	if m := dr.gatherMember(); m.LeaderlessFor > 0 && m.FleetDelay-m.LeaderlessFor < idleTick {
@@ -278,7 +280,7 @@ func (dr *Driver) callRoll() rules.Roll {
 	case time.Since(dr.calledAt) >= slowEvery:
 		limit.dials = slowDials
 		dr.calledAt = time.Now()
-	case len(dr.rollCall.changed) > 0: // only this loop receives
+	case len(dr.rollCall.changed) > 0: // the receive below can't block: we're the only receiver
 		<-dr.rollCall.changed
 		limit = collectOnly
 	default:
@@ -287,7 +289,7 @@ func (dr *Driver) callRoll() rules.Roll {
 	hadPassed := dr.roll.Passed()
 	dr.roll = dr.rollCall.call(dr.ctx, limit, nil)
 	if !hadPassed && dr.roll.Passed() && dr.witness.Decides() {
-		dr.host.Notify() // Witness.Watch may be waiting for this
+		dr.host.Notify() // a takeover (Witness.Watch) may be waiting for the roll call to pass
 	}
 	return dr.roll
 }
@@ -306,7 +308,7 @@ func (dr *Driver) view() protocol.View {
 		members = dr.withoutEnded(members)
 	}
 	if _, tookOver := dr.witness.BootstrappedClaim(dr.machine.Cluster()); tookOver {
-		members = nil // gossip still advertises the clusters that ours replaces
+		members = nil // ignore gossip, which still advertises the clusters that we replaced
 	}
 	members, awaitsList := dr.withoutUnrecognized(members, roll)
 	v := protocol.View{

@@ -23,9 +23,9 @@ type received struct {
 }
 
 // send delivers a message in the background and posts protocol.SendFailed on failure. If gossip
-// doesn't know the recipient, it falls back to the address of the last sender. A client's gossip
-// may omit other clients, and as long as dead voters still appear alive, their replacements are
-// treated as clients too.
+// doesn't know the recipient but it sent us the last message, we reply to that message's address.
+// This happens because a client's gossip may omit other clients, and the replacements for dead
+// voters count as clients for as long as those voters still appear alive.
 func (dr *Driver) send(to wire.UUID, msg wire.Bootstrap) {
 	addr := ""
 	if dr.sender.instance == to {

@@ -25,10 +25,10 @@ import (
 
 const (
 	// awaitRaftTimeout is how long the first election waits for the other voters to start Raft. It is
-	// longer than their start, and shorter than an election that fails without them.
+	// longer than they normally need, but shorter than the time that a failed election would cost.
 	awaitRaftTimeout = replica.SuspectAfter / 3
-	// awaitRaftPause is the interval between dials during that wait. It is short because it delays the
-	// election.
+	// awaitRaftPause is the interval between dials while waiting for another voter to start Raft. It
+	// is short because it delays the first election.
 	awaitRaftPause = 5 * time.Millisecond
 
 	// removalTimeout limits how long we wait for this process's previous server ID to be removed from
@@ -134,7 +134,7 @@ func (dr *Driver) stopReplica() error {
 		term.End()
 	}
 	err := rep.Shutdown()
-	dr.raft.fsm.Store(nil) // the state would become stale
+	dr.raft.fsm.Store(nil) // don't serve state that will no longer be updated
 	return err
 }
 
@@ -180,7 +180,7 @@ func (dr *Driver) startFollower(cluster wire.UUID) error {
 		return errors.New("this process is leaving")
 	}
 	err := dr.startReplica(protocol.StartRaft{Cluster: cluster})
-	// A node that is stopping has already reported the reason.
+	// Skip the warning below if the node is stopping, because it has already reported why.
 	if err == nil || dr.host.Failure() != nil || dr.ctx.Err() != nil {
 		return err
 	}
@@ -205,7 +205,7 @@ func (dr *Driver) openReplica(bootstrap bool, voters []wire.UUID) (*replica.Repl
 		return nil, err
 	}
 	dr.raft.replica.Store(rep)
-	if err := dr.ctx.Err(); err != nil { // Close may have stopped waiting for this start
+	if err := dr.ctx.Err(); err != nil { // Close may already have returned, so stop Raft ourselves
 		return nil, errors.Join(err, rep.Shutdown())
 	}
 	return rep, nil
@@ -215,8 +215,8 @@ func (dr *Driver) openReplica(bootstrap bool, voters []wire.UUID) (*replica.Repl
 // DataDir.
 func (dr *Driver) replicaConfig(memory *replica.Memory) replica.Config {
 	server := dr.identity.ServerID()
-	// Don't warn about these errors: a poisoned store was already logged when it failed, and a
-	// released store is part of an orderly shutdown.
+	// Don't warn about these two errors. ErrPoisoned follows a fatal failure that was already logged,
+	// and ErrReleased means that the storage was closed during an orderly shutdown.
 	log := base.NewRaftLog(dr.cfg.Logger, replica.ErrPoisoned, replica.ErrReleased)
 	fsm := raftfsm.New()
 	fsm.OnRestore(func(error) { dr.raftHost.FreeOldState(fsm.Size()) })
@@ -237,7 +237,7 @@ func (dr *Driver) replicaConfig(memory *replica.Memory) replica.Config {
 // roleReply is the leader's response to checkRole.
 type roleReply struct {
 	replica       *replica.Replica // the replica that was running when we asked
-	startRequests uint64           // Driver.startRequests when we asked
+	startRequests uint64           // Driver.startRequests when we asked, to detect a stale reply
 	role          membership.RaftRole
 	err           error
 }

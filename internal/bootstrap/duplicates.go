@@ -15,7 +15,8 @@ import (
 // rejects a second session with the same name.
 
 const (
-	// nameProbeEvery is the minimum interval between probes, so that we don't dial on every event.
+	// nameProbeEvery is the minimum interval between probes of a process that has our name, so that we
+	// don't dial on every gossip event.
 	nameProbeEvery = 500 * time.Millisecond
 	// shortProbeTimeout is the timeout for probing a suspected duplicate. It is short because the
 	// suspect is usually a dead instance of this process, and startup waits for the probe.
@@ -29,7 +30,8 @@ func (dr *Driver) checkNameConflict() {
 	if dr.machine.Joined() || time.Since(dr.nameProbedAt) < nameProbeEvery {
 		return
 	}
-	// The order is random, so a dead instance cannot hide a live instance.
+	// Only one suspect is probed per call. Map order is random, so a dead instance can't be picked
+	// every time and hide a live one.
 	for _, m := range gossip.LatestByAddr(dr.peers.Gossip.Members()) {
 		isElsewhere := m.Instance != dr.cfg.Instance && m.Addr != dr.cfg.Addr
 		if m.Name != dr.cfg.Name || !isElsewhere || m.Open {
@@ -53,9 +55,12 @@ func (dr *Driver) checkNameConflict() {
 // that time, so that peers don't mistake its address for the server's new address.
 
 const (
-	duplicateWait  = base.ProbeTimeout // how long to listen if gossip shows no member
-	duplicateEvery = 2 * time.Second   // interval between later checks, which dial the suspects
-	maxDuplicates  = 4                 // suspects to probe; any peer can pose as one
+	// duplicateWait is how long a starting process waits for gossip to reveal a duplicate.
+	duplicateWait = base.ProbeTimeout
+	// duplicateEvery is the interval between checks for a duplicate after startup.
+	duplicateEvery = 2 * time.Second
+	// maxDuplicates caps the suspects probed per check, because any peer can claim our server ID.
+	maxDuplicates = 4
 )
 
 // tryUseIdentity blocks until this process may act as the stored server. It returns false if
@@ -80,7 +85,8 @@ func (dr *Driver) findsNoDuplicate() bool {
 		heard := slices.ContainsFunc(dr.peers.Gossip.Members(), func(m gossip.Member) bool {
 			return m.Instance != dr.cfg.Instance && m.State == gossip.Alive && m.Cluster == dr.identity.ClusterID()
 		})
-		// After a full state sync, this process knows every member that its peer knows.
+		// Wait for a full gossip state sync. After it we know every member that our peer knows, including
+		// any duplicate.
 		if heard && dr.peers.Gossip.Exchanged() {
 			if m, ok := dr.findDuplicate(dr.suspectedDuplicates()); ok {
 				dr.host.Fail(duplicateError(dr.cfg.Dir, m))

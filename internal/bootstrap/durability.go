@@ -17,12 +17,13 @@ type Durability struct {
 	identity *Identity
 
 	mu        sync.Mutex // guards otherKind
-	otherKind wire.UUID  // the last cluster whose durability differed from ours
+	otherKind wire.UUID  // the last cluster whose use of a DataDir differed from ours
 }
 
-// Check returns an error if this process must not join cluster because it has no DataDir. If the
-// process has already had a session, it logs a warning and carries on as a client instead. The same
-// goes for a process with a DataDir in an in-memory cluster.
+// Check returns an error if this process must not join cluster, because the cluster is durable and
+// this process may vote but has no DataDir. If the process has already had a session, Check only
+// logs a warning, and the process carries on as a client. A process with a DataDir in an in-memory
+// cluster also gets a warning and stays a client.
 func (d *Durability) Check(cluster wire.UUID, durable, hadSession bool) error {
 	if !d.cfg.MayVote || durable == (d.cfg.Dir != "") {
 		return nil

@@ -27,13 +27,14 @@ import (
 // This file is the leader's loop around the decisions in rules/grace.go.
 
 const (
-	// maxFenceLag is how far fencing tokens may fall behind the leader's clock. Even with the check
-	// interval added, it stays below the one minute that docs/guarantees.md promises.
+	// maxFenceLag is how far fencing tokens, which are derived from the time, may fall behind the
+	// leader's clock. Even with the interval between checks added, it stays below the one minute that
+	// docs/guarantees.md promises.
 	maxFenceLag = time.Minute - 5*callEvery
 	// logObstacleAfter is how long the first grant must be blocked before we log the cause.
 	logObstacleAfter = 2 * callEvery
-	// resolveReportedFor is how long the leader keeps trying to contact another cluster after it was
-	// reported.
+	// resolveReportedFor is how long the leader keeps attempting split-brain resolution with another
+	// cluster after that cluster was last sighted.
 	resolveReportedFor = 3 * callEvery
 )
 
@@ -51,7 +52,7 @@ type Grace struct {
 	grants       *grantsReport
 
 	resolving     atomic.Bool          // a split-brain resolution is in progress
-	splitBrainLog base.KeyedLogLimiter // keyed by the other cluster
+	splitBrainLog base.KeyedLogLimiter // rate-limits split-brain messages per foreign cluster
 }
 
 // leadership holds the state of one call to Lead.
@@ -63,7 +64,7 @@ type leadership struct {
 	resolvedAt time.Time // when the last split-brain resolution started
 
 	granting bool
-	wait     rules.GraceState // only used until granting is set
+	wait     rules.GraceState // the grace period's progress; unused once granting is true
 	log      waitLog
 }
 
@@ -85,7 +86,9 @@ func (gr *Grace) Lead(term *leader.Term, connected func() map[wire.UUID]bool) {
 	l.granting = !l.gather(rules.Roll{}, gr.witness.LastSeen()).MustWait()
 	if l.granting {
 		term.AllowSessions()
-		if base.Sleep(ctx, callEvery, nil) != nil { // connected members won't need a dial
+		// Give the members time to connect before the first roll call, which doesn't need to dial those
+		// that have.
+		if base.Sleep(ctx, callEvery, nil) != nil {
 			return
 		}
 	}
@@ -161,8 +164,8 @@ func (l *leadership) round(ctx context.Context) (pause time.Duration, wake <-cha
 	return callEvery, l.rollCall.changed, l.beginGrants(ctx)
 }
 
-// resolveIfDue starts split-brain resolution with a cluster found in others or reported by a
-// member, at most once per callEvery.
+// resolveIfDue starts split-brain resolution with a foreign cluster, at most once per callEvery. It
+// picks among others, which our own roll call found, and the clusters that members reported.
 func (l *leadership) resolveIfDue(ctx context.Context, others []rules.Entry) {
 	if time.Since(l.resolvedAt) < callEvery {
 		return
@@ -209,7 +212,7 @@ func (l *leadership) reportListed(roll rules.Roll) {
 	for _, e := range roll.Entries {
 		servers = append(servers, e.Server())
 	}
-	l.membership.NoteListed(l.term, servers) // don't wait for dead addresses to time out
+	l.membership.NoteListed(l.term, servers) // report now, without waiting for slow dials
 	if !roll.IsPending() {
 		l.membership.NoteRollCallEnded(l.term, roll.Assumed)
 	}
@@ -239,8 +242,9 @@ type waitLog struct {
 	logged       bool
 }
 
-// publish updates the term's Delay, and logs the wait if it is a long one. end is zero if unknown.
-// blocked means that the wait won't finish just by letting time pass.
+// publish stores text as the reason why the leader isn't granting locks, and logs it if the wait is
+// a long one. end is when the wait will finish, or zero if unknown. blocked means that it won't
+// finish just by letting time pass.
 func (l *leadership) publish(text string, end time.Time, blocked bool) {
 	now := time.Now()
 	log := &l.log

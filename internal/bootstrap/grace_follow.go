@@ -21,8 +21,8 @@ import (
 // GraceStatus reports whether a cluster has started granting locks.
 type GraceStatus struct {
 	Grants bool
-	Reason string    // why it hasn't, for operators; "" if it has
-	End    time.Time // when it will start; zero if unknown
+	Reason string    // why it isn't granting yet, for operators; "" once it is
+	End    time.Time // when it will start granting; zero if unknown
 }
 
 // grantsReport caches the leader's latest response to wire.CallGrace.
@@ -77,7 +77,7 @@ func (gr *Grace) Follow(cluster wire.UUID, ended <-chan struct{}) {
 		}
 		hold = err == nil && leaderCanHold
 		pause := base.PollInterval
-		if hold { // the leader holds the next request open instead
+		if hold { // no need to sleep: the leader blocks the next request until there is news
 			pause = 0
 		}
 		select {
@@ -169,7 +169,7 @@ func decodeGraceStatus(body []byte, now time.Time) (GraceStatus, error) {
 	r := wire.NewReader(body)
 	f := r.Fields("delay", 3)
 	s := GraceStatus{Reason: r.Text(wire.MaxReason)}
-	s.Grants = s.Reason == "" // existing releases have no separate flag
+	s.Grants = s.Reason == "" // the encoding has no Grants flag; an empty Reason implies it
 	if known, left := r.Bool(), wire.DecodeTTL(r); known {
 		s.End = now.Add(left)
 	}

@@ -18,7 +18,7 @@ type HeldLocks struct {
 	ttl      *TTL
 
 	mu    sync.Mutex              // guards until
-	until map[wire.UUID]time.Time // by cluster, as reported in handshakes
+	until map[wire.UUID]time.Time // when each cluster's locks expire, according to its handshakes
 }
 
 // HeldFor returns how much longer any process in this cluster may rely on a lock: the SessionTTL,

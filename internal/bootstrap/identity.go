@@ -10,8 +10,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// storeEvery is the minimum interval between two writes of the addresses. Each write blocks the
-// driver loop, and a rollout changes many addresses.
+// storeEvery is the minimum interval between writes of the peers' addresses to the identity file.
+// Each write blocks the driver loop, and a rollout changes many addresses.
 const storeEvery = 5 * time.Second
 
 // restoreIdentity loads the stored identity or creates a new server ID.
@@ -30,14 +30,15 @@ func (dr *Driver) restoreIdentity() (protocol.Saved, error) {
 	if saved.Server.IsZero() {
 		saved.Server = wire.NewStampedUUID()
 	}
-	// Finish an interrupted wipe.
+	// We have no cluster, so any Raft files in the DataDir are left over from an interrupted deletion.
+	// Finish it.
 	if dr.cfg.Dir != "" && saved.Cluster.IsZero() && store.HasLeftovers(dr.cfg.Dir) {
 		if err := store.Wipe(dr.cfg.Dir); err != nil {
 			return saved, err
 		}
 	}
 	dr.identity.Restore(IDs{Server: saved.Server, Cluster: saved.Cluster, Open: saved.Open})
-	if saved.Expect > 0 { // only Reform sets it
+	if saved.Expect > 0 { // only an operator's Reform sets Expect
 		dr.identity.setReformConfirmed(true)
 	}
 	dr.ended.Add(dr.stored.EndedClusters...)

@@ -26,7 +26,7 @@ type Identity struct {
 
 	mu              sync.Mutex // guards the fields below
 	ids             IDs
-	reformConfirmed bool // see setReformConfirmed
+	reformConfirmed bool // an operator used Reform to confirm that missing processes have stopped
 }
 
 // IDs returns a consistent copy of this process's IDs.
@@ -74,7 +74,7 @@ func (id *Identity) set(server, cluster wire.UUID) {
 // SetCluster records this process's cluster and announces it to gossip.
 func (id *Identity) SetCluster(cluster wire.UUID, open bool) {
 	if open {
-		id.ended.Drop(cluster) // otherwise we could reject calls from our own cluster
+		id.ended.Drop(cluster) // if it stayed marked as terminated, we could reject its calls
 	}
 	id.mu.Lock()
 	id.ids.Cluster = cluster

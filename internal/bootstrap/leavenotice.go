@@ -17,9 +17,12 @@ import (
 // proves that the server is gone, so other processes don't have to wait for it. See recovery.go.
 
 const (
-	maxNotified = 64  // processes contacted by SendLeaveNotice or checkStoredCluster
-	maxAsked    = 256 // calls per round, across the whole fleet
-	minAsked    = 2   // minimum calls per process and round
+	// maxNotified caps the processes that SendLeaveNotice or checkStoredCluster contacts.
+	maxNotified = 64
+	// maxAsked is the whole fleet's budget of calls for one round of quorum-loss recovery. Each
+	// process samples its share of that budget, but at least minAsked peers.
+	maxAsked = 256
+	minAsked = 2
 )
 
 // Departure describes the state in which a process leaves its cluster, which determines who needs
@@ -28,7 +31,7 @@ type Departure uint8
 
 // The two ways of leaving a cluster.
 const (
-	ClusterMayEnd Departure = iota // a successor's founders may need the notice
+	ClusterMayEnd Departure = iota // the cluster may terminate, so its successor needs the notice
 	ClusterGoesOn                  // the cluster has a leader and doesn't need this process
 )
 

@@ -15,9 +15,9 @@ import (
 // determines which votes count. A server that was partitioned may have an outdated configuration,
 // and a client has none.
 type LogState struct {
-	Term, Index uint64                         // identify the last entry
+	Term, Index uint64                         // the Raft term and index of the last entry
 	Roles       map[wire.UUID]planner.Suffrage // empty if the process runs no Raft
-	Voters      map[wire.UUID]wire.Peer        // the last known names and addresses
+	Voters      map[wire.UUID]wire.Peer        // the voters' last known names and addresses
 }
 
 func (s LogState) newer(than LogState) bool {
@@ -33,7 +33,7 @@ func (pr *Prober) LogState() (s LogState) {
 	}
 	stats := rep.Raft.Stats()
 	for _, last := range []string{"last_log_", "last_snapshot_"} {
-		term, _ := strconv.ParseUint(stats[last+"term"], 10, 64) // Raft formatted both, so they parse
+		term, _ := strconv.ParseUint(stats[last+"term"], 10, 64) // Raft formats valid numbers
 		index, _ := strconv.ParseUint(stats[last+"index"], 10, 64)
 		if e := (LogState{Term: term, Index: index}); e.newer(s) {
 			s = e
@@ -51,7 +51,7 @@ func (pr *Prober) newestLog(own LogState, members []gossip.Member) LogState {
 	pr.peers.ForEach(members, func(m gossip.Member) {
 		body, err := pr.peers.CallAddr(pr.ctx, m.Addr, m.Server, wire.CallLog, nil)
 		if err != nil {
-			return // retried on the next attempt
+			return // the next recovery attempt will ask again
 		}
 		s, err := DecodeLogState(body)
 		mu.Lock()

@@ -19,7 +19,7 @@ type Parts struct {
 	Witness       *witnessio.Witness // reads and writes the witness record
 	EndedClusters *EndedClusters     // clusters known to have terminated
 	Identity      *Identity          // this process's server and cluster IDs
-	Durability    *Durability        // whether this process and its cluster both use disks
+	Durability    *Durability        // checks our DataDir setting against the cluster's
 	Goodbyes      *IDSet             // servers that will never vote again
 	TTL           *TTL               // the cluster's SessionTTL
 	Contact       *LeaderContact     // how long this process has been without a leader
@@ -91,7 +91,9 @@ func (p Parts) Describe(m *gossip.Meta, hasSession bool) {
 	m.Unverified = p.Witness.Unverified()
 	m.PlatformZone = p.Witness.PlatformZone(m.Zone)
 	m.OmitsSelf = p.RollCalls.omitsSelf()
-	if !hasSession { // make the next cluster's leader wait out the longer TTL
+	// Without a session, also advertise the TTL that we last got from a leader, so that the next
+	// cluster's grace period covers it even if ours is shorter.
+	if !hasSession {
 		m.SessionTTL = max(m.SessionTTL, p.TTL.fromLeader())
 	}
 	m.Voter = roles[id.Server] == planner.Voter

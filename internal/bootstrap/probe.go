@@ -22,10 +22,10 @@ type Prober struct {
 	witness   *witnessio.Witness
 
 	// Diagnostics from the last quorum-loss probe. They never affect a decision.
-	candidates atomic.Pointer[[]gossip.Member] // see UnresponsiveCandidates
-	unproven   atomic.Pointer[[]gossip.Member] // see NeededByReform
-	newerLog   atomic.Pointer[LogState]        // see NewestVoters
-	mapped     IDSet                           // see IsMapped
+	candidates atomic.Pointer[[]gossip.Member] // unresponsive processes that may have become voters
+	unproven   atomic.Pointer[[]gossip.Member] // members that the operator must name in Reform
+	newerLog   atomic.Pointer[LogState]        // a voter's log with a newer configuration than ours
+	mapped     IDSet                           // servers that seem to have restarted behind a NAT
 }
 
 // foreignMembers returns up to maxForeign processes that gossip has seen in another formed cluster.

@@ -25,8 +25,8 @@ import (
 // ProbeRequest describes a probe.
 type ProbeRequest struct {
 	Kind ProbeKind
-	// Limit is the timeout for the dial and handshake on a healthy network. Peers.DialDelay is added
-	// to it.
+	// Limit is the timeout for the dial and handshake on a healthy network. The probe extends it by
+	// Peers.DialDelay.
 	Limit time.Duration
 	// AsNonMember omits our cluster and server IDs from the handshake, so that members of another
 	// cluster accept the probe.
@@ -36,11 +36,11 @@ type ProbeRequest struct {
 // ProbeKind selects the RPC that a probe makes after the handshake, if any.
 type ProbeKind uint8
 
-// Each kind except ProbeHandshake also fills in the result field named beside it.
+// Every probe performs the handshake. The other kinds then make one RPC.
 const (
 	ProbeHandshake      ProbeKind = iota
-	ProbeLeader                   // rules.ProbeResult.Leader
-	ProbeTakeoverStatus           // rules.ProbeResult.TakeoverStatus
+	ProbeLeader                   // asks who the leader is; sets ProbeResult.Leader
+	ProbeTakeoverStatus           // pre-takeover probe; sets ProbeResult.TakeoverStatus
 )
 
 // identityProbe returns the usual request, which only performs the handshake.
@@ -108,8 +108,8 @@ func (pr *Prober) probe(ctx context.Context, q ProbeRequest, t rules.Target) (ru
 		stream.Close()
 		return answer, nil
 	}
-	// The process is clearly alive, so allow more time for the RPC. Mistaking it for unresponsive
-	// could permit a takeover.
+	// The process completed the handshake, so it is alive. Give the RPC a longer timeout, because a
+	// timeout here would lose a response that could veto a takeover.
 	ctx, cancel := context.WithTimeout(ctx, base.CallTimeout+pr.peers.Backoff())
 	defer cancel()
 	conn := rpc.New(stream, peers.NoHandler{}, pr.cfg.Spawner)

@@ -42,7 +42,7 @@ func (s quorumProbe) membersFor(some []rules.Probed) (members []gossip.Member) {
 // probeQuorum runs a quorum-loss probe of cluster. before is the gossip member list from when we
 // last had a leader.
 func (pr *Prober) probeQuorum(cluster wire.UUID, before []gossip.Member) quorumProbe {
-	if !pr.raft.Runs() { // a client only needs to find one live voter
+	if !pr.raft.Runs() { // one live voter is enough to show a client that it should keep waiting
 		first := rules.QuorumProbe{Cluster: cluster, Voters: pr.probeMembers(pr.anyVoter(cluster))}
 		if len(first.Running()) > 0 {
 			return quorumProbe{QuorumProbe: first}
@@ -59,7 +59,9 @@ func (pr *Prober) probeQuorumForReform(cluster wire.UUID, before []gossip.Member
 	return pr.completeProbe(s, others)
 }
 
-// completeProbe probes any further processes that s needs, given the voters' responses.
+// completeProbe finishes the quorum-loss probe s, which so far has only probed the voters.
+// Depending on their responses, it also probes others, the remaining members, and processes outside
+// the cluster.
 func (pr *Prober) completeProbe(s quorumProbe, others []gossip.Member) quorumProbe {
 	if !s.NeedsOthers() {
 		pr.candidates.Store(nil)
@@ -109,7 +111,7 @@ func (pr *Prober) probeVoters(cluster wire.UUID, before []gossip.Member) (quorum
 		s.Voters = pr.probeMembers(voters)
 		newest := pr.newestLog(log, s.membersFor(s.Running()))
 		if maps.Equal(newest.Roles, log.Roles) {
-			s.InUse = pr.heldLocks.inUse() // just updated by the probes' handshakes
+			s.InUse = pr.heldLocks.inUse() // up to date, because the probes' handshakes refreshed it
 			pr.keepNewerLog(own, log)
 			return s, others
 		}
@@ -172,10 +174,10 @@ func (pr *Prober) unlistedStandbys(roles map[wire.UUID]planner.Suffrage, listed 
 	return out
 }
 
-// membersOf returns cluster's past and present members, with the latest instance of each server. A
-// process is marked as a voter if it is one in either before or now. A process that has just
-// started and doesn't advertise a server ID yet is omitted, since it will run checkStoredCluster
-// itself.
+// membersOf merges two gossip member lists, before and now, and returns the latest instance of each
+// of cluster's servers. A process is marked as a voter if it is one in either list. A process that
+// has just started and doesn't advertise a server ID yet is omitted, since it will find out for
+// itself whether the cluster has terminated (checkStoredCluster).
 func membersOf(cluster wire.UUID, before, now []gossip.Member) []gossip.Member {
 	var out []gossip.Member
 	listed := make(map[wire.UUID]int) // instance or server -> index in out, plus 1
@@ -210,7 +212,7 @@ func (pr *Prober) probeMembers(members []gossip.Member) (all []rules.Probed) {
 		}
 		switch liveness, mapped := server.Classify(answers[i]); {
 		case liveness == rules.Replaced:
-			pr.goodbyes.Add(m.Server) // remember the proof, in case the replacement exits too
+			pr.goodbyes.Add(m.Server) // remember that it's dead, in case its replacement exits too
 		case mapped:
 			pr.mapped.Add(m.Server)
 		}
@@ -222,7 +224,7 @@ func (pr *Prober) probeMembers(members []gossip.Member) (all []rules.Probed) {
 // keepForOperator saves the unresponsive members in s, so that operator messages can name them.
 func (pr *Prober) keepForOperator(s quorumProbe) {
 	candidates := s.membersFor(s.Candidates())
-	if s.Count().Durable { // recovery needs Reform anyway, so they aren't the blocker
+	if s.Count().Durable { // a durable cluster needs Reform anyway, so don't blame these processes
 		candidates = nil
 	}
 	slices.SortFunc(candidates, func(a, b gossip.Member) int { return cmp.Compare(a.Name, b.Name) })
@@ -242,10 +244,10 @@ func (pr *Prober) keepNewerLog(own, newest LogState) {
 	pr.newerLog.Store(&newest)
 }
 
-// NewestVoters is like Voters.Others, but uses the newest configuration found by the last
-// quorum-loss probe, as Reform does. A voter that was shut down first has missed later changes.
-// Going by its own log, a majority might seem to be running when in fact all the votes belong to a
-// missing process.
+// NewestVoters is like Voters.Others, but uses the newest Raft configuration found by the last
+// quorum-loss probe, as Reform does. Our own configuration may be outdated: a voter that was shut
+// down first has missed later changes. Going by its log, a majority might seem to be running when
+// in fact a single missing process is now the only voter.
 func (pr *Prober) NewestVoters() (others []gossip.Member, all int) {
 	log := pr.newerLog.Load()
 	if log == nil {
@@ -286,8 +288,8 @@ func (pr *Prober) discardDiagnostics() {
 // be voters, sorted by name. They don't respond, and this process may have missed their promotion.
 func (pr *Prober) UnresponsiveCandidates() []gossip.Member { return cloneOf(pr.candidates.Load()) }
 
-// NeededByReform returns the members that the operator must name, according to the last Reform
-// attempt.
+// NeededByReform returns the unresponsive members that the operator must confirm as stopped for
+// Reform to proceed, according to the last Reform attempt.
 func (pr *Prober) NeededByReform() []gossip.Member { return cloneOf(pr.unproven.Load()) }
 
 // IsMapped reports whether server appears to have restarted, but a NAT or proxy keeps us from

@@ -31,14 +31,14 @@ import (
 //     (stalejoiners.go).
 
 const (
-	// recoverEvery is the base interval between attempts. It is short because no locks can be granted
-	// until recovery succeeds. Large fleets wait longer.
+	// recoverEvery is the base interval between attempts at quorum-loss recovery. It is short because
+	// no locks can be granted until recovery succeeds. Large fleets wait longer.
 	recoverEvery = 250 * time.Millisecond
-	// recoverEach is added to the interval for each member, so that the whole fleet makes only a few
-	// hundred attempts per second. It also delays the first attempt.
+	// recoverEach lengthens the interval between recovery attempts by this much per member, so that
+	// the whole fleet makes only a few hundred attempts per second. It also delays the first attempt.
 	recoverEach = 5 * time.Millisecond
-	// recoverBackoff is multiplied by the last attempt's duration and added to the interval, because
-	// more probes would only make slow replies slower.
+	// recoverBackoff times the duration of the last recovery attempt is added to the pause before the
+	// next one. If peers are responding slowly, more probes would only make them slower.
 	recoverBackoff = 2
 )
 
@@ -50,14 +50,16 @@ type recoveryState struct {
 	probing bool      // an attempt is under way
 	next    time.Time // when the next attempt may begin
 
-	nextCorrection time.Time // see correctEnded
+	nextCorrection time.Time // when correctEnded may next look for a wrongly abandoned cluster
 }
 
 // gatherMember collects this process's state for package rules. It must run on the driver loop.
 func (dr *Driver) gatherMember() rules.Member {
-	const backoffsPerAttempt = 4 // an attempt probes several members
+	const backoffsPerAttempt = 4 // each attempt probes several members, so scale the overload backoff
 	spread := max(time.Duration(dr.peers.Gossip.Size())*recoverEach, dr.peers.HandoverDelay())
-	if dr.replica == nil { // only clients wait, since there are few Raft servers
+	// A client also holds back while its own search for the leader is queued at a busy server. Raft
+	// servers don't, because there are too few of them to add much load.
+	if dr.replica == nil {
 		spread = max(spread, dr.peers.QueueDelay())
 	}
 	return rules.Member{
@@ -76,9 +78,10 @@ func (dr *Driver) checkForEnd() {
 	m := dr.gatherMember()
 	if m.State() == rules.Ending {
 		// The log doesn't record why the cluster terminated. If it got as far as granting locks, it may
-		// have been making way for processes with a DataDir, so let those bootstrap the successor.
+		// have terminated so that processes with a DataDir could replace it. Set Durable in that case,
+		// which lets those processes bootstrap the successor.
 		hasGranted := !dr.replica.FSM.View().InGracePeriod()
-		// abandon can't fail here, because this reason applies even if there is a leader.
+		// abandon only fails if the reason requires a leaderless cluster, and EndCommitted doesn't.
 		_ = dr.abandon(protocol.ClusterEnded{Cluster: dr.machine.Cluster(), Reason: giveup.EndCommitted, Durable: hasGranted})
 		m = dr.gatherMember()
 	}
@@ -109,8 +112,9 @@ func (dr *Driver) stepRecovery(m rules.Member) {
 }
 
 // expediteRecovery probes the voters immediately if this process has no leader. Probes are normally
-// staggered so that the whole fleet doesn't dial the voters simultaneously. A takeover only
-// contacts a few processes, so those can skip the delay. It must run on the driver loop.
+// staggered so that the whole fleet doesn't dial the voters simultaneously. This is only called on
+// the few processes that are involved in a takeover, so they can skip the delay. It must run on the
+// driver loop.
 func (dr *Driver) expediteRecovery() {
 	dr.voters.remember()
 	m := dr.gatherMember()
@@ -122,7 +126,7 @@ func (dr *Driver) expediteRecovery() {
 // addServers adds the voters, standbys and leaders among members to r.members. We need our own
 // record, because gossip forgets them once they restart.
 func (r *recoveryState) addServers(members []gossip.Member) {
-	r.members = slices.Clip(r.members) // gossip and a running attempt share the array
+	r.members = slices.Clip(r.members) // make append copy: gossip and a running probe read this array
 	for _, m := range members {
 		if runsRaft(m) && !hasInstance(r.members, m.Instance) {
 			r.members = append(r.members, m)
@@ -195,7 +199,7 @@ func (dr *Driver) checkStoredCluster() {
 	addrs := dr.peers.KnownAddresses()
 	answers := dr.prober.Ask(dr.ctx, ProbeRequest{Limit: roundTimeout}, anyoneAt(addrs[:min(len(addrs), maxNotified)])...)
 	if rules.EndedWhileStopped(answers, dr.heldLocks.inUse()) {
-		// abandon can't fail here, because this reason applies even if there is a leader.
+		// abandon only fails if the reason requires a leaderless cluster, and EndedWhileStopped doesn't.
 		_ = dr.abandon(protocol.ClusterEnded{Cluster: dr.machine.Cluster(), Reason: giveup.EndedWhileStopped})
 		// Try gossip again. The successor's members rejected us while we belonged to the old cluster.
 		dr.peers.Gossip.Rediscover()

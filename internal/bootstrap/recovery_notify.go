@@ -13,15 +13,17 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// roundTimeout bounds the probes of all known addresses, and the lookup before them. It allows for
-// a second batch of probes.
+// roundTimeout bounds one round of probing the known addresses to learn whether a cluster has
+// terminated or has a successor. It is long enough for two consecutive batches of probes. Reform
+// also uses it for the preceding lookup.
 const roundTimeout = 2 * base.ProbeTimeout
 
 // notifyMembers notifies all of a cluster's live members that it has terminated, and reports
 // whether every one that may vote has abandoned it. Gossip isn't a reliable list of recipients: it
 // reports dead processes as alive for several seconds, and may miss live ones after a partition. We
-// therefore skip the members that s found gone and the potential voters that it found unresponsive,
-// and add everyone who responded, whether in s or in more.
+// therefore correct its list with the quorum-loss probe s. We skip the members that the probe found
+// gone and the potential voters that it found unresponsive, and add everyone who responded to it.
+// more lists additional members that are known to be running.
 func (pr *Prober) notifyMembers(ev protocol.ClusterEnded, s quorumProbe, more ...gossip.Member) (allAgree bool) {
 	live := append(s.membersFor(s.Running()), more...)
 	silent := s.membersFor(rules.WithLiveness(rules.Unproven, s.Voters, s.Others))

@@ -36,9 +36,10 @@ func (dr *Driver) Reform(ctx context.Context, gone []string) error {
 	return dr.despiteOldHeartbeat(ctx, errNothingToRepair, func() error { return dr.reform(ctx, gone) })
 }
 
-// despiteOldHeartbeat runs step, and retries it once after a delay if it fails with errLed even
-// though the session has no leader. A network that has just healed may deliver a stale Raft
-// heartbeat, but only a live leader keeps sending them.
+// despiteOldHeartbeat runs step, and retries it once after a delay if it fails with errLed, its
+// error for "the cluster has a leader", even though our session has none. A network that has just
+// healed may deliver a stale Raft heartbeat, which briefly makes it look as if there were a leader.
+// Only a live leader keeps sending them.
 func (dr *Driver) despiteOldHeartbeat(ctx context.Context, errLed error, step func() error) error {
 	err := step()
 	if !errors.Is(err, errLed) || dr.contact.LeaderLostAt().IsZero() {
@@ -80,7 +81,7 @@ func (dr *Driver) reform(ctx context.Context, gone []string) error {
 }
 
 // lastEndedCluster returns the most recently terminated cluster. If there is none, it makes up an
-// ID, because Reform's messages must name a cluster.
+// ID, because the notifications that Reform sends to other processes must name a cluster.
 func (dr *Driver) lastEndedCluster() wire.UUID {
 	if last := dr.ended.Latest(1); len(last) > 0 {
 		return last[0]
@@ -104,7 +105,7 @@ func (dr *Driver) confirmAtLeader(ctx context.Context, gone []string) error {
 // reformLeaderless implements Reform for a cluster that has no leader.
 func (dr *Driver) reformLeaderless(ctx context.Context, cluster wire.UUID, before []gossip.Member, gone []string) error {
 	s := dr.prober.probeQuorumForReform(cluster, before)
-	if s.EndReported() || dr.identity.ClusterID() != cluster { // it may have just terminated
+	if s.EndReported() || dr.identity.ClusterID() != cluster { // the cluster has already terminated
 		return dr.reformAfterEnd(ctx, cluster, gone)
 	}
 	if s.Count().All == 0 && len(gone) == 0 {
@@ -159,8 +160,8 @@ func (dr *Driver) findSuccessor(ctx context.Context, ended wire.UUID) (name stri
 	return dr.recognizeAll(answers).Successor(answers, ended)
 }
 
-// checkUnnamed returns an error if enough addresses missing from gone are unresponsive to hide
-// another cluster's majority.
+// checkUnnamed probes the seed addresses that the operator didn't list in gone. It returns an error
+// if so many of them are unresponsive that another cluster's majority could be running there.
 func (dr *Driver) checkUnnamed(ctx context.Context, gone []string) error {
 	if len(gone) == 0 {
 		return nil
@@ -194,10 +195,10 @@ func (dr *Driver) splitByNames(gone []string) (unnamed []gossip.Member, unplaced
 	return unnamed, unplaced
 }
 
-// bootstrapWithReachable makes the reachable processes abandon cluster and bootstrap a successor,
-// regardless of their Config.Expect. Those are the members that responded, plus the processes with
-// no cluster. All of them must receive the new Expect, because this process may not be able to
-// bootstrap a cluster itself.
+// bootstrapWithReachable makes the reachable processes abandon cluster and bootstrap a successor.
+// Those are the members that responded, plus the processes with no cluster. Their number replaces
+// Config.Expect, so that they don't wait for the missing processes. All of them must be told that
+// number, because this process may not be able to bootstrap a cluster itself.
 func (dr *Driver) bootstrapWithReachable(ctx context.Context, cluster wire.UUID, s quorumProbe) error {
 	running := s.membersFor(s.Running())
 	more := dr.findReachable(cluster, running)
@@ -229,20 +230,21 @@ func (dr *Driver) bootstrapWithReachable(ctx context.Context, cluster wire.UUID,
 type reachable struct {
 	members []gossip.Member // members of the terminating cluster
 	free    []gossip.Member // processes with no cluster
-	// all also counts processes that are already forming the successor. They need no notification, but
-	// the others must not bootstrap a second cluster without them.
+	// all counts members and free, plus the processes that are already forming the successor. Those
+	// need no notification, but must be counted so that the rest don't bootstrap a second cluster
+	// without them.
 	all int
 }
 
 // findReachable probes the live processes that aren't in counted. It classifies them by their
-// responses rather than by gossip, because a process may be joining cluster, or a concurrent Reform
-// may have just released it.
+// responses, because gossip may be out of date: a process may be joining cluster, or may have just
+// abandoned it because of a concurrent Reform.
 func (dr *Driver) findReachable(cluster wire.UUID, counted []gossip.Member) (r reachable) {
 	others := slices.DeleteFunc(slices.Clone(dr.peers.Gossip.Members()), func(m gossip.Member) bool {
 		return !dr.isOtherLive(m) || hasInstance(counted, m.Instance)
 	})
-	// Don't use the caller's context. If it were cancelled, we would undercount and set Expect too
-	// low.
+	// Don't use the caller's context. If it were cancelled, the probes would fail, and the successor
+	// would expect fewer founders than there are reachable processes.
 	answers := dr.prober.Ask(dr.ctx, identityProbe(), anyoneAt(addrsOf(others))...)
 	for i, m := range others {
 		p := answers[i].Process()

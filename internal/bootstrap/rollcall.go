@@ -25,13 +25,14 @@ const callEvery = base.RefreshInterval
 
 // rateLimit limits the work of a roll call.
 type rateLimit struct {
-	dials  int           // concurrent dials
-	lookUp time.Duration // interval between lookups, and between dials to a leaving member
+	dials  int           // maximum number of concurrent dials
+	lookUp time.Duration // interval between seed lookups, and between dials to a leaving member
 }
 
 var (
-	// urgent is the rate limit when the cluster is waiting on the result. Addresses are dialed least
-	// recently used first, so every 256 unresponsive ones delay a new or resuming cluster by 2 s.
+	// urgent is the rate limit when the cluster is waiting on the result. An unresponsive address
+	// occupies a dial slot until its 2 s timeout, so every 256 of them delay a new or resuming cluster
+	// by 2 s.
 	urgent = rateLimit{dials: 256, lookUp: callEvery}
 	// steady is the rate limit for a leader that is already granting locks.
 	steady = rateLimit{dials: 32, lookUp: 5 * callEvery}
@@ -39,7 +40,8 @@ var (
 	collectOnly = rateLimit{lookUp: base.Idle}
 )
 
-// slowDials limits the concurrent dials of a process that is only waiting for an invitation.
+// slowDials limits the concurrent dials of a process whose probes aren't urgent, such as one that
+// is waiting for another process to invite it into a new cluster.
 const slowDials = 8
 
 // RollCalls starts this process's roll calls and publishes the latest result.
@@ -68,7 +70,7 @@ func (rs *RollCalls) discard() { rs.latest.Store(nil) }
 // ListsSelf reports whether the seed list contains an address that this process advertises.
 func (rs *RollCalls) ListsSelf() bool {
 	listing, _ := rs.peers.Listing()
-	if len(listing.Addrs) == 0 { // gossip may not have started either
+	if len(listing.Addrs) == 0 { // return early, because gossip may not have started yet
 		return false
 	}
 	return slices.Contains(listing.Addrs, rs.cfg.Addr) || slices.Contains(listing.Addrs, rs.peers.Gossip.Advertised().String())
@@ -103,7 +105,7 @@ type rollCall struct {
 	lookedUp    time.Time // when the last lookup began
 	looking     bool
 	lookupError error
-	waking      bool // a timer will call wake
+	waking      bool // a timer is already set to signal changed
 }
 
 // visit tracks the latest dial to one address.
@@ -112,7 +114,7 @@ type visit struct {
 	answer  rules.ProbeResult // result of the last completed dial
 	at      time.Time         // when the last dial began
 	dialing bool
-	leaves  bool // the member there has closed its session and is about to exit
+	leaves  bool // the member at addr has closed its session and is about to exit
 }
 
 // call runs collect and publishes the result.
@@ -184,7 +186,7 @@ func (rc *rollCall) addAnswers(facts *rules.RollCall, members map[string]gossip.
 		a.Answer = v.answer
 		p := v.answer.Process()
 		m, known := members[a.Addr]
-		if !known { // it may advertise a hostname
+		if !known { // the member may advertise a hostname instead of this address
 			m, known = byInstance[p.Instance]
 		}
 		v.leaves = m.Leaving && gossip.IsLive(m) && m.Instance == p.Instance

@@ -17,20 +17,22 @@ import (
 // and ask the leader (pollRaftStatus).
 
 const (
-	confirmEvery = base.PollInterval // minimum interval between two calls
-	// confirmedFor is how long a confirmation stays valid. It is short because the other cluster may
-	// terminate.
+	confirmEvery = base.PollInterval // minimum interval between probes that confirm a rumor
+	// confirmedFor is how long a confirmed rumor about another cluster stays valid. It is short
+	// because that cluster may terminate.
 	confirmedFor = 3 * time.Second
 )
 
-// rumors records the confirmed rumors. Only the driver loop uses it.
+// rumors records which gossip claims about other clusters were confirmed over RPC, and when. Only
+// the driver loop uses it.
 type rumors struct {
 	confirmed map[rules.Rumor]time.Time
 	asked     time.Time
 }
 
-// confirmedOnly returns a copy of members in which unconfirmed rumors about clusters other than own
-// are cleared. It also asks one of the rumors' sources for confirmation, in the background.
+// confirmedOnly returns a copy of members without unconfirmed rumors: if a member of a cluster
+// other than own claims that it leads or that its cluster has formed, the claim is cleared until an
+// RPC confirms it. confirmedOnly also starts one such RPC in the background.
 func (dr *Driver) confirmedOnly(members []gossip.Member, own wire.UUID) (out []gossip.Member) {
 	r := &dr.rumors
 	maps.DeleteFunc(r.confirmed, func(_ rules.Rumor, at time.Time) bool { return time.Since(at) >= confirmedFor })

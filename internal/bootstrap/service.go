@@ -48,9 +48,9 @@ func (dr *Driver) mayFollow(m gossip.Member) bool {
 	return r.Relation() == rules.SameService || dr.cfg.NoSeeds && !r.HasWitness
 }
 
-// recognize classifies p, the process that responded at addr. If the address now belongs to an
-// unrelated cluster, this process stops dialing it, because every handshake would extend a new
-// cluster's grace period.
+// recognize determines whether p, the process that responded at addr, belongs to our service. If
+// the address now belongs to an unrelated cluster, this process stops dialing it. Every handshake
+// would report that cluster's locks as held, and so extend a new cluster's grace period.
 func (dr *Driver) recognize(addr string, p wire.Welcome) rules.Relation {
 	r := dr.gatherResponder(addr, p)
 	relation := r.Relation()
@@ -80,7 +80,7 @@ func (dr *Driver) gatherResponder(addr string, p wire.Welcome) rules.Responder {
 	listing, listedAt := dr.peers.Listing()
 	var record witness.Record
 	seeksLeader := !dr.peers.EverConnected() || !dr.contact.LeaderLostAt().IsZero()
-	if seeksLeader { // otherwise the last read may be days old
+	if seeksLeader { // a process with a leader may not have read the witness for days
 		record = dr.witness.LastSeen().Record
 	}
 	isCurrent := p.Cluster == dr.identity.ClusterID() || p.Cluster == record.OwningCluster()
@@ -127,8 +127,9 @@ func (fp *ForeignPeers) addrsSince(since time.Time) []string {
 	return fp.found.AddrsSince(since)
 }
 
-// noteRoll records the foreign peers found by a leader's roll call. It skips the instances in
-// connected, which joined our cluster after they responded.
+// noteRoll records the members of other clusters that a leader's roll call found. It skips the
+// instances in connected: they are now connected to this leader, so they must have joined our
+// cluster since they responded.
 func (fp *ForeignPeers) noteRoll(roll rules.Roll, connected map[wire.UUID]bool) {
 	own := fp.identity.ClusterID()
 	listing, _ := fp.peers.Listing()
@@ -146,8 +147,8 @@ func foreignPeerAt(addr string, p wire.Welcome, l discovery.Listing) rules.Forei
 	return rules.ForeignPeer{Cluster: p.Cluster, Instance: p.Instance, Addr: addr, Literal: l.Literal[addr], FromFailedLookup: l.FromFailedLookup[addr]}
 }
 
-// report records a foreign peer that gossip dialed, and forwards it to the leader. It does not
-// block.
+// report records a member of another cluster that gossip found at a seed address, and forwards the
+// sighting to the leader. It does not block.
 func (fp *ForeignPeers) report(s rules.ForeignPeer) {
 	fp.note(s)
 	conn := fp.peers.LeaderConn()
@@ -194,9 +195,9 @@ func decodeForeignPeer(body []byte) (rules.ForeignPeer, error) {
 	return s, r.End()
 }
 
-// withoutUnrecognized hides from a newly started process any formed clusters that it hasn't yet
-// matched to its seed list. awaitsList reports whether there are any. If so, the process must not
-// bootstrap a cluster, because one of them may turn out to be its own service's.
+// withoutUnrecognized hides formed clusters from a newly started process until its seed list shows
+// that they belong to its service. awaitsList reports whether any were hidden. If so, the process
+// must not bootstrap a cluster, because one of them may turn out to be its own service's.
 func (dr *Driver) withoutUnrecognized(members []gossip.Member, roll rules.Roll) (_ []gossip.Member, awaitsList bool) {
 	isNewcomer := dr.machine.Cluster().IsZero() && !dr.peers.EverConnected() && !dr.cfg.NoSeeds
 	isOpen := func(m gossip.Member) bool { return m.Open && gossip.IsLive(m) }

@@ -43,7 +43,9 @@ func (gr *Grace) summarize(ctx context.Context, term *leader.Term, other rules.S
 		Evidence: gr.foreignPeers.evidenceFor(other.Cluster),
 	}
 	listing, _ := gr.peers.Listing()
-	if slices.Contains(listing.Addrs, other.Addr) { // even if our probes can't reach it
+	// If the other leader's address is in our seed list, that is evidence that it belongs to our
+	// service, even if our own probes can't reach it.
+	if slices.Contains(listing.Addrs, other.Addr) {
 		own.Evidence = max(own.Evidence, rules.NewlyListed)
 	}
 	return own, nil
@@ -150,7 +152,8 @@ func (gr *Grace) logResolution(own, other rules.Summary) {
 	gr.cfg.Logger.Info(advice.SplitBrain(own, other), "member", other.Name, "addr", other.Addr)
 }
 
-// findOtherLeader is like connectToOtherLeader, but closes the connection.
+// findOtherLeader identifies the leader of the process at addr, provided it leads a formed cluster
+// other than ours. Unlike connectToOtherLeader, it doesn't keep the connection open.
 func (pr *Prober) findOtherLeader(addr string) (_ rules.Summary, found bool) {
 	ctx, cancel := context.WithTimeout(pr.ctx, base.CallTimeout)
 	defer cancel()
@@ -184,7 +187,7 @@ func (pr *Prober) connectToOtherLeader(ctx context.Context, addr string) (*rpc.C
 
 const (
 	summaryFields         = 12
-	requiredSummaryFields = 9 // without Leased, Evidence and Lone
+	requiredSummaryFields = 9 // the last three (Leased, Evidence and Lone) are optional
 )
 
 func encodeSummary(s rules.Summary) []byte {

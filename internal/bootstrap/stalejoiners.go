@@ -11,8 +11,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// notifyStaleFor is how long we keep notifying stale joiners that a cluster has terminated. It is
-// longer than gossip takes to notice that the cluster's members are dead.
+// notifyStaleFor is how long we keep warning other processes not to join a cluster that has
+// terminated. It is longer than gossip takes to notice that the cluster's members are dead.
 const notifyStaleFor = 3 * base.GossipDelay
 
 // staleJoiners tracks the processes that may try to join a terminated cluster because gossip still
@@ -27,8 +27,8 @@ type staleJoiners struct {
 }
 
 func newStaleJoiners(ev protocol.ClusterEnded) *staleJoiners {
-	// The reduced Expect is only meant for the successor's founders. A stale joiner that received it
-	// might bootstrap yet another cluster on its own.
+	// Reform lowers Expect so that the survivors can bootstrap a successor. Don't pass that value on,
+	// or a process that arrives later might bootstrap yet another cluster on its own.
 	ev.Expect = 0
 	return &staleJoiners{ended: ev, since: time.Now(), told: make(map[wire.UUID]time.Time)}
 }

@@ -33,19 +33,23 @@ type Startup struct {
 	watching atomic.Bool
 
 	mu       sync.Mutex     // guards obstacle
-	obstacle rules.Sighting // the address that may hide a leader, or zero
+	obstacle rules.Sighting // the last seed address where we couldn't rule out a leader, or zero
 
-	leaderAt string // seed address where the sole server last responded; only used by watch
+	// leaderAt is the seed address at which we last found a leader that can't be dialed at its
+	// advertised address. Only watch uses it.
+	leaderAt string
 }
 
-// Pass records that the process is ready, and that the leader has dialed it if necessary.
+// Pass lets the application start. Call it once the process is ready and, if a dial-back is
+// required, the leader has confirmed that it can dial this process.
 func (s *Startup) Pass() { s.passed.Store(true) }
 
 // HasPassed reports whether the application may start.
 func (s *Startup) HasPassed() bool { return s.passed.Load() }
 
-// Check returns nil if the application may start, and otherwise the reason. It does not block. We
-// only start watching the seed list on the first call, so an unused endpoint costs no dials.
+// Check returns nil if the application may start, and otherwise the reason. It does not block. The
+// first failed call starts probing the seed list in the background, so a process that has no
+// startup probe makes no extra dials.
 func (s *Startup) Check() error {
 	facts, seen := s.gather()
 	verdict := s.decide(facts)
@@ -71,8 +75,8 @@ func (s *Startup) decide(facts rules.Startup) rules.StartupVerdict {
 	return verdict
 }
 
-// gather returns the inputs for decide, except for the two durations that watch measures, along
-// with the witness record they are based on.
+// gather returns the inputs for decide and the witness record they are based on. It leaves
+// LeaderlessFor and UndialableFor zero, because watch measures those.
 func (s *Startup) gather() (rules.Startup, witness.ObservedRecord) {
 	facts := rules.Startup{HasLeader: s.peers.EverConnected() && s.contact.LeaderLostAt().IsZero()}
 	facts.AwaitsGraceEnd = s.grace.Status().End.After(time.Now())
@@ -148,7 +152,7 @@ func (s *Startup) showsUndialableLeader(record witness.Record) bool {
 	if advertised.Outcome == rules.Accepted {
 		return false
 	}
-	listed, _ := s.peers.LookUpSeeds(s.ctx) // gossip logs the errors
+	listed, _ := s.peers.LookUpSeeds(s.ctx) // ignore the error: gossip's own lookups log it
 	if advertised.Outcome == rules.OtherSecret && slices.Contains(listed, server.Addr) {
 		return false // every address would reject us, so don't bother probing them
 	}
@@ -203,9 +207,10 @@ func (s *Startup) findObstacle(facts rules.Startup) (_ rules.Sighting, found boo
 	return rules.Sighting{}, false
 }
 
-// inBatches splits the other processes' seed addresses into batches, in probing order. The previous
-// search's result, last, gets the first batch to itself. A process that is held back for hours then
-// probes just one address per round instead of all of them.
+// inBatches splits the other processes' seed addresses into batches, in probing order. last is the
+// address at which the previous search stopped, and it gets the first batch to itself. If nothing
+// has changed, the search stops there again, so a process that waits for hours probes just one
+// address per round.
 func (s *Startup) inBatches(listed []string, last string) [][]string {
 	addrs := slices.DeleteFunc(inFamily(listed, s.peers.Gossip.Advertised()), s.isOwnAddr)
 	batches := slices.Collect(slices.Chunk(addrs, slowDials))

@@ -10,9 +10,14 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A witness record that has stopped changing may just be a copy, while its cluster is still
-// running. The record alone is therefore never enough for a takeover, in which a new cluster
-// replaces the recorded one. The candidate first probes the other processes.
+// In a takeover, a new cluster replaces the one in the witness record, normally because the record
+// has stopped changing. But the candidate may be reading a copy of the record while the real
+// cluster is still running, so it first probes the other processes. A response from a running
+// cluster vetoes the takeover.
+//
+// This is only a best-effort defense. The candidate needs no responses: if nobody responds, it
+// takes over on the strength of the record alone once the lease has expired. Responses can also
+// supply proofs of death, which allow an earlier takeover if every recorded server is gone.
 //
 // This file implements both sides of that pre-takeover probe. Package witness evaluates the
 // responses.
@@ -67,7 +72,8 @@ func (dr *Driver) ownStatement(ctx context.Context) (rules.TakeoverStatus, error
 
 // HandleTakeoverProbe handles wire.CallTakeoverProbe. Processes without a witness respond too.
 func (dr *Driver) HandleTakeoverProbe(ctx context.Context) ([]byte, error) {
-	// The candidate is waiting for us to abandon our cluster, so check now whether we should.
+	// The sender wants to take over and is waiting for us to abandon our cluster, so check now whether
+	// we should.
 	if err := dr.requestRecovery(ctx); err != nil {
 		return nil, err
 	}
@@ -80,7 +86,8 @@ func (dr *Driver) requestRecovery(ctx context.Context) error {
 	return dr.onLoop(ctx, func() error { dr.expediteRecovery(); return nil })
 }
 
-// statementFields is the number of fields that release v0.3.0 sends. IsLed comes after them.
+// statementFields is the number of required fields in an encoded TakeoverStatus. The fifth field,
+// IsLed, is optional because release v0.3.0 doesn't send it.
 const statementFields = 4
 
 func encodeStatement(a rules.TakeoverStatus) []byte {

@@ -16,7 +16,7 @@ import (
 // longer in the seed list and ignores those that don't respond. A false positive is harmless,
 // because the ignored process simply joins later.
 
-// maxUnlistedProbes limits how many processes are probed in one round.
+// maxUnlistedProbes limits how many processes outside the seed list askUnlisted probes at a time.
 const maxUnlistedProbes = 32
 
 // unresponsivePeers tracks the processes that gossip considers alive but that failed a probe. Only
@@ -42,7 +42,7 @@ func (dr *Driver) askUnlisted() {
 	isWaiting := dr.rollCall != nil && time.Since(dr.rollCall.began) >= callEvery && !dr.witness.Decides()
 	isDue := !a.asking && time.Since(a.askedAt) >= callEvery
 	if !listFollowsProcesses || !isWaiting {
-		clear(a.answers) // they would go stale without further probes
+		clear(a.answers) // we've stopped probing, so the old results would go stale
 		return
 	}
 	if !isDue {

@@ -128,8 +128,8 @@ func (v *Voters) Missing() []gossip.Member {
 // IsRestartOf reports whether later is a restart of earlier under a new server ID.
 func IsRestartOf(later, earlier gossip.Member) bool {
 	isOtherServer := later.Server != earlier.Server && !later.Server.IsZero()
-	// Also compare addresses and start times, because gossip reports a dead process as alive for
-	// several seconds.
+	// Gossip reports a dead process as alive for several seconds, so also treat earlier as stopped if
+	// a newer process has taken its address.
 	hasStopped := !gossip.IsLive(earlier) || later.Addr == earlier.Addr && later.Started > earlier.Started
 	isNamesake := gossip.IsLive(later) && later.Name == earlier.Name
 	return isNamesake && isOtherServer && hasStopped

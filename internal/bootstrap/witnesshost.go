@@ -91,7 +91,8 @@ func (h *witnessHost) FindServers(r witness.Record) {
 	if len(r.Servers) == 0 || slices.ContainsFunc(h.peers.Gossip.Members(), leads) {
 		return
 	}
-	// Skip voters that gossip already knows. The leader search contacts them anyway.
+	// Skip our cluster's voters that gossip already knows, because this process contacts them anyway
+	// when it searches for the leader.
 	votes := func(m gossip.Member) bool { return m.Voter && m.Cluster == h.identity.ClusterID() && gossip.IsLive(m) }
 	writer := r.Servers[0]
 	random := r.Servers[rand.IntN(len(r.Servers))]

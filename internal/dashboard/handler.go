@@ -40,7 +40,9 @@ type Handler struct {
 	// ControlJob performs the action "trigger", "pause" or "resume".
 	ControlJob func(ctx context.Context, operator, action, key string) error
 
-	pages, scrapes renderer // separate, so that a flood of other requests can't fail a scrape
+	// scrapes renders the metrics, and pages renders other responses. They are separate so that a
+	// flood of other requests can't make a metrics scrape fail.
+	pages, scrapes renderer
 }
 
 // endpoints maps the last path element to its endpoint. A serve function must not write a response
@@ -80,7 +82,8 @@ func endpointName(r *http.Request) string {
 	// Only fall back to the page if we're sure that the caller wants it. Otherwise a health check with
 	// a misspelled path, such as /redyz, would get a 200.
 	query := r.URL.Query()
-	isRoot := last == "" || strings.HasSuffix(r.Pattern, "/"+last) // the handler is mounted here
+	// isRoot is true if the path is the handler's own mount point.
+	isRoot := last == "" || strings.HasSuffix(r.Pattern, "/"+last)
 	if isRoot || query.Has("endpoint") || accepts(r, "Accept", "text/html") {
 		return query.Get("endpoint")
 	}
@@ -151,7 +154,8 @@ func (h *Handler) index(w http.ResponseWriter, r *http.Request) error {
 func (h *Handler) overview(w http.ResponseWriter, r *http.Request) error {
 	o := h.Overview(r.Context())
 	o.NoOperator = h.Operator == nil
-	// Operator may be slow, so a poll calls it only if the page has an action to offer.
+	// The Operator callback may be slow, so only call it if the page has an action to offer or
+	// explicitly asks for the check.
 	asked := len(o.Gone) > 0 || r.URL.Query().Has("operator") || slices.ContainsFunc(o.Findings, diagnose.Finding.Forceable)
 	allowed := asked && h.isOperator(r)
 	return h.pages.render(w, asJSON(w, "", struct {
@@ -178,8 +182,9 @@ func (h *Handler) keys(w http.ResponseWriter, r *http.Request) error {
 		writeKeyPage(w, keys)
 		return nil
 	}
-	// Keys limits its own concurrency, so skip the renderer. Encoding only fails if the connection
-	// breaks, in which case there is nobody to report the error to.
+	// Write directly rather than through the renderer, because h.Keys already limits concurrent
+	// requests. Encoding only fails if the connection breaks, in which case there is nobody to report
+	// the error to.
 	_ = asJSON(w, "", struct {
 		diagnose.KeyPage
 		CanForce bool `json:"can_force,omitempty"`

@@ -22,8 +22,9 @@ func (h *Handler) jobs(w http.ResponseWriter, r *http.Request) error {
 		writeJobs(w, page.At, page.Jobs)
 		return nil
 	}
-	// Jobs limits its own concurrency, so skip the renderer. Encoding only fails if the connection
-	// breaks, in which case there is nobody to report the error to.
+	// Write directly rather than through the renderer, because h.Jobs already limits concurrent
+	// requests. Encoding only fails if the connection breaks, in which case there is nobody to report
+	// the error to.
 	_ = asJSON(w, "", struct {
 		diagnose.JobPage
 		CanOperate bool `json:"can_operate,omitempty"`

@@ -33,12 +33,12 @@ var page = sync.OnceValue(func() document {
 	script := unixLines(pageJS)
 	html := strings.NewReplacer("</style>", style+"</style>", "</script>", script+"</script>").Replace(unixLines(pageHTML))
 	var gzipped bytes.Buffer
-	z, _ := gzip.NewWriterLevel(&gzipped, gzip.BestCompression) // the level is valid
+	z, _ := gzip.NewWriterLevel(&gzipped, gzip.BestCompression) // fails only for an invalid level
 	_, _ = z.Write([]byte(html))                                // a bytes.Buffer never fails
 	_ = z.Close()
 	return document{
 		plain: []byte(html), gzipped: gzipped.Bytes(),
-		etag: `W/"` + hash(html) + `"`, // weak, because both encodings share it
+		etag: `W/"` + hash(html) + `"`, // a weak ETag, because the plain and gzipped bodies share it
 		policy: "default-src 'none'; connect-src 'self'; style-src 'sha256-" + hash(style) + "'; script-src 'sha256-" + hash(script) +
 			"'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
 	}

@@ -35,7 +35,8 @@ func (r *renderer) render(w io.Writer, write func(io.Writer) error) error {
 func (r *renderer) inSlot(body *bytes.Buffer, write func(io.Writer) error) error {
 	r.makeSlot.Do(func() { r.slot = make(chan struct{}, 1) })
 	select {
-	case r.slot <- struct{}{}: // try this first, so that the timer can't beat a free slot
+	// Take a free slot without starting the timer. A select with both ready could pick the timeout.
+	case r.slot <- struct{}{}:
 	default:
 		select {
 		case r.slot <- struct{}{}:

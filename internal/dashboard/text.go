@@ -21,8 +21,8 @@ var symbols = map[diagnose.Level]string{diagnose.OK: "●", diagnose.Warn: "▲"
 // writeOverview writes the headline, the findings, the waiting keys and the jobs for a terminal.
 func writeOverview(w io.Writer, o diagnose.Overview) { writeAdvised(w, o, AnyURL) }
 
-// writeAdvised is like writeOverview, but uses address as the URL in suggested commands. See
-// Advised.
+// writeAdvised is like writeOverview, but uses address as the dashboard's URL in suggested
+// commands. address must be quoted for a shell, or be "" if the commands need no URL.
 func writeAdvised(w io.Writer, o diagnose.Overview, address string) {
 	line := func(format string, args ...any) { fmt.Fprintln(w, wire.Printable(fmt.Sprintf(format, args...))) }
 	line("%s %s", symbols[o.Verdict.Level], o.Verdict.Text)
@@ -89,7 +89,8 @@ func actionText(o diagnose.Overview, f diagnose.Finding, address string) string 
 	case o.NoOperator:
 		return "Config.Operator is not set, so only the program can reform the cluster, with Cluster.Reform. " +
 			"If you use a DataDir, a file named reform in it has the same effect. Otherwise, stop all processes and start them again."
-	case !f.Forceable(): // given no names, the CLI lists them and prompts
+	// Suggest a reform. The command needs no process names, because the CLI lists them and prompts.
+	case !f.Forceable():
 		return commandLine("reform", address)
 	}
 	key := f.Key
@@ -237,7 +238,8 @@ func cell(s string) string { return cmp.Or(wire.Printable(s), "-") }
 // quoteKey returns the key, as a Go string literal if it has spaces or needs escapes.
 func quoteKey(readable string, exact []byte) string {
 	key := cmp.Or(string(exact), readable)
-	// Quote keeps U+FFFD, but wire.Printable would replace it.
+	// strconv.Quote leaves U+FFFD unescaped, and wire.Printable would later replace it, so escape it
+	// here.
 	quoted := strings.ReplaceAll(strconv.Quote(key), "\ufffd", `\ufffd`)
 	if len(quoted) != len(key)+2 || strings.Contains(key, " ") {
 		return quoted

@@ -30,14 +30,15 @@ func (g *Gossip) NodeMeta(int) []byte {
 // NotifyMsg implements memberlist.Delegate. This package sends no user messages.
 func (g *Gossip) NotifyMsg([]byte) {}
 
-// LocalState implements memberlist.Delegate. It returns the greeting that this process attaches to
-// each member list exchange.
+// LocalState implements memberlist.Delegate. It returns this process's greeting (its metadata and
+// its estimate of the fleet size), which is attached to each member list exchange.
 func (g *Gossip) LocalState(bool) []byte {
 	defer g.cfg.Spawner.Catch(nil)
 	return g.members.greeting().encode()
 }
 
-// MergeRemoteState implements memberlist.Delegate. It handles a peer's greeting.
+// MergeRemoteState implements memberlist.Delegate. It handles the greeting (metadata and fleet
+// size) that a peer attached to a member list exchange.
 func (g *Gossip) MergeRemoteState(p []byte, _ bool) {
 	defer g.cfg.Spawner.Catch(nil)
 	if other, err := decodeGreeting(p); err == nil {

@@ -33,8 +33,8 @@ type cachedMemberList struct {
 	until time.Time
 }
 
-// trim removes the nodes that reader doesn't need from the outgoing stream message p. Messages
-// other than list exchanges are returned unchanged.
+// trim removes from the outgoing member list exchange p the nodes that its recipient, reader,
+// doesn't need. Other stream messages are returned unchanged.
 func (t *transport) trim(p []byte, reader Meta) []byte {
 	if reader.Instance.IsZero() {
 		return p
@@ -78,7 +78,8 @@ func (t *transport) replyFromCache(message []byte, reader Meta) []byte {
 		return nil
 	}
 	request, ok := t.filter.DecodeExchange(message)
-	// Each node may become a packet, and a long list could overflow memberlist's queue.
+	// Each node in the request may be fed to memberlist as a packet. A long list could overflow
+	// memberlist's packet queue, so let memberlist handle that exchange itself.
 	if !ok || len(request.Nodes) >= largeClusterSize {
 		return nil
 	}
@@ -103,8 +104,8 @@ func (t *transport) merge(n filter.Node, self string) {
 	}
 }
 
-// excerpt returns the nodes in list that reader needs. It returns nil if reader needs the full
-// list, or if the entries it needs are stale.
+// excerpt returns the nodes in list that the peer reader needs. It returns nil if reader needs the
+// full list, or if the entries it needs are stale.
 func (t *table) excerpt(list *cachedMemberList, reader Meta) (nodes []filter.Node) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -25,8 +25,8 @@ type Config struct {
 	Self  Meta
 	Group string // processes of other groups are ignored
 
-	// Stored is the server ID that this process may adopt while Self has none. Any other process with
-	// the same ID is always listed, so that duplicates can be detected.
+	// Stored is a previously saved server ID that this process may adopt while Self.Server is still
+	// zero. Any other process with that ID is always listed, so that duplicates can be detected.
 	Stored wire.UUID
 
 	// Keys encrypt all packets and streams. There are at most eight, of KeySize bytes each. The first
@@ -86,20 +86,22 @@ type Gossip struct {
 
 	mlLog *logWriter // receives memberlist's log output
 
-	slowLookups bool // used only by lookUpSeeds
+	slowLookups bool // lookUpSeeds uses its long timeout; no other code reads this
 
-	changed          chan struct{} // cap 1: returned by Changed
+	changed          chan struct{} // cap 1: signals that Members may have changed
 	update           chan struct{} // cap 1: our own metadata changed
 	recheck          chan struct{} // cap 1: reevaluate whether peers are missing
 	rediscover       chan struct{} // cap 1: Rediscover was called
 	abandonedCluster chan struct{} // cap 1: this process abandoned a formed cluster
-	share            chan struct{} // cap 1: the member list changed; see shareChanges
+	share            chan struct{} // cap 1: wakes shareChanges after a list change
 
 	ctx    context.Context // cancelled by Close
 	cancel context.CancelFunc
 	wg     base.WaitGroup // counts all background goroutines
 
-	mlMu   chanMutex // serializes memberlist's UpdateNode, Leave and Shutdown; guards left, closed
+	// mlMu serializes calls to memberlist's UpdateNode, Leave and Shutdown. It also guards the fields
+	// left and closed.
+	mlMu   chanMutex
 	left   bool
 	closed bool
 }
@@ -190,8 +192,10 @@ func (g *Gossip) settings() *memberlist.Config {
 	c.SuspicionMaxTimeoutMult = 3 // caps an unconfirmed suspicion at 12 s in a small cluster
 	c.GossipInterval = gossipInterval
 	c.PushPullInterval = exchangeInterval
-	c.DeadNodeReclaimTime = probeInterval // 0 would reject a known node at a new address
-	c.EnableCompression = false           // states are small; the filter rejects compression
+	// With the default of 0, memberlist would never let a dead node return at a new address.
+	c.DeadNodeReclaimTime = probeInterval
+	// Our messages are small, and package filter rejects compressed ones.
+	c.EnableCompression = false
 	c.UDPBufferSize -= g.tr.filter.PacketOverhead()
 	overhead := 2 + 2 + len(c.Label) // compound message header plus label header
 	g.idle.emptyPacket = c.UDPBufferSize - overhead
@@ -200,7 +204,8 @@ func (g *Gossip) settings() *memberlist.Config {
 	c.Alive = g
 	c.Merge = g
 	c.Ping = g
-	c.DisableTcpPingsForNode = func(node string) bool { // called exactly when a direct probe fails
+	// memberlist calls this hook exactly when a direct probe fails, so we use it to record the miss.
+	c.DisableTcpPingsForNode = func(node string) bool {
 		defer g.cfg.Spawner.Catch(nil)
 		g.members.missed(node)
 		g.idle.markActive()
@@ -220,9 +225,9 @@ func (g *Gossip) Members() []Member { return g.members.list() }
 // seen in the last five minutes.
 func (g *Gossip) ForeignMembers() []Member { return g.members.listForeign() }
 
-// ForeignMembersSinceOpening returns the foreign members that were seen after this process's
-// cluster formed. The remaining ones may have died along with an earlier cluster, so they are worth
-// probing but shouldn't be reported.
+// ForeignMembersSinceOpening returns the subset of ForeignMembers that was seen after this
+// process's cluster formed. Foreign members seen only before then may have died along with an
+// earlier cluster, so they are worth probing but shouldn't be reported.
 func (g *Gossip) ForeignMembersSinceOpening() []Member { return g.members.listForeignSinceOpening() }
 
 // Changed returns a channel that receives a value when Members may have changed. On a voter or
@@ -254,10 +259,12 @@ func (g *Gossip) Update(m Meta) {
 func (g *Gossip) updater() {
 	again := time.NewTimer(base.Idle)
 	defer again.Stop()
-	repeats := len(rebroadcastDelays) // rebroadcasts of the last change so far
+	// repeats is the index of the next delay in rebroadcastDelays, or its length if none is left.
+	repeats := len(rebroadcastDelays)
 	cluster := g.cfg.Self.Cluster
 	told := g.cfg.Self
-	// Peers may also miss the initial announcement, so in a small cluster we rebroadcast that too.
+	// Peers may also miss the announcement that memberlist sends when this process starts, so in a
+	// small cluster we rebroadcast that too.
 	joined := time.After(rebroadcastDelays[0])
 	for {
 		select {
@@ -284,8 +291,9 @@ func (g *Gossip) updater() {
 		g.mlMu.unlock()
 		switch hasJoined := self.Open && !told.Open; {
 		case hasJoined && g.Size() < largeClusterSize:
-			// memberlist just queued a broadcast for every member it discovered, and it sends the longest
-			// first. Send enough pings to carry them all, so that ours is included.
+			// This process just joined a formed cluster. memberlist has queued a broadcast for every member
+			// it discovered, and sends the longest ones first. Send the leader enough pings to carry the
+			// whole queue, so that our own metadata is included.
 			g.notifyLeader(1 + len(g.Members())/broadcastsPerPing)
 		case self != told, repeats == 1:
 			g.notifyLeader(1)
@@ -360,7 +368,7 @@ func (g *Gossip) Leave(timeout time.Duration) error {
 func (g *Gossip) Close() error {
 	g.cancel()
 	err := g.shutdown()
-	g.wg.Wait() // without mlMu, because the updater may be waiting for it
+	g.wg.Wait() // don't hold mlMu here: the updater goroutine may need it to exit
 	return err
 }
 
@@ -377,7 +385,7 @@ func (g *Gossip) shutdown() error {
 
 // chanMutex is a mutex that may be held while waiting for a timer. A sync.Mutex would hang tests,
 // because virtual time doesn't advance while a goroutine is blocked on one.
-type chanMutex chan struct{} // cap 1
+type chanMutex chan struct{} // a channel with capacity 1
 
 func (t chanMutex) lock()   { t <- struct{}{} }
 func (t chanMutex) unlock() { <-t }
@@ -385,6 +393,6 @@ func (t chanMutex) unlock() { <-t }
 // isLagging reports whether scheduling lag is too high for this process to read a probe's ack
 // before the probe times out.
 func (cfg *Config) isLagging() bool {
-	const hops = 8 // messages to wait for in a probe over a stream
+	const hops = 8 // message hops in a probe over a stream, each delayed by the lag
 	return cfg.Lag.Extension(hops) > probeTimeout
 }

@@ -19,7 +19,7 @@ import (
 // idleSleep lets memberlist's gossip goroutine sleep while it has nothing to send.
 type idleSleep struct {
 	lastActivity atomic.Pointer[time.Time] // nil until the first activity
-	wake         chan struct{}             // cap 1
+	wake         chan struct{}             // cap 1: wakes the gossip goroutine
 	// emptyPacket is the byte limit that memberlist passes to GetBroadcasts in a gossip round with
 	// nothing queued. The limit is smaller if the packet already holds a probe or an ack, which is how
 	// we recognize the calls that must not block.

@@ -15,7 +15,8 @@ func supersedes(m, old Meta) bool {
 	return m.Name == old.Name && m.Addr == old.Addr && m.Started > old.Started
 }
 
-// present returns the number of live peers, excluding superseded instances. t.mu must be held.
+// present returns the number of live peers, excluding instances that were superseded by a restart
+// of the same process. t.mu must be held.
 func (t *table) present() int { return t.living - t.superseded }
 
 // isPresent reports whether r is alive and the latest instance of its process.
@@ -55,8 +56,8 @@ func (t *table) markSuperseded(name string) {
 	}
 }
 
-// replacesListed reports whether m supersedes an instance that is currently present. t.mu must be
-// held.
+// replacesListed reports whether m is a later instance of a process that is currently listed as
+// alive and not yet superseded. t.mu must be held.
 func (t *table) replacesListed(m Meta) bool {
 	return slices.ContainsFunc(t.instances(m.Name), func(r *row) bool { return r.isPresent() && supersedes(m, r.Meta) })
 }
@@ -71,8 +72,9 @@ func (t *table) instances(name string) []*row {
 	return t.sorted[from:to]
 }
 
-// LatestInstance returns the current instance of server, or false if all contains none. A server
-// that restarts at a different address appears twice in gossip for several minutes.
+// LatestInstance returns the current instance of server among the given members, or false if there
+// is none. A server that restarts at a different address appears twice in gossip for several
+// minutes.
 func LatestInstance(server wire.UUID, all []Member) (latest Member, ok bool) {
 	for _, m := range all {
 		if m.Server == server && (!ok || IsLaterInstance(m, latest)) {

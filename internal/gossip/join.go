@@ -27,19 +27,23 @@ import (
 // Rediscover shortens the slow wait to firstRediscover, which doubles on repeated calls up to
 // slowRetry.
 const (
-	firstRetry      = 50 * time.Millisecond // processes often start a moment apart
-	fastRetry       = 2 * time.Second       // startup may be blocked on the missing peers
+	firstRetry      = 50 * time.Millisecond // short, as processes often start a moment apart
+	fastRetry       = 2 * time.Second       // backoff cap; low, as startup may need the peers
 	slowRetry       = 2 * exchangeInterval
 	firstRediscover = base.RefreshInterval
 
-	nextAddress = firstRetry // delay after a failed attempt
+	nextAddress = firstRetry // delay between a failed attempt and trying another address
 
-	maxSeeds    = 4096 // maximum number of addresses tracked
-	minAttempts = 2    // concurrent attempts, counted separately for seeds and remembered addresses
-	maxAttempts = 32   // concurrent attempts after a long fast search
+	maxSeeds = 4096 // maximum number of addresses tracked
+	// minAttempts is the initial number of concurrent attempts to reach seeds. Remembered addresses
+	// get a separate allowance of this size.
+	minAttempts = 2
+	// maxAttempts caps the concurrent attempts to reach seeds as the search for peers ramps up.
+	maxAttempts = 32
 
-	// rampInterval is how often a fast search adds one concurrent attempt. When many processes start
-	// on a busy machine, all replies are late, and more attempts would delay them further.
+	// rampInterval is how often the search adds one concurrent attempt while peers are missing. It
+	// ramps up gradually because, when many processes start on a busy machine, all replies are late
+	// and more attempts would delay them further.
 	rampInterval = base.PollInterval
 )
 
@@ -50,9 +54,9 @@ type seedTable struct {
 	mu        sync.Mutex              // guards the fields below
 	exchanged bool                    // at least one exchange succeeded
 	tried     map[netip.AddrPort]bool // known addresses; true once an attempt has finished
-	learned   []string                // the last result of Seeds
+	learned   []string                // the last result of Config.Seeds
 	current   []netip.AddrPort        // the addresses in learned, parsed and without our own
-	old       []netip.AddrPort        // the last resolved result of Remembered
+	old       []netip.AddrPort        // resolved addresses from Config.Remembered
 	inFlight  map[netip.AddrPort]bool // running attempts; true if picked as a remembered address
 }
 
@@ -172,9 +176,10 @@ func (g *Gossip) joiner() {
 	if g.cfg.Seeds == nil {
 		return
 	}
-	wait := firstRetry      // next backoff in fast mode
-	soon := firstRediscover // length of the next slow wait if Rediscover is called
-	since := time.Now()     // when fast mode began
+	wait := firstRetry // next backoff in fast mode
+	// soon is the shortened wait that replaces slowRetry if Rediscover is called.
+	soon := firstRediscover
+	since := time.Now() // when the search last began to ramp up
 	for {
 		g.lookUpSeeds()
 		enough := g.members.hasEnoughPeers()
@@ -275,10 +280,10 @@ const (
 	pauseClosed
 )
 
-// pause waits for d between two rounds of the peer search. In slow mode, the caller passes soon >
-// 0: the wait then stops early if peers go missing, and Rediscover shortens it to soon. In either
-// mode, pause returns as soon as this process abandons its cluster, because another cluster may now
-// accept it.
+// pause waits for d between two rounds of the peer search. If enough peers are known, the caller
+// passes a positive value for soon. The wait then stops early if peers go missing, and a call to
+// Rediscover shortens it to soon. In any case, pause returns immediately if this process abandons
+// its cluster, because another cluster may now accept it.
 func (g *Gossip) pause(d, soon time.Duration) pauseResult {
 	began := time.Now()
 	end := pauseElapsed

@@ -20,8 +20,10 @@ type logWriter struct {
 	spawner *base.Spawner
 	to      *slog.Logger
 
-	mu       sync.Mutex // guards the fields below
-	failures int        // UDP-only probe failures, each within udpFailureGap of the last
+	mu sync.Mutex // guards the fields below
+	// failures counts the probes that failed over UDP but succeeded over TCP, as long as each follows
+	// the previous one within udpFailureGap.
+	failures int
 	failedAt time.Time
 	udp      base.LogLimiter
 }
@@ -90,7 +92,7 @@ func (t *transport) reject(what inputKind, from net.Addr, err error) {
 	if err != nil {
 		host = addr
 	}
-	if what == streamInput { // the dialer's port is ephemeral
+	if what == streamInput { // report only the host, since the dialer's port is ephemeral
 		addr = host
 	}
 	if t.rejected != nil {

@@ -45,16 +45,20 @@ type Member struct {
 
 // Member table limits and timeouts.
 const (
-	maxMembers = filter.MaxMembers // live members; more are rejected
-	maxDead    = 1024              // dead members; the oldest are forgotten
-	extraDead  = maxDead / 8       // kept beyond maxDead, to avoid a sort on every death
+	maxMembers = filter.MaxMembers // maximum live members; more are rejected
+	maxDead    = 1024              // maximum dead members; the oldest are forgotten
+	// extraDead is how far the dead members may exceed maxDead before we prune them, so that we don't
+	// sort them on every death.
+	extraDead  = maxDead / 8
 	maxForeign = 64
 	deadFor    = 5 * time.Minute // how long operators can still see a dead member
-	foreignFor = 5 * time.Minute // likewise for a foreign member
+	foreignFor = 5 * time.Minute // how long another cluster's member stays listed
 
 	foreignLogDelay = 5 * time.Second // how long two clusters may coexist before we log it
 
-	suspectAfter = probeInterval / 2 // leaves time for the indirect and stream probes to succeed
+	// suspectAfter is the delay between a missed probe and marking the peer Suspect. It leaves time
+	// for memberlist's indirect and TCP probes to succeed.
+	suspectAfter = probeInterval / 2
 	// suspectFor is how long a missed probe marks a peer Suspect. If memberlist hasn't declared the
 	// peer Failed by then, it must have responded to another process.
 	suspectFor = 20 * probeInterval
@@ -72,7 +76,7 @@ var (
 type table struct {
 	log     *slog.Logger
 	repeats base.KeyedLogLimiter
-	stored  wire.UUID // Config.Stored
+	stored  wire.UUID // server ID that this process may adopt (Config.Stored)
 	probes  probeCounts
 
 	mu             sync.Mutex // guards the fields below
@@ -84,24 +88,26 @@ type table struct {
 	inRaft         map[*row]bool               // Alive rows that announce a Raft role
 	living         int                         // rows that are Alive
 	superseded     int                         // Alive rows whose process has since restarted
-	servers        int                         // present rows for which isServer is true
+	servers        int                         // live voters and standbys; see isServer
 	abandoned      wire.UUID                   // the cluster this process last abandoned
 	reportedSize   int                         // fleet size as reported by peers
-	foreign        map[wire.UUID]foreignMember // by instance
+	foreign        map[wire.UUID]foreignMember // other clusters' members, by instance
 	foreignCluster wire.UUID                   // the cluster of the latest foreign member
 	foreignSince   time.Time                   // when foreignCluster was first seen
-	listed         []Member                    // immutable cached result of list; nil if stale
-	listedUntil    time.Time                   // when listed expires
+	listed         []Member                    // cached, read-only member list; nil if stale
+	listedUntil    time.Time                   // when the cached list expires
 }
 
 type row struct {
 	Member
-	addr       netip.AddrPort // the address for packets
-	missedAt   time.Time      // first missed probe since the last reply; zero if none
-	rechecks   int            // exchanges left to try after it was marked Failed
-	superseded bool           // a later instance of the same process is known
-	foreign    bool           // belongs to another formed cluster; list omits it
-	displaced  bool           // see Gossip.NoteDisplaced
+	addr     netip.AddrPort // the address for packets
+	missedAt time.Time      // first missed probe since the last reply; zero if none
+	// rechecks is how many more list exchanges to attempt with this peer after it was marked Failed,
+	// to let it refute the failure if it is alive.
+	rechecks   int
+	superseded bool // a later instance of the same process is known
+	foreign    bool // in another formed cluster, so Members omits it
+	displaced  bool // a different server has responded at its address
 }
 
 // foreignMember is a process that belongs to another formed cluster.
@@ -302,7 +308,8 @@ func (t *table) put(n *memberlist.Node, s State) bool {
 		r.missedAt = time.Time{}
 		r.rechecks = 0
 		if s == Failed {
-			// The peer learns from the first exchange that it's Failed, and refutes it in the second.
+			// A live peer needs two list exchanges to recover: it learns from the first that it was marked
+			// Failed, and refutes that in the second.
 			r.rechecks = 2
 		}
 	}
@@ -426,7 +433,8 @@ func (g *Gossip) NoteDisplaced(server wire.UUID, addr string) {
 	}
 }
 
-// firstRebroadcast returns the index in rebroadcastDelays at which to start after a change.
+// firstRebroadcast returns the index in rebroadcastDelays of the first delay to use after a
+// metadata change. A large cluster skips the earlier delays.
 func (t *table) firstRebroadcast() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -30,38 +30,44 @@ type Meta struct {
 	Term     uint64 // Raft term; if two processes claim leadership, the higher term wins
 	Expect   uint8
 	Voters   uint8
-	Format   uint64 // highest log format version it can read, at most MaxFormat
+	Format   uint64 // newest log format the process can read, at most MaxFormat
 
 	MayVote bool
 	Durable bool
-	Open    bool // its Cluster has formed
+	Open    bool // the process's cluster has formed
 	Voter   bool
 	Leader  bool
 	Standby bool
-	Leaving bool // it is leaving or has left
-	Overdue bool // it is leaving and can't wait any longer for a replacement
+	Leaving bool // the process is leaving or has left
+	Overdue bool // the process is leaving and can't wait any longer for a replacement
 
-	OmitsSelf bool // its seed list (Peers and Discover) doesn't include its own address
-	Exhausted bool // it recently ran out of file descriptors or memory accepting connections
-	DiskHangs bool // a DataDir write is stalled, so it neither votes nor leads
+	OmitsSelf bool // the process's seed list (Peers and Discover) lacks its own address
+	Exhausted bool // accepting connections recently failed for lack of descriptors or memory
+	DiskHangs bool // a DataDir write is stalled, so the process neither votes nor leads
 
-	Witness     bool // it has a Config.Witness
-	WitnessDown bool // its witness calls are failing
-	SharesLease bool // it has a witness, and its release can get the lease from the leader
-	Unverified  bool // it has a witness, but hasn't yet seen its cluster's heartbeat there
+	Witness     bool // the process has a Config.Witness
+	WitnessDown bool // the process's calls to the witness are failing
+	// SharesLease means that the process has a witness, and runs a library version that can get its
+	// witness lease from the leader.
+	SharesLease bool
+	// Unverified means that the process has a witness, but has yet to prove that it can use its
+	// cluster's record there, for example by seeing the heartbeat advance.
+	Unverified bool
 
-	Zone    FailureDomain // hash of its Config.Zone
-	Machine FailureDomain // hash of its kernel's boot ID
-	// PlatformZone is the zone reported by its Platform. If it is set, Zone identifies the node that
-	// the process runs on instead.
+	Zone    FailureDomain // hash of the process's Config.Zone
+	Machine FailureDomain // hash of the kernel's boot ID
+	// PlatformZone is the hash of the zone that the process's Platform reports. If it is set, the Zone
+	// field identifies the node that the process runs on, rather than a zone.
 	PlatformZone FailureDomain
 
 	SessionTTL time.Duration // at most wire.MaxHeldFor; sent in milliseconds, rounded up
 
-	MaxState int64 // its memory limit for lock state, in bytes; 0 means no limit
-	Capacity int64 // like MaxState, but ignores the application's heap, so identical pods match
+	MaxState int64 // the process's memory limit for lock state, in bytes; 0 means no limit
+	// Capacity is what MaxState would be if the application used no heap, so identically sized pods
+	// report the same value.
+	Capacity int64
 
-	Started uint64 // its join time by its own wall clock (see Millis); used only for ordering
+	Started uint64 // join time on the process's wall clock (see Millis); only for ordering
 }
 
 // FailureDomain identifies a zone or machine whose processes may fail together. It is a short hash
@@ -109,7 +115,7 @@ const (
 	flagWitnessDown
 	flagSharesLease
 	flagUnverified
-	flagOverdue // the last bit below zoneShift
+	flagOverdue // the last flag that fits; higher bits hold Zone and Machine
 )
 
 const metaFields = 14
@@ -143,9 +149,10 @@ func (m Meta) encode() []byte { return m.encodeWith(0) }
 // maxFiller is the maximum size in bytes of the filler, the last field of an encoded Meta.
 const maxFiller = 31
 
-// fillerStart returns the leading bytes of the filler. They hold MaxState, Capacity and
-// PlatformZone, because there are no flag bits left. Older releases send zeros for the values they
-// don't know about, which decode as no limit, a Capacity equal to MaxState, and no zone.
+// fillerStart returns the leading bytes of the filler, the padding at the end of an encoded Meta.
+// They hold MaxState, Capacity and PlatformZone, because there are no flag bits left. Older
+// releases send zeros for the values they don't know about, which decode as no limit, a Capacity
+// equal to MaxState, and no zone.
 func (m Meta) fillerStart() []byte {
 	capacity := int64(0)
 	if m.MaxState > 0 && m.Capacity > m.MaxState {
@@ -157,7 +164,7 @@ func (m Meta) fillerStart() []byte {
 	return bytes.TrimRight(start, "\x00")
 }
 
-// readFiller is the inverse of fillerStart.
+// readFiller decodes MaxState, Capacity and PlatformZone from the bytes written by fillerStart.
 func (m *Meta) readFiller(filler []byte) {
 	next := func() int64 {
 		number, n := binary.Varint(filler) // 0 if there is no valid number

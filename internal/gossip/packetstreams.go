@@ -28,13 +28,14 @@ import (
 // The first packet to an address opens a stream, and an idle stream is closed.
 type PacketStreams struct {
 	Local net.Addr // the address of the listener, which is never tried as a seed
-	// Dial and Accept are like those of Config.
+	// Dial opens a packet stream to an IP:port, and Accept returns the next incoming one. They have
+	// the same contracts as Config.Dial and Config.Accept.
 	Dial   func(ctx context.Context, addr string) (net.Conn, error)
 	Accept func(ctx context.Context) (net.Conn, error)
 }
 
 const (
-	maxStreamPacket = 8 << 10 // bytes; memberlist sends at most 1,400
+	maxStreamPacket = 8 << 10 // maximum packet size in bytes; memberlist sends at most 1,400
 	packetsRead     = 64      // receive queue capacity; stream readers block when it's full
 )
 
@@ -113,15 +114,15 @@ var (
 // destination holds the send queue and dial state for one address.
 type destination struct {
 	to    netip.AddrPort
-	queue chan []byte   // filled under streamCarrier.mu
-	gone  chan struct{} // closed by eviction, under streamCarrier.mu
+	queue chan []byte   // outgoing packets; added with streamCarrier.mu held
+	gone  chan struct{} // closed on eviction, with streamCarrier.mu held
 
 	// Guarded by streamCarrier.mu.
-	running bool // its serve goroutine is running
+	running bool // a serve goroutine is running for this address
 	dialing bool
 	last    time.Time     // when the last packet was sent
 	retry   time.Time     // don't redial before this time
-	wait    time.Duration // the backoff used to compute retry
+	wait    time.Duration // current redial backoff
 }
 
 // send queues b, and opens a stream to the address if there is none.
@@ -205,11 +206,11 @@ func (c *streamCarrier) serve(p *destination) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p.running = false
-	for len(p.queue) > 0 { // these packets would be stale on the next stream
+	for len(p.queue) > 0 { // drop unsent packets, which would be stale on the next stream
 		<-p.queue
 	}
 	switch {
-	case c.dests[p.to] != p: // evicted
+	case c.dests[p.to] != p: // p was evicted, so there is nothing to update
 	case err == nil:
 		delete(c.dests, p.to)
 	case time.Since(began) < busyFor: // the dial failed, or the stream closed immediately
@@ -267,9 +268,9 @@ func appendFrame(buf, b []byte) []byte {
 // acks tracks how long an ack has been outstanding.
 type acks struct {
 	began time.Time
-	since atomic.Int64 // oldest unacked write, in nanoseconds after began; 0 if none
+	since atomic.Int64 // time of the oldest unacked write, in ns after began; 0 if none
 	done  chan struct{}
-	err   error // set before done is closed
+	err   error // the read error; set before done is closed
 }
 
 func (a *acks) expect() { a.since.CompareAndSwap(0, max(int64(time.Since(a.began)), 1)) }
@@ -296,8 +297,10 @@ func (a *acks) read(nc net.Conn) {
 
 // Limits on incoming streams.
 const (
-	maxSources   = 512              // beyond this, the longest-idle stream is evicted
-	idleIn       = 2 * idleOut      // a live sender would have closed the idle stream by then
+	maxSources = 512 // open streams; a new one evicts the longest idle
+	// idleIn is how long an incoming stream may be idle. A live sender closes its idle stream after
+	// idleOut, so one that stays open this long has probably lost its sender.
+	idleIn       = 2 * idleOut
 	frameTimeout = 5 * writeTimeout // time to read the rest of a partially received packet
 )
 
@@ -305,7 +308,7 @@ const (
 type source struct {
 	nc    net.Conn
 	from  net.Addr
-	heard time.Time // guarded by streamCarrier.mu
+	heard time.Time // time of the last activity; guarded by streamCarrier.mu
 }
 
 func (c *streamCarrier) acceptLoop() {

@@ -19,16 +19,19 @@ import (
 // Voters and standbys are hubs. Until a cluster exists, the hubs are the processes with the lowest
 // names, because one of them will bootstrap it. A client lists the hubs and a few other clients.
 const (
-	maxFounders = 8 // number of hubs until a cluster exists
-	maxOthers   = 8 // other clients that a client lists; Status queries the leader for the rest
+	maxFounders = 8 // how many processes list every peer (act as hubs) until a cluster exists
+	// maxOthers is how many other clients a client keeps in its member list. Status gets the remaining
+	// ones from the leader.
+	maxOthers = 8
 )
 
 // In a large cluster, clients come and go constantly. Every consumer of a hub's member list scans
 // the whole list, so hubs publish client changes in batches. Only changes to servers are published
 // immediately.
 const (
-	largeClusterSize = 64 // processes
-	// clientBatchDelay is long enough to batch many changes, yet adds little to gossip latency.
+	largeClusterSize = 64 // number of processes at which a cluster counts as large
+	// clientBatchDelay is how long a hub collects changes to clients before publishing them. It is
+	// long enough to batch many changes, yet adds little to gossip latency.
 	clientBatchDelay = 500 * time.Millisecond
 )
 
@@ -128,8 +131,8 @@ func (t *table) size() int {
 	return max(t.present()+1, t.reportedSize)
 }
 
-// greeted records the fleet size from a greeting. Only a hub can lower the size, because a client
-// sees only a part of the fleet.
+// greeted records the fleet size that a peer reported in a list exchange. Only a hub's report can
+// lower the size, because a client sees only a part of the fleet.
 func (t *table) greeted(g greeting) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -193,7 +196,8 @@ func (t *table) isHub(m Meta) bool {
 	return m.MayVote && lower < maxFounders
 }
 
-// Partial reports whether Members may lack clients.
+// Partial reports whether Members may be incomplete, because this process is a client in a large
+// fleet and lists only a few of the other clients.
 func (g *Gossip) Partial() bool {
 	t := &g.members
 	t.mu.Lock()
@@ -230,10 +234,11 @@ func (t *table) nodesFor(reader Meta) map[string]bool {
 	return nodes
 }
 
-// sendsAllTo reports whether reader receives the whole list in an exchange. t.mu must be held.
+// sendsAllTo reports whether the peer reader gets our whole member list in an exchange. t.mu must
+// be held.
 func (t *table) sendsAllTo(reader Meta) bool { return t.isHub(reader) || !t.isLargeFleet() }
 
-// isNeededBy reports whether reader must list m. t.mu must be held.
+// isNeededBy reports whether the peer reader must have m in its member list. t.mu must be held.
 func (t *table) isNeededBy(reader, m Meta) bool { return t.isHub(m) || sameNameOrServer(reader, m) }
 
 // neededBy returns the rows that reader must list: the hubs, and any process with reader's name or
@@ -255,7 +260,9 @@ func (t *table) candidatesFor(reader Meta) []*row {
 		return t.sorted
 	}
 	rows := append(slices.Collect(maps.Keys(t.inRaft)), t.instances(reader.Name)...)
-	if reader.Durable { // two names only share a server ID if a DataDir was copied
+	// A process with a different name can only have reader's server ID if a DataDir was copied, so
+	// this full scan is needed only if reader has a DataDir.
+	if reader.Durable {
 		for _, r := range t.sorted {
 			if r.Server == reader.Server {
 				rows = append(rows, r)
@@ -265,9 +272,9 @@ func (t *table) candidatesFor(reader Meta) []*row {
 	return rows
 }
 
-// othersFor returns maxOthers random clients for which usable is true, or all of them if there
-// aren't that many. If reader received fewer, it would mistake its list for the whole fleet. t.mu
-// must be held.
+// othersFor picks maxOthers random clients to send to the peer reader, among those for which usable
+// is true. If there are fewer, it returns them all. Sending fewer than maxOthers when more exist
+// would make reader mistake its list for the whole fleet. t.mu must be held.
 func (t *table) othersFor(reader Meta, usable func(Meta) bool) (rows []*row) {
 	for r := range t.drawRows {
 		isOther := r.isPresent() && !t.isNeededBy(reader, r.Meta)
@@ -295,10 +302,15 @@ func (t *table) drawRows(yield func(*row) bool) {
 // A client's updates reach only a few peers directly, so whenever a hub's list changes, it
 // exchanges lists with another hub. These constants determine how long it waits first.
 const (
-	shareAfter     = gossipInterval       // minimum while the cluster is forming
-	shareOpenAfter = probeInterval        // minimum once formed; the leader gets updates directly
-	shareHops      = 8                    // messages per exchange; a lagging hub waits longer
-	shareEach      = 5 * time.Millisecond // minimum per live process, since longer lists cost more
+	shareAfter = gossipInterval // minimum wait while the cluster is forming
+	// shareOpenAfter is the minimum wait once the cluster has formed. It can be longer, because
+	// processes then send their updates directly to the leader.
+	shareOpenAfter = probeInterval
+	// shareHops is the number of message hops in an exchange. The wait grows by the scheduling lag for
+	// each hop.
+	shareHops = 8
+	// shareEach is the minimum wait per live process, since longer lists cost more to exchange.
+	shareEach = 5 * time.Millisecond
 )
 
 // shareChanges exchanges member lists with a peer after each change to the list. It runs until
@@ -374,15 +386,17 @@ func (t *table) partners() (partner, failed string) {
 // instead.
 
 const (
-	syncWithin     = base.GossipDelay // staggers the exchanges of clients that start together
-	foundersSynced = 2                // how many processes syncWithFounders contacts
+	// syncWithin is the period over which clients spread their exchanges with a voter, so that clients
+	// that start together don't all make them at the same time.
+	syncWithin     = base.GossipDelay
+	foundersSynced = 2 // how many processes syncWithFounders contacts
 )
 
 // syncWithVoter makes a client with a partial member list exchange lists with a voter or standby,
 // once per cluster. A client that joined through other clients may be missing a voter, and the
 // voters may not know about it. syncWithVoter runs until Close.
 func (g *Gossip) syncWithVoter() {
-	var synced wire.UUID // the cluster of the last exchange
+	var synced wire.UUID // the cluster for which we last exchanged lists
 	for {
 		if g.sleep(time.Until(base.NextTick(syncWithin/5))) != nil {
 			return

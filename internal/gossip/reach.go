@@ -14,7 +14,8 @@ type probeCounts struct{ answered, missed atomic.Int64 }
 // Unreached reports whether this process can reach its peers but has never received a probe ack.
 // Peers send acks to the advertised address, so either that address is wrong or UDP is blocked.
 func (g *Gossip) Unreached() bool {
-	const enoughProbes = 3 // the first few may target processes that just died
+	// Require several missed probes, because the first few may target processes that just died.
+	const enoughProbes = 3
 	probes := &g.members.probes
 	return g.Exchanged() && probes.answered.Load() == 0 && probes.missed.Load() >= enoughProbes
 }

@@ -26,7 +26,7 @@ import (
 // Transport limits. Excess traffic is dropped, because gossip tolerates loss but must never block.
 const (
 	maxPacket  = 65507 // bytes that fit into one UDP packet
-	maxStreams = 128   // accepted and not yet closed
+	maxStreams = 128   // incoming streams that may be open at a time
 )
 
 var errClosed = errors.New("gossip is closed")
@@ -244,7 +244,8 @@ func (t *transport) ackPendingPings() {
 			return false
 		}
 	}
-	ok := ack(0) // once memberlist receives this, it has handled the last real packet
+	// Send a dummy ack first. Once memberlist receives it, it has handled the last real packet.
+	ok := ack(0)
 	for _, seq := range t.pings.take() {
 		if !ok {
 			return
@@ -259,7 +260,7 @@ func (t *transport) ackPendingPings() {
 type stream struct {
 	net.Conn
 	t        *transport
-	node     string // set before the stream is handed out
+	node     string // peer's node name if we dialed; set before the stream is used
 	accepted bool
 
 	message filter.Incoming // only the reading goroutine uses these fields
@@ -396,7 +397,8 @@ func (p *pings) take() []uint32 {
 	return seqs
 }
 
-// A lagging process waits for the real ack to only one in laggingProbeRatio probes.
+// While this process is lagging, only one in laggingProbeRatio probes waits for a real ack. The
+// transport fakes the acks for the rest.
 const laggingProbeRatio = 8
 
 // shouldFakeAck reports whether the transport should ack the next probe itself. It does so for most

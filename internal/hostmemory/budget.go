@@ -13,20 +13,21 @@ import "time"
 // the locks can't creep upward.
 
 const (
-	// minOtherHeap is roughly the size of a busy replica's log. We reserve it from the start, so that
-	// traffic alone doesn't lower MaxState.
+	// minOtherHeap is the minimum that we assume for the live heap excluding locks. It is roughly the
+	// size of a busy replica's log. We reserve it from the start, so that traffic alone doesn't lower
+	// MaxState.
 	minOtherHeap = 16 << 20
 
-	// peakPeriod is the minimum time that we remember a peak in the other heap, so that locks don't
-	// take memory that a fluctuating application will soon need again. Go collects garbage at least
-	// once per period.
+	// peakPeriod is the minimum time that we remember a peak in the live heap excluding locks, so that
+	// locks don't take memory that a fluctuating application will soon need again. Go collects garbage
+	// at least once per period.
 	peakPeriod = 2 * time.Minute
 )
 
 // Locks describes the memory used by locks in this process. It is zero if there is no replica.
 type Locks struct {
 	State     int64 // bytes counted against MaxState
-	Heap      int64 // the part of State that is in use now
+	Heap      int64 // the part of State that occupies the heap right now
 	Restoring bool  // the replica is loading a snapshot, whose heap usage is unknown
 }
 
@@ -36,13 +37,16 @@ type Budget struct {
 	durable  bool
 	maxState int64
 
-	// A collection may have measured the heap at any time since the previous one finished, so we track
-	// the locks' peak usage over that window.
+	// collections is the number of garbage collections completed as of the last Update. Each one may
+	// have measured the live heap at any time since the previous one finished. We therefore subtract
+	// the locks' peak usage over that window (peakLocks) from its measurement.
 	collections uint64
-	lastLocks   Locks // as passed to the last Update
-	peakLocks   Locks // maximum since the Update preceding the last collection
+	lastLocks   Locks // the locks' usage at the last Update
+	peakLocks   Locks // highest usage since the Update preceding the last collection
 
-	peak, earlierPeak int64 // peak other heap, since periodBegan and in the previous period
+	// The highest live heap excluding locks, in bytes: peak since periodBegan, and earlierPeak in the
+	// period before.
+	peak, earlierPeak int64
 	periodBegan       time.Time
 }
 
@@ -58,14 +62,14 @@ func NewBudget(l Limits, durable bool) *Budget {
 // memory.
 func (b *Budget) Capacity() int64 { return b.maxStateFor(0) }
 
-// headroom returns how many bytes remain available for new locks, however large the application
-// grows.
+// headroom returns how many bytes MaxState keeps available for new locks when it is lowered,
+// however much memory the application uses.
 func (b *Budget) headroom() int64 { return max(b.maxLive/16, MinState) }
 
-// maxStateFor returns the MaxState that fits alongside rest bytes of other heap. A lagging replica
-// keeps its old locks while it loads the leader's snapshot, so there must be space for a second
-// copy. Without a DataDir, that copy is only about half the state's size, because the state then
-// includes in-memory snapshots.
+// maxStateFor returns the MaxState that fits in memory when everything other than locks takes rest
+// bytes of heap. A lagging replica keeps its old locks while it loads the leader's snapshot, so
+// there must be space for a second copy. Without a DataDir, that copy is only about half the
+// state's size, because the state then includes in-memory snapshots.
 func (b *Budget) maxStateFor(rest int64) int64 {
 	free := b.maxLive - max(rest, minOtherHeap)
 	if b.durable {

@@ -8,21 +8,22 @@ import (
 	"strings"
 )
 
-// unlimited is the threshold above which we treat a value as "no limit". cgroup v1 uses a larger
-// number for that, which varies with the page size.
+// unlimited is the threshold above which we treat a cgroup's memory limit as absent. cgroup v1
+// reports "no limit" as an even larger number, which varies with the page size.
 const unlimited = 1 << 62
 
 // A Cgroup is a process's location in the cgroup hierarchy that has the memory controller.
 type Cgroup struct {
-	Dir       string // an absolute path
+	Dir       string // absolute path of the cgroup's directory
 	LimitFile string // name of the file containing the OOM kill limit
-	mount     string // Dir, or its highest visible ancestor
+	mount     string // mount point: Dir itself, or its highest visible ancestor
 }
 
 // FindCgroup returns this process's cgroup. root is the root of the file system.
 func FindCgroup(root fs.FS) (_ Cgroup, found bool) {
 	name, isV1 := cgroupName(root)
-	if name == "" || slices.Contains(strings.Split(name, "/"), "..") { // outside our namespace
+	// A path containing ".." means that the cgroup is outside our cgroup namespace.
+	if name == "" || slices.Contains(strings.Split(name, "/"), "..") {
 		return Cgroup{}, false
 	}
 	limitFile := "memory.max"
@@ -84,7 +85,8 @@ func cgroupLimit(root fs.FS) int64 {
 	if !found {
 		return 0
 	}
-	// Only v1 has this line. It accounts for ancestors that aren't visible inside a container.
+	// Only cgroup v1 reports hierarchical_memory_limit. It includes the limits of ancestor cgroups
+	// that aren't visible inside a container.
 	_, inherited, _ := strings.Cut(readText(root, group.Dir+"/memory.stat"), "hierarchical_memory_limit ")
 	least := parseLimit(inherited)
 	for dir := group.Dir; ; dir = path.Dir(dir) {

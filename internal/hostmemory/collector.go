@@ -38,13 +38,15 @@ type Collector struct {
 	// floating is how many bytes were allocated during the last collection. Go counts them as live,
 	// but most are garbage.
 	floating  int64
-	running   *collection // nil if none is in progress
+	running   *collection // the collection in progress, or nil
 	lastEnded time.Time
 }
 
 type collection struct {
-	throttleAt       int64            // Throttle blocks once HeapSize.Used reaches this
-	throttleDeadline func() time.Time // maxThrottle after this function's first call
+	throttleAt int64 // Throttle blocks once HeapSize.Used reaches this
+	// throttleDeadline returns when Throttle stops waiting for this collection. The first call fixes
+	// that time at maxThrottle from then.
+	throttleDeadline func() time.Time
 	done             chan struct{}
 }
 
@@ -74,7 +76,8 @@ func (c *Collector) Throttle() {
 // and the current heap usage in bytes.
 //
 // Pages that the application never touches count toward the heap but not the cgroup, so the live
-// heap can exceed the limit. It is then useless as a signal, and we don't collect.
+// heap can exceed the cgroup's limit. The heap's size then says nothing about how close an OOM kill
+// is, and we don't collect.
 func (c *Collector) startIfDue() (running *collection, used int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -13,10 +13,10 @@ type Heap interface {
 
 // HeapSize describes a heap. Sizes are in bytes, and include goroutine stacks.
 type HeapSize struct {
-	Collections uint64 // completed so far
-	Live        int64  // as of the last collection
-	Used        int64  // current, including garbage
-	Allocated   int64  // cumulative, excluding stacks
+	Collections uint64 // garbage collections completed so far
+	Live        int64  // reachable bytes, as of the last collection
+	Used        int64  // bytes in use now, including garbage
+	Allocated   int64  // bytes ever allocated, excluding stacks
 }
 
 // RuntimeHeap is the real Heap of this process.

@@ -8,7 +8,8 @@ import (
 	"runtime/debug"
 )
 
-// MinState is the minimum MaxState. A smaller value probably means that the unit was left off.
+// MinState is the lowest allowed MaxState (the memory limit for locks), in bytes. A smaller value
+// probably means that the user forgot the unit.
 const MinState = 1 << 20
 
 // Limits holds a process's memory limits in bytes, with 0 meaning unlimited.

@@ -7,9 +7,10 @@ import (
 	"strings"
 )
 
-// minMillibytes is the threshold for disambiguating the suffix "m". It means megabytes in Docker
-// but thousandths of a byte in Kubernetes, which prints 0.1Gi as 107374182400m. No machine has this
-// many megabytes, and fewer millibytes than this would be below MinState.
+// minMillibytes is the smallest number for which the suffix "m" means thousandths of a byte, as in
+// Kubernetes, which prints 0.1Gi as 107374182400m. For smaller numbers it means megabytes, as in
+// Docker. This is unambiguous: no machine has a billion megabytes, and less than a billion
+// millibytes would be below MinState.
 const minMillibytes = 1e9
 
 // ParseSize converts a size such as 67108864, 6.7108864e+07, 64MiB, 64Mi, 64 MB or 1.5g to bytes.

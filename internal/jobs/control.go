@@ -33,9 +33,9 @@ const (
 	// long enough to cover a restart, but keeps a later deployment from running a long-forgotten
 	// request. distlock.Cluster.TriggerJob documents this value.
 	triggerTTL = 10 * time.Minute
-	// triggerRefresh is how often the holder rewrites the job's state while a trigger is pending.
-	// Otherwise a trigger queued behind a long run would look as if no process had been available for
-	// all that time (see record.isTriggerStale).
+	// triggerRefresh is how often the process running a job rewrites the job's state while a trigger
+	// is pending. Each write proves that the job still has a process. Without it, a trigger queued
+	// behind a long run would exceed triggerTTL and be dropped (see record.isTriggerStale).
 	triggerRefresh = triggerTTL / 2
 )
 
@@ -110,7 +110,7 @@ func writeResume(ctx context.Context, s store, rec record) error {
 // either seen the notification or lost its session, and the best-effort deletion of the superseded
 // entries has finished.
 func (r *Runner) execute(ctx context.Context, key string, cmd command) error {
-	s := r.store(key, "", 0) // only the record knows the job's kind and shards
+	s := r.store(key, "", 0) // the job's kind and shard count are read from its record later
 	defer s.cleanups.Wait()
 	if err := s.apply(ctx, cmd); err != nil {
 		return fmt.Errorf("%s job %q: %w", cmd.verb, key, err)
@@ -118,7 +118,7 @@ func (r *Runner) execute(ctx context.Context, key string, cmd command) error {
 	return nil
 }
 
-// apply performs the three steps described at the top of this file.
+// apply checks that the job exists, writes cmd's entry to its record, and notifies its processes.
 func (s store) apply(ctx context.Context, cmd command) error {
 	rec, err := s.pollRecord(ctx, cmd.waitsFor)
 	if err != nil {

@@ -43,7 +43,7 @@ func RecordLocks(v *raftfsm.View) (keys, holders, contended int) {
 
 // HelperKey is a key outside Prefix that is only used to coordinate a job's processes.
 type HelperKey struct {
-	stem    string // the key, minus the tick if it is a marker
+	stem    string // the key itself or, for a cron tick's marker, the part before the time
 	holders int
 }
 
@@ -51,13 +51,13 @@ type HelperKey struct {
 // the prefix names it explicitly. The zero HelperKey is never hidden.
 func (k HelperKey) Hidden(prefix string) bool { return !strings.HasPrefix(prefix, k.stem) }
 
-// HelperKeys returns the keys of cron markers, and the keys that sharded jobs use to track their
-// members and shard count.
+// HelperKeys returns the keys that record which cron ticks have started (markers), and the keys
+// that sharded jobs use to track their members and shard count.
 func HelperKeys(v *raftfsm.View) map[string]HelperKey {
 	helpers := map[string]HelperKey{}
 	var e entry
 	for prefix := range recordPrefixes(v, "") {
-		var newest raftfsm.GrantInfo // determines the job's kind
+		var newest raftfsm.GrantInfo // the record's newest entry, which determines the job's kind
 		eachOfOutline(v, prefix, func(g raftfsm.GrantInfo) {
 			if g.Fence > newest.Fence {
 				newest = g
@@ -92,7 +92,7 @@ func Waiting(v *raftfsm.View) (all int, ofSingletons map[string]int) {
 	if v.Counters().Waiters == 0 {
 		return 0, nil
 	}
-	var singletons []string // the prefixes of the records that have candidates
+	var singletons []string // record prefixes of the singletons that processes are waiting to run
 	last := ""
 	v.EachKey(Prefix, "", func(k raftfsm.KeyCounts) bool {
 		all += k.Waiters
@@ -103,7 +103,7 @@ func Waiting(v *raftfsm.View) (all int, ofSingletons map[string]int) {
 		return true
 	})
 	ofSingletons = make(map[string]int, len(singletons))
-	var sessions []uint64 // the sessions of one job's candidates
+	var sessions []uint64 // sessions of the processes waiting to run the current singleton
 	for _, prefix := range singletons {
 		sessions = sessions[:0]
 		v.EachKey(prefix+candidatePart, "", func(k raftfsm.KeyCounts) bool {
@@ -120,7 +120,8 @@ func Waiting(v *raftfsm.View) (all int, ofSingletons map[string]int) {
 }
 
 // singletonKey returns the job key for the record with the given prefix, or "" if it can't be
-// determined. The record must have candidates.
+// determined. A hashed key is recovered from the candidate lock of a process waiting to run the
+// job, so the record must contain one.
 func singletonKey(v *raftfsm.View, prefix string) (key string) {
 	if id := prefix[len(Prefix) : len(prefix)-1]; !strings.HasPrefix(id, hashMark) {
 		key, _ = url.PathUnescape(id)

@@ -23,7 +23,9 @@ const crashLoopText = "the process died during a run, and the cluster restarted 
 // recentDeaths returns the number of crashes that are recent enough to affect the unit's backoff.
 func (s *state) recentDeaths(now time.Time) int {
 	switch {
-	case now.Sub(s.Panicked) < steadyAfter: // the next holder may start without a backoff
+	// Count a recent panic as a crash even if none is recorded, since the next holder may start
+	// without a backoff.
+	case now.Sub(s.Panicked) < steadyAfter:
 		return max(s.Deaths, 1)
 	case now.Sub(latest(s.Current.Started, s.NotBefore)) < steadyAfter:
 		return s.Deaths
@@ -54,7 +56,8 @@ func (j *savedJob) setDeaths(r record, now time.Time) {
 // another from the witness record, and we don't warn if it is dropped.
 func (j *savedJob) hasOnlyDeaths() bool { return j.Kind != Cron && !j.Paused }
 
-// backOffAfterTakeover counts the takeover as one more crash for every unit that crashed recently.
+// backOffAfterTakeover counts the previous cluster's failure as one more crash for the job, or for
+// each of its shards, if it had crashed recently.
 func (s store) backOffAfterTakeover(j *savedJob, now time.Time) {
 	most := 0
 	for unit := range j.Deaths {

@@ -37,21 +37,29 @@ type cron struct {
 	job     func(context.Context, time.Time) error
 	began   time.Time // when this call began, on the wall clock
 
-	// peak is the last wall clock reading before the clock was set back, if it was. peakAt is the
-	// monotonic time of that reading. See readClock.
+	// peak is the last wall clock reading before the clock was set back, if it was, and peakAt is the
+	// monotonic time of that reading. readClock uses them to work out what the clock would show had it
+	// not been set back.
 	peak, peakAt  time.Time
 	futureTickLog base.LogLimiter
 
-	registration registration // publishes this process's rank and schedule profile
-	passedState  uint64       // token of the last state entry that we left to its Successor
-	lateRetry    *entry       // a retry request that is yet to be written; see lateretry.go
+	// registration is the lock that shows this call is alive. Its value holds the process's rank and a
+	// fingerprint of its schedule.
+	registration registration
+	// passedState is the fencing token of the last state entry for which this call gave up the
+	// scheduler lock, so that another call (the entry's Successor) could rerun an interrupted tick.
+	passedState uint64
+	// lateRetry is a retry that couldn't be saved in the job's state, and has yet to be sent to the
+	// scheduler lock's holder (see lateretry.go).
+	lateRetry *entry
 	comparison
 
 	// The scheduler lock, and what this call last read while holding it.
 	schedulerLock Lock
 	control       record
 	marked        []time.Time // the ticks that have a marker, in ascending order
-	last          time.Time   // the next tick is the first one after it
+	// last is the time from which the next tick is computed, usually the last tick that started.
+	last time.Time
 }
 
 // Cron implements distlock.Cluster.RunCron.
@@ -110,7 +118,8 @@ func (c *cron) awaitSchedulerLock(ctx context.Context) (Lock, error) {
 	})
 }
 
-// runAsScheduler handles one run while holding the scheduler lock. It is a runFunc.
+// runAsScheduler is the runFunc for the scheduler lock. It waits for the job's next run and
+// performs it.
 func (c *cron) runAsScheduler(ctx context.Context, turn Lock) (time.Duration, error) {
 	defer c.listener.close(ctx)
 	c.schedulerLock = turn
@@ -119,14 +128,15 @@ func (c *cron) runAsScheduler(ctx context.Context, turn Lock) (time.Duration, er
 		return 0, err
 	}
 	c.load(rec)
-	c.Successor = "" // we're handling the run, so later holders needn't pass it on
+	// We're taking this run, so clear the request to hand it to a particular process.
+	c.Successor = ""
 	if err := c.compareWithPlanner(ctx, rec.latest(c.part).Owner); err != nil {
 		return 0, err
 	}
 	if err := c.handleNextRun(ctx); !errors.Is(err, base.ErrHeld) {
 		return 0, err
 	}
-	return 0, nil // another process acquired the marker first
+	return 0, nil // another process has already claimed this tick
 }
 
 // handleNextRun waits until a run is due, and handles it.
@@ -229,7 +239,7 @@ func (c *cron) beginRun(ctx context.Context) (tick time.Time, marker Lock, err e
 		if tick.After(c.Next) {
 			c.miss(c.Next, tick)
 		}
-		c.Next, _ = nextAfter(c.next, tick) // the next plan reports the error
+		c.Next, _ = nextAfter(c.next, tick) // plan reports any error the next time it runs
 		c.Retry = retry{}
 	case c.isDue(c.Retry.At):
 		tick = c.Retry.Tick
@@ -285,7 +295,7 @@ func (c *cron) runDue(ctx context.Context, l Lock) error {
 		return nil
 	}
 	if marker != nil {
-		unlock(ctx, marker) // do this first, as Leave may close the session at any moment
+		unlock(ctx, marker) // release the tick first, as Leave may close the session at any moment
 	}
 	c.Next = before.Next
 	c.Triggered = before.Triggered

@@ -24,8 +24,9 @@ func FollowHolders[T any](ctx context.Context, reader Reader, key string, events
 		sent, latest []raftfsm.GrantInfo
 		sentAny      bool
 		value        T
-		receiver     chan<- T         // nil if the receiver has the latest state
-		paused       <-chan time.Time // nil if a read is allowed
+		// receiver is out while there is a value to send, and otherwise nil, which disables the send.
+		receiver chan<- T
+		paused   <-chan time.Time // fires when the next read is allowed; nil if it already is
 	)
 	for stale := true; ; {
 		if stale && paused == nil {

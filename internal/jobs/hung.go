@@ -46,7 +46,8 @@ func canceller(cause error) string {
 // republish it in each new session.
 func (s *singleton) reportLostLock(ctx context.Context, run Run) {
 	s.registration.describe(entry{state: state{Current: run, Stopping: true}})
-	defer s.registration.describe(entry{}) // Singleton publishes it
+	// Clear the report on return. Runner.Singleton then publishes the cleared registration.
+	defer s.registration.describe(entry{})
 	for ctx.Err() == nil {
 		if err := s.registration.ensureHeld(ctx, s.store); err != nil {
 			return // the job has returned, or the process is stopping
@@ -70,7 +71,8 @@ func (r record) locklessRun() (_ entry, found bool) {
 	return entry{}, false
 }
 
-// hangWithoutLock describes the hang that reportLostLock published in a registration.
+// hangWithoutLock describes a job that is still running after losing its lock, given the
+// registration entry in which its process reported that.
 func hangWithoutLock(registration entry) *hang {
 	return &hang{registration.written(), "the job lost its lock and has not returned; if it hangs, restart its process"}
 }
@@ -93,6 +95,6 @@ func (r record) hangOf(e entry, lockKey string, now time.Time) *hang {
 	if !e.Stopping || now.Before(deadline) {
 		return nil
 	}
-	by := cmp.Or(e.CancelledBy, "its process") // earlier releases don't record it
+	by := cmp.Or(e.CancelledBy, "its process") // earlier releases don't record who cancelled the run
 	return &hang{deadline, fmt.Sprintf("the job was cancelled by %s and has not returned; restart its process, or force-unlock %q", by, lockKey)}
 }

@@ -23,9 +23,10 @@ const (
 type Info struct {
 	Key     string   `json:"-"`
 	Kind    Kind     `json:"Kind"`
-	Shards  int      `json:"Shards"`  // 0 for other kinds
+	Shards  int      `json:"Shards"`  // shard count; 0 if the job isn't sharded
 	Running []string `json:"Running"` // processes running the job now, sorted and deduplicated
-	// Runs counts the runs in progress, excluding hung ones. It is at most 1, or Shards.
+	// Runs counts the runs in progress, excluding hung ones. It is at most 1, or one per shard for a
+	// sharded job.
 	Runs       int       `json:"Runs"`
 	Since      time.Time `json:"Since"`      // start of the oldest run in progress
 	HasProcess bool      `json:"HasProcess"` // some process runs the job or waits to run it
@@ -87,7 +88,9 @@ func (r record) info(key string, now time.Time) Info {
 	for _, e := range slices.Backward(r) {
 		unit, _, _ := strings.Cut(strings.TrimPrefix(e.part, statePart), "/")
 		switch {
-		case e.Kind != info.Kind || e.Shards != info.Shards: // written by an earlier program version
+		// Skip entries from an earlier version of the program, which ran the job with a different kind or
+		// shard count.
+		case e.Kind != info.Kind || e.Shards != info.Shards:
 		case strings.HasPrefix(e.part, statePart) && !seen[unit]:
 			seen[unit] = true
 			info.add(e, now, liveOwners[e.Owner], r.hangOf(e, info.lockKey(unit), now))
@@ -123,7 +126,8 @@ func (r record) info(key string, now time.Time) Info {
 	return info
 }
 
-// lockKey returns the key under which a unit of the job runs.
+// lockKey returns the key that is locked while the job runs. For a sharded job, unit is the shard
+// number.
 func (info *Info) lockKey(unit string) string {
 	if info.Kind == Shards {
 		return info.Key + "/" + unit
@@ -131,8 +135,8 @@ func (info *Info) lockKey(unit string) string {
 	return info.Key
 }
 
-// add merges one unit's state into info. hung is non-nil if the unit's run should have returned by
-// now.
+// add merges state entry e, which describes one shard or a whole unsharded job, into info. alive is
+// whether e's writer still has its session. hung is non-nil if the run should have returned by now.
 func (info *Info) add(e entry, now time.Time, alive bool, hung *hang) {
 	s := e.state
 	hasFailedOver := false
@@ -147,7 +151,8 @@ func (info *Info) add(e entry, now time.Time, alive bool, hung *hang) {
 		}
 		if hung != nil {
 			s.endRun(e.Kind, hung.since, hung.text)
-			s.Last.Err = hung.text // endRun truncates it, but operators need the whole key
+			// Restore the full text, which endRun may have truncated. It names the key to force-unlock.
+			s.Last.Err = hung.text
 			break
 		}
 		info.Runs++
@@ -156,8 +161,8 @@ func (info *Info) add(e entry, now time.Time, alive bool, hung *hang) {
 		}
 		hasFailedOver = e.Kind != Cron && s.TakenOver && s.Failures == 1
 	}
-	// For Last, prefer a failing unit to a healthy one, and break ties by the most recently finished
-	// run.
+	// Choose which shard's run to show in info.Last: prefer a failing shard to a healthy one, and
+	// otherwise the run that finished most recently.
 	thisFails := s.Failures > 0 && !hasFailedOver
 	otherFails := info.Failing
 	isFirstFailure := thisFails && !otherFails

@@ -26,8 +26,8 @@ import (
 //   - State restored by a new cluster never has TakenOver set.
 //   - The write that stores the retry also clears TakenOver.
 
-// prepareLateRetry saves wanted for requestLateRetry, unless the run's result was stored
-// successfully.
+// prepareLateRetry remembers the retry that a run asked for, if the run's result couldn't be
+// stored. requestLateRetry later passes it to the scheduler lock's holder.
 func (c *cron) prepareLateRetry(wanted retry) {
 	if !wanted.At.IsZero() && c.state != c.saved {
 		c.lateRetry = &entry{state: state{Last: c.Last, Retry: wanted, Resumed: c.resumed}}
@@ -46,8 +46,8 @@ func (c *cron) requestLateRetry(ctx context.Context) error {
 		return err
 	}
 	for {
-		// Only retry a lost session. After any other error, the holder will still find the request when
-		// it next resubscribes.
+		// Repeat the notification only if it failed because our session was lost. After any other error,
+		// the scheduler lock's holder will still find the request when it next resubscribes.
 		if err := c.notifyListeners(ctx); !errors.Is(err, base.ErrSessionLost) {
 			return nil
 		}
@@ -58,7 +58,8 @@ func (c *cron) requestLateRetry(ctx context.Context) error {
 func (c *cron) acceptLateRetries() {
 	for _, request := range c.control.all(retryPart) {
 		if c.allowsLateRetry(request.state, c.control) {
-			c.Last = request.Last // the request has the job's actual error
+			// Adopt the requester's account of the run, which has the error that the job really returned.
+			c.Last = request.Last
 			c.TakenOver = false
 			c.planRetry(request.Retry)
 		}

@@ -9,8 +9,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// subscriptionLifetime bounds how long a listener can miss a change whose writer crashed before
-// notifying the listeners. It is long because that is rare, and resubscribing costs commits.
+// subscriptionLifetime is how long a listener's subscription lasts before it resubscribes and
+// rereads the job's record. It bounds how long the listener can miss a change whose writer crashed
+// before notifying it. It is long because that is rare, and resubscribing costs commits.
 const subscriptionLifetime = 8 * time.Minute
 
 // subscriptionGrid aligns subscription expiry times, so that the resubscriptions are batched into
@@ -32,9 +33,10 @@ type listener struct {
 	subscription Lock // nil before the first subscribeAndRead
 }
 
-// subscribeAndRead subscribes if necessary, and returns the entries under part, which must cover
-// controlPart. The subscription's Done channel is closed when they may have changed. If the job's
-// pause entry is old, subscribeAndRead also rewrites it to keep it from expiring.
+// subscribeAndRead subscribes if necessary, and returns the record's entries whose keys start with
+// part. part must include the control entries (controlPart). The subscription's Done channel is
+// closed when the entries may have changed. If the job's pause entry is old, subscribeAndRead also
+// rewrites it to keep it from expiring.
 func (l *listener) subscribeAndRead(ctx context.Context, part string) (rec record, err error) {
 	if l.subscription == nil || l.subscription.Err() != nil {
 		l.close(ctx)

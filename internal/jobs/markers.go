@@ -65,8 +65,9 @@ func (c *cron) markers(ctx context.Context) (ticks []time.Time, err error) {
 
 // markDue acquires the marker for the latest tick that is due.
 func (c *cron) markDue(ctx context.Context) (tick time.Time, marker Lock, err error) {
-	// Without a quorum, mark blocks, and further ticks may pass before it returns. Recheck only once,
-	// so that the job still runs even if every commit takes longer than its interval.
+	// Acquiring a marker blocks while there is no quorum, so a later tick may be due by the time it
+	// succeeds. Check for that only once, so that the job still runs even if every commit takes longer
+	// than the interval between ticks.
 	for range 2 {
 		now, _ := c.readClock()
 		due, err := latestDue(c.next, latest(tick, c.Next), now)
@@ -99,8 +100,8 @@ func (s *state) missUnrecorded(marked, now time.Time) (isMissed bool) {
 	return true
 }
 
-// reportUnrecorded calls missUnrecorded, and counts and logs any miss. The scheduler lock's holder
-// calls it before planning the next tick.
+// reportUnrecorded counts and logs a missed tick if some process claimed the latest tick but never
+// recorded a run for it. The scheduler lock's holder calls it before planning the next tick.
 func (c *cron) reportUnrecorded(now time.Time) {
 	if len(c.marked) > 0 && c.missUnrecorded(c.marked[len(c.marked)-1], now) {
 		c.countMissed()

@@ -13,12 +13,13 @@ import (
 // reserve enough space for each to record a failure. Retries and other details share what's left.
 
 const (
-	// maxHealthy is the byte budget for jobs when they are healthy. It is half of a witness record.
+	// maxHealthy is how many bytes the saved jobs may take up, not counting any failure information.
+	// It is half of a witness record.
 	maxHealthy = 8 << 10
 	// MaxSaved is the maximum size of Save's result in bytes, including the reserve for failures.
 	MaxSaved = maxHealthy + maxHealthy/4
-	// minHealthy is the minimum size charged for a job, so that its share of the reserve is enough to
-	// record a failure.
+	// minHealthy is the minimum number of bytes that a job counts for against maxHealthy. The reserve
+	// for failures is a quarter of that budget, so this guarantees every job room to record a failure.
 	minHealthy = 4 * len(`,"failures":1`)
 	// nearlyFull is the remaining budget below which we stop at the first job that doesn't fit, rather
 	// than looking for smaller ones. Otherwise each witness heartbeat could encode thousands of jobs
@@ -78,7 +79,8 @@ func pack(all []*savedJob) (data []byte, omitted []*savedJob) {
 	slices.SortFunc(all, byImportance)
 	kept, omitted := selectJobs(slices.DeleteFunc(slices.Clone(all), (*savedJob).hasOnlyDeaths))
 	for _, j := range all {
-		if j.hasOnlyDeaths() && len(kept) < MaxSaved/minHealthy { // no more can fit
+		// Jobs that only have a crash count go last. Stop adding them once no more could possibly fit.
+		if j.hasOnlyDeaths() && len(kept) < MaxSaved/minHealthy {
 			kept = append(kept, j)
 		}
 	}

@@ -17,7 +17,8 @@ import (
 // so a large one would delay grants and renewals.
 const pageBytes = 64 << 10
 
-// maxPageJobs bounds a decoded page. It is never reached, because an Info takes over 64 bytes.
+// maxPageJobs is the most jobs that we accept when decoding a page. A valid page never has that
+// many, because each encoded Info takes more than 64 bytes.
 const maxPageJobs = pageBytes / 64
 
 // ListPages fetches every page and returns all jobs, sorted by key. The ask function performs one

@@ -19,13 +19,17 @@ import (
 // both standard and daylight saving time.
 
 const (
-	// probeStride is the time between probes. It isn't a multiple of a day or an hour, so the probes
-	// fall on every day of the week and at all times of day.
+	// probeStride is the interval between probes, the fixed times at which a schedule is sampled. It
+	// isn't a multiple of a day or an hour, so the probes fall on every day of the week and at all
+	// times of day.
 	probeStride = 15*24*time.Hour + 7*time.Hour + 11*time.Minute
-	// probes is the number of probes in a profile. A difference that no probe reveals doesn't appear
-	// on the dashboard. It is only logged, when another process acquires the scheduler lock.
-	probes     = 24
-	probeTicks = 2 // ticks hashed per probe; the second one reveals the interval
+	// probes is the number of times at which a schedule is sampled for its profile. If two schedules
+	// differ only between those times, the dashboard doesn't show it. The difference is only logged,
+	// when another process acquires the scheduler lock.
+	probes = 24
+	// probeTicks is how many consecutive ticks are hashed after each sample time. The second one
+	// reveals the schedule's interval.
+	probeTicks = 2
 	digestSize = crc32.Size
 
 	// firstReview is how long a call waits for the scheduler lock before comparing its schedule with
@@ -35,14 +39,15 @@ const (
 	// settings that change.
 	reviewInterval = 10 * time.Minute
 
-	maxScheduleGroups = 4 // limit on Info.Schedules
+	maxScheduleGroups = 4 // maximum number of distinct schedules reported for a job
 )
 
 // profile is a fingerprint of a schedule.
 type profile struct {
-	First   int64  `json:"first,omitempty"` // index of the first probe, counted from 1970
+	// First is the first sample time, as a number of probeStride intervals since 1970.
+	First   int64  `json:"first,omitempty"`
 	Digests []byte `json:"digests,omitempty"`
-	Random  bool   `json:"random,omitempty"` // Next isn't deterministic
+	Random  bool   `json:"random,omitempty"` // the schedule's Next function isn't deterministic
 }
 
 // profileOf returns the profile of a schedule for the year after now.
@@ -73,7 +78,7 @@ func appendTicks(text []byte, next func(time.Time) time.Time, t time.Time) []byt
 	return text
 }
 
-// overlap returns p's and o's digests for the probes that they have in common.
+// overlap returns p's and o's digests for the sample times that both profiles cover.
 func (p profile) overlap(o profile) (ofP, ofO []byte) {
 	from := func(x profile) []byte {
 		skipped := min(uint64(max(p.First, o.First)-x.First), probes)
@@ -113,7 +118,8 @@ func (r record) scheduleGroups() (groups []ScheduleGroup) {
 		if e.Kind != Cron || !strings.HasPrefix(e.part, alivePart) {
 			continue
 		}
-		if seen[e.Owner] { // the call is about to release an earlier registration
+		// Count each call once. It briefly holds two registrations while replacing one.
+		if seen[e.Owner] {
 			continue
 		}
 		seen[e.Owner] = true
@@ -137,10 +143,10 @@ func (r record) scheduleGroups() (groups []ScheduleGroup) {
 
 // comparison is the state that a call needs to compare its schedule with those of other calls.
 type comparison struct {
-	profile     profile   // as published
+	profile     profile   // the schedule fingerprint that this call has published
 	profiledAt  time.Time // when the profile was last checked
 	review      *time.Ticker
-	agreed      bool // a holder of the scheduler lock had the same profile
+	agreed      bool // our schedule matched that of a scheduler lock holder
 	mismatchLog base.LogLimiter
 }
 
@@ -162,9 +168,9 @@ func (c *cron) register(ctx context.Context) error {
 	return c.registration.ensureHeld(ctx, c.store)
 }
 
-// compareWithHolder warns if the scheduler lock's holder has a different profile. One match is
-// enough, because every later call makes its own comparison. This way, no call has to read all the
-// other profiles.
+// compareWithHolder logs a warning if the scheduler lock's holder has a different schedule from
+// ours. It stops checking after the first match, because every RunCron call that starts later makes
+// its own comparison. This way, no call has to read all the others' profiles.
 func (c *cron) compareWithHolder(ctx context.Context) error {
 	if c.agreed {
 		return nil
@@ -183,8 +189,9 @@ func (c *cron) compareWithHolder(ctx context.Context) error {
 	return err
 }
 
-// compareWithPlanner warns if owner, the call that planned the next tick, is still running and
-// chose a different tick than we would. This catches differences that fall between the probes.
+// compareWithPlanner logs a warning if owner, the RunCron call that planned the next tick, is still
+// running and chose a different tick than we would. This catches schedule differences that the
+// sampled profiles miss.
 func (c *cron) compareWithPlanner(ctx context.Context, owner string) error {
 	if c.From.IsZero() || c.keepsPlan() {
 		return nil

@@ -39,13 +39,15 @@ func Hidden(key, prefix string) bool {
 }
 
 const (
-	statePart         = "state/"
-	controlPart       = "control/"
-	pausedPart        = controlPart + "paused/"
-	resumedPart       = controlPart + "resumed/"
-	triggerPart       = controlPart + "trigger/"
-	retryPart         = controlPart + "retry/"
-	subscriptionPart  = "bell" // all releases must use the same key
+	statePart   = "state/"
+	controlPart = "control/"
+	pausedPart  = controlPart + "paused/"
+	resumedPart = controlPart + "resumed/"
+	triggerPart = controlPart + "trigger/"
+	retryPart   = controlPart + "retry/"
+	// subscriptionPart is the key that listeners hold as their subscription. It can't be renamed,
+	// because all releases must agree on it.
+	subscriptionPart  = "bell"
 	alivePart         = "alive/"
 	schedulerLockPart = "turn"
 	candidatePart     = "candidate/"
@@ -88,39 +90,54 @@ func unknownRun(tick, now time.Time, reason string) Run {
 
 // header holds the fields common to every entry in a record.
 type header struct {
-	Kind   Kind   `json:"kind"`
-	Key    []byte `json:"key,omitempty"` // only if the ID is a hash
+	Kind Kind `json:"kind"`
+	// Key is the job's key. It is only stored if it is too long to appear in the record's lock keys,
+	// which then contain a hash of it.
+	Key    []byte `json:"key,omitempty"`
 	Shards int    `json:"shards,omitempty"`
 	Owner  string `json:"owner"` // random ID of the call that wrote the entry
 }
 
 // state describes the runs of a singleton, a cron job or one shard.
 type state struct {
-	Current   Run       `json:"current,omitzero"`   // zero between runs
-	Stopping  bool      `json:"stopping,omitempty"` // Current was cancelled; don't count a crash
-	Panicked  time.Time `json:"panicked,omitzero"`  // when Current panicked
-	Last      Run       `json:"last,omitzero"`
-	TakenOver bool      `json:"taken_over,omitempty"` // Last lost its lock or its process
+	Current Run `json:"current,omitzero"` // the run in progress; zero between runs
+	// Stopping is set once the current run has been cancelled, so that losing its process afterwards
+	// isn't counted as a crash.
+	Stopping bool      `json:"stopping,omitempty"`
+	Panicked time.Time `json:"panicked,omitzero"` // when the current run panicked, if it did
+	Last     Run       `json:"last,omitzero"`
+	// TakenOver is set if the last run lost its lock or its process, and a later holder found it
+	// unfinished.
+	TakenOver bool      `json:"taken_over,omitempty"`
 	LastOK    time.Time `json:"last_ok,omitzero"`
 	Failures  int       `json:"failures,omitempty"`  // consecutive runs that failed
 	Deaths    int       `json:"deaths,omitempty"`    // consecutive short runs that crashed
 	NotBefore time.Time `json:"not_before,omitzero"` // when the crash backoff expires
 
-	CancelledBy string `json:"cancelled_by,omitempty"` // set with Stopping; see canceller
+	// CancelledBy describes what cancelled the current run, such as "PauseJob". It is set together
+	// with Stopping.
+	CancelledBy string `json:"cancelled_by,omitempty"`
 
-	cancelledByCaller bool // the caller cancelled the job; not stored
+	// cancelledByCaller is set if the application cancelled the job, which shortens the entry's
+	// lifetime. It isn't encoded.
+	cancelledByCaller bool
 
-	// Only for cron jobs.
-	From      time.Time `json:"from,omitzero"`    // ticks up to this time are no longer due
-	Planned   time.Time `json:"planned,omitzero"` // the tick after From; detects a new schedule
-	Next      time.Time `json:"next,omitzero"`    // the first tick that has not started
-	Never     bool      `json:"never,omitempty"`
-	Manual    bool      `json:"manual,omitempty"`
-	Missed    time.Time `json:"missed,omitzero"`
-	Retry     retry     `json:"retry,omitzero"`
-	Successor string    `json:"heir,omitempty"`      // call that should rerun an interrupted tick
-	Triggered uint64    `json:"triggered,omitempty"` // token of the last trigger that was run
-	Resumed   uint64    `json:"resumed,omitempty"`   // token of the last resume applied to From
+	// The remaining fields are only used by cron jobs.
+	From time.Time `json:"from,omitzero"` // ticks up to this time are no longer due
+	// Planned is the tick that follows From in the writer's schedule. A process that computes a
+	// different tick knows that the schedule has changed.
+	Planned time.Time `json:"planned,omitzero"`
+	Next    time.Time `json:"next,omitzero"` // the first tick that has not started
+	Never   bool      `json:"never,omitempty"`
+	Manual  bool      `json:"manual,omitempty"`
+	Missed  time.Time `json:"missed,omitzero"`
+	Retry   retry     `json:"retry,omitzero"`
+	// Successor is the owner ID of the call that should rerun an interrupted tick, or "".
+	Successor string `json:"heir,omitempty"`
+	// Triggered is the fencing token of the last trigger entry that was handled.
+	Triggered uint64 `json:"triggered,omitempty"`
+	// Resumed is the fencing token of the last resume entry whose paused ticks have been skipped.
+	Resumed   uint64    `json:"resumed,omitempty"`
 	Inherited inherited `json:"inherited,omitzero"`
 }
 
@@ -141,7 +158,7 @@ type entry struct {
 	Written time.Time `json:"written,omitzero"`
 
 	grant raftfsm.GrantInfo
-	part  string // the key after the ID
+	part  string // the lock's key without the record's prefix, such as "state/0/RANDOM"
 }
 
 func (e entry) written() time.Time { return cmp.Or(e.Written, time.UnixMicro(e.grant.Since).UTC()) }
@@ -222,7 +239,8 @@ func (r record) latest(part string) entry {
 	return entry{}
 }
 
-// liveOwners returns the owners whose sessions are alive, as shown by a lock that isn't detached.
+// liveOwners returns the owner IDs of the calls whose sessions are alive. Holding a lock that isn't
+// detached proves this, because such a lock is released with its session.
 func (r record) liveOwners() map[string]bool {
 	owners := map[string]bool{}
 	for _, e := range r {
@@ -275,7 +293,8 @@ func (r record) paused() bool {
 	return paused
 }
 
-// endRun moves Current to Last and updates the failure count. failure is "" if the run didn't fail.
+// endRun records that the current run has finished, making it the last run, and updates the failure
+// count. failure is "" if the run didn't fail.
 func (s *state) endRun(kind Kind, now time.Time, failure string) {
 	if len(failure) > maxError {
 		failure = strings.ToValidUTF8(failure[:maxError], "") + "…"

@@ -24,7 +24,8 @@ var RunnerOf func(l Lock) *Runner
 // Call it after the rollback: the transaction may use the job's context, and drivers close a
 // connection whose rollback is cancelled.
 func CancelIfRejected(l Lock, err error) {
-	if !errors.Is(err, base.ErrStaleFence) || l.Err() != nil { // a lost lock takes precedence
+	// If the lock was lost, that is already the reason for cancelling the job.
+	if !errors.Is(err, base.ErrStaleFence) || l.Err() != nil {
 		return
 	}
 	if r := RunnerOf(l); r != nil {
@@ -39,8 +40,8 @@ type rejectedError struct{ error }
 
 func (e *rejectedError) Unwrap() error { return e.error }
 
-// with returns the error of a rejected run whose job returned err. It wraps err, so that RetryAfter
-// still applies.
+// with combines the token rejection with err, the error that the cancelled job returned. The result
+// wraps both, so that a RetryAfter in err still applies.
 func (e *rejectedError) with(err error) error {
 	switch {
 	case err == nil:

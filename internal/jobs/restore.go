@@ -31,8 +31,9 @@ func (r *Runner) Restore(ctx context.Context, data []byte, spawn func(func()) bo
 	return r.restoreAll(ctx, data, spawn, func(store, *savedJob, time.Time) {})
 }
 
-// RestoreRecent is like Restore, but takes a Summary's Data, which may be out of date. See
-// takeover.go.
+// RestoreRecent is like Restore, but for the state saved by the last witness heartbeat
+// (Summary.Data). That state may be out of date, so runs that were due before now are reported as
+// having an unknown outcome rather than started (see takeover.go).
 func (r *Runner) RestoreRecent(ctx context.Context, data []byte, spawn func(func()) bool) (keys []string, err error) {
 	return r.restoreAll(ctx, data, spawn, store.takeOver)
 }
@@ -86,7 +87,8 @@ func (s store) failSaved(j *savedJob, run Run) {
 		"key", s.key, "tick", run.Tick, "error", run.Err)
 }
 
-// entries returns the entries needed to restore j, indexed by part.
+// entries returns the record entries needed to restore j, indexed by where in the record each
+// belongs, such as pausedPart.
 func (j *savedJob) entries() map[string]entry {
 	entries := map[string]entry{}
 	if j.Paused {
@@ -122,7 +124,9 @@ func (j *savedJob) state() state {
 // restore writes e, one of j's entries, to the record.
 func (s store) restore(ctx context.Context, j *savedJob, e entry, lifetime time.Duration) {
 	_, err := s.take(ctx, e.part, e, session.Request{Detached: lifetime})
-	if err == nil || s.Leaving.Err() == nil { // see IsRestoring
+	// If Leave interrupted the write, keep counting the entry as pending, so that the witness retains
+	// the saved state.
+	if err == nil || s.Leaving.Err() == nil {
 		s.restoring.Add(-1)
 	}
 	switch {

@@ -52,7 +52,9 @@ func (c *cron) wantedRetry(tick time.Time, o outcome) retry {
 
 // planRetry stores wanted in the state, unless it is zero or a later tick would come first.
 func (c *cron) planRetry(wanted retry) {
-	pending := c.Retry // an earlier tick's retry, if this run was triggered
+	// If this was a triggered run, an earlier tick may still be waiting for its retry. Keep that one
+	// unless wanted replaces it.
+	pending := c.Retry
 	c.Retry = wanted
 	c.pruneRetry(time.Time{})
 	c.Retry = cmp.Or(c.Retry, pending)

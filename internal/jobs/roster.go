@@ -18,10 +18,11 @@ import (
 func followMembers(ctx context.Context, reader Reader, key string, events <-chan wire.Event, out chan<- []string) {
 	defer close(out)
 	var (
-		roster   wire.Roster
-		names    []string
-		receiver chan<- []string  // nil if the receiver has the latest names
-		paused   <-chan time.Time // nil if an update is allowed
+		roster wire.Roster
+		names  []string
+		// receiver is out while there are new names to send, and otherwise nil, which disables the send.
+		receiver chan<- []string
+		paused   <-chan time.Time // fires when the next update is allowed; nil if it already is
 	)
 	for changed, needsRead := true, true; ; {
 		if changed && paused == nil {

@@ -35,9 +35,10 @@ const (
 	slowStop = 10 * time.Second
 )
 
-// MaxCalls limits the concurrent Singleton, Cron and Shards calls in one process. That many calls
-// use over a gigabyte of memory, and a fifth of session.MaxOutstanding while they wait to run.
-// distlock.Cluster.RunSingleton documents this value.
+// MaxCalls limits the concurrent Singleton, Cron and Shards calls in one process. At this limit,
+// the calls use over a gigabyte of memory and, while they wait to run, a fifth of the requests that
+// a session may have outstanding (session.MaxOutstanding). distlock.Cluster.RunSingleton documents
+// this value.
 const MaxCalls = 50_000
 
 // Lock is the part of distlock.Lock that jobs use.
@@ -78,14 +79,18 @@ type Runner struct {
 	spreader  spreader
 	restoring atomic.Int64 // entries still to be restored; see IsRestoring
 
-	mu       sync.Mutex    // guards the fields below
-	stepped  chan struct{} // closed by ClockChanged; nil while no job waits
-	counts   metrics.Jobs
-	calls    int            // see MaxCalls
-	starting map[string]int // per key, the calls that hold no lock in the record yet
+	mu      sync.Mutex    // guards the fields below
+	stepped chan struct{} // closed by ClockChanged; nil while no job waits
+	counts  metrics.Jobs
+	// calls counts the Singleton, Cron and Shards calls in progress, up to MaxCalls.
+	calls int
+	// starting counts, by job key, the calls that have begun but aren't yet visible in the job's
+	// record.
+	starting map[string]int
 }
 
-// rank orders processes for work that should rarely move. Newer processes rank higher.
+// rank returns this process's priority for being given a job. Newer processes rank higher, because
+// a rolling update replaces them last, so the job moves less often.
 func (r *Runner) rank() int64 { return r.Started.UnixMilli() }
 
 // admit counts a new call for the job with the given key, or returns an error if that would exceed
@@ -228,9 +233,10 @@ func (r *Runner) lock(ctx context.Context, key string, request session.Request) 
 	}
 }
 
-// lockWhile is like lock, for a caller that may stop needing the lock while it waits. It calls
-// wanted whenever check fires, and whenever the lock in watched is released, in which case wanted
-// must replace it. If wanted returns false, lockWhile cancels the request and returns a nil Lock.
+// lockWhile is like lock, for a caller that may stop needing the lock while it waits. It calls the
+// wanted callback whenever check fires, and whenever *watched is released, in which case the
+// callback must store a new lock in *watched. If the callback returns false, lockWhile cancels the
+// request and returns a nil Lock.
 func (r *Runner) lockWhile(
 	ctx context.Context, key string, request session.Request, watched *Lock, check <-chan time.Time, wanted func() (bool, error),
 ) (Lock, error) {

@@ -42,7 +42,8 @@ type savedJob struct {
 	// error. Its Err is empty or one of builtinErrors, unless an earlier release wrote it.
 	Last Run `json:"last,omitzero"`
 
-	Deaths      map[int]int `json:"deaths,omitempty"` // crashes per unit; see crashloop.go
+	// Deaths maps each shard number (0 if the job isn't sharded) to its recent crash count.
+	Deaths      map[int]int `json:"deaths,omitempty"`
 	takenOverAt time.Time   // when the crash backoff starts; not stored
 }
 
@@ -71,7 +72,7 @@ type Loss struct {
 
 func lossOf(jobs ...*savedJob) (l Loss) {
 	for _, j := range jobs {
-		key, _ := url.PathUnescape(j.Key) // escaped by saved, or validated by Restore
+		key, _ := url.PathUnescape(j.Key) // can't fail: we escaped the key, or Restore validated it
 		if j.Paused {
 			l.Paused = append(l.Paused, key)
 		} else {
@@ -137,16 +138,17 @@ func lastMarked(v *raftfsm.View, job string, now time.Time) (last time.Time) {
 }
 
 // saved returns the part of r that must outlive the cluster, or nil if there is none. marked is the
-// result of lastMarked.
+// latest tick that has started, according to the job's markers.
 func (r record) saved(key string, marked, now time.Time) *savedJob {
 	newest := r[len(r)-1]
 	j := &savedJob{Key: url.PathEscape(key), Kind: newest.Kind, Shards: newest.Shards}
 	s := r.latest(statePart)
 	isCron := newest.Kind == Cron && s.Kind == Cron
-	if pause, paused := r.pause(); paused { // ticks don't matter, as none will be caught up
+	// A paused job needs no tick times, because it won't catch up on the ticks that it misses.
+	if pause, paused := r.pause(); paused {
 		j.Paused = true
 		j.Written = pause.written().Unix()
-		if isCron { // the results are shown again after a resume
+		if isCron { // keep its failures, so that they are shown again after a resume
 			j.setResults(s.state)
 		}
 		return j
@@ -166,11 +168,14 @@ func (r record) saved(key string, marked, now time.Time) *savedJob {
 	j.Next = s.Next
 	j.Retry = s.Retry
 	j.setResults(s.state)
-	if resume := r.latest(resumedPart); resume.grant.Fence > s.Resumed { // no process has applied it
+	// If no process has acted on the latest resume yet, skip the ticks that fell within the pause.
+	if resume := r.latest(resumedPart); resume.grant.Fence > s.Resumed {
 		j.skipPausedTicks(resume.written())
 		j.Retry = retry{}
 	}
-	if s.Never { // start afresh, so that the next cluster also reports the bad schedule
+	// The schedule has never had a tick. Forget its history, so that the next cluster sees it as new
+	// and reports the problem again.
+	if s.Never {
 		j.From = time.Time{}
 	}
 	hasTicks := !j.from().IsZero() && (!s.Manual || !s.Next.IsZero())
@@ -181,10 +186,10 @@ func (r record) saved(key string, marked, now time.Time) *savedJob {
 	return j
 }
 
-// skipPausedTicks makes j continue after resumedAt. If the planned tick is earlier than that, only
-// a process that has the schedule can compute the next one, so we defer the work through Inherited.
-// Simply advancing From would look like a schedule change to that process, and it would skip a due
-// tick without reporting it.
+// skipPausedTicks makes j skip the ticks up to resumedAt. If the planned tick is among them, only a
+// process that has the schedule can compute the next one, so we store the range in j.Inherited for
+// that process to skip. Simply advancing j.From would look like a schedule change to that process,
+// and it would skip a due tick without reporting it.
 func (j *savedJob) skipPausedTicks(resumedAt time.Time) {
 	if j.Next.IsZero() || j.Next.After(resumedAt) {
 		j.From = latest(j.From, resumedAt)

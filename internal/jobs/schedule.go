@@ -23,11 +23,14 @@ func NextDaily(t time.Time, hour, minute int, loc *time.Location) time.Time {
 // wall clock time expressed in UTC. We can't use time.Date, whose result is unspecified around zone
 // transitions.
 func firstReaching(reading time.Time, loc *time.Location) time.Time {
-	for from := reading.Add(-24 * time.Hour).In(loc); ; { // no zone is a day ahead of UTC
+	// Start a day early, which is early enough because no zone is a full day ahead of UTC.
+	for from := reading.Add(-24 * time.Hour).In(loc); ; {
 		_, offset := from.Zone()
 		_, until := from.ZoneBounds()
 		at := latest(from, reading.Add(-time.Duration(offset)*time.Second))
-		if !until.After(from) { // no next transition, or ZoneBounds is wrong on 31 December
+		// The zone has no further transition, or ZoneBounds returned a wrong result, as it can on 31
+		// December. Advance an hour at a time instead.
+		if !until.After(from) {
 			until = from.Add(time.Hour)
 		}
 		if at.Before(until) {

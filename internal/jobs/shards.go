@@ -30,7 +30,7 @@ import (
 // Limits on the arguments to Shards.
 const (
 	MaxShards   = 1024
-	ShardSuffix = len(countSuffix) // the maximum bytes that a lock adds to the key
+	ShardSuffix = len(countSuffix) // maximum bytes appended to the job's key to form its lock keys
 )
 
 const (
@@ -50,7 +50,7 @@ type sharding struct {
 	request      session.Request
 	job          func(context.Context, int) error
 	registration registration
-	wg           base.WaitGroup // tracks workers and watches, across rejoins
+	wg           base.WaitGroup // tracks worker and watch goroutines, even from earlier memberships
 }
 
 // Shards implements distlock.Cluster.RunShards. request holds the options of the shards' locks.
@@ -83,7 +83,8 @@ func (r *Runner) Shards(ctx context.Context, key string, n int, request session.
 
 // lockCount acquires the shard count semaphore, waiting until no process uses a different count.
 func (s *sharding) lockCount(ctx context.Context) (Lock, error) {
-	// Apply the cooldown here too, since a different shard count uses other shard keys.
+	// Changing the shard count changes the shard keys and would bypass their cooldowns, so apply the
+	// cooldown to this key too.
 	request := session.Request{Mode: wire.Units, Limit: uint32(s.n * countUnits), Weight: 1, Cooldown: s.request.Cooldown, Unmeasured: true}
 	var repeats base.LogLimiter
 	for ; ; sleep(ctx, retryInterval) {
@@ -99,10 +100,10 @@ func (s *sharding) lockCount(ctx context.Context) (Lock, error) {
 	}
 }
 
-// run participates in the job for as long as count is held. When stopping, it keeps count until the
-// last job has returned, so that a process with a different shard count can't start early. If count
-// was lost, it returns without waiting, so that one slow job doesn't keep this process from
-// rejoining and running its other shards.
+// run participates in the job for as long as it holds count, the shard count semaphore. When
+// stopping, it keeps the semaphore until the last shard's job has returned, so that a process with
+// a different shard count can't start early. If the semaphore was lost, it returns without waiting,
+// so that one slow job doesn't keep this process from rejoining and running its other shards.
 func (s *sharding) run(ctx context.Context, count Lock) (_ time.Duration, err error) {
 	for err == nil && !s.cancelled(ctx) {
 		err = s.participate(ctx)
@@ -147,8 +148,10 @@ type balancer struct {
 	*sharding
 	listener *listener
 	member   Lock
-	lost     context.CancelCauseFunc // cancels the membership
-	unfollow func() bool             // stops the release of member from calling lost
+	// lost cancels the balancer and its workers. It is called when the member lock is lost.
+	lost context.CancelCauseFunc
+	// unfollow stops watching the current member lock, so that releasing it doesn't call lost.
+	unfollow func() bool
 	paused   bool
 	resumed  uint64          // fencing token of the last resume
 	workers  map[int]*worker // by shard
@@ -178,7 +181,9 @@ func (b *balancer) cancelIfPaused(ctx context.Context) error {
 		return err
 	}
 	b.paused = rec.paused()
-	if b.paused || rec.resumed() > b.resumed { // a new resume means that we missed a pause
+	// A resume that we haven't seen before means that the job was paused and resumed since our last
+	// read.
+	if b.paused || rec.resumed() > b.resumed {
 		for _, w := range b.workers {
 			w.cancel(errPaused)
 		}
@@ -191,8 +196,8 @@ func (b *balancer) cancelIfPaused(ctx context.Context) error {
 // worker queues for one shard and runs its job.
 type worker struct {
 	cancel context.CancelCauseFunc
-	lock   atomic.Pointer[Lock] // its latest lock; nil before the first
-	inRun  atomic.Bool          // the run under that lock has not returned yet
+	lock   atomic.Pointer[Lock] // the latest lock on the shard; nil until one is granted
+	inRun  atomic.Bool          // a run is in progress, even if its lock has been lost
 	exited atomic.Bool
 	moveAt time.Time // when to release the shard; zero while the plan keeps it here
 }
@@ -206,7 +211,8 @@ func (w *worker) holds() bool {
 // is still running.
 func (w *worker) outlivesLock() bool { return w.inRun.Load() && !w.holds() }
 
-// run follows the plan until ctx is done or a worker fails.
+// run keeps this process's workers in line with its share of the shards as members come and go,
+// until ctx is done or a worker fails.
 func (b *balancer) run(ctx context.Context, events <-chan wire.Event) error {
 	updates := make(chan []string)
 	// The goroutine exits when ctx is done.
@@ -365,7 +371,7 @@ func (b *balancer) start(ctx context.Context, shard int) *worker {
 		run := u.restarting(func(ctx context.Context) (err error) {
 			own(func() { err = b.job(ctx, shard) })
 			return err
-		}, nil) // the balancer replaces a worker that outlives its lock
+		}, nil) // no abandonFunc: the balancer replaces a worker that loses its lock
 		err := b.runLocked(ctx, key, b.request, func(ctx context.Context, l Lock) (time.Duration, error) {
 			w.lock.Store(&l)
 			w.inRun.Store(true)

@@ -22,8 +22,8 @@ import (
 // with its own. Only the best in a group goes on to read the next larger group, and finally all
 // candidates.
 
-// rounds is the length of the ID prefix shared by the smallest tournament group. Each character has
-// 32 possible values.
+// rounds is how many leading characters of their random IDs the candidates in the smallest
+// tournament group share. Each later round shares one fewer, so its group is about 32 times larger.
 const rounds = 2
 
 // A job that returns early restarts after minBackoff. The backoff doubles, up to maxBackoff, with
@@ -57,7 +57,7 @@ type singleton struct {
 	listener
 	registration registration
 	request      session.Request
-	rank         int64 // higher goes first; ties are broken by arrival order
+	rank         int64 // priority for running the job; higher goes first, then earlier arrival
 }
 
 // Singleton implements distlock.Cluster.RunSingleton. request holds the options of the lock.
@@ -79,7 +79,9 @@ func (r *Runner) Singleton(ctx context.Context, key string, request session.Requ
 				err = r.runOnce(ctx, l, run)
 				s.rank = 0 // the job failed here, so let other processes go first
 			}
-			if err == nil && s.registration.outdated { // withdraw reportLostLock's report
+			// If the job outlived its lock, our registration still says so. Republish it without that
+			// report.
+			if err == nil && s.registration.outdated {
 				err = s.registration.ensureHeld(ctx, s.store)
 			}
 			if err != nil {
@@ -99,8 +101,8 @@ func (s *singleton) awaitKey(ctx context.Context) (l Lock, err error) {
 		return nil, err
 	}
 	defer unlock(ctx, candidate)
-	// Don't derive ctx from candidate.Context, or the request for the job's key would be nested in the
-	// candidate lock.
+	// Cancel ctx when the candidate lock is lost. Don't derive it from candidate.Context, or the
+	// request for the job's key would count as a nested lock acquired under the candidate lock.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s.Spawner.AfterDone(candidate.Context(context.Background()), cancel)
@@ -113,7 +115,8 @@ func (s *singleton) awaitKey(ctx context.Context) (l Lock, err error) {
 	return l, err
 }
 
-// advance waits for a better candidate or, if there is none, for the job's key.
+// advance waits until a higher-ranked candidate releases its candidate lock or, if there is none,
+// until this process acquires the job's key.
 func (s *singleton) advance(ctx context.Context, self string, arriving bool) (Lock, error) {
 	var rec record
 	for shared := rounds; shared >= 0; shared-- {
@@ -132,7 +135,8 @@ func (s *singleton) advance(ctx context.Context, self string, arriving bool) (Lo
 		}
 	}
 	if arriving && len(rec) > 1 {
-		// Notify the listeners, so that the previous best candidate leaves the key's queue.
+		// We have displaced the previous best candidate. Notify the job's listeners, so that it notices
+		// and stops queueing for the job's key.
 		s.discard(ctx, entry{part: subscriptionPart})
 	}
 	if err := s.registration.ensureHeld(ctx, s.store); err != nil {
@@ -161,13 +165,15 @@ func (r record) predecessor(self string) string {
 // restarting returns a runFunc for a job that is meant to run until cancelled. If the job returns
 // early, the runFunc returns a backoff.
 func (u *unit) restarting(job func(context.Context) error, abandon abandonFunc) runFunc {
-	earlyReturns := 0 // in this process
+	earlyReturns := 0 // consecutive early returns in this process
 	return func(ctx context.Context, l Lock) (time.Duration, error) {
 		o, err := u.runUnpaused(ctx, l, job, abandon)
 		if err != nil || o.cause != nil || !o.called {
 			return 0, err
 		}
-		earlyReturns = min(earlyReturns+1, u.Failures) // a healthy run has reset Failures
+		// Cap the local count at the shared failure count, so that a healthy run in any process resets
+		// the backoff.
+		earlyReturns = min(earlyReturns+1, u.Failures)
 		pause := backoff(earlyReturns - 1)
 		u.Logger.Warn("job returned early, restarting: make sure that the job runs until its context is cancelled",
 			"key", u.lockKey, "error", o.err, "pause", pause)
@@ -202,7 +208,8 @@ func (u *unit) runUnpaused(ctx context.Context, l Lock, job func(context.Context
 		case !o.called:
 		case o.cause == nil:
 			u.finish(cmp.Or(o.err, errReturned))
-		case l.Err() == nil: // otherwise the next holder records the result
+		// Record the result only if we still hold the lock. Otherwise the next holder records it.
+		case l.Err() == nil:
 			u.finish(o.failure())
 			fallthrough
 		default:

@@ -15,15 +15,15 @@ import (
 // the keys, which moves it to the end of that member list. Each key's plan remains a function of
 // its member list alone, so all processes and builds agree on it, whatever else they are running.
 
-// spreadDelay is how long all member lists must be stable before a process rejoins. By then it has
-// seen every rejoin from the previous round.
+// spreadDelay is how long all member lists must be stable before a process rejoins one of them to
+// even out the shards. By then it has seen the effect of the other processes' previous rejoins.
 const spreadDelay = 2 * holdersInterval
 
 // memberList holds one key's members, in order.
 type memberList struct {
 	shards  int
 	members []string
-	rejoin  chan struct{} // wakes the balancer of this process
+	rejoin  chan struct{} // tells this process's balancer to move to the end of the list
 }
 
 // spreader evens out the extra shards across all the sharded jobs that this process participates
@@ -58,9 +58,9 @@ func (s *spreader) update(spawner *base.Spawner, self, key string, list memberLi
 	}
 }
 
-// planRejoins returns the keys that self should rejoin. It is pure. It only compares keys that have
-// the same set of members, because those members all see the same keys and therefore compute
-// consistent plans.
+// planRejoins returns the keys whose member lists self should rejoin at the end, to even out the
+// shards. It is pure. It only compares keys that have the same set of members, because those
+// members all see the same keys and therefore compute consistent plans.
 func planRejoins(self string, lists map[string]memberList) (rejoins []string) {
 	groups := map[string][]string{}
 	for _, key := range slices.Sorted(maps.Keys(lists)) {

@@ -38,7 +38,9 @@ type store struct {
 	header header
 
 	cleanups *base.WaitGroup // tracks the goroutines started by discard
-	arrived  func()          // clears the "starting" flag; nil unless created by begin
+	// arrived records that the call is no longer starting, once it holds a lock in the record. It is
+	// nil unless the store was created by begin.
+	arrived func()
 }
 
 func (r *Runner) store(key string, kind Kind, shards int) store {
@@ -79,7 +81,7 @@ func (s store) describe(e entry, request session.Request) (_ session.Request, er
 	e.header = s.header
 	request.Unmeasured = true
 	request.Value, err = json.Marshal(e)
-	if err != nil { // only a time can fail, if its year has more than four digits
+	if err != nil { // only happens for a time whose year has more than four digits
 		err = fmt.Errorf("%w time in the record of job %q: %w", base.ErrInvalid, s.key, err)
 	}
 	return request, err
@@ -103,7 +105,7 @@ func (s store) take(ctx context.Context, part string, e entry, request session.R
 type registration struct {
 	lock     Lock
 	value    entry
-	outdated bool // lock's value is older than value
+	outdated bool // value has changed since the lock was acquired, and must be republished
 }
 
 // describe sets the value for the next ensureHeld call to publish.

@@ -19,11 +19,12 @@ const (
 	unknownTriggerText = "the previous cluster has failed, so a triggered run may not have started"
 )
 
-// inherited replaces From after a takeover or a resume, until one of the job's processes skips the
-// ticks up to Until. Only those processes have the schedule needed to do so.
+// inherited describes the ticks to skip after a takeover or a resume. It stands in for state.From,
+// the time up to which ticks are no longer due, until one of the job's processes skips them. Only
+// those processes have the schedule needed to do so.
 //
-// From itself is zero until then. An earlier release ignores inherited, and would run the latest
-// tick after From. With a zero From, it waits for its next tick instead.
+// state.From is zero in the meantime, for the sake of earlier releases, which ignore inherited.
+// They would run the latest tick after state.From, but if it is zero they wait for their next tick.
 type inherited struct {
 	From  time.Time `json:"from"`
 	Until time.Time `json:"until"` // the time of the takeover or the resume
@@ -67,7 +68,8 @@ func (c *cron) applyTakeover(now, latestValid time.Time) (until time.Time) {
 	c.From = latest(c.From, c.Inherited.From)
 	until = c.Inherited.Until
 	c.Inherited = inherited{}
-	if until.After(latestValid) { // a clock was wrong
+	// A takeover this far in the future means that some clock was wrong, so only skip ticks up to now.
+	if until.After(latestValid) {
 		return now
 	}
 	return until

@@ -22,7 +22,7 @@ const (
 	clockCheck = 10 * time.Second
 )
 
-// plan reads the markers, sets c.last, and records the next tick.
+// plan works out the job's next tick from its record and markers, and saves it in the job's state.
 func (c *cron) plan(ctx context.Context) (err error) {
 	c.marked, err = c.markers(ctx)
 	if err != nil {
@@ -54,11 +54,12 @@ func (c *cron) plan(ctx context.Context) (err error) {
 	return nil
 }
 
-// findLast sets c.last and c.From from the record and the markers. It reports whether the schedule
-// is new, meaning that either the job has no history or the record was written under a different
-// schedule.
+// findLast determines the time from which to compute the next tick (c.last), and updates c.From,
+// using the record and the markers. It reports whether the schedule is new, meaning that either the
+// job has no history or the record was written under a different schedule.
 func (c *cron) findLast(now, latestValid time.Time) (isNewSchedule bool) {
-	if c.From.After(latestValid) { // a clock was wrong
+	// A time this far in the future came from a wrong clock, so discard it.
+	if c.From.After(latestValid) {
 		c.From = time.Time{}
 	}
 	c.last = c.From
@@ -71,7 +72,9 @@ func (c *cron) findLast(now, latestValid time.Time) (isNewSchedule bool) {
 		c.last = firstBase(c.next, now)
 		c.From = c.last
 		c.Next = time.Time{}
-	case c.From.IsZero(): // the newest marker's run may still be interrupted and rerun
+	// Only the markers show what has run. Treat the second newest as complete, if there is one,
+	// because the newest tick may still be interrupted and rerun.
+	case c.From.IsZero():
 		c.From = c.marked[max(len(c.marked)-2, 0)]
 	case !c.keepsPlan():
 		isNewSchedule = true
@@ -114,7 +117,8 @@ func (c *cron) skipTicksBeforeCall() {
 	case c.control.paused() || !old.After(c.last):
 	case old.Before(c.began):
 		c.miss(old, time.Time{})
-	case movesIntoPast: // for example, 03:20 is changed to 03:05 at 03:10
+	// The change moved the upcoming tick into the past, as when 03:20 is changed to 03:05 at 03:10.
+	case movesIntoPast:
 		c.miss(first, time.Time{})
 	}
 	if isSkipped {
@@ -138,7 +142,9 @@ func (c *cron) applyPauses(now time.Time) (pausedUntil time.Time) {
 		pausedUntil = resume.written()
 		c.Resumed = resume.grant.Fence
 	}
-	if c.control.paused() || pausedUntil.After(now) { // the leader's clock may be ahead
+	// Drop the ticks up to now if the job is still paused. Also cap the resume time at now, since it
+	// comes from the leader's clock, which may be ahead of ours.
+	if c.control.paused() || pausedUntil.After(now) {
 		pausedUntil = now
 	}
 	return pausedUntil
@@ -206,15 +212,17 @@ func (c *cron) readClock() (now, latestValid time.Time) {
 	return now, unstepped.Add(maxClockSkew)
 }
 
-// awaitTick waits until the retry or a tick after last is due, and returns that time. It returns
-// the zero time if the clock was set back so far that last is more than maxClockSkew in the future.
+// awaitTick waits until a retry, or the first tick after the time last, is due, and returns that
+// time. It returns the zero time if the clock was set back so far that last is more than
+// maxClockSkew in the future.
 //
-// unfinished means that the record doesn't show last as complete. If that tick's process was
-// partitioned before it started the job, it will release its marker later. awaitTick then also
-// returns the zero time, so that the caller replans.
+// unfinished is true if the record doesn't show the tick at last as complete. If that tick's
+// process was partitioned before it started the job, it will release the tick's marker later.
+// awaitTick then also returns the zero time, so that the caller replans.
 func (c *cron) awaitTick(ctx context.Context, last time.Time, unfinished bool) (time.Time, error) {
 	tick, err := c.tickAfter(last)
-	tick = cmp.Or(c.Retry.At, tick) // a retry is kept only if it comes first
+	// Wait for the retry if there is one. pruneRetry has already dropped it if a tick comes first.
+	tick = cmp.Or(c.Retry.At, tick)
 	if err == nil && tick.IsZero() {
 		if !c.manual {
 			return time.Time{}, errNoNextTick
@@ -231,8 +239,9 @@ func (c *cron) awaitTick(ctx context.Context, last time.Time, unfinished bool) (
 			break
 		}
 		if last.After(now.Add(maxClockSkew)) {
-			// Our clock was set back. Return, which releases the scheduler lock, because other processes may
-			// be ignoring last, in which case they have a tick that is due.
+			// Our clock was set back, so the last tick now appears to be far in the future. Other processes
+			// may be ignoring that tick for the same reason, in which case they have an earlier one due.
+			// Return, which releases the scheduler lock to them.
 			sleep(ctx, min(tick.Sub(last).Abs()/2, clockCheck))
 			break
 		}

@@ -34,10 +34,10 @@ type Tracker struct {
 
 // trackedJob is a Tracker's cached state for one job.
 type trackedJob struct {
-	keys     []string  // keys of the decoded entries; see eachRecordKeys
+	keys     []string  // keys of the job's control and state entries when it was decoded
 	saved    *savedJob // nil if the job has nothing to save
 	hasState bool
-	round    uint64 // the last round in which the job existed
+	round    uint64 // the last Update call (Tracker.round) that found the job
 }
 
 // hasDeaths reports whether j has recent crashes. These expire without any write to the record, so
@@ -109,7 +109,8 @@ func (x *excerpt) track(prefix string, keys []string, now time.Time) *trackedJob
 	x.entries.sort()
 	tracked.saved = x.entries.saved(x.key, lastMarked(x.view, x.key, now), now)
 	if j := tracked.saved; j != nil {
-		// The next takeover recomputes Inherited, which would only crowd out other jobs.
+		// Fold Inherited into From to save space in the witness record for other jobs. Nothing is lost,
+		// because the next takeover recomputes it.
 		j.From, j.Inherited = j.from(), inherited{}
 	}
 	tracked.hasState = tracked.saved != nil && tracked.saved.Paused || x.entries.latest(statePart).Kind == Cron

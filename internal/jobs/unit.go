@@ -30,7 +30,7 @@ type unit struct {
 
 	entries record    // existing state entries, which the next save replaces
 	saved   state     // the state in the newest of those entries
-	savedAt time.Time // on the wall clock
+	savedAt time.Time // wall clock time of the last save; zero forces the next one to write
 	resumed uint64    // fencing token of the last resume seen before a run started
 
 	triggerWaits bool // a triggered run is waiting for the current one to finish
@@ -60,8 +60,9 @@ func (u *unit) load(rec record) {
 	u.saved = e.state
 	u.savedAt = e.written()
 	if len(u.entries) > 1 {
-		// The writer didn't remove the older entries, so it may have lost its session before e was
-		// acknowledged. If so, its next session will release e, so force the next save to write.
+		// The previous holder didn't remove the older entries, so it may have lost its session before its
+		// write of e was acknowledged. If so, its next session will release e, and the state would be
+		// lost. Force our next save to write a new copy.
 		u.savedAt = time.Time{}
 	}
 	if e.Kind != u.header.Kind || e.Shards != u.header.Shards {
@@ -117,7 +118,8 @@ func (u *unit) awaitCrashBackoff(ctx context.Context) error {
 		if err := u.save(ctx); err != nil {
 			return err
 		}
-		base.Wake(u.HeartbeatWanted) // see crashloop.go
+		// Save the crash count to the witness now, in case the next crash takes the cluster down.
+		base.Wake(u.HeartbeatWanted)
 		sleep(ctx, left)
 	}
 	u.NotBefore = time.Time{}
@@ -131,7 +133,9 @@ type outcome struct {
 	ended  error // the job context's error
 	called bool
 
-	rejected bool // a guard rejected the token, so err is a failure whatever the cause
+	// rejected is set if a guard rejected the run's fencing token. err then counts as a failure, even
+	// though the job was cancelled.
+	rejected bool
 }
 
 // failure returns the job's error, or nil if the error merely reports that the job was cancelled.
@@ -145,9 +149,9 @@ func (o outcome) failure() error {
 	return o.err
 }
 
-// abandonFunc runs concurrently with a job that has lost its lock, and has exclusive use of the
-// unit while it does. Its context is cancelled when the job returns, and run then waits for it to
-// finish.
+// An abandonFunc is called when a job keeps running after losing its lock. It runs concurrently
+// with the job, and has exclusive use of the unit while it does. Its context is cancelled when the
+// job returns, and unit.run then waits for it to finish.
 type abandonFunc func(context.Context)
 
 // run records the start of a run, and then calls job unless it has been cancelled in the meantime.
@@ -193,14 +197,16 @@ func (u *unit) run(parent context.Context, l Lock, tick time.Time, job func(cont
 	defer u.running.Delete(l)
 	err = u.call(ctx, u.lockKey, job)
 	var rejected *rejectedError
-	if errors.As(context.Cause(ctx), &rejected) { // a failure, not a request to stop
+	// A run that was cancelled because a guard rejected its token has failed, unlike other cancelled
+	// runs.
+	if errors.As(context.Cause(ctx), &rejected) {
 		return outcome{err: rejected.with(err), cause: u.cause(parent), called: true, rejected: true}, nil
 	}
 	return outcome{err: err, cause: u.cause(ctx), ended: ctx.Err(), called: true}, nil
 }
 
-// outlivesLock waits for returned to be closed. It returns true instead if the channel is still
-// open stoppingDelay after l is lost.
+// outlivesLock reports whether a job is still running stoppingDelay after its lock l is lost. It
+// blocks until then, or until returned is closed to signal that the job has returned.
 func outlivesLock(l Lock, returned <-chan struct{}) bool {
 	select {
 	case <-returned:
@@ -218,7 +224,9 @@ func outlivesLock(l Lock, returned <-chan struct{}) bool {
 // wasNotified reports whether the record may have changed since the listener last read it.
 func (u *unit) wasNotified() bool { return u.listener != nil && u.listener.subscription.Err() != nil }
 
-// maintainRecord keeps the record up to date until running is done. ctx is the job's context.
+// maintainRecord runs alongside a job until the running context is done. It refreshes the job's
+// state entry, cancels the job if it is paused, and records a cancellation. ctx is the job's
+// context.
 func (u *unit) maintainRecord(ctx, running context.Context, cancel context.CancelCauseFunc) {
 	refresh := time.NewTicker(entryRefresh)
 	defer refresh.Stop()
@@ -239,7 +247,7 @@ func (u *unit) maintainRecord(ctx, running context.Context, cancel context.Cance
 			u.cancelIfPaused(listening, cancel)
 		case <-refresh.C:
 			u.savedAt = time.Time{}
-			_ = u.save(listening) // on failure, the next refresh is soon enough
+			_ = u.save(listening) // if this fails, the next refresh tries again
 		case <-listening.Done():
 		}
 	}

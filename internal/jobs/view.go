@@ -17,13 +17,15 @@ import (
 // They are nearly identical, so readers decode just a few of them.
 
 var (
-	// The scheduler lock comes first, because in v0.2.0 it is the only sign that the process running a
-	// tick is alive.
+	// participantParts lists the kinds of locks that show that a process is participating in a job, in
+	// order of preference. The scheduler lock comes first, because in v0.2.0 it is the only sign that
+	// the process running a tick is alive.
 	participantParts = []string{schedulerLockPart, alivePart, candidatePart, subscriptionPart}
 	coreParts        = []string{controlPart, statePart}
 )
 
-// afterParts sorts after every part of a record, since parts are ASCII.
+// afterParts is appended to a record's prefix to get a key that sorts after all of the record's
+// keys, whose suffixes are ASCII.
 const afterParts = "\xff"
 
 // recordPrefixes yields the prefixes of v's records in order, starting after the given one.
@@ -52,7 +54,8 @@ func nextRecord(v *raftfsm.View, last string) (next string) {
 	return next
 }
 
-// splitKey splits a key that begins with Prefix. prefix is "" if the key belongs to no record.
+// splitKey splits a key that begins with Prefix into its record's prefix and the rest. Both are ""
+// if the key belongs to no record.
 func splitKey(key string) (prefix, part string) {
 	_, part, found := strings.Cut(key[len(Prefix):], "/")
 	if !found {
@@ -90,8 +93,8 @@ func (x *excerpt) decode(g raftfsm.GrantInfo) {
 	x.key = key
 }
 
-// eachOfOutline calls f for each lock in a record's outline, which consists of its control and
-// state entries plus one participant lock.
+// eachOfOutline calls f for each lock in a record's outline: its control and state entries, plus
+// one lock that shows that some process is participating in the job.
 func eachOfOutline(v *raftfsm.View, prefix string, f func(raftfsm.GrantInfo)) {
 	for _, part := range coreParts {
 		v.EachHolder(prefix+part, true, func(g raftfsm.GrantInfo) bool {
@@ -116,8 +119,9 @@ func firstGrant(v *raftfsm.View, prefix string) (first raftfsm.GrantInfo, found 
 	return first, found
 }
 
-// readOutline resets x to a record's outline, plus the registration of each call with a run in
-// progress. For a singleton that has no such run, it also looks for one that has lost its lock.
+// readOutline resets x to a record's outline (see eachOfOutline), plus the registration of each
+// call with a run in progress. If the job is a singleton with no run in progress, it also looks for
+// a run that is continuing without its lock.
 func (x *excerpt) readOutline(prefix string) {
 	x.prefix = prefix
 	x.entries = x.entries[:0]
@@ -137,7 +141,8 @@ func (x *excerpt) readOutline(prefix string) {
 	}
 }
 
-// addLocklessRuns adds the registrations in which reportLostLock has described a run.
+// addLocklessRuns adds the registrations of processes that are still running the job after losing
+// its lock.
 func (x *excerpt) addLocklessRuns() {
 	x.view.EachHolder(x.prefix+alivePart, true, func(g raftfsm.GrantInfo) bool {
 		if bytes.Contains(g.Value, []byte(`"current":`)) {
@@ -160,7 +165,8 @@ func (x *excerpt) sampleParticipants() {
 			if g.Fence > newest.Fence {
 				newest = g
 			}
-			// The per-call fields are encoded before this one, so the rest identifies the profile.
+			// Tell schedules apart without decoding the JSON. The fields that differ between calls precede
+			// "schedule", so the text after it is the same for equal profiles.
 			if _, encoded, _ := bytes.Cut(g.Value, []byte(`"schedule":`)); !profiles[string(encoded)] {
 				profiles[string(encoded)] = true
 				x.add(g)
@@ -212,7 +218,9 @@ func infos(v *raftfsm.View, after string, now time.Time) iter.Seq2[string, Info]
 				continue
 			}
 			info := x.info(now)
-			if info.Schedules != nil { // the groups list every process, so a sample isn't enough
+			// The processes' schedules may differ. Reporting that means naming every process, so read the
+			// whole record instead of a sample.
+			if info.Schedules != nil {
 				x.readAll()
 				info = x.info(now)
 			}
@@ -234,9 +242,9 @@ func ListView(v *raftfsm.View, now time.Time) (all []Info) {
 
 func byKey(a, b Info) int { return strings.Compare(a.Key, b.Key) }
 
-// Metrics returns the metrics for the jobs in v, sorted by key. No metric describes the
-// participants, so the cost doesn't depend on the number of processes, except for a singleton that
-// isn't running.
+// Metrics returns the metrics for the jobs in v, sorted by key. No metric describes a job's
+// individual processes, so the cost doesn't depend on how many there are, except for a singleton
+// that isn't running.
 func Metrics(v *raftfsm.View, now time.Time) (all []metrics.Job) {
 	x := excerpt{view: v}
 	for prefix := range recordPrefixes(v, "") {

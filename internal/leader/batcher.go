@@ -16,9 +16,9 @@ import (
 
 const (
 	// entriesInFlight bounds the entries that have been proposed but not yet applied. As soon as a
-	// follower acknowledges one replication request, Raft sends it all new entries. An item that is
-	// still waiting here at that point loses a round trip, so the bound must cover two requests' worth
-	// of entries.
+	// follower acknowledges one replication request, Raft sends it all newly proposed entries. An item
+	// that the batcher hasn't proposed by then waits an extra round trip, so the bound must cover the
+	// entries of two replication requests: the one in flight and the next.
 	entriesInFlight = 8
 
 	// maxRenewalDelay is how long a renewal may wait in order to share an entry. A thousand idle
@@ -41,8 +41,11 @@ type item struct {
 	raiseTo int64 // the target of a raftfsm.RaiseFences, sent as the entry's Wall; otherwise 0
 	canWait bool  // the item may wait up to maxRenewalDelay to share an entry
 
-	lastResent uint64 // requests up to this sequence number are resends; see Term.lastResent
-	isDurable  bool   // raftfsm.Size.Durable, for estimating the item's memory
+	// The requests in cmd up to sequence number lastResent are resends, which need no more memory.
+	lastResent uint64
+	// isDurable is true if the replicas keep their snapshots on disk, which affects the estimate of
+	// the item's memory.
+	isDurable bool
 
 	// done is called once, on a goroutine of the batcher, with the command's reply or the reason why
 	// its outcome is unknown. It must not block.
@@ -73,23 +76,23 @@ type batcher struct {
 	propose   func([]byte) proposal
 	wall      func() time.Time
 	endTerm   func()        // called when a proposal fails
-	leaseLost func() bool   // if true, a commit must not be acknowledged; see Lease
+	leaseLost func() bool   // reports that the lease is lost, so commits aren't acknowledged
 	prepare   func(*item)   // called for each item before it is encoded, in log order
 	format    atomic.Uint64 // the entries' format version; never decreases
 	stopwatch stopwatch
-	incoming  atomic.Int64 // total item.memory of items submitted but not yet applied
+	incoming  atomic.Int64 // estimated bytes of requests submitted but not yet applied
 
 	mu       sync.Mutex     // guards the fields below
-	waiting  []item         // commands
+	waiting  []item         // items with a command that bypass the client queues
 	barriers []item         // items without a command
 	turns    []*clientQueue // non-empty queues, in round-robin order
-	queued   wire.Cost      // total of all client queues
-	proposed []int64        // each in-flight entry's share of incoming, oldest first
+	queued   wire.Cost      // combined cost of the operations in all client queues
+	proposed []int64        // bytes that each in-flight entry adds to incoming, oldest first
 	activity activity
-	due      bool // the waiting items must be proposed now
-	timed    bool // a running timer will set due
+	due      bool // there are items to propose without further delay
+	timed    bool // flushDelayed is scheduled to run
 	closed   bool
-	wake     chan struct{} // cap 1
+	wake     chan struct{} // wakes a worker to propose the next entry; cap 1
 }
 
 // proposal is an entry in flight. Wait blocks until its result is known.
@@ -198,7 +201,8 @@ func (b *batcher) proposeNext(inOrder chan struct{}) ([]item, proposal) {
 	return items, b.propose(b.encode(items))
 }
 
-// recordProposed remembers how much memory the next entry accounts for; see recordApplied.
+// recordProposed remembers how much memory the items of the next entry need, so that recordApplied
+// can subtract that amount from b.incoming.
 func (b *batcher) recordProposed(items []item) {
 	var bytes int64
 	for _, it := range items {
@@ -209,9 +213,9 @@ func (b *batcher) recordProposed(items []item) {
 	b.proposed = append(b.proposed, bytes)
 }
 
-// recordApplied subtracts the oldest in-flight entry from incoming, because the state machine now
-// accounts for it. This can't be left to finish, since a caller may receive its grant and send
-// another request before finish runs.
+// recordApplied subtracts the oldest in-flight entry's memory from b.incoming, because the state
+// machine now accounts for it. Doing this in batcher.finish would be too late: a caller may receive
+// its grant and send another request before then.
 func (b *batcher) recordApplied() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -231,7 +235,7 @@ func (b *batcher) take() []item {
 	items := b.barriers
 	room := wire.MaxBatchOps
 	b.barriers = nil
-	most := room          // the share available to commands
+	most := room          // how much of the entry the commands in b.waiting may use
 	if len(b.turns) > 0 { // the client queues get at least half of the entry
 		most = room / 2
 	}
@@ -246,7 +250,7 @@ func (b *batcher) take() []item {
 		b.waiting = nil // frees the array
 	}
 	items = b.takeTurns(items, room-used)
-	for len(items) == 0 && len(b.turns) > 0 { // all queues had negative credit
+	for len(items) == 0 && len(b.turns) > 0 { // every queue was overdrawn, so run another round
 		items = b.takeTurns(items, room)
 	}
 	b.due = len(b.waiting)+len(b.turns) > 0
@@ -258,7 +262,8 @@ func (b *batcher) take() []item {
 
 func (b *batcher) encode(items []item) []byte {
 	e := raftfsm.Entry{Version: b.format.Load(), Term: b.term}
-	// PassTime goes first, so that it doesn't shorten the timers that this entry starts.
+	// The elapsed time (PassTime) is the first command, so that it isn't deducted from the timers that
+	// this entry's other commands start.
 	if elapsed := b.stopwatch.beginEntry(); elapsed > 0 {
 		e.Commands = append(e.Commands, raftfsm.PassTime{Term: b.term, Elapsed: elapsed})
 	}
@@ -288,7 +293,7 @@ func (b *batcher) finish(items []item, p proposal) {
 		}
 		return
 	}
-	next := len(r.Replies) - countCommands(items) // skips the reply to PassTime
+	next := len(r.Replies) - countCommands(items) // skips the reply to a leading PassTime command
 	for _, it := range items {
 		var reply raftfsm.Reply
 		if it.cmd != nil {

@@ -25,7 +25,7 @@ type bounds struct {
 	state   int64
 }
 
-// defaultBounds holds the limits above. Tests use smaller limits.
+// defaultBounds holds the limits used in production. Tests use smaller ones.
 var defaultBounds = bounds{waiting: maxWaiting, state: MaxState}
 
 // fullness records which bounds have been reached.

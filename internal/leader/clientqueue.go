@@ -17,14 +17,14 @@ import (
 // bypass the queues.
 
 const (
-	// maxShare bounds one queue's share of an entry while other queues are active. Their operations
-	// have to wait for the entries in flight, and larger entries take longer to commit, so a process
-	// only gets full-sized entries while no other process is active.
+	// maxShare bounds how many operations one queue may put into an entry while other queues are
+	// active. Every operation has to wait for the entries in flight, and larger entries take longer to
+	// commit, so a process only gets full-sized entries while no other process is active.
 	maxShare = 64
 
-	// activeFor is the length of an activity period. A queue stays active for one to two periods after
-	// its last operation. The period is much longer than a commit, so that a process doesn't look idle
-	// while it is merely waiting for responses.
+	// activeFor is the length of the periods in which the batcher counts active queues. A queue counts
+	// as active for one to two periods after its last operation. The period is much longer than a
+	// commit, so that a process doesn't look idle while it is merely waiting for responses.
 	activeFor = 500 * time.Millisecond
 )
 
@@ -35,15 +35,17 @@ type clientQueue struct {
 	batch *batcher
 	gone  <-chan struct{} // closed when the connection closes; unblocks submit
 
-	hasNewRequest atomic.Bool // the resends are over; see Term.lastResent
+	// hasNewRequest is set once the connection sends a request that isn't a resend. Resends come
+	// first, so Term.lastResent then stops looking for them.
+	hasNewRequest atomic.Bool
 
 	// Guarded by batch.mu:
-	parts     []item // made by opsItem
+	parts     []item // the queued operations, as items made by opsItem
 	queued    wire.Cost
-	credit    int           // carried over from earlier rounds; negative if overdrawn
+	credit    int           // cost the queue may still put into entries; negative if overdrawn
 	scheduled bool          // the queue is in batch.turns
-	active    int64         // the last activity period in which operations arrived
-	taken     uint64        // operations that were proposed or rejected
+	active    int64         // the last period (see activeFor) in which operations arrived
+	taken     uint64        // number of operations proposed or rejected so far
 	progress  chan struct{} // closed when taken increases; nil if nobody is waiting
 }
 
@@ -104,8 +106,8 @@ func (b *batcher) tryToSubmit(q *clientQueue, p item) (progress <-chan struct{},
 	return nil, false
 }
 
-// skip counts rejected operations as having passed through q, so that the send window still
-// advances.
+// skip counts rejected operations as having passed through q. The sender's flow control waits for
+// every operation that it sent to pass through, and would otherwise stall.
 func (b *batcher) skip(q *clientQueue, ops int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -223,8 +225,9 @@ func (q *clientQueue) end() {
 	q.signalProgress()
 }
 
-// awaitWindow waits until ops operations have passed through q. It returns the send window, which
-// is q's share of the total capacity of all queues.
+// awaitWindow waits until a total of ops operations have passed through q. It returns the send
+// window, which limits how much the sender may have outstanding. The window is q's share of the
+// total capacity of all queues.
 func (b *batcher) awaitWindow(ctx context.Context, q *clientQueue, ops uint64, ended <-chan struct{}) (window int, err error) {
 	for {
 		window, progress := b.windowAfter(q, ops)

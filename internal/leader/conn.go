@@ -40,8 +40,8 @@ func (p *Conn) Bind(c *rpc.Conn, term *Term) error {
 	if !p.bindOnce(c, term) {
 		return fmt.Errorf("%w: this connection belongs to a term that has ended", ErrNotLeader)
 	}
-	// Closed can't run until this call returns, so it will find the callback and remove it. If Send
-	// fails, the peer sees the connection close instead.
+	// Conn.Closed can't run until the RPC that called Bind returns, so it is sure to find this
+	// callback and remove it. If Send fails, the peer sees the connection close instead.
 	if !term.tryCallOnEnd(p, func() { _ = c.Send(wire.MsgTermEnded, term.endMessage()) }) {
 		return ErrNotLeader
 	}

@@ -15,23 +15,35 @@ import (
 const ContentionTick = base.PollInterval
 
 const (
-	priorityFor   = 2 * ContentionTick // length of a request's first period of priority
-	maxDoublings  = 10                 // how often that period may double on later turns
-	deadlockSteps = 50_000             // initial budget of a search: a few milliseconds
-	maxSteps      = 16 * deadlockSteps // largest budget, which can delay Term.End by 0.5 s
-	restFactor    = 20                 // searches use at most 1/20 of a core
+	// priorityFor is how long a starving request keeps its priority the first time. That time doubles
+	// whenever the request gets priority again, up to maxDoublings times.
+	priorityFor  = 2 * ContentionTick
+	maxDoublings = 10
+	// deadlockSteps is the initial step limit of a deadlock search, and takes a few milliseconds.
+	deadlockSteps = 50_000
+	// maxSteps is the highest step limit. A search that long can delay Term.End by 0.5 s.
+	maxSteps = 16 * deadlockSteps
+	// restFactor spaces out deadlock searches, so that they use at most 1/20 of a core.
+	restFactor = 20
 )
 
-// Contention holds the state of both tasks. Reset it to the zero value whenever neither is needed.
+// Contention holds the leader's state for timing out the priority of starving requests and for
+// detecting deadlocks. Reset it to the zero value whenever no request is starving or might be
+// deadlocked.
 type Contention struct {
-	due     map[raftfsm.Due]time.Time // when the leader first saw each starving request
-	tickets [2]uint64                 // View.LastTicket as of one and two ticks ago
-	steps   int                       // step limit of the next search
-	next    time.Time                 // earliest start of the next search
-	calmAt  uint64                    // the latest ticket at which no nested request was waiting
+	due map[raftfsm.Due]time.Time // when the leader first saw each starving request
+	// tickets holds View.LastTicket as of one and two ticks ago. Tickets number the requests in the
+	// order they start waiting, so this shows which ones have waited for two ticks.
+	tickets [2]uint64
+	steps   int       // step limit of the next deadlock search
+	next    time.Time // earliest start of the next deadlock search
+	// calmAt is View.LastTicket as of the last check that found no nested request waiting. There can
+	// be no deadlock until it changes.
+	calmAt uint64
 }
 
-// contentionLoop runs until the term ends. While neither task is needed, it sleeps without a timer.
+// contentionLoop calls resolveContention whenever a request is starving or might be deadlocked, and
+// otherwise sleeps without a timer. It returns when the term ends.
 func (t *Term) contentionLoop() {
 	for {
 		select {
@@ -43,7 +55,8 @@ func (t *Term) contentionLoop() {
 	}
 }
 
-// resolveContention ticks until neither task is needed, or the term ends.
+// resolveContention calls Contention.Tick periodically, until no request is starving or might be
+// deadlocked, or the term ends.
 func (t *Term) resolveContention() {
 	ticker := time.NewTicker(ContentionTick)
 	defer ticker.Stop()
@@ -63,7 +76,8 @@ func (t *Term) resolveContention() {
 	}
 }
 
-// Tick runs both tasks against view, and passes any resulting commands to propose.
+// Tick times out the priority of starving requests and searches view for deadlocks. It passes any
+// resulting commands to propose.
 func (c *Contention) Tick(view *raftfsm.View, propose func(raftfsm.Command)) {
 	c.expirePriorities(view.Due(), propose)
 	c.rejectDeadlocks(view, propose)
@@ -97,8 +111,8 @@ func (c *Contention) rejectDeadlocks(view *raftfsm.View, propose func(raftfsm.Co
 	if began.Before(c.next) || view.LastTicket() == c.calmAt {
 		return
 	}
-	// There can't be a deadlock until a nested request is waiting. Nested locks that are merely held,
-	// like those of jobs, don't need a search.
+	// There can't be a deadlock until a nested request (one made while holding another lock) is
+	// waiting. Nested locks that are merely held, like those of jobs, don't need a search.
 	if !view.HasNestedWaiter() {
 		c.calmAt = view.LastTicket()
 		c.next = began.Add(restFactor * time.Since(began))
@@ -120,6 +134,6 @@ func (t *Term) proposeAsync(c raftfsm.Command) {
 	t.batch.add(item{cmd: c, done: func(raftfsm.Reply, error) {}})
 }
 
-// serveBacklog proposes an empty entry, so that the state machine can continue with the keys that
-// the last entry didn't get to.
+// serveBacklog proposes an empty entry. The state machine only serves a limited number of waiters
+// per entry, and needs another one to continue with the rest.
 func (t *Term) serveBacklog() { t.batch.add(item{done: func(raftfsm.Reply, error) {}}) }

@@ -41,7 +41,8 @@ const (
 	failoverGrace = 4 * time.Second
 )
 
-// maxWithdrawals is the most requests that one command withdraws. Each may have wire.MaxKeys keys.
+// maxWithdrawals bounds how many requests of a disconnected session one command withdraws, since
+// each request may have as many as wire.MaxKeys keys.
 const maxWithdrawals = 64
 
 // KeepUnsentGrants sets whether disconnected sessions keep their grants instead of having them
@@ -65,7 +66,7 @@ func (t *Term) recordUnsentLocked(outs []raftfsm.Routed) {
 		if s := t.sessions[id]; s != nil {
 			s.unsent = append(s.unsent, o.Seq)
 			if len(s.unsent) == 1 {
-				// The proposal does nothing once the term has ended.
+				// No need to stop this timer: reclaimUnsent has no effect once the term has ended.
 				t.spawner.AfterFunc(time.Until(s.graceEnds), func() { t.reclaimUnsent(id) })
 			}
 		}
@@ -84,7 +85,7 @@ func (t *Term) reclaimUnsent(id uint64) {
 		for part := range slices.Chunk(ops, 2*maxWithdrawals) {
 			t.batch.add(opsItem(session, part, func(_ raftfsm.Reply, err error) {
 				if err != nil {
-					return // the requests may still exist
+					return // the release may not have committed, so keep the requests in t.withdrawn
 				}
 				t.mu.Lock()
 				defer t.mu.Unlock()
@@ -144,9 +145,9 @@ func (t *Term) appendOutcomeLocked(outs []wire.Outcome, o *raftfsm.Routed) []wir
 	return append(outs, o.Outcome)
 }
 
-// replyToIgnoredLocked responds to resent requests that have already finished. A process can only
-// still be waiting for such a request if a leader withdrew it. In every other case, the process
-// harmlessly ignores or confirms the response.
+// replyToIgnoredLocked sends a retryOutcome for each resent request that the state machine ignored
+// because it had already finished. A process can only still be waiting for a finished request if a
+// leader withdrew it. In every other case, the process harmlessly ignores or confirms the outcome.
 func (t *Term) replyToIgnoredLocked(ignored []wire.Origin) {
 	outs := make([]raftfsm.Routed, len(ignored))
 	for i, r := range ignored {

@@ -13,13 +13,13 @@ import (
 const (
 	// MaxEvents bounds the events queued for a watcher. Any beyond that are dropped.
 	MaxEvents  = 4096
-	maxUnacked = 4 // unacknowledged event messages per stream
+	maxUnacked = 4 // limit on unacknowledged event messages per connection
 	// maxLeaderWatches bounds the prefix watches on one leader. Any beyond that get ErrLimit.
 	maxLeaderWatches = 1024
 
-	// maxRosterEvents replaces MaxEvents for roster watches. It is small because the leader has one
-	// such watch per job per process, and rereading the roster makes up for any number of missed
-	// events.
+	// maxRosterEvents replaces MaxEvents for a watch on a roster (the list of one key's holders). It
+	// is small because the leader has one such watch per job per process, and rereading the roster
+	// makes up for any number of missed events.
 	maxRosterEvents = 16
 )
 
@@ -35,8 +35,8 @@ type EventQueue struct {
 	limit int
 
 	mu   sync.Mutex   // guards the fields below
-	buf  []wire.Event // at most limit, plus one EventMissed
-	last uint64       // index of the last pushed event
+	buf  []wire.Event // holds at most limit events, plus one EventMissed
+	last uint64       // Raft log index of the last pushed event
 }
 
 // NewEventQueue returns an empty queue.

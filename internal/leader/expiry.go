@@ -63,7 +63,7 @@ func (t *Term) expireLoop() {
 			}
 			t.proposeTimers()
 		}
-		// A wake-up can only move the next check earlier, never later.
+		// A signal on t.wake may move the next check earlier, but never postpones it.
 		if next := t.nextCheck(sessions); fired || next.Before(due) {
 			due = next
 			timer.Reset(time.Until(due))
@@ -80,15 +80,15 @@ func (t *Term) extendSessions(d time.Duration) {
 	}
 }
 
-// nextCheck returns when the expiry loop must run again. sessions is when the sessions are next due
-// to be checked, if there are any.
+// nextCheck returns when the expiry loop must run again. The sessions argument is the time of the
+// next check for expired sessions, and is ignored if there are no sessions.
 func (t *Term) nextCheck(sessions time.Time) time.Time {
 	now := time.Now()
 	next := now.Add(base.Idle)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.sessions) > 0 {
-		if sessions.Before(now) { // no sessions existed until now
+		if sessions.Before(now) { // that time is stale, because there were no sessions to check
 			sessions = now.Add(expiryTick)
 		}
 		next = sessions

@@ -25,9 +25,11 @@ type FenceClock struct {
 	wall  func() time.Time
 	start time.Time // on Go's monotonic clock, which never jumps
 
-	mu      sync.Mutex    // guards the fields below
-	trusted time.Time     // the wall time at start, according to the clock we trust
-	latest  time.Time     // the same, according to the latest reading
+	mu sync.Mutex // guards the fields below
+	// trusted and latest are both the wall time that corresponds to start. latest is derived from the
+	// most recent reading, while trusted ignores a jump until it has lasted for StepLasts.
+	trusted time.Time
+	latest  time.Time
 	stepped time.Duration // when the last jump was seen, relative to start
 }
 

@@ -12,7 +12,7 @@ const (
 	// considered reachable. It spans several Raft heartbeats, because any single one may be late.
 	HeardWithin = 5 * replica.HeartbeatInterval
 
-	caughtUpLag = 256 // how many entries behind a caught-up server may be
+	caughtUpLag = 256 // how many entries a server may lag behind and still count as caught up
 )
 
 // UnresponsiveFor returns the time since server last responded, or since the term began if it

@@ -16,9 +16,9 @@ import (
 // Format returns the format version of the entries that the term writes.
 func (t *Term) Format() uint64 { return t.batch.format.Load() }
 
-// StillWrites waits for any upgrade decision in progress, and then reports whether Format is still
-// format. To add a server without racing an upgrade, first make ServersRead take that server into
-// account, and then call StillWrites.
+// StillWrites waits for any decision to upgrade the log format, and then reports whether the term
+// still writes the given format. To add a server without racing an upgrade, first make
+// Term.ServersRead take that server into account, and then call StillWrites.
 func (t *Term) StillWrites(format uint64) bool {
 	t.formatMu.Lock()
 	defer t.formatMu.Unlock()
@@ -49,8 +49,8 @@ func (t *Term) prepareLimits(it *item) {
 	hasLimits, needsVersion := false, false
 	for key, limit := range flexibleLimits(c.Ops) {
 		hasLimits = true
-		// Check proposed before the state. A request is only removed from proposed after it reaches the
-		// state, so in this order we can't miss it.
+		// Check the in-flight requests (t.proposed) before the state machine. A request only leaves
+		// t.proposed after it has been applied, so in this order we can't miss it.
 		differs := t.proposed.add(key, limit)
 		needsVersion = needsVersion || differs || t.Replica.FSM.NeedsLimitsVersion(key, limit)
 	}

@@ -21,8 +21,8 @@ type Lease interface {
 	Covers(cluster wire.UUID, fence uint64, ttl time.Duration) bool
 }
 
-// covers reports whether the lease would allow the term to respond once tokens have advanced to at
-// least fence.
+// covers reports whether the witness lease would still let the term serve requests if the fencing
+// tokens advanced to fence. It is always true in a cluster without a witness.
 func (t *Term) covers(fence uint64) bool {
 	need, witnessed := t.Replica.FSM.NeedsLease()
 	if !witnessed {

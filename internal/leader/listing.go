@@ -105,7 +105,7 @@ func (p *pager) flush() error {
 	return p.take(page)
 }
 
-// EncodePage encodes the body of a MsgLocks, for a reader with this wire.Revision.
+// EncodePage encodes the body of a MsgLocks. revision is the reader's wire.Revision.
 func EncodePage(page []raftfsm.LockInfo, revision uint8) []byte {
 	w := wire.NewWriter()
 	w.Array(len(page))
@@ -218,7 +218,8 @@ func AppendPage(all, page []raftfsm.LockInfo) []raftfsm.LockInfo {
 // reader requests a listing instead, which has its own connection.
 const maxShortReply = 64 << 10
 
-// Holders handles a CallHolders. The page has one element per grant. See shortReply.
+// Holders handles a CallHolders. The reply is a page with one element per grant, or empty if that
+// page would exceed maxShortReply.
 func (t *Term) Holders(ctx context.Context, revision uint8, body []byte) ([]byte, error) {
 	return t.shortReply(ctx, revision, body, func(s wire.Selection, add func(raftfsm.LockInfo) bool) {
 		t.View().EachHolder(s.Key, s.Prefix, func(h raftfsm.GrantInfo) bool {
@@ -227,9 +228,12 @@ func (t *Term) Holders(ctx context.Context, revision uint8, body []byte) ([]byte
 	})
 }
 
-// Inspect handles a CallInspect. The page has one element per key. See shortReply.
+// Inspect handles a CallInspect. The reply is a page with one element per key, or empty if that
+// page would exceed maxShortReply.
 func (t *Term) Inspect(ctx context.Context, revision uint8, body []byte) ([]byte, error) {
-	const tooMany = maxShortReply/waiterOverhead + 1 // a key that EachLock truncates never fits
+	// EachLock truncates a key's holders and waiters to tooMany entries. That many always exceed
+	// maxShortReply, so a truncated list is never sent.
+	const tooMany = maxShortReply/waiterOverhead + 1
 	return t.shortReply(ctx, revision, body, func(s wire.Selection, add func(raftfsm.LockInfo) bool) {
 		t.View().EachLock(s.Key, s.Prefix, tooMany, add)
 	})

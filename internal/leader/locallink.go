@@ -16,15 +16,15 @@ type localLink struct {
 	term     *Term
 	opsQueue *clientQueue
 	sink     wire.Sink
-	record   func([]wire.Outcome, *wire.Leadership) // records the tokens of grants
-	from     wire.Leadership                        // identifies term
+	record   func([]wire.Outcome, *wire.Leadership) // remembers the grants' fencing tokens
+	from     wire.Leadership                        // identifies this term in calls to record
 	done     chan struct{}                          // closed by Close or when the term ends
 	once     sync.Once
 	wg       base.WaitGroup
 
 	mu    sync.Mutex // guards queue and ids
 	queue []func()
-	ids   []uint64 // sessions attached
+	ids   []uint64 // IDs of the sessions attached to this link
 	wake  chan struct{}
 }
 

@@ -23,13 +23,14 @@ import (
 // limit, as they can after an update lowers it.
 
 const (
-	reservePercent = 10 // share of a limit that detached locks may not use
-	warningPercent = 80 // the dashboard and the alert use the same threshold
+	reservePercent = 10 // share of a memory limit that detached locks may not use
+	warningPercent = 80 // usage that triggers a warning, as in the dashboard and the alert
 
-	// notableJobPercent is the share of lock memory that jobs must use for a rejection message to
-	// point at them.
+	// notableJobPercent is the share of lock memory that jobs must use before an out-of-memory
+	// rejection names them as a cause.
 	notableJobPercent = 25
-	// jobShareFor is how long that share is cached, because computing it visits every request.
+	// jobShareFor is how long the jobs' share of lock memory is cached, because computing it visits
+	// every request.
 	jobShareFor = 10 * time.Second
 )
 
@@ -108,8 +109,9 @@ func (r *headrooms) take(bytes int64) {
 }
 
 // minHeadroom returns the smallest headroom of any member, and warns about members that are near
-// their limits. It skips those that would stay below warningPercent even with another wanted bytes.
-// Usually size alone rules out every member, which keeps the FSM's mutex off the hot path.
+// their limits. wanted is the memory that the caller's requests need, and members that would stay
+// below warningPercent even with those requests are skipped. The size argument is usually enough to
+// skip every member, which keeps the FSM's mutex off the hot path.
 func (t *Term) minHeadroom(size raftfsm.Size, wanted int64) headrooms {
 	unlimited := headroom{free: math.MaxInt64}
 	least := headrooms{unlimited, unlimited}

@@ -15,7 +15,7 @@ import (
 // watchedRoster holds the watchers of one key's roster. Term.mu guards its fields.
 type watchedRoster struct {
 	sinks  map[EventSink]struct{}
-	encode func() encodedRoster // memoized; reset to nil when the roster changes
+	encode func() encodedRoster // returns the cached encoding; nil after the roster changes
 }
 
 type encodedRoster struct {
@@ -88,8 +88,8 @@ func (t *Term) watchedRoster(key string) *watchedRoster {
 	return t.rosters[key]
 }
 
-// shareEncoding returns a memoized encode that is shared until the roster next changes. If roster
-// is no longer watched, it returns encode itself.
+// shareEncoding returns a memoized version of the encode function, which all callers share until
+// the roster next changes. If roster is no longer watched, it returns the function unchanged.
 func (t *Term) shareEncoding(key string, roster *watchedRoster, encode func() encodedRoster) func() encodedRoster {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -83,9 +83,9 @@ func (t *Term) detach(id uint64, sink wire.Sink) {
 	}
 }
 
-// submit queues a session's operations for upcoming entries, blocking while q is full. It only
-// handles the reply to the proposal, while Deliver sends the outcomes. See wire.Link for why there
-// are both.
+// submit queues a session's operations for upcoming entries, blocking while q is full. It uses the
+// proposal's reply only to report that the session no longer exists. The outcomes of the individual
+// requests are sent by Deliver; wire.Link explains why.
 func (t *Term) submit(id uint64, ops []wire.Op, sink wire.Sink, q *clientQueue) {
 	size := t.Replica.FSM.Size()
 	wanted := size.MemoryOf(ops)
@@ -214,5 +214,6 @@ func (t *Term) explainGracePeriod(outs []raftfsm.Routed) {
 	}
 }
 
-// AllowSessions unblocks Create in a cluster that is resuming; see Term.Resumes.
+// AllowSessions lets Create proceed in a durable cluster that may have been down for a long time
+// (see Term.Resumes).
 func (t *Term) AllowSessions() { t.allowOnce.Do(func() { close(t.sessionsAllowed) }) }

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// slowCommit is how long the stopwatch keeps running while an entry waits to commit. It allows for
-	// a slow disk and an intercontinental round trip.
+	// slowCommit is the longest that the stopwatch keeps counting while an entry waits to commit. It
+	// allows for a slow disk and an intercontinental round trip.
 	slowCommit = 500 * time.Millisecond
 
 	// resumeMargin is what a new leader adds to the timers that it resumes: slowCommit, plus a
@@ -30,7 +30,7 @@ const (
 type stopwatch struct {
 	mu       sync.Mutex // guards the fields below
 	runs     bool
-	measured time.Time     // elapsed accounts for the time up to this instant
+	measured time.Time     // when the elapsed field was last brought up to date
 	elapsed  time.Duration // time not yet recorded in an entry
 	inFlight []time.Time   // when the unfinished entries were proposed, oldest first
 }

@@ -17,7 +17,7 @@ type stream struct {
 	conn   *rpc.Conn
 	term   *Term
 	single bool          // opened by an older release with CallWatch, for a single watch
-	wake   chan struct{} // signals that due may have a watch; cap 1
+	wake   chan struct{} // wakes the send goroutine when a watch has events; cap 1
 	acks   chan struct{} // acknowledgements from the peer; cap maxUnacked
 
 	// mu guards the fields below. Don't call Term methods while holding it: the Term holds its own
@@ -32,7 +32,7 @@ type peerWatch struct {
 	stream *stream
 	id     uint64
 	queue  *EventQueue
-	isDue  bool // guarded by stream.mu
+	isDue  bool // the watch is in stream.due; guarded by stream.mu
 }
 
 var _ EventSink = (*peerWatch)(nil)
@@ -131,7 +131,7 @@ func (p *Conn) streamMessage(kind uint8, body []byte) error {
 
 func (s *stream) subscribe(ctx context.Context, call wire.SubscribeCall) error {
 	w := &peerWatch{stream: s, id: call.ID, queue: NewEventQueueFor(call.Keys)}
-	// No callback is needed, because send notifies the peer when the term ends.
+	// The callback is empty because stream.send already notifies the peer when the term ends.
 	if err := s.term.Subscribe(ctx, w, call.Keys, func() {}); err != nil {
 		return err
 	}
@@ -195,7 +195,7 @@ func (s *stream) take() (all []wire.Delivery) {
 			all = append(all, wire.Delivery{ID: w.id, Events: events})
 		}
 		room -= len(events)
-		w.isDue = room == 0 // its queue may have more
+		w.isDue = room == 0 // the message is full, so this watch may have events left
 		if w.isDue {
 			s.due = append(s.due, w)
 		}

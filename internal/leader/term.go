@@ -38,9 +38,10 @@ type Term struct {
 	ready   chan struct{} // closed by Begin, once the state includes all earlier commits
 	done    chan struct{} // closed by EndAsync
 
-	Clock        func() time.Time // fencing tokens follow it; may be replaced before Begin
-	Lease        Lease            // set before Begin; nil if this process has no witness
-	leaseChanged chan struct{}    // wakes awaitLease; cap 1
+	// Clock is the time that fencing tokens are advanced to. It may be replaced before Begin.
+	Clock        func() time.Time
+	Lease        Lease         // set before Begin; nil if this process has no witness
+	leaseChanged chan struct{} // wakes awaitLease; cap 1
 
 	Resumes         bool          // the cluster is durable, and may have been down for a long time
 	sessionsAllowed chan struct{} // closed by AllowSessions
@@ -70,27 +71,30 @@ type Term struct {
 
 	contended chan struct{} // wakes contentionLoop; cap 1
 
-	id        wire.UUID // random; see wire.Leadership
-	inherited uint64    // at least the highest token of earlier terms; set before ready is closed
+	// id is random, and identifies this term even if a restored voter wins the same Raft term twice.
+	id wire.UUID
+	// inherited is an upper bound on the tokens that earlier terms issued. It is set before the term
+	// becomes ready.
+	inherited uint64
 
-	successor   atomic.Pointer[wire.Successor] // see EndFor
-	keepsUnsent atomic.Bool                    // see KeepUnsentGrants
+	successor   atomic.Pointer[wire.Successor] // the next leader, after a leadership transfer
+	keepsUnsent atomic.Bool                    // don't reclaim disconnected sessions' grants
 
 	mu       sync.Mutex // guards the fields below
 	sessions map[uint64]*liveness
-	sinks    map[uint64]wire.Sink // by session; sinks never block
+	sinks    map[uint64]wire.Sink // where each session's outcomes go; sinks never block
 	onEnd    map[any]func()       // called when the term ends; keyed by owner
 	watches  map[EventSink]string // the prefix of each watch
 	timers   timers               // timers of detached grants and cooldowns
-	wake     chan struct{}        // signals a new session or timer; cap 1
+	wake     chan struct{}        // wakes expireLoop for a new session or timer; cap 1
 
 	rosters       map[string]*watchedRoster // by key
 	rosterWatches map[EventSink]string      // the key of each roster watch
 
 	lastFence uint64               // the highest token inherited or delivered so far
-	withdrawn map[wire.Origin]bool // requests being reclaimed; see disconnected.go
+	withdrawn map[wire.Origin]bool // disconnected sessions' requests that are being reclaimed
 
-	endSinks map[uint64]map[EndSink]bool // keyed by the revoked grant's token
+	endSinks map[uint64]map[EndSink]bool // who to notify when a revoked grant is gone, by token
 }
 
 // liveness tracks a session's renewals. It isn't replicated, so a new leader gives every session a
@@ -99,10 +103,10 @@ type liveness struct {
 	last      time.Time // when the current TTL started, on Go's monotonic clock
 	seen      uint64    // index of the last entry seen here that created or renewed the session
 	renewals  uint64
-	renewedAt time.Time // when the latest renewal arrived; unlike last, nothing else moves it
+	renewedAt time.Time // when the latest renewal arrived; only a renewal updates it
 
-	graceEnds time.Time // the session's deadline for reconnecting; see disconnected.go
-	unsent    []uint64  // requests granted since it lost its link
+	graceEnds time.Time // if still disconnected at this time, the session loses its unsent grants
+	unsent    []uint64  // sequence numbers of the requests granted while it was disconnected
 }
 
 // Start starts the term that the local Raft server has just won. The caller must then call Begin.
@@ -190,7 +194,7 @@ func (t *Term) inherit(sessions []raftfsm.SessionInfo, now time.Time) {
 func (t *Term) End() {
 	t.EndAsync()
 	gone := make(chan struct{})
-	t.spawner.Go(func() { // ends with the term's goroutines
+	t.spawner.Go(func() { // exits once the term's goroutines have exited
 		t.wg.Wait()
 		close(gone)
 	})
@@ -216,7 +220,8 @@ func (t *Term) EndAsync() {
 	})
 }
 
-// EndFor is EndAsync for a leadership transfer. It also points the sessions to the next leader.
+// EndFor is like EndAsync, but for a leadership transfer: it also tells the sessions who the next
+// leader is.
 func (t *Term) EndFor(next wire.Successor) {
 	t.successor.Store(&next)
 	t.EndAsync()
@@ -268,9 +273,9 @@ func (t *Term) Propose(ctx context.Context, c raftfsm.Command) (raftfsm.Reply, e
 	return t.propose(ctx, item{cmd: c})
 }
 
-// RaiseFences makes all future tokens higher than both above and Clock, in µs. It has no effect on
-// a cluster that is still forming. If above is 0 and the Lease doesn't cover the clock's value, it
-// does nothing, because exceeding the lease would end the term.
+// RaiseFences makes all future tokens higher than both the argument above and the time on t.Clock,
+// in µs. It has no effect on a cluster that is still forming. If the argument is 0 and the Lease
+// doesn't cover the clock's value, it does nothing, because exceeding the lease would end the term.
 func (t *Term) RaiseFences(ctx context.Context, above uint64) error {
 	clock := uint64(max(1, t.Clock().UnixMicro()))
 	if above == 0 && !t.covers(clock) {
@@ -359,8 +364,8 @@ func (t *Term) Deliver(r *raftfsm.Result) {
 		base.Wake(t.wake)
 	}
 	t.batch.stopwatch.setRunning(t.timers.anyRunning())
-	// This also catches requests left over from earlier terms, because Begin's entry passes through
-	// here.
+	// Wake contentionLoop if a request is starving or might be deadlocked. This also catches requests
+	// left over from earlier terms, because Begin's entry passes through here.
 	if t.Replica.FSM.NeedsLeader() {
 		base.Wake(t.contended)
 	}

@@ -36,10 +36,12 @@ const (
 	// minUpdateGap is the minimum interval between a timer's updates. More frequent ones would gain
 	// nothing, because an election delays the timer by more than this anyway.
 	minUpdateGap = 100 * time.Millisecond
-	// updateGrid aligns the updates of long timers, so that they share one commit per interval.
+	// The updates of long timers are rounded down to a multiple of updateGrid, so that many of them
+	// share one commit.
 	updateGrid = 5 * time.Second
-	// minGridGap is the update interval at which a timer is long enough to be aligned. From there on,
-	// rounding down to updateGrid costs the timer at most one extra update.
+	// minGridGap is the shortest interval between a timer's updates at which they are rounded down to
+	// a multiple of updateGrid. With an interval this long, rounding costs the timer at most one extra
+	// update over its life.
 	minGridGap = (timerUpdates + 1) * updateGrid
 )
 
@@ -49,8 +51,8 @@ const timersPerOp = 16
 // timers runs the timers for detached grants and cooldowns, on Go's monotonic clock. They are kept
 // in a heap, so only those that are due cost CPU time. Term.mu guards all fields.
 type timers struct {
-	began time.Time     // the origin of all offsets
-	saved time.Duration // when takeSave last returned true
+	began time.Time     // the durations in timers and runningTimer count from this time
+	saved time.Duration // when a commit of the elapsed time was last requested
 	byID  map[uint64]*runningTimer
 	heap  timerHeap
 }
@@ -58,13 +60,13 @@ type timers struct {
 // runningTimer is one timer. It starts only after its entry was applied, so it never underestimates
 // the remaining time.
 type runningTimer struct {
-	raftfsm.Timer               // its value when it was started
-	began         time.Duration // offset from timers.began
+	raftfsm.Timer               // a copy of the timer as it was when it started
+	began         time.Duration // when the timer started, relative to timers.began
 	next          time.Duration // when the next update is due
 	at            int           // index in the heap
 }
 
-// timerHeap implements heap.Interface, ordered by next.
+// timerHeap implements heap.Interface, ordering timers by when their next update is due.
 type timerHeap []*runningTimer
 
 func (h timerHeap) Len() int { return len(h) }
@@ -179,7 +181,8 @@ func (s *timers) takeSave(now time.Time) bool {
 	return true
 }
 
-// next returns when the next update or save is due, or false if no timer is running.
+// next returns when the leader must next commit a timer update or the elapsed time. It returns
+// false if no timer is running.
 func (s *timers) next() (time.Time, bool) {
 	if !s.anyRunning() {
 		return time.Time{}, false
@@ -201,7 +204,7 @@ func (s *timers) due(now time.Time) (out []raftfsm.Timer, size int) {
 		out = append(out, update)
 		size += len(t.Key)
 		if update.Left == 0 {
-			size += t.Keys * wire.BytesPerOp // each key counts as an operation
+			size += t.Keys * wire.BytesPerOp // freeing a key costs as much as an operation
 			s.stop(t.Fence)
 			continue
 		}
@@ -256,8 +259,8 @@ func (t *Term) takeSave() bool {
 	return t.timers.takeSave(time.Now())
 }
 
-// proposeTimers proposes the updates of all due timers, and an entry for the stopwatch if one is
-// due.
+// proposeTimers proposes the updates of all due timers. Once per saveInterval, it also proposes an
+// empty entry, which commits the elapsed time.
 func (t *Term) proposeTimers() {
 	if t.takeSave() {
 		t.batch.add(item{canWait: true, done: func(raftfsm.Reply, error) {}})
@@ -273,12 +276,12 @@ func (t *Term) proposeTimers() {
 	}
 }
 
-// Extend commits call, and returns its outcome.
+// Extend commits the extension of a detached lock, and returns the result code.
 func (t *Term) Extend(ctx context.Context, call wire.ExtendCall) (wire.Code, error) {
 	t.raiseFormatIf(raftfsm.ExtendVersion, t.ServersRead)
 	if t.Format() < raftfsm.ExtendVersion {
-		// A deposed leader's view of the servers may be stale. In that case the barrier fails, and the
-		// caller retries with the next leader.
+		// Some server can't read the format that Extend needs. A deposed leader could be wrong about
+		// that, so commit a barrier first. If it fails, the caller retries with the next leader.
 		return wire.CodeOldServer, t.Barrier(ctx)
 	}
 	reply, err := t.Propose(ctx, raftfsm.Extend(call))

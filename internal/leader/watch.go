@@ -43,8 +43,8 @@ func (t *Term) addWatch(sink EventSink, keys wire.Selection) error {
 		return errTooManyWatches
 	}
 	if t.watchCountLocked() == 0 {
-		// This takes effect with the FSM's next batch. Subscribe proposes its barrier afterwards, so the
-		// barrier can't land in an earlier one.
+		// The FSM starts producing events with its next batch of entries. Subscribe proposes its barrier
+		// afterwards, so every entry after the barrier produces events.
 		t.Replica.FSM.Watch(true)
 	}
 	if keys.Prefix {

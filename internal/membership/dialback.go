@@ -21,8 +21,8 @@ import (
 // A dial can outlast a probe, so it runs in the background and a later RoleCall picks up the
 // result. Results are stored per term, so a new leader dials again.
 
-// keepDialBack is how long the leader caches the result of a dial. It spans many probes, because on
-// a slow process most probes may time out before the response arrives.
+// keepDialBack is how long the leader caches the result of dialing a process back. It spans many
+// startup probes, because on a slow process most probes may time out before the response arrives.
 const keepDialBack = time.Minute
 
 // dialBack tracks the leader's attempts to dial one instance.
@@ -79,7 +79,8 @@ func (mg *Manager) beginDialBack(term *leader.Term, call RoleCall) {
 		if !ok {
 			return
 		}
-		// This call takes as many round trips as askToRunRaft, but has no side effects.
+		// Any RPC would show that the process is reachable. CallFindLeader takes as many round trips as
+		// the request to start Raft, but has no side effects.
 		_, err := mg.peers.CallAddr(ctx, call.DialBack, call.Server, wire.CallFindLeader, nil)
 		ts.endDialBack(call, err)
 	})
@@ -104,8 +105,8 @@ func (ts *termState) tryBeginDialBack(instance wire.UUID, retryAfter time.Durati
 	return true
 }
 
-// endDialBack records the result of a dial. A success cuts the server's backoff short, so that a
-// process gets its role as soon as its network is fixed.
+// endDialBack records the result of a dial. If the leader was backing off from giving this process
+// a role, a success cancels the backoff, so that it gets the role as soon as its network is fixed.
 func (ts *termState) endDialBack(call RoleCall, err error) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()

@@ -51,7 +51,8 @@ type Record interface {
 	NameServers(ctx context.Context, term *leader.Term) error
 	// CheckRelease returns the reason Release would currently fail, or nil.
 	CheckRelease(term *leader.Term) error
-	// Release commits the decision to continue without the witness. ctx must last as long as term.
+	// Release commits the decision to continue without the witness. ctx must not be cancelled before
+	// term is over.
 	Release(ctx context.Context, term *leader.Term) error
 }
 
@@ -65,7 +66,7 @@ type Facts struct {
 	DiskErr     error            // non-nil while the local disk is hung
 
 	WitnessFails    bool  // this process's witness calls are failing
-	VerificationErr error // non-nil until this process has verified its witness
+	VerificationErr error // non-nil until we've confirmed that our witness is the cluster's
 }
 
 // roles returns the role of each server in the local Raft configuration. known is false if this

@@ -29,9 +29,9 @@ const (
 	// giveUpCheckInterval is how often a departing process checks whether it should keep waiting. Each
 	// check scans the member list.
 	giveUpCheckInterval = 500 * time.Millisecond
-	// maxReplacementWait is the longest a voter waits for a replacement before becoming overdue. If
-	// there is a deadline, it waits at most half the remaining time, because on busy processes the
-	// removal itself needs the other half.
+	// maxReplacementWait is the longest a departing in-memory voter waits for a replacement before it
+	// asks to be removed without one (see Overdue). If there is a deadline, it waits at most half the
+	// remaining time, because on busy processes the removal itself needs the other half.
 	maxReplacementWait = 10 * time.Second
 	// slowLeave is how long a leave must take before we log it. A typical handover is faster.
 	slowLeave = 3 * time.Second
@@ -108,8 +108,8 @@ func (mg *Manager) votes() bool {
 	return voters[self.Server]
 }
 
-// becomeOverdueBefore starts a timer that marks this voter overdue, early enough for it to be
-// removed before ctx expires.
+// becomeOverdueBefore starts a timer after which this voter stops waiting for a replacement (see
+// Overdue). It fires early enough for the leader to remove the voter before ctx expires.
 func (mg *Manager) becomeOverdueBefore(ctx context.Context) *time.Timer {
 	wait := maxReplacementWait
 	if deadline, ok := ctx.Deadline(); ok {
@@ -184,8 +184,9 @@ func (mg *Manager) leaveAsStandby(ctx context.Context, server wire.UUID) (remove
 // OthersStay reports whether a process that is not leaving could replace this one.
 func (mg *Manager) OthersStay() bool {
 	self := mg.host.Facts()
-	needsWitness := self.witnessed() && !mg.cfg.HasPeers // with Peers, the leader can drop the witness
-	// The local list is enough: a server's has every member, and a client's has all the servers.
+	needsWitness := self.witnessed() && !mg.cfg.HasPeers // with a seed list, the witness is optional
+	// We don't need the leader's member list. A Raft server's gossip knows every member, and a
+	// client's knows all the Raft servers.
 	for _, m := range mg.LocalMembers() {
 		stays := !m.Self && m.State == gossip.Alive && !m.Leaving
 		if stays && mayVoteIn(m.Member, mg.cfg.Durable, needsWitness) {
@@ -196,9 +197,9 @@ func (mg *Manager) OthersStay() bool {
 }
 
 // countJoining counts the processes that have a session but that gossip doesn't show in this
-// cluster yet. Any of them could be a successor, because its Join may already have returned. The
-// uncertainty is brief: either gossip catches up or the session expires. Without a leader the count
-// is zero, because sessions don't expire and no vote can be handed over.
+// cluster yet. Their Join may already have returned, so any of them may be about to replace this
+// process. The uncertainty is brief: either gossip catches up or the session expires. Without a
+// leader the count is zero, because sessions don't expire and no vote can be handed over.
 func (mg *Manager) countJoining(self Facts) (count int) {
 	if self.Replica == nil || self.Leaderless {
 		return 0

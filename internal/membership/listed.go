@@ -12,8 +12,9 @@ import (
 // are all at other addresses. The leader therefore holds roll calls too, and this file records
 // which servers it found at seed addresses. The planner moves the votes to these "listed" servers.
 
-// ListedFor is how long a process stays listed after a lookup last returned its address. Caches can
-// disagree for that long, and we don't want votes to move back and forth.
+// ListedFor is how long a process still counts as being in the seed list after a lookup last
+// returned its address. Cached lookups can disagree for that long, and we don't want votes to move
+// back and forth.
 const ListedFor = 30 * time.Second
 
 // NoteListed records that term's roll call found servers at seed addresses.

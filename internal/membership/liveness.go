@@ -35,7 +35,8 @@ func ReplacedAfter(term *leader.Term, voter wire.UUID) time.Duration {
 // responsiveness classifies a server in the Raft configuration by how long the leader has gone
 // without a response from it.
 type responsiveness struct {
-	// unresponsive means a closed port, or no response for about a second (longer under load).
+	// unresponsive means that the server's port is closed, or that it hasn't responded for about a
+	// second (longer under load).
 	unresponsive     bool
 	leaveWaitExpired bool // unresponsive for at least leaveWait
 	longUnresponsive bool // no response for LostAfter
@@ -44,7 +45,7 @@ type responsiveness struct {
 // responsivenessLocked classifies a server in the Raft configuration. ts.mu must be held.
 func (ts *termState) responsivenessLocked(term *leader.Term, server wire.UUID, now time.Time) responsiveness {
 	silence := term.UnresponsiveFor(server, now)
-	if added, ok := ts.added[server]; ok { // it couldn't respond before it was added
+	if added, ok := ts.added[server]; ok { // don't count the time before the server was added
 		silence = min(silence, now.Sub(added))
 	}
 	// If the port is closed, don't wait for the timeout. A rolling update may stop the next voter
@@ -88,7 +89,7 @@ func (mg *Manager) othersFormQuorum(ctx context.Context, term *leader.Term, v pl
 			staying = append(staying, voter)
 		}
 	}
-	needed := groupSize / 2 // besides the leader
+	needed := groupSize / 2 // the leader itself completes the majority
 	needed -= mg.awaitAcks(ctx, term, staying, needed)
 	if needed <= 0 {
 		return true
@@ -109,9 +110,10 @@ func (mg *Manager) checkStandby(ctx context.Context, term *leader.Term, standby 
 	defer caller.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// The RPC gets its full timeout, because a busy standby is slow to complete a handshake. We detect
-	// a dead one sooner, from its missing Raft responses. A busy leader skips the RPC if it just made
-	// the same one to add the standby.
+	// Make the RPC in the background with its full timeout, because a busy standby is slow to complete
+	// a handshake. A dead standby doesn't cost us that timeout, because awaitAcks notices its missing
+	// Raft responses sooner. A busy leader skips the RPC if the standby just responded to the same one
+	// when it was added.
 	var answer error
 	if !mg.stateOf(term).addedWithin(standby, 2*mg.peers.Backoff()) {
 		answer = base.ErrPanic

@@ -44,7 +44,7 @@ type Manager struct {
 
 	stopping atomic.Bool // BeginStop was called
 	leaving  atomic.Bool // BeginLeave was called
-	overdue  atomic.Bool // see Overdue
+	overdue  atomic.Bool // this departing voter has stopped waiting for a replacement
 	mayGo    atomic.Bool // EndLeave was called
 
 	mu           sync.Mutex // guards the fields below
@@ -76,7 +76,7 @@ func (mg *Manager) askLeader(ctx context.Context, kind uint8, body []byte) ([]by
 
 // termState is the Manager's state for one leadership term.
 type termState struct {
-	settled planner.Inputs // the last inputs that required no action; only Run uses it
+	settled planner.Inputs // the last inputs that needed no change, to skip replanning; Run only
 
 	ttlSince time.Time // when this term began, or last committed a SessionTTL; only Run uses it
 
@@ -86,14 +86,14 @@ type termState struct {
 	mu sync.Mutex // guards the fields below
 	// The server whose role is being changed; zero if there is none.
 	changing wire.UUID
-	// Servers that asked to leave, with the instance if it is known.
+	// Servers that asked to leave, each with its process's gossip metadata if that is known.
 	leaving   map[wire.UUID]gossip.Meta
-	backoff   map[wire.UUID]backoffState // candidates that didn't respond
-	dialBacks map[wire.UUID]dialBack     // by instance
-	listed    events                     // when the roll call last found each server
-	listKnown bool                       // a roll call has finished, so listed is complete
-	assumed   wire.UUID                  // this server, if the roll call only assumes it's listed
-	shrunkAt  time.Time                  // see ShrunkAt
+	backoff   map[wire.UUID]backoffState // candidates for a role that didn't respond
+	dialBacks map[wire.UUID]dialBack     // the leader's attempts to dial each instance back
+	listed    events                     // when the roll call last found each server in the seed list
+	listKnown bool                       // a roll call has finished, so the listed map is complete
+	assumed   wire.UUID                  // the leader, if only presumed to be in the seed list
+	shrunkAt  time.Time                  // when a voter was dropped unreplaced; zero once refilled
 
 	stopping        events // instances that have begun shutting down
 	added           events // servers added during this term
@@ -122,17 +122,18 @@ func (e events) has(id wire.UUID) bool { return !e[id].IsZero() }
 
 // plannedRoles is a point-in-time record of each server's current and planned role.
 type plannedRoles struct {
-	at      time.Time     // taken before the planner's inputs were gathered
+	at      time.Time     // when planning began, before its inputs were gathered
 	of      []raft.Server // the Raft configuration that the plan is based on
 	now     map[wire.UUID]planner.Suffrage
 	planned map[wire.UUID]planner.Suffrage
 	servers map[wire.UUID]wire.UUID // server IDs of this cluster's live instances
-	// awaitsWitness holds the servers that can't get a role yet (see Candidate.AwaitsWitness).
+	// awaitsWitness holds the servers that can't get a role yet, because they haven't verified their
+	// witness or the leader can't record them there.
 	awaitsWitness map[wire.UUID]bool
-	lacksWitness  map[wire.UUID]bool // servers that need the witness to be released first
+	lacksWitness  map[wire.UUID]bool // servers with no witness, in a cluster that uses one
 	cannotRead    map[wire.UUID]bool // servers that may vote, but can't read the log format
 	cannotVote    map[wire.UUID]bool // servers that the planner won't consider as voters
-	hasSpare      bool               // see planner.HasSpare
+	hasSpare      bool               // more processes are eligible to vote than the cluster needs
 }
 
 // backoffState tracks the backoff for a candidate that didn't respond.

@@ -21,13 +21,16 @@ func (mg *Manager) MemoryLimits(term *leader.Term) (limits []leader.MemoryLimit)
 	return limits
 }
 
-// memoryOf returns how much memory the lock table would need in m, and how much m has for it.
+// memoryOf returns how much memory the lock table would need in the process m, and that process's
+// budget for it.
 func memoryOf(term *leader.Term, m gossip.Member) planner.Memory {
 	if m.MaxState == 0 {
 		return planner.Memory{Limit: planner.Unlimited, Capacity: planner.Unlimited}
 	}
 	needed := term.Replica.FSM.Size().Memory
-	if needed > m.MaxState/2 { // below this, the lock-free upper bound is good enough
+	// Size is a cheap upper bound, whereas MemoryIn locks the FSM. Only pay for the closer estimate if
+	// the bound exceeds half the budget.
+	if needed > m.MaxState/2 {
 		needed = term.Replica.FSM.MemoryIn(m.Name)
 	}
 	return planner.Memory{Needed: needed, Limit: m.MaxState, Capacity: m.Capacity}

@@ -117,14 +117,14 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	if v.HasShrunk && len(v.VotersWithout(wire.UUID{})) >= v.Voters {
 		ts.setShrunkAt(time.Time{})
 	}
-	if v.Equal(ts.settled) || planner.IsSettled(v) { // Equal avoids sorting the whole fleet
+	if v.Equal(ts.settled) || planner.IsSettled(v) { // try Equal first: planning sorts the fleet
 		ts.settled = v
 		return mg.terminateForDataDirs(ctx, term, v)
 	}
 	if mg.cfg.HasPeers && planner.NeedsProcessWithoutWitness(v) {
 		err := mg.host.Record().Release(ctx, term)
 		if err == nil {
-			return nil // the next iteration will see different inputs
+			return nil // the witness is released now, so plan again on the next iteration
 		}
 		mg.cfg.Logger.Debug("a voter is not replaced yet", "error", err)
 	}
@@ -169,8 +169,8 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 		if !mg.othersFormQuorum(ctx, term, v, change.Server, len(v.VotersWithout(change.Server))) {
 			return fmt.Errorf("server %s keeps its role: without it most voters do not answer", change.Server)
 		}
-		// Record the shrink before making the change, so that every witness heartbeat that omits the
-		// voter also reflects the shrink.
+		// Set the shrink timestamp before dropping the voter. Otherwise a concurrent witness heartbeat
+		// could see the smaller configuration without it.
 		if change.Shrinks {
 			ts.setShrunkAt(time.Now())
 		}
@@ -188,7 +188,8 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	select {
 	case err := <-answered:
 		if err == nil {
-			// Clear this first, so that the next witness heartbeat doesn't list a removed server.
+			// Clear the pending change before announcing the new roles. Otherwise the next witness heartbeat
+			// would still list a server that was just removed.
 			ts.setChanging(wire.UUID{})
 			mg.host.RolesChanged()
 		}
@@ -202,8 +203,8 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 // can hang for seconds, so it aborts if a more urgent change to the voters becomes due.
 //
 // Invariant: in a cluster with a witness, a server is in the record before it enters the Raft
-// configuration. A successor takes over early once every recorded server is provably gone, so an
-// unrecorded server could go on leading the old cluster alongside the new one.
+// configuration. A successor takes over early once every recorded server is proven or reported to
+// be gone, so an unrecorded server could go on leading the old cluster alongside the new one.
 func (mg *Manager) prepareServer(ctx context.Context, term *leader.Term, server wire.UUID) error {
 	ctx, stop := mg.cancelWhen(ctx, term, isVoteChangeDue)
 	defer stop()

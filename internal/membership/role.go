@@ -24,11 +24,12 @@ import (
 const (
 	// stableFor is how long RoleStable caches a success.
 	stableFor = base.RefreshInterval
-	// riskFor is how long an unresponsive voter keeps new processes from becoming ready. If there is a
-	// candidate, the voter is replaced within LostAfter.
+	// riskFor is how long an unresponsive voter keeps new processes from becoming ready. It is longer
+	// than LostAfter, within which the voter is replaced if there is a candidate.
 	riskFor = 2 * LostAfter
-	// cachedPerMember is how long a plan is cached, per member. It far exceeds the time that one
-	// member adds to computing a plan.
+	// cachedPerMember times the number of members is how long the planned roles are cached. It far
+	// exceeds the time that one member adds to computing a plan, so planning stays cheap in a large
+	// fleet.
 	cachedPerMember = 2 * time.Millisecond
 )
 
@@ -38,7 +39,7 @@ const ReplicaIdleTimeout = 3 * time.Second
 
 // RaftRole is the leader's response to a RoleCall.
 type RaftRole struct {
-	Suffrage planner.Suffrage // in the leader's configuration; 0 for a client
+	Suffrage planner.Suffrage // the caller's role in the Raft configuration; 0 for a client
 	Pending  string           // describes an upcoming role change; "" if there is none
 	// Risk explains why the cluster would lose quorum if one more process stopped. It is "" if there
 	// is no such risk, or if waiting wouldn't remove it.
@@ -72,7 +73,7 @@ func (mg *Manager) RoleOf(ctx context.Context, term *leader.Term, call RoleCall)
 	if err := term.Barrier(ctx); err != nil {
 		return RaftRole{}, err
 	}
-	changing := ts.isChanging(server) // read first: the cached plan may predate the change
+	changing := ts.isChanging(server) // read before the plan, which may be cached and miss the change
 	p, err := mg.plannedRoles(term)
 	if err != nil {
 		return RaftRole{}, err
@@ -82,7 +83,7 @@ func (mg *Manager) RoleOf(ctx context.Context, term *leader.Term, call RoleCall)
 	switch planned := p.planned[server]; {
 	case term.View().InGracePeriod():
 		s.Pending = term.GraceText()
-	case undialed != "": // checked early, because it's the root cause of most cases below
+	case undialed != "": // first, because an undialable process also triggers most cases below
 		s.Pending = undialed
 	case changing:
 		s.Pending = "its role in the Raft group is being changed"
@@ -130,8 +131,8 @@ func (p plannedRoles) formatRisk(server wire.UUID) string {
 }
 
 // releaseRisk returns RaftRole.Risk for a process that can't replace a voter yet because it has no
-// witness. Without this check, a rollback would stop every voter before the cluster is able to
-// release its witness.
+// witness. Without this check, a rollout that removes the witness would stop every voter before the
+// cluster is able to continue without it.
 func (mg *Manager) releaseRisk(term *leader.Term, lacksWitness bool) string {
 	if !lacksWitness || !mg.cfg.HasPeers {
 		return ""
@@ -185,7 +186,7 @@ func (mg *Manager) plannedRoles(term *leader.Term) (plannedRoles, error) {
 		if c.Alive {
 			p.awaitsWitness[c.Server] = c.AwaitsWitness
 			p.lacksWitness[c.Server] = c.LacksWitness
-			mayVote := c.MayVote || c.LacksWitness && mg.cfg.HasPeers // the witness could be released
+			mayVote := c.MayVote || c.LacksWitness && mg.cfg.HasPeers // the cluster could drop its witness
 			p.cannotRead[c.Server] = mayVote && c.Format < v.Format
 			p.cannotVote[c.Server] = !mayVote
 		}
@@ -201,7 +202,8 @@ func (mg *Manager) plannedRoles(term *leader.Term) (plannedRoles, error) {
 }
 
 // riskSince returns RaftRole.Risk, counting a voter as alive only if it responds to the leader
-// after since. Voters respond every few Raft heartbeats, so riskSince waits long enough for that.
+// after the time since. Voters only respond every few Raft heartbeats, so it waits that long before
+// it reports a risk.
 func (mg *Manager) riskSince(ctx context.Context, term *leader.Term, p plannedRoles, since time.Time) string {
 	ctx, cancel := context.WithDeadline(ctx, since.Add(leader.HeardWithin/2))
 	defer cancel()
@@ -315,8 +317,8 @@ func (mg *Manager) checkRole(ctx context.Context, first bool, ask func(context.C
 }
 
 // awaitLink blocks until this process is the leader or its session has connected to one. Without
-// it, every probe would start its own leader search, just when a new leader can least afford the
-// handshakes.
+// it, every readiness probe would search for the leader separately, just when a new leader can
+// least afford the handshakes.
 func (mg *Manager) awaitLink(ctx context.Context) error {
 	for {
 		changed := mg.host.Changed()

@@ -20,18 +20,20 @@ import (
 // and planner.FasterVoter decides whether to transfer leadership.
 
 const (
-	// sampleInterval is slightly over a second, so that each period's samples are spread evenly across
-	// the 100 ms throttling cycle. At whole seconds, they could all land in the part where the process
-	// is running.
+	// sampleInterval is slightly over a second, so that consecutive samples are spread evenly across
+	// the 100 ms cycle of CPU throttling. At whole seconds, they could all land in the part where the
+	// process is running.
 	sampleInterval   = time.Second + 100*time.Millisecond/samplesPerPeriod
 	samplesPerPeriod = 5
-	// delaySamples covers four periods, so a ten-second burst of load leaves at least one unaffected.
+	// delaySamples is how many samples are kept. They are averaged in four periods of about five
+	// seconds, so a ten-second burst of load leaves at least one period unaffected.
 	delaySamples = 4 * samplesPerPeriod
 	// compareInterval is how often a slow leader queries the voters. Each query costs a handshake.
 	compareInterval = 5 * time.Second
-	// firstHandoverBackoff is how long a process declines further handovers after its first one. If
-	// being the leader is what makes a process slow, every follower looks faster, and leadership would
-	// rotate forever. The backoff doubles each time, so futile or failing handovers die out.
+	// firstHandoverBackoff is how long a process that gave up leadership for being slow declines
+	// further such handovers. If being the leader is what makes a process slow, every follower looks
+	// faster, and leadership would rotate forever. The backoff doubles each time, so futile or failing
+	// handovers die out.
 	firstHandoverBackoff = 5 * time.Minute
 )
 
@@ -87,7 +89,7 @@ func (mg *Manager) MeasureSchedulingDelay(ctx context.Context) {
 		due := base.NextTick(sampleInterval)
 		if !isServer {
 			mg.delayMeter.forgetSamples()
-			due = base.NextTick(base.RefreshInterval) // share a tick, so clients don't wake up more
+			due = base.NextTick(base.RefreshInterval) // align with other timers to save wake-ups
 		}
 		select {
 		case <-time.After(time.Until(due)):
@@ -150,7 +152,7 @@ func (mg *Manager) askForDelays(ctx context.Context, term *leader.Term) map[wire
 			return
 		}
 		if m.Exhausted || m.WitnessDown || m.DiskHangs {
-			delay.Declines = true // it would only have to transfer leadership again
+			delay.Declines = true // it is unfit to lead, and would have to hand over again
 		}
 		mu.Lock()
 		defer mu.Unlock()

@@ -23,7 +23,7 @@ const (
 	// ordinary election chooses the next leader.
 	transferTimeout = base.CallTimeout
 	transferTries   = 5
-	transferPause   = 20 * time.Millisecond // short, because there is no leader in the meantime
+	transferPause   = 20 * time.Millisecond // retry delay; short, as nobody leads meanwhile
 )
 
 // transferRetry is the minimum interval between leadership transfer attempts. A leader accepts no
@@ -34,8 +34,9 @@ const transferRetry = transferTimeout + time.Second
 // leader never removes itself. The successor must be a voter that is staying, or departing voters
 // would pass leadership back and forth.
 func (mg *Manager) stepDownIfLeaving(term *leader.Term, v planner.Inputs) {
-	// A voter can't report that it is also stopping until it has found the new leader and connected.
-	// On busy processes, that takes longer than Run's first few iterations, so wait.
+	// Wait a little after becoming the leader, or we might pick a successor that is stopping too. A
+	// voter can only report that once it has found the new leader and connected, and on busy processes
+	// that takes longer than Run's first few iterations.
 	if time.Since(term.Began) < 2*mg.peers.Backoff() {
 		return
 	}
@@ -114,14 +115,15 @@ func (mg *Manager) transferLeadership(term *leader.Term, successor wire.UUID) {
 	addr, _ := mg.peers.AddrOf(successor)
 	next := wire.Successor{Server: successor, Addr: addr}
 	mg.peers.ExpectLeader(next)
-	term.EndFor(next) // not End, which may wait for this goroutine
+	term.EndFor(next) // unlike End, this doesn't wait for the term's goroutines, including ours
 	id := successor.String()
 	limit := transferTimeout + mg.peers.Backoff()
 	inTime := mg.handOver(limit, func() (err error) {
 		// Retry, because every connection to the successor may be busy while this process is unable to
 		// open another.
 		for range transferTries {
-			if !awaitWholeLog(mg.ctx, term, successor, limit/2) { // an entry may be appended late
+			// Check before every attempt, because an entry may still be appended after the term ends.
+			if !awaitWholeLog(mg.ctx, term, successor, limit/2) {
 				return errors.New("the next leader lacks entries")
 			}
 			//nolint:forbidigo // handOver bounds the wait
@@ -136,7 +138,7 @@ func (mg *Manager) transferLeadership(term *leader.Term, successor wire.UUID) {
 		}
 		return err
 	})
-	if !inTime { // Raft would reject all entries until its own, long timeout
+	if !inTime { // otherwise Raft would reject all entries until its own, much longer timeout
 		term.Replica.Resign(term.Number)
 	}
 }
@@ -161,7 +163,8 @@ func awaitWholeLog(ctx context.Context, term *leader.Term, server wire.UUID, lim
 }
 
 // handOver runs transfer and waits at most limit for it, because Raft's transfer can hang (hazard
-// 11). A nil error from Raft only means that this server is no longer the leader.
+// 11 in docs/contributing/hazards.md). A nil error from Raft only means that this server is no
+// longer the leader.
 func (mg *Manager) handOver(limit time.Duration, transfer func() error) (inTime bool) {
 	done := make(chan error, 1)
 	// The goroutine exits when the transfer finishes or times out, or when Raft shuts down.

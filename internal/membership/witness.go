@@ -56,8 +56,9 @@ func (mg *Manager) NoVoterHasWitness() bool {
 // and any server that is about to be added.
 func (mg *Manager) ServersToRecord(term *leader.Term) ([]wire.UUID, error) {
 	ts := mg.stateOf(term)
-	// Read changing before the configuration. It is cleared once the server has been added, so in the
-	// opposite order we could miss the server in both places.
+	// Read ts.changing, the server being added, before the Raft configuration. It is cleared once the
+	// server is in the configuration, so in the opposite order we could miss the server in both
+	// places.
 	ts.mu.Lock()
 	changing := ts.changing
 	ts.mu.Unlock()
@@ -129,8 +130,8 @@ func (mg *Manager) voterWithWitness(ctx context.Context, term *leader.Term) wire
 	defer cancel()
 	var first atomic.Pointer[wire.UUID]
 	mg.peers.ForEach(mg.successorCandidates(term, func(m gossip.Member) bool { return m.Witness }), func(m gossip.Member) {
-		// Release v0.2.0 doesn't support CallTryWitness, but it calls its witness continuously, so the
-		// flag that it gossips is current.
+		// Release v0.2.0 doesn't support CallTryWitness. It calls its witness continuously, though, so
+		// for such a voter we can rely on the WitnessDown flag that it gossips.
 		works := !m.WitnessDown
 		if m.SharesLease {
 			_, err := mg.peers.Call(ctx, m.Server, wire.CallTryWitness, nil)

@@ -1,9 +1,10 @@
 // Package memoryguard tracks the highest fencing token per key in bounded memory.
 //
 // When full, the guard evicts keys. For any key that might have been evicted, it must then reject
-// tokens below the floor, the highest token evicted. To stop a client restricted to certain keys
-// from affecting others this way, keys are nested in spaces like files in directories:
-// "u:alice:cart" is in the space "u:alice:", which is in "u:".
+// tokens below the floor, which is the highest token evicted. A client restricted to certain keys
+// must not be able to get other clients' tokens rejected by forcing evictions. Keys are therefore
+// nested in spaces, like files in directories, and each space has its own floor: "u:alice:cart" is
+// in the space "u:alice:", which is in "u:".
 //
 // A space evicts the entry with the lowest token, but never its only entry. A client's keys make up
 // a single entry in each space it shares, so the floor of a shared space never exceeds the other
@@ -22,7 +23,7 @@ import (
 const (
 	guardShards     = 64
 	entryOverhead   = 160 // bytes per entry, excluding its name but including its map and heap slots
-	spaceOverhead   = 400 // additional bytes per space
+	spaceOverhead   = 400 // bytes per keySpace, on top of entryOverhead
 	maxSpaceDepth   = 16  // limits the nesting of spaces; later separators are ignored
 	spaceSeparators = "/:"
 )
@@ -48,11 +49,11 @@ type guardShard struct {
 type keySpace struct {
 	floor uint64 // upper bound on the tokens of evicted keys
 	bytes int    // the size of all entries, including inner spaces
-	keys  int    // the number of keys, including inner spaces
-	at    int    // index in the outer space's largest heap
+	keys  int    // the number of keys, including those in inner spaces
+	at    int    // this space's index in its parent's heap, keySpace.largest
 
 	entries map[string]*spaceEntry // by name
-	least   byFence                // min-heap of the same entries, by token
+	least   byFence                // min-heap of this space's entries, by token
 	largest bySize                 // max-heap of the inner spaces, by size
 	removed int                    // entries removed since the last call to compact
 }
@@ -62,7 +63,7 @@ type spaceEntry struct {
 	name  string    // one segment of a key; a space's name includes its separator
 	fence uint64    // highest token for the key, or for any key in inner
 	inner *keySpace // nil for a key
-	at    int       // index in keySpace.least
+	at    int       // this entry's index in the heap keySpace.least
 }
 
 // New returns a guard that uses at most limit bytes. The limit must be at least 1 MiB.
@@ -108,8 +109,9 @@ func (g *Guard) shardOf(key string) *guardShard {
 	return &g.shards[maphash.String(g.seed, key)%guardShards]
 }
 
-// firstName returns the first segment of rest, which is its entry's name in a space at the given
-// depth, and reports whether that entry is an inner space.
+// firstName splits off the first segment of rest, the part of a key that remains at the given
+// nesting depth. name includes the trailing separator, if any. isSpace is true if name refers to an
+// inner space rather than to a key.
 func firstName(rest string, depth int) (name string, isSpace bool) {
 	if end := strings.IndexAny(rest, spaceSeparators) + 1; end > 0 && depth < maxSpaceDepth {
 		return rest[:end], true
@@ -139,8 +141,8 @@ func (s *keySpace) admit(rest string, fence uint64, depth int) bool {
 	return ok
 }
 
-// add creates an entry. A new inner space inherits the floor, because s may have evicted an earlier
-// space with the same name.
+// add creates an entry in s. A new inner space inherits s's floor, because s may have evicted an
+// earlier space with the same name, and tokens that were stale there must still be rejected.
 func (s *keySpace) add(name string, fence uint64, isSpace bool) *spaceEntry {
 	e := &spaceEntry{name: strings.Clone(name), fence: fence} // don't pin the caller's buffer
 	if isSpace {
@@ -171,8 +173,9 @@ func (s *keySpace) update(inner *keySpace, change func()) {
 
 // evict removes one entry from s or from an inner space. s must contain at least two keys.
 //
-// We evict from the largest inner space if it uses more memory than the overhead of all of s's own
-// entries. That is always the case when it is the only entry, so s never evicts its only entry.
+// We evict from the largest inner space if it has several keys and uses more memory than the
+// overhead of all of s's own entries. An inner space that is s's only entry always qualifies, so s
+// never evicts its only entry.
 func (s *keySpace) evict() {
 	if len(s.largest) > 0 {
 		if inner := s.largest[0]; inner.keys > 1 && inner.bytes > len(s.entries)*entryOverhead {

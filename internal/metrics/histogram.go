@@ -16,8 +16,12 @@ var bounds = [...]time.Duration{
 // concurrent use, because the session already holds a mutex when it records a value and atomics
 // would only add cost.
 type Histogram struct {
-	counts [len(bounds) + 1]uint64 // not cumulative; the last bucket has no upper bound
-	sum    float64                 // ns; a float, as a million held locks overflow int64 in 3 h
+	// counts holds the number of durations in each bucket, and isn't cumulative. The last bucket has
+	// no upper bound.
+	counts [len(bounds) + 1]uint64
+	// sum is the total of all durations, in nanoseconds. It is a float because the hold times of a
+	// million locks would overflow an int64 within three hours.
+	sum float64
 }
 
 // Add records d.

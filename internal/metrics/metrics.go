@@ -46,7 +46,7 @@ type Count struct {
 	N      uint64
 }
 
-// Locks holds the values that the session measures.
+// Locks holds the lock metrics that this process's session measures.
 type Locks struct {
 	Held, Waiting int
 	Waits, Holds  Histogram
@@ -117,7 +117,9 @@ func (p *Process) List() []Metric {
 		l.flag("witness_failing", "1 if witness calls are failing on this process or its leader.", w.Failing)
 		l.add("gauge", "witness_last_success_timestamp_seconds", "Unix time of the last successful witness call, or 0. Followers report the leader's value.", unixSeconds(w.LastSuccess))
 		l.add("gauge", "witness_timeout_seconds", "The effective WitnessTimeout.", w.Timeout.Seconds())
-		if w.InUse { // a process that has not read the record would report 0 takeovers
+		// Omit these metrics until the witness record names this cluster. A process that hasn't read the
+		// record would wrongly report 0 takeovers.
+		if w.InUse {
 			l.add("gauge", "witness_lease_left_seconds", "How long this process could lead without another witness call. A follower gets its lease from the leader.", w.LeaseLeft.Seconds())
 			l.counter("witness_takeovers_total", "Takeovers counted in the group's witness record.", w.Takeovers)
 		}

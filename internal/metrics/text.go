@@ -43,7 +43,7 @@ func WriteText(w io.Writer, all []Metric) error {
 var labelEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 
 func appendLabels(b []byte, labels map[string]string) []byte {
-	names := make([]string, 0, 8) // stays on the stack
+	names := make([]string, 0, 8) // a constant capacity keeps this off the heap
 	for name := range labels {
 		names = append(names, name)
 	}

@@ -21,19 +21,22 @@ const (
 )
 
 var (
-	// comment does not match "worker #3", or a random secret with a #.
+	// comment matches a comment left in a value by an environment file. It doesn't match "worker #3",
+	// or a random secret that contains a #.
 	comment     = regexp.MustCompile(`\s#(\D|$)|^#(.*\s|$)|\s(;|//)\s`)
 	placeholder = regexp.MustCompile(`^<\w+([ _-]\S+)+>$`)
 
 	// unexpanded matches a shell, Kubernetes or Windows variable.
 	unexpanded = regexp.MustCompile(`\$[({A-Za-z_]|%[A-Za-z_]\w+%`)
-	// unrendered matches a template action or a systemd specifier.
+	// unrendered matches a template action such as {{ .Name }}, or a systemd specifier such as %H.
 	unrendered = regexp.MustCompile(`\{\{.*\}\}|%[HIilmNn]\b`)
-	// unexpandedSecret is stricter than unexpanded, because a random secret may contain any character.
+	// unexpandedSecret matches an unexpanded variable in a secret. It is stricter than unexpanded,
+	// because a random secret may contain any character.
 	unexpandedSecret = regexp.MustCompile("^(" + `\$\(.+\)|\$\{.+\}|\{\{.+\}\}|\$[A-Z_0-9]+|%[A-Z_0-9]+%|` + "`.+`)$" +
 		`|\$(\([A-Z_0-9]{3,}\)|\{[A-Z_0-9]{3,}[:}])`)
 
-	// secretPath requires whole lowercase words, because base64 contains slashes too.
+	// secretPath matches a secret that looks like a file path. It requires lowercase directory names
+	// or a telltale prefix, because base64 contains slashes too.
 	secretPath = regexp.MustCompile(`^(/[a-z]{3,}/|[.~]/|\.\./|file:|[A-Z]:\\)[\w./\\ -]+$|^/?[a-z0-9_.-]+(/[a-z0-9_.-]+)+$`)
 )
 

@@ -28,14 +28,14 @@ func (n *Node) Meta() gossip.Meta {
 type announcer struct {
 	read    func() gossip.Meta
 	publish func(gossip.Meta)
-	lock    chan struct{} // a lock; unlike a mutex, a channel lets virtual time advance
+	lock    chan struct{} // used as a mutex; waiting on a real one would stall virtual time in tests
 }
 
 func newAnnouncer(read func() gossip.Meta, publish func(gossip.Meta)) *announcer {
 	return &announcer{read: read, publish: publish, lock: make(chan struct{}, 1)}
 }
 
-// announce publishes a value that was read after the call began.
+// announce reads the current metadata and publishes it.
 func (a *announcer) announce() {
 	a.lock <- struct{}{}
 	defer func() { <-a.lock }()

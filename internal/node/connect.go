@@ -35,15 +35,15 @@ func (k *sessionLink) Create(ctx context.Context, c wire.CreateSession) (wire.Se
 	refusal := ""
 	if reply.Code == wire.CodeNotOpen {
 		refusal = reply.Text
-		reply.Text = "the leader creates no sessions yet" // the final error includes the saved reason too
+		reply.Text = "the leader creates no sessions yet" // the caller's error adds the detailed reason
 	}
 	k.node.Dashboard.SetRefusal(refusal)
 	return reply, err
 }
 
-// awaitVerification blocks until witness verification allows this process to open a session, ctx is
-// done, or the link closes. On error the session tries another link, as it would if a request got
-// no response.
+// awaitVerification blocks until this process may open a session, ctx is done, or the link closes.
+// A process that found its cluster only through the witness record must verify that record first.
+// On error the session tries another link, as it would if a request got no response.
 func (k *sessionLink) awaitVerification(ctx context.Context) error {
 	n := k.node
 	for {
@@ -72,8 +72,9 @@ func (k *sessionLink) awaitVerification(ctx context.Context) error {
 func (k *sessionLink) Attach(id uint64) error {
 	n := k.node
 	n.setSession(id, k.sink)
-	// This check must come after setSession. The bootstrap driver adds to EndedClusters before it
-	// terminates the session, so either the driver sees the session or we see the abandoned cluster.
+	// This check must come after setSession. When the bootstrap driver abandons a cluster, it first
+	// adds it to EndedClusters and then terminates the session. In this order, either the driver sees
+	// the session or we see the abandoned cluster.
 	if n.EndedClusters.Has(k.cluster) || k.cluster != n.Identity.ClusterID() {
 		n.EndSession()
 		return errClusterLeft

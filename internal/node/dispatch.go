@@ -35,7 +35,8 @@ func (n *Node) handleCall(ctx context.Context, from wire.Hello, revision, kind u
 			return nil, err
 		}
 		err = n.Driver.HandleClusterEnded(ctx, ev, from)
-		if ev.Expect > 0 && n.EndedClusters.Has(ev.Cluster) { // only Reform sets Expect
+		// A nonzero ev.Expect means that the cluster was terminated by a call to Reform.
+		if ev.Expect > 0 && n.EndedClusters.Has(ev.Cluster) {
 			n.Dashboard.RecordReform(from.Name)
 		}
 		return nil, err

@@ -12,10 +12,12 @@ import (
 type Environment struct {
 	Network mux.Network
 	Clock   base.Clock
-	Proof   wire.Proof // identifies the machine; if zero, a restart is no proof of death
+	// Proof identifies the machine, which lets a restarted process prove that its predecessor is dead.
+	// If it is zero, nothing can be proven.
+	Proof   wire.Proof
 	Machine discovery.Machine
 	Names   discovery.Resolver // resolves peers; nil means the system's resolver
-	Memory  hostmemory.Limits  // zero means none
+	Memory  hostmemory.Limits  // the process's memory limits; zero means none
 	Heap    hostmemory.Heap    // used only if Memory has a limit
 	Hooks   Hooks              // injects faults
 }

@@ -12,13 +12,13 @@ import (
 // a leader would stay in charge even though no other process could connect to it.
 
 const (
-	shortageCheck = idlePoll / 2 // minimum interval between checks
-	// shortageFor is how long a shortage must last before a leader steps down. A process gossips a
-	// shortage after two consecutive checks, so by then the leader knows about any on the other
-	// voters.
+	shortageCheck = idlePoll / 2 // minimum interval between checks for a shortage
+	// shortageFor is how long a shortage must last before a leader steps down. A process gossips its
+	// shortage after two consecutive checks, so by this time the leader knows whether the other voters
+	// have one too.
 	shortageFor = 3 * idlePoll
-	// shortageKept is how long after a shortage this process is ruled out as the successor to an
-	// exhausted leader. A cluster can need more connections than any one process is allowed, and
+	// shortageKept is how long after a shortage this process may not take over from a leader that has
+	// a shortage of its own. A cluster can need more connections than any one process is allowed, and
 	// leadership would then rotate forever.
 	shortageKept = base.IncidentMemory
 )
@@ -30,7 +30,8 @@ type shortage struct {
 	last    time.Time // when a check last confirmed an ongoing shortage
 }
 
-// checkShortage updates unreachable and exhausted.
+// checkShortage checks whether this process can accept new connections, and updates n.unreachable
+// and n.exhausted accordingly.
 func (n *Node) checkShortage() {
 	s := &n.shortage
 	now := time.Now()

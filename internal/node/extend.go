@@ -14,9 +14,9 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// Extend resets the expiry of the detached lock h to d after the commit. Like a read, it needs no
-// session and is retried until ctx is done. Retrying is safe, because a duplicate only restarts the
-// same timer.
+// Extend makes the detached lock with handle h expire d after the change commits. Like a read, it
+// needs no session and is retried until ctx is done. Retrying is safe, because a duplicate only
+// restarts the same timer.
 func (n *Node) Extend(ctx context.Context, h wire.Handle, d time.Duration) error {
 	call := wire.ExtendCall{Handle: h, Time: (d + time.Millisecond - 1).Milliseconds()}
 	answer, err := peers.RetryRead(ctx, n.Peers, func() (wire.ExtendReply, error) {

@@ -63,7 +63,7 @@ func (n *Node) AwaitGrantEnd(ctx context.Context, key string, fence uint64) erro
 type followedGrant struct {
 	leader.QueryResult
 	leaderNotifies bool            // the leader will notify us when the grant is gone
-	leaderLost     <-chan struct{} // closed once that notification can no longer arrive
+	leaderLost     <-chan struct{} // closed when the leader's term ends or its connection closes
 }
 
 // followGrant makes one attempt to read the grant that q selects.

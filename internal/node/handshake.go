@@ -22,9 +22,9 @@ func (n *Node) dialing(kind wire.Kind) func(context.Context, string) (net.Conn, 
 	}
 }
 
-// dialingGossip is like dialing for gossip streams, but only connects to this service's processes.
-// That check reads gossip's member list, and gossip dials while it is still starting, so the
-// returned function blocks until started is closed.
+// dialingGossip returns a function that opens a gossip stream, and rejects the peer unless it
+// belongs to this service. That check reads gossip's member list, and gossip dials while it is
+// still starting, so the returned function blocks until started is closed.
 func (n *Node) dialingGossip(started <-chan struct{}) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) {
 		select {

@@ -25,7 +25,8 @@ func (n *Node) askUnlessRefused(ctx context.Context, kind uint8, body []byte) ([
 	refused := false
 	reply, err := peers.RetryRead(ctx, n.Peers, func() ([]byte, error) {
 		reply, err := n.askShort(ctx, kind, body)
-		// An unknown call has no error code of its own, but the fallback is correct for any rejection.
+		// An older leader rejects this call as unknown, with no specific error code. We treat every
+		// rejection alike, since the caller's fallback is correct for all of them.
 		refused = errors.As(err, new(*rpc.RemoteError))
 		if refused {
 			return nil, nil
@@ -61,8 +62,9 @@ func handleJobs(ctx context.Context, term *leader.Term, body []byte) ([]byte, er
 	return jobs.HandlePage(term.View(), body)
 }
 
-// Roster returns key's roster. If known is up to date, the leader doesn't resend it. The read is
-// linearizable, and is retried until ctx is done.
+// Roster returns key's roster, which is the list of its holders. known is the caller's copy, and if
+// it is up to date, the leader doesn't resend it. The read is linearizable, and is retried until
+// ctx is done.
 func (n *Node) Roster(ctx context.Context, key string, known wire.Roster) (wire.Roster, error) {
 	return inSlot(ctx, n.rosterReads, func() (wire.Roster, error) {
 		call := wire.RosterCall{Key: key, Known: wire.RosterDigest(known.Encode())}

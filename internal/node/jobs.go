@@ -27,8 +27,8 @@ func (n *Node) AttachJobs(r *jobs.Runner) {
 // Jobs returns the runner that lists and controls jobs, or nil before AttachJobs.
 func (n *Node) Jobs() *jobs.Runner { return n.jobs.Load() }
 
-// restoreTimeout bounds how long restoring job state may delay the first grant. Entries that take
-// longer are still restored, but their jobs may have started by then.
+// restoreTimeout bounds how long restoring job state may delay a new cluster's first grant. State
+// that takes longer is still restored, but its jobs may have started by then.
 const restoreTimeout = base.CallTimeout
 
 // restorePoll is the polling interval in RestoreJobs. It is short because the cluster's first grant
@@ -46,9 +46,9 @@ func (n *Node) CheckRestoreJobs(r witness.Record) error {
 	return nil
 }
 
-// RestoreJobs requests the job entries that the previous cluster saved in r, and waits until those
-// requests are committed. It is called just before term ends the grace period, at which point they
-// are granted.
+// RestoreJobs restores the job state that the previous cluster saved in r. That state is stored as
+// locks, so RestoreJobs requests them and waits until the requests are committed. It is called just
+// before term ends the grace period, at which point they are granted.
 func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, r witness.Record) {
 	n.warnOfLostJobs(r)
 	saved, restore := r.Jobs, (*jobs.Runner).Restore
@@ -80,17 +80,17 @@ func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, r witness.Rec
 	}
 }
 
-// IsRestoringJobs reports whether any entries requested by RestoreJobs are still outstanding.
+// IsRestoringJobs reports whether any lock requests made by RestoreJobs are still outstanding.
 func (n *Node) IsRestoringJobs() bool {
 	runner := n.Jobs()
 	return runner != nil && runner.IsRestoring()
 }
 
-// restoreContext returns the context for the entries that term restores. A session resends
-// unacknowledged requests, and an entry granted late could resurrect a job retry that already ran.
-// The context is therefore cancelled when this process leaves the cluster, or if it steps down
-// during the grace period. The next leader then finds the state in the witness record and restores
-// it again.
+// restoreContext returns the context for the lock requests with which term restores job state. A
+// session resends unacknowledged requests, and one that is granted late could resurrect a job retry
+// that already ran. The context is therefore cancelled when this process leaves the cluster, or if
+// it steps down during the grace period. The next leader then finds the state in the witness record
+// and restores it again.
 func (n *Node) restoreContext(term *leader.Term) context.Context {
 	ctx, cancel := context.WithCancel(n.ctx)
 	cluster, termEnded := term.View().Cluster(), term.Done()
@@ -161,7 +161,7 @@ func (n *Node) warnOfUnsavedJobs() {
 // watchJobState logs the job state that is lost when this server abandons its cluster, for example
 // after Reform. It returns when the node stops.
 func (n *Node) watchJobState() {
-	var last *raftfsm.FSM // from the most recent replica that belonged to a cluster
+	var last *raftfsm.FSM // state machine of the last replica that belonged to a cluster
 	for {
 		changed := n.Changed()
 		cluster := n.Identity.ClusterID()
@@ -174,7 +174,8 @@ func (n *Node) watchJobState() {
 		if rep != nil && rep.FSM.View().Cluster() == cluster && !cluster.IsZero() {
 			last = rep.FSM
 		} else if last != nil {
-			// Raft stopped. Unless the cluster is abandoned soon, we've merely become a client.
+			// The local Raft server stopped. If the cluster isn't abandoned soon, this process has merely
+			// become a client and no job state is lost, so drop the old state without a warning.
 			forget = time.After(base.TaskTimeout)
 		}
 		select {
@@ -193,8 +194,8 @@ func (n *Node) warnOfAbandonedJobs(view *raftfsm.View) {
 	case !view.Witnessed():
 		jobs.AtRisk(view, n.Config.Hooks.Now()).Log(n.Config.Logger, "this process has given up its cluster")
 	case !view.Dissolved():
-		// The next cluster only learns how many jobs didn't fit in the witness heartbeats, so log the
-		// details here.
+		// Some jobs may not have fit into the witness record. The next cluster only learns how many, so
+		// log the details here.
 		_, lost := jobs.Save(view, n.Config.Hooks.Now())
 		lost.Log(n.Config.Logger, jobs.RecordFull)
 	}

@@ -17,9 +17,9 @@ import (
 // Raft doesn't report every state change, and a process can lose and regain leadership between two
 // notifications. A single loop therefore compares Raft's state with the running leader.Term.
 
-// leadershipLoop polls Raft again shortly after a notification, because the state may only change
-// afterwards. The interval doubles up to idlePoll. Each interval divides idlePoll, so the wake-ups
-// coincide with that tick.
+// Raft's state may only change after its notification arrives, so leadershipLoop polls it again
+// firstPoll later, and then doubles the interval up to idlePoll. Each interval divides idlePoll, so
+// the wake-ups coincide with the idle ones.
 const (
 	idlePoll  = base.RefreshInterval
 	firstPoll = idlePoll / 64
@@ -31,7 +31,8 @@ func (n *Node) leadershipLoop() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	defer func() {
-		// Resign, because pending entries may be waiting for voters that have also stopped.
+		// Make Raft step down. Otherwise pending entries could keep waiting for voters that have also
+		// stopped.
 		if term := n.term.Load(); term != nil {
 			term.Replica.Resign(term.Number)
 		}

@@ -11,7 +11,8 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// stopTimeout bounds the wait in stop, because a hung disk can block a goroutine indefinitely.
+// stopTimeout bounds how long Node.stop waits for goroutines, because a hung disk can block one
+// indefinitely.
 const stopTimeout = base.TaskTimeout
 
 // Go runs f in a goroutine that Close waits for. Once Close has been called, it returns false
@@ -34,7 +35,7 @@ func (n *Node) stop() error {
 	n.lifeMu.Unlock()
 	n.cancel()
 	gone := make(chan struct{})
-	n.Config.Spawner.Go(func() { // exits once all goroutines started by Go have
+	n.Config.Spawner.Go(func() { // exits after the goroutines started by Go
 		n.wg.Wait()
 		close(gone)
 	})

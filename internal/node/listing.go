@@ -90,7 +90,7 @@ func requestPages(ctx context.Context, c *rpc.Conn, s wire.Selection) error {
 type listing struct {
 	peers.NoHandler
 
-	// The connection's reader owns these fields until the call returns.
+	// Only the connection's read goroutine may access these fields until the listing RPC returns.
 	all  []raftfsm.LockInfo
 	size int // bytes received
 }

@@ -55,7 +55,8 @@ func (n *Node) watchMemory() {
 	}
 }
 
-// Throttle implements replica.Config.Throttle.
+// Throttle runs before the replica reads or applies an entry. If the locks use a lot of memory, it
+// may start a garbage collection and wait for it.
 func (n *Node) Throttle(locks hostmemory.Locks) {
 	if n.collector.Applies(locks) {
 		n.collector.Throttle()

@@ -34,13 +34,13 @@ import (
 type Config struct {
 	bootstrap.Config // a zero SessionTTL means wire.MaxHeldFor
 
-	Zone        string // "" if it is not known
+	Zone        string // this process's availability zone; "" if unknown
 	Setup       backend.OwnSetup
 	Listener    net.Listener
 	Packets     net.PacketConn // if nil, gossip packets are sent over streams
-	PacketAddr  string         // the IP:port that peers send packets to; defaults to Addr's
+	PacketAddr  string         // the IP:port that peers send gossip packets to; defaults to Addr's
 	Dial        func(ctx context.Context, addr string) (net.Conn, error)
-	Hold        func() (io.Closer, error) // see mux.Network
+	Hold        func() (io.Closer, error) // occupies a file descriptor until the result is closed
 	Credentials *tls.Credentials          // nil: streams are not encrypted
 
 	MaxState int64 // memory budget for locks, in bytes; if 0, derived from Memory and Heap
@@ -70,18 +70,18 @@ type Node struct {
 
 	mux        *mux.Mux
 	fenceClock *leader.FenceClock
-	started    uint64 // start time of this process, as in gossip.Meta
+	started    uint64 // when this process started; gossiped as Meta.Started
 	announcer  *announcer
 	collector  *hostmemory.Collector
 	leaveBegun chan struct{} // closed by Leave
 
-	// See lifetime.go.
+	// These fields track the node's goroutines, failure and shutdown; see lifetime.go.
 	ctx          context.Context // cancelled by Close
 	cancel       context.CancelFunc
 	wg           base.WaitGroup        // goroutines started by Go
 	failure      atomic.Pointer[error] // nil until Fail is called
 	failOnce     sync.Once
-	unusableOnce sync.Once     // records why the DataDir must not be reused
+	unusableOnce sync.Once     // makes markUnusable mark the DataDir only once
 	lifeMu       sync.Mutex    // guards the next two fields
 	changed      chan struct{} // closed and replaced by Notify
 	stopping     bool
@@ -89,28 +89,29 @@ type Node struct {
 	// Only leadershipLoop writes these.
 	term          atomic.Pointer[leader.Term] // nil while this process is not the leader
 	unreachable   atomic.Bool                 // other processes cannot connect to this one
-	exhausted     atomic.Bool                 // this process is unreachable, or was recently
+	exhausted     atomic.Bool                 // new connections failed within the last shortageKept
 	shortage      shortage
 	leaderChanges atomic.Uint64
 	lastLeader    wire.UUID
-	ledUntil      time.Time // when our last ready term finished; only leadershipLoop uses it
+	// ledUntil is when this process last stopped serving as the leader. Only leadershipLoop uses it.
+	ledUntil time.Time
 
-	expiry   atomic.Pointer[tls.Expiry] // see watchCertificate; nil without Config.TLS
-	maxState atomic.Int64               // see watchMemory; 0: no limit
+	expiry   atomic.Pointer[tls.Expiry] // when our certificates expire; nil without Config.TLS
+	maxState atomic.Int64               // current memory budget for locks, in bytes; 0: no limit
 
-	termPauses atomic.Int32  // see PauseTerms
+	termPauses atomic.Int32  // no leadership term may start while this is positive
 	commits    metrics.Timer // commit latency across all of this process's terms
 	led        leaderCounters
-	delayed    atomic.Int64 // calls waiting in awaitNextLeader
+	delayed    atomic.Int64 // number of RPCs whose reply is waiting for the next leader
 
 	streams     *streams
-	rosterReads chan struct{} // see maxRosterReads
+	rosterReads chan struct{} // semaphore that limits concurrent Roster calls
 
 	session      atomic.Pointer[attachedSession] // nil if there is none
 	jobs         atomic.Pointer[jobs.Runner]
 	listings     leader.Semaphore
-	shortReads   chan struct{} // see maxShortReads
-	grantQueries chan struct{} // see maxGrantQueries
+	shortReads   chan struct{} // semaphore that limits concurrent askShort calls
+	grantQueries chan struct{} // semaphore that limits concurrent reads of revoked grants
 
 	mu      sync.Mutex // guards the fields below
 	conns   map[*peerConn]*rpc.Conn
@@ -214,7 +215,7 @@ func compose(cfg Config) *Node {
 // Mux returns the multiplexer for the node's port.
 func (n *Node) Mux() *mux.Mux { return n.mux }
 
-// connectedTo returns the instances that have a connection to term.
+// connectedTo returns the instance IDs of the processes that have a connection to term.
 func (n *Node) connectedTo(term *leader.Term) map[wire.UUID]bool {
 	n.mu.Lock()
 	conns := slices.Collect(maps.Keys(n.conns))

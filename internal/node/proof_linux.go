@@ -7,8 +7,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// MachineProof identifies the running kernel and this process's network namespace. A field that
-// can't be read is left empty, and is never used as proof of death.
+// MachineProof identifies the running kernel and this process's network namespace, which lets a
+// restarted process prove that its predecessor is dead. A field that can't be read is left empty,
+// and then proves nothing.
 func MachineProof() wire.Proof {
 	var p wire.Proof
 	if b, err := os.ReadFile("/proc/sys/kernel/random/boot_id"); err == nil {

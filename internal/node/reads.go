@@ -25,7 +25,8 @@ func (n *Node) Query(ctx context.Context, q wire.Query) (leader.QueryResult, err
 	})
 }
 
-// Locks lists the keys in use that begin with prefix. See readKeys.
+// Locks lists the keys in use that begin with prefix. The read is linearizable, and is retried
+// until ctx is done.
 func (n *Node) Locks(ctx context.Context, prefix string) ([]raftfsm.LockInfo, error) {
 	if len(prefix) > wire.MaxKey {
 		return nil, fmt.Errorf("%w: a prefix of %d bytes, no key has more than %d", base.ErrInvalid, len(prefix), wire.MaxKey)
@@ -38,7 +39,8 @@ func (n *Node) Inspect(ctx context.Context, key string) ([]raftfsm.LockInfo, err
 	return n.readKeys(ctx, wire.CallInspect, wire.Selection{Key: key})
 }
 
-// Holders returns key's grants, oldest first. See readKeys.
+// Holders returns key's grants, oldest first. The read is linearizable, and is retried until ctx is
+// done.
 func (n *Node) Holders(ctx context.Context, key string) ([]raftfsm.GrantInfo, error) {
 	return n.readGrants(ctx, wire.Selection{Key: key})
 }
@@ -64,8 +66,8 @@ func (n *Node) readKeys(ctx context.Context, kind uint8, s wire.Selection) ([]ra
 	locks, err := peers.RetryRead(ctx, n.Peers, func() ([]raftfsm.LockInfo, error) {
 		reply, err := n.askShort(ctx, kind, s.Encode())
 		tooLarge := err == nil && len(reply) == 0
-		// Earlier releases don't support CallInspect. That error has no code of its own, but falling back
-		// to a listing is correct for any rejection.
+		// Earlier releases reject CallInspect, with no specific error code. We treat every rejection
+		// alike, since falling back to a listing is always correct.
 		refused := kind == wire.CallInspect && errors.As(err, new(*rpc.RemoteError))
 		needsListing = tooLarge || refused
 		switch {
@@ -93,7 +95,8 @@ const maxShortReads = 32
 // askShort makes one call to the leader, for which it expects a short reply. It uses the session's
 // connection if there is one, because a dial costs many times more than the call.
 func (n *Node) askShort(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
-	// A leader has no connection to protect, so it lets any number of reads share a barrier.
+	// The limit on concurrent reads protects the session's connection. The leader's own reads don't
+	// use one, so any number of them may run and share a barrier.
 	if n.IsLeader() {
 		return n.AskLeader(ctx, kind, body)
 	}

@@ -13,14 +13,14 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// maxReplyDelay is the longest that awaitNextLeader delays a reply when there is no scheduling lag.
-// The reply should arrive before the call times out. Lag extends the delay, because it also
+// maxReplyDelay is the longest that awaitNextLeader delays a reply, so that the reply arrives
+// before the call times out. If this process has scheduling lag, it waits longer, because lag also
 // prolongs the election, and a premature reply costs the caller another handshake. A caller with no
 // lag of its own may then retry before the reply arrives.
 const maxReplyDelay = base.CallTimeout / 2
 
-// replySpacing is the average interval between delayed replies. It limits the next leader to about
-// a thousand new connections per second.
+// replySpacing is the average interval between the replies that awaitNextLeader releases once the
+// next leader is known. It limits that leader to about a thousand new connections per second.
 const replySpacing = time.Millisecond
 
 var (
@@ -33,7 +33,7 @@ type peerConn struct {
 	leader.Conn
 	node    *Node
 	hello   wire.Hello
-	relayed atomic.Bool // the peer requested a relay
+	relayed atomic.Bool // the peer asked us to relay this connection to another server
 }
 
 var _ rpc.Handler = (*peerConn)(nil)
@@ -130,7 +130,7 @@ func (n *Node) awaitNextLeader(ctx context.Context, lastLeader wire.UUID, lastTe
 		if known && !waited {
 			return nil
 		}
-		var told <-chan time.Time // nil until the next leader is known
+		var told <-chan time.Time // fires when it is this caller's turn to hear of the next leader
 		if known {
 			changed = nil
 			told = time.After(base.Jitter(time.Duration(n.delayed.Load()) * replySpacing))

@@ -26,10 +26,10 @@ const maxSubscribing = 16
 // streams opens and shares a node's streams.
 type streams struct {
 	node        *Node
-	subscribing chan struct{} // see maxSubscribing
+	subscribing chan struct{} // semaphore that limits concurrent CallSubscribe calls
 
 	opening   chan struct{} // a lock (cap 1) for the fields below; held while dialing
-	shared    *stream       // nil until the first is opened; may be closed
+	shared    *stream       // the stream that new watches join; may be nil or finished
 	refusal   error         // the last ErrLimit returned for a roster watch
 	refusedAt time.Time
 	warned    base.LogLimiter
@@ -127,7 +127,7 @@ const firstWatch = 0
 type stream struct {
 	conn   *rpc.Conn
 	done   chan struct{} // closed when the stream is finished
-	single atomic.Bool   // see watchLegacy
+	single atomic.Bool   // the leader is an older release, with one watch per connection
 
 	mu            sync.Mutex               // guards the fields below
 	subscriptions map[uint64]*subscription // by ID; nil once the stream is finished
@@ -156,8 +156,8 @@ func (st *stream) subscribe(ctx context.Context, s *subscription) (term uint64, 
 	return st.call(ctx, wire.CallSubscribe, wire.SubscribeCall{ID: s.id, Keys: s.keys}.Encode())
 }
 
-// watchLegacy is subscribe for a leader running an earlier release, which only supports one prefix
-// watch per connection.
+// watchLegacy is like subscribe, but for a leader running an earlier release, which only supports
+// one prefix watch per connection.
 func (st *stream) watchLegacy(ctx context.Context, s *subscription) (term uint64, _ error) {
 	st.single.Store(true)
 	prefix := wire.NewWriter()

@@ -19,8 +19,9 @@ import (
 // maxWatches bounds the active Watch calls in one process. Additional calls get ErrLimit.
 const maxWatches = 256
 
-// rosterPollInterval is the minimum interval between reads of a roster when the leader rejects its
-// watch. It is long because such a leader is already serving over a thousand RunShards calls.
+// rosterPollInterval is how often, at most, we reread a roster (the list of a key's holders) if the
+// leader is at its watch limit and rejects the watch on it. The interval is long because a leader
+// at that limit is already serving over a thousand RunShards calls.
 const rosterPollInterval = 5 * time.Second
 
 // Watch returns the events for keys that begin with prefix, in commit order. The channel is closed
@@ -149,8 +150,8 @@ func (w *watch) keepSubscribed(ctx context.Context, s *subscription) {
 	}
 }
 
-// subscribe retries until it succeeds, ctx is done, or an attempt fails with giveUpOn, which may be
-// nil. The caller must open the subscription.
+// subscribe retries until it succeeds, ctx is done, or an attempt fails with the error giveUpOn,
+// which may be nil. The subscription buffers its events until the caller calls its open method.
 func (w *watch) subscribe(ctx context.Context, giveUpOn error) (*subscription, error) {
 	for round := 0; ; round++ {
 		was := w.node.Peers.LeaderState()
@@ -224,7 +225,7 @@ type subscription struct {
 
 	mu     sync.Mutex // guards the fields below
 	to     *leader.EventQueue
-	early  *leader.EventQueue // events that arrived before open; nil afterwards
+	early  *leader.EventQueue // buffers events until the open method is called; then nil
 	closed bool
 }
 
@@ -242,7 +243,8 @@ func (s *subscription) Push(all []wire.Event) {
 	}
 }
 
-// open forwards the events in first, then any buffered events, and from then on all new ones.
+// open starts delivery to the watch's queue. It forwards the given events, then any buffered ones,
+// and from then on all new ones.
 func (s *subscription) open(first ...wire.Event) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

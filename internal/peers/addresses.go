@@ -17,7 +17,7 @@ type addressBook struct {
 
 type addressEntry struct {
 	wire.Peer
-	at         uint64 // the value of addressBook.updates at the last update
+	at         uint64 // addressBook.updates when this entry was written; lowest is evicted first
 	reassigned bool   // another service now has the address; see MarkReassigned
 }
 

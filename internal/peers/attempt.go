@@ -19,12 +19,14 @@ import (
 // and dials nothing else. The wait is bounded, because the kernel also accepts connections for a
 // paused process. If the process hears of a different leader, it dials that one immediately.
 
-// queueTimePerMember estimates how long a leader with a tenth of a core needs to serve one member.
+// queueTimePerMember estimates how long a leader that has only a tenth of a CPU core needs to
+// handle one member's new connection.
 const queueTimePerMember = 20 * time.Millisecond
 
-// queueTime returns how long a call should wait in a server's accept queue. It never drops below
-// the estimate that any pending call started with, because the estimate dips when a client becomes
-// a standby even though the queue is no shorter.
+// queueTime returns how long a call should wait for a busy server to get to its connection, after
+// the server's kernel has accepted it. The result never drops below the estimate that any pending
+// call started with, because the estimate dips when a client becomes a standby even though the
+// server is just as busy.
 func (ps *Peers) queueTime() time.Duration {
 	wait := ps.estimateQueueTime()
 	ps.mu.Lock()
@@ -35,8 +37,9 @@ func (ps *Peers) queueTime() time.Duration {
 	return wait
 }
 
-// estimateQueueTime scales with the size of the fleet, but is capped so that the session has time
-// left for another call.
+// estimateQueueTime estimates how long a server needs to work through its new connections if every
+// process dials it at the same time. The result is capped so that the session has time left for
+// another call.
 func (ps *Peers) estimateQueueTime() time.Duration {
 	size := ps.Gossip.Size()
 	if ps.Gossip.Partial() { // the fleet may have grown since this client last learned its size
@@ -58,8 +61,9 @@ func (ps *Peers) lastChance(sink wire.Sink) time.Time {
 	return time.Now().Add(session.TimeLeft() - ps.cfg.SessionTTL/6)
 }
 
-// QueueDelay returns how long other dials that look for a missing leader should be delayed. It is
-// zero unless a search is waiting in a server's accept queue or for a leadership handover.
+// QueueDelay returns how long to postpone any additional dials that look for a missing leader. It
+// is zero unless a leader search is already waiting, either for a server whose kernel has accepted
+// the connection or for a leadership handover.
 func (ps *Peers) QueueDelay() time.Duration {
 	ps.mu.Lock()
 	isQueued := false
@@ -78,10 +82,11 @@ type attempt struct {
 	accepted atomic.Bool   // the server's kernel accepted the direct connection
 	named    atomic.Bool   // another member reported this server as the leader
 	gone     atomic.Bool   // the server isn't at its address, so only a relay could reach it
-	onGone   chan struct{} // signalled when gone is set; may be nil
+	onGone   chan struct{} // signalled when the gone flag is set; may be nil
 }
 
-// trackAttempt includes the attempt a in queueTime and QueueDelay until end is called.
+// trackAttempt registers a as a pending call, which queueTime and QueueDelay take into account
+// until the returned function is called.
 func (ps *Peers) trackAttempt(a *attempt) (end func()) {
 	wait := ps.estimateQueueTime()
 	ps.mu.Lock()

@@ -81,8 +81,8 @@ func (ps *Peers) Dial(ctx context.Context, addr string, kind wire.Kind, target w
 }
 
 // ForEach calls f for each member, at most maxParallelCalls at a time, and waits for all calls to
-// return. If f panics, so does ForEach. Callers base decisions on the results, and must not mistake
-// a voter whose result is missing for one that is gone.
+// return. If f panics, so does ForEach: otherwise the caller could mistake a voter whose result is
+// missing for one that is gone, and base a decision on that.
 func (ps *Peers) ForEach(members []gossip.Member, f func(gossip.Member)) {
 	ps.ForEachIndex(len(members), func(i int) { f(members[i]) })
 }

@@ -13,10 +13,11 @@ import (
 // handover is a leadership transfer that was announced to this process.
 type handover struct {
 	next     wire.UUID
-	from, to time.Time // the interval during which searches wait for next
+	from, to time.Time // the interval during which leader searches wait for the successor
 }
 
-// ExpectLeader makes leader searches wait for next until it responds or the wait times out.
+// ExpectLeader records that leadership is being transferred to the given successor. Leader searches
+// then wait for that server until it responds or the wait times out.
 func (ps *Peers) ExpectLeader(next wire.Successor) {
 	ps.Remember(next.Server, next.Addr)
 	now := time.Now()
@@ -38,8 +39,9 @@ func (ps *Peers) HandoverDelay() time.Duration {
 	return h.to.Sub(h.from)
 }
 
-// waitEnds returns when a search may start querying servers other than h.next. That is no later
-// than lastChance, because the successor may be paused.
+// waitEnds returns when a leader search may start querying servers other than the successor. The
+// successor may be paused, so the wait is cut short at lastChance, when the session has just enough
+// time left to find another leader.
 func (h handover) waitEnds(lastChance time.Time) time.Time {
 	if h.from.Before(lastChance) && lastChance.Before(h.to) {
 		return lastChance

@@ -9,9 +9,11 @@ import (
 
 // LeaderState holds the inputs to a leader search. Callers compare values to detect a change.
 type LeaderState struct {
-	leader       wire.UUID
-	term         uint64
-	Ready, Leads bool // copies of LeaderFacts.MayConnect and LeaderFacts.Leads
+	leader wire.UUID
+	term   uint64
+	// Ready is true if this process may have a session, and Leads if it is the leader and is ready to
+	// serve.
+	Ready, Leads bool
 }
 
 // LeaderState returns the current LeaderState.
@@ -35,7 +37,8 @@ func (ps *Peers) knownLeader(f LeaderFacts) (wire.UUID, uint64) {
 	cluster := ps.host.ClusterID()
 	var leader wire.UUID
 	var term uint64
-	for _, m := range ps.Gossip.Members() { // a deposed leader may still claim to be the leader
+	// A deposed leader may still claim to be the leader, so pick the claim with the latest term.
+	for _, m := range ps.Gossip.Members() {
 		saysItLeads := m.Leader && m.Cluster == cluster && gossip.IsLive(m)
 		if saysItLeads && m.Term >= term {
 			leader, term = m.Server, m.Term

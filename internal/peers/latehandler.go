@@ -13,7 +13,7 @@ import (
 type lateHandler struct {
 	h atomic.Pointer[rpc.Handler]
 
-	mu     sync.Mutex // guards closed, and serializes it with the write to h
+	mu     sync.Mutex // guards closed, and makes checking it atomic with setting the handler
 	closed bool
 }
 

@@ -20,12 +20,15 @@ type RemoteLink struct {
 	window *sendWindow
 	sink   wire.Sink
 	fences *fenceRecord
-	from   atomic.Pointer[wire.Leadership] // nil until the leader responds
+	from   atomic.Pointer[wire.Leadership] // the leader's cluster and term; nil until it responds
 	done   chan struct{}
 	once   sync.Once
 
-	onHandover func(wire.Successor) // runs before done is closed; may be nil
-	onGrantEnd func(fence uint64)   // may be nil
+	// onHandover is called with the leader's announced successor, before the link terminates. It may
+	// be nil.
+	onHandover func(wire.Successor)
+	// onGrantEnd is called when the leader reports that a revoked grant is gone. It may be nil.
+	onGrantEnd func(fence uint64)
 }
 
 var _ wire.Link = (*RemoteLink)(nil)

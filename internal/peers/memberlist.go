@@ -16,11 +16,11 @@ import (
 // Status, it fetches them from the leader.
 
 const (
-	listFresh = base.RefreshInterval // an older list is refreshed on its next use
-	listValid = 2 * time.Minute      // an older list is too stale to use
+	listFresh = base.RefreshInterval // age at which using the cached member list refreshes it
+	listValid = 2 * time.Minute      // age at which the cached member list is too stale to use
 
-	// listFreshEach extends listFresh in proportion to the list's length, so that the leader sends
-	// each client at most a hundred entries per second.
+	// listFreshEach is how long the cached member list stays fresh per entry, if that adds up to more
+	// than listFresh. The leader therefore sends each client at most a hundred entries per second.
 	listFreshEach = 10 * time.Millisecond
 )
 

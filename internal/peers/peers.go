@@ -23,7 +23,8 @@ type Host interface {
 	ClusterID() wire.UUID
 	// LeaderFacts returns this process's local knowledge of the leader. It does not block.
 	LeaderFacts() LeaderFacts
-	// Changed returns a channel that is closed when the results above may have changed.
+	// Changed returns a channel that is closed when ServerID, ClusterID or LeaderFacts may have
+	// changed.
 	Changed() <-chan struct{}
 
 	// Dial opens a stream to addr. A zero target accepts any server at that address.
@@ -68,8 +69,8 @@ type Peers struct {
 	cfg        Config
 	logger     *slog.Logger
 	host       Host
-	listing    atomic.Pointer[datedListing] // nil before the first lookup
-	stalledAt  atomic.Pointer[time.Time]    // see StreamsStall
+	listing    atomic.Pointer[datedListing] // the resolved seed list; nil before the first lookup
+	stalledAt  atomic.Pointer[time.Time]    // when an accepted gossip connection last timed out
 	handover   atomic.Pointer[handover]     // nil if no next leader is expected
 	list       leaderList
 	dialTimes  dialTimes
@@ -79,8 +80,8 @@ type Peers struct {
 	mu          sync.Mutex // guards the fields below
 	addrs       addressBook
 	last        wire.UUID                  // the leader that the session last connected to
-	lastTerm    uint64                     // that leader's term
-	attempts    map[*attempt]time.Duration // pending calls, each with its initial queue time estimate
+	lastTerm    uint64                     // the Raft term of the last connected leader
+	attempts    map[*attempt]time.Duration // pending calls, with estimateQueueTime at their start
 	relayed     int                        // number of connections that this process is relaying
 	relayRoutes map[wire.UUID]relayRoute   // servers that were reached through a relay
 }

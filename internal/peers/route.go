@@ -29,8 +29,9 @@ const (
 	// long enough for the direct route to win once it works again.
 	knownRelayAfter = 20 * time.Millisecond
 
-	// goneRelayAfter replaces relayAfter if the server is provably no longer at its address. It is
-	// longer, because every process gets that result when the leader dies.
+	// goneRelayAfter replaces relayAfter if the dial proves that the server is no longer at its
+	// address. It is longer, because every process gets that result when the leader dies, and they
+	// would all ask for relays at the same time.
 	goneRelayAfter = base.ProbeTimeout
 
 	maxRelayTries = 3 // relays that Reach tries for one server
@@ -42,9 +43,9 @@ const (
 
 	// While a connection is relayed, we retry the direct route every directRetry. The interval doubles
 	// each time the direct route recovers and then quickly fails again.
-	directRetry    = 4 * time.Second // no rush, since the relay is working
+	directRetry    = 4 * time.Second // can be long, since the relay works in the meantime
 	maxDirectRetry = relayRouteTTL
-	directTimeout  = 300 * time.Millisecond // a slower route isn't worth switching to
+	directTimeout  = 300 * time.Millisecond // a slower direct route isn't worth switching to
 )
 
 // ErrNoAddress means that neither gossip nor the address book knows a server.
@@ -53,7 +54,7 @@ var ErrNoAddress = errors.New("no address known")
 // relayRoute records that a server was reached through a relay.
 type relayRoute struct {
 	via    wire.UUID     // the relay; zero if the server has since been reached directly
-	at     time.Time     // when via was last set
+	at     time.Time     // when this entry was last updated
 	healed time.Time     // when the direct route last recovered; zero if it never did
 	pause  time.Duration // interval between direct dials, if longer than directRetry
 }
@@ -85,7 +86,7 @@ func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, gon
 	pending := 0
 	try := func(open func() route) {
 		started := ps.host.Go(func() { // exits when ctx is done
-			opened := route{err: base.ErrPanic} // if open panics
+			opened := route{err: base.ErrPanic} // reported if the dial panics
 			defer func() { routes <- opened }()
 			opened = open()
 		})
@@ -113,7 +114,7 @@ func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, gon
 	failed := net.ErrClosed // the direct route's error
 	for pending > 0 || len(relays) > 0 && ctx.Err() == nil {
 		var done <-chan struct{}
-		if pending == 0 { // pending dials also fail when ctx is done, with better errors
+		if pending == 0 { // otherwise wait for the dials, which report a better error than ctx
 			done = ctx.Done()
 		}
 		select {
@@ -144,12 +145,13 @@ func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, gon
 			default:
 				ps.logger.Debug("relay failed", "server", server, "via", x.via, "error", x.err)
 			}
-			if pending == 0 { // otherwise give the pending dial its full time
+			if pending == 0 { // with no dial left to wait for, try the next relay right away
 				next.Reset(0)
 			}
 		case <-next.C:
-			// If we're waiting in another server's accept queue, hold off on relays. Its reply will tell us
-			// whether this server is still the leader.
+			// If this server is no longer at its address, and no member has reported it as the leader, hold
+			// off on relays while the leader search is waiting for another server. That server's reply will
+			// tell us whether this one is still the leader.
 			awaitsTurn := direct.gone.Load() && !direct.named.Load() && time.Since(began) < ps.QueueDelay()
 			if len(relays) > 0 && !direct.accepted.Load() && !awaitsTurn {
 				via := relays[0]
@@ -212,7 +214,8 @@ func (ps *Peers) dialServer(ctx context.Context, server wire.UUID) route {
 
 // dialRelay connects to server through the relay via.
 func (ps *Peers) dialRelay(ctx context.Context, via, server wire.UUID) route {
-	first := ps.dialServer(withAttempt(ctx, &attempt{}), via) // keep separate from the direct attempt
+	// Use a new attempt, so that a connection to the relay isn't mistaken for one to the server.
+	first := ps.dialServer(withAttempt(ctx, &attempt{}), via)
 	if first.err != nil {
 		return route{via: via, err: first.err}
 	}

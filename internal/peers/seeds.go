@@ -12,8 +12,8 @@ import (
 // MaxFounderAddresses bounds the result of FounderAddresses.
 const MaxFounderAddresses = 16
 
-// Listing returns the seed list from the latest lookup of Peers and Discover, and when that lookup
-// finished. The time is zero if none has finished yet.
+// Listing returns the seed list from the latest lookup of the Peers and Discover settings, and when
+// that lookup finished. The time is zero if none has finished yet.
 func (ps *Peers) Listing() (discovery.Listing, time.Time) {
 	if l := ps.listing.Load(); l != nil {
 		return l.Listing, l.at
@@ -26,7 +26,8 @@ type datedListing struct {
 	at time.Time
 }
 
-// LookUpSeeds refreshes Listing, and returns its addresses. It takes at most discovery.MaxLookup.
+// LookUpSeeds resolves the seed list, stores the result for Listing, and returns the addresses. It
+// takes at most discovery.MaxLookup.
 func (ps *Peers) LookUpSeeds(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, discovery.MaxLookup)
 	defer cancel()

@@ -29,10 +29,10 @@ type sendWindow struct {
 	mu      sync.Mutex // guards the fields below
 	size    int
 	sent    sum
-	acked   sum // the part of sent that the leader acknowledged
+	acked   sum // the sent operations that the leader has acknowledged
 	asking  bool
 	waiting bool          // a send is blocked
-	moved   chan struct{} // closed when ask returns; nil if no send is blocked
+	moved   chan struct{} // wakes a blocked send when the leader replies; nil if there is none
 	off     bool          // the leader or the connection is gone, so sends no longer block
 }
 
@@ -42,8 +42,9 @@ type sum struct {
 	cost wire.Cost
 }
 
-// newSendWindow returns a window of size firstWindow. ask must block until the first ops operations
-// are in log entries, and return the new size.
+// newSendWindow returns a window of size firstWindow. The ask function requests an acknowledgement:
+// it must block until the leader has put the given number of operations into log entries, and
+// return the new window size.
 func newSendWindow(spawner *base.Spawner, ask func(ctx context.Context, ops uint64) (window int, err error)) *sendWindow {
 	p := &sendWindow{spawner: spawner, ask: ask, size: firstWindow}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
@@ -98,8 +99,8 @@ func (p *sendWindow) run() {
 	}
 }
 
-// handleAck records the result of ask, and reports whether run must request another
-// acknowledgement.
+// handleAck records the leader's reply to a request for an acknowledgement, and reports whether
+// another request is needed.
 func (p *sendWindow) handleAck(about sum, window int, err error) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

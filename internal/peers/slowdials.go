@@ -22,7 +22,7 @@ import (
 type dialTimes struct {
 	mu     sync.Mutex // guards the fields below
 	latest [5]time.Duration
-	next   int // index of the oldest entry
+	next   int // index of the oldest duration, which is overwritten next
 }
 
 // note records a dial that just returned err. A rejected handshake also counts as a response.

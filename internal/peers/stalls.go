@@ -41,8 +41,9 @@ func (ps *Peers) noteIfStalled(err error) {
 	}
 }
 
-// watchedStream records reads that time out. Watching the handshake isn't enough, because without
-// TLS it fits in small packets.
+// watchedStream is a gossip stream that records a stall when a read times out. Watching the
+// handshake isn't enough to detect an MTU problem, because without TLS the handshake fits in small
+// packets.
 type watchedStream struct {
 	net.Conn
 	peers *Peers

@@ -16,7 +16,8 @@ import (
 // until it responds to a heartbeat. A blocked call isn't a failure, so Raft's backoff stays short.
 // The leader sends heartbeats continuously, so replication resumes soon after the server is back.
 
-// release unblocks all current and future calls of awaitUp, because Raft's shutdown waits for them.
+// release unblocks all current and future calls of awaitUp. Raft's shutdown waits for its
+// replication goroutines, so it would hang if one stayed blocked there.
 func (t *transport) release() { t.once.Do(func() { close(t.closed) }) }
 
 // markDown records that an RPC to the server failed.
@@ -67,5 +68,6 @@ func (t *transport) awaitUp(id raft.ServerID, term uint64) {
 		case <-tick.C:
 		}
 	}
-	t.markUp(id) // keep t.down from growing without bound
+	// We no longer replicate to id, so forget it. Otherwise t.down would grow without bound.
+	t.markUp(id)
 }

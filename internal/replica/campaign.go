@@ -38,17 +38,18 @@ const (
 	// voteWrites is the number of disk writes Raft needs to record a vote, plus one spare. The
 	// candidate performs them first, followed by each voter.
 	voteWrites = 4
-	// campaignHops bounds the number of scheduling delays before a follower campaigns: two for the
-	// pre-vote round trip, and twice that for the wait that follows.
+	// campaignHops bounds how many times goroutines wait for a CPU before a follower campaigns: two
+	// times during the pre-vote's round trip, and four more because the follower then waits for two
+	// round trips.
 	campaignHops = 3 * 2
 )
 
 // suspicion tracks this server's evidence that its leader has failed.
 type suspicion struct {
 	mu sync.Mutex // guards the fields below
-	// Each of these fields holds the contact that was most recent when the event occurred. An event is
-	// only valid while that contact is still the most recent, so a new heartbeat invalidates all
-	// three.
+	// Each of the next three fields records an event by storing the latest contact with the leader at
+	// the time of the event. The event only counts while that contact is still the latest, so a new
+	// heartbeat invalidates all three.
 	timedOut  contactID // the leader's heartbeats timed out
 	gone      contactID // the leader's process is gone
 	confirmed contactID // another voter requested a pre-vote
@@ -56,7 +57,8 @@ type suspicion struct {
 	campaignDeadline time.Time // when this server's latest campaign times out
 }
 
-// contactID identifies a contact with a leader, or with a candidate that this server voted for.
+// contactID identifies one occasion on which this server heard from a leader, or from a candidate
+// that it voted for.
 type contactID struct {
 	term uint64
 	at   time.Time
@@ -105,10 +107,10 @@ func (r *Replica) confirmSuspicion() {
 	base.Wake(r.wake)
 }
 
-// extension returns how much to extend a timeout that spans the given number of hops, to allow for
-// scheduling lag. last is the most recent contact with the leader. If another voter has suspected
-// the leader since then, and this process has been scheduled on time, local lag can't explain the
-// missing heartbeats, and extension returns 0.
+// extension returns how much to extend a timeout to allow for scheduling lag, if the operation
+// waits for a CPU hops times. last is the most recent contact with the leader. If another voter has
+// suspected the leader since then, and this process has been scheduled on time, local lag can't
+// explain the missing heartbeats, and extension returns 0.
 func (r *Replica) extension(last contactID, hops int) time.Duration {
 	r.suspicion.mu.Lock()
 	defer r.suspicion.mu.Unlock()
@@ -133,11 +135,14 @@ func (r *Replica) suspects() (silent, gone bool) {
 // followerState is the state that watch keeps while this server isn't the leader.
 type followerState struct {
 	began          time.Time // when this server started or stepped down
-	leaderTimedOut bool      // the value last announced on Replica.Changes
+	leaderTimedOut bool      // heartbeats had timed out at follow's last check
 
-	preVoteAfter contactID     // the last contact before the latest pre-vote
+	// preVoteAfter is the contact with the leader that preceded the latest pre-vote. A newer contact
+	// resets the backoff.
+	preVoteAfter contactID
 	backoff      time.Duration // delay between the next pre-vote and its retry
-	nextPreVote  time.Time     // excludes the extension for scheduling lag
+	// nextPreVote is when the next pre-vote is due, before any extension for scheduling lag.
+	nextPreVote time.Time
 }
 
 // follow starts a pre-vote if one is due, and returns the time at which it should be called next.
@@ -193,9 +198,9 @@ func (r *Replica) follow(f *followerState) time.Time {
 	return f.nextPreVote.Add(extension)
 }
 
-// untilSuspicion returns the time left before the leader is suspected, given that last is the most
-// recent contact. It measures from f.began if that is later, because this server wasn't expecting
-// heartbeats before then.
+// untilSuspicion returns the time left before this server suspects its leader. The timeout runs
+// from last, the most recent contact with the leader, or from f.began if that is later, because
+// this server wasn't expecting heartbeats before it started or stepped down.
 func (r *Replica) untilSuspicion(f *followerState, last contactID) time.Duration {
 	timeout := SuspectAfter + r.extension(last, heartbeatHops)
 	silence := min(time.Since(last.at), time.Since(f.began))
@@ -208,9 +213,9 @@ func (r *Replica) voters() []raft.Server {
 	return slices.DeleteFunc(servers, func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 }
 
-// campaign runs a pre-vote. If this server wins, it waits for its slot in the campaign order and
-// then starts an election, unless there has been a newer contact than last. Calls may overlap, so
-// an unresponsive voter doesn't delay later pre-votes.
+// campaign runs a pre-vote. If this server wins, it waits for its turn among the followers (see
+// rank.go) and then starts an election, unless it has heard from a leader or candidate since the
+// contact last. Calls may overlap, so an unresponsive voter doesn't delay later pre-votes.
 func (r *Replica) campaign(voters []raft.Server, last contactID) {
 	began := time.Now()
 	if !r.winsPreVote(voters) {
@@ -229,9 +234,10 @@ func (r *Replica) campaign(voters []raft.Server, last contactID) {
 		return
 	}
 	if earlier > 0 {
-		// The pre-vote's round trip is a poor estimate on an overloaded process: it may have been lucky,
-		// or the load may have started since. The follower ranked ahead of us may need longer, so extend
-		// the wait to avoid a split vote.
+		// Another follower is due to campaign before us. We estimated how long it needs from our
+		// pre-vote's round trip, which is unreliable on an overloaded process: that round trip may have
+		// been unusually fast, or the load may have started since. To avoid a split vote, extend the wait
+		// according to the current scheduling lag.
 		r.cfg.Lag.Measure(time.Now())
 		if r.sleep(r.extension(last, earlier*campaignHops)-2*roundTrip) != nil {
 			return
@@ -269,7 +275,8 @@ func (r *Replica) sleep(d time.Duration) error {
 }
 
 // beginCampaign records the start of a campaign that will time out after length. It returns false
-// if there has been a newer contact than last, or if the previous campaign hasn't timed out yet.
+// if last is no longer the most recent contact with a leader or candidate, or if the previous
+// campaign hasn't timed out yet.
 func (r *Replica) beginCampaign(last contactID, length time.Duration) bool {
 	r.suspicion.mu.Lock()
 	defer r.suspicion.mu.Unlock()

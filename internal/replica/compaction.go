@@ -44,9 +44,9 @@ func snapshotThreshold(state raftfsm.Size) int64 { return max(minLog, min(state.
 // logGrowth counts the log bytes not yet covered by a snapshot, and decides when to take one.
 type logGrowth struct {
 	mu      sync.Mutex // guards the fields below
-	limit   int64      // maxLog
-	grown   int64      // logCost of the entries since the last snapshot started
-	unsaved int64      // logCost of older entries that no snapshot covers yet
+	limit   int64      // stop once unsaved exceeds this; normally maxLog
+	grown   int64      // log bytes (logCost) applied since the last snapshot started
+	unsaved int64      // earlier log bytes that no successful snapshot covers yet
 	busy    bool       // a snapshot is being written
 	failed  bool       // the last snapshot failed
 }
@@ -64,8 +64,8 @@ func (g *logGrowth) add(logs []*raft.Log, state raftfsm.Size) bool {
 	threshold := snapshotThreshold(state)
 	logHasGrown := g.grown >= threshold
 	stateHasChanged := max(state.Bytes-state.Saved, state.Saved-state.Bytes) >= threshold
-	// After a failed snapshot, consider only log growth. The change in state size persists, and would
-	// trigger a retry on every entry.
+	// After a failed snapshot, consider only log growth. The state's size still differs from that of
+	// the last successful snapshot, so stateHasChanged would trigger a retry on every entry.
 	due := logHasGrown || stateHasChanged && !g.failed
 	if g.busy || !due {
 		return false
@@ -95,7 +95,8 @@ func (g *logGrowth) done(err error) (mustStop bool) {
 	return g.unsaved > g.limit
 }
 
-// measuredFSM calls throttle before applying each entry, and applied after each batch.
+// measuredFSM wraps the state machine with two callbacks: throttle runs before each entry is
+// applied, and applied runs after each batch.
 type measuredFSM struct {
 	*raftfsm.FSM
 	throttle func()
@@ -142,8 +143,9 @@ func (r *Replica) Snapshot(trailing uint64) error {
 		if err := r.reload(func(conf *raft.ReloadableConfig) { conf.TrailingLogs = trailing }); err != nil {
 			return err
 		}
-		// This future doesn't need Await, because Raft receives it from an unbuffered channel and always
-		// resolves it. Raft also logs the error.
+		// It is safe to wait for this future without Replica.Await, which guards against futures that
+		// Raft drops on shutdown. Raft receives this one from an unbuffered channel and always resolves
+		// it. Raft also logs the error.
 		return r.running.Load().Snapshot().Error()
 	})
 }

@@ -21,7 +21,7 @@ import (
 type configurations struct {
 	log     raft.LogStore
 	snaps   raft.SnapshotStore
-	changed chan struct{} // Replica.Changes; may be nil
+	changed chan struct{} // signaled when a configuration is stored; may be nil
 
 	mu       sync.Mutex      // guards the fields below
 	entries  []indexedConfig // configurations in the log, oldest first
@@ -109,7 +109,7 @@ type watchedLog struct {
 
 var _ raft.MonotonicLogStore = (*watchedLog)(nil)
 
-// IsMonotonic reports whether the underlying log is monotonic.
+// IsMonotonic reports whether the underlying log forbids gaps between its indexes.
 func (w *watchedLog) IsMonotonic() bool {
 	m, ok := w.LogStore.(raft.MonotonicLogStore)
 	return ok && m.IsMonotonic()
@@ -127,9 +127,9 @@ func (w *watchedLog) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// DeleteRange either truncates the log's tail or compacts entries covered by a snapshot. A
-// compacted configuration remains valid. If the log becomes empty, only the snapshot's
-// configuration is left.
+// DeleteRange deletes entries lo through hi and updates the tracked configurations. Truncating the
+// log's tail forgets the configurations in it. Compacting the log's head forgets none, because they
+// remain valid. If the log becomes empty, only the snapshot's configuration is left.
 func (w *watchedLog) DeleteRange(lo, hi uint64) error {
 	first, err := w.FirstIndex()
 	if err != nil {

@@ -29,7 +29,7 @@ type pools struct {
 	cfg                    Config
 	isServer               func(raft.ServerID) bool // reports whether a server is in the configuration
 
-	mu sync.Mutex // guards to
+	mu sync.Mutex // guards the map below
 	to map[raft.ServerID]*raft.NetworkTransport
 }
 
@@ -56,7 +56,9 @@ func (p *pools) findOrAdd(id raft.ServerID) (t *raft.NetworkTransport, known boo
 	switch {
 	case known:
 	case p.IsShutdown():
-		t = p.NetworkTransport // already shut down, so it won't pool streams
+		// Don't create a pool that nobody would close. The main transport is already shut down, so it
+		// won't pool streams.
+		t = p.NetworkTransport
 	default:
 		t = raft.NewNetworkTransportWithConfig(transportConfig(p.cfg, newDialer(p.cfg.Streams)))
 		p.to[id] = t
@@ -70,8 +72,8 @@ func (p *pools) closePools(unwanted func(raft.ServerID) bool) {
 	}
 }
 
-// takeOut moves the unwanted entries of the map all, which mu guards, to a new map. The caller can
-// then close them without holding mu.
+// takeOut locks mu, removes the entries of all for which unwanted returns true, and returns them in
+// a new map. The caller can then close them without holding mu.
 func takeOut[K comparable, V any](mu *sync.Mutex, all map[K]V, unwanted func(K, V) bool) map[K]V {
 	mu.Lock()
 	defer mu.Unlock()
@@ -91,7 +93,9 @@ func (p *pools) Close() error {
 }
 
 func (p *pools) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if isHeartbeat(req) { // only a fresh dial reveals whether the process has exited
+	// Retry a failed heartbeat on a new stream, because only a fresh dial reveals whether the server's
+	// process has exited.
+	if isHeartbeat(req) {
 		return p.urgentCall(id, func(t *raft.NetworkTransport) error { return t.AppendEntries(id, addr, req, resp) })
 	}
 	return p.pool(id).AppendEntries(id, addr, req, resp)
@@ -114,7 +118,8 @@ func (p *pools) TimeoutNow(id raft.ServerID, addr raft.ServerAddress, req *raft.
 }
 
 // urgentCall makes an RPC, and retries it once on a new stream if it fails quickly. A call that
-// takes SuspectAfter or longer to fail isn't retried, because by then the next one is due anyway.
+// takes SuspectAfter or longer to fail isn't retried, because by then the next heartbeat or vote
+// request is due anyway.
 func (p *pools) urgentCall(id raft.ServerID, call func(*raft.NetworkTransport) error) error {
 	t := p.pool(id)
 	began := time.Now()
@@ -130,8 +135,10 @@ type dialer struct {
 	*Streams
 	closed chan struct{}
 
-	mu   sync.Mutex             // guards open
-	open map[net.Conn]wire.UUID // the remote instance of each stream
+	mu sync.Mutex // guards open
+	// open maps each open stream to the instance ID of its peer, which identifies one run of the
+	// peer's process.
+	open map[net.Conn]wire.UUID
 }
 
 func newDialer(s *Streams) *dialer {
@@ -161,7 +168,7 @@ func (d *dialer) Accept() (net.Conn, error) {
 	return nil, errStreamsClosed
 }
 
-// Close is called once, by the transport.
+// Close unblocks Accept and closes all of d's streams. The pool's transport calls it only once.
 func (d *dialer) Close() error {
 	close(d.closed)
 	d.closeStreams(func(wire.UUID) bool { return true })

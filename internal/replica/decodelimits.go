@@ -21,13 +21,14 @@ import (
 // type that Raft never sends.
 func checkRequests(conn net.Conn) net.Conn { return &acceptedConn{walkedConn{Conn: conn}} }
 
-// checkResponses is like checkRequests, but for a stream that Raft dialed.
+// checkResponses wraps a stream that Raft dialed. Reading fails when the peer's response declares a
+// length or type that Raft never sends.
 func checkResponses(conn net.Conn) net.Conn {
 	return &walkedConn{Conn: conn, walker: walker{responses: true}}
 }
 
-// walkedConn passes on only the bytes that its walker has checked. Reads must not overlap; Raft's
-// reads never do.
+// walkedConn is a stream whose Read only returns bytes that its walker has validated as part of a
+// Raft message. Reads must not overlap; Raft's reads never do.
 type walkedConn struct {
 	net.Conn
 	walker   walker
@@ -57,7 +58,8 @@ func (c *walkedConn) Read(p []byte) (int, error) {
 		return passed, refused
 	case passed < n:
 		c.buffered = slices.Clone(p[passed:n])
-		return passed, nil // the next Conn.Read will return err again
+		// It is safe to drop err here, because the next read from c.Conn returns it again.
+		return passed, nil
 	}
 	return n, err
 }
@@ -106,17 +108,19 @@ const (
 	maxRequest  = 1 << 30
 	maxResponse = 64 << 10
 	maxTime     = 16 // bytes in a timestamp or any other extension
-	maxFields   = 64 // Raft's requests have at most 15
-	maxNested   = 8  // a request with entries needs 3 levels
+	maxFields   = 64 // fields in a struct; Raft's requests have at most 15
+	maxNested   = 8  // nesting depth; a request with entries needs 3 levels
 )
 
-// Raft's RPC type codes, as far as the walker needs them.
+// Raft's RPC type codes, sent as the first byte of a request. The walker only needs the code for
+// InstallSnapshot and the highest valid code.
 const (
 	kindSnapshot = 2
 	kindLast     = 4
 )
 
-// The two parts of a response, as values of walker.kind.
+// A response consists of an error string followed by a body. These values of walker.kind indicate
+// which of the two is being read.
 const (
 	responseError = 0
 	responseBody  = 1
@@ -138,23 +142,26 @@ type walker struct {
 	total  uint64 // bytes that the message's headers have declared so far
 	depth  int
 	left   [maxNested + 1]uint64 // values remaining at each depth, including map keys
-	list   [maxNested + 1]bool   // whether the container at each depth is a list or a map
+	list   [maxNested + 1]bool   // per depth: true in a list, false in a map
 
-	seen    [32]byte // the current header, plus the value for field names and Size
-	have    int      // bytes received in seen
-	need    int      // bytes to collect in seen before checking them
-	checked bool     // the header has been checked, but its value hasn't
-	skip    uint64   // remaining bytes of a value that needs no check
-	isTime  bool     // the next value is a timestamp
-	isSize  bool     // the next value is a snapshot's size
-	sized   bool     // the request's Size field has been read
-	size    int64    // the value of the Size field
-	pending int64    // remaining bytes of a snapshot's body
+	// seen collects the current msgpack header. For a field name or a snapshot's size, it collects the
+	// value too.
+	seen    [32]byte
+	have    int    // bytes received in seen
+	need    int    // bytes to collect in seen before checking them
+	checked bool   // seen's header passed its check; its value is still to be inspected
+	skip    uint64 // remaining bytes of a value that needs no check
+	isTime  bool   // the next value is a timestamp
+	isSize  bool   // the next value is a snapshot's size
+	sized   bool   // the request's Size field has been read
+	size    int64  // the value of the Size field
+	pending int64  // remaining bytes of a snapshot's body
 }
 
-// take returns how many bytes of p Raft may read. Unless it fails, it stops only at the end of p, a
-// request or a snapshot body, and the caller passes the remainder to the next call. The count never
-// includes the last byte of a rejected header.
+// take validates the next bytes of the stream, p, and returns how many of them Raft may read.
+// Unless it fails, it stops early only at the end of a request or of a snapshot's body, and the
+// caller passes the remainder to the next call. The count never includes the last byte of a
+// rejected header, so Raft can't decode that header.
 func (w *walker) take(p []byte) (n int, err error) {
 	for n < len(p) {
 		switch {
@@ -197,7 +204,8 @@ func (w *walker) isComplete() bool {
 	return allValuesBegun && !withinValue
 }
 
-// begin starts a message and returns the number of bytes before its msgpack value.
+// begin starts a new message whose first byte is first. It returns the number of bytes that precede
+// the message's msgpack value: 1 for a request's kind, and 0 for a response.
 func (w *walker) begin(first byte) (n int, err error) {
 	w.inside = true
 	w.left[0] = 1
@@ -219,7 +227,7 @@ func (w *walker) end() {
 	w.size = 0
 	w.sized = false
 	if w.responses {
-		w.kind = responseBody - w.kind // the two parts alternate
+		w.kind = responseBody - w.kind // alternate between responseError and responseBody
 	}
 }
 
@@ -238,7 +246,8 @@ func (w *walker) gather(p []byte) (n int, err error) {
 		if err := w.checkHeader(w.seen[:w.have]); err != nil {
 			return n - 1, err
 		}
-		w.checked = w.have < w.need // checkHeader increases need to inspect a value
+		// If the value after the header must be inspected too, checkHeader has increased w.need.
+		w.checked = w.have < w.need
 		if w.checked {
 			return n, nil
 		}
@@ -286,7 +295,8 @@ func (w *walker) checkHeader(head []byte) error {
 	list := msgpcode.IsFixedArray(c) || c == msgpcode.Array16 || c == msgpcode.Array32
 	fields := msgpcode.IsFixedMap(c) || c == msgpcode.Map16 || c == msgpcode.Map32
 	name := w.atName()
-	longExtension := msgpcode.IsExt(c) && declared > 1+maxTime // an extension has a byte for its type
+	// A msgpack extension's declared size includes one byte for its type.
+	longExtension := msgpcode.IsExt(c) && declared > 1+maxTime
 	longTimestamp := w.isTime && !msgpcode.IsExt(c) && declared > maxTime
 	switch {
 	case w.depth == 0 && !w.mayBeginWith(c, fields):
@@ -328,7 +338,8 @@ func (w *walker) mayBeginWith(c byte, isMap bool) bool {
 	return isMap || c == msgpcode.Nil // the response to a failed request may have no body
 }
 
-// open advances past a header. inside is the number of values it contains, if it is a list or map.
+// open updates the nesting state after a header. If the header starts a list or map, inside is the
+// number of values it contains, and list is true for a list.
 func (w *walker) open(inside uint64, list bool) {
 	w.left[w.depth]--
 	if inside > 0 {
@@ -340,7 +351,8 @@ func (w *walker) open(inside uint64, list bool) {
 	}
 }
 
-// inspect checks a value that is not skipped. Its header has already been checked.
+// inspect validates a field name or a snapshot's size, given its header and contents in value. It
+// does nothing for any other value. The header has already been checked.
 func (w *walker) inspect(value []byte) error {
 	if w.isSize {
 		w.isSize = false
@@ -351,12 +363,13 @@ func (w *walker) inspect(value []byte) error {
 		}
 		return nil
 	}
-	if !w.checked { // value is only a header
+	if !w.checked { // value is a bare header, so there is no field name to inspect
 		return nil
 	}
 	name := value[1:]
-	// The decoder finds a field by searching for its name between separator bytes. A name that
-	// contains such bytes could match another field.
+	// Raft's decoder finds a field by searching a table of field names that are delimited by separator
+	// bytes. A name containing a separator could match a different field, so reject unusual
+	// characters.
 	for _, b := range name {
 		if b > 'z' || b < '0' {
 			return refuse("a Raft message with the invalid field name %q", name)

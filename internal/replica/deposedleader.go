@@ -20,7 +20,8 @@ import (
 
 var errDeposed = errors.New("the term of this request has ended")
 
-// currentTermOnly is a transport that sends entries and snapshots only in the current term.
+// currentTermOnly is a transport that refuses to send entries or a snapshot unless the request's
+// term is still this server's current term.
 type currentTermOnly struct {
 	raftTransport
 	term func() uint64

@@ -24,10 +24,13 @@ import (
 
 // Defaults for failStopConfig, and failStop's fixed limits.
 const (
-	// defaultMuteAfter gives a hung disk the same timeout as an unresponsive leader.
+	// defaultMuteAfter is how long a disk operation may take before Raft's traffic is suspended. It
+	// gives a hung disk the same timeout as an unresponsive leader.
 	defaultMuteAfter = SuspectAfter
-	// DefaultPoisonAfter is much longer, because muting is enough to let the other members make
-	// progress, and a poisoned member can only recover by restarting.
+	// DefaultPoisonAfter is how long a disk operation may hang before the member is stopped
+	// permanently (poisoned). It is much longer than defaultMuteAfter, because suspending Raft's
+	// traffic is enough to let the other members make progress, and a poisoned member can only recover
+	// by restarting.
 	DefaultPoisonAfter = 10 * time.Second
 	// closeWait is how long Close waits for a hung disk.
 	closeWait = base.CallTimeout
@@ -49,11 +52,15 @@ var ErrReleased = errors.New("storage released")
 // failStopConfig holds the timeouts and callbacks of a failStop. The callbacks run one at a time,
 // on any goroutine, including Raft's. They must not wait for Raft or call the failStop.
 type failStopConfig struct {
-	Name        string         // names the store in errors; usually its directory
-	MuteAfter   time.Duration  // default defaultMuteAfter
-	PoisonAfter time.Duration  // default DefaultPoisonAfter
+	Name string // names the store in errors; usually its directory
+	// MuteAfter is how long an operation may take before OnMute is called. The default is
+	// defaultMuteAfter.
+	MuteAfter time.Duration
+	// PoisonAfter is how long an operation may take before OnPoison is called. The default is
+	// DefaultPoisonAfter.
+	PoisonAfter time.Duration
 	LogWrites   *metrics.Timer // measures StoreLogs; may be nil
-	Lag         *base.Lag      // extends MuteAfter; may be nil
+	Lag         *base.Lag      // scheduling lag, which extends MuteAfter; may be nil
 	Spawner     *base.Spawner
 
 	// OnMute is called with true when an operation takes longer than MuteAfter, and must then stop all
@@ -95,25 +102,25 @@ type failStopConfig struct {
 type failStop struct {
 	store store.Store
 	cfg   failStopConfig
-	sync  bool        // operations can't hang, so they run on the caller's goroutine
+	sync  bool        // the store is in memory and can't hang, so operations run inline
 	work  chan func() // idle goroutines receive operations here
 
 	lastWrite atomic.Int64 // duration of the last write, capped at MuteAfter
 
-	terminating atomic.Bool   // set by the first terminate call; others wait for dead
+	terminating atomic.Bool   // terminate has been called; later calls just wait
 	dead        chan struct{} // closed when err is set and OnPoison has returned
-	err         error         // written before dead is closed
+	err         error         // why the failStop stopped; written before dead is closed
 
-	// callbackLock serializes OnMute and OnPoison, and guards slow and terminated. It is a channel
+	// callbackLock serializes OnMute and OnPoison, and guards the next two fields. It is a channel
 	// because a callback may block, and blocking on a mutex stalls virtual time in tests.
 	callbackLock chan struct{}
 	slow         int  // operations in flight for longer than MuteAfter
-	terminated   bool // OnMute is no longer called
+	terminated   bool // poisoned or released, so OnMute must not be called again
 
 	ops     sync.Mutex    // guards the fields below
 	running int           // operations in flight in the store
-	closing bool          // no new operation may start
-	idle    chan struct{} // closed when closing and running is 0
+	closing bool          // Close has been called, so no new operation may start
+	idle    chan struct{} // closed once Close has been called and no operation is in flight
 }
 
 var _ store.Store = (*failStop)(nil)
@@ -288,19 +295,20 @@ func (g *failStop) run(what string, op func() error) error {
 	if ended, err := await(); ended {
 		return err
 	}
-	// We wait for MuteAfter in two halves, because the slow party may be this process rather than the
-	// disk. When a paused process resumes, the timer can fire before the operation completes, and on a
-	// busy process the operation may be waiting for a CPU.
+	// Half of MuteAfter has passed. We wait for it in two halves, because the delay may be this
+	// process's fault rather than the disk's. When a paused process resumes, the timer can fire before
+	// the operation completes, and on a busy process the operation may be waiting for a CPU. The
+	// second half gives it another chance, and is extended by the run-queue latency.
 	if !g.cfg.Lag.IsBusy() {
-		g.cfg.Lag.Measure(time.Now()) // the overload may have only just started
+		g.cfg.Lag.Measure(time.Now()) // check whether an overload has just started
 	}
 	timer.Reset(g.cfg.MuteAfter/2 + min(diskRunQueueWaits*g.cfg.Lag.RunQueueLatency(), base.MaxExtension))
 	if ended, err := await(); ended {
 		return err
 	}
 	g.mute(+1)
-	// Unmuting is deferred until after poisonOnFailure, so that traffic can't resume between muting
-	// and poisoning.
+	// Use defer, so that unmuting comes after any call of poisonOnFailure below. Otherwise Raft's
+	// traffic could resume in between muting and poisoning.
 	defer g.mute(-1)
 	timer.Reset(g.cfg.PoisonAfter - g.cfg.MuteAfter)
 	if ended, err := await(); ended {
@@ -317,7 +325,8 @@ func (g *failStop) write(what string, op func() error) error {
 	return err
 }
 
-// spawn runs f on another goroutine. It reuses an idle one, whose stack has already grown.
+// spawn runs f on another goroutine. It reuses an idle goroutine if there is one, which saves
+// growing a new stack.
 func (g *failStop) spawn(f func()) {
 	select {
 	case g.work <- f:
@@ -349,7 +358,8 @@ func (g *failStop) mute(d int) {
 	}
 }
 
-// poisonOnFailure poisons g unless err is nil or an error that a healthy store can return.
+// poisonOnFailure stops g permanently, unless err is nil or an error that a healthy store can
+// return.
 func (g *failStop) poisonOnFailure(what string, err error) error {
 	if err == nil || isOrdinary(err) || isStopped(err) {
 		return err
@@ -390,7 +400,7 @@ func (g *failStop) GetUint64(key []byte) (uint64, error) {
 
 // get is like run, for a read that returns a value.
 func get[T any](g *failStop, what string, op func() (T, error)) (T, error) {
-	var v T // written by op's goroutine, read only if it returned
+	var v T // written by op's goroutine, so only safe to read if run succeeds
 	err := g.run(what, func() (err error) {
 		v, err = op()
 		return err
@@ -402,7 +412,8 @@ func get[T any](g *failStop, what string, op func() (T, error)) (T, error) {
 	return v, nil
 }
 
-// GetLog calls runtime.Goexit instead of returning any error other than raft.ErrLogNotFound.
+// GetLog reads an entry. On any error other than raft.ErrLogNotFound it calls runtime.Goexit
+// instead of returning, because Raft may panic on the error.
 func (g *failStop) GetLog(index uint64, l *raft.Log) error {
 	got, err := get(g, "read the log", func() (l raft.Log, err error) {
 		err = g.store.GetLog(index, &l)
@@ -436,7 +447,8 @@ func (g *failStop) Set(key, val []byte) error {
 	return g.write("save", func() error { return g.store.Set(key, val) })
 }
 
-// SetUint64 calls runtime.Goexit instead of returning an error.
+// SetUint64 saves a value. On a failure it calls runtime.Goexit instead of returning, because Raft
+// panics if it can't save its term.
 func (g *failStop) SetUint64(key []byte, val uint64) error {
 	return exitIfStopped(g.write("save", func() error { return g.store.SetUint64(key, val) }))
 }
@@ -451,7 +463,8 @@ func catchPanic(f func() error) (err error) {
 	return f()
 }
 
-// panicError wraps a panic from one of Raft's constructors, which is how they report bad data.
+// panicError wraps a panic from one of Raft's constructors. They panic when the stored data is
+// invalid.
 type panicError struct{ value any }
 
 func (e *panicError) Error() string { return fmt.Sprintf("panic: %v", e.value) }

@@ -21,7 +21,8 @@ type failStopFSM struct {
 	fsm raft.FSM
 }
 
-// try runs do unless the failStop has stopped, and poisons the failStop if do panics or fails.
+// try runs do, unless the replica has already stopped. If do panics or fails, try stops the replica
+// permanently by poisoning the failStop.
 func (f *failStopFSM) try(what string, do func() error) error {
 	if err := f.g.Err(); err != nil {
 		return err
@@ -90,7 +91,8 @@ type failStopFSMSnapshot struct {
 	s raft.FSMSnapshot
 }
 
-// Persist poisons the failStop only on a panic. Errors come from the sink, and Raft retries later.
+// Persist writes the snapshot to sink. A panic stops the replica permanently, but an error doesn't:
+// errors come from the sink, and Raft retries the snapshot later.
 func (s *failStopFSMSnapshot) Persist(sink raft.SnapshotSink) error {
 	var err error
 	stopped := s.f.try("write a snapshot", func() error {

@@ -100,11 +100,12 @@ func (s *failStopSink) Write(p []byte) (int, error) {
 	return interruptible(s.store.g, func() (int, error) { return s.sink.Write(own) })
 }
 
-// Close completes the snapshot and then records its index.
+// Close completes the snapshot and then records its index in the log store.
 //
-// Invariant: both are durable before Close returns, and therefore before Raft deletes the entries
-// that the snapshot replaces or acknowledges the snapshot to the leader. Otherwise, a restart
-// couldn't detect that the only local copy of those entries had been lost.
+// Invariant: the snapshot and its recorded index are both durable before Close returns, and
+// therefore before Raft deletes the entries that the snapshot replaces or acknowledges the snapshot
+// to the leader. Otherwise, a restart couldn't detect that the only local copy of those entries had
+// been lost.
 func (s *failStopSink) Close() error {
 	if err := s.end(s.sink.Close); err != nil {
 		return err

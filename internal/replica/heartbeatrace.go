@@ -28,8 +28,10 @@ func (v *validator) SetHeartbeatHandler(func(raft.RPC)) {
 // heartbeat for the current term. The main loop still needs the request to update its last-contact
 // time, but one queued heartbeat is enough for that.
 func (v *validator) heartbeat(rpc raft.RPC) {
-	defer v.spawner.Catch(nil)                      // we're on a Raft transport goroutine
-	req := rpc.Command.(*raft.AppendEntriesRequest) // the transport sends nothing else here
+	// This runs on one of Raft's transport goroutines, which don't recover from panics.
+	defer v.spawner.Catch(nil)
+	// The assertion is safe, because the transport only calls this handler for heartbeats.
+	req := rpc.Command.(*raft.AppendEntriesRequest)
 	if last := v.lastHeartbeat.Load(); last == nil || req.Term >= last.term {
 		v.lastHeartbeat.Store(&contactID{req.Term, time.Now(), raft.ServerID(req.ID)})
 	}
@@ -41,7 +43,7 @@ func (v *validator) heartbeat(rpc raft.RPC) {
 		return
 	}
 	rpc.Respond(&raft.AppendEntriesResponse{Term: req.Term, Success: true}, nil)
-	rpc.RespChan = make(chan raft.RPCResponse, 1) // Raft's own response is discarded
+	rpc.RespChan = make(chan raft.RPCResponse, 1) // we have already responded, so discard Raft's
 	select {
 	case v.heartbeats <- rpc:
 	default:

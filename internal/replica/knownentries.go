@@ -52,7 +52,8 @@ func (h localLog) adapt(a *raft.AppendEntriesRequest) {
 	a.LeaderCommitIndex = min(a.LeaderCommitIndex, a.PrevLogEntry+sent)
 	if applied := h.Applied(); a.PrevLogEntry <= applied {
 		a.Entries = a.Entries[min(sent, applied-a.PrevLogEntry):]
-		a.PrevLogEntry, a.PrevLogTerm = 0, 0 // makes Raft skip the comparison
+		// Applied entries match every leader's log, so make Raft skip its check of the previous entry.
+		a.PrevLogEntry, a.PrevLogTerm = 0, 0
 	}
 }
 
@@ -63,7 +64,7 @@ func (h localLog) tryAckKnownSnapshot(rpc raft.RPC) bool {
 	if !h.has(s.LastLogIndex, s.LastLogTerm) {
 		return false
 	}
-	// The leader sends the whole snapshot before it reads the response.
+	// Drain the snapshot, because the leader sends all of it before it reads the response.
 	_, err := io.Copy(io.Discard, rpc.Reader)
 	rpc.Respond(&raft.InstallSnapshotResponse{Term: s.Term, Success: err == nil}, err)
 	return true

@@ -22,19 +22,19 @@ import (
 type Proposer struct {
 	raft *raft.Raft
 	term uint64
-	mark [1]byte // its address identifies the Proposer
+	mark [1]byte // this byte's address tags the Proposer's entries
 }
 
-// NewProposer returns the Proposer for term. No command from an earlier Proposer can appear in the
-// log after one of its entries.
+// NewProposer returns the Proposer for term, and invalidates earlier ones. Once one of the new
+// Proposer's entries is in the log, no command from an earlier Proposer can follow it.
 func (r *Replica) NewProposer(term uint64) *Proposer {
 	p := &Proposer{raft: r.Raft, term: term}
 	r.proposer.Store(p)
 	return p
 }
 
-// Apply is like Raft.Apply. If the entry turns out to be late, the future has a nil error and a nil
-// response.
+// Apply is like Raft.Apply. If p's term is over or p has been replaced by the time Raft appends the
+// entry, the entry becomes a no-op, and the future has a nil error and a nil response.
 func (p *Proposer) Apply(entry []byte, timeout time.Duration) raft.ApplyFuture {
 	return p.raft.ApplyLog(raft.Log{Data: entry, Extensions: p.mark[:]}, timeout)
 }
@@ -56,8 +56,8 @@ type lateEntryFilter struct {
 	current *atomic.Pointer[Proposer]
 }
 
-// StoreLogs runs on Raft's main loop. It modifies the entries in place, because Raft later applies
-// these same values.
+// StoreLogs turns late entries into no-ops and stores the result. It runs on Raft's main loop, and
+// modifies the entries in place, because Raft later applies the very structs that it passes here.
 func (t lateEntryFilter) StoreLogs(logs []*raft.Log) error {
 	if p := t.current.Load(); p != nil && p.raft.State() == raft.Leader {
 		for _, l := range logs {

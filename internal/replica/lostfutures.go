@@ -18,7 +18,7 @@ import (
 // Await is like f.Error, but returns raft.ErrRaftShutdown if Raft shuts down without resolving f.
 func (r *Replica) Await(f raft.Future) error {
 	future := reflect.Indirect(reflect.ValueOf(f))
-	// A future that failed immediately has no such field.
+	// A future that failed immediately has no ShutdownCh field, and never blocks.
 	if index := shutdownField(future.Type()); index != nil {
 		future.FieldByIndex(index).Set(reflect.ValueOf(r.stopped))
 	}

@@ -10,7 +10,8 @@ func (r *Replica) Locks(member string) hostmemory.Locks {
 	state := r.FSM.MemoryIn(member)
 	locks := hostmemory.Locks{State: state, Heap: state, Restoring: r.validator.installing.Load()}
 	if size := r.FSM.Size(); !size.Durable && !r.growth.isBusy() {
-		// The state estimate includes space for a snapshot in progress, and there is none now.
+		// Without a DataDir, the estimate reserves memory for a snapshot that is being written. None is
+		// right now, so that memory isn't on the heap.
 		locks.Heap = max(0, state-size.Saved)
 	}
 	return locks
@@ -25,8 +26,9 @@ func (r *Replica) throttle() {
 	}
 }
 
-// throttledLog calls throttle before reading an entry. It sits above failStop, which would
-// otherwise mistake the delay for a hung disk.
+// throttledLog may wait for the garbage collector (by calling throttle) before it reads an entry.
+// It wraps failStop rather than the reverse, because failStop would mistake the wait for a hung
+// disk.
 type throttledLog struct {
 	*parallelLog
 	throttle func()

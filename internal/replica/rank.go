@@ -19,13 +19,14 @@ type logEnd struct{ term, index uint64 }
 // server.
 type candidates struct {
 	mu    sync.Mutex // guards the fields below
-	after contactID  // the last contact before these requests
+	after contactID  // the last contact with a leader; a newer one clears the map
 	logs  map[raft.ServerID]logEnd
 }
 
-// record records a pre-vote request. Only each voter's first request since the given contact is
-// kept. A log grows when a slow write completes, so otherwise two voters could each conclude that
-// their own log is the longer one.
+// record stores the log position from a voter's pre-vote request. after is the most recent contact
+// with a leader, and only each voter's first request since then is kept. A log can grow between
+// requests when a slow write completes, so if we kept later ones, two voters could each conclude
+// that their own log is the longer one.
 func (c *candidates) record(after contactID, voter raft.ServerID, log logEnd) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

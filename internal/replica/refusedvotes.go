@@ -25,9 +25,9 @@ import (
 // editVoteRequest rewrites a vote request so that Raft decides it based only on the candidate's
 // log.
 //
-// It also rejects TimeoutNow unless this server is a follower. A leader would depose itself. A
-// candidate could accept a larger configuration from its leader in mid-campaign, and then win with
-// too few votes.
+// It also rejects TimeoutNow, the request to start an election, unless this server is a follower.
+// On a leader, TimeoutNow would make it depose itself. A candidate that acted on it could accept a
+// larger configuration from its leader in mid-campaign, and then win with too few votes.
 func (r *Replica) editVoteRequest(command any) error {
 	running := r.running.Load()
 	if running == nil {
@@ -35,7 +35,7 @@ func (r *Replica) editVoteRequest(command any) error {
 	}
 	switch c := command.(type) {
 	case *raft.RequestVoteRequest:
-		c.ID = nil // without an ID, Raft skips the configuration lookup
+		c.ID = nil // without an ID, Raft doesn't check that the candidate is a voter
 		// This flag makes Raft consider the candidate even though it knows of a leader.
 		c.LeadershipTransfer = c.LeadershipTransfer || r.suspectedLeader(running) != ""
 	case *raft.RequestPreVoteRequest:
@@ -47,8 +47,9 @@ func (r *Replica) editVoteRequest(command any) error {
 			r.confirmSuspicion()
 		}
 		if leader := r.suspectedLeader(running); leader != "" {
-			// While Raft knows of a leader, it only considers requests from that leader's address. It
-			// doesn't use the address for anything else.
+			// While Raft knows of a leader, it only considers requests from that leader's address. We
+			// suspect the leader, so pass the request off as coming from there. Raft doesn't use the address
+			// for anything else.
 			c.Addr = []byte(leader)
 		}
 		r.campaignIfRemoved(running)

@@ -21,8 +21,8 @@ func (r *Replica) campaignIfRemoved(running *raft.Raft) {
 	index := r.confs.Index(running.GetConfiguration().Configuration())
 	committed := index <= max(running.CommitIndex(), running.AppliedIndex())
 	if !committed && !hasServer(voters, r.id()) {
-		// The entry may have been committed without our knowledge. If so, the pre-vote keeps this
-		// campaign from deposing a healthy leader.
+		// The entry that removes this voter may have been committed without our knowledge. If so, the
+		// pre-vote keeps this campaign from deposing a healthy leader.
 		r.startUnlessRunning(&r.campaigning, func() { r.campaign(voters, r.lastContact()) })
 	}
 }

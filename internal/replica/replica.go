@@ -41,9 +41,9 @@ const (
 // Config configures a Replica.
 type Config struct {
 	Server   wire.UUID
-	Dir      string       // "" keeps log and snapshots in memory
+	Dir      string       // the DataDir; "" keeps the log and snapshots in memory
 	Memory   *Memory      // holds log and snapshots if Dir is ""
-	FSM      *raftfsm.FSM // must be unused
+	FSM      *raftfsm.FSM // the state machine; must not have been used before
 	Streams  *Streams
 	Logger   hclog.Logger
 	OnResult func(*raftfsm.Result)
@@ -52,13 +52,15 @@ type Config struct {
 	Throttle func(hostmemory.Locks)
 	// OnFailure is called at most once, when a store fails or an entry can't be applied. It must stop
 	// Raft's traffic before it returns.
-	OnFailure  func(error)
-	OnDiskHang func(bool)     // true when the disk hangs, false when it recovers
-	Stopping   func() bool    // the process is about to leave; may be nil
-	LogWrites  *metrics.Timer // may be nil
-	Lag        *base.Lag      // may be nil
-	Spawner    *base.Spawner
-	Hooks      Hooks
+	OnFailure func(error)
+	// OnDiskHang is called with true when the disk hangs, and with false when it recovers.
+	OnDiskHang func(bool)
+	// Stopping reports whether the process is about to leave the cluster. It may be nil.
+	Stopping  func() bool
+	LogWrites *metrics.Timer // measures writes to the log; may be nil
+	Lag       *base.Lag      // scheduling lag, which extends timeouts; may be nil
+	Spawner   *base.Spawner
+	Hooks     Hooks
 }
 
 // Replica is this process's server in the Raft group: its log, state machine and Raft instance.
@@ -68,7 +70,7 @@ type Replica struct {
 	FSM       *raftfsm.FSM
 	Raft      *raft.Raft
 	store     *failStop
-	parallel  *parallelLog // wraps store for Raft
+	parallel  *parallelLog // wraps store, so that a leader writes while it replicates
 	confs     *configurations
 	validator *validator // the receiving side of transport
 	transport *transport
@@ -76,20 +78,22 @@ type Replica struct {
 	// Changes receives a value when the leader or the configuration may be about to change.
 	Changes chan struct{}
 
-	running atomic.Pointer[raft.Raft] // Raft, for callbacks; nil until NewRaft returns
+	// running is the Raft instance, for callbacks that may run before NewRaft has returned. It is nil
+	// until then.
+	running atomic.Pointer[raft.Raft]
 
 	proposer atomic.Pointer[Proposer] // the current Proposer; nil until NewProposer is called
 
 	growth      logGrowth
 	campaigning atomic.Bool    // campaignIfRemoved has a campaign in progress
 	resigning   atomic.Bool    // a Resign is in progress
-	background  base.WaitGroup // the snapshot in progress
-	watching    base.WaitGroup // watch, and its heartbeats and campaigns
+	background  base.WaitGroup // tracks the goroutine that takes a snapshot
+	watching    base.WaitGroup // tracks watch and the heartbeats and campaigns it starts
 
 	suspicion    suspicion
 	candidates   candidates
-	wake         chan struct{}         // wakes watch; cap 1
-	stateChanges chan raft.Observation // wakes watch too
+	wake         chan struct{}         // makes watch recheck its timers; capacity 1
+	stateChanges chan raft.Observation // wakes watch when Raft's role or leader changes
 
 	reloading sync.Mutex // serializes changes to Raft's ReloadableConfig
 
@@ -213,8 +217,8 @@ func raftConfig(cfg Config) *raft.Config {
 func transportConfig(cfg Config, streams raft.StreamLayer) *raft.NetworkTransportConfig {
 	return &raft.NetworkTransportConfig{
 		Stream: streams, MaxPool: 3, Timeout: raftCallTimeout, Logger: cfg.Logger,
-		// A pipeline can leave a follower behind (raft #612, hazard 10). failStop also relies on having
-		// only one request in flight.
+		// Disable pipelining, because it can leave a follower behind (raft #612, hazard 10). failStop
+		// also relies on having only one request in flight.
 		MaxRPCsInFlight: 1,
 	}
 }
@@ -234,7 +238,7 @@ func (r *Replica) Configuration() (raft.Configuration, uint64, error) {
 		return raft.Configuration{}, 0, err
 	}
 	conf := f.Configuration()
-	return conf, r.confs.Index(conf), nil // f.Index() is always 0
+	return conf, r.confs.Index(conf), nil // we track the index, because f.Index() is always 0
 }
 
 // applied returns the index of the last entry passed to the state machine, or 0 before Raft runs.
@@ -251,8 +255,8 @@ func (r *Replica) onApplied(logs []*raft.Log) {
 	r.compactIfDue(logs)
 }
 
-// replicatesTo reports whether this server is the leader of term, and to is another server in its
-// configuration.
+// replicatesTo reports whether this server should be replicating to the given server: it must be
+// the leader in term, and the target must be a different server in its configuration.
 func (r *Replica) replicatesTo(to raft.ServerID, term uint64) bool {
 	running := r.running.Load()
 	if running == nil || to == r.id() {
@@ -279,8 +283,9 @@ func (r *Replica) header() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(r.id()), Addr: []byte(r.id())}
 }
 
-// follows reports whether this server is following leader in term. It reads the term last, because
-// Raft only accepts a leader's heartbeats while that leader's term is still current.
+// follows reports whether this server is following leader in term. Raft only accepts a leader's
+// heartbeats while that leader's term is still current, so we read the term last, to catch a term
+// change that happens while we read the leader and the role.
 func (r *Replica) follows(leader raft.ServerID, term uint64) bool {
 	running := r.running.Load()
 	if running == nil {
@@ -315,8 +320,8 @@ func (r *Replica) reload(change func(*raft.ReloadableConfig)) error {
 // the replica has stopped.
 func (r *Replica) checkResult(result *raftfsm.Result) {
 	if result.Err != nil {
-		// Poisoning ensures that no further entry is applied, and that the incomplete state is never
-		// snapshotted.
+		// Stop the replica permanently, so that no further entry is applied and the incomplete state is
+		// never snapshotted.
 		r.store.Poison(fmt.Errorf("%w: entry %d of the log can't be applied: %w", ErrStateMachine, result.Index, result.Err))
 	}
 	if r.store.Err() != nil {

@@ -40,7 +40,9 @@ type parallelLog struct {
 	store       *failStop
 	leadsOthers func() bool
 
-	pending atomic.Pointer[pendingWrite] // nil after success; a failed write stays forever
+	// pending is the background write in progress, or nil. A failed write stays here forever, so that
+	// later calls see its error.
+	pending atomic.Pointer[pendingWrite]
 	writers base.WaitGroup
 }
 
@@ -82,8 +84,9 @@ func (p *parallelLog) flush() error {
 
 func (p *parallelLog) StoreLog(l *raft.Log) error { return p.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs is only called from Raft's main loop. Apart from a shutdown, only that loop changes
-// Raft's state and configuration, so both are stable during the call.
+// StoreLogs appends logs. On a leader with other voters, it usually starts the write and returns
+// without waiting for it. It is only called from Raft's main loop. Apart from a shutdown, only that
+// loop changes Raft's state and configuration, so both are stable during the call.
 func (p *parallelLog) StoreLogs(logs []*raft.Log) error {
 	if err := p.flush(); err != nil {
 		return err
@@ -100,7 +103,8 @@ func (p *parallelLog) StoreLogs(logs []*raft.Log) error {
 		defer p.store.cfg.Spawner.Catch(&w.err)
 		w.err = p.store.StoreLogs(logs)
 		if w.err != nil {
-			// Even a RefusedError is fatal here, because Raft believes the entries are stored.
+			// Even a RefusedError, which leaves the store healthy, is fatal here. StoreLogs has already
+			// returned success, so Raft believes the entries are stored.
 			p.store.Poison(fmt.Errorf("%s: append to the log: %w", p.store.cfg.Name, w.err))
 			return
 		}
@@ -154,8 +158,8 @@ func (t *durableTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddre
 	if err := t.raftTransport.AppendEntries(id, addr, req, resp); err != nil {
 		return err
 	}
-	// This response can't commit anything, because Raft only counts the entries carried by a
-	// successful request.
+	// There is no need to wait for our own write unless the follower stored entries, because Raft only
+	// counts the entries carried by a successful request toward a commit.
 	if !resp.Success || len(req.Entries) == 0 {
 		return nil
 	}
@@ -165,8 +169,8 @@ func (t *durableTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddre
 	return nil
 }
 
-// AppendEntriesPipeline always fails, because pipelined responses would bypass the wait in
-// AppendEntries.
+// AppendEntriesPipeline always fails, because a pipeline would pass a follower's acknowledgement to
+// Raft without waiting until the leader's own copy is durable.
 func (t *durableTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }

@@ -22,8 +22,8 @@ func (v *validator) betweenInstallations(take func() error) error {
 	return take()
 }
 
-// queueInstallation acquires v.snapshotting, waiting for any snapshot in progress, and then passes
-// rpc to the pump.
+// queueInstallation waits for any snapshot in progress by acquiring v.snapshotting, and then passes
+// the InstallSnapshot request to the goroutine that forwards requests to Raft (v.pump).
 func (v *validator) queueInstallation(rpc raft.RPC) {
 	select {
 	case v.snapshotting <- struct{}{}:
@@ -37,7 +37,8 @@ func (v *validator) queueInstallation(rpc raft.RPC) {
 }
 
 // install passes the leader's snapshot to Raft, unless this server already has the entries it
-// covers. It runs on the pump, and releases v.snapshotting, which queueInstallation acquired.
+// covers. It runs on the v.pump goroutine, and releases v.snapshotting, which queueInstallation
+// acquired.
 func (v *validator) install(rpc raft.RPC) {
 	defer func() { <-v.snapshotting }()
 	// Send Raft a heartbeat first, for two reasons:

@@ -17,24 +17,25 @@ import (
 // that need to wait for a standby call ExpediteStandbys first.
 
 const (
-	// standbyInterval is the time between requests that carry entries. It limits a standby to 40
-	// requests per second; a longer interval would save little more.
+	// standbyInterval is how long the leader waits between requests that carry entries to a standby.
+	// It limits a standby to 40 requests per second; a longer interval would save little more CPU.
 	standbyInterval = 25 * time.Millisecond
-	// standbyBatch is the log growth, measured by logCost, that cuts a pacing delay short. It amounts
-	// to at most 64 entries, so that even under heavy load, pacing doesn't put a standby too far
-	// behind to count as caught up.
+	// standbyBatch is how much the log must grow, as measured by logCost, for the leader to send to
+	// its standbys without waiting out standbyInterval. It amounts to at most 64 entries, so that even
+	// under heavy load, the wait doesn't put a standby too far behind to count as caught up.
 	standbyBatch = 64 * entryCost
-	// expediteWindow is long enough for the few commits in a promotion. If they take longer than this,
-	// the pacing delay is small by comparison.
+	// expediteWindow is how long ExpediteStandbys suspends the delay between requests to standbys. It
+	// is long enough for the few commits needed to promote a standby to voter. If they take longer,
+	// the delay is small by comparison.
 	expediteWindow = 250 * time.Millisecond
 )
 
-// standbyPacer decides when to cut short the pacing delay for all standbys. The zero value is ready
-// to use.
+// standbyPacer decides when the leader should stop delaying its next request to the standbys. One
+// pacer serves all of them. The zero value is ready to use.
 type standbyPacer struct {
 	mu            sync.Mutex    // guards the fields below
 	resume        chan struct{} // closed to cut delays short; created on demand
-	grown         int64         // logCost applied since resume was last closed
+	grown         int64         // log bytes applied since delays were last cut short
 	expediteUntil time.Time
 }
 
@@ -48,7 +49,8 @@ func (r *Replica) ExpediteStandbys() {
 	p.resumeLocked()
 }
 
-// count records entries that this server has applied.
+// count adds newly applied entries to the log's growth, and cuts the standbys' delays short once
+// that growth reaches standbyBatch.
 func (p *standbyPacer) count(logs []*raft.Log) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -82,8 +84,8 @@ func (p *standbyPacer) resumeSignal() <-chan struct{} {
 	return p.resume
 }
 
-// pacedTransport delays responses from standbys. It sits above transport, so LastContact sees each
-// response without the delay.
+// pacedTransport holds back a standby's responses, which delays Raft's next request to it and so
+// batches its entries. It wraps transport, so LastContact sees each response without the delay.
 type pacedTransport struct {
 	*transport
 	replica *Replica

@@ -37,8 +37,9 @@ type Network struct {
 
 	Dial    func(ctx context.Context, addr string, kind wire.Kind, target wire.UUID) (net.Conn, wire.Welcome, error)
 	Resolve func(wire.UUID) (string, bool) // returns the address of a server
-	Changed func() <-chan struct{}         // closed when an address may have changed
-	Lag     *base.Lag                      // extends the timeouts; may be nil
+	// Changed returns a channel that is closed when a server's address may have changed.
+	Changed func() <-chan struct{}
+	Lag     *base.Lag // scheduling lag, which extends timeouts; may be nil
 	Spawner *base.Spawner
 }
 
@@ -59,7 +60,8 @@ func (s *Streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.C
 	return conn, err
 }
 
-// dial is like Dial, but also returns the ID of the instance that accepted the stream.
+// dial is like Dial, but also returns the peer's instance ID, which identifies one run of its
+// process.
 func (s *Streams) dial(address raft.ServerAddress, timeout time.Duration) (conn net.Conn, instance wire.UUID, err error) {
 	target, err := wire.ParseUUID(string(address))
 	if err != nil {
@@ -142,9 +144,10 @@ func (s *Streams) Close() error {
 	return nil
 }
 
-// raftConn returns io.EOF after a local close, so that Raft doesn't log an error. It also extends
-// Raft's deadlines to allow for scheduling lag. The extension covers two RPCs, because on a busy
-// process, setting up a new stream takes more hops than the RPC itself.
+// raftConn is a Raft stream that returns io.EOF after a local close, so that Raft doesn't log an
+// error. It also extends Raft's deadlines to allow for scheduling lag. The extension covers two
+// RPCs, because on a busy process, setting up a new stream involves more waits for a CPU than the
+// RPC itself.
 type raftConn struct {
 	net.Conn
 	lag     *base.Lag
@@ -156,12 +159,12 @@ func (c raftConn) SetDeadline(t time.Time) error {
 }
 
 func (c raftConn) Write(p []byte) (_ int, err error) {
-	defer c.spawner.Catch(&err) // Raft serves accepted streams on its own goroutines
+	defer c.spawner.Catch(&err) // Raft's goroutines don't recover from panics
 	return c.Conn.Write(p)
 }
 
 func (c raftConn) Read(p []byte) (n int, err error) {
-	defer c.spawner.Catch(&err) // as in Write
+	defer c.spawner.Catch(&err) // Raft's goroutines don't recover from panics
 	n, err = c.Conn.Read(p)
 	if errors.Is(err, net.ErrClosed) || errors.Is(err, mux.ErrMuted) {
 		err = io.EOF

@@ -28,17 +28,20 @@ const (
 	// how long a v0.1.0 follower waits for one.
 	HeartbeatInterval = 200 * time.Millisecond
 	// SuspectAfter is how long a follower with no scheduling lag waits for a heartbeat before it
-	// suspects its leader. A leader waits twice as long for its followers. It doesn't scale with
-	// SessionTTL, and is short because several elections must fit into the minimum SessionTTL (2 s).
+	// suspects its leader. A leader waits twice as long for its followers. The timeout doesn't scale
+	// with SessionTTL, and is short because several elections must fit into the minimum SessionTTL (2
+	// s).
 	SuspectAfter = 5 * HeartbeatInterval / 2
-	// raftTimeout is Raft's own lease, heartbeat timeout and election timeout.
+	// raftTimeout is the value of Raft's own leader lease, heartbeat timeout and election timeout. It
+	// is long, because they are only a fallback for the replica's timers.
 	raftTimeout = base.MaxExtension
 
 	// callHops is the number of scheduling delays (hops) to allow for in an RPC: one for the request
 	// and one for the response, doubled because the other process's lag may differ from ours.
 	callHops = 4
-	// heartbeatHops is the number of scheduling delays between consecutive heartbeats. The leader
-	// waits for the response to the first, and then yields to its other goroutines.
+	// heartbeatHops is the number of scheduling delays to allow for between consecutive heartbeats.
+	// The leader waits for the response to one heartbeat (callHops), and yields once to its other
+	// goroutines before it sends the next.
 	heartbeatHops = callHops + 1
 )
 
@@ -112,7 +115,8 @@ func (r *Replica) lead(l *leaderState, term uint64) time.Time {
 // running.
 func (r *Replica) startUnlessRunning(running *atomic.Bool, f func()) {
 	if !running.Swap(true) {
-		// Every f returns once its RPCs time out or the transport closes.
+		// The goroutine exits, because every caller's f returns once its RPCs time out or the transport
+		// closes.
 		r.cfg.Spawner.GoIn(&r.watching, func() {
 			defer running.Store(false)
 			f()
@@ -176,7 +180,7 @@ func (r *Replica) Resign(term uint64) {
 }
 
 // enterTerm makes this server a follower in term, unless it has already reached that term. Raft has
-// no method for this, so we send it a vote request for that term.
+// no method for this, so we send it a vote request, which makes it adopt any higher term.
 func (r *Replica) enterTerm(term uint64) {
 	_ = r.validator.deliver(r.unwinnableVoteRequest(term)) // fails only if Raft stops
 }

@@ -30,12 +30,16 @@ type raftTransport interface {
 // for use by backoff.go and timeouts.go.
 type transport struct {
 	raftTransport
-	replicatesTo func(to raft.ServerID, term uint64) bool // see Replica.replicatesTo
+	// replicatesTo reports whether this server still leads term and the target is still in its
+	// configuration.
+	replicatesTo func(to raft.ServerID, term uint64) bool
 
-	downs  atomic.Int32                    // len(down), for a fast path without mu
-	mu     sync.Mutex                      // guards down
-	down   map[raft.ServerID]chan struct{} // closed when the server responds to a heartbeat
-	closed chan struct{}                   // closed by release
+	downs atomic.Int32 // len(down), readable without locking mu
+	mu    sync.Mutex   // guards down
+	// down holds the servers to which replication has failed. Each channel is closed when its server
+	// responds to a heartbeat.
+	down   map[raft.ServerID]chan struct{}
+	closed chan struct{} // closed on shutdown, by release
 	once   sync.Once
 
 	contacts sync.Map // raft.ServerID -> *contact
@@ -46,13 +50,15 @@ type contact struct {
 	heartbeatPending atomic.Bool   // a heartbeat is in flight
 	roundTrip        atomic.Int64  // duration of the last heartbeat or vote RPC
 	refusedIn        atomic.Uint64 // term in which the server refused a dial; 0 once it responds
-	warming          atomic.Bool   // Replica.warm is running
-	warmed           time.Time     // when Replica.warm last started; owned by Replica.watch
+	warming          atomic.Bool   // a health check of its streams is running
+	// warmed is when the last health check of this server's streams (Replica.warm) started. Only the
+	// Replica.watch goroutine uses it.
+	warmed time.Time
 
 	mu      sync.Mutex // guards the fields below
 	term    uint64     // the leader's term at the last response
-	heard   time.Time  // time of that response, on the monotonic clock
-	matched uint64     // highest index known to match in that term
+	heard   time.Time  // time of the last response, on the monotonic clock
+	matched uint64     // the server's log matches the leader's up to this index
 }
 
 func newTransport(t raftTransport, replicatesTo func(raft.ServerID, uint64) bool) *transport {
@@ -112,12 +118,13 @@ func (t *transport) measure(id raft.ServerID, call func() error) error {
 }
 
 // firstBytes returns a prefix of entries totaling about size bytes, but always at least one entry.
-// Raft continues after the request's last entry, so it sends the rest next time.
+// Trimming a request is safe, because Raft resumes after the last entry that was sent.
 func firstBytes(entries []*raft.Log, size int) []*raft.Log {
 	for i, l := range entries {
 		size -= len(l.Data)
 		if size < 0 && i > 0 {
-			// Copy the prefix, or it would pin the other entries while the follower is unresponsive.
+			// Copy the prefix. A subslice would keep the dropped entries in memory for as long as the
+			// follower is unresponsive.
 			return slices.Clone(entries[:i])
 		}
 	}

@@ -12,7 +12,7 @@ import (
 // closing it closes t.
 //
 // edit, if not nil, may change or reject a request other than a snapshot before Raft gets it.
-// follows reports whether this server is a follower of leader in term. Neither may block.
+// follows reports whether this server is a follower of leader in term. Neither callback may block.
 func newValidator(spawner *base.Spawner, t raftTransport, local localLog, edit func(command any) error, follows func(leader raft.ServerID, term uint64) bool) *validator {
 	v := &validator{
 		spawner: spawner, raftTransport: t, local: local, edit: edit, follows: follows,
@@ -33,11 +33,11 @@ type validator struct {
 	edit          func(command any) error
 	follows       func(leader raft.ServerID, term uint64) bool
 	heartbeats    chan raft.RPC             // queued for Raft's main loop
-	installations chan raft.RPC             // snapshots for which snapshotting was acquired
-	snapshotting  chan struct{}             // held while a snapshot is taken or installed
+	installations chan raft.RPC             // InstallSnapshot requests whose turn has come
+	snapshotting  chan struct{}             // locked (full) while taking or installing a snapshot
 	installing    atomic.Bool               // Raft is receiving or restoring a snapshot
 	own           chan raft.RPC             // requests this server sends to itself
-	lastHeartbeat atomic.Pointer[contactID] // the latest heartbeat
+	lastHeartbeat atomic.Pointer[contactID] // term, time and sender of the latest heartbeat
 	out           chan raft.RPC
 	stop          chan struct{}
 	once          sync.Once

@@ -23,8 +23,8 @@ const (
 	warmInterval = 5 * time.Second
 )
 
-// keepStreamsWarm checks the streams to every other voting follower that hasn't been checked within
-// warmInterval.
+// keepStreamsWarm opens or health-checks the streams to each of the other voting followers, at most
+// once per warmInterval, so that an election doesn't have to dial them.
 func (r *Replica) keepStreamsWarm() {
 	_, leader := r.Raft.LeaderWithID()
 	voters := r.voters()
@@ -46,7 +46,8 @@ func (r *Replica) keepStreamsWarm() {
 // leader.
 func (r *Replica) isStopping() bool { return r.cfg.Stopping != nil && r.cfg.Stopping() }
 
-// warm makes warmStreams concurrent RPCs to a server, so that each uses a separate stream.
+// warm opens or health-checks the streams to a server by sending it warmStreams no-op RPCs. They
+// run concurrently, so that each uses a separate stream.
 func (r *Replica) warm(to raft.Server) {
 	var calls base.WaitGroup
 	for range warmStreams {

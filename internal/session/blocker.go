@@ -19,8 +19,9 @@ import (
 // This needs no extra message type: we resend the request, and the leader responds to the duplicate
 // with the current holder.
 
-// maxRefreshLead caps how long before its deadline a request refreshes its blocker. The response
-// needs a commit, and this leaves enough time for one even if the voters are in different zones.
+// maxRefreshLead caps how long before its deadline a waiting request asks the leader again who is
+// blocking it. The response needs a commit, and this leaves enough time for one even if the voters
+// are in different zones.
 const maxRefreshLead = 100 * time.Millisecond
 
 // blocker describes what keeps a request waiting, as the leader last reported it. The zero value
@@ -36,7 +37,7 @@ type blocker struct {
 	// These fields describe the holder of the key, or the first one if it has several. They are zero
 	// if the report names no holder.
 	holderFence  uint64 // the holder's fencing token; if it changes, there is a new holder
-	heldSince    int64  // time of that grant, in Unix µs on the leader's wall clock
+	heldSince    int64  // when the holder got the key, in Unix µs on the leader's wall clock
 	holderIsSelf bool   // the holder is this process, for example in another goroutine
 }
 
@@ -71,7 +72,8 @@ func (m *Manager) scheduleBlockerRefreshLocked(g *Grant) {
 	m.setDeadlineLocked(g, m.now+untilDeadline-lead)
 }
 
-// refreshBlockerLocked resends g if it is still waiting. queuedLocked handles the response.
+// refreshBlockerLocked resends g if it is still waiting, so that the leader reports the key's
+// current holder. queuedLocked handles the response.
 func (m *Manager) refreshBlockerLocked(g *Grant) {
 	m.clearDeadlineLocked(g)
 	if g.state == waiting {

@@ -44,7 +44,7 @@ func (s *callSites) describe(stack callStack) string {
 		if s.texts == nil || len(s.texts) == maxCallSites {
 			s.texts = make(map[callStack]string)
 		}
-		text = describeStack(slices.Clone(stack[:])) // the copy keeps stack off the heap
+		text = describeStack(slices.Clone(stack[:])) // cloned so that stack doesn't escape to the heap
 		s.texts[stack] = text
 	}
 	return text

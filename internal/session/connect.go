@@ -64,9 +64,10 @@ func (m *Manager) connectLoop() {
 		m.mu.Unlock()
 		switch {
 		case !answered:
-			_ = m.sleep(min(minBackoff<<min(failedAttempts, 10), maxBackoff), nil) // the loop checks m.ctx
+			// Ignore the error, since the loop condition checks for cancellation.
+			_ = m.sleep(min(minBackoff<<min(failedAttempts, 10), maxBackoff), nil)
 			failedAttempts++
-		case time.Since(began) < maxBackoff: // the link worked, but only briefly
+		case time.Since(began) < maxBackoff: // the link failed quickly; avoid a tight reconnect loop
 			_ = m.sleep(minBackoff, nil)
 			fallthrough
 		default:
@@ -203,9 +204,8 @@ func (m *Manager) createTimeout(s *sink, failedAttempts int) time.Duration {
 }
 
 // create requests a session over link, retrying until it gets one. ok is false if the link failed
-// or the Manager no longer needs a session. fresh reports whether the reply was to the first copy
-// of the request. If not, the session may be older than the reply, and the caller renews it
-// immediately.
+// or the Manager no longer needs a session. fresh is true if the request was only sent once.
+// Otherwise an earlier copy may have created the session, and the caller renews it immediately.
 func (m *Manager) create(link wire.Link, s *sink, failedAttempts int) (fresh, ok bool) {
 	for m.beginCreate() {
 		m.mu.Lock()
@@ -258,12 +258,13 @@ func (m *Manager) create(link wire.Link, s *sink, failedAttempts int) (fresh, ok
 }
 
 // rejectionBackoff returns how long to wait after the leader rejects a session. It is roughly one
-// renewal interval, because handleNameTaken can't learn anything new sooner than that.
+// renewal interval, because handleNameTaken watches the renewal count of the session that has our
+// name, and that count doesn't change any faster.
 func (m *Manager) rejectionBackoff() time.Duration { return max(m.ttl()/6, minRetry) }
 
-// aliveAfterIncreases is how many times a conflicting session's renewal count must increase before
-// we conclude that its process is alive. A single increase could be a delayed renewal from a dead
-// process.
+// aliveAfterIncreases applies when another session already has this process's name. It is how many
+// times that session's renewal count must increase before we conclude that its process is alive. A
+// single increase could be a delayed renewal from a dead process.
 const aliveAfterIncreases = 2
 
 // handleNameTaken handles a CodeNameTaken reply and reports whether the other process is alive. If
@@ -279,7 +280,8 @@ func (m *Manager) handleNameTaken(reply wire.SessionReply) bool {
 		m.cfg.Logger.Info(what+": another process has a session with this name; that session must expire first", "member", m.cfg.Name)
 	}
 	switch {
-	case reply.Session != r.last.Session || reply.Term != r.last.Term: // the counter was reset
+	// Renewal counts are per session and per term, so a new session or term starts over.
+	case reply.Session != r.last.Session || reply.Term != r.last.Term:
 		r.increases = 0
 	case reply.Renewals > r.last.Renewals:
 		r.increases++
@@ -316,8 +318,8 @@ func (m *Manager) beginCreate() bool {
 	return m.creating
 }
 
-// endCreate records that the attempt finished without creating a session, as far as this process
-// knows.
+// endCreate records that a CreateSession call is over, and that it created no session as far as
+// this process knows.
 func (m *Manager) endCreate() {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -12,8 +12,8 @@ import (
 type contexts struct {
 	mu    sync.Mutex
 	cause error        // guarded by mu, like all fields below; nil until cancelAll
-	open  []cancelable // may include contexts whose parent was already cancelled
-	limit int          // derive prunes cancelled contexts when open reaches this length
+	open  []cancelable // the derived contexts; some may already be cancelled by their parent
+	limit int          // len(open) at which cancelled contexts are next pruned
 }
 
 type cancelable struct {

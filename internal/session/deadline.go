@@ -188,8 +188,8 @@ func (m *Manager) clearLocked() {
 	m.sentForgets = nil
 }
 
-// renumberLocked replaces all requests with those in again, in that order. Each becomes an unsent,
-// waiting request of the next session.
+// renumberLocked replaces all requests with the given ones, and assigns them new sequence numbers
+// in that order. Each becomes an unsent, waiting request of the next session.
 func (m *Manager) renumberLocked(again []*Grant) {
 	m.clearLocked()
 	for _, g := range again {
@@ -197,9 +197,9 @@ func (m *Manager) renumberLocked(again []*Grant) {
 	}
 }
 
-// establish makes session the current session. sent is when the CreateSession was sent, which is
-// where the first deadline counts from. If that deadline has already passed, establish returns
-// false, and the caller resends the same CreateSession, which the leader treats as a renewal.
+// establish makes the given session current. Its first deadline counts from sent, the time at which
+// the CreateSession was sent. If that deadline has already passed, establish returns false, and the
+// caller resends the same CreateSession, which the leader treats as a renewal.
 func (m *Manager) establish(session uint64, sent, ttl time.Duration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -212,7 +212,7 @@ func (m *Manager) establish(session uint64, sent, ttl time.Duration) bool {
 	m.deadline = sent + m.validFor()
 	m.creating = false
 	m.owner = &owner{session, m.nonce}
-	m.renumberLocked(m.inOrderLocked()) // closes the gaps left by withdrawn requests
+	m.renumberLocked(m.inOrderLocked()) // closes gaps in the sequence numbers
 	base.Wake(m.rearm)
 	m.notifyLocked()
 	return true

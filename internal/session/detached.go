@@ -17,27 +17,29 @@ import (
 // Closing Done for any other reason leaves the key locked.
 
 const (
-	// maxRestarts is how many times one lock call restarts the timer after a slow confirmation. That
-	// covers a stall and the leader change it may cause. On a network that is always slow, further
-	// restarts would only keep Lock from returning.
+	// maxRestarts bounds how often one lock call restarts a detached lock's timer because the leader
+	// was slow to confirm the time limit. Two restarts cover a stall and the leader change it may
+	// cause. On a network that is always slow, further restarts would only keep Lock from returning.
 	maxRestarts = 2
-	// minSlowConfirmation keeps ordinary commit latency from restarting short timers.
+	// minSlowConfirmation is how long the leader must take to confirm a time limit before that counts
+	// as slow. Without it, ordinary commit latency would restart short timers.
 	minSlowConfirmation = 100 * time.Millisecond
 
-	// returnWait is how long Release waits for the leader to release a lost grant. The caller is
-	// about to get an error and may exit, which would leave the key locked until it expires.
+	// returnWait is how long Release waits for the leader to release a detached grant that this
+	// process has already lost. The caller is about to get an error and may exit, which would leave
+	// the key locked until it expires.
 	returnWait = 2 * time.Second
 )
 
-// detached describes the time limit of a detached grant. The leader measures it; an OpSetTimeLimit
-// sets it.
+// detached describes the time limit of a detached grant. The Manager sets the limit with an
+// OpSetTimeLimit, and the leader counts it down.
 type detached struct {
-	limit    time.Duration // set by the last OpSetTimeLimit
+	limit    time.Duration // the time limit that the last OpSetTimeLimit requested
 	sent     time.Duration // on cfg.Clock, when the first copy of the last OpSetTimeLimit was sent
 	revision uint64        // Revision of the last OpSetTimeLimit
 	acked    uint64        // the highest Revision that the leader acknowledged
-	reliable time.Duration // the deadline of the last confirmed OpSetTimeLimit; 0 before the first
-	returned *Grant        // the OpReturn for the grant; nil if there is none
+	reliable time.Duration // local deadline under the last confirmed limit; 0 before the first
+	returned *Grant        // the request that releases the grant by its handle; nil if none
 }
 
 // lifetime returns a detached lock's requested time limit, or 0 for any other lock.
@@ -96,9 +98,10 @@ func (m *Manager) timeLimitAckedLocked(g *Grant) {
 	}
 }
 
-// stopAwaitingRestart lets the caller take g under its previous timer, provided that only a restart
-// is pending and that timer is still reliable. It reports whether it did. Without this, a restart
-// could turn a call that had already succeeded into a timeout.
+// stopAwaitingRestart is called when the caller's deadline passes. If g was granted and is only
+// waiting for the leader to restart its timer, and the previously confirmed deadline hasn't passed,
+// it lets the caller take g under that deadline and returns true. Without this, a restart could
+// turn a call that had already succeeded into a timeout.
 func (m *Manager) stopAwaitingRestart(g *Grant) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -138,8 +141,8 @@ func (g *Grant) awaitReturn(ctx context.Context) {
 	}
 }
 
-// pendingReturn returns a channel that is closed when the OpReturn for g has finished, and how long
-// to wait for it. The limit isn't positive if Release shouldn't wait.
+// pendingReturn returns a channel that is closed when the leader has released the lost detached
+// grant g, and how long to wait for that. The limit isn't positive if Release shouldn't wait.
 //
 // Without a link, returnWait counts from the loss of the link. A partitioned process therefore
 // doesn't wait, but one that is just reconnecting after a pause or a leader change does.

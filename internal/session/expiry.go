@@ -7,8 +7,8 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// byDeadline is a min-heap of the requests that have a deadline. When it passes, a held grant
-// expires, and a waiting request refreshes its blocker.
+// byDeadline is a min-heap of the requests that have a deadline. When the deadline passes, a held
+// grant expires, and a waiting request asks the leader again who is blocking it.
 type byDeadline []*Grant
 
 func (h byDeadline) Len() int           { return len(h) }
@@ -53,7 +53,8 @@ func (m *Manager) clearDeadlineLocked(g *Grant) {
 	}
 }
 
-// expireLocked handles every request whose deadline has passed; see byDeadline.
+// expireLocked handles every request whose deadline has passed. It expires held grants, and resends
+// waiting requests to learn who is blocking them.
 func (m *Manager) expireLocked(now time.Duration) {
 	for len(m.timers) > 0 && m.timers[0].extras.deadline <= now {
 		g := m.timers[0]
@@ -63,7 +64,8 @@ func (m *Manager) expireLocked(now time.Duration) {
 		}
 		m.closeDoneLocked(g, base.ErrExpired) // removes g from m.timers
 		if g.isDetached() {
-			// The holder may ignore Done, so only the leader's timer or Release may free the key.
+			// The holder of a detached lock may ignore Done and keep working, so we don't free the key. Only
+			// the leader's timer or Release may do that.
 			m.lapsedFence = max(m.lapsedFence, g.fence)
 			m.finishLocked(g, nil)
 			continue

@@ -16,8 +16,8 @@ import (
 // Manager.mu guards the counts.
 type wakeups struct {
 	woken, resumed uint64
-	awaited        uint64        // the sender waits until resumed reaches this value
-	reached        chan struct{} // cap 1; wakes the sender
+	awaited        uint64        // the sender waits until this many callers have resumed
+	reached        chan struct{} // wakes the sender once enough callers have resumed; cap 1
 }
 
 // gather gives runnable callers a chance to add their operations to the next batch. It does nothing
@@ -33,11 +33,12 @@ func (m *Manager) gather() {
 		case <-m.ctx.Done():
 		}
 	}
-	runtime.Gosched() // yield to callers that were woken by something else
+	runtime.Gosched() // also let callers run that weren't woken by an outcome
 }
 
-// expectWoken reports whether any woken callers have yet to run. If so, wakeups.reached is
-// signalled once that many have run. Outcomes that arrive later don't prolong the wait.
+// expectWoken reports whether any callers have been woken but haven't run yet. If so,
+// wakeups.reached is signalled once as many callers have resumed as had been woken at this point.
+// Outcomes that arrive later don't prolong the wait.
 func (m *Manager) expectWoken() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -21,7 +21,7 @@ import (
 // it.
 type postponedTries struct {
 	tries  []*Grant      // in order of rejection; some may no longer be postponed
-	pollAt time.Duration // when to retry the first one, on cfg.Clock
+	pollAt time.Duration // when to retry the oldest request, on cfg.Clock
 }
 
 // isPostponed reports whether g was rejected during a grace period and is waiting to be retried.
@@ -37,7 +37,7 @@ func (m *Manager) postponeLocked(g *Grant, o *wire.Outcome) {
 		return
 	}
 	x.postponed = true
-	m.forgetLocked(g.seq) // a stored rejection counts towards MaxState
+	m.forgetLocked(g.seq) // the stored rejection would otherwise use up the cluster's lock memory
 	p := &m.postponed
 	if len(p.tries) == 0 {
 		p.pollAt = m.now + base.PollInterval

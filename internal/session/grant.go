@@ -90,11 +90,11 @@ const (
 type requestKind uint8
 
 const (
-	kindLock    requestKind = iota // OpAcquire or OpRequest
-	kindForce                      // OpForce
-	kindRelease                    // OpRelease
-	kindAdopt                      // OpAdopt
-	kindReturn                     // OpReturn
+	kindLock    requestKind = iota // acquires a lock, with OpAcquire or OpRequest
+	kindForce                      // revokes a key's grant, whoever holds it (OpForce)
+	kindRelease                    // releases any process's grant by its handle (OpRelease)
+	kindAdopt                      // moves a grant to this process by its handle (OpAdopt)
+	kindReturn                     // releases our own lost detached grant (OpReturn)
 )
 
 // Grant represents one of this process's requests throughout its life. The caller only sees it once
@@ -106,14 +106,17 @@ type Grant struct {
 	key   string // the first key; "" while only a handle identifies the grant
 	fence uint64
 
-	callerDeadline time.Duration               // relative to m.started; 0 if none
-	acquireSite    atomic.Pointer[AcquireSite] // set by Track; cleared by a leak scan or Done
+	// callerDeadline is the deadline of the caller's context, relative to m.started, or 0.
+	callerDeadline time.Duration
+	// acquireSite is where the program acquired the lock, for leak warnings. Track sets it, and it is
+	// cleared when a leak scan picks it up or Done closes.
+	acquireSite atomic.Pointer[AcquireSite]
 
 	kind       requestKind
 	try        bool
 	measured   bool // the request is included in the metrics
-	async      bool // see Request.Async
-	background bool // see Request.Background
+	async      bool // Release doesn't wait for the leader
+	background bool // the request was made by a job
 
 	state   state // guarded by m.mu, like all fields below
 	sent    bool  // an operation may have reached the leader under the current session
@@ -126,11 +129,11 @@ type Grant struct {
 	release   bool
 	hasHandle bool   // Handle was called, so any process may release the grant
 	sawOutage bool   // the request had to wait for a leader or a grace period
-	queuedMs  uint16 // time spent in the queue, if at most standbyWait
+	queuedMs  uint16 // time spent waiting for the key, in ms; 0 if longer than standbyWait
 	seq       uint64
 	takenAt   time.Duration // when the caller took the grant, on cfg.Clock
 	origin    *owner        // the session that got the grant; nil if not granted, or adopted
-	extras    *extras       // nil for most requests
+	extras    *extras       // rarely needed fields; nil for most requests
 
 	wake chan struct{} // wakes the caller when the state changes; nil if nobody is waiting
 	done chan struct{} // the channel that Done returns; created on demand
@@ -140,36 +143,41 @@ type Grant struct {
 }
 
 // extras holds the fields that few requests need, which keeps Grant small. Manager.mu guards them,
-// except that mode and keys follow the same rule as Grant.key.
+// but keys never changes once the caller has the Grant, so the caller can read it without the
+// mutex.
 type extras struct {
-	req      *Request             // nil for a plain request (see isPlain), and once it is held
-	parent   *Grant               // see Request.Parent
-	options  *wire.RequestOptions // sent with the current sequence number; nil for OpAcquire
+	// req is the caller's request. It is nil if that is a plain one (see isPlain), and once the grant
+	// is held.
+	req      *Request
+	parent   *Grant               // the enclosing lock, if this request is nested in one
+	options  *wire.RequestOptions // the first operation's options; nil for OpAcquire
 	handle   *wire.Handle         // set for OpRelease, OpAdopt, OpReturn and an adopted grant
-	keys     []string             // set if the request is not plain, or the grant was adopted
+	keys     []string             // all keys; nil for a plain single-key request
 	mode     wire.Mode
-	outlives bool // see Request.Outlives
+	outlives bool // the request isn't cancelled when the enclosing lock is released
 
 	beganUnlinked bool          // the request began while there was no link
-	orderlyCancel bool          // see isOrderlyCancel
+	orderlyCancel bool          // don't count a cancellation as a timed-out waiter
 	postponed     bool          // a TryLock waiting out a grace period; see grace.go
 	unreachable   bool          // the program leaked the lock; see leaks.go
-	overtaken     bool          // a guard rejected the token; see overtaken.go
+	overtaken     bool          // a guard saw a higher token while the lock was still held
 	working       bool          // the holder has called WorkContext
-	overran       bool          // an overrun was already reported; see lost.go
-	unawaited     bool          // Drain doesn't wait for this OpReturn
-	began         time.Duration // when the request began; set only with beganUnlinked
-	blocker       blocker       // set while the request waits in a queue, or is postponed
-	blockage      blockage      // what first blocked the request; see tally.go
+	overran       bool          // we already reported that the work outlasted the lock
+	unawaited     bool          // the request releases a job's record, so Drain doesn't wait for it
+	began         time.Duration // when the request began; only set if there was no link then
+	blocker       blocker       // what keeps the request waiting, for error messages
+	blockage      blockage      // what first blocked the request, for the dashboard's statistics
 
-	ttl      time.Duration // starts when Lock returns; 0 means none
-	deadline time.Duration // see byDeadline; on cfg.Clock, and valid while index > 0
-	index    int           // position in Manager.timers plus one; 0 if the grant is not in the heap
+	ttl time.Duration // how long the grant lasts after Lock returns; 0 means no limit
+	// deadline is when the grant expires or, while the request waits, when to ask the leader again who
+	// is blocking it. It is on cfg.Clock, and only valid while the grant is in Manager.timers.
+	deadline time.Duration
+	index    int // position in Manager.timers plus one; 0 if the grant is not in the heap
 
-	detached    *detached     // set when the first OpSetTimeLimit is sent
-	restarts    uint8         // see maxRestarts; counted across all grants of one lock call
+	detached    *detached     // a detached grant's time limit; nil until it is first sent
+	restarts    uint8         // timer restarts so far in this lock call; see maxRestarts
 	downgrading bool          // an OpDowngrade is unacknowledged
-	changed     chan struct{} // closed when an update is acked or Done closes; nil if unused
+	changed     chan struct{} // closed when the leader confirms an update or Done closes; may be nil
 
 	ended  chan struct{} // closed when the release finishes; created on demand
 	result error         // once finished, the error of the request or of its release
@@ -318,9 +326,9 @@ func (g *Grant) Release(ctx context.Context) error {
 // SessionTTL.
 const lastWait = 100 * time.Millisecond
 
-// Finish is Release for a caller that has completed its work. It only fails if the grant was lost
-// before the call, because whether the release succeeds has no bearing on the work. A release that
-// outlasts ctx continues in the background, as for an Async grant.
+// Finish is like Release, but for a caller that has completed its work. It only fails if the grant
+// was lost before the call, because whether the release succeeds has no bearing on the work. A
+// release that outlasts ctx continues in the background, as for an Async grant.
 func (g *Grant) Finish(ctx context.Context) error {
 	if ctx.Err() != nil {
 		var cancel context.CancelFunc
@@ -363,9 +371,9 @@ func (g *Grant) releaseAndWait(ctx context.Context) error {
 	}
 }
 
-// beginRelease closes Done and queues the release, unless that has already happened. It returns the
-// channel for the caller to wait on: the pooled wake for the first caller, or ended for concurrent
-// ones. If both are nil, result is final.
+// beginRelease closes Done and queues the release, unless that has already happened. It returns a
+// channel for the caller to wait on: the first caller gets wake, which comes from a pool, and
+// concurrent callers get ended. If both are nil, there is nothing to wait for and result is final.
 func (g *Grant) beginRelease() (wake chan struct{}, ended <-chan struct{}, result error) {
 	m := g.m
 	m.mu.Lock()
@@ -439,7 +447,8 @@ func (g *Grant) awaitRelease(ctx context.Context, wake chan struct{}) error {
 	for {
 		select {
 		case <-wake:
-			// If g isn't finished, the wakeup was meant for the pooled channel's previous user.
+			// Wake channels are pooled, so if g isn't finished, this wakeup was left over from the channel's
+			// previous user.
 			if isFinished, result := g.releaseResult(wake); isFinished {
 				return result
 			}
@@ -476,7 +485,7 @@ func (g *Grant) notifyLocked() {
 // isHeld reports whether Done is open.
 func (g *Grant) isHeld() bool { return g.state == held }
 
-// isRecord reports whether g is part of a job's record.
+// isRecord reports whether g is one of the locks in which a job stores its state.
 func (g *Grant) isRecord() bool { return strings.HasPrefix(g.key, wire.RecordPrefix) }
 
 // unlocks reports whether g releases a lock, whether ours or another process's. Drain waits for
@@ -489,8 +498,8 @@ func (g *Grant) unlocks() bool {
 // isDetached reports whether the leader may have detached g from the session.
 func (g *Grant) isDetached() bool { return g.extras != nil && g.extras.detached != nil }
 
-// needsReturn reports whether the lost grant g may still exist at the leader, with no OpReturn
-// created for it yet.
+// needsReturn reports whether g is a lost detached grant that may still exist at the leader, and
+// that no OpReturn has been created to release.
 func (g *Grant) needsReturn() bool {
 	if !g.isDetached() || g.extras.detached.returned != nil {
 		return false
@@ -498,8 +507,8 @@ func (g *Grant) needsReturn() bool {
 	return errors.Is(g.err, base.ErrSessionLost) || errors.Is(g.err, base.ErrExpired)
 }
 
-// notHeld returns the error for a call on a lost grant. The caller must hold m.mu, as for describe
-// and name.
+// notHeld returns the error for a call on a lost grant. The caller must hold m.mu. So must the
+// callers of Grant.describe and Grant.name.
 func (g *Grant) notHeld(verb string, why error) error {
 	return fmt.Errorf("%s %s: %w: %w", verb, g.name(), base.ErrNotHeld, why)
 }
@@ -567,7 +576,8 @@ func (g *Grant) appendOps(ops []wire.Op) []wire.Op {
 	return ops
 }
 
-// appendUpdates appends g's unacknowledged updates; see update.go.
+// appendUpdates appends g's OpDowngrade and OpSetTimeLimit, if the leader has yet to acknowledge
+// them.
 func (g *Grant) appendUpdates(ops []wire.Op) []wire.Op {
 	x := g.extras
 	if x.downgrading {

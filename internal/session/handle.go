@@ -23,7 +23,7 @@ func (m *Manager) Release(ctx context.Context, h wire.Handle) error {
 // ErrSessionLost, the outcome is unknown, and a grant that did move is released along with the
 // session.
 //
-// For call, see Request.Call.
+// The call argument collects what is reported to observers, and may be nil.
 func (m *Manager) Adopt(ctx context.Context, h wire.Handle, call *Call) (*Grant, error) {
 	g := &Grant{m: m, kind: kindAdopt, call: call, measured: true, extras: &extras{handle: &h, options: &wire.RequestOptions{Handle: h}}}
 	if err := m.await(ctx, g); err != nil {

@@ -22,8 +22,9 @@ const (
 	maxVisits = 1024
 )
 
-// AcquireSite describes the call that acquired a grant. It must be a field of the value through
-// which the program unlocks, so that both become unreachable together.
+// AcquireSite describes the call that acquired a grant. It must be a field of the value that the
+// program calls Unlock on. The Manager can then tell that the program dropped that value, because
+// the AcquireSite is garbage collected with it.
 type AcquireSite struct {
 	stack   [siteFrames]uintptr
 	request <-chan struct{} // the Done channel of the request's context
@@ -114,7 +115,8 @@ func (g *Grant) isLeaked() bool { return g.extras != nil && g.extras.unreachable
 
 // isUnreachable reports whether the program has dropped its last reference to the grant.
 func (t *trackedGrant) isUnreachable() bool {
-	// A program that holds a lock for its whole lifetime may keep nothing but the Done channel.
+	// A program that holds a lock for its whole lifetime may keep nothing but the Done channel. That
+	// isn't a leak as long as the request's context is alive.
 	isForLife := t.grant.done != nil && t.requestRuns()
 	return t.original.Value() == nil && !isForLife
 }

@@ -49,8 +49,8 @@ func (m *Manager) Drain(ctx context.Context) error {
 	}
 }
 
-// untilDrained returns either a channel for Drain to wait on, or nil and Drain's result. ended is
-// the error of Drain's context.
+// untilDrained returns a channel for Drain to wait on or, if Drain should return, a nil channel and
+// its result. ended is the error of Drain's context.
 func (m *Manager) untilDrained(ended error) (idle <-chan struct{}, result error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -70,7 +70,7 @@ func (m *Manager) untilDrained(ended error) (idle <-chan struct{}, result error)
 const maxNamed = 3
 
 // undrainedLocked describes what Drain is still waiting for. It lists the oldest locks, omitting
-// the unmeasured ones that jobs use for coordination.
+// the internal ones that jobs use for coordination.
 func (m *Manager) undrainedLocked() string {
 	var parts []string
 	var locks []*Grant

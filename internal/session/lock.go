@@ -13,26 +13,27 @@ import (
 type Request struct {
 	Keys          []string // 1 to wire.MaxKeys distinct keys in ascending order
 	Mode          wire.Mode
-	Limit, Weight uint32 // Units only
+	Limit, Weight uint32 // a semaphore's size and the units requested; only for wire.Units
 	Try           bool   // fail instead of waiting for a key
 	// Each duration is at most wire.MaxTime; 0 means none. The leader counts whole milliseconds. A
 	// Detached lock has no TTL.
 	TTL, Cooldown, Detached time.Duration
-	Value                   []byte // shown next to the holder; must not be modified afterwards
+	Value                   []byte // data shown with the holder in listings; don't modify it later
 	CallSite                string // the caller's source location, for diagnostics
 	Parent                  *Grant // the enclosing lock, from the same Manager; may be nil
-	// Outlives is set if the request isn't cancelled when Parent is released. Parent's holder is then
-	// not considered to be waiting for the request, so the two can't form a deadlock.
+	// Outlives is true if the request isn't cancelled when the enclosing lock (Parent) is released.
+	// That lock's holder is then not considered to be waiting for the request, so the two can't form a
+	// deadlock.
 	Outlives bool
 
-	Call       *Call // records the blocker, the grant and its release; may be nil
+	Call       *Call // collects what is reported to observers; may be nil
 	Unmeasured bool  // the lock only stores data, and is left out of the metrics
 	Async      bool  // Release does not wait for the leader; see AwaitReleases
 	// Background marks a request made by a job. Its wait is left out of the metrics, and cancelling it
 	// isn't counted as a timeout (see isOrderlyCancel).
 	Background bool
 
-	usesReserve bool // see WithReserve
+	usesReserve bool // a detached lock may use the memory reserved for other locks
 }
 
 type reserveKey struct{}
@@ -55,7 +56,8 @@ func (m *Manager) Acquire(ctx context.Context, key string, try bool) (*Grant, er
 	return m.AcquireObserved(ctx, key, try, nil)
 }
 
-// AcquireObserved is like Acquire, but reports to call; see Request.Call.
+// AcquireObserved is like Acquire, but also records the details for observers in call, which may be
+// nil.
 func (m *Manager) AcquireObserved(ctx context.Context, key string, try bool, call *Call) (*Grant, error) {
 	g := &Grant{m: m, key: key, try: try, call: call, measured: true}
 	if err := m.await(ctx, g); err != nil {
@@ -75,14 +77,14 @@ func (m *Manager) Lock(ctx context.Context, r Request) (*Grant, error) {
 	}
 	switch {
 	case !r.isPlain():
-		kept := r // a plain request stays on the stack
+		kept := r // copy r, so that it only escapes to the heap on this path
 		kept.usesReserve = r.Detached != 0 && ctx.Value(reserveKey{}) != nil
 		g.extras = &extras{req: &kept, parent: r.Parent, outlives: r.Outlives, keys: r.Keys, mode: r.Mode, ttl: r.TTL}
 	case r.Parent != nil:
 		g.extras = &extras{parent: r.Parent, outlives: r.Outlives}
 	}
 	if r.Background {
-		g.extrasLocked().orderlyCancel = true // g is not shared yet
+		g.extrasLocked().orderlyCancel = true // safe without m.mu, as g isn't shared yet
 	}
 	if err := m.await(ctx, g); err != nil {
 		return nil, err
@@ -90,7 +92,8 @@ func (m *Manager) Lock(ctx context.Context, r Request) (*Grant, error) {
 	return g, nil
 }
 
-// isPlain reports whether an OpAcquire can carry all of r's fields other than Parent.
+// isPlain reports whether r is for one exclusive key, with no options except perhaps Try or Parent.
+// Unless it is nested, such a request can be sent as a compact OpAcquire.
 func (r *Request) isPlain() bool {
 	oneExclusiveKey := len(r.Keys) == 1 && r.Mode == wire.Exclusive
 	hasTimes := r.TTL != 0 || r.Cooldown != 0 || r.Detached != 0

@@ -22,8 +22,9 @@ import (
 // maxLoggedKeys bounds the keys in one warning.
 const maxLoggedKeys = 10
 
-// WorkContext is Context for work that runs until Finish. If g expires first, the overrun is
-// reported immediately, since hung work would never get to Finish.
+// WorkContext is like Context, but also marks g as in use until Finish is called. If g expires
+// before then, the Manager warns immediately that the work outlasted the lock, since hung work
+// would never get to Finish.
 func (g *Grant) WorkContext(parent context.Context) context.Context {
 	return g.beginWork().derive(parent)
 }
@@ -44,7 +45,7 @@ func (m *Manager) reportOverrunLocked(g *Grant) {
 		return
 	}
 	g.extras.overran = true
-	if g.isTallied() && !g.extras.overtaken { // an overtaken call was already counted as failed
+	if g.isTallied() && !g.extras.overtaken { // otherwise NoteError already counted a failure
 		m.tally.calls.Expired++
 	}
 	if m.overrunLog.Allow(time.Now(), g.key) {
@@ -70,8 +71,9 @@ func (m *Manager) reportDetachedLocked() {
 	}
 }
 
-// listKeysLocked quotes the first limit keys of grants and counts the rest. It sorts grants oldest
-// first, but puts those of jobs last, because a few dozen shards would hide all the others.
+// listKeysLocked returns the grants' keys for a message, quoting up to limit of them and counting
+// the rest. It sorts grants oldest first, but puts those of jobs last, because a few dozen shards
+// would hide all the others.
 func listKeysLocked(grants []*Grant, limit int) string {
 	slices.SortFunc(grants, func(a, b *Grant) int {
 		switch {

@@ -50,19 +50,19 @@ type Config struct {
 type Manager struct {
 	cfg        Config
 	started    time.Time    // origin for wait times; Go's clock is cheaper than cfg.Clock
-	sessionTTL atomic.Int64 // a time.Duration; see ttl
+	sessionTTL atomic.Int64 // the current SessionTTL, as a time.Duration
 
 	ctx    context.Context // cancelled by Stop
 	cancel context.CancelFunc
 	wg     base.WaitGroup // waits for connectLoop, send and deadlineLoop
 
-	queued   chan struct{} // cap 1; wakes send when queue has operations
+	queued   chan struct{} // cap 1; wakes the send goroutine when there are operations to send
 	lost     chan struct{} // cap 1; wakes renewLoop when the session is lost or the Manager closes
 	rearm    chan struct{} // cap 1; wakes deadlineLoop when there is a new deadline
 	opened   chan struct{} // closed when the first session is attached
-	failed   chan struct{} // closed if no session can ever be created; see fatal
-	wakes    sync.Pool     // holds chan struct{} values with cap 1; see wakeLocked
-	conflict nameConflict  // only connectLoop uses it
+	failed   chan struct{} // closed if no session can ever be created; m.fatal has the reason
+	wakes    sync.Pool     // reusable channels (cap 1) on which callers wait for outcomes
+	conflict nameConflict  // another session that has our name; only connectLoop uses it
 	sites    callSites
 
 	mu        sync.Mutex
@@ -70,16 +70,16 @@ type Manager struct {
 	renewedAt time.Duration // send time of the last acknowledged renewal, on cfg.Clock
 	deadline  time.Duration // when the session expires locally, on cfg.Clock
 	attempts  []attempt     // the session's unacknowledged renewals, oldest first
-	attempt   uint64        // number of the last renewal
+	attempt   uint64        // serial number of the most recent renewal
 	owner     *owner        // identifies the current session, or else the last one
 	previous  uint64        // the previous session, which the next CreateSession closes
-	nonce     wire.UUID     // the nonce of the current session, or else of the next one
-	sentNonce wire.UUID     // the last nonce that was sent
+	nonce     wire.UUID     // deduplicates CreateSession; for the current or else the next session
+	sentNonce wire.UUID     // the nonce of the last CreateSession that was sent
 	losses    uint64        // sessions lost so far
 	creating  bool          // a CreateSession is in progress
 
-	link        wire.Link     // attached to session; nil while nothing can be sent
-	linkedAt    time.Duration // when link was attached
+	link        wire.Link     // the session's link to the leader; nil while nothing can be sent
+	linkedAt    time.Duration // when the current link was attached
 	unlinkedAt  time.Duration // when the previous link was removed
 	linkChanged chan struct{} // closed and replaced when link or session changes
 
@@ -88,12 +88,12 @@ type Manager struct {
 	next      uint64
 	reqs      map[uint64]*Grant   // all unfinished requests, by sequence number
 	peak      int                 // high-water mark of len(reqs); see shrinkLocked
-	held      int                 // grants whose Done is open
-	detached  int                 // held grants that are detached
+	held      int                 // number of grants whose Done is open
+	detached  int                 // number of held grants that are detached
 	timers    byDeadline          // requests that have a deadline
-	unlocking int                 // outstanding requests that release locks
+	unlocking int                 // number of outstanding requests that release locks
 	releasing map[*Grant]struct{} // outstanding releases that no caller waits for
-	idle      chan struct{}       // closed when Drain may return; nil if no Drain waits
+	idle      chan struct{}       // closed when Drain may return; nil if Drain isn't waiting
 	queue     []wire.Op           // operations to send on link, in order
 	wakeups   wakeups
 	postponed postponedTries
@@ -103,13 +103,14 @@ type Manager struct {
 	// may still keep for this session. See unknownOutcomeLocked.
 	lapsedFence uint64
 
-	forgets []uint64 // settled requests whose OpForgets go out with the next batch
-	// Sent OpForgets, kept until a later renewal shows that they are committed.
+	forgets []uint64 // finished requests to send an OpForget for in the next batch
+	// sentForgets holds the OpForgets that we may have to resend, until a later renewal shows that
+	// they are committed.
 	sentForgets []sentForget
 
 	estimate  *base.Estimate // upper bound on cfg.Clock that rarely needs a system call
 	now       time.Duration  // the latest reading or estimate of cfg.Clock
-	measured  metrics.Locks  // except Lost and SessionsLost, which Metrics fills in
+	measured  metrics.Locks  // lock metrics, except Lost and SessionsLost, which Metrics adds
 	lostLocks lossCounts
 	tally     tally
 
@@ -118,7 +119,7 @@ type Manager struct {
 
 	refused error // why new requests are refused; nil while they are accepted
 	gone    bool  // the Manager is closed, and the leader has removed its session
-	closed  error // matches ErrClosed once the manager is closed
+	closed  error // why the Manager closed, matching ErrClosed; nil while it is open
 	fatal   error // why no session can ever be created
 	pending error // why there is no session yet, for example no quorum or a name conflict
 }
@@ -133,7 +134,7 @@ type attempt struct {
 // CreateSession.
 type nameConflict struct {
 	last      wire.SessionReply
-	increases int // number of replies that reported more renewals than the previous reply
+	increases int // how many replies showed that the other session had renewed again
 }
 
 // owner identifies a current or past session. The handles of its grants are derived from it.

@@ -28,7 +28,8 @@ const (
 	flushTimeout = time.Second
 )
 
-// Observer receives Calls. Its methods never run with a mutex held.
+// Observer is notified when a lock call returns (Waited) and when its lock is released or lost
+// (Held). Its methods never run with a mutex held.
 type Observer interface {
 	Waited(context.Context, *Call)
 	Held(context.Context, *Call)
@@ -53,11 +54,11 @@ type Observers struct {
 	Logger  *slog.Logger  // logs observer panics; may be nil; set before first use
 	Spawner *base.Spawner // set before the first use
 
-	entries  atomic.Pointer[[]*subscription] // nil if empty; copy-on-write, under mu
+	entries  atomic.Pointer[[]*subscription] // the observers, or nil; copy-on-write under mu
 	failures [len(failureReasons)]atomic.Uint64
 
 	mu      sync.Mutex    // guards the fields below
-	lost    []*Call       // queued for reportLost
+	lost    []*Call       // lost locks that reportLost has yet to report
 	flushed chan struct{} // closed when reportLost returns; nil while it isn't running
 }
 
@@ -71,7 +72,7 @@ func (o *Observers) Add(observer Observer) (stop func()) {
 	}
 }
 
-// update appends entries and removes the stopped ones.
+// update adds the given subscriptions, and removes those that were stopped.
 func (o *Observers) update(entries ...*subscription) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -193,11 +194,12 @@ type Call struct {
 	oneKey    [1]string        // saves an allocation for Keys
 }
 
-// A Call's state ensures that Held runs exactly once, and only after Waited has returned.
+// A Call's state ensures that the Held callbacks run exactly once, and only after the Waited
+// callbacks have returned.
 const (
-	callWaiting  = iota // Waited has not returned
-	callReturned        // the caller has the result
-	callUnlocked        // afterUnlock must run Held
+	callWaiting  = iota // the Waited callbacks haven't returned yet
+	callReturned        // the Waited callbacks have run, and the caller has the result
+	callUnlocked        // the lock was released; afterUnlock must run the Held callbacks
 	callEnded
 )
 
@@ -210,7 +212,8 @@ func (c *Call) ended(held time.Duration, reason error, byUnlock bool) {
 		c.state.Store(callUnlocked)
 		return
 	}
-	if before := c.state.Swap(callEnded); before == callReturned { // otherwise End runs Held
+	// If the Waited callbacks haven't returned yet, End runs the Held callbacks itself.
+	if before := c.state.Swap(callEnded); before == callReturned {
 		c.observers.queueLost(c)
 	}
 }

@@ -85,8 +85,9 @@ func (m *Manager) outcomeLocked(o *wire.Outcome) {
 		m.revokedLocked(g, revocation(o.Code))
 	}
 	clusterGrants := o.Kind == wire.OutGranted || isBehindOthers
-	// If the TryLock that we polled with is rejected as invalid, we learn nothing about the grace
-	// period. The next ones in line may be invalid too, so retry them all instead of one per poll.
+	// During a grace period we retry one postponed TryLock at a time, to find out when it is over. If
+	// that one is rejected as invalid, we learn nothing. The next ones in line may be invalid too, so
+	// retry them all now.
 	if clusterGrants || g.try && o.Code == wire.CodeInvalid {
 		m.retryPostponedLocked()
 	}
@@ -122,8 +123,8 @@ func (m *Manager) settledLocked(g *Grant, end error) {
 	m.forgetLocked(g.seq)
 }
 
-// forgetLocked schedules an OpForget for the settled request seq. The leader stores the request's
-// outcome until the OpForget arrives.
+// forgetLocked schedules an OpForget for the finished request seq. The state machine keeps the
+// request's outcome, in case the request is resent, until the OpForget arrives.
 func (m *Manager) forgetLocked(seq uint64) {
 	m.forgets = append(m.forgets, seq)
 	if len(m.forgets) >= wire.MaxOps/2 {

@@ -18,7 +18,7 @@ type reason struct {
 
 var (
 	failureReasons = [...]reason{
-		{"no_quorum", base.ErrNoQuorum}, // also matches the context's error
+		{"no_quorum", base.ErrNoQuorum}, // must be first: such an error also wraps the context's
 		{"timeout", context.DeadlineExceeded},
 		{"cancelled", context.Canceled},
 		{"held", base.ErrHeld},

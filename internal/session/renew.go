@@ -12,10 +12,10 @@ import (
 // sent it. That is why the deadline counts from the send time (see deadline.go). Renewals also
 // serve as the link's health check.
 
-// renewLoop renews session over link, starting immediately unless fresh is true. Each renewal is
-// sent renewAfter after the previous one, whether or not that one has been acknowledged. It returns
-// true if the session is lost, in which case the link can be reused for the next session. It
-// returns false if the link fails or m.ctx is done.
+// renewLoop renews session over link. The first renewal is sent immediately, unless fresh reports
+// that the session was just created. Renewals follow at intervals of renewAfter, whether or not the
+// previous one has been acknowledged. It returns true if the session is lost, in which case the
+// link can be reused for the next session. It returns false if the link fails or m.ctx is done.
 func (m *Manager) renewLoop(link wire.Link, s *sink, session uint64, fresh bool, failedAttempts int) bool {
 	first := m.renewAfter()
 	if fresh {
@@ -47,7 +47,7 @@ func (m *Manager) renewLoop(link wire.Link, s *sink, session uint64, fresh bool,
 			}
 		case due := <-timeout.C:
 			left := m.untilLinkTimeout(s, failedAttempts)
-			if left <= 0 { // measure the lag first, because this process may be the slow one
+			if left <= 0 { // before blaming the leader, check whether this process is the slow one
 				m.cfg.Lag.Measure(due)
 				left = m.untilLinkTimeout(s, failedAttempts)
 			}
@@ -60,9 +60,9 @@ func (m *Manager) renewLoop(link wire.Link, s *sink, session uint64, fresh bool,
 	}
 }
 
-// renewAfter returns the renewal interval: a sixth of the time base, minus up to 10% jitter to
-// spread out processes that started together. A busy process renews up to three times as often,
-// because its acknowledgements are processed late, when the deadline is already close.
+// renewAfter returns the renewal interval: a sixth of the TTL (capped at maxTimeBase), minus up to
+// 10% jitter to spread out processes that started together. A busy process renews up to three times
+// as often, because its acknowledgements are processed late, when the deadline is already close.
 func (m *Manager) renewAfter() time.Duration {
 	d := m.timeBase() / 6
 	d = max(d-renewalHops*m.cfg.Lag.RunQueueLatency(), d/3)
@@ -127,7 +127,7 @@ func (s *sink) Renewed(session, number uint64, ttl time.Duration) {
 	}
 }
 
-// TimeLeft implements wire.DeadlineSink.
+// TimeLeft returns the time until the session's local deadline, or 0 if there is no session.
 func (s *sink) TimeLeft() time.Duration {
 	s.m.mu.Lock()
 	defer s.m.mu.Unlock()
@@ -149,10 +149,10 @@ func (s *sink) recordResponse() {
 // link fails once its timeout has passed and scheduling lag can't explain the missing response
 // either.
 //
-// The timeout and the allowance for lag normally run concurrently, because their sum would leave
-// too little time to find another leader. They only add up to the extent that the TTL exceeds the
-// time base. The allowance is handed out at most maxBackoff at a time, because the lag may subside
-// while we wait.
+// The timeout and the extra time allowed for lag normally overlap, because their sum would leave
+// too little time to find another leader. They only add up to the extent that the TTL exceeds
+// maxTimeBase. The extra time is returned in steps of at most maxBackoff, because the lag may
+// subside while we wait.
 func (m *Manager) untilLinkTimeout(s *sink, failedAttempts int) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()

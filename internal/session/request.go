@@ -59,8 +59,8 @@ func (m *Manager) await(ctx context.Context, g *Grant) (err error) {
 	}
 }
 
-// begin queues g, whose caller will wait on woken. ended is the error of the caller's context. If
-// begin fails, nothing was sent.
+// begin queues g, whose caller will wait on the channel woken. The ended argument is the error of
+// the caller's context. If begin fails, nothing was sent.
 func (m *Manager) begin(g *Grant, woken chan struct{}, ended error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -100,8 +100,9 @@ func (m *Manager) refusalLocked(g *Grant) error {
 	return m.refused
 }
 
-// take hands g's result to the caller, and reports whether there was one. There isn't if the wakeup
-// was meant for the pooled channel's previous user, or if g has since been requeued.
+// take hands g's result to the caller after a wakeup. It returns false if there is no result yet,
+// either because the wakeup was left over from the pooled channel's previous user, or because g has
+// since been requeued.
 func (m *Manager) take(g *Grant, waited time.Duration) (bool, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -171,14 +172,14 @@ func (m *Manager) takenLocked(g *Grant) {
 	x := g.extras
 	x.beganUnlinked = false
 	x.blocker = blocker{}
-	m.clearDeadlineLocked(g) // cancels the blocker refresh
+	m.clearDeadlineLocked(g) // cancels the pending query for who is blocking g
 	switch {
 	case x.req == nil && x.parent == nil && x.handle == nil: // the extras only described the wait
 		g.extras = nil
 	case x.detached != nil:
 		m.detached++
 		m.setDeadlineLocked(g, x.detached.reliable)
-	case x.ttl > 0: // m.now may be ahead of the clock
+	case x.ttl > 0: // m.now may overestimate the time, so read the clock too
 		m.setDeadlineLocked(g, min(m.now, m.cfg.Clock.Now())+x.ttl)
 	}
 	x.req, x.options = nil, nil // a held grant is never requested again
@@ -205,7 +206,8 @@ func (m *Manager) withdraw(g *Grant, ended error) error {
 	if m.refused != nil { // the process is leaving
 		g.extrasLocked().orderlyCancel = true
 	}
-	// The previous holder of an adopted grant never unlocked it, so its cooldown must run.
+	// Expire an adopted grant instead of releasing it. Its previous holder never unlocked it, so its
+	// cooldown must run, and expiry starts the cooldown.
 	g.expire = g.kind == kindAdopt
 	if g.isDetached() { // the grant may outlive the session, so Drain must wait for it
 		g.release = true
@@ -292,7 +294,9 @@ func (m *Manager) finishLocked(g *Grant, result error) {
 	g.wake = nil
 	if g.extras != nil && g.extras.ended != nil {
 		close(g.extras.ended)
-		g.extras.ended = nil // an OpReturn shares its extras with its withdrawal
+		// Clear the channel so that it isn't closed twice: when the Manager closes, it copies a pending
+		// OpReturn, and the copy shares these extras (see Grant.withdrawal).
+		g.extras.ended = nil
 	}
 }
 
@@ -319,9 +323,9 @@ func (m *Manager) waitError(g *Grant, ended error) error {
 	return m.waitErrorLocked(g, ended, now)
 }
 
-// waitErrorLocked wraps ended, the context's error. It adds ErrNoQuorum if there is no leader, if
-// the leader is unresponsive, or if there was no leader for more than half of the wait. Otherwise
-// it adds ErrBusy if g was waiting for its key.
+// waitErrorLocked returns the error for a call whose context is done. It wraps ended, the context's
+// error, and adds ErrNoQuorum if there is no leader, if the leader is unresponsive, or if there was
+// no leader for more than half of the wait. Otherwise it adds ErrBusy if g was waiting for its key.
 func (m *Manager) waitErrorLocked(g *Grant, ended error, now time.Duration) error {
 	noLeader := m.link == nil || !m.maySend() || m.renewalOverdueLocked(now)
 	if x := g.extras; x != nil && x.beganUnlinked && !noLeader {

@@ -78,7 +78,7 @@ func (m *Manager) sendQueue() {
 	}
 	for part := range wire.SplitOps(ops) {
 		if err := link.Submit(session, part); err != nil {
-			// resendLocked queues all these operations again for the next link.
+			// No operation is lost: resendLocked queues them all again for the next link.
 			m.cfg.Logger.Debug("the link to the leader failed", "error", err)
 			link.Close()
 			break
@@ -94,7 +94,7 @@ func (m *Manager) takeQueue() (link wire.Link, session uint64, ops []wire.Op) {
 		return nil, 0, nil
 	}
 	m.flushForgetsLocked()
-	ops = slices.Clone(m.queue) // the link may keep ops
+	ops = slices.Clone(m.queue) // cloned because the link may retain the slice
 	clear(m.queue)
 	m.queue = m.queue[:0]
 	if cap(m.queue) > smallPeak {
@@ -119,10 +119,11 @@ func (m *Manager) flushForgetsLocked() {
 	base.Wake(m.queued)
 }
 
-// dropCommittedForgetsLocked is called when renewal number attempt is acknowledged. It drops the
-// OpForgets that were sent before the previous renewal. Those should be committed by now, because
-// the leader only acknowledges a renewal after committing a later entry. Renewals bypass the
-// leader's operation queue, so we leave a margin of one renewal in case that queue is long.
+// dropCommittedForgetsLocked is called when a renewal is acknowledged, with that renewal's number.
+// It drops the OpForgets that were sent before the previous renewal. Those should be committed by
+// now, because the leader only acknowledges a renewal after committing a later entry. Renewals
+// bypass the leader's operation queue, so we leave a margin of one renewal in case that queue is
+// long.
 func (m *Manager) dropCommittedForgetsLocked(attempt uint64) {
 	n := 0
 	for n < len(m.sentForgets) && m.sentForgets[n].attempt+1 < attempt {

@@ -15,8 +15,8 @@ import (
 // collects those statistics for the dashboard. Calls made by jobs are excluded.
 
 const (
-	// minWait is the shortest wait that is attributed to its key. It spares a busy process from
-	// searching the key list after every brief wait.
+	// minWait is the shortest wait that is added to the per-key statistics. It spares a busy process
+	// from searching the list of keys after every brief wait.
 	minWait = 10 * time.Millisecond
 	// standbyWait is longer than any ordinary request would wait. A caller that waits longer is
 	// assumed to be on standby, as in a leader election, and its grant isn't counted.
@@ -24,21 +24,24 @@ const (
 	// minFailedWait is how long a cancelled call must have waited to be counted as a failure. An HTTP
 	// server cancels a request when its client times out, but also when it is simply no longer needed.
 	minFailedWait = 100 * time.Millisecond
-	// Two failed calls for the same key are attributed to a retry loop if they are at most this far
-	// apart. The gap for Lock is short, because such a loop barely needs to sleep, and with a longer
-	// one we would mistake occasional requests behind a hung holder for a leader election.
+	// Two failed calls for the same key are attributed to a retry loop if they are at most
+	// maxTryLockGap apart for TryLock, or maxLockGap for Lock. A loop around Lock barely needs to
+	// sleep, so its gap is short. With a longer one, occasional requests that time out behind a hung
+	// holder would look like a standby that keeps retrying in a leader election.
 	maxTryLockGap = 30 * time.Second
 	maxLockGap    = 3 * time.Second
 
-	// watchedAfter is how long a lock must be held before Holdings reports it as watched. The report
-	// has to reach the dashboard before it would flag the key as stuck.
+	// watchedAfter is how long a lock must be held before Holdings reports that the program is
+	// monitoring it for loss, and so holds it on purpose. The report has to reach the dashboard before
+	// the dashboard would flag the key as stuck.
 	watchedAfter = 2 * time.Second
-	// leakedAfter keeps us from reporting a short-lived program that holds its lock until it exits.
+	// leakedAfter is how long a lock must be held before Holdings reports it as leaked. This keeps us
+	// from reporting a short-lived program that holds its lock until it exits.
 	leakedAfter = time.Minute
 
-	// maxPolled bounds the keys in tally.turnedAway. The map is cleared when it fills up. We then
-	// briefly fail to recognize retry loops, so the dashboard may report the key of a leader election
-	// as stuck.
+	// maxPolled bounds the keys in tally.turnedAway, which is cleared when it fills up. We then
+	// briefly fail to recognize retry loops, so the dashboard may report a key as stuck when it is
+	// only being used for a leader election.
 	maxPolled = 256
 	// maxScanned bounds the requests that Holdings visits, because it blocks all lock calls while it
 	// runs. With more requests than this, the previous report of leaked locks remains in effect.
@@ -53,8 +56,8 @@ type tally struct {
 
 // A blockage records the leader's first report that one of a request's keys is held.
 type blockage struct {
-	key    string        // "" if there was no such report
-	at     time.Duration // since Manager.started
+	key    string        // the key that was held; "" if the leader hasn't reported one
+	at     time.Duration // when the report arrived, relative to Manager.started
 	bySelf bool          // this process holds the key
 }
 
@@ -75,7 +78,8 @@ func (m *Manager) tallyBlockedLocked(g *Grant, o *wire.Outcome) {
 	x := g.extrasLocked()
 	// If we hold no locks, a holder with our name must be an earlier process.
 	x.blockage = blockage{key: g.key, at: time.Since(m.started), bySelf: m.held > 0 && o.Holder == m.cfg.Name}
-	if len(x.keys) > 1 { // only the message names the key; see holderInText
+	// For a multi-key request, only the outcome's message names the key that is held.
+	if len(x.keys) > 1 {
 		quoted, _ := strconv.QuotedPrefix(o.Text)
 		if key, err := strconv.Unquote(quoted); err == nil {
 			x.blockage.key = key
@@ -118,7 +122,7 @@ func (g *Grant) NoteTimeout() {
 	now := m.cfg.Clock.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if errors.Is(g.err, base.ErrExpired) { // already counted as an overrun
+	if errors.Is(g.err, base.ErrExpired) { // reportOverrunLocked already counted it as failed
 		return
 	}
 	if worked := max(now-g.takenAt, 0); time.Duration(g.queuedMs)*time.Millisecond > worked {

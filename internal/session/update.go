@@ -30,8 +30,8 @@ func (g *Grant) Extend(ctx context.Context, ttl time.Duration) error {
 	return g.awaitUpdate(ctx, "extend", committed)
 }
 
-// beginExtend sets the new deadline. If the leader must commit it too, beginExtend returns the
-// condition for awaitUpdate.
+// beginExtend sets the new deadline. If the leader must commit it too, beginExtend returns a
+// function that reports whether it has.
 func (g *Grant) beginExtend(ttl time.Duration) (committed func() bool, err error) {
 	m := g.m
 	now := m.cfg.Clock.Now()
@@ -64,7 +64,8 @@ func (g *Grant) Downgrade(ctx context.Context) error {
 	return g.awaitUpdate(ctx, "downgrade", committed)
 }
 
-// beginDowngrade sends an OpDowngrade if g needs one, and returns the condition for awaitUpdate.
+// beginDowngrade sends an OpDowngrade if g needs one, and returns a function that reports whether
+// the leader has committed it.
 func (g *Grant) beginDowngrade() (committed func() bool, err error) {
 	m := g.m
 	now := m.cfg.Clock.Now()
@@ -86,7 +87,8 @@ func (g *Grant) beginDowngrade() (committed func() bool, err error) {
 	return func() bool { return g.extras.mode == wire.Shared }, nil
 }
 
-// untilUpdated returns either a channel for awaitUpdate to wait on, or nil and its result.
+// untilUpdated returns a channel for awaitUpdate to wait on or, if awaitUpdate should return, a nil
+// channel and its result.
 func (g *Grant) untilUpdated(verb string, done func() bool) (changed <-chan struct{}, result error) {
 	m := g.m
 	now := m.cfg.Clock.Now()

@@ -15,8 +15,8 @@ import (
 // lookupTimeout is the timeout for resolving the host in Bind, which may take several DNS queries.
 const lookupTimeout = 5 * time.Second
 
-// splitOwn parses Bind or Advertise. If the address is a CIDR block, it returns network instead of
-// host.
+// splitOwn parses a Bind or Advertise address. If it has a CIDR block in place of a host, the block
+// is returned as network and host is empty.
 func splitOwn(addr string) (host string, network netip.Prefix, port int, err error) {
 	if discovery.IsNetwork(addr) {
 		network, port, err = discovery.SplitNetwork(addr)
@@ -30,7 +30,7 @@ func (s *Settings) resolveBind(ctx context.Context, errs *input.Errors, m discov
 	given := strconv.Quote(s.Bind)
 	host, network, port, err := splitOwn(s.Bind)
 	if err != nil {
-		return // already reported by check
+		return // Settings.check has already reported this error
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
@@ -44,7 +44,7 @@ func (s *Settings) resolveBind(ctx context.Context, errs *input.Errors, m discov
 		errs.Invalid("Config.Bind", given, "%w; use one of this machine's IP addresses, or a CIDR block containing one", err)
 		return
 	}
-	if host != "" || network.IsValid() { // keep an empty host: it covers IPv4, IPv6 or both
+	if host != "" || network.IsValid() { // leave ":port" alone, to listen on every IP version
 		s.Bind = netip.AddrPortFrom(ip, uint16(port)).String()
 	}
 	authenticates := s.Secret != "" || len(s.Secrets) > 0 || s.TLS != nil
@@ -64,7 +64,9 @@ func (s *Settings) resolveBind(ctx context.Context, errs *input.Errors, m discov
 	if err != nil && s.Advertise == "" {
 		errs.Invalid("Config.Bind", given, "%w; set Advertise", err)
 	}
-	if discovery.Loopback(s.ip) && !s.Setup.MeantAlone { // other machines may list us in Peers
+	// We only found a loopback address, but other machines may list this one in Peers. Keep the bound
+	// address, so that AwaitAddress can replace a wildcard once the network is up.
+	if discovery.Loopback(s.ip) && !s.Setup.MeantAlone {
 		s.ip = ip
 	}
 }

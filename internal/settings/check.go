@@ -69,7 +69,7 @@ func checkAdvertise(addr string) error {
 		return err
 	case len(addr) > wire.MaxAddr:
 		return fmt.Errorf("longer than %d bytes", wire.MaxAddr)
-	case network.IsValid(): // only the port is known yet
+	case network.IsValid(): // a CIDR block isn't resolved yet, so only check the port
 		return discovery.Dialable(net.JoinHostPort("host", strconv.Itoa(port)))
 	}
 	return discovery.Dialable(addr)

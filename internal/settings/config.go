@@ -20,18 +20,18 @@ import (
 const (
 	defaultBind        = "127.0.0.1:7950"
 	defaultGroup       = "distlock"
-	defaultExpect      = 3 // with Peers or Discover
+	defaultExpect      = 3 // only applies with Peers or Discover, and no witness
 	defaultVoters      = 3
 	defaultSessionTTL  = 10 * time.Second
 	DefaultJoinTimeout = 30 * time.Second
-	defaultMaxPending  = session.MaxOutstanding // also the maximum
+	defaultMaxPending  = session.MaxOutstanding // also the largest allowed MaxPending
 
 	minSessionTTL = 2 * time.Second
 	maxSessionTTL = wire.MaxHeldFor
 	maxExpect     = 1000
-	MinSecret     = 32 // characters
-	maxSecrets    = 8  // entries in Config.Secrets
-	maxZone       = 64 // bytes
+	MinSecret     = 32 // minimum length of a secret, in characters
+	maxSecrets    = 8  // maximum number of entries in Config.Secrets
+	maxZone       = 64 // maximum length of Config.Zone, in bytes
 )
 
 // Config mirrors distlock.Config, which documents the fields. That type isn't an alias for this
@@ -62,7 +62,9 @@ type Config struct {
 	Logger         *slog.Logger
 	Operator       func(*http.Request) (name string, err error)
 
-	SecretsMayBeSplit bool // ConfigFromEnv split Secrets at a comma that may be part of one
+	// SecretsMayBeSplit means that ConfigFromEnv split the list of secrets at a comma that may have
+	// been part of a secret.
+	SecretsMayBeSplit bool
 }
 
 // Format prints c the same way for every verb, omitting the fields that may contain secrets.
@@ -73,7 +75,7 @@ func (c Config) Format(f fmt.State, _ rune) {
 	c.Witness = nil
 	c.Platform = nil
 	type withoutFormat Config
-	_, _ = fmt.Fprintf(f, "%+v", withoutFormat(c)) // package fmt ignores this error too
+	_, _ = fmt.Fprintf(f, "%+v", withoutFormat(c)) // Format has no way to return an error
 }
 
 // withDefaults returns c with defaults in its empty fields. Name and Advertise stay empty, because

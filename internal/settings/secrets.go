@@ -12,7 +12,8 @@ import (
 	"github.com/godistlock/distlock/internal/transport/tls"
 )
 
-// QuoteEachSecret is the advice for a list that may have been split inside a secret.
+// QuoteEachSecret is the advice for a comma-separated list of secrets that may have been split in
+// the middle of a secret.
 const QuoteEachSecret = `in DISTLOCK_SECRETS, quote each secret and follow it with a comma: "new","old,one",`
 
 // checkSecrets validates Secret and Secrets. Its errors never include a secret. It doesn't clean up

@@ -25,15 +25,16 @@ import (
 type Settings struct {
 	Config
 	Credentials   *tls.Credentials // nil if there is neither a secret nor TLS
-	Setup         backend.OwnSetup // for the dashboard
-	SecretWarning string           // the first warning about a secret
+	Setup         backend.OwnSetup // facts about this configuration that the dashboard shows
+	SecretWarning string           // the first warning about a mistyped secret, or ""
 
-	// These are set if the Config left the field empty, so its value may adapt to the cluster.
+	// These are true if the user didn't set WitnessTimeout or JoinTimeout, respectively. The library
+	// may then raise that timeout at run time.
 	HasDefaultWitnessTimeout, HasDefaultJoinTimeout bool
 
-	hostname string     // for the default Name
-	ip       netip.Addr // for the default Advertise; may be a wildcard until AwaitAddress
-	warnings []string   // about values that work but look mistyped
+	hostname string     // the host part of the default Name
+	ip       netip.Addr // the IP of the default Advertise; may be a wildcard until AwaitAddress
+	warnings []string   // warnings about values that work but look mistyped
 }
 
 // Resolve applies the defaults and validates the result, which is usable only if there are no
@@ -46,7 +47,7 @@ func Resolve(ctx context.Context, c Config, m discovery.Machine) (*Settings, inp
 	s.HasDefaultJoinTimeout = c.JoinTimeout == 0
 	field := func(name string) string { return "Config." + name }
 	s.check(&errs, field)
-	c.checkPeers(&errs, field) // uses c, so that errors cite the user's original indexes
+	c.checkPeers(&errs, field) // check the original list, so errors cite the user's indexes
 	s.resolveName(&errs)
 	s.resolveBind(ctx, &errs, m)
 	s.resolveAdvertise(&errs, m)

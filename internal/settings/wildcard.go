@@ -17,10 +17,11 @@ import (
 const (
 	// maxAddressWait is how long Start waits for an address. Config.Advertise documents this value.
 	maxAddressWait = 30 * time.Second
-	// guessAddressAfter is how long a process waits before settling for a likely address. It allows
-	// for one DHCP retry.
+	// guessAddressAfter is how long a process waits for the network to come up before it advertises
+	// its best guess. It allows for one DHCP retry.
 	guessAddressAfter = 10 * time.Second
-	// addressRetry is the interval between attempts, each of which may query DNS and the witness.
+	// addressRetry is the interval between attempts to find an address to advertise. Each may query
+	// DNS and the witness.
 	addressRetry = 500 * time.Millisecond
 )
 
@@ -28,7 +29,7 @@ const (
 type Search struct {
 	Machine discovery.Machine
 	Seeds   func(context.Context) (discovery.Listing, error) // looks up Peers and Discover
-	Spawner *base.Spawner                                    // for the witness call
+	Spawner *base.Spawner                                    // runs the test read of the witness
 }
 
 // AwaitAddress replaces a wildcard in s.ip with the address at which peers can reach this machine.
@@ -65,8 +66,8 @@ func (s *Settings) AwaitAddress(ctx context.Context, search Search, joining bool
 	}
 }
 
-// findAddress makes one attempt. Its results have the same meaning as
-// discovery.Machine.AddrToward's.
+// findAddress makes one attempt to find the address to advertise. A non-nil error explains why the
+// network may not be up yet, in which case the returned address is either a guess or invalid.
 func (s *Settings) findAddress(ctx context.Context, search Search) (netip.Addr, error) {
 	if ip, ok := search.Machine.SoleAddr(s.ip); ok {
 		return ip, nil

@@ -35,9 +35,9 @@ func CheckArguments(ctx context.Context, keys []string, fence uint64) error {
 	}
 	for _, key := range keys {
 		switch {
-		case key == "": // reserved for the floor
+		case key == "": // the empty key is reserved for the row that holds Prune's floor
 			return fmt.Errorf("%w key: it must not be empty", base.ErrInvalid)
-		case len(key) > wire.MaxKey: // MySQL could truncate it
+		case len(key) > wire.MaxKey: // MySQL could silently truncate a longer key
 			return fmt.Errorf("%w: the key is %d bytes long, but the maximum is %d; hash it", base.ErrLimit, len(key), wire.MaxKey)
 		}
 	}
@@ -88,7 +88,7 @@ type admission struct {
 	keys  []any // as []byte, deduplicated and sorted; rows are locked in this order
 	fence int64
 
-	setsTimeout bool // raise also applies the LimitPostgres settings
+	setsTimeout bool // the statement that locks the rows also sets PostgreSQL's idle timeouts
 }
 
 // summary aggregates an admission's rows after the upsert.
@@ -116,12 +116,14 @@ func (a admission) run(ctx context.Context) error {
 func (a admission) raise(ctx context.Context) (s summary, err error) {
 	summarize := "SELECT COUNT(*), COALESCE(MIN(fence), 0), COALESCE(MAX(fence), 0), COALESCE(MIN(admissions), 0)"
 	dest := []any{&s.rows, &s.minFence, &s.maxFence, &s.minAdmissions}
-	if a.setsTimeout { // an aggregate always yields one row, so these columns are always evaluated
+	// Set the timeouts through extra SELECT columns. An aggregate query always yields one row, so they
+	// are always evaluated.
+	if a.setsTimeout {
 		summarize += ", " + limitPostgresColumns
 		dest = append(dest, new(any), new(any))
 	}
 	query, args := a.upsert()
-	if a.dialect == Postgres { // in one round trip
+	if a.dialect == Postgres { // PostgreSQL can upsert and summarize in one round trip
 		query = "WITH written AS (" + query + " RETURNING fence, admissions) " + summarize + " FROM written"
 	} else {
 		if err := a.tx.Exec(ctx, query, args...); err != nil {
@@ -151,8 +153,9 @@ func (a admission) upsert() (query string, args []any) {
 		" admissions = kept.admissions + 1, admitted_at = EXCLUDED.admitted_at", args
 }
 
-// selectRows returns a query for the admission's rows. In MySQL it is a locking read. A plain read
-// would pin the transaction's snapshot, hiding the writes that a later Admit waits for.
+// selectRows returns a query for the admission's rows. In MySQL it is a locking read, because a
+// plain read would fix the transaction's snapshot at this point. If a later Admit in the
+// transaction then waited for another holder, that holder's writes would be invisible to us.
 func (a admission) selectRows(selection, order string) string {
 	query := selection + " FROM " + a.byKey() + " WHERE " + a.keyIn(len(a.keys)) + order
 	if a.dialect == MySQL {
@@ -188,7 +191,9 @@ func (a admission) readFloor(ctx context.Context) (floor int64, err error) {
 	switch a.dialect {
 	case Postgres:
 		query = "WITH fresh AS (" + refreshFloor(a.name) + ") " + query
-	case MySQL: // without the row, the read would lock a gap and block the inserts of other keys
+	// Make sure that the floor row exists. Otherwise the locking read would take a gap lock, which
+	// blocks inserts of other keys.
+	case MySQL:
 		if err := a.tx.Exec(ctx, a.InsertFloorSQL()); err != nil {
 			return 0, err
 		}
@@ -198,15 +203,15 @@ func (a admission) readFloor(ctx context.Context) (floor int64, err error) {
 	return floor, err
 }
 
-// refreshFloor returns a PostgreSQL statement that fails with 40001 if the floor has changed since
-// the transaction's snapshot.
+// refreshFloor returns a PostgreSQL statement that fails with a serialization error (40001) if the
+// floor has changed since the transaction's snapshot.
 func refreshFloor(table string) string {
 	return "INSERT INTO " + table + ` ("key", fence) SELECT '', 0` +
 		" WHERE current_setting('transaction_isolation') <> 'read committed' ON CONFLICT DO NOTHING"
 }
 
-// stale returns the error for an admission that was rejected because a row holds a higher token,
-// newer. It identifies that row's key, if it can.
+// stale returns the error for an admission that was rejected because one of its rows holds the
+// higher token passed as newer. The error names that row's key, if it can be determined.
 func (a admission) stale(ctx context.Context, newer int64) error {
 	const remedy = "for a newer holder; reacquire the lock"
 	key, _ := a.keys[0].([]byte)

@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// pruneBatch is how many rows one statement changes. Their keys must fit in a socket buffer, or a
-// paused caller would keep the locking read from completing.
+// pruneBatch is how many rows one statement changes. Their keys must fit in a socket buffer.
+// Otherwise a paused caller would stall the SELECT FOR UPDATE that returns them, and the rows would
+// stay locked.
 const pruneBatch = 50
 
 // Prune deletes the rows that haven't admitted a token for olderThan, and returns how many it
@@ -42,8 +43,9 @@ func (p *pruning) run(ctx context.Context, olderThan time.Duration) error {
 		}
 		return p.db.QueryRowContext(ctx, "SELECT "+p.now()).Scan(&now)
 	})
-	// Until the table is protected, leave rows without a timestamp alone, because ensureTrigger uses
-	// them to detect release v0.0.1.
+	// Give the rows written by release v0.0.1 a timestamp, so that they can be pruned later. Do this
+	// only once the table is flagged as safe to prune, because until then ensureTrigger uses the
+	// missing timestamps to detect that release.
 	if err == nil && isProtected {
 		_, err = p.change(ctx, fmt.Sprintf("UPDATE %s SET admitted_at = %d", p.byKey(), now), "admitted_at = 0")
 	}

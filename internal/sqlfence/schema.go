@@ -29,7 +29,8 @@ func (t Table) Create(ctx context.Context, tx Querier) error {
 		}
 	}
 	retry := func(attempt func() error) error {
-		if !isPool(tx) { // only the caller can retry its transaction
+		// Don't retry inside the caller's transaction, since only the caller can restart it.
+		if !isPool(tx) {
 			return attempt()
 		}
 		return t.Retry(ctx, attempt)
@@ -59,7 +60,8 @@ func (t Table) Create(ctx context.Context, tx Querier) error {
 
 // hasTable reports whether tx can see the table.
 func (t Table) hasTable(ctx context.Context, tx Querier) bool {
-	if t.dialect == Postgres { // a failing query would abort tx
+	// Ask the catalog, because in PostgreSQL a query on a missing table would abort the transaction.
+	if t.dialect == Postgres {
 		var exists bool
 		err := tx.QueryRowContext(ctx, "SELECT to_regclass($1) IS NOT NULL", t.name).Scan(&exists)
 		return err == nil && exists
@@ -70,7 +72,8 @@ func (t Table) hasTable(ctx context.Context, tx Querier) bool {
 // hasColumn reports whether tx can see a column. It doesn't require permission to alter the table.
 func (t Table) hasColumn(ctx context.Context, tx Tx, name string) bool {
 	var n int
-	if t.dialect == Postgres { // a failing query would abort tx
+	// Ask the catalog, because in PostgreSQL a query on a missing column would abort the transaction.
+	if t.dialect == Postgres {
 		const query = "SELECT COUNT(*) FROM pg_attribute WHERE attrelid = to_regclass($1) AND attname = $2"
 		err := tx.Scan(ctx, query, []any{t.name, name}, &n)
 		return err == nil && n > 0
@@ -79,7 +82,7 @@ func (t Table) hasColumn(ctx context.Context, tx Tx, name string) bool {
 }
 
 func (t Table) addColumnSQL(name, definition string) string {
-	if t.dialect == Postgres { // MySQL and SQLite lack this clause
+	if t.dialect == Postgres { // MySQL and SQLite have no ADD COLUMN IF NOT EXISTS
 		name = "IF NOT EXISTS " + name
 	}
 	return "ALTER TABLE " + t.name + " ADD COLUMN " + name + " " + definition
@@ -133,7 +136,8 @@ func (t Table) alter(ctx context.Context, tx Querier, statement string) error {
 	case t.dialect == Postgres && isPool(tx):
 		statement = "DO $limit$ BEGIN SET LOCAL lock_timeout = '1s'; " + statement +
 			"; EXCEPTION WHEN lock_not_available THEN RAISE serialization_failure USING MESSAGE = SQLERRM; END $limit$"
-	case t.dialect == MySQL && canReserve: // the timeout is a session variable
+	// MySQL's lock timeout is a session variable, so reserve a connection and restore it afterwards.
+	case t.dialect == MySQL && canReserve:
 		conn, err := db.Conn(ctx)
 		if err != nil {
 			return err

@@ -2,15 +2,16 @@ package sqlfence
 
 import "time"
 
-// idleLimit is the timeout that the statements below set. distlock.SQLGuard.Tx documents this
-// value.
+// idleLimit is how long a guarded transaction may be idle before the database aborts it. It must
+// match the statements below. distlock.SQLGuard.Tx documents this value.
 const idleLimit = 10 * time.Second
 
 // These statements make the database abort a paused client's transaction after 10 s, so that newer
 // holders can proceed. One setting covers an idle client, and the other a client that stops in the
 // middle of reading a large result.
 const (
-	// LimitPostgres is for pgxfence up to v1.0.0-rc.2, which runs it before Admit.
+	// LimitPostgres sets the timeouts for the current PostgreSQL transaction. It is exported for
+	// pgxfence up to v1.0.0-rc.2, which runs it before Admit.
 	LimitPostgres = "SELECT " + limitPostgresColumns
 
 	// limitPostgresColumns are two SELECT columns that set the timeouts for the current transaction.
@@ -18,9 +19,10 @@ const (
 	limitPostgresColumns = "set_config('idle_in_transaction_session_timeout', '10000', true), " +
 		"CASE WHEN current_setting('tcp_user_timeout', true) IS NOT NULL THEN set_config('tcp_user_timeout', '10000', true) END"
 
-	// limitMySQL runs before the transaction, and restoreMySQL after it. MySQL and MariaDB each
-	// execute only their own versioned comment. Autocommit is turned off so that if the transaction is
-	// committed or rolled back early, the statements after that point can still be rolled back.
+	// limitMySQL saves the session's settings and sets the timeouts before the transaction, and
+	// restoreMySQL undoes that afterwards. MySQL executes only the /*! */ part, and MariaDB only the
+	// /*M! */ part. Autocommit is turned off so that if the transaction is committed or rolled back
+	// early, the statements after that point can still be rolled back.
 	limitMySQL = "SET @distlock_idle = /*!80000 @@SESSION.wait_timeout, SESSION wait_timeout = 10 */" +
 		" /*M!100300 @@SESSION.idle_transaction_timeout, SESSION idle_transaction_timeout = 10," +
 		" @distlock_idle_write = @@SESSION.idle_write_transaction_timeout, SESSION idle_write_transaction_timeout = 10 */," +

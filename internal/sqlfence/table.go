@@ -21,7 +21,7 @@ const (
 // Table builds the statements for one table of fencing tokens.
 type Table struct {
 	dialect string
-	name    string // quoted
+	name    string // the table name, quoted for use in SQL
 }
 
 // tableName allows 63 bytes in each part, because PostgreSQL truncates longer names.
@@ -58,7 +58,7 @@ func (t Table) Name() string { return t.name }
 func (t Table) CreateSQL() string {
 	kind, options := "BYTEA", ""
 	switch t.dialect {
-	case MySQL: // other engines have no transactions
+	case MySQL: // require InnoDB, because other storage engines have no transactions
 		kind, options = "VARBINARY("+strconv.Itoa(wire.MaxKey)+")", " ENGINE=InnoDB"
 	case SQLite:
 		kind, options = "BLOB", " WITHOUT ROWID"

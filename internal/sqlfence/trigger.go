@@ -28,14 +28,15 @@ import (
 const staleFenceMessage = "'stale fence: Prune has removed a greater fence; take the lock again'"
 
 // ensureTrigger creates the trigger if the table needs one and doesn't have it. isProtected reports
-// whether the flag described at setProtectedSQL is set. It is false if release v0.0.1 hasn't used
-// the table, so the next call checks again.
+// whether the table is flagged as safe to prune (see setProtectedSQL). A table that release v0.0.1
+// hasn't used isn't flagged, so the next call checks again.
 func (t Table) ensureTrigger(ctx context.Context, db *sql.DB) (isProtected bool, err error) {
 	isProtected, err = t.hasRow(ctx, db, t.isFloorRow()+" AND admitted_at <> 0")
 	if err != nil || isProtected {
 		return isProtected, err
 	}
-	// The floor row must exist, because the next check reads it and the flag is stored in it.
+	// Make sure that the floor row exists. wasUsedByOldRelease reads it, and it stores the flag that
+	// marks the table as protected.
 	if _, err := db.ExecContext(ctx, t.InsertFloorSQL()); err != nil {
 		return false, err
 	}
@@ -121,8 +122,9 @@ func (t Table) postgresFunctionSQL() string {
 		" END $body$")
 }
 
-// postgresTriggerSQL returns the statement that creates the trigger. It checks the privilege up
-// front, because CREATE TRIGGER would wait for its table lock before reporting that it's missing.
+// postgresTriggerSQL returns the statement that creates the trigger. It checks for the TRIGGER
+// privilege up front, because CREATE TRIGGER would wait for its table lock before reporting that
+// the privilege is missing.
 func (t Table) postgresTriggerSQL() string {
 	return t.unlessPresent("IF NOT has_table_privilege('" + t.name + "', 'TRIGGER') THEN RAISE insufficient_privilege; END IF;" +
 		" CREATE TRIGGER distlock_floor AFTER INSERT ON " + t.name +

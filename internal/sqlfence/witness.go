@@ -30,7 +30,8 @@ func (w Witness) CreateSQL() string {
 	short := "TEXT"
 	long := "TEXT"
 	options := ""
-	if w.table.dialect == MySQL { // its text types may ignore case, accents and trailing spaces
+	// Use binary columns, because MySQL's text types may ignore case, accents and trailing spaces.
+	if w.table.dialect == MySQL {
 		short = "VARBINARY(" + strconv.Itoa(wire.MaxGroup) + ")"
 		long = "MEDIUMBLOB"
 		options = " ENGINE=InnoDB"
@@ -66,7 +67,9 @@ func (w Witness) Swap(ctx context.Context, db *sql.DB, group, version string, re
 		args = append(args, version)
 		query = "UPDATE " + t.name + " SET version = " + t.placeholder(1) + ", record = " + t.placeholder(2) +
 			" WHERE group_name = " + t.placeholder(3) + " AND version = " + t.placeholder(4)
-	} else if t.dialect != MySQL { // MySQL's INSERT IGNORE would hide other errors too
+		// In MySQL, let a duplicate key fail the insert, because INSERT IGNORE would hide other errors
+		// too.
+	} else if t.dialect != MySQL {
 		query += " ON CONFLICT DO NOTHING"
 	}
 	change := write{table: t, query: query, args: args}
@@ -91,7 +94,7 @@ func (w Witness) call(ctx context.Context, db *sql.DB, group string, statement f
 	switch {
 	case db == nil:
 		return fmt.Errorf("%w SQLWitness.DB: there is no database (nil)", base.ErrInvalid)
-	case len(group) > wire.MaxGroup: // MySQL could truncate it
+	case len(group) > wire.MaxGroup: // MySQL could silently truncate a longer name
 		return fmt.Errorf("%w group %.200q: it has %d bytes; use at most %d", base.ErrInvalid, group, len(group), wire.MaxGroup)
 	}
 	if t.dialect != SQLite { // SQLite has no network connection that could hang
@@ -108,7 +111,9 @@ func (w Witness) call(ctx context.Context, db *sql.DB, group string, statement f
 	if err == nil {
 		return nil
 	}
-	if t.dialect != SQLite { // after a failover, only a new connection reaches the new primary
+	// Discard the connection after an error. If the database has failed over, only a new connection
+	// reaches the new primary.
+	if t.dialect != SQLite {
 		discard(conn)
 	}
 	return fmt.Errorf("SQLWitness: Table %s with Dialect %q: %w%s", t.name, t.dialect, err, w.advice(err))
@@ -142,7 +147,7 @@ func (w Witness) attempt(ctx context.Context, conn *sql.Conn, statement func(ser
 		return err
 	}
 	_, createErr := conn.ExecContext(ctx, w.table.unlessPresent(w.CreateSQL()))
-	err = statement(s) // another process may have created the table
+	err = statement(s) // try even if CREATE failed, since another process may have created the table
 	if createErr != nil && w.table.mayLackTable(err) {
 		return fmt.Errorf("%w: %w", errNoTable, createErr)
 	}
@@ -162,7 +167,9 @@ func (w Witness) advice(err error) string {
 		return "; behind PgBouncer, disable the driver's prepared statements (pgx: default_query_exec_mode=exec)"
 	case t.hasCode(err, unknownDatabase):
 		return "; create the database, then run SQLWitness.TableSQL in a migration"
-	case errors.Is(err, errNoTable) || t.isDenied(err): // MySQL hides whether the table exists
+	// A denied statement gets the same advice as a missing table, because MySQL doesn't reveal whether
+	// the table exists.
+	case errors.Is(err, errNoTable) || t.isDenied(err):
 		return "; run SQLWitness.TableSQL in a migration, and grant SELECT, INSERT and UPDATE on the table"
 	}
 	return ""

@@ -17,12 +17,13 @@ import (
 // check them (witness_semisync.go).
 
 const (
-	// commitsEarly is true if PostgreSQL acknowledges a commit before its synchronous standbys have
-	// stored it.
+	// commitsEarly is a SQL condition that is true if PostgreSQL acknowledges a commit before its
+	// synchronous standbys have stored it.
 	commitsEarly = "current_setting('synchronous_commit') IN ('off', 'local', 'remote_write')"
 
-	// awaitStandbys is appended to a write. The setting only lasts until that statement commits, so it
-	// doesn't leak to a pooler's other clients.
+	// awaitStandbys is appended to a PostgreSQL write to make its commit wait for the synchronous
+	// standbys. The setting only lasts until that statement commits, so it doesn't leak to a pooler's
+	// other clients.
 	awaitStandbys = " RETURNING CASE WHEN " + commitsEarly + " THEN set_config('synchronous_commit', 'on', true) END"
 )
 
@@ -33,12 +34,14 @@ type write struct {
 	args  []any
 
 	stored      bool // the statement changed the row
-	hasSetLevel bool // the statement ran with awaitStandbys
+	hasSetLevel bool // the statement set synchronous_commit itself, using awaitStandbys
 }
 
 // run stores the row and checks that the write is durable. It may be called again after an error.
 func (w *write) run(ctx context.Context, s server) error {
-	if !w.stored { // writing again would mistake our own version for a conflict
+	// Don't repeat a write that succeeded. It changed the row's version, so a second attempt would
+	// look like a conflict.
+	if !w.stored {
 		if err := w.store(ctx, s); err != nil || !w.stored {
 			return err
 		}

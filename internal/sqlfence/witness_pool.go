@@ -14,8 +14,8 @@ import (
 // connections in the background, one at a time and without a deadline. A single hung attempt would
 // block the whole pool for minutes after the server is back.
 
-// poolWait is how long a call waits for an earlier one to return. It is short, because the call
-// still needs time to connect. The cluster retries failed calls.
+// poolWait is how long a witness call waits for an earlier one to free a connection. It is short,
+// because the call still needs time to connect. The cluster retries failed calls.
 const poolWait = time.Second
 
 // poolPoll is the polling interval for the pool, which has no way to signal a free connection.

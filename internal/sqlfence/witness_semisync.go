@@ -24,12 +24,13 @@ import (
 // survives a demotion, so a server promoted for the second time looks like one that lost its
 // replica. Only an operator can tell the difference, and reset the count.
 
-// safeSemisyncTimeout is long enough for an operator to stop an old primary.
+// safeSemisyncTimeout is the shortest semisync timeout that we don't report as a risk. It gives an
+// operator time to stop an old primary before it starts committing without a replica.
 const safeSemisyncTimeout = 24 * time.Hour
 
 // semisync is a primary's semisynchronous replication state. It is zero if the feature is off.
 type semisync struct {
-	prefix string            // this server's prefix for the names in values
+	prefix string            // prefix of the semisync variables' names, which varies by server
 	values map[string]string // settings and status variables, by lowercase name
 }
 
@@ -50,7 +51,8 @@ func readSemisync(ctx context.Context, conn *sql.Conn) (_ semisync, err error) {
 	if err := show(ctx, conn, "SHOW GLOBAL VARIABLES LIKE 'rpl_semi_sync%'", values); err != nil {
 		return semisync{}, err
 	}
-	// MariaDB and MySQL's older plugin use the second prefix.
+	// The variables' names contain "source" in current MySQL, but "master" in MariaDB and in MySQL's
+	// older plugin.
 	for _, prefix := range []string{"rpl_semi_sync_source_", "rpl_semi_sync_master_"} {
 		if values[prefix+"enabled"] == "ON" {
 			err := show(ctx, conn, "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync%'", values)
@@ -80,12 +82,15 @@ func show(ctx context.Context, conn *sql.Conn, statement string, values map[stri
 
 func (s semisync) value(name string) string { return s.values[s.prefix+name] }
 
-// isAlone reports whether the server is committing without a replica. The status only returns to ON
-// once a replica has every commit. We also check the client count, because with wait_no_slave=OFF,
-// MariaDB keeps the status ON with no replica at all.
+// isAlone reports whether the server is committing without a replica. Its semisync status variable
+// turns OFF when it starts doing so, and only returns to ON once a replica has every commit. We
+// also check the number of connected replicas, because with wait_no_slave=OFF, MariaDB keeps the
+// status ON with no replica at all.
 func (s semisync) isAlone() bool { return s.value("status") == "OFF" || s.value("clients") == "0" }
 
-// errCommitsAlone recommends FLUSH LOCAL, because replicas would otherwise reset their counts too.
+// errCommitsAlone is the error for a write on a primary that has lost its replica. It recommends
+// FLUSH LOCAL to reset the count of replicated commits, because a plain FLUSH would be replicated
+// and reset the replicas' counts too.
 var errCommitsAlone = errors.New("the server has lost its semisynchronous replica or was promoted again, and is committing asynchronously; " +
 	"if another server is the primary, connect to it; otherwise attach a replica, or make sure that no other server " +
 	"accepts writes and run 'FLUSH LOCAL STATUS' on this one (MariaDB 11.5 and later: 'FLUSH LOCAL GLOBAL STATUS')")
@@ -112,7 +117,8 @@ func (s semisync) risk() string {
 			changes = append(changes, "set "+s.prefix+name+"=ON")
 		}
 	}
-	// List this change first, because without a replica the other changes would block all commits.
+	// Recommend attaching a replica first, because without one the other settings would block all
+	// commits.
 	if s.isAlone() {
 		changes = append([]string{"attach a semisynchronous replica"}, changes...)
 	}

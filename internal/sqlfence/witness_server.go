@@ -19,8 +19,9 @@ var (
 
 	postgresStandby = unsafeCondition{"pg_is_in_recovery()", errReplica}
 
-	// mysqlReadOnly compares the value as text, because it is 0 or 1 in MySQL but a word in MariaDB 12
-	// and later. MySQL's super_read_only implies read_only.
+	// mysqlReadOnly detects a read-only MySQL server. It compares read_only as text, because the value
+	// is 0 or 1 in MySQL but a word in MariaDB 12 and later. There's no need to check super_read_only,
+	// which implies read_only.
 	mysqlReadOnly = unsafeCondition{"CAST(@@global.read_only AS CHAR) NOT IN ('0', 'OFF')", errReplica}
 
 	// innodbReadOnly detects Amazon Aurora's readers, which set this variable.
@@ -31,8 +32,8 @@ var (
 		errors.New("the connection does not commit its writes; set autocommit=1 in the DSN"),
 	}
 
-	// galeraMayLag requires three bits of wsrep_sync_wait, which make a node catch up before each
-	// SELECT, UPDATE and INSERT.
+	// galeraMayLag detects a Galera session that could see stale data, because wsrep_sync_wait lacks
+	// one of the three bits that make a node catch up before each SELECT, UPDATE and INSERT.
 	galeraMayLag = unsafeCondition{
 		"@@session.wsrep_on AND (@@session.wsrep_sync_wait & 7) <> 7",
 		errors.New("this Galera node may return a stale record; set wsrep_sync_wait=7 in the DSN"),
@@ -52,7 +53,7 @@ type server struct {
 	dialect          string
 	unsafeConditions []unsafeCondition // the ones that apply to this kind of server
 
-	hasSemisync bool // it supports semisynchronous replication, which may be off
+	hasSemisync bool // the server supports semisynchronous replication, even if it is off
 }
 
 func newServer(ctx context.Context, conn *sql.Conn, dialect string) (server, error) {
@@ -90,7 +91,8 @@ func (s server) read(ctx context.Context, rest string, args []any, into ...any) 
 	}
 	query += " ELSE -1 END" + rest
 	switch s.dialect {
-	case Postgres: // the comment makes Pgpool choose the primary
+	// The SQL comment makes Pgpool send the query to the primary.
+	case Postgres:
 		query = "/*NO LOAD BALANCE*/ " + query
 	case MySQL:
 		// Routers send locking reads to the primary. The lock also keeps the read from seeing an
@@ -113,7 +115,8 @@ func (s server) read(ctx context.Context, rest string, args []any, into ...any) 
 // would find itself read-only and skip the write. If a failover happens between the check and the
 // write, a read-only server rejects the write itself, unless the account can override read_only.
 func (s server) checkBeforeWrite(ctx context.Context) error {
-	if s.dialect == Postgres { // a standby rejects writes from every account
+	// PostgreSQL needs no check, because a standby rejects writes from every account.
+	if s.dialect == Postgres {
 		return nil
 	}
 	return s.read(ctx, "", nil)

@@ -100,7 +100,8 @@ const (
 	// BootstrapBegun announces that the cluster described by Spec has been bootstrapped.
 	BootstrapBegun BootstrapKind = 4
 	// BootstrapBound responds to BootstrapBegun. VerdictAccepted means that the sender belongs to
-	// Cluster. VerdictRefused means that it will never again participate in Cluster as server Target.
+	// Cluster. VerdictRefused means that the sender will never again participate in Cluster under the
+	// server ID in Target.
 	BootstrapBound BootstrapKind = 5
 	// BootstrapAsk requests the cluster spec from a member of Cluster, which responds with
 	// BootstrapBegun.
@@ -114,20 +115,21 @@ const (
 	VerdictAccepted Verdict = 1
 	VerdictBusy     Verdict = 2 // the process accepted another invitation; retry later
 	VerdictRefused  Verdict = 3 // the refusal is permanent
-	VerdictKnown    Verdict = 4 // the process belongs to the cluster Known
+	VerdictKnown    Verdict = 4 // the process already belongs to the cluster in Bootstrap.Known
 )
 
-// Bootstrap is a bootstrap protocol message. The field comments list the kinds that use each field;
-// it is zero for the others.
+// Bootstrap is a bootstrap protocol message. Fields that don't apply to its Kind are zero.
 type Bootstrap struct {
 	Kind    BootstrapKind
 	Cluster UUID
-	Spec    ClusterSpec // Invite, Begun
-	Target  UUID        // Invite, Bound
-	Round   uint64      // Invite
-	Verdict Verdict     // Answer, Bound
-	Known   UUID        // Answer
-	Text    string      // Answer: human-readable; for VerdictBusy, the other inviter or ""
+	Spec    ClusterSpec // the cluster's parameters, for BootstrapInvite and BootstrapBegun
+	Target  UUID        // the server that BootstrapInvite or BootstrapBound is about
+	Round   uint64      // the inviter's current round, for BootstrapInvite
+	Verdict Verdict     // the response, for BootstrapAnswer and BootstrapBound
+	Known   UUID        // the sender's cluster, for a BootstrapAnswer with VerdictKnown
+	// Text is the human-readable detail of a BootstrapAnswer. For VerdictBusy, it names the inviter
+	// whose invitation the sender already accepted, or is "".
+	Text string
 }
 
 // Encode appends m.

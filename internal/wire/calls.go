@@ -23,12 +23,12 @@ const (
 	// CallWatch dedicates the connection to watching a prefix, and returns the leader's term.
 	CallWatch uint8 = 22
 	CallRelay uint8 = 25 // turns the connection into a relay to the given server
-	CallRole  uint8 = 26 // returns a server's Raft role and any planned change to it
+	CallRole  uint8 = 26 // returns a server's Raft role and any planned role change
 	// CallWindow implements flow control. The caller reports how many operations it has sent, and the
 	// leader replies with a new send window once it has proposed them.
 	CallWindow uint8 = 28
-	// 29 is reserved. A newly elected v0.1.0 leader still sends it, gets an error, and falls back to
-	// waiting a full SessionTTL.
+	// Kind 29 is retired and must not be reused. A newly elected v0.1.0 leader still sends it, gets an
+	// error, and falls back to waiting a full SessionTTL.
 	CallLocks   uint8 = 30 // streams all locks under a prefix, as MsgLocks
 	CallHolders uint8 = 36 // returns a page of the grants for a Selection
 	CallInspect uint8 = 37 // returns a page of holders and waiters for a Selection
@@ -53,27 +53,32 @@ const (
 	CallEnd uint8 = 46
 	// CallLease returns the time left on the leader's witness lease. The caller can have the leader
 	// write a witness heartbeat first.
-	CallLease           uint8 = 47
-	CallTakeoverProbe   uint8 = 48 // returns the receiver's identity and cluster before a takeover
-	CallTryWitness      uint8 = 49 // the leader checks that a voter can write to the witness
-	CallStopping        uint8 = 50 // warns that the sender is about to leave, so its vote can move
-	CallForeignPeer     uint8 = 51 // reports a foreign process at a seed address to the leader
+	CallLease         uint8 = 47
+	CallTakeoverProbe uint8 = 48 // returns the receiver's identity and cluster before a takeover
+	CallTryWitness    uint8 = 49 // the leader checks that a voter can write to the witness
+	// CallStopping warns the leader that the sender is about to leave, so that the leader can give the
+	// sender's vote to another process early.
+	CallStopping uint8 = 50
+	// CallForeignPeer tells the leader that a process at a seed address belongs to another cluster.
+	CallForeignPeer     uint8 = 51
 	CallSchedulingDelay uint8 = 52 // a slow leader queries a voter's scheduling lag
 	CallReport          uint8 = 53 // sends a process's lock call statistics for the dashboard
-	CallWorstKeys       uint8 = 54 // hands the last hour's WorstKeys to the leader's successor
-	CallExtend          uint8 = 55 // sends an ExtendCall and returns an ExtendReply
-	CallSubscribe       uint8 = 56 // adds a watch to a stream, and returns the leader's term
-	CallRoster          uint8 = 57 // returns a key's Roster, unless the caller's copy is current
-	CallJobs            uint8 = 58 // returns one page of jobs
-	CallListKey         uint8 = 62 // streams one key's lock, as MsgLocks
-	// CallFollowGrant is like CallQuery for a revoked grant, but the leader also sends MsgGrantEnded
-	// when the grant is released.
+	// CallWorstKeys hands the dashboard's statistics on the last hour's most contended keys to the
+	// leader's successor.
+	CallWorstKeys uint8 = 54
+	CallExtend    uint8 = 55 // sends an ExtendCall and returns an ExtendReply
+	CallSubscribe uint8 = 56 // adds a watch to a stream, and returns the leader's term
+	CallRoster    uint8 = 57 // returns a key's Roster, unless the caller's copy is current
+	CallJobs      uint8 = 58 // returns one page of jobs
+	CallListKey   uint8 = 62 // streams one key's lock, as MsgLocks
+	// CallFollowGrant looks up a revoked grant, as CallQuery does, and also has the leader send
+	// MsgGrantEnded when that grant is released.
 	CallFollowGrant uint8 = 63
 
 	MsgAttach      uint8 = 16 // attaches a session to this connection; see Link.Attach
 	MsgOps         uint8 = 17 // carries a session's operations; see also EncodeDetaches
 	MsgRenew       uint8 = 18 // requests a session renewal; see Link.Renew
-	MsgOutcomes    uint8 = 19 // carries a session's outcomes
+	MsgOutcomes    uint8 = 19 // carries the outcomes of a session's requests
 	MsgRenewed     uint8 = 20 // responds to MsgRenew; see Sink.Renewed
 	MsgTermEnded   uint8 = 21 // the leader stepped down; the body is empty or a Successor
 	MsgEvents      uint8 = 23 // carries a watch's events or, on a stream, a list of Delivery

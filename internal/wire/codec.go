@@ -30,7 +30,7 @@ func NewWriter() *Writer {
 	return w
 }
 
-func (w *Writer) Bytes() []byte { return w.buf.Bytes() } // valid until the next call
+func (w *Writer) Bytes() []byte { return w.buf.Bytes() } // valid until w is next used
 func (w *Writer) Len() int      { return w.buf.Len() }
 func (w *Writer) Reset()        { w.buf.Reset() }
 

@@ -9,8 +9,12 @@ const MaxBatchOps = 1024
 
 // Limits on the leader's per-connection queues, in units of Cost.Total.
 const (
-	MaxQueue     = 8 * MaxBatchOps   // per queue; the leader then stops reading the connection
-	MaxAllQueues = 128 * MaxBatchOps // all queues combined; each may still hold MinQueue
+	// MaxQueue limits one connection's queue. When it is full, the leader stops reading from that
+	// connection.
+	MaxQueue = 8 * MaxBatchOps
+	// MaxAllQueues limits all queues combined. Even when it is reached, each queue may still hold up
+	// to MinQueue.
+	MaxAllQueues = 128 * MaxBatchOps
 	MinQueue     = MaxAllQueues / 1024
 )
 

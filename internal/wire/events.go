@@ -8,7 +8,7 @@ const (
 	// MaxEventBatch bounds the number of events in one message.
 	MaxEventBatch = 256
 
-	maxEventType = 16 // bytes
+	maxEventType = 16 // maximum length of Event.Type in bytes
 )
 
 // Event is something that happened to a key.
@@ -18,7 +18,7 @@ type Event struct {
 	Key    string
 	Member string
 	Fence  uint64
-	Time   time.Time // the leader's wall clock
+	Time   time.Time // when it happened, on the leader's wall clock
 }
 
 // EventMissed is the type of the placeholder sent instead of dropped events. It has no key.

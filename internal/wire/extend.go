@@ -1,10 +1,10 @@
 package wire
 
-// ExtendCall is the body of CallExtend. It resets the expiry of the detached grant identified by
-// Handle to Time from now.
+// ExtendCall is the body of CallExtend. It gives the detached grant identified by Handle a new
+// expiry.
 type ExtendCall struct {
 	Handle Handle
-	Time   int64 // ms
+	Time   int64 // milliseconds from now until the grant expires
 }
 
 // Encode returns the body of a CallExtend.

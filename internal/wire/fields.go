@@ -44,7 +44,7 @@ const HolderRevision = 2
 // Reader, then each optional field for which More returns true, and finally calls End.
 type Fields struct {
 	r     *Reader
-	name  string // for errors
+	name  string // the record's name, for error messages
 	total int
 	left  int // fields not yet claimed by Require or More
 }
@@ -128,19 +128,19 @@ func (r *Reader) peek() byte {
 // recursing and doesn't copy strings, so deep or long input costs no memory.
 func (r *Reader) skip(n int) {
 	for left := int64(n); left > 0 && r.err == nil; left-- {
-		var inside, size int // nested values, and bytes after the header
+		var inside, size int // how many values this one contains, and its payload size in bytes
 		var err error
 		switch c := r.peek(); { // ranges from the msgpack specification
 		case c >= 0x90 && c <= 0x9f, c == 0xdc, c == 0xdd: // array
 			inside, err = r.dec.DecodeArrayLen()
 		case c >= 0x80 && c <= 0x8f, c == 0xde, c == 0xdf: // map
 			inside, err = r.dec.DecodeMapLen()
-			left += int64(inside) // the keys
+			left += int64(inside) // a map entry is two values, so count the keys too
 		case c >= 0xa0 && c <= 0xbf, c >= 0xd9 && c <= 0xdb, c >= 0xc4 && c <= 0xc6: // str, bin
 			size, err = r.dec.DecodeBytesLen()
 		case c >= 0xd4 && c <= 0xd8, c >= 0xc7 && c <= 0xc9: // ext
 			_, size, err = r.dec.DecodeExtHeader()
-		default: // at most nine bytes
+		default: // a number, boolean or nil, which takes at most nine bytes
 			err = r.dec.Skip()
 		}
 		left += int64(inside)

@@ -110,7 +110,9 @@ type Welcome struct {
 	// doesn't report it.
 	Arrived string
 
-	HeldFor time.Duration // see Hello.HeldFor; also set by a process that is shutting down
+	// HeldFor is how much longer a process may rely on a lock granted by Cluster, as in Hello. A
+	// process that is shutting down sets it too.
+	HeldFor time.Duration
 }
 
 // Encode appends a.

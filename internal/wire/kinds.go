@@ -16,18 +16,19 @@ const Format = 3
 const (
 	MaxKeys    = 64                        // keys of one request
 	MaxValue   = 4 << 10                   // bytes in the value attached to a grant
-	MaxWhere   = 255                       // bytes in a request's call site
+	MaxWhere   = 255                       // bytes in a request's source location
 	MaxUnits   = 1<<31 - 1                 // units of a semaphore
 	MaxTime    = 30 * 24 * 60 * 60 * 1_000 // ms that a grant or a cooldown may last
-	maxCounter = 1 << 62                   // session IDs and similar counters; far below overflow
+	maxCounter = 1 << 62                   // maximum session ID or other counter; can't overflow
 )
 
 // These operations support lock modes, time limits and handles. See OpKind.
 const (
-	// OpRequest is like OpAcquire, but for any kind of lock, as described by Options.
+	// OpRequest starts a lock request, like OpAcquire, but supports every kind of lock. Options holds
+	// the keys, the mode and the other arguments.
 	OpRequest OpKind = 6
-	// OpExpire is like OpFinish, but is recorded as an expiry and starts the cooldown. The holder's
-	// process sends it when the grant's TTL runs out. Outcome: OutEnded.
+	// OpExpire releases a grant, like OpFinish, but is recorded as an expiry and starts the grant's
+	// cooldown. The holder's process sends it when the grant's TTL runs out. Outcome: OutEnded.
 	OpExpire OpKind = 7
 	// OpSetTimeLimit detaches grant Seq from its session. The grant then expires Options.Time after
 	// the commit, even if the session terminates sooner. Another OpSetTimeLimit with a higher
@@ -48,19 +49,19 @@ const (
 	OpReturn OpKind = 12
 )
 
-// Outcomes of the operations above.
+// Outcome kinds for OpRequest, OpSetTimeLimit, OpDowngrade and OpAdopt.
 const (
 	// OutQueued is sent when a request starts waiting, and again for each resend. Fence, Since and the
 	// human-readable Text describe a current holder. Code is CodeNotOpen if the cluster isn't granting
 	// any locks.
 	OutQueued OutcomeKind = 6
-	// OutUpdated acknowledges OpSetTimeLimit or OpDowngrade. Fence holds the time limit's current
-	// Revision for the former, and 0 for the latter.
+	// OutUpdated acknowledges OpSetTimeLimit or OpDowngrade. For OpSetTimeLimit, Outcome.Fence holds
+	// the time limit's current Revision instead of a token. For OpDowngrade it is 0.
 	OutUpdated OutcomeKind = 7
 	OutAdopted OutcomeKind = 8 // OpAdopt succeeded; sets Fence, Since and Grant
 )
 
-// Codes used by the operations above.
+// Codes for deadlocks, for grants revoked through their handle, and for outdated servers.
 const (
 	CodeDeadlock  Code = 10 // ErrDeadlock; Text describes the cycle
 	CodeMoved     Code = 11 // ErrMoved: another request adopted the grant
@@ -75,18 +76,20 @@ type Mode uint8
 const (
 	Exclusive Mode = 0
 	Shared    Mode = 1
-	Units     Mode = 2 // some of a semaphore's units
+	Units     Mode = 2 // the request holds some of a semaphore's units
 )
 
 // RequestOptions holds an operation's arguments, other than a single key. Fields that don't apply
 // to the operation's kind are zero. The options must not be modified once they are sent.
 type RequestOptions struct {
 	// These fields are used by OpRequest.
-	Keys     []string // 1 to MaxKeys distinct keys in ascending order
-	Mode     Mode
-	Detaches bool   // an OpSetTimeLimit will follow; a hint for the leader, not stored in the log
-	Limit    uint32 // Units: the semaphore's capacity
-	Weight   uint32 // Units: how many units to acquire
+	Keys []string // 1 to MaxKeys distinct keys in ascending order
+	Mode Mode
+	// Detaches means that an OpSetTimeLimit will follow, to detach the grant from its session. It is
+	// only a hint for the leader, and isn't stored in the log.
+	Detaches bool
+	Limit    uint32 // the semaphore's capacity, if Mode is Units
+	Weight   uint32 // how many units to acquire, if Mode is Units
 	Under    uint64 // seq of the lock this request is nested inside; 0 for none
 	TTL      int64  // ms until the holder expires the grant, or 0; restarts on adoption
 	Cooldown int64  // ms that the keys stay blocked after the grant is lost, or 0
@@ -98,7 +101,7 @@ type RequestOptions struct {
 
 	Fence uint64 // OpForce: the token of the grant to revoke
 
-	Handle Handle // OpRelease, OpAdopt, OpReturn
+	Handle Handle // the grant that OpRelease, OpAdopt or OpReturn applies to
 }
 
 // Origin identifies the request that first received a grant.
@@ -302,7 +305,7 @@ type Grant struct {
 	Mode   Mode
 	Limit  uint32
 	Weight uint32
-	TTL    int64 // ms; 0: none
+	TTL    int64 // the grant's time to live in ms, or 0 if it has none
 }
 
 // Encode appends g.

@@ -2,7 +2,7 @@ package wire
 
 // Limits shared by the messages and the state machine.
 const (
-	MaxFence        = 1<<53 - 1 // the highest fencing token; exact as a JSON number
+	MaxFence        = 1<<53 - 1 // the highest fencing token; a JSON number holds it exactly
 	MaxPredecessors = 64        // abandoned clusters that a new cluster remembers
 )
 
@@ -10,8 +10,9 @@ const (
 // CallRole reply.
 const MaxReason = 512
 
-// LeaderCall checks whether the receiver is the leader. If the receiver knows of no leader newer
-// than LastLeader in Term, it delays its reply for a bounded time, in case a new one is elected.
+// LeaderCall asks whether the receiver is the leader, and names the last leader and term that the
+// caller knew. If the receiver knows of no newer leader, it delays its reply for a bounded time, in
+// case one is elected.
 type LeaderCall struct {
 	LastLeader UUID      // the caller's previous leader; zero if none
 	Term       uint64    // LastLeader's term
@@ -93,8 +94,8 @@ func DecodeLeaderReply(body []byte) (LeaderReply, error) {
 type ConfirmCall struct {
 	Cluster, Server, Instance UUID
 	Name                      string
-	Clock                     int64  // microseconds since 1970
-	Predecessors              []UUID // see raftfsm.ConfirmFounder
+	Clock                     int64  // the founder's wall clock, in µs since 1970
+	Predecessors              []UUID // formed clusters that the founder abandoned, oldest first
 }
 
 // Encode returns the body of the call.
@@ -165,7 +166,7 @@ func DecodeUUID(body []byte) (UUID, error) {
 // Query is a linearizable read.
 type Query struct {
 	Kind  QueryKind
-	Key   string // QueryGrant
+	Key   string // the key to look up, for QueryGrant
 	Fence uint64 // QueryGrant: the fencing token to look up; 0 matches any
 }
 
@@ -231,7 +232,7 @@ func DecodeAtMost(r *Reader, limit uint64) uint64 {
 // because a voter restored from an old copy can win the same term twice.
 type Leadership struct {
 	Cluster UUID
-	ID      UUID // random
+	ID      UUID // chosen at random for each term as leader
 }
 
 // SeenFence is the highest fencing token that a process has received.

@@ -52,13 +52,15 @@ const (
 // Op is an operation on one of a session's requests. Fields that don't apply to Kind are zero.
 type Op struct {
 	Kind OpKind
-	Try  bool // OpAcquire, OpRequest
+	Try  bool // for OpAcquire and OpRequest: fail instead of waiting
 	// Seq identifies the request. A session numbers its requests 1, 2, 3 and so on. OpAcquire,
 	// OpForce, OpRequest, OpRelease, OpAdopt and OpReturn start a request; the other kinds refer to an
 	// existing one.
-	Seq     uint64
-	Key     string          // OpAcquire, OpForce
-	Options *RequestOptions // OpRequest, OpSetTimeLimit, OpRelease, OpAdopt, OpReturn, OpForce
+	Seq uint64
+	Key string // the key, for OpAcquire and OpForce
+	// Options holds the arguments of OpRequest, OpSetTimeLimit, OpRelease, OpAdopt and OpReturn. It is
+	// optional for OpForce.
+	Options *RequestOptions
 
 	// Keys is how many keys the request has, with 0 meaning 1. The leader uses it to limit the work in
 	// one entry. It is only set for OpFinish, OpConfirm, OpExpire and OpDowngrade, which touch all of
@@ -206,13 +208,15 @@ const (
 type Code uint8
 
 const (
-	CodeOK           Code = 0
-	CodeHeld         Code = 1 // TryLock failed: ErrHeld, unless Outcome.ClusterWaits
-	CodeNotHeld      Code = 2 // ErrNotHeld
-	CodeForced       Code = 3 // ErrForced
+	CodeOK Code = 0
+	// CodeHeld means that a TryLock failed. It becomes ErrHeld, unless Outcome.ClusterWaits reports
+	// that the cluster isn't granting any locks.
+	CodeHeld         Code = 1
+	CodeNotHeld      Code = 2 // ErrNotHeld: the key or grant isn't held
+	CodeForced       Code = 3 // ErrForced: the grant was force-unlocked
 	CodeLimit        Code = 4 // ErrLimit; Text identifies the limit
 	CodeInvalid      Code = 5 // ErrInvalid; Text gives the reason
-	CodeNameTaken    Code = 6 // a session with that name exists
+	CodeNameTaken    Code = 6 // another session already has the requested name
 	CodeSessionEnded Code = 7 // the session does not exist
 	CodeNotOpen      Code = 8 // the cluster is still forming, or isn't granting locks yet
 	CodeStale        Code = 9 // the command was based on outdated state and had no effect
@@ -225,9 +229,11 @@ type Outcome struct {
 	Code  Code
 	Seq   uint64
 	Fence uint64
-	Since int64 // microseconds since 1970 on the leader's wall clock; for display only
+	// Since is when the grant was made, in microseconds since 1970 on the leader's wall clock. It is
+	// for display only.
+	Since int64
 	Text  string
-	Grant *Grant // OutAdopted
+	Grant *Grant // the adopted grant, for OutAdopted
 	// Holder is the name of the process blocking the request, for OutQueued and CodeHeld. It is "" if
 	// there is none, if the outcome is a stored failure being resent, or if the peer predates
 	// HolderRevision.

@@ -97,26 +97,28 @@ func (s *LatencyHistogram) Quantile(q float64) time.Duration {
 
 // KeyCalls summarizes the calls that found a particular key held.
 type KeyCalls struct {
-	Key         []byte `json:"Key"` // not a string: JSON would mangle invalid UTF-8
-	GaveUp      int    `json:"GaveUp"`
-	Refused     int    `json:"Refused"`               // failed TryLock calls
-	Interrupted int    `json:"Interrupted,omitempty"` // as in CallStats
+	Key     []byte `json:"Key"` // not a string: JSON would mangle invalid UTF-8
+	GaveUp  int    `json:"GaveUp"`
+	Refused int    `json:"Refused"` // failed TryLock calls
+	// Interrupted counts calls to Do that were granted, but had queued too long to finish their work
+	// before the deadline.
+	Interrupted int `json:"Interrupted,omitempty"`
 
-	// These classify the calls counted in GaveUp and Refused. Repeated calls closely followed another
-	// one from the same process, as in a polling loop. Concurrent calls overlapped another one, or
-	// came from the holder's own process.
+	// Repeated and Concurrent classify the calls counted in GaveUp and Refused. Repeated counts those
+	// that closely followed another call from the same process, as in a polling loop. Concurrent
+	// counts those that overlapped another call, or came from the holder's own process.
 	Repeated   int `json:"Repeated"`
 	Concurrent int `json:"Crowded"`
 
 	Waited  float64       `json:"Waited"`  // total seconds spent queued, over all calls
 	Longest time.Duration `json:"Longest"` // longest time spent queued
 
-	// Set by the leader: when calls for this key were last reported, and when the holder was last seen
-	// watching its lock.
+	// Last is when calls for this key were last reported, and Watched is when the holder was last seen
+	// watching its lock (see Holdings). The leader sets both.
 	Last    time.Time `json:"Last,omitzero"`
 	Watched time.Time `json:"Watched,omitzero"`
 
-	rank float64 // see WorstKeys.Add
+	rank float64 // total Harm, plus the rank inherited from the key that this one evicted
 }
 
 // Harm is the score by which keys are ranked. A failed TryLock weighs the same as one second of
@@ -173,7 +175,8 @@ func (ks *WorstKeys) slotFor(key []byte) *KeyCalls {
 // program has called its Done or Err, or one of its contexts is still live. Code that deliberately
 // holds a lock for long must watch it, because any lock can be lost.
 type Holdings struct {
-	Watched []uint64 `json:"Watched"` // the lowest tokens of watched locks, sorted
+	// Watched lists the fencing tokens of the watched locks in ascending order, up to MaxReported.
+	Watched []uint64 `json:"Watched"`
 
 	// Leaked counts old locks that have no time limit and that the program no longer references.
 	Leaked      int    `json:"Forgotten"`

@@ -9,8 +9,8 @@ const MaxID = 255
 // holds the same ones, the earlier process must be dead; see ProvesDead.
 type Proof struct {
 	Boot  string // the kernel's boot ID; if "" (unavailable), nothing can be proven
-	NetNS string // the network namespace
-	Bound string // the address actually bound, rather than Advertise
+	NetNS string // identifies the process's network namespace
+	Bound string // the listener's actual address, not the advertised one
 	Dir   string // device and inode of DataDir's lock file while it is locked; "" without a DataDir
 
 	// Started orders processes on the same kernel. It is the time, in µs since boot, by which the
@@ -29,6 +29,10 @@ type Proof struct {
 // ran on the same boot and held the same resource, and p didn't start before old, then old must
 // have released it first. This relies on a process keeping both resources for as long as it uses
 // its locks.
+//
+// It also assumes that boot IDs are unique. Cloning a VM's memory would break that: the clones
+// share a boot ID but run separate kernels, so a process in one could appear to prove a live
+// process in another dead.
 func (p Proof) ProvesDead(old Proof) bool {
 	if p.Boot == "" || p.Boot != old.Boot || p.Started < old.Started {
 		return false

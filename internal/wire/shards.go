@@ -6,7 +6,9 @@ import "strings"
 // be the same in every release.
 const (
 	ShardCountSuffix = "/shards" // suffix of the semaphore's key
-	ShardCountUnits  = 1 << 20   // units per shard; more than there can be processes
+	// ShardCountUnits is multiplied by the shard count to give the semaphore's limit. It exceeds the
+	// number of processes that can exist, so the semaphore never fills up.
+	ShardCountUnits = 1 << 20
 )
 
 // IsFlexibleLimit reports whether a request with this limit can share key with requests that have

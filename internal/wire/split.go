@@ -8,15 +8,15 @@ const (
 	maxPartBytes = 1 << 20
 
 	opOverhead      = 160 // upper bound on an Op's encoded size, excluding its strings
-	outcomeOverhead = 64  // likewise for an Outcome
-	keyOverhead     = 3   // the length prefix of a key
+	outcomeOverhead = 64  // upper bound on an Outcome's encoded size, excluding its strings
+	keyOverhead     = 3   // bytes in a key's length prefix
 )
 
 // SplitOps yields ops in order, in parts that each fit in one message. The parts share memory with
 // ops.
 func SplitOps(ops []Op) iter.Seq[[]Op] { return split(ops, MaxOps, (*Op).MaxSize) }
 
-// SplitOutcomes is like SplitOps, for outcomes.
+// SplitOutcomes yields outs in order, in parts that each fit in one message.
 func SplitOutcomes(outs []Outcome) iter.Seq[[]Outcome] {
 	return split(outs, MaxOutcomes, (*Outcome).MaxSize)
 }

@@ -20,9 +20,9 @@ func NewUUID() UUID {
 	return u
 }
 
-// A stamped UUID consists of 88 random bits, the marker stamp, and one byte with the Format of the
-// release that generated it. A fully random UUID has a one in four billion chance of looking
-// stamped.
+// A stamped UUID reveals which release generated it. It consists of 88 random bits, a fixed
+// four-byte marker (stamp), and one byte with that release's Format. A fully random UUID has a one
+// in four billion chance of looking stamped.
 const (
 	stamp   = "\xd1\x57\x10\xc4"
 	stampAt = len(UUID{}) - len(stamp) - 1

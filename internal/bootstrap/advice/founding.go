@@ -94,7 +94,8 @@ func missingFirstVoters(w protocol.JoinStatus) string {
 	case w.Unnamed > 0:
 		names = fmt.Sprintf("%d with unknown names", w.Unnamed)
 	}
-	// Restarting a voter only helps with a DataDir. Without one, it comes back as a different server.
+	// Only suggest starting the missing voters if they have a DataDir. An in-memory voter would come
+	// back with a new server ID, and so wouldn't restore the quorum.
 	action := "reconnect the missing voters: " + names + "; if they have exited, restart this process"
 	if w.Durable {
 		action = "start or reconnect the missing voters: " + names + "; if they are lost for good, restart this process with an empty DataDir"

@@ -15,7 +15,8 @@ const GoneAfter = 30 * time.Second
 // default timeout.
 const suggestReformAfter = GoneAfter - 5*time.Second
 
-// lastResort returns reform, a message that suggests Reform, or "" if it's too early to suggest it.
+// lastResort returns reform, a message that suggests Reform, once the process has waited for
+// suggestReformAfter. Until then it returns "".
 func lastResort(waited time.Duration, reform string) string {
 	if waited < suggestReformAfter {
 		return ""
@@ -28,13 +29,15 @@ type Missing struct {
 	Name       string    `json:"Name"`
 	Addr       string    `json:"Addr"`
 	Since      time.Time `json:"Since"`
-	ReplacedAt time.Time `json:"ReplacedAt"` // when a standby may take its place
-	Restarted  bool      `json:"Restarted"`  // it is running again, without its old data
+	ReplacedAt time.Time `json:"ReplacedAt"` // when a standby may replace this voter
+	Restarted  bool      `json:"Restarted"`  // the voter restarted without its old data
 	DiskHangs  bool      `json:"DiskHangs"`
-	Rejects    bool      `json:"Rejects"` // it is running, but with a different secret or group
-	Left       bool      `json:"Left"`    // it called Leave
+	Rejects    bool      `json:"Rejects"` // the voter runs, but has another secret or group
+	Left       bool      `json:"Left"`    // the voter called Leave
 	Dead       bool      `json:"Dead"`    // we have proof that the server is dead
-	Mapped     bool      `json:"Mapped"`  // a NAT or proxy hides whether the old server died
+	// Mapped means that the voter seems to have restarted, but a NAT or proxy keeps us from proving
+	// that its old process is dead.
+	Mapped bool `json:"Mapped"`
 	// Candidate means that the process isn't known to be a voter, but may have become one.
 	Candidate bool `json:"Candidate"`
 }

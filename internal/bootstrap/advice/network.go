@@ -8,7 +8,7 @@ import (
 )
 
 // NetworkFault describes a problem that may keep this process and its peers from reaching each
-// other, or returns "". Such a problem can be the cause of any kind of wait.
+// other, or returns "". It is relevant no matter what the process is waiting for.
 func (p Process) NetworkFault() string {
 	if p.NoFiles {
 		return "this process has run out of file descriptors, so it cannot connect: find the leak in the application, or raise its limit"
@@ -36,7 +36,9 @@ func (p Process) wrongAddress() string {
 	isStuck := roll.Answering() > 0 && len(roll.Others) == 0 && p.WaitedFor >= stuckAfter
 	setAdvertise := "this process advertises " + p.Addr + ": if its peers cannot reach that address, set Advertise"
 	alias, err := netip.ParseAddrPort(roll.Alias)
-	hasAlias := err == nil && !alias.Addr().IsLoopback() // a hostname often resolves to 127.0.1.1
+	// Don't suggest advertising a loopback address. A machine's own hostname often resolves to
+	// 127.0.1.1.
+	hasAlias := err == nil && !alias.Addr().IsLoopback()
 	if hasAlias {
 		setAdvertise += " to " + roll.Alias
 	}

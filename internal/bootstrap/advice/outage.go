@@ -12,12 +12,12 @@ import (
 type Outage struct {
 	Voters, Answering int
 	Durable           bool
-	Isolated          bool // no other process responds
+	Isolated          bool // no other process responds to this one
 	Missing           []Missing
 
-	// Process.Advise and Process.BeforeOpening set these.
-	Rejected    bool     // required peers reject this process; Advice explains why
-	Unaccounted []string // see Gone; replaces Missing until the cluster has formed
+	// The next three fields are filled in by Process.Advise or Process.BeforeOpening.
+	Rejected    bool     // peers that this process needs are rejecting it; Advice explains why
+	Unaccounted []string // before the cluster forms: addresses to confirm as gone for Reform
 	Advice      string   // the operator's next step
 
 	WitnessDown bool // a reachable voter can't use the witness
@@ -36,7 +36,8 @@ func (p Process) BeforeOpening() Outage {
 	return o
 }
 
-// Advise adds the next step to o, and marks the voters that only seem to be missing.
+// Advise fills in o.Advice with the operator's next step. It also marks the missing voters that are
+// in fact running but reject this process's connections.
 func (p Process) Advise(o *Outage) {
 	o.Advice = join(p.NetworkFault(), p.nextStep(*o))
 	if !o.Durable && p.witnessDecides() { // a takeover will resolve the outage
@@ -47,7 +48,8 @@ func (p Process) Advise(o *Outage) {
 	}
 	rejections := p.relevantRejections()
 	if o.Voters > 0 {
-		// A rejection doesn't identify the process, so any seed address could be a voter that has moved.
+		// Only keep the rejections that may have come from a missing voter. A rejection doesn't identify
+		// its sender, so one from any seed address could be from a voter that has moved there.
 		rejections = slices.DeleteFunc(rejections, func(x Rejection) bool {
 			mayBe := func(m Missing) bool {
 				return !m.Restarted && m.Addr == x.Addr || slices.Contains(p.Listed, x.Addr)
@@ -75,7 +77,7 @@ func (p Process) NoLeader(o Outage) string {
 		return join(o.Advice, text+" that this process can reach")
 	case o.Voters == 0:
 		return join(text, o.Advice)
-	case len(o.Missing) == 0 && o.WitnessDown: // we haven't seen the witness fail ourselves yet
+	case len(o.Missing) == 0 && o.WitnessDown: // only a voter has seen the witness fail so far
 		return join(text, "a voter reports that its witness calls are failing")
 	case len(o.Missing) == 0:
 		return join(text, p.NetworkFault())
@@ -92,8 +94,8 @@ func (o Outage) NameMissing(describe func(Missing) string) string {
 	return strings.Join(texts, ", ")
 }
 
-// needAction returns o.Missing without the in-memory voters that restarted in place. If that would
-// leave nothing, it returns the whole list.
+// needAction returns the missing voters that an operator has to deal with. It omits those that
+// restarted and whose old server is proven dead, unless that would leave the list empty.
 func (o Outage) needAction() []Missing {
 	rest := slices.DeleteFunc(slices.Clone(o.Missing), func(m Missing) bool { return m.Restarted && m.Dead })
 	if len(rest) == 0 {
@@ -125,7 +127,7 @@ func (p Process) nextStep(o Outage) string {
 	}
 	ifGone := lastResort(p.WaitedFor, "if they are gone for good, "+reform)
 	switch {
-	case o.Voters == 0 && p.WaitedFor < suggestReformAfter: // it may still be opening its log
+	case o.Voters == 0 && p.WaitedFor < suggestReformAfter: // it may still be loading its Raft log
 		return "this process does not yet know who the voters are"
 	case o.Voters == 0:
 		return join("this process does not know who the voters are: start or reconnect them", ifGone)
@@ -133,13 +135,13 @@ func (p Process) nextStep(o Outage) string {
 		return "the voters are reachable, but have not elected a leader: check the network between them"
 	case all(func(m Missing) bool { return m.DiskHangs }):
 		return "fix the missing voters' disks"
-	case o.Answering > o.Voters/2: // Reform would refuse
+	case o.Answering > o.Voters/2: // don't suggest Reform, which refuses while a majority responds
 		return "start or reconnect the missing voters, and check the network between the others"
 	case o.Durable && all(func(m Missing) bool { return m.Restarted }):
 		return "the missing voters are running again, but with empty data directories; restart them with the old ones; if those are lost for good, " + reform
 	case slices.ContainsFunc(missing, func(m Missing) bool { return m.Mapped }):
 		return "ports are mapped, so a restart does not prove that the old process has stopped; if the missing voters have stopped, " + reform
-	case p.witnessDecides() && p.NoSeeds: // the record has only the old addresses
+	case p.witnessDecides() && p.NoSeeds: // the witness only knows the voters' old addresses
 		return join("start or reconnect the missing voters, with their data directories; if they all have new addresses, set Peers or Discover", ifGone)
 	case p.WaitedFor < suggestReformAfter:
 		return "start or reconnect the missing voters"

@@ -21,19 +21,19 @@ type Process struct {
 	Dir       string // the DataDir, or ""
 	Expect    int
 	NoSeeds   bool // neither Peers nor Discover is set
-	OnlyLocal bool // Peers names other machines, but they cannot reach Addr
+	OnlyLocal bool // Addr is a loopback address, although Peers names other machines
 	Unreached bool // the process reaches others, but no packet has ever arrived at Addr
 	NoFiles   bool // the process is out of file descriptors
 	Stalls    bool // there is no leader, and connections open but then hang
 
-	LeaderAddr string // the leader's address, if this process has never reached a leader
+	LeaderAddr string // the leader's reported address; only set until we first reach a leader
 
 	HasCluster, Open bool
-	ExpectsLogs      bool // missing voters can return with their logs
+	ExpectsLogs      bool // missing voters have a DataDir, so they can return with their logs
 	DiskHangs        bool
 	// OnlyNoVote means that there is no leader, and every known live process has NoVote.
 	OnlyNoVote bool
-	WaitedFor  time.Duration // how long it has been without a connection to a leader
+	WaitedFor  time.Duration // how long the process has had no connection to a leader
 
 	Listed       []string // the seed list, from Peers and Discover
 	ListsOwnAddr bool     // the seed list includes an address that the process advertises
@@ -57,7 +57,9 @@ func (p Process) WaitsForCluster() bool { return !p.Open || p.witnessWait() != w
 func (p Process) NoCluster() string {
 	rejections := p.rejectionsOutside()
 	switch waitsForWitness := p.witnessWait() != witness.NoWait; {
-	case len(rejections) > 0 && p.witnessNeedsReform(): // the witness message would suggest Reform
+	// Report only the rejections. The witness message would suggest Reform, which is unsafe while
+	// other processes are still running.
+	case len(rejections) > 0 && p.witnessNeedsReform():
 		return rejections.advice()
 	case waitsForWitness && p.OnlyLocal:
 		return join(p.witnessText(), p.wrongAddress())
@@ -71,9 +73,9 @@ func (p Process) NoCluster() string {
 	return join(rejections.advice(), founding, p.NetworkFault(), p.missingAddresses(len(rejections) > 0))
 }
 
-// seesTooFew reports whether the process has no cluster and sees too few peers to bootstrap one. It
-// returns false if gossip is missing processes that responded to the roll call, because Reform
-// would leave those out.
+// seesTooFew reports whether the process has no cluster and sees too few peers to bootstrap one. A
+// true result leads to advice to call Reform, which only includes the processes that gossip knows.
+// It is therefore false if more peers responded to the roll call than gossip knows about.
 func (p Process) seesTooFew() bool {
 	needsFounders := !p.HasCluster && !p.witnessDecides()
 	return needsFounders && p.GossipSize < p.Expect && p.Roll.Answering() < p.GossipSize
@@ -86,7 +88,7 @@ func (p Process) missingAddresses(rejected bool) string {
 	obstacle := p.Roll.Blocker()
 	tooFew := p.seesTooFew()
 	if rejected && !roll.HasOtherSecret() && obstacle == rules.UnaccountedAddresses {
-		obstacle = rules.NoBlocker // its message would suggest Reform
+		obstacle = rules.NoBlocker // don't suggest Reform while running processes reject us
 	}
 	rejected = rejected || roll.HasOtherSecret()
 	blocked := obstacle != rules.NoBlocker

@@ -42,8 +42,8 @@ func OtherClusterAnswers(r rules.Roll) error {
 	return fmt.Errorf("a process that answers has not stopped: %s", Obstacle(rules.OtherCluster, r, 0))
 }
 
-// UnnamedAddresses returns Reform's error for when the operator didn't name the given unresponsive
-// addresses.
+// UnnamedAddresses returns Reform's error for when the addresses in silent don't respond, but the
+// operator didn't list them as stopped.
 func UnnamedAddresses(silent []string) error {
 	return fmt.Errorf("another cluster may be running at these unreachable addresses: %s; "+
 		"stop those processes and list each one by name or address", strings.Join(silent, ", "))

@@ -10,7 +10,7 @@ import (
 // isn't missing, and a Reform that left it out would start a second cluster.
 type Rejection struct {
 	Addr       string
-	OtherGroup bool // if false, it has a different secret
+	OtherGroup bool // the peer has a different Group; if false, a different secret or certificate
 	Expired    bool // our own certificate has expired
 }
 
@@ -25,7 +25,8 @@ func (r Rejections) has(addr string) bool {
 	return slices.ContainsFunc(r, func(x Rejection) bool { return x.Addr == addr })
 }
 
-// advice names the processes, the cause and the next step. It returns "" if r is empty.
+// advice returns a message that names the rejecting processes, the cause and the operator's next
+// step. It returns "" if r is empty.
 func (r Rejections) advice() string {
 	if len(r) == 0 {
 		return ""
@@ -50,8 +51,9 @@ func (r Rejections) advice() string {
 	return Names(addrs) + verbs + " a different " + setting + "; correct that setting or Peers, and restart the misconfigured process"
 }
 
-// relevantRejections returns a copy of p.Rejections. It returns nil if none came from a seed
-// address, because another service may have inherited a dead member's address.
+// relevantRejections returns a copy of p.Rejections. If there is a seed list and no rejection came
+// from an address in it, the result is nil, because the sender may be an unrelated service that
+// inherited a dead member's address.
 func (p Process) relevantRejections() Rejections {
 	if len(p.Listed) > 0 && !slices.ContainsFunc(p.Listed, p.Rejections.has) {
 		return nil

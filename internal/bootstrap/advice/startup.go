@@ -8,9 +8,9 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 )
 
-// HeldBack explains why the application isn't allowed to start before locking works. obstacle is
-// the last address at which a leader couldn't be ruled out, or zero. seen is zero without a
-// witness.
+// HeldBack explains why the startup probe is failing, which keeps the application from starting.
+// obstacle is the last address at which a leader couldn't be ruled out, or zero. seen is the last
+// witness record that was read, or zero without a witness.
 func HeldBack(verdict rules.StartupVerdict, obstacle rules.Sighting, seen witness.ObservedRecord) string {
 	const mayWork = "locking may be working without this process: "
 	switch {
@@ -29,12 +29,13 @@ func HeldBack(verdict rules.StartupVerdict, obstacle rules.Sighting, seen witnes
 	return join(mayWork+"it cannot ask "+obstacle.Addr+" ("+cause+")", stopRejectingProcesses(obstacle))
 }
 
-// When settings differ, a process can't tell whether its own are wrong or the running release's
-// are, and a rolling update can't fix the latter. The next two functions therefore advise stopping
-// the running release only if the operator knows that it is the one at fault.
+// When a new process's settings differ from those of the running release, it can't tell which side
+// is wrong. If the running release is, a rolling update can't fix it, and all of its processes must
+// be stopped. The next two functions give that advice, but make it conditional on the operator
+// knowing that the running release is at fault.
 
-// stopRecordedServers advises which processes to stop, if we have seen the recorded cluster
-// running.
+// stopRecordedServers returns conditional advice to stop the servers in the witness record. It
+// returns "" unless we have seen their cluster running.
 func stopRecordedServers(seen witness.ObservedRecord) string {
 	if seen.Vacant() || seen.Advanced != seen.Cluster || len(seen.Servers) == 0 {
 		return ""
@@ -46,8 +47,8 @@ func stopRecordedServers(seen witness.ObservedRecord) string {
 	return stopRelease("Advertise or Secret", Names(names))
 }
 
-// stopRejectingProcesses advises which processes to stop, if the one at obstacle has different
-// settings.
+// stopRejectingProcesses returns conditional advice to stop the process at obstacle and the rest of
+// its release. It returns "" unless that process rejected us over its Secret, TLS or Group setting.
 func stopRejectingProcesses(obstacle rules.Sighting) string {
 	switch obstacle.Answer.Outcome {
 	case rules.OtherSecret, rules.OneSidedTLS:

@@ -57,8 +57,8 @@ const (
 	Reformed
 
 	// ReplacedInWitness means that the witness record belongs to another cluster, and that this
-	// process either is the leader or has none. Unless it knows that its own cluster has committed the
-	// witness, it must also have seen the other cluster's heartbeats and one of its members. See
+	// process either is the leader or has none. Unless it knows that its own cluster needs a witness
+	// lease, it must also have seen the other cluster's heartbeats and one of its members. See
 	// witness.Facts.IsReplaced.
 	ReplacedInWitness
 
@@ -108,7 +108,8 @@ type rule struct {
 	// hasSuccessor means that the next cluster already exists, so the process looks for it before it
 	// bootstraps one.
 	hasSuccessor bool
-	// notifiesMembers means that the process then notifies the members that gossip still knows about.
+	// notifiesMembers means that after abandoning the cluster, the process reports the termination to
+	// the members that gossip still knows about.
 	notifiesMembers bool
 	// text describes the reason in the debug log.
 	text string

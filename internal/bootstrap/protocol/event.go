@@ -10,7 +10,7 @@ import (
 
 // Process identifies a participant in the bootstrap protocol.
 type Process struct {
-	Server   wire.UUID // its Raft identity
+	Server   wire.UUID // the process's Raft server ID
 	Instance wire.UUID // identifies this run of the process
 	Name     string
 	MayVote  bool
@@ -27,8 +27,8 @@ func (p Process) before(q Process) bool { return p.compare(q) < 0 }
 type Member struct {
 	Process
 	Alive   bool
-	Cluster wire.UUID // the peer's Machine.Cluster; zero if it knows no cluster
-	Open    bool      // the peer's Machine.Open, learned from the cluster's log or leader
+	Cluster wire.UUID // the cluster that the peer belongs to, or zero
+	Open    bool      // the peer knows from the log or the leader that Cluster has formed
 	Leads   bool      // the peer leads Cluster's Raft group
 	Memory  bool      // the peer has no DataDir
 }
@@ -44,13 +44,14 @@ type (
 	View struct {
 		Members    []Member
 		Unanswered bool // some seed address hasn't yet reported that it has no cluster
-		Blocked    bool // don't invite: the roll call hasn't passed, or the witness decides
+		Blocked    bool // don't invite: the roll call hasn't passed, or the witness picks the founder
 		// EndedCleanly is set if the witness recorded a clean shutdown of the previous cluster. The next
 		// cluster then only needs a passing roll call, not Expect processes.
 		EndedCleanly bool
 	}
 
-	// Received is a message from another process. From comes from the connection's Hello.
+	// Received is a message from another process. The sender, From, is taken from the connection's
+	// handshake.
 	Received struct {
 		From    Process
 		Message wire.Bootstrap
@@ -65,7 +66,7 @@ type (
 		Cluster     wire.UUID
 		Leader      bool // there is a leader
 		Leading     bool // this process leads and has applied all entries of earlier terms
-		Initialized bool // InitCluster is applied
+		Initialized bool // the cluster's first command, InitCluster, has been applied
 		Open        bool // the cluster has formed
 		Confirmed   bool // this server's confirmation is committed
 		Ended       bool // termination is committed, so the cluster will never form

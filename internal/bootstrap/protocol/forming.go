@@ -15,8 +15,8 @@ import (
 // None of it has to survive a restart.
 type formingState struct {
 	at       time.Duration // when the process joined the cluster
-	status   RaftStatus    // the latest status
-	leaderAt time.Duration // when the cluster last had a leader; initially equal to at
+	status   RaftStatus    // the latest status of the cluster's Raft group
+	leaderAt time.Duration // when the cluster last had a leader; initially when we joined
 	openAt   time.Duration // when a peer last reported the cluster as formed
 	refused  []wire.UUID   // initial voters that will never participate in the cluster
 	kept     bool          // checkLeaderless decided to keep the cluster; don't check again
@@ -24,7 +24,7 @@ type formingState struct {
 
 	announce, confirm, initCluster, commitEnd time.Duration // earliest retry of each action
 
-	losingSince time.Duration // when we first saw a leader with a lower cluster UUID, or -1
+	losingSince time.Duration // since when a cluster with a lower UUID has had a leader, or -1
 	endedAt     time.Duration // when we learned that termination was committed, or -1
 }
 
@@ -109,7 +109,8 @@ func (m *Machine) driveForming() {
 		return
 	}
 	if b.endedAt >= 0 {
-		// The leader stays a little longer so that its followers learn of the commit.
+		// The cluster's termination is committed, so abandon it. The leader stays a little longer so that
+		// its followers learn of the commit.
 		if !b.status.Leading || m.now-b.endedAt >= m.t.Retry {
 			m.abandon(giveup.EndedBeforeOpening)
 		}
@@ -176,7 +177,9 @@ func (m *Machine) announce() {
 	period := 4 * m.t.Retry
 	b.announce = m.now + period
 	told := 0
-	for i := range m.peers { // use a moving window, so that a large fleet is not flooded
+	// Notify at most MaxInvited peers each time, so that a large fleet isn't flooded. The starting
+	// point rotates, so that all peers are reached eventually.
+	for i := range m.peers {
 		p := m.peers[(i+int(m.now/period))%len(m.peers)]
 		if p.Cluster == m.s.Cluster || told >= MaxInvited {
 			continue
@@ -267,6 +270,6 @@ func (m *Machine) onStopped(ev Stopped) {
 		return
 	}
 	b.kept = true
-	b.leaderAt = m.now // Raft gets a new timeout to find a leader
+	b.leaderAt = m.now // restart the leaderless timer along with Raft
 	m.enter(wire.UUID{})
 }

@@ -10,14 +10,16 @@ import (
 // of both kinds can coexist during a rolling update that adds DataDir, or through misconfiguration.
 // One kind then bootstraps the next cluster, and the other kind joins as clients.
 
-// durableFor is how long ClusterEnded.Durable applies. If no durable cluster starts in that time,
-// the kind with more processes bootstraps one.
+// durableFor is how long processes with a DataDir have priority to bootstrap the next cluster after
+// ClusterEnded.Durable. If no durable cluster starts in that time, whichever kind has more
+// processes, durable or in-memory, bootstraps one.
 const durableFor = 15 * time.Second
 
-// chooseKind decides which kind of unjoined process may vote in the next bootstrap when both are
-// present. The more numerous kind votes, because the smaller one couldn't bootstrap a second
-// cluster during a partition. Durable processes win a tie. They also win if an in-memory cluster
-// terminated because only they could replace its lost voters (ClusterEnded.Durable).
+// chooseKind decides whether the durable or the in-memory unjoined processes may vote in the next
+// bootstrap when both kinds are present. The more numerous kind votes, because the remaining
+// processes are then too few to bootstrap a second cluster during a partition. Durable processes
+// win a tie. They also win if an in-memory cluster terminated because only they could replace its
+// lost voters (ClusterEnded.Durable).
 func (m *Machine) chooseKind() {
 	memory, durable := 0, 0
 	count := func(p Member) {
@@ -37,7 +39,7 @@ func (m *Machine) chooseKind() {
 	if memory == 0 || durable == 0 {
 		return
 	}
-	onDisk := durable >= memory || m.now < m.diskUntil // the durable kind votes
+	onDisk := durable >= memory || m.now < m.diskUntil // true if the processes with a DataDir vote
 	m.mayVote = m.mayVote && m.cfg.Durable == onDisk
 	for i := range m.peers {
 		p := &m.peers[i]

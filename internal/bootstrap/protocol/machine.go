@@ -15,17 +15,35 @@ const TickEvery = 100 * time.Millisecond
 // running other releases, so they aren't derived from the constants in package base. Invite must be
 // well below WithdrawDead.
 type Timeouts struct {
-	Retry        time.Duration // interval for resending an unacknowledged message
-	Settle       time.Duration // wait for late starters while fewer than Voters may vote
-	NextInviter  time.Duration // wait per lower name before this process invites instead
-	Invite       time.Duration // time allowed for all invitees to accept
-	WithdrawDead time.Duration // an acceptor withdraws after this long if the inviter looks dead
-	Withdraw     time.Duration // an acceptor withdraws after this long regardless
-	Leaderless   time.Duration // leaderless time before a forming member queries its peers
-	GiveUp       time.Duration // leaderless time before it tries to abandon the cluster
-	Joining      time.Duration // how long a joining process waits without seeing a member
-	TieBreak     time.Duration // wait before the competitor with the higher UUID terminates
-	BackOff      time.Duration // how long to skip an unresponsive process, if others suffice
+	// Retry is the interval for resending an unacknowledged message.
+	Retry time.Duration
+	// Settle is how long an inviter waits for late starters, for example while it sees fewer potential
+	// voters than Config.Voters.
+	Settle time.Duration
+	// NextInviter is how long a process waits for each potential inviter with a lower name before it
+	// sends invitations itself.
+	NextInviter time.Duration
+	// Invite is the time allowed for all invitees to accept an invitation.
+	Invite time.Duration
+	// WithdrawDead is how long a process holds an accepted invitation if the inviter looks dead.
+	WithdrawDead time.Duration
+	// Withdraw is how long a process holds an accepted invitation even if the inviter looks alive.
+	Withdraw time.Duration
+	// Leaderless is how long a forming cluster may lack a leader before every member starts announcing
+	// it, to find out which initial voters have refused it.
+	Leaderless time.Duration
+	// GiveUp is how long a forming cluster may lack a leader before a member that hasn't confirmed it
+	// tries to abandon it.
+	GiveUp time.Duration
+	// Joining is how long a process keeps trying to join a formed cluster without seeing any of its
+	// members.
+	Joining time.Duration
+	// TieBreak is how long two forming clusters may compete before the one with the higher UUID
+	// terminates.
+	TieBreak time.Duration
+	// BackOff is how long an inviter leaves out a process that made a round fail, provided that there
+	// are enough others.
+	BackOff time.Duration
 }
 
 // DefaultTimeouts returns the timeouts that apply if Config.Timeouts is zero.
@@ -37,8 +55,8 @@ func DefaultTimeouts() Timeouts {
 	}
 }
 
-// MaxInvited limits the number of processes in a round, unless Expect is higher. The rest join
-// afterwards.
+// MaxInvited limits the number of processes in a round of invitations, unless Expect is higher. The
+// remaining processes join afterwards.
 const MaxInvited = 64
 
 // Config configures a Machine.
@@ -54,7 +72,7 @@ type Config struct {
 
 // Machine runs the bootstrap protocol for one process. It is not safe for concurrent use.
 type Machine struct {
-	cfg Config // Expect can change; see ClusterEnded
+	cfg Config // cfg.Expect is the effective value, which Reform or a clean shutdown can lower
 	t   Timeouts
 	s   Saved
 	now time.Duration
@@ -66,10 +84,10 @@ type Machine struct {
 	peers      []Member // the other live processes, sorted by name
 	unanswered bool
 	blocked    bool
-	mayVote    bool                        // Config.Self.MayVote, restricted by chooseKind
-	diskUntil  time.Duration               // when ClusterEnded.Durable stops applying
+	mayVote    bool                        // we may vote, and chooseKind hasn't ruled us out
+	diskUntil  time.Duration               // until when processes with a DataDir have priority
 	survivor   bool                        // this process once belonged to a formed cluster
-	backoff    map[wire.UUID]time.Duration // backoff expiry, by instance
+	backoff    map[wire.UUID]time.Duration // until when to avoid inviting each instance
 
 	warnedOfWait, warnedOfConfig reminder
 
@@ -80,14 +98,14 @@ type Machine struct {
 	round    *round
 	rounds   uint64        // number of rounds this instance has started
 	eligible time.Duration // when this process became able to invite, or -1
-	turn     bool          // see HasTurn
+	turn     bool          // this process is next in line to invite
 	nextTry  time.Duration // earliest start of the next round
 	failures int           // number of aborted rounds
 	failure  string        // why the last round was aborted, for JoinStatus
-	asked    time.Duration // when a cluster spec was last requested
+	asked    time.Duration // when we last asked a forming cluster's leader for its spec
 
 	// State of a process that has accepted another process's invitation.
-	inviter      Process // zero after a restart
+	inviter      Process // who sent the invitation; zero after a restart
 	inviterRound uint64
 	since        time.Duration // when the invitation was accepted
 
@@ -196,7 +214,8 @@ func (m *Machine) begin() {
 	switch {
 	case m.s.Open:
 		m.act(Join{Cluster: m.s.Cluster})
-	case !m.s.Cluster.IsZero() && m.s.Spec.IsZero(): // a joining process has promised nothing
+	// We were only joining a formed cluster and promised it nothing, so forget it and start over.
+	case !m.s.Cluster.IsZero() && m.s.Spec.IsZero():
 		m.s.Cluster = wire.UUID{}
 		m.save()
 	case !m.s.Cluster.IsZero():
@@ -284,7 +303,7 @@ func (m *Machine) onView(v View) {
 	slices.SortFunc(m.peers, func(p, q Member) int { return p.compare(q.Process) })
 	m.peers = slices.CompactFunc(m.peers, func(p, q Member) bool { return p.Instance == q.Instance })
 	m.chooseKind()
-	for inst, until := range m.backoff { // order does not matter
+	for inst, until := range m.backoff { // map iteration order doesn't affect the result
 		if until <= m.now {
 			delete(m.backoff, inst)
 		}
@@ -317,7 +336,7 @@ func (m *Machine) openCluster() (wire.UUID, bool) {
 	}
 	var best wire.UUID
 	most := 0
-	for cluster, n := range count { // order does not matter
+	for cluster, n := range count { // map iteration order doesn't affect the result
 		if n > most || n == most && cluster.Less(best) {
 			best, most = cluster, n
 		}

@@ -54,7 +54,7 @@ func (m *Machine) onInvite(from Process, msg wire.Bootstrap) {
 	case !m.mayAccept(from):
 		answer.Verdict, answer.Text = wire.VerdictBusy, m.s.Spec.Name
 	case m.inviter.Instance == from.Instance && msg.Round < m.inviterRound:
-		answer.Verdict = wire.VerdictRefused // older than the accepted invitation
+		answer.Verdict = wire.VerdictRefused // older than the invitation that we already accepted
 	default:
 		if m.round != nil {
 			m.abort(fmt.Sprintf("the lower name %q invites", from.Name), nil)
@@ -115,7 +115,9 @@ func (m *Machine) onAnswer(from Process, msg wire.Bootstrap) {
 		if msg.Verdict != wire.VerdictAccepted {
 			return
 		}
-		if msg.Cluster == m.s.Cluster && m.s.Bootstrap { // a late duplicate
+		// A late duplicate acceptance of a cluster that we have since bootstrapped gets the announcement
+		// again.
+		if msg.Cluster == m.s.Cluster && m.s.Bootstrap {
 			m.send(from.Instance, wire.Bootstrap{Kind: wire.BootstrapBegun, Cluster: m.s.Cluster, Spec: m.s.Spec})
 		} else if f, _ := m.s.refusal(msg.Cluster); f.Server == m.s.Server {
 			m.send(from.Instance, wire.Bootstrap{Kind: wire.BootstrapRelease, Cluster: msg.Cluster})
@@ -128,7 +130,9 @@ func (m *Machine) onAnswer(from Process, msg wire.Bootstrap) {
 		}
 		switch msg.Verdict {
 		case wire.VerdictAccepted:
-			if m.now < m.round.deadline { // after a pause the others may have withdrawn
+			// Ignore an acceptance after the deadline. This process may have been paused, and the invitees
+			// may have withdrawn in the meantime.
+			if m.now < m.round.deadline {
 				m.round.accepted[p.Instance] = true
 			}
 		case wire.VerdictBusy:

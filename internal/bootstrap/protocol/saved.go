@@ -14,12 +14,12 @@ const MaxRefused = 1024
 // server. If a Raft log exists while Cluster is zero, a wipe was interrupted and the caller must
 // delete the log.
 type Saved struct {
-	Server wire.UUID // this process's Raft identity; a wipe changes it
+	Server wire.UUID // this process's Raft server ID; changes whenever its log is wiped
 	// Accepted is the cluster whose invitation we accepted or sent. It is zero if Cluster is set.
 	Accepted  wire.UUID
 	Cluster   wire.UUID        // the cluster that this process belongs to
-	Spec      wire.ClusterSpec // describes Accepted or Cluster, until the cluster has formed
-	Bootstrap bool             // this server bootstraps Cluster
+	Spec      wire.ClusterSpec // the accepted or joined cluster's spec; zero once it has formed
+	Bootstrap bool             // this server is the inviter, which bootstraps Raft for Cluster
 	// Confirmed means that this server may have confirmed Cluster, so it must not abandon Cluster
 	// merely for lack of a leader. A forming cluster is then only abandoned if it is dead, if another
 	// cluster has formed, or on ClusterEnded. The flag isn't persisted for a forming in-memory
@@ -27,7 +27,7 @@ type Saved struct {
 	Confirmed bool
 	Open      bool      // Cluster has formed
 	Expect    int       // if nonzero, caps Config.Expect until the next cluster has formed
-	Refused   []Refusal // oldest first
+	Refused   []Refusal // the clusters that this process has refused, oldest first
 }
 
 // Refusal records that Server will never participate in Cluster again.
@@ -35,7 +35,7 @@ type Refusal struct{ Cluster, Server wire.UUID }
 
 func (s Saved) clone() Saved {
 	s.Refused = slices.Clone(s.Refused)
-	return s // Spec.Voters is never changed in place
+	return s // Spec.Voters can be shared, because it is never modified in place
 }
 
 // refusal returns the recorded refusal for cluster, if any.

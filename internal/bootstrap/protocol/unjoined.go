@@ -11,14 +11,15 @@ import (
 // This file handles an unjoined process, one that belongs to no cluster. The process joins a
 // cluster if it sees one, and otherwise either holds an invitation or invites others.
 
-// maxTurns limits how many processes can be next in line to invite (see HasTurn) while the roll
-// call is failing.
+// maxTurns limits how many processes, counting from the lowest name, can consider it their turn to
+// invite (see HasTurn) while the roll call is failing.
 const maxTurns = 4
 
-// round is one attempt to gather acceptances. Its cluster is m.s.Accepted.
+// round is an inviter's attempt to get all invitees to accept a new cluster. That cluster's ID is
+// in Saved.Accepted.
 type round struct {
 	invited  []Process
-	accepted map[wire.UUID]bool // by instance
+	accepted map[wire.UUID]bool // the instance IDs of the invitees that have accepted
 	deadline time.Duration
 	resend   time.Duration
 }
@@ -53,7 +54,9 @@ func (m *Machine) driveUnjoined() {
 func (m *Machine) holdInvitation() {
 	for _, p := range m.peers {
 		if p.Cluster == m.s.Accepted {
-			m.bind(m.s.Spec) // the BootstrapBegun message may be late or lost
+			// Gossip shows a member, so the cluster has been bootstrapped. Join it without waiting for the
+			// BootstrapBegun message, which may be late or lost.
+			m.bind(m.s.Spec)
 			return
 		}
 	}
@@ -80,7 +83,9 @@ func (m *Machine) idle() {
 		}
 		return
 	}
-	seeksPeers := m.cfg.Expect == 1 && !m.cfg.NoSeeds // no peers needed, but some may exist
+	// With Expect 1 this process could bootstrap alone, but its seed list may lead to an existing
+	// cluster, so it looks for peers first.
+	seeksPeers := m.cfg.Expect == 1 && !m.cfg.NoSeeds
 	if !m.mayVote || seeksPeers && !m.viewed {
 		return
 	}
@@ -95,8 +100,8 @@ func (m *Machine) idle() {
 	if c.duplicateName() != "" && m.now-m.eligible < m.t.Settle {
 		return // give the processes time to detect their name conflict and stop
 	}
-	// Lower names go first, but each only delays us by NextInviter. A process that is paused or sees
-	// too few peers must not block the others forever.
+	// Processes with lower names get to invite first, but each only delays us by NextInviter. One that
+	// is paused or sees too few peers must not block the others forever.
 	wait := time.Duration(c.lower) * m.t.NextInviter
 	m.turn = m.now-m.eligible >= wait && (c.lower < maxTurns || !m.blocked)
 	switch {
@@ -107,7 +112,7 @@ func (m *Machine) idle() {
 	case m.cfg.Expect > 1 && m.unanswered:
 		wait = max(wait, m.t.Settle) // a process with a lower name may be about to invite others
 	case m.cfg.Expect > 1 && c.candidates < m.cfg.Voters:
-		wait = max(wait, m.t.Settle) // wait for more voters: three survive the loss of one
+		wait = max(wait, m.t.Settle) // wait for more voters, so the cluster can survive a failure
 	}
 	if !m.blocked && m.now >= m.nextTry && m.now-m.eligible >= wait {
 		m.invite()
@@ -183,7 +188,8 @@ func (m *Machine) driveRound() {
 		return
 	}
 	if len(r.accepted) == len(r.invited) {
-		// Every invitee has responded, so a duplicate name can't belong to a dead instance.
+		// Every invitee has just accepted, so all are alive. A duplicate name is therefore a real
+		// conflict, not a restarted process's dead predecessor.
 		if name := duplicateName(m.cfg.Self, r.invited); name != "" {
 			m.abort(fmt.Sprintf("two processes have the name %q", name), nil)
 		} else {
@@ -326,8 +332,8 @@ func (m *Machine) joinOpen(cluster wire.UUID) {
 type peerCounts struct {
 	free, bound []string // names of the processes without and with a cluster
 	candidates  int      // number of unjoined processes that may vote
-	lower       int      // candidates with a lower name; all if this process may not vote
-	lowest      string   // the lowest name counted in lower
+	lower       int      // potential inviters ahead of us by name; all of them if we may not vote
+	lowest      string   // the name of the first potential inviter counted in lower
 }
 
 func (m *Machine) countPeers() peerCounts {

@@ -18,40 +18,51 @@ const maxNamed = 7
 // Cause identifies what a process is waiting for.
 type Cause uint8
 
-// The comment on each cause mentions the JoinStatus fields that are set for it.
+// The causes. Each one's comment refers to the JoinStatus fields that are set for it.
 const (
 	NoCause Cause = iota // the cluster has formed
 
 	// The process belongs to no cluster.
 
-	Starting            // no View has arrived yet
-	TooFewProcesses     // only the unjoined processes in Names are visible; Needed are required
-	DuplicateName       // two unjoined processes are both called Name
-	NoneMayVote         // the unjoined processes in Names all have NoVote
+	Starting            // gossip hasn't delivered a member list yet
+	TooFewProcesses     // fewer than Needed unjoined processes are visible; Names lists them
+	DuplicateName       // two unjoined processes have the same name, given in Name
+	NoneMayVote         // all unjoined processes have NoVote set; Names lists them
 	RollCall            // the caller's roll call has not passed
-	Invitation          // waiting for an invitation from Name
+	Invitation          // waiting for an invitation from the process given in Name
 	UnresponsiveAddress // waiting up to Limit for a seed address to respond
-	OwnTurn             // about to invite the others
-	Acceptances         // invited Count processes; waiting up to Limit for Names to accept
-	Inviter             // accepted Name's invitation; waiting up to Limit for the bootstrap
-	Admission           // asking to join the forming Cluster, whose leader is Name
+	OwnTurn             // this process is about to invite the others
+	// Acceptances means that this process is waiting for its invitees to accept. Count is the number
+	// invited, Names lists those yet to accept, and Limit is the timeout.
+	Acceptances
+	// Inviter means that this process accepted an invitation and is waiting for the inviter to
+	// bootstrap the cluster. Name is the inviter's name, and Limit is the timeout.
+	Inviter
+	// Admission means that this process is asking to join a forming cluster. Cluster identifies it,
+	// and Name is its leader's name.
+	Admission
 
 	// The process is joining Cluster, which has formed.
 
-	LeaderOfOpen   // waiting for a response from the leader, Name
-	NoLeaderOfOpen // the members in Names are visible, but no leader is
+	LeaderOfOpen   // waiting for the leader, given in Name, to respond
+	NoLeaderOfOpen // no leader is visible, only the members listed in Names
 	NoMemberOfOpen // no member is visible; the cluster is abandoned after Limit
 
 	// The process belongs to Cluster, which is still forming.
 
-	EndIsCommitted     // the cluster has terminated and is about to be abandoned
-	CheckingLog        // stopping Raft to check whether the cluster may be abandoned
-	Election           // Count of Voters are alive, enough to elect a leader
-	MissingVoters      // only Count of Voters are alive; Names and Unnamed more are missing
-	FirstEntry         // InitCluster isn't committed yet
-	TooFewFounders     // the members are Names, but Needed are required
+	EndIsCommitted // the cluster has terminated and is about to be abandoned
+	CheckingLog    // stopping Raft to check whether the cluster may be abandoned
+	// Election means that enough voters are alive to elect a leader. Count is the number alive, and
+	// Voters is the total.
+	Election
+	// MissingVoters means that too few voters are alive to elect a leader. Count is the number alive,
+	// and Voters is the total. Names lists the missing voters, and Unnamed counts further missing ones
+	// whose names are unknown.
+	MissingVoters
+	FirstEntry         // the cluster's first command, InitCluster, isn't committed yet
+	TooFewFounders     // the cluster has fewer than Needed members; Names lists them
 	OwnConfirmation    // there are enough members, but our confirmation isn't committed
-	OtherConfirmations // our confirmation is committed, but some of the others aren't
+	OtherConfirmations // our confirmation is committed, but some other founders' aren't
 )
 
 // JoinStatus describes why a process isn't in a formed cluster yet.

@@ -23,8 +23,8 @@ const (
 	// lookupWait is how long a resuming durable cluster waits for its first seed lookup.
 	lookupWait = time.Second
 
-	// pausedAfter is the gap between two checks above which we assume that the leader's process was
-	// paused.
+	// pausedAfter is the longest expected gap between two grace period checks. After a longer gap, we
+	// assume that the leader's process was paused, and start the wait over.
 	pausedAfter = 5 * time.Second
 )
 
@@ -43,7 +43,7 @@ type LeaderState uint8
 const (
 	CallingRoll    LeaderState = iota // another cluster may be granting locks
 	AwaitingExpiry                    // no other cluster is granting, but old locks may be held
-	AwaitingRecord                    // the leader hasn't yet read how long those locks may last
+	AwaitingRecord                    // the leader must first read the old locks' TTL from the record
 	Granting
 )
 
@@ -57,8 +57,9 @@ const (
 	// CoverFences advances the fencing tokens past the record's ceiling, which bounds all earlier
 	// tokens, and then moves the ceiling above the new tokens.
 	CoverFences
-	// AddWitness adds the witness before doing the same. It replaces exactly the record version that
-	// the wait was computed from, because a later version may show a cluster that has run since.
+	// AddWitness makes the cluster start using the witness, and then advances the tokens and the
+	// ceiling as CoverFences does. It replaces exactly the record version that the grace period was
+	// computed from, because a later version may show a cluster that has run since.
 	AddWitness
 )
 
@@ -68,7 +69,7 @@ type GraceInputs struct {
 
 	IsNew           bool // the cluster has never granted a lock
 	Resumes         bool // the cluster is durable, and may have been down for any length of time
-	HasPredecessors bool // its founders belonged to an earlier cluster
+	HasPredecessors bool // the cluster's founders belonged to an earlier cluster
 	OnLoopback      bool // only this machine can reach this process
 	NoSeeds         bool // this process has neither Peers nor Discover
 	Roll            Roll
@@ -78,7 +79,7 @@ type GraceInputs struct {
 
 	HasWitness      bool // this process has a Config.Witness
 	SomeLackWitness bool // a member that may vote has no Config.Witness
-	Witnessed       bool // the cluster has committed the witness
+	Witnessed       bool // the cluster has committed that its leaders need a witness lease
 	// CleanStart means that this process bootstrapped the cluster over a missing record or a clean
 	// shutdown, so no recorded cluster left any locks behind.
 	CleanStart  bool
@@ -102,10 +103,10 @@ type GraceState struct {
 // GraceDecision is the result of GraceState.Next.
 type GraceDecision struct {
 	State       LeaderState
-	Blocker     RollCallBlocker // for CallingRoll
-	StartsOver  bool            // for CallingRoll: all responses so far are stale
-	End         time.Time       // for AwaitingExpiry
-	Preparation WitnessAction   // for Granting
+	Blocker     RollCallBlocker // in CallingRoll: why the roll call keeps failing
+	StartsOver  bool            // in CallingRoll: discard all responses and start a new roll call
+	End         time.Time       // in AwaitingExpiry: when all old locks will have expired
+	Preparation WitnessAction   // in Granting: what to write to the witness first
 }
 
 // Next returns the updated state and the leader's decision, given the latest inputs.
@@ -125,12 +126,14 @@ func (w GraceState) Next(l GraceInputs) (GraceState, GraceDecision) {
 		passed = roll.Passed()
 		w.LongestTTL = max(w.LongestTTL, l.LongestTTL)
 	} else {
-		// A durable cluster only needs its own majority, so unresponsive addresses and failed lookups
-		// don't block it.
+		// A resuming durable cluster only needs its own majority. Treat the roll call as if an operator
+		// had vouched for unresponsive addresses and failed lookups, so that they don't block it.
 		roll.ReformConfirmed = true
 		lookedUp := roll.Fresh || l.Now.Sub(l.TermBegan) >= lookupWait
 		passed = len(roll.Foreign()) == 0 && !roll.IsPending() && lookedUp
-		if len(roll.Foreign()) > 0 { // only then can there be locks that we don't know about
+		// A resuming cluster only waits out a SessionTTL if it has found another cluster, because only
+		// then can there be locks that it doesn't know about.
+		if len(roll.Foreign()) > 0 {
 			w.LongestTTL = l.LongestTTL
 		}
 	}
@@ -174,7 +177,9 @@ func (w GraceState) expiry(l GraceInputs) time.Time {
 	switch {
 	case !l.IsNew:
 		length = w.LongestTTL
-	case l.CleanStart && l.NoSeeds: // with seeds, a cluster may have run without the witness since
+	// No recorded cluster left any locks behind, so there is nothing to wait for. This doesn't hold
+	// with a seed list, because a cluster may then have run without the witness.
+	case l.CleanStart && l.NoSeeds:
 		return w.PassedSince
 	case l.Witnessed && l.RecordInUse:
 		// This is the grace period after a takeover. It starts after the swap, when the old cluster can

@@ -36,7 +36,7 @@ const (
 	Unproven Liveness = iota // no response, so the server may be dead or partitioned
 	Running                  // the server responded, and still belongs to the cluster
 	Gone                     // the server has stopped, or has abandoned the cluster
-	Replaced                 // a new server with the same name responded at its address
+	Replaced                 // a new server with the same name responded at the old address
 )
 
 // Server describes a cluster member to be probed.
@@ -75,8 +75,8 @@ func (s Server) Classify(a ProbeResult) (l Liveness, mapped bool) {
 
 // VoterCount summarizes the results of probing a cluster's voters.
 type VoterCount struct {
-	All      int  // 0 if no voter is known
-	Running  int  // including this process, if it votes
+	All      int  // the number of voters; 0 if none is known
+	Running  int  // voters that are still in the cluster, including this process if it votes
 	Unproven int  // voters that didn't respond, but may still be running
 	Durable  bool // at least one voter has a DataDir
 }
@@ -97,8 +97,8 @@ func (v VoterCount) MajorityGone() bool { return v.Running+v.Unproven < v.majori
 func (v VoterCount) MayStillGrant(inUse bool) bool { return v.Durable && !v.MajorityGone() && inUse }
 
 // LeavesRecoveryToVoters reports whether a process should stop its quorum-loss probe, unless it is
-// running Reform. A client stops as soon as a voter responds, because the voters have a more
-// accurate view of the configuration.
+// running Reform. It stops if it knows no voters. A process that doesn't run Raft also stops as
+// soon as one voter responds, because the voters have a more accurate view of the configuration.
 func (v VoterCount) LeavesRecoveryToVoters(runsRaft bool) bool {
 	return v.All == 0 || v.Running > 0 && !runsRaft
 }
@@ -110,7 +110,7 @@ type RejectReason uint8
 const (
 	NotRejected     RejectReason = iota
 	MajorityAnswers              // a majority of the voters responds to this process
-	LocksMayBeHeld               // see MayStillGrant
+	LocksMayBeHeld               // the cluster is durable, and may still be granting locks
 )
 
 // CheckReport decides whether a member should accept another process's report that their cluster

@@ -15,18 +15,18 @@ type Member struct {
 	Now time.Time
 
 	HasCluster       bool // the process belongs to a cluster
-	Joined           bool // that cluster has formed, as far as the process knows
+	Joined           bool // the process's cluster has formed, as far as the process knows
 	EndCommitted     bool // the cluster had formed, and its termination is in the local log
 	HasDataDir       bool
-	VotersAreDurable bool // missing voters can come back with their logs
+	VotersAreDurable bool // voters have a DataDir, so missing ones can return with their logs
 
 	LeaderlessFor time.Duration // 0 if the process knows a leader
 	EverConnected bool          // the process's session has reached a leader before
-	SessionTTL    time.Duration // the cluster's TTL
+	SessionTTL    time.Duration // the cluster's SessionTTL, which may differ from our Config
 
 	Probing    bool          // the previous round of voter probes is still running
-	NextProbe  time.Time     // the earliest time for the next round
-	FleetDelay time.Duration // spreads out the probes of a large or busy fleet
+	NextProbe  time.Time     // the earliest time for the next round of voter probes
+	FleetDelay time.Duration // leaderless time before probing; longer in a large or busy fleet
 }
 
 // MemberState is a process's relationship to its cluster.
@@ -62,7 +62,7 @@ type RecoveryStep uint8
 // The possible results of Member.Recovery.
 const (
 	NoRecovery      RecoveryStep = iota
-	RememberMembers              // a leader is known, so the member list is up to date
+	RememberMembers              // a leader is known, so save the member list for later probes
 	AwaitElection                // no leader is known, but it is too early to probe
 	ProbeVoters                  // find out whether the cluster has terminated
 )

@@ -13,8 +13,10 @@ type ProbeResult struct {
 	Addr    string
 	Outcome Outcome
 	Welcome wire.Welcome // zero unless Replied is true
-	Direct  bool         // the probe was refused, with no NAT or proxy in between
-	Detail  string       // why the process refused, for operators
+	// Direct means that the responder refused the probe, and that the connection arrived at the very
+	// address we dialed, so there is no NAT or proxy in between. It is only set for refusals.
+	Direct bool
+	Detail string // why the process refused, for operators
 
 	// Each of these is zero unless the probe requested it and the Outcome is Accepted.
 	Leader         wire.LeaderReply
@@ -25,7 +27,7 @@ type ProbeResult struct {
 type TakeoverStatus struct {
 	Server  wire.UUID
 	Cluster wire.UUID
-	Proof   wire.Proof // where the process runs; zero if it runs an older release
+	Proof   wire.Proof // the kernel resources that the process holds; zero in older releases
 	Runs    bool       // Cluster has a leader, or the process could lead it with a lease
 	IsLed   bool       // the process has a link to Cluster's leader
 }

@@ -33,14 +33,14 @@ type QuorumProbe struct {
 	ForReform bool // an operator wants to terminate the cluster, so probe all members
 
 	RunsRaft, Votes, HasDataDir bool // these describe this process
-	Witnessed                   bool // the cluster has committed the witness
+	Witnessed                   bool // the cluster's leaders need a witness lease
 	InUse                       bool // some member had a leader within the last SessionTTL
 
-	Voters  []Probed // excluding this process
-	Others  []Probed // the other members; see NeedsOthers
+	Voters  []Probed // the cluster's voters, excluding this process
+	Others  []Probed // the non-voting members; only probed if the voters' results are inconclusive
 	Foreign []Probed // members of other clusters, which may know that ours has terminated
-	// Replacements holds the processes found in place of Replaced voters, and the leaders that they
-	// refer to.
+	// Replacements holds the probe results of new servers that responded at a voter's address under
+	// its name, and of the leaders that those servers pointed us to.
 	Replacements []ProbeResult
 }
 
@@ -74,12 +74,13 @@ func (s QuorumProbe) EndReported() bool {
 // probed too.
 func (s QuorumProbe) NeedsOthers() bool { return !s.VotersRun() && !s.EndReported() }
 
-// NeedsAllOthers reports whether every non-voter must be probed, because s may terminate the
-// cluster. Otherwise it is enough to probe a few, in case they know more than we do.
+// NeedsAllOthers reports whether every non-voter must be probed, because this probe may lead to the
+// cluster's termination. Otherwise it is enough to probe a few, in case they know more than we do.
 func (s QuorumProbe) NeedsAllOthers() bool { return s.ForReform || s.Count().MajorityGone() }
 
-// NeedsReplacements reports whether Replacements must be filled in, because finding a leader there
-// is the only thing that could still keep the cluster from being terminated.
+// NeedsReplacements reports whether the processes that replaced voters must be asked for their
+// leader. They must if the cluster is about to be terminated, because finding its leader through
+// them is the only thing that could still prevent that.
 func (s QuorumProbe) NeedsReplacements() bool { return s.ForReform || s.Next() == EndWithAllOthers }
 
 // Running returns the members that responded and still belong to the cluster.
@@ -127,9 +128,11 @@ type QuorumProbeStep uint8
 // The possible results of QuorumProbe.Next.
 const (
 	KeepCluster         QuorumProbeStep = iota
-	RequestLeaveNotices                 // a missed leave notice may be the proof that we lack
-	BelieveEnd                          // abandon the cluster: giveup.EndFoundByProbe
-	EndWithAllOthers                    // notify all members, and if they agree: giveup.MajorityGone
+	RequestLeaveNotices                 // ask peers for leave notices, which may prove a member gone
+	BelieveEnd                          // accept a reported termination (giveup.EndFoundByProbe)
+	// EndWithAllOthers means notify all members that the majority is gone, and abandon the cluster if
+	// they all agree (giveup.MajorityGone).
+	EndWithAllOthers
 )
 
 // Next returns what the member should do, given the results in s.
@@ -137,7 +140,9 @@ func (s QuorumProbe) Next() QuorumProbeStep {
 	switch {
 	case s.EndReported():
 		return BelieveEnd
-	case s.Count().Durable: // only an operator can know that the voters won't return with their logs
+	// Never terminate a durable cluster automatically. Only an operator can know that its voters won't
+	// return with their logs.
+	case s.Count().Durable:
 		return KeepCluster
 	case s.VotersRun(), s.FindsLeader():
 		return KeepCluster

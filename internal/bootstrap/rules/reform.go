@@ -14,10 +14,10 @@ type ReformPlan uint8
 
 // The possible results of Member.PlanReform.
 const (
-	FoundWithFewer   ReformPlan = iota // no cluster yet; too few processes to bootstrap one
+	FoundWithFewer   ReformPlan = iota // too few processes for a cluster; bootstrap with fewer
 	AwaitOpening                       // the cluster has a leader but is still forming; just wait
-	ConfirmAddresses                   // unresponsive addresses may be blocking the grace period
-	EndCluster                         // the cluster has no leader
+	ConfirmAddresses                   // vouch for unresponsive addresses that may block grants
+	EndCluster                         // the cluster has no leader; terminate it
 )
 
 // PlanReform returns what Reform should do in m's state.
@@ -36,8 +36,8 @@ func (m Member) PlanReform() ReformPlan {
 // ReformRefusal explains why Reform was refused. The zero value means that it may proceed.
 type ReformRefusal struct {
 	Kind    RefusalKind
-	Running wire.Peer // for NamedButRunning
-	Silent  []string  // for SilentButUnnamed
+	Running wire.Peer // the member that responded, if Kind is NamedButRunning
+	Silent  []string  // the members that weren't named, if Kind is SilentButUnnamed
 }
 
 // RefusalKind classifies a ReformRefusal.
@@ -47,7 +47,7 @@ type RefusalKind uint8
 const (
 	NoRefusal        RefusalKind = iota
 	VotersCanElect               // a majority of the voters responds
-	LeaderAnswers                // see QuorumProbe.FindsLeader
+	LeaderAnswers                // the cluster still has a leader, among newer voters
 	NamedButRunning              // a member that the operator named is responding
 	SilentButUnnamed             // the operator named only some of the unresponsive members
 )
@@ -93,8 +93,9 @@ type UnnamedAddresses struct {
 }
 
 // MayHideCluster reports whether the unresponsive addresses could hold a majority of another
-// cluster. Each unplaced name may account for any one address. Such names are matched to addresses
-// that refused the connection first, because the operator most likely meant those.
+// cluster. If the operator named a process whose address is unknown, that name may account for any
+// one address. Such names are matched to addresses that refused the connection first, because the
+// operator most likely meant those.
 func (u UnnamedAddresses) MayHideCluster() (silent []string, mayHide bool) {
 	closed := 0
 	for _, a := range u.Answers {

@@ -13,7 +13,8 @@ import (
 // AddressState is what a roll call found at an address.
 type AddressState uint8
 
-// The address states. The order matters: Pending and later leave the address unaccounted for.
+// The address states. The order matters: Pending and all later states mean that a process could be
+// running at the address undetected.
 const (
 	// Present means that a process responded, and that it belongs to this cluster, a terminated
 	// cluster, no cluster or a different Group.
@@ -28,9 +29,9 @@ const (
 // Entry is a roll call's result for one address.
 type Entry struct {
 	Addr   string // "" for a failed lookup
-	Fixed  bool   // the address has its own entry in Peers
+	Fixed  bool   // a Peers entry resolves to only this address, so it denotes one machine
 	State  AddressState
-	Answer ProbeResult // the reason for State
+	Answer ProbeResult // the probe result that State was derived from
 }
 
 // Server returns the ID of the server at the address, or zero if no process in this group
@@ -45,19 +46,20 @@ type Roll struct {
 	Entries []Entry // the seed addresses, except our own; failed lookups come first
 	Others  []Entry // responders from other clusters, whether or not they are seeds
 
-	Fresh  bool // the addresses were looked up for this roll call
+	Fresh  bool // the seed list was resolved after this roll call began
 	Listed bool // this process is in its own seed list
-	// Assumed means that this process isn't in its own seed list, but is presumably in the others'
-	// lists, because at least one seed omits itself too.
+	// Assumed means that this process isn't in its own seed list, but is presumably in the other
+	// processes' lists. We assume so if some seed process is missing from its own list too.
 	Assumed         bool
-	AtFixed         bool   // this process has a fixed seed address
+	AtFixed         bool   // this process is itself at a fixed seed address (see Entry.Fixed)
 	Alias           string // our seed address, if it differs from the advertised one; or ""
 	ReformConfirmed bool   // an operator confirmed that nothing runs at unresponsive addresses
 	// EmptyList means that the seed list is empty, and that the process has a witness with no record
-	// of an earlier cluster. Without a witness, Expect would keep this process from bootstrapping a
-	// cluster alone.
+	// of an earlier cluster. The roll call then fails, because it has checked nothing. A process
+	// without a witness needs no such rule, because Expect keeps it from bootstrapping a cluster
+	// alone.
 	EmptyList   bool
-	LookupError error // from the last lookup, such as an unknown host name
+	LookupError error // the last seed lookup's error, such as an unknown host name
 
 	Expect, Voters int
 }
@@ -103,10 +105,10 @@ type RollCallBlocker uint8
 
 // The possible results of Roll.Blocker.
 const (
-	NoBlocker            RollCallBlocker = iota // it passes, or is waiting for first responses
-	OtherCluster                                // see Roll.Foreign
-	UnaccountedAddresses                        // see Roll.Failed
-	NothingListed                               // see Roll.EmptyList
+	NoBlocker            RollCallBlocker = iota // the roll call passes, or awaits responses
+	OtherCluster                                // a process of another cluster responded
+	UnaccountedAddresses                        // unresponsive addresses may hide a cluster
+	NothingListed                               // the seed list is empty
 )
 
 // Blocker returns the reason why r fails, if there is a persistent one.
@@ -150,8 +152,8 @@ func (r Roll) Misdirected() (addrs []string) {
 	return addrs
 }
 
-// Fixed returns the number of fixed addresses. It includes this process's own only if all the
-// others are fixed too.
+// Fixed returns the number of seed addresses that each have their own entry in Peers. It counts
+// this process's own address only if all the other seed addresses are fixed too.
 func (r Roll) Fixed() int {
 	n := len(r.filter(func(e Entry) bool { return e.Fixed }))
 	if r.AtFixed && n == len(r.Entries) {

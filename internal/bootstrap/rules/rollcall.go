@@ -19,10 +19,10 @@ type RollCall struct {
 	IsFirstStart    bool
 	ReformConfirmed bool
 
-	Fresh         bool     // the addresses were looked up for this roll call
-	FixedAddrs    int      // the number of fixed addresses, across all address families
+	Fresh         bool     // the seed list was resolved after this roll call began
+	FixedAddrs    int      // how many addresses, IPv4 or IPv6, have their own entry in Peers
 	FailedLookups []string // one error for each lookup that has never succeeded
-	LookupError   error    // from the last lookup
+	LookupError   error    // the last seed lookup's error, or nil
 
 	Addresses []Address
 	Connected map[wire.UUID]bool // the instances that are connected to this leader
@@ -44,13 +44,15 @@ type Gossip struct {
 	Known                     bool
 	Instance, Server, Cluster wire.UUID
 	Open                      bool // Cluster has formed
-	OmitsSelf                 bool // that process isn't in its own seed list
+	OmitsSelf                 bool // the process at the address isn't in its own seed list
 }
 
 // Evaluate returns the resulting Roll, and the addresses that only a probe can account for.
 func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 	roll = Roll{Fresh: c.Fresh, ReformConfirmed: c.ReformConfirmed, LookupError: c.LookupError, Expect: c.Expect, Voters: c.Voters}
-	if c.HasWitness { // Expect then defaults to 1, which is too low for a fixed list
+	// With a witness, Expect defaults to 1. That is too low to rule out a cluster on the unreachable
+	// machines of a fixed seed list, so require all but one of its addresses.
+	if c.HasWitness {
 		roll.Expect = max(c.Expect, c.FixedAddrs-1)
 	}
 	if c.IsFirstStart {
@@ -81,8 +83,8 @@ func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 			roll.Others = append(roll.Others, e)
 		}
 	}
-	// If another seed also omits itself from its own list, all of them probably do, so assume that we
-	// are in the others' lists.
+	// We aren't in our own seed list. If a seed process is missing from its own list too, every list
+	// probably omits its owner, so assume that we are in the other processes' lists.
 	if !roll.Listed && listsOmitOwners {
 		roll.Assumed = true
 		roll.AtFixed = c.FixedAddrs > 0
@@ -99,10 +101,13 @@ func (c RollCall) entryOf(a Address) (e Entry, needsProbe bool) {
 	switch {
 	case inOwnCluster && (c.Cluster.IsZero() || c.Connected[a.Gossip.Instance]):
 		return ownMember, false
-	case c.Connected[a.Answer.Process().Instance]: // it joined this cluster after it responded
+	// The responder is connected to this leader now, so it has joined our cluster since the probe.
+	case c.Connected[a.Answer.Process().Instance]:
 		e.State = Present
 		return e, false
-	case inOwnCluster && e.State > Foreign: // perhaps only other members can reach it
+	// No process responded, but gossip has a member of our cluster at this address, which perhaps only
+	// other members can reach. Count it as present, but keep probing.
+	case inOwnCluster && e.State > Foreign:
 		return ownMember, true
 	}
 	return e, true
@@ -130,8 +135,9 @@ func (c RollCall) stateAt(a Address) AddressState {
 
 // isForeign reports whether the process that responded with w belongs to another cluster that may
 // be granting locks. A process without a cluster ignores clusters that are still forming, because
-// package protocol makes it either join or outlive them. A leader doesn't ignore them, because the
-// responder may simply not have heard yet that its cluster has formed.
+// package protocol makes it either join such a cluster or carry on after that cluster fails. A
+// leader doesn't ignore them, because the responder may simply not have heard yet that its cluster
+// has formed.
 func (c RollCall) isForeign(w wire.Welcome, g Gossip) bool {
 	knownAsUnopened := g.Instance == w.Instance && g.Cluster == w.Cluster && !g.Open
 	if c.Cluster.IsZero() && knownAsUnopened {

@@ -25,9 +25,9 @@ import (
 // Responder is what a process knows about a peer that responded to a probe with the same Group.
 type Responder struct {
 	Listed        bool // the responder's address is currently in the seed list
-	KnownCluster  bool // the responder is in our cluster, an earlier one, or the recorded one
+	KnownCluster  bool // the responder is in our cluster, an earlier one, or the witness's
 	KnownProcess  bool // gossip knows the responder, or we remember its server ID
-	SeenAsForeign bool // gossip has seen the responder's cluster alongside ours
+	SeenAsForeign bool // gossip lists members of the responder's cluster as foreign to ours
 	HasCluster    bool // the responder belongs to some cluster
 
 	RememberedName bool // the responder has the name that we remember for its address
@@ -36,7 +36,7 @@ type Responder struct {
 	// These fields describe the local process.
 	HasWitness  bool
 	UnknownList bool // a lookup has never succeeded, so any address could be a seed
-	FixedList   bool // all seed addresses are fixed, or there is no seed list
+	FixedList   bool // each seed has its own entry in Peers, or there is no seed list
 }
 
 // Relation indicates whether a responder belongs to this process's service.
@@ -70,9 +70,12 @@ func (r Responder) Relation() Relation {
 // to find a restarted process.
 func (r Responder) hasRestartedInPlace() bool {
 	switch {
-	case !r.FixedList: // a dynamic seed list would contain it
+	// A dynamic seed list would contain a restarted process of our service, so names aren't needed.
+	case !r.FixedList:
 		return false
-	case r.HasWitness: // the record may predate the cluster now running on these machines
+	// Accept a name from the record even if the responder is in an unknown cluster, because the record
+	// may predate the cluster that now runs on these machines.
+	case r.HasWitness:
 		return r.RecordedName
 	}
 	return r.RememberedName && !r.HasCluster
@@ -90,8 +93,8 @@ func (r Relations) Relevant(answers []ProbeResult) []ProbeResult {
 	})
 }
 
-// Successor returns the name of a process in this service that may hold locks in a cluster other
-// than ended.
+// Successor returns the name of a responder that may belong to this service and may hold locks in a
+// cluster other than the terminated one, ended.
 func (r Relations) Successor(answers []ProbeResult, ended wire.UUID) (name string, found bool) {
 	for _, a := range answers {
 		if p := a.Process(); p.HeldFor > 0 && p.Cluster != ended && r[a.Addr] != OtherService {
@@ -113,18 +116,19 @@ type ListingEvidence uint8
 
 // The levels of evidence, from weakest to strongest.
 const (
-	UnknownListing ListingEvidence = iota // an older leader, which decides by Summary.Outranks alone
-	Unlisted                              // no seed address leads to that cluster
-	NewlyListed                           // a seed address does, but the list may be stale
-	ListedAsFixed                         // a literal IP address in Peers does
-	LongListed                            // the same process has been a seed for StaleFor
+	UnknownListing ListingEvidence = iota // sent by an older leader, which only uses Summary.Outranks
+	Unlisted                              // no seed address leads to the foreign cluster
+	NewlyListed                           // a seed address leads to it, but may be a stale entry
+	ListedAsFixed                         // a literal IP address in Peers leads to it
+	LongListed                            // one of its processes has been a seed for StaleFor
 )
 
 const (
-	// EvidenceTTL is how long a lookup or a sighting is considered current.
+	// EvidenceTTL is how long a seed lookup, or a sighting of a foreign peer at a seed address, is
+	// considered current.
 	EvidenceTTL = 10 * time.Second
-	// foreignPeerKeptFor is how long a sighting is remembered. It has to span the gaps between
-	// sightings, because gossip only visits each seed address occasionally.
+	// foreignPeerKeptFor is how long we remember a foreign peer after last seeing it. It has to span
+	// the gaps between sightings, because gossip only visits each seed address occasionally.
 	foreignPeerKeptFor = 10 * time.Minute
 )
 
@@ -133,12 +137,12 @@ type ForeignPeer struct {
 	Cluster, Instance wire.UUID
 	Addr              string
 	Literal           bool // Addr appears literally in Peers, without a lookup
-	FromFailedLookup  bool // Addr is a cached result, and may be arbitrarily old
+	FromFailedLookup  bool // the last lookup failed, so Addr is cached and may be very old
 }
 
-// ForeignPeers records when each foreign peer was first and last seen. The times are per process,
-// because during a long rollout the seed list is stale again and again, but never for long about
-// any one process.
+// ForeignPeers records when each foreign peer was first and last seen. It tracks processes rather
+// than clusters. During a long rollout, the seed list may keep leading to another service's cluster
+// through one stale entry after another, but it never leads to any one of its processes for long.
 type ForeignPeers map[ForeignPeer]sightings
 
 type sightings struct{ first, last time.Time }
@@ -202,7 +206,7 @@ type Newcomer struct {
 	Age      time.Duration     // how long the process has been looking for a cluster
 	Recorded wire.UUID         // the cluster that its witness names, or zero
 	Listed   int               // the number of seed addresses, excluding its own
-	Found    map[wire.UUID]int // how many of those lead to each cluster
+	Found    map[wire.UUID]int // the number of seed addresses that lead to each cluster
 	TriedAll bool              // all lookups succeeded, and every address was probed
 }
 

@@ -34,10 +34,10 @@ type Summary struct {
 	Granted      bool        // the cluster has granted a lock
 	Predecessors []wire.UUID // the terminated clusters that its founders belonged to
 	Durable      bool
-	Bootstrapped int64 // µs since 1970
+	Bootstrapped int64 // when the cluster was bootstrapped, in µs since 1970
 	LastFence    uint64
 	Leased       bool            // the cluster holds an unexpired witness lease
-	Evidence     ListingEvidence // how reliably its seed list points to the other cluster
+	Evidence     ListingEvidence // how reliably this cluster's seed list leads to the other
 	// Lone means that the cluster is a single process without a seed list. If it is outranked, neither
 	// its grants nor its lease delay or prevent its termination. Otherwise one new process with the
 	// wrong witness could terminate the cluster of its whole service.
@@ -62,8 +62,9 @@ func (s Summary) YieldsTo(o Summary) bool {
 	case s.ignoresOther():
 		return false
 	case s.Outranks(o):
-		// If the loser won't yield, the winner terminates instead. Waiting for LongListed gives the loser
-		// time to refresh its own seed list.
+		// s outranks o, so normally o terminates. But if o holds a lease and ignores s, then s terminates
+		// instead. It first waits until o has been in its seed list for StaleFor, which gives o time to
+		// refresh its own seed list.
 		return o.ignoresOther() && s.Evidence == LongListed
 	case s.Evidence == UnknownListing, o.Evidence == UnknownListing, s.succeeds(o), o.succeeds(s):
 		return true
@@ -82,8 +83,9 @@ func (s Summary) ignoresOther() bool { return s.Leased && s.Evidence == Unlisted
 
 func (s Summary) succeeds(o Summary) bool { return slices.Contains(s.Predecessors, o.Cluster) }
 
-// Outranks reports whether s's cluster ranks above o's. The first criterion on which they differ
-// decides.
+// Outranks reports whether s's cluster ranks above o's. In order of precedence, the winner is the
+// one that can't terminate, has granted a lock, is the other's successor, is durable, is older, or
+// has the lower ID.
 func (s Summary) Outranks(o Summary) bool {
 	succeeds, precedes := s.succeeds(o), o.succeeds(s)
 	switch {

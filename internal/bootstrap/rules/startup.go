@@ -20,7 +20,8 @@ import "time"
 // next leader.
 
 // LeaderlessAfter is how long the seed addresses must show no leader before we assume an outage. It
-// is longer than an election, because a process that waits for hours is bound to see one.
+// is longer than an election, because a process that waits for hours is bound to see an election,
+// and must not mistake it for an outage.
 const LeaderlessAfter = 3 * time.Second
 
 // UndialableAfter is how long the only server must be unreachable at its advertised address before
@@ -56,9 +57,10 @@ func KnowALeader(answers []ProbeResult) (addrs []string) {
 	return addrs
 }
 
-// Sightings combines answers with statements, the TakeoverStatus responses from the addresses that
-// KnowALeader returned. A status can override a reported leader, because Raft also elects leaders
-// that have no lease, and those can't serve anyone.
+// Sightings determines whether each responder in answers has a working leader. statements holds the
+// TakeoverStatus responses of those that reported a Raft leader (see KnowALeader). A status can
+// override that report, because Raft also elects leaders that have no lease, and those can't serve
+// anyone.
 func Sightings(answers, statements []ProbeResult) (all []Sighting) {
 	hasLeader := make(map[string]bool)
 	for _, a := range statements {
@@ -73,14 +75,14 @@ func Sightings(answers, statements []ProbeResult) (all []Sighting) {
 // Startup describes a process whose application hasn't started yet.
 type Startup struct {
 	HasLeader      bool
-	AwaitsGraceEnd bool // the leader announced the end of its grace period, which is still ahead
+	AwaitsGraceEnd bool // the leader has announced when its grace period ends, and it hasn't yet
 
 	Record            RecordState
 	HeartbeatInterval time.Duration // the interval at which a healthy leader writes the record
-	NoHeartbeatFor    time.Duration // how long all reads have succeeded with the same heartbeat
+	NoHeartbeatFor    time.Duration // how long reads have kept succeeding without a new heartbeat
 	Servers           int           // the number of voters and standbys in the record
 
-	LeaderlessFor time.Duration // how long MayHideLeader has been false for every seed address
+	LeaderlessFor time.Duration // how long no seed address has shown any sign of a leader
 	// UndialableFor is how long the recorded leader has been responding at a seed address but not at
 	// its advertised one, while this process's own advertised address worked.
 	UndialableFor time.Duration
@@ -107,7 +109,9 @@ func (s Startup) Verdict() StartupVerdict {
 	// Wait for readiness even if heartbeats have stopped, because the leader's lease is still valid.
 	case s.HasLeader && s.Record != RecordVacant:
 		return AwaitReadiness
-	case s.HasLeader && s.AwaitsGraceEnd: // a first cluster leaves the record vacant until then
+	// The first cluster leaves the record vacant until its grace period is over, so a vacant record
+	// doesn't indicate an outage yet.
+	case s.HasLeader && s.AwaitsGraceEnd:
 		return AwaitReadiness
 	case s.HasSoleServer() && s.UndialableFor >= UndialableAfter:
 		return LeaderIsUndialable

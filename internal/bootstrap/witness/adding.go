@@ -16,9 +16,10 @@ import (
 // The one exception is Cluster.MayRemove, which relies on a durable record being protected from
 // takeovers.
 
-// maxProvisional caps the timeout of a provisional lease. It is long enough for three calls to a
-// slow witness, but short enough that the lease soon expires if another cluster has replaced the
-// blank record.
+// maxProvisional caps the witness timeout used for a provisional lease, which covers a leader that
+// is adding the witness until its first heartbeat. It is long enough for three calls to a slow
+// witness, but short enough that the lease soon expires if another cluster has replaced the blank
+// record.
 const maxProvisional = 20 * time.Second
 
 // ReadyToAdd reports whether a running cluster should add the witness now. A new cluster adds it at
@@ -35,21 +36,24 @@ const (
 	// AwaitOtherCluster means do nothing for now. The recorded cluster may still have holders, or may
 	// belong to another service that is restarting.
 	AwaitOtherCluster AddStep = iota
-	// JoinOtherCluster means commit the witness even though the record names another cluster. All
-	// members then abandon this cluster, which is harmless because it hasn't granted any locks.
+	// JoinOtherCluster means commit that our leaders need a lease, even though the record names
+	// another cluster. Our cluster can't get one, so all of its members then abandon it. That is
+	// harmless, because it hasn't granted any locks.
 	JoinOtherCluster
-	// WriteBlank means write a record that names no cluster, and then commit. The write proves that
-	// this process has write access. If it doesn't, the cluster keeps running as before.
+	// WriteBlank means write a record that names no cluster, and then commit that leaders need a
+	// lease. The write proves that this process has write access. If the write fails, the cluster
+	// keeps running without the witness.
 	WriteBlank
-	// UseOwn means just commit, because the record already names this cluster.
+	// UseOwn means commit that leaders need a lease without writing the record first, because the
+	// record already names this cluster.
 	UseOwn
 )
 
 // AddStep returns what c's leader should do to add the witness, given the record s that it just
 // read.
 func (c Cluster) AddStep(s ObservedRecord) AddStep {
-	// Don't count time during which our own calls failed, because the other leader may have been
-	// unable to write then too.
+	// Measure how long the recorded cluster has gone without a heartbeat. Don't count time during
+	// which our own calls failed, because its leader may have been unable to write then too.
 	silentFor := s.At.Sub(later(s.UnchangedSince, s.WorksSince))
 	otherMayRun := !s.Vacant()
 	otherHasExpired := !s.IsDurable() && silentFor >= s.Timeout+s.SessionTTL
@@ -71,13 +75,13 @@ func (c Cluster) Clashes(s ObservedRecord) bool {
 	return !s.Cluster.IsZero() && s.Cluster != c.ID && s.Advanced == s.Cluster
 }
 
-// Blank returns the record that c's leader writes over was to reserve it. The new record is owned
-// by c, but names no cluster.
+// Blank returns the record with which c's leader replaces the current one, was, to reserve it
+// before adding the witness. The new record is owned by c, but names no cluster.
 func (c Cluster) Blank(was Record, own Settings) Record {
 	r := was.successor(own)
 	r.Owner = c.ID
-	// A released record stays released until the first heartbeat, because its previous owner may still
-	// be granting locks.
+	// Keep the Released state until c's first heartbeat, because the cluster that released the record
+	// may still be granting locks without the witness.
 	if was.State == Released {
 		r.State = Released
 	}
@@ -106,11 +110,12 @@ func (c Cluster) MayRelease(clock time.Time) bool {
 	return c.Witnessed && grants && uint64(max(0, clock.UnixMicro())) >= c.LastFence
 }
 
-// Released returns the record that c's leader writes over was to stop using the witness.
+// Released returns the record with which c's leader replaces the current one, was, to stop using
+// the witness.
 func (c Cluster) Released(was Record, own Settings) Record {
 	r := c.Blank(was, own)
 	r.State = Released
-	r.RecentJobs, r.OmittedJobs = nil, 0 // no heartbeat will keep them up to date
+	r.RecentJobs, r.OmittedJobs = nil, 0 // heartbeats stop, so this job state would go stale
 	return r
 }
 

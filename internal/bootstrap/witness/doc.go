@@ -129,9 +129,21 @@
 //
 // # Assumptions and models
 //
-// The argument assumes that the store compares versions atomically, never reuses a version and
-// never loses an acknowledged write, that all processes use the same record, and that nobody edits,
-// restores or deletes it. It covers locks that belong to a session. Detached locks are lost with
+// The argument rests on these assumptions:
+//
+//   - The store compares versions atomically, never reuses a version and never loses an
+//     acknowledged write.
+//   - All processes use the same record, and nobody edits, restores or deletes it.
+//   - The clocks of the old servers and holders run at least 80% as fast as those of the candidate
+//     and the new leader. A clock that stops while its machine is suspended breaks this assumption
+//     (see base.BootClock).
+//   - The platform, if one is configured, never reports a running process as terminated.
+//   - A boot ID identifies one running kernel, because proofs of death rely on that. Machines
+//     cloned from one VM memory snapshot share a boot ID, so a running process must never be
+//     cloned. As a safeguard, proofs only match if they are for the same advertised address,
+//     except on loopback (provenAt in package distlock).
+//
+// The argument covers ordinary locks, which expire with their session. Detached locks are lost with
 // their cluster, and the grace period doesn't wait for them.
 //
 // The Spin models in tests/model check these rules, and cases.txt shows what breaks without each

@@ -14,7 +14,9 @@ type Settings struct {
 	NoSeeds             bool // neither Peers nor Discover is set
 	HasDataDir          bool
 	HasPlatform         bool
-	ChoosesTimeout      bool // Timeout is the default; a platform allows a longer one
+	// ChoosesTimeout means that the process has a platform and Timeout is the default, so the leader
+	// may raise it to LongTimeout.
+	ChoosesTimeout bool
 }
 
 // Facts holds the inputs to this package's decisions: one process's state at the time Now.
@@ -30,14 +32,14 @@ type Facts struct {
 	Report       Report // the latest report from a leader, possibly of an earlier cluster
 	Terminations TerminationReports
 
-	MayWrite     bool        // some swap by this process has returned without an error
+	MayWrite     bool        // write access is proven: one of our swaps returned no error
 	AbandonedIDs []wire.UUID // this process's earlier server IDs, whose Raft has stopped
-	RollPassed   bool        // NeedsRollCall is true, and the latest roll call passed
+	RollPassed   bool        // a takeover needs a roll call, and the latest one passed
 
 	Membership
 	Open             bool // the process's cluster has formed
 	HasGranted       bool // a leader has reported that the grace period is over
-	VotersAreDurable bool // missing voters can come back with their logs
+	VotersAreDurable bool // voters have a DataDir, so missing ones can return with their logs
 	ReformConfirmed  bool // an operator confirmed that the recorded cluster has stopped
 
 	Configuration []wire.UUID // the servers in the local Raft configuration
@@ -59,9 +61,9 @@ type State uint8
 
 // The possible results of Facts.State.
 const (
-	Unread   State = iota // no call has succeeded yet
+	Unread   State = iota // no call to the witness has succeeded yet
 	Watching              // the record names no cluster, another one, or a terminated one
-	Claiming              // the record names a cluster that this process has yet to bootstrap
+	Claiming              // the record names the cluster that we swapped in but haven't started
 	Holding               // the record names this process's cluster
 )
 
@@ -70,7 +72,8 @@ func (f Facts) State() State {
 	switch {
 	case !f.Seen.IsRead():
 		return Unread
-	// This also matches if our swap succeeded but its reply was lost.
+	// Compare cluster IDs rather than relying on the swap's result, so that a takeover is recognized
+	// even if the swap's reply was lost.
 	case f.Claim.isOpen() && f.Claim.Cluster == f.Seen.Cluster:
 		return Claiming
 	case !f.Seen.Vacant() && f.namesOwnCluster():

@@ -8,25 +8,28 @@ import (
 // because it may be elected during a witness outage and would then need a lease immediately. It
 // also verifies that it uses the same witness as the leader, in case it was misconfigured.
 
-// VerifyAttempts is how many times a process may fail to see a heartbeat that the witness
-// acknowledged to the leader before it shuts down. A single miss isn't conclusive, because a
-// takeover may have happened between the heartbeat and the read.
+// VerifyAttempts is how many times a process may read the record and not find a heartbeat that its
+// leader reported as written. After that, it concludes that it has the wrong witness and shuts
+// down. A single miss isn't conclusive, because a takeover may have happened between the heartbeat
+// and the read.
 const VerifyAttempts = 3
 
 // Report is the leader's response to a member's lease request.
 type Report struct {
-	Lease          Lease // the leader's remaining lease; Cluster is set even if there is none
-	Witnessed      bool  // the cluster has committed the witness
-	HeartbeatAcked bool  // a heartbeat that started after the request was acknowledged
+	Lease     Lease // the leader's remaining lease; Cluster is set even if there is none
+	Witnessed bool  // the cluster has committed that its leaders need a lease
+	// HeartbeatAcked means that the witness acknowledged a heartbeat that the leader started after it
+	// received the request.
+	HeartbeatAcked bool
 
 	// These fields are only shown to operators.
 	Timeout     time.Duration // the record's witness timeout
 	Takeovers   uint64
 	LastSuccess time.Time
-	Error       string // why the leader's calls fail, or ""
+	Error       string // why the leader's witness calls fail, or ""
 
-	// OldLeader means that the leader runs a release that doesn't send reports, so Witnessed is a
-	// guess.
+	// OldLeader means that the leader runs a release that doesn't send reports. This process then
+	// builds the Report itself, and guesses Witnessed from the record.
 	OldLeader bool
 }
 
@@ -53,7 +56,9 @@ func (f Facts) mustVerify() bool {
 // NextLeaseRequest returns when the process should next request a Report from its leader. ok is
 // false if it doesn't need one.
 func (f Facts) NextLeaseRequest(last Attempt) (next time.Time, ok bool) {
-	mayHaveLeader := f.hasLeader() || f.Leaving && f.MayLead // Leave has closed its session
+	// A departing process has closed its session, which is its link to the leader. The leader may
+	// still be there, and a voter or standby still needs the lease.
+	mayHaveLeader := f.hasLeader() || f.Leaving && f.MayLead
 	if f.Leads || !f.Open || !mayHaveLeader {
 		return next, false
 	}

@@ -22,7 +22,7 @@ import (
 
 // Cluster is the committed state of a cluster, as its leader sees it.
 type Cluster struct {
-	ID            wire.UUID // zero before the first entry
+	ID            wire.UUID // zero until the cluster's first log entry is applied
 	Open, Ended   bool
 	Witnessed     bool // the cluster has committed that its leaders need a lease
 	InGracePeriod bool
@@ -72,9 +72,9 @@ func (r Record) successor(own Settings) Record {
 	return next
 }
 
-// MustRaiseFences reports whether c's leader must advance its fencing tokens before it writes a
-// heartbeat over r. A blank record may have inherited a higher ceiling from another cluster since c
-// last advanced them.
+// MustRaiseFences reports whether c's leader must advance its fencing tokens past r's ceiling
+// before it writes a heartbeat over r. c advanced them when it added the witness, but another
+// cluster may have left a higher ceiling in the still blank record since then.
 func (c Cluster) MustRaiseFences(r Record) bool {
 	return c.mayHeartbeat(r) && r.Cluster.IsZero() && r.Ceiling > c.LastFence
 }
@@ -93,15 +93,19 @@ func (c Cluster) mayHeartbeat(r Record) bool {
 // HeartbeatInputs is the leader state that goes into a heartbeat.
 type HeartbeatInputs struct {
 	Settings     Settings
-	Clock        time.Time     // the current time on the clock that tokens follow
+	Clock        time.Time     // the current time on the clock that fencing tokens track
 	SessionTTL   time.Duration // the longest TTL that any of the cluster's sessions may have
 	OtherServers []Peer        // the Raft configuration, plus any server about to be added
-	AboutToGrant bool          // the grace period has elapsed; tokens are above the ceiling
-	Jobs         Jobs          // ignored during the grace period
-	IsLast       bool          // the leader is leaving, and no potential voter remains
+	// AboutToGrant means that the grace period has elapsed and the fencing tokens have been advanced
+	// past the record's ceiling, so this heartbeat prepares for the first grant.
+	AboutToGrant bool
+	Jobs         Jobs // ignored during the grace period
+	IsLast       bool // the leader is leaving, and no potential voter remains
 
-	WantedVoters int       // the cluster's Config.Voters
-	ShrunkAt     time.Time // when this term demoted an unresponsive voter, on Clock; or zero
+	WantedVoters int // the cluster's Config.Voters
+	// ShrunkAt is when this leader demoted an unresponsive voter in its current term, on the same
+	// clock as the Clock field. It is zero if there was no such demotion.
+	ShrunkAt time.Time
 	// YoungestVoterAge is how long the leader has known every voter, including itself, to be alive.
 	YoungestVoterAge time.Duration
 
@@ -115,10 +119,10 @@ type HeartbeatInputs struct {
 
 // Jobs is the cluster's job state, as last read by the leader.
 type Jobs struct {
-	IsPending bool   // still being restored or read; the other fields are zero
-	HasState  bool   // see Record.UnsavedJobs
-	Data      []byte // see Record.RecentJobs
-	Omitted   int    // see Record.OmittedJobs
+	IsPending bool   // the state is still being restored or read; the other fields are zero
+	HasState  bool   // some job is paused or is a cron job, and so has state to save
+	Data      []byte // the encoded state, stored as Record.RecentJobs
+	Omitted   int    // the number of jobs that didn't fit in Data
 }
 
 // Peer is a server, as the leader knows it.
@@ -130,7 +134,7 @@ type Peer struct {
 	SharesLease bool
 }
 
-// NextHeartbeat returns the heartbeat that c's leader writes over was.
+// NextHeartbeat returns the heartbeat with which c's leader replaces the current record, was.
 func (c Cluster) NextHeartbeat(was Record, l HeartbeatInputs) Record {
 	r := was.successor(l.Settings)
 	r.State, r.Cluster = InMemory, c.ID
@@ -139,8 +143,8 @@ func (c Cluster) NextHeartbeat(was Record, l HeartbeatInputs) Record {
 	r.Timeout, r.SessionTTL = times.Timeout, times.SessionTTL
 	r.ShrunkAt = l.voterMissingSince(was)
 	r.Servers, r.Complete = l.servers(was)
-	// A durable server can come back in another process, so the death of its current one proves
-	// nothing.
+	// Never mark a durable cluster's record Complete, because that would allow an early takeover once
+	// all listed processes are dead. A durable server can come back from its DataDir in a new process.
 	r.Complete = r.Complete && !c.Durable
 	if c.InGracePeriod && !l.AboutToGrant {
 		// Until the first grant, the record must keep describing the earlier clusters' locks, so leave
@@ -170,7 +174,9 @@ func (c Cluster) withJobs(r Record, jobs Jobs) Record {
 		// fails too.
 		r.RecentJobs, r.OmittedJobs = r.Jobs, 0
 		r.UnsavedJobs = true
-	case c.InGracePeriod: // keep RecentJobs, for the same reason
+	// The restored jobs aren't in the cluster's state yet, so keep the predecessor's RecentJobs in
+	// case this cluster fails too.
+	case c.InGracePeriod:
 	case jobs.IsPending:
 		r.UnsavedJobs = true
 	default:
@@ -195,9 +201,9 @@ func (l HeartbeatInputs) ceiling(lastFence uint64, w time.Duration) uint64 {
 
 func micros(d time.Duration) uint64 { return uint64(max(0, d.Microseconds())) }
 
-// peers returns all servers, starting with the leader. It fills in missing details from was,
-// because gossip and the session table may have forgotten a server that is still in the Raft
-// configuration.
+// peers returns all servers, starting with the leader. It fills in missing details from the
+// previous record, was, because gossip and the session table may have forgotten a server that is
+// still in the Raft configuration.
 func (l HeartbeatInputs) peers(was Record) (all []Peer) {
 	for _, p := range append([]Peer{{Server: l.Settings.Server, Votes: true, SharesLease: true}}, l.OtherServers...) {
 		earlier, wasNamed := was.server(p.ID)

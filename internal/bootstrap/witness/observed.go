@@ -13,7 +13,7 @@ import (
 // Membership identifies the cluster that a process belongs to.
 type Membership struct {
 	Cluster   wire.UUID // zero if the process has no cluster
-	Witnessed bool      // the process knows that Cluster has committed the witness
+	Witnessed bool      // the process knows that Cluster's leaders need a lease
 }
 
 // Result is what a successful call revealed about the record.
@@ -21,7 +21,7 @@ type Result struct {
 	Record  Record
 	Version string     // "" if the witness has no record
 	At      time.Time  // when the call returned
-	Before  Membership // the membership when the call started
+	Before  Membership // the process's cluster membership when the call started
 }
 
 // ObservedRecord is the record as a process last saw it, along with the timing of its observations.
@@ -30,7 +30,8 @@ type ObservedRecord struct {
 	// here, so that the process still honors its timeouts and ceiling.
 	Record
 	Version string // "" if the witness has no record
-	// Outdated is an earlier version of the record, or "" if none is known.
+	// Outdated is an earlier version of the record, or "" if none is known. A swap against it tests
+	// write access without changing the record.
 	Outdated string
 	// Before is the process's membership when the last call started. The record says nothing about a
 	// cluster that the process joined after that.
@@ -41,21 +42,24 @@ type ObservedRecord struct {
 	// Invariant: an observation is never dated earlier than the write that it observed, so a wait that
 	// counts from it outlasts the writer's lease. Using the start of the call would break this,
 	// because a slow read can return a heartbeat that was written in the meantime.
-	At              time.Time // the latest call; zero before the first
-	UnchangedSince  time.Time // the first call that returned this heartbeat
-	ChallengedSince time.Time // the first call that returned it as Challenged, or zero
-	WorksSince      time.Time // the first call since the last failure, or zero
+	At              time.Time // the most recent call; zero if none has succeeded
+	UnchangedSince  time.Time // the first call that returned the current heartbeat
+	ChallengedSince time.Time // the first call that showed that heartbeat challenged, or zero
+	WorksSince      time.Time // the first success since a call last failed; zero if none yet
 
 	// Advanced is the last cluster whose heartbeat changed between two consecutive calls. This proves
 	// that the cluster was running, and that it writes to this very record rather than to a copy.
 	Advanced wire.UUID
-	// TookOver is the last cluster that appeared together with an increase in Takeovers.
+	// TookOver is the last cluster that this process saw take over the record, which shows as a new
+	// heartbeat with a higher Takeovers count.
 	TookOver wire.UUID
-	// RanAfter is a time after which the recorded cluster is known to have been running. It is when
-	// the previous call returned if the latest call showed a new heartbeat, and zero otherwise.
+	// RanAfter is a time after which the recorded cluster is known to have been running. If the latest
+	// call showed a new heartbeat, that heartbeat wasn't there for the previous call, so RanAfter is
+	// when the previous call returned. Otherwise it is zero.
 	RanAfter time.Time
-	// ForeignRanAfter is the latest RanAfter for which both calls showed the same cluster and this
-	// process wasn't a member of it.
+	// ForeignRanAfter is the latest time after which a cluster that this process didn't belong to is
+	// known to have been running. It is set like RanAfter, when two consecutive calls show different
+	// heartbeats of that one cluster, but is never reset.
 	ForeignRanAfter time.Time
 }
 

@@ -67,14 +67,16 @@ func (t TerminationReports) With(r Record, server wire.UUID) TerminationReports 
 	return t
 }
 
-// terminationsCountAt returns the time at which the leader will have missed two heartbeats. Periods
-// in which this process's calls failed don't count, because the leader's may have failed too.
+// terminationsCountAt returns when the platform's termination reports start to count, which is once
+// the leader has missed two heartbeats. Periods in which this process's calls failed are excluded,
+// because the leader's calls may have failed too.
 func (f Facts) terminationsCountAt() time.Time {
 	return later(f.waitingSince(), f.Seen.WorksSince).Add(2 * HeartbeatInterval(f.Timeout()))
 }
 
-// hasMissedTwoHeartbeats reports whether the process is leaderless, and a read at or after
-// terminationsCountAt found a Complete record unchanged.
+// hasMissedTwoHeartbeats reports whether this process is leaderless and has confirmed, by reading
+// the record, that the leader missed two heartbeats. It also requires the record to list all
+// servers.
 func (f Facts) hasMissedTwoHeartbeats() bool {
 	return f.isLeaderless() && f.Seen.namesAllServers() && !f.Seen.At.Before(f.terminationsCountAt())
 }

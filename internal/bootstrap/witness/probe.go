@@ -94,8 +94,8 @@ func (f Facts) forbids(a rules.TakeoverStatus) bool {
 	return a.Runs && !hasEnded
 }
 
-// gone returns the servers that this process knows to be gone, plus those that the responses prove
-// to be.
+// gone returns the recorded servers that can never lead again, according to either this process's
+// first-hand knowledge or the given probe responses.
 func (f Facts) gone(answers []rules.TakeoverStatus) []wire.UUID {
 	return append(f.KnownGone(), f.Seen.ProvenGone(answers)...)
 }

@@ -23,7 +23,9 @@ const (
 	MinTimeout = 2 * time.Second
 	MaxTimeout = time.Hour
 	MaxServers = 9 // seven voters and two standbys
-	// maxCeiling is below the highest value that raftfsm will advance fencing tokens to.
+	// maxCeiling is the highest fencing token ceiling that a record may hold. A new cluster must
+	// advance its tokens past the ceiling, so this stays below the limit that raftfsm puts on such an
+	// advance.
 	maxCeiling = wire.MaxFence - 1<<50
 )
 
@@ -31,8 +33,8 @@ const (
 type Record struct {
 	State   RecordState
 	Cluster wire.UUID // zero if the record is Blank or Released
-	// Owner is the cluster that wrote a blank record. No other cluster may write heartbeats to it,
-	// because the owner is granting locks without a lease.
+	// Owner is the cluster that wrote a Blank or Released record. No other cluster may write
+	// heartbeats over such a record, because the owner is granting locks without a lease.
 	Owner   wire.UUID
 	Ceiling uint64 // upper bound on all fencing tokens granted so far
 
@@ -46,9 +48,10 @@ type Record struct {
 	// bound on how long a session keeps its locks after a renewal.
 	Timeout, SessionTTL time.Duration
 
-	// ShrunkAt is when an unresponsive voter was demoted. For up to maxVacancy, the leader assumes
-	// that a replacement is coming, which lets it keep LongTimeout. At other times ShrunkAt is zero.
-	// It is stored as wall-clock seconds, and safety doesn't depend on it.
+	// ShrunkAt is when an unresponsive voter was demoted, or zero if no replacement is expected. For
+	// up to maxVacancy after that, the leader assumes that a replacement is coming, and so keeps the
+	// witness timeout at LongTimeout despite the missing voter. ShrunkAt is stored as wall-clock
+	// seconds, and safety doesn't depend on it.
 	ShrunkAt time.Time
 
 	Challenged bool // a candidate has announced a takeover since the last heartbeat
@@ -56,7 +59,7 @@ type Record struct {
 	Takeovers uint64
 	Processes int      // the cluster's approximate size
 	Servers   []Server // voters and standbys, starting with the writer
-	Complete  bool     // only these servers can lead the cluster, and all have an ID
+	Complete  bool     // Servers lists every server that can lead the cluster, each with its ID
 
 	// Jobs is the job state saved at a clean shutdown, in package jobs' JSON format. It is kept until
 	// the next cluster has restored it.
@@ -67,8 +70,9 @@ type Record struct {
 	RecentJobs []byte
 	// OmittedJobs is the number of jobs that didn't fit in RecentJobs.
 	OmittedJobs int
-	// UnsavedJobs means that there is job state that isn't in Jobs. It lets an older release warn that
-	// the state was lost.
+	// UnsavedJobs means that the cluster has job state that isn't saved in the Jobs field. An older
+	// release that takes over can't restore that state, but can use this flag to warn that it was
+	// lost.
 	UnsavedJobs bool
 }
 
@@ -76,8 +80,8 @@ type Record struct {
 // cluster.
 type Server struct {
 	Name, Addr string
-	ID         wire.UUID        // zero if it may be running an older release
-	Proof      wire.Proof       // where it runs, so that a successor can prove it dead; or zero
+	ID         wire.UUID        // zero if the server may be running an older release
+	Proof      wire.Proof       // kernel resources it holds, for a proof of death; or zero
 	Platform   PlatformIdentity // zero if unknown
 	Left       bool             // tombstone: the server will never lead again
 }
@@ -189,12 +193,15 @@ func (r Record) Encode() ([]byte, error) {
 			s.dropRecentJobs(len(data) - MaxRecord)
 			continue
 		}
-		// We never save this much job state, so some other writer must have stored it.
+		// Even a single server doesn't fit, so drop Jobs. This library never saves that much job state,
+		// so some other writer must have stored it.
 		if len(s.Servers) <= 1 && s.Jobs != nil {
 			s.Jobs, s.UnsavedJobs = nil, true
 			continue
 		}
-		s.Servers = s.Servers[:len(s.Servers)-1] // escaping can take six bytes per character
+		// Drop the last server. Even MaxServers or fewer may not fit, because JSON escaping can expand
+		// one character to six bytes.
+		s.Servers = s.Servers[:len(s.Servers)-1]
 	}
 }
 
@@ -210,11 +217,11 @@ func (s *stored) dropRecentJobs(excess int) {
 	}
 	s.RecentJobs = nil
 	if len(items) > 0 {
-		s.RecentJobs, _ = json.Marshal(items) // they were just decoded
+		s.RecentJobs, _ = json.Marshal(items) // can't fail, because items was just decoded
 	}
 }
 
-// idText returns "" for a zero ID.
+// idText returns id in its stored form, which is "" for a zero ID.
 func idText(id wire.UUID) string {
 	if id.IsZero() {
 		return ""

@@ -24,7 +24,8 @@ const (
 	// That is enough for a hung call, the backoff after it, a read and a swap.
 	challengeHeartbeats = 4
 
-	// MinRequestedInterval is the minimum interval between heartbeats that members request.
+	// MinRequestedInterval rate-limits the early heartbeats that members can request from the leader.
+	// It is the minimum time from the start of the previous heartbeat.
 	MinRequestedInterval = time.Second / 4
 )
 
@@ -32,14 +33,17 @@ const (
 	// pollInterval is the delay between calls while a process waits for something to change. It
 	// doesn't scale with the witness timeout, because the change can happen at any time.
 	pollInterval = time.Second
-	// proofInterval replaces pollInterval for the few processes that are collecting proofs of death,
-	// until that looks unlikely to succeed. Survivors take about a second to abandon their cluster.
+	// proofInterval is the shorter polling interval for the few processes that are collecting proofs
+	// of death for an early takeover. They go back to pollInterval once that looks unlikely to
+	// succeed. It is short because the surviving servers take only about a second to abandon their
+	// cluster, which proves them gone.
 	proofInterval = 250 * time.Millisecond
-	// jitterPerProcess spreads out the reads of leaderless processes. Together they average fewer than
-	// 100 reads per second, until the jitter reaches its cap of half the witness timeout.
+	// jitterPerProcess is how much each process in the fleet adds to the maximum random delay between
+	// a leaderless process's reads. The fleet then averages fewer than 100 reads per second, until the
+	// jitter reaches its cap of half the witness timeout.
 	jitterPerProcess = 20 * time.Millisecond
-	// maxLifetime caps how long a hung call runs before it is cancelled. It leaves a driver time to
-	// try several hosts.
+	// maxLifetime caps how long a hung call runs before it is cancelled. It leaves a database driver
+	// time to try several hosts.
 	maxLifetime = 30 * time.Second
 )
 
@@ -66,8 +70,8 @@ func (f Facts) Timeout() time.Duration {
 	return f.Seen.Timeout
 }
 
-// MaxCalls limits the concurrent calls of a process that is allowed to overlap them. At the limit,
-// a new call replaces the most recent one.
+// MaxCalls limits the concurrent witness calls of a process that is allowed to overlap them. At the
+// limit, starting a new call cancels the most recent one.
 const MaxCalls = 4
 
 // MayOverlap reports whether the process may start a call while an earlier one is still running.
@@ -95,8 +99,8 @@ func CallLimits(w, lastTook, leaseLeft time.Duration) Limits {
 	lifetime := min(2*w, maxLifetime)
 	patience := 2 * lastTook
 	if leaseLeft > 0 {
-		// This call may be holding the only connection. Free it in time for the next call to renew the
-		// lease.
+		// This call may be holding the only connection to the store. If it hangs, cancel it early enough
+		// for the next call to renew the lease.
 		lifetime = min(w/5*3, maxLifetime)
 		patience = min(patience, max(leaseLeft/2, lastTook+lastTook/4))
 	}
@@ -122,8 +126,8 @@ func (f Facts) Watches() bool { return f.MayLead || !f.hasLeader() }
 // Attempt describes a non-leader's most recent round of calls.
 type Attempt struct {
 	Cluster      wire.UUID        // the process's cluster when the round started
-	Platform     PlatformIdentity // as of the start of the round
-	RollPassed   bool             // as of the start of the round
+	Platform     PlatformIdentity // the process's platform identity when the round started
+	RollPassed   bool             // the roll call had already passed when the round started
 	Began, Ended time.Time
 	Failed       bool
 	Jitter       float64 // random, from 0 to 1
@@ -142,18 +146,22 @@ func (f Facts) NextRead(last Attempt) (next time.Time, ok bool) {
 	switch {
 	case f.Leads || !f.Watches():
 		return next, false
-	case last.Began.Before(f.LeaderSilent): // the wait for a takeover starts with this read
+	// Raft stopped hearing from the leader after our last read. Read again soon, because the wait for
+	// a takeover counts from the first read that returns the last heartbeat.
+	case last.Began.Before(f.LeaderSilent):
 		return f.LeaderSilent.Add(proofInterval), true
 	case f.hasLeader() && f.Failing:
 		return last.Ended.Add(HeartbeatInterval(w)), true
-	// This read only serves to warn the operator about a voter that couldn't renew the lease if it
-	// were elected.
+	// With a leader, read only once per witness timeout. The only purpose is to warn the operator if
+	// this process can't reach the witness, and so couldn't renew the lease if it were elected.
 	case f.hasLeader():
 		return last.Ended.Add(w), true
 	}
-	// Wait before the first read, because most elections finish within the delay.
+	// After losing the leader, wait one poll delay before the first read, because most elections
+	// finish within that time.
 	due := []time.Time{later(f.LeaderLost, last.Ended).Add(f.pollDelay(last))}
-	// A server reads again promptly, because its last read may predate the heartbeat that listed it.
+	// A voter or standby reads again promptly, because its last read may predate the heartbeat that
+	// added it to the record's server list.
 	if f.MayLead && last.Ended.Before(f.LeaderLost) {
 		due = append(due, f.LeaderLost.Add(proofInterval))
 	}

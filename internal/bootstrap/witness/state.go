@@ -17,7 +17,7 @@ const (
 	Released                    // no cluster is named; the Owner runs without the witness
 	InMemory                    // the named cluster has no locks on disk
 	Durable                     // the named cluster has granted locks that are on disk
-	Stopped                     // like Durable, but all of the cluster's processes are leaving
+	Stopped                     // the named cluster is durable, and all its processes are leaving
 	Ended                       // clean shutdown: all processes left, and no lock is held
 )
 
@@ -45,10 +45,10 @@ const (
 	NoTransition Transition = iota // nothing is written
 
 	Reserving  // a cluster starts adding the witness: Cluster.Blank
-	Beating    // Cluster.NextHeartbeat
-	Releasing  // Cluster.Released
-	Ending     // Cluster.EndRecord
-	TakingOver // Claim.Record
+	Beating    // the leader writes a heartbeat: Cluster.NextHeartbeat
+	Releasing  // a cluster stops using the witness: Cluster.Released
+	Ending     // a cluster records its clean shutdown: Cluster.EndRecord
+	TakingOver // a candidate swaps in a new cluster: Claim.Record
 
 	Challenging   // a candidate announces a takeover; the next heartbeat cancels it
 	MarkingAsLeft // a process adds tombstones; see tombstones.go
@@ -65,14 +65,18 @@ func (t Transition) KeepsHeartbeat() bool {
 type Change struct {
 	Transition Transition
 	By         Cluster // the writer's cluster; unused by TakingOver, Challenging and MarkingAsLeft
-	Record     Record  // the writer sets Beat and Nonce, unless the Transition keeps them
+	// Record is the new record. The code that performs the swap fills in Beat and Nonce, unless
+	// Transition.KeepsHeartbeat is true.
+	Record Record
 }
 
 // IsLegal reports whether c may replace was. It only checks the state transition. The other files
 // in this package decide when a change is due.
 func (c Change) IsLegal(was ObservedRecord) bool {
 	from, to := was.State, c.Record.State
-	isMark := was.Version != "" && to == from // must not recreate a deleted record
+	// A challenge, a tombstone or an access test must keep the state, and must not recreate a deleted
+	// record.
+	isMark := was.Version != "" && to == from
 	switch c.Transition {
 	case Reserving:
 		staysReleased := from == Released && to == Released
@@ -81,7 +85,9 @@ func (c Change) IsLegal(was ObservedRecord) bool {
 		return c.By.mayHeartbeat(was.Record) && to.IsOneOf(InMemory, Durable, Stopped)
 	case Releasing:
 		return c.By.mayHeartbeat(was.Record) && to == Released
-	case Ending: // one cluster's shutdown implies nothing about another's locks
+	// A cluster may only record a clean shutdown over its own record, because its shutdown implies
+	// nothing about another cluster's locks.
+	case Ending:
 		isOwnEnd := c.By.hasEndedCleanly() && was.Cluster == c.By.ID
 		return isOwnEnd && from == InMemory && to == Ended
 	case TakingOver:

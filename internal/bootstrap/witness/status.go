@@ -16,10 +16,10 @@ type Status struct {
 	Watching    bool
 	LastSuccess time.Time     // when the last successful call returned, or zero
 	LeaseLeft   time.Duration // how long this process could lead without another call
-	LeaseLength time.Duration // the length of the lease that one of its heartbeats earns
+	LeaseLength time.Duration // how long a lease from one of this process's heartbeats lasts
 	Takeovers   uint64        // the number of takeovers in the group's history
 	Failing     bool          // witness calls are failing, here or on the leader
-	Error       string        // why they fail, as a full sentence; "" if they don't
+	Error       string        // why witness calls fail, as a full sentence; or ""
 
 	// TakeoverAt is when a takeover is due, if heartbeats have stopped. A proof of death can bring it
 	// forward.
@@ -44,7 +44,8 @@ func (f Facts) Status(failure string, leaseLeft time.Duration) Status {
 	switch r := f.Report; {
 	case follows && (!f.HasReport() || r.OldLeader):
 		s.Watching = false
-	case follows && r.Witnessed: // a follower rarely calls the witness itself
+	// A follower rarely calls the witness itself, so show what its leader reported.
+	case follows && r.Witnessed:
 		s.InUse = true
 		s.Timeout = r.Timeout
 		s.Takeovers = max(s.Takeovers, r.Takeovers)
@@ -71,7 +72,9 @@ func (f Facts) expectedTakeover() time.Time {
 	case wait == ForOwnTakeover:
 		at, _ := f.TakeoverAt()
 		return at
-	case wait == ForOtherTakeover && !f.recordNeedsReform(): // others saw the same heartbeats
+	// This process can't take over, but one that can has seen the same heartbeats, so its wait should
+	// finish at about the same time as ours would.
+	case wait == ForOtherTakeover && !f.recordNeedsReform():
 		return f.leaseExpiry()
 	}
 	return time.Time{}

@@ -91,8 +91,8 @@ func (f Facts) blocker() TakeoverBlocker {
 // protects a cluster that keeps its locks even without heartbeats. A durable cluster can recover
 // them from disk, and a cluster that released the record keeps granting without it.
 func (f Facts) recordNeedsReform() bool {
-	// Reform makes a process abandon its cluster, so a confirmation doesn't apply to a process that is
-	// in a formed one.
+	// Reform makes a process abandon its cluster. If the process is in a formed cluster now, any
+	// confirmation was therefore about an earlier cluster, and doesn't count.
 	isConfirmed := f.ReformConfirmed && !f.Open
 	// Stopping every process and restarting without a DataDir is how an operator switches to in-memory
 	// mode, so losing the locks is intended.
@@ -117,8 +117,9 @@ func (f Facts) leaseExpiry() time.Time {
 }
 
 // waitingSince returns when the process started waiting for the next heartbeat. This is never
-// earlier than when it lost its leader, because a process that reads a copy of the record has been
-// seeing an unchanged heartbeat all along.
+// earlier than when it lost its leader. A misconfigured process that reads a copy of the record has
+// been seeing an unchanged heartbeat all along, and would otherwise take over the moment it lost
+// its leader.
 func (f Facts) waitingSince() time.Time {
 	return later(f.Seen.UnchangedSince, cmp.Or(f.LeaderSilent, f.LeaderLost))
 }
@@ -186,10 +187,10 @@ func (r Record) Challenge() Change {
 
 // Claim is a process's latest attempt to swap a new cluster into the record.
 type Claim struct {
-	Cluster      wire.UUID // zero before the first attempt
-	Server       wire.UUID // the server ID under which the process will bootstrap it
+	Cluster      wire.UUID // the new cluster's ID; zero before the first attempt
+	Server       wire.UUID // the server ID under which the process will bootstrap Cluster
 	BaseVersion  string    // the record version that the swap replaces
-	Clean        bool      // that version guarantees that no lock is held
+	Clean        bool      // the swap replaces a clean shutdown or no record, so no lock is held
 	Bootstrapped bool
 }
 

@@ -22,13 +22,13 @@ const LongTimeout = 3 * time.Minute
 // against witness outages.
 const minVoterAge = time.Minute
 
-// maxVacancy is how long a voter that was demoted for being unresponsive still counts toward
-// LongTimeout. Kubernetes takes five minutes to replace the pod on a dead node, and locks must
-// survive a witness outage during that time too.
+// maxVacancy is how long the leader still counts a voter that it demoted for being unresponsive
+// when it decides whether to keep LongTimeout. Kubernetes takes five minutes to replace the pod on
+// a dead node, and locks must survive a witness outage during that time too.
 const maxVacancy = 10 * time.Minute
 
-// Timeouts holds the limits of one lease. For as long as the lease lasts, the record's values are
-// at least this large.
+// Timeouts holds the witness timeout and the SessionTTL that one lease is based on. For as long as
+// the lease lasts, the record's values are at least this large.
 type Timeouts struct{ Timeout, SessionTTL time.Duration }
 
 // Timeouts returns the process's configured timeouts.
@@ -78,11 +78,13 @@ func (l HeartbeatInputs) voters() int {
 	return count
 }
 
-// voterMissingSince returns ShrunkAt for the heartbeat that replaces was. A vacancy can preserve
-// LongTimeout, but never causes a switch to it.
+// voterMissingSince returns when a voter that is still awaiting replacement was demoted, or zero.
+// The result is stored as Record.ShrunkAt. It is zero unless the previous record, was, already has
+// LongTimeout, so an expected replacement can preserve that timeout but never causes a switch to
+// it.
 func (l HeartbeatInputs) voterMissingSince(was Record) time.Time {
 	since := later(was.ShrunkAt, l.ShrunkAt)
-	isRecent := l.Clock.Sub(since).Abs() < maxVacancy // an earlier leader's clock may be ahead
+	isRecent := l.Clock.Sub(since).Abs() < maxVacancy // Abs, as an earlier leader's clock may be ahead
 	if !isRecent || l.voters() >= l.WantedVoters || was.Timeout < LongTimeout {
 		return time.Time{}
 	}
@@ -93,6 +95,11 @@ func (l HeartbeatInputs) voterMissingSince(was Record) time.Time {
 // effect immediately. A decrease waits until this term has used the lower values for a full
 // was.Timeout, by which time every lease with the old values has expired. It also waits for the end
 // of the grace period, when earlier clusters' locks have expired.
+//
+// Waiting for was.Timeout is enough even if the old SessionTTL is longer, because this cluster's
+// sessions are waited out before l.SessionTTL drops at all. l.SessionTTL is the longer of the
+// cluster's current and previous TTL (raftfsm.FSM.SessionTTL), and the leader only discards the
+// previous TTL after waiting that long (reconcileTTL in membership/ttl.go).
 func (c Cluster) recordedTimeouts(was Record, l HeartbeatInputs) Timeouts {
 	t := l.Timeouts(was)
 	if l.TimeoutsStableFor >= was.Timeout && !c.InGracePeriod && !l.HasOldMember {

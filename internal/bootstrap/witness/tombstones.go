@@ -34,8 +34,9 @@ func (r Record) MarkAsLeft(ids ...wire.UUID) (c Change) {
 // abandoned server IDs, and earlier processes whose port or DataDir it now holds.
 func (f Facts) KnownGone() (gone []wire.UUID) {
 	for _, s := range f.Seen.Servers {
-		// Skip servers with our own Proof. It is the same for all of this process's server IDs, and the
-		// record may already list the one that we are about to take.
+		// A server with our own Proof is this process, not a predecessor, because all of our server IDs
+		// share that Proof. Don't declare it gone, because the record may already list the ID that we are
+		// about to take.
 		isPredecessor := s.Proof != f.Settings.Server.Proof && provesGone(f.TakeoverStatus(withoutLease), s)
 		if isPredecessor || slices.Contains(f.AbandonedIDs, s.ID) {
 			gone = append(gone, s.ID)
@@ -50,8 +51,8 @@ func (f Facts) GoneAfterLeaving() []wire.UUID {
 	return append(f.KnownGone(), f.Settings.Server.ID, f.Claim.Server)
 }
 
-// MayBeNamed reports whether the record may list one of the GoneAfterLeaving servers without a
-// tombstone.
+// MayBeNamed reports whether this process may have tombstones to write when it leaves, because the
+// record may list one of its server IDs, or a predecessor, without a tombstone.
 func (f Facts) MayBeNamed() bool {
 	return f.Claim.ReusableFor(f.Seen) || f.Seen.MarkAsLeft(f.GoneAfterLeaving()...).Transition != NoTransition
 }
@@ -73,8 +74,9 @@ func (f Facts) owesTombstones() bool {
 	return f.Settings.MayVote && f.isLeaderless() && f.Tombstones(nil).Transition != NoTransition
 }
 
-// PresumedGone returns the servers that have a tombstone or a termination report, and those that
-// were removed without this process noticing. A survivor abandons its cluster if these servers
+// PresumedGone returns the servers that have a tombstone or a termination report. After two missed
+// heartbeats, it adds those that are in the local Raft configuration but not in the record, because
+// they were removed without this process noticing. A survivor abandons its cluster if these servers
 // don't respond and no majority is left without them.
 func (f Facts) PresumedGone() (gone []wire.UUID) {
 	for _, id := range f.Configuration {

@@ -14,10 +14,11 @@ func (f Facts) IsReplaced(gossipShowsOther bool) bool {
 	switch {
 	case !belongsToOther:
 		return false
-	// Our leader has a lease, so it must be using a different record than the one we read.
+	// We still have a leader, so it has a lease. The record that names another cluster must therefore
+	// be a different record from the one that our leader uses.
 	case f.hasLeader() && !f.Leads:
 		return false
-	// Our cluster needs a lease, and can never get one again.
+	// Our cluster needs a lease, and can never get one again now that another cluster has the record.
 	case own.Witnessed:
 		return true
 	}
@@ -33,9 +34,9 @@ type Step uint8
 // The possible results of Facts.AfterRead.
 const (
 	Stay        Step = iota
-	Bootstrap        // bootstrap the claimed cluster: giveup.TakesOver
+	Bootstrap        // bootstrap the cluster that we swapped in (giveup.TakesOver)
 	FindServers      // contact the servers in the record
-	StartAgain       // abandon the cluster: giveup.NeverRecorded
+	StartAgain       // abandon a cluster that was never recorded (giveup.NeverRecorded)
 )
 
 // AfterRead returns the process's next step.
@@ -76,14 +77,14 @@ type WaitReason uint8
 const (
 	NoWait           WaitReason = iota // the witness is not the cause
 	ForRepair                          // witness calls are failing
-	ForFirstRead                       // no call has returned yet
+	ForFirstRead                       // no call to the witness has returned yet
 	ForVoter                           // the record is vacant, and this process has NoVote
-	ForFounder                         // the record is vacant; some process will bootstrap
-	ForRollCall                        // see NeedsRollCall
-	ForReform                          // see NeedsReform
+	ForFounder                         // the record is vacant; a process has yet to start a cluster
+	ForRollCall                        // after a clean shutdown, a roll call must pass first
+	ForReform                          // only an operator's Reform can permit a takeover
 	ForOwnTakeover                     // heartbeats stopped, and this process will take over
 	ForOtherTakeover                   // heartbeats stopped, but this process can't take over
-	ForOwner                           // the record is vacant, but a foreign cluster may return
+	ForOwner                           // the record is vacant, but another service may reclaim it
 	ForContact                         // the recorded cluster may be up, but hasn't been reached
 )
 

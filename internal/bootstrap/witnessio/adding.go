@@ -47,7 +47,7 @@ const warnOfUnusedAfter = 10 * time.Second
 
 // unusedLog rate-limits warnIfUnused.
 type unusedLog struct {
-	since   time.Time // zero while the witness is in use
+	since   time.Time // when the cluster was first seen running without the witness, or zero
 	repeats base.LogLimiter
 }
 
@@ -70,8 +70,8 @@ func (w *Witness) warnIfUnused() {
 	}
 }
 
-// add commits the witness in a cluster that started without it. If it has to write the record, it
-// only replaces the version in seen.
+// add makes a cluster that started without the witness use it from now on. If add has to write the
+// record, it only replaces the version in seen.
 func (w *Witness) add(ctx context.Context, term *leader.Term, seen witness.ObservedRecord) error {
 	c := clusterOf(term.View())
 	began := w.cfg.Clock.Now()
@@ -115,8 +115,9 @@ func (w *Witness) PrepareFirstGrant(ctx context.Context, term *leader.Term, p ru
 	}
 	return w.withCallLock(ctx, func() error {
 		if p == rules.AddWitness {
-			// Replace judged, not the result of this read. If the record has changed, the swap fails, and
-			// the next grace period check evaluates the new version.
+			// Pass judged to add, rather than the record that this read returns. If the record has changed
+			// since the grace period was computed, the swap then fails, and the next grace period check
+			// evaluates the new version.
 			if err := w.readAndReconcile(ctx); err != nil {
 				return err
 			}
@@ -150,14 +151,15 @@ func (w *Witness) coverFences(ctx context.Context, term *leader.Term) error {
 	if err := w.heartbeat(ctx, term); err != nil {
 		return err
 	}
-	// Check again, because Leave may have cancelled the restore requests in the meantime.
+	// Check again that the saved jobs can be restored, because Leave may have cancelled the restore
+	// requests while we wrote the heartbeat.
 	return w.node.CheckRestoreJobs(w.LastSeen().Record)
 }
 
 // CheckRelease returns the reason why Release would fail right now, or nil.
 func (w *Witness) CheckRelease(term *leader.Term) error {
 	switch {
-	// If such a member were a deposed leader, it could overwrite the released record.
+	// If a member that runs v0.2.0 were a deposed leader, it could overwrite the released record.
 	case w.hasOldMember():
 		return errors.New("a member with a witness runs an earlier release")
 	case !clusterOf(term.View()).MayRelease(w.fenceClock.Now()):

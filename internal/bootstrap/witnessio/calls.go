@@ -28,16 +28,18 @@ type callState struct {
 	upToDate bool   // seen is the current version, as far as this process knows
 	// The durations of the last successful load and swap. Swaps often take much longer.
 	loadTook, swapTook time.Duration
-	late               chan struct{} // closed by the next result; nil if no read is waiting
-	ownNonce           uint32        // the nonce of the last heartbeat that we tried to write
+	// late is closed when any call next updates seen, so that a waiting read can use the result of an
+	// earlier, slow call. It is created on demand.
+	late     chan struct{}
+	ownNonce uint32 // the nonce of the last heartbeat that we tried to write
 
 	expired int // the number of calls that timed out since the witness last worked
 
-	mayWrite        bool          // see witness.Facts
-	longestTakeover time.Duration // see Witness.LongestTakeover
+	mayWrite        bool          // write access is proven: a swap returned no error
+	longestTakeover time.Duration // the largest Timeout + SessionTTL seen in a record
 
 	loadErr error // set if the last call was a Load that failed
-	swapErr error // the last Swap's error, until some swap is known to have worked
+	swapErr error // the last Swap's error; cleared once any process's swap has worked
 	// cause is the last error that the store returned during the current failure. It is more
 	// informative than our own timeout, but may arrive much later.
 	cause   error
@@ -56,10 +58,11 @@ func (s *callState) failure() error {
 type call struct {
 	isSwap  bool
 	began   time.Time
-	results uint64 // callState.results when the call started
+	results uint64 // callState.results at the start, to detect newer results
 	before  witness.Membership
 	limits  witness.Limits
-	// mayOverlap means that other calls may overlap this one, so it has the longer lifetime.
+	// mayOverlap means that other calls may start while this one is running. Such a call gets a longer
+	// lifetime, because it doesn't block the others if it hangs.
 	mayOverlap bool
 
 	ctx    context.Context // passed to the store; also cancelled once the result is recorded
@@ -69,11 +72,11 @@ type call struct {
 	acknowledged func()
 	ended        chan error // receives the result; buffered
 
-	// Once the call is in a callList, callList.mu guards these fields. It stays in the list while
-	// either flag is set.
-	number  uint64 // increases with each call
+	// Once the call is in a callList, callList.mu guards these fields. The call stays in the list
+	// while inStore or pending is true.
+	number  uint64 // the call's sequence number in the list
 	inStore bool   // the store's method hasn't returned, whether or not ctx is done
-	pending bool   // a Witness made the call, and hasn't yet noticed that ctx is done
+	pending bool   // the Witness still counts the call as running; cleared after ctx is done
 }
 
 // withCallLock runs calls while holding the call lock, so that no other goroutine is waiting on the
@@ -185,11 +188,12 @@ func (w *Witness) await(ctx context.Context, c *call, enough <-chan struct{}) er
 	return w.fail(c, fmt.Errorf("its %s has not returned within %v", name, c.limits.Wait), callStillRuns)
 }
 
-// forgetDurations resets later calls to the short wait after a longer wait timed out. The slow
+// forgetDurations is called when a call times out. It clears the remembered call durations, which
+// lengthen the wait for a slow store, so that later calls use the short default wait. The slow
 // database server may have died, and a connection pool then hands out each of its dead idle
-// connections before it opens a new one. If the server is merely slow, its late response restores
-// the duration. A duration is kept if we waited less than that, because the timeout then doesn't
-// contradict it.
+// connections before it opens a new one, each costing a full wait. If the server is merely slow,
+// its late response restores the duration. A duration of at least waited is kept, because the
+// timeout doesn't contradict it.
 func (w *Witness) forgetDurations(waited time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -77,8 +77,8 @@ func (c *Client) swap(cl *call, version string, r witness.Record, done func(Repl
 		risk := c.Risk()
 		next, swapped, err := c.Store.Swap(base.WithRiskReport(ctx, func(text string) { risk = text }), c.Group, version, data)
 		isRefused := err == nil && !swapped
-		// Ignore a refused swap's risk. Every new process makes one to test its write access, and would
-		// otherwise log the warning.
+		// If the swap was refused, ignore any risk of lost writes that the store reported. Every new
+		// process makes such a swap to test its write access, and each would otherwise log the warning.
 		if !isRefused {
 			c.recordRisk(risk)
 		}

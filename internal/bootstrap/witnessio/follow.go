@@ -60,7 +60,9 @@ func (w *Witness) verifyRecord(report witness.Report) (err error) {
 			return nil
 		}
 		report, err = w.requestLease(afterHeartbeat)
-		if !report.HeartbeatAcked { // with no new heartbeat, the next read wouldn't be a real miss
+		// If the leader couldn't write a new heartbeat, the next read would find none even in the right
+		// witness. Stop, so that it isn't counted as a miss.
+		if !report.HeartbeatAcked {
 			break
 		}
 	}
@@ -79,7 +81,8 @@ func (w *Witness) verifyWriting() error {
 	outdated := f.Seen
 	outdated.Version = f.Seen.Outdated
 	err := w.withCallLock(w.ctx, func() error {
-		// Check again, because an earlier, slow swap may have finished while we waited.
+		// Check again whether write access still needs proving, because an earlier, slow swap may have
+		// proven it while we waited.
 		if err := w.awaitCallSlot(w.ctx); err != nil || !w.Facts().LacksWrite() {
 			return err
 		}
@@ -187,7 +190,7 @@ func (w *Witness) callForReport(when replyTime) (witness.Report, error) {
 }
 
 // guessReport synthesizes a report for a leader whose release is too old to send one. It assumes
-// that the cluster has committed the witness if the record names it.
+// that the cluster uses the witness if the record names it.
 func (w *Witness) guessReport(ctx context.Context) (witness.Report, error) {
 	if !w.LastSeen().IsRead() {
 		if err := w.withCallLock(ctx, func() error { return w.readAndReconcile(ctx) }); err != nil {

@@ -15,22 +15,22 @@ import (
 // starts after a given point.
 type heartbeatState struct {
 	// A send on either channel asks Lead for an early heartbeat. Both have a buffer of one.
-	urgent    chan struct{} // served immediately
+	urgent    chan struct{} // the heartbeat starts immediately
 	requested chan struct{} // rate-limited by witness.MinRequestedInterval
 
 	mu           sync.Mutex // guards the fields below
 	begun, acked uint64
 	onAck        chan struct{}   // closed and replaced on each acknowledgement
-	aboutToGrant wire.Leadership // the term that is ending the grace period
-	series       series          // the series that the latest heartbeat belongs to
+	aboutToGrant wire.Leadership // the leadership term that is about to make the first grant
+	series       series          // the current run of heartbeats with the same term and timeouts
 }
 
 // series is a run of consecutive heartbeats with the same term and the same Timeouts.
 type series struct {
 	term    wire.Leadership
 	times   witness.Timeouts
-	first   uint64    // the number of its first heartbeat
-	ackedAt time.Time // when one of them was first acknowledged, or zero
+	first   uint64    // the sequence number of the first heartbeat in the series
+	ackedAt time.Time // when a heartbeat in the series was first acknowledged, or zero
 }
 
 // begin assigns a number to a heartbeat that is starting now.
@@ -84,7 +84,8 @@ func (b *heartbeatState) state() (begun, acked uint64, onAck <-chan struct{}) {
 	return b.begun, b.acked, b.onAck
 }
 
-// isAboutToGrant returns the value of witness.HeartbeatInputs.AboutToGrant for term.
+// isAboutToGrant reports whether the leader has advanced the fencing tokens in term, in preparation
+// for the cluster's first grant.
 func (b *heartbeatState) isAboutToGrant(term wire.Leadership) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -97,8 +98,9 @@ func (b *heartbeatState) setAboutToGrant(term wire.Leadership) {
 	b.aboutToGrant = term
 }
 
-// describedFor is how long a leader caches a description. It can be short, because a server resends
-// its description with every lease request, and the record retains it.
+// describedFor is how long a leader caches a member's Proof and PlatformIdentity. It can be short,
+// because a server resends them with every lease request, and the record retains them once the
+// server is listed.
 const describedFor = time.Minute
 
 // descriptions caches the Proof and PlatformIdentity recently reported by each member, so that the

@@ -31,7 +31,7 @@ type Config struct {
 	ChoosesTimeout               bool
 
 	Instance  wire.UUID        // identifies this process in gossip
-	Clock     base.Clock       // measures the lease
+	Clock     base.Clock       // measures the lease's remaining time
 	WallClock func() time.Time // timestamps the saved jobs
 	Spawner   *base.Spawner
 	Logger    *slog.Logger

@@ -32,7 +32,8 @@ type jobReader struct {
 // jobsForHeartbeat returns the latest job state that the leader has read in term. The caller must
 // hold the call lock.
 func (w *Witness) jobsForHeartbeat(term *leader.Term) witness.Jobs {
-	// Check this before taking the view, so that if the restore has finished, the view includes it.
+	// Check whether jobs are being restored before taking the view. In that order, a finished restore
+	// is always included in the view.
 	isRestoring := w.node.IsRestoringJobs()
 	view := term.View()
 	if isRestoring || view.InGracePeriod() {

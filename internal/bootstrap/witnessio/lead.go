@@ -22,11 +22,11 @@ import (
 // what it writes.
 
 const (
-	// heartbeatAttempts allows one retry, because a challenge or a tombstone changes the version and
-	// so makes the first swap fail.
+	// heartbeatAttempts is how many swaps one heartbeat may try. It allows one retry, because another
+	// process's challenge or tombstone changes the record's version and so makes the first swap fail.
 	heartbeatAttempts = 2
-	// maxHeartbeatWait limits the wait for the next heartbeat. It allows for two calls to a slow
-	// witness.
+	// maxHeartbeatWait limits how long a caller waits for a heartbeat that it requested. It allows for
+	// two calls to a slow witness.
 	maxHeartbeatWait = 10 * time.Second
 )
 
@@ -221,8 +221,8 @@ func (w *Witness) gatherLeader(term *leader.Term) (witness.HeartbeatInputs, erro
 	roles, _ := w.raft.Roles()
 	l.WantedVoters = view.Voters()
 	l.YoungestVoterAge = youngestVoterAge(roles, members)
-	// Read ShrunkAt after the roles. It is set before they change, so we never see a demotion without
-	// its timestamp.
+	// Read the time of the last demotion after the roles. That time is set before the roles change, so
+	// we never see a demotion without its timestamp.
 	if at := w.membership.ShrunkAt(term); !at.IsZero() {
 		l.ShrunkAt = l.Clock.Add(-time.Since(at))
 	}
@@ -232,7 +232,7 @@ func (w *Witness) gatherLeader(term *leader.Term) (witness.HeartbeatInputs, erro
 		}
 		m, _ := gossip.LatestInstance(server, members)
 		addr, _ := w.peers.AddrOf(server)
-		name := w.peers.NameOf(server) // may fall back to an address
+		name := w.peers.NameOf(server) // an address if the name is unknown
 		s := w.descriptions.of(server)
 		s.Name = name[:min(len(name), wire.MaxName)]
 		s.Addr = addr
@@ -243,8 +243,9 @@ func (w *Witness) gatherLeader(term *leader.Term) (witness.HeartbeatInputs, erro
 	return l, nil
 }
 
-// youngestVoterAge computes witness.HeartbeatInputs.YoungestVoterAge. It uses the times at which
-// this process learned of the voters through gossip, because their own clocks may be wrong.
+// youngestVoterAge returns the shortest time for which any voter has been known to be alive, or 0
+// if one isn't alive. It uses the times at which this process learned of the voters through gossip,
+// because their own clocks may be wrong.
 func youngestVoterAge(roles map[wire.UUID]planner.Suffrage, members []gossip.Member) time.Duration {
 	var ages []time.Duration
 	for server, role := range roles {
@@ -264,7 +265,8 @@ func youngestVoterAge(roles map[wire.UUID]planner.Suffrage, members []gossip.Mem
 }
 
 // keepsLongerTimes reports whether m could become leader and runs v0.3.0 or earlier, judging by its
-// log format. See witness.HeartbeatInputs.HasOldMember.
+// log format. Those releases may keep using longer timeouts than the leader's, so the record's
+// timeouts must not be lowered while m is running.
 func keepsLongerTimes(m gossip.Member) bool {
 	couldLead := gossip.IsLive(m) && m.Witness && m.MayVote
 	return couldLead && m.Format < raftfsm.LimitsVersion

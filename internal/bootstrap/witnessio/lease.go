@@ -12,7 +12,10 @@ import (
 
 // Lease holds a process's witness.Lease and tracks its expiry. It is safe for concurrent use.
 type Lease struct {
-	Clock base.Clock // keeps running while the machine is suspended
+	// Clock measures the lease. It should keep running while the machine is suspended, or the lease
+	// would appear valid for too long afterwards. base.BootClock does so on Linux, macOS and Windows,
+	// but may stop on other systems, or where the system call that it needs is unavailable.
+	Clock base.Clock
 
 	mu     sync.Mutex // serializes writes to held, and guards closed
 	closed bool
@@ -21,11 +24,11 @@ type Lease struct {
 
 type lease struct {
 	witness.Lease
-	since, end time.Duration // on Clock
+	since, end time.Duration // when the lease starts and expires, on Lease.Clock
 }
 
-// Extend adds the lease more, which counts from the Clock time since. Leases may arrive out of
-// order.
+// Extend updates the held lease with a newly obtained one, more, which starts at the Clock reading
+// since. Leases may arrive out of order.
 //
 // Invariant: two leases are only merged if they have the same cluster and SessionTTL. The record's
 // SessionTTL can decrease, and pairing an old, longer TTL with a newer expiry would allow renewals

@@ -18,7 +18,9 @@ import (
 func (w *Witness) awaitCallSlot(ctx context.Context) error {
 	running := w.runningCalls()
 	if w.Facts().MayOverlap() {
-		if len(running) >= witness.MaxCalls { // keep the older ones, in case the store is just slow
+		// At the limit, cancel the newest call. If the store is just slow, the older ones will finish
+		// first.
+		if len(running) >= witness.MaxCalls {
 			running[len(running)-1].cancel()
 		}
 		return nil

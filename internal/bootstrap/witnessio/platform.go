@@ -26,8 +26,8 @@ type platform struct {
 	PlatformClient
 	locating sync.Once
 	tried    chan struct{}   // closed once the first call to Self has returned
-	asking   atomic.Bool     // collectTerminations is running
-	askLog   base.LogLimiter // owned by collectTerminations
+	asking   atomic.Bool     // true while collectTerminations is running
+	askLog   base.LogLimiter // rate-limits collectTerminations' warnings; only it uses this
 }
 
 func newPlatform(cfg Config) *platform {
@@ -37,8 +37,8 @@ func newPlatform(cfg Config) *platform {
 	return &platform{PlatformClient: PlatformClient{Platform: cfg.Platform, Spawner: cfg.Spawner}, tried: make(chan struct{})}
 }
 
-// beginLocating starts locate, at most once. The record must already exist, because a platform ID
-// may refer to it.
+// beginLocating starts asking the platform for this process's Location in the background, at most
+// once. The witness record must already exist, because a platform ID may refer to it.
 func (w *Witness) beginLocating() {
 	if w.platform != nil {
 		w.platform.locating.Do(func() { w.node.Go(w.locate) }) // exits at node shutdown, if not before
@@ -81,9 +81,10 @@ func (w *Witness) PlatformZone(configured gossip.FailureDomain) gossip.FailureDo
 	return gossip.FailureDomainOf(w.location.Zone)
 }
 
-// awaitLocation briefly waits for the first call to Self. A process that restarts in place takes
-// over immediately. If it then died before its PlatformIdentity reached the record, the next
-// takeover would have to wait for the full witness timeout.
+// awaitLocation briefly delays a takeover until the platform's first Self call has returned, so
+// that the new record can include this process's PlatformIdentity. A process that restarts in place
+// takes over immediately. If it then died before its identity reached the record, the next takeover
+// would have to wait for the full witness timeout.
 func (w *Witness) awaitLocation() {
 	if w.platform != nil && !w.LastSeen().Vacant() {
 		_ = base.Sleep(w.ctx, base.ProbeTimeout, w.platform.tried)
@@ -121,7 +122,7 @@ func (w *Witness) queryPlatform() {
 }
 
 // collectTerminations queries the platform about the given servers of r, and saves the termination
-// reports. See witness.Facts.ServersToCheck for needsEach.
+// reports. Unless needsEach is set, it stops at the first server that isn't reported as terminated.
 func (w *Witness) collectTerminations(r witness.Record, servers []witness.Server, needsEach bool) {
 	for _, s := range servers {
 		isGone, err := w.platform.Gone(w.ctx, s.Platform)

@@ -19,8 +19,9 @@ import (
 // crash, the next cluster has to wait for the old lease and locks to expire. A graceful shutdown
 // can spare it some or all of that wait.
 
-// lastAttempts limits the attempts for a process's final write. One swap wins in each round, so
-// this is enough even if all servers leave at the same time.
+// lastAttempts limits the attempts for a departing process's final write. When several servers
+// write concurrently, one swap succeeds in each round, so one attempt per server is enough even if
+// all of them leave at the same time.
 const lastAttempts = witness.MaxServers
 
 // EndCleanly asks the leader to terminate the cluster, because no process that may vote is staying.
@@ -50,8 +51,9 @@ func (w *Witness) EndCleanly(ctx context.Context) {
 	}
 }
 
-// endingCluster is like clusterOf, but also sets HoldsLocks. Detached locks don't count, because
-// they have no session and are lost with their cluster.
+// endingCluster is like clusterOf, but also sets HoldsLocks if any session holds a lock. A detached
+// lock belongs to its session while that session lives, and counts until then. One that has
+// outlived its session doesn't count, and is lost with the cluster.
 func endingCluster(view *raftfsm.View) witness.Cluster {
 	c := clusterOf(view)
 	view.EachHolder("", true, func(g raftfsm.GrantInfo) bool {
@@ -83,7 +85,9 @@ func (w *Witness) HandleEnd(ctx context.Context, term *leader.Term) error {
 		return w.withCallLock(ctx, func() error { return w.heartbeat(ctx, term) })
 	case !c.MayEndCleanly() || c.HoldsLocks:
 		return nil
-	case w.node.IsRestoringJobs(): // we would overwrite the saved jobs with a subset
+	// Some jobs haven't been restored yet, so a clean shutdown would overwrite the record's saved jobs
+	// with a subset.
+	case w.node.IsRestoringJobs():
 		return nil
 	}
 	if _, err := term.Propose(ctx, raftfsm.Retire{Term: term.Number}); err != nil {
@@ -163,7 +167,7 @@ func (w *Witness) finalHeartbeat(ctx context.Context) {
 	if term := w.node.Term(); term != nil && term.IsReady() && w.cleanEnd.Load() == nil {
 		ctx, cancel := context.WithTimeout(ctx, base.ProbeTimeout)
 		defer cancel()
-		_ = w.heartbeat(ctx, term) // best effort: the tombstone helps even without it
+		_ = w.heartbeat(ctx, term) // best effort: our tombstone helps even if this fails
 	}
 }
 
@@ -173,7 +177,7 @@ func (w *Witness) markAsLeft(ctx context.Context) error {
 	if end := w.cleanEnd.Load(); end != nil && w.LastSeen().HasEnded() {
 		return nil
 	}
-	w.invalidateSeen() // the last read may predate this server's listing
+	w.invalidateSeen() // our last read may predate the heartbeat that listed this server
 	return w.update(ctx, lastAttempts, func(was witness.ObservedRecord) (write, error) {
 		return write{Change: was.MarkAsLeft(w.Facts().GoneAfterLeaving()...)}, nil
 	})

@@ -30,7 +30,8 @@ func (w *Witness) watchOnce() error {
 		return err
 	}
 	w.queryPlatform()
-	// A fast takeover needs every survivor to abandon the old cluster, so check now whether we should.
+	// Some servers appear to be gone. An early takeover needs every surviving server to abandon the
+	// old cluster, so probe the voters now to find out whether this one should.
 	if f := w.Facts(); f.MayLead && len(f.PresumedGone()) > 0 {
 		if err := w.host.HurryRecovery(w.ctx); err != nil {
 			return err

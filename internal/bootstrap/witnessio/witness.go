@@ -39,7 +39,7 @@ type Witness struct {
 	heartbeats   heartbeatState
 	descriptions descriptions
 	cleanEnd     atomic.Pointer[cleanEnd]  // nil until this process commits a termination
-	jobReader    atomic.Pointer[jobReader] // for the last term to write a heartbeat, or nil
+	jobReader    atomic.Pointer[jobReader] // reads jobs for the latest term's heartbeats; or nil
 
 	mu           sync.Mutex     // guards the fields below
 	calls        callState      // what calls to the store have shown
@@ -90,7 +90,8 @@ func (w *Witness) settings() witness.Settings {
 func (w *Witness) Gather() (f witness.Facts, failure error) {
 	f, failure = w.gatherOwn()
 	w.host.AddFacts(&f)
-	// The session hasn't started looking for a leader yet, so we have been leaderless since startup.
+	// If the session has never reached a leader, a zero LeaderLost only means that it hasn't started
+	// looking yet. Treat the process as leaderless since startup.
 	if f.LeaderLost.IsZero() && !w.peers.EverConnected() {
 		f.LeaderLost = w.began
 	}
@@ -189,7 +190,9 @@ func (w *Witness) repeat(round func() error, due func(witness.Facts, witness.Att
 	for {
 		changed := w.node.Changed()
 		f := w.Facts()
-		wait := base.RefreshInterval // upper bound, because Changed doesn't signal a lost leader
+		// Check again at least every RefreshInterval, because Changed doesn't fire when the leader is
+		// lost.
+		wait := base.RefreshInterval
 		if next, ok := due(f, last); ok {
 			wait = min(wait, time.Until(next))
 		}

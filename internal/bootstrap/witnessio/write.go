@@ -22,8 +22,8 @@ var (
 // write is a change that a process wants to make. The zero value changes nothing.
 type write struct {
 	witness.Change
-	times        witness.Timeouts // for the resulting lease; zero means the configured timeouts
-	acknowledged func()           // optional; see call.acknowledged
+	times        witness.Timeouts // the timeouts of the resulting lease; zero means as configured
+	acknowledged func()           // if not nil, called when the store acknowledges the swap
 }
 
 // replace writes next if it is a legal change and the stored record is still was. It returns nil

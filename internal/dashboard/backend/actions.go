@@ -57,10 +57,11 @@ func (b *Backend) Force(ctx context.Context, revoke func(context.Context, string
 // this, so a confirmation from the page rarely needs a new one.
 const shownFor = 3 * time.Second
 
-// ConfirmGone reforms the cluster and logs the action, provided that gone lists exactly the names
-// in the "gone" finding. Otherwise the error matches diagnose.ErrConflict. After 900 ms, or when
-// ctx is done, it returns an error matching diagnose.ErrPending, and the reform continues in the
-// background.
+// ConfirmGone handles an operator's confirmation that the processes in gone have stopped. It
+// reforms the cluster and logs the action, provided that gone lists exactly the processes that the
+// dashboard's "gone" finding reports as missing. Otherwise the error matches diagnose.ErrConflict.
+// After 900 ms, or when ctx is done, it returns an error matching diagnose.ErrPending, and the
+// reform continues in the background.
 func (b *Backend) ConfirmGone(ctx context.Context, operator string, gone []string) error {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()

@@ -30,9 +30,11 @@ type Config struct {
 	Expect      int
 	NoSeeds     bool // the process has no Peers and no Discover
 	Loopback    bool // the process is bound to loopback
-	OnlyLocal   bool // Peers lists other machines, but they cannot reach Addr
-	HasWitness  bool
-	Setup       OwnSetup
+	// OnlyLocal is set if Peers names other machines, but Addr is a loopback address that they can't
+	// reach.
+	OnlyLocal  bool
+	HasWitness bool
+	Setup      OwnSetup
 
 	Spawner *base.Spawner
 	Logger  *slog.Logger
@@ -80,8 +82,9 @@ type Backend struct {
 	history   history
 	ledger    ledger
 	absences  absences
-	leaderLog leaderLog              // only used by LogLeader
-	refusal   atomic.Pointer[string] // see SetRefusal
+	leaderLog leaderLog // only used by LogLeader
+	// refusal is the leader's reason for refusing to open a session, as passed to SetRefusal.
+	refusal atomic.Pointer[string]
 
 	witnessOutage atomic.Pointer[diagnose.WitnessOutage] // the last completed outage
 
@@ -89,14 +92,16 @@ type Backend struct {
 	built         *cache[[]byte]            // the encoded facts that this process serves as leader
 	servers       *cache[[]serverFacts]     // responses from the voters and standbys
 	prefixes      *cache[[]diagnose.Prefix]
-	severityCache *cache[int] // for the metrics, while this process leads
+	severityCache *cache[int] // the verdict's severity, for the leader's metrics
 
-	// fetching limits listings on the serving process, and building limits them on the leader. They
-	// are separate because a request to the leader's own dashboard needs both.
+	// fetching limits concurrent key and job listings on the process that serves the HTTP request, and
+	// building limits concurrent key listings on the leader. They are separate because a request to
+	// the leader's own dashboard needs both.
 	fetching, building semaphore
-	acting             semaphore // limits job actions
+	acting             semaphore // limits concurrent job triggers, pauses and resumes
 
-	lastFromLeader diagnose.Overview                 // guarded by served.slot
+	// lastFromLeader is the last overview received from a leader. It is guarded by served.slot.
+	lastFromLeader diagnose.Overview
 	shown          atomic.Pointer[diagnose.Overview] // the overview most recently cached in served
 	reforming      atomic.Bool
 	setup          atomic.Pointer[diagnose.Setup]        // the last result of watchSetup

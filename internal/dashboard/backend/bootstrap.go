@@ -15,7 +15,9 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-const maxWitnessError = 1000 // characters; the message comes from user code
+// maxWitnessError is the maximum length of a witness error, in characters. The message comes from
+// user code, so it could be arbitrarily long.
+const maxWitnessError = 1000
 
 // bootstrapParts adapts package bootstrap, which knows which cluster this process is in, and why
 // that cluster grants no locks.
@@ -45,8 +47,8 @@ func (a bootstrapParts) latestInstances(servers []wire.UUID) []gossip.Member {
 // isRestartOf reports whether later is the same process as earlier, restarted with a new server ID.
 func isRestartOf(later, earlier gossip.Member) bool { return bootstrap.IsRestartOf(later, earlier) }
 
-// addRollCallBlocker records in v why the roll call is holding up the grace period. v.At, v.Leader
-// and v.Resumes must already be set.
+// addRollCallBlocker records in v why the roll call (the check of the seed addresses for another
+// cluster) is holding up the grace period. v.At, v.Leader and v.Resumes must already be set.
 func (a bootstrapParts) addRollCallBlocker(v *diagnose.Facts) {
 	roll := a.RollCalls.Latest()
 	if !v.Resumes {
@@ -85,7 +87,8 @@ func (a bootstrapParts) witness() diagnose.Witness {
 // this.
 func (a bootstrapParts) omittedJobs() int { return a.Witness.LastSeen().OmittedJobs }
 
-// lacksWitnessLease reports whether the cluster uses a witness, and this process knows of no lease.
+// lacksWitnessLease reports whether the cluster uses a witness but, as far as this process knows,
+// has no unexpired lease from it.
 func (a bootstrapParts) lacksWitnessLease() bool {
 	w := a.Witness.Status()
 	return w.InUse && w.LeaseLeft <= 0

@@ -41,7 +41,7 @@ type dialCheck struct {
 
 	ended     time.Time // when the last check finished
 	reachedAt map[wire.UUID]time.Time
-	failed    map[wire.UUID]bool // whose dial failed in the last check
+	failed    map[wire.UUID]bool // true if the instance's dial failed in the last check
 	log       base.LogLimiter
 }
 

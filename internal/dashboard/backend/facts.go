@@ -22,7 +22,8 @@ import (
 )
 
 const (
-	// An overview lists only this many contended keys and clients. Those with problems come first.
+	// An overview lists at most maxWaitingKeys contended keys and maxClients clients. Those with
+	// problems come first.
 	maxWaitingKeys = 50
 	maxClients     = 100
 	// maxLook limits how many waiters an overview scans. If there are more, WaitingPartial is set.
@@ -109,7 +110,9 @@ func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uin
 		silent := term.UnresponsiveFor(m.Server, v.At)
 		restarted := slices.ContainsFunc(members, func(o membership.Member) bool { return isRestartOf(o.Member, m) })
 		if silent <= leader.HeardWithin && !restarted {
-			if !term.IsResponsive(m.Server, v.At) { // too early in the term to declare it failed
+			// The server hasn't responded to this leader yet, but it's too early in the term to declare it
+			// failed.
+			if !term.IsResponsive(m.Server, v.At) {
 				row.State = string(gossip.Suspect)
 				v.Members = append(v.Members, row)
 				continue
@@ -129,7 +132,8 @@ func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uin
 		if !gossip.IsLive(m) && !m.Since.IsZero() && m.Since.Before(row.Since) {
 			row.Since = m.Since
 		}
-		if !restarted { // otherwise the new instance gets the row for this name
+		// If the server has restarted, its new instance gets the row for this name instead.
+		if !restarted {
 			v.Members = append(v.Members, row)
 		}
 		if m.Voter {
@@ -159,10 +163,12 @@ func votersOf(all, answering int) diagnose.Voters {
 type serverFacts struct {
 	Member  string        `json:"-"`
 	Zone    string        `json:"Zone"`
-	Slowest time.Duration `json:"Slowest"` // its slowest recent log write
+	Slowest time.Duration `json:"Slowest"` // the server's slowest recent log write
 
-	Mistakes    []string `json:"Mistakes,omitempty"`    // as in OwnSetup
-	Certificate string   `json:"Certificate,omitempty"` // from Host.CertificateWarning
+	// Mistakes describes the server's settings that are valid but probably mistyped.
+	Mistakes []string `json:"Mistakes,omitempty"`
+	// Certificate warns that the server's certificate has expired or will soon, or is "".
+	Certificate string `json:"Certificate,omitempty"`
 
 	Undialable []diagnose.Undialable `json:"Undialable,omitempty"`
 }
@@ -183,7 +189,8 @@ func (b *Backend) queryServers(ctx context.Context, followers []gossip.Member) [
 	b.peers.ForEach(followers, func(m gossip.Member) {
 		// Any non-empty body requests serverFacts. v0.1.0 ignores the body and replies with a duration.
 		reply, err := b.peers.CallAddr(ctx, m.Addr, m.Server, wire.CallLogWrite, []byte{1})
-		if err != nil { // other findings cover unresponsive followers
+		// Skip a follower that doesn't respond. The dashboard reports that separately.
+		if err != nil {
 			return
 		}
 		f, err := decode[serverFacts](reply)
@@ -214,7 +221,8 @@ func addServerFacts(v *diagnose.Facts, servers []serverFacts, members []membersh
 	}
 	zones := make(map[string]string)
 	for _, m := range members {
-		// If a name has several instances, the current one comes first.
+		// members lists a restarted process's current instance first, so keep the first zone found for
+		// each name.
 		if zone := names[m.Zone]; zone != "" && zones[m.Name] == "" {
 			zones[m.Name] = zone
 		}
@@ -251,7 +259,8 @@ func (b *Backend) localFacts(probed advice.Outage) diagnose.Facts {
 		v.Waiting = last.Waiting
 		v.Jobs, v.MoreJobs = last.Jobs, last.MoreJobs
 	}
-	for _, m := range probed.Missing { // gossip takes seconds to detect a failure
+	// Mark the voters that failed our probe as failed now, because gossip takes seconds to notice.
+	for _, m := range probed.Missing {
 		if !m.Restarted && !m.Candidate && !m.Rejects {
 			v.Members = append(v.Members, diagnose.Member{Name: m.Name, Addr: m.Addr, Role: diagnose.Voter, State: diagnose.Failed, Since: m.Since})
 		}
@@ -301,7 +310,7 @@ func addMembers(v *diagnose.Facts, members []membership.Member) {
 		}
 	}
 	servers := v.Members
-	var troubled, alive []diagnose.Member // clients
+	var troubled, alive []diagnose.Member // clients that are suspect or failed, and healthy ones
 	for _, m := range members {
 		if gossip.IsLive(m.Member) {
 			addLiveMember(v, m.Member, newest, anyWitness)

@@ -13,13 +13,15 @@ import (
 )
 
 const (
-	// The graphs show 15 minutes, in maxSamples steps.
+	// The dashboard's graphs cover 15 minutes: maxSamples samples, taken one step apart.
 	step       = 5 * time.Second
 	maxSamples = 180
 
 	maxEvents  = 256
 	maxExpired = 16
-	maxRoutine = 2 // enough for the most recent start and exit
+	// maxRoutine is how many routine events (see change.isRoutine) are kept: enough for the most
+	// recent start and exit.
+	maxRoutine = 2
 
 	maxFormerVoters = 16
 )
@@ -42,23 +44,27 @@ func (r *ring[T]) add(item T, limit int) {
 // list returns a copy of the items, the oldest first.
 func (r *ring[T]) list() []T { return slices.Concat(r.items[r.oldest:], r.items[:r.oldest]) }
 
-// A sample describes one step of the graphs.
+// A sample is one data point in the dashboard's graphs, covering five seconds.
 type sample struct{ grants, waiters, gaveUp uint32 }
 
 // history holds the graph samples and events that this process has recorded.
 type history struct {
-	mu          sync.Mutex // guards the fields below
-	samples     ring[sample]
-	events      ring[diagnose.Note]
-	routine     ring[diagnose.Note] // see change.isRoutine
-	expired     ring[diagnose.Note] // for the "lost" finding; other events can't evict these
-	opened      time.Time           // when the cluster formed
-	replaced    time.Time           // when a new cluster last wiped out an earlier one's locks
+	mu      sync.Mutex // guards the fields below
+	samples ring[sample]
+	events  ring[diagnose.Note]
+	// routine holds the starts and clean exits of NoVote processes, which could flood events.
+	routine ring[diagnose.Note]
+	// expired holds the sessions that expired while holding locks. They are also kept here so that
+	// newer events can't evict them while the "lost" finding needs them.
+	expired     ring[diagnose.Note]
+	opened      time.Time // when the cluster formed
+	replaced    time.Time // when a new cluster last wiped out an earlier one's locks
 	voters      map[wire.UUID]bool
 	votersSince time.Time // when the number of voters last changed
 	former      []string  // names of former voters, most recent first
 
-	cluster wire.UUID // together with index, identifies the last recorded entry
+	// cluster and index identify the last Raft log entry whose events were recorded.
+	cluster wire.UUID
 	index   uint64
 }
 
@@ -160,7 +166,8 @@ func (b *Backend) RecordResult(res *raftfsm.Result) {
 func (r *history) addResult(cluster wire.UUID, res *raftfsm.Result) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if cluster == r.cluster && res.Index <= r.index { // a restarted replica applies its log again
+	// Skip entries that were already recorded, since a restarted replica applies its log again.
+	if cluster == r.cluster && res.Index <= r.index {
 		return
 	}
 	if cluster != r.cluster {
@@ -174,7 +181,8 @@ func (r *history) addResult(cluster wire.UUID, res *raftfsm.Result) {
 		r.events.add(diagnose.Note{At: at, Level: diagnose.Info, Text: "cluster opened"}, maxEvents)
 	}
 	for _, n := range res.Notices {
-		if n.Kind == raftfsm.LockForced && isRecord(n.Key) { // routine: jobs delete entries this way
+		// Jobs routinely force-unlock their own bookkeeping locks, so that isn't worth an event.
+		if n.Kind == raftfsm.LockForced && isRecord(n.Key) {
 			continue
 		}
 		e := diagnose.Note{At: at, Level: diagnose.Warn, Text: noticeText(n), Member: n.Member}

@@ -53,8 +53,8 @@ func (b *Backend) ControlJob(ctx context.Context, operator, action, key string) 
 // controlJobFor performs the action and logs the result, since the operator's request may already
 // have timed out.
 func (b *Backend) controlJobFor(operator, action, key string) error {
-	// The last step waits for the job's processes. If one has crashed, that means waiting for its
-	// session to expire.
+	// A job action finishes by waiting for the job's processes to notice it. If one has crashed, that
+	// means waiting for its session to expire, so allow several session TTLs.
 	ctx, cancel := context.WithTimeout(b.ctx, 3*b.bootstrap.clusterTTL())
 	defer cancel()
 	log := b.cfg.Logger
@@ -101,9 +101,9 @@ func addJobs(v *diagnose.Facts, state *raftfsm.View, now time.Time) {
 // the job instead.
 func isRecord(key string) bool { return strings.HasPrefix(key, jobs.Prefix) }
 
-// withoutJobs subtracts n from k's waiter count, for the processes waiting to run a singleton job.
-// If other requests are waiting too, those processes stay in the listed queue, because the requests
-// are waiting behind them.
+// withoutJobs returns k with its waiter count reduced by n, the number of processes that are queued
+// only to run a singleton job. If application requests are waiting too, those processes stay in the
+// listed queue, because the requests are waiting behind them.
 func withoutJobs(k raftfsm.Summary, n int) raftfsm.Summary {
 	k.AllWaiters -= n
 	if k.AllWaiters == 0 {

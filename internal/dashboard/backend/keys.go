@@ -19,8 +19,8 @@ const (
 	pageBytes = 384 << 10
 	rowBytes  = 100 // approximate size of a key, holder or waiter, excluding strings
 	maxNext   = 3
-	// queueSample is how many of a key's waiters isUnserved examines. It assumes that the rest arrived
-	// after the last grant.
+	// queueSample is how many of a key's waiters isUnserved examines to decide whether the queue is
+	// growing. Any further waiters are assumed to have arrived after the key's last grant.
 	queueSample = 1000
 
 	// maxPages limits how many pages a process fetches concurrently, and how many a leader builds

@@ -17,7 +17,7 @@ const noLeaderPhrase = "no leader: no locks can be granted; "
 // leaderLog decides when to log that the cluster has no leader, and that it has one again.
 type leaderLog struct {
 	lost    time.Time // when the leader was lost; zero if a leader is known, or none ever was
-	known   bool      // a leader has been known
+	known   bool      // this process has known a leader at some point
 	repeats base.LogLimiter
 	logged  bool
 	emptied bool // the last message reported that all missing voters lost their data
@@ -33,7 +33,8 @@ func (l *leaderLog) observe(now time.Time, leader, emptied bool) (took time.Dura
 		*l = leaderLog{known: true}
 	case leader:
 		*l = leaderLog{known: true}
-	case !l.known: // during startup, Join reports what it is waiting for
+	// There has never been a leader. Log nothing, because Join reports what it is waiting for.
+	case !l.known:
 	case l.lost.IsZero():
 		l.lost = now
 	case now.Sub(l.lost) >= diagnose.NoLeaderAfter:
@@ -52,7 +53,9 @@ func (b *Backend) LogLeader() {
 	leader := b.peers.ConnectedLeader()
 	isOpen := b.bootstrap.isFormed()
 	if leader.IsZero() && time.Since(b.leaderLog.lost) < b.peers.QueueDelay() {
-		// Logging probes the voters, so stagger it to keep the whole fleet from probing at once.
+		// This process is still waiting for a busy server to respond, or for a leadership handover.
+		// Postpone the log message, because it probes the voters, and a whole fleet doing so would add to
+		// their load.
 		return
 	}
 	emptied := false
@@ -66,7 +69,7 @@ func (b *Backend) LogLeader() {
 	case !leader.IsZero():
 		b.cfg.Logger.Info("leader found", "leader", b.peers.NameOf(leader), "took", took.Round(time.Millisecond))
 	default:
-		b.host.Go(func() { b.logNoLeader(took) }) // bounded by its own timeouts
+		b.host.Go(func() { b.logNoLeader(took) }) // exits when its probes finish or time out
 	}
 }
 

@@ -15,8 +15,8 @@ import (
 
 const (
 	recentFor = time.Minute
-	// latestFor is the window for diagnose.Reports.Latest. It is long enough to include a full report
-	// from every process.
+	// latestFor is how far back diagnose.Reports.Latest counts lock calls. It is long enough to
+	// include a full report from every process.
 	latestFor    = 3 * reportEvery
 	periodLength = 5 * time.Minute
 	maxPeriods   = int(time.Hour / periodLength)
@@ -25,8 +25,8 @@ const (
 // A ledger aggregates the reports from all processes. Its timestamps come from Hooks.Now.
 type ledger struct {
 	mu       sync.Mutex               // guards the fields below
-	minute   []recentStep             // the oldest first
-	hour     []period                 // the oldest first
+	minute   []recentStep             // the last minute's call statistics, oldest first
+	hour     []period                 // the last hour's contended keys, oldest first
 	version  uint64                   // incremented when the keys in hour change
 	holdings map[string]wire.Holdings // by process name
 }
@@ -41,7 +41,9 @@ type recentStep struct {
 type period struct {
 	Began time.Time      `json:"Began"`
 	Keys  wire.WorstKeys `json:"Keys"`
-	Usual time.Duration  `json:"Usual"` // as in diagnose.Reports
+	// Usual is the period's baseline latency: the lowest one-minute median of the time to the leader's
+	// first response, or 0 if unknown.
+	Usual time.Duration `json:"Usual"`
 }
 
 func (l *ledger) add(r *report, state *raftfsm.View, now time.Time) {
@@ -102,7 +104,7 @@ func (l *ledger) expireLocked(now time.Time) {
 	l.hour = slices.DeleteFunc(l.hour, func(p period) bool { return now.Sub(p.Began).Abs() >= time.Hour })
 }
 
-// dropExpired drops the holdings of processes that no longer have a session.
+// dropExpired forgets the held locks reported by processes that no longer have a session.
 func (l *ledger) dropExpired(state *raftfsm.View) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -164,7 +166,8 @@ func (l *ledger) sum(state *raftfsm.View, now time.Time) *diagnose.Reports {
 		if !h.Unreachable {
 			continue
 		}
-		if g, held := state.Grant(string(h.OldestKey), h.OldestFence); held { // otherwise h is outdated
+		// Ignore the process's report of leaked locks if the oldest one has since been released.
+		if g, held := state.Grant(string(h.OldestKey), h.OldestFence); held {
 			r.AddLeaked(h.Leaked, diagnose.HeldKey{Key: h.OldestKey, Holder: holderOf(state, g)})
 		}
 	}

@@ -8,7 +8,8 @@ import (
 	"github.com/godistlock/distlock/internal/leader"
 )
 
-// prefixesFor is how long the largest prefixes are cached. Computing them visits every lock.
+// prefixesFor is how long we cache the list of key prefixes that use the most memory. Computing it
+// visits every lock.
 const prefixesFor = 10 * time.Second
 
 func memoryFacts(term *leader.Term) diagnose.Memory {
@@ -18,7 +19,8 @@ func memoryFacts(term *leader.Term) diagnose.Memory {
 	return m
 }
 
-// addPrefixes sets m.Prefixes, but only if a finding is going to list them.
+// addPrefixes sets m.Prefixes to the key prefixes that use the most memory. It does nothing unless
+// memory is near its limit, since only then does the dashboard show them.
 func (b *Backend) addPrefixes(ctx context.Context, term *leader.Term, m *diagnose.Memory) {
 	if !m.IsNearLimit() {
 		return

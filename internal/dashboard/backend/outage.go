@@ -18,7 +18,7 @@ import (
 // This file determines which voters a leaderless cluster is missing. The result is only shown to
 // the operator. Package bootstrap decides whether the cluster has actually terminated.
 
-// probeTimeout bounds probeOutage.
+// probeTimeout is how long the dashboard waits for other processes to respond to a probe.
 const probeTimeout = base.ProbeTimeout
 
 // maxSampled is how many members a process probes to learn whether it is isolated.
@@ -104,8 +104,8 @@ func (b *Backend) outageByGossip() advice.Outage {
 	return b.outageOf(others, all, gossip.IsLive)
 }
 
-// outageOf describes the outage. all is the total number of voters, and voters lists those that may
-// be missing.
+// outageOf describes the outage. Its parameters are the voters that may be missing, the total
+// number of voters, and a function that reports whether a voter is responding.
 func (b *Backend) outageOf(voters []gossip.Member, all int, answers func(gossip.Member) bool) advice.Outage {
 	o := advice.Outage{Voters: all, Durable: b.bootstrap.Durability.ExpectsLogs()}
 	add := func(m gossip.Member, missing advice.Missing) {
@@ -166,10 +166,10 @@ type absences struct {
 	early map[wire.UUID]time.Time // when each instance was last found missing
 }
 
-// since returns when m went missing. It normally returns lost, the start of the outage, but uses
-// gossip's time of failure if that is earlier or much later. The later time is ignored if m was
-// already missing when the outage began, because gossip is slow when few processes are left to
-// confirm a suspicion.
+// since estimates when m went missing. It normally returns lost, the time at which the outage
+// began. If gossip marked m as failed before that, or much later, it returns gossip's time instead.
+// A later time is ignored if we saw that m was already missing when the outage began, because
+// gossip is slow to declare a failure when few processes are left to confirm it.
 func (a *absences) since(m gossip.Member, lost time.Time) time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -24,7 +24,8 @@ const (
 	// overviewTimeout is how long a process waits for the leader before falling back on local data. It
 	// must be longer than probeTimeout.
 	overviewTimeout = 700 * time.Millisecond
-	// actionTimeout bounds all other requests.
+	// actionTimeout bounds every dashboard request other than an overview: listings and operator
+	// actions.
 	actionTimeout = 900 * time.Millisecond
 )
 
@@ -46,9 +47,9 @@ func (b *Backend) Overview(ctx context.Context) diagnose.Overview {
 	return o
 }
 
-// Severity returns the verdict's diagnose.Level.Severity, as seen by term's leader. It doesn't
-// contact other processes, so it misses a second cluster, and followers' certificate warnings and
-// failed dials.
+// Severity returns the cluster's health as the leader of term sees it: 0 is green, 1 is amber and 2
+// is red. It doesn't contact other processes, so it can't detect a second cluster, nor the
+// certificate warnings and failed dials that only followers know about.
 func (b *Backend) Severity(term *leader.Term) int {
 	// get can't fail here, because its context is never cancelled and compute returns no error.
 	severity, _ := b.severityCache.get(context.WithoutCancel(b.ctx), func() (int, error) {
@@ -68,8 +69,8 @@ func (b *Backend) facts() diagnose.Facts {
 	if ctx.Err() != nil || !b.bootstrap.isFormed() || leaderless {
 		return b.localFacts(b.probeOutage(ctx))
 	}
-	// If the leader is slow, start probing the voters in parallel. There would be no time left to do
-	// so after the timeout.
+	// If the leader is slow to respond, start probing the voters while we wait. We need the result if
+	// the call fails, and there would be no time left to probe after it times out.
 	var probed advice.Outage
 	var probe base.WaitGroup
 	failed := make(chan struct{})
@@ -130,8 +131,8 @@ func (b *Backend) onWall(t time.Time) time.Time {
 	return t
 }
 
-// moveToWall applies onWall to the times in v that this process measured. Event times are already
-// on that clock.
+// moveToWall converts the times in v that this process measured from the system clock to the
+// Hooks.Wall clock. Event times are already on the latter.
 func (b *Backend) moveToWall(v *diagnose.Facts) {
 	times := []*time.Time{&v.At, &v.Leader.Since, &v.LeaderLost, &v.LocksEnd, &v.GraceEnd, &v.VotersSince, &v.Witness.LastSuccess}
 	times = append(times, &v.Witness.TakeoverAt)
@@ -154,8 +155,9 @@ func notNull[T any](list []T) []T {
 	return list
 }
 
-// leaderLost returns when this process lost its leader, or zero if it has one. With a witness, the
-// leader also counts as lost while this process knows of no lease.
+// leaderLost returns when this process lost its leader, or zero if it has one. If the cluster uses
+// a witness, the leader also counts as lost while this process knows of no valid witness lease,
+// which a leader needs to grant locks.
 func (b *Backend) leaderLost() time.Time {
 	if b.bootstrap.isFormed() && !b.bootstrap.lacksWitnessLease() && !b.peers.ConnectedLeader().IsZero() {
 		return time.Time{}
@@ -180,8 +182,9 @@ func (b *Backend) HandleCall(ctx context.Context, kind uint8, body []byte) ([]by
 		return b.handleKeys(ctx, term, body)
 	}
 	return b.built.get(ctx, func() ([]byte, error) {
-		// Read the commit index first. The barrier returns before all followers have its entry, which
-		// would otherwise make them appear to lag.
+		// Read the commit index before issuing the barrier. The barrier commits a new entry and returns
+		// before all followers have it, so measuring their lag against that entry would make them appear
+		// to be behind.
 		committed := term.Replica.Raft.CommitIndex()
 		if err := term.Barrier(ctx); err != nil {
 			return nil, err
@@ -194,7 +197,8 @@ func (b *Backend) HandleCall(ctx context.Context, kind uint8, body []byte) ([]by
 // callLeader sends an RPC to the leader and decodes the response. It retries until ctx is done.
 func callLeader[T any](ctx context.Context, b *Backend, kind uint8, body []byte) (none T, _ error) {
 	reply, err := peers.RetryRead(ctx, b.peers, func() ([]byte, error) {
-		// A page of keys can be large, and must not delay renewals on the session's connection.
+		// Only overviews use the session's connection. A page of keys can be large, and would delay
+		// session renewals.
 		if conn := b.peers.LeaderConn(); conn != nil && kind == wire.CallOverview {
 			return conn.Call(ctx, kind, body)
 		}

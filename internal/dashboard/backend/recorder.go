@@ -28,25 +28,27 @@ const (
 type recorder struct {
 	*Backend
 
-	sampled        time.Time    // the end of the last step
+	sampled        time.Time    // the end of the last graph sample's interval
 	fsm            *raftfsm.FSM // the FSM that the counters below were read from, or nil
 	grants, gaveUp uint64
 
-	term      uint64
-	leader    wire.UUID // the leader of term
-	lost      time.Time // the last contact with leader, while no leader is known
+	term   uint64
+	leader wire.UUID // the server that leads in the Raft term above
+	// lost is when we last heard from the previous leader. It is zero while a leader is known.
+	lost      time.Time
 	deposed   wire.UUID // the last leader that was lost
 	deposedAt time.Time
 
 	gossiped []gossip.Member // the gossip list that members was built from
 	members  []membership.Member
 
-	opened  time.Time // history.opened as of the last recordReplacement
+	// opened is the formation time of the last cluster that recordReplacement checked.
+	opened  time.Time
 	witness witnessWatch
 
 	setupAt  time.Time                   // when watchSetup last ran
 	unlisted map[wire.UUID]time.Time     // when each voter left the seed list
-	warned   map[string]*base.LogLimiter // by finding ID
+	warned   map[string]*base.LogLimiter // rate limits for setup warnings, by finding ID
 }
 
 // Run records graph samples and events while this process runs Raft, without any network traffic.
@@ -78,8 +80,8 @@ func (b *Backend) Run() {
 	}
 }
 
-// sample records a graph sample if a step has elapsed. Steps are aligned to the wall clock, so all
-// members record the same intervals.
+// sample records a graph sample if a sampling interval (step) has elapsed. Intervals are aligned to
+// the wall clock, so all members record the same ones.
 func (r *recorder) sample(fsm *raftfsm.FSM, now time.Time) {
 	end := now.Truncate(step)
 	steps := int(end.Sub(cmp.Or(r.sampled, end)) / step)
@@ -91,8 +93,9 @@ func (r *recorder) sample(fsm *raftfsm.FSM, now time.Time) {
 	n := state.Counters()
 	waitingJobs, _ := jobs.Waiting(state)
 	s := sample{waiters: uint32(n.Waiters - waitingJobs)}
-	// A new replica replays old entries during its first step, which would show up as a spike. Skip
-	// that step's counts, unless the cluster only just formed.
+	// A new replica replays old log entries during its first sampling interval, which would show up as
+	// a spike in the graphs. Skip that interval's counts, unless the cluster only just formed, in
+	// which case the entries are recent.
 	if fsm == r.fsm || !r.history.openedAt().Before(r.onWall(end.Add(-step))) {
 		if fsm != r.fsm {
 			r.grants, r.gaveUp = 0, 0
@@ -112,7 +115,9 @@ func (r *recorder) sample(fsm *raftfsm.FSM, now time.Time) {
 // recordVoters records the voters, and the names of those that have lost their vote.
 func (r *recorder) recordVoters(now time.Time) {
 	for _, server := range r.history.setVoters(r.bootstrap.voters(), now) {
-		if r.peers.Remembers(server) { // a replica replaying its log also sees long-gone voters
+		// Skip servers that aren't in the address book, since a replica replaying its log also sees
+		// voters that left long ago.
+		if r.peers.Remembers(server) {
 			r.history.addFormerVoter(r.peers.NameOf(server))
 		}
 	}
@@ -139,7 +144,9 @@ func (r *recorder) recordLeader(rep *replica.Replica, now time.Time) {
 	}
 	if self := r.bootstrap.serverID(); r.lost.IsZero() && !r.leader.IsZero() {
 		r.deposed, r.deposedAt = r.leader, now
-		if leader.IsZero() || leader == self { // otherwise the last contact is with the new leader
+		// Raft's last contact only tells us when the old leader was lost if we haven't since heard from a
+		// new one.
+		if leader.IsZero() || leader == self {
 			r.lost = cmp.Or(rep.Raft.LastContact(), now)
 			r.deposedAt = r.lost
 		}
@@ -150,7 +157,9 @@ func (r *recorder) recordLeader(rep *replica.Replica, now time.Time) {
 	name := r.peers.NameOf(leader)
 	text := name + " became leader"
 	switch without := now.Sub(r.lost); {
-	case r.leader.IsZero() && leader != r.bootstrap.serverID(): // the election may have been long ago
+	// This is the first leader we've seen. It may have been elected long ago, so don't say that it
+	// "became" leader.
+	case r.leader.IsZero() && leader != r.bootstrap.serverID():
 		text = name + " is the leader"
 	case r.lost.IsZero():
 	case without < time.Minute:
@@ -167,13 +176,14 @@ func (r *recorder) recordLeader(rep *replica.Replica, now time.Time) {
 // recordMembers records membership changes. Identical changes to several clients are merged into
 // one event.
 func (r *recorder) recordMembers(now time.Time) {
-	if !r.bootstrap.isFormed() { // the "cluster opened" event covers the founders
+	// Don't record the founders joining one by one. The "cluster opened" event stands for them all.
+	if !r.bootstrap.isFormed() {
 		r.gossiped, r.members = nil, nil
 		return
 	}
 	gossiped := r.peers.Gossip.Members()
 	if len(gossiped) == 0 || len(r.gossiped) > 0 && &gossiped[0] == &r.gossiped[0] {
-		return // unchanged, since gossip allocates a new list for every change
+		return // it's the same slice, and gossip allocates a new one for every change
 	}
 	before := r.members
 	r.gossiped = gossiped
@@ -181,7 +191,7 @@ func (r *recorder) recordMembers(now time.Time) {
 	if before == nil {
 		return
 	}
-	clients := make(map[change][]string) // names by change
+	clients := make(map[change][]string) // the names of the clients that had each change
 	for _, m := range r.members {
 		for len(before) > 0 && before[0].Name < m.Name {
 			before = before[1:]
@@ -212,7 +222,7 @@ func (r *recorder) recordMembers(now time.Time) {
 
 // change describes a member's state transition.
 type change struct {
-	text      string // follows the member's name in the event
+	text      string // the event's text after the member's name, such as "joined"
 	isFailure bool
 	// isRoutine is set when a NoVote process starts or shuts down cleanly. A cron job that uses
 	// "distlock run" produces two such changes a minute, so the history only keeps the latest.

@@ -24,7 +24,9 @@ import (
 
 const (
 	reportEvery = 5 * time.Second
-	copyEvery   = 30 * time.Second // longer, because each copy costs a connection
+	// copyEvery is how often the leader copies the most contended keys to its followers. It is longer
+	// than reportEvery, because each copy needs a new connection.
+	copyEvery = 30 * time.Second
 )
 
 // Session supplies the data for this process's reports. Package session documents the methods.
@@ -43,23 +45,23 @@ type report struct {
 // A route identifies the current leadership term and how to reach it. It is zero if there is no
 // leader.
 type route struct {
-	term *leader.Term // if this process leads
+	term *leader.Term // non-nil if this process is the leader
 	conn *rpc.Conn
 }
 
-// A reporter sends reports to the leader and, when leading, copies the worst keys to followers.
-// Only Report uses it.
+// A reporter sends this process's lock statistics to the leader. On the leader, it also copies the
+// most contended keys to the followers. Only Report uses it.
 type reporter struct {
 	*Backend
 
 	next  report
-	began time.Time // when next started accumulating calls
+	began time.Time // when the unsent report in next started accumulating calls
 
 	route        route
-	sentHoldings wire.Holdings // the holdings last sent over route
+	sentHoldings wire.Holdings // the held locks last reported to the current leader
 
 	copiedAt time.Time
-	copied   map[wire.UUID]uint64 // the version of the worst keys that each follower was sent
+	copied   map[wire.UUID]uint64 // the ledger version that each follower was last sent
 }
 
 // Report periodically sends this process's reports. It returns when the node stops.
@@ -116,7 +118,8 @@ func (r *reporter) send() {
 	r.sentHoldings = r.next.Holdings
 }
 
-// copyWorstKeys sends the worst keys to the followers that lack their latest version.
+// copyWorstKeys sends the last hour's most contended keys to the followers that don't have the
+// latest list.
 func (r *reporter) copyWorstKeys(term *leader.Term) {
 	r.copiedAt = time.Now()
 	hour, version := r.ledger.copyHour(r.cfg.Hooks.Now())

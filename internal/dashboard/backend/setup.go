@@ -16,14 +16,15 @@ import (
 // applied.
 type OwnSetup struct {
 	MeantAlone bool     // the user explicitly set Expect to 1
-	Mistakes   []string // for diagnose.Mistake
+	Mistakes   []string // descriptions of settings that are probably mistyped
 }
 
 // unlistedAfter is how long a voter must be missing from the seed list before we report it, since
 // discovery lags by a few seconds.
 const unlistedAfter = membership.ListedFor
 
-// watchSetup keeps Backend.setup up to date while this process leads, and logs its risks.
+// watchSetup keeps the description of the deployment in Backend.setup up to date while this process
+// leads, and logs a warning for each risk that it reveals.
 func (r *recorder) watchSetup(now time.Time) {
 	term := r.host.Term()
 	leads := term != nil && term.IsReady()
@@ -67,7 +68,8 @@ func (r *recorder) isOnLoopback() bool {
 
 func (r *recorder) hasNoPeers() bool { return r.cfg.NoSeeds && r.peers.Gossip.Size() <= 1 }
 
-// RunsAlone reports whether the "no-peers" finding applies to this process. It does not block.
+// RunsAlone reports whether this process is a cluster of one with no way to find others, which the
+// dashboard shows as the "no-peers" finding. It does not block.
 func (b *Backend) RunsAlone() bool { return b.setup.Load().RunsAlone() }
 
 // addMistakes adds the mistyped settings of one process.
@@ -100,7 +102,7 @@ func (r *recorder) setupOf(term *leader.Term, now time.Time) diagnose.Setup {
 		if server == r.bootstrap.serverID() {
 			name = r.cfg.Name
 		} else if term.UnresponsiveFor(server, now) > leader.HeardWithin {
-			continue // other findings cover unresponsive voters
+			continue // the dashboard reports unresponsive voters separately
 		}
 		if r.membership.IsUnlisted(term, server) {
 			unlisted[server] = cmp.Or(r.unlisted[server], now)

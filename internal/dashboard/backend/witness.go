@@ -14,7 +14,9 @@ import (
 // witnessWatch is the recorder's view of the witness. Every voter and standby tracks it, because
 // any of them may be the leader after the outage.
 type witnessWatch struct {
-	hadLease, failed bool      // as of the last check
+	// hadLease and failed record whether, at the last check, the cluster had a witness lease and
+	// whether witness calls were failing.
+	hadLease, failed bool
 	pausedAt         time.Time // when the outage began; zero if there is none
 }
 
@@ -47,7 +49,8 @@ func addWitnessProblems(v *diagnose.Facts, m gossip.Member) {
 	if m.Voter && m.WitnessDown {
 		v.WitnessDown = append(v.WitnessDown, m.Name)
 	}
-	// Every new process is briefly unverified. It only stays that way if witness calls are failing.
+	// Every new process takes a moment to verify that it uses the cluster's witness. That is only
+	// worth reporting if witness calls are failing, because then it can't finish.
 	callsFail := m.WitnessDown || v.Witness.Error != ""
 	// Leave out unverified voters and standbys. They joined before the cluster started using the
 	// witness, and keep their roles.

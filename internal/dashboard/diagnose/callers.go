@@ -19,23 +19,27 @@ const (
 	// MinCalls is the smallest number of calls that has a meaningful median.
 	MinCalls = 10
 
-	// Failure rates below these per-minute thresholds are treated as noise. docs/monitoring/alerts.yml
-	// uses the same numbers.
+	// Failed lock calls are treated as noise unless the last minute had at least minFailed of them,
+	// making up at least minPercent of all calls. docs/monitoring/alerts.yml uses the same numbers.
 	minFailed  = 5
 	minPercent = 1
 
-	// A median above slowCluster is normal between regions, so it must also be slowFactor times the
-	// usual one. A median above verySlowCluster is slow anywhere.
+	// These thresholds apply to the median time that the leader takes to respond. Exceeding
+	// slowCluster is normal between regions, so it only counts as slow if the median is also
+	// slowFactor times its usual value. Exceeding verySlowCluster always counts as slow.
 	slowCluster     = 100 * time.Millisecond
 	slowFactor      = 3
 	verySlowCluster = 300 * time.Millisecond
-	slowQueue       = time.Second // threshold for the 90th percentile
+	// slowQueue is the 90th-percentile queue wait at which we report slow queues.
+	slowQueue = time.Second
 
-	// minCrowded is the number of concurrent calls at which a key no longer looks like an election. It
-	// allows a few, because a restarted process may briefly contend with its own old lock.
+	// minCrowded is the number of concurrent calls at which we stop assuming that the application uses
+	// a key for leader election. A few are allowed, because a restarted process may briefly contend
+	// with its own old lock.
 	minCrowded = 3
-	// watchedFor is how long a key counts as watched after a holder was last seen watching it. It is
-	// long enough to span a change of holder or leader.
+	// watchedFor is how long a key still counts as watched after its holder was last seen watching the
+	// lock for loss, as an elected leader would. It is long enough to span a change of holder or of
+	// Raft leader.
 	watchedFor = 2 * time.Minute
 
 	// latestLag is the maximum age of a call in Reports.Latest, which covers 15 s of reports that are
@@ -50,15 +54,16 @@ const (
 type Calls struct {
 	All     int     `json:"all"`
 	Failed  int     `json:"failed"`
-	Cluster Latency `json:"cluster"` // until the leader's first response
-	Queue   Latency `json:"queue"`   // from then until the grant or the caller's timeout
+	Cluster Latency `json:"cluster"` // time from the call to the leader's first response
+	// Queue is the time from the leader's first response to the grant or the caller's timeout.
+	Queue Latency `json:"queue"`
 }
 
 // Latency describes the duration of one phase of a lock call, in milliseconds.
 type Latency struct {
 	Median float64 `json:"median_ms"`
 	P99    float64 `json:"p99_ms"`
-	// Unknown means that no call was measured, so the zeros above mean nothing.
+	// Unknown is set if no call was measured, in which case Median and P99 are meaningless zeros.
 	Unknown bool `json:"unknown,omitempty"`
 }
 
@@ -67,26 +72,32 @@ type WorstKey struct {
 	Key       string    `json:"key"`
 	KeyBase64 []byte    `json:"key_base64,omitempty"` // only if the key is not valid UTF-8
 	GaveUp    int       `json:"gave_up"`
-	Refused   int       `json:"refused"` // TryLock calls
+	Refused   int       `json:"refused"` // number of failed TryLock calls
 	Longest   float64   `json:"longest_wait_ms"`
 	Last      time.Time `json:"last"`
 	Election  bool      `json:"election,omitempty"`
 
-	Interrupted int `json:"interrupted,omitempty"` // as in wire.CallStats
+	// Interrupted counts calls to Do that were granted, but spent most of their deadline queued and
+	// had too little time left for their work.
+	Interrupted int `json:"interrupted,omitempty"`
 }
 
 // Reports aggregates what the processes have reported to the leader.
 type Reports struct {
 	Minute wire.CallStats `json:"Minute"`
-	// Latest is the most recent part of Minute. It is nil if the leader runs an older release.
+	// Latest covers only the last 15 s of the calls counted in Minute. It is nil if the leader runs an
+	// older release.
 	Latest *wire.CallStats `json:"Latest,omitempty"`
-	Hour   []ReportedKey   `json:"Hour"` // the worst first
+	Hour   []ReportedKey   `json:"Hour"` // the last hour's contended keys, worst first
 	// Usual is the baseline cluster latency: the lowest one-minute median, or 0 if unknown.
 	Usual time.Duration `json:"Usual"`
 
-	Forgotten       int       `json:"Forgotten"`
-	OldestForgotten []HeldKey `json:"OldestForgotten"`       // at most one per process
-	Unreachable     bool      `json:"Unreachable,omitempty"` // as in wire.Holdings
+	Forgotten int `json:"Forgotten"`
+	// OldestForgotten holds the oldest leaked locks, at most one per process.
+	OldestForgotten []HeldKey `json:"OldestForgotten"`
+	// Unreachable is set if Forgotten counts only locks that the program no longer references. Older
+	// releases count every unwatched lock, and leave it unset.
+	Unreachable bool `json:"Unreachable,omitempty"`
 }
 
 // ReportedKey is a key that callers reported as contended.
@@ -125,7 +136,8 @@ func (k ReportedKey) isElection() bool {
 	return isWatched && isPolled && k.Concurrent < minCrowded
 }
 
-// withoutPolls returns a copy of calls that excludes unsuccessful election polls.
+// withoutPolls returns a copy of calls without the unsuccessful attempts on keys that are used for
+// leader election, since those attempts are expected to fail.
 func (r *Reports) withoutPolls(calls *wire.CallStats) wire.CallStats {
 	c := *calls
 	c.Keys = nil
@@ -137,12 +149,14 @@ func (r *Reports) withoutPolls(calls *wire.CallStats) wire.CallStats {
 			c.Keys = append(c.Keys, k)
 		}
 	}
-	// A call that fails after its grant may have been counted in All by an earlier report.
+	// Keep the total at least as high as the number of failures. A call that fails after its grant may
+	// have been added to the total in an earlier report.
 	c.All = max(c.All, c.Failed())
 	return c
 }
 
-// callers sets Calls and WorstKeys, and adds their findings.
+// callers summarizes the reported lock calls in v.Calls and v.WorstKeys, and adds findings if calls
+// are failing or slow.
 func (v *Facts) callers() {
 	if v.Reports == nil {
 		return
@@ -168,8 +182,11 @@ func queueTimes(c *wire.CallStats) *wire.LatencyHistogram {
 		if k.GaveUp == 0 {
 			continue
 		}
-		average := min(seconds(k.Waited/float64(k.GaveUp)), k.Longest) // Waited includes granted calls
-		// The listed keys also stand in for those that didn't fit into the reports.
+		// Cap the average at the longest wait, because k.Waited also includes the waits of calls that
+		// were granted.
+		average := min(seconds(k.Waited/float64(k.GaveUp)), k.Longest)
+		// Reports only list the worst keys, so scale up their counts to match the total number of
+		// timeouts.
 		times.AddN(average, int(float64(k.GaveUp)*max(1, float64(c.GaveUp)/float64(listed))))
 	}
 	return &times
@@ -193,8 +210,8 @@ func Millis(n float64) string {
 	return strings.TrimSuffix(strconv.FormatFloat(n, 'f', decimals, 64), ".0") + unit
 }
 
-// worstKeys lists the keys on which calls have timed out. Elections come last, so that they don't
-// displace a key with a real problem.
+// worstKeys lists the keys on which calls have timed out. Keys used for leader election come last,
+// so that their expected timeouts don't displace a key with a real problem.
 func (r *Reports) worstKeys() (all []WorstKey) {
 	for _, elections := range []bool{false, true} {
 		for _, k := range r.Hour {
@@ -216,7 +233,9 @@ func failedPercent(c *wire.CallStats) int { return 100 * c.Failed() / max(c.All,
 func (v *Facts) failing(c *wire.CallStats) {
 	failed, percent := c.Failed(), failedPercent(c)
 	isBadLuck := failed < minFailed || percent < minPercent
-	if isBadLuck && c.Overtaken == 0 { // another cluster's token is never just noise
+	// Ignore a few failures, unless a guard had seen a higher fencing token (Overtaken). That points
+	// to a second cluster, and is never just noise.
+	if isBadLuck && c.Overtaken == 0 {
 		return
 	}
 	level := Warn
@@ -257,7 +276,9 @@ func (v *Facts) failing(c *wire.CallStats) {
 	cause(c.Rejected, "hit a limit or a deadlock", "The callers' errors name the limit or the keys.")
 	cause(c.Expired, "ran past their lock's expiry", `Search the logs for "lock expired", which names the keys. `+
 		"Raise the TTL or Detached expiry, or find out why the work is slow.")
-	if c.Overtaken > 0 { // this help takes priority, as a lock may have two holders
+	// A guard had seen a higher fencing token, so a lock may have two holders. The advice for that
+	// overrides any other.
+	if c.Overtaken > 0 {
 		causes = append(causes, Number(c.Overtaken)+" held the lock, but a guard had seen a higher fencing token")
 		f.Help = overtakenHelp
 	}

@@ -9,15 +9,16 @@ import (
 // Facts is the input to Diagnose. The leader sends it to the serving process as JSON, so fields may
 // be added, but their JSON keys must not change.
 type Facts struct {
-	Overview // without Verdict, Findings, Gone, Calls and WorstKeys
+	// Diagnose fills in the Overview's Verdict, Findings, Gone, Calls and WorstKeys.
+	Overview
 
 	Stopped    bool      `json:"-"` // the serving process has stopped
-	Failure    string    `json:"-"` // the error that stopped it, if any
+	Failure    string    `json:"-"` // the error that stopped the serving process, if any
 	Isolated   bool      `json:"-"` // the serving process can't reach any other process
-	ShutOut    bool      `json:"-"` // running processes reject the serving process; see Advice
+	ShutOut    bool      `json:"-"` // running peers reject the serving process's connections
 	NoVoters   bool      `json:"-"` // the serving process has a cluster, but does not know its voters
 	NoSession  bool      `json:"-"` // the serving process has had no session in its cluster yet
-	LeaderLost time.Time `json:"-"` // zero if the serving process knows a leader
+	LeaderLost time.Time `json:"-"` // when the serving process lost its leader; zero if it has one
 	LocksEnd   time.Time `json:"-"` // when held locks expire if no leader returns
 	Advice     string    `json:"-"` // what the operator should do if there is no leader
 
@@ -27,8 +28,8 @@ type Facts struct {
 	// Conflicts lists the responsive processes that belong to another cluster.
 	Conflicts  []string  `json:"Conflicts"`
 	Rejected   string    `json:"Rejected"`            // describes the first rejected peer
-	RejectedAt time.Time `json:"RejectedAt,omitzero"` // when that peer was last rejected
-	Old        []string  `json:"Old"`                 // processes with an older version
+	RejectedAt time.Time `json:"RejectedAt,omitzero"` // time of the latest rejection of that peer
+	Old        []string  `json:"Old"`                 // processes that run an older version
 
 	// NoWitness lists the processes that may vote but, unlike others, have no witness configured.
 	NoWitness   []string `json:"NoWitness"`
@@ -45,9 +46,10 @@ type Facts struct {
 	// Replaced is when this cluster formed, if it replaced one that had failed.
 	Replaced time.Time `json:"Replaced,omitzero"`
 
-	Grace    bool      `json:"Grace"`    // a new or resumed cluster grants no locks yet
-	GraceEnd time.Time `json:"GraceEnd"` // zero if it is not known
-	Resumes  bool      `json:"Resumes"`  // the cluster is not new
+	// Grace is set during the grace period, in which a new or resumed cluster grants no locks.
+	Grace    bool      `json:"Grace"`
+	GraceEnd time.Time `json:"GraceEnd"` // when the grace period ends; zero if unknown
+	Resumes  bool      `json:"Resumes"`  // the cluster is resuming rather than newly formed
 	// RollCallBlocker explains what is holding up the grace period and how to fix it. It is "" if no
 	// intervention is needed.
 	RollCallBlocker string `json:"Obstacle"`
@@ -55,18 +57,21 @@ type Facts struct {
 	// locks. It is only set if Reform would help.
 	Unaccounted []string `json:"Unaccounted"`
 
-	// Setup is nil without a leader, in distlocktest, and on loopback unless NoPeers is set.
-	Setup    *Setup    `json:"Setup"`
-	Mistakes []Mistake `json:"Mistakes"` // from voters, standbys and the serving process
+	// Setup describes the deployment, for finding risky configurations. It is nil without a leader, in
+	// distlocktest, and on loopback unless the process is running alone.
+	Setup *Setup `json:"Setup"`
+	// Mistakes lists probably mistyped settings on the voters, standbys and the serving process.
+	Mistakes []Mistake `json:"Mistakes"`
 
 	// Certificates maps process names to certificate warnings (see AddCertificate). It covers the
 	// voters, standbys and the serving process.
 	Certificates map[string]string `json:"Certificates,omitempty"`
-	// Undialable is reported by the voters, standbys and the serving process, and may contain
-	// duplicates.
+	// Undialable lists the running voters that a voter, a standby or the serving process failed to
+	// dial. It may contain duplicates.
 	Undialable []Undialable `json:"Undialable,omitempty"`
 
-	LastGrants []time.Time `json:"LastGrants"` // raftfsm.Summary.BlockedSince, for each key in Waiting
+	// LastGrants[i] is the time of the grant that the waiters of Waiting[i] are queued behind.
+	LastGrants []time.Time `json:"LastGrants"`
 	// Expired lists the most recent sessions that expired while holding locks, oldest first.
 	Expired   []Note   `json:"Expired"`
 	Exhausted []string `json:"Exhausted"` // processes that recently ran out of file descriptors
@@ -74,12 +79,13 @@ type Facts struct {
 	Usage     []Usage  `json:"Usage"`
 	Memory    Memory   `json:"Memory"`
 
-	// Reports is nil if there is no leader, or if the leader's release doesn't collect reports.
+	// Reports holds the lock call statistics from all processes. It is nil if there is no leader, or
+	// if the leader's release doesn't collect them.
 	Reports *Reports `json:"Reports,omitempty"`
 
 	WantedVoters int       `json:"WantedVoters"`
 	VotersSince  time.Time `json:"VotersSince"` // when the number of voters last changed
-	Candidate    string    `json:"Candidate"`   // a process that can become a voter
+	Candidate    string    `json:"Candidate"`   // a process that can become a voter, or ""
 	// FormerVoters lists the former voters that are no longer running, most recent first.
 	FormerVoters []string `json:"FormerVoters,omitempty"`
 	// MeantAlone is set if the leader is the only process and was configured with Expect 1.

@@ -18,10 +18,17 @@ const (
 	// is redialed more often than this.
 	RejectsFor = 15 * time.Second
 
-	lostFor        = 10 * time.Minute       // long enough for a paged operator to see it
-	slowWrite      = 100 * time.Millisecond // far slower than a healthy disk
-	fullPercent    = 80                     // of a limit
-	fewVotersAfter = time.Minute            // longer than it takes to replace a voter
+	// lostFor is how long lost locks or a past outage stay on the dashboard. It is long enough for a
+	// paged operator to see the finding.
+	lostFor = 10 * time.Minute
+	// slowWrite is the log write time above which we report a disk as slow. A healthy disk is far
+	// faster.
+	slowWrite = 100 * time.Millisecond
+	// fullPercent is the percentage of a limit at which we warn that the cluster is near it.
+	fullPercent = 80
+	// fewVotersAfter is how long a shortage of voters is treated as temporary. It is longer than it
+	// takes to replace a voter.
+	fewVotersAfter = time.Minute
 )
 
 const noLocks = "No locks can be granted."
@@ -37,7 +44,8 @@ func (v *Facts) noMajority() {
 	headline := f.Text
 	var missing, restarted, gone []string
 	for _, m := range v.Missing {
-		// Possible voters (Candidate) only hold up recovery in an in-memory cluster.
+		// Decide whether recovery is waiting for m. It isn't if m is running but rejects us. A candidate,
+		// which may or may not have become a voter, only holds up an in-memory cluster.
 		isAwaited := !m.Rejects && (!m.Candidate || !v.Durable)
 		if m.Restarted {
 			restarted = append(restarted, m.Name)
@@ -275,7 +283,8 @@ func (v *Facts) disk() {
 				ID: "disk", Text: "The disk on " + d.Member + " is unresponsive.",
 				Help: "Check its DataDir disk. The process will stop unless the disk responds soon.",
 			})
-		case d.Slowest > slowWrite && v.Durable: // in-memory writes only wait for the CPU
+		// Ignore slow writes in an in-memory cluster, where they reflect the CPU rather than a disk.
+		case d.Slowest > slowWrite && v.Durable:
 			text := fmt.Sprintf("The disk on %s is slow: a log write took %s ms.", d.Member, Number(int(d.Slowest.Milliseconds())))
 			v.inform(Finding{ID: "disk", Text: text, Help: "If lock calls are slow, move its DataDir to a faster or less busy disk."})
 		}
@@ -288,7 +297,7 @@ const rejectedHelp = "If the peer belongs to this service, fix the settings of w
 func (v *Facts) rejectedPeers() {
 	if v.Rejected != "" {
 		f := Finding{ID: "rejected-peers", Text: v.Rejected, Help: rejectedHelp}
-		if !v.RejectedAt.IsZero() { // a v0.1.0 leader doesn't send it
+		if !v.RejectedAt.IsZero() { // a v0.1.0 leader doesn't send RejectedAt
 			f.Help += " Last seen at " + v.clock(v.RejectedAt) + ". This finding clears five minutes later."
 		}
 		v.warn("a peer was rejected", f)

@@ -15,21 +15,24 @@ const (
 	// timed out waiting for it.
 	stuckAfter    = 10 * time.Second
 	stuckRequests = 3
-	maxStuck      = 3 // keys with a finding of their own
+	// maxStuck is the maximum number of keys that are reported individually for one kind of problem.
+	maxStuck = 3
 
 	// LongHold is the age at which a lock counts as long-held. It is longer than serving a typical
 	// request should take.
-	LongHold   = time.Minute
-	minGrowth  = 10 // requests
+	LongHold = time.Minute
+	// minGrowth is how many requests must pile up behind a lock before its queue counts as growing.
+	minGrowth  = 10
 	minRefused = 10
 	// rejoinTime is how long we allow a worker to get back in the queue after its Unlock.
 	rejoinTime = time.Second
 )
 
-// HasGrown reports whether a key's queue has grown since its last grant. first holds the front of
-// the queue, all is its total length, and processes is the number of sessions. One request per
-// process is ignored, because it may just be standing by to take over. So are requests that arrived
-// within rejoinTime of the grant, so that a fixed pool of workers doesn't count as growth.
+// HasGrown reports whether a key's queue has grown since its last grant. The parameters are the
+// waiters at the front of the queue, the queue's total length, the number of sessions, and the time
+// of that grant. One request per process is ignored, because it may just be standing by to take
+// over. So are requests that arrived within rejoinTime of the grant, so that a fixed pool of
+// workers doesn't count as growth.
 func HasGrown(first []Waiter, all, processes int, lastGrant time.Time) bool {
 	growth := 0
 	waits := make(map[string]bool)
@@ -43,13 +46,15 @@ func HasGrown(first []Waiter, all, processes int, lastGrant time.Time) bool {
 	return growth+max(0, unlisted-otherProcesses) >= minGrowth
 }
 
-// MarkStuck sets k.Stuck. blocked is the age of the grant that the waiters are behind.
+// MarkStuck sets k.Stuck if requests keep timing out or piling up behind the key's holder. blocked
+// is how long that holder has had the key.
 func (k *Key) MarkStuck(blocked time.Duration) {
 	makesGiveUp := k.GaveUp >= stuckRequests && blocked > stuckAfter
 	k.Stuck = len(k.Holders) > 0 && (makesGiveUp || k.Unserved)
 }
 
-// ExcuseElection clears k.Stuck if the requests that timed out were election polls.
+// ExcuseElection clears k.Stuck if the application uses the key for leader election, where timeouts
+// are expected. A key whose queue is growing stays stuck.
 func (k *Key) ExcuseElection(r *Reports) {
 	if k.Stuck && !k.Unserved {
 		k.Stuck = !r.IsElection(cmp.Or(string(k.KeyBase64), k.Key))
@@ -57,7 +62,7 @@ func (k *Key) ExcuseElection(r *Reports) {
 }
 
 func (v *Facts) markStuck() {
-	v.Waiting = slices.Clone(v.Waiting) // the caller may share the list
+	v.Waiting = slices.Clone(v.Waiting) // copy before modifying, as the list may be shared
 	for i := range min(len(v.Waiting), len(v.LastGrants)) {
 		v.Waiting[i].MarkStuck(v.At.Sub(v.LastGrants[i]))
 		v.Waiting[i].ExcuseElection(v.Reports)

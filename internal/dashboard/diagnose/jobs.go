@@ -15,7 +15,7 @@ const (
 	maxJobs        = 50
 	maxRunning     = 10 // processes listed per job
 	maxScheduled   = 5  // processes listed per schedule
-	maxJobFindings = 3  // findings per ID
+	maxJobFindings = 3  // jobs reported for each kind of problem
 )
 
 // IDs of the findings about jobs.
@@ -35,20 +35,24 @@ type JobPage struct {
 
 // Job is a singleton, a cron job or a set of shards.
 type Job struct {
-	Key         string    `json:"key"`
-	KeyBase64   []byte    `json:"key_base64,omitempty"` // only if the key is not valid UTF-8
-	Kind        string    `json:"kind"`                 // "singleton", "cron" or "shards"
-	Shards      int       `json:"shards,omitempty"`
-	Running     []string  `json:"running"`                // the processes that run it now
-	MoreRunning int       `json:"more_running,omitempty"` // only in an Overview
-	Runs        int       `json:"runs,omitempty"`         // in progress: at most 1, or Shards
-	Since       time.Time `json:"since,omitzero"`         // when the oldest run started
-	Unattended  bool      `json:"unattended,omitempty"`   // no process runs it or waits to run it
-	Blocked     bool      `json:"blocked,omitempty"`      // the job has waited 2 min for its key
-	Paused      bool      `json:"paused,omitempty"`
-	Triggered   bool      `json:"triggered,omitempty"` // a requested run has not started yet
-	Next        time.Time `json:"next,omitzero"`       // the next tick of a cron job
-	Retry       time.Time `json:"retry,omitzero"`      // when its failed tick runs again
+	Key       string   `json:"key"`
+	KeyBase64 []byte   `json:"key_base64,omitempty"` // only if the key is not valid UTF-8
+	Kind      string   `json:"kind"`                 // "singleton", "cron" or "shards"
+	Shards    int      `json:"shards,omitempty"`
+	Running   []string `json:"running"` // the processes that run it now
+	// MoreRunning counts the processes omitted from Running, which an Overview truncates.
+	MoreRunning int `json:"more_running,omitempty"`
+	// Runs counts the runs in progress. It is at most 1, or one per shard for a sharded job.
+	Runs       int       `json:"runs,omitempty"`
+	Since      time.Time `json:"since,omitzero"`       // when the oldest run started
+	Unattended bool      `json:"unattended,omitempty"` // no process runs it or waits to run it
+	// Blocked is set if processes have been waiting for two minutes to run the job, and none is
+	// running it.
+	Blocked   bool      `json:"blocked,omitempty"`
+	Paused    bool      `json:"paused,omitempty"`
+	Triggered bool      `json:"triggered,omitempty"` // a requested run has not started yet
+	Next      time.Time `json:"next,omitzero"`       // the next tick of a cron job
+	Retry     time.Time `json:"retry,omitzero"`      // when a failed tick will be retried
 	// Manual means that a cron job with no next tick keeps waiting for triggers instead of exiting.
 	Manual     bool      `json:"manual,omitempty"`
 	Last       JobRun    `json:"last,omitzero"` // absent until a run has finished
@@ -59,7 +63,9 @@ type Job struct {
 	NeverDue   bool      `json:"never_due,omitempty"`
 	Problem    string    `json:"problem,omitempty"` // the ID of its worst finding
 
-	Schedules []Schedule `json:"schedules,omitempty"` // only if the processes may have different ticks
+	// Schedules groups a cron job's processes by schedule. It is only set if they may disagree about
+	// the ticks.
+	Schedules []Schedule `json:"schedules,omitempty"`
 }
 
 // Schedule is a group of processes that run a cron job with the same schedule.
@@ -121,8 +127,9 @@ type JobRun struct {
 
 // jobCheck is one kind of finding about a job.
 type jobCheck struct {
-	id        string
-	one, many string // singular and plural endings for the headline
+	id string
+	// one and many complete the headline "Locks are granted, but …", for one job and for several.
+	one, many string
 	applies   func(Job) bool
 	describe  func(*Facts, Job) Finding
 }
@@ -133,7 +140,8 @@ var jobChecks = []jobCheck{
 	{JobSchedules, "one job has conflicting schedules", "jobs have conflicting schedules", func(j Job) bool { return len(j.Schedules) > 0 }, (*Facts).schedulesDiffer},
 	{JobMissed, "one job missed a tick", "jobs missed a tick", func(j Job) bool { return !j.Missed.IsZero() }, (*Facts).missedTick},
 	{JobNeverDue, "one job is never due", "jobs are never due", func(j Job) bool { return j.NeverDue }, (*Facts).neverDue},
-	// A job that was removed deliberately looks the same, so this doesn't affect the headline.
+	// A stopped job can't be told apart from one that was removed deliberately, so this check doesn't
+	// affect the headline.
 	{JobStopped, "", "", func(j Job) bool { return j.Blocked || j.Unattended && j.Kind != "cron" }, (*Facts).stoppedJob},
 }
 

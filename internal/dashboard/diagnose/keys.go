@@ -30,26 +30,29 @@ var (
 type KeyQuery struct {
 	Prefix, After string
 	Limit         int  // a value outside 1 to MaxKeys means MaxKeys
-	Values        bool // include Holder.Value
+	Values        bool // whether to fill in each Holder.Value
 }
 
 // KeyPage is the response to GET keys. If the keys are large, it may have fewer than
 // KeyQuery.Limit.
 type KeyPage struct {
-	At         time.Time `json:"at"`
-	Keys       []Key     `json:"keys"`
-	Next       string    `json:"next,omitempty"` // After for the next page; "" on the last page
-	NextBase64 []byte    `json:"next_base64,omitempty"`
+	At   time.Time `json:"at"`
+	Keys []Key     `json:"keys"`
+	// Next is the KeyQuery.After value that fetches the next page, or "" on the last page.
+	Next       string `json:"next,omitempty"`
+	NextBase64 []byte `json:"next_base64,omitempty"`
 }
 
 // Key is a key in use.
 type Key struct {
-	Key         string   `json:"key"`
-	KeyBase64   []byte   `json:"key_base64,omitempty"` // only if the key is not valid UTF-8
-	Mode        string   `json:"mode"`                 // "exclusive", "shared" or "limit"
-	Limit       int      `json:"limit,omitempty"`      // the semaphore's capacity
-	Waiters     int      `json:"waiters"`
-	GaveUp      int      `json:"gave_up"` // requests abandoned behind the oldest holder
+	Key       string `json:"key"`
+	KeyBase64 []byte `json:"key_base64,omitempty"` // only if the key is not valid UTF-8
+	Mode      string `json:"mode"`                 // "exclusive", "shared" or "limit"
+	Limit     int    `json:"limit,omitempty"`      // the semaphore's capacity
+	Waiters   int    `json:"waiters"`
+	// GaveUp counts the requests that were cancelled or timed out while waiting behind the oldest
+	// holder.
+	GaveUp      int      `json:"gave_up"`
 	Next        []string `json:"next"`    // the processes of the first three waiters
 	Holders     []Holder `json:"holders"` // the oldest first; at most three in an Overview
 	MoreHolders int      `json:"more_holders,omitempty"`
@@ -60,20 +63,22 @@ type Key struct {
 
 // Holder is a grant of a key.
 type Holder struct {
-	Member string `json:"member"` // "" if the grant is detached
+	Member string `json:"member"` // the holding process; "" if the grant is detached
 	// Process names the process that acquired a detached lock, for as long as its session holds the
 	// lock. Leaders of older releases omit it. Its absence doesn't mean that the work has stopped.
 	Process string `json:"process,omitempty"`
 
-	Since       time.Time `json:"since"`
-	Fence       uint64    `json:"fence"`
-	Where       string    `json:"where,omitempty"`
-	Weight      int       `json:"weight,omitempty"` // units of a semaphore
-	Detached    bool      `json:"detached,omitempty"`
-	ExpiresIn   float64   `json:"expires_in_s,omitempty"` // 0 if there is no known expiry
-	Revoked     bool      `json:"revoked,omitempty"`      // not yet acknowledged by the holder
-	Value       string    `json:"value,omitempty"`
-	ValueBase64 []byte    `json:"value_base64,omitempty"` // only if the value is not valid UTF-8
+	Since    time.Time `json:"since"`
+	Fence    uint64    `json:"fence"`
+	Where    string    `json:"where,omitempty"`
+	Weight   int       `json:"weight,omitempty"` // semaphore units held
+	Detached bool      `json:"detached,omitempty"`
+	// ExpiresIn is the number of seconds until the grant expires, or 0 if there is no known expiry.
+	ExpiresIn float64 `json:"expires_in_s,omitempty"`
+	// Revoked is set if the lock was force-unlocked, and the holder hasn't acknowledged that yet.
+	Revoked     bool   `json:"revoked,omitempty"`
+	Value       string `json:"value,omitempty"`
+	ValueBase64 []byte `json:"value_base64,omitempty"` // only if the value is not valid UTF-8
 }
 
 // Name returns the name of the holder's process, or "" if it is unknown.

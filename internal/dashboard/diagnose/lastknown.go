@@ -4,7 +4,8 @@ import "time"
 
 // LastKnown marks a list that comes from the serving process's own state rather than from a leader.
 type LastKnown struct {
-	Stale time.Time `json:"stale,omitzero"` // as in Overview; zero if a leader responded
+	// Stale is when the list was last known to be accurate. It is zero if a leader responded.
+	Stale time.Time `json:"stale,omitzero"`
 	// Partial reports that the list may be incomplete, because the process has no copy of the state,
 	// as on a client, and only remembers its last Overview.
 	Partial bool `json:"partial,omitempty"`

@@ -8,15 +8,16 @@ import (
 // refusingPercent is the percentage of MaxState at which a v0.4 leader refuses all new locks.
 const refusingPercent = 99
 
-// Memory describes the voter or standby that is nearest to its MaxState.
+// Memory describes the memory use of whichever voter or standby is closest to its limit, MaxState.
 type Memory struct {
 	Member string `json:"Member"`
 	Used   int64  `json:"Used"`  // in bytes
 	Limit  int64  `json:"Limit"` // in bytes; 0 if no voter or standby has a limit
 
-	RefusesDetached bool     `json:"RefusesDetached"` // the leader refuses new detached locks
-	RefusesAll      bool     `json:"RefusesAll"`
-	Prefixes        []Prefix `json:"Prefixes"` // only if IsNearLimit
+	RefusesDetached bool `json:"RefusesDetached"` // the leader refuses new detached locks
+	RefusesAll      bool `json:"RefusesAll"`
+	// Prefixes lists the key prefixes that use the most memory. It is only set near the limit.
+	Prefixes []Prefix `json:"Prefixes"`
 }
 
 // IsNearLimit reports whether memory use is high enough to produce a finding.

@@ -6,7 +6,7 @@ import "time"
 type Level string
 
 const (
-	OK   Level = "ok" // only in a Verdict
+	OK   Level = "ok" // used by a Verdict, never by a Finding or Note
 	Info Level = "info"
 	Warn Level = "warn"
 	Bad  Level = "bad"
@@ -17,21 +17,26 @@ type Overview struct {
 	At    time.Time `json:"at"`
 	From  string    `json:"from"` // the serving process
 	Group string    `json:"group"`
-	// Proven reports whether the data is from a leader that has just committed an entry.
+	// Proven is set if the data comes from a leader that has just confirmed its leadership by
+	// committing an entry.
 	Proven bool `json:"proven"`
-	// Stale is set if Proven is false. It is the time at which Now, History, Waiting and Jobs were
-	// last known to be true. It is zero if the process has no such data; those fields are then empty.
+	// Stale is only set if no leader confirmed the data. It is the time at which the fields Now,
+	// History, Waiting and Jobs were last known to be accurate. It is zero if the process has no such
+	// data, in which case those fields are empty.
 	Stale      time.Time `json:"stale,omitzero"`
 	SessionTTL float64   `json:"session_ttl_s"`
 	Verdict    Verdict   `json:"verdict"`
-	Findings   []Finding `json:"findings"`        // the worst first
-	Gone       []string  `json:"gone,omitempty"`  // the names in the "gone" finding
-	Leader     Leader    `json:"leader,omitzero"` // absent without a leader
-	Voters     Voters    `json:"voters"`
-	Witness    Witness   `json:"witness,omitzero"` // absent without a witness
-	Now        Totals    `json:"now"`
-	History    History   `json:"history"`
-	Waiting    []Key     `json:"waiting"` // without Queue and values
+	Findings   []Finding `json:"findings"` // the worst first
+	// Gone names the missing processes that an operator must confirm as stopped in order to reform the
+	// cluster.
+	Gone    []string `json:"gone,omitempty"`
+	Leader  Leader   `json:"leader,omitzero"` // absent without a leader
+	Voters  Voters   `json:"voters"`
+	Witness Witness  `json:"witness,omitzero"` // absent without a witness
+	Now     Totals   `json:"now"`
+	History History  `json:"history"`
+	// Waiting lists the contended keys, without their full queues or their holders' values.
+	Waiting []Key `json:"waiting"`
 	// WaitingPartial reports whether the leader stopped before it had looked at all waiters.
 	WaitingPartial bool     `json:"waiting_partial,omitempty"`
 	Jobs           []Job    `json:"jobs"` // at most 50, those with a problem first
@@ -39,7 +44,8 @@ type Overview struct {
 	Members        []Member `json:"members"` // the leader, voters, standbys, then some clients
 	Clients        Clients  `json:"clients"`
 	Events         []Note   `json:"events"` // the latest first
-	// Calls and WorstKeys are absent without a leader, or if its release does not count calls.
+	// Calls and WorstKeys summarize recent lock calls. They are absent if there is no leader, or if
+	// the leader's release doesn't collect call statistics.
 	Calls     *Calls     `json:"calls,omitempty"`
 	WorstKeys []WorstKey `json:"worst_keys,omitempty"`
 	// NoOperator reports that the serving process has no Config.Operator, so it refuses actions.
@@ -63,8 +69,9 @@ type Finding struct {
 	Since time.Time `json:"since,omitzero"`
 	Text  string    `json:"text"`
 	Help  string    `json:"help,omitempty"`
-	Key   string    `json:"key,omitempty"`   // as Key.Key or Job.Key
-	Fence uint64    `json:"fence,omitempty"` // the grant that Help suggests force-unlocking
+	Key   string    `json:"key,omitempty"` // the lock or job key concerned, if any
+	// Fence is the fencing token of the grant that the Help text suggests force-unlocking, or 0.
+	Fence uint64 `json:"fence,omitempty"`
 }
 
 // Forceable reports whether f recommends force-unlocking a lock.
@@ -77,8 +84,9 @@ type Leader struct {
 	Term  uint64    `json:"term"`
 }
 
-// Voters counts the voters. Needed is the quorum. All is less than Wanted if the cluster has
-// dropped a dead voter, or has too few processes.
+// Voters holds the voter counts: how many there are (All), how many respond (Answering), the quorum
+// (Needed) and the target (Wanted). There are fewer than the target if the cluster has dropped a
+// dead voter, or has too few processes.
 type Voters struct {
 	All       int `json:"all"`
 	Answering int `json:"answering"`
@@ -94,8 +102,8 @@ type Totals struct {
 	Sessions int `json:"sessions"`
 }
 
-// History holds up to 180 samples, oldest first. Grants and GaveUp count the events during each
-// step.
+// History holds the data for the dashboard's graphs: up to 180 samples, oldest first. Each value in
+// Grants and GaveUp counts the events in one interval of Step seconds.
 type History struct {
 	Step    int      `json:"step_s"`
 	Grants  []uint32 `json:"grants"`
@@ -105,7 +113,7 @@ type History struct {
 
 // Roles and states of a Member. The other states are "suspect" and "left".
 const (
-	Voter   = "voter" // also the leader
+	Voter   = "voter" // includes the leader
 	Standby = "standby"
 	Client  = "client"
 
@@ -115,9 +123,10 @@ const (
 
 // Member is one process.
 type Member struct {
-	Name  string    `json:"name"`
-	Addr  string    `json:"addr"`
-	Zone  string    `json:"zone,omitempty"` // known if a voter or standby in it responds
+	Name string `json:"name"`
+	Addr string `json:"addr"`
+	// Zone is the member's zone name. It is only known if a voter or standby in that zone responds.
+	Zone  string    `json:"zone,omitempty"`
 	Role  string    `json:"role"`
 	State string    `json:"state"`
 	Since time.Time `json:"since,omitzero"` // when State began, if that is known

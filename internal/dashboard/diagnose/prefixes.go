@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// keySamples is enough samples to estimate whole percentages. Counting every key would use a lot
-	// of memory just when it is scarce.
+	// keySamples is how many keys are sampled, which is enough to estimate whole percentages. Counting
+	// every key would use a lot of memory just when it is scarce.
 	keySamples = 1000
 	// leastSamples is the minimum number of samples for a prefix to be worth reporting.
 	leastSamples = keySamples / 10
@@ -37,7 +37,8 @@ func LargestPrefixes(sizes iter.Seq2[string, int64]) (largest []Prefix) {
 		}
 	}
 	unexplained := maps.Clone(samples)
-	for _, prefix := range slices.Backward(slices.Sorted(maps.Keys(samples))) { // longer ones first
+	// Reverse order visits each prefix before the shorter ones that it extends.
+	for _, prefix := range slices.Backward(slices.Sorted(maps.Keys(samples))) {
 		n := unexplained[prefix]
 		if n < leastSamples {
 			continue

@@ -11,10 +11,11 @@ import (
 type Setup struct {
 	Voters int `json:"Voters"`
 	// Unlisted names the voters that have been missing from Peers and Discover for a while.
-	Unlisted    []string `json:"Unlisted"`
-	Expect      int      `json:"Expect"`
-	Fixed       int      `json:"Fixed"`       // the number of fixed addresses in Peers
-	NoPeers     bool     `json:"NoPeers"`     // the only process has neither Peers nor Discover
+	Unlisted []string `json:"Unlisted"`
+	Expect   int      `json:"Expect"`
+	Fixed    int      `json:"Fixed"` // the number of fixed addresses in Peers
+	// NoPeers is set if the cluster is a single process with neither Peers nor Discover configured.
+	NoPeers     bool     `json:"NoPeers"`
 	Together    []string `json:"Together"`    // the largest group of voters on one machine
 	Misdirected []string `json:"Misdirected"` // seed addresses where another program responds
 	// Witness is set if a witness protects the cluster from split brain or, on loopback, if one is
@@ -27,8 +28,9 @@ type Setup struct {
 	Loopback bool `json:"Loopback"`
 }
 
-// riskHeadlines holds the headline endings, by finding ID, for the risks that leave the cluster one
-// failure away from an outage or split brain.
+// riskHeadlines maps a finding ID to the text that completes the headline "Locks are granted, but
+// …". It only covers the risks that leave the cluster one failure away from an outage or split
+// brain.
 var riskHeadlines = map[string]string{
 	"unlisted": "the cluster could split", "expect": "the cluster could split", "no-peers": "this process has no peers and is running alone",
 	"one-machine": "most voters share a machine",

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	maxNamed    = 8  // names in one sentence
-	maxKeyRunes = 80 // characters of a key in a sentence
+	maxNamed    = 8  // maximum number of process names listed in one sentence
+	maxKeyRunes = 80 // keys longer than this are truncated in messages
 )
 
 // KeyText returns key for use in a sentence: shortened, and quoted if it has special characters.

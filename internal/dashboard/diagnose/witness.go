@@ -10,17 +10,20 @@ import (
 
 // Witness is the leader's view of the witness, or the serving process's view if there is no leader.
 type Witness struct {
-	InUse       bool      `json:"in_use"` // the record names this cluster
+	InUse       bool      `json:"in_use"` // the witness record names this cluster
 	Timeout     float64   `json:"timeout_s"`
 	LastSuccess time.Time `json:"last_success,omitzero"`
 	LeaseLeft   float64   `json:"lease_left_s"`
-	Lease       float64   `json:"lease_s,omitzero"` // full length; v0.2.0 doesn't send it
-	Takeovers   uint64    `json:"takeovers"`
-	Error       string    `json:"error,omitempty"` // may quote the user's Witness
+	// Lease is the witness lease's full length in seconds. v0.2.0 doesn't send it.
+	Lease     float64 `json:"lease_s,omitzero"`
+	Takeovers uint64  `json:"takeovers"`
+	// Error says why witness calls are failing. It may include text from the user's Witness
+	// implementation.
+	Error string `json:"error,omitempty"`
 
 	// TakeoverAt is when a takeover is due, if the witness heartbeats have stopped.
 	TakeoverAt time.Time `json:"takeover_at,omitzero"`
-	// OtherCluster names the servers of another cluster that uses the record.
+	// OtherCluster names the servers of another cluster that is using the same witness record.
 	OtherCluster []string `json:"other_cluster,omitempty"`
 	// Risk describes a database setting that can lose writes, and how to fix it.
 	Risk string `json:"risk,omitempty"`
@@ -93,7 +96,8 @@ func (v *Facts) witnessFails() {
 	w := v.Witness
 	lacksLeader := v.lacksLeaderFor(NoLeaderAfter)
 	f := Finding{ID: "witness", Since: w.LastSuccess, Help: sentence(w.Error)}
-	if lacksLeader && strings.Contains(v.Advice, w.Error) { // the "no-majority" finding shows it
+	// Don't repeat the witness error if the "no-majority" finding already shows it.
+	if lacksLeader && strings.Contains(v.Advice, w.Error) {
 		f.Help = ""
 	}
 	left := seconds(w.LeaseLeft)
@@ -126,7 +130,9 @@ func (v *Facts) witnessFails() {
 }
 
 func (v *Facts) takeover() {
-	if v.noVoterReachesWitness() { // the heartbeats stopped because the witness is down
+	// If no voter can reach the witness, that is why the heartbeats stopped, so don't announce a
+	// takeover.
+	if v.noVoterReachesWitness() {
 		v.Witness.TakeoverAt = time.Time{}
 	}
 	at := v.Witness.TakeoverAt
@@ -156,8 +162,9 @@ func (v *Facts) witnessOutage() {
 	})
 }
 
-// expiredForWitness reports whether the last witness outage explains session expiry e. After an
-// outage, the leader gives each session one more SessionTTL.
+// expiredForWitness reports whether the last witness outage explains session expiry e. That
+// includes expiries up to one SessionTTL after the outage, because the leader gives each session
+// that much extra time.
 func (v *Facts) expiredForWitness(e Note) bool {
 	o := v.WitnessOutage
 	return o != nil && e.At.After(o.From) && !e.At.After(o.To.Add(seconds(v.SessionTTL)))
@@ -173,7 +180,8 @@ func (v *Facts) witnessShared() {
 	case v.Proven:
 		f.Text = "Another cluster is using the witness record, so this one is running without it." + names
 		v.warn("another service is using the witness", f)
-	// Wait before raising the alarm, because a new process sees heartbeats shortly before it joins.
+	// A new process sees its own cluster's witness heartbeats shortly before it joins, so only raise
+	// the alarm once it has been without a leader for a while.
 	case v.lacksLeaderFor(advice.GoneAfter):
 		f.Text = "A cluster is using the witness record, and " + v.From + " cannot join it." + names
 		f.Help += " If these processes belong to this service, check the secret and the network."

@@ -115,9 +115,11 @@ func (f *Filter) NodePacket(n Node, self string) (*memberlist.Packet, error) {
 	switch n.State {
 	case memberlist.StateAlive:
 		return f.localPacket(encodeMessage(msgAlive, alive{n.incarnation, n.port, n.Name, n.addr, n.Meta, n.versions}))
-	case memberlist.StateLeft: // a node that leaves reports its own death
+	// memberlist represents a graceful leave as a death reported by the node itself.
+	case memberlist.StateLeft:
 		return f.localPacket(encodeMessage(msgDead, report{n.incarnation, n.Name, n.Name}))
-	case memberlist.StateSuspect, memberlist.StateDead: // only suspect it, so that it can refute
+	case memberlist.StateSuspect, memberlist.StateDead:
+		// Even if the peer lists n as dead, only suspect it, so that it has a chance to refute that.
 		return f.localPacket(encodeMessage(msgSuspect, report{n.incarnation, n.Name, self}))
 	}
 	return nil, errMalformed

@@ -12,8 +12,8 @@ const (
 	// MaxMembers is the largest number of live processes in a group.
 	MaxMembers = 16384
 
-	// maxUserState is the largest user state that we keep from an exchange, in bytes. Package gossip
-	// uses it for its metadata and one number.
+	// maxUserState is the size limit, in bytes, for the user state (memberlist's application payload)
+	// that we keep from an exchange. Package gossip sends its metadata and the fleet size there.
 	maxUserState = memberlist.MetaMaxSize + 16
 )
 
@@ -23,7 +23,7 @@ type Filter struct {
 	otherLabel string // the group's label with the opposite encryption setting
 	ciphers    ciphers
 	replays    *replayDetector // used only with encryption
-	budget     budget          // shared by all incoming streams
+	budget     budget          // memory budget shared by all incoming streams
 }
 
 // New returns a Filter for the instance self in group. The first key encrypts, and every key

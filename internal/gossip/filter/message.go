@@ -24,14 +24,14 @@ const (
 	msgCRC      = 12
 	msgError    = 13
 
-	labelMark = 244 // precedes a label
+	labelMark = 244 // first byte of the header that carries the group label
 )
 
 // Limits on a single message. memberlist's messages have at most eight fields.
 const (
 	maxFields    = 16
 	maxFieldName = 32
-	maxText      = memberlist.MetaMaxSize // bytes, for fields that are not in textLimits
+	maxText      = memberlist.MetaMaxSize // byte limit for fields that are not in textLimits
 )
 
 // textLimits bounds, in bytes, the fields that memberlist stores or forwards.
@@ -42,7 +42,7 @@ var textLimits = map[string]int{
 }
 
 const (
-	maxNodeName  = 64 // this library uses UUIDs
+	maxNodeName  = 64 // bytes; our node names are UUIDs, which are shorter
 	maxIP        = 16
 	nodeVersions = 6
 	maxErrorText = 4096
@@ -61,7 +61,9 @@ func validatePacket(p []byte) error {
 	if len(p) == 0 || p[0] != msgCompound {
 		return validateMessage(p)
 	}
-	if len(p) < 2 { // layout: type, count, two-byte lengths, messages; memberlist never nests them
+	// A compound message consists of its type, a message count, a two-byte length per message, and the
+	// messages. memberlist never nests compound messages.
+	if len(p) < 2 {
 		return errMalformed
 	}
 	n := int(p[1])
@@ -127,7 +129,8 @@ func (f *fields) read(number func(name string, n uint64), text func(name string,
 		}
 		for _, other := range names[:i] {
 			if string(other) == string(name) {
-				return errMalformed // memberlist might use the other value of a duplicate field
+				// Reject a duplicate field, because memberlist might use a different copy than we checked.
+				return errMalformed
 			}
 		}
 		names[i] = name
@@ -254,7 +257,7 @@ func (f *fields) number() (uint64, error) {
 	case c >= 0xd0 && c <= 0xd3: // a signed integer
 		size = 1 << (c - 0xd0)
 	default:
-		return 0, errMalformed // an array, a map, an extension
+		return 0, errMalformed // any other type, such as an array, map or extension
 	}
 	if len(f.b) < 1+size {
 		return 0, errShort

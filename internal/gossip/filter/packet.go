@@ -16,7 +16,7 @@ var errReplayed = errors.New("the packet is a replay, or is addressed to another
 // CheckPacket validates an incoming packet, and returns a decrypted copy for memberlist. If the
 // sender is at fault, the error is a *Rejection. plain is scratch memory for decryption.
 func (f *Filter) CheckPacket(p, plain []byte) ([]byte, error) {
-	stamped := f.ciphers == nil // plaintext packets need no stamp
+	stamped := f.ciphers == nil // only encrypted packets need an anti-replay stamp
 	if f.ciphers != nil {
 		var s stamp
 		p, s, stamped = f.replays.unstamp(p)
@@ -94,6 +94,6 @@ func (f *Filter) SealPacket(p []byte, node string) []byte {
 	return f.replays.stamp(p, to)
 }
 
-// RecordReply records that node replied on a stream, so that its next packets aren't dropped as
-// late.
+// RecordReply records that node replied on a stream, so that the replay check doesn't drop node's
+// next packets for arriving late.
 func (f *Filter) RecordReply(node string) { f.replays.recordReply(node) }

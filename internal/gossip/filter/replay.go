@@ -32,7 +32,7 @@ const (
 
 // stamp is the decrypted trailer of a packet.
 type stamp struct {
-	from, to wire.UUID // instances
+	from, to wire.UUID // instance IDs of the sender and the receiver
 	at       uint64    // sender's uptime in microseconds; unique per packet
 }
 
@@ -41,7 +41,7 @@ type replayDetector struct {
 	self    wire.UUID
 	ciphers ciphers
 	start   time.Time
-	last    atomic.Uint64 // stamp.at of the last packet
+	last    atomic.Uint64 // uptime (stamp.at) in the last packet sent
 
 	mu      sync.Mutex // guards senders
 	senders map[wire.UUID]*sender
@@ -49,7 +49,7 @@ type replayDetector struct {
 
 // sender records the latest packets from one peer.
 type sender struct {
-	latest [stampOrder]uint64 // stamp.at of the latest packets, sorted
+	latest [stampOrder]uint64 // sender's uptime in its latest packets, ascending
 	heard  time.Time          // arrival of the latest packet, or of a later reply on a stream
 }
 

@@ -44,7 +44,7 @@ func newCiphers(keys [][]byte) (ciphers, error) {
 		if err != nil {
 			return nil, fmt.Errorf("gossip: key %d: %w", i, err)
 		}
-		aead, err := cipher.NewGCMWithRandomNonce(block) // it puts the nonce before the ciphertext
+		aead, err := cipher.NewGCMWithRandomNonce(block) // prepends the nonce to the ciphertext
 		if err != nil {
 			return nil, fmt.Errorf("gossip: key %d: %w", i, err)
 		}

@@ -15,8 +15,9 @@ import (
 const (
 	// maxExchange bounds one message, in bytes. An exchange needs about 300 bytes per process.
 	maxExchange = 8 << 20
-	// freeExchange is how many bytes each stream may hold outside the shared budget. Probes and
-	// exchanges of 200 processes therefore always pass.
+	// freeExchange is how many bytes each stream may buffer without drawing on the shared memory
+	// budget. It is enough for a probe or a list of 200 processes, so those never fail for lack of
+	// budget.
 	freeExchange = 64 << 10
 	allExchanges = 16 << 20 // bytes in the budget that all streams share
 	maxNodes     = 2 * MaxMembers
@@ -26,7 +27,8 @@ const (
 
 var errOverBudget = errors.New("gossip: incoming streams exceed their memory budget")
 
-// budget counts the bytes that streams hold beyond freeExchange.
+// budget is the memory budget shared by all incoming streams. It counts the bytes that each stream
+// buffers beyond its own allowance, freeExchange.
 type budget struct {
 	mu   sync.Mutex // guards used
 	used int
@@ -53,11 +55,13 @@ type Incoming struct {
 	budget     *budget
 	ciphers    ciphers
 	label      string
-	otherLabel string // see Filter
-	accepted   bool   // the message is a request and starts with a label; otherwise it is a reply
+	otherLabel string // the group's label with the opposite encryption setting
+	// accepted is true if the peer dialed the stream, so the message is a request and starts with a
+	// label. Otherwise the message is a reply.
+	accepted bool
 
 	buf   []byte
-	held  int    // bytes reserved
+	held  int    // bytes of memory reserved by hold
 	state []byte // the sender's user state, if the message is an exchange
 }
 
@@ -94,7 +98,7 @@ func (m *Incoming) Receive(c net.Conn) ([]byte, error) {
 	case !sealed && m.ciphers != nil:
 		return nil, reject(OtherSecret)
 	case sealed:
-		err := m.openSealed(c, at) // changes m.buf
+		err := m.openSealed(c, at) // decrypts the message in m.buf
 		return m.buf, err
 	}
 	x := streamParser{isReply: !m.accepted}
@@ -159,7 +163,7 @@ func (m *Incoming) openSealed(c net.Conn, at int) error {
 	if len(body) > int(n) {
 		return reject(Malformed)
 	}
-	if !m.hold(int(n)) { // for the temporary plaintext
+	if !m.hold(int(n)) { // reserve memory for the temporary plaintext
 		return errOverBudget
 	}
 	defer m.release(int(n))
@@ -216,7 +220,8 @@ func (m *Incoming) readMore(c net.Conn) error {
 	return err
 }
 
-// hold reserves n more bytes, and reports whether the budget allows it. release returns them.
+// hold reserves n more bytes of memory for this stream, and reports whether the shared budget
+// allowed it. Call release to give the bytes back.
 func (m *Incoming) hold(n int) bool {
 	over := max(m.held+n-freeExchange, 0) - max(m.held-freeExchange, 0)
 	if over > 0 && !m.budget.tryReserve(over) {
@@ -242,13 +247,14 @@ func (m *Incoming) Drop() {
 // streamParser validates the plaintext message of a stream incrementally.
 type streamParser struct {
 	isReply bool
-	begun   bool // the type and the map after it have been read
+	begun   bool // the message type and its header map have been parsed
 	nodes   int  // nodes left to read
 	user    int  // bytes of user state left to read
 	state   []byte
 }
 
-// maxPending returns how many received bytes may remain unparsed: one map, or the user state.
+// maxPending returns how many received bytes may be waiting to be parsed: enough for one incomplete
+// msgpack map, or for the user state.
 func (x *streamParser) maxPending() int {
 	if x.begun && x.nodes == 0 {
 		return x.user

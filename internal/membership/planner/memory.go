@@ -22,12 +22,13 @@ const Unlimited = math.MaxInt64
 // Memory describes a process's memory budget for locks, in bytes.
 type Memory struct {
 	Needed   int64 // the lock table's size if the process were a voter or standby
-	Limit    int64 // its MaxState
-	Capacity int64 // its MaxState ignoring the application's heap; the same for identical pods
+	Limit    int64 // the process's memory budget for the lock table (MaxState)
+	Capacity int64 // like Limit, but ignores the application's heap, so identical pods match
 }
 
-// isNearlyFull becomes true before the first memory warning is due. The threshold is lower for a
-// process without a role. This hysteresis keeps votes from flapping when usage hovers around it.
+// isNearlyFull reports whether the lock table would use most of the process's budget. It turns true
+// before the first memory warning is due. The threshold is lower for a process without a role, and
+// this hysteresis keeps votes from flapping when usage hovers around it.
 func (m Memory) isNearlyFull(role Suffrage) bool {
 	if role == 0 {
 		return m.Needed > m.Limit/3*2
@@ -35,8 +36,9 @@ func (m Memory) isNearlyFull(role Suffrage) bool {
 	return m.Needed > m.Limit/4*3
 }
 
-// ExcludeTooSmall clears MayVote for members that have too little memory for a role. memory is
-// indexed like v.Members. It is kept out of Inputs, which would otherwise change with every lock.
+// ExcludeTooSmall clears MayVote for members that have too little memory for a role. memory[i]
+// describes v.Members[i]. It is a separate argument because it changes with every lock, and
+// unchanged Inputs let the leader skip planning.
 func (v *Inputs) ExcludeTooSmall(memory []Memory) {
 	if !slices.ContainsFunc(memory, func(m Memory) bool { return m.isNearlyFull(0) }) {
 		return
@@ -48,7 +50,7 @@ func (v *Inputs) ExcludeTooSmall(memory []Memory) {
 			continue
 		}
 		votes := slices.Contains(p.voters, c.Server)
-		// A full voter can exceed its limit, but it does hold the lock table.
+		// A current voter already holds the lock table, so it counts even if it is over its limit.
 		canHoldLocks := votes || memory[i].Needed <= memory[i].Limit
 		if !c.Unlisted && canHoldLocks {
 			limits = append(limits, memory[i].Limit)

@@ -48,11 +48,12 @@ type Server struct {
 	Suffrage Suffrage
 }
 
-// Candidate is the leader's view of one process. If two have the same Server, the live one is used.
+// Candidate is the leader's view of one process. If two candidates have the same server ID, the
+// planner uses the live one.
 type Candidate struct {
 	Server   wire.UUID
 	Name     string
-	Since    uint64 // join time in any ordered unit; the oldest member is preferred
+	Since    uint64 // when the process joined; only used to prefer older members
 	Format   uint64 // the highest log format that the process can read
 	CaughtUp bool   // the server is responding, and its log is close to the leader's
 
@@ -91,12 +92,12 @@ type Candidate struct {
 	LacksWitness bool
 
 	Unlisted bool // the process isn't in the seed list, so a roll call would miss it
-	Findable bool // a roll call found the process, or a witness makes that unnecessary
+	Findable bool // a roll call found it in the seed list, or a witness makes that unnecessary
 
 	// Failure domains. Processes with the same value may fail together; 0 means unknown.
 	Zone         uint32 // the zone that the Platform reports, or else Config.Zone
 	Kernel       uint32 // the machine, identified by its kernel's boot ID
-	PlatformNode uint32 // Config.Zone: on Kubernetes the node, whose pods need not share a kernel
+	PlatformNode uint32 // the Kubernetes node (from Config.Zone); its pods may not share a kernel
 }
 
 // Inputs holds everything that the planner bases a decision on.
@@ -116,7 +117,8 @@ type Inputs struct {
 	ListPending bool
 	// Witnessed means that the cluster uses a witness.
 	Witnessed bool
-	// HasShrunk means that a voter was dropped by a Change with Shrinks, and hasn't been replaced yet.
+	// HasShrunk means that an unresponsive voter was dropped without a replacement (see shrink.go),
+	// and its seat is still empty.
 	HasShrunk bool
 	// CannotAdd means that witness calls are failing, so a server removed now couldn't be added back.
 	CannotAdd bool
@@ -264,12 +266,12 @@ type plan struct {
 	Inputs
 	members      map[wire.UUID]Candidate
 	voters       []wire.UUID
-	nonvoters    []wire.UUID // excluding the unresponsive ones below
+	nonvoters    []wire.UUID // nonvoters other than the unresponsive ones
 	unresponsive []wire.UUID // nonvoters that don't count as standbys, but may return
 	outside      []wire.UUID // eligible servers that are not in the configuration
 
 	displaced wire.UUID          // the voter being replaced by a better-placed server, or zero
-	replacers map[wire.UUID]bool // candidates for that vote, until one is promoted
+	replacers map[wire.UUID]bool // the servers that may take the displaced voter's seat
 }
 
 func newPlan(v Inputs) *plan {
@@ -466,7 +468,7 @@ func (p *plan) dropNonvoter() (Change, bool) {
 		}
 	}
 	if len(p.promotable()) > 0 {
-		return Change{}, false // promote first
+		return Change{}, false // wait until the pending promotion is done
 	}
 	if len(p.nonvoters) > p.vacancies()+p.Standbys {
 		g := p.standbyGroup()
@@ -556,9 +558,10 @@ func (p *plan) removeLost() (Change, bool) {
 	return Change{}, false
 }
 
-// blocksDeparture reports whether the missing durable voter s must be removed so that another voter
-// can leave. If s is unknown to gossip, we don't wait for it to be lost: it may have left long ago,
-// and a new leader would take longer to declare it lost than the departing voter can wait.
+// blocksDeparture reports whether s is a missing durable voter that must be removed so that another
+// voter can leave. If gossip doesn't know s, we don't wait for it to be declared lost. It may have
+// left long ago, and a new leader would take longer to declare it lost than the departing voter can
+// wait.
 func (p *plan) blocksDeparture(s wire.UUID) bool {
 	another := func(o wire.UUID) bool { return o != s && p.mustGo(o) }
 	missing := p.lost(s) || p.members[s].UnknownToGossip

@@ -12,22 +12,22 @@ import (
 // the leader's best period. It also ignores uniform load, since the voters then differ too little.
 
 const (
-	// slowDelay is the scheduling delay at which a leader is considered slow. A process that is
-	// throttled for half of every 100 ms measures 12 ms, and a healthy one about 1 ms.
+	// slowDelay is the scheduling delay at which a leader is considered slow. For scale, a process
+	// that is throttled for half of every 100 ms measures 12 ms, and a healthy one about 1 ms.
 	slowDelay = 10 * time.Millisecond
 	// slowFactor is how many times slower than its successor a leader must be. It leaves headroom for
 	// the extra work that the successor takes on as leader.
 	slowFactor = 4
-	// delaysPerElection is how many scheduling delays must fit within SessionTTL for a process to keep
-	// its locks through a leader change.
+	// delaysPerElection is the assumed cost of a leader change, in scheduling delays. A process is
+	// only expected to keep its locks through one if SessionTTL is at least this many times its delay.
 	delaysPerElection = 33
 )
 
 // SchedulingDelay describes how long a process has recently had to wait for a CPU.
 type SchedulingDelay struct {
 	Best, Worst time.Duration // the lowest and highest mean delay over several periods
-	// Declines means that the process currently won't give up or accept leadership for the sake of
-	// speed.
+	// Declines means that the process currently takes no part in transfers to a faster leader, either
+	// as the old leader or as the new one.
 	Declines bool
 }
 

@@ -21,9 +21,10 @@ import (
 // Without a witness the unresponsive voter stays, because the cluster could shrink to a single
 // voter, which a roll call might miss. A durable voter stays because it may return with its log.
 
-// shrink drops a voter that is lost, or one that has LeaveWaitExpired set and is keeping another
-// voter from leaving. The latter remains a nonvoter until it is lost, because adding it back would
-// require the witness.
+// shrink drops a voter without replacing it. The voter must either be lost, or have been
+// unresponsive for several seconds (LeaveWaitExpired) while another voter is waiting to leave. In
+// the second case it remains a nonvoter until it is lost, because adding it back would require the
+// witness.
 func (p *plan) shrink() (Change, bool) {
 	if !p.Witnessed || p.Durable || !p.hasMajority() {
 		return Change{}, false

@@ -19,10 +19,10 @@ import (
 type cost [4]int
 
 const (
-	listingCost = iota // 1 if the server is unlisted
-	zoneCost           // how many others are in its zone
-	kernelCost         // how many others share its kernel
-	nodeCost           // how many others are on its Kubernetes node
+	listingCost = iota // 1 if the server isn't in the seed list, otherwise 0
+	zoneCost           // how many other servers of the group are in its zone
+	kernelCost         // how many other servers of the group share its kernel
+	nodeCost           // how many other servers of the group are on its Kubernetes node
 )
 
 func (c cost) compare(d cost) int { return slices.Compare(c[:], d[:]) }
@@ -44,8 +44,9 @@ func (p *plan) voterGroup() group {
 	return p.groupOf(filter(p.voters, func(s wire.UUID) bool { return !p.mustGo(s) && !p.lost(s) && !p.isUnresponsiveOrStopping(s) }))
 }
 
-// standbyGroup returns the group against which a nonvoter's cost is computed. Each nonvoter
-// outweighs all voters combined, so that some standby survives the loss of any zone.
+// standbyGroup returns the group against which a nonvoter's cost is computed. Each nonvoter is
+// repeated so that it outweighs all voters combined. Standbys therefore avoid each other's zones
+// first, and some standby survives the loss of any zone.
 func (p *plan) standbyGroup() group {
 	voters := p.voterGroup()
 	return append(slices.Repeat(p.groupOf(p.nonvoters), len(voters)+1), voters...)
@@ -55,8 +56,8 @@ func (g group) without(s wire.UUID) group {
 	return slices.DeleteFunc(slices.Clone(g), func(c Candidate) bool { return c.Server == s })
 }
 
-// cost returns the cost of c, which need not be in g. An unknown failure domain is shared with no
-// server.
+// cost returns how poorly c fits into g, which need not contain it. A zone, kernel or node that is
+// unknown adds no cost.
 func (g group) cost(c Candidate) (k cost) {
 	if c.Unlisted {
 		k[listingCost] = 1
@@ -80,8 +81,9 @@ func (g group) cost(c Candidate) (k cost) {
 // compare orders a and b by their cost.
 func (g group) compare(a, b Candidate) int { return g.cost(a).compare(g.cost(b)) }
 
-// gain returns how much the cost drops if in replaces out. g must not contain out. Trading a known
-// failure domain for an unknown one is scored as a loss, because it might not improve anything.
+// gain returns how much the cost drops if the server in replaces the server out. g must not contain
+// out. Trading a known failure domain for an unknown one is scored as a loss, because it might not
+// improve anything.
 func (g group) gain(out, in Candidate) cost {
 	gain := g.cost(out)
 	for i, k := range g.cost(in) {
@@ -104,20 +106,21 @@ func (p *plan) cheapest(g group, servers []wire.UUID) wire.UUID {
 	return slices.MinFunc(servers, func(a, b wire.UUID) int { return g.compare(p.members[a], p.members[b]) })
 }
 
-// replacements returns the candidates that lower the cost of g the most by replacing one of
-// holders. The result is empty if no allowed swap lowers it.
+// replacements returns the candidates that would lower the cost of g the most by replacing one of
+// holders, the servers that now have the role. Only swaps whose gain satisfies allowed are
+// considered. The result is empty if none of them lowers the cost.
 func (p *plan) replacements(g group, holders, candidates []wire.UUID, allowed func(gain cost) bool) map[wire.UUID]bool {
 	var most cost
 	best := make(map[wire.UUID]bool)
 	for _, out := range p.groupOf(holders) {
 		rest := g.without(out.Server)
 		if rest.cost(out) == (cost{}) {
-			continue // the common case; skipping it saves a pass over a large fleet
+			continue // already ideally placed, as is usual, so don't scan the candidates
 		}
 		for _, s := range candidates {
 			gain := rest.gain(out, p.members[s])
 			if p.members[s].LivenessUnknown && gain[listingCost] == 0 {
-				continue // a call to a dead process would delay other changes
+				continue // it may be dead, and calling it would delay other changes
 			}
 			if gain == (cost{}) || gain.compare(most) < 0 || !allowed(gain) {
 				continue
@@ -132,7 +135,8 @@ func (p *plan) replacements(g group, holders, candidates []wire.UUID, allowed fu
 	return best
 }
 
-// settled reports whether rebalancing may start. It is never urgent, and must not cause an
+// settled reports whether rebalancing may start, which requires that we know who is in the seed
+// list and that every voter is eligible. Rebalancing is never urgent, and must not cause an
 // unreachable voter to lose its vote.
 func (p *plan) settled() bool {
 	return !p.ListPending && len(filter(p.voters, p.eligible)) == len(p.voters)
@@ -159,16 +163,16 @@ func (p *plan) chooseDisplaced() {
 			return
 		}
 	case !Majority(len(p.voters)-1, len(filter(p.voters, p.living))-1):
-		return // removeSurplus must remove an unreachable voter instead
+		return // dropping a live voter would lose the quorum, so leave it to removeSurplus
 	case p.members[worst].Unlisted:
 	case worst != p.Leader, len(holders) < len(g):
-		return // leave it to removeSurplus, which prefers unreachable voters but can't drop the leader
+		return // leave the choice to removeSurplus, which can drop any voter but the leader
 	}
 	p.displaced = worst
 }
 
-// mayFill reports whether server s may fill a vacancy. A displaced voter's seat is reserved for the
-// replacers.
+// mayFill reports whether server s may fill a vacancy. While a voter is being displaced, only the
+// better-placed servers in p.replacers may.
 func (p *plan) mayFill(s wire.UUID) bool { return len(p.replacers) == 0 || p.replacers[s] }
 
 // betterStandbys returns the servers outside the configuration that would most improve the

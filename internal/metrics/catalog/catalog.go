@@ -7,8 +7,9 @@ import "github.com/godistlock/distlock/internal/metrics"
 // Entry describes a metric. Its fields are the same as in distlock.Metric.
 type Entry struct{ Name, Help, Type string }
 
-// OwnShares maps each cluster-wide counter to the counter for a single process's contribution to
-// it. The cluster-wide value exported by a new leader includes everything its predecessors counted.
+// OwnShares maps the name of each cluster-wide counter to the name of the counter for a single
+// process's contribution to it. The two differ because the cluster-wide value exported by a new
+// leader includes everything its predecessors counted.
 func OwnShares() map[string]string {
 	return map[string]string{
 		"distlock_cluster_grants_total":      "distlock_leader_grants_total",

@@ -8,9 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// keySnapshotIndex is the stable key for the highest index covered by any snapshot that this server
-// has completed. We can't derive that from the log, which is empty after a snapshot is installed
-// from the leader.
+// keySnapshotIndex is the raft.StableStore key that holds the highest index covered by any snapshot
+// that this server has completed. We can't derive that index from the log, which is empty after a
+// snapshot is installed from the leader.
 var keySnapshotIndex = []byte("SnapshotIndex")
 
 // CheckSnapshots returns an error unless the log and snapshots together still hold everything that
@@ -78,6 +78,7 @@ func RecordSnapshot(s raft.StableStore, index uint64) error {
 	if err != nil || index <= recorded {
 		return err
 	}
-	// Use Set, which returns any error. The replica's SetUint64 calls runtime.Goexit instead.
+	// Use Set rather than SetUint64, so that the caller gets any error. The replica's SetUint64 calls
+	// runtime.Goexit on failure.
 	return s.Set(keySnapshotIndex, binary.BigEndian.AppendUint64(nil, index))
 }

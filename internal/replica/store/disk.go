@@ -25,7 +25,7 @@ type disk struct {
 	file diskFile
 	wal  *wal.Log
 
-	writing sync.Mutex // serializes writers; guards the two fields below
+	writing sync.Mutex // serializes writers; guards closed and scratch
 	closed  bool
 	scratch *wire.Writer
 
@@ -34,7 +34,7 @@ type disk struct {
 	// reused during the read.
 	mu      sync.RWMutex
 	span    span
-	entries map[uint64]location // by index
+	entries map[uint64]location // where each entry is stored, by log index
 	stable  map[string][]byte
 }
 
@@ -62,7 +62,8 @@ func formatDisk(path string, file diskFile, server wire.UUID) error {
 	if err := d.bind(server); err != nil {
 		return err
 	}
-	return d.wal.MarkEnd() // so that a file with no records is reported as corrupt
+	// Record the log's end, so that Open reports corruption if the file later loses its only record.
+	return d.wal.MarkEnd()
 }
 
 // loadDisk reads and verifies the log in file. On error, the caller must close the file.
@@ -170,8 +171,8 @@ func (d *disk) DeleteRange(lo, hi uint64) error {
 	if err != nil || gone.empty() {
 		return err
 	}
-	// Include the stable values in this record, because Trim may drop the record that last stored
-	// them.
+	// Include the stable values (such as the term and vote) in this record, because the Trim below may
+	// drop the record that last stored them.
 	oldest, err := d.write(record{span: after, stable: d.stable})
 	if err != nil {
 		return err
@@ -187,7 +188,8 @@ func (d *disk) DeleteRange(lo, hi uint64) error {
 }
 
 func (d *disk) Set(key, val []byte) error {
-	if len(val) > maxStableBytes { // can happen, since candidate names come from peers
+	// This can happen, because a vote stores the candidate's name, which comes from a peer.
+	if len(val) > maxStableBytes {
 		return refuse("a stable value of %d bytes", len(val))
 	}
 	d.writing.Lock()

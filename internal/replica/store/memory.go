@@ -83,8 +83,9 @@ func (m *memory) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// withoutFutures returns shallow copies of logs for a store to retain. On a leader, each entry is a
-// field of its future, so keeping a pointer to it would also pin the much larger result.
+// withoutFutures returns shallow copies of logs for a store to retain. On a leader, each raft.Log
+// is a field of the future that Raft.Apply returned, so keeping a pointer to it would also keep the
+// future and its much larger result in memory.
 func withoutFutures(logs []*raft.Log) []*raft.Log {
 	copies := make([]*raft.Log, len(logs))
 	for i, l := range logs {

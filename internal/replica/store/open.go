@@ -12,8 +12,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// lockTimeout is how long OpenDisk waits for another process to close the log file. Closing takes
-// only one disk write.
+// lockTimeout is how long OpenDisk waits for another process to close the log file. It can be
+// short, because closing takes only one disk write.
 const lockTimeout = time.Second
 
 // OpenDisk opens or creates the log in dir, which must exist and be locked with LockDir.
@@ -25,8 +25,8 @@ const lockTimeout = time.Second
 func OpenDisk(dir string) (Store, error) { return OpenThrottled(dir, nil) }
 
 // OpenThrottled is like OpenDisk, for a process that is short of memory. While loading the log, it
-// calls throttle before each read, because every read produces garbage. Later reads aren't
-// throttled, because they block writes.
+// calls throttle before each read, so that the garbage collector can keep up. Reads after loading
+// aren't throttled, because they hold a lock that writes need.
 func OpenThrottled(dir string, throttle func()) (Store, error) {
 	d, err := openDisk(dir, throttle)
 	if err != nil {
@@ -43,7 +43,7 @@ func (d *disk) SkipSync() { d.file.(*syncedFile).skipSync = true }
 // syncedFile is a file whose Sync calls syncData.
 type syncedFile struct {
 	*os.File
-	throttle func() // see OpenThrottled; may be nil
+	throttle func() // called before each read, to let the GC keep up; may be nil
 	skipSync bool
 	size     int64 // file size at the previous Sync
 }
@@ -55,8 +55,8 @@ func (f *syncedFile) ReadAt(p []byte, offset int64) (int, error) {
 	return f.File.ReadAt(p, offset)
 }
 
-// Sync calls syncData. It also fails if the file has shrunk, since writes to a truncated file
-// succeed and wouldn't reveal the damage.
+// Sync makes the file's data and size durable. It fails if the file has shrunk, since writes to a
+// truncated file succeed and wouldn't reveal the damage.
 func (f *syncedFile) Sync() error {
 	size, err := f.Seek(0, io.SeekEnd)
 	if err != nil {
@@ -102,7 +102,8 @@ func openDisk(dir string, throttle func()) (*disk, error) {
 	return d, nil
 }
 
-// hasReplaced reports whether server was this process's ID before id.Server.
+// hasReplaced reports whether server is this process's previous server ID, the one that id.Server
+// replaced.
 func (id Identity) hasReplaced(server wire.UUID) bool {
 	return !server.IsZero() && server == id.former && server != id.Server
 }
@@ -136,7 +137,7 @@ func openOrCreate(dir string, id Identity, known bool, throttle func()) (*disk, 
 func (d *disk) checkIdentity(dir string, id Identity, known bool) error {
 	switch server := d.server(); {
 	case !known && server.IsZero():
-		return nil // no identity yet
+		return nil // neither file names a server yet
 	case !known:
 		return fmt.Errorf("DataDir %q: the log %s belongs to server %s, but its file %q is missing: %s", dir, logFile, server, identityFile, moveAway)
 	case server.IsZero():

@@ -25,7 +25,7 @@ type recent struct {
 
 var _ raft.MonotonicLogStore = (*recent)(nil)
 
-// IsMonotonic reports whether the underlying store is monotonic.
+// IsMonotonic reports whether the underlying store forbids gaps between its indexes.
 func (r *recent) IsMonotonic() bool {
 	m, ok := r.LogStore.(raft.MonotonicLogStore)
 	return ok && m.IsMonotonic()

@@ -8,7 +8,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Limits on the stable values read from disk. In practice a server has five short ones.
+// Limits on the raft.StableStore values (such as the term and vote) read from disk. In practice a
+// server has five short ones.
 const (
 	maxStableValues = 64
 	maxStableBytes  = 64 << 10
@@ -16,7 +17,7 @@ const (
 
 // record describes one atomic change to an on-disk Store.
 type record struct {
-	span    span              // the log's span after the change
+	span    span              // the log's index range after the change
 	stable  map[string][]byte // all stable values, or none if they are unchanged
 	entries []*raft.Log       // the new entries
 

@@ -47,10 +47,11 @@ func KeepCopy(dir string, cluster wire.UUID) (folder string, err error) {
 	return folder, nil
 }
 
-// reformFile is written by an operator; see ConsumeReformFile.
+// reformFile is the file that an operator creates in a DataDir to request a new cluster after
+// quorum loss. It lists the members that have stopped.
 const reformFile = "reform"
 
-const maxReform = 64 << 10 // bytes
+const maxReform = 64 << 10 // size limit for the reform file, in bytes
 
 // ConsumeReformFile removes the "reform" file from dir and returns the member names in it, one per
 // line. These are the members that the operator has confirmed as stopped. ok is false if the file

@@ -24,7 +24,7 @@ type memorySnapshots struct {
 	limit int64 // maximum size of a snapshot, in bytes
 
 	mu     sync.Mutex // guards the fields below
-	next   uint64     // makes IDs unique: the same (term, index) may be written twice
+	next   uint64     // counter for unique IDs, since a (term, index) may be written twice
 	latest *memorySnapshot
 }
 
@@ -77,7 +77,7 @@ type memorySink struct {
 	store *memorySnapshots
 	meta  raft.SnapshotMeta
 	data  net.Buffers
-	done  bool // closed or cancelled
+	done  bool // Close or Cancel has been called
 }
 
 func (s *memorySink) ID() string { return s.meta.ID }

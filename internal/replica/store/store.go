@@ -48,7 +48,7 @@ const (
 // treats any other error as a store failure (hazard 17).
 var ErrNotFound = errors.New("not found")
 
-// Keys of stable values. All but keyServer come from hashicorp/raft.
+// Keys of the values in the raft.StableStore. All but keyServer are defined by hashicorp/raft.
 var (
 	keyCurrentTerm = []byte("CurrentTerm")
 	keyVoteTerm    = []byte("LastVoteTerm")
@@ -57,7 +57,9 @@ var (
 )
 
 func setStable(values map[string][]byte, key, val []byte) {
-	if bytes.Equal(key, keyVoteTerm) { // see Store
+	// A new vote term invalidates the stored candidate, so delete it in the same write. Otherwise a
+	// crash could pair the new term with the previous candidate.
+	if bytes.Equal(key, keyVoteTerm) {
 		delete(values, string(keyVoteFor))
 	}
 	values[string(key)] = bytes.Clone(val)

@@ -36,7 +36,8 @@ func SplitAddr(hostport string) (host string, port int, err error) {
 	isIP := err == nil
 	for _, r := range host {
 		inName := unicode.In(r, unicode.Letter, unicode.Digit, unicode.Mark) || strings.ContainsRune("-_.", r)
-		// ParseAddr validates everything but an IP address's zone, which may contain any character.
+		// netip.ParseAddr has validated all of an IP address except its zone, which may contain any
+		// character. Allow only printable characters other than spaces.
 		inIP := isIP && unicode.IsPrint(r) && !unicode.IsSpace(r)
 		if !inName && !inIP {
 			return "", 0, fmt.Errorf("%q cannot be part of a host", r)

@@ -21,9 +21,10 @@
 // Resolve looks it up. Seeds combines all sources into one function. Since processes move, it
 // re-resolves names and calls Discover every time.
 //
-// A roll call uses the Listing to conclude that no other cluster is running, so a failed lookup
-// must not look like an empty one. A nonexistent name yields no addresses. Any other failure keeps
-// the previous result or, if there is none, marks the lookup as unknown.
+// Before forming a cluster, processes without a witness dial every address in the Listing (a roll
+// call) to check that no other cluster is running, so a failed lookup must not look like an empty
+// one. A nonexistent name yields no addresses. Any other failure keeps the previous result or, if
+// there is none, marks the lookup as unknown.
 //
 // One bad entry must not hide the rest, so functions return the valid entries along with the error.
 // Entries come from user code and DNS, so every list is bounded.

@@ -11,7 +11,7 @@ import (
 
 // Limits for a peers file, in addition to MaxPeers.
 const (
-	MaxFile  = 1 << 20 // bytes
+	MaxFile  = 1 << 20 // maximum file size, in bytes
 	maxShown = 64      // bytes of an invalid line quoted in an error
 )
 

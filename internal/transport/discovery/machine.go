@@ -47,8 +47,8 @@ func (m Machine) BindAddr(ctx context.Context, host string) (netip.Addr, error) 
 	return all[0], nil
 }
 
-// AddrIn returns the machine's address in network. It is an error for the machine to have several,
-// unless network is written with one of them, as in 10.0.0.7/24.
+// AddrIn returns the machine's address in network. If the machine has several addresses there,
+// AddrIn returns an error, unless the prefix names one of them, as 10.0.0.7/24 names 10.0.0.7.
 func (m Machine) AddrIn(network netip.Prefix) (netip.Addr, error) {
 	all, err := m.Interfaces()
 	if err != nil {
@@ -112,8 +112,8 @@ func (m Machine) Advertised(bound netip.Addr) (netip.Addr, error) {
 	return netip.Addr{}, fmt.Errorf("the machine has several addresses (%v) and the routing table does not show which one peers can reach", found)
 }
 
-// usable reports whether a peer can dial ip and reach a listener on 0.0.0.0 (on [::] if v6 is
-// true).
+// usable reports whether a peer that dials ip can reach this machine's wildcard listener, which is
+// bound to [::] if v6 is true and to 0.0.0.0 otherwise.
 func usable(ip netip.Addr, v6 bool) bool {
 	ip = ip.Unmap()
 	return ip.IsGlobalUnicast() && (ip.Is4() || v6)

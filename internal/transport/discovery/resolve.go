@@ -20,9 +20,9 @@ const (
 	MaxAddrs   = 8192 // addresses in the result
 	maxLookups = 16   // concurrent lookups
 	maxTargets = 4096 // SRV targets resolved in one call
-	maxPorts   = 64   // ports per target
-	maxPerHost = 64   // addresses per target, which is a single host
-	maxErrors  = 16   // errors of each kind that are reported in full
+	maxPorts   = 64   // ports per SRV target
+	maxPerHost = 64   // addresses per SRV target, which is a single host
+	maxErrors  = 16   // errors reported in full per list; the rest are only counted
 )
 
 // Resolver looks up names. *net.Resolver implements it.
@@ -58,7 +58,8 @@ func resolveEach(ctx context.Context, spawner *base.Spawner, peers []string, res
 	var wg base.WaitGroup
 	for i, peer := range peers {
 		if ap, err := netip.ParseAddrPort(peer); err == nil && Dialable(peer) == nil {
-			// Don't start a goroutine, because callers often pass thousands of IP addresses.
+			// An IP address needs no lookup. Don't start a goroutine for it, because callers often pass
+			// thousands.
 			found[i] = []netip.AddrPort{netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port())}
 			continue
 		}
@@ -125,7 +126,8 @@ func (f *errorList) add(err error) {
 	}
 }
 
-// err joins the errors. what is the noun used to report how many were omitted.
+// err joins the collected errors. If some were omitted, it appends "and N more " followed by what,
+// a plural noun.
 func (f *errorList) err(what string) error {
 	if f.more == 0 {
 		return errors.Join(f.named...)
@@ -137,8 +139,8 @@ func (f *errorList) err(what string) error {
 type search struct {
 	spawner  *base.Spawner
 	resolver Resolver
-	slots    chan struct{} // cap maxLookups: held during a lookup
-	targets  atomic.Int64  // counts targets, including those beyond maxTargets
+	slots    chan struct{} // semaphore that allows maxLookups concurrent lookups
+	targets  atomic.Int64  // SRV targets seen, including those beyond maxTargets
 }
 
 func (s *search) peer(ctx context.Context, peer string) ([]netip.AddrPort, error) {
@@ -162,7 +164,7 @@ func (s *search) service(ctx context.Context, name string) ([]netip.AddrPort, er
 	records, err := s.records(ctx, name)
 	var f errorList
 	f.add(err)
-	ports := map[string][]uint16{} // by target
+	ports := map[string][]uint16{} // the ports of each SRV target host
 	var hosts []string
 	for _, r := range records {
 		switch known := ports[r.Target]; {

@@ -20,8 +20,9 @@ import (
 type PeerHints struct {
 	Listing
 	LookupError error // the error from looking up Listing, or nil
-	// NetworkUp is true if the seed lookup or a witness call succeeded, or if the process needs
-	// neither. The network it depends on is then up, even if the machine has no default route.
+	// NetworkUp is true if the lookup of the seed list or a call to the witness succeeded, or if the
+	// process needs neither. The network that the process depends on is then up, even if the machine
+	// has no default route.
 	NetworkUp bool
 }
 
@@ -65,9 +66,9 @@ func (m Machine) AddrToward(bound netip.Addr, s PeerHints) (netip.Addr, error) {
 
 var errOnlyLoopback = errors.New("the machine has no address but loopback")
 
-// isLocalhost reports whether addr indicates that the processes are meant to run on the same
-// machine. Other loopback addresses don't, because Debian and Ubuntu resolve a machine's own name
-// to 127.0.1.1.
+// isLocalhost reports whether the peer address addr is on 127.0.0.1 or [::1], which indicates that
+// the processes are meant to run on the same machine. Other loopback addresses don't count, because
+// Debian and Ubuntu resolve a machine's own name to 127.0.1.1.
 func isLocalhost(addr string) bool {
 	return strings.HasPrefix(addr, "127.0.0.1:") || strings.HasPrefix(addr, "[::1]:")
 }
@@ -110,8 +111,9 @@ func (m Machine) sourceToward(bound netip.Addr, peers []netip.Addr) (_ netip.Add
 		return netip.Addr{}, false
 	}
 	for source, routes := range weights {
-		// Require a route to some other peer too. A listed address that only routes to itself may be a
-		// floating IP that moves between machines.
+		// Prefer a local address that is in the seed list, but only if it is also the source for a route
+		// to another peer. One that only routes to itself may be a floating IP that moves between
+		// machines.
 		if slices.Contains(peers, source) && routes > 1 {
 			weights[source] += maxRoutes
 		}

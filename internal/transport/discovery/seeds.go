@@ -22,9 +22,9 @@ const MaxLookup = 6 * time.Second
 // must not modify it.
 type Listing struct {
 	Addrs []string // addresses from Peers, followed by those from Discover
-	// Fixed contains each address that is the only IPv4 or only IPv6 result for a Peers entry other
-	// than an SRV name. We assume that such an entry identifies one machine, whether or not its
-	// process is running.
+	// Fixed contains the addresses that we assume each identify one machine, whether or not its
+	// process is running. An address qualifies if it is the only IPv4 or the only IPv6 result for a
+	// Peers entry other than an SRV name.
 	Fixed map[string]bool
 	// Literal contains the addresses that appear verbatim in Peers. They need no lookup, so they can't
 	// be stale.
@@ -38,9 +38,10 @@ type Listing struct {
 	Unknown []string
 }
 
-// Seeds returns a function that concurrently resolves configured and calls discover. A name that
-// doesn't exist contributes no addresses. Any other lookup that fails without a result falls back
-// to its previous result, as does an SRV name if looking up one of its targets fails that way.
+// Seeds returns a function that looks up the seed list, by concurrently resolving the peers in
+// configured and calling discover. A name that doesn't exist contributes no addresses. Any other
+// lookup that fails without a result falls back to its previous result. An SRV name also falls back
+// if the lookup of one of its targets fails for a reason other than "not found".
 //
 // The returned function is safe for concurrent use, and returns the Listing along with any errors.
 // A discover call may outlive its caller, until MaxLookup elapses or lifetime is done.
@@ -58,7 +59,7 @@ func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string,
 		}
 		return l, err
 	}
-	if !slices.ContainsFunc(configured, isName) { // the result cannot change
+	if !slices.ContainsFunc(configured, isName) { // with only IP addresses, one lookup is enough
 		l, err := peers(lifetime)
 		peers = func(context.Context) (Listing, error) { return l, err }
 	}
@@ -87,7 +88,7 @@ func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string,
 		looked.Wait()
 		l.Addrs = slices.Concat(l.Addrs, flatten(r.found))
 		l.Unknown = slices.Concat(l.Unknown, r.unknown)
-		kept := setOf(r.cached) // use a new map, because l's may be shared
+		kept := setOf(r.cached) // a new map, because other calls may share l.FromFailedLookup
 		maps.Copy(kept, l.FromFailedLookup)
 		l.FromFailedLookup = kept
 		return l, errors.Join(err, derr)
@@ -107,7 +108,8 @@ func isName(peer string) bool {
 	return err != nil
 }
 
-// fixedAmong computes Listing.Fixed. found[i] holds the addresses of peers[i].
+// fixedAmong returns the addresses for Listing.Fixed: those that are the only IPv4 or only IPv6
+// result for a peer other than an SRV name. found[i] holds the addresses of peers[i].
 func fixedAmong(peers []string, found [][]netip.AddrPort) map[string]bool {
 	fixed := make(map[string]bool)
 	for i, addrs := range found {
@@ -136,16 +138,16 @@ type source struct {
 // resolved is the result of source.resolve.
 type resolved struct {
 	found   [][]netip.AddrPort // the addresses of each peer
-	cached  [][]netip.AddrPort // see Listing.FromFailedLookup
-	unknown []string           // see Listing.Unknown
+	cached  [][]netip.AddrPort // earlier results, reused because a lookup failed
+	unknown []string           // errors of failed lookups with no earlier result
 }
 
 // resolve looks up peers. A malformed peer contributes no addresses.
 //
 // Invariant: a failed lookup never looks like an empty one. It yields either the cached addresses
-// or an entry in unknown. Otherwise a DNS outage could convince a roll call that no other cluster
-// is running. This doesn't cover truncation: peers beyond MaxPeers aren't looked up, and aren't
-// recorded in unknown either.
+// or an entry in resolved.unknown. Otherwise, during a DNS outage, a process that checks every seed
+// address (a roll call) could wrongly conclude that no other cluster is running. This doesn't cover
+// truncation: peers beyond MaxPeers aren't looked up, and aren't recorded as unknown either.
 func (s *source) resolve(ctx context.Context, peers []string) (resolved, error) {
 	found, failed, err := resolveEach(ctx, s.spawner, peers, s.names)
 	r := resolved{found: found}
@@ -181,7 +183,7 @@ type discoverer struct {
 	mu      sync.Mutex  // guards the fields below
 	pending *discovered // nil if no call is pending
 	last    []string    // the latest result
-	known   bool        // last is valid
+	known   bool        // some call has produced a result, so last is valid
 }
 
 // resultAge indicates which Discover call a list came from.
@@ -189,7 +191,7 @@ type resultAge uint8
 
 const (
 	noResult     resultAge = iota // no call has succeeded yet
-	cachedResult                  // an earlier call, because the latest one failed
+	cachedResult                  // the latest call failed, so the list is from an earlier one
 	newResult
 )
 

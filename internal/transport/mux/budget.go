@@ -8,18 +8,31 @@ import (
 // Limits on the CPU time spent on incoming handshakes that fail. They are derived from the cost of
 // the cryptography, not from network timeouts.
 const (
-	refillFactor = 10                     // a bucket refills at a tenth of one core
-	bucketSize   = 350 * time.Millisecond // higher than every limit below
+	// A bucket earns one unit of CPU time per refillFactor units of real time, which is a tenth of one
+	// core.
+	refillFactor = 10
+	// bucketSize caps a bucket's debt, which is CPU time spent but not yet earned back. It is higher
+	// than every limit below.
+	bucketSize = 350 * time.Millisecond
 
-	failingBurst = 50 * time.Millisecond  // for hosts whose handshakes keep failing
-	unknownBurst = 300 * time.Millisecond // for hosts with no failures
-	replayBurst  = 150 * time.Millisecond // for preauthenticated hosts with manyFailures
-	maxStep      = 50 * time.Millisecond  // cap per step; any excess was spent waiting for a CPU
-	wakeCost     = 20 * time.Microsecond  // the system call and wake-up before each step
+	// failingBurst is the debt at which we reject unauthenticated handshakes from a host whose
+	// handshakes keep failing.
+	failingBurst = 50 * time.Millisecond
+	// unknownBurst is the debt at which we reject unauthenticated handshakes even from a host with no
+	// failures.
+	unknownBurst = 300 * time.Millisecond
+	// replayBurst is the debt at which we reject handshakes with a valid but possibly replayed
+	// authenticator, if their host has failed manyFailures times.
+	replayBurst = 150 * time.Millisecond
+	// maxStep caps the charge for one step of a handshake. We assume that any excess was spent waiting
+	// for a CPU.
+	maxStep = 50 * time.Millisecond
+	// wakeCost is added to each step's charge, for the system call and wake-up that precede it.
+	wakeCost = 20 * time.Microsecond
 
 	manyFailures = 8
-	// maxHosts limits the size of each map in a budget. When failures is full, additional hosts are
-	// treated as having no failures. When proven is full, it is cleared.
+	// maxHosts limits the size of each map in a budget. When budget.failures is full, additional hosts
+	// are treated as having no failures. When budget.proven is full, it is cleared.
 	maxHosts      = 4096
 	failureWindow = time.Minute // how often all failure counts are reset
 )
@@ -44,7 +57,7 @@ type budget struct {
 	mu                       sync.Mutex // guards the fields below
 	unauthenticated, replays bucket
 	proven                   map[string]bool // hosts that have completed a handshake
-	failures                 map[string]int  // by host
+	failures                 map[string]int  // recent failed handshakes per host
 	since                    time.Time       // when failures was last cleared
 }
 
@@ -53,13 +66,14 @@ type attempt struct {
 	host             string
 	preauthenticated bool
 	spent            time.Duration // CPU time used by its steps so far
-	// limit is the debt in budget.unauthenticated at which this handshake is rejected. It is 0 until
-	// allows sets it, and the more often the host has failed, the lower it is.
+	// limit is how much CPU time all unauthenticated handshakes may owe (budget.unauthenticated)
+	// before this one is rejected. The more often the host has failed, the lower the limit. It is 0
+	// until the first call of budget.allows sets it.
 	limit time.Duration
 }
 
-// allows reports whether handshake a may run its next step. We check before every step, because an
-// attacker could start many handshakes and then send expensive certificates on all of them
+// allows reports whether the handshake may run its next step. We check before every step, because
+// an attacker could start many handshakes and then send expensive certificates on all of them
 // simultaneously.
 func (b *budget) allows(now time.Time, a *attempt) bool {
 	b.mu.Lock()
@@ -76,8 +90,9 @@ func (b *budget) allows(now time.Time, a *attempt) bool {
 	return b.unauthenticated.spend(now, 0) < a.limit
 }
 
-// chargeStep records the CPU time used by one step of handshake a. A preauthenticated handshake is
-// only charged to a bucket if it fails, because a thousand members may connect simultaneously.
+// chargeStep records the CPU time used by one step of the handshake. If the handshake has a valid
+// authenticator, the time only counts against a limit later, if the handshake fails, because a
+// thousand members may connect simultaneously.
 func (b *budget) chargeStep(now time.Time, a *attempt, took time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -88,8 +103,8 @@ func (b *budget) chargeStep(now time.Time, a *attempt, took time.Duration) {
 	}
 }
 
-// settle updates the budget when handshake a finishes. A successful outgoing handshake also marks
-// its host as proven.
+// settle updates the budget when a handshake finishes. Any successful handshake, even an outgoing
+// one, marks its host as a known member (budget.proven).
 func (b *budget) settle(now time.Time, a *attempt, succeeded bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

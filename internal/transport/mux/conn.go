@@ -11,9 +11,9 @@ import (
 // Conn is a stream that has completed its handshake. It counts toward the limits until Close, so
 // call Close even if the peer has disconnected.
 type Conn struct {
-	net.Conn // raw, or its wrapper from Config.Secure
+	net.Conn // the raw stream, or its wrapper from Config.Secure
 	raw      net.Conn
-	secured  Secured // nil without a Secure
+	secured  Secured // the wrapper from Config.Secure; nil if there is none
 	mux      *Mux
 	host     string // the peer's host, without the port
 	incoming bool
@@ -28,12 +28,13 @@ type Conn struct {
 	kind    wire.Kind
 	pending bool // the incoming handshake is in progress
 	member  bool // the dialer showed a valid authenticator or certificate
-	// Until protectedUntil, this handshake isn't evicted for being idle or stalled, and a member's
-	// never is. Either can still be evicted when all slots are taken; see chooseVictim. protectedUntil
-	// is zero until the first message arrives.
+	// protectedUntil is when this handshake starts to count as stalled, so that it may be evicted to
+	// make room for another from its host. It is zero until the first message arrives. A member's
+	// handshake is never evicted for being idle or stalled. Any handshake can still be evicted when
+	// all slots are taken; see chooseVictim.
 	protectedUntil time.Time
-	cause          error       // why the Mux closed it
-	expiry         *time.Timer // see closeAtExpiry; may be nil
+	cause          error       // why the Mux closed the stream
+	expiry         *time.Timer // closes the stream when the peer's certificate expires; may be nil
 }
 
 // Hello returns the dialer's handshake message.

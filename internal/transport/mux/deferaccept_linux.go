@@ -7,7 +7,8 @@ import "syscall"
 // process no CPU time or file descriptors.
 func deferAccept(_, _ string, c syscall.RawConn) error {
 	return c.Control(func(fd uintptr) {
-		// If the kernel doesn't support this option, FirstByteTimeout is protection enough.
+		// Ignore the error. If the kernel doesn't support this option, FirstByteTimeout still closes idle
+		// connections.
 		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_DEFER_ACCEPT, int(FirstByteTimeout.Seconds()))
 	})
 }

@@ -25,11 +25,13 @@ type Expiring interface {
 // timer.
 func (m *Mux) closeAtExpiry(c *Conn, kind wire.Kind, s Expiring) {
 	d, expires := s.ValidFor()
-	if !expires || d > math.MaxInt64-expirySpread { // some certificates last until the year 9999
+	// Some certificates last until the year 9999, and adding jitter to d would overflow.
+	if !expires || d > math.MaxInt64-expirySpread {
 		return
 	}
-	// Close Raft's streams first, without jitter. Otherwise a process that nobody can dial would
-	// remain the leader, and the other processes would lose their sessions.
+	// Close Raft's streams first, without jitter. Nobody can dial a leader whose certificate has
+	// expired, so if its Raft streams stayed open, it would remain the leader while the other
+	// processes lost their sessions.
 	if kind != wire.KindRaft {
 		d += base.Jitter(expirySpread)
 	}

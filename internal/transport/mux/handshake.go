@@ -119,8 +119,8 @@ func readOpening(r io.Reader, head []byte, limit int) ([]byte, error) {
 	return body, err
 }
 
-// errNewServerID aborts a handshake if this process's server ID changed partway through, so that
-// its certificate names the previous ID.
+// errNewServerID aborts a handshake if this process's server ID changed partway through, because
+// the certificate that it has already presented names the previous ID.
 var errNewServerID = fmt.Errorf("this process has just taken a new server ID: %w", net.ErrClosed)
 
 // clientHandshake runs the dialing side of the handshake. Close c to interrupt it.
@@ -140,8 +140,8 @@ func (m *Mux) clientHandshake(c *Conn, addr string, target wire.UUID, outsider b
 	h.Kind = c.kind
 	h.Target = target
 	if outsider {
-		// Use a fresh instance ID. A v0.1.0 peer that saw a known instance without a cluster would
-		// conclude that this process no longer holds any locks.
+		// Use a fresh instance ID, so that we look like a new process. If a v0.1.0 peer recognized our
+		// instance ID and saw no cluster, it would conclude that this process no longer holds any locks.
 		h.Cluster = wire.UUID{}
 		h.HeldFor = 0
 		h.Instance = wire.NewUUID()
@@ -160,7 +160,8 @@ func (m *Mux) clientHandshake(c *Conn, addr string, target wire.UUID, outsider b
 	case a.Version != wire.ProtocolVersion:
 		a.Refusal = wire.RefusedVersion
 	case a.Refusal == 0 && !target.IsZero() && a.Server != target:
-		a.Refusal = wire.RefusedTarget // the peer should have refused the stream
+		// We reached the wrong server. It should have refused the stream, so act as if it had.
+		a.Refusal = wire.RefusedTarget
 	}
 	sameVersionAndGroup := a.Refusal != wire.RefusedVersion && a.Refusal != wire.RefusedGroup
 	if m.cfg.OnHandshake != nil && sameVersionAndGroup {
@@ -176,8 +177,9 @@ func (m *Mux) clientHandshake(c *Conn, addr string, target wire.UUID, outsider b
 	return c.Conn.SetDeadline(time.Time{})
 }
 
-// verifyPeer checks the peer's declared identity against its certificate, and then lifts the read
-// limit for unauthenticated peers. Without Config.Secure it does nothing.
+// verifyPeer checks the peer's declared identity against its certificate. On success, it lifts the
+// limit on how many bytes are read from an unauthenticated peer. Without Config.Secure it does
+// nothing.
 func (c *Conn) verifyPeer(kind wire.Kind, group, name string, server wire.UUID) error {
 	if c.secured == nil {
 		return nil
@@ -203,8 +205,8 @@ func (m *Mux) serve(c *Conn) {
 	deadline := time.Now().Add(HandshakeTimeout)
 	h, a, err := m.serverHandshake(c, deadline)
 	if err != nil || a.Refusal != 0 {
-		// Don't charge members. When this process resumes from a pause, all of their timed-out dials
-		// arrive together.
+		// Failed handshakes slow down the accept loop, but a member's must not. When this process resumes
+		// from a pause, all the dials that members gave up on arrive together and fail.
 		if !c.member {
 			m.chargeRejection()
 		}

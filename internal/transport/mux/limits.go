@@ -9,13 +9,15 @@ import "github.com/godistlock/distlock/internal/base"
 // A leader doesn't step down when it reaches these limits. The same peers would just connect to its
 // successor, and an attacker could use that to force leader changes.
 const (
-	HandshakeTimeout = base.TaskTimeout  // for the whole handshake, on both sides
-	FirstByteTimeout = base.CallTimeout  // for the first message of a handshake
-	stallAfter       = base.ProbeTimeout // a stalled non-member can be evicted after this
-	MaxHello         = 1024              // bytes
-	MaxWelcome       = 2048              // bytes
-	MaxPending       = 1024              // concurrent incoming handshakes; half per host
-	MaxStreams       = 16384             // open incoming streams; half per host
+	HandshakeTimeout = base.TaskTimeout // for the whole handshake, on both sides
+	FirstByteTimeout = base.CallTimeout // for the first message of a handshake
+	// stallAfter is how long after its first message a non-member's handshake counts as stalled, and
+	// can be evicted to make room.
+	stallAfter = base.ProbeTimeout
+	MaxHello   = 1024  // size limit for a Hello, in bytes
+	MaxWelcome = 2048  // size limit for a Welcome, in bytes
+	MaxPending = 1024  // concurrent incoming handshakes; one host may use half
+	MaxStreams = 16384 // open incoming streams; one host may use half
 	// MaxRaftStreams limits the number of incoming Raft streams. Raft allocates 256 KiB for each, and
 	// even seven voters and two standbys need only a few.
 	MaxRaftStreams = 256
@@ -46,9 +48,9 @@ type count struct{ pending, open int }
 
 // load counts incoming streams. Guarded by Mux.mu.
 type load struct {
-	limit count // across all hosts; a single host may use half
+	limit count // maximum across all hosts; a single host may use half
 	total count
-	hosts map[string]count // has no zero entries
+	hosts map[string]count // streams per host; hosts with none are removed
 }
 
 // tryBegin reserves a slot for a handshake from host, and reports whether one was free.
@@ -65,10 +67,10 @@ func (l *load) isFull(host string) bool {
 	return l.total.pending >= l.limit.pending || l.hosts[host].pending >= l.limit.pending/2
 }
 
-// busiestHost returns the host that should lose a slot to host when all slots are taken. It picks
-// the host with the most pending handshakes, provided that it has at least two more than host, or
-// host has none. This way an attacker with many addresses can't block another host's first
-// handshake.
+// busiestHost is for when all handshake slots are taken and host needs one. It returns the host
+// that should give up a slot: the one with the most pending handshakes, provided that it has at
+// least two more than the requester, or the requester has none. This way an attacker with many
+// addresses can't block another host's first handshake.
 func (l *load) busiestHost(host string) (string, bool) {
 	if l.total.pending < l.limit.pending || l.hosts[host].pending >= l.limit.pending/2 {
 		return "", false

@@ -17,7 +17,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// ErrMuted is wrapped by Dial's error if this process has muted that kind of stream.
+// ErrMuted is wrapped by Dial's error if this process has disabled that kind of stream with Mute.
 var ErrMuted = errors.New("streams of this kind are muted here")
 
 // Secured is a stream whose peer has a trusted certificate.
@@ -25,7 +25,8 @@ type Secured interface {
 	net.Conn
 	// VerifySubject returns an error unless the peer's certificate has these values.
 	VerifySubject(group, name string, server wire.UUID) error
-	// Trust lifts the read limit for unauthenticated peers.
+	// Trust lifts the limit on how many bytes may be read from the peer, which applies until its
+	// identity has been verified.
 	Trust()
 }
 
@@ -38,7 +39,7 @@ type Secure func(raw net.Conn, server bool, step func(preauthenticated bool) (do
 type Config struct {
 	Listener net.Listener // owned and closed by the Mux
 	Dial     func(ctx context.Context, addr string) (net.Conn, error)
-	Hold     func() (io.Closer, error) // see Network.Hold
+	Hold     func() (io.Closer, error) // occupies a file descriptor as a spare; may be nil
 
 	// Self describes this process. The Mux sends the result when it dials. It also uses it to fill in
 	// a Welcome's Cluster, Server, Instance and Name if they are zero, but not HeldFor. The Mux sets
@@ -50,15 +51,16 @@ type Config struct {
 	// streams. Admit runs on the handshake's goroutine and must not block.
 	Admit func(h wire.Hello) wire.Welcome
 
-	// OnHandshake, if set, is called with the Cluster and HeldFor fields of every Hello and Welcome
-	// that has our group and protocol version, even if the stream is refused. It must not block.
+	// OnHandshake, if set, is called for every Hello and Welcome that has our group and protocol
+	// version, even if the stream is refused. It receives the sender's cluster, and how much longer
+	// locks from that cluster may be held. It must not block.
 	OnHandshake func(cluster wire.UUID, heldFor time.Duration)
 
 	// Secure wraps a raw stream before any of the Hello is sent or read. The stream already has a
 	// deadline, and is closed when the Mux closes. If Secure is nil, streams aren't wrapped.
 	Secure Secure
 
-	Lag     *base.Lag // determines when readers poll; may be nil
+	Lag     *base.Lag // tells readers when the process is busy enough to poll; may be nil
 	Spawner *base.Spawner
 	Logger  *slog.Logger // nil disables logging
 }
@@ -67,7 +69,7 @@ type Config struct {
 type Mux struct {
 	cfg     Config
 	log     *slog.Logger
-	repeats base.KeyedLogLimiter // see shouldLog
+	repeats base.KeyedLogLimiter // rate-limits log messages per host and reason
 	ctx     context.Context      // cancelled by Close, which aborts dials in progress
 	cancel  context.CancelFunc
 	// wg tracks the accept loop and incoming handshakes. Close waits for them.
@@ -81,7 +83,7 @@ type Mux struct {
 	accept       map[wire.Kind]chan *Conn
 	load         load               // counts the incoming streams
 	pending      map[*Conn]struct{} // incoming streams that are still handshaking
-	refused      bucket             // rate-limits the accept loop
+	refused      bucket             // cost of recent rejections; throttles the accept loop
 
 	rejectedPeers rejectedPeers
 	reserve       reserve
@@ -248,13 +250,16 @@ const (
 	acceptBackoffMin = 5 * time.Millisecond
 	acceptBackoffMax = time.Second
 
-	// Rejecting a handshake on its first message costs 100 to 140 µs. This charge allows 1,250
-	// rejections per second, which takes less than a fifth of one core. Any further connections wait
-	// in the kernel's backlog. The burst is small, because a Lock call may be waiting behind them.
+	// rejectionCharge is what each rejected connection costs in the token bucket that throttles the
+	// accept loop. It allows 1,250 rejections per second. Rejecting a handshake on its first message
+	// takes 100 to 140 µs, so that rate uses less than a fifth of one core. Any further connections
+	// wait in the kernel's backlog. rejectionBurst is small, because a Lock call may be waiting behind
+	// a burst of rejections.
 	rejectionCharge = 80 * time.Microsecond
 	rejectionBurst  = 16 * rejectionCharge
 	acceptPause     = 2 * time.Millisecond
-	// For floodWindow after throttling, assume that new connections are part of the same flood.
+	// floodWindow is how long after the accept loop was last throttled we assume that a flood of
+	// connections is still going on.
 	floodWindow = 100 * time.Millisecond
 )
 
@@ -270,8 +275,8 @@ func (m *Mux) acceptLoop() {
 			m.acceptError.Store(nil)
 			m.incoming(raw)
 			if time.Since(resumed) < floodWindow {
-				// Let the handshake run first. Otherwise we would accept hundreds of connections before
-				// rejecting any.
+				// We are in a flood, so let the new handshake run before accepting more. Otherwise we would
+				// accept hundreds of connections before rejecting any.
 				runtime.Gosched()
 			}
 			if m.mustPause() {
@@ -371,7 +376,8 @@ func (m *Mux) beginHandshake(c *Conn) bool {
 	return true
 }
 
-// hostOf returns the host whose limits a stream counts against. See hostIn.
+// hostOf returns the host whose limits a stream counts against: the peer's IP address or, for most
+// IPv6 addresses, its /64 network.
 func hostOf(nc net.Conn) string { return hostIn(nc.RemoteAddr().String()) }
 
 // hostIn returns the host part of addr. For IPv6 it returns the /64 network, because one machine

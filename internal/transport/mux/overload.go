@@ -17,10 +17,10 @@ func (m *Mux) evictIfFull(host string) {
 	}
 }
 
-// chooseVictim returns the handshake for evictIfFull to close, or nil. If busiestHost finds another
-// host that should lose a slot, unprovenFirst makes the choice. Otherwise chooseVictim picks an
-// idle or stalled handshake from host itself, which keeps an attacker that shares a member's
-// address from locking that member out.
+// chooseVictim returns the pending handshake to close so that host can start a new one, or nil. If
+// another host holds more than its share of the slots (busiestHost), unprovenFirst makes the
+// choice. Otherwise chooseVictim picks an idle or stalled handshake from host itself, which keeps
+// an attacker that shares a member's address from locking that member out.
 func (m *Mux) chooseVictim(host string) *Conn {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -39,9 +39,10 @@ func (m *Mux) chooseVictim(host string) *Conn {
 	return nil
 }
 
-// unprovenFirst picks a handshake whose dialer isn't known to be a member, preferably from the host
-// busiest. If every handshake appears to be from a member, it still picks one from busiest, because
-// an attacker may have replayed a member's first message. m.mu must be held.
+// unprovenFirst picks a handshake to evict. It prefers one whose dialer isn't known to be a member,
+// ideally from busiest, the host with the most pending handshakes. If every handshake appears to be
+// from a member, it still picks one from that host, because an attacker may have replayed a
+// member's first message. m.mu must be held.
 func (m *Mux) unprovenFirst(busiest string) (victim *Conn) {
 	for c := range m.pending {
 		switch {

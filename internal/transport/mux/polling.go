@@ -36,8 +36,9 @@ const (
 	// pollsPerRunQueueLatency is how many times a reader polls its socket in the time it takes every
 	// runnable goroutine to run once.
 	pollsPerRunQueueLatency = 32
-	// maxPolling limits the number of polling readers, since a leader may have thousands of readers.
-	// They would waste CPU, and overflow a P's 256-slot local run queue into the global one.
+	// maxPolling limits how many readers poll their sockets at a time, since a leader may have
+	// thousands of readers. If they all polled, they would waste CPU, and overflow a P's 256-slot
+	// local run queue into the global one.
 	maxPolling = 64
 )
 
@@ -87,20 +88,22 @@ func (p *polledConn) mustWait() (blocks bool) {
 	return blocks
 }
 
-// isCritical reports whether c polls regardless of maxPolling. Every lock in the cluster depends on
-// Raft's streams, and every lock in this process depends on a stream that it dialed. There are few
-// of either.
+// isCritical reports whether c is important enough to poll even when maxPolling readers already do.
+// That applies to Raft's streams, on which every lock in the cluster depends, and to streams that
+// this process dialed, since its own locks depend on one of them. There are few of either.
 func (c *Conn) isCritical() bool {
 	c.mux.mu.Lock()
 	defer c.mux.mu.Unlock()
 	return c.kind == wire.KindRaft || !c.incoming
 }
 
-// acceptNext accepts the next connection, polling like a reader while the process is busy.
+// acceptNext accepts the next connection. While the process is busy, it polls the listener instead
+// of blocking, because a goroutine woken by the network goes to the back of the run queue.
 func (m *Mux) acceptNext() (net.Conn, error) {
 	if socket := socketOf(m.cfg.Listener); socket != nil {
 		m.pollWhileBusy(func() (blocks bool) {
-			_ = socket.Control(func(fd uintptr) { blocks = lacksInput(fd) }) // as in mustWait
+			// If the listener is closed, the callback isn't run, and Accept reports the error.
+			_ = socket.Control(func(fd uintptr) { blocks = lacksInput(fd) })
 			return blocks
 		})
 	}

@@ -37,7 +37,8 @@ func (e *RefusedError) Error() string {
 // Why returns a short description of why the peer refused the stream.
 func (e *RefusedError) Why() string { return "it " + refusalText(e.Welcome.Refusal) }
 
-// RejectedPeerError means that authentication failed on a dialed stream, on either side.
+// RejectedPeerError means that authentication failed on a stream that this process dialed. Either
+// side may have rejected the other.
 type RejectedPeerError struct {
 	Addr, Name string
 	Reason     string // one word, for logs

@@ -20,9 +20,10 @@ const (
 
 // RejectedPeer is a process that can't connect to this one until an operator fixes the cause.
 type RejectedPeer struct {
-	Addr     string // host:port if this process dialed or got a packet, otherwise only the host
-	Name     string // the name the peer claims; "" if unknown
-	Reason   string // group, cluster, secret, version, identity or noise
+	Addr string // host:port if this process dialed or got a packet, otherwise only the host
+	Name string // the name the peer claims; "" if unknown
+	// Reason is one of "group", "cluster", "secret", "version", "identity" and "noise".
+	Reason   string
 	Text     string // describes the problem
 	Incoming bool   // the peer dialed this process, or sent it a packet
 	Last     time.Time
@@ -54,7 +55,7 @@ func (s *rejectedPeers) record(x RejectedPeer) {
 }
 
 // RecordRejectedGossip records that the gossip layer dropped input from addr. reason is one word,
-// and text describes the problem. All ports on a host share one entry.
+// and text describes the problem. There is one entry per host and text, regardless of the port.
 func (m *Mux) RecordRejectedGossip(addr, reason, text string) {
 	key := rejectedKey{addr, text}
 	if host, _, err := net.SplitHostPort(addr); err == nil {
@@ -68,8 +69,8 @@ func (m *Mux) RecordRejectedGossip(addr, reason, text string) {
 	}
 }
 
-// hasCapacity reports whether share can store an entry for key, removing expired entries if
-// necessary.
+// hasCapacity reports whether the given map of rejections has room for an entry under key. It
+// removes expired entries if necessary.
 func hasCapacity(share map[rejectedKey]RejectedPeer, key rejectedKey) bool {
 	if _, ok := share[key]; ok {
 		return true
@@ -110,8 +111,9 @@ func isPermanent(r wire.Refusal) bool {
 	return false
 }
 
-// Both sides log a rejection, and neither knows whose settings are correct. The advice points the
-// operator to the process that isn't ready, because the ready one has already found its cluster.
+// Advice for the operator, appended to warnings about rejected peers. Both sides log a rejection,
+// and neither knows whose settings are correct. The advice points to the process that isn't ready,
+// because a ready process has already found its cluster.
 const (
 	credentialsAdvice = "if both processes belong to one service, correct the Secret or certificate of the one that is not ready; " +
 		"otherwise separate them by correcting Peers or using a firewall"
@@ -142,7 +144,8 @@ func (m *Mux) refusedBy(addr string, a wire.Welcome, err error) {
 	}
 	reason := refusalName(a.Refusal)
 	m.rejectedPeers.record(RejectedPeer{Addr: addr, Name: a.Name, Reason: reason, Text: err.Error()})
-	// This message shares its rate limit with the "peer rejected" message.
+	// Incoming rejections ("peer rejected") use the same rate-limit key, so a mismatch that shows up
+	// in both directions isn't logged twice.
 	if needsWarning(a.Refusal) && m.shouldLog(hostIn(addr), reason) {
 		m.log.Warn("peer rejected this process: "+refusalAdvice(a.Refusal), "addr", addr, "member", a.Name, "reason", reason, "error", err)
 	}

@@ -15,13 +15,13 @@ import (
 // that failed for lack of them. Only RPC streams may use the reserve, because Raft and gossip can
 // carry on without this process.
 
-// reserveSize is enough for the session's stream, the event stream, and the parallel dials of a
-// leader search.
+// reserveSize is the number of spare file descriptors. It is enough for the session's stream, the
+// event stream, and the parallel dials that a process makes while looking for the leader.
 const reserveSize = 8
 
 // reserve holds spare file descriptors.
 type reserve struct {
-	hold func() (io.Closer, error) // see Network.Hold; nil for no reserve
+	hold func() (io.Closer, error) // occupies one descriptor; nil disables the reserve
 
 	mu     sync.Mutex // guards the fields below
 	held   []io.Closer
@@ -74,8 +74,8 @@ func (m *Mux) connect(ctx context.Context, addr string, kind wire.Kind) (net.Con
 	return raw, err
 }
 
-// Full tops up the reserve, and then returns an error if the process has no other free file
-// descriptor.
+// Full returns an error if the process is out of file descriptors, not counting the Mux's spare
+// ones. It first tries to replace any spares that have been used.
 func (m *Mux) Full() error {
 	if m.cfg.Hold == nil {
 		return nil

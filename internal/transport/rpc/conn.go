@@ -21,11 +21,11 @@ const (
 	// leaves time for two pings.
 	BrokenAfter = 3 * PingAfter
 
-	MaxQueued    = 64 << 20 // unwritten bytes; exceeding this breaks the connection
+	MaxQueued    = 64 << 20 // limit on unwritten bytes; exceeding it breaks the connection
 	MaxCalls     = 1024     // concurrent incoming calls; further calls get CodeBusy
-	MaxCallBytes = 64 << 20 // total body size of those calls; further calls get CodeBusy
+	MaxCallBytes = 64 << 20 // total body size of running calls; further calls get CodeBusy
 
-	keepQueue = 1 << 20 // a larger write buffer is freed after use
+	keepQueue = 1 << 20 // largest write buffer kept for reuse, in bytes
 )
 
 // Handler handles the incoming calls and messages of a connection. Its methods must not call
@@ -52,22 +52,24 @@ type Conn struct {
 	cancel  context.CancelFunc
 	done    chan struct{}        // closed when the connection breaks
 	exited  chan struct{}        // closed when all goroutines have exited
-	wake    chan struct{}        // capacity 1: queue is no longer empty
-	wg      base.WaitGroup       // writer and handlers; the reader waits for them
+	wake    chan struct{}        // tells the writer that frames are queued; capacity 1
+	wg      base.WaitGroup       // tracks the writer and handlers; the reader waits for it
 	writeBy time.Time            // the write deadline; only the writer uses it
-	onward  atomic.Pointer[Conn] // set by Splice; receives the frames instead of handler
+	onward  atomic.Pointer[Conn] // after Splice, the connection that frames are relayed to
 
-	peerRevision atomic.Uint32 // see PeerRevision; only the reader writes it
+	peerRevision atomic.Uint32 // the peer's wire.Revision; only the reader writes it
 
-	mu        sync.Mutex    // guards the fields below
-	err       error         // why the connection broke
-	queue     []byte        // frames waiting for the writer
-	writing   int           // size of the write in progress, in bytes
-	drained   chan struct{} // closed after the next write; nil if no sender is waiting
-	pong      bool          // a pong is already queued
-	lastID    uint64
-	calls     map[uint64]chan<- result      // outgoing; each channel is buffered for one result
-	running   map[uint64]context.CancelFunc // incoming
+	mu      sync.Mutex    // guards the fields below
+	err     error         // why the connection broke
+	queue   []byte        // frames waiting for the writer
+	writing int           // size of the write in progress, in bytes
+	drained chan struct{} // closed after the next write; nil if no sender is waiting
+	pong    bool          // a pong is already queued
+	lastID  uint64
+	// calls holds the outgoing calls that await a reply, by ID. Each channel is buffered for one
+	// result.
+	calls     map[uint64]chan<- result
+	running   map[uint64]context.CancelFunc // cancels each running incoming call, by ID
 	callBytes int                           // total body size of the running calls
 }
 
@@ -204,7 +206,8 @@ func (c *Conn) Call(ctx context.Context, kind uint8, body []byte) ([]byte, error
 			r := <-ch
 			return r.body, r.err
 		}
-		_ = c.enqueue(frame{typ: frameCancel, id: id}) // a broken connection cancels it too
+		// Ignore the error: if the connection is broken, that cancels the peer's handler too.
+		_ = c.enqueue(frame{typ: frameCancel, id: id})
 		return nil, ctx.Err()
 	case <-c.done:
 		select {

@@ -29,9 +29,9 @@ const (
 	// MaxBody is the maximum body size of a message, call or reply, in bytes.
 	MaxBody = wire.MaxFrame - 1 - idSize - 1
 
-	readBuffer  = 16 << 10 // per connection; a frame that fits is not copied
-	firstChunk  = 64 << 10 // the first allocation for a longer frame; it grows as bytes arrive
-	keepScratch = 1 << 20  // larger buffers are freed after use
+	readBuffer  = 16 << 10 // read buffer size per connection; a frame that fits is not copied
+	firstChunk  = 64 << 10 // initial buffer for a frame over readBuffer; grows as bytes arrive
+	keepScratch = 1 << 20  // largest buffer for long frames that is kept for reuse
 )
 
 // frame is a decoded frame. Its body points into the reader's buffers, and is only valid until the
@@ -39,7 +39,7 @@ const (
 type frame struct {
 	typ  byte
 	id   uint64
-	kind uint8 // for frameFailed, the error code
+	kind uint8 // the kind of message or call; for frameFailed, the error code
 	body []byte
 }
 

@@ -57,7 +57,7 @@ func (c *Conn) offer(f frame, limit int) (room <-chan struct{}, broken error) {
 		}
 		return c.drained, nil
 	}
-	if len(c.queue) == 0 { // otherwise the writer was already woken
+	if len(c.queue) == 0 { // if frames are already queued, the writer has been woken
 		base.Wake(c.wake)
 	}
 	c.queue = appendFrame(c.queue, f)
@@ -98,10 +98,10 @@ func (c *Conn) write() {
 	}
 }
 
-// put writes p, and fails if the peer stops reading. Otherwise a peer that sends but never reads
-// would pin the queue in memory forever. To avoid timer updates on a busy connection, put renews
-// the deadline only occasionally, so each chunk of writeStep bytes gets between one and two times
-// BrokenAfter.
+// put writes p, and fails if the peer stops reading. Without that timeout, a peer that sends but
+// never reads would pin the queue in memory forever. To avoid timer updates on a busy connection,
+// put renews the deadline only occasionally, so the timeout for each chunk of writeStep bytes is
+// between BrokenAfter and twice that.
 func (c *Conn) put(p []byte) error {
 	for len(p) > 0 {
 		now := time.Now()
@@ -123,7 +123,8 @@ func (c *Conn) put(p []byte) error {
 	return nil
 }
 
-// writeStep is how many bytes of a large write must be sent before each deadline.
+// writeStep is the chunk size for large writes, in bytes. The write timeout applies to each chunk
+// separately.
 const writeStep = 256 << 10
 
 // keepaliveReader reads the stream and sends pings while it is idle. It owns the read deadline and
@@ -138,7 +139,7 @@ func (h *keepaliveReader) Read(p []byte) (int, error) {
 		n, err := h.c.nc.Read(p)
 		if n > 0 {
 			h.last = time.Now()
-			return n, nil // the next Read returns the error again
+			return n, nil // any error can be dropped, because the next Read returns it again
 		}
 		if !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
@@ -161,7 +162,7 @@ func (h *keepaliveReader) Read(p []byte) (int, error) {
 
 // read is the reader goroutine's loop. It returns the error that stopped it.
 func (c *Conn) read() (err error) {
-	defer c.spawner.Catch(&err) // so that run still closes the connection
+	defer c.spawner.Catch(&err) // turn a panic into an error, so that run closes the connection
 	h := &keepaliveReader{c: c, last: time.Now()}
 	if err := c.nc.SetReadDeadline(h.last.Add(PingAfter)); err != nil {
 		return err
@@ -275,7 +276,8 @@ func (c *Conn) release(id uint64, size int) {
 // runHandler calls the handler and returns its result as a frame.
 func (c *Conn) runHandler(ctx context.Context, id uint64, kind uint8, body []byte) frame {
 	reply, err := c.handler.Call(ctx, c, kind, body)
-	id = c.replyID(id) // after the handler, which may have spliced c
+	// Compute the ID only now, because it depends on whether the handler has called Splice.
+	id = c.replyID(id)
 	if err == nil && len(reply) > MaxBody {
 		err = ErrTooLarge
 	}

@@ -21,16 +21,17 @@ const (
 )
 
 // PeerRevision returns the wire.Revision of the process that receives what c sends, even if it is
-// behind a relay. It returns 0 until a call or reply has arrived from that process, which means
-// that a Handler always knows its caller's revision. To learn the revision ahead of a particular
-// call, make any other call first, even one that fails with a *RemoteError.
+// behind a relay. It returns 0 until a call or reply has arrived from that process. A call carries
+// its sender's revision, so Handler.Call always knows it. To learn the revision ahead of a
+// particular call, make any other call first, even one that fails with a *RemoteError.
 func (c *Conn) PeerRevision() uint8 { return uint8(c.peerRevision.Load()) }
 
 // callID returns the ID of an outgoing call.
 func callID(serial uint64) uint64 { return wire.Revision<<callerShift | serial&serialMask }
 
-// replyID returns the ID to use when replying to call id. A spliced connection doesn't announce its
-// revision, because the caller's subsequent frames go to a different process.
+// replyID returns the ID for the reply to call id, with this process's revision added if the caller
+// announced its own. A relay (see Splice) doesn't add its revision, because the caller's subsequent
+// frames go to a different process.
 func (c *Conn) replyID(id uint64) uint64 {
 	if id>>callerShift == 0 || c.onward.Load() != nil {
 		return id

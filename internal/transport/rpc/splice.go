@@ -13,7 +13,7 @@ const MaxRelayQueue = 1 << 20
 // Splice takes ownership of nc and relays frames between nc and c, unchanged and in order. Only
 // pings are handled locally, so that each connection detects its own dead peer. c's handler still
 // replies to calls that are already running. Those replies share c's queue with the frames relayed
-// from nc, so a frame that arrives before the handler returns is sent first.
+// from nc, so a frame that arrives from nc before the handler returns is sent ahead of the reply.
 //
 // When either connection breaks, the other does too and drops its queued frames. The caller must
 // still close both. Neither may be spliced again or make calls of its own, because call IDs would

@@ -8,10 +8,12 @@ import (
 	"sync"
 )
 
-// maxNonces limits each of the two generations of remembered nonces: about 3 MiB in total.
+// maxNonces limits each of replayCache's two sets of nonces, recent and old. Together they take
+// about 3 MiB.
 const maxNonces = 16384
 
-// The sizes are part of the protocol.
+// The lengths of a nonce, and of an authenticator (a nonce followed by its HMAC in hex). They are
+// part of the protocol.
 const (
 	nonceSize         = 26
 	authenticatorSize = nonceSize + 2*sha256.Size

@@ -19,7 +19,7 @@ const (
 // chains.
 type Expiry struct {
 	At  time.Time         // the earliest expiry; zero if no certificate is known
-	Due *x509.Certificate // the earliest one that has expired or soon will, or nil
+	Due *x509.Certificate // the first to expire of those expired or expiring soon, or nil
 
 	Expired bool
 }
@@ -38,7 +38,7 @@ func (c *Credentials) OwnExpiry() Expiry {
 	if !ok {
 		return Expiry{}
 	}
-	client, _ := p.own() // every dial already reports this error
+	client, _ := p.own() // ignore the error, since every dial already reports it
 	return expiryOf(slices.Concat(p.ownPath(client, asServer), p.ownPath(p.serverCertificate(), asClient)), p.now())
 }
 
@@ -58,8 +58,8 @@ func expiryOf(certs []*x509.Certificate, now time.Time) (e Expiry) {
 	return e
 }
 
-// ownPath returns the chain from cert to a root, as a peer on the given side would build it.
-// Unrelated certificates in the same file are ignored.
+// ownPath returns the chain from cert to a root, as a peer would build it. server is true if that
+// peer is the accepting side. Unrelated certificates in the same file are ignored.
 func (p *pki) ownPath(cert *tls.Certificate, server bool) []*x509.Certificate {
 	chain, err := parseOwn(cert)
 	if err != nil {
@@ -86,7 +86,8 @@ const servedTTL = time.Minute
 
 // serverCertificate returns the certificate that dialers see, or nil if it is not known.
 func (p *pki) serverCertificate() *tls.Certificate {
-	if len(p.given.Certificates) > 0 { // members send no SNI, so crypto/tls prefers this
+	// Members send no server name (SNI), so crypto/tls prefers Certificates over GetCertificate.
+	if len(p.given.Certificates) > 0 {
 		return &p.given.Certificates[0]
 	}
 	if s := p.served.Load(); s != nil && time.Since(s.at) < servedTTL {

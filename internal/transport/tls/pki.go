@@ -27,9 +27,10 @@ type pki struct {
 	served atomic.Pointer[served] // the most recent GetCertificate result
 }
 
-// FromTLS returns credentials that use the user's PKI for streams, and secrets, if any, for gossip
-// packets. Any peer with a certificate from that PKI is trusted, unless given excludes it. If given
-// lacks a required field, the error names it.
+// FromTLS returns credentials that secure streams with the user's PKI. Gossip packets are encrypted
+// with keys derived from secrets, if there are any. Any peer with a certificate from that PKI is
+// trusted, unless the given tls.Config excludes it. If that configuration lacks a required field,
+// the error names it.
 func FromTLS(given *tls.Config, secrets []string) (*Credentials, error) {
 	p := &pki{given: given.Clone()}
 	switch g := p.given; {
@@ -52,7 +53,8 @@ func FromTLS(given *tls.Config, secrets []string) (*Credentials, error) {
 	return c, nil
 }
 
-// config returns a new configuration with the user's fields that both sides need.
+// config returns a new tls.Config with those of the user's settings that apply to both dialing and
+// accepting.
 func (p *pki) config() *tls.Config {
 	g := p.given
 	return &tls.Config{Certificates: g.Certificates, Rand: g.Rand, CurvePreferences: g.CurvePreferences, KeyLogWriter: g.KeyLogWriter}
@@ -118,8 +120,8 @@ func waitingKey(key crypto.PrivateKey, wait func() (end func())) crypto.PrivateK
 	return key
 }
 
-// authenticatorKeys uses the cluster ID as the key, since only members know it. An authenticator
-// isn't required, because new members don't know the ID yet.
+// authenticatorKeys returns the cluster ID as the only key for authenticators, since only members
+// know it. An authenticator isn't required, because new members don't know the ID yet.
 func (p *pki) authenticatorKeys(self Subject) (keys [][]byte, required bool) {
 	if self.Cluster.IsZero() {
 		return nil, false
@@ -127,7 +129,8 @@ func (p *pki) authenticatorKeys(self Subject) (keys [][]byte, required bool) {
 	return [][]byte{self.Cluster[:]}, false
 }
 
-func (p *pki) certificate(Subject) (*tls.Certificate, error) { return nil, nil } // see config
+// certificate returns nil, because the user's tls.Config supplies the certificates.
+func (p *pki) certificate(Subject) (*tls.Certificate, error) { return nil, nil }
 
 func (p *pki) roots(server bool) *x509.CertPool {
 	pool, other := p.given.RootCAs, p.given.ClientCAs
@@ -190,7 +193,8 @@ func descendants(chain []*x509.Certificate, opts x509.VerifyOptions) (genuine []
 			continue
 		}
 		genuine = append(genuine, cert)
-		tried[of(paths[0][len(paths[0])-1])] = true // Verify tries this root for every certificate
+		// Mark the root as tried, because cert.Verify already checks every certificate against it.
+		tried[of(paths[0][len(paths[0])-1])] = true
 	}
 	for i := 0; i < len(genuine); i++ { // the loop appends to genuine
 		issuer := genuine[i]
@@ -212,9 +216,10 @@ func descendants(chain []*x509.Certificate, opts x509.VerifyOptions) (genuine []
 	return genuine, nil
 }
 
-// covers reports whether a process with the certificate leaf may use the given name. A wildcard
-// matches one label. It also matches that label without the domain, and allows a trailing port,
-// because a pod's default name looks like "shop-7d9f:7950".
+// covers reports whether a process with the certificate leaf may use the given member name. A
+// wildcard such as *.example.com matches one label under that domain. It also matches a bare label
+// with no domain, and allows a trailing port, because a pod's default name looks like
+// "shop-7d9f:7950".
 func covers(leaf *x509.Certificate, name string) bool {
 	host, _, err := net.SplitHostPort(name)
 	if err != nil {

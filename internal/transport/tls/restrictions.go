@@ -86,9 +86,9 @@ func runCallbacks(conf *tls.Config, s tls.ConnectionState) error {
 	return nil
 }
 
-// DropUnfitServerName clears ServerName if it can't match every member, and returns the reason.
-// Such a name must be intended for some other use of the tls.Config, since no cluster could form
-// with it. Call this before the first handshake.
+// DropUnfitServerName clears the ServerName in our copy of the user's tls.Config if it can't match
+// every member's certificate, and returns the reason. No cluster could form with such a name, so it
+// must be intended for some other use of the tls.Config. Call this before the first handshake.
 func (c *Credentials) DropUnfitServerName(self Subject) (reason string) {
 	p, ok := c.provider.(*pki)
 	if !ok || p.given.ServerName == "" || p.given.InsecureSkipVerify {
@@ -107,8 +107,9 @@ func (c *Credentials) DropUnfitServerName(self Subject) (reason string) {
 	return reason
 }
 
-// likelyServerLeaf returns the certificate that dialers will see, or nil. GetCertificate needs a
-// real handshake, so the client certificate stands in for its result.
+// likelyServerLeaf returns the certificate that dialers will probably see, or nil. The user's
+// GetCertificate can only be called during a real handshake, so if its result isn't known, we
+// assume that it is the client certificate.
 func (p *pki) likelyServerLeaf() *x509.Certificate {
 	cert := p.serverCertificate()
 	if cert == nil {

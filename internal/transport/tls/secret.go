@@ -26,9 +26,9 @@ import (
 const (
 	salt = "distlock secret 2"
 
-	// rounds makes each guess at a weak secret cost about 25 ms, the same as a process pays once at
-	// startup. Everything that depends on the secret and is visible to an attacker is derived after
-	// these rounds.
+	// rounds is the PBKDF2 iteration count. It makes each guess at a weak secret cost about 25 ms,
+	// which a process pays only once, at startup. An attacker can't skip that cost, because everything
+	// visible that depends on the secret is derived from PBKDF2's output.
 	rounds = 50_000
 
 	labelAuthority     = "distlock authority ed25519"
@@ -37,7 +37,7 @@ const (
 	labelAuthenticator = "distlock knock"
 )
 
-const gossipKey = 32 // bytes: AES-256
+const gossipKey = 32 // size of an AES-256 key, in bytes
 
 // Certificates derived from a secret never expire, so that a wrong clock can't lock a process out.
 var (
@@ -78,7 +78,7 @@ func newAuthority(secret string) (*authority, error) {
 	}
 	public := a.key.Public().(ed25519.PublicKey)
 	id := sha256.Sum256(public)
-	template := &x509.Certificate{ // the same bytes on every member
+	template := &x509.Certificate{ // every member derives an identical CA certificate
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "distlock"}, SubjectKeyId: id[:20], NotBefore: notBefore, NotAfter: notAfter,
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
 	}
@@ -94,7 +94,7 @@ func newAuthority(secret string) (*authority, error) {
 // secrets is the provider for shared secrets. It holds one authority per secret, and this process's
 // own certificate.
 type secrets struct {
-	all []*authority       // the first one signs our certificate
+	all []*authority       // one per secret; the first signs our certificate
 	key ed25519.PrivateKey // this process's key, generated at startup
 
 	mu      sync.Mutex // guards the fields below

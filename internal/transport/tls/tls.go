@@ -23,21 +23,23 @@ const protocol = "distlock/1"
 
 // Limits on a peer's handshake.
 const (
-	// maxChain allows for a leaf, intermediate CAs and the root, which some servers also send.
+	// maxChain is the maximum number of certificates in a peer's chain. It allows for a leaf,
+	// intermediate CAs and the root, which some servers also send.
 	maxChain     = 8
-	maxRSABits   = 8192     // for each key in a chain; other key types have fixed sizes
-	maxHandshake = 32 << 10 // bytes read from an unauthenticated peer
+	maxRSABits   = 8192     // size limit for each RSA key; other key types have fixed sizes
+	maxHandshake = 32 << 10 // limit on the bytes read from an unauthenticated peer
 
-	// maxClientHello limits the size of the first message, which is read before any CPU budget
-	// applies. A member's is about 1,600 bytes.
+	// maxClientHello limits the size of the first message, in bytes, which is read before any CPU
+	// budget applies. A member's ClientHello is about 1,600 bytes.
 	maxClientHello = 4 << 10
 
-	// maxAfterHello limits the rest of an incoming handshake when using a secret, which needs only one
-	// small certificate. Without it, an attacker who replayed an authenticator could send large ones.
+	// maxAfterHello limits how many bytes an incoming handshake may send after its ClientHello when
+	// using a secret, which needs only one small certificate. Without this limit, an attacker who
+	// replayed an authenticator could send large certificates.
 	maxAfterHello = 4 << 10
 
-	// minRead is the minimum number of bytes charged for a read, since every read costs a system call.
-	// It is less than a full TCP segment.
+	// minRead is the minimum that one read counts against a handshake's byte limit, since every read
+	// costs a system call. It is less than a full TCP segment.
 	minRead = 512
 )
 
@@ -45,9 +47,9 @@ const (
 type provider interface {
 	// dialing and accepting return the base configuration for each side. User code may fetch a
 	// certificate or signature from another machine. To let other handshakes run in the meantime, the
-	// accepting configuration calls wait before running user code, and end afterwards. The
-	// configuration's VerifyConnection, if any, runs after verify and receives its paths as
-	// VerifiedChains.
+	// accepting configuration calls wait before running user code, and calls the function that wait
+	// returned afterwards. The configuration's VerifyConnection, if any, runs after verify and
+	// receives its paths as VerifiedChains.
 	dialing() *tls.Config
 	accepting(wait func() (end func())) *tls.Config
 	// authenticatorKeys returns the keys under which an authenticator is valid. Dialers use the first.
@@ -56,7 +58,7 @@ type provider interface {
 	// certificate returns this process's certificate, or nil if the base configuration provides it.
 	certificate(self Subject) (*tls.Certificate, error)
 	// verify returns the paths from chain to a trusted root. server is true on the accepting side. An
-	// attacker can send any chain, so no chain may be expensive to reject.
+	// attacker can send any chain, so rejecting one must always be cheap.
 	verify(chain []*x509.Certificate, server bool) (paths [][]*x509.Certificate, err error)
 	// verifySubject returns an error unless the verified leaf belongs to peer.
 	verifySubject(leaf *x509.Certificate, peer Subject) error
@@ -102,7 +104,8 @@ func (c *Conn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Trust lifts the read limit for unauthenticated peers.
+// Trust lifts the limit on how many bytes may be read from the peer, which applies until the caller
+// has verified its identity.
 func (c *Conn) Trust() { c.raw.left = unmetered }
 
 // Dial runs the dialing side of a handshake on raw, within raw's deadline. After an error, which
@@ -206,13 +209,13 @@ func (c *Credentials) config(conf *tls.Config, self Subject) (*tls.Config, error
 	}
 	conf.NextProtos = []string{protocol}
 	conf.SessionTicketsDisabled = true      // every stream does a full handshake
-	conf.DynamicRecordSizingDisabled = true // helps browsers, but splits writes into many records
+	conf.DynamicRecordSizingDisabled = true // small records only help browsers
 	return conf, nil
 }
 
-// defaultCurves returns only cheap key exchanges, because the dialer picks one and P-521 costs five
-// times as much. GODEBUG=fips140=only forbids X25519, and in Go 1.25 that includes its use in
-// X25519MLKEM768.
+// defaultCurves returns only cheap key exchanges, because the dialer, who may be an attacker, picks
+// one, and P-521 costs five times as much. Under GODEBUG=fips140=only it returns just P-256: that
+// mode forbids X25519, and in Go 1.25 also its use in X25519MLKEM768.
 func defaultCurves() []tls.CurveID {
 	if _, err := ecdh.X25519().NewPublicKey(make([]byte, 32)); err != nil {
 		return []tls.CurveID{tls.CurveP256}
@@ -282,7 +285,7 @@ type longError struct {
 func (e *longError) Error() string { return e.start + "..." }
 func (e *longError) Unwrap() error { return e.error }
 
-const maxErrorText = 512 // bytes
+const maxErrorText = 512 // length at which an error message is truncated, in bytes
 
 func shorten(err error) error {
 	if text := err.Error(); len(text) > maxErrorText {
@@ -306,7 +309,7 @@ func explain(err error) error {
 	case errors.As(err, &ours):
 		return &RejectedPeerError{Text: "its certificate is not trusted here", Err: err}
 	case errors.As(err, &record):
-		return err // package mux checks whether the peer is a distlock process without TLS
+		return err // unchanged, so that package mux can recognize a distlock peer without TLS
 	case errors.As(err, &alert), isRemoteAlert(err):
 		return refused(err)
 	}
@@ -333,10 +336,12 @@ func refused(err error) error {
 type metered struct {
 	net.Conn
 	unread []byte // consumed by checkClientHello; Read returns these first
-	left   int    // bytes allowed; set before the stream is passed to another goroutine
+	// left is how many more bytes may be read, or unmetered. It needs no lock, because it is set
+	// before the stream is passed to another goroutine.
+	left int
 
 	// The fields below are set only during an incoming handshake.
-	cpu      *sync.Mutex // held except while waiting
+	cpu      *sync.Mutex // serializes handshakes' CPU work; released during I/O and user code
 	holdsCPU bool
 	step     func() (done func(), err error)
 	done     func() // finishes the current step; nil between steps
@@ -386,8 +391,9 @@ func (m *metered) wait() (end func()) {
 	return m.beginStep
 }
 
-// beginStep acquires m.cpu and starts the next step. If the step is denied, it closes the stream
-// without sending an alert, which the dialer would mistake for a rejection of its certificate.
+// beginStep acquires m.cpu and starts the handshake's next stretch of CPU work. If m.step denies
+// it, beginStep closes the stream without sending a TLS alert, which the dialer would mistake for a
+// rejection of its certificate.
 func (m *metered) beginStep() {
 	m.takeCPU()
 	if m.stopped != nil {

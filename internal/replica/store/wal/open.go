@@ -43,10 +43,10 @@ func Open(file File, visit func(at Position, record []byte) error) (*Log, error)
 	return l, nil
 }
 
-// scan reads the header, verifies every sector and locates each segment's slot. It returns a
-// position before which all records are known to have been durable. A write only starts after the
-// previous one is synced, so finding any sector of a record proves that all earlier records were
-// durable.
+// scan reads the header, verifies every sector and locates each segment's slot in the file. It
+// returns a position before which all records are known to have been durable. A write only starts
+// after the previous one is synced, so finding any sector of a record proves that all earlier
+// records were durable.
 func (l *Log) scan() (durable Position, err error) {
 	content := make([]byte, segmentSize)
 	if _, err := l.file.ReadAt(content[:sectorSize], 0); err != nil {
@@ -72,7 +72,9 @@ func (l *Log) scan() (durable Position, err error) {
 			l.free = append(l.free, offset)
 		case taken:
 			return 0, corrupt("segment %d exists twice", use.segment)
-		default: // even for a torn record, so that the segment never gets a second slot
+		default:
+			// Keep the slot even if it holds only a torn record, so that the segment never gets a second
+			// slot.
 			l.offsets[use.segment] = offset
 		}
 	}
@@ -117,7 +119,9 @@ func (l *Log) readRecord(at Position) ([]byte, error) {
 	}
 	record, err := l.Read(at, 0, int(found.length))
 	if err == nil && checksum(record) != found.sum {
-		return nil, errIncomplete // the sectors come from two torn writes at this position
+		// Each sector is valid, but together they aren't: they come from two different torn writes at
+		// this position.
+		return nil, errIncomplete
 	}
 	return record, err
 }

@@ -11,8 +11,8 @@ import (
 const (
 	// MaxRecord is the maximum length of a record, in bytes.
 	MaxRecord = 1 << 30
-	// maxGrowth is the most slots added to the file at a time, unless a single record needs more. The
-	// append blocks while they are zero-filled.
+	// maxGrowth is the maximum number of 64 KiB slots added to the file at a time, unless a single
+	// record needs more. It is small because the append blocks while they are zero-filled.
 	maxGrowth = 16
 	// maxRetainedBuffer is the largest scratch buffer, in bytes, that is kept for reuse after a write.
 	maxRetainedBuffer = 1 << 20
@@ -39,7 +39,7 @@ func (p Position) segment() uint64 { return uint64(p) / segmentSectors }
 type Log struct {
 	file File
 
-	// Only the writer uses these fields.
+	// Only the goroutine that writes to the Log uses these fields, so they need no lock.
 	header header
 	free   []int64 // file offsets of the unused slots
 	buffer []byte
@@ -194,7 +194,8 @@ func (l *Log) Read(record Position, from, to int) ([]byte, error) {
 	if err := l.transfer(l.file.ReadAt, at, sectors); err != nil {
 		return nil, err
 	}
-	payload := sectors[:0] // overwrites only sectors that the loop has checked
+	// Collect the payloads in place. This only overwrites sectors that the loop has already checked.
+	payload := sectors[:0]
 	for sector := range slices.Chunk(sectors, sectorSize) {
 		if found := decodeLabel(sector); !isSealed(sector) || found.record != record || found.position() != at {
 			return nil, errIncomplete
