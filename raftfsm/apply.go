@@ -21,7 +21,8 @@ func (m *machine) apply(index, term uint64, e Entry) *Result {
 	}
 	res := &Result{Index: index, Term: term, Wall: e.Wall, Replies: make([]Reply, len(e.Commands))}
 	if ops > 0 {
-		res.Outcomes = make([]Routed, 0, ops+min(ops, m.waiting)) // a release may also grant a waiter
+		// Allow for one outcome per operation, plus one for each waiter that a release may unblock.
+		res.Outcomes = make([]Routed, 0, ops+min(ops, m.waiting))
 	}
 	m.res = res
 	m.served = 0

@@ -7,7 +7,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// bind adds a binding, unless the server already has one.
+// bind records which certificate name a server ID belongs to, unless the ID is already bound to a
+// name.
 func (m *machine) bind(c Bind) Reply {
 	old := m.bindings
 	if old == nil {
@@ -28,7 +29,7 @@ func (m *machine) bind(c Bind) Reply {
 	return Reply{}
 }
 
-// unbind removes a server's binding.
+// unbind removes the binding between a server ID and its certificate name.
 func (m *machine) unbind(c Unbind) Reply {
 	if m.bindings == nil || c.Term != m.term {
 		return Reply{Code: wire.CodeStale}

@@ -7,12 +7,13 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// MaxBindings is the maximum number of bindings. It is far above the number of current and recently
-// removed members of the Raft configuration.
+// MaxBindings is the maximum number of server IDs that can be bound to names. It is far above the
+// number of current and recently removed members of the Raft configuration.
 const MaxBindings = 64
 
-// Binding ties a server to a name for as long as it is in the Raft configuration. Certificates only
-// authenticate names, so without a binding one process could claim another server's UUID.
+// Binding ties a server ID to a process name for as long as the server is in the Raft
+// configuration. Certificates only authenticate names, so without a binding one process could claim
+// another server's UUID.
 type Binding struct {
 	Server wire.UUID
 	Name   string

@@ -47,7 +47,8 @@ func (m *machine) setTTL(c SetTTL) Reply {
 	return Reply{}
 }
 
-// setWitness sets whether leaders need a witness lease.
+// setWitness sets whether a leader needs a lease from the witness, an external store, in order to
+// serve requests.
 func (m *machine) setWitness(c SetWitness) Reply {
 	switch {
 	case m.format < WitnessVersion: // older snapshots can't store the witness setting
@@ -59,8 +60,9 @@ func (m *machine) setWitness(c SetWitness) Reply {
 	return Reply{}
 }
 
-// confirmFounder records a founder's confirmation. Once the expected number of distinct founders
-// have confirmed, the cluster is formed (m.open).
+// confirmFounder records that a founder (one of the processes bootstrapping the cluster) has
+// permanently joined. Once the expected number of distinct founders have confirmed, the cluster is
+// formed (m.open).
 //
 // A new cluster doesn't have its predecessor's token counter, so it starts counting from the
 // highest wall clock, in µs, that any founder reported. One founder with a slow clock therefore
@@ -93,8 +95,8 @@ func (m *machine) confirmFounder(c ConfirmFounder) Reply {
 	return Reply{}
 }
 
-// addPredecessors records the clusters that a founder abandoned, keeping only the most recent
-// MaxPredecessors.
+// addPredecessors records the IDs of earlier clusters that a founder of this cluster abandoned. It
+// keeps at most MaxPredecessors IDs, dropping the oldest.
 func (m *machine) addPredecessors(clusters []wire.UUID) {
 	all := slices.Clone(m.predecessors)
 	for _, c := range clusters {
@@ -142,8 +144,8 @@ func (m *machine) raiseFences(c RaiseFences) Reply {
 }
 
 // endGracePeriod lets the cluster start granting locks. It needn't look for requests that queued
-// during the grace period: enqueue put their keys in the backlog, and serveAll starts serving the
-// backlog at the end of this entry.
+// during the grace period: enqueue put their keys in the backlog (the keys whose waiters have yet
+// to be served), and serveAll starts on the backlog at the end of this log entry.
 func (m *machine) endGracePeriod(c EndGracePeriod) Reply {
 	if !m.gracePeriod || c.Term != m.term {
 		return Reply{Code: wire.CodeStale}

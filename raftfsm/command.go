@@ -18,8 +18,8 @@ const WitnessVersion = 2
 // LimitsVersion is the first version to allow different limits on the same semaphore.
 const LimitsVersion = 3
 
-// ExtendVersion is the version that introduced Extend. It adds one snapshot field to extended
-// grants.
+// ExtendVersion is the log format version that introduced the Extend command. In snapshots, it adds
+// one field to each grant whose expiry was set by Extend.
 const ExtendVersion = 3
 
 // Limits on a single log entry.
@@ -66,9 +66,9 @@ type (
 	// Close closes a session at its owner's request. Reply: CodeOK or CodeSessionEnded.
 	Close struct{ Session uint64 }
 
-	// Expire expires a session that the leader of Term hasn't heard from for a full TTL. Seen is the
-	// SessionInfo.Renewed value that the leader observed. Reply: CodeOK, or CodeStale if Term is over,
-	// the session is gone, or a later Create has renewed it.
+	// Expire terminates a session that the leader hasn't heard from for a full TTL. Term is the
+	// leader's term, and Seen is the SessionInfo.Renewed value that the leader observed. Reply:
+	// CodeOK, or CodeStale if the term is over, the session is gone, or a later Create has renewed it.
 	Expire struct{ Session, Term, Seen uint64 }
 
 	// InitCluster initializes the cluster's ID and settings. If GracePeriod is set, no locks are
@@ -83,8 +83,9 @@ type (
 		TTL         int64 // the cluster's initial SessionTTL in ms
 	}
 
-	// ConfirmFounder records that a process has permanently accepted Cluster. Reply: CodeOK,
-	// CodeInvalid if Server is zero, or CodeStale if this is another cluster or it has terminated.
+	// ConfirmFounder records that a founder (one of the processes bootstrapping the cluster) has
+	// permanently joined. Reply: CodeOK, CodeInvalid if the server ID is zero, or CodeStale if the
+	// cluster ID doesn't match or the cluster has terminated.
 	ConfirmFounder struct {
 		Cluster, Server, Instance wire.UUID
 		Name                      string
@@ -94,8 +95,9 @@ type (
 		Predecessors []wire.UUID // formed clusters that the process abandoned, oldest first
 	}
 
-	// EndGracePeriod lifts the grace period, as timed by the leader of Term. Reply: CodeOK, or
-	// CodeStale if Term or the grace period is already over.
+	// EndGracePeriod lets a new cluster start granting locks, once the leader has waited out the grace
+	// period for holders from an earlier cluster. Term is the leader's term. Reply: CodeOK, or
+	// CodeStale if the term or the grace period is already over.
 	EndGracePeriod struct{ Term uint64 }
 
 	// Dissolve permanently abandons a cluster that is still forming, so that ConfirmFounder can no
@@ -103,56 +105,61 @@ type (
 	// different ID.
 	Dissolve struct{ Cluster wire.UUID }
 
-	// UpdateTimers commits the time left on each timer, as measured by the leader of Term. A value of
-	// 0 expires the grant or cooldown. Timers that have since been restarted or stopped are skipped.
-	// Reply: CodeOK, or CodeStale if Term is over.
+	// UpdateTimers commits the time left on the timers of detached grants and cooldowns, as measured
+	// by the leader in the given term. A value of 0 expires the grant or cooldown. Timers that have
+	// since been restarted or stopped are skipped. Reply: CodeOK, or CodeStale if the term is over.
 	UpdateTimers struct {
 		Term   uint64
 		Timers []Timer
 	}
 
-	// PassTime advances all timers by the time elapsed on the leader of Term since its previous entry.
-	// Each keeps at least 1 ms, because only UpdateTimers may expire a timer. PassTime is valid in
-	// every version. Reply: CodeOK, or CodeStale if Term is over.
+	// PassTime advances all timers by the time that the leader, in the given term, has measured since
+	// its previous log entry. Every timer is left with at least 1 ms, because only UpdateTimers may
+	// expire one. PassTime is valid in every log format version. Reply: CodeOK, or CodeStale if the
+	// term is over.
 	PassTime struct {
 		Term    uint64
-		Elapsed int64 // ms, at most 30 days
+		Elapsed int64 // time to advance by, in ms; at most 30 days
 	}
 
 	// Extend resets the expiry of the detached grant identified by Handle. It requires ExtendVersion.
 	// Reply: CodeOK, CodeNotHeld if the grant is gone or revoked, or CodeInvalid.
 	Extend struct {
 		Handle wire.Handle
-		Time   int64 // ms, more than 0 and at most 30 days
+		Time   int64 // ms until the grant expires; more than 0 and at most 30 days
 	}
 
-	// Bind binds Server to the name in its certificate. The leader proposes it before adding Server to
-	// the Raft configuration or, failing that, as soon as possible. Reply: CodeOK (even if the binding
-	// already exists), CodeHeld if Server is bound to a different name, CodeLimit, or CodeInvalid.
+	// Bind ties a server ID to the name in that server's certificate. The leader proposes it before
+	// adding the server to the Raft configuration or, failing that, as soon as possible. Reply: CodeOK
+	// (even if the binding already exists), CodeHeld if the ID is bound to a different name,
+	// CodeLimit, or CodeInvalid.
 	Bind struct {
 		Server wire.UUID
 		Name   string
 	}
 
-	// Unbind removes Server's binding after the leader of Term sees it leave the Raft configuration.
-	// Reply: CodeOK, or CodeStale if Term is over or Server is not bound.
+	// Unbind removes the binding between a server ID and its name. The leader proposes it after the
+	// server leaves the Raft configuration. Reply: CodeOK, or CodeStale if the given term is over or
+	// the server is not bound.
 	Unbind struct {
 		Server wire.UUID
 		Term   uint64
 	}
 
-	// EndDue takes away the priority that a starving multi-key request was given (see queue.go), once
-	// the leader has timed that priority out. Reply: CodeOK, or CodeStale if the request no longer has
-	// priority or its move count differs from Moves.
+	// EndDue takes away the temporary priority that a starving multi-key request was given (see
+	// queue.go). The leader proposes it when the priority times out. Moves is the value that the
+	// leader saw in Due.Moves, which identifies one period of priority. Reply: CodeOK, or CodeStale if
+	// that period is already over.
 	EndDue struct{ Session, Seq, Moves uint64 }
 
-	// RejectDeadlock breaks the deadlock cycle in Links by rejecting the first edge's request. Reply:
-	// CodeOK, or CodeStale if any edge is no longer valid.
+	// RejectDeadlock breaks a deadlock by rejecting the first request in the cycle. Links lists the
+	// cycle's edges. Reply: CodeOK, or CodeStale if any edge is no longer valid.
 	RejectDeadlock struct{ Links []Edge }
 
-	// SetTTL sets the cluster's SessionTTL. Processes may still rely on the old value, so sessions
-	// expire after the longer of the two. Once no process does, the leader commits the same command
-	// again to discard the old value. Reply: CodeOK, CodeInvalid, or CodeStale if Term is over.
+	// SetTTL sets the cluster's SessionTTL. Processes may still rely on the old TTL, so sessions
+	// expire after the old or the new one, whichever is longer. Once no process relies on the old TTL,
+	// the leader discards it by committing the command a second time. Reply: CodeOK, CodeInvalid, or
+	// CodeStale if the given term is over.
 	SetTTL struct {
 		Term uint64
 		TTL  int64 // the new SessionTTL in ms
@@ -162,14 +169,15 @@ type (
 	// Term is over or the cluster is still forming.
 	Retire struct{ Term uint64 }
 
-	// RaiseFences advances the fencing token counter to the entry's Wall. A leader proposes it at the
-	// start of its term, and whenever another cluster may have issued higher tokens or the counter has
-	// fallen far behind the clock. Reply: CodeOK, or CodeStale if Term is over or the cluster is still
-	// forming.
+	// RaiseFences advances the fencing token counter to the leader's wall clock (Entry.Wall). A leader
+	// proposes it at the start of its term, and whenever another cluster may have issued higher tokens
+	// or the counter has fallen far behind the clock. Reply: CodeOK, or CodeStale if the given term is
+	// over or the cluster is still forming.
 	RaiseFences struct{ Term uint64 }
 
-	// SetWitness sets whether leaders need a witness lease. It requires WitnessVersion and may precede
-	// InitCluster. Reply: CodeOK, CodeInvalid for an older version, or CodeStale if Term is over.
+	// SetWitness sets whether a leader needs a lease from the witness, an external store, in order to
+	// serve requests. It may precede InitCluster. Reply: CodeOK, CodeInvalid if the log format is
+	// older than WitnessVersion, or CodeStale if the given term is over.
 	SetWitness struct {
 		Term uint64
 		On   bool
@@ -187,7 +195,7 @@ const MaxTimers = 4096
 type Timer struct {
 	Key   string
 	Fence uint64
-	Armed uint64 // index of the entry that last started the timer, as seen by the leader
+	Armed uint64 // log index at which the leader saw the timer last start; detects stale updates
 	Left  int64  // time remaining in ms
 	Keys  int    // number of keys freed on expiry; set only in a Result or View
 }

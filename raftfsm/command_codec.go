@@ -199,7 +199,8 @@ func (c UpdateTimers) encode(w *wire.Writer) {
 }
 
 // encode writes c as an UpdateTimers for a single timer with no key or token. No such timer can
-// exist, so releases that predate PassTime ignore it. timers.go explains why that is safe.
+// exist, so releases that predate PassTime ignore the command. That is safe, because no outcome
+// depends on a timer's remaining time (see timers.go).
 func (c PassTime) encode(w *wire.Writer) {
 	UpdateTimers{Term: c.Term, Timers: []Timer{{Left: c.Elapsed}}}.encode(w)
 }

@@ -21,8 +21,8 @@ import (
 // The counters aren't included in snapshots and can differ between members, so they must never
 // affect how an entry is applied.
 
-// minNotable is how many abandoned requests it takes for a key to rank ahead of keys with longer
-// queues.
+// minNotable is how many waiters must have given up on a key before Contended ranks it by that
+// count, rather than by the length of its queue.
 const minNotable = 3
 
 func (l *lock) notableGaveUp() uint16 {
@@ -51,11 +51,13 @@ func (v *View) MostRequests() (most int) {
 // Summary describes a key in use. Its LockInfo lists only the first few holders and waiters.
 type Summary struct {
 	LockInfo
-	MoreHolders int // holders that are not listed; may include cooldowns
+	MoreHolders int // holders omitted from LockInfo.Holders; may count cooldowns too
 	AllWaiters  int // total number of waiters, listed or not
-	GaveUp      int // waiters that cancelled while behind the oldest holder; at most 65,535
-	// BlockedSince is the GrantInfo.Since of the oldest holder (the newest, for a semaphore), or 0 if
-	// there is no holder.
+	// GaveUp counts the requests that were cancelled while waiting behind the key's oldest holder, up
+	// to 65,535.
+	GaveUp int
+	// BlockedSince is when the oldest holder (the newest, for a semaphore) acquired the key, in µs
+	// since 1970. It is 0 if there is no holder.
 	BlockedSince int64
 }
 
@@ -84,16 +86,18 @@ func (v *View) youngestSince(l *lock) (since int64) {
 	return since
 }
 
-// EachSummary calls f for each key that Locks would select, until f returns false. The listed
-// argument, which must be positive, caps the length of each holder and waiter list.
+// EachSummary calls f for each key in use that has the given prefix and sorts after the given key,
+// until f returns false. The length of each holder and waiter list is capped by the listed
+// parameter, which must be positive.
 func (v *View) EachSummary(prefix, after string, listed int, f func(Summary) bool) {
 	v.eachLock(prefix, after, func(l *lock) bool { return f(v.summary(l, listed)) })
 }
 
-// Contended returns up to limit keys with waiting or abandoned requests, sorted by the number of
-// abandoned requests (fewer than 3 count as 0) and then by the number of waiters. It scans at most
-// look waiters and look keys, and partial reports whether that cut the scan short. The cost is
-// independent of the number of held keys.
+// Contended returns the keys that have waiting or abandoned requests, up to the given limit. They
+// are sorted by the number of abandoned requests (fewer than 3 count as 0) and then by the number
+// of waiters. The look parameter caps both the number of waiters and the number of keys scanned,
+// and the second result reports whether that cap cut the scan short. The cost is independent of the
+// number of held keys.
 func (v *View) Contended(limit, look int) (keys []Summary, partial bool) {
 	// Looking up every key would be too slow, so we only consider the top keys by abandoned requests
 	// and the top keys by queue length.
@@ -120,11 +124,12 @@ func (v *View) Contended(limit, look int) (keys []Summary, partial bool) {
 	return keys, max(v.s.waiting, v.s.laneKeys.Len()) > look
 }
 
-// longestQueues returns up to limit keys that have the most waiters. ascend must produce one entry
-// per waiter, sorted by key, and at most look entries are scanned.
+// longestQueues returns the keys with the most waiters, up to the given limit. The iterator must
+// produce one index entry per waiter, sorted by key. The look parameter caps how many entries are
+// scanned.
 func longestQueues(ascend func(btree.ItemIteratorG[indexEntry]), limit, look int) (top []keyCount) {
 	var run keyCount
-	shortest := 0 // a key needs more waiters than this to make it into top
+	shortest := 0 // queue length that a key must exceed to be included in the result
 	endRun := func() {
 		if run.n <= shortest {
 			return

@@ -33,7 +33,8 @@ func (r *request) demand() uint32 {
 	return 1
 }
 
-// needs reports whether holder h must release l before a request with the given demand can fit.
+// needs reports whether holder h must release l to make room for another request, given how much of
+// the key that request demands (see request.demand).
 func (l *lock) needs(demand uint32, h *request) bool {
 	if l.limit > 0 {
 		return uint64(h.weight)+uint64(demand) > wire.MaxUnits
@@ -44,10 +45,11 @@ func (l *lock) needs(demand uint32, h *request) bool {
 // waitsFor reports whether waiter w can't be granted until h releases l.
 func (s *state) waitsFor(w, h *request, l *lock) bool { return l.needs(s.demandAt(l, w), h) }
 
-// demandAt returns the largest demand that must fit into l before waiter w can be granted. Besides
-// w's own demand, it considers the older requests in the queue that w can't overtake: the first
-// single-key request and, if w is a multi-key request with at least maxOvertaken others ahead of
-// it, the smallest of the first maxOvertaken.
+// demandAt returns how much of l must be free before waiter w can be granted, in the units of
+// request.demand. It is the maximum of w's own demand and the demands of the older queued requests
+// that w can't overtake. One is the first single-key waiter. In addition, a multi-key request with
+// at least maxOvertaken multi-key waiters ahead of it has to wait for one of the first
+// maxOvertaken, so we count the smallest of their demands.
 func (s *state) demandAt(l *lock, w *request) uint32 {
 	demand := w.demand()
 	if w.key != l.key {
@@ -91,8 +93,9 @@ func (m *machine) rejectDeadlock(c RejectDeadlock) Reply {
 	return Reply{}
 }
 
-// isValidEdge reports whether edge l still exists: its request must still be blocked by its holder,
-// and the next edge's request (after) must still be waiting, nested inside that holder's grant.
+// isValidEdge reports whether one edge of a deadlock cycle still exists, given the edge that
+// follows it. The first edge's request must still be blocked by the holder that the edge names. The
+// following edge's request must still be waiting, nested inside that holder's grant.
 func (m *machine) isValidEdge(l, after *Edge) bool {
 	w, n := m.request(l.Session, l.Seq), m.request(after.Session, after.Seq)
 	if !isWaiting(w) || !isWaiting(n) {
@@ -139,8 +142,9 @@ func (m *machine) describeCycle(edges []Edge) string {
 // LastTicket returns the most recent ticket. Tickets increase in the order requests start waiting.
 func (v *View) LastTicket() uint64 { return v.s.lastTicket }
 
-// Deadlock searches for a cycle, starting from nested requests with tickets up to last. The search
-// is limited to roughly the given number of steps, and whole reports whether that was enough to
+// Deadlock searches for a cycle of requests that wait for each other. It starts from the waiting
+// nested requests whose tickets don't exceed the given one (see LastTicket). The search is limited
+// to roughly the given number of steps, and the second result reports whether that was enough to
 // find a cycle or rule one out.
 func (v *View) Deadlock(last uint64, steps int) (cycle []Edge, whole bool) {
 	s := &search{
@@ -160,7 +164,7 @@ func (v *View) Deadlock(last uint64, steps int) (cycle []Edge, whole bool) {
 // marked identifies a request that the search has visited.
 type marked struct {
 	session, seq uint64
-	free         bool // no cycle is reachable from the request
+	free         bool // true once the search has shown that no cycle is reachable from here
 }
 
 func byMark(a, b marked) bool {
@@ -182,7 +186,7 @@ type search struct {
 // block a request with this demand.
 type searchedKey struct {
 	key    string
-	demand uint32 // the highest demand searched so far
+	demand uint32 // how much of the key the largest request searched so far needs
 }
 
 // visit searches from the waiter w and reports whether it found a cycle.
@@ -210,7 +214,8 @@ func (s *search) visit(w *request) bool {
 	return false
 }
 
-// followHolders continues the search from each holder of key that blocks w. s.path[at] is w's edge.
+// followHolders continues the deadlock search from each holder of key that blocks waiter w. The
+// last parameter is the index of w's edge in s.path.
 func (s *search) followHolders(w *request, key string, at int) (found bool) {
 	l, _ := s.s.locks.Get(&lock{key: key})
 	if l.holders == 0 {
@@ -257,9 +262,9 @@ func (s *search) visitChildren(h *request, depth int) (found bool) {
 	return found
 }
 
-// recordCycle stores the suffix of the path that starts at w as the cycle, rotated so that the
-// newest request comes first and is the one rejected. It returns false if the cycle is longer than
-// MaxLinks.
+// recordCycle stores the deadlock cycle found on reaching w a second time, which is the part of
+// s.path from w onward. It rotates the cycle to put the newest request first, because the first
+// request is the one that gets rejected. It returns false if the cycle is longer than MaxLinks.
 func (s *search) recordCycle(w *request) bool {
 	at := len(s.path) - 1
 	for s.path[at].Session != w.session || s.path[at].Seq != w.seq {

@@ -1,10 +1,11 @@
 package raftfsm
 
 // Requests are deduplicated by sequence number. The state machine has seen every number below
-// session.next, except those in the session's gaps. A number that was seen but has no live request
-// must have finished, so finished requests take no storage.
+// session.next, except those in the session's gaps (ranges of numbers that were skipped). A number
+// that was seen but has no live request must have finished, so finished requests take no storage.
 
-// tryMarkSeen marks seq as seen. It returns false and changes nothing if that would exceed MaxGaps.
+// tryMarkSeen marks the sequence number seq as seen. It returns false and changes nothing if that
+// would leave the session with more than MaxGaps ranges of unseen numbers.
 func (m *machine) tryMarkSeen(ses *session, seq uint64) bool {
 	if seq >= ses.next {
 		if seq > ses.next {
@@ -55,7 +56,8 @@ func (s *state) gapOf(ses *session, seq uint64) (found gap, ok bool) {
 	return found, ok
 }
 
-// tryAddGap stores g. It returns false and changes nothing if ses has MaxGaps gaps.
+// tryAddGap stores g, a range of unseen sequence numbers. It returns false and changes nothing if
+// the session already has MaxGaps such ranges.
 func (m *machine) tryAddGap(ses *session, g gap) bool {
 	if ses.gaps >= MaxGaps {
 		return false
@@ -65,8 +67,8 @@ func (m *machine) tryAddGap(ses *session, g gap) bool {
 	return true
 }
 
-// dropGaps deletes a terminated session's gaps, stopping when the entry's maxCleanup budget runs
-// out.
+// dropGaps deletes a terminated session's ranges of unseen sequence numbers. It stops when the
+// current log entry's cleanup budget (maxCleanup) runs out.
 func (m *machine) dropGaps(ses *session) {
 	for ; ses.gaps > 0 && m.cleaned < maxCleanup; ses.gaps-- {
 		var g gap

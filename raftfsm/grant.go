@@ -83,9 +83,10 @@ func (m *machine) grant(r *request) {
 	m.emitState(r)
 }
 
-// drop releases grant r and increments count. The caller must already have removed r from
-// m.requests. If r has a cooldown and wasn't unlocked normally, its keys stay blocked. Otherwise
-// they are offered to their waiters by the end of the entry.
+// drop releases grant r and increments the given statistics counter. The caller must already have
+// removed r from m.requests. If r has a cooldown and wasn't unlocked normally, its keys stay
+// blocked. Otherwise they are offered to their waiters before the current log entry finishes
+// applying.
 func (m *machine) drop(r *request, why cause, count *uint64) {
 	*count++
 	if r.revoked {
@@ -187,8 +188,9 @@ func (m *machine) downgrade(ses *session, seq uint64) {
 	m.emit(ses.id, wire.Outcome{Kind: wire.OutUpdated, Seq: seq})
 }
 
-// reassign moves grant or cooldown r to (session, seq) and replaces its extras with x. The keys
-// stay held throughout. It returns the new request, which is mutable.
+// reassign moves grant or cooldown r to a new session and sequence number, and replaces its
+// optional fields (request.extras) with x. The keys stay held throughout. It returns the new
+// request, which may be modified in place.
 func (m *machine) reassign(r *request, session, seq uint64, x *extras) *request {
 	m.takeRequest(r.session, r.seq)
 	if r.extras != nil {

@@ -7,18 +7,20 @@ type KeyCounts struct {
 	Key     string
 	Holders int    // number of grants and cooldowns on the key
 	Waiters int    // number of requests in the key's queue
-	GaveUp  int    // waiters that cancelled while behind the oldest holder
-	Session uint64 // the exclusive holder's session; otherwise not a valid session ID
+	GaveUp  int    // requests cancelled while waiting behind the key's oldest holder
+	Session uint64 // ID of the session that holds the key exclusively; invalid if there is none
 }
 
-// EachKey calls f for each key that Locks would select, until f returns false.
+// EachKey calls f for each key in use that has the given prefix and sorts after the given key,
+// until f returns false.
 func (v *View) EachKey(prefix, after string, f func(KeyCounts) bool) {
 	v.eachLock(prefix, after, func(l *lock) bool {
 		return f(KeyCounts{Key: l.key, Holders: int(l.holders), Waiters: int(l.waiters), GaveUp: int(l.gaveUp), Session: l.session})
 	})
 }
 
-// CountHolders returns the number of grants on key. It only has to scan the key's cooldowns.
+// CountHolders returns the number of grants on key. It is cheap even with many holders, because it
+// subtracts the key's cooldowns from a stored total.
 func (v *View) CountHolders(key string) (n int) {
 	v.eachLock(key, "", func(l *lock) bool {
 		if l.key != key {
@@ -37,8 +39,8 @@ func (v *View) CountHolders(key string) (n int) {
 }
 
 // HasNestedWaiter reports whether any request made while holding another lock is waiting, a
-// precondition for deadlock. If it returns false, that remains so until another request is queued,
-// which increases LastTicket.
+// precondition for deadlock. A false result stays valid until another request is queued, which the
+// caller can detect by an increase in LastTicket.
 func (v *View) HasNestedWaiter() (found bool) {
 	probe := new(request)
 	v.s.nested.Ascend(func(c child) bool {

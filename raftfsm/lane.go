@@ -14,20 +14,20 @@ import "github.com/google/btree"
 // mutableLock). An empty lane is kept as long as any multi-key waiter wants the key, because that
 // waiter could move into it at any time.
 
-// A waiter is a multi-key request's entry in a key's queue (its lane). Older requests have lower
-// tickets.
+// A waiter is a multi-key request's entry in a key's queue. The ticket gives its position: older
+// requests have lower tickets.
 type waiter struct{ ticket, session, seq uint64 }
 
-// laneMaker returns a constructor for empty lanes. If compared is not nil, the lanes call it on
-// every comparison, which lets tests measure their cost.
+// laneMaker returns a constructor for empty lanes (per-key queues of multi-key requests). If the
+// callback is not nil, the lanes call it on every comparison, which lets tests measure their cost.
 func laneMaker(compared func()) func() *btree.BTreeG[waiter] {
 	byTicket := counted(compared, func(a, b waiter) bool { return a.ticket < b.ticket })
-	free := btree.NewFreeListG[waiter](0) // one for all lanes, or each would allocate its own
+	free := btree.NewFreeListG[waiter](0) // shared by all lanes, to avoid one free list per lane
 	return func() *btree.BTreeG[waiter] { return btree.NewWithFreeListG(treeDegree, byTicket, free) }
 }
 
-// addWaiter inserts r into l's queue and reports whether its ticket was already present. l must be
-// mutable.
+// addWaiter inserts r into l's queue, and reports whether the queue already had a request at the
+// same position (r.ticket). l must be mutable.
 func (s *state) addWaiter(l *lock, r *request) (twice bool) {
 	if !r.isMultiKey() {
 		_, twice = s.queue.ReplaceOrInsert(indexEntry{l.key, r.ticket, r.session, r.seq})
@@ -59,7 +59,8 @@ func (s *state) dropUnwantedLane(l *lock) {
 	}
 }
 
-// cloneLane returns a copy-on-write copy of l's lane. The original must not be modified afterward.
+// cloneLane returns a copy-on-write copy of l's queue of multi-key requests. The original must not
+// be modified afterward.
 func (l *lock) cloneLane() *btree.BTreeG[waiter] {
 	if l.lane == nil {
 		return nil
@@ -76,8 +77,8 @@ func (l *lock) firstInLane() (waiter, bool) {
 	return l.lane.Min()
 }
 
-// eachInLane calls f for each of l's multi-key waiters whose ticket is lower than before, oldest
-// first, until f returns false.
+// eachInLane calls f for each of l's multi-key waiters, oldest first, until f returns false. It
+// only visits waiters that are older than the given ticket.
 func (l *lock) eachInLane(before uint64, f func(waiter) bool) {
 	if l.lane != nil {
 		l.lane.Ascend(func(w waiter) bool { return w.ticket < before && f(w) })
@@ -85,7 +86,8 @@ func (l *lock) eachInLane(before uint64, f func(waiter) bool) {
 }
 
 // ascendLanes calls f for each multi-key waiter, ordered by key and then age, until f returns
-// false. It stops after maxKeys keys, because many lanes may be empty.
+// false. It visits at most maxKeys keys, because many keys may have an empty queue, for which f
+// never gets a chance to stop the scan.
 func (s *state) ascendLanes(maxKeys int, f func(indexEntry) bool) {
 	more := true
 	s.laneKeys.Ascend(func(key string) bool {

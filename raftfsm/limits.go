@@ -7,7 +7,9 @@ import "github.com/godistlock/distlock/internal/wire"
 // that a multi-key request moving from another key's queue may exceed MaxWaiters.
 const (
 	MaxSessions = 100_000 // live sessions
-	MaxRequests = 1 << 20 // active requests per session, plus as many stored failures
+	// MaxRequests limits a session's active requests. Failed requests may use up to MaxRequests
+	// additional slots.
+	MaxRequests = 1 << 20
 	MaxGaps     = 65_536  // ranges of sequence numbers that a session has skipped
 	MaxWaiters  = 100_000 // waiters per key
 	MaxExpect   = 65_536  // processes that bootstrap a cluster
@@ -34,25 +36,26 @@ const (
 // a grant keeps its keys until the cleanup reaches it.
 const maxCleanup = 1000
 
-// maxForces is the maximum number of revoking requests per key. It is bounded because releasing a
-// single grant may have to visit all of them.
+// maxForces is the maximum number of force-unlock, release and adopt requests that can wait on one
+// key. It is bounded because releasing a single grant may have to visit all of them.
 const maxForces = 1000
 
-// Bounds on queue processing; queue.go explains the terms. Once an entry has used up maxServed, a
-// free key goes only to its next single-key waiter, and multi-key waiters are left for later
-// entries.
+// Bounds on queue processing, which queue.go describes. Once a log entry has used up its work
+// budget (maxServed), a free key goes only to its next single-key waiter, and multi-key waiters are
+// left for later entries.
 const (
 	// movesToDue is how many times a multi-key request must change queues or be overtaken before it
 	// gets priority.
 	movesToDue = 32
-	// maxServed limits the work of one entry: the total number of keys in the requests that it takes
-	// off their queues.
+	// maxServed is one log entry's budget for serving waiters. Each request taken off a queue costs
+	// one unit per key that it asks for.
 	maxServed = 1500
-	// maxShare is how much of maxServed a key in the backlog may use before the next key gets a turn.
+	// maxShare is how much of the maxServed budget one key may use before the next key gets a turn. It
+	// applies to keys whose waiters were left over for later (the backlog).
 	maxShare = 16
-	// maxNesting is how many levels of locks nested inside other locks we follow.
+	// maxNesting is the maximum depth to which we follow locks acquired while holding other locks.
 	maxNesting = 64
 	// maxOvertaken is how many of a key's oldest multi-key waiters are considered for the next grant.
-	// One further back can't overtake them.
+	// Multi-key waiters further back in the queue can't overtake them.
 	maxOvertaken = 16
 )

@@ -24,12 +24,12 @@ type machine struct {
 	wall        int64    // the leader's wall clock in the current entry (Entry.Wall)
 	res         *Result  // result of the current entry
 	dirty       []string // keys that may have become free; served at the end of the entry
-	served      int      // how much of maxServed this entry has used
-	cleaned     int      // how much of maxCleanup this entry has used
+	served      int      // how much of the budget for serving waiters this log entry has used
+	cleaned     int      // how much of the cleanup budget (maxCleanup) this log entry has used
 	oneKey      [1]string
 	extrasCache extrasCache
 	text        []byte // scratch buffer for building outcome messages
-	watched     bool   // whether results include events; not replicated
+	watched     bool   // true if Result.Events should be filled in; not replicated
 
 	// Reusable search keys for tree lookups. They are fields because a local variable would escape to
 	// the heap.
@@ -44,8 +44,9 @@ type machine struct {
 	// and takeRequest modify that tree.
 	recentRequests [2 << recentBits]*request
 
-	// orderlyCancel is the last waiting request that got an OpForget. If it is then cancelled, it
-	// doesn't count as abandoned (see contended.go). It isn't stored in snapshots.
+	// orderlyCancel identifies the last waiting request that got an OpForget, which announces a
+	// deliberate cancellation such as a shutdown. If that request is then cancelled, the contention
+	// statistics don't count it as abandoned. The field isn't stored in snapshots.
 	orderlyCancel wire.Origin
 }
 
@@ -104,7 +105,8 @@ func (m *machine) putRequest(r *request) {
 	*m.requestSlot(r.session, r.seq) = r
 }
 
-// setExtras replaces r's extras and updates the memory tally. r must be mutable and in m.requests.
+// setExtras replaces r's optional fields with x, and updates the totals behind the memory estimate.
+// r must be mutable and in m.requests.
 func (m *machine) setExtras(r *request, x *extras) {
 	m.tally.remove(r)
 	r.extras = x
@@ -160,8 +162,8 @@ func (m *machine) recentSlot(key string) **lock {
 	return &m.recent[h*fibonacci>>(64-recentBits)]
 }
 
-// mutableSession returns ses if it is mutable. Otherwise it replaces ses with a clone and returns
-// the clone.
+// mutableSession returns a version of ses that can be modified in place. If a View may share ses,
+// it stores a clone instead and returns the clone.
 func (m *machine) mutableSession(ses *session) *session {
 	if ses.gen == m.gen {
 		return ses
@@ -173,8 +175,8 @@ func (m *machine) mutableSession(ses *session) *session {
 	return &c
 }
 
-// mutableRequest returns r if it is mutable. Otherwise it replaces r with a clone and returns the
-// clone.
+// mutableRequest returns a version of r that can be modified in place. If a View may share r, it
+// stores a clone instead and returns the clone.
 func (m *machine) mutableRequest(r *request) *request {
 	if r.gen == m.gen {
 		return r
@@ -185,8 +187,8 @@ func (m *machine) mutableRequest(r *request) *request {
 	return &c
 }
 
-// mutableLock returns l if it is mutable. Otherwise it replaces l with a clone and returns the
-// clone.
+// mutableLock returns a version of l that can be modified in place. If a View may share l, it
+// stores a clone instead and returns the clone.
 func (m *machine) mutableLock(l *lock) *lock {
 	if l.gen == m.gen {
 		return l
@@ -220,7 +222,7 @@ func (m *machine) member(id uint64) string {
 	return ""
 }
 
-// ticket returns a new ticket, higher than all earlier ones.
+// ticket returns the next value of a counter that orders requests by arrival.
 func (m *machine) ticket() uint64 {
 	m.lastTicket++
 	return m.lastTicket
@@ -240,7 +242,8 @@ func (m *machine) firstHolder(l *lock) *request {
 	return nil
 }
 
-// countGaveUp records that a request was abandoned while waiting for key. See contended.go.
+// countGaveUp records, for the contention statistics, that a request was cancelled while waiting
+// for key.
 func (m *machine) countGaveUp(key string) {
 	m.gaveUp++
 	l := m.mutableLock(m.lock(key))

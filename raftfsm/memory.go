@@ -16,8 +16,8 @@ const (
 	detailsBytes = 112
 	indexBytes   = 84 // an entry in an index tree, such as trees.queue or trees.holds
 	sessionBytes = 512
-	stringBytes  = 16  // each additional key in a key list
-	timerBytes   = 116 // a running timer; only the leader has them, but any replica may lead
+	stringBytes  = 16  // overhead of each key after the first in a multi-key request
+	timerBytes   = 116 // a running timer; counted on every replica, since any may become the leader
 
 	savedRequestBytes = 35 // a request's encoded size in a snapshot
 	savedExtrasBytes  = 40
@@ -26,18 +26,20 @@ const (
 	heldExtrasBytes  = 320
 )
 
-// savedCopies is the peak overhead of a diskless replica, in multiples of the snapshot size. It
-// holds the previous snapshot, the one being written, and the log retained for slow followers.
+// savedCopies is the peak memory overhead of a diskless replica, in multiples of the snapshot size.
+// Such a replica holds the previous snapshot, the one being written, and the log retained for slow
+// followers.
 const savedCopies = 3
 
-// A tally holds running totals over all requests that can't be derived from the tree sizes.
+// A tally holds the running totals over all requests that the memory estimate needs in addition to
+// the tree sizes.
 type tally struct {
 	payload int64 // bytes in keys, values and messages
 	extras  int64 // number of requests whose extras field is set
-	details int64 // requests with options or a failure message
-	timers  int64 // requests with a timer
+	details int64 // number of requests with options or a failure message
+	timers  int64 // number of requests with a timer
 
-	attached footprint // the footprint of all requests except detached grants
+	attached footprint // memory used by all requests except detached grants
 }
 
 func (t *tally) add(r *request)    { t.count(r, +1) }
@@ -106,7 +108,8 @@ func (s *state) holderMemory() int64 {
 }
 
 // MemoryIn estimates the live heap, in bytes, that locks use on the named member, assuming it has a
-// replica. The member's own requests are added at the average request size.
+// replica. The estimate includes the client-side cost of the member's own requests, assuming that
+// they are of average size.
 func (f *FSM) MemoryIn(member string) int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -117,8 +120,8 @@ func (f *FSM) MemoryIn(member string) int64 {
 	return n
 }
 
-// AttachedMemory returns an upper bound on the bytes in MemoryIn used by requests other than
-// detached grants.
+// AttachedMemory returns an upper bound on the part of the MemoryIn estimate that is used by
+// requests tied to a session, that is, by all requests except detached grants.
 func (f *FSM) AttachedMemory() int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -156,8 +159,9 @@ type footprint struct {
 	saved int64 // bytes in a snapshot
 }
 
-// footprintOf returns the footprint of one request. A request with options may also need an index
-// entry for each key it holds non-exclusively, and one for its parent.
+// footprintOf returns an upper bound on the memory that one request uses. A request with options
+// may also need an index entry for each key it holds non-exclusively, and one for the lock that it
+// is nested inside.
 func footprintOf(keys int, payload int64, hasOptions bool) footprint {
 	f := footprint{
 		heap:  requestBytes + heldRequestBytes + int64(keys)*lockBytes + payload,

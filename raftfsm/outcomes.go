@@ -33,7 +33,8 @@ func (m *machine) emitState(r *request) {
 	case settled:
 		m.emit(r.session, wire.Outcome{Kind: wire.OutSettled, Seq: r.seq})
 	case waiting:
-		m.emit(r.session, m.queued(r, "up to ")) // an exact queue position would be too slow to compute
+		// The exact queue position would be too slow to compute, so report an upper bound.
+		m.emit(r.session, m.queued(r, "up to "))
 	}
 }
 
@@ -73,8 +74,8 @@ func (m *machine) whyNotFree(l *lock, r *request) string {
 	return string(m.text)
 }
 
-// holderName returns the name of the process that owns l's oldest grant, or "" if there is none. l
-// is nil for an idle key.
+// holderName returns the name of the process that owns l's oldest grant. It returns "" if there is
+// no grant, the grant is detached, or the cluster isn't granting locks. l is nil for an idle key.
 func (m *machine) holderName(l *lock) string {
 	if m.granting() && l != nil {
 		if h := m.firstHolder(l); h != nil && !h.isDetached() {
@@ -117,9 +118,9 @@ func (m *machine) appendHolder(p []byte, l *lock, h *request) []byte {
 	return p
 }
 
-// queued returns the OutQueued outcome for waiter r, which identifies the holder it is waiting for.
-// The message reports all other waiters as being ahead of r. The caller passes "up to " as bound if
-// that count is only an upper bound, and "" if it is exact.
+// queued returns the OutQueued outcome that tells waiter r which holder it is waiting for. The
+// message counts all other waiters as being ahead of r. The last parameter is a prefix for that
+// count: "up to " if the count is only an upper bound, and "" if it is exact.
 func (m *machine) queued(r *request, bound string) wire.Outcome {
 	o := wire.Outcome{Kind: wire.OutQueued, Seq: r.seq}
 	l := m.lock(r.key)
@@ -191,7 +192,7 @@ func (m *machine) eventAt(t EventType, key string, r *request) {
 	}
 	fence := r.fence
 	if r.state == waiting {
-		fence = 0 // for a waiter, r.fence holds the move count rather than a token
+		fence = 0 // a waiter has no token, and reuses r.fence as a starvation counter
 	}
 	m.res.Events = append(m.res.Events, Event{Type: t, Key: key, Member: member, Fence: fence})
 }

@@ -28,8 +28,8 @@ import (
 // it in the backlog for later entries. A key in the backlog has waiters, so it isn't idle. During
 // the grace period, every key with waiters goes into the backlog.
 
-// enqueue adds r to key's queue. r must be newly created, because enqueue modifies its extras in
-// place and no View may share them.
+// enqueue adds r to key's queue. r must be newly created, because enqueue modifies r.extras in
+// place, which is only safe if no View shares that struct.
 func (m *machine) enqueue(r *request, key string) {
 	r.ticket = m.ticket()
 	m.waiting++
@@ -71,8 +71,8 @@ func (m *machine) leaveQueue(l *lock, r *request) {
 	}
 }
 
-// stopWaiting removes r from the waiter counts and clears its priority. r must already have left
-// its queue. Locks that become idle are not deleted.
+// stopWaiting removes r from the waiter counts, and takes away any priority that it was given for
+// starving. r must already have left its queue. Locks that become idle are not deleted.
 func (m *machine) stopWaiting(r *request) {
 	m.waiting--
 	if !r.isMultiKey() {
@@ -99,11 +99,12 @@ func (m *machine) cancel(r *request) {
 	m.dirty = append(m.dirty, r.key)
 }
 
-// serveAll serves the backlog and then the keys freed by this entry. It runs after all of the
-// entry's commands, when a multi-key request has the best chance of finding all its keys free.
+// serveAll grants keys to their waiters: first the keys left over from earlier log entries (the
+// backlog), and then the keys freed by this entry. It runs after all of the entry's commands, when
+// a multi-key request has the best chance of finding all its keys free.
 func (m *machine) serveAll() {
-	// Limit the number of keys visited as well as m.served. A key with no eligible waiter doesn't add
-	// to m.served, so that budget alone wouldn't bound this loop.
+	// Limit the number of keys visited, in addition to the work counted in m.served. A key with no
+	// eligible waiter doesn't add to m.served, so that counter alone wouldn't bound this loop.
 	for keys := 0; keys < maxServed && m.canServeBacklog(); keys++ {
 		m.backlogCursor = m.nextInBacklog()
 		m.backlog.Delete(m.backlogCursor)
@@ -115,13 +116,14 @@ func (m *machine) serveAll() {
 	m.dirty = m.dirty[:0]
 }
 
-// canServeBacklog reports whether the backlog has a key that this entry may still serve.
+// canServeBacklog reports whether any key has waiters left over to serve, and the current log entry
+// may still serve them.
 func (m *machine) canServeBacklog() bool {
 	return m.backlog.Len() > 0 && m.granting() && m.served < maxServed
 }
 
-// nextInBacklog returns the key after backlogCursor. This round-robin order reaches every key, even
-// if other keys keep returning to the backlog.
+// nextInBacklog returns the next key whose waiters have yet to be served, continuing after the one
+// served last. This round-robin order reaches every key, even if other keys keep being added back.
 func (m *machine) nextInBacklog() (next string) {
 	next, _ = m.backlog.Min()
 	m.backlog.AscendGreaterOrEqual(m.backlogCursor+"\x00", func(key string) bool {
@@ -131,9 +133,9 @@ func (m *machine) nextInBacklog() (next string) {
 	return next
 }
 
-// serveBefore serves the waiters for keys before a new request is applied, so that the newcomer
-// can't jump the queue for a key freed earlier in this entry. It leaves half of maxServed for the
-// backlog.
+// serveBefore serves the existing waiters of the given keys before a new request is applied, so
+// that the newcomer can't jump the queue for a key freed earlier in this log entry. It leaves half
+// of the entry's work budget (maxServed) for keys left over from earlier entries.
 func (m *machine) serveBefore(keys []string) {
 	if len(m.dirty) == 0 && m.backlog.Len() == 0 {
 		return
@@ -145,9 +147,10 @@ func (m *machine) serveBefore(keys []string) {
 	}
 }
 
-// serve grants key to its waiters in order, until none is eligible or m.served reaches budget. If
-// the budget runs out, it puts the key in the backlog but still serves one single-key request. That
-// is cheap, and it keeps requests with many keys from delaying everyone else.
+// serve grants key to its waiters in order, until none is eligible or the work counted in m.served
+// reaches the given budget. If the budget runs out, it puts the key in the backlog to be served
+// later, but still serves one single-key request. That is cheap, and it keeps requests with many
+// keys from delaying everyone else.
 func (m *machine) serve(key string, budget int) {
 	for m.granting() {
 		l := m.lock(key)
@@ -265,9 +268,10 @@ func (m *machine) moveToQueue(r *request, key string) {
 	m.countMove(r)
 }
 
-// countMove records that r moved or was overtaken, and gives r priority each time the count reaches
-// a multiple of movesToDue. The count is frozen while r has priority, because EndDue uses it to
-// identify which period of priority timed out. r must be mutable.
+// countMove records that multi-key waiter r moved to another queue or was overtaken. Each time the
+// count reaches a multiple of movesToDue, r is considered starving and gets priority. The count is
+// frozen while r has priority, because EndDue uses it to identify which period of priority timed
+// out. r must be mutable.
 func (m *machine) countMove(r *request) {
 	if m.isDue(r) {
 		return
@@ -276,13 +280,14 @@ func (m *machine) countMove(r *request) {
 	if r.fence%m.movesToDue == 0 {
 		for _, k := range r.extras.keys {
 			m.due.ReplaceOrInsert(indexEntry{k, r.ticket, r.session, r.seq})
-			m.dirty = append(m.dirty, k) // r may displace another request's reservation of k
+			m.dirty = append(m.dirty, k) // k may have been reserved for another request, so recheck it
 		}
 	}
 }
 
-// countOvertakes must be called just before r is granted. For each of r's keys, if r is overtaking
-// the oldest multi-key waiter, it counts that toward the waiter's priority (see countMove).
+// countOvertakes must be called just before r is granted. On each of r's keys where r overtakes the
+// oldest multi-key waiter, it advances that waiter's starvation count, which eventually gives the
+// waiter priority (see countMove).
 func (m *machine) countOvertakes(r *request) {
 	if m.laneKeys.Len() == 0 {
 		return
@@ -314,7 +319,7 @@ func (s *state) isDue(r *request) bool {
 	return r.isMultiKey() && s.due.Len() > 0 && s.due.Has(indexEntry{key: r.extras.keys[0], at: r.ticket})
 }
 
-// dueRequests returns the requests that have priority, without duplicates.
+// dueRequests returns the starving requests that currently have priority, without duplicates.
 func (s *state) dueRequests() (all []*request) {
 	s.due.Ascend(func(p indexEntry) bool {
 		if r := s.at(p); r.extras.keys[0] == p.key {
@@ -336,7 +341,8 @@ func (m *machine) clearPriority(r *request) {
 	}
 }
 
-// endDue clears a request's priority after the leader has timed it out.
+// endDue takes away a starving request's temporary priority, once the leader decides that the
+// priority has lasted long enough.
 func (m *machine) endDue(c EndDue) Reply {
 	r := m.request(c.Session, c.Seq)
 	if !isWaiting(r) || r.fence != c.Moves || !m.isDue(r) {
@@ -356,8 +362,8 @@ func (m *machine) blockedAt(r *request) string {
 	return ""
 }
 
-// isFree reports whether r can acquire l without violating the queue order or a reservation. r must
-// not be in l's queue.
+// isFree reports whether r can acquire l now, without jumping the queue or taking a key that is
+// reserved for a starving request. r must not be in l's queue.
 func (m *machine) isFree(l *lock, r *request) bool {
 	if !l.fits(r) || m.isReserved(l.key, r) {
 		return false
@@ -379,7 +385,8 @@ func (m *machine) isFree(l *lock, r *request) bool {
 	return older < maxOvertaken
 }
 
-// isReserved reports whether r must leave key to an older request that has priority.
+// isReserved reports whether key is off limits to r because it is reserved for an older, starving
+// request.
 func (s *state) isReserved(key string, r *request) bool {
 	if s.due.Len() == 0 {
 		return false
@@ -388,8 +395,8 @@ func (s *state) isReserved(key string, r *request) bool {
 	return ok && p.at < r.age() && !s.parentBlocks(r, s.at(p))
 }
 
-// parentBlocks reports whether r is nested inside a grant that blocks a starving request, by
-// holding one of its keys. The argument due is that starving request.
+// parentBlocks reports whether r was made while holding a lock on one of the keys that the given
+// starving request is waiting for.
 func (s *state) parentBlocks(r, due *request) (found bool) {
 	s.eachParent(r, func(g *request) bool {
 		found = shareKey(g.keys(), due.extras.keys)
@@ -427,8 +434,8 @@ func (s *state) eachParent(r *request, f func(*request) bool) {
 	}
 }
 
-// selfDeadlockText returns an error message if one of r's own ancestors holds one of its keys
-// exclusively, and "" otherwise.
+// selfDeadlockText returns an error message if r would wait for its own caller, because a lock that
+// r is nested inside holds one of r's keys exclusively. Otherwise it returns "".
 func (m *machine) selfDeadlockText(r *request) (text string) {
 	m.eachParent(r, func(g *request) bool {
 		for _, key := range r.keys() {

@@ -25,7 +25,7 @@ type FSM struct {
 	reader     *wire.Reader  // used by the applying goroutine only
 	maxVersion uint64        // newest format accepted; set before raft starts
 
-	bindings atomic.Pointer[Bindings] // equals m.bindings; written with mu held
+	bindings atomic.Pointer[Bindings] // copy of m.bindings for lock-free reads; set with mu held
 
 	// mu guards m, view, broken and watch. It is held for an entire batch, so a View never sees a
 	// partially applied batch.
@@ -33,14 +33,15 @@ type FSM struct {
 	m      *machine
 	view   *View // cached View of the current state, or nil
 	broken error
-	watch  bool // results include events; set by Watch
+	watch  bool // true if Result.Events should be filled in; set by Watch
 
 	waiting, requests, sessions atomic.Int64 // current counts, for lock-free reads
 	memory                      atomic.Int64 // published as Size.Memory
 	durable                     atomic.Bool  // published as Size.Durable
 	logged                      atomic.Int64 // total bytes of all applied entries
 	saved                       atomic.Pointer[savedSize]
-	// needsMonitoring is true while there are nested or starving requests. NeedsLeader returns it.
+	// needsMonitoring is true while there are requests that the leader must watch: nested ones, which
+	// can deadlock, or starving ones, whose priority must time out. NeedsLeader returns it.
 	needsMonitoring atomic.Bool
 }
 
@@ -61,8 +62,9 @@ func New() *FSM {
 // later entries of the same batch. Call OnResult before raft starts.
 func (f *FSM) OnResult(observe func(*Result)) { f.observe = observe }
 
-// SetMaxFormat makes f accept entries and snapshots up to version, assuming the same layout as
-// Version. Tests use it to simulate a future version. Call it before raft starts.
+// SetMaxFormat makes f accept log entries and snapshots up to the given format version, and decode
+// versions it doesn't know like the current one. Tests use it to simulate a future release. Call it
+// before raft starts.
 func (f *FSM) SetMaxFormat(version uint64) { f.maxVersion = version }
 
 // Watch enables or disables Result.Events, starting with the next entry.
@@ -73,9 +75,9 @@ func (f *FSM) Watch(on bool) {
 }
 
 // OnRestore registers a callback that runs on the applying goroutine after each Restore. A nil
-// error means that the snapshot replaced the state, which OnResult does not report. Otherwise the
-// state is unchanged and the process must leave the cluster, because raft only logs the error and
-// the process would never catch up. Call OnRestore before raft starts.
+// error means that the snapshot replaced the state; the OnResult callback isn't told about that.
+// After an error the state is unchanged and the process must leave the cluster, because raft only
+// logs the error and the process would never catch up. Call OnRestore before raft starts.
 func (f *FSM) OnRestore(restored func(error)) { f.restored = restored }
 
 // View returns the state as of the last batch, in constant time. It is safe for concurrent use.
@@ -88,8 +90,8 @@ func (f *FSM) View() *View {
 	return f.view
 }
 
-// Session looks up a live session in the current state. It is cheaper than taking a View per entry,
-// which forces later entries to copy on write.
+// Session looks up a live session in the current state. Prefer it to taking a View after every log
+// entry, since each View forces later entries to copy the records that they modify.
 func (f *FSM) Session(id uint64) (SessionInfo, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -108,7 +110,8 @@ func (f *FSM) SessionTTL() (ttl, expiry time.Duration) {
 	return ms(f.m.ttl), ms(max(f.m.ttl, f.m.previousTTL))
 }
 
-// LeaseNeed describes what a witness lease must cover.
+// LeaseNeed holds the values that a leader checks against its lease from the witness (an external
+// store) before it serves requests.
 type LeaseNeed struct {
 	Cluster       wire.UUID
 	LastFence     uint64
@@ -116,8 +119,8 @@ type LeaseNeed struct {
 	InGracePeriod bool
 }
 
-// NeedsLease reports whether the leader currently needs a lease, and what it must cover. It is
-// cheaper than taking a View per entry.
+// NeedsLease reports whether the leader currently needs a lease from the witness, and returns the
+// values to check that lease against. It is cheaper than taking a View after every log entry.
 func (f *FSM) NeedsLease() (LeaseNeed, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -125,8 +128,9 @@ func (f *FSM) NeedsLease() (LeaseNeed, bool) {
 	return LeaseNeed{m.cluster, m.fence, time.Duration(m.ttl) * time.Millisecond, m.gracePeriod}, m.witnessed && !m.cluster.IsZero()
 }
 
-// Bindings returns the bindings as of the last batch or restore. It is lock-free because every
-// stream calls it frequently. If the pointer is unchanged, so are the bindings.
+// Bindings returns the mapping from server IDs to certificate names, as of the last applied batch
+// or restore. It is lock-free because every network stream calls it frequently. If the pointer is
+// unchanged, so is the mapping.
 func (f *FSM) Bindings() *Bindings { return f.bindings.Load() }
 
 // Apply applies one entry.
@@ -231,7 +235,7 @@ func (f *FSM) replace(s state, size int64) {
 type snapshot struct {
 	fsm    *FSM
 	view   *View
-	logged int64 // FSM.logged when view was taken
+	logged int64 // total bytes of log entries applied when the snapshot was taken
 }
 
 func (s *snapshot) Persist(sink raft.SnapshotSink) error {

@@ -19,18 +19,19 @@ const (
 	waiting   requestState = 1 // queued on one of its keys
 	granted   requestState = 2 // holds its keys
 	failed    requestState = 3 // kept until OpForget, so that a resend gets the same response
-	forcing   requestState = 4 // an OpForce, waiting for all grants up to its token to be released
+	forcing   requestState = 4 // an OpForce, waiting for grants up to request.fence to be released
 	settled   requestState = 5 // an OpForce or OpRelease that has completed
-	releasing requestState = 6 // an OpRelease, waiting for the grant with its token to be released
-	adopting  requestState = 7 // an OpAdopt, waiting to take over the grant with its token
+	releasing requestState = 6 // an OpRelease, waiting for the grant it names to be released
+	adopting  requestState = 7 // an OpAdopt, waiting to take over the grant it names
 	cooling   requestState = 8 // a lost grant, owned by noSession; blocks its keys for the cooldown
 )
 
-// revokes reports whether a request in state s has revoked grants and is waiting for their release.
+// revokes reports whether s is the state of a force-unlock, release or adopt request that is
+// waiting for a holder to give up a grant.
 func (s requestState) revokes() bool { return s == forcing || s == releasing || s == adopting }
 
 // noSession is the pseudo-session that owns cooldowns, and detached grants that outlived their
-// session. Its requests use tickets as sequence numbers.
+// session. Its sequence numbers come from a cluster-wide counter (machine.ticket).
 const noSession = 1<<62 + 1
 
 // A request is the record for (session, seq), from its first arrival until it finishes. Both
@@ -39,12 +40,14 @@ type request struct {
 	gen     uint64 // copy-on-write generation (machine.gen) that may modify this record
 	session uint64
 	seq     uint64
-	// key is a grant's first key, the key that a waiter is queued on, or the key that a revoking
-	// request is indexed by in trees.forces.
+	// key depends on the request's state. For a grant it is the first key, and for a waiter the key it
+	// is queued on. For a force-unlock, release or adopt request, it is the key under which
+	// trees.forces indexes the request.
 	key    string
-	ticket uint64 // orders the request among key's waiters or revoking requests
-	// fence is a grant's fencing token. For a revoking request, it is the token being revoked (see
-	// requestState). Waiters have no token and reuse the field to count moves (see countMove).
+	ticket uint64 // arrival order among the requests waiting on key; lower is older
+	// fence is a grant's fencing token. For a force-unlock, release or adopt request, it is the
+	// highest token being revoked. A waiter has no token, and reuses the field to count how often it
+	// changed queues or was overtaken (see countMove).
 	fence   uint64
 	since   int64  // when it entered this state, in µs since 1970 on the leader's wall clock
 	weight  uint32 // semaphore units requested or held
@@ -52,7 +55,7 @@ type request struct {
 	mode    wire.Mode
 	revoked bool      // the grant was revoked, and its holder must release it
 	code    wire.Code // why it failed or was revoked
-	extras  *extras   // nil for most requests; replaced, never changed in place
+	extras  *extras   // optional fields, usually nil; replaced, never changed in place
 }
 
 // keys returns all of r's keys.
@@ -63,8 +66,8 @@ func (r *request) keys() []string {
 	return []string{r.key}
 }
 
-// keysTo returns all of r's keys without allocating. A single key is stored in the buffer one, so
-// the result is valid only until that buffer is reused.
+// keysTo returns all of r's keys without allocating. For a single-key request the result points
+// into the given buffer, so it is valid only until that buffer is reused.
 func (r *request) keysTo(one *[1]string) []string {
 	if r.isMultiKey() {
 		return r.extras.keys
@@ -95,8 +98,8 @@ func (r *request) parentSeq() uint64 {
 	return r.extras.parent
 }
 
-// cloneExtras returns a non-nil copy of r.extras. The caller may modify it, except for its details,
-// which can be shared.
+// cloneExtras returns a non-nil copy of r.extras. The caller may modify the copy, but not its
+// embedded details struct, which other requests may share.
 func (r *request) cloneExtras() *extras {
 	if r.extras == nil {
 		return &extras{details: &noDetails}
@@ -128,7 +131,8 @@ func (r *request) limit() uint32 {
 	return r.extras.limit
 }
 
-// rank orders a key's holders: grants come first, in token order, followed by cooldowns.
+// rank returns r's sort key among a key's holders. Grants come first, in token order, followed by
+// cooldowns.
 func (r *request) rank() uint64 {
 	if r.state == cooling {
 		return fenceEnd + r.fence
@@ -136,7 +140,8 @@ func (r *request) rank() uint64 {
 	return r.fence
 }
 
-// force returns the trees.forces entry for revoking request r.
+// force returns the index entry under which trees.forces stores r, a force-unlock, release or adopt
+// request.
 func (r *request) force() force { return force{r.key, r.fence, r.ticket, r.session, r.seq} }
 
 // extras holds the fields that few requests need, which keeps request small.
@@ -145,16 +150,17 @@ type extras struct {
 
 	adopted bool        // an OpAdopt moved the grant to its current session
 	timer   timer       // set for cooldowns and detached grants
-	origin  wire.Origin // the original grantee, if the grant has since moved
+	origin  wire.Origin // the request that first got the grant, if it has since changed owner
 	nonce   wire.UUID   // the original session's nonce, for verifying handles
 }
 
-// details holds the request options and the failure message. They are split from extras so that a
-// detached grant without options doesn't pay for them.
+// details holds a request's options and failure message. It is separate from the extras struct so
+// that a detached grant, which needs extras for its timer, uses no memory for options that it
+// doesn't have.
 type details struct {
 	keys     []string // all keys in ascending order; nil for a single key
 	limit    uint32   // semaphore capacity, in units
-	parent   uint64   // seq of the lock this request is nested inside; 0 for none
+	parent   uint64   // sequence number of the lock held while making this request; 0 for none
 	ttl      int64    // the grant's time to live in ms; passed on to an adopter
 	cooldown int64    // ms that the keys stay blocked after the grant is lost
 	value    []byte
@@ -162,10 +168,11 @@ type details struct {
 	text     string // human-readable reason for a failure
 }
 
-// noDetails is shared by all extras whose details are empty. It must never be written.
+// noDetails is the empty details struct, shared by all requests that don't need their own. It must
+// never be written.
 var noDetails details
 
-// newExtras returns extras containing d, using a single allocation.
+// newExtras returns an extras struct that points to a copy of d. Both structs share one allocation.
 func newExtras(d details) *extras {
 	both := &struct {
 		extras  extras
@@ -175,8 +182,8 @@ func newExtras(d details) *extras {
 	return &both.extras
 }
 
-// clone returns a copy of x. Non-empty details are copied too: they share an allocation with x, so
-// pointing to them would keep x from being garbage collected.
+// clone returns a copy of x. If the embedded details struct isn't empty, it is copied too: it
+// shares an allocation with x, so pointing to it would keep x from being garbage collected.
 func (x *extras) clone() *extras {
 	var c *extras
 	if x.limit == 0 && x.text == "" && !x.hasOptions() {
@@ -190,7 +197,8 @@ func (x *extras) clone() *extras {
 	return c
 }
 
-// leaveParent clears x's parent. x must be a clone.
+// leaveParent marks x's request as no longer nested inside another lock. x must come from clone, so
+// that it is safe to modify.
 func (x *extras) leaveParent() {
 	if x.parent != 0 { // avoid writing to the shared noDetails
 		x.parent = 0
@@ -217,8 +225,9 @@ func (x *extras) hasOnlyText() bool { return x.limit == 0 && !x.hasOptions() && 
 // hasOnlyLimit reports whether all fields of x except limit are empty.
 func (x *extras) hasOnlyLimit() bool { return x.text == "" && !x.hasOptions() && !x.hasGrantState() }
 
-// extrasCache lets requests whose only extra is the same limit share one extras value, which is
-// larger than the request itself. It only remembers the most recent value.
+// extrasCache saves memory on semaphore requests that set nothing but a limit. Those with equal
+// limits share one extras struct, which is larger than the request itself. The cache only remembers
+// the most recent struct.
 type extrasCache struct{ last *extras }
 
 // intern returns a shared value equal to x if possible, and x itself otherwise.
@@ -236,8 +245,8 @@ func (s *extrasCache) intern(x *extras) *extras {
 type timer struct {
 	expiresAt int64  // the value of state.elapsed at which the timer runs out
 	armed     uint64 // index of the entry that last started the timer; 0 if it is not running
-	revision  uint64 // revision of the last OpSetTimeLimit
-	byHandle  bool   // last set by Extend, so the original holder doesn't know the new expiry
+	revision  uint64 // Revision of the last OpSetTimeLimit, so that older ones can be ignored
+	byHandle  bool   // true if last set by Extend, so the holder doesn't know the new expiry
 }
 
 // A lock is the record for a key that has holders or waiters. An idle key has no record.
@@ -248,7 +257,7 @@ type lock struct {
 	seq     uint64 // the exclusive holder's sequence number
 	waiters uint32 // requests in its queue
 	wanted  uint32 // multi-key waiters that want this key, whichever queue they are in
-	forces  uint16 // requests waiting for grants they revoked on this key to be released
+	forces  uint16 // number of force-unlock, release and adopt requests waiting on this key
 	gaveUp  uint16 // waiters that cancelled, for diagnostics; not in snapshots
 	holders uint32 // number of grants and cooldowns, including an exclusive one
 	used    uint32 // semaphore units in use
@@ -288,10 +297,10 @@ type session struct {
 	gen      uint64 // copy-on-write generation (machine.gen) that may modify this record
 	id       uint64
 	next     uint64              // the highest sequence number seen, plus one
-	renewed  uint64              // index of the entry that last created or renewed it; see Expire
+	renewed  uint64              // log index of the session's latest Create; detects a stale Expire
 	owner    *wire.CreateSession // the request that created the session; never changes
 	requests uint32              // live requests
-	revoked  uint32              // revoked grants that it has yet to release
+	revoked  uint32              // number of the session's grants that are revoked but not released
 	gaps     uint32              // number of ranges of skipped sequence numbers
 	end      endReason           // why it terminated; zero while it is live
 }
@@ -308,16 +317,18 @@ const (
 // A gap is a range of unseen sequence numbers below session.next. Their requests may still arrive.
 type gap struct{ session, from, to uint64 }
 
-// An indexEntry points from a key to one of its requests. The field at orders the key's entries: it
-// holds request.ticket for a waiter, and request.rank for a holder.
+// An indexEntry points from a key to one of its requests. A key's entries are sorted by
+// indexEntry.at, which holds the arrival order (request.ticket) for a waiter, and the token order
+// (request.rank) for a holder.
 type indexEntry struct {
 	key          string
 	at           uint64
 	session, seq uint64
 }
 
-// A force is an index entry for a revoking request. The request is waiting for the release of key's
-// grant with token fence or, for an OpForce, of all grants up to that token.
+// A force is an index entry for a force-unlock, release or adopt request. The request is waiting
+// for the release of the key's grant with the stored fencing token or, for a force-unlock, of all
+// grants up to that token.
 type force struct {
 	key           string
 	fence, ticket uint64

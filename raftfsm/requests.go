@@ -20,7 +20,7 @@ func (m *machine) ops(c Ops) Reply {
 	if ses == nil {
 		return Reply{Code: wire.CodeSessionEnded}
 	}
-	ses = m.mutableSession(ses) // stays mutable, because gen doesn't change within an entry
+	ses = m.mutableSession(ses) // no View is taken mid-entry, so ses stays safe to modify
 	for i := range c.Ops {
 		m.op(ses, &c.Ops[i])
 	}
@@ -73,9 +73,9 @@ func (m *machine) begin(ses *session, o *wire.Op) bool {
 			return false
 		}
 	}
-	// At this limit we can't even store the request as failed, so we must leave its sequence number
-	// unseen. Otherwise a resend would look like a duplicate of a finished request and get no
-	// response.
+	// The session has so many requests that we can't even store this one as failed, so we must leave
+	// its sequence number unseen. Otherwise a resend would look like a duplicate of a finished request
+	// and get no response.
 	if ses.requests >= 2*MaxRequests {
 		m.emit(ses.id, tooManyRequests(o.Seq))
 		return false
@@ -169,7 +169,8 @@ func (m *machine) grantOrEnqueue(r *request, try bool) {
 	switch {
 	case try:
 		m.fail(r, wire.CodeHeld, m.whyNotFree(l, r))
-		// The stored failure has no holder, so add it to the outcome that fail just emitted.
+		// A stored failure doesn't record who holds the key, so add the holder's name to the outcome that
+		// m.fail just emitted.
 		m.res.Outcomes[len(m.res.Outcomes)-1].Holder = m.holderName(l)
 		return
 	case l != nil && l.waiters >= MaxWaiters:
@@ -183,7 +184,8 @@ func (m *machine) grantOrEnqueue(r *request, try bool) {
 	m.enqueue(r, blocked)
 }
 
-// extrasOf returns the extras for a request with the given options, or nil if it needs none.
+// extrasOf returns the optional fields (request.extras) for a request with the given options, or
+// nil if it needs none.
 func extrasOf(a *wire.RequestOptions, seq uint64) *extras {
 	x := details{
 		limit: a.Limit, ttl: a.TTL, cooldown: a.Cooldown, value: a.Value, where: a.Where, parent: a.Under,
@@ -191,7 +193,8 @@ func extrasOf(a *wire.RequestOptions, seq uint64) *extras {
 	if len(a.Keys) > 1 {
 		x.keys = a.Keys
 	}
-	// A parent must be older than the request nested inside it, so ignore one that isn't.
+	// The enclosing (parent) lock must have been requested before the lock nested inside it, so ignore
+	// a parent whose sequence number isn't lower.
 	if x.parent >= seq {
 		x.parent = 0
 	}
@@ -226,8 +229,8 @@ var (
 )
 
 // finish removes a request in any state, releasing or cancelling it as needed. If the request
-// hasn't arrived yet, finish ensures that it will be ignored when it does. The cause only matters
-// for grants.
+// hasn't arrived yet, finish ensures that it will be ignored when it does. The last parameter is
+// the reason for the release, and only matters if the request was granted.
 func (m *machine) finish(ses *session, seq uint64, why cause) {
 	var r *request
 	if seq < ses.next {
@@ -275,8 +278,9 @@ func (m *machine) forget(ses *session, seq uint64) {
 			return
 		}
 	}
-	// Mark seq as seen, so that a late duplicate of the request is ignored. If there is no room for
-	// another gap, the request itself was already rejected for exceeding MaxGaps.
+	// Mark seq as seen, so that a late duplicate of the request is ignored. This can fail if the
+	// session has too many ranges of skipped sequence numbers (MaxGaps), but then the request itself
+	// was already rejected for that reason.
 	m.tryMarkSeen(ses, seq)
 }
 

@@ -11,7 +11,7 @@ type Result struct {
 	// and, unless it matches ErrBroken, the state is unchanged.
 	Err        error
 	Replies    []Reply  // one per command
-	Outcomes   []Routed // in order of occurrence
+	Outcomes   []Routed // notifications for sessions about their requests, in order of occurrence
 	Created    []uint64 // sessions that were created, or renewed by a retried Create
 	Ended      []uint64 // sessions that were closed, expired or proven dead
 	Notices    []Notice // why sessions terminated, and which keys were force-unlocked
@@ -19,11 +19,13 @@ type Result struct {
 	Disarmed   []uint64 // fencing tokens of the timers that were stopped
 	Wall       int64    // the entry's time on the leader's wall clock, in µs since 1970
 	Events     []Event  // in order of occurrence; empty unless enabled by FSM.Watch
-	HasBacklog bool     // work remains, so the leader must commit another entry
-	// Opened reports whether this entry confirmed the last founder. From then on, the cluster accepts
-	// sessions and, unless View.InGracePeriod is true, grants locks.
+	HasBacklog bool     // true if work was deferred, so the leader must commit another entry
+	// Opened reports whether this entry completed the cluster's formation, by confirming the last of
+	// its founding processes. From then on, the cluster accepts sessions and, unless
+	// View.InGracePeriod is true, grants locks.
 	Opened bool
-	// Ignored lists retries of lock requests that had already finished. They have no outcome.
+	// Ignored lists the lock requests that were resent after they had already finished. No outcome is
+	// sent for them.
 	Ignored []wire.Origin
 	// Revoked lists the fencing tokens of grants whose revocation has completed.
 	Revoked []uint64
@@ -35,7 +37,7 @@ type NoticeKind uint8
 const (
 	SessionClosed  NoticeKind = iota + 1 // the process closed its session
 	SessionExpired                       // the session timed out, on the leader or in the process
-	SessionDead                          // a later instance proved that the process is dead
+	SessionDead                          // a newer process proved that the session's owner is dead
 	LockForced
 )
 
@@ -45,7 +47,7 @@ const MaxCounted = 10_000
 // Notice describes a change that matters to an operator.
 type Notice struct {
 	Kind    NoticeKind
-	Member  string // owner of the session, or of the oldest force-unlocked grant
+	Member  string // the process whose session terminated, or whose grant was force-unlocked
 	Locks   int    // grants that the session held when it terminated (see View.HeldBy)
 	Key, By string // for LockForced: the key and the process that force-unlocked it
 }

@@ -121,7 +121,8 @@ func (m *machine) revokeForced() {
 	}
 }
 
-// revokeSome revokes as many grants in range f as the budget allows, and leaves the rest pending.
+// revokeSome revokes the grants in token range f until the current log entry's cleanup budget
+// (maxCleanup) runs out, and leaves the rest for later entries.
 func (m *machine) revokeSome(f fenceRange) {
 	m.revoking.Delete(f)
 	l := m.lock(f.key)
@@ -201,8 +202,8 @@ func (m *machine) returnDetached(h wire.Handle) {
 	}
 }
 
-// await makes the new request r wait until the grants it revokes are released. fence is the highest
-// token among them.
+// await makes r, a new force-unlock, release or adopt request, wait until the grants that it
+// revokes are released. The last parameter is the highest fencing token among those grants.
 func (m *machine) await(r *request, fence uint64) {
 	r.ticket = m.ticket()
 	r.fence = fence
@@ -234,9 +235,10 @@ func (m *machine) revoke(r *request, code wire.Code) {
 	}
 }
 
-// finishRevocation releases the revoked grant r, or transfers it to its adopter, once the holder
-// has stopped using it. If the adoption was cancelled, a detached grant stays in place. The caller
-// must already have removed r from m.requests. ses is r's session, or nil.
+// finishRevocation runs once the holder has stopped using the revoked grant r. It transfers r to
+// the request that is adopting it, or else releases it. As an exception, a detached grant stays
+// held if it was revoked for an adoption that has since been cancelled. The caller must already
+// have removed r from m.requests. ses is r's session, or nil.
 func (m *machine) finishRevocation(ses *session, r *request, count *uint64) {
 	switch r.code {
 	case wire.CodeMoved:
@@ -290,12 +292,12 @@ func (m *machine) moveTo(ses *session, r, a *request) {
 	}
 }
 
-// settleForces responds to the requests that revoked grants on l, if all the grants they were
-// waiting for are now released. The argument ended is the token of the grant that was just
-// released. l must be mutable.
+// settleForces runs after the grant with the given token was released from l. It responds to each
+// force-unlock, release or adopt request on l that has no more grants to wait for. l must be
+// mutable.
 //
-// A key with many holders can have a thousand revoking requests, so we avoid scanning them all. We
-// only visit those that are now complete, and those waiting for exactly this token.
+// A key with many holders can have a thousand such requests, so we avoid scanning them all. We only
+// visit those that are now complete, and those waiting for exactly this token.
 func (m *machine) settleForces(l *lock, ended uint64) {
 	if l.forces == 0 {
 		return

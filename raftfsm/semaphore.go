@@ -12,7 +12,9 @@ import (
 //
 // Before LimitsVersion, all requests for a key must specify the same limit.
 
-// isSameKind reports whether a request with the given limit can coexist with l's current requests.
+// isSameKind reports whether a request with the given semaphore limit (0 for a plain lock) uses the
+// key in a way that is compatible with l's current requests. Locks and semaphores never mix, and
+// different limits mix only from LimitsVersion on, where wire.IsFlexibleLimit allows it.
 func (s *state) isSameKind(l *lock, limit uint32) bool {
 	if l.limit == limit {
 		return true

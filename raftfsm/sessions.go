@@ -17,8 +17,8 @@ func (m *machine) create(c *wire.CreateSession) Reply {
 	if old := m.named(c.Name); old != nil && old.owner.Nonce == c.Nonce { // a resend
 		old = m.mutableSession(old)
 		old.renewed = m.index
-		// The process measures its deadline from this retry, so the leader must restart its timer too.
-		// Otherwise the session could expire while the process still relies on it.
+		// The process restarts its session deadline from this retry, so the leader must restart its own
+		// expiry timer too. Otherwise the session could expire while the process still relies on it.
 		m.res.Created = append(m.res.Created, old.id)
 		return Reply{Session: old.id}
 	}
@@ -28,8 +28,8 @@ func (m *machine) create(c *wire.CreateSession) Reply {
 		}
 	}
 	if old := m.named(c.Name); old != nil {
-		// An instance can't prove itself dead. If the instances match, c is a delayed duplicate and the
-		// process has since created a newer session.
+		// Death can only be proven by a different run (instance) of the process. If the instances match,
+		// c is a delayed duplicate and the process has since created a newer session.
 		if old.owner.Instance == c.Instance || !c.Proof.ProvesDead(old.owner.Proof) {
 			return Reply{Code: wire.CodeNameTaken, Session: old.id, Text: fmt.Sprintf("the session of a process named %q is still alive", c.Name)}
 		}
@@ -108,8 +108,8 @@ func (m *machine) cleanUpEnded() {
 	}
 }
 
-// cleanUpSome removes a batch of ses's requests. Once none are left, it removes the session's gaps,
-// and finally the session itself.
+// cleanUpSome removes a batch of a terminated session's requests. Once none are left, it removes
+// the session's ranges of unseen sequence numbers, and finally the session itself.
 func (m *machine) cleanUpSome(ses *session) {
 	some := m.requestsOf(ses, maxCleanup-m.cleaned)
 	m.cleaned++

@@ -30,23 +30,23 @@ func (f *FSM) publishSize() {
 // savedSize describes the last snapshot.
 type savedSize struct {
 	bytes  int64
-	items  int64 // requests and sessions in it
-	logged int64 // FSM.logged at that time
+	items  int64 // number of requests and sessions in the snapshot
+	logged int64 // total bytes of log entries applied when the snapshot was taken
 }
 
 // itemBytes is roughly how much larger a request or session is in a snapshot than in the log.
 const itemBytes = 64
 
-// recordSnapshotSize remembers the size of a snapshot of v. Sessions are counted as items along
-// with requests. Otherwise, in a cluster with many sessions and few requests, each request would
-// appear to be huge.
+// recordSnapshotSize remembers the size of a snapshot of v, from which later snapshot sizes are
+// estimated per item. Sessions count as items along with requests. Otherwise, in a cluster with
+// many sessions and few requests, each request would appear to be huge.
 func (f *FSM) recordSnapshotSize(v *state, bytes, logged int64) {
 	f.saved.Store(&savedSize{bytes: bytes, items: int64(v.requests.Len() + v.sessions.Len()), logged: logged})
 }
 
-// estimate returns the expected size of a snapshot with the given number of items, based on the
-// average item size in the last one. A few large items can skew that average, so growth is capped
-// by the number of bytes logged since.
+// estimate returns the expected size of a snapshot with the given number of items (requests and
+// sessions), based on the average item size in the last snapshot. A few large items can skew that
+// average, so the estimated growth is capped by how much the Raft log has grown since then.
 func (s *savedSize) estimate(items, logged int64) int64 {
 	average := max(1, items) * (s.bytes / max(1, s.items))
 	most := s.bytes + logged - s.logged + itemBytes*max(0, items-s.items)

@@ -12,8 +12,8 @@ import (
 
 // This file decodes and validates the items of a snapshot. snapshot_encode.go writes them.
 
-// decodeSkippedRanges reads the ranges of skipped tokens, which must be in ascending order and not
-// exceed fence.
+// decodeSkippedRanges reads the ranges of fencing tokens that were never issued. They must be in
+// ascending order, and must not exceed the given token.
 func decodeSkippedRanges(r *wire.Reader, fence uint64) []skippedRange {
 	var ranges []skippedRange
 	last := uint64(0)
@@ -81,8 +81,8 @@ type loader struct {
 	state
 	lastGap     gap
 	lastRequest *request
-	forced      []*request // revoking requests, validated later by check
-	semaphores  []*lock    // semaphores with holders, validated later by check
+	forced      []*request // force-unlock, release and adopt requests; validated by loader.check
+	semaphores  []*lock    // semaphores with holders; validated by loader.check
 	extrasCache extrasCache
 
 	// Reusable search keys for tree lookups. A replica's memory use peaks during a restore, so we
@@ -215,7 +215,8 @@ func (l *loader) gap(r *wire.Reader) error {
 	last := l.lastGap
 	belowNext := ok && g.to < ses.next
 	validRange := g.from > 0 && g.from <= g.to
-	// Gaps can't be adjacent, because at least one seen number separates them.
+	// Two ranges of unseen sequence numbers can't be adjacent, because at least one seen number must
+	// separate them.
 	inOrder := g.session > last.session || g.session == last.session && g.from > last.to+1
 	if !belowNext || !validRange || !inOrder {
 		return fmt.Errorf("gap %d to %d of session %d", g.from, g.to, g.session)
@@ -320,7 +321,7 @@ func (r *request) consistent(lastFence, lastTicket uint64) error {
 // hasValidFence reports whether r.fence is valid for r's state.
 func (r *request) hasValidFence(lastFence uint64) bool {
 	switch {
-	case r.state == waiting: // the field counts moves, and only multi-key requests move
+	case r.state == waiting: // fence counts queue changes, which only multi-key requests make
 		return r.fence == 0 || r.isMultiKey()
 	case r.state == granted, r.state == cooling, r.state.revokes():
 		return r.fence > 0 && r.fence <= lastFence
@@ -331,7 +332,7 @@ func (r *request) hasValidFence(lastFence uint64) bool {
 // consistent returns an error if x's fields contradict each other or those of its request, r.
 func (x *extras) consistent(r *request) error {
 	for i, k := range x.keys {
-		if len(x.keys) == 1 || i > 0 && k <= x.keys[i-1] { // a single key is stored as nil
+		if len(x.keys) == 1 || i > 0 && k <= x.keys[i-1] { // for a single key, the list must be nil
 			return errors.New("its keys don't ascend")
 		}
 	}
@@ -398,7 +399,7 @@ func (l *loader) dueRequest(in *wire.Reader) error {
 		return err
 	}
 	r, _ := l.requests.Get(probe)
-	hasMoved := isWaiting(r) && r.fence > 0 // for a waiter, fence holds the move count
+	hasMoved := isWaiting(r) && r.fence > 0 // for a waiter, fence counts queue changes and overtakes
 	if !hasMoved || l.isDue(r) {
 		return fmt.Errorf("request %d of session %d cannot be due", probe.seq, probe.session)
 	}
@@ -408,7 +409,7 @@ func (l *loader) dueRequest(in *wire.Reader) error {
 	return nil
 }
 
-// backlogKey reads a key and adds it to the backlog.
+// backlogKey reads a key whose waiters have yet to be served, and adds it to the backlog.
 func (l *loader) backlogKey(in *wire.Reader) error {
 	key := in.String(wire.MaxKey)
 	if err := in.Err(); err != nil {
@@ -518,8 +519,8 @@ func mayHoldBeside(k *lock, r *request) bool {
 	return k.fits(r)
 }
 
-// lock finds or creates the lock for key. It fails if the key is already in use as a different
-// kind.
+// lock finds or creates the lock record for key. It fails if the key is already in use in an
+// incompatible way, for example as a plain lock when the given limit implies a semaphore.
 func (l *loader) lock(key string, limit uint32) (*lock, error) {
 	l.probeLock.key = key
 	k, ok := l.locks.Get(&l.probeLock)
@@ -553,8 +554,8 @@ func (l *loader) check() error {
 	return nil
 }
 
-// awaitsRevoked reports whether r is waiting for one of k's grants that has been revoked, or is
-// about to be.
+// awaitsRevoked reports whether the grants that r is waiting for include one on k that has been
+// revoked, or is about to be.
 func (l *loader) awaitsRevoked(k *lock, r *request) (found bool) {
 	pending, _ := l.revoking.Get(fenceRange{key: k.key})
 	l.eachHolder(k, func(h *request) bool {

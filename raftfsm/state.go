@@ -12,24 +12,27 @@ import (
 // only four levels.
 const treeDegree = 32
 
-// trees holds the state's collections. sessions and names point to the same session records.
+// trees holds the state's collections. The two indexes of live sessions (by ID and by name) point
+// to the same records.
 type trees struct {
-	sessions   *btree.BTreeG[*session]   // live sessions, by id
-	ended      *btree.BTreeG[*session]   // terminated sessions awaiting cleanup, by id
-	names      *btree.BTreeG[*session]   // live sessions, by name
-	gaps       *btree.BTreeG[gap]        // unseen sequence numbers, by session and start
-	requests   *btree.BTreeG[*request]   // by session and seq
-	locks      *btree.BTreeG[*lock]      // by key
-	queue      *btree.BTreeG[indexEntry] // single-key waiters, by key and ticket
-	laneKeys   *btree.BTreeG[string]     // keys with a queue of multi-key requests (a lane)
-	forces     *btree.BTreeG[force]      // revoking requests, by key, fence and ticket
-	revoking   *btree.BTreeG[fenceRange] // grants that an OpForce has yet to revoke, by key
-	holds      *btree.BTreeG[indexEntry] // non-exclusive holders, by key and rank
-	due        *btree.BTreeG[indexEntry] // starving requests with priority, by key and ticket
-	nested     *btree.BTreeG[child]      // nested requests, by parent
-	backlog    *btree.BTreeG[string]     // keys whose waiters have yet to be served
-	moves      *btree.BTreeG[move]       // grants that changed owner, by origin
-	gaveUpKeys *btree.BTreeG[keyCount]   // keys by most cancelled waiters; not in snapshots
+	sessions *btree.BTreeG[*session]   // live sessions, by id
+	ended    *btree.BTreeG[*session]   // terminated sessions awaiting cleanup, by id
+	names    *btree.BTreeG[*session]   // live sessions, by name
+	gaps     *btree.BTreeG[gap]        // ranges of unseen sequence numbers, by session
+	requests *btree.BTreeG[*request]   // all live requests, by session and sequence number
+	locks    *btree.BTreeG[*lock]      // the keys in use
+	queue    *btree.BTreeG[indexEntry] // single-key waiters, by key and then age
+	laneKeys *btree.BTreeG[string]     // keys with a queue of multi-key requests (a lane)
+	forces   *btree.BTreeG[force]      // waiting force-unlock, release and adopt requests
+	revoking *btree.BTreeG[fenceRange] // grants that an OpForce has yet to revoke, by key
+	holds    *btree.BTreeG[indexEntry] // shared and semaphore holders, by key and then token
+	due      *btree.BTreeG[indexEntry] // starving requests with priority, by key and then age
+	nested   *btree.BTreeG[child]      // requests made while holding a lock, by that lock
+	backlog  *btree.BTreeG[string]     // keys whose waiters have yet to be served
+	moves    *btree.BTreeG[move]       // grants that changed owner, by original request
+	// gaveUpKeys holds keys ordered by their number of cancelled waiters, highest first. It isn't
+	// stored in snapshots.
+	gaveUpKeys *btree.BTreeG[keyCount]
 
 	newLane func() *btree.BTreeG[waiter]
 }
@@ -39,24 +42,26 @@ type trees struct {
 type state struct {
 	index, term uint64 // index and term of the last applied entry
 
-	cluster     wire.UUID
-	expect      int
-	voters      int
-	open        bool // the cluster has formed: all founders confirmed
-	gracePeriod bool // no grants until EndGracePeriod; a predecessor's holders may be alive
-	terminated  bool // set by Dissolve while forming, or by Retire afterward
+	cluster wire.UUID
+	expect  int
+	voters  int
+	open    bool // the cluster has formed: all founders confirmed
+	// gracePeriod is true until EndGracePeriod. No locks are granted in that time, because processes
+	// may still hold locks from an earlier cluster.
+	gracePeriod bool
+	terminated  bool // the cluster was shut down for good, by Dissolve or Retire
 	durable     bool // voters keep their logs on disk
-	witnessed   bool // leaders need a witness lease; set by SetWitness
+	witnessed   bool // a leader needs a lease from the witness store; set by SetWitness
 
-	// predecessors lists the clusters that the founders abandoned, oldest first. The slice is
-	// replaced, never modified in place.
+	// predecessors lists the earlier clusters that this cluster's founding processes abandoned, oldest
+	// first. The slice is replaced, never modified in place.
 	predecessors []wire.UUID
 
 	// ttl is the cluster's SessionTTL in ms, and previousTTL is its value before the last SetTTL.
 	// Sessions expire after the longer of the two.
 	ttl, previousTTL int64
 
-	elapsed int64 // ms added by PassTime since the last restore; see timers.go
+	elapsed int64 // clock for all timers: total ms added by PassTime since the last restore
 
 	clock int64 // highest wall clock reported by a founder, in µs since 1970
 	// founders lists the servers that have confirmed so far, and is cleared once the cluster forms.
@@ -72,14 +77,14 @@ type state struct {
 	bindings *Bindings // the name bound to each server; replaced, never modified in place
 
 	format  uint64 // highest entry version applied so far; snapshots use this version
-	holders int    // current grants, counted once per key, without cooldowns
+	holders int    // number of grants, not cooldowns; a multi-key grant counts once per key
 	waiting int    // queued requests
 	tally   tally  // totals for estimating memory use; see memory.go
 
-	backlogCursor string // the last key that was served from the backlog
+	backlogCursor string // where the round-robin over trees.backlog stopped: the last key served
 
-	// movesToDue is how often a multi-key request must move or be overtaken to get priority. Only
-	// tests change it from the constant of the same name.
+	// movesToDue is how many times a multi-key request must change queues or be overtaken to get
+	// priority. It equals the constant of the same name, except in tests.
 	movesToDue uint64
 
 	grants, releases, expirations uint64 // running totals; a multi-key request counts once
@@ -91,8 +96,8 @@ type state struct {
 
 func newState() state { return state{format: 1, movesToDue: movesToDue, trees: newTrees(nil)} }
 
-// newTrees returns empty trees. If compared is not nil, the trees call it for each comparison of
-// two items. Tests use it to measure the cost of an operation.
+// newTrees returns empty trees. If the callback is not nil, the trees call it for each comparison
+// of two items. Tests use it to measure the cost of an operation.
 func newTrees(compared func()) trees {
 	newIndex := func() *btree.BTreeG[indexEntry] { return newTree(compared, byKeyAndPosition) }
 	sessions := func() *btree.BTreeG[*session] {
@@ -130,8 +135,8 @@ func newTree[T any](compared func(), less btree.LessFunc[T]) *btree.BTreeG[T] {
 	return btree.NewG(treeDegree, counted(compared, less))
 }
 
-// counted wraps less so that it calls compared before each comparison. If compared is nil, it
-// returns less unchanged.
+// counted wraps a comparison function so that it invokes the callback before each comparison. If
+// the callback is nil, it returns the function unchanged.
 func counted[T any](compared func(), less btree.LessFunc[T]) btree.LessFunc[T] {
 	if compared == nil {
 		return less
@@ -191,10 +196,12 @@ func (s *state) at(p indexEntry) *request {
 	return r
 }
 
-// eachHolder calls f for each of l's holders and cooldowns, in rank order, until f returns false.
+// eachHolder calls f for each of l's grants in token order, and then for its cooldowns, until f
+// returns false.
 func (s *state) eachHolder(l *lock, f func(*request) bool) { s.eachHolderFrom(l, 0, f) }
 
-// eachHolderFrom is like eachHolder, but skips non-exclusive holders with a rank below from.
+// eachHolderFrom is like eachHolder, but starts at the given sort key (see request.rank), which for
+// a grant is its fencing token. An exclusive holder is always visited.
 func (s *state) eachHolderFrom(l *lock, from uint64, f func(*request) bool) {
 	if l.session != 0 {
 		r, _ := s.requests.Get(&request{session: l.session, seq: l.seq})

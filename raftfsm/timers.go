@@ -62,8 +62,8 @@ func (m *machine) byTimer(key string, fence uint64) *request {
 	return r
 }
 
-// holderAt returns key's exclusive holder if it has one, and otherwise the holder with the given
-// rank, or nil.
+// holderAt returns key's exclusive holder if it has one. Otherwise it returns the holder with the
+// given sort key (see request.rank), or nil.
 func (m *machine) holderAt(key string, rank uint64) *request {
 	if l := m.lock(key); l != nil && l.session != 0 {
 		return m.request(l.session, l.seq)
@@ -79,8 +79,9 @@ func (s *state) timerOf(r *request) Timer {
 	return Timer{Key: r.key, Fence: r.fence, Armed: t.armed, Left: t.left(s.elapsed), Keys: len(r.keys())}
 }
 
-// setTimer applies an OpSetTimeLimit, which sets a grant's expiry. The first one detaches the grant
-// from its session. Duplicates and older revisions leave the timer unchanged.
+// setTimer applies an OpSetTimeLimit, which sets a grant's expiry. A grant's first OpSetTimeLimit
+// detaches it from its session. An operation that is a duplicate, or older than the last one
+// applied, leaves the timer unchanged.
 func (m *machine) setTimer(ses *session, o *wire.Op) {
 	r := m.request(ses.id, o.Seq)
 	if r == nil || r.state != granted {
@@ -140,8 +141,8 @@ func (m *machine) updateTimers(c UpdateTimers) Reply {
 				m.vacate(key, r)
 			}
 		case r.extras.timer.byHandle:
-			// Extend may have shortened the time without the original holder knowing. Revoke the grant
-			// instead of releasing it, so that the holder closes Done first.
+			// Extend may have moved the expiry earlier without the original holder knowing. Revoke the grant
+			// instead of releasing it, so that the holder closes its Done channel before the keys are freed.
 			m.revoke(r, wire.CodeExpired)
 		default:
 			m.withdraw(r, byExpiry, &m.expirations)
@@ -165,9 +166,9 @@ func (m *machine) withdraw(r *request, why cause, count *uint64) {
 	m.drop(r, why, count)
 }
 
-// detach moves the detached grant r to noSession. This happens when its session terminates, or
-// releases it for an adoption that was then cancelled. The caller must already have removed r from
-// m.requests.
+// detach moves the detached grant r to the pseudo-session noSession. This happens when r's session
+// terminates, or when the session gives r up for an adoption that has since been cancelled. The
+// caller must already have removed r from m.requests.
 func (m *machine) detach(ses *session, r *request) {
 	x := r.cloneExtras()
 	if x.origin.IsZero() {

@@ -21,7 +21,7 @@ type SessionInfo struct {
 	Boot     string // identifies the kernel boot the process is running under; "" if unknown
 	Renewed  uint64 // log index of the session's latest Create, including retries
 	Requests int    // active requests
-	Revoked  int    // revocations it has yet to acknowledge
+	Revoked  int    // number of revocations that the session has yet to acknowledge
 }
 
 // GrantInfo describes a grant on a key.
@@ -80,8 +80,8 @@ type Counters struct {
 	Keys, Holders, Waiters, Sessions int
 	// Grants is the number of grants since bootstrap. A multi-key grant counts once.
 	Grants uint64
-	// Releases counts grants released by a finish operation, an acknowledged revocation, a session
-	// close or a handle.
+	// Releases counts the grants that were released by an OpFinish, by an acknowledged revocation, by
+	// closing their session, or through their handle.
 	Releases uint64
 	// Expirations counts the grants that timed out, or whose session expired or was proven dead.
 	Expirations uint64
@@ -103,18 +103,20 @@ func (v *View) InGracePeriod() bool { return v.s.gracePeriod }
 // Durable reports whether the voters keep their logs on disk.
 func (v *View) Durable() bool { return v.s.durable }
 
-// Witnessed reports whether leaders need a witness lease.
+// Witnessed reports whether a leader needs a lease from the witness, an external store, in order to
+// serve requests.
 func (v *View) Witnessed() bool { return v.s.witnessed }
 
-// Bootstrapped returns when the cluster formed, in µs since 1970, using the highest founder clock.
+// Bootstrapped returns when the cluster formed, in µs since 1970. It is the highest wall clock
+// reading among the founding processes.
 func (v *View) Bootstrapped() int64 { return v.s.clock }
 
-// Predecessors lists up to MaxPredecessors formed clusters that the founders abandoned, oldest
-// first.
+// Predecessors lists the earlier, fully formed clusters that this cluster's founding processes
+// abandoned, oldest first. At most MaxPredecessors are kept.
 func (v *View) Predecessors() []wire.UUID { return slices.Clone(v.s.predecessors) }
 
-// SkippedFence reports whether RaiseFences skipped over fence, meaning it was never issued. Only
-// the last MaxSkippedRanges ranges are remembered.
+// SkippedFence reports whether RaiseFences skipped over the given fencing token, so that it was
+// never issued. Only the last MaxSkippedRanges ranges are remembered.
 func (v *View) SkippedFence(fence uint64) bool {
 	return slices.ContainsFunc(v.s.skipped, func(l skippedRange) bool { return l.from < fence && fence <= l.to })
 }
@@ -150,7 +152,8 @@ func (v *View) Session(id uint64) (SessionInfo, bool) {
 	return ses.info(), true
 }
 
-// HeldBy counts the grants tied to a session's lifetime, excluding job records.
+// HeldBy counts the grants that would be released if the session terminated. It excludes the keys
+// in which jobs store their records (wire.RecordPrefix).
 func (v *View) HeldBy(session uint64) int { return v.s.heldBy(session, MaxRequests) }
 
 // heldBy is like View.HeldBy, but stops counting at limit.
@@ -274,8 +277,8 @@ func (v *View) Revoked(id uint64) []wire.Outcome {
 	return outs
 }
 
-// Locks lists up to limit keys in use that start with prefix and sort later than after. They are
-// returned in byte order, with all their waiters.
+// Locks lists the keys in use that have the given prefix and sort after the given key, up to the
+// limit. They are returned in byte order, with all their waiters.
 func (v *View) Locks(prefix, after string, limit int) (all []LockInfo) {
 	if limit > 0 {
 		v.eachLock(prefix, after, func(l *lock) bool {
@@ -286,9 +289,9 @@ func (v *View) Locks(prefix, after string, limit int) (all []LockInfo) {
 	return all
 }
 
-// EachLock calls f for key if it is in use. If prefix is true, it visits every key with that prefix
-// in byte order, until f returns false. The listed argument, which must be positive, caps the
-// length of each holder and waiter list.
+// EachLock calls f for key if it is in use. If prefix is true, it instead visits every key that
+// starts with key, in byte order, until f returns false. The length of each holder and waiter list
+// is capped by the listed parameter, which must be positive.
 func (v *View) EachLock(key string, prefix bool, listed int, f func(LockInfo) bool) {
 	if prefix {
 		v.eachLock(key, "", func(l *lock) bool { return f(v.lockInfo(l, listed)) })
@@ -303,7 +306,8 @@ func (v *View) EachLock(key string, prefix bool, listed int, f func(LockInfo) bo
 // requests queued on other keys.
 func (l *lock) isListed() bool { return l.holders > 0 || l.waiters > 0 || l.forces > 0 }
 
-// eachLock calls f for the keys that Locks selects, until f returns false.
+// eachLock calls f for each key in use that has the given prefix and sorts after the given key,
+// until f returns false.
 func (v *View) eachLock(prefix, after string, f func(*lock) bool) {
 	v.s.locks.AscendGreaterOrEqual(&lock{key: max(prefix, after)}, func(l *lock) bool {
 		skip := l.key == after || !l.isListed()
@@ -311,11 +315,12 @@ func (v *View) eachLock(prefix, after string, f func(*lock) bool) {
 	})
 }
 
-// lockInfo describes l, including at most listed holders and at most listed waiters.
+// lockInfo describes l. The last parameter caps the length of both the holder list and the waiter
+// list.
 func (v *View) lockInfo(l *lock, listed int) LockInfo {
 	info := LockInfo{Key: l.key, Limit: v.s.shownLimit(l), Mode: l.mode}
 	v.s.eachHolder(l, func(h *request) bool {
-		if h.state != granted { // only cooldowns follow
+		if h.state != granted { // cooldowns sort after all grants, so we are done
 			return false
 		}
 		info.Holders = append(info.Holders, v.grant(l.key, h))
@@ -374,8 +379,9 @@ func (v *View) EachInLine(grant wire.Origin, f func(r wire.Origin, keys int) boo
 // Bindings returns the bindings of servers to names.
 func (v *View) Bindings() *Bindings { return v.s.bindings }
 
-// Due identifies a starving request that has priority (see queue.go). Moves identifies its current
-// period of priority and determines how long it lasts.
+// Due identifies a starving multi-key request that temporarily has priority (see queue.go). Moves
+// is how often the request changed queues or was overtaken. That count identifies the current
+// period of priority, and determines how long the period lasts.
 type Due struct{ Session, Seq, Moves uint64 }
 
 // Turn returns how many times the request has been given priority, including this time.
@@ -390,7 +396,7 @@ func (v *View) Due() (all []Due) {
 }
 
 // EachHolder calls f for each grant on key, oldest first, until f returns false. If prefix is true,
-// it visits every key with that prefix in byte order.
+// it does so for every key that starts with key, in byte order.
 func (v *View) EachHolder(key string, prefix bool, f func(GrantInfo) bool) {
 	v.s.locks.AscendGreaterOrEqual(&lock{key: key}, func(l *lock) bool {
 		more := l.key == key || prefix && strings.HasPrefix(l.key, key)

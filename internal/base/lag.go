@@ -90,9 +90,9 @@ func (l *Lag) Measure(due time.Time) {
 	l.Note(began)
 }
 
-// Delay yields to all runnable goroutines and returns the time since a timer was due. A message
-// that arrived at that moment would have waited just as long. Delay records nothing, so it doesn't
-// extend any timeout.
+// Delay yields to all runnable goroutines, then returns how far the current time is past a timer's
+// due time. This estimates how long a message that arrived when the timer fired would have waited
+// for a CPU. Delay records nothing, so it doesn't extend any timeout.
 func (l *Lag) Delay(due time.Time) time.Duration {
 	if l == nil {
 		return 0

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// The minimum and maximum intervals of a LogLimiter.
+// The minimum and maximum intervals at which a LogLimiter lets a message repeat.
 const (
-	firstRepeat = 30 * time.Second // short, to show early on that the condition persists
+	firstRepeat = 30 * time.Second // short, so the log soon shows that the problem persists
 	lastRepeat  = 10 * time.Minute // at this interval, a long outage logs six lines per hour
 )
 

@@ -98,7 +98,7 @@ func (l *LogQueue) handle(s queuedRecord) {
 }
 
 // next removes and returns the oldest record. If the queue is empty but records were dropped, it
-// returns a record that reports them. Otherwise ok is false.
+// returns a warning with the number dropped. ok is false if there is nothing to return.
 func (l *LogQueue) next() (s queuedRecord, ok, closed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

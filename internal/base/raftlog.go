@@ -14,10 +14,15 @@ import (
 )
 
 // NewRaftLog returns the logger for Raft. Raft warns about routine events such as elections, so we
-// log its messages at debug level. Its errors become warnings, each at most once a minute, with two
-// exceptions that stay at debug level. One is routine errors, because this library reports missing
-// servers itself. The other is errors containing the message of an error in known, which were
-// either already logged or are part of an orderly shutdown. If l is nil, nothing is logged.
+// log its messages at debug level. Its errors become warnings, each at most once a minute, except
+// for two kinds that stay at debug level:
+//
+//   - Routine errors, such as a failed call to another server. This library reports missing servers
+//     itself.
+//   - Errors that contain the message of one of the given known errors, which were either already
+//     logged or are part of an orderly shutdown.
+//
+// If l is nil, nothing is logged.
 func NewRaftLog(l *slog.Logger, known ...error) hclog.Logger {
 	if l == nil {
 		return hclog.NewNullLogger()

@@ -43,10 +43,10 @@ func (s *Spawner) GoIn(group *WaitGroup, f func()) {
 	}()
 }
 
-// GoForApplication is like GoIn, for a goroutine that runs application code such as a job. f
-// receives a wrapper, own, and must call the application's code through it. A panic in that code
-// isn't recovered, because the application expects it to crash the program, as it would on any
-// goroutine it started itself.
+// GoForApplication is like GoIn, for a goroutine that runs application code such as a job. f must
+// call the application's code through the wrapper function that it is given. A panic inside the
+// wrapper isn't recovered, because the application expects its own panics to crash the program, as
+// they would on any goroutine it started itself.
 func (s *Spawner) GoForApplication(group *WaitGroup, f func(own func(work func()))) {
 	group.wg.Add(1)
 	go func() {

@@ -49,7 +49,8 @@ func (dr *Driver) requestAbandon(ctx context.Context, ev protocol.ClusterEnded) 
 }
 
 // keepForSuccessor saves what the next cluster needs before the log is deleted: the last fencing
-// token, which its own tokens must exceed, and the IDs of earlier terminated clusters.
+// token, so that the next cluster can issue higher ones, and the IDs of earlier terminated
+// clusters.
 func (dr *Driver) keepForSuccessor() {
 	if dr.replica == nil {
 		return

@@ -33,7 +33,7 @@ type Config struct {
 	Voters   int
 	MayVote  bool
 
-	SessionTTL time.Duration // for this process's session
+	SessionTTL time.Duration // the TTL of this process's own session
 
 	Witness        witnessio.Store // nil if there is none
 	WitnessTimeout time.Duration

@@ -29,7 +29,7 @@ import (
 const (
 	idleTick = base.RefreshInterval // tick interval in a formed cluster with a leader
 
-	maxStatusSteps  = 4   // limit on consecutive calls to reportRaftStatus
+	maxStatusSteps  = 4   // most calls to reportRaftStatus per iteration of the driver loop
 	maxQueuedEvents = 256 // capacity of the event queue
 )
 
@@ -58,7 +58,7 @@ type Driver struct {
 
 	// These fields are shared with other goroutines.
 	resumed chan struct{}                       // closed once the stored state is restored
-	wait    atomic.Pointer[protocol.JoinStatus] // what this process is waiting for to join
+	wait    atomic.Pointer[protocol.JoinStatus] // why this process isn't in a formed cluster yet
 	events  chan protocol.Input                 // events waiting for the loop
 	calls   chan func()                         // functions passed to onLoop
 
@@ -73,21 +73,21 @@ type Driver struct {
 
 	rollCall *rollCall  // nil while this process has a cluster
 	roll     rules.Roll // the latest result of rollCall
-	calledAt time.Time  // when the last throttled (diagnostic) roll call ran
+	calledAt time.Time  // when we last dialed the seeds just for diagnostics
 
 	// State for storing the identity (identity.go) and detecting duplicates (duplicates.go).
 	stored            store.Identity // the identity file's contents
 	storedAt          time.Time
 	nameProbedAt      time.Time // when a process with the same name was last probed
 	duplicateProbedAt time.Time // when a process with the same identity was last probed
-	votersComparedIn  wire.UUID // the last cluster checked by compareVoters
+	votersComparedIn  wire.UUID // the last cluster whose voter count we compared with ours
 
 	// State for running the local Raft replica (driver_raft.go).
 	replica            *replica.Replica     // nil while this process runs no Raft
 	memory             *replica.Memory      // in-memory Raft storage; unused with a DataDir
 	wroteConfiguration bool                 // we bootstrapped the replica's first Raft configuration
 	ledAt              time.Time            // when the replica started or last had a leader
-	startRequests      uint64               // how often the leader has asked us to start Raft
+	startRequests      uint64               // number of requests from the leader to start Raft
 	checkingRole       bool                 // a checkRole request is in flight
 	roleReplies        chan roleReply       // delivers the leader's response to checkRole
 	startFailureLog    base.KeyedLogLimiter // rate-limits the warning that Raft failed to start
@@ -242,7 +242,8 @@ func (dr *Driver) tick() time.Duration {
 // Raft log, if there is one. The channel stays open if that fails.
 func (dr *Driver) Resumed() <-chan struct{} { return dr.resumed }
 
-// Wait reports what this process is waiting for until its cluster has formed. It does not block.
+// Wait reports what this process is still waiting for before it is in a formed cluster. It does not
+// block.
 func (dr *Driver) Wait() protocol.JoinStatus { return *dr.wait.Load() }
 
 func (dr *Driver) publishWait() {
@@ -253,9 +254,10 @@ func (dr *Driver) publishWait() {
 // awaitsRoll reports whether this process would bootstrap a cluster if its roll call passed.
 func (dr *Driver) awaitsRoll() bool { return dr.machine.HasTurn() && dr.witness.HeedsRollCall() }
 
-// callRoll advances the roll call and returns its result, or a zero Roll if this process has a
-// cluster. Only a process that is waiting on the result dials at full speed. The others just need
-// it for diagnostics, so they are throttled to keep the fleet's total dial rate low.
+// callRoll advances the roll call, which probes the seed addresses for another cluster, and returns
+// its result. The result is zero if this process has a cluster. Only a process that is waiting on
+// the result dials at full speed. The others just need it for diagnostics, so they are throttled to
+// keep the fleet's total dial rate low.
 func (dr *Driver) callRoll() rules.Roll {
 	if !dr.machine.Cluster().IsZero() {
 		if dr.rollCall != nil {
@@ -265,8 +267,8 @@ func (dr *Driver) callRoll() rules.Roll {
 		return rules.Roll{}
 	}
 	if dr.rollCall == nil {
-		// Schedule the first throttled round early, so that the first log line can name the missing
-		// addresses.
+		// Backdate calledAt so that even a throttled process dials the seed addresses soon. Its first log
+		// line can then name the ones that don't respond.
 		dr.rollCall = dr.rollCalls.begin()
 		dr.roll = rules.Roll{}
 		dr.calledAt = time.Now().Add(-callEvery * 3 / 4)
@@ -294,7 +296,8 @@ func (dr *Driver) callRoll() rules.Roll {
 	return dr.roll
 }
 
-// view converts gossip and the roll call into an event for the machine.
+// view converts the gossip member list and the roll call's result into an event for the bootstrap
+// state machine.
 func (dr *Driver) view() protocol.View {
 	roll := dr.callRoll()
 	members := dr.peers.Gossip.Members()
@@ -327,8 +330,8 @@ func (dr *Driver) view() protocol.View {
 	return v
 }
 
-// step passes one event to the machine and carries out the resulting actions in order. It reports
-// whether there were actions and all of them succeeded.
+// step passes one event to the bootstrap state machine and carries out the resulting actions in
+// order. It reports whether there were actions and all of them succeeded.
 func (dr *Driver) step(ev protocol.Input) (acted bool) {
 	was := dr.machine.Cluster()
 	wasOpen := dr.machine.Open()
@@ -379,7 +382,7 @@ func (dr *Driver) compareVoters() {
 	}
 }
 
-// do carries out one action of the machine.
+// do carries out one action requested by the bootstrap state machine.
 func (dr *Driver) do(a protocol.Action) error {
 	switch a := a.(type) {
 	case protocol.Save:
@@ -471,8 +474,8 @@ func (dr *Driver) onLoop(ctx context.Context, call func() error) error {
 	}
 }
 
-// propose runs a bootstrap proposal if this process is the leader. The machine retries a failed
-// proposal.
+// propose runs a function that proposes a bootstrap entry to Raft, if this process is the leader.
+// Errors are only logged, because the bootstrap state machine retries a failed proposal.
 func (dr *Driver) propose(do func(context.Context, *leader.Term) error) {
 	term := dr.host.Term()
 	if term == nil || !term.IsReady() {
@@ -500,7 +503,7 @@ func (dr *Driver) confirm(cluster wire.UUID) {
 		defer cancel()
 		body, err := dr.host.AskLeader(ctx, wire.CallConfirm, call.Encode())
 		if err != nil {
-			return // the machine will retry
+			return // the bootstrap state machine will ask us to confirm again
 		}
 		if ok, open, err := decodeConfirmReply(body); err == nil && ok {
 			dr.post(protocol.Confirmed{Cluster: cluster, Open: open})
@@ -508,8 +511,9 @@ func (dr *Driver) confirm(cluster wire.UUID) {
 	})
 }
 
-// reportRaftStatus passes the local replica's status to the machine until the cluster has formed.
-// It reports whether the machine acted, in which case the status may have changed again.
+// reportRaftStatus passes the local replica's status to the bootstrap state machine until the
+// cluster has formed. It reports whether the state machine acted, in which case the status may have
+// changed again.
 func (dr *Driver) reportRaftStatus() bool {
 	rep := dr.replica
 	if rep == nil || dr.machine.Open() {

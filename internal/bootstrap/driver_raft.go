@@ -128,7 +128,8 @@ func (dr *Driver) stopReplica() error {
 	dr.raft.replica.Store(nil)
 	dr.identity.setRaftCluster(wire.UUID{})
 	dr.host.Notify()
-	// Stop the term first, because Raft never responds to a proposal it receives while shutting down.
+	// End our leadership term before shutting Raft down, because Raft never responds to a proposal it
+	// receives while shutting down.
 	if term := dr.host.Term(); term != nil && term.Replica == rep {
 		defer dr.raftHost.PauseTerms()()
 		term.End()
@@ -211,8 +212,8 @@ func (dr *Driver) openReplica(bootstrap bool, voters []wire.UUID) (*replica.Repl
 	return rep, nil
 }
 
-// replicaConfig returns the configuration of a new replica. memory is its storage if there is no
-// DataDir.
+// replicaConfig returns the configuration of a new replica. The replica only uses the given
+// in-memory storage if there is no DataDir.
 func (dr *Driver) replicaConfig(memory *replica.Memory) replica.Config {
 	server := dr.identity.ServerID()
 	// Don't warn about these two errors. ErrPoisoned follows a fatal failure that was already logged,

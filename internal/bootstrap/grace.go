@@ -64,7 +64,7 @@ type leadership struct {
 	resolvedAt time.Time // when the last split-brain resolution started
 
 	granting bool
-	wait     rules.GraceState // the grace period's progress; unused once granting is true
+	wait     rules.GraceState // progress of the grace period; unused once grants begin
 	log      waitLog
 }
 
@@ -123,8 +123,8 @@ func (gr *Grace) awaitOpen(ctx context.Context, term *leader.Term) bool {
 	}
 }
 
-// round runs one roll call and acts on the result. The next round should start after pause, or
-// earlier if wake fires.
+// round probes the seed addresses for other clusters and acts on the results so far. It returns how
+// long to pause before the next round, and a channel that ends the pause early.
 func (l *leadership) round(ctx context.Context) (pause time.Duration, wake <-chan struct{}, err error) {
 	roll := l.callRoll(ctx)
 	l.resolveIfDue(ctx, roll.Others)
@@ -165,7 +165,8 @@ func (l *leadership) round(ctx context.Context) (pause time.Duration, wake <-cha
 }
 
 // resolveIfDue starts split-brain resolution with a foreign cluster, at most once per callEvery. It
-// picks among others, which our own roll call found, and the clusters that members reported.
+// picks among the given processes, which our own roll call found, and the clusters that members
+// reported.
 func (l *leadership) resolveIfDue(ctx context.Context, others []rules.Entry) {
 	if time.Since(l.resolvedAt) < callEvery {
 		return
@@ -200,7 +201,8 @@ func (l *leadership) callRoll(ctx context.Context) rules.Roll {
 	return roll
 }
 
-// reportListed tells the planner which processes roll found at seed addresses.
+// reportListed tells the membership planner which processes the roll call found at seed addresses,
+// so that it can prefer them as voters.
 func (l *leadership) reportListed(roll rules.Roll) {
 	if !roll.Fresh {
 		return
@@ -242,9 +244,9 @@ type waitLog struct {
 	logged       bool
 }
 
-// publish stores text as the reason why the leader isn't granting locks, and logs it if the wait is
-// a long one. end is when the wait will finish, or zero if unknown. blocked means that it won't
-// finish just by letting time pass.
+// publish stores the reason why the leader isn't granting locks, along with the expected end of the
+// wait (zero if unknown), and logs the reason if the wait is a long one. The caller sets blocked if
+// time alone won't end the wait.
 func (l *leadership) publish(text string, end time.Time, blocked bool) {
 	now := time.Now()
 	log := &l.log

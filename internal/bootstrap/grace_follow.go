@@ -65,8 +65,8 @@ func (g *grantsReport) record(s clusterStatus) {
 // response. Host.Changed signals each update.
 func (gr *Grace) Status() GraceStatus { return gr.grants.status() }
 
-// Follow keeps Status up to date. It returns when cluster starts granting locks or when ended, the
-// Done channel of the session's link, is closed.
+// Follow keeps Status up to date by polling the leader. It returns when the cluster starts granting
+// locks, or when the given channel is closed because the session's link to the leader has ended.
 func (gr *Grace) Follow(cluster wire.UUID, ended <-chan struct{}) {
 	conn := gr.peers.LeaderConn()
 	leaderCanHold := conn == nil || conn.PeerRevision() >= wire.SplitBrainRevision
@@ -126,7 +126,8 @@ func (gr *Grace) HandleGrace(ctx context.Context, term *leader.Term, body []byte
 	return status.encode(time.Now()), nil
 }
 
-// awaitStatus returns term's status. If hold is set, it first waits up to callEvery for a change.
+// awaitStatus reports whether the leader is granting locks in the given term, and if not, why. For
+// a long poll (hold is true), it first waits up to callEvery for the status to change.
 func (gr *Grace) awaitStatus(ctx context.Context, term *leader.Term, hold bool) GraceStatus {
 	ctx, cancel := context.WithTimeout(ctx, callEvery)
 	defer cancel()

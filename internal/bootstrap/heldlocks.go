@@ -46,7 +46,7 @@ func (h *HeldLocks) Note(cluster wire.UUID, heldFor time.Duration) {
 	defer h.mu.Unlock()
 	maps.DeleteFunc(h.until, func(_ wire.UUID, until time.Time) bool { return now.Sub(until) > wire.MaxHeldFor })
 	if _, known := h.until[cluster]; !known && len(h.until) >= MaxRecent {
-		cluster = wire.UUID{} // the map is full, so use a shared overflow entry
+		cluster = wire.UUID{} // the map is full, so further clusters share the zero ID as their key
 	}
 	if until := now.Add(heldFor); until.After(h.until[cluster]) {
 		h.until[cluster] = until

@@ -74,7 +74,7 @@ func (id *Identity) set(server, cluster wire.UUID) {
 // SetCluster records this process's cluster and announces it to gossip.
 func (id *Identity) SetCluster(cluster wire.UUID, open bool) {
 	if open {
-		id.ended.Drop(cluster) // if it stayed marked as terminated, we could reject its calls
+		id.ended.Drop(cluster) // if our cluster stayed marked as terminated, we could reject its calls
 	}
 	id.mu.Lock()
 	id.ids.Cluster = cluster

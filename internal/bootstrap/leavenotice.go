@@ -19,8 +19,8 @@ import (
 const (
 	// maxNotified caps the processes that SendLeaveNotice or checkStoredCluster contacts.
 	maxNotified = 64
-	// maxAsked is the whole fleet's budget of calls for one round of quorum-loss recovery. Each
-	// process samples its share of that budget, but at least minAsked peers.
+	// maxAsked is roughly how many peers the whole fleet contacts in one round of quorum-loss
+	// recovery. The total is divided among the processes, but each contacts at least minAsked peers.
 	maxAsked = 256
 	minAsked = 2
 )
@@ -77,8 +77,8 @@ func (pr *Prober) SendLeaveNoticeWithin(timeout time.Duration, departure Departu
 	})
 }
 
-// addFounders appends to members the addresses at which a successor cluster may start. It waits up
-// to limit for them to be resolved.
+// addFounders appends an entry to the member list for each address at which a successor cluster may
+// start. It first refreshes the seed list, waiting no longer than the given limit.
 func (pr *Prober) addFounders(ctx context.Context, members []gossip.Member, limit time.Duration) []gossip.Member {
 	pr.peers.RefreshSeeds(ctx, limit)
 	for _, addr := range pr.peers.FounderAddresses() {

@@ -44,7 +44,7 @@ func (pr *Prober) LogState() (s LogState) {
 	return s
 }
 
-// newestLog fetches each member's LogState and returns the newest, which may be own.
+// newestLog fetches each member's LogState, and returns the newest among those and our own.
 func (pr *Prober) newestLog(own LogState, members []gossip.Member) LogState {
 	var mu sync.Mutex // guards newest
 	newest := own

@@ -91,8 +91,9 @@ func (p Parts) Describe(m *gossip.Meta, hasSession bool) {
 	m.Unverified = p.Witness.Unverified()
 	m.PlatformZone = p.Witness.PlatformZone(m.Zone)
 	m.OmitsSelf = p.RollCalls.omitsSelf()
-	// Without a session, also advertise the TTL that we last got from a leader, so that the next
-	// cluster's grace period covers it even if ours is shorter.
+	// Without a session, advertise the longer of our configured SessionTTL and the one that we last
+	// got from a leader. The next cluster's grace period then outlasts the old cluster's locks even if
+	// our own setting is shorter.
 	if !hasSession {
 		m.SessionTTL = max(m.SessionTTL, p.TTL.fromLeader())
 	}

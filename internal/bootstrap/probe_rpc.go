@@ -36,7 +36,8 @@ type ProbeRequest struct {
 // ProbeKind selects the RPC that a probe makes after the handshake, if any.
 type ProbeKind uint8
 
-// Every probe performs the handshake. The other kinds then make one RPC.
+// The kinds of probe. ProbeHandshake stops after the handshake, and the others go on to make one
+// RPC.
 const (
 	ProbeHandshake      ProbeKind = iota
 	ProbeLeader                   // asks who the leader is; sets ProbeResult.Leader

@@ -39,8 +39,8 @@ func (s quorumProbe) membersFor(some []rules.Probed) (members []gossip.Member) {
 	return members
 }
 
-// probeQuorum runs a quorum-loss probe of cluster. before is the gossip member list from when we
-// last had a leader.
+// probeQuorum probes the members of a leaderless cluster to find out whether its quorum is lost for
+// good. The caller passes the gossip member list from when we last had a leader.
 func (pr *Prober) probeQuorum(cluster wire.UUID, before []gossip.Member) quorumProbe {
 	if !pr.raft.Runs() { // one live voter is enough to show a client that it should keep waiting
 		first := rules.QuorumProbe{Cluster: cluster, Voters: pr.probeMembers(pr.anyVoter(cluster))}
@@ -60,8 +60,8 @@ func (pr *Prober) probeQuorumForReform(cluster wire.UUID, before []gossip.Member
 }
 
 // completeProbe finishes the quorum-loss probe s, which so far has only probed the voters.
-// Depending on their responses, it also probes others, the remaining members, and processes outside
-// the cluster.
+// Depending on their responses, it goes on to probe the given non-voting members, and then
+// processes outside the cluster.
 func (pr *Prober) completeProbe(s quorumProbe, others []gossip.Member) quorumProbe {
 	if !s.NeedsOthers() {
 		pr.candidates.Store(nil)
@@ -111,7 +111,7 @@ func (pr *Prober) probeVoters(cluster wire.UUID, before []gossip.Member) (quorum
 		s.Voters = pr.probeMembers(voters)
 		newest := pr.newestLog(log, s.membersFor(s.Running()))
 		if maps.Equal(newest.Roles, log.Roles) {
-			s.InUse = pr.heldLocks.inUse() // up to date, because the probes' handshakes refreshed it
+			s.InUse = pr.heldLocks.inUse() // read this after probing, because each handshake updates it
 			pr.keepNewerLog(own, log)
 			return s, others
 		}
@@ -119,8 +119,8 @@ func (pr *Prober) probeVoters(cluster wire.UUID, before []gossip.Member) (quorum
 	}
 }
 
-// splitMembers returns the voters and the other members of cluster, both without this process. If
-// roles is empty, it takes the voters from gossip.
+// splitMembers returns the cluster's voters and its other members, both without this process. It
+// identifies the voters from the given Raft roles, or from gossip if there are none.
 func (pr *Prober) splitMembers(roles map[wire.UUID]planner.Suffrage, cluster wire.UUID, before []gossip.Member) (voters, others []gossip.Member) {
 	known := len(roles) > 0
 	for _, m := range membersOf(cluster, before, pr.peers.Gossip.Members()) {
@@ -143,12 +143,13 @@ func (pr *Prober) splitMembers(roles map[wire.UUID]planner.Suffrage, cluster wir
 // runsRaft reports whether m advertises a Raft role.
 func runsRaft(m gossip.Member) bool { return m.Voter || m.Standby || m.Leader }
 
-// isUnlisted reports whether server is neither this process nor in listed.
+// isUnlisted reports whether server is another process that is missing from the given member list.
 func (pr *Prober) isUnlisted(server wire.UUID, listed []gossip.Member) bool {
 	return server != pr.identity.ServerID() && !slices.ContainsFunc(listed, func(m gossip.Member) bool { return m.Server == server })
 }
 
-// unlistedVoters returns the voters in roles that gossip doesn't know about.
+// unlistedVoters returns the other voters that are in the given Raft configuration but missing from
+// the given gossip member list.
 func (pr *Prober) unlistedVoters(roles map[wire.UUID]planner.Suffrage, listed []gossip.Member) (out []gossip.Member) {
 	for server, role := range roles {
 		if role == planner.Voter && pr.isUnlisted(server, listed) {
@@ -174,10 +175,10 @@ func (pr *Prober) unlistedStandbys(roles map[wire.UUID]planner.Suffrage, listed 
 	return out
 }
 
-// membersOf merges two gossip member lists, before and now, and returns the latest instance of each
-// of cluster's servers. A process is marked as a voter if it is one in either list. A process that
-// has just started and doesn't advertise a server ID yet is omitted, since it will find out for
-// itself whether the cluster has terminated (checkStoredCluster).
+// membersOf merges an earlier gossip member list with the current one, and returns the latest
+// instance of each of the cluster's servers. A process is marked as a voter if it is one in either
+// list. A process that has just started and doesn't advertise a server ID yet is omitted, since it
+// will find out for itself whether the cluster has terminated (checkStoredCluster).
 func membersOf(cluster wire.UUID, before, now []gossip.Member) []gossip.Member {
 	var out []gossip.Member
 	listed := make(map[wire.UUID]int) // instance or server -> index in out, plus 1
@@ -212,7 +213,7 @@ func (pr *Prober) probeMembers(members []gossip.Member) (all []rules.Probed) {
 		}
 		switch liveness, mapped := server.Classify(answers[i]); {
 		case liveness == rules.Replaced:
-			pr.goodbyes.Add(m.Server) // remember that it's dead, in case its replacement exits too
+			pr.goodbyes.Add(m.Server) // remember it's dead, in case the new process at its address exits
 		case mapped:
 			pr.mapped.Add(m.Server)
 		}
@@ -224,7 +225,7 @@ func (pr *Prober) probeMembers(members []gossip.Member) (all []rules.Probed) {
 // keepForOperator saves the unresponsive members in s, so that operator messages can name them.
 func (pr *Prober) keepForOperator(s quorumProbe) {
 	candidates := s.membersFor(s.Candidates())
-	if s.Count().Durable { // a durable cluster needs Reform anyway, so don't blame these processes
+	if s.Count().Durable { // Reform is needed anyway, so don't report these as blocking recovery
 		candidates = nil
 	}
 	slices.SortFunc(candidates, func(a, b gossip.Member) int { return cmp.Compare(a.Name, b.Name) })
@@ -235,7 +236,8 @@ func (pr *Prober) keepForOperator(s quorumProbe) {
 	}
 }
 
-// keepNewerLog stores newest for NewestVoters, if the configuration in own is outdated.
+// keepNewerLog saves the newest log state for NewestVoters to use, if our own log has an outdated
+// Raft configuration. Otherwise it clears the saved state.
 func (pr *Prober) keepNewerLog(own, newest LogState) {
 	if len(own.Roles) == 0 || maps.Equal(own.Roles, newest.Roles) {
 		pr.newerLog.Store(nil)

@@ -34,11 +34,12 @@ const (
 	// recoverEvery is the base interval between attempts at quorum-loss recovery. It is short because
 	// no locks can be granted until recovery succeeds. Large fleets wait longer.
 	recoverEvery = 250 * time.Millisecond
-	// recoverEach lengthens the interval between recovery attempts by this much per member, so that
-	// the whole fleet makes only a few hundred attempts per second. It also delays the first attempt.
+	// recoverEach is added to the interval between recovery attempts once for each member, so that the
+	// whole fleet makes only a few hundred attempts per second. It also delays the first attempt.
 	recoverEach = 5 * time.Millisecond
-	// recoverBackoff times the duration of the last recovery attempt is added to the pause before the
-	// next one. If peers are responding slowly, more probes would only make them slower.
+	// recoverBackoff lengthens the pause after a slow recovery attempt: the pause grows by this
+	// multiple of the time that the attempt took. If peers are responding slowly, more probes would
+	// only make them slower.
 	recoverBackoff = 2
 )
 
@@ -55,10 +56,12 @@ type recoveryState struct {
 
 // gatherMember collects this process's state for package rules. It must run on the driver loop.
 func (dr *Driver) gatherMember() rules.Member {
-	const backoffsPerAttempt = 4 // each attempt probes several members, so scale the overload backoff
+	// Peers.Backoff is the extra time that one call needs under overload. A recovery attempt probes
+	// several members, so it is delayed by a multiple of that.
+	const backoffsPerAttempt = 4
 	spread := max(time.Duration(dr.peers.Gossip.Size())*recoverEach, dr.peers.HandoverDelay())
-	// A client also holds back while its own search for the leader is queued at a busy server. Raft
-	// servers don't, because there are too few of them to add much load.
+	// A client also delays its recovery probes while its search for the leader is waiting for a busy
+	// server to respond. Raft servers don't, because there are too few of them to add much load.
 	if dr.replica == nil {
 		spread = max(spread, dr.peers.QueueDelay())
 	}
@@ -126,7 +129,9 @@ func (dr *Driver) expediteRecovery() {
 // addServers adds the voters, standbys and leaders among members to r.members. We need our own
 // record, because gossip forgets them once they restart.
 func (r *recoveryState) addServers(members []gossip.Member) {
-	r.members = slices.Clip(r.members) // make append copy: gossip and a running probe read this array
+	// Clip the slice so that append copies it, because gossip and a running probe may still be reading
+	// the underlying array.
+	r.members = slices.Clip(r.members)
 	for _, m := range members {
 		if runsRaft(m) && !hasInstance(r.members, m.Instance) {
 			r.members = append(r.members, m)

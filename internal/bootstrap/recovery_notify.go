@@ -23,7 +23,7 @@ const roundTimeout = 2 * base.ProbeTimeout
 // reports dead processes as alive for several seconds, and may miss live ones after a partition. We
 // therefore correct its list with the quorum-loss probe s. We skip the members that the probe found
 // gone and the potential voters that it found unresponsive, and add everyone who responded to it.
-// more lists additional members that are known to be running.
+// The caller may pass additional members that it knows to be running.
 func (pr *Prober) notifyMembers(ev protocol.ClusterEnded, s quorumProbe, more ...gossip.Member) (allAgree bool) {
 	live := append(s.membersFor(s.Running()), more...)
 	silent := s.membersFor(rules.WithLiveness(rules.Unproven, s.Voters, s.Others))

@@ -30,16 +30,15 @@ import (
 var errNothingToRepair = errors.New("the cluster has a leader, so there is nothing to fix")
 
 // Reform terminates this process's cluster without proof that its majority is lost. The operator
-// guarantees that the members named in gone have stopped. An empty list means all unresponsive
-// members.
+// guarantees that the named members have stopped. An empty list means all unresponsive members.
 func (dr *Driver) Reform(ctx context.Context, gone []string) error {
 	return dr.despiteOldHeartbeat(ctx, errNothingToRepair, func() error { return dr.reform(ctx, gone) })
 }
 
-// despiteOldHeartbeat runs step, and retries it once after a delay if it fails with errLed, its
-// error for "the cluster has a leader", even though our session has none. A network that has just
-// healed may deliver a stale Raft heartbeat, which briefly makes it look as if there were a leader.
-// Only a live leader keeps sending them.
+// despiteOldHeartbeat runs the given function, and retries it once after a delay if it fails with
+// errLed ("the cluster has a leader") even though our session has no leader. A network that has
+// just healed may deliver a stale Raft heartbeat, which briefly makes it look as if there were one.
+// Only a live leader keeps sending heartbeats.
 func (dr *Driver) despiteOldHeartbeat(ctx context.Context, errLed error, step func() error) error {
 	err := step()
 	if !errors.Is(err, errLed) || dr.contact.LeaderLostAt().IsZero() {
@@ -150,7 +149,8 @@ func (dr *Driver) reformAfterEnd(ctx context.Context, cluster wire.UUID, gone []
 	return dr.bootstrapWithReachable(ctx, cluster, quorumProbe{})
 }
 
-// findSuccessor looks for a process that may hold locks in a cluster other than ended.
+// findSuccessor looks for a process that may hold locks in a cluster other than the given
+// terminated one.
 func (dr *Driver) findSuccessor(ctx context.Context, ended wire.UUID) (name string, found bool) {
 	dr.peers.RefreshSeeds(ctx, roundTimeout)
 	addrs := append(addrsOf(dr.prober.foreignMembers()), dr.peers.FounderAddresses()...)
@@ -160,8 +160,8 @@ func (dr *Driver) findSuccessor(ctx context.Context, ended wire.UUID) (name stri
 	return dr.recognizeAll(answers).Successor(answers, ended)
 }
 
-// checkUnnamed probes the seed addresses that the operator didn't list in gone. It returns an error
-// if so many of them are unresponsive that another cluster's majority could be running there.
+// checkUnnamed probes the seed addresses that the operator didn't list as stopped. It returns an
+// error if so many of them are unresponsive that another cluster's majority could be running there.
 func (dr *Driver) checkUnnamed(ctx context.Context, gone []string) error {
 	if len(gone) == 0 {
 		return nil
@@ -176,8 +176,9 @@ func (dr *Driver) checkUnnamed(ctx context.Context, gone []string) error {
 	return advice.UnnamedAddresses(silent)
 }
 
-// splitByNames matches gone against the seed list. It returns the potential voters that aren't
-// named in gone, and the names in gone that match no seed address.
+// splitByNames matches the seed list against the names that the operator listed as stopped. It
+// returns the potential voters that the operator didn't name, and the names that match no seed
+// address.
 func (dr *Driver) splitByNames(gone []string) (unnamed []gossip.Member, unplaced []string) {
 	members := dr.peers.Gossip.Members()
 	unplaced = slices.Clone(gone)
@@ -195,10 +196,11 @@ func (dr *Driver) splitByNames(gone []string) (unnamed []gossip.Member, unplaced
 	return unnamed, unplaced
 }
 
-// bootstrapWithReachable makes the reachable processes abandon cluster and bootstrap a successor.
-// Those are the members that responded, plus the processes with no cluster. Their number replaces
-// Config.Expect, so that they don't wait for the missing processes. All of them must be told that
-// number, because this process may not be able to bootstrap a cluster itself.
+// bootstrapWithReachable makes the reachable processes abandon the cluster and bootstrap a
+// successor. A process is reachable if it is a member that responded, or if it responded and has no
+// cluster. Their number replaces Config.Expect, so that they don't wait for the missing processes.
+// All of them must be told that number, because this process may not be able to bootstrap a cluster
+// itself.
 func (dr *Driver) bootstrapWithReachable(ctx context.Context, cluster wire.UUID, s quorumProbe) error {
 	running := s.membersFor(s.Running())
 	more := dr.findReachable(cluster, running)
@@ -230,15 +232,15 @@ func (dr *Driver) bootstrapWithReachable(ctx context.Context, cluster wire.UUID,
 type reachable struct {
 	members []gossip.Member // members of the terminating cluster
 	free    []gossip.Member // processes with no cluster
-	// all counts members and free, plus the processes that are already forming the successor. Those
-	// need no notification, but must be counted so that the rest don't bootstrap a second cluster
-	// without them.
+	// all is the number of processes in the two lists above, plus those that are already forming the
+	// successor cluster. The latter need no notification, but must be counted so that the rest don't
+	// bootstrap a second cluster without them.
 	all int
 }
 
-// findReachable probes the live processes that aren't in counted. It classifies them by their
-// responses, because gossip may be out of date: a process may be joining cluster, or may have just
-// abandoned it because of a concurrent Reform.
+// findReachable probes the live processes that the caller hasn't already counted. It classifies
+// them by their responses, because gossip may be out of date: a process may be joining the cluster,
+// or may have just abandoned it because of a concurrent Reform.
 func (dr *Driver) findReachable(cluster wire.UUID, counted []gossip.Member) (r reachable) {
 	others := slices.DeleteFunc(slices.Clone(dr.peers.Gossip.Members()), func(m gossip.Member) bool {
 		return !dr.isOtherLive(m) || hasInstance(counted, m.Instance)

@@ -30,9 +30,9 @@ type rateLimit struct {
 }
 
 var (
-	// urgent is the rate limit when the cluster is waiting on the result. An unresponsive address
-	// occupies a dial slot until its 2 s timeout, so every 256 of them delay a new or resuming cluster
-	// by 2 s.
+	// urgent is the rate limit for a roll call whose result a cluster is waiting for. An unresponsive
+	// address occupies a dial slot until its 2 s timeout, so a new or resuming cluster is delayed by 2
+	// s for every 256 unresponsive addresses.
 	urgent = rateLimit{dials: 256, lookUp: callEvery}
 	// steady is the rate limit for a leader that is already granting locks.
 	steady = rateLimit{dials: 32, lookUp: 5 * callEvery}
@@ -117,7 +117,7 @@ type visit struct {
 	leaves  bool // the member at addr has closed its session and is about to exit
 }
 
-// call runs collect and publishes the result.
+// call advances the roll call like collect, and also publishes the result for RollCalls.Latest.
 func (rc *rollCall) call(ctx context.Context, limit rateLimit, connected map[wire.UUID]bool) rules.Roll {
 	roll := rc.collect(ctx, limit, connected)
 	rc.latest.Store(&roll)
@@ -125,7 +125,7 @@ func (rc *rollCall) call(ctx context.Context, limit rateLimit, connected map[wir
 }
 
 // collect starts any lookups and dials that are due, and returns the results so far. It does not
-// block. connected holds the instances that are connected to this leader.
+// block. A leader passes the set of instances that are connected to it.
 func (rc *rollCall) collect(ctx context.Context, limit rateLimit, connected map[wire.UUID]bool) rules.Roll {
 	facts, members := rc.gatherAddresses()
 	facts.Connected = connected
@@ -166,8 +166,9 @@ func (rc *rollCall) gatherAddresses() (rules.RollCall, map[string]gossip.Member)
 	return facts, members
 }
 
-// addAnswers adds the dial results to facts, along with what gossip knows about each responder. It
-// forgets addresses that are no longer part of the roll call. rc.mu must be held.
+// addAnswers adds the dial results to the roll call's inputs, along with what gossip knows about
+// each responder. It forgets addresses that are no longer part of the roll call. rc.mu must be
+// held.
 func (rc *rollCall) addAnswers(facts *rules.RollCall, members map[string]gossip.Member) {
 	byInstance := make(map[wire.UUID]gossip.Member, len(members))
 	for _, m := range members {
@@ -198,8 +199,8 @@ func (rc *rollCall) addAnswers(facts *rules.RollCall, members map[string]gossip.
 	rc.visits = visits
 }
 
-// inFamily returns the sorted addresses that are in the same IP family as own. If there are none,
-// it returns all of them.
+// inFamily returns the addresses that are in the same IP family (IPv4 or IPv6) as our own address,
+// sorted. If there are none, it returns all of them.
 func inFamily(addrs []string, own netip.AddrPort) []string {
 	addrs = slices.Compact(slices.Sorted(slices.Values(addrs)))
 	inOtherFamily := func(addr string) bool {
@@ -256,8 +257,9 @@ func (rc *rollCall) dialIfDue(ctx context.Context, limit rateLimit, addrs []stri
 	}
 }
 
-// record calls store with rc.mu held and signals rc.changed after a short delay. The delay batches
-// results, because each evaluation takes time proportional to the length of the seed list.
+// record runs the given function with rc.mu held to store a dial or lookup result, and signals
+// rc.changed after a short delay. The delay batches results, because evaluating the roll call takes
+// time proportional to the length of the seed list.
 func (rc *rollCall) record(store func()) {
 	const delayPerAddress = time.Millisecond / 16
 	rc.mu.Lock()

@@ -80,7 +80,7 @@ func (dr *Driver) gatherResponder(addr string, p wire.Welcome) rules.Responder {
 	listing, listedAt := dr.peers.Listing()
 	var record witness.Record
 	seeksLeader := !dr.peers.EverConnected() || !dr.contact.LeaderLostAt().IsZero()
-	if seeksLeader { // a process with a leader may not have read the witness for days
+	if seeksLeader { // with a leader, our copy of the witness record may be days old, so ignore it
 		record = dr.witness.LastSeen().Record
 	}
 	isCurrent := p.Cluster == dr.identity.ClusterID() || p.Cluster == record.OwningCluster()
@@ -120,16 +120,16 @@ func (fp *ForeignPeers) evidenceFor(cluster wire.UUID) rules.ListingEvidence {
 	return fp.found.EvidenceFor(cluster, time.Now())
 }
 
-// addrsSince returns the addresses of the foreign peers that were found after since.
+// addrsSince returns the addresses of the foreign peers that were found after the given time.
 func (fp *ForeignPeers) addrsSince(since time.Time) []string {
 	fp.mu.Lock()
 	defer fp.mu.Unlock()
 	return fp.found.AddrsSince(since)
 }
 
-// noteRoll records the members of other clusters that a leader's roll call found. It skips the
-// instances in connected: they are now connected to this leader, so they must have joined our
-// cluster since they responded.
+// noteRoll records the members of other clusters that a leader's roll call found. It skips those
+// that are now connected to this leader, because they must have joined our cluster since they
+// responded.
 func (fp *ForeignPeers) noteRoll(roll rules.Roll, connected map[wire.UUID]bool) {
 	own := fp.identity.ClusterID()
 	listing, _ := fp.peers.Listing()

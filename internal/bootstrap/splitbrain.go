@@ -24,8 +24,9 @@ import (
 
 var errNoCluster = errors.New("no leader of another open cluster answers")
 
-// summarize builds our cluster's summary for comparison with other. It first commits a barrier, so
-// that a deposed leader can't speak for the cluster with stale state.
+// summarize builds our cluster's summary, to be compared with the other cluster's to decide which
+// one terminates. It first commits a barrier, so that a deposed leader can't speak for the cluster
+// with stale state.
 func (gr *Grace) summarize(ctx context.Context, term *leader.Term, other rules.Summary) (rules.Summary, error) {
 	if err := term.Barrier(ctx); err != nil {
 		return rules.Summary{}, err
@@ -152,8 +153,9 @@ func (gr *Grace) logResolution(own, other rules.Summary) {
 	gr.cfg.Logger.Info(advice.SplitBrain(own, other), "member", other.Name, "addr", other.Addr)
 }
 
-// findOtherLeader identifies the leader of the process at addr, provided it leads a formed cluster
-// other than ours. Unlike connectToOtherLeader, it doesn't keep the connection open.
+// findOtherLeader identifies the leader of the cluster that the process at addr belongs to,
+// provided that cluster has formed and isn't ours. Unlike connectToOtherLeader, it doesn't keep the
+// connection open.
 func (pr *Prober) findOtherLeader(addr string) (_ rules.Summary, found bool) {
 	ctx, cancel := context.WithTimeout(pr.ctx, base.CallTimeout)
 	defer cancel()
@@ -165,8 +167,9 @@ func (pr *Prober) findOtherLeader(addr string) (_ rules.Summary, found bool) {
 	return other, true
 }
 
-// connectToOtherLeader connects to the leader of the process at addr, provided it leads a formed
-// cluster other than ours. The returned Summary only has the cluster, the leader and CannotEnd set.
+// connectToOtherLeader connects to the leader of the cluster that the process at addr belongs to,
+// provided that cluster has formed and isn't ours. The returned Summary only has the cluster, the
+// leader and CannotEnd set.
 func (pr *Prober) connectToOtherLeader(ctx context.Context, addr string) (*rpc.Conn, rules.Summary, error) {
 	q := leaderProbe()
 	q.AsNonMember = true

@@ -75,8 +75,9 @@ func (s *Startup) decide(facts rules.Startup) rules.StartupVerdict {
 	return verdict
 }
 
-// gather returns the inputs for decide and the witness record they are based on. It leaves
-// LeaderlessFor and UndialableFor zero, because watch measures those.
+// gather returns the inputs for deciding whether the application may start, and the witness record
+// that they are based on. It leaves LeaderlessFor and UndialableFor zero, because Startup.watch
+// measures those.
 func (s *Startup) gather() (rules.Startup, witness.ObservedRecord) {
 	facts := rules.Startup{HasLeader: s.peers.EverConnected() && s.contact.LeaderLostAt().IsZero()}
 	facts.AwaitsGraceEnd = s.grace.Status().End.After(time.Now())
@@ -102,8 +103,8 @@ func (s *Startup) gather() (rules.Startup, witness.ObservedRecord) {
 	return facts, f.Seen
 }
 
-// watch probes the seed list whenever the verdict depends on it. It blocks until the application
-// may start or the node stops.
+// watch probes the seed list whenever the responses could decide whether the application may start.
+// It blocks until the application may start or the node stops.
 func (s *Startup) watch() {
 	var leaderless, undialable streak
 	for !s.HasPassed() {
@@ -207,10 +208,10 @@ func (s *Startup) findObstacle(facts rules.Startup) (_ rules.Sighting, found boo
 	return rules.Sighting{}, false
 }
 
-// inBatches splits the other processes' seed addresses into batches, in probing order. last is the
-// address at which the previous search stopped, and it gets the first batch to itself. If nothing
-// has changed, the search stops there again, so a process that waits for hours probes just one
-// address per round.
+// inBatches splits the other processes' seed addresses into batches, in probing order. The address
+// at which the previous search for a possible leader stopped gets the first batch to itself. If
+// nothing has changed, the search stops there again, so a process that waits for hours probes just
+// one address per round.
 func (s *Startup) inBatches(listed []string, last string) [][]string {
 	addrs := slices.DeleteFunc(inFamily(listed, s.peers.Gossip.Advertised()), s.isOwnAddr)
 	batches := slices.Collect(slices.Chunk(addrs, slowDials))

@@ -125,11 +125,11 @@ func (v *Voters) Missing() []gossip.Member {
 	return slices.DeleteFunc(others, gossip.IsLive)
 }
 
-// IsRestartOf reports whether later is a restart of earlier under a new server ID.
+// IsRestartOf reports whether the first member is the second one, restarted under a new server ID.
 func IsRestartOf(later, earlier gossip.Member) bool {
 	isOtherServer := later.Server != earlier.Server && !later.Server.IsZero()
-	// Gossip reports a dead process as alive for several seconds, so also treat earlier as stopped if
-	// a newer process has taken its address.
+	// Gossip reports a dead process as alive for several seconds, so also treat the old process as
+	// stopped if a newer one has taken its address.
 	hasStopped := !gossip.IsLive(earlier) || later.Addr == earlier.Addr && later.Started > earlier.Started
 	isNamesake := gossip.IsLive(later) && later.Name == earlier.Name
 	return isNamesake && isOtherServer && hasStopped

@@ -23,7 +23,7 @@ const pageHeader = "Distlock-Page"
 // Without TLS, browsers don't send Sec-Fetch-Site, so Origin must match Host, but a proxy may have
 // rewritten Host. In that case we also accept a matching X-Forwarded-Host, or pageHeader. Another
 // site can't set either header unless CORS middleware allows it. We detect such middleware by
-// looking in answer, the response headers set so far.
+// looking at the response headers set so far.
 func checkOrigin(answer http.Header, r *http.Request) error {
 	err := new(http.CrossOriginProtection).Check(r)
 	if err == nil || r.Header.Get("Sec-Fetch-Site") != "" {

@@ -21,8 +21,8 @@ type renderer struct {
 	slot     chan struct{}
 }
 
-// render sends the output of write to w. The output is buffered, so a slow client doesn't block
-// others.
+// render calls the given function and sends its output to w. The output is buffered, so a slow
+// client doesn't block others.
 func (r *renderer) render(w io.Writer, write func(io.Writer) error) error {
 	var body bytes.Buffer
 	if err := r.inSlot(&body, write); err != nil {
@@ -35,7 +35,8 @@ func (r *renderer) render(w io.Writer, write func(io.Writer) error) error {
 func (r *renderer) inSlot(body *bytes.Buffer, write func(io.Writer) error) error {
 	r.makeSlot.Do(func() { r.slot = make(chan struct{}, 1) })
 	select {
-	// Take a free slot without starting the timer. A select with both ready could pick the timeout.
+	// If the slot is free, take it without starting the timer. A select with both the slot and the
+	// timer ready could pick the timeout.
 	case r.slot <- struct{}{}:
 	default:
 		select {
@@ -45,8 +46,8 @@ func (r *renderer) inSlot(body *bytes.Buffer, write func(io.Writer) error) error
 		}
 	}
 	defer func() { <-r.slot }()
-	// Yield, so that other requests block on the slot. With a single CPU, they would otherwise sit in
-	// the run queue ahead of Raft.
+	// Yield, so that other requests get to run and block waiting for the renderer. With a single CPU,
+	// they would otherwise sit in the run queue ahead of Raft's goroutines.
 	runtime.Gosched()
 	return write(body)
 }

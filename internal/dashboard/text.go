@@ -59,7 +59,8 @@ func writeAdvised(w io.Writer, o diagnose.Overview, address string) {
 	}
 	if len(o.Waiting) > 0 {
 		line("")
-		// Measure the age of stale locks as of o.Stale, since they may have been released afterwards.
+		// If the data is stale, measure the locks' ages as of when it was last accurate (o.Stale), since
+		// they may have been released afterwards.
 		writeKeys(w, cmp.Or(o.Stale, o.At), o.Waiting)
 	}
 	if o.WaitingPartial {

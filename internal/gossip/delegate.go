@@ -11,7 +11,7 @@ import (
 )
 
 // The methods in this file are memberlist callbacks. memberlist holds its node lock during most of
-// them, so they take only the table's lock and never call back into memberlist. They run on
+// them, so they only lock our member table and never call back into memberlist. They run on
 // memberlist's goroutines, so each recovers from its own panics.
 var (
 	_ memberlist.Delegate      = (*Gossip)(nil)
@@ -46,9 +46,9 @@ func (g *Gossip) MergeRemoteState(p []byte, _ bool) {
 	}
 }
 
-// AckPayload implements memberlist.PingDelegate. It piggybacks the fleet size on each probe ack.
-// Clients also learn the size from list exchanges, but those are too infrequent to keep up with a
-// fast-growing fleet.
+// AckPayload implements memberlist.PingDelegate. It piggybacks the estimated number of live
+// processes on each probe ack. Clients also learn that number by exchanging member lists, but too
+// infrequently to keep up with a fast-growing fleet.
 func (g *Gossip) AckPayload() []byte {
 	defer g.cfg.Spawner.Catch(nil)
 	return binary.AppendUvarint(nil, uint64(g.Size()))

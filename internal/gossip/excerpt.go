@@ -8,11 +8,12 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// In a member list exchange, a client receives only an excerpt of the hub's list (see nodesFor).
-// However, memberlist encodes the whole list for every exchange, so a hub's total work would be
-// quadratic in the fleet size. To avoid that, a hub in a large cluster caches the last list that
-// memberlist encoded and replies to clients from the cache. Any new information in the client's
-// request is fed to memberlist as packets.
+// When a client exchanges member lists with a hub (a process that lists every peer), it receives
+// only the subset that it needs, called an excerpt (see nodesFor). However, memberlist encodes the
+// whole list for every exchange, so a hub's total work would be quadratic in the fleet size. To
+// avoid that, a hub in a large cluster caches the last list that memberlist encoded and replies to
+// clients from the cache. Any new information in the client's request is fed to memberlist as
+// packets.
 //
 // This keeps the leader's work per member constant. Without the cache, a rolling update of the
 // clients costs the leader about 60% more at 1,000 members, and the gap grows with the fleet. "make
@@ -22,9 +23,9 @@ import (
 // stale one as true. If the client needs an entry that is stale or missing from the cache,
 // memberlist handles the exchange and encodes a fresh list.
 
-// cacheTimePerNode, multiplied by the number of nodes, is how long a cached list stays usable.
-// Scaling with the size means that a hub spends the same fraction of its time encoding lists,
-// however large the fleet.
+// cacheTimePerNode, multiplied by the number of nodes, is how long a cached member list stays
+// usable. Scaling the lifetime with the list's length means that a process spends a constant
+// fraction of its time encoding lists, however large the fleet.
 const cacheTimePerNode = 2 * time.Millisecond
 
 // cachedMemberList is an immutable copy of a member list that memberlist encoded for an exchange.
@@ -33,8 +34,8 @@ type cachedMemberList struct {
 	until time.Time
 }
 
-// trim removes from the outgoing member list exchange p the nodes that its recipient, reader,
-// doesn't need. Other stream messages are returned unchanged.
+// trim removes the nodes that the recipient doesn't need from p, an outgoing member list. If p is
+// any other kind of stream message, it is returned unchanged.
 func (t *transport) trim(p []byte, reader Meta) []byte {
 	if reader.Instance.IsZero() {
 		return p
@@ -52,8 +53,8 @@ func (t *transport) trim(p []byte, reader Meta) []byte {
 	return t.filter.EncodeExchange(x)
 }
 
-// cacheList caches the nodes that memberlist just encoded. Below largeClusterSize it clears the
-// cache instead.
+// cacheList caches the nodes that memberlist just encoded. If there are fewer than
+// largeClusterSize, it clears the cache instead.
 func (t *transport) cacheList(nodes []filter.Node) {
 	if len(nodes) < largeClusterSize {
 		t.cachedList.Store(nil)
@@ -66,8 +67,8 @@ func (t *transport) cacheList(nodes []filter.Node) {
 	t.cachedList.Store(list)
 }
 
-// replyFromCache handles a stream message from reader without involving memberlist, and returns the
-// reply. It returns nil if memberlist has to handle the message.
+// replyFromCache answers a peer's request to exchange member lists from the cached list, without
+// involving memberlist. It returns the reply, or nil if memberlist has to handle the message.
 func (t *transport) replyFromCache(message []byte, reader Meta) []byte {
 	list := t.cachedList.Load()
 	if list == nil || time.Now().After(list.until) || reader.Instance.IsZero() {
@@ -96,7 +97,7 @@ func (t *transport) replyFromCache(message []byte, reader Meta) []byte {
 func (t *transport) merge(n filter.Node, self string) {
 	p, err := t.filter.NodePacket(n, self)
 	if err != nil {
-		return // memberlist ignores an unknown state too
+		return // the node's state is unknown, so memberlist would ignore it too
 	}
 	select {
 	case t.in <- p:
@@ -104,8 +105,8 @@ func (t *transport) merge(n filter.Node, self string) {
 	}
 }
 
-// excerpt returns the nodes in list that the peer reader needs. It returns nil if reader needs the
-// full list, or if the entries it needs are stale.
+// excerpt returns the nodes from the cached member list that the requesting peer needs. It returns
+// nil if the peer needs the full list, or if any node that it needs is stale in the cache.
 func (t *table) excerpt(list *cachedMemberList, reader Meta) (nodes []filter.Node) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -123,7 +124,8 @@ func (t *table) excerpt(list *cachedMemberList, reader Meta) (nodes []filter.Nod
 	for _, r := range append(needed, others...) {
 		nodes = append(nodes, list.nodes[r.Instance.String()])
 	}
-	// Include the reader's own entry, so that it can refute a suspicion.
+	// Include the requesting peer's own entry, so that the peer finds out if it is suspected of having
+	// failed, and can refute that.
 	if n, isWritten := list.nodes[reader.Instance.String()]; isWritten {
 		nodes = append(nodes, n)
 	}

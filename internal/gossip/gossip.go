@@ -26,7 +26,8 @@ type Config struct {
 	Group string // processes of other groups are ignored
 
 	// Stored is a previously saved server ID that this process may adopt while Self.Server is still
-	// zero. Any other process with that ID is always listed, so that duplicates can be detected.
+	// zero. Any other process with that ID is always included in the member list, so that duplicates
+	// can be detected.
 	Stored wire.UUID
 
 	// Keys encrypt all packets and streams. There are at most eight, of KeySize bytes each. The first
@@ -48,9 +49,8 @@ type Config struct {
 	// partial list along with an error. Gossip calls it periodically, with a timeout of at most
 	// discovery.MaxLookup.
 	Seeds func(ctx context.Context) ([]string, error)
-	// Remembered returns addresses where other processes ran earlier. It may be nil. These addresses
-	// have a separate concurrency limit in each search round, so that stale ones don't crowd out the
-	// seeds.
+	// Remembered returns addresses where other processes ran earlier. It may be nil. Attempts to reach
+	// these addresses have their own concurrency limit, so that stale ones don't crowd out the seeds.
 	Remembered func() []string
 	// Resolver resolves the names from Remembered. Nil means the system's resolver.
 	Resolver discovery.Resolver
@@ -86,21 +86,21 @@ type Gossip struct {
 
 	mlLog *logWriter // receives memberlist's log output
 
-	slowLookups bool // lookUpSeeds uses its long timeout; no other code reads this
+	slowLookups bool // true if the next seed lookup gets the long timeout; owned by lookUpSeeds
 
 	changed          chan struct{} // cap 1: signals that Members may have changed
 	update           chan struct{} // cap 1: our own metadata changed
 	recheck          chan struct{} // cap 1: reevaluate whether peers are missing
 	rediscover       chan struct{} // cap 1: Rediscover was called
 	abandonedCluster chan struct{} // cap 1: this process abandoned a formed cluster
-	share            chan struct{} // cap 1: wakes shareChanges after a list change
+	share            chan struct{} // cap 1: the member list changed; wakes shareChanges
 
 	ctx    context.Context // cancelled by Close
 	cancel context.CancelFunc
 	wg     base.WaitGroup // counts all background goroutines
 
-	// mlMu serializes calls to memberlist's UpdateNode, Leave and Shutdown. It also guards the fields
-	// left and closed.
+	// mlMu serializes calls to memberlist's UpdateNode, Leave and Shutdown. It also guards the two
+	// flags below.
 	mlMu   chanMutex
 	left   bool
 	closed bool
@@ -178,7 +178,7 @@ const (
 	// one. It adds little latency, because memberlist only sends once per gossipInterval anyway.
 	updateDelay = gossipInterval / 10
 
-	awarenessMax = 4 // maximum factor by which memberlist stretches probeInterval when it's slow
+	awarenessMax = 4 // maximum factor by which memberlist stretches probeInterval on a slow node
 )
 
 func (g *Gossip) settings() *memberlist.Config {
@@ -259,7 +259,8 @@ func (g *Gossip) Update(m Meta) {
 func (g *Gossip) updater() {
 	again := time.NewTimer(base.Idle)
 	defer again.Stop()
-	// repeats is the index of the next delay in rebroadcastDelays, or its length if none is left.
+	// repeats is the index in rebroadcastDelays of the next delay to use. It equals
+	// len(rebroadcastDelays) when no rebroadcast is pending.
 	repeats := len(rebroadcastDelays)
 	cluster := g.cfg.Self.Cluster
 	told := g.cfg.Self
@@ -283,8 +284,8 @@ func (g *Gossip) updater() {
 		self := g.members.selfMeta()
 		g.mlMu.lock()
 		if !g.left && !g.closed { // UpdateNode panics once memberlist has removed its own node
-			// UpdateNode blocks until the last copy is sent. We don't need to wait for that, so pass the
-			// shortest possible timeout.
+			// UpdateNode blocks until memberlist has finished retransmitting the update. We don't need to
+			// wait for that, so pass the shortest possible timeout.
 			_ = g.ml.UpdateNode(time.Nanosecond)
 			g.idle.markActive()
 		}
@@ -334,8 +335,8 @@ func (g *Gossip) notifyLeader(pings int) {
 }
 
 // rebroadcastDelays are the delays before each rebroadcast of a metadata change. A large cluster
-// uses only the last one, for two reasons. Each of its processes forwards a change at least eight
-// times, so only an unreachable process misses every copy. And when many processes join
+// uses only the last delay, for two reasons. First, every process there forwards a change at least
+// eight times, so only an unreachable process misses every copy. Second, when many processes join
 // simultaneously, their rebroadcasts would fill every packet.
 var rebroadcastDelays = [...]time.Duration{4 * gossipInterval, 10 * gossipInterval, 30 * gossipInterval}
 
@@ -343,7 +344,8 @@ var rebroadcastDelays = [...]time.Duration{4 * gossipInterval, 10 * gossipInterv
 // It usually takes a few hundred milliseconds, and never longer than timeout or maxLeave. The
 // caller must still call Close.
 func (g *Gossip) Leave(timeout time.Duration) error {
-	// Keep both halves of the timeout positive, because memberlist treats 0 as no limit.
+	// The timeout is split between two memberlist calls below. Keep both halves positive, because
+	// memberlist treats 0 as no limit.
 	timeout = max(2*time.Nanosecond, min(timeout, maxLeave))
 	self := g.members.selfMeta()
 	self.Leaving = true
@@ -354,8 +356,8 @@ func (g *Gossip) Leave(timeout time.Duration) error {
 		return nil
 	}
 	g.left = true
-	// Publish Meta.Leaving first. Peers use it to distinguish Left from Failed, because memberlist
-	// does not expose its own flag to them.
+	// Publish Meta.Leaving first. Peers need it to distinguish a graceful exit (Left) from a crash
+	// (Failed), because memberlist doesn't tell its callbacks which one happened.
 	_ = g.ml.UpdateNode(timeout / 2)
 	if err := g.ml.Leave(timeout / 2); err != nil {
 		return fmt.Errorf("gossip: %w", err)

@@ -18,11 +18,11 @@ import (
 
 // idleSleep lets memberlist's gossip goroutine sleep while it has nothing to send.
 type idleSleep struct {
-	lastActivity atomic.Pointer[time.Time] // nil until the first activity
+	lastActivity atomic.Pointer[time.Time] // time of the last markActive call; nil if none
 	wake         chan struct{}             // cap 1: wakes the gossip goroutine
-	// emptyPacket is the byte limit that memberlist passes to GetBroadcasts in a gossip round with
-	// nothing queued. The limit is smaller if the packet already holds a probe or an ack, which is how
-	// we recognize the calls that must not block.
+	// emptyPacket is the byte limit that memberlist passes to GetBroadcasts when the packet it is
+	// building is still empty. The limit is smaller if the packet already holds a probe or an ack,
+	// which is how we recognize the calls that must not block.
 	emptyPacket int
 }
 
@@ -39,7 +39,8 @@ func (s *idleSleep) wasActive() bool {
 }
 
 // clientProbeInterval replaces probeInterval on a client whose probes succeed and whose member list
-// is stable. No lock depends on these probes, and each one wakes up two processes.
+// is stable. Probing less often is safe because no lock depends on these probes, and worthwhile
+// because each one wakes up two processes.
 const clientProbeInterval = 3 * probeInterval
 
 // restAfterProbe delays an idle client's next probe by blocking memberlist's probe goroutine. We
@@ -66,8 +67,8 @@ func (g *Gossip) sleep(d time.Duration) error {
 func (g *Gossip) GetBroadcasts(_, room int) [][]byte {
 	defer g.cfg.Spawner.Catch(nil)
 	hasMessage := room != g.idle.emptyPacket
-	// Clients in a large fleet go straight back to sleep after a change. Otherwise each change would
-	// keep all of them awake at the same time.
+	// On a client in a large fleet, the gossip goroutine goes straight back to sleep after a
+	// membership change. Otherwise each change would keep all clients awake at the same time.
 	if hasMessage || g.idle.wasActive() && !g.Partial() {
 		return nil
 	}

@@ -10,7 +10,8 @@ import (
 // If we counted every instance, a few repeatedly restarting processes would look like a large fleet
 // and would stop listing each other. We therefore count only the latest instance of each process.
 
-// supersedes reports whether m is a later instance of the same process as old.
+// supersedes reports whether the first argument describes a later run (instance) of the same
+// process as the second.
 func supersedes(m, old Meta) bool {
 	return m.Name == old.Name && m.Addr == old.Addr && m.Started > old.Started
 }
@@ -22,7 +23,8 @@ func (t *table) present() int { return t.living - t.superseded }
 // isPresent reports whether r is alive and the latest instance of its process.
 func (r *row) isPresent() bool { return r.State == Alive && !r.superseded }
 
-// count adds r to the table's counters if by is 1, and removes it if by is -1. t.mu must be held.
+// count updates the table's counters when row r is added (by = 1) or removed (by = -1). t.mu must
+// be held.
 func (t *table) count(r *row, by int) {
 	if r.State != Alive {
 		return
@@ -40,9 +42,9 @@ func (t *table) count(r *row, by int) {
 	}
 }
 
-// markSuperseded flags the instances of name that have a later instance. The flag is set only while
-// the later instance is alive, because "later" is based on wall clocks, which can go backward. t.mu
-// must be held.
+// markSuperseded flags each run (instance) of the named process that a later run has replaced. The
+// flag is set only while the later run is alive, because "later" is based on wall clocks, which can
+// go backward. t.mu must be held.
 func (t *table) markSuperseded(name string) {
 	runs := t.instances(name)
 	for _, r := range runs {
@@ -62,7 +64,7 @@ func (t *table) replacesListed(m Meta) bool {
 	return slices.ContainsFunc(t.instances(m.Name), func(r *row) bool { return r.isPresent() && supersedes(m, r.Meta) })
 }
 
-// instances returns the rows with the given name. t.mu must be held.
+// instances returns the table's rows for all known runs of the named process. t.mu must be held.
 func (t *table) instances(name string) []*row {
 	from, _ := slices.BinarySearchFunc(t.sorted, Member{Meta: Meta{Name: name}}, byRow)
 	to := from
@@ -84,10 +86,10 @@ func LatestInstance(server wire.UUID, all []Member) (latest Member, ok bool) {
 	return latest, ok
 }
 
-// IsLaterInstance reports whether m is a later instance of a server than old. A server with a
-// DataDir keeps its ID across restarts, and gossip takes seconds to notice that the previous
-// instance exited. Alive ranks above Suspect, which ranks above all other states. Ties go to the
-// most recently discovered instance.
+// IsLaterInstance reports whether the first of two runs (instances) of a server should be
+// considered the more recent one. Gossip can list both, because a server with a DataDir keeps its
+// ID across restarts, and it takes seconds to notice that the previous run exited. Alive ranks
+// above Suspect, which ranks above all other states. Ties go to the most recently discovered run.
 func IsLaterInstance(m, old Member) bool {
 	better := rankOf(m.State) - rankOf(old.State)
 	return better > 0 || better == 0 && cameLater(m, old)
@@ -120,9 +122,9 @@ func LatestByAddr(all []Member) map[string]Member {
 	return latest
 }
 
-// isReplaced reports whether old is unresponsive and a responsive process at the same address was
-// discovered in a later exchange. The states alone aren't enough, because a dead instance stays
-// Alive until it is probed.
+// isReplaced reports whether the given member is unresponsive, and a responsive process was
+// discovered at its address in a later exchange of member lists. Comparing the two states alone
+// isn't enough, because a dead process stays Alive until it is probed.
 func isReplaced(old Member, all []Member) bool {
 	return old.State == Suspect && slices.ContainsFunc(all, func(m Member) bool {
 		return m.State == Alive && m.Addr == old.Addr && m.Since.Sub(old.Since) >= sameExchange
@@ -133,8 +135,8 @@ func isReplaced(old Member, all []Member) bool {
 // gossip exchange.
 const sameExchange = streamTimeout / 2
 
-// cameLater reports whether m was discovered after old. If both arrived in the same exchange, it
-// compares their start times instead.
+// cameLater reports whether the first member was discovered after the second. If both arrived in
+// the same exchange of member lists, it compares their start times instead.
 func cameLater(m, old Member) bool {
 	if m.Started != old.Started && m.Since.Sub(old.Since).Abs() < sameExchange {
 		return m.Started > old.Started

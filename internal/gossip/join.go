@@ -21,22 +21,21 @@ import (
 // other. A process therefore keeps searching for peers for as long as it runs. Many addresses may
 // have nothing listening, so attempts run concurrently.
 
-// Peer search timing. While this process knows no peers, or fewer than it expects, the search is in
-// fast mode and backs off exponentially from firstRetry to fastRetry. Otherwise it is in slow mode
-// and runs every slowRetry, so that the two sides of a healed partition find each other again.
-// Rediscover shortens the slow wait to firstRediscover, which doubles on repeated calls up to
-// slowRetry.
+// Peer search timing. While this process knows no peers, or fewer than it expects, the search backs
+// off exponentially from firstRetry to fastRetry. Otherwise it runs every slowRetry, so that the
+// two sides of a healed partition find each other again. A call to Rediscover shortens that slow
+// wait to firstRediscover. On repeated calls the shortened wait doubles, up to slowRetry.
 const (
-	firstRetry      = 50 * time.Millisecond // short, as processes often start a moment apart
-	fastRetry       = 2 * time.Second       // backoff cap; low, as startup may need the peers
+	firstRetry      = 50 * time.Millisecond // initial backoff; processes often start together
+	fastRetry       = 2 * time.Second       // backoff cap; low, as startup may be waiting
 	slowRetry       = 2 * exchangeInterval
 	firstRediscover = base.RefreshInterval
 
 	nextAddress = firstRetry // delay between a failed attempt and trying another address
 
 	maxSeeds = 4096 // maximum number of addresses tracked
-	// minAttempts is the initial number of concurrent attempts to reach seeds. Remembered addresses
-	// get a separate allowance of this size.
+	// minAttempts is the initial number of concurrent attempts to reach seed addresses. It is also the
+	// separate limit for attempts to reach the addresses from Config.Remembered.
 	minAttempts = 2
 	// maxAttempts caps the concurrent attempts to reach seeds as the search for peers ramps up.
 	maxAttempts = 32
@@ -47,17 +46,18 @@ const (
 	rampInterval = base.PollInterval
 )
 
-// seedTable tracks the attempts to reach seeds and remembered addresses.
+// seedTable tracks the attempts to find peers at the addresses from Config.Seeds and
+// Config.Remembered.
 type seedTable struct {
 	own []netip.AddrPort
 
 	mu        sync.Mutex              // guards the fields below
-	exchanged bool                    // at least one exchange succeeded
+	exchanged bool                    // true once we exchanged member lists with any address
 	tried     map[netip.AddrPort]bool // known addresses; true once an attempt has finished
 	learned   []string                // the last result of Config.Seeds
-	current   []netip.AddrPort        // the addresses in learned, parsed and without our own
+	current   []netip.AddrPort        // the parsed seed addresses, excluding our own
 	old       []netip.AddrPort        // resolved addresses from Config.Remembered
-	inFlight  map[netip.AddrPort]bool // running attempts; true if picked as a remembered address
+	inFlight  map[netip.AddrPort]bool // addresses being tried; true if from Config.Remembered
 }
 
 func (b *seedTable) init(advertise netip.AddrPort, bound net.Addr) {
@@ -71,7 +71,8 @@ func (b *seedTable) init(advertise netip.AddrPort, bound net.Addr) {
 	b.inFlight = map[netip.AddrPort]bool{}
 }
 
-// learn stores the result of Seeds, and the resolved result of Remembered.
+// learn stores the latest addresses from Config.Seeds and, after resolution, from
+// Config.Remembered.
 func (b *seedTable) learn(seeds, old []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -102,22 +103,24 @@ func (b *seedTable) appendAddrs(list []netip.AddrPort, addrs []string) []netip.A
 	return list
 }
 
-// begin picks random addresses that are not in skip, until n seeds and minAttempts remembered
-// addresses are in flight.
+// begin picks random addresses to try, marks them as in flight, and returns them. It tops up the
+// attempts in flight to n for seeds, and to minAttempts for addresses from Config.Remembered. It
+// never picks an address in the skip set.
 func (b *seedTable) begin(n int, skip map[netip.AddrPort]bool) []netip.AddrPort {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return append(b.pick(b.current, n, seedAddrs, skip), b.pick(b.old, minAttempts, rememberedAddrs, skip)...)
 }
 
-// Values for pick's old parameter.
+// Values that tell seedTable.pick which kind of address it is choosing.
 const (
 	rememberedAddrs = true
 	seedAddrs       = false
 )
 
-// pick chooses random addresses from the given list until n of the same kind are in flight. old is
-// true for remembered addresses and false for seeds. b.mu must be held.
+// pick chooses random addresses from a list of either seeds or remembered addresses
+// (Config.Remembered), until n of that kind are in flight. The boolean parameter is true for
+// remembered addresses. b.mu must be held.
 func (b *seedTable) pick(from []netip.AddrPort, n int, old bool, skip map[netip.AddrPort]bool) []netip.AddrPort {
 	for _, o := range b.inFlight {
 		if o == old {
@@ -170,16 +173,16 @@ func (g *Gossip) Exchanged() bool {
 	return b.exchanged
 }
 
-// joiner searches for peers until Close. Attempts run on their own goroutines, so a slow one
-// doesn't hold up the next round.
+// joiner searches for peers until Close. Each connection attempt runs on its own goroutine, so a
+// slow one doesn't delay later attempts.
 func (g *Gossip) joiner() {
 	if g.cfg.Seeds == nil {
 		return
 	}
-	wait := firstRetry // next backoff in fast mode
+	wait := firstRetry // next backoff to use while peers are missing
 	// soon is the shortened wait that replaces slowRetry if Rediscover is called.
 	soon := firstRediscover
-	since := time.Now() // when the search last began to ramp up
+	since := time.Now() // when we began to ramp up the number of concurrent attempts
 	for {
 		g.lookUpSeeds()
 		enough := g.members.hasEnoughPeers()
@@ -238,7 +241,7 @@ func (g *Gossip) lookUpSeeds() {
 	}
 	var old []string
 	if g.cfg.Remembered != nil {
-		// Don't log the error, because remembered processes often no longer exist.
+		// Don't log the error, because these are addresses of earlier peers, which often no longer exist.
 		old, _ = discovery.Resolve(ctx, g.cfg.Spawner, g.cfg.Remembered(), g.cfg.Resolver)
 	}
 	g.seeds.learn(seeds, old)
@@ -280,10 +283,10 @@ const (
 	pauseClosed
 )
 
-// pause waits for d between two rounds of the peer search. If enough peers are known, the caller
-// passes a positive value for soon. The wait then stops early if peers go missing, and a call to
-// Rediscover shortens it to soon. In any case, pause returns immediately if this process abandons
-// its cluster, because another cluster may now accept it.
+// pause waits for d before the peer search tries its addresses again. If enough peers are known,
+// the caller also passes a shorter, positive duration, which replaces d if Rediscover is called. In
+// that case the wait also stops early if peers go missing. pause always returns immediately if this
+// process abandons its cluster, because another cluster may now accept the process.
 func (g *Gossip) pause(d, soon time.Duration) pauseResult {
 	began := time.Now()
 	end := pauseElapsed

@@ -47,8 +47,8 @@ type Member struct {
 const (
 	maxMembers = filter.MaxMembers // maximum live members; more are rejected
 	maxDead    = 1024              // maximum dead members; the oldest are forgotten
-	// extraDead is how far the dead members may exceed maxDead before we prune them, so that we don't
-	// sort them on every death.
+	// extraDead is how far the number of dead members may exceed maxDead before we prune them. The
+	// slack saves us from sorting them on every death.
 	extraDead  = maxDead / 8
 	maxForeign = 64
 	deadFor    = 5 * time.Minute // how long operators can still see a dead member
@@ -59,8 +59,8 @@ const (
 	// suspectAfter is the delay between a missed probe and marking the peer Suspect. It leaves time
 	// for memberlist's indirect and TCP probes to succeed.
 	suspectAfter = probeInterval / 2
-	// suspectFor is how long a missed probe marks a peer Suspect. If memberlist hasn't declared the
-	// peer Failed by then, it must have responded to another process.
+	// suspectFor is how long a peer stays Suspect after a missed probe. If memberlist hasn't declared
+	// the peer Failed by then, the peer must have responded to another process.
 	suspectFor = 20 * probeInterval
 )
 
@@ -83,16 +83,16 @@ type table struct {
 	self           Meta
 	since          time.Time
 	closed         bool
-	rows           map[string]*row             // by node name
-	sorted         []*row                      // the same rows, sorted by name and instance
-	inRaft         map[*row]bool               // Alive rows that announce a Raft role
-	living         int                         // rows that are Alive
-	superseded     int                         // Alive rows whose process has since restarted
-	servers        int                         // live voters and standbys; see isServer
+	rows           map[string]*row             // known processes, by memberlist node name
+	sorted         []*row                      // all rows, sorted by process name and instance
+	inRaft         map[*row]bool               // live processes that announce a Raft role
+	living         int                         // number of processes listed as Alive
+	superseded     int                         // number of Alive rows made obsolete by a restart
+	servers        int                         // number of live voters and standbys
 	abandoned      wire.UUID                   // the cluster this process last abandoned
 	reportedSize   int                         // fleet size as reported by peers
 	foreign        map[wire.UUID]foreignMember // other clusters' members, by instance
-	foreignCluster wire.UUID                   // the cluster of the latest foreign member
+	foreignCluster wire.UUID                   // the other cluster that gossip last mentioned
 	foreignSince   time.Time                   // when foreignCluster was first seen
 	listed         []Member                    // cached, read-only member list; nil if stale
 	listedUntil    time.Time                   // when the cached list expires
@@ -105,16 +105,16 @@ type row struct {
 	// rechecks is how many more list exchanges to attempt with this peer after it was marked Failed,
 	// to let it refute the failure if it is alive.
 	rechecks   int
-	superseded bool // a later instance of the same process is known
-	foreign    bool // in another formed cluster, so Members omits it
-	displaced  bool // a different server has responded at its address
+	superseded bool // true if the process has restarted, so a newer row replaces this one
+	foreign    bool // true if the process is in another formed cluster, so Members omits it
+	displaced  bool // true if a different server has responded at this process's address
 }
 
 // foreignMember is a process that belongs to another formed cluster.
 type foreignMember struct {
 	Member
-	// sinceOpening is true if a gossip message mentioned the process after our own cluster formed.
-	// Otherwise the entry is a leftover, and the process may have died with the cluster that ours
+	// sinceOpening is true if a gossip message mentioned the process after our own cluster formed. If
+	// it is false, our information is older, and the process may have died with the cluster that ours
 	// replaced.
 	sinceOpening bool
 }
@@ -131,7 +131,7 @@ func (t *table) init(self Meta, log *slog.Logger) {
 func (t *table) close() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.closed = true // memberlist's timers may still fire
+	t.closed = true // ignore later events, since memberlist's timers may still fire
 }
 
 func (t *table) selfMeta() Meta {
@@ -140,7 +140,8 @@ func (t *table) selfMeta() Meta {
 	return t.self
 }
 
-// setSelf stores m, except for the immutable fields, and reports whether anything changed.
+// setSelf replaces this process's metadata with m, keeping the instance, name and address. It
+// reports whether anything changed.
 func (t *table) setSelf(m Meta) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -153,7 +154,7 @@ func (t *table) setSelf(m Meta) bool {
 	t.switchCluster(m.Cluster)
 	t.self = m
 	t.listed = nil
-	for _, r := range t.rows { // once our cluster forms, listed processes may become foreign
+	for _, r := range t.rows { // once our cluster forms, peers may turn out to be in another one
 		r.foreign = t.isForeign(r.Meta)
 		if r.foreign && r.State == Alive {
 			t.keepForeign(r.Meta, t.foreign[r.Instance].sinceOpening)
@@ -171,10 +172,10 @@ func (t *table) isForeign(m Meta) bool {
 
 func (m Meta) inOpenCluster() bool { return m.Open && !m.Cluster.IsZero() }
 
-// forged reports whether metadata that shows node as foreign should be treated as a forgery. That
-// is the case if node is a known member of our own formed cluster, because an instance never moves
-// directly from one formed cluster to another: it has to abandon its cluster first. Accepting a
-// forgery would hide the member until its next update. t.mu must be held.
+// forged reports whether a claim that node belongs to another formed cluster should be treated as a
+// forgery. That is the case if node is a known member of our own formed cluster, because a running
+// process never moves directly from one formed cluster to another: it has to abandon its cluster
+// first. Accepting a forgery would hide the member until its next update. t.mu must be held.
 func (t *table) forged(node string) bool {
 	r := t.rows[node]
 	return r != nil && r.Open && r.Cluster == t.self.Cluster
@@ -200,8 +201,8 @@ func parseNode(n *memberlist.Node) (Meta, error) {
 	return m, nil
 }
 
-// recordIfForeignNode is like recordIfForeign, but takes a memberlist node. It also logs the
-// foreign cluster if it persists.
+// recordIfForeignNode records n if it belongs to another formed cluster, and reports whether it
+// did. It also logs an error if that cluster has coexisted with ours for too long.
 func (t *table) recordIfForeignNode(n *memberlist.Node) bool {
 	m, err := parseNode(n)
 	if err != nil {
@@ -225,7 +226,8 @@ func (t *table) recordIfForeign(node string, m Meta) bool {
 	return foreign
 }
 
-// admit checks an alive message. An error keeps the node out of memberlist.
+// admit checks memberlist's announcement that n is alive. An error keeps the node out of
+// memberlist.
 func (t *table) admit(n *memberlist.Node) error {
 	m, err := parseNode(n)
 	if err != nil {
@@ -279,8 +281,8 @@ func (t *table) checkAlive(node string, m Meta) error {
 	return nil
 }
 
-// put records the state that memberlist reported for n. It reports whether the change is visible in
-// list immediately, as opposed to being batched or ignored.
+// put records the state that memberlist reported for n. It reports whether Members shows the change
+// immediately, as opposed to the change being batched or ignored.
 func (t *table) put(n *memberlist.Node, s State) bool {
 	m, err := parseNode(n)
 	if err != nil {
@@ -434,7 +436,7 @@ func (g *Gossip) NoteDisplaced(server wire.UUID, addr string) {
 }
 
 // firstRebroadcast returns the index in rebroadcastDelays of the first delay to use after a
-// metadata change. A large cluster skips the earlier delays.
+// metadata change. A large cluster rebroadcasts only once, so it starts at the last delay.
 func (t *table) firstRebroadcast() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -466,7 +468,8 @@ func (t *table) recordForeign(m Meta) {
 	t.keepForeign(m, true)
 }
 
-// keepForeign adds m to t.foreign, unless the map is full. t.mu must be held.
+// keepForeign adds m to the known members of other clusters, unless maxForeign are already known.
+// t.mu must be held.
 func (t *table) keepForeign(m Meta, sinceOpening bool) {
 	now := time.Now()
 	for id, c := range t.foreign {
@@ -479,8 +482,9 @@ func (t *table) keepForeign(m Meta, sinceOpening bool) {
 	}
 }
 
-// forgetForeignAt removes the live process m from t.foreign, along with earlier processes at the
-// same address. Otherwise they would reappear as foreign once m stops. t.mu must be held.
+// forgetForeignAt removes m, a live peer of ours, from the known members of other clusters, along
+// with earlier processes at m's address. Otherwise they would be reported as members of another
+// cluster again once m stops. t.mu must be held.
 func (t *table) forgetForeignAt(m Meta) {
 	maps.DeleteFunc(t.foreign, func(_ wire.UUID, c foreignMember) bool { return c.Addr == m.Addr && c.Started <= m.Started })
 }
@@ -516,8 +520,8 @@ func (t *table) listForeignWhere(matches func(foreignMember) bool) []Member {
 	if len(t.foreign) == 0 {
 		return nil
 	}
-	// If a member of our cluster is alive at an address, the foreign process that was there has either
-	// exited or joined us.
+	// If a member of our cluster is alive at an address, any member of another cluster that we saw at
+	// that address has either exited or joined us.
 	ours := map[string]bool{t.self.Addr: true}
 	for _, r := range t.rows {
 		if r.State == Alive && !r.foreign {
@@ -534,9 +538,9 @@ func (t *table) listForeignWhere(matches func(foreignMember) bool) []Member {
 	return all
 }
 
-// list returns all members, sorted. It includes only the latest dead instance of a name, and none
-// if an instance with that name is alive. The result is cached, because list is called many times a
-// second and changes rarely.
+// list returns all members, sorted. Of the dead processes that share a name, it includes only the
+// latest, and none if a process with that name is alive. The result is cached, because it is
+// requested many times a second and changes rarely.
 func (t *table) list() []Member {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -547,12 +551,13 @@ func (t *table) list() []Member {
 	return t.listed
 }
 
-// relist rebuilds the cached list. Rows with the same name are adjacent. t.mu must be held.
+// relist rebuilds the cached member list. It relies on t.sorted keeping processes with the same
+// name adjacent. t.mu must be held.
 func (t *table) relist(now time.Time) {
 	self := Member{Meta: t.self, State: Alive, Since: t.since}
 	all := make([]Member, 0, 1+len(t.sorted))
 	t.listedUntil = now.Add(deadFor)
-	until := func(at time.Time) { // makes the list expire no later than at
+	until := func(at time.Time) { // makes the cached list expire by the given time
 		if at.After(now) && at.Before(t.listedUntil) {
 			t.listedUntil = at
 		}
@@ -594,9 +599,9 @@ func (t *table) relist(now time.Time) {
 	t.listed = all
 }
 
-// deadToList returns the most recently failed or departed of the given instances, which all share a
-// name. It returns nil if none is dead, or if a process with that name is alive. Foreign instances
-// are ignored. t.mu must be held.
+// deadToList picks which of several runs of one named process to show as dead: the one that failed
+// or left most recently. It returns nil if none is dead, or if a process with that name is alive.
+// Members of other clusters are ignored. t.mu must be held.
 func (t *table) deadToList(instances []*row) (last *row) {
 	if instances[0].Name == t.self.Name {
 		return nil

@@ -16,13 +16,13 @@ import (
 // MetaVersion is the version of Meta's encoding. A process with another version is not listed.
 const MetaVersion = 1
 
-// MaxMeta is the largest metadata that memberlist carries, in bytes. It panics on more.
+// MaxMeta is the size limit for a node's metadata, in bytes. memberlist panics if it is exceeded.
 const MaxMeta = memberlist.MetaMaxSize
 
 // Meta is the metadata that a process publishes about itself. It is only a hint: a peer with access
 // to the port can publish any values.
 type Meta struct {
-	Instance wire.UUID // this run of the process
+	Instance wire.UUID // random ID for this run of the process
 	Server   wire.UUID // Raft server ID
 	Cluster  wire.UUID // zero if the process knows no cluster
 	Name     string
@@ -39,7 +39,7 @@ type Meta struct {
 	Leader  bool
 	Standby bool
 	Leaving bool // the process is leaving or has left
-	Overdue bool // the process is leaving and can't wait any longer for a replacement
+	Overdue bool // a leaving voter can't wait any longer for another process to take its vote
 
 	OmitsSelf bool // the process's seed list (Peers and Discover) lacks its own address
 	Exhausted bool // accepting connections recently failed for lack of descriptors or memory
@@ -47,24 +47,24 @@ type Meta struct {
 
 	Witness     bool // the process has a Config.Witness
 	WitnessDown bool // the process's calls to the witness are failing
-	// SharesLease means that the process has a witness, and runs a library version that can get its
-	// witness lease from the leader.
+	// SharesLease is true if the process has a Config.Witness, and runs a library version that can
+	// obtain the witness lease through the leader.
 	SharesLease bool
-	// Unverified means that the process has a witness, but has yet to prove that it can use its
-	// cluster's record there, for example by seeing the heartbeat advance.
+	// Unverified is true if the process has a Config.Witness, but has yet to prove that it can use its
+	// cluster's record in that store, for example by seeing the leader's heartbeat advance.
 	Unverified bool
 
 	Zone    FailureDomain // hash of the process's Config.Zone
 	Machine FailureDomain // hash of the kernel's boot ID
-	// PlatformZone is the hash of the zone that the process's Platform reports. If it is set, the Zone
-	// field identifies the node that the process runs on, rather than a zone.
+	// PlatformZone is the hash of the zone that the process's Config.Platform reports. If PlatformZone
+	// is set, Meta.Zone identifies the node that the process runs on, rather than a zone.
 	PlatformZone FailureDomain
 
 	SessionTTL time.Duration // at most wire.MaxHeldFor; sent in milliseconds, rounded up
 
 	MaxState int64 // the process's memory limit for lock state, in bytes; 0 means no limit
-	// Capacity is what MaxState would be if the application used no heap, so identically sized pods
-	// report the same value.
+	// Capacity is what the MaxState limit would be if the application used no heap. Unlike that limit,
+	// it is equal on identically sized pods.
 	Capacity int64
 
 	Started uint64 // join time on the process's wall clock (see Millis); only for ordering
@@ -107,8 +107,8 @@ const (
 	flagLeaving
 	flagExhausted
 	flagDiskHangs
-	// flagDashboard is always set. Without it, v0.1.0 shows the process as outdated, and its dashboard
-	// refuses to force-unlock.
+	// flagDashboard is always set. Without it, a peer running v0.1.0 shows this process as outdated,
+	// and that peer's dashboard refuses to force-unlock.
 	flagDashboard
 	flagOmitsSelf
 	flagWitness
@@ -121,7 +121,8 @@ const (
 const metaFields = 14
 
 // Millis converts t to the unit of Meta.Started: milliseconds since 2000, and at least 1. Seconds
-// would be too coarse to order two duplicates that start at about the same time.
+// would be too coarse to order two processes with the same identity that start at about the same
+// time.
 func Millis(t time.Time) uint64 {
 	return uint64(max(t.Sub(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)).Milliseconds(), 1))
 }
@@ -146,7 +147,7 @@ func (m Meta) check() error {
 
 func (m Meta) encode() []byte { return m.encodeWith(0) }
 
-// maxFiller is the maximum size in bytes of the filler, the last field of an encoded Meta.
+// maxFiller is the maximum size in bytes of the filler, the padding at the end of an encoded Meta.
 const maxFiller = 31
 
 // fillerStart returns the leading bytes of the filler, the padding at the end of an encoded Meta.
@@ -164,7 +165,8 @@ func (m Meta) fillerStart() []byte {
 	return bytes.TrimRight(start, "\x00")
 }
 
-// readFiller decodes MaxState, Capacity and PlatformZone from the bytes written by fillerStart.
+// readFiller decodes MaxState, Capacity and PlatformZone from the padding at the end of an encoded
+// Meta, where fillerStart put them.
 func (m *Meta) readFiller(filler []byte) {
 	next := func() int64 {
 		number, n := binary.Varint(filler) // 0 if there is no valid number
@@ -178,9 +180,9 @@ func (m *Meta) readFiller(filler []byte) {
 	m.PlatformZone = FailureDomain(next() & maxFailureDomain)
 }
 
-// encodeFilled encodes m with a filler of random length, to work around a memberlist bug. If two
-// queued messages have the same length and sequence number, memberlist drops one, and it resets the
-// sequence number to 1 whenever its queue drains.
+// encodeFilled encodes m with padding of random length, to work around a memberlist bug. If two
+// queued messages have the same length and sequence number, memberlist drops one. Sequence numbers
+// do repeat, because memberlist resets them to 1 whenever its queue drains.
 func (m Meta) encodeFilled() []byte {
 	room := MaxMeta - len(m.encode())
 	return m.encodeWith(rand.IntN(max(min(room, maxFiller-len(m.fillerStart())), 0) + 1))

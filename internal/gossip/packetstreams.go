@@ -95,11 +95,11 @@ const (
 	dialTimeout  = base.CallTimeout
 	writeTimeout = time.Second      // a write blocks only if the peer does not read
 	ackTimeout   = base.CallTimeout // a stream is closed if an ack takes longer
-	busyFor      = probeInterval    // how long a packet protects its stream from eviction
+	busyFor      = probeInterval    // a stream can't be evicted for this long after a send
 
-	// idleOut is how long an unused stream stays open. It covers two full rounds of an idle client's
-	// probes. The probe order is reshuffled every round, so two probes of the same peer can be that
-	// far apart.
+	// idleOut is how long an unused outgoing stream stays open. It is long enough for an idle client
+	// to probe all its peers twice. memberlist reshuffles the probe order after each pass, so two
+	// probes of one peer can be almost two passes apart.
 	idleOut = 30 * clientProbeInterval
 
 	firstRedial = probeInterval / 4 // backoff after a failed dial; doubles up to lastRedial
@@ -114,7 +114,7 @@ var (
 // destination holds the send queue and dial state for one address.
 type destination struct {
 	to    netip.AddrPort
-	queue chan []byte   // outgoing packets; added with streamCarrier.mu held
+	queue chan []byte   // outgoing packets; send only while holding streamCarrier.mu
 	gone  chan struct{} // closed on eviction, with streamCarrier.mu held
 
 	// Guarded by streamCarrier.mu.
@@ -178,8 +178,8 @@ func (c *streamCarrier) tryEvict(now time.Time) bool {
 	return true
 }
 
-// isEvictedBefore reports whether tryEvict should evict p rather than other. streamCarrier.mu must
-// be held.
+// isEvictedBefore reports whether p is a better candidate for eviction than the given destination.
+// streamCarrier.mu must be held.
 func (p *destination) isEvictedBefore(other *destination) bool {
 	if p.running != other.running {
 		return other.running
@@ -268,7 +268,7 @@ func appendFrame(buf, b []byte) []byte {
 // acks tracks how long an ack has been outstanding.
 type acks struct {
 	began time.Time
-	since atomic.Int64 // time of the oldest unacked write, in ns after began; 0 if none
+	since atomic.Int64 // time of the oldest unacked write, in ns since acks.began; 0 if none
 	done  chan struct{}
 	err   error // the read error; set before done is closed
 }
@@ -297,9 +297,9 @@ func (a *acks) read(nc net.Conn) {
 
 // Limits on incoming streams.
 const (
-	maxSources = 512 // open streams; a new one evicts the longest idle
+	maxSources = 512 // maximum open streams; one more evicts the stream idle the longest
 	// idleIn is how long an incoming stream may be idle. A live sender closes its idle stream after
-	// idleOut, so one that stays open this long has probably lost its sender.
+	// idleOut, so a stream that is idle for twice as long has probably lost its sender.
 	idleIn       = 2 * idleOut
 	frameTimeout = 5 * writeTimeout // time to read the rest of a partially received packet
 )

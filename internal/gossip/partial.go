@@ -20,18 +20,18 @@ import (
 // names, because one of them will bootstrap it. A client lists the hubs and a few other clients.
 const (
 	maxFounders = 8 // how many processes list every peer (act as hubs) until a cluster exists
-	// maxOthers is how many other clients a client keeps in its member list. Status gets the remaining
-	// ones from the leader.
+	// maxOthers is how many other clients a client keeps in its member list. For a status report, the
+	// client gets the complete list from the leader.
 	maxOthers = 8
 )
 
-// In a large cluster, clients come and go constantly. Every consumer of a hub's member list scans
-// the whole list, so hubs publish client changes in batches. Only changes to servers are published
-// immediately.
+// In a large cluster, clients come and go constantly, and every change makes the callers of Members
+// rescan the whole list. Voters and standbys therefore publish changes to clients in batches. Only
+// changes to other voters and standbys are published immediately.
 const (
 	largeClusterSize = 64 // number of processes at which a cluster counts as large
-	// clientBatchDelay is how long a hub collects changes to clients before publishing them. It is
-	// long enough to batch many changes, yet adds little to gossip latency.
+	// clientBatchDelay is how long a voter or standby collects changes to clients before publishing
+	// them in Members. It is long enough to batch many changes, yet adds little to gossip latency.
 	clientBatchDelay = 500 * time.Millisecond
 )
 
@@ -47,13 +47,14 @@ func (m Meta) inRaft() bool { return m.Voter || m.Standby || m.Leader }
 
 // isServer reports whether m is a voter or standby in any cluster other than the one this process
 // abandoned. That cluster's servers are either dead or have abandoned it too, but gossip may list
-// them as alive for a few more seconds. If we treated them as servers, the next cluster's founders
-// wouldn't be hubs during that time, and might not find each other. t.mu must be held.
+// them as alive for a few more seconds. While any server is listed, only servers act as hubs
+// (processes that list every peer). Counting the stale ones could therefore keep the next cluster's
+// founders from finding each other. t.mu must be held.
 func (t *table) isServer(m Meta) bool {
 	return m.inRaft() && (m.Cluster != t.abandoned || t.abandoned.IsZero())
 }
 
-// switchCluster records that this process now belongs to the cluster next. t.mu must be held.
+// switchCluster records that this process now belongs to the given cluster. t.mu must be held.
 func (t *table) switchCluster(next wire.UUID) {
 	switch {
 	case next == t.self.Cluster:
@@ -89,8 +90,8 @@ func (t *table) isLargeFleet() bool {
 // hasServers reports whether a voter or standby is alive. t.mu must be held.
 func (t *table) hasServers() bool { return t.servers > 0 || t.self.inRaft() }
 
-// greeting describes the sender of an exchange, so that the receiver can choose which nodes to send
-// back.
+// greeting describes the process that sends a member list, so that the receiver can choose which
+// nodes to send back.
 type greeting struct {
 	Meta
 	size int // the sender's estimate of the fleet size
@@ -131,8 +132,9 @@ func (t *table) size() int {
 	return max(t.present()+1, t.reportedSize)
 }
 
-// greeted records the fleet size that a peer reported in a list exchange. Only a hub's report can
-// lower the size, because a client sees only a part of the fleet.
+// greeted records the fleet size that a peer reported when exchanging member lists. Only a peer
+// that lists every process (a hub) can lower our estimate, because a client sees only part of the
+// fleet.
 func (t *table) greeted(g greeting) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -141,8 +143,8 @@ func (t *table) greeted(g greeting) {
 	}
 }
 
-// recordAckSize records the fleet size from a probe ack, but only if node is a hub. Otherwise
-// clients could keep passing a stale size back and forth.
+// recordAckSize records the fleet size from a probe ack, but only if the sender lists every process
+// (is a hub). Otherwise clients could keep passing a stale size back and forth.
 func (t *table) recordAckSize(node string, size int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -157,8 +159,9 @@ func (t *table) greeting() greeting {
 	return greeting{t.greetingMeta(), t.size()}
 }
 
-// greetingMeta returns the metadata for this process's greeting. It includes the stored server ID,
-// so that peers report other processes with that ID. t.mu must be held.
+// greetingMeta returns the metadata that this process attaches to the member lists it sends. If the
+// process has no server ID yet, it uses the saved one (Config.Stored), so that peers report other
+// processes with that ID. t.mu must be held.
 func (t *table) greetingMeta() Meta {
 	m := t.self
 	if m.Server.IsZero() {
@@ -181,7 +184,7 @@ func (t *table) isHub(m Meta) bool {
 	if t.hasServers() {
 		return false
 	}
-	lower := 0 // processes that may vote and have a lower name than m
+	lower := 0 // number of processes that may vote and whose names sort before m's
 	if t.self.MayVote && t.self.Name < m.Name {
 		lower++
 	}
@@ -202,8 +205,9 @@ func (g *Gossip) Partial() bool {
 	t := &g.members
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	// When one of the few clients we list has just become a server, our list looks short enough to be
-	// complete. Check the reported fleet size as well.
+	// If one of the few clients that we list is promoted to voter or standby, we list fewer clients
+	// than the cap, and our list wrongly looks complete. So also check the fleet size that peers
+	// reported.
 	hasHeardOfMore := t.hasServers() && t.size()-t.servers > maxOthers
 	return (t.isLargeFleet() || hasHeardOfMore) && !t.isHub(t.self)
 }
@@ -218,8 +222,9 @@ func (t *table) metaOf(node string) (m Meta) {
 	return m
 }
 
-// nodesFor returns the nodes to send to reader in an exchange, or nil for all nodes. The result
-// includes reader, so that it can refute a report of its own failure.
+// nodesFor returns the nodes to include in the member list that we send to the given peer, or nil
+// for all nodes. The result includes the peer itself, so that it can refute a report of its own
+// failure.
 func (t *table) nodesFor(reader Meta) map[string]bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -234,15 +239,16 @@ func (t *table) nodesFor(reader Meta) map[string]bool {
 	return nodes
 }
 
-// sendsAllTo reports whether the peer reader gets our whole member list in an exchange. t.mu must
-// be held.
+// sendsAllTo reports whether we send the given peer our whole member list, rather than a subset.
+// t.mu must be held.
 func (t *table) sendsAllTo(reader Meta) bool { return t.isHub(reader) || !t.isLargeFleet() }
 
-// isNeededBy reports whether the peer reader must have m in its member list. t.mu must be held.
+// isNeededBy reports whether the first process must have the second in its member list. t.mu must
+// be held.
 func (t *table) isNeededBy(reader, m Meta) bool { return t.isHub(m) || sameNameOrServer(reader, m) }
 
-// neededBy returns the rows that reader must list: the hubs, and any process with reader's name or
-// server ID. t.mu must be held.
+// neededBy returns the processes that the given peer must have in its member list: those that
+// everyone lists (the hubs), and any with the peer's own name or server ID. t.mu must be held.
 func (t *table) neededBy(reader Meta) (rows []*row) {
 	for _, r := range t.candidatesFor(reader) {
 		isPeer := r.isPresent() && r.Instance != reader.Instance
@@ -253,15 +259,16 @@ func (t *table) neededBy(reader Meta) (rows []*row) {
 	return rows
 }
 
-// candidatesFor returns a superset of the rows that neededBy is looking for. In a large cluster, it
-// avoids scanning every row where possible. t.mu must be held.
+// candidatesFor returns a superset of the processes that the given peer must have in its member
+// list, for neededBy to filter. In a large cluster, it avoids scanning the whole table where
+// possible. t.mu must be held.
 func (t *table) candidatesFor(reader Meta) []*row {
 	if t.living < largeClusterSize || !t.hasServers() {
 		return t.sorted
 	}
 	rows := append(slices.Collect(maps.Keys(t.inRaft)), t.instances(reader.Name)...)
-	// A process with a different name can only have reader's server ID if a DataDir was copied, so
-	// this full scan is needed only if reader has a DataDir.
+	// A process with a different name can only have the peer's server ID if a DataDir was copied, so
+	// this full scan is needed only if the peer has a DataDir.
 	if reader.Durable {
 		for _, r := range t.sorted {
 			if r.Server == reader.Server {
@@ -272,9 +279,9 @@ func (t *table) candidatesFor(reader Meta) []*row {
 	return rows
 }
 
-// othersFor picks maxOthers random clients to send to the peer reader, among those for which usable
-// is true. If there are fewer, it returns them all. Sending fewer than maxOthers when more exist
-// would make reader mistake its list for the whole fleet. t.mu must be held.
+// othersFor picks maxOthers random clients to send to the given peer, among those that pass the
+// filter function. If fewer qualify, it returns them all. Sending fewer than maxOthers when more
+// exist would make the peer mistake its list for the whole fleet. t.mu must be held.
 func (t *table) othersFor(reader Meta, usable func(Meta) bool) (rows []*row) {
 	for r := range t.drawRows {
 		isOther := r.isPresent() && !t.isNeededBy(reader, r.Meta)
@@ -299,17 +306,20 @@ func (t *table) drawRows(yield func(*row) bool) {
 	slices.Values(t.sorted)(yield)
 }
 
-// A client's updates reach only a few peers directly, so whenever a hub's list changes, it
-// exchanges lists with another hub. These constants determine how long it waits first.
+// A client's updates reach only a few peers directly. To spread them, a hub (a process that lists
+// every peer) exchanges member lists with another hub whenever its own list changes. These
+// constants determine the delay between the change and the exchange.
 const (
 	shareAfter = gossipInterval // minimum wait while the cluster is forming
-	// shareOpenAfter is the minimum wait once the cluster has formed. It can be longer, because
-	// processes then send their updates directly to the leader.
+	// shareOpenAfter is the minimum delay before passing on a member list change once the cluster has
+	// formed. It can be longer than shareAfter, because processes then send their updates directly to
+	// the leader.
 	shareOpenAfter = probeInterval
-	// shareHops is the number of message hops in an exchange. The wait grows by the scheduling lag for
-	// each hop.
+	// shareHops is the number of message hops in an exchange of member lists. The delay before the
+	// exchange grows by the scheduling lag for each hop.
 	shareHops = 8
-	// shareEach is the minimum wait per live process, since longer lists cost more to exchange.
+	// shareEach, multiplied by the number of live processes, is a lower bound on the delay before an
+	// exchange of member lists, since longer lists cost more to exchange.
 	shareEach = 5 * time.Millisecond
 )
 
@@ -350,17 +360,19 @@ func (t *table) shareDelay() time.Duration {
 	return max(least, time.Duration(t.living)*shareEach)
 }
 
-// partners chooses the peers for the next exchanges. partner is another hub, or empty if this
-// process is a client or every process has the full list anyway. failed is a process that was just
-// declared Failed, or empty. In a large fleet, or without UDP, that process might otherwise never
-// learn of the verdict and refute it.
+// partners chooses up to two peers to exchange member lists with next. The first is another hub (a
+// process that lists every peer), and is empty if this process is a client or every process has the
+// full list anyway. The second is a process that was just declared Failed, or empty. In a large
+// fleet, or without UDP, that process might otherwise never learn that it was declared Failed, and
+// so never refute it.
 func (t *table) partners() (partner, failed string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	isLarge := t.isLargeFleet()
 	isHub := t.isHub(t.self)
 	needsPartner := isLarge && isHub
-	// In a large fleet, clients leave it to the hubs to recheck failed clients.
+	// In a large fleet, a client only contacts failed voters and standbys to see if they are still
+	// alive. It leaves failed clients to the processes that list every peer (the hubs).
 	rechecksAll := !isLarge || isHub
 	for _, i := range rand.Perm(len(t.sorted)) {
 		r := t.sorted[i]
@@ -418,10 +430,11 @@ func (g *Gossip) syncWithVoter() {
 	}
 }
 
-// syncWithFounders notifies the likely founders of the next cluster that this process abandoned its
-// own. It uses streams because, after several restarts, most packets are addressed to dead
-// instances and are dropped by their successors. A larger fleet has enough live receivers and
-// doesn't need this (see founderAddresses). syncWithFounders doesn't block.
+// syncWithFounders tells the likely founders of the next cluster that this process abandoned its
+// cluster. It uses streams because, after several restarts, most packets are addressed to dead
+// instances and are dropped by their successors. It does nothing in a fleet of more than
+// maxFounders+maxOthers processes, where enough packets reach live receivers. syncWithFounders
+// doesn't block.
 func (g *Gossip) syncWithFounders() {
 	for _, addr := range g.members.founderAddresses() {
 		// The goroutine exits on memberlist's stream timeout or Shutdown.
@@ -447,7 +460,7 @@ func (t *table) leader() (node string, addr netip.AddrPort, ok bool) {
 	return latest.Instance.String(), latest.addr, true
 }
 
-// hubAddresses returns the addresses of the live hubs.
+// hubAddresses returns the addresses of the live hubs, the processes that list every peer.
 func (t *table) hubAddresses() (addrs []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -459,8 +472,9 @@ func (t *table) hubAddresses() (addrs []string) {
 	return addrs
 }
 
-// founderAddresses returns the addresses of the lowest-named live processes that may vote. It
-// returns none if the fleet has more than maxFounders+maxOthers processes.
+// founderAddresses returns the addresses of the peers most likely to found the next cluster: of the
+// live processes that may vote, those whose names sort first. It returns none if the fleet has more
+// than maxFounders+maxOthers processes.
 func (t *table) founderAddresses() (addrs []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -54,7 +54,7 @@ type transport struct {
 	pings      pings
 	cachedList atomic.Pointer[cachedMemberList] // nil except in a large cluster
 	repeats    base.KeyedLogLimiter             // rate-limits warnings, by host and reason
-	wg         base.WaitGroup                   // tracks read and acceptLoop
+	wg         base.WaitGroup                   // tracks the packet reader and acceptLoop
 	once       sync.Once
 
 	mu       sync.Mutex // guards conns, accepted and closed
@@ -183,7 +183,7 @@ func (t *transport) acceptLoop() {
 	}
 }
 
-// Values for track's accepted parameter.
+// Values that tell transport.track which side opened a stream.
 const (
 	acceptedStream = true
 	dialedStream   = false
@@ -219,7 +219,7 @@ func (t *transport) Shutdown() error {
 			_ = s.Conn.Close()
 		}
 		t.packets.close()
-		t.wg.Wait() // must come first, because an incoming packet can start another probe
+		t.wg.Wait() // wait before faking acks, as an incoming packet can start another probe
 		t.ackPendingPings()
 	})
 	return nil
@@ -244,7 +244,8 @@ func (t *transport) ackPendingPings() {
 			return false
 		}
 	}
-	// Send a dummy ack first. Once memberlist receives it, it has handled the last real packet.
+	// Send a dummy ack first, as a barrier. t.in is unbuffered, so once memberlist receives this ack,
+	// it has finished handling the last real packet.
 	ok := ack(0)
 	for _, seq := range t.pings.take() {
 		if !ok {
@@ -362,12 +363,12 @@ type sentPing struct {
 	at  time.Time
 }
 
-// maxPingWait is the longest a probe can wait for its ack. memberlist stretches the probe interval
-// by up to awarenessMax when it's running slowly.
+// maxPingWait is the longest a probe can wait for its ack. When this process is running slowly,
+// memberlist stretches the probe interval by a factor of up to awarenessMax.
 const maxPingWait = probeInterval * awarenessMax
 
 // tryRecord records the outgoing plaintext packet b if it is a probe. It reports whether b may be
-// sent, which is true until take is called.
+// sent, which is true until shutdown calls pings.take.
 func (p *pings) tryRecord(b []byte) bool {
 	seq, ok := filter.PingSeq(b)
 	p.mu.Lock()
@@ -382,8 +383,8 @@ func (p *pings) tryRecord(b []byte) bool {
 	return true
 }
 
-// take returns the sequence numbers of the probes that may be outstanding, and blocks all later
-// packets.
+// take returns the sequence numbers of the probes that may be outstanding, and prevents any further
+// packets from being sent.
 func (p *pings) take() []uint32 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -397,14 +398,15 @@ func (p *pings) take() []uint32 {
 	return seqs
 }
 
-// While this process is lagging, only one in laggingProbeRatio probes waits for a real ack. The
-// transport fakes the acks for the rest.
+// While this process is starved of CPU, only one in laggingProbeRatio probes waits for a real ack.
+// The transport fakes the acks for the rest.
 const laggingProbeRatio = 8
 
 // shouldFakeAck reports whether the transport should ack the next probe itself. It does so for most
-// probes while this process is lagging, because we can't extend memberlist's timeouts to allow for
-// the lag. Each missed probe costs a handshake and a suspicion, which would slow every process on a
-// busy machine even more. The remaining probes still detect a dead process eventually.
+// probes while this process is starved of CPU, because we can't extend memberlist's timeouts to
+// allow for the lag. Each missed probe costs a handshake and gossip about a suspected failure,
+// which would slow every process on a busy machine even more. The remaining probes still detect a
+// dead process eventually.
 func (t *transport) shouldFakeAck() bool { return t.isLagging() && rand.IntN(laggingProbeRatio) != 0 }
 
 // fakeAck acks an outgoing packet locally if it is a probe.

@@ -14,13 +14,13 @@ import "time"
 
 const (
 	// minOtherHeap is the minimum that we assume for the live heap excluding locks. It is roughly the
-	// size of a busy replica's log. We reserve it from the start, so that traffic alone doesn't lower
-	// MaxState.
+	// size of a busy replica's log. We reserve this memory from the start, so that MaxState doesn't
+	// drop merely because traffic fills the log.
 	minOtherHeap = 16 << 20
 
 	// peakPeriod is the minimum time that we remember a peak in the live heap excluding locks, so that
 	// locks don't take memory that a fluctuating application will soon need again. Go collects garbage
-	// at least once per period.
+	// at least every two minutes, so every period includes a measurement.
 	peakPeriod = 2 * time.Minute
 )
 
@@ -37,21 +37,24 @@ type Budget struct {
 	durable  bool
 	maxState int64
 
-	// collections is the number of garbage collections completed as of the last Update. Each one may
-	// have measured the live heap at any time since the previous one finished. We therefore subtract
-	// the locks' peak usage over that window (peakLocks) from its measurement.
+	// collections is the number of garbage collections completed as of the last Update. When it
+	// changes, there is a new measurement of the live heap, which may have been taken at any time
+	// since the previous collection finished. To exclude the locks from that measurement, we therefore
+	// subtract their peak usage over the whole interval (peakLocks).
 	collections uint64
-	lastLocks   Locks // the locks' usage at the last Update
-	peakLocks   Locks // highest usage since the Update preceding the last collection
+	lastLocks   Locks // memory used by locks at the last Update
+	// peakLocks is the most memory that locks have used since just before the last garbage collection
+	// finished, as sampled by Update.
+	peakLocks Locks
 
-	// The highest live heap excluding locks, in bytes: peak since periodBegan, and earlierPeak in the
-	// period before.
+	// peak and earlierPeak are the largest sizes, in bytes, of the live heap excluding locks. peak
+	// covers the current peakPeriod, which started at periodBegan, and earlierPeak the previous one.
 	peak, earlierPeak int64
 	periodBegan       time.Time
 }
 
-// NewBudget returns the Budget for a process with a memory limit. durable indicates that it has a
-// DataDir.
+// NewBudget returns the Budget for a process with a memory limit. durable is true if the process
+// keeps its state on disk, in a DataDir.
 func NewBudget(l Limits, durable bool) *Budget {
 	b := &Budget{maxLive: l.maxLive(), durable: durable}
 	b.maxState = b.Capacity()
@@ -66,10 +69,10 @@ func (b *Budget) Capacity() int64 { return b.maxStateFor(0) }
 // however much memory the application uses.
 func (b *Budget) headroom() int64 { return max(b.maxLive/16, MinState) }
 
-// maxStateFor returns the MaxState that fits in memory when everything other than locks takes rest
-// bytes of heap. A lagging replica keeps its old locks while it loads the leader's snapshot, so
-// there must be space for a second copy. Without a DataDir, that copy is only about half the
-// state's size, because the state then includes in-memory snapshots.
+// maxStateFor returns the MaxState that fits in memory, given how many bytes of heap everything
+// other than locks takes. A lagging replica keeps its old locks while it loads the leader's
+// snapshot, so there must be space for a second copy of the locks. Without a DataDir, that copy
+// needs only about half of MaxState, because MaxState then also covers in-memory snapshots.
 func (b *Budget) maxStateFor(rest int64) int64 {
 	free := b.maxLive - max(rest, minOtherHeap)
 	if b.durable {
@@ -78,8 +81,8 @@ func (b *Budget) maxStateFor(rest int64) int64 {
 	return max(free/3*2, b.headroom())
 }
 
-// Update records a measurement and returns the new MaxState. Small changes are suppressed, because
-// each change is gossiped to every process.
+// Update records the current size of the heap and of the locks, and returns the new MaxState. Small
+// changes to MaxState are suppressed, because each change is gossiped to every process.
 func (b *Budget) Update(now time.Time, h HeapSize, locks Locks) int64 {
 	b.peakLocks = maxLocks(b.peakLocks, locks)
 	if h.Collections != b.collections {

@@ -16,7 +16,7 @@ const unlimited = 1 << 62
 type Cgroup struct {
 	Dir       string // absolute path of the cgroup's directory
 	LimitFile string // name of the file containing the OOM kill limit
-	mount     string // mount point: Dir itself, or its highest visible ancestor
+	mount     string // where the hierarchy is mounted: Dir or its highest visible ancestor
 }
 
 // FindCgroup returns this process's cgroup. root is the root of the file system.
@@ -32,7 +32,8 @@ func FindCgroup(root fs.FS) (_ Cgroup, found bool) {
 	}
 	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace
 	for line := range strings.Lines(readText(root, "/proc/self/mountinfo")) {
-		// Format: ID, parent, device, root, mount point, other fields, "-", type, source, options.
+		// A mountinfo line has these fields: ID, parent, device, root, mount point, some that we ignore,
+		// "-", type, source, options.
 		front, back, _ := strings.Cut(line, " - ")
 		mount := strings.Fields(front)
 		if len(mount) < 5 || !isMemoryHierarchy(strings.Fields(back), isV1) {

@@ -18,12 +18,13 @@ import (
 // time on its own, and extra collections would only waste the application's CPU and delay grants.
 
 const (
-	// maxThrottle bounds how long we wait for one collection, because waiting delays grants and
-	// renewals.
+	// maxThrottle bounds how long Throttle waits for one garbage collection, because waiting delays
+	// lock grants and renewals.
 	maxThrottle = 250 * time.Millisecond
 
-	// minGCInterval is the minimum time between collections. Without it, an application that
-	// immediately refills the heap would make every log entry wait for its own collection.
+	// minGCInterval is the minimum time between the garbage collections that we trigger. Without it,
+	// an application that immediately refills the heap would make every Raft log entry wait for a new
+	// collection.
 	minGCInterval = 25 * time.Millisecond
 )
 
@@ -44,13 +45,14 @@ type Collector struct {
 
 type collection struct {
 	throttleAt int64 // Throttle blocks once HeapSize.Used reaches this
-	// throttleDeadline returns when Throttle stops waiting for this collection. The first call fixes
-	// that time at maxThrottle from then.
+	// throttleDeadline returns the time at which Throttle stops waiting for this garbage collection:
+	// maxThrottle after the first call of throttleDeadline.
 	throttleDeadline func() time.Time
 	done             chan struct{}
 }
 
-// Applies reports whether a process with this much lock memory should collect early.
+// Applies reports whether this process should trigger early garbage collections, given how much
+// memory its locks use.
 func (c *Collector) Applies(locks Locks) bool {
 	if c.Limits.Cgroup == 0 || c.Limits.runtimeGuardsCgroup() {
 		return false
@@ -58,9 +60,9 @@ func (c *Collector) Applies(locks Locks) bool {
 	return locks.State >= c.Limits.Cgroup/64 || locks.Restoring
 }
 
-// Throttle starts a collection once new allocations fill a quarter of the space between the live
-// heap and the limit, and waits for it once they fill half. The remainder is left for runtime
-// overhead and fragmentation.
+// Throttle starts a garbage collection once new allocations fill a quarter of the space between the
+// live heap and the cgroup's limit. Once they fill half of that space, it also waits for the
+// collection. The other half is left for runtime overhead and fragmentation.
 func (c *Collector) Throttle() {
 	running, used := c.startIfDue()
 	if running == nil || used < running.throttleAt {

@@ -28,8 +28,8 @@ func Read() Limits {
 }
 
 // runtimeGuardsCgroup reports whether GOMEMLIMIT is at most 90% of the cgroup's limit, in which
-// case Go's own collections keep the process within it. The remaining 10% covers memory that
-// GOMEMLIMIT doesn't count, such as program code and socket buffers.
+// case Go's own garbage collections keep the process within the cgroup's limit. The remaining 10%
+// covers memory that GOMEMLIMIT doesn't count, such as program code and socket buffers.
 func (l Limits) runtimeGuardsCgroup() bool {
 	const largestPage = 64 << 10 // the kernel rounds the configured limit down to whole pages
 	return l.Runtime != 0 && l.Runtime <= (l.Cgroup+largestPage)/10*9

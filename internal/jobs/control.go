@@ -65,8 +65,8 @@ func (r *Runner) Resume(ctx context.Context, key string) error {
 type command struct {
 	// verb names the command in errors.
 	verb string
-	// waitsFor reports whether the record shows that the job has started. We only wait briefly for
-	// this, so write must also handle a record for which it is false.
+	// waitsFor reports whether the job's record shows that the job has started. We only wait briefly
+	// for that, so the write callback must also handle a job that hasn't started.
 	waitsFor func(record) bool
 	// write adds the command's entry to rec, the record of an existing job. It returns an error if the
 	// command isn't valid for the job.
@@ -107,8 +107,8 @@ func writeResume(ctx context.Context, s store, rec record) error {
 }
 
 // execute runs cmd on the job with the given key. It returns once each of the job's processes has
-// either seen the notification or lost its session, and the best-effort deletion of the superseded
-// entries has finished.
+// either been notified of the command or lost its session, and we have tried to delete the record
+// entries that the command supersedes.
 func (r *Runner) execute(ctx context.Context, key string, cmd command) error {
 	s := r.store(key, "", 0) // the job's kind and shard count are read from its record later
 	defer s.cleanups.Wait()
@@ -127,7 +127,8 @@ func (s store) apply(ctx context.Context, cmd command) error {
 	if !rec.exists() {
 		return ErrUnknown
 	}
-	// Every entry must describe its job, so copy the header from the latest entry.
+	// Every entry in a record must carry a header that describes the job (kind, shard count and so
+	// on), so copy the header from the latest entry.
 	s.header = rec[len(rec)-1].header
 	if err := cmd.write(ctx, s, rec); err != nil {
 		return err
@@ -141,8 +142,8 @@ func (s store) apply(ctx context.Context, cmd command) error {
 func (s store) pollRecord(ctx context.Context, condition func(record) bool) (record, error) {
 	began := time.Now()
 	for {
-		// Decide this before reading. Otherwise the job could finish starting between the read and the
-		// check, and we would return a record that predates it.
+		// Decide whether this is the last read before making it. Otherwise the job could finish starting
+		// between the read and the check, and we would return a record from before the job started.
 		isLastRead := !s.isStarting(s.key) && time.Since(began) >= registrationWait
 		rec, err := s.read(ctx, "")
 		if err != nil || condition(rec) || isLastRead {

@@ -11,8 +11,8 @@ import (
 // Jobs use locks for their own bookkeeping. This file keeps those locks out of the usage
 // statistics.
 
-// Counters returns v's counters, excluding the keys and holders that make up job records, and the
-// requests of jobs that are waiting to run.
+// Counters returns v's counters without the jobs' bookkeeping. It excludes the keys and holders
+// that make up job records, and the requests of jobs that are waiting to run.
 func Counters(v *raftfsm.View) raftfsm.Counters {
 	c := v.Counters()
 	waiting, _ := Waiting(v)
@@ -23,8 +23,8 @@ func Counters(v *raftfsm.View) raftfsm.Counters {
 	return c
 }
 
-// RecordLocks counts the keys and holders used by job records and HelperKeys. contended is the
-// number of record keys that are contended.
+// RecordLocks counts the keys and holders that jobs use for bookkeeping: those in job records, and
+// those that HelperKeys returns. It also counts how many record keys are contended.
 func RecordLocks(v *raftfsm.View) (keys, holders, contended int) {
 	for _, helper := range HelperKeys(v) {
 		keys++
@@ -43,12 +43,14 @@ func RecordLocks(v *raftfsm.View) (keys, holders, contended int) {
 
 // HelperKey is a key outside Prefix that is only used to coordinate a job's processes.
 type HelperKey struct {
-	stem    string // the key itself or, for a cron tick's marker, the part before the time
+	// stem is what a listing's prefix must start with for the key to be shown. It is the whole key or,
+	// for the "job@time" key that marks a cron tick as started, just "job@".
+	stem    string
 	holders int
 }
 
-// Hidden reports whether a listing of prefix should omit the key. A helper key is only listed if
-// the prefix names it explicitly. The zero HelperKey is never hidden.
+// Hidden reports whether a listing of the keys with the given prefix should omit k. A helper key is
+// only listed if the prefix names it explicitly. The zero HelperKey is never hidden.
 func (k HelperKey) Hidden(prefix string) bool { return !strings.HasPrefix(prefix, k.stem) }
 
 // HelperKeys returns the keys that record which cron ticks have started (markers), and the keys
@@ -86,8 +88,9 @@ func HelperKeys(v *raftfsm.View) map[string]HelperKey {
 	return helpers
 }
 
-// Waiting counts the queued requests in v that belong to jobs waiting to run. Most are queued under
-// Prefix. The rest wait for a singleton's own key, and ofSingletons counts those per key.
+// Waiting counts the queued requests in v that belong to jobs waiting to run. Most of them are
+// queued on keys in job records. The rest wait for a singleton's own key, and are also counted per
+// key in ofSingletons.
 func Waiting(v *raftfsm.View) (all int, ofSingletons map[string]int) {
 	if v.Counters().Waiters == 0 {
 		return 0, nil
@@ -120,8 +123,9 @@ func Waiting(v *raftfsm.View) (all int, ofSingletons map[string]int) {
 }
 
 // singletonKey returns the job key for the record with the given prefix, or "" if it can't be
-// determined. A hashed key is recovered from the candidate lock of a process waiting to run the
-// job, so the record must contain one.
+// determined. A long key only appears in the prefix as a hash. It is then read from the value of a
+// candidate lock (held by each process waiting to run the job), so the record must contain such a
+// lock.
 func singletonKey(v *raftfsm.View, prefix string) (key string) {
 	if id := prefix[len(Prefix) : len(prefix)-1]; !strings.HasPrefix(id, hashMark) {
 		key, _ = url.PathUnescape(id)
@@ -134,13 +138,14 @@ func singletonKey(v *raftfsm.View, prefix string) (key string) {
 	return key
 }
 
-// countWaiting returns how many of the given sessions are among key's first waiters. It modifies
-// sessions.
+// countWaiting returns how many of the given sessions have a request near the front of key's queue.
+// It modifies the sessions slice.
 func countWaiting(v *raftfsm.View, key string, sessions []uint64) (n int) {
 	v.EachLock(key, false, len(sessions)+1, func(l raftfsm.LockInfo) bool {
 		for _, w := range l.Waiters {
 			if slices.Contains(sessions, w.Session) {
-				// Count each session once. Any further request comes from the application.
+				// Count each session once. A second request from the same session comes from the application
+				// rather than from the job.
 				sessions = slices.DeleteFunc(sessions, func(id uint64) bool { return id == w.Session })
 				n++
 			}

@@ -20,7 +20,8 @@ import (
 // takeover.
 const crashLoopText = "the process died during a run, and the cluster restarted soon afterwards"
 
-// recentDeaths returns the number of crashes that are recent enough to affect the unit's backoff.
+// recentDeaths returns how many times the job or shard has crashed its process recently enough to
+// affect its backoff.
 func (s *state) recentDeaths(now time.Time) int {
 	switch {
 	// Count a recent panic as a crash even if none is recorded, since the next holder may start
@@ -33,7 +34,8 @@ func (s *state) recentDeaths(now time.Time) int {
 	return 0
 }
 
-// setDeaths records each unit's recent crash count from r in j.Deaths.
+// setDeaths fills in j.Deaths from the job's record, with the recent crash count of the job or of
+// each of its shards.
 func (j *savedJob) setDeaths(r record, now time.Time) {
 	seen := map[int]bool{}
 	for _, e := range slices.Backward(r) {
@@ -53,7 +55,7 @@ func (j *savedJob) setDeaths(r record, now time.Time) {
 }
 
 // hasOnlyDeaths reports whether j is saved only for its crash backoff. Such a job never displaces
-// another from the witness record, and we don't warn if it is dropped.
+// another job from the witness record, and we don't warn if there is no room for it.
 func (j *savedJob) hasOnlyDeaths() bool { return j.Kind != Cron && !j.Paused }
 
 // backOffAfterTakeover counts the previous cluster's failure as one more crash for the job, or for
@@ -71,8 +73,8 @@ func (s store) backOffAfterTakeover(j *savedJob, now time.Time) {
 	}
 }
 
-// stateAfterDeaths returns the state, including the backoff, that a unit of j starts with after a
-// takeover if it has crashed the given number of times.
+// stateAfterDeaths returns the state, including the backoff, with which the job or one of its
+// shards starts after a takeover, given how many times it has crashed.
 func (j *savedJob) stateAfterDeaths(deaths int) state {
 	s := j.state()
 	s.Deaths = deaths

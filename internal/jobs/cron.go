@@ -43,11 +43,12 @@ type cron struct {
 	peak, peakAt  time.Time
 	futureTickLog base.LogLimiter
 
-	// registration is the lock that shows this call is alive. Its value holds the process's rank and a
-	// fingerprint of its schedule.
+	// registration is the lock that shows that this RunCron call is alive. Its value holds the
+	// process's priority for rerunning an interrupted tick, and a fingerprint of the schedule.
 	registration registration
-	// passedState is the fencing token of the last state entry for which this call gave up the
-	// scheduler lock, so that another call (the entry's Successor) could rerun an interrupted tick.
+	// passedState keeps this call from giving up the scheduler lock twice for the same interrupted
+	// tick, which another call (state.Successor) was chosen to rerun. It is the fencing token of the
+	// stored job state that last caused this call to give up the lock.
 	passedState uint64
 	// lateRetry is a retry that couldn't be saved in the job's state, and has yet to be sent to the
 	// scheduler lock's holder (see lateretry.go).
@@ -57,7 +58,9 @@ type cron struct {
 	// The scheduler lock, and what this call last read while holding it.
 	schedulerLock Lock
 	control       record
-	marked        []time.Time // the ticks that have a marker, in ascending order
+	// marked lists the ticks that have a marker (a lock showing that the tick has started), in
+	// ascending order.
+	marked []time.Time
 	// last is the time from which the next tick is computed, usually the last tick that started.
 	last time.Time
 }
@@ -99,8 +102,8 @@ func (r *Runner) Cron(ctx context.Context, key string, request session.Request, 
 	return err
 }
 
-// awaitSchedulerLock blocks until it acquires the scheduler lock, keeping this call's registration
-// up to date while it waits.
+// awaitSchedulerLock blocks until it acquires the scheduler lock. While it waits, it keeps the
+// schedule fingerprint that this call has published up to date.
 func (c *cron) awaitSchedulerLock(ctx context.Context) (Lock, error) {
 	if err := c.register(ctx); err != nil {
 		return nil, err
@@ -118,8 +121,8 @@ func (c *cron) awaitSchedulerLock(ctx context.Context) (Lock, error) {
 	})
 }
 
-// runAsScheduler is the runFunc for the scheduler lock. It waits for the job's next run and
-// performs it.
+// runAsScheduler does the work of the scheduler lock's holder: it waits for the job's next run and
+// performs it. It is a runFunc.
 func (c *cron) runAsScheduler(ctx context.Context, turn Lock) (time.Duration, error) {
 	defer c.listener.close(ctx)
 	c.schedulerLock = turn
@@ -128,7 +131,8 @@ func (c *cron) runAsScheduler(ctx context.Context, turn Lock) (time.Duration, er
 		return 0, err
 	}
 	c.load(rec)
-	// We're taking this run, so clear the request to hand it to a particular process.
+	// The state may name a process that was chosen to rerun an interrupted tick. We're handling the
+	// next run ourselves, so clear that choice.
 	c.Successor = ""
 	if err := c.compareWithPlanner(ctx, rec.latest(c.part).Owner); err != nil {
 		return 0, err
@@ -194,8 +198,8 @@ func (c *cron) handleNextRun(ctx context.Context) error {
 	})
 }
 
-// readControl reads the record's control entries, such as pauses and triggers. The caller must then
-// plan the next tick.
+// readControl reads the job's pauses, resumes, triggers and retry requests from its record. The
+// caller must then plan the next tick.
 func (c *cron) readControl(ctx context.Context) (err error) {
 	if err := c.register(ctx); err != nil {
 		return err
@@ -208,7 +212,8 @@ func (c *cron) readControl(ctx context.Context) (err error) {
 	return nil
 }
 
-// dropStaleTrigger drops a trigger that has waited for too long while the job had no process.
+// dropStaleTrigger discards a pending TriggerJob request if it has waited too long for a process
+// that can run the job.
 func (c *cron) dropStaleTrigger(ctx context.Context) error {
 	registered, err := c.read(ctx, alivePart)
 	if err != nil {
@@ -225,8 +230,8 @@ func (c *cron) dropStaleTrigger(ctx context.Context) error {
 }
 
 // beginRun picks the tick for the run that is due. In order of preference, that is the latest
-// scheduled tick, the tick being retried, or the current time. Only a scheduled tick gets a marker,
-// but any run satisfies a pending trigger.
+// scheduled tick, the tick being retried, or the current time. Only a scheduled tick gets a marker
+// (the lock that records that it has started), but any run satisfies a pending trigger.
 func (c *cron) beginRun(ctx context.Context) (tick time.Time, marker Lock, err error) {
 	tick, _ = c.readClock()
 	c.Missed = time.Time{}
@@ -239,7 +244,7 @@ func (c *cron) beginRun(ctx context.Context) (tick time.Time, marker Lock, err e
 		if tick.After(c.Next) {
 			c.miss(c.Next, tick)
 		}
-		c.Next, _ = nextAfter(c.next, tick) // plan reports any error the next time it runs
+		c.Next, _ = nextAfter(c.next, tick) // c.plan reports any error on its next call
 		c.Retry = retry{}
 	case c.isDue(c.Retry.At):
 		tick = c.Retry.Tick
@@ -258,7 +263,7 @@ func (c *cron) runDue(ctx context.Context, l Lock) error {
 	}
 	endWarning := c.warnIfOverdue(tick)
 	defer endWarning()
-	// We can't stop a hung job, but once it has lost its lock it must not hold up later ticks.
+	// We can't stop a hung job, but once the job has lost its lock, it must not hold up later ticks.
 	abandoned := false
 	abandon := func(context.Context) {
 		abandoned = true
@@ -305,8 +310,8 @@ func (c *cron) runDue(ctx context.Context, l Lock) error {
 	return err
 }
 
-// warnIfOverdue starts a timer that logs a warning if tick's run outlasts the schedule's interval.
-// Calling end stops the timer.
+// warnIfOverdue starts a timer that logs a warning if the run of the given tick outlasts the
+// schedule's interval. The returned function stops the timer.
 func (c *cron) warnIfOverdue(tick time.Time) (end func()) {
 	if c.Next.IsZero() {
 		return func() {}
@@ -344,9 +349,9 @@ func (c *cron) findSuccessor(ctx context.Context) string {
 	return slices.MaxFunc(others, func(a, b entry) int { return cmp.Compare(a.Rank, b.Rank) }).Owner
 }
 
-// yieldsToSuccessor reports whether this call should release the scheduler lock so that it reaches
-// e.Successor, the call chosen to rerun an interrupted tick. Each call yields only once per run,
-// because the successor may have exited.
+// yieldsToSuccessor reports whether this RunCron call should release the scheduler lock so that it
+// passes to e.Successor, the call chosen to rerun an interrupted tick. Each call yields only once
+// per interrupted run, because the successor may have exited.
 func (c *cron) yieldsToSuccessor(e entry) bool {
 	if e.Successor == "" || e.Successor == c.header.Owner || c.passedState == e.grant.Fence {
 		return false

@@ -24,7 +24,8 @@ func FollowHolders[T any](ctx context.Context, reader Reader, key string, events
 		sent, latest []raftfsm.GrantInfo
 		sentAny      bool
 		value        T
-		// receiver is out while there is a value to send, and otherwise nil, which disables the send.
+		// receiver is the out channel while there is a value to send. Otherwise it is nil, which disables
+		// the send.
 		receiver chan<- T
 		paused   <-chan time.Time // fires when the next read is allowed; nil if it already is
 	)

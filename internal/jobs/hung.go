@@ -20,8 +20,8 @@ import (
 // distlock.Cluster.RunSingleton documents this value.
 const hungAfter = 2 * time.Minute
 
-// canceller returns a short description of what cancelled a run. It doesn't quote cause, whose
-// message might not fit in the entry.
+// canceller returns a short description of what cancelled a run. It doesn't quote the cause's
+// message, which might be too long to store in the job's record.
 func canceller(cause error) string {
 	switch {
 	case errors.Is(cause, errPaused):
@@ -38,15 +38,17 @@ func canceller(cause error) string {
 	return "its caller"
 }
 
-// reportLostLock publishes the fact that run is continuing without its lock, until ctx is
-// cancelled. Such a run blocks this call, so the job can only restart in another process.
+// reportLostLock publishes the fact that the given run is continuing without its lock, until ctx is
+// cancelled. Such a run blocks this RunSingleton call, so the job can only restart in another
+// process.
 //
-// By now the state entry belongs to the next holder or was lost in a takeover, so the report goes
-// in this call's registration instead. A registration is released when its session expires, so we
-// republish it in each new session.
+// By now the job's stored state belongs to the next holder or was lost in a takeover, so the report
+// goes in this call's registration (the lock that shows that the call is alive) instead. A
+// registration is released when its session expires, so we republish it in each new session.
 func (s *singleton) reportLostLock(ctx context.Context, run Run) {
 	s.registration.describe(entry{state: state{Current: run, Stopping: true}})
-	// Clear the report on return. Runner.Singleton then publishes the cleared registration.
+	// On return, remove the report from the registration lock's value. Runner.Singleton then publishes
+	// the new value.
 	defer s.registration.describe(entry{})
 	for ctx.Err() == nil {
 		if err := s.registration.ensureHeld(ctx, s.store); err != nil {
@@ -59,9 +61,9 @@ func (s *singleton) reportLostLock(ctx context.Context, run Run) {
 	}
 }
 
-// locklessRun returns the registration of a singleton that is still running without its lock. It
-// ignores registrations that don't describe a run, because older releases don't withdraw them when
-// the job returns.
+// locklessRun looks for a singleton that is still running after losing its lock, and returns the
+// registration entry in which its process reported that. It ignores registrations that don't
+// describe a run, because older releases don't withdraw them when the job returns.
 func (r record) locklessRun() (_ entry, found bool) {
 	for _, e := range r {
 		if strings.HasPrefix(e.part, alivePart) && e.Stopping && e.Current.Process != "" {
@@ -77,14 +79,14 @@ func hangWithoutLock(registration entry) *hang {
 	return &hang{registration.written(), "the job lost its lock and has not returned; if it hangs, restart its process"}
 }
 
-// hang describes a run that should have returned.
+// hang describes a run that should have returned by now, but is still going.
 type hang struct {
 	since time.Time // when the run started counting as failed
 	text  string
 }
 
-// hangOf describes the run in state entry e if it is hung, and otherwise returns nil. lockKey is
-// the key that the run holds.
+// hangOf describes the run in progress in e, the stored state of a job or shard, if that run is
+// hung. Otherwise it returns nil. lockKey is the key that the run holds.
 func (r record) hangOf(e entry, lockKey string, now time.Time) *hang {
 	if e.Kind == Singleton {
 		if registration := r.latest(alivePart + e.Owner); registration.Stopping {

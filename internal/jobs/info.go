@@ -96,7 +96,8 @@ func (r record) info(key string, now time.Time) Info {
 			info.add(e, now, liveOwners[e.Owner], r.hangOf(e, info.lockKey(unit), now))
 		}
 	}
-	// Include a run that is continuing without its lock, which no state entry shows any more.
+	// Include a run that is continuing after losing its lock. The job's stored state no longer shows
+	// such a run.
 	if e, found := r.locklessRun(); found && len(info.Running) == 0 {
 		info.add(e, now, true, hangWithoutLock(e))
 	}
@@ -126,8 +127,8 @@ func (r record) info(key string, now time.Time) Info {
 	return info
 }
 
-// lockKey returns the key that is locked while the job runs. For a sharded job, unit is the shard
-// number.
+// lockKey returns the key that is locked while the job runs or, for a sharded job, while the shard
+// with the given number runs.
 func (info *Info) lockKey(unit string) string {
 	if info.Kind == Shards {
 		return info.Key + "/" + unit
@@ -135,8 +136,9 @@ func (info *Info) lockKey(unit string) string {
 	return info.Key
 }
 
-// add merges state entry e, which describes one shard or a whole unsharded job, into info. alive is
-// whether e's writer still has its session. hung is non-nil if the run should have returned by now.
+// add merges e, the stored state of one shard or of a whole unsharded job, into info. The alive
+// flag says whether the process that wrote e still has its session. The last argument is non-nil if
+// the run should have returned by now.
 func (info *Info) add(e entry, now time.Time, alive bool, hung *hang) {
 	s := e.state
 	hasFailedOver := false
@@ -151,7 +153,8 @@ func (info *Info) add(e entry, now time.Time, alive bool, hung *hang) {
 		}
 		if hung != nil {
 			s.endRun(e.Kind, hung.since, hung.text)
-			// Restore the full text, which endRun may have truncated. It names the key to force-unlock.
+			// Put back the full error message, which endRun may have truncated, because it names the key to
+			// force-unlock.
 			s.Last.Err = hung.text
 			break
 		}

@@ -47,7 +47,8 @@ func (c *cron) requestLateRetry(ctx context.Context) error {
 	}
 	for {
 		// Repeat the notification only if it failed because our session was lost. After any other error,
-		// the scheduler lock's holder will still find the request when it next resubscribes.
+		// the scheduler lock's holder will still find the retry request when it next rereads the record,
+		// as it does periodically.
 		if err := c.notifyListeners(ctx); !errors.Is(err, base.ErrSessionLost) {
 			return nil
 		}
@@ -58,7 +59,8 @@ func (c *cron) requestLateRetry(ctx context.Context) error {
 func (c *cron) acceptLateRetries() {
 	for _, request := range c.control.all(retryPart) {
 		if c.allowsLateRetry(request.state, c.control) {
-			// Adopt the requester's account of the run, which has the error that the job really returned.
+			// Adopt the description of the run from the process that requested the retry, because it has the
+			// error that the job really returned.
 			c.Last = request.Last
 			c.TakenOver = false
 			c.planRetry(request.Retry)
@@ -66,9 +68,10 @@ func (c *cron) acceptLateRetries() {
 	}
 }
 
-// allowsLateRetry reports whether a holder with state s should accept request. It refuses if the
-// job has been paused since the run started, because the pause would have cancelled the run had its
-// process not been partitioned.
+// allowsLateRetry reports whether the scheduler lock's holder, whose state is s, should accept a
+// retry request from a process that couldn't store the retry itself. It refuses if the job has been
+// paused since the run started, because the pause would have cancelled the run had that process not
+// been partitioned.
 func (s *state) allowsLateRetry(request state, control record) bool {
 	isLastRun := s.Last.Process == request.Last.Process && s.Last.Started.Equal(request.Last.Started)
 	wasPaused := control.paused() || control.resumed() > request.Resumed

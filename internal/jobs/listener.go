@@ -14,8 +14,8 @@ import (
 // before notifying it. It is long because that is rare, and resubscribing costs commits.
 const subscriptionLifetime = 8 * time.Minute
 
-// subscriptionGrid aligns subscription expiry times, so that the resubscriptions are batched into
-// the same commits.
+// Subscription expiry times are rounded down to a multiple of subscriptionGrid, so that many
+// listeners resubscribe at once and share Raft commits.
 const subscriptionGrid = 10 * time.Second
 
 // errPaused is the cancellation cause when PauseJob stops a job.
@@ -33,10 +33,11 @@ type listener struct {
 	subscription Lock // nil before the first subscribeAndRead
 }
 
-// subscribeAndRead subscribes if necessary, and returns the record's entries whose keys start with
-// part. part must include the control entries (controlPart). The subscription's Done channel is
-// closed when the entries may have changed. If the job's pause entry is old, subscribeAndRead also
-// rewrites it to keep it from expiring.
+// subscribeAndRead subscribes to changes in the job's record if necessary, and returns the entries
+// whose keys within the record have the given prefix. The prefix must cover the control entries,
+// such as pauses (controlPart). The subscription's Done channel is closed when the entries may have
+// changed. If the job's pause entry is old, subscribeAndRead also rewrites it to keep it from
+// expiring.
 func (l *listener) subscribeAndRead(ctx context.Context, part string) (rec record, err error) {
 	if l.subscription == nil || l.subscription.Err() != nil {
 		l.close(ctx)

@@ -17,22 +17,24 @@ import (
 // It stays in place until it expires or a later tick completes, unless its own tick has to be rerun
 // (see runDue). If we acquired it after the run, a crash would repeat the tick.
 
-// MarkerSuffix is the maximum number of bytes that a marker adds to the job's key.
+// MarkerSuffix is the maximum number of bytes appended to a cron job's key to form a marker, the
+// key that records that a tick has started.
 const MarkerSuffix = len("@2006-01-02T15:04:05.999999999Z")
 
 // markerLifetime is how long the cluster remembers that a tick has started. If a job has no process
 // for longer than this, its last tick is forgotten and it won't catch up on a missed one.
 const markerLifetime = entryLifetime
 
-// unrecordedText is the Run.Err of a tick that has a marker but no recorded run.
+// unrecordedText is the Run.Err of a tick that some process marked as started without recording a
+// run.
 const unrecordedText = "a process has claimed this tick and recorded no run, so it may not have run"
 
 func markerKey(job string, tick time.Time) string {
 	return job + "@" + tick.UTC().Format(time.RFC3339Nano)
 }
 
-// markedTick parses key as one of job's markers and returns its tick. isMarker is false if key is
-// just an application key.
+// markedTick parses key as a marker ("job@time") of the given job, and returns the tick that it
+// marks as started. isMarker is false if key is just an application key.
 func markedTick(job, key string) (tick time.Time, isMarker bool) {
 	tick, err := time.Parse(time.RFC3339Nano, strings.TrimPrefix(key, job+"@"))
 	return tick, err == nil && markerKey(job, tick) == key
@@ -42,7 +44,7 @@ func (c *cron) mark(ctx context.Context, tick time.Time) (Lock, error) {
 	return c.lock(ctx, markerKey(c.key, tick), session.Request{Try: true, Detached: markerLifetime, Value: []byte(c.Name), Unmeasured: true})
 }
 
-// markers returns the ticks that have a marker, in ascending order.
+// markers returns the ticks that are marked as started, in ascending order.
 func (c *cron) markers(ctx context.Context) (ticks []time.Time, err error) {
 	locks, err := c.Reader.Grants(ctx, c.key+"@")
 	if err != nil {
@@ -63,7 +65,7 @@ func (c *cron) markers(ctx context.Context) (ticks []time.Time, err error) {
 	return ticks, nil
 }
 
-// markDue acquires the marker for the latest tick that is due.
+// markDue marks the latest tick that is due as started, by acquiring that tick's marker lock.
 func (c *cron) markDue(ctx context.Context) (tick time.Time, marker Lock, err error) {
 	// Acquiring a marker blocks while there is no quorum, so a later tick may be due by the time it
 	// succeeds. Check for that only once, so that the job still runs even if every commit takes longer
@@ -86,9 +88,10 @@ func (c *cron) markDue(ctx context.Context) (tick time.Time, marker Lock, err er
 	return tick, marker, nil
 }
 
-// missUnrecorded records a missed tick if the state has no run for marked, the latest tick with a
-// marker. A process acquires the marker before recording that the run started. If it crashes in
-// between, the marker prevents the tick from running, and nothing else would reveal that.
+// missUnrecorded records a missed tick if the state has no run for the given tick, the latest one
+// marked as started. A process acquires a tick's marker before recording that the run started. If
+// it crashes in between, the marker prevents the tick from running, and nothing else would reveal
+// that.
 func (s *state) missUnrecorded(marked, now time.Time) (isMissed bool) {
 	if s.Next.IsZero() || s.Next.After(marked) || !marked.After(s.From) {
 		return false
@@ -110,14 +113,14 @@ func (c *cron) reportUnrecorded(now time.Time) {
 	}
 }
 
-// removeMarkers removes the markers older than tick. Removal fails while a marker's process is
-// partitioned, in which case the next run tries again.
+// removeMarkers releases the marker locks of the ticks before the given one. Removal fails while
+// the process that acquired a marker is partitioned, in which case the next run tries again.
 func (c *cron) removeMarkers(ctx context.Context, tick time.Time) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()
 	for _, old := range slices.Backward(c.marked) {
-		// A marker that appears older than its lifetime means that someone's clock is wrong. Keep it,
-		// because the processes on the other clock rely on it.
+		// If a marker appears to be older than markerLifetime, it should have expired, so some process's
+		// clock is wrong. Keep the marker, because processes whose clock differs from ours rely on it.
 		if tick.Sub(old) <= markerLifetime && ctx.Err() == nil {
 			_ = c.Force(ctx, markerKey(c.key, old))
 		}

@@ -18,12 +18,13 @@ const (
 	maxHealthy = 8 << 10
 	// MaxSaved is the maximum size of Save's result in bytes, including the reserve for failures.
 	MaxSaved = maxHealthy + maxHealthy/4
-	// minHealthy is the minimum number of bytes that a job counts for against maxHealthy. The reserve
-	// for failures is a quarter of that budget, so this guarantees every job room to record a failure.
+	// minHealthy is the minimum number of bytes that each job is charged against the maxHealthy
+	// budget. An extra quarter of that budget is reserved for failures, so charging four times the
+	// size of a failure count guarantees every job room to record one.
 	minHealthy = 4 * len(`,"failures":1`)
-	// nearlyFull is the remaining budget below which we stop at the first job that doesn't fit, rather
-	// than looking for smaller ones. Otherwise each witness heartbeat could encode thousands of jobs
-	// to fill the last few bytes.
+	// Once fewer than nearlyFull bytes of the budget are left, we stop at the first job that doesn't
+	// fit, rather than looking for smaller ones. Otherwise each witness heartbeat could encode
+	// thousands of jobs to fill the last few bytes.
 	nearlyFull = 256
 )
 
@@ -38,8 +39,9 @@ const (
 	withLastRun
 )
 
-// encode returns j as JSON, or nil if there is nothing to save at the given level. If the level
-// omits a retry, trigger, missed tick or unfinished run, the job is saved as failed instead.
+// encode returns j as JSON, or nil if there is nothing to save at the given level of detail. If
+// that level has no place for the job's retry, trigger, missed tick or unfinished run, the job is
+// saved as failed instead.
 func (j *savedJob) encode(level detail) []byte {
 	if j.hasOnlyDeaths() && level < withResults {
 		return nil
@@ -74,7 +76,8 @@ func cost(item []byte) int {
 	return len(item) + len(",")
 }
 
-// pack encodes as many jobs as will fit, most important first. It reorders the all slice.
+// pack encodes as many jobs as will fit in MaxSaved bytes, most important first. It reorders the
+// slice that it is given.
 func pack(all []*savedJob) (data []byte, omitted []*savedJob) {
 	slices.SortFunc(all, byImportance)
 	kept, omitted := selectJobs(slices.DeleteFunc(slices.Clone(all), (*savedJob).hasOnlyDeaths))
@@ -109,8 +112,8 @@ func byImportance(a, b *savedJob) int {
 	return strings.Compare(a.Key, b.Key)
 }
 
-// selectJobs splits all into the jobs that fit in maxHealthy and those that don't, preserving their
-// order.
+// selectJobs splits the jobs into those that fit in maxHealthy bytes and those that don't,
+// preserving their order.
 func selectJobs(all []*savedJob) (kept, omitted []*savedJob) {
 	room := maxHealthy - len("[")
 	for i, j := range all {

@@ -35,8 +35,8 @@ const (
 	// firstReview is how long a call waits for the scheduler lock before comparing its schedule with
 	// the holder's. If processes start together, one of them holds the lock by then.
 	firstReview = time.Second
-	// reviewInterval is how often a call recomputes its profile, since a schedule may depend on
-	// settings that change.
+	// reviewInterval is how often a RunCron call recomputes its schedule's fingerprint, since a
+	// schedule may depend on settings that change.
 	reviewInterval = 10 * time.Minute
 
 	maxScheduleGroups = 4 // maximum number of distinct schedules reported for a job
@@ -50,7 +50,7 @@ type profile struct {
 	Random  bool   `json:"random,omitempty"` // the schedule's Next function isn't deterministic
 }
 
-// profileOf returns the profile of a schedule for the year after now.
+// profileOf returns a fingerprint of the schedule's ticks over the coming year.
 func profileOf(next func(time.Time) time.Time, now time.Time) profile {
 	const stride = int64(probeStride / time.Second)
 	first := now.Unix()/stride + 1
@@ -78,7 +78,8 @@ func appendTicks(text []byte, next func(time.Time) time.Time, t time.Time) []byt
 	return text
 }
 
-// overlap returns p's and o's digests for the sample times that both profiles cover.
+// overlap returns the digests of p and of o for the sample times that both schedule fingerprints
+// cover.
 func (p profile) overlap(o profile) (ofP, ofO []byte) {
 	from := func(x profile) []byte {
 		skipped := min(uint64(max(p.First, o.First)-x.First), probes)
@@ -95,8 +96,8 @@ func (p profile) agrees(o profile) bool {
 	return p.Random == o.Random && bytes.Equal(p.overlap(o))
 }
 
-// stillMatches reports whether the published profile p is close enough to the freshly computed one
-// that it needn't be replaced.
+// stillMatches reports whether the published schedule fingerprint p is close enough to the freshly
+// computed one that p needn't be replaced.
 func (p profile) stillMatches(current profile) bool {
 	shared, _ := p.overlap(current)
 	return p.agrees(current) && len(shared) >= len(current.Digests)/2
@@ -108,9 +109,9 @@ type ScheduleGroup struct {
 	Random    bool     `json:"Random"`
 }
 
-// scheduleGroups groups the calls in r by schedule, returning at most maxScheduleGroups. It returns
-// nil unless their ticks may differ, either because the schedules differ or because several calls
-// have a random one.
+// scheduleGroups groups the job's RunCron calls by schedule, returning at most maxScheduleGroups
+// groups. It returns nil unless the calls may disagree about the ticks, either because their
+// schedules differ or because several of them have a random schedule.
 func (r record) scheduleGroups() (groups []ScheduleGroup) {
 	var profiles []profile // profiles[i] is the profile of groups[i]
 	seen := map[string]bool{}
@@ -118,7 +119,8 @@ func (r record) scheduleGroups() (groups []ScheduleGroup) {
 		if e.Kind != Cron || !strings.HasPrefix(e.part, alivePart) {
 			continue
 		}
-		// Count each call once. It briefly holds two registrations while replacing one.
+		// Count each RunCron call once. A call briefly holds two registration locks while it replaces one
+		// with the other.
 		if seen[e.Owner] {
 			continue
 		}
@@ -141,7 +143,8 @@ func (r record) scheduleGroups() (groups []ScheduleGroup) {
 	return groups
 }
 
-// comparison is the state that a call needs to compare its schedule with those of other calls.
+// comparison is the state that a RunCron call needs to compare its schedule with those of the job's
+// other RunCron calls.
 type comparison struct {
 	profile     profile   // the schedule fingerprint that this call has published
 	profiledAt  time.Time // when the profile was last checked
@@ -150,8 +153,8 @@ type comparison struct {
 	mismatchLog base.LogLimiter
 }
 
-// register acquires this call's registration lock if it isn't already held, and replaces it if the
-// published profile is out of date.
+// register acquires this call's registration lock if it isn't already held, and replaces the lock
+// if the schedule fingerprint in its value is out of date.
 func (c *cron) register(ctx context.Context) error {
 	if time.Since(c.profiledAt) >= reviewInterval/2 {
 		c.profiledAt = time.Now()
@@ -170,7 +173,7 @@ func (c *cron) register(ctx context.Context) error {
 
 // compareWithHolder logs a warning if the scheduler lock's holder has a different schedule from
 // ours. It stops checking after the first match, because every RunCron call that starts later makes
-// its own comparison. This way, no call has to read all the others' profiles.
+// its own comparison. This way, no call has to read the schedule fingerprints of all the others.
 func (c *cron) compareWithHolder(ctx context.Context) error {
 	if c.agreed {
 		return nil
@@ -189,9 +192,9 @@ func (c *cron) compareWithHolder(ctx context.Context) error {
 	return err
 }
 
-// compareWithPlanner logs a warning if owner, the RunCron call that planned the next tick, is still
-// running and chose a different tick than we would. This catches schedule differences that the
-// sampled profiles miss.
+// compareWithPlanner logs a warning if the RunCron call that planned the next tick, identified by
+// its owner ID, is still running and chose a different tick than we would. This catches differences
+// that the schedule fingerprints miss, since those only sample the ticks.
 func (c *cron) compareWithPlanner(ctx context.Context, owner string) error {
 	if c.From.IsZero() || c.keepsPlan() {
 		return nil
@@ -203,7 +206,8 @@ func (c *cron) compareWithPlanner(ctx context.Context, owner string) error {
 	return err
 }
 
-// registrationOf returns the registration of another call, or nil if it has none.
+// registrationOf returns the registration (the entry that shows that a call is alive) of the other
+// RunCron call with the given owner ID, or nil if it has none.
 func (c *cron) registrationOf(ctx context.Context, owner string) (*entry, error) {
 	if owner == "" || owner == c.header.Owner {
 		return nil, nil

@@ -32,8 +32,8 @@ import (
 // Prefix is the common prefix of all keys in job records.
 const Prefix = wire.RecordPrefix
 
-// Hidden reports whether a listing or watch of prefix should omit key. Job records are only visible
-// to a prefix that itself starts with Prefix.
+// Hidden reports whether a listing or watch of the given prefix should omit key. The keys of job
+// records are only shown if the requested prefix itself starts with the constant Prefix.
 func Hidden(key, prefix string) bool {
 	return strings.HasPrefix(key, Prefix) && !strings.HasPrefix(prefix, Prefix)
 }
@@ -118,8 +118,8 @@ type state struct {
 	// with Stopping.
 	CancelledBy string `json:"cancelled_by,omitempty"`
 
-	// cancelledByCaller is set if the application cancelled the job, which shortens the entry's
-	// lifetime. It isn't encoded.
+	// cancelledByCaller is set if the application cancelled the job, in which case this state is
+	// stored for a shorter time (cancelledLifetime). The field isn't encoded.
 	cancelledByCaller bool
 
 	// The remaining fields are only used by cron jobs.
@@ -136,23 +136,26 @@ type state struct {
 	Successor string `json:"heir,omitempty"`
 	// Triggered is the fencing token of the last trigger entry that was handled.
 	Triggered uint64 `json:"triggered,omitempty"`
-	// Resumed is the fencing token of the last resume entry whose paused ticks have been skipped.
+	// Resumed is the fencing token of the last ResumeJob command that was handled, by skipping the
+	// ticks that fell within the pause.
 	Resumed   uint64    `json:"resumed,omitempty"`
 	Inherited inherited `json:"inherited,omitzero"`
 }
 
-// entry is one lock in a record, with its value decoded.
+// entry is one of the locks that make up a job's record, with its value decoded.
 type entry struct {
 	header
 	state
-	// Rank is set in singleton candidates and cron registrations. The call with the highest rank is
-	// preferred for the singleton's next run, or for rerunning an interrupted tick.
+	// Rank is the priority of a call that is waiting to run a singleton or cron job. The call with the
+	// highest rank is preferred for the singleton's next run, or for rerunning an interrupted tick.
 	Rank int64 `json:"rank,omitempty"`
 	// Origin is set when a pause entry is rewritten to keep it from expiring. It holds the original
 	// entry's fencing token, so that the rewrite can't override a resume that followed the original.
 	Origin uint64 `json:"origin,omitempty"`
 
-	Schedule profile `json:"schedule,omitzero"` // set only in the registration of a cron job
+	// Schedule is a fingerprint of a RunCron call's schedule. It is only set in the entry that shows
+	// that the call is alive (its registration).
+	Schedule profile `json:"schedule,omitzero"`
 	// Written is set if the entry was restored in a new cluster, and holds the time the original was
 	// written.
 	Written time.Time `json:"written,omitzero"`
@@ -213,13 +216,13 @@ func (r record) sort() {
 	slices.SortFunc(r, func(a, b entry) int { return cmp.Compare(a.grant.Fence, b.grant.Fence) })
 }
 
-// exists reports whether r describes a job. A resume entry isn't enough, because it can outlive the
-// job.
+// exists reports whether r describes a job. The entry written by ResumeJob isn't enough, because
+// that entry can outlive the job.
 func (r record) exists() bool {
 	return slices.ContainsFunc(r, func(e entry) bool { return !strings.HasPrefix(e.part, resumedPart) })
 }
 
-// all returns the entries whose key starts with part.
+// all returns the entries whose keys within the record have the given prefix, such as "state/".
 func (r record) all(part string) (found record) {
 	for _, e := range r {
 		if strings.HasPrefix(e.part, part) {
@@ -229,7 +232,8 @@ func (r record) all(part string) (found record) {
 	return found
 }
 
-// latest returns the newest entry under part, or the zero entry if there is none.
+// latest returns the newest entry whose key within the record has the given prefix, or the zero
+// entry if there is none.
 func (r record) latest(part string) entry {
 	for _, e := range slices.Backward(r) {
 		if strings.HasPrefix(e.part, part) {
@@ -239,8 +243,9 @@ func (r record) latest(part string) entry {
 	return entry{}
 }
 
-// liveOwners returns the owner IDs of the calls whose sessions are alive. Holding a lock that isn't
-// detached proves this, because such a lock is released with its session.
+// liveOwners returns the owner IDs of the job's calls whose sessions are alive. A call's session
+// must be alive if it holds a lock that isn't detached, because such a lock is released with its
+// session.
 func (r record) liveOwners() map[string]bool {
 	owners := map[string]bool{}
 	for _, e := range r {
@@ -262,7 +267,7 @@ func (r record) isTriggered(now time.Time) bool {
 }
 
 // isTriggerStale reports whether the job has gone without a process for more than triggerTTL since
-// it was triggered. A state entry proves that a process was present when it was written.
+// it was triggered. Each write of the job's state proves that the job had a process at that time.
 func (r record) isTriggerStale(now time.Time) bool {
 	attendedSince := now
 	for _, e := range r {
@@ -316,9 +321,9 @@ func (s *state) endRun(kind Kind, now time.Time, failure string) {
 	}
 }
 
-// stateForNextHolder returns e's state as it should be now that its writer no longer runs the job.
-// alive is whether the writer still has its session. died reports whether that session was lost
-// during a run that hadn't been cancelled.
+// stateForNextHolder returns the state in e, updated for the fact that the process that wrote it no
+// longer runs the job. The alive flag says whether that process still has its session. The second
+// result is true if the session was lost during a run that hadn't been cancelled.
 func (e entry) stateForNextHolder(now time.Time, alive bool) (s state, died bool) {
 	s = e.state
 	if s.Current.Process == "" {

@@ -38,7 +38,8 @@ func (r *Runner) RestoreRecent(ctx context.Context, data []byte, spawn func(func
 	return r.restoreAll(ctx, data, spawn, store.takeOver)
 }
 
-// restoreAll restores the jobs in data. adjust may change each one first.
+// restoreAll restores the jobs saved in data. It first passes each job to the adjust callback,
+// which may modify it.
 func (r *Runner) restoreAll(
 	ctx context.Context, data []byte, spawn func(func()) bool, adjust func(s store, j *savedJob, now time.Time),
 ) (keys []string, err error) {
@@ -78,7 +79,7 @@ func (s store) failOpenRun(j *savedJob, now time.Time) {
 	j.Running = time.Time{}
 }
 
-// failSaved makes run the last run of j, and reports it as failed.
+// failSaved stores the given run as j's last one, and reports it as failed.
 func (s store) failSaved(j *savedJob, run Run) {
 	j.Last = run
 	j.Failures++
@@ -121,7 +122,7 @@ func (j *savedJob) state() state {
 	return s
 }
 
-// restore writes e, one of j's entries, to the record.
+// restore writes e, a piece of the saved job j, to the job's record in the new cluster.
 func (s store) restore(ctx context.Context, j *savedJob, e entry, lifetime time.Duration) {
 	_, err := s.take(ctx, e.part, e, session.Request{Detached: lifetime})
 	// If Leave interrupted the write, keep counting the entry as pending, so that the witness retains
@@ -131,15 +132,15 @@ func (s store) restore(ctx context.Context, j *savedJob, e entry, lifetime time.
 	}
 	switch {
 	case err == nil:
-		// The job may have started before the entry was granted. If this notification fails, its
-		// listeners find the entry when they next resubscribe.
+		// The job may have started before the restored entry was written, so tell its processes to reread
+		// the record. If this notification fails, they find the entry at their next periodic read.
 		_ = s.notifyListeners(ctx)
 	case ctx.Err() == nil:
 		lossOf(j).Log(s.Logger, "it could not be restored: "+err.Error())
 	}
 }
 
-// IsRestoring reports whether this process has started restoring entries that the cluster doesn't
-// have yet. Until it has them, the witness must keep the saved state. If Leave interrupts the
-// restore, IsRestoring stays true.
+// IsRestoring reports whether this process has started restoring saved job state that the cluster
+// doesn't have yet. Until the cluster has that state, the witness must keep its copy. If Leave
+// interrupts the restore, IsRestoring stays true.
 func (r *Runner) IsRestoring() bool { return r.restoring.Load() > 0 }

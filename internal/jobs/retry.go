@@ -39,9 +39,10 @@ func asRetry(err error) (request *RetryError) {
 	return request
 }
 
-// wantedRetry returns the retry that tick's run requested, or the zero value. A cancelled run's
-// request is ignored, because the cancellation cause determines what happens to its tick. The
-// exception is a lost session, which nobody intended and is an outage like any other.
+// wantedRetry returns the retry that the run of the given tick requested, or the zero value. A
+// cancelled run's request is ignored, because the cancellation cause determines what happens to the
+// tick. The exception is a run cancelled by a lost session: nobody intended that cancellation, so
+// it is treated like any other outage.
 func (c *cron) wantedRetry(tick time.Time, o outcome) retry {
 	request := asRetry(o.err)
 	if request == nil || o.cause != nil && !errors.Is(o.cause, base.ErrSessionLost) {
@@ -50,18 +51,19 @@ func (c *cron) wantedRetry(tick time.Time, o outcome) retry {
 	return retry{Tick: tick, At: c.wall().Add(max(request.Delay, minRetryDelay))}
 }
 
-// planRetry stores wanted in the state, unless it is zero or a later tick would come first.
+// planRetry stores the given retry in the job's state, unless it is zero or a later tick would be
+// due before it.
 func (c *cron) planRetry(wanted retry) {
-	// If this was a triggered run, an earlier tick may still be waiting for its retry. Keep that one
-	// unless wanted replaces it.
+	// If this was a triggered run, an earlier tick may still be waiting for its retry. Keep that retry
+	// unless the new one replaces it.
 	pending := c.Retry
 	c.Retry = wanted
 	c.pruneRetry(time.Time{})
 	c.Retry = cmp.Or(c.Retry, pending)
 }
 
-// pruneRetry drops the retry if a later tick comes first, or if it was due at or before
-// pausedUntil.
+// pruneRetry drops the pending retry if a later tick has started or is due before it. It also drops
+// a retry that was due at or before pausedUntil, the end of a pause.
 func (c *cron) pruneRetry(pausedUntil time.Time) {
 	laterHasRun := len(c.marked) > 0 && c.marked[len(c.marked)-1].After(c.Retry.Tick)
 	laterComesFirst := !c.Next.IsZero() && !c.Next.After(c.Retry.At)

@@ -20,7 +20,8 @@ func followMembers(ctx context.Context, reader Reader, key string, events <-chan
 	var (
 		roster wire.Roster
 		names  []string
-		// receiver is out while there are new names to send, and otherwise nil, which disables the send.
+		// receiver is the out channel while there are new names to send. Otherwise it is nil, which
+		// disables the send.
 		receiver chan<- []string
 		paused   <-chan time.Time // fires when the next update is allowed; nil if it already is
 	)
@@ -58,7 +59,7 @@ func followMembers(ctx context.Context, reader Reader, key string, events <-chan
 	}
 }
 
-// memberNames returns the distinct process names in roster.
+// memberNames returns the distinct process names in roster, a list of a key's holders.
 func memberNames(roster wire.Roster) []string {
 	names := make([]string, 0, len(roster))
 	seen := make(map[string]struct{}, len(roster))

@@ -233,10 +233,10 @@ func (r *Runner) lock(ctx context.Context, key string, request session.Request) 
 	}
 }
 
-// lockWhile is like lock, for a caller that may stop needing the lock while it waits. It calls the
-// wanted callback whenever check fires, and whenever *watched is released, in which case the
-// callback must store a new lock in *watched. If the callback returns false, lockWhile cancels the
-// request and returns a nil Lock.
+// lockWhile is like lock, for a caller that may stop needing the lock while it waits. It asks the
+// callback whether the lock is still wanted whenever the check channel fires, and whenever the lock
+// in *watched is released. In the second case, the callback must store a new lock in *watched. If
+// the callback returns false, lockWhile cancels the request and returns a nil Lock.
 func (r *Runner) lockWhile(
 	ctx context.Context, key string, request session.Request, watched *Lock, check <-chan time.Time, wanted func() (bool, error),
 ) (Lock, error) {
@@ -274,7 +274,8 @@ func (r *Runner) lockWhile(
 // already lost.
 func unlock(ctx context.Context, l Lock) { _ = l.Unlock(context.WithoutCancel(ctx)) }
 
-// runLocked repeatedly locks key, calls run and unlocks key, until ctx is done or Leave begins.
+// runLocked repeatedly locks key, calls the given function and unlocks key, until ctx is done or
+// Leave begins.
 func (r *Runner) runLocked(ctx context.Context, key string, request session.Request, run runFunc) error {
 	for !r.cancelled(ctx) {
 		l, err := r.lock(ctx, key, request)
@@ -338,7 +339,8 @@ func (r *Runner) call(ctx context.Context, key string, job func(context.Context)
 	return job(jobCtx)
 }
 
-// logSlowStop logs periodic warnings about a cancelled job until returned is closed.
+// logSlowStop logs periodic warnings about a cancelled job that is still running, until the given
+// channel is closed.
 func (r *Runner) logSlowStop(key string, cause error, returned <-chan struct{}) {
 	for wait := slowStop; ; wait = base.ReminderInterval {
 		select {

@@ -49,14 +49,15 @@ type savedJob struct {
 
 func (j *savedJob) written() time.Time { return time.Unix(j.Written, 0).UTC() }
 
-// from returns the time up to which ticks are no longer due, or zero if it is unknown.
+// from returns the cutoff time at or before which the job's ticks are no longer due, or zero if it
+// is unknown.
 func (j *savedJob) from() time.Time { return latest(j.From, j.Inherited.From) }
 
 func (j *savedJob) needsAttention() bool { return j.Failures > 0 || !j.Missed.IsZero() }
 
-// importance ranks jobs for pack. Paused jobs come first, because an operator paused them
-// deliberately. Among the rest, infrequent jobs matter most, since a lost tick won't soon be
-// followed by another.
+// importance decides which jobs are kept if the witness record can't hold them all. Paused jobs
+// come first, because an operator paused them deliberately. Among the rest, infrequent jobs matter
+// most, since a lost tick won't soon be followed by another.
 func (j *savedJob) importance() time.Duration {
 	if j.Paused {
 		return math.MaxInt64
@@ -82,7 +83,7 @@ func lossOf(jobs ...*savedJob) (l Loss) {
 	return l
 }
 
-// RecordFull is the reason for the Loss that Save returns.
+// RecordFull is the reason to pass to Loss.Log for jobs that Save had no room for.
 const RecordFull = "the record of the witness is full"
 
 // Log logs a warning about l, unless it is empty.
@@ -107,8 +108,8 @@ func shortened(keys []string) []string {
 // AtRisk returns what would be lost if v's cluster terminated without a witness.
 func AtRisk(v *raftfsm.View, now time.Time) Loss { return lossOf(worthSaving(v, now)...) }
 
-// Save returns the state of the jobs in v as JSON, or nil if they have none. lost is what does not
-// fit into MaxSaved bytes. Save is pure.
+// Save returns the state of the jobs in v as JSON, or nil if they have none. It also returns the
+// jobs that don't fit in MaxSaved bytes. Save is pure.
 func Save(v *raftfsm.View, now time.Time) (data []byte, lost Loss) {
 	data, omitted := pack(worthSaving(v, now))
 	return data, lossOf(omitted...)
@@ -126,7 +127,7 @@ func worthSaving(v *raftfsm.View, now time.Time) (all []*savedJob) {
 	return all
 }
 
-// lastMarked returns the job's latest started tick, according to its markers.
+// lastMarked returns the job's latest tick that is marked as started.
 func lastMarked(v *raftfsm.View, job string, now time.Time) (last time.Time) {
 	v.EachHolder(job+"@", true, func(g raftfsm.GrantInfo) bool {
 		if tick, isMarker := markedTick(job, g.Key); isMarker && !tick.After(now.Add(maxClockSkew)) {
@@ -137,8 +138,8 @@ func lastMarked(v *raftfsm.View, job string, now time.Time) (last time.Time) {
 	return last
 }
 
-// saved returns the part of r that must outlive the cluster, or nil if there is none. marked is the
-// latest tick that has started, according to the job's markers.
+// saved returns whatever in r must outlive the cluster, or nil if there is nothing. The caller
+// passes in the job's latest tick that is marked as started.
 func (r record) saved(key string, marked, now time.Time) *savedJob {
 	newest := r[len(r)-1]
 	j := &savedJob{Key: url.PathEscape(key), Kind: newest.Kind, Shards: newest.Shards}
@@ -188,8 +189,8 @@ func (r record) saved(key string, marked, now time.Time) *savedJob {
 
 // skipPausedTicks makes j skip the ticks up to resumedAt. If the planned tick is among them, only a
 // process that has the schedule can compute the next one, so we store the range in j.Inherited for
-// that process to skip. Simply advancing j.From would look like a schedule change to that process,
-// and it would skip a due tick without reporting it.
+// that process to skip. If we simply advanced j.From, that process would conclude that the schedule
+// had changed, and would skip a due tick without reporting it.
 func (j *savedJob) skipPausedTicks(resumedAt time.Time) {
 	if j.Next.IsZero() || j.Next.After(resumedAt) {
 		j.From = latest(j.From, resumedAt)

@@ -19,9 +19,9 @@ func NextDaily(t time.Time, hour, minute int, loc *time.Location) time.Time {
 	}
 }
 
-// firstReaching returns the first instant at which the local time in loc is at or past reading, a
-// wall clock time expressed in UTC. We can't use time.Date, whose result is unspecified around zone
-// transitions.
+// firstReaching returns the first instant at which clocks in loc show the given date and time, or a
+// later one. The date and time are passed as a UTC value. We can't use time.Date, whose result is
+// unspecified around zone transitions.
 func firstReaching(reading time.Time, loc *time.Location) time.Time {
 	// Start a day early, which is early enough because no zone is a full day ahead of UTC.
 	for from := reading.Add(-24 * time.Hour).In(loc); ; {

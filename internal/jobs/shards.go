@@ -100,10 +100,11 @@ func (s *sharding) lockCount(ctx context.Context) (Lock, error) {
 	}
 }
 
-// run participates in the job for as long as it holds count, the shard count semaphore. When
-// stopping, it keeps the semaphore until the last shard's job has returned, so that a process with
-// a different shard count can't start early. If the semaphore was lost, it returns without waiting,
-// so that one slow job doesn't keep this process from rejoining and running its other shards.
+// run participates in the job for as long as it holds the given lock on the shard count semaphore.
+// When stopping, it keeps the semaphore until the last shard's job has returned, so that a process
+// with a different shard count can't start early. If the semaphore was lost, it returns without
+// waiting, so that one slow job doesn't keep this process from rejoining and running its other
+// shards.
 func (s *sharding) run(ctx context.Context, count Lock) (_ time.Duration, err error) {
 	for err == nil && !s.cancelled(ctx) {
 		err = s.participate(ctx)
@@ -142,20 +143,24 @@ func (s *sharding) participate(ctx context.Context) error {
 	return err
 }
 
-// balancer starts and cancels workers for as long as this process remains a member. All fields
-// except failed are owned by the goroutine running participate.
+// balancer starts and cancels this process's shard workers, for as long as the process remains in
+// the job's member list. All fields except the failed channel are owned by the goroutine running
+// participate.
 type balancer struct {
 	*sharding
 	listener *listener
 	member   Lock
-	// lost cancels the balancer and its workers. It is called when the member lock is lost.
+	// lost cancels the balancer and its workers. It is called if we lose the lock that keeps this
+	// process in the job's member list.
 	lost context.CancelCauseFunc
-	// unfollow stops watching the current member lock, so that releasing it doesn't call lost.
+	// unfollow stops watching b.member for loss, so that releasing that lock deliberately doesn't
+	// cancel the balancer.
 	unfollow func() bool
 	paused   bool
-	resumed  uint64          // fencing token of the last resume
-	workers  map[int]*worker // by shard
-	failed   chan error      // receives the first worker error
+	// resumed is the fencing token of the last ResumeJob command that we have seen.
+	resumed uint64
+	workers map[int]*worker // by shard
+	failed  chan error      // receives the first worker error
 }
 
 // join moves this process to the end of the member list, adding it if it isn't a member yet.
@@ -199,7 +204,9 @@ type worker struct {
 	lock   atomic.Pointer[Lock] // the latest lock on the shard; nil until one is granted
 	inRun  atomic.Bool          // a run is in progress, even if its lock has been lost
 	exited atomic.Bool
-	moveAt time.Time // when to release the shard; zero while the plan keeps it here
+	// moveAt is when to release the shard to another process. It is zero while the shard is assigned
+	// to this process.
+	moveAt time.Time
 }
 
 func (w *worker) holds() bool {
@@ -264,9 +271,9 @@ func (b *balancer) holders(ctx context.Context) ([]string, error) {
 	return holders, err
 }
 
-// plan returns the shards that this process should run. If it already holds its quota, the other
-// holders don't affect the plan, so it only fetches the (large) list of holders from the leader
-// when it needs more shards.
+// plan returns the shards that this process should run. If the process already holds its full
+// share, it doesn't matter who holds the other shards. The large list of holders is therefore only
+// fetched from the leader when the process needs more shards.
 func (b *balancer) plan(ctx context.Context, members []string) ([]int, error) {
 	var own []int
 	for shard, w := range b.workers {
@@ -285,9 +292,9 @@ func (b *balancer) plan(ctx context.Context, members []string) ([]int, error) {
 	return planShards(b.Name, members, holders), nil
 }
 
-// quotaOf returns how many shards the member at index should run. index is negative for a
-// non-member. The oldest members get the larger quotas, which ensures that no quota shrinks when a
-// member leaves, and none grows when one joins.
+// quotaOf returns how many shards a process should run, given its index in the member list
+// (negative for a non-member). If the shards don't divide evenly, the oldest members each get one
+// extra. This ensures that no quota shrinks when a member leaves, and none grows when one joins.
 func quotaOf(index, members, shards int) int {
 	switch {
 	case index < 0:

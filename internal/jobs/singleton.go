@@ -22,8 +22,9 @@ import (
 // with its own. Only the best in a group goes on to read the next larger group, and finally all
 // candidates.
 
-// rounds is how many leading characters of their random IDs the candidates in the smallest
-// tournament group share. Each later round shares one fewer, so its group is about 32 times larger.
+// Processes waiting to run a singleton pick the best candidate in a tournament, grouped by the
+// prefixes of their random IDs. rounds is the prefix length for the first, smallest groups. Each
+// later round uses one character fewer, so its groups are about 32 times larger.
 const rounds = 2
 
 // A job that returns early restarts after minBackoff. The backoff doubles, up to maxBackoff, with
@@ -79,8 +80,8 @@ func (r *Runner) Singleton(ctx context.Context, key string, request session.Requ
 				err = r.runOnce(ctx, l, run)
 				s.rank = 0 // the job failed here, so let other processes go first
 			}
-			// If the job outlived its lock, our registration still says so. Republish it without that
-			// report.
+			// If the job kept running after losing its lock, our published registration still says so. Now
+			// that the job has returned, republish the registration without that report.
 			if err == nil && s.registration.outdated {
 				err = s.registration.ensureHeld(ctx, s.store)
 			}
@@ -92,8 +93,8 @@ func (r *Runner) Singleton(ctx context.Context, key string, request session.Requ
 	})
 }
 
-// awaitKey waits as a candidate until it acquires the job's key. It returns nil, nil if the
-// candidate lock is lost.
+// awaitKey waits until this process acquires the job's key, holding a candidate lock meanwhile to
+// show that it is waiting. It returns nil, nil if the candidate lock is lost.
 func (s *singleton) awaitKey(ctx context.Context) (l Lock, err error) {
 	self := candidatePart + randomID()
 	candidate, err := s.take(ctx, self, entry{Rank: s.rank}, session.Request{Async: true})
@@ -115,8 +116,9 @@ func (s *singleton) awaitKey(ctx context.Context) (l Lock, err error) {
 	return l, err
 }
 
-// advance waits until a higher-ranked candidate releases its candidate lock or, if there is none,
-// until this process acquires the job's key.
+// advance takes one step toward running the singleton. It waits until a process with higher
+// priority releases its candidate lock or, if there is no such process, until this one acquires the
+// job's key.
 func (s *singleton) advance(ctx context.Context, self string, arriving bool) (Lock, error) {
 	var rec record
 	for shared := rounds; shared >= 0; shared-- {
@@ -135,8 +137,8 @@ func (s *singleton) advance(ctx context.Context, self string, arriving bool) (Lo
 		}
 	}
 	if arriving && len(rec) > 1 {
-		// We have displaced the previous best candidate. Notify the job's listeners, so that it notices
-		// and stops queueing for the job's key.
+		// Another process was first in line for the job until we arrived. Notify the job's listeners, so
+		// that the displaced process notices and stops queueing for the job's key.
 		s.discard(ctx, entry{part: subscriptionPart})
 	}
 	if err := s.registration.ensureHeld(ctx, s.store); err != nil {
@@ -152,7 +154,8 @@ func (s *singleton) advance(ctx context.Context, self string, arriving bool) (Lo
 	return s.lockWhile(ctx, s.key, s.request, &s.subscription, nil, best)
 }
 
-// predecessor returns the candidate ranked immediately ahead of self, or "" if there is none.
+// predecessor looks among the processes waiting to run a singleton, and returns the key of the
+// candidate lock immediately ahead of the given one in priority order, or "" if there is none.
 func (r record) predecessor(self string) string {
 	order := r.all(candidatePart)
 	slices.SortStableFunc(order, func(a, b entry) int { return cmp.Compare(b.Rank, a.Rank) })
@@ -171,8 +174,8 @@ func (u *unit) restarting(job func(context.Context) error, abandon abandonFunc) 
 		if err != nil || o.cause != nil || !o.called {
 			return 0, err
 		}
-		// Cap the local count at the shared failure count, so that a healthy run in any process resets
-		// the backoff.
+		// Cap this process's count of early returns at the job's cluster-wide failure count, so that a
+		// healthy run in any process resets the backoff.
 		earlyReturns = min(earlyReturns+1, u.Failures)
 		pause := backoff(earlyReturns - 1)
 		u.Logger.Warn("job returned early, restarting: make sure that the job runs until its context is cancelled",
@@ -224,7 +227,8 @@ func (u *unit) runUnpaused(ctx context.Context, l Lock, job func(context.Context
 	}
 }
 
-// readEntries reads the entries that concern u.
+// readEntries reads what u needs from the job's record: all of it if u listens for changes, and
+// otherwise only what readState returns.
 func (u *unit) readEntries(ctx context.Context) (record, error) {
 	if u.listener != nil {
 		return u.listener.subscribeAndRead(ctx, "")

@@ -15,8 +15,9 @@ import (
 // the keys, which moves it to the end of that member list. Each key's plan remains a function of
 // its member list alone, so all processes and builds agree on it, whatever else they are running.
 
-// spreadDelay is how long all member lists must be stable before a process rejoins one of them to
-// even out the shards. By then it has seen the effect of the other processes' previous rejoins.
+// spreadDelay is how long the member lists of all sharded jobs must be stable before a process
+// moves to the end of one of them to even out the shards. By then the process has seen the effect
+// of other processes' earlier moves.
 const spreadDelay = 2 * holdersInterval
 
 // memberList holds one key's members, in order.
@@ -26,7 +27,8 @@ type memberList struct {
 	rejoin  chan struct{} // tells this process's balancer to move to the end of the list
 }
 
-// spreader evens out the extra shards across all the sharded jobs that this process participates
+// spreader keeps any one process from running too many extra shards, the ones left over when a
+// job's shards don't divide evenly. It covers all the sharded jobs that this process participates
 // in.
 type spreader struct {
 	mu    sync.Mutex // guards the fields below
@@ -88,8 +90,10 @@ func planRejoins(self string, lists map[string]memberList) (rejoins []string) {
 			}
 			extras[from]--
 			extras[to]++
-			// When "from" rejoins, its extra shard goes to rest[0], so any members ahead of "to" in rest
-			// must rejoin first. Their rejoining moves no shards, because they have no extra one.
+			// When the overloaded member rejoins at the end of the list, its extra shard goes to the first
+			// member that has none (rest[0]). For the shard to reach the least loaded member, the members of
+			// rest that are ahead of that one must rejoin first. Their rejoining moves no shards, because
+			// they have no extra one.
 			ahead := rest[:slices.Index(rest, to)]
 			if slices.Contains(ahead, self) || len(ahead) == 0 && from == self {
 				rejoins = append(rejoins, key)

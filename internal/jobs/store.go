@@ -19,7 +19,8 @@ import (
 // delete force-unlocks the key. record.go describes the key layout.
 
 const (
-	// entryLifetime is how long an entry lasts. It is the maximum for a detached lock.
+	// entryLifetime is how long an entry in a job's record lasts. Entries are detached locks, and this
+	// is the longest that such a lock can be held.
 	entryLifetime = wire.MaxTime * time.Millisecond
 	// entryRefresh is the age at which a job's process rewrites an entry. This ensures that the entry
 	// lasts for almost entryLifetime after the last process stops.
@@ -38,8 +39,8 @@ type store struct {
 	header header
 
 	cleanups *base.WaitGroup // tracks the goroutines started by discard
-	// arrived records that the call is no longer starting, once it holds a lock in the record. It is
-	// nil unless the store was created by begin.
+	// arrived removes the call from Runner.starting, and is called once the call holds a lock in the
+	// job's record. It is nil unless the store was created by Runner.begin.
 	arrived func()
 }
 
@@ -70,13 +71,14 @@ func (s store) endCall() {
 	s.dismiss()
 }
 
-// read returns the entries under part, or the whole record if part is "".
+// read returns the entries whose keys within the job's record have the given prefix. An empty
+// prefix selects the whole record.
 func (s store) read(ctx context.Context, part string) (record, error) {
 	grants, err := s.Reader.Grants(ctx, s.prefix+part)
 	return parseRecords(grants)[s.key], err
 }
 
-// describe returns request with e as its value.
+// describe returns a copy of the lock request, with e encoded as the lock's value.
 func (s store) describe(e entry, request session.Request) (_ session.Request, err error) {
 	e.header = s.header
 	request.Unmeasured = true
@@ -87,7 +89,8 @@ func (s store) describe(e entry, request session.Request) (_ session.Request, er
 	return request, err
 }
 
-// take acquires the record key named by part, with e as its value.
+// take acquires a lock in the job's record, with e as its value. The key is given relative to the
+// record's prefix.
 func (s store) take(ctx context.Context, part string, e entry, request session.Request) (Lock, error) {
 	request, err := s.describe(e, request)
 	if err != nil {
@@ -108,7 +111,7 @@ type registration struct {
 	outdated bool // value has changed since the lock was acquired, and must be republished
 }
 
-// describe sets the value for the next ensureHeld call to publish.
+// describe sets the registration lock's value, which the next ensureHeld call publishes.
 func (p *registration) describe(value entry) {
 	p.value = value
 	p.outdated = true
@@ -135,7 +138,8 @@ func (p *registration) release(ctx context.Context) {
 	}
 }
 
-// put writes e under a new random key in part, and returns e with that key set.
+// put writes e to the job's record, under a new key made of the given prefix and a random suffix.
+// It returns e with that key set.
 func (s store) put(ctx context.Context, part string, e entry) (entry, error) {
 	e.part = part + randomID()
 	lifetime := entryLifetime
@@ -169,7 +173,8 @@ func (s store) discard(ctx context.Context, entries ...entry) {
 	}
 }
 
-// replace adds an empty entry under part, and then discards the entries in older.
+// replace adds an empty entry to the job's record under the given key prefix, and then discards the
+// given older entries.
 func (s store) replace(ctx context.Context, part string, older record) error {
 	_, err := s.put(ctx, part, entry{})
 	if err == nil {

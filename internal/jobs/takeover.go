@@ -68,7 +68,8 @@ func (c *cron) applyTakeover(now, latestValid time.Time) (until time.Time) {
 	c.From = latest(c.From, c.Inherited.From)
 	until = c.Inherited.Until
 	c.Inherited = inherited{}
-	// A takeover this far in the future means that some clock was wrong, so only skip ticks up to now.
+	// A takeover time later than any valid tick means that some clock was wrong, so only skip ticks up
+	// to now.
 	if until.After(latestValid) {
 		return now
 	}

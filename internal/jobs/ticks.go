@@ -58,7 +58,7 @@ func (c *cron) plan(ctx context.Context) (err error) {
 // using the record and the markers. It reports whether the schedule is new, meaning that either the
 // job has no history or the record was written under a different schedule.
 func (c *cron) findLast(now, latestValid time.Time) (isNewSchedule bool) {
-	// A time this far in the future came from a wrong clock, so discard it.
+	// If c.From is later than any valid tick, it came from a wrong clock, so discard it.
 	if c.From.After(latestValid) {
 		c.From = time.Time{}
 	}
@@ -72,8 +72,9 @@ func (c *cron) findLast(now, latestValid time.Time) (isNewSchedule bool) {
 		c.last = firstBase(c.next, now)
 		c.From = c.last
 		c.Next = time.Time{}
-	// Only the markers show what has run. Treat the second newest as complete, if there is one,
-	// because the newest tick may still be interrupted and rerun.
+	// The record has no history, so only the markers show which ticks have started. Treat the second
+	// newest of those ticks as complete, if there is one, because the newest may still be interrupted
+	// and rerun.
 	case c.From.IsZero():
 		c.From = c.marked[max(len(c.marked)-2, 0)]
 	case !c.keepsPlan():
@@ -97,8 +98,8 @@ func (c *cron) keepsPlan() bool {
 	if !c.profile.Random || first.IsZero() || c.Planned.IsZero() {
 		return first.Equal(c.Planned)
 	}
-	// A random schedule never returns the same time twice, so we can only detect a change if the plan
-	// skips a whole tick.
+	// A random schedule never returns the same time twice, so we can only detect a schedule change if
+	// the stored tick (c.Planned) skips a whole tick of our schedule.
 	second := c.next(first)
 	return second.IsZero() || c.Planned.Before(second)
 }
@@ -109,15 +110,17 @@ func (c *cron) keepsPlan() bool {
 func (c *cron) skipTicksBeforeCall() {
 	old := c.Next
 	first := c.next(c.last)
-	// If the first tick is still in the future, leave c.last alone. A schedule that adds a delay to
-	// 03:00 would return the next day's tick if we called it with 03:01.
+	// If the new schedule's first tick is still in the future, leave c.last alone, or we could skip
+	// that tick. For example, a schedule that adds a delay to 03:00 would return the next day's tick
+	// if we called it with 03:01.
 	isSkipped := !first.After(c.began)
 	movesIntoPast := isSkipped && !first.IsZero() && old.Sub(first).Abs() < c.next(c.began).Sub(old).Abs()
 	switch {
 	case c.control.paused() || !old.After(c.last):
 	case old.Before(c.began):
 		c.miss(old, time.Time{})
-	// The change moved the upcoming tick into the past, as when 03:20 is changed to 03:05 at 03:10.
+	// The schedule change moved the upcoming tick into the past, as when 03:20 is changed to 03:05 at
+	// 03:10.
 	case movesIntoPast:
 		c.miss(first, time.Time{})
 	}
@@ -126,8 +129,8 @@ func (c *cron) skipTicksBeforeCall() {
 	}
 }
 
-// tickAfter returns the first tick after last. For a random schedule it prefers the tick stored in
-// the record, so that all processes wait for the same one.
+// tickAfter returns the first tick after the given time. For a random schedule it prefers the tick
+// stored in the record, so that all processes wait for the same one.
 func (c *cron) tickAfter(last time.Time) (time.Time, error) {
 	if c.profile.Random && c.Next.After(last) {
 		return c.Next, nil
@@ -184,8 +187,8 @@ func (c *cron) isDue(t time.Time) bool {
 
 func (c *cron) due() bool { return c.isDue(c.Next) || c.isDue(c.Retry.At) || c.triggered() }
 
-// miss records that the ticks starting at first were skipped. tick is the one that runs instead, if
-// any.
+// miss records that one or more ticks were skipped. It takes the first skipped tick, and the tick
+// that runs instead, which is zero if none does.
 func (c *cron) miss(first, tick time.Time) {
 	c.Missed = first
 	c.countMissed()
@@ -198,9 +201,9 @@ func (c *cron) miss(first, tick time.Time) {
 	}
 }
 
-// readClock returns the wall clock time in UTC, and the latest tick that a valid marker can have.
-// latestValid disregards backward clock steps of up to maxClockStep, because markers written before
-// the step must remain valid.
+// readClock returns the wall clock time in UTC, and the latest tick that a process with a tolerable
+// clock could have marked as started. The second result disregards backward clock steps of up to
+// maxClockStep, because markers written before the step must remain valid.
 func (c *cron) readClock() (now, latestValid time.Time) {
 	now = c.wall()
 	unstepped := c.peak.Add(time.Since(c.peakAt))
@@ -212,13 +215,13 @@ func (c *cron) readClock() (now, latestValid time.Time) {
 	return now, unstepped.Add(maxClockSkew)
 }
 
-// awaitTick waits until a retry, or the first tick after the time last, is due, and returns that
-// time. It returns the zero time if the clock was set back so far that last is more than
-// maxClockSkew in the future.
+// awaitTick waits until a retry, or the tick that follows the given previous tick, is due, and
+// returns that time. It returns the zero time if the clock was set back so far that the previous
+// tick is more than maxClockSkew in the future.
 //
-// unfinished is true if the record doesn't show the tick at last as complete. If that tick's
-// process was partitioned before it started the job, it will release the tick's marker later.
-// awaitTick then also returns the zero time, so that the caller replans.
+// The unfinished flag means that the record doesn't show the previous tick as complete. If that
+// tick's process was partitioned before it started the job, it will release the tick's marker
+// later. awaitTick then also returns the zero time, so that the caller replans.
 func (c *cron) awaitTick(ctx context.Context, last time.Time, unfinished bool) (time.Time, error) {
 	tick, err := c.tickAfter(last)
 	// Wait for the retry if there is one. pruneRetry has already dropped it if a tick comes first.

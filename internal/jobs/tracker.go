@@ -40,8 +40,8 @@ type trackedJob struct {
 	round    uint64 // the last Update call (Tracker.round) that found the job
 }
 
-// hasDeaths reports whether j has recent crashes. These expire without any write to the record, so
-// such a job can't be served from the cache.
+// hasDeaths reports whether j has recent crashes. A crash count expires without any write to the
+// job's record, so such a job can't be served from the cache.
 func (j *trackedJob) hasDeaths() bool { return j.saved != nil && j.saved.Deaths != nil }
 
 // Update returns the summary of the jobs in v. It decodes only those that have changed since the
@@ -99,7 +99,7 @@ func eachRecordKeys(v *raftfsm.View, f func(prefix string, keys []string)) {
 	}
 }
 
-// track decodes the record with this prefix.
+// track decodes the job record with the given prefix into the form that a Tracker caches.
 func (x *excerpt) track(prefix string, keys []string, now time.Time) *trackedJob {
 	tracked := &trackedJob{keys: slices.Clone(keys)}
 	x.readOutline(prefix)
@@ -110,7 +110,7 @@ func (x *excerpt) track(prefix string, keys []string, now time.Time) *trackedJob
 	tracked.saved = x.entries.saved(x.key, lastMarked(x.view, x.key, now), now)
 	if j := tracked.saved; j != nil {
 		// Fold Inherited into From to save space in the witness record for other jobs. Nothing is lost,
-		// because the next takeover recomputes it.
+		// because the next takeover recomputes Inherited.
 		j.From, j.Inherited = j.from(), inherited{}
 	}
 	tracked.hasState = tracked.saved != nil && tracked.saved.Paused || x.entries.latest(statePart).Kind == Cron

@@ -25,13 +25,13 @@ type unit struct {
 	store
 	state
 	lockKey  string    // the lock under which the job runs
-	part     string    // the state's location in the record: "state/UNIT/"
+	part     string    // key prefix of the state in the job's record: "state/UNIT/"
 	listener *listener // cancels a run when the job is paused; nil for a shard
 
-	entries record    // existing state entries, which the next save replaces
-	saved   state     // the state in the newest of those entries
+	entries record    // stored copies of the state, which the next save replaces
+	saved   state     // the state as it was last stored
 	savedAt time.Time // wall clock time of the last save; zero forces the next one to write
-	resumed uint64    // fencing token of the last resume seen before a run started
+	resumed uint64    // fencing token of the last ResumeJob seen before a run started
 
 	triggerWaits bool // a triggered run is waiting for the current one to finish
 }
@@ -42,8 +42,8 @@ func (s store) unit(lockKey string, number int, l *listener) *unit {
 
 func unitPart(number int) string { return statePart + strconv.Itoa(number) + "/" }
 
-// readState reads u's state and, if it shows an unfinished run, the registration of the call that
-// wrote it.
+// readState reads u's stored state. If that shows an unfinished run, it also reads the registration
+// lock of the call that started the run, which shows whether that call is still alive.
 func (u *unit) readState(ctx context.Context) (record, error) {
 	rec, err := u.read(ctx, u.part)
 	if e := rec.latest(u.part); err == nil && e.Current.Process != "" {
@@ -60,9 +60,10 @@ func (u *unit) load(rec record) {
 	u.saved = e.state
 	u.savedAt = e.written()
 	if len(u.entries) > 1 {
-		// The previous holder didn't remove the older entries, so it may have lost its session before its
-		// write of e was acknowledged. If so, its next session will release e, and the state would be
-		// lost. Force our next save to write a new copy.
+		// The previous holder didn't remove its older copies of the state, so it may have lost its
+		// session before its write of the newest copy (e) was acknowledged. If so, its next session will
+		// release the lock that stores e, and the state would be lost. Force our next save to write a new
+		// copy.
 		u.savedAt = time.Time{}
 	}
 	if e.Kind != u.header.Kind || e.Shards != u.header.Shards {
@@ -87,7 +88,7 @@ func (u *unit) save(ctx context.Context) error {
 	if u.state == u.saved && now.Sub(u.savedAt) < entryRefresh {
 		return nil
 	}
-	u.savedAt = time.Time{} // after an error, the record may have either state
+	u.savedAt = time.Time{} // if the write fails, we won't know whether it was stored
 	e, err := u.put(ctx, u.part, entry{state: u.state})
 	if err != nil {
 		return err
@@ -206,7 +207,7 @@ func (u *unit) run(parent context.Context, l Lock, tick time.Time, job func(cont
 }
 
 // outlivesLock reports whether a job is still running stoppingDelay after its lock l is lost. It
-// blocks until then, or until returned is closed to signal that the job has returned.
+// blocks until then, or until the given channel is closed to signal that the job has returned.
 func outlivesLock(l Lock, returned <-chan struct{}) bool {
 	select {
 	case <-returned:
@@ -224,9 +225,9 @@ func outlivesLock(l Lock, returned <-chan struct{}) bool {
 // wasNotified reports whether the record may have changed since the listener last read it.
 func (u *unit) wasNotified() bool { return u.listener != nil && u.listener.subscription.Err() != nil }
 
-// maintainRecord runs alongside a job until the running context is done. It refreshes the job's
-// state entry, cancels the job if it is paused, and records a cancellation. ctx is the job's
-// context.
+// maintainRecord runs alongside a job. It periodically rewrites the job's stored state, cancels the
+// job if it is paused, and records a cancellation. The first context is the job's own, and
+// maintainRecord returns once the second is done.
 func (u *unit) maintainRecord(ctx, running context.Context, cancel context.CancelCauseFunc) {
 	refresh := time.NewTicker(entryRefresh)
 	defer refresh.Stop()
@@ -261,8 +262,8 @@ func (u *unit) maintainRecord(ctx, running context.Context, cancel context.Cance
 	}
 }
 
-// cancelIfPaused cancels the run if the job has been paused, however briefly. It also updates
-// triggerWaits.
+// cancelIfPaused cancels the run if the job has been paused, however briefly. It also notes in
+// u.triggerWaits whether a TriggerJob request is pending.
 func (u *unit) cancelIfPaused(ctx context.Context, cancel context.CancelCauseFunc) {
 	rec, err := u.listener.subscribeAndRead(ctx, controlPart)
 	if err != nil { // the run is about to be cancelled

@@ -24,8 +24,8 @@ var (
 	coreParts        = []string{controlPart, statePart}
 )
 
-// afterParts is appended to a record's prefix to get a key that sorts after all of the record's
-// keys, whose suffixes are ASCII.
+// afterParts is appended to a job record's prefix to get a key that sorts after all of the record's
+// keys. This works because the rest of each key is ASCII.
 const afterParts = "\xff"
 
 // recordPrefixes yields the prefixes of v's records in order, starting after the given one.
@@ -39,7 +39,8 @@ func recordPrefixes(v *raftfsm.View, after string) iter.Seq[string] {
 	}
 }
 
-// nextRecord returns the first record prefix after last, or "" if there is none.
+// nextRecord returns the prefix of the first job record after the given one, or "" if there is
+// none.
 func nextRecord(v *raftfsm.View, last string) (next string) {
 	after := ""
 	if last != "" {
@@ -72,7 +73,8 @@ type excerpt struct {
 	entries record
 }
 
-// add decodes g and appends it, unless x already has it or it isn't a valid entry.
+// add decodes the grant g and appends it to x.entries, unless it is already there or isn't a valid
+// entry of a job record.
 func (x *excerpt) add(g raftfsm.GrantInfo) {
 	for i := range x.entries {
 		if x.entries[i].grant.Fence == g.Fence {
@@ -119,9 +121,10 @@ func firstGrant(v *raftfsm.View, prefix string) (first raftfsm.GrantInfo, found 
 	return first, found
 }
 
-// readOutline resets x to a record's outline (see eachOfOutline), plus the registration of each
-// call with a run in progress. If the job is a singleton with no run in progress, it also looks for
-// a run that is continuing without its lock.
+// readOutline resets x to the essentials of a job's record: its commands and run states, one lock
+// that shows that some process is participating, and the registration of each call with a run in
+// progress. If the job is a singleton with no run in progress, it also looks for a run that is
+// continuing without its lock.
 func (x *excerpt) readOutline(prefix string) {
 	x.prefix = prefix
 	x.entries = x.entries[:0]
@@ -152,8 +155,9 @@ func (x *excerpt) addLocklessRuns() {
 	})
 }
 
-// sampleParticipants adds a representative sample of the participant locks: the oldest and newest
-// in each part, and one for each distinct schedule profile.
+// sampleParticipants adds a representative sample of the locks that show which processes
+// participate in the job: the oldest and newest lock of each kind, and one for each distinct cron
+// schedule.
 func (x *excerpt) sampleParticipants() {
 	profiles := map[string]bool{}
 	for _, part := range participantParts {
@@ -165,8 +169,8 @@ func (x *excerpt) sampleParticipants() {
 			if g.Fence > newest.Fence {
 				newest = g
 			}
-			// Tell schedules apart without decoding the JSON. The fields that differ between calls precede
-			// "schedule", so the text after it is the same for equal profiles.
+			// Tell schedules apart without decoding the JSON. The fields that differ between processes
+			// precede "schedule", so the text after that field name is the same for equal schedules.
 			if _, encoded, _ := bytes.Cut(g.Value, []byte(`"schedule":`)); !profiles[string(encoded)] {
 				profiles[string(encoded)] = true
 				x.add(g)

@@ -28,8 +28,9 @@ const (
 	maxRenewalDelay = base.RoundTrip
 )
 
-// maxCommandBytes bounds the size of one command. The batcher doesn't enforce it: an entry always
-// accepts its first command, whatever the cost.
+// maxCommandBytes is the size at which a command of timer updates is considered full. The batcher
+// doesn't limit a command's size itself: a log entry always accepts its first command, however
+// large.
 const maxCommandBytes = wire.MaxBatchOps * wire.BytesPerOp
 
 // item is a command that is waiting to be proposed. An item without a command is a barrier, which
@@ -38,10 +39,14 @@ type item struct {
 	cmd  raftfsm.Command
 	size wire.Cost // the operations and bytes in cmd
 
-	raiseTo int64 // the target of a raftfsm.RaiseFences, sent as the entry's Wall; otherwise 0
-	canWait bool  // the item may wait up to maxRenewalDelay to share an entry
+	// raiseTo is the value that a raftfsm.RaiseFences command advances the fencing tokens to. It is
+	// sent in the log entry's Wall field, and is 0 for any other command.
+	raiseTo int64
+	// canWait is true if the item may wait up to maxRenewalDelay to share a log entry with others.
+	canWait bool
 
-	// The requests in cmd up to sequence number lastResent are resends, which need no more memory.
+	// lastResent is the highest sequence number in cmd that the state machine already knows. Requests
+	// up to that number are resends, and need no additional memory.
 	lastResent uint64
 	// isDurable is true if the replicas keep their snapshots on disk, which affects the estimate of
 	// the item's memory.
@@ -76,7 +81,7 @@ type batcher struct {
 	propose   func([]byte) proposal
 	wall      func() time.Time
 	endTerm   func()        // called when a proposal fails
-	leaseLost func() bool   // reports that the lease is lost, so commits aren't acknowledged
+	leaseLost func() bool   // true if the witness lease is lost; commits then count as failed
 	prepare   func(*item)   // called for each item before it is encoded, in log order
 	format    atomic.Uint64 // the entries' format version; never decreases
 	stopwatch stopwatch
@@ -87,10 +92,12 @@ type batcher struct {
 	barriers []item         // items without a command
 	turns    []*clientQueue // non-empty queues, in round-robin order
 	queued   wire.Cost      // combined cost of the operations in all client queues
-	proposed []int64        // bytes that each in-flight entry adds to incoming, oldest first
+	// proposed holds the estimated memory of each in-flight log entry, oldest first. Each amount is
+	// subtracted from the incoming counter when its entry is applied.
+	proposed []int64
 	activity activity
-	due      bool // there are items to propose without further delay
-	timed    bool // flushDelayed is scheduled to run
+	due      bool // true if some items must be proposed without further delay
+	timed    bool // true if a call to flushDelayed is scheduled
 	closed   bool
 	wake     chan struct{} // wakes a worker to propose the next entry; cap 1
 }
@@ -235,7 +242,7 @@ func (b *batcher) take() []item {
 	items := b.barriers
 	room := wire.MaxBatchOps
 	b.barriers = nil
-	most := room          // how much of the entry the commands in b.waiting may use
+	most := room          // the part of the entry's capacity that b.waiting may use
 	if len(b.turns) > 0 { // the client queues get at least half of the entry
 		most = room / 2
 	}
@@ -250,7 +257,8 @@ func (b *batcher) take() []item {
 		b.waiting = nil // frees the array
 	}
 	items = b.takeTurns(items, room-used)
-	for len(items) == 0 && len(b.turns) > 0 { // every queue was overdrawn, so run another round
+	// If no queue had credit left (see clientQueue.take), make another pass, which adds more credit.
+	for len(items) == 0 && len(b.turns) > 0 {
 		items = b.takeTurns(items, room)
 	}
 	b.due = len(b.waiting)+len(b.turns) > 0
@@ -262,8 +270,8 @@ func (b *batcher) take() []item {
 
 func (b *batcher) encode(items []item) []byte {
 	e := raftfsm.Entry{Version: b.format.Load(), Term: b.term}
-	// The elapsed time (PassTime) is the first command, so that it isn't deducted from the timers that
-	// this entry's other commands start.
+	// Put the time since the previous entry (PassTime) first, so that this time isn't deducted from
+	// timers that the entry's other commands start.
 	if elapsed := b.stopwatch.beginEntry(); elapsed > 0 {
 		e.Commands = append(e.Commands, raftfsm.PassTime{Term: b.term, Elapsed: elapsed})
 	}

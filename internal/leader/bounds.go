@@ -28,7 +28,8 @@ type bounds struct {
 // defaultBounds holds the limits used in production. Tests use smaller ones.
 var defaultBounds = bounds{waiting: maxWaiting, state: MaxState}
 
-// fullness records which bounds have been reached.
+// fullness records whether the cluster has reached its limit on waiting requests, and its limit on
+// the size of the state.
 type fullness struct{ waiting, state bool }
 
 func (b bounds) full(s raftfsm.Size) fullness {
@@ -71,7 +72,8 @@ func refusal(seq uint64, text string) wire.Outcome {
 	return wire.Outcome{Kind: wire.OutFailed, Seq: seq, Code: wire.CodeLimit, Text: text}
 }
 
-// Usage reports how much of a limit is in use. Name is the constant that sets the limit.
+// Usage reports how much of a cluster-wide limit is in use. The Name field holds the name of the
+// constant that sets the limit.
 type Usage struct {
 	Used, Limit int
 	What, Name  string

@@ -35,18 +35,20 @@ type clientQueue struct {
 	batch *batcher
 	gone  <-chan struct{} // closed when the connection closes; unblocks submit
 
-	// hasNewRequest is set once the connection sends a request that isn't a resend. Resends come
-	// first, so Term.lastResent then stops looking for them.
+	// hasNewRequest is set once the connection sends a request that isn't a resend. A connection sends
+	// all its resends before any new request, so from then on Term.lastResent needn't check for them.
 	hasNewRequest atomic.Bool
 
 	// Guarded by batch.mu:
-	parts     []item // the queued operations, as items made by opsItem
-	queued    wire.Cost
-	credit    int           // cost the queue may still put into entries; negative if overdrawn
-	scheduled bool          // the queue is in batch.turns
+	parts  []item // the queued operations, as items made by opsItem
+	queued wire.Cost
+	// credit is the total cost of the operations that the queue may still put into log entries. Each
+	// turn adds to it, and it is negative if the queue took more than its share.
+	credit    int
+	scheduled bool          // true while the queue is waiting for its turn in batch.turns
 	active    int64         // the last period (see activeFor) in which operations arrived
 	taken     uint64        // number of operations proposed or rejected so far
-	progress  chan struct{} // closed when taken increases; nil if nobody is waiting
+	progress  chan struct{} // closed when the taken counter grows; nil if nobody is waiting
 }
 
 // opsItem returns an item that carries ops for one session.
@@ -106,8 +108,9 @@ func (b *batcher) tryToSubmit(q *clientQueue, p item) (progress <-chan struct{},
 	return nil, false
 }
 
-// skip counts rejected operations as having passed through q. The sender's flow control waits for
-// every operation that it sent to pass through, and would otherwise stall.
+// skip counts operations that the leader rejected as if they had been dequeued from q. The sender's
+// flow control waits until every operation that it sent has been dequeued, and would otherwise
+// stall.
 func (b *batcher) skip(q *clientQueue, ops int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -135,9 +138,9 @@ func (q *clientQueue) progressLocked() <-chan struct{} {
 	return q.progress
 }
 
-// takeTurns appends queued operations to items, up to a total cost of room. It makes one
-// round-robin pass, giving each queue at most its share. Queues that it doesn't reach go first next
-// time.
+// takeTurns moves operations from the client queues to items, until their total cost fills the room
+// left in the log entry. It makes one round-robin pass, giving each queue at most its share. Queues
+// that the pass doesn't reach go first next time.
 func (b *batcher) takeTurns(items []item, room int) []item {
 	n := len(b.turns)
 	if n == 0 || room <= 0 {
@@ -164,8 +167,9 @@ func (b *batcher) takeTurns(items []item, room int) []item {
 	return items
 }
 
-// take adds share to q's credit, and dequeues operations while the credit is positive. Any
-// overdraft is deducted from later rounds.
+// take gives q one turn: it adds the given share to q's credit, and dequeues operations while the
+// credit is positive. If the last operation costs more than the remaining credit, the excess is
+// deducted from later turns.
 func (q *clientQueue) take(items []item, share int) (_ []item, took int) {
 	q.credit += share
 	for len(q.parts) > 0 && q.credit > 0 {
@@ -225,9 +229,9 @@ func (q *clientQueue) end() {
 	q.signalProgress()
 }
 
-// awaitWindow waits until a total of ops operations have passed through q. It returns the send
-// window, which limits how much the sender may have outstanding. The window is q's share of the
-// total capacity of all queues.
+// awaitWindow waits until the given total number of operations have been dequeued from q or
+// rejected. It returns the send window, which limits how much the sender may have outstanding. The
+// window is q's share of the total capacity of all queues.
 func (b *batcher) awaitWindow(ctx context.Context, q *clientQueue, ops uint64, ended <-chan struct{}) (window int, err error) {
 	for {
 		window, progress := b.windowAfter(q, ops)
@@ -244,8 +248,9 @@ func (b *batcher) awaitWindow(ctx context.Context, q *clientQueue, ops uint64, e
 	}
 }
 
-// windowAfter returns the send window if ops operations have passed through q. Otherwise it returns
-// a channel that is closed when more have passed.
+// windowAfter returns the sender's flow-control window if the given total number of operations have
+// been dequeued from q or rejected. Otherwise it returns a channel that is closed when that count
+// next increases.
 func (b *batcher) windowAfter(q *clientQueue, ops uint64) (window int, progress <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -258,12 +263,12 @@ func (b *batcher) windowAfter(q *clientQueue, ops uint64) (window int, progress 
 // activity counts the client queues that received operations recently.
 type activity struct {
 	began  time.Time
-	period int64 // the current period, counted from 1
+	period int64 // number of the current period of length activeFor, starting at 1
 	now    int   // active queues in the current period
 	before int   // active queues in the previous period
 }
 
-// advance begins a new period if the current one is over.
+// advance starts a new counting period (see activeFor) if the current one is over.
 func (a *activity) advance() {
 	period := 1 + int64(time.Since(a.began)/activeFor)
 	switch period - a.period {

@@ -40,8 +40,9 @@ func (p *Conn) Bind(c *rpc.Conn, term *Term) error {
 	if !p.bindOnce(c, term) {
 		return fmt.Errorf("%w: this connection belongs to a term that has ended", ErrNotLeader)
 	}
-	// Conn.Closed can't run until the RPC that called Bind returns, so it is sure to find this
-	// callback and remove it. If Send fails, the peer sees the connection close instead.
+	// Conn.Closed removes the callback that we register here. The callback can't leak, because
+	// Conn.Closed only runs after the RPC that called Bind has returned. If Send fails, the peer sees
+	// the connection close instead.
 	if !term.tryCallOnEnd(p, func() { _ = c.Send(wire.MsgTermEnded, term.endMessage()) }) {
 		return ErrNotLeader
 	}
@@ -70,8 +71,8 @@ func (p *Conn) Call(ctx context.Context, _ *rpc.Conn, kind uint8, body []byte) (
 	return nil, ErrUnknownMessage
 }
 
-// serveWindow handles CallWindow. It returns the send window once the given number of operations
-// have left the client queue.
+// serveWindow handles CallWindow. It waits until the number of operations given in body have left
+// this connection's queue, and returns the peer's new flow-control window.
 func (p *Conn) serveWindow(ctx context.Context, body []byte) ([]byte, error) {
 	r := wire.NewReader(body)
 	ops := r.Uint()

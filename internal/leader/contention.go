@@ -7,23 +7,28 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// The leader has two tasks that resolve contention between waiters: timing out the priority of
-// starving requests (raftfsm.Due), and detecting deadlocks. Both work on a View, so they don't hold
-// up the log.
+// The leader has two tasks that resolve contention between waiters. First, a multi-key request that
+// keeps being overtaken is starving, and gets priority over other requests (raftfsm.Due); the
+// leader ends that priority after a timeout. Second, it detects deadlocks. Both tasks work on an
+// immutable View, so they don't hold up the log.
 
 // ContentionTick is the interval between calls to Contention.Tick.
 const ContentionTick = base.PollInterval
 
 const (
-	// priorityFor is how long a starving request keeps its priority the first time. That time doubles
-	// whenever the request gets priority again, up to maxDoublings times.
+	// priorityFor is how long a starving request (one that keeps being overtaken) has priority over
+	// other waiters the first time. The duration doubles whenever the request gets priority again, up
+	// to maxDoublings times.
 	priorityFor  = 2 * ContentionTick
 	maxDoublings = 10
-	// deadlockSteps is the initial step limit of a deadlock search, and takes a few milliseconds.
+	// deadlockSteps is the initial step limit of a deadlock search. A search that reaches the limit
+	// takes a few milliseconds.
 	deadlockSteps = 50_000
-	// maxSteps is the highest step limit. A search that long can delay Term.End by 0.5 s.
+	// maxSteps caps the step limit of a deadlock search. A search that reaches the cap can delay
+	// Term.End by 0.5 s.
 	maxSteps = 16 * deadlockSteps
-	// restFactor spaces out deadlock searches, so that they use at most 1/20 of a core.
+	// restFactor is the minimum time between the starts of two deadlock searches, as a multiple of the
+	// first one's duration. The searches therefore use at most 1/20 of a core.
 	restFactor = 20
 )
 
@@ -37,8 +42,9 @@ type Contention struct {
 	tickets [2]uint64
 	steps   int       // step limit of the next deadlock search
 	next    time.Time // earliest start of the next deadlock search
-	// calmAt is View.LastTicket as of the last check that found no nested request waiting. There can
-	// be no deadlock until it changes.
+	// calmAt is View.LastTicket as of the last check that found no waiting request nested inside
+	// another lock. There can be no deadlock until another request starts waiting, which changes
+	// LastTicket.
 	calmAt uint64
 }
 
@@ -83,8 +89,8 @@ func (c *Contention) Tick(view *raftfsm.View, propose func(raftfsm.Command)) {
 	c.rejectDeadlocks(view, propose)
 }
 
-// expirePriorities proposes taking priority away from the starving requests that have had it long
-// enough.
+// expirePriorities proposes ending the priority of each starving request whose time with priority
+// (see priorityFor) has run out.
 func (c *Contention) expirePriorities(due []raftfsm.Due, propose func(raftfsm.Command)) {
 	now := time.Now()
 	known := c.due

@@ -35,9 +35,10 @@ const (
 	// reconnectGrace is how long a session must be disconnected before the leader reclaims its grants.
 	// A live process needs several round trips to reconnect and complete its handshakes.
 	reconnectGrace = 10 * base.RoundTrip
-	// failoverGrace replaces reconnectGrace at the start of a term, because a process may wait up to
-	// 3.3 s for the previous leader to respond, and then still has to find this one. It doesn't apply
-	// to the previous leader's own session, since that process has most likely failed.
+	// failoverGrace is how long a session has to reconnect at the start of a term before the leader
+	// reclaims its grants. It is longer than reconnectGrace because a process may wait up to 3.3 s for
+	// the previous leader to respond, and then still has to find the new one. It doesn't apply to the
+	// previous leader's own session, since that process has most likely failed.
 	failoverGrace = 4 * time.Second
 )
 
@@ -97,9 +98,9 @@ func (t *Term) reclaimUnsent(id uint64) {
 	}
 }
 
-// withdraw marks session id's unsent grants as withdrawn, and returns the operations that release
-// them, by session. It also withdraws any disconnected waiters that are next in line, because each
-// of them would otherwise block the key for another commit.
+// withdraw marks the grants that disconnected session id was never sent as withdrawn, and returns
+// the operations that release them, grouped by session. It also withdraws any disconnected waiters
+// that are next in line, because each of them would otherwise block the key for another commit.
 func (t *Term) withdraw(id uint64) map[uint64][]wire.Op {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -121,8 +122,8 @@ func (t *Term) withdraw(id uint64) map[uint64][]wire.Op {
 		ops[r.Session] = append(ops[r.Session], wire.Op{Kind: wire.OpForget, Seq: r.Seq}, wire.Op{Kind: wire.OpFinish, Seq: r.Seq, Keys: keys})
 		return true
 	}
-	// A request that is still waiting in this view can't have been sent a grant, because the view is
-	// at least as recent as the last Deliver.
+	// It is safe to withdraw a request that is still waiting in this view. It can't have been sent a
+	// grant, because the view includes every entry whose outcomes Deliver has sent.
 	view := t.View()
 	for _, seq := range unsent {
 		view.EachInLine(wire.Origin{Session: id, Seq: seq}, end)
@@ -130,9 +131,9 @@ func (t *Term) withdraw(id uint64) map[uint64][]wire.Op {
 	return ops
 }
 
-// appendOutcomeLocked appends what the session should see of o. For a withdrawn request, it drops
-// OutGranted, and inserts a retryOutcome before OutEnded, because the session may have resent the
-// request and be waiting for a response.
+// appendOutcomeLocked appends outcome o to outs, which will be sent to o's session. If the leader
+// is reclaiming the request's grant, it drops OutGranted, and inserts a retryOutcome before
+// OutEnded, because the session may have resent the request and be waiting for a response.
 func (t *Term) appendOutcomeLocked(outs []wire.Outcome, o *raftfsm.Routed) []wire.Outcome {
 	if len(t.withdrawn) > 0 && t.withdrawn[wire.Origin{Session: o.Session, Seq: o.Seq}] {
 		switch o.Kind {

@@ -67,7 +67,7 @@ func (q *EventQueue) Push(all []wire.Event) {
 	base.Wake(q.Wake)
 }
 
-// LastIndex returns the index of the last pushed event, even if that event was dropped.
+// LastIndex returns the Raft log index of the last pushed event, even if that event was dropped.
 func (q *EventQueue) LastIndex() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()

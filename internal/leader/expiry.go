@@ -26,8 +26,9 @@ const (
 	// late a session can expire, and lets the loop notice when this process was paused. It equals
 	// Raft's heartbeat interval, so that an idle leader wakes only once for both.
 	expiryTick = replica.HeartbeatInterval
-	// timerTick is the minimum interval between timer checks. Timers that come due within it are
-	// proposed together, since each commit takes a round trip anyway.
+	// timerTick is the minimum interval between checks of the timers for detached grants and
+	// cooldowns. Updates that come due in one interval are proposed together, since each commit takes
+	// a round trip anyway.
 	timerTick = base.RoundTrip
 )
 
@@ -88,7 +89,7 @@ func (t *Term) nextCheck(sessions time.Time) time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.sessions) > 0 {
-		if sessions.Before(now) { // that time is stale, because there were no sessions to check
+		if sessions.Before(now) { // the planned check time passed while there were no sessions
 			sessions = now.Add(expiryTick)
 		}
 		next = sessions
@@ -115,13 +116,13 @@ func (t *Term) nextCheck(sessions time.Time) time.Time {
 // deadline before it handles an acknowledgement, and never revives a lost session.
 func (t *Term) expire() {
 	now := time.Now()
-	due := make(map[uint64]uint64) // session ID to the last known entry that renewed the session
+	due := make(map[uint64]uint64) // session ID -> index of the last entry known to have renewed it
 	_, ttl := t.Replica.FSM.SessionTTL()
 	t.mu.Lock()
 	for id, s := range t.sessions {
 		if now.Sub(s.last) >= ttl {
 			due[id] = s.seen
-			s.last = now // retry only if the session still exists after another TTL
+			s.last = now // propose the expiry again only if the session survives another TTL
 		}
 	}
 	t.mu.Unlock()
@@ -184,5 +185,6 @@ func (t *Term) CountResponsive() (all, voters, standbys int) {
 	return all, voters, standbys
 }
 
-// VotersText formats the log attribute "voters".
+// VotersText formats the value of the log attribute "voters": how many of all voters are
+// responding, as in "2 of 3".
 func VotersText(all, answering int) string { return fmt.Sprintf("%d of %d", answering, all) }

@@ -26,15 +26,16 @@ type FenceClock struct {
 	start time.Time // on Go's monotonic clock, which never jumps
 
 	mu sync.Mutex // guards the fields below
-	// trusted and latest are both the wall time that corresponds to start. latest is derived from the
-	// most recent reading, while trusted ignores a jump until it has lasted for StepLasts.
+	// The next two fields are estimates of what the wall clock read when this FenceClock was created.
+	// The latest estimate comes from the most recent reading, while the trusted one ignores a clock
+	// jump until the jump has lasted for StepLasts.
 	trusted time.Time
 	latest  time.Time
-	stepped time.Duration // when the last jump was seen, relative to start
+	stepped time.Duration // time from the clock's creation to the last jump that it saw
 }
 
-// NewFenceClock returns a FenceClock that trusts wall's current time. Call Now about once a second,
-// because jumps are only detected when the clock is read.
+// NewFenceClock returns a FenceClock that assumes that the given wall clock is currently correct.
+// Call Now about once a second, because jumps are only detected when the clock is read.
 func NewFenceClock(wall func() time.Time) *FenceClock {
 	now := wall().Round(0)
 	return &FenceClock{wall: wall, start: time.Now(), trusted: now, latest: now}

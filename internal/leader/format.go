@@ -93,7 +93,8 @@ type proposedLimit struct {
 	requests int
 }
 
-// add records a request, and reports whether its limit differs from the previous one for key.
+// add records an in-flight request for the semaphore key, and reports whether its limit differs
+// from that of the previous in-flight request for the key.
 func (p *proposedLimits) add(key string, limit uint32) (differs bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -14,14 +14,16 @@ type EndSink interface {
 	GrantEnded(fence uint64)
 }
 
-// FollowGrant is like Query, for a revoked grant. If the grant still exists, sink is notified when
-// it is released, unless the term ends first. There is no need to unsubscribe, because a revoked
-// grant only lasts until its holder confirms or its session expires.
+// FollowGrant reads the state of a revoked grant, as Query does. If the grant still exists, sink is
+// notified when it is released, unless the term ends first. There is no need to unsubscribe,
+// because a revoked grant only lasts until its holder confirms the revocation or its session
+// expires.
 func (t *Term) FollowGrant(ctx context.Context, q wire.Query, sink EndSink) (QueryResult, error) {
 	if err := t.Barrier(ctx); err != nil {
 		return QueryResult{}, err
 	}
-	// Register the sink before reading the state, so that we can't miss a release between the two.
+	// Register the sink before reading the state. In the opposite order, we would miss a release that
+	// happened between the two steps.
 	t.addEndSink(q.Fence, sink)
 	a := queryGrant(t.View(), q)
 	if a.Fence != q.Fence {
@@ -44,7 +46,8 @@ func (t *Term) addEndSink(fence uint64, sink EndSink) {
 	t.endSinks[fence][sink] = true
 }
 
-// reportEndsLocked notifies and removes the sinks that are following the given grants.
+// reportEndsLocked notifies and removes the sinks that are waiting for the release of the grants
+// with the given fencing tokens.
 func (t *Term) reportEndsLocked(fences ...uint64) {
 	for _, fence := range fences {
 		for sink := range t.endSinks[fence] {

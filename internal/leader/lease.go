@@ -30,13 +30,13 @@ func (t *Term) covers(fence uint64) bool {
 	}
 	fence = max(fence, need.LastFence)
 	if need.InGracePeriod {
-		fence = 0 // no tokens are handed out yet, so none need to be covered
+		fence = 0 // a grace period hands out no tokens, so the lease needn't cover any
 	}
 	return t.Lease != nil && t.Lease.Covers(need.Cluster, fence, need.SessionTTL)
 }
 
-// hasLostLease reports whether the term became ready and has since lost its lease. If so, the term
-// must end.
+// hasLostLease reports whether the term became ready and has since lost its lease from the witness.
+// If so, the term must end.
 func (t *Term) hasLostLease() bool {
 	select {
 	case <-t.ready:
@@ -46,7 +46,7 @@ func (t *Term) hasLostLease() bool {
 	}
 }
 
-// awaitLease blocks until the term has a lease or needs none.
+// awaitLease blocks until the witness has granted the term a lease, or the cluster has no witness.
 func (t *Term) awaitLease() error {
 	for !t.covers(0) {
 		select {

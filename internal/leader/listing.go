@@ -17,9 +17,9 @@ const (
 	// until it has been sent. Further listings wait for a slot.
 	MaxListings = 2
 
-	// listingTime is how long a listing may occupy one of the leader's slots, so that a reader on a
-	// slow network can't keep the others waiting. Such a reader loses its slot, and retries until its
-	// context is done.
+	// listingTime is how long a listing may occupy one of the leader's MaxListings slots, so that a
+	// reader on a slow network can't keep other readers waiting. A reader that takes longer loses its
+	// slot, and retries until its context is done.
 	listingTime = time.Minute
 
 	// pageBytes is the size at which a listing page is full. It is well below the frame size limit.
@@ -28,8 +28,8 @@ const (
 
 var errSlowListing = fmt.Errorf("the listing was not read within %v (listingTime); use a longer prefix to match fewer keys", listingTime)
 
-// List calls take for each page of a listing. It waits for one of the MaxListings slots and then
-// for a Barrier, and reads all pages from a single view of the state.
+// List passes the locks that s selects to the callback, one page at a time. It waits for one of the
+// MaxListings slots and then for a Barrier, and reads all pages from a single view of the state.
 func (t *Term) List(ctx context.Context, s wire.Selection, take func(context.Context, []raftfsm.LockInfo) error) error {
 	if err := t.listings.Acquire(ctx, t.done); err != nil {
 		return err
@@ -54,8 +54,8 @@ func (t *Term) List(ctx context.Context, s wire.Selection, take func(context.Con
 	return p.flush()
 }
 
-// setTimeLeft fills in Left for each grant, including those with a TTL. now is the leader's wall
-// clock.
+// setTimeLeft sets each grant's Left field to its remaining time, including for grants with a TTL.
+// The time passed in must come from the leader's wall clock.
 func setTimeLeft(grants []raftfsm.GrantInfo, now time.Time) {
 	for i := range grants {
 		grants[i].Left = grants[i].LeftAt(now.UnixMicro())
@@ -85,7 +85,7 @@ func (p *pager) add(k raftfsm.LockInfo) error {
 	}
 }
 
-// fit splits all into the elements that fit on the page and the rest.
+// fit splits a slice into the leading elements that fit on p's current page, and the rest.
 func fit[T any](p *pager, all []T, size func(*T) int) (now, later []T) {
 	for i := range all {
 		if p.size >= pageBytes {
@@ -202,7 +202,8 @@ func decodeWaiters(r *wire.Reader) (all []raftfsm.WaiterInfo) {
 	return all
 }
 
-// AppendPage appends a page's locks to all. If a key was split across pages, it merges the parts.
+// AppendPage appends a page's locks to those of the earlier pages. If a key was split across pages,
+// it merges the parts.
 func AppendPage(all, page []raftfsm.LockInfo) []raftfsm.LockInfo {
 	if len(all) > 0 && len(page) > 0 && all[len(all)-1].Key == page[0].Key {
 		last := &all[len(all)-1]
@@ -231,17 +232,18 @@ func (t *Term) Holders(ctx context.Context, revision uint8, body []byte) ([]byte
 // Inspect handles a CallInspect. The reply is a page with one element per key, or empty if that
 // page would exceed maxShortReply.
 func (t *Term) Inspect(ctx context.Context, revision uint8, body []byte) ([]byte, error) {
-	// EachLock truncates a key's holders and waiters to tooMany entries. That many always exceed
-	// maxShortReply, so a truncated list is never sent.
+	// We let EachLock truncate a key's holders and waiters to tooMany elements. A list of that length
+	// always exceeds maxShortReply, so a truncated list is never sent.
 	const tooMany = maxShortReply/waiterOverhead + 1
 	return t.shortReply(ctx, revision, body, func(s wire.Selection, add func(raftfsm.LockInfo) bool) {
 		t.View().EachLock(s.Key, s.Prefix, tooMany, add)
 	})
 }
 
-// shortReply waits for a Barrier, and returns a single page with everything that collect adds for
-// the Selection in body. If that exceeds maxShortReply, it returns an empty reply, which makes the
-// caller request a listing. revision is the caller's wire.Revision.
+// shortReply serves a read whose result should fit on a single page. It waits for a Barrier, and
+// builds the page by calling the collect function with the Selection in body. If the page exceeds
+// maxShortReply, it returns an empty reply, which makes the caller request a listing. revision is
+// the caller's wire.Revision.
 func (t *Term) shortReply(ctx context.Context, revision uint8, body []byte, collect func(s wire.Selection, add func(raftfsm.LockInfo) bool)) ([]byte, error) {
 	selection, err := wire.DecodeSelection(body)
 	if err != nil {

@@ -34,7 +34,8 @@ var (
 )
 
 // NewLocalLink connects this process's session to term. It returns false unless the term is ready.
-// The link passes outcomes to record before it passes them to sink.
+// The link passes outcomes to the record callback, which remembers their fencing tokens, before it
+// delivers them to sink.
 func NewLocalLink(term *Term, sink wire.Sink, record func([]wire.Outcome, *wire.Leadership)) (wire.Link, bool) {
 	k := &localLink{term: term, sink: sink, record: record, from: term.Leadership(), done: make(chan struct{}), wake: make(chan struct{}, 1)}
 	if !term.IsReady() {

@@ -24,7 +24,7 @@ import (
 
 const (
 	reservePercent = 10 // share of a memory limit that detached locks may not use
-	warningPercent = 80 // usage that triggers a warning, as in the dashboard and the alert
+	warningPercent = 80 // usage at which the leader warns; the dashboard and the alert use it too
 
 	// notableJobPercent is the share of lock memory that jobs must use before an out-of-memory
 	// rejection names them as a cause.
@@ -89,8 +89,9 @@ type headroom struct {
 	free int64 // bytes; negative if over the limit
 }
 
-// isUsedUp reports whether requests are being rejected. It turns true slightly before the headroom
-// reaches zero, because in-flight requests are counted at their worst-case size.
+// isUsedUp reports whether the member has so little memory left that requests are being rejected.
+// It turns true slightly before the headroom reaches zero, because in-flight requests are counted
+// at their worst-case size.
 func (r headroom) isUsedUp() bool { return r.free <= r.percent(1) }
 
 // headrooms holds the smallest headroom of any member, separately for detached and other locks.
@@ -108,10 +109,10 @@ func (r *headrooms) take(bytes int64) {
 	r.attached.free -= bytes
 }
 
-// minHeadroom returns the smallest headroom of any member, and warns about members that are near
-// their limits. wanted is the memory that the caller's requests need, and members that would stay
-// below warningPercent even with those requests are skipped. The size argument is usually enough to
-// skip every member, which keeps the FSM's mutex off the hot path.
+// minHeadroom returns the least memory that any member has left for new requests, and warns about
+// members that are near their limits. It skips members that would stay below warningPercent even
+// after adding the bytes that the caller wants. That test only needs the given state size and
+// usually skips every member, which keeps the FSM's mutex off the hot path.
 func (t *Term) minHeadroom(size raftfsm.Size, wanted int64) headrooms {
 	unlimited := headroom{free: math.MaxInt64}
 	least := headrooms{unlimited, unlimited}
@@ -134,7 +135,8 @@ func (t *Term) minHeadroom(size raftfsm.Size, wanted int64) headrooms {
 	return least
 }
 
-// Refuses reports whether there is too little memory for new detached locks, and for any new locks.
+// Refuses reports whether the leader is rejecting requests for lack of memory. The first result is
+// for new detached locks, which are rejected first, and the second for new locks of every kind.
 func (t *Term) Refuses() (detached, all bool) {
 	rooms := t.minHeadroom(t.Replica.FSM.Size(), 0)
 	return rooms.detached.isUsedUp(), rooms.attached.isUsedUp()
@@ -169,7 +171,8 @@ func (t *Term) refuseForMemory(o *wire.Op, room headroom) wire.Outcome {
 	return refusal(o.Seq, text)
 }
 
-// jobShare caches the percentage of lock memory that is used by job records.
+// jobShare caches the percentage of lock memory that is used by the locks in which jobs store their
+// state.
 type jobShare struct {
 	mu      sync.Mutex // guards the fields below
 	percent int64

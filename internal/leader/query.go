@@ -18,8 +18,8 @@ const (
 
 // QueryResult is the response to a wire.Query. Which fields are set depends on the query's kind.
 type QueryResult struct {
-	// Found and Fence are set for a QueryGrant. Found is true if the grant is held and hasn't been
-	// revoked. Fence is the grant's token or, if the grant is gone, that of the key's oldest holder.
+	// These fields answer a QueryGrant. Found is true if the grant is held and hasn't been revoked.
+	// Fence is the grant's token or, if the grant is gone, the token of the key's oldest holder.
 	Found bool
 	Fence uint64
 	Stats raftfsm.Counters

@@ -14,7 +14,8 @@ func (t *Term) Leadership() wire.Leadership {
 
 // LacksFence reports whether a process has seen a token from this cluster that the leader's state
 // doesn't account for. A token from an earlier term is compared with the state that this term
-// inherited, because tokens issued since then could hide the gap. The term must be ready.
+// inherited, because the current term may since have issued higher tokens, which would hide the
+// missing grant. The term must be ready.
 func (t *Term) LacksFence(seen wire.SeenFence) bool {
 	view := t.View()
 	switch {
@@ -26,9 +27,9 @@ func (t *Term) LacksFence(seen wire.SeenFence) bool {
 	return seen.Fence > t.inherited || view.SkippedFence(seen.Fence)
 }
 
-// RevokeSessions notifies all attached processes that their sessions are gone. If this term granted
-// keys that another process still holds, the new holders then stop immediately instead of when
-// their sessions expire.
+// RevokeSessions notifies all attached processes that their sessions are gone. A leader whose log
+// has lost grants may have granted keys that another process still holds. The new holders then stop
+// immediately instead of when their sessions expire.
 func (t *Term) RevokeSessions() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -37,7 +38,7 @@ func (t *Term) RevokeSessions() {
 	}
 }
 
-// HasLostFence reports whether the grant with the token in seen has been lost from the log.
+// HasLostFence reports whether the log has lost the grant whose fencing token a process reported.
 //
 // A deposed leader that hasn't noticed yet also lacks its successor's grants, although nothing was
 // lost. To rule that out, we first commit an entry in our own term. That proves that no later

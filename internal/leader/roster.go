@@ -12,7 +12,8 @@ import (
 // its holders. A roster therefore has as many watchers as holders, and they all read it at the same
 // time, for example after an election. The leader encodes it once and shares the result.
 
-// watchedRoster holds the watchers of one key's roster. Term.mu guards its fields.
+// watchedRoster holds the watchers of one key's roster (the list of its holders). Term.mu guards
+// its fields.
 type watchedRoster struct {
 	sinks  map[EventSink]struct{}
 	encode func() encodedRoster // returns the cached encoding; nil after the roster changes
@@ -43,8 +44,9 @@ func (t *Term) removeRosterWatchLocked(sink EventSink) {
 	}
 }
 
-// pushToRostersLocked forwards the events that change a watched roster. Any other event costs a
-// single lookup, no matter how many watches there are.
+// pushToRostersLocked forwards each event that changes a key's holders to the watchers of that
+// key's roster (its list of holders). Any other event costs a single lookup, no matter how many
+// watches there are.
 func (t *Term) pushToRostersLocked(all []wire.Event) {
 	changes := map[string][]wire.Event{}
 	for _, e := range all {
@@ -61,16 +63,17 @@ func (t *Term) pushToRostersLocked(all []wire.Event) {
 	}
 }
 
-// Roster handles a CallRoster, after waiting for a Barrier. The reply is shared between callers and
-// must not be modified.
+// Roster handles a CallRoster: it waits for a Barrier, and returns the encoded list of a key's
+// holders. The reply is shared between callers and must not be modified.
 func (t *Term) Roster(ctx context.Context, body []byte) ([]byte, error) {
 	call, err := wire.DecodeRosterCall(body)
 	if err != nil {
 		return nil, err
 	}
 	encode := func() encodedRoster { return encodeRoster(t.View(), call.Key) }
-	// The cached encoding is only safe to use if the roster was already watched before the barrier.
-	// Otherwise a change might not produce the event that invalidates it.
+	// The cached encoding of the key's holders is only safe to use if the key was already watched
+	// before the barrier. Otherwise a change of holders might not produce the event that invalidates
+	// the cache.
 	watched := t.watchedRoster(call.Key)
 	if err := t.Barrier(ctx); err != nil {
 		return nil, err
@@ -89,7 +92,8 @@ func (t *Term) watchedRoster(key string) *watchedRoster {
 }
 
 // shareEncoding returns a memoized version of the encode function, which all callers share until
-// the roster next changes. If roster is no longer watched, it returns the function unchanged.
+// the key's holders next change. If the given roster is no longer watched, it returns the function
+// unchanged.
 func (t *Term) shareEncoding(key string, roster *watchedRoster, encode func() encodedRoster) func() encodedRoster {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 // Semaphore bounds the number of concurrent listings. It admits callers in order of arrival.
 type Semaphore chan struct{}
 
-// Acquire waits for a slot, which the caller must Release. It fails if ctx is done or ended is
-// closed first.
+// Acquire waits for a slot, which the caller must Release. It fails if ctx is done or the ended
+// channel is closed first.
 func (s Semaphore) Acquire(ctx context.Context, ended <-chan struct{}) error {
 	select {
 	case s <- struct{}{}:

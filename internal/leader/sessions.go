@@ -83,14 +83,15 @@ func (t *Term) detach(id uint64, sink wire.Sink) {
 	}
 }
 
-// submit queues a session's operations for upcoming entries, blocking while q is full. It uses the
-// proposal's reply only to report that the session no longer exists. The outcomes of the individual
-// requests are sent by Deliver; wire.Link explains why.
+// submit queues a session's operations for upcoming log entries, blocking while q is full. It uses
+// the proposal's reply only to report that the session no longer exists. The outcomes of the
+// individual requests are sent by Deliver as each entry is applied.
 func (t *Term) submit(id uint64, ops []wire.Op, sink wire.Sink, q *clientQueue) {
 	size := t.Replica.FSM.Size()
 	wanted := size.MemoryOf(ops)
 	rooms := t.minHeadroom(size, wanted)
-	// Detached locks have the smaller headroom, so if they fit, everything does.
+	// Check against the memory left for detached locks, which have the stricter limit. If the requests
+	// fit there, they fit whatever their kind.
 	if t.bounds.full(size) != (fullness{}) || rooms.detached.free < wanted {
 		all := len(ops)
 		ops = t.withinBounds(id, ops, sink, size, rooms)

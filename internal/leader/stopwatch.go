@@ -12,9 +12,10 @@ const (
 	// allows for a slow disk and an intercontinental round trip.
 	slowCommit = 500 * time.Millisecond
 
-	// resumeMargin is what a new leader adds to the timers that it resumes: slowCommit, plus a
-	// millisecond for rounding. The state machine never lets an update increase a timer's remaining
-	// time, so the margin doesn't accumulate across leader changes.
+	// resumeMargin is the extra time that a new leader adds to each timer that it inherits, so that
+	// none expires early: slowCommit, plus a millisecond for rounding. The state machine never lets an
+	// update increase a timer's remaining time, so the margin doesn't accumulate across leader
+	// changes.
 	resumeMargin = slowCommit + time.Millisecond
 )
 

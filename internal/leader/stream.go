@@ -85,7 +85,8 @@ func decodeWatch(kind uint8, body []byte) (wire.SubscribeCall, error) {
 	return wire.SubscribeCall{Keys: keys}, r.End()
 }
 
-// watchError gives err a code that the other side can branch on.
+// watchError turns a rejection for too many watches into an error with the code CallErrLimit, so
+// that the remote caller can recognize it.
 func watchError(err error) error {
 	if errors.Is(err, errTooManyWatches) {
 		return &rpc.RemoteError{Code: wire.CallErrLimit, Text: err.Error()}
@@ -142,9 +143,9 @@ func (s *stream) subscribe(ctx context.Context, call wire.SubscribeCall) error {
 	return nil
 }
 
-// keep records w so that unsubscribe can find it. A peer that stops waiting cancels its call before
-// it sends MsgUnsubscribe, so w can't leak: either ctx is already done here, or that message will
-// find w.
+// keep records watch w so that unsubscribe can find it. The watch can't leak if the peer gives up
+// on subscribing, because the peer cancels its call before it sends MsgUnsubscribe: either ctx is
+// already done here, or the MsgUnsubscribe will find w.
 func (s *stream) keep(ctx context.Context, w *peerWatch) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -43,7 +43,9 @@ type Term struct {
 	Lease        Lease         // set before Begin; nil if this process has no witness
 	leaseChanged chan struct{} // wakes awaitLease; cap 1
 
-	Resumes         bool          // the cluster is durable, and may have been down for a long time
+	// Resumes is true if the cluster is durable and may have been down for a long time. The term then
+	// creates no sessions until AllowSessions is called.
+	Resumes         bool
 	sessionsAllowed chan struct{} // closed by AllowSessions
 	allowOnce       sync.Once
 	Delay           atomic.Pointer[Delay] // why no locks are granted yet; nil if not reported
@@ -71,14 +73,15 @@ type Term struct {
 
 	contended chan struct{} // wakes contentionLoop; cap 1
 
-	// id is random, and identifies this term even if a restored voter wins the same Raft term twice.
+	// id identifies this term. It is random because the Raft term number may not be unique: a voter
+	// that was restored from a backup can win the same Raft term twice.
 	id wire.UUID
 	// inherited is an upper bound on the tokens that earlier terms issued. It is set before the term
 	// becomes ready.
 	inherited uint64
 
 	successor   atomic.Pointer[wire.Successor] // the next leader, after a leadership transfer
-	keepsUnsent atomic.Bool                    // don't reclaim disconnected sessions' grants
+	keepsUnsent atomic.Bool                    // if true, disconnected sessions keep their grants
 
 	mu       sync.Mutex // guards the fields below
 	sessions map[uint64]*liveness
@@ -88,8 +91,8 @@ type Term struct {
 	timers   timers               // timers of detached grants and cooldowns
 	wake     chan struct{}        // wakes expireLoop for a new session or timer; cap 1
 
-	rosters       map[string]*watchedRoster // by key
-	rosterWatches map[EventSink]string      // the key of each roster watch
+	rosters       map[string]*watchedRoster // watchers of each key's list of holders, by key
+	rosterWatches map[EventSink]string      // the key whose holders each sink watches
 
 	lastFence uint64               // the highest token inherited or delivered so far
 	withdrawn map[wire.Origin]bool // disconnected sessions' requests that are being reclaimed
@@ -101,16 +104,16 @@ type Term struct {
 // full TTL.
 type liveness struct {
 	last      time.Time // when the current TTL started, on Go's monotonic clock
-	seen      uint64    // index of the last entry seen here that created or renewed the session
+	seen      uint64    // index of the last log entry known to create or renew the session
 	renewals  uint64
-	renewedAt time.Time // when the latest renewal arrived; only a renewal updates it
+	renewedAt time.Time // when the latest renewal arrived; zero if none has in this term
 
 	graceEnds time.Time // if still disconnected at this time, the session loses its unsent grants
 	unsent    []uint64  // sequence numbers of the requests granted while it was disconnected
 }
 
 // Start starts the term that the local Raft server has just won. The caller must then call Begin.
-// commits records each entry's latency, from proposal to result.
+// The given metrics timer records each log entry's latency, from proposal to result.
 func Start(rep *replica.Replica, spawner *base.Spawner, commits *metrics.Timer, logger *slog.Logger) *Term {
 	number := rep.Raft.CurrentTerm()
 	proposer := rep.NewProposer(number)
@@ -172,7 +175,7 @@ func (t *Term) Begin() error {
 	return nil
 }
 
-// inherit adopts the highest token and the sessions from earlier terms.
+// inherit takes over the highest fencing token and the sessions from earlier terms.
 func (t *Term) inherit(sessions []raftfsm.SessionInfo, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -206,7 +209,8 @@ func (t *Term) End() {
 	}
 }
 
-// EndAsync ends the term without waiting for its goroutines, so they may call it too.
+// EndAsync ends the term without waiting for its goroutines, so it is safe to call from one of
+// them.
 func (t *Term) EndAsync() {
 	t.once.Do(func() {
 		close(t.done)
@@ -273,9 +277,10 @@ func (t *Term) Propose(ctx context.Context, c raftfsm.Command) (raftfsm.Reply, e
 	return t.propose(ctx, item{cmd: c})
 }
 
-// RaiseFences makes all future tokens higher than both the argument above and the time on t.Clock,
-// in µs. It has no effect on a cluster that is still forming. If the argument is 0 and the Lease
-// doesn't cover the clock's value, it does nothing, because exceeding the lease would end the term.
+// RaiseFences makes all future fencing tokens higher than both the given token and the time on
+// t.Clock, in µs. It has no effect on a cluster that is still forming. If the given token is 0 and
+// the Lease doesn't allow tokens as high as the clock's value, it does nothing, because exceeding
+// the lease would end the term.
 func (t *Term) RaiseFences(ctx context.Context, above uint64) error {
 	clock := uint64(max(1, t.Clock().UnixMicro()))
 	if above == 0 && !t.covers(clock) {
@@ -332,8 +337,8 @@ func (t *Term) Barrier(ctx context.Context) error {
 // events to watches and outcomes to sessions. See wire.Link for how outcomes differ from a
 // proposal's reply.
 func (t *Term) Deliver(r *raftfsm.Result) {
-	// If we were deposed or lost the lease, leave it to the next leader to report this entry's grants.
-	// See the invariant at Lease.
+	// If we were deposed or lost the witness's lease, leave it to the next leader to report this
+	// entry's grants. A term may only report a commit while its Lease covers it.
 	if r.Term > t.Number || t.hasLostLease() {
 		t.EndAsync()
 		return
@@ -405,8 +410,8 @@ func (t *Term) HasEnded() bool {
 	}
 }
 
-// Context returns a context that is cancelled when the term ends. ok is false if it already has.
-// The caller must call end to release the context.
+// Context returns a context that is cancelled when the term ends. ok is false if the term has
+// already ended. The caller must call the returned function to release the context.
 func (t *Term) Context(parent context.Context) (ctx context.Context, end func(), ok bool) {
 	ctx, cancel := context.WithCancel(parent)
 	ok = t.tryCallOnEnd(&cancel, cancel)

@@ -29,19 +29,20 @@ const (
 	// often than that.
 	saveInterval = 15 * time.Second
 
-	// timerUpdates is how many times the leader commits an individual timer's remaining time over its
-	// life. Older releases ignore raftfsm.PassTime, and resume from that value instead. The updates
-	// also account for any time during which the stopwatch was paused.
+	// timerUpdates is how many times the leader commits an individual timer's remaining time over the
+	// timer's life. A leader running an older release needs these updates: it ignores
+	// raftfsm.PassTime, and resumes each timer from its last update. They also account for any time
+	// during which the stopwatch was paused.
 	timerUpdates = 8
 	// minUpdateGap is the minimum interval between a timer's updates. More frequent ones would gain
 	// nothing, because an election delays the timer by more than this anyway.
 	minUpdateGap = 100 * time.Millisecond
-	// The updates of long timers are rounded down to a multiple of updateGrid, so that many of them
-	// share one commit.
+	// A long timer's updates are scheduled at multiples of updateGrid, so that the updates of many
+	// timers share one commit.
 	updateGrid = 5 * time.Second
-	// minGridGap is the shortest interval between a timer's updates at which they are rounded down to
-	// a multiple of updateGrid. With an interval this long, rounding costs the timer at most one extra
-	// update over its life.
+	// minGridGap decides which timers count as long: if a timer's updates are at least this far apart,
+	// their times are rounded down to a multiple of updateGrid. The rounding then costs the timer at
+	// most one extra update over its life.
 	minGridGap = (timerUpdates + 1) * updateGrid
 )
 
@@ -51,7 +52,7 @@ const timersPerOp = 16
 // timers runs the timers for detached grants and cooldowns, on Go's monotonic clock. They are kept
 // in a heap, so only those that are due cost CPU time. Term.mu guards all fields.
 type timers struct {
-	began time.Time     // the durations in timers and runningTimer count from this time
+	began time.Time     // origin of all time offsets in this struct and in runningTimer
 	saved time.Duration // when a commit of the elapsed time was last requested
 	byID  map[uint64]*runningTimer
 	heap  timerHeap
@@ -102,8 +103,8 @@ func (t *runningTimer) left(now time.Duration) int64 {
 	return int64(max(0, t.deadline()-now+time.Millisecond-1) / time.Millisecond)
 }
 
-// plan schedules the next update. For a long timer it rounds the time down, so that timers that
-// began at different times share their commits.
+// plan schedules the next commit of the timer's remaining time. For a long timer it rounds down to
+// a multiple of updateGrid, so that timers that began at different times share their commits.
 func (t *runningTimer) plan(now time.Duration) {
 	gap := max(ms(t.Left)/timerUpdates, minUpdateGap)
 	next := now + gap
@@ -190,8 +191,9 @@ func (s *timers) next() (time.Time, bool) {
 	return s.began.Add(min(s.heap[0].next, s.saved+saveInterval)), true
 }
 
-// due returns the due updates that fit into one command, and their cost in bytes. It removes
-// expired timers: either the command commits, or the term ends and the next leader resumes them.
+// due returns as many of the timer updates that are due as fit into one command, and their cost in
+// bytes. It forgets expired timers right away, which is safe: either the command commits, or the
+// term ends and the next leader resumes them.
 func (s *timers) due(now time.Time) (out []raftfsm.Timer, size int) {
 	at := now.Sub(s.began)
 	for len(s.heap) > 0 && len(out) < raftfsm.MaxTimers && size < maxCommandBytes {
@@ -214,8 +216,8 @@ func (s *timers) due(now time.Time) (out []raftfsm.Timer, size int) {
 	return out, size
 }
 
-// resumeTimers continues the previous leader's timers from their committed remaining time. It
-// releases mu between chunks, so that entries can be applied.
+// resumeTimers continues the previous leader's timers from their committed remaining time. It works
+// in chunks and releases t.mu between them, so that log entries can be applied meanwhile.
 func (t *Term) resumeTimers(view *raftfsm.View) {
 	from := time.Now().Add(resumeMargin)
 	resume := func(chunk []raftfsm.Timer) {
@@ -237,8 +239,8 @@ func (t *Term) dueTimers() (timers []raftfsm.Timer, size int) {
 	return t.timers.due(time.Now())
 }
 
-// SaveTime commits the elapsed time, so that a leadership transfer doesn't prolong the timers. It
-// waits for at most slowCommit.
+// SaveTime commits the time that has passed since the last log entry, so that a leadership transfer
+// doesn't prolong the timers of detached grants and cooldowns. It waits for at most slowCommit.
 func (t *Term) SaveTime(ctx context.Context) {
 	if t.hasTimers() {
 		ctx, cancel := context.WithTimeout(ctx, slowCommit)

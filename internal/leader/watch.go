@@ -12,12 +12,13 @@ import (
 
 var errTooManyWatches = fmt.Errorf("%w: %d watches across the cluster (maxLeaderWatches); cancel some, or watch from fewer processes", base.ErrLimit, maxLeaderWatches)
 
-// Subscribe sends sink all events under a prefix, or those that change one key's roster, until
-// Unsubscribe is called or the term ends. notify runs when the term ends. Subscribe enables events
-// and then waits for a Barrier, so a caller that reads the state afterwards can't miss a change.
+// Subscribe sends sink all events under a prefix, or those that change one key's holders, until
+// Unsubscribe is called or the term ends. The notify callback runs when the term ends. Subscribe
+// enables events and then waits for a Barrier, so a caller that reads the state afterwards can't
+// miss a change.
 //
-// Only prefix watches are limited here, because every event has to be compared with each of them.
-// Roster watches belong to jobs, which have their own limits.
+// Only the number of prefix watches is limited here, because every event has to be compared with
+// each of them. Watches on one key's holders belong to jobs, which have their own limits.
 func (t *Term) Subscribe(ctx context.Context, sink EventSink, keys wire.Selection, notify func()) error {
 	if !t.tryCallOnEnd(sink, notify) {
 		return ErrNotLeader

@@ -45,15 +45,17 @@ func (mg *Manager) NeedsDialBack() bool {
 	return conn == nil || conn.PeerRevision() >= wire.DialBackRevision
 }
 
-// DialedBack returns nil if the leader has successfully dialed this process and the stricter
-// conditions of the first RoleStable check hold. It queries the leader on every call.
+// DialedBack returns nil if the leader has successfully dialed this process, this process's role is
+// stable, and the cluster can afford to lose another process (see RoleStable). It queries the
+// leader on every call.
 func (mg *Manager) DialedBack(ctx context.Context) error {
 	const first = true
 	return mg.checkRole(ctx, first, mg.askForDialBack)
 }
 
-// askForDialBack is like AskRole but sets RoleCall.DialBack. It only uses the session's connection,
-// because there we know whether the leader's protocol revision supports the field.
+// askForDialBack is like AskRole, but also asks the leader to dial this process. It only uses the
+// session's connection, because there we know whether the leader's protocol revision supports that
+// request.
 func (mg *Manager) askForDialBack(ctx context.Context, first bool) (RaftRole, error) {
 	conn := mg.peers.LeaderConn()
 	if conn == nil || conn.PeerRevision() < wire.DialBackRevision {

@@ -15,7 +15,7 @@ import (
 
 // ServersCanRead reports whether every voter and standby, and any server about to be added, is
 // known to support the given log format. If not, it logs the server responsible, because the state
-// machine can't name that server when it rejects a second Limit.
+// machine can't name that server when it rejects a request that needs the format.
 func (mg *Manager) ServersCanRead(term *leader.Term, format uint64) bool {
 	obstacle := mg.FormatBlocker(term, format)
 	if obstacle != "" && mg.blockerLog.Allow(time.Now(), obstacle) {

@@ -73,8 +73,8 @@ func (mg *Manager) MayGo() bool { return mg.mayGo.Load() }
 // may stay in the configuration (see planner.MayKeep). If no other process could replace this one,
 // LeaveRaft returns without the leader's permission.
 //
-// unanswered is true if the request to leave failed, in which case the server may still be in the
-// configuration. LeaveRaft only treats that as an error for a voter without a DataDir.
+// The boolean result is true if the request to leave failed, in which case the server may still be
+// in the configuration. LeaveRaft only treats that as an error for a voter without a DataDir.
 func (mg *Manager) LeaveRaft(ctx context.Context) (unanswered bool, _ error) {
 	self := mg.host.Facts()
 	server := self.Server

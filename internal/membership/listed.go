@@ -13,8 +13,8 @@ import (
 // which servers it found at seed addresses. The planner moves the votes to these "listed" servers.
 
 // ListedFor is how long a process still counts as being in the seed list after a lookup last
-// returned its address. Cached lookups can disagree for that long, and we don't want votes to move
-// back and forth.
+// returned its address. Caching can make lookups inconsistent for about this duration, and we don't
+// want votes to move back and forth as a result.
 const ListedFor = 30 * time.Second
 
 // NoteListed records that term's roll call found servers at seed addresses.
@@ -28,9 +28,10 @@ func (mg *Manager) NoteListed(term *leader.Term, servers []wire.UUID) {
 	}
 }
 
-// NoteRollCallEnded records that term's roll call has a result for every address, so any server it
-// didn't find is unlisted. assumed means that this process isn't in its own seed list but is
-// presumably in the others'. It is then treated as listed until the next roll call finishes.
+// NoteRollCallEnded records that the leader's roll call has a result for every seed address, so any
+// server that it didn't find is outside the seed list. If assumed is true, this process isn't in
+// its own seed list but is presumably in the other processes' lists, and it counts as being in the
+// seed list until the next roll call finishes.
 func (mg *Manager) NoteRollCallEnded(term *leader.Term, assumed bool) {
 	ts := mg.stateOf(term)
 	self := mg.host.Facts().Server

@@ -69,13 +69,13 @@ func (ts *termState) addedWithin(server wire.UUID, d time.Duration) bool {
 	return ts.added.within(server, d)
 }
 
-// othersFormQuorum reports whether the voters other than server that are responding right now form
-// a majority of groupSize. A dead voter appears alive for a while, so without this check, one voter
-// leaving just after another died could cost the cluster its quorum.
+// othersFormQuorum reports whether, without the given server, enough voters are responding right
+// now to form a majority of groupSize voters. A dead voter appears alive for a while, so without
+// this check, one voter leaving just after another died could cost the cluster its quorum.
 //
-// A voter that is staying proves that it's alive by storing an entry, which needs no handshake. If
-// server is losing its vote, voters that are themselves leaving get an RPC instead, because their
-// Raft keeps responding even after they have stopped waiting and are about to exit.
+// A voter that is staying proves that it's alive by storing a log entry, which needs no handshake.
+// If the given server is losing its vote, voters that are themselves leaving get an RPC instead,
+// because their Raft keeps responding even after they have stopped waiting and are about to exit.
 func (mg *Manager) othersFormQuorum(ctx context.Context, term *leader.Term, v planner.Inputs, server wire.UUID, groupSize int) bool {
 	losesVote := planner.SuffrageOf(v.Config, server) == planner.Voter
 	var staying []wire.UUID
@@ -110,10 +110,10 @@ func (mg *Manager) checkStandby(ctx context.Context, term *leader.Term, standby 
 	defer caller.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// Make the RPC in the background with its full timeout, because a busy standby is slow to complete
-	// a handshake. A dead standby doesn't cost us that timeout, because awaitAcks notices its missing
-	// Raft responses sooner. A busy leader skips the RPC if the standby just responded to the same one
-	// when it was added.
+	// Test the connection by asking the standby to run Raft. Do so in the background with the full
+	// timeout, because a busy standby is slow to complete a handshake. A dead standby doesn't cost us
+	// that timeout, because awaitAcks notices its missing Raft responses sooner. A busy leader skips
+	// the request if the standby was only just added, since it responded to the same request then.
 	var answer error
 	if !mg.stateOf(term).addedWithin(standby, 2*mg.peers.Backoff()) {
 		answer = base.ErrPanic
@@ -126,8 +126,8 @@ func (mg *Manager) checkStandby(ctx context.Context, term *leader.Term, standby 
 	return answer
 }
 
-// awaitAcks proposes an entry and waits until enough of servers have stored it, the rest are
-// unresponsive, or ctx is done. It returns the number that stored it.
+// awaitAcks proposes a log entry and waits until the required number of the given servers have
+// stored it, the rest are unresponsive, or ctx is done. It returns the number that stored it.
 func (mg *Manager) awaitAcks(ctx context.Context, term *leader.Term, servers []wire.UUID, enough int) int {
 	began := time.Now()
 	committed := term.Replica.Raft.CommitIndex()

@@ -76,7 +76,9 @@ func (mg *Manager) askLeader(ctx context.Context, kind uint8, body []byte) ([]by
 
 // termState is the Manager's state for one leadership term.
 type termState struct {
-	settled planner.Inputs // the last inputs that needed no change, to skip replanning; Run only
+	// settled holds the last planner inputs that called for no change, so that planning can be skipped
+	// while they stay the same. Only Run uses it.
+	settled planner.Inputs
 
 	ttlSince time.Time // when this term began, or last committed a SessionTTL; only Run uses it
 
@@ -92,8 +94,12 @@ type termState struct {
 	dialBacks map[wire.UUID]dialBack     // the leader's attempts to dial each instance back
 	listed    events                     // when the roll call last found each server in the seed list
 	listKnown bool                       // a roll call has finished, so the listed map is complete
-	assumed   wire.UUID                  // the leader, if only presumed to be in the seed list
-	shrunkAt  time.Time                  // when a voter was dropped unreplaced; zero once refilled
+	// assumed is this leader's server ID if it isn't in its own seed list but is presumed to be in the
+	// other processes' lists. Otherwise it is zero.
+	assumed wire.UUID
+	// shrunkAt is when an unresponsive voter was last dropped without a replacement. It is reset to
+	// zero once the cluster has its full number of voters again.
+	shrunkAt time.Time
 
 	stopping        events // instances that have begun shutting down
 	added           events // servers added during this term
@@ -103,7 +109,7 @@ type termState struct {
 // events maps a server or instance to the time of its latest event.
 type events map[wire.UUID]time.Time
 
-// note records an event for id, and discards events older than keep.
+// note records an event for id, and discards the events that are older than the given age.
 func (e events) note(id wire.UUID, keep time.Duration) {
 	e.forgetOlder(keep)
 	e[id] = time.Now()

@@ -28,8 +28,8 @@ func memoryOf(term *leader.Term, m gossip.Member) planner.Memory {
 		return planner.Memory{Limit: planner.Unlimited, Capacity: planner.Unlimited}
 	}
 	needed := term.Replica.FSM.Size().Memory
-	// Size is a cheap upper bound, whereas MemoryIn locks the FSM. Only pay for the closer estimate if
-	// the bound exceeds half the budget.
+	// FSM.Size gives a cheap upper bound on the memory needed. FSM.MemoryIn is more accurate but locks
+	// the FSM, so only call it if the bound exceeds half of the process's budget.
 	if needed > m.MaxState/2 {
 		needed = term.Replica.FSM.MemoryIn(m.Name)
 	}

@@ -117,7 +117,7 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	if v.HasShrunk && len(v.VotersWithout(wire.UUID{})) >= v.Voters {
 		ts.setShrunkAt(time.Time{})
 	}
-	if v.Equal(ts.settled) || planner.IsSettled(v) { // try Equal first: planning sorts the fleet
+	if v.Equal(ts.settled) || planner.IsSettled(v) { // Equal is cheaper than planning
 		ts.settled = v
 		return mg.terminateForDataDirs(ctx, term, v)
 	}
@@ -169,8 +169,8 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 		if !mg.othersFormQuorum(ctx, term, v, change.Server, len(v.VotersWithout(change.Server))) {
 			return fmt.Errorf("server %s keeps its role: without it most voters do not answer", change.Server)
 		}
-		// Set the shrink timestamp before dropping the voter. Otherwise a concurrent witness heartbeat
-		// could see the smaller configuration without it.
+		// Record the time of the shrink before dropping the voter. Otherwise a concurrent heartbeat could
+		// write the smaller configuration to the witness record with no ShrunkAt time.
 		if change.Shrinks {
 			ts.setShrunkAt(time.Now())
 		}

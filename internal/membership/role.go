@@ -25,11 +25,11 @@ const (
 	// stableFor is how long RoleStable caches a success.
 	stableFor = base.RefreshInterval
 	// riskFor is how long an unresponsive voter keeps new processes from becoming ready. It is longer
-	// than LostAfter, within which the voter is replaced if there is a candidate.
+	// than LostAfter, so that the leader has time to replace the voter if there is a candidate.
 	riskFor = 2 * LostAfter
-	// cachedPerMember times the number of members is how long the planned roles are cached. It far
-	// exceeds the time that one member adds to computing a plan, so planning stays cheap in a large
-	// fleet.
+	// cachedPerMember sets how long the planned roles are cached: this duration multiplied by the
+	// number of members. It far exceeds the time that one member adds to computing a plan, so planning
+	// stays cheap in a large fleet.
 	cachedPerMember = 2 * time.Millisecond
 )
 
@@ -83,7 +83,7 @@ func (mg *Manager) RoleOf(ctx context.Context, term *leader.Term, call RoleCall)
 	switch planned := p.planned[server]; {
 	case term.View().InGracePeriod():
 		s.Pending = term.GraceText()
-	case undialed != "": // first, because an undialable process also triggers most cases below
+	case undialed != "": // checked early, since an undialable process also matches most cases below
 		s.Pending = undialed
 	case changing:
 		s.Pending = "its role in the Raft group is being changed"
@@ -201,9 +201,10 @@ func (mg *Manager) plannedRoles(term *leader.Term) (plannedRoles, error) {
 	return p, nil
 }
 
-// riskSince returns RaftRole.Risk, counting a voter as alive only if it responds to the leader
-// after the time since. Voters only respond every few Raft heartbeats, so it waits that long before
-// it reports a risk.
+// riskSince explains why the cluster would lose quorum if one more process stopped, or returns "".
+// A voter only counts as alive if it responds to the leader after the given time. Voters don't
+// respond continuously, so riskSince allows them a few Raft heartbeat intervals before it reports a
+// risk.
 func (mg *Manager) riskSince(ctx context.Context, term *leader.Term, p plannedRoles, since time.Time) string {
 	ctx, cancel := context.WithDeadline(ctx, since.Add(leader.HeardWithin/2))
 	defer cancel()
@@ -222,7 +223,8 @@ func (mg *Manager) riskSince(ctx context.Context, term *leader.Term, p plannedRo
 	}
 }
 
-// risk returns the current RaftRole.Risk, counting only responses received after since.
+// risk is like riskSince but doesn't wait. It only counts the responses that the leader has already
+// received after the given time.
 func (mg *Manager) risk(term *leader.Term, p plannedRoles, since time.Time) string {
 	self := mg.host.Facts().Server
 	var voters, living int

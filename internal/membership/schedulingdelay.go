@@ -152,7 +152,7 @@ func (mg *Manager) askForDelays(ctx context.Context, term *leader.Term) map[wire
 			return
 		}
 		if m.Exhausted || m.WitnessDown || m.DiskHangs {
-			delay.Declines = true // it is unfit to lead, and would have to hand over again
+			delay.Declines = true // this voter is unfit to lead, and would have to step down again
 		}
 		mu.Lock()
 		defer mu.Unlock()

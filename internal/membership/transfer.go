@@ -23,7 +23,7 @@ const (
 	// ordinary election chooses the next leader.
 	transferTimeout = base.CallTimeout
 	transferTries   = 5
-	transferPause   = 20 * time.Millisecond // retry delay; short, as nobody leads meanwhile
+	transferPause   = 20 * time.Millisecond // delay between tries; short, since there is no leader
 )
 
 // transferRetry is the minimum interval between leadership transfer attempts. A leader accepts no
@@ -82,7 +82,8 @@ func (mg *Manager) reachableVoter(term *leader.Term) (successor wire.UUID, ok bo
 	return reachable[len(reachable)-1].Server, true
 }
 
-// successorCandidates returns the other voters that could take over as leader now and satisfy fits.
+// successorCandidates returns the other voters that could take over as leader now and that pass the
+// given filter.
 func (mg *Manager) successorCandidates(term *leader.Term, fits func(gossip.Member) bool) (fit []gossip.Member) {
 	voters, _ := mg.host.Facts().voters()
 	now := time.Now()

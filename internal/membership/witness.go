@@ -20,7 +20,7 @@ import (
 
 // WithoutWitness reports whether some member that may vote has no witness. It considers every
 // server in the Raft configuration, even absent ones, and the live processes that could be added.
-// unknown is true if the configuration, or one of its servers, is unknown to this process.
+// The second result is true if this process doesn't know the configuration or one of its servers.
 func (mg *Manager) WithoutWitness() (some, unknown bool) {
 	members := mg.peers.Gossip.Members()
 	self := mg.host.Facts()

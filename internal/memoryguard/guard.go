@@ -21,10 +21,14 @@ import (
 )
 
 const (
-	guardShards     = 64
-	entryOverhead   = 160 // bytes per entry, excluding its name but including its map and heap slots
-	spaceOverhead   = 400 // bytes per keySpace, on top of entryOverhead
-	maxSpaceDepth   = 16  // limits the nesting of spaces; later separators are ignored
+	guardShards = 64
+	// entryOverhead is the memory that a spaceEntry uses, in bytes, excluding its name but including
+	// its slots in the map and the heaps of its keySpace.
+	entryOverhead = 160
+	spaceOverhead = 400 // bytes per keySpace, on top of entryOverhead
+	// maxSpaceDepth limits how deeply key prefixes (keySpaces) nest. Any further separators in a key
+	// are treated as ordinary characters.
+	maxSpaceDepth   = 16
 	spaceSeparators = "/:"
 )
 
@@ -36,7 +40,7 @@ type Guard struct {
 }
 
 type guardShard struct {
-	mu  sync.Mutex // guards the field all
+	mu  sync.Mutex // guards the shard's keys
 	all keySpace
 }
 
@@ -48,21 +52,21 @@ type guardShard struct {
 // Otherwise eviction would let a stale holder through.
 type keySpace struct {
 	floor uint64 // upper bound on the tokens of evicted keys
-	bytes int    // the size of all entries, including inner spaces
+	bytes int    // memory used by this space's contents, including nested spaces
 	keys  int    // the number of keys, including those in inner spaces
-	at    int    // this space's index in its parent's heap, keySpace.largest
+	at    int    // this space's index in the parent space's heap, keySpace.largest
 
-	entries map[string]*spaceEntry // by name
+	entries map[string]*spaceEntry // the keys and nested spaces directly in this space, by name
 	least   byFence                // min-heap of this space's entries, by token
 	largest bySize                 // max-heap of the inner spaces, by size
 	removed int                    // entries removed since the last call to compact
 }
 
-// spaceEntry is a key or an inner space.
+// spaceEntry is an element of a keySpace: either a single key or a nested keySpace.
 type spaceEntry struct {
 	name  string    // one segment of a key; a space's name includes its separator
-	fence uint64    // highest token for the key, or for any key in inner
-	inner *keySpace // nil for a key
+	fence uint64    // highest fencing token of the key, or of any key in the nested space
+	inner *keySpace // the nested space; nil if this entry is a single key
 	at    int       // this entry's index in the heap keySpace.least
 }
 
@@ -71,8 +75,9 @@ func New(limit int) *Guard {
 	return &Guard{seed: maphash.MakeSeed(), limit: limit / guardShards}
 }
 
-// Admit reports whether fence is at least as high as every token previously admitted for key, and
-// records it if so. It also returns false if eviction has made that impossible to determine.
+// Admit reports whether the given fencing token is at least as high as every token previously
+// admitted for key, and records it if so. It also returns false if key may have been evicted with a
+// higher token.
 func (g *Guard) Admit(key string, fence uint64) bool {
 	s := g.shardOf(key)
 	s.mu.Lock()
@@ -109,9 +114,9 @@ func (g *Guard) shardOf(key string) *guardShard {
 	return &g.shards[maphash.String(g.seed, key)%guardShards]
 }
 
-// firstName splits off the first segment of rest, the part of a key that remains at the given
-// nesting depth. name includes the trailing separator, if any. isSpace is true if name refers to an
-// inner space rather than to a key.
+// firstName splits off the first segment of a key from which depth segments have already been
+// removed. The returned name includes the trailing separator, if any. isSpace is true if the
+// segment is a prefix that names a nested keySpace, rather than the key's final segment.
 func firstName(rest string, depth int) (name string, isSpace bool) {
 	if end := strings.IndexAny(rest, spaceSeparators) + 1; end > 0 && depth < maxSpaceDepth {
 		return rest[:end], true
@@ -119,8 +124,8 @@ func firstName(rest string, depth int) (name string, isSpace bool) {
 	return rest, false
 }
 
-// admit implements Guard.Admit within s. rest is the key without s's prefix, and depth is the
-// number of enclosing spaces.
+// admit implements Guard.Admit for the keys that share s's prefix. It takes the key with that
+// prefix removed, and the number of spaces that enclose s.
 func (s *keySpace) admit(rest string, fence uint64, depth int) bool {
 	name, isSpace := firstName(rest, depth)
 	e := s.entries[name]
@@ -141,8 +146,9 @@ func (s *keySpace) admit(rest string, fence uint64, depth int) bool {
 	return ok
 }
 
-// add creates an entry in s. A new inner space inherits s's floor, because s may have evicted an
-// earlier space with the same name, and tokens that were stale there must still be rejected.
+// add creates an entry for a key or a nested space in s. A new nested space inherits s's floor (the
+// highest token evicted), because s may have evicted an earlier space with the same name, and
+// tokens that were stale there must still be rejected.
 func (s *keySpace) add(name string, fence uint64, isSpace bool) *spaceEntry {
 	e := &spaceEntry{name: strings.Clone(name), fence: fence} // don't pin the caller's buffer
 	if isSpace {
@@ -160,7 +166,8 @@ func (s *keySpace) add(name string, fence uint64, isSpace bool) *spaceEntry {
 	return e
 }
 
-// update calls change, and then adjusts s's totals for inner's new size.
+// update runs a function that modifies a space nested in s, and then adjusts s's byte and key
+// counts to match.
 func (s *keySpace) update(inner *keySpace, change func()) {
 	bytes, keys := inner.bytes, inner.keys
 	change()
@@ -171,11 +178,12 @@ func (s *keySpace) update(inner *keySpace, change func()) {
 	}
 }
 
-// evict removes one entry from s or from an inner space. s must contain at least two keys.
+// evict removes one entry (a key or a whole nested space) from s or from a space nested in s. s
+// must contain at least two keys.
 //
-// We evict from the largest inner space if it has several keys and uses more memory than the
-// overhead of all of s's own entries. An inner space that is s's only entry always qualifies, so s
-// never evicts its only entry.
+// We evict from within the largest nested space if it has several keys and uses more memory than
+// entryOverhead times the number of s's own entries. A nested space that is s's only entry always
+// qualifies, so s never evicts its only entry.
 func (s *keySpace) evict() {
 	if len(s.largest) > 0 {
 		if inner := s.largest[0]; inner.keys > 1 && inner.bytes > len(s.entries)*entryOverhead {

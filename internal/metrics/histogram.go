@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// bounds are the buckets' upper bounds. Each metric exports a contiguous subset of them.
+// bounds are the upper bounds of a Histogram's buckets. Each histogram metric exports only a
+// contiguous range of these buckets.
 var bounds = [...]time.Duration{
 	100 * time.Microsecond, 300 * time.Microsecond, time.Millisecond, 3 * time.Millisecond,
 	10 * time.Millisecond, 30 * time.Millisecond, 100 * time.Millisecond, 300 * time.Millisecond,
@@ -63,7 +64,8 @@ type slowest struct {
 	took   time.Duration
 }
 
-// Since records an operation that started at began and just completed. It does nothing if t is nil.
+// Since records the duration of an operation that has just completed, given its start time. It does
+// nothing if t is nil.
 func (t *Timer) Since(began time.Time) {
 	if t == nil {
 		return

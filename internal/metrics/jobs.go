@@ -9,11 +9,12 @@ import (
 	"unicode/utf8"
 )
 
-// MaxJobs is the maximum number of jobs that get their own time series. Jobs that need attention
-// take precedence.
+// MaxJobs is the maximum number of jobs that get their own time series. If there are more, jobs
+// with a problem (see Job.needsAttention) take precedence.
 const MaxJobs = 1000
 
-// Jobs holds one process's job totals.
+// Jobs counts the job runs that one process has finished, by kind of job, and how often it has
+// skipped cron ticks.
 type Jobs struct {
 	Singleton, Cron, Shards Runs
 	Missed                  uint64

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Metric mirrors distlock.Metric, where its fields are documented.
+// Metric has the same fields as distlock.Metric, which documents them.
 type Metric struct {
 	Name, Help string
 	Type       string
@@ -26,7 +26,7 @@ type Process struct {
 	Failures            []Count
 	Locks               Locks
 	Jobs                Jobs
-	Raft                *Raft           // nil on a client
+	Raft                *Raft           // nil on a client, which runs no Raft server
 	Witness             *Witness        // nil unless the process has a current witness status
 	AsLeader            *LeaderCounters // nil if the process was never the leader
 	Cluster             *Cluster        // nil unless the process is the leader
@@ -40,7 +40,7 @@ type Certificate struct {
 	Expiring bool
 }
 
-// Count is a counter's value for one "reason" label.
+// Count is one time series of a counter that has a "reason" label: the reason and its count.
 type Count struct {
 	Reason string
 	N      uint64
@@ -54,7 +54,7 @@ type Locks struct {
 	SessionsLost  uint64
 }
 
-// Raft holds the values that only voters and standbys export.
+// Raft holds the metrics of the local Raft server. Only voters and standbys export them.
 type Raft struct {
 	LogWrites          Histogram
 	AppliedIndex, Term uint64
@@ -117,8 +117,8 @@ func (p *Process) List() []Metric {
 		l.flag("witness_failing", "1 if witness calls are failing on this process or its leader.", w.Failing)
 		l.add("gauge", "witness_last_success_timestamp_seconds", "Unix time of the last successful witness call, or 0. Followers report the leader's value.", unixSeconds(w.LastSuccess))
 		l.add("gauge", "witness_timeout_seconds", "The effective WitnessTimeout.", w.Timeout.Seconds())
-		// Omit these metrics until the witness record names this cluster. A process that hasn't read the
-		// record would wrongly report 0 takeovers.
+		// Omit the lease and takeover metrics until the record stored in the witness names this cluster.
+		// A process that hasn't read the record would wrongly report 0 takeovers.
 		if w.InUse {
 			l.add("gauge", "witness_lease_left_seconds", "How long this process could lead without another witness call. A follower gets its lease from the leader.", w.LeaseLeft.Seconds())
 			l.counter("witness_takeovers_total", "Takeovers counted in the group's witness record.", w.Takeovers)

@@ -23,12 +23,15 @@ func (n *Node) Meta() gossip.Meta {
 	return m
 }
 
-// announcer publishes this process's gossip.Meta from any goroutine. It reads and publishes under
-// one lock. Otherwise a stale value could be published last and remain until the next change.
+// announcer publishes this process's gossip.Meta from any goroutine. It holds one lock while it
+// reads and publishes the metadata. Otherwise a stale value could be published last and remain
+// until the next change.
 type announcer struct {
 	read    func() gossip.Meta
 	publish func(gossip.Meta)
-	lock    chan struct{} // used as a mutex; waiting on a real one would stall virtual time in tests
+	// lock is a channel that serves as a mutex. Blocking on a sync.Mutex would stop the virtual clock
+	// in tests.
+	lock chan struct{}
 }
 
 func newAnnouncer(read func() gossip.Meta, publish func(gossip.Meta)) *announcer {

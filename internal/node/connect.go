@@ -35,15 +35,16 @@ func (k *sessionLink) Create(ctx context.Context, c wire.CreateSession) (wire.Se
 	refusal := ""
 	if reply.Code == wire.CodeNotOpen {
 		refusal = reply.Text
-		reply.Text = "the leader creates no sessions yet" // the caller's error adds the detailed reason
+		// Keep this text generic, because the detailed reason is added to the caller's error later.
+		reply.Text = "the leader creates no sessions yet"
 	}
 	k.node.Dashboard.SetRefusal(refusal)
 	return reply, err
 }
 
 // awaitVerification blocks until this process may open a session, ctx is done, or the link closes.
-// A process that found its cluster only through the witness record must verify that record first.
-// On error the session tries another link, as it would if a request got no response.
+// A process that found its cluster only through the record stored at the witness must verify that
+// record first. On error the session tries another link, as it would if a request got no response.
 func (k *sessionLink) awaitVerification(ctx context.Context) error {
 	n := k.node
 	for {
@@ -73,8 +74,8 @@ func (k *sessionLink) Attach(id uint64) error {
 	n := k.node
 	n.setSession(id, k.sink)
 	// This check must come after setSession. When the bootstrap driver abandons a cluster, it first
-	// adds it to EndedClusters and then terminates the session. In this order, either the driver sees
-	// the session or we see the abandoned cluster.
+	// adds the cluster to EndedClusters and then terminates the session. With both sides in this
+	// order, either the driver sees the session or we see that the cluster was abandoned.
 	if n.EndedClusters.Has(k.cluster) || k.cluster != n.Identity.ClusterID() {
 		n.EndSession()
 		return errClusterLeft
@@ -123,8 +124,8 @@ func (n *Node) tryLink(ctx context.Context, now peers.LeaderState, sink wire.Sin
 // joining a durable cluster as a potential voter but has no DataDir (see
 // bootstrap.Durability.Check).
 func (n *Node) mayJoin(reply wire.LeaderReply) bool {
-	// A server may bootstrap the next cluster between the handshake and its reply. In that cluster,
-	// our session ID would refer to another process's session.
+	// The server may have bootstrapped a new cluster between the handshake and this reply. In the new
+	// cluster, our session ID would refer to another process's session.
 	if reply.Cluster != n.Identity.ClusterID() {
 		return false
 	}

@@ -35,7 +35,8 @@ func (n *Node) handleCall(ctx context.Context, from wire.Hello, revision, kind u
 			return nil, err
 		}
 		err = n.Driver.HandleClusterEnded(ctx, ev, from)
-		// A nonzero ev.Expect means that the cluster was terminated by a call to Reform.
+		// The notice that a cluster has ended only has a nonzero Expect field if a call to Reform ended
+		// it.
 		if ev.Expect > 0 && n.EndedClusters.Has(ev.Cluster) {
 			n.Dashboard.RecordReform(from.Name)
 		}

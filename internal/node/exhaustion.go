@@ -12,21 +12,23 @@ import (
 // a leader would stay in charge even though no other process could connect to it.
 
 const (
-	shortageCheck = idlePoll / 2 // minimum interval between checks for a shortage
-	// shortageFor is how long a shortage must last before a leader steps down. A process gossips its
-	// shortage after two consecutive checks, so by this time the leader knows whether the other voters
-	// have one too.
+	// shortageCheck is the minimum interval between checks for a shortage of file descriptors or of
+	// memory for connections.
+	shortageCheck = idlePoll / 2
+	// shortageFor is how long a leader must be unable to accept connections before it steps down. A
+	// process gossips such a shortage after two consecutive checks find it, so the delay lets the
+	// leader learn whether the other voters have one too.
 	shortageFor = 3 * idlePoll
-	// shortageKept is how long after a shortage this process may not take over from a leader that has
-	// a shortage of its own. A cluster can need more connections than any one process is allowed, and
-	// leadership would then rotate forever.
+	// shortageKept is how long after running out of resources for connections this process may not
+	// take over from a leader that has the same problem. A cluster can need more connections than any
+	// one process is allowed, and without this delay leadership would rotate forever.
 	shortageKept = base.IncidentMemory
 )
 
 // shortage tracks the period in which other processes cannot connect to this one.
 type shortage struct {
 	checked time.Time
-	since   time.Time // zero if there is no shortage
+	since   time.Time // when the current shortage began; zero if there is none
 	last    time.Time // when a check last confirmed an ongoing shortage
 }
 

@@ -12,14 +12,14 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// The log has no operation that waits for the grant with a given fencing token, and voters running
-// an earlier release couldn't apply a new one. Instead, Revoke reads the grant, and the leader
-// notifies this process once the grant is gone. The notification only triggers another read, so
-// safety doesn't depend on it.
+// Revoke has to wait until a revoked grant is gone. The log has no operation that waits for the
+// grant with a given fencing token, and voters running an earlier release couldn't apply a new kind
+// of operation. Instead, Revoke reads the grant, and the leader notifies this process once the
+// grant is gone. The notification only triggers another read, so safety doesn't depend on it.
 
-// A leader older than wire.FollowRevision sends no notification, so we poll with exponential
-// backoff between these bounds. A running holder confirms a revocation within one commit, while a
-// dead one takes a full SessionTTL.
+// A leader older than wire.FollowRevision doesn't notify us when a revoked grant is gone, so we
+// poll with exponential backoff between these bounds. A running holder confirms a revocation within
+// one commit, while a dead holder's grant lasts a full SessionTTL.
 const (
 	minGrantPoll = time.Millisecond
 	maxGrantPoll = 200 * time.Millisecond

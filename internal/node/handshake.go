@@ -23,8 +23,9 @@ func (n *Node) dialing(kind wire.Kind) func(context.Context, string) (net.Conn, 
 }
 
 // dialingGossip returns a function that opens a gossip stream, and rejects the peer unless it
-// belongs to this service. That check reads gossip's member list, and gossip dials while it is
-// still starting, so the returned function blocks until started is closed.
+// belongs to this service. That check reads gossip's member list, but gossip already dials while it
+// is starting. The returned function therefore blocks until the given channel is closed to signal
+// that gossip has started.
 func (n *Node) dialingGossip(started <-chan struct{}) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) {
 		select {

@@ -15,12 +15,12 @@ import (
 // This file implements the reads in which the leader summarizes the locks that jobs use. A leader
 // running an earlier release rejects them, and we fall back to reading the locks themselves.
 
-// maxRosterReads bounds concurrent Roster calls. A large fleet's roster is big, and it shares the
-// session's connection.
+// maxRosterReads bounds concurrent Roster calls, which list a key's holders. With many processes
+// the replies are big, and they share the session's connection.
 const maxRosterReads = 4
 
-// askUnlessRefused retries a short read until the leader responds or ctx is done. It returns
-// errReadRefused if the leader responds with an error.
+// askUnlessRefused retries a read call (see askShort) until the leader responds or ctx is done. It
+// returns errReadRefused if the leader responds with an error.
 func (n *Node) askUnlessRefused(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
 	refused := false
 	reply, err := peers.RetryRead(ctx, n.Peers, func() ([]byte, error) {
@@ -41,8 +41,8 @@ func (n *Node) askUnlessRefused(ctx context.Context, kind uint8, body []byte) ([
 
 var errReadRefused = errors.New("the leader has refused the read")
 
-// ListJobs returns the cluster's jobs, evaluated at time now. Each job is read linearizably, and
-// reads are retried until ctx is done.
+// ListJobs returns the cluster's jobs, evaluated at the given time. Each job is read linearizably,
+// and reads are retried until ctx is done.
 func (n *Node) ListJobs(ctx context.Context, now time.Time) ([]jobs.Info, error) {
 	all, err := jobs.ListPages(now, func(body []byte) ([]byte, error) { return n.askUnlessRefused(ctx, wire.CallJobs, body) })
 	if !errors.Is(err, errReadRefused) {
@@ -62,9 +62,9 @@ func handleJobs(ctx context.Context, term *leader.Term, body []byte) ([]byte, er
 	return jobs.HandlePage(term.View(), body)
 }
 
-// Roster returns key's roster, which is the list of its holders. known is the caller's copy, and if
-// it is up to date, the leader doesn't resend it. The read is linearizable, and is retried until
-// ctx is done.
+// Roster returns key's roster, which is the list of its holders. The caller passes the roster that
+// it already knows, and if that is up to date, the leader doesn't resend it. The read is
+// linearizable, and is retried until ctx is done.
 func (n *Node) Roster(ctx context.Context, key string, known wire.Roster) (wire.Roster, error) {
 	return inSlot(ctx, n.rosterReads, func() (wire.Roster, error) {
 		call := wire.RosterCall{Key: key, Known: wire.RosterDigest(known.Encode())}

@@ -35,9 +35,9 @@ const restoreTimeout = base.CallTimeout
 // is waiting.
 const restorePoll = 25 * time.Millisecond
 
-// CheckRestoreJobs returns an error if r contains jobs that this process can no longer restore. The
-// cluster must then stay in its grace period, so that the next leader finds them in the witness
-// record.
+// CheckRestoreJobs returns an error if the witness record r contains job state that this process
+// can't restore because it is leaving. The cluster must then stay in its grace period, so that the
+// next leader still finds that state in the record.
 func (n *Node) CheckRestoreJobs(r witness.Record) error {
 	hasJobs := r.Jobs != nil || r.RecentJobs != nil
 	if runner := n.Jobs(); hasJobs && runner != nil && runner.Leaving.Err() != nil {
@@ -46,9 +46,10 @@ func (n *Node) CheckRestoreJobs(r witness.Record) error {
 	return nil
 }
 
-// RestoreJobs restores the job state that the previous cluster saved in r. That state is stored as
-// locks, so RestoreJobs requests them and waits until the requests are committed. It is called just
-// before term ends the grace period, at which point they are granted.
+// RestoreJobs restores the job state that the previous cluster saved in the witness record r. Job
+// state is stored as locks, so RestoreJobs requests those locks and waits until the requests are
+// committed. It is called just before term ends the grace period, at which point the locks are
+// granted.
 func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, r witness.Record) {
 	n.warnOfLostJobs(r)
 	saved, restore := r.Jobs, (*jobs.Runner).Restore
@@ -112,7 +113,7 @@ func (n *Node) restoreContext(term *leader.Term) context.Context {
 	return ctx
 }
 
-// warnOfLostJobs logs any job state that the previous cluster didn't save in r.
+// warnOfLostJobs logs any job state that the previous cluster didn't save in the witness record r.
 func (n *Node) warnOfLostJobs(r witness.Record) {
 	const unclean = "the previous cluster has not ended cleanly"
 	switch {
@@ -147,7 +148,8 @@ func pollUntil(ctx context.Context, isDone func() bool) bool {
 }
 
 // warnOfUnsavedJobs logs the job state that is lost when an in-memory cluster's last server leaves.
-// With a witness, the state is in the record, and the next cluster logs anything that's missing.
+// It logs nothing if there is a witness, because the state is saved there, and the next cluster
+// logs anything that's missing.
 func (n *Node) warnOfUnsavedJobs() {
 	rep := n.LocalRaft.Replica()
 	if rep == nil {
@@ -194,8 +196,8 @@ func (n *Node) warnOfAbandonedJobs(view *raftfsm.View) {
 	case !view.Witnessed():
 		jobs.AtRisk(view, n.Config.Hooks.Now()).Log(n.Config.Logger, "this process has given up its cluster")
 	case !view.Dissolved():
-		// Some jobs may not have fit into the witness record. The next cluster only learns how many, so
-		// log the details here.
+		// Some jobs may not have fit into the witness record. The next cluster only learns how many were
+		// left out, so log the details here.
 		_, lost := jobs.Save(view, n.Config.Hooks.Now())
 		lost.Log(n.Config.Logger, jobs.RecordFull)
 	}

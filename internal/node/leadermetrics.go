@@ -27,7 +27,8 @@ func (l *leaderCounters) begin(term *leader.Term) {
 	l.seen = term.View().Counters()
 }
 
-// end adds the current term's remaining increments and stops counting.
+// end adds the increase since the last update to the totals, and stops counting for the current
+// term.
 func (l *leaderCounters) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -52,7 +53,8 @@ func (l *leaderCounters) catchUpLocked() {
 		return
 	}
 	view := l.term.View()
-	// Once the state includes a later term's entries, the increments belong to that term's leader.
+	// Once the state includes a later term's entries, any further increase of the counters belongs to
+	// that term's leader.
 	if view.Term() != l.term.Number {
 		return
 	}

@@ -17,9 +17,9 @@ import (
 // Raft doesn't report every state change, and a process can lose and regain leadership between two
 // notifications. A single loop therefore compares Raft's state with the running leader.Term.
 
-// Raft's state may only change after its notification arrives, so leadershipLoop polls it again
-// firstPoll later, and then doubles the interval up to idlePoll. Each interval divides idlePoll, so
-// the wake-ups coincide with the idle ones.
+// Raft may send a notification before its state actually changes. leadershipLoop therefore polls
+// the state again after firstPoll, and then doubles the interval up to idlePoll. Each interval
+// divides idlePoll evenly, so the polls line up with the wake-ups of an idle process.
 const (
 	idlePoll  = base.RefreshInterval
 	firstPoll = idlePoll / 64
@@ -71,7 +71,8 @@ func (n *Node) leadershipLoop() {
 		n.checkShortage()
 		n.countLeaderChange()
 		leader, _ := n.Peers.LeaderHint()
-		// A process that is leaving has no session to notice the leader change, so record it here.
+		// Normally the session notices that the leader was lost. A process that is leaving has no
+		// session, so record the loss here.
 		if leader != lastLeader && n.Membership.Leaving() {
 			n.Contact.SetLeaderLost(time.Now())
 		}

@@ -25,8 +25,8 @@ func (n *Node) BeginStop() {
 // Leave returns an error if ctx is done before a voter without a DataDir is allowed to leave.
 func (n *Node) Leave(ctx context.Context) error { return n.LeaveBy(ctx, time.Time{}) }
 
-// LeaveBy is like Leave, with a deadline for the leave notices, which are sent even if ctx is done.
-// A zero deadline gives them their default timeout.
+// LeaveBy is like Leave, but with a deadline for notifying the other processes of the departure.
+// Those notices are sent even if ctx is done. A zero deadline gives them their default timeout.
 func (n *Node) LeaveBy(ctx context.Context, goodbyeBy time.Time) error {
 	isFirstCall := n.Membership.BeginLeave()
 	if !isFirstCall {
@@ -59,8 +59,8 @@ func (n *Node) LeaveBy(ctx context.Context, goodbyeBy time.Time) error {
 	return err
 }
 
-// timeForStep returns the time budget for each of the remaining steps, so that all of them finish
-// by goodbyeBy.
+// timeForStep returns the time budget for each of the remaining steps of leaving, so that all of
+// them finish by the given deadline.
 func timeForStep(goodbyeBy time.Time, steps int) time.Duration {
 	if goodbyeBy.IsZero() {
 		return membership.LeaveNoticeTimeout

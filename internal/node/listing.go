@@ -72,7 +72,8 @@ func (n *Node) listOnce(ctx context.Context, s wire.Selection) (all []raftfsm.Lo
 
 // requestPages requests the listing for s, and returns once the leader has sent the last page. A
 // leader older than wire.FollowRevision can't list a single key, so we fall back to using the key
-// as a prefix. We only learn the leader's revision from its first response.
+// as a prefix. We can't choose the right call up front, because we only learn the leader's revision
+// from its first response.
 func requestPages(ctx context.Context, c *rpc.Conn, s wire.Selection) error {
 	w := wire.NewWriter()
 	w.String(s.Key)

@@ -87,9 +87,10 @@ type Node struct {
 	stopping     bool
 
 	// Only leadershipLoop writes these.
-	term          atomic.Pointer[leader.Term] // nil while this process is not the leader
-	unreachable   atomic.Bool                 // other processes cannot connect to this one
-	exhausted     atomic.Bool                 // new connections failed within the last shortageKept
+	term        atomic.Pointer[leader.Term] // nil while this process is not the leader
+	unreachable atomic.Bool                 // true if other processes persistently fail to connect
+	// exhausted is true if this process was unable to accept connections within the last shortageKept.
+	exhausted     atomic.Bool
 	shortage      shortage
 	leaderChanges atomic.Uint64
 	lastLeader    wire.UUID
@@ -107,7 +108,7 @@ type Node struct {
 	streams     *streams
 	rosterReads chan struct{} // semaphore that limits concurrent Roster calls
 
-	session      atomic.Pointer[attachedSession] // nil if there is none
+	session      atomic.Pointer[attachedSession] // this process's session; nil if there is none
 	jobs         atomic.Pointer[jobs.Runner]
 	listings     leader.Semaphore
 	shortReads   chan struct{} // semaphore that limits concurrent askShort calls

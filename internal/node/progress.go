@@ -23,8 +23,8 @@ func (n *Node) JoinProgress() string {
 	if reason == "" {
 		reason = n.Dashboard.WithNetworkFault(fmt.Errorf("this process is waiting for a session from the leader %q", n.Peers.Leader())).Error()
 	}
-	// If this process already belongs to a formed cluster, list the rejections first, because they
-	// explain why its voters appear to be missing.
+	// If this process already belongs to a formed cluster, list the rejected peers first, because
+	// those rejections explain why the cluster's voters appear to be missing.
 	if n.Identity.Open() {
 		return strings.Join(append(parts, reason), "; ")
 	}

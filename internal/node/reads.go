@@ -95,8 +95,9 @@ const maxShortReads = 32
 // askShort makes one call to the leader, for which it expects a short reply. It uses the session's
 // connection if there is one, because a dial costs many times more than the call.
 func (n *Node) askShort(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
-	// The limit on concurrent reads protects the session's connection. The leader's own reads don't
-	// use one, so any number of them may run and share a barrier.
+	// Skip the limit on concurrent reads if this process is the leader. The limit protects the
+	// session's connection, which local reads don't use, so any number of them may run and share a
+	// barrier.
 	if n.IsLeader() {
 		return n.AskLeader(ctx, kind, body)
 	}
@@ -108,7 +109,8 @@ func (n *Node) askShort(ctx context.Context, kind uint8, body []byte) ([]byte, e
 	})
 }
 
-// inSlot runs call while holding one slot of the semaphore slots, waiting for one if necessary.
+// inSlot runs the given function while holding one slot of the given semaphore. It waits for a free
+// slot if necessary.
 func inSlot[T any](ctx context.Context, slots chan struct{}, call func() (T, error)) (none T, _ error) {
 	select {
 	case slots <- struct{}{}:

@@ -17,15 +17,16 @@ import (
 // process that connects reports the latest fencing token it has seen, and a leader whose log
 // doesn't contain that grant stops.
 
-// revocationTime is how long we let the connections flush the session revocations, because a member
-// drops its queued messages when it stops. Revocation only limits the damage: without it, a lock is
-// still lost at its deadline.
+// revocationTime is how long a leader that found grants missing from its log waits before it stops,
+// so that the messages that revoke all sessions can be sent. A member drops its queued messages
+// when it stops. Revocation only limits the damage: without it, a holder still loses its lock at
+// its session's deadline.
 const revocationTime = 4 * base.RoundTrip
 
 // checkSeenFence checks the fencing token that a connecting process reports. If the token is from
-// another cluster, it advances this cluster's tokens past it. If it is from this cluster but term's
-// state is missing that grant, it stops this member and returns an error. name is the reporting
-// process, or the relay on a relayed connection.
+// another cluster, checkSeenFence advances this cluster's tokens past it. If the token is from this
+// cluster but term's state is missing that grant, checkSeenFence stops this member and returns an
+// error. The name identifies the reporting process, or the relay on a relayed connection.
 func (n *Node) checkSeenFence(ctx context.Context, term *leader.Term, seen wire.SeenFence, name string) error {
 	if err := term.Overtake(ctx, seen); err != nil {
 		return err

@@ -13,14 +13,15 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// maxReplyDelay is the longest that awaitNextLeader delays a reply, so that the reply arrives
-// before the call times out. If this process has scheduling lag, it waits longer, because lag also
-// prolongs the election, and a premature reply costs the caller another handshake. A caller with no
-// lag of its own may then retry before the reply arrives.
+// maxReplyDelay is the longest that awaitNextLeader holds a reply while it waits for an election,
+// so that the reply arrives before the call times out. A process with scheduling lag extends this
+// limit, because lag also prolongs the election, and a premature reply costs the caller another
+// handshake. A caller with no lag of its own may then retry before the reply arrives.
 const maxReplyDelay = base.CallTimeout / 2
 
-// replySpacing is the average interval between the replies that awaitNextLeader releases once the
-// next leader is known. It limits that leader to about a thousand new connections per second.
+// replySpacing is the average interval between the replies in which awaitNextLeader tells waiting
+// callers who the new leader is. It limits the new leader to about a thousand new connections per
+// second.
 const replySpacing = time.Millisecond
 
 var (
@@ -109,8 +110,8 @@ func (p *peerConn) Closed(c *rpc.Conn) {
 
 // awaitNextLeader delays the reply to a caller that lost contact with lastLeader, the leader in
 // lastTerm. It returns when this process becomes the leader or learns of a newer one, or after
-// maxReplyDelay. The result is nil unless this process is the leader. Jitter keeps the callers from
-// all connecting to the new leader simultaneously.
+// maxReplyDelay. The result is nil unless this process is the leader. Waiting callers are released
+// after a random delay, so that they don't all connect to the new leader simultaneously.
 func (n *Node) awaitNextLeader(ctx context.Context, lastLeader wire.UUID, lastTerm uint64) *leader.Term {
 	n.delayed.Add(1)
 	defer n.delayed.Add(-1)
@@ -121,7 +122,8 @@ func (n *Node) awaitNextLeader(ctx context.Context, lastLeader wire.UUID, lastTe
 		if term := n.AwaitTerm(ctx); term != nil {
 			return term
 		}
-		if n.LocalRaft.Replica() == nil { // a client won't learn of the next leader before the caller
+		// A client has no Raft server, so it won't learn of the next leader any sooner than the caller.
+		if n.LocalRaft.Replica() == nil {
 			return nil
 		}
 		lead, now := n.Peers.KnownLeader()

@@ -19,18 +19,18 @@ import (
 // flood of events must not delay renewals. A leader running an earlier release needs one stream per
 // watch.
 
-// maxSubscribing bounds how many of a process's watches can be subscribing concurrently. After an
-// election, every watch in the fleet resubscribes.
+// maxSubscribing bounds how many of a process's watches can be subscribing concurrently. This
+// limits the burst after an election, when every watch of every process resubscribes.
 const maxSubscribing = 16
 
-// streams opens and shares a node's streams.
+// streams opens a node's watch connections to the leader, and shares them between its watches.
 type streams struct {
 	node        *Node
 	subscribing chan struct{} // semaphore that limits concurrent CallSubscribe calls
 
 	opening   chan struct{} // a lock (cap 1) for the fields below; held while dialing
 	shared    *stream       // the stream that new watches join; may be nil or finished
-	refusal   error         // the last ErrLimit returned for a roster watch
+	refusal   error         // the last ErrLimit for a watch on a key's holders
 	refusedAt time.Time
 	warned    base.LogLimiter
 }
@@ -54,8 +54,9 @@ func (ss *streams) subscribe(ctx context.Context, s *subscription) error {
 	return err
 }
 
-// openUnlessRefused is like open, but caches an ErrLimit for all of this process's roster watches.
-// Otherwise each of them would keep redialing a leader that is at its limit.
+// openUnlessRefused is like open, but if the leader rejects a WatchRoster subscription with
+// ErrLimit, it caches that error for all of this process's WatchRoster calls. Otherwise each of
+// them would keep redialing a leader that is at its limit.
 func (ss *streams) openUnlessRefused(ctx context.Context, s *subscription) error {
 	if s.keys.Prefix {
 		return ss.open(ctx, s)
@@ -127,7 +128,7 @@ const firstWatch = 0
 type stream struct {
 	conn   *rpc.Conn
 	done   chan struct{} // closed when the stream is finished
-	single atomic.Bool   // the leader is an older release, with one watch per connection
+	single atomic.Bool   // true if the leader is too old to share a connection between watches
 
 	mu            sync.Mutex               // guards the fields below
 	subscriptions map[uint64]*subscription // by ID; nil once the stream is finished
@@ -189,7 +190,7 @@ func (st *stream) unsubscribe(s *subscription) {
 	_ = st.conn.Send(wire.MsgUnsubscribe, id.Bytes()) // only fails if the connection is broken
 }
 
-// remove removes s, and finishes the stream if it was the last watch.
+// remove removes s, and marks the stream as finished if s was its last watch.
 func (st *stream) remove(s *subscription) (others int) {
 	st.mu.Lock()
 	defer st.mu.Unlock()

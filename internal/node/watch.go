@@ -53,7 +53,7 @@ func (n *Node) WatchRoster(ctx context.Context, key string) (<-chan wire.Event, 
 	return n.startWatch(ctx, wire.Selection{Key: key}, func() {})
 }
 
-// startWatch starts a watch. It calls ended when the watch stops or fails to start.
+// startWatch starts a watch. It runs the given callback when the watch stops or fails to start.
 func (n *Node) startWatch(ctx context.Context, keys wire.Selection, ended func()) (<-chan wire.Event, error) {
 	w := &watch{node: n, keys: keys, queue: leader.NewEventQueue(), ended: ended}
 	s, err := w.subscribe(ctx, base.ErrLimit)
@@ -144,8 +144,8 @@ func (w *watch) keepSubscribed(ctx context.Context, s *subscription) {
 		if err != nil {
 			return // ctx is done
 		}
-		// Report the gap only after resubscribing, so that a listing triggered by it covers every missed
-		// event.
+		// Send EventMissed only after resubscribing. A reader typically responds by listing the locks,
+		// and that listing must reflect every event that it missed.
 		s.open(wire.Event{Type: wire.EventMissed, Index: w.queue.LastIndex(), Time: w.node.Config.Hooks.Now()})
 	}
 }
@@ -206,8 +206,9 @@ func (w *watch) subscribeLocal(ctx context.Context, term *leader.Term, s *subscr
 	return nil
 }
 
-// poll returns a dummy subscription that delivers no events and finishes after a delay. The next
-// subscription starts with EventMissed, which makes the reader re-read the state.
+// poll returns a dummy subscription that delivers no events and finishes after a delay. This turns
+// the watch into polling: the next subscription starts with EventMissed, which makes the reader
+// reread the state.
 func (w *watch) poll() *subscription {
 	s := w.newSubscription()
 	timer := w.node.Config.Spawner.AfterFunc(rosterPollInterval+base.Jitter(rosterPollInterval), s.finish)

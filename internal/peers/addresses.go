@@ -17,8 +17,10 @@ type addressBook struct {
 
 type addressEntry struct {
 	wire.Peer
-	at         uint64 // addressBook.updates when this entry was written; lowest is evicted first
-	reassigned bool   // another service now has the address; see MarkReassigned
+	// at is the value of the addressBook.updates counter when this entry was written. The entry with
+	// the lowest value is evicted first.
+	at         uint64
+	reassigned bool // another service now has the address; see MarkReassigned
 }
 
 // learn records server's address. It keeps the known name if p has none.
@@ -61,10 +63,10 @@ func (b *addressBook) peers() map[wire.UUID]wire.Peer {
 	return out
 }
 
-// find returns server's address. It prefers a live instance in members, then the remembered
-// address, then the address of an instance that failed or left. The order matters because after a
-// restart at a new address, gossip shows both instances for minutes (hazard 29 in
-// docs/contributing/hazards.md).
+// find returns server's address. It prefers the address of the server's live process in the gossip
+// member list, then the remembered address, then the address of a process that failed or left. The
+// order matters because after a restart at a new address, gossip shows both the old and the new
+// process for minutes (hazard 29 in docs/contributing/hazards.md).
 func (b *addressBook) find(server wire.UUID, members []gossip.Member) (string, bool) {
 	m, seen := gossip.LatestInstance(server, members)
 	if seen && gossip.IsLive(m) {
@@ -108,8 +110,9 @@ func (ps *Peers) LearnPeers(peers map[wire.UUID]wire.Peer) {
 	}
 }
 
-// Remembered returns addresses to try in addition to the seed list. After a restart or a long
-// partition, the servers may be at addresses that aren't in it.
+// Remembered returns the last known addresses of servers, to try in addition to the configured seed
+// list. After a restart or a long partition, the servers may be at addresses that the seed list
+// doesn't include.
 func (ps *Peers) Remembered() []string {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -143,9 +146,9 @@ func (ps *Peers) RemembersPeer(p wire.Peer) bool {
 	return false
 }
 
-// MarkReassigned removes addr from Remembered because it now belongs to another service, and
-// reports whether addr was remembered. AddrOf still returns it. That is safe because the handshake
-// rejects a dial that targets the wrong server.
+// MarkReassigned excludes addr from the result of Remembered, because it now belongs to another
+// service. It reports whether addr was in that result. AddrOf still returns the address, which is
+// safe because the handshake rejects a dial that reaches the wrong server.
 func (ps *Peers) MarkReassigned(addr string) (wasRemembered bool) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

@@ -31,9 +31,9 @@ func (ps *Peers) CallLeader(ctx context.Context, kind uint8, body []byte) ([]byt
 	return found.conn.Call(ctx, kind, body)
 }
 
-// AskForLeader asks the members in turn who the leader is, and returns the first reply for which
-// enough(reply) is true. Its timeout allows for one call, plus the time that a busy server may take
-// to get to our connection (see queueTime).
+// AskForLeader asks the members in turn who the leader is, and returns the first reply that
+// satisfies the given predicate. Its timeout allows for one call, plus the time that a busy server
+// may take to get to our connection (see queueTime).
 func (ps *Peers) AskForLeader(ctx context.Context, enough func(wire.LeaderReply) bool) (wire.LeaderReply, error) {
 	found, err := ps.findResponder(ctx, enough)
 	if err != nil {
@@ -62,8 +62,8 @@ func (ps *Peers) findResponder(ctx context.Context, enough func(wire.LeaderReply
 			return nil, wire.UUID{}
 		}
 		reply, err := ps.askWhoLeads(ctx, conn)
-		// The announced successor should win its election shortly, and asking it again on this connection
-		// is faster than redialing.
+		// If the previous leader announced this server as its successor, the server should win its
+		// election shortly. Asking it again on this connection is faster than redialing.
 		for err == nil && !enough(reply) && server == successor {
 			select {
 			case <-time.After(base.RoundTrip):

@@ -23,10 +23,10 @@ import (
 // handle one member's new connection.
 const queueTimePerMember = 20 * time.Millisecond
 
-// queueTime returns how long a call should wait for a busy server to get to its connection, after
-// the server's kernel has accepted it. The result never drops below the estimate that any pending
-// call started with, because the estimate dips when a client becomes a standby even though the
-// server is just as busy.
+// queueTime returns how long a call should wait for a busy server to start serving a connection
+// that the server's kernel has already accepted. The result never drops below the estimate that any
+// pending call started with. That is because estimateQueueTime can dip when this process turns from
+// a client into a standby, even though the server is just as busy.
 func (ps *Peers) queueTime() time.Duration {
 	wait := ps.estimateQueueTime()
 	ps.mu.Lock()
@@ -51,8 +51,9 @@ func (ps *Peers) estimateQueueTime() time.Duration {
 	return min(wait, mux.HandshakeTimeout, ps.cfg.SessionTTL/2)
 }
 
-// lastChance returns the time at which sink's session will have just enough time left to query two
-// more members and renew. If there is no session, the result is zero or in the past.
+// lastChance returns the time at which sink's session will have just enough time left to ask two
+// more members who the leader is, and then renew. If there is no session, the result is zero or in
+// the past.
 func (ps *Peers) lastChance(sink wire.Sink) time.Time {
 	session, ok := sink.(wire.DeadlineSink)
 	if !ok {
@@ -61,9 +62,10 @@ func (ps *Peers) lastChance(sink wire.Sink) time.Time {
 	return time.Now().Add(session.TimeLeft() - ps.cfg.SessionTTL/6)
 }
 
-// QueueDelay returns how long to postpone any additional dials that look for a missing leader. It
-// is zero unless a leader search is already waiting, either for a server whose kernel has accepted
-// the connection or for a leadership handover.
+// QueueDelay returns how long to postpone any additional dials that look for a missing leader, so
+// that they don't add to a busy server's load. It is zero unless the search for the leader is
+// already waiting, either for a server whose kernel has accepted the connection or for an announced
+// leadership transfer.
 func (ps *Peers) QueueDelay() time.Duration {
 	ps.mu.Lock()
 	isQueued := false
@@ -77,7 +79,8 @@ func (ps *Peers) QueueDelay() time.Duration {
 	return max(ps.queueTime(), ps.HandoverDelay())
 }
 
-// attempt is the state of one call, shared between the caller and the dialer through the context.
+// attempt records the progress of one attempt to call a server. The caller and the dialer share it
+// through the context.
 type attempt struct {
 	accepted atomic.Bool   // the server's kernel accepted the direct connection
 	named    atomic.Bool   // another member reported this server as the leader
@@ -85,8 +88,8 @@ type attempt struct {
 	onGone   chan struct{} // signalled when the gone flag is set; may be nil
 }
 
-// trackAttempt registers a as a pending call, which queueTime and QueueDelay take into account
-// until the returned function is called.
+// trackAttempt registers the attempt as a pending call, which queueTime and QueueDelay take into
+// account until the returned function is called.
 func (ps *Peers) trackAttempt(a *attempt) (end func()) {
 	wait := ps.estimateQueueTime()
 	ps.mu.Lock()
@@ -125,8 +128,8 @@ func TrackConnects(dial func(context.Context, string) (net.Conn, error)) func(co
 	}
 }
 
-// WatchConnect returns a context for one dial. connected reports whether the remote kernel accepted
-// the connection, even if the handshake then failed.
+// WatchConnect returns a context for one dial, and a function that reports whether the remote
+// kernel accepted the connection, even if the handshake then failed.
 func WatchConnect(ctx context.Context) (_ context.Context, connected func() bool) {
 	var a attempt
 	return withAttempt(ctx, &a), a.accepted.Load

@@ -48,7 +48,8 @@ func (ps *Peers) Call(ctx context.Context, server wire.UUID, kind uint8, body []
 	return c.Call(ctx, kind, body)
 }
 
-// CallAddr makes one call to an address. A zero target accepts any server at that address.
+// CallAddr makes one call to an address. If the target server ID is zero, any server at that
+// address may answer.
 func (ps *Peers) CallAddr(ctx context.Context, addr string, target wire.UUID, kind uint8, body []byte) ([]byte, error) {
 	return ps.CallAddrWithin(ctx, ps.callTimeout(), addr, target, kind, body)
 }

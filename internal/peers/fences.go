@@ -41,10 +41,10 @@ func (r *fenceRecord) Keep(fence uint64) {
 	r.abandoned = max(r.abandoned, r.seen.Fence, fence)
 }
 
-// Add records the tokens of the grants in outs. The from argument identifies the leadership term
-// that sent them, and if it is nil, Add does nothing. The first token from a different cluster
-// replaces the recorded one even if it is lower, because a leader can only detect lost grants from
-// a token that its own cluster issued.
+// Add records the fencing tokens of the grants in outs, along with the leadership term that sent
+// them. It does nothing if the term is nil. The first token from a different cluster replaces the
+// recorded one even if it is lower, because a leader can only detect lost grants from a token that
+// its own cluster issued.
 func (r *fenceRecord) Add(outs []wire.Outcome, from *wire.Leadership) {
 	if from == nil {
 		return

@@ -6,9 +6,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// A leader that transfers leadership announces its successor. Each process then dials only that
-// server, while it is still being elected. On busy processes a handshake takes seconds, and a
-// search that needs two in a row can outlast the session.
+// A leader that transfers leadership announces its successor. Each process then dials only the
+// successor, without waiting for it to be elected. This saves asking another member first: on busy
+// processes a handshake takes seconds, and two in a row can outlast the session.
 
 // handover is a leadership transfer that was announced to this process.
 type handover struct {
@@ -32,8 +32,8 @@ func (ps *Peers) currentHandover() handover {
 	return handover{}
 }
 
-// HandoverDelay returns how long probes for a missing leader should be delayed. It is zero unless a
-// handover is in progress.
+// HandoverDelay returns how long probes for a missing leader should be delayed. It is zero unless
+// an announced leadership transfer is in progress.
 func (ps *Peers) HandoverDelay() time.Duration {
 	h := ps.currentHandover()
 	return h.to.Sub(h.from)

@@ -7,12 +7,13 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// LeaderState holds the inputs to a leader search. Callers compare values to detect a change.
+// LeaderState is a snapshot of what this process knows when it searches for the leader. Callers
+// compare two snapshots to detect a change.
 type LeaderState struct {
 	leader wire.UUID
 	term   uint64
-	// Ready is true if this process may have a session, and Leads if it is the leader and is ready to
-	// serve.
+	// Ready is true if this process may have a session. Leads is true if this process is the leader
+	// and is ready to serve.
 	Ready, Leads bool
 }
 
@@ -89,9 +90,9 @@ func (ps *Peers) ConnectedLeader() wire.UUID {
 	return wire.UUID{}
 }
 
-// AwaitSuccessor waits until this process learns of a leader other than server in a later term.
-// Callers need this because a paused leader can't tell them that it was deposed. It returns false
-// if ctx is done, the node stops, or ended is closed first.
+// AwaitSuccessor waits until this process learns that a different server than the given one leads a
+// later term. Callers need this because a paused leader can't tell them that it was deposed. It
+// returns false if ctx is done, the node stops, or the ended channel is closed first.
 func (ps *Peers) AwaitSuccessor(ctx context.Context, server wire.UUID, term uint64, ended <-chan struct{}) bool {
 	for {
 		changed := ps.host.Changed()

@@ -8,8 +8,8 @@ import (
 	"github.com/godistlock/distlock/internal/transport/rpc"
 )
 
-// lateHandler is a placeholder that serves a connection until its real handler is known. Until
-// then, the other side only sends replies.
+// lateHandler is a placeholder that serves a connection until the real handler is known. It has
+// nothing to handle in the meantime, because the other side only sends replies to our calls.
 type lateHandler struct {
 	h atomic.Pointer[rpc.Handler]
 

@@ -12,15 +12,16 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// In a large cluster, a client doesn't track all the other clients (see package gossip). To serve
-// Status, it fetches them from the leader.
+// In a large cluster, a client doesn't track all the other clients through gossip. To report them
+// in Status, it fetches the member list from the leader.
 
 const (
-	listFresh = base.RefreshInterval // age at which using the cached member list refreshes it
+	listFresh = base.RefreshInterval // age after which a read refreshes the cached member list
 	listValid = 2 * time.Minute      // age at which the cached member list is too stale to use
 
-	// listFreshEach is how long the cached member list stays fresh per entry, if that adds up to more
-	// than listFresh. The leader therefore sends each client at most a hundred entries per second.
+	// listFreshEach slows down the refreshes of a long member list: the cached list stays fresh for
+	// this long per member, if that adds up to more than listFresh. On average, the leader therefore
+	// sends each client at most a hundred members per second.
 	listFreshEach = 10 * time.Millisecond
 )
 

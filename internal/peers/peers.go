@@ -65,13 +65,14 @@ type Peers struct {
 
 	GrantEnds GrantEnds
 
-	ctx        context.Context // cancelled when the node closes
-	cfg        Config
-	logger     *slog.Logger
-	host       Host
-	listing    atomic.Pointer[datedListing] // the resolved seed list; nil before the first lookup
-	stalledAt  atomic.Pointer[time.Time]    // when an accepted gossip connection last timed out
-	handover   atomic.Pointer[handover]     // nil if no next leader is expected
+	ctx     context.Context // cancelled when the node closes
+	cfg     Config
+	logger  *slog.Logger
+	host    Host
+	listing atomic.Pointer[datedListing] // the resolved seed list; nil before the first lookup
+	// stalledAt is when a gossip connection last timed out although the peer had accepted it.
+	stalledAt  atomic.Pointer[time.Time]
+	handover   atomic.Pointer[handover] // the announced leadership transfer; may be nil
 	list       leaderList
 	dialTimes  dialTimes
 	linkedOnce atomic.Bool                // the session has been connected to a leader
@@ -81,7 +82,7 @@ type Peers struct {
 	addrs       addressBook
 	last        wire.UUID                  // the leader that the session last connected to
 	lastTerm    uint64                     // the Raft term of the last connected leader
-	attempts    map[*attempt]time.Duration // pending calls, with estimateQueueTime at their start
+	attempts    map[*attempt]time.Duration // pending calls -> estimateQueueTime when each began
 	relayed     int                        // number of connections that this process is relaying
 	relayRoutes map[wire.UUID]relayRoute   // servers that were reached through a relay
 }

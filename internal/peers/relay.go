@@ -13,7 +13,8 @@ import (
 const (
 	// maxRelayed is how many connections a process will relay concurrently.
 	maxRelayed = 256
-	// relayDialTimeout bounds the dial to the target. Most callers stop waiting sooner.
+	// relayDialTimeout bounds a relay's dial to the target server. Most processes that request a relay
+	// give up before this timeout.
 	relayDialTimeout = time.Second
 )
 
@@ -22,8 +23,9 @@ var (
 	errRelayEnded = errors.New("this process has stopped relaying")
 )
 
-// Relay dials server and then forwards all of c's traffic to it. caller is only used for logging.
-// Relaying stops when leaving is closed, so that the caller has time to find another route.
+// Relay dials server and then forwards all of c's traffic to it. The caller's name is only used for
+// logging. Relaying stops as soon as the leaving channel signals that this process is leaving the
+// cluster, so that the remote caller has time to find another route.
 func (ps *Peers) Relay(ctx context.Context, c *rpc.Conn, server wire.UUID, caller string, leaving <-chan struct{}) error {
 	if !ps.tryAcquireRelay() {
 		return errRelayBusy

@@ -25,20 +25,22 @@ const (
 	// relayAfter is how long Reach waits for a dial before it also tries the next relay. In a large
 	// cluster it waits longer; see Peers.askInterval.
 	relayAfter = 4 * base.RoundTrip
-	// knownRelayAfter replaces relayAfter if the server was recently reached through a relay. It is
-	// long enough for the direct route to win once it works again.
+	// knownRelayAfter is the direct dial's head start over the first relay if the server was recently
+	// reached through a relay. It replaces relayAfter, and is just long enough for the direct route to
+	// win once that route works again.
 	knownRelayAfter = 20 * time.Millisecond
 
-	// goneRelayAfter replaces relayAfter if the dial proves that the server is no longer at its
-	// address. It is longer, because every process gets that result when the leader dies, and they
-	// would all ask for relays at the same time.
+	// goneRelayAfter is how long Reach waits before trying a relay if the direct dial proves that the
+	// server is no longer at its address. It is longer than relayAfter, because every process gets
+	// that result when the leader dies, and they would all ask for relays at the same time.
 	goneRelayAfter = base.ProbeTimeout
 
 	maxRelayTries = 3 // relays that Reach tries for one server
 	// maxRelayRoutes bounds the number of remembered relay routes. There are normally only a few.
 	maxRelayRoutes = 256
 
-	// relayRouteTTL is how long a relay route is remembered. A network fault often lasts that long.
+	// relayRouteTTL is how long we remember which relay reached a server. Network faults often last
+	// about a minute.
 	relayRouteTTL = time.Minute
 
 	// While a connection is relayed, we retry the direct route every directRetry. The interval doubles
@@ -114,7 +116,8 @@ func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, gon
 	failed := net.ErrClosed // the direct route's error
 	for pending > 0 || len(relays) > 0 && ctx.Err() == nil {
 		var done <-chan struct{}
-		if pending == 0 { // otherwise wait for the dials, which report a better error than ctx
+		// Only watch ctx if no dial is pending. A cancelled dial reports a more useful error than ctx.
+		if pending == 0 {
 			done = ctx.Done()
 		}
 		select {
@@ -212,7 +215,7 @@ func (ps *Peers) dialServer(ctx context.Context, server wire.UUID) route {
 	return route{stream: stream, err: err}
 }
 
-// dialRelay connects to server through the relay via.
+// dialRelay connects to server through the given relay.
 func (ps *Peers) dialRelay(ctx context.Context, via, server wire.UUID) route {
 	// Use a new attempt, so that a connection to the relay isn't mistaken for one to the server.
 	first := ps.dialServer(withAttempt(ctx, &attempt{}), via)
@@ -252,7 +255,8 @@ func isGone(err error) bool {
 }
 
 // relaysTo returns the relays to try for server: first the relay that last worked, then voters,
-// then other members. known reports whether a relay was recently needed.
+// then other members. The second result reports whether the server was recently reached through a
+// relay.
 func (ps *Peers) relaysTo(server wire.UUID) (via []wire.UUID, known bool) {
 	cluster := ps.host.ClusterID()
 	self := ps.host.ServerID()
@@ -286,7 +290,8 @@ func (ps *Peers) relaysTo(server wire.UUID) (via []wire.UUID, known bool) {
 	return via[:min(len(via), maxRelayTries)], known
 }
 
-// noteRoute records the relay through which server was reached. via is zero for a direct route.
+// noteRoute records the relay through which server was reached. A zero relay ID means that it was
+// reached directly.
 func (ps *Peers) noteRoute(server, via wire.UUID) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -325,9 +330,10 @@ func (ps *Peers) ensureRouteCapacityLocked(now time.Time) bool {
 	return len(ps.relayRoutes) < maxRelayRoutes
 }
 
-// SeekDirect blocks until server can be dialed directly, and then calls found. It returns early if
-// done is closed or the node stops. found should replace the relayed connection. Nothing is lost by
-// doing so, because requests are resent with the same sequence numbers.
+// SeekDirect blocks until server can be dialed directly, and then runs the callback, which should
+// replace the relayed connection with a direct one. Nothing is lost by doing so, because requests
+// are resent with the same sequence numbers. SeekDirect returns early if the done channel is closed
+// or the node stops.
 func (ps *Peers) SeekDirect(server wire.UUID, done <-chan struct{}, found func()) {
 	for {
 		t := time.NewTimer(ps.directPause(server))

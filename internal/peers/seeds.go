@@ -9,7 +9,7 @@ import (
 	"github.com/godistlock/distlock/internal/transport/discovery"
 )
 
-// MaxFounderAddresses bounds the result of FounderAddresses.
+// MaxFounderAddresses is the maximum number of addresses that FounderAddresses returns.
 const MaxFounderAddresses = 16
 
 // Listing returns the seed list from the latest lookup of the Peers and Discover settings, and when
@@ -36,8 +36,9 @@ func (ps *Peers) LookUpSeeds(ctx context.Context) ([]string, error) {
 	return l.Addrs, err
 }
 
-// RefreshSeeds resolves the seed list. It waits at most limit, or until ctx is done, so that a hung
-// name server still leaves the caller time to dial. The lookup continues in the background.
+// RefreshSeeds resolves the seed list. It stops waiting after the given time limit or when ctx is
+// done, so that a hung name server still leaves the caller time to dial. The lookup continues in
+// the background.
 func (ps *Peers) RefreshSeeds(ctx context.Context, limit time.Duration) {
 	done := make(chan struct{})
 	started := ps.host.Go(func() { // exits when the lookup finishes or times out

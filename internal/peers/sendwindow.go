@@ -13,8 +13,9 @@ import (
 const firstWindow = wire.MaxQueue / 4
 
 // sendWindow bounds the operations that have been sent to the leader but aren't in a log entry yet.
-// Additional operations wait in the sender. Without it, the leader would have to stop reading from
-// the connection, which would also block renewals, and a busy process could lose its session.
+// Additional operations wait in the sender. Without this bound, the leader would have to stop
+// reading from the connection, which would also block renewals, and a busy process could lose its
+// session.
 //
 // The sender periodically requests an acknowledgement. The leader replies once all operations sent
 // so far are in log entries, and its reply sets the new window size.
@@ -31,8 +32,8 @@ type sendWindow struct {
 	sent    sum
 	acked   sum // the sent operations that the leader has acknowledged
 	asking  bool
-	waiting bool          // a send is blocked
-	moved   chan struct{} // wakes a blocked send when the leader replies; nil if there is none
+	waiting bool          // true while a send is blocked on a full window
+	moved   chan struct{} // wakes a blocked send when the leader replies; may be nil
 	off     bool          // the leader or the connection is gone, so sends no longer block
 }
 

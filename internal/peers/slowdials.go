@@ -10,10 +10,10 @@ import (
 	"github.com/godistlock/distlock/internal/transport/mux"
 )
 
-// A probe has a short timeout, so that a dead address is cheap. But behind a proxy or under CPU
-// starvation, every new connection can take longer than that, and we would never hear from a live
-// process. A probe's timeout is therefore extended by the typical dial time. We can learn that time
-// from the leader search, which uses longer timeouts.
+// A probe has a short timeout, so that little time is wasted on a dead address. But behind a proxy
+// or under CPU starvation, every new connection can take longer than that timeout, and we would
+// never hear from a live process. A probe's timeout is therefore extended by the typical dial time.
+// We can still measure slow dials, because the search for the leader uses longer timeouts.
 //
 // We use the median, so that one slow member doesn't make every dead address expensive.
 
@@ -25,7 +25,8 @@ type dialTimes struct {
 	next   int // index of the oldest duration, which is overwritten next
 }
 
-// note records a dial that just returned err. A rejected handshake also counts as a response.
+// note records the duration of a dial that has just finished, provided that it got a response. A
+// rejected handshake also counts as a response.
 func (d *dialTimes) note(began time.Time, err error) {
 	var refused *mux.RefusedError
 	if err != nil && !errors.As(err, &refused) {

@@ -17,7 +17,7 @@ import (
 // The leader sends heartbeats continuously, so replication resumes soon after the server is back.
 
 // release unblocks all current and future calls of awaitUp. Raft's shutdown waits for its
-// replication goroutines, so it would hang if one stayed blocked there.
+// replication goroutines, so it would hang if one of them stayed blocked in awaitUp.
 func (t *transport) release() { t.once.Do(func() { close(t.closed) }) }
 
 // markDown records that an RPC to the server failed.
@@ -44,9 +44,9 @@ func (t *transport) markUp(id raft.ServerID) {
 	}
 }
 
-// awaitUp blocks while id is marked down. It returns once id responds to a heartbeat or the leader
-// stops replicating to it. The second condition is polled, because Raft doesn't signal when a term
-// is over or a server is removed.
+// awaitUp blocks while the given server is marked down. It returns once that server responds to a
+// heartbeat, or this server no longer has to replicate to it. The second condition is polled,
+// because Raft doesn't signal when a term is over or a server is removed.
 func (t *transport) awaitUp(id raft.ServerID, term uint64) {
 	if t.downs.Load() == 0 {
 		return

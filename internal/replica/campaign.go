@@ -32,11 +32,11 @@ const (
 	// another voter may notice the leader's death only a moment later. The backoff doubles up to
 	// HeartbeatInterval.
 	firstPreVoteBackoff = HeartbeatInterval / 16
-	// electionStagger spaces out the followers' campaigns to avoid split votes. See rank.go for the
-	// order in which they campaign.
+	// electionStagger is the minimum delay between one follower's turn to campaign and the next
+	// follower's, which avoids split votes. See rank.go for the order in which they campaign.
 	electionStagger = HeartbeatInterval / 2
-	// voteWrites is the number of disk writes Raft needs to record a vote, plus one spare. The
-	// candidate performs them first, followed by each voter.
+	// voteWrites is the number of disk writes Raft needs to record a vote, plus one as a margin. An
+	// election waits for these writes twice: first on the candidate, and then on the voters.
 	voteWrites = 4
 	// campaignHops bounds how many times goroutines wait for a CPU before a follower campaigns: two
 	// times during the pre-vote's round trip, and four more because the follower then waits for two
@@ -47,12 +47,12 @@ const (
 // suspicion tracks this server's evidence that its leader has failed.
 type suspicion struct {
 	mu sync.Mutex // guards the fields below
-	// Each of the next three fields records an event by storing the latest contact with the leader at
-	// the time of the event. The event only counts while that contact is still the latest, so a new
+	// Each of the next three fields records an event, by storing what was then the latest message from
+	// the leader (see contactID). An event only counts until the leader is heard from again, so a new
 	// heartbeat invalidates all three.
 	timedOut  contactID // the leader's heartbeats timed out
 	gone      contactID // the leader's process is gone
-	confirmed contactID // another voter requested a pre-vote
+	confirmed contactID // another voter also suspects the leader: it requested a pre-vote
 
 	campaignDeadline time.Time // when this server's latest campaign times out
 }
@@ -65,10 +65,11 @@ type contactID struct {
 	from raft.ServerID // the sender, if the contact was a heartbeat
 }
 
-// lastContact returns the most recent contact with a leader or candidate. Once a heartbeat has
-// arrived in the current term, it considers only heartbeats: they don't wait for either server's
-// disk, and gaps between them reveal an overloaded leader. Before the first contact it returns the
-// replica's start time, because the zero contactID means "no event" in suspicion and followerState.
+// lastContact identifies the last time that this server heard from a leader or voted for a
+// candidate. Once a heartbeat has arrived in the current term, it considers only heartbeats: they
+// don't wait for either server's disk, and gaps between them reveal an overloaded leader. Before
+// the first contact it returns the replica's start time, because the suspicion and followerState
+// structs use the zero contactID to mean "no event".
 func (r *Replica) lastContact() contactID {
 	running := r.running.Load()
 	term := running.CurrentTerm()
@@ -86,8 +87,9 @@ func (r *Replica) LastFollowed() (leader wire.UUID) {
 	return leader
 }
 
-// SuspectGone reports that leader's process is no longer at its address. If this server is
-// following that leader, it suspects the leader until it next hears from it.
+// SuspectGone tells the replica that the given leader's process is no longer at its address. If
+// this server is following that leader, it treats the leader as failed until the leader is heard
+// from again.
 func (r *Replica) SuspectGone(leader wire.UUID) {
 	if r.Leader() != leader {
 		return
@@ -107,10 +109,10 @@ func (r *Replica) confirmSuspicion() {
 	base.Wake(r.wake)
 }
 
-// extension returns how much to extend a timeout to allow for scheduling lag, if the operation
-// waits for a CPU hops times. last is the most recent contact with the leader. If another voter has
-// suspected the leader since then, and this process has been scheduled on time, local lag can't
-// explain the missing heartbeats, and extension returns 0.
+// extension returns how much to extend a timeout to allow for scheduling lag, given the most recent
+// contact with the leader and how many times the operation waits for a CPU. It returns 0 if, since
+// that contact, another voter has suspected the leader and this process has been scheduled on time,
+// because local lag then can't explain the missing heartbeats.
 func (r *Replica) extension(last contactID, hops int) time.Duration {
 	r.suspicion.mu.Lock()
 	defer r.suspicion.mu.Unlock()
@@ -132,20 +134,22 @@ func (r *Replica) suspects() (silent, gone bool) {
 	return r.suspicion.timedOut == last, r.suspicion.gone == last
 }
 
-// followerState is the state that watch keeps while this server isn't the leader.
+// followerState is the state that the timer loop, Replica.watch, keeps while this server isn't the
+// leader.
 type followerState struct {
 	began          time.Time // when this server started or stepped down
-	leaderTimedOut bool      // heartbeats had timed out at follow's last check
+	leaderTimedOut bool      // the leader's heartbeats had timed out at the last check
 
-	// preVoteAfter is the contact with the leader that preceded the latest pre-vote. A newer contact
-	// resets the backoff.
+	// preVoteAfter identifies the last message from the leader before the latest pre-vote. If the
+	// leader has been heard from since, the pre-vote backoff starts over.
 	preVoteAfter contactID
 	backoff      time.Duration // delay between the next pre-vote and its retry
 	// nextPreVote is when the next pre-vote is due, before any extension for scheduling lag.
 	nextPreVote time.Time
 }
 
-// follow starts a pre-vote if one is due, and returns the time at which it should be called next.
+// follow runs a follower's timers: it starts a pre-vote if one is due. It returns the time at which
+// follow should be called again.
 func (r *Replica) follow(f *followerState) time.Time {
 	if f.began.IsZero() {
 		f.began = time.Now()
@@ -153,8 +157,8 @@ func (r *Replica) follow(f *followerState) time.Time {
 	last := r.lastContact()
 	silent, gone := r.suspects()
 	if !silent && r.untilSuspicion(f, last) <= 0 {
-		// Let the other goroutines run and then check again, because one of them may be about to deliver
-		// a heartbeat.
+		// The leader's heartbeats seem to have timed out. Yield to the other goroutines and then check
+		// again, because one of them may be about to deliver a heartbeat.
 		r.cfg.Lag.Measure(time.Now())
 		silent = r.untilSuspicion(f, last) <= 0 && r.lastContact() == last
 	}
@@ -187,8 +191,8 @@ func (r *Replica) follow(f *followerState) time.Time {
 	if time.Since(f.nextPreVote) >= extension {
 		// The goroutine exits once its RPCs return or time out.
 		r.cfg.Spawner.GoIn(&r.watching, func() { r.campaign(voters, last) })
-		// A server that is shutting down has probably missed its own removal, and every pre-vote would
-		// open new streams, so retry less often.
+		// A server that is shutting down has probably been removed from the configuration without
+		// learning of it, and every pre-vote would open new streams, so retry less often.
 		if r.isStopping() {
 			f.backoff = 2 * SuspectAfter
 		}
@@ -198,9 +202,10 @@ func (r *Replica) follow(f *followerState) time.Time {
 	return f.nextPreVote.Add(extension)
 }
 
-// untilSuspicion returns the time left before this server suspects its leader. The timeout runs
-// from last, the most recent contact with the leader, or from f.began if that is later, because
-// this server wasn't expecting heartbeats before it started or stepped down.
+// untilSuspicion returns the time left before this server suspects that its leader has failed. The
+// timeout runs from the given contact with the leader. If this server started or stepped down after
+// that contact, the timeout runs from then instead, because the server wasn't expecting heartbeats
+// any earlier.
 func (r *Replica) untilSuspicion(f *followerState, last contactID) time.Duration {
 	timeout := SuspectAfter + r.extension(last, heartbeatHops)
 	silence := min(time.Since(last.at), time.Since(f.began))
@@ -214,8 +219,9 @@ func (r *Replica) voters() []raft.Server {
 }
 
 // campaign runs a pre-vote. If this server wins, it waits for its turn among the followers (see
-// rank.go) and then starts an election, unless it has heard from a leader or candidate since the
-// contact last. Calls may overlap, so an unresponsive voter doesn't delay later pre-votes.
+// rank.go) and then starts an election, unless it has had a newer contact with a leader or
+// candidate than the one passed in. Calls may overlap, so an unresponsive voter doesn't delay later
+// pre-votes.
 func (r *Replica) campaign(voters []raft.Server, last contactID) {
 	began := time.Now()
 	if !r.winsPreVote(voters) {
@@ -244,8 +250,8 @@ func (r *Replica) campaign(voters []raft.Server, last contactID) {
 		}
 	}
 	// Synchronize with Raft's main loop, which may still be persisting a vote for another server. Such
-	// a vote is a new contact, and beginCampaign must see it. enterTerm(0) changes nothing, but waits
-	// for the main loop to respond.
+	// a vote cancels our campaign, so it must be visible to beginCampaign below. enterTerm(0) changes
+	// nothing, but waits for the main loop to respond.
 	r.enterTerm(0)
 	length := SuspectAfter + 2*(roundTrip+voteOnDisk) + r.cfg.Lag.Extension(callHops)
 	if !r.beginCampaign(last, length) {
@@ -274,9 +280,9 @@ func (r *Replica) sleep(d time.Duration) error {
 	}
 }
 
-// beginCampaign records the start of a campaign that will time out after length. It returns false
-// if last is no longer the most recent contact with a leader or candidate, or if the previous
-// campaign hasn't timed out yet.
+// beginCampaign records the start of a campaign with the given timeout. It returns false if this
+// server has had a newer contact with a leader or candidate than the one passed in, or if the
+// previous campaign hasn't timed out yet.
 func (r *Replica) beginCampaign(last contactID, length time.Duration) bool {
 	r.suspicion.mu.Lock()
 	defer r.suspicion.mu.Unlock()

@@ -16,9 +16,9 @@ import (
 // Limits on the size of a member's log.
 const (
 	// minLog is both the log growth in bytes that triggers a snapshot and the amount of log retained
-	// afterwards for slow followers. For a large state, both are half the state's size instead. That
-	// way snapshots write at most twice as much as the log does, and a follower that has just
-	// installed a snapshot still finds the following entries in the leader's log.
+	// afterwards for slow followers. If half the state machine's size is more than minLog, we use that
+	// for both instead. That way snapshots write at most twice as much as the log does, and a follower
+	// that has just installed a snapshot still finds the following entries in the leader's log.
 	//
 	// A member's log therefore takes about twice minLog or the size of the last snapshot, whichever is
 	// larger, plus any entries that arrive while a snapshot is being written. A follower that needs
@@ -29,32 +29,33 @@ const (
 	// member stops rather than fill the host's disk or memory.
 	maxLog = 1 << 30
 
-	// entryCost is a fixed overhead in bytes charged to each entry, because a restart has to read and
-	// apply every entry, however small.
+	// entryCost is how many bytes we add to each entry's size when measuring the log, because a
+	// restart has to read and apply every entry, however small.
 	entryCost = 1 << 10
 )
 
 func logCost(l *raft.Log) int64 { return int64(len(l.Data)) + entryCost }
 
-// snapshotThreshold returns the log growth in bytes that triggers a snapshot: minLog, or more for a
-// large state. The state's size is capped at that of the last snapshot, because state.Bytes is an
-// estimate and can be far too high.
+// snapshotThreshold returns the log growth in bytes that triggers a snapshot: half the state
+// machine's size, but at least minLog. We cap that size at the size of the last snapshot, because
+// state.Bytes is an estimate and can be far too high.
 func snapshotThreshold(state raftfsm.Size) int64 { return max(minLog, min(state.Bytes, state.Saved)/2) }
 
 // logGrowth counts the log bytes not yet covered by a snapshot, and decides when to take one.
 type logGrowth struct {
 	mu      sync.Mutex // guards the fields below
-	limit   int64      // stop once unsaved exceeds this; normally maxLog
+	limit   int64      // most log bytes to tolerate while snapshots fail; normally maxLog
 	grown   int64      // log bytes (logCost) applied since the last snapshot started
-	unsaved int64      // earlier log bytes that no successful snapshot covers yet
+	unsaved int64      // log bytes from before the last snapshot started; 0 once it succeeds
 	busy    bool       // a snapshot is being written
 	failed  bool       // the last snapshot failed
 }
 
 // add counts applied entries and reports whether to take a snapshot. If it returns true, the caller
-// must call done afterwards. A snapshot is needed once the log has grown by snapshotThreshold
-// bytes, or the state has grown or shrunk by that much. In the latter case, the new snapshot frees
-// the memory of released locks and corrects the size estimate.
+// must report the snapshot's result to logGrowth.done. A snapshot is needed once either the log has
+// grown, or the state machine has grown or shrunk, by snapshotThreshold bytes. In the latter case,
+// the new snapshot frees the memory of released locks and corrects the estimate of the state's
+// size.
 func (g *logGrowth) add(logs []*raft.Log, state raftfsm.Size) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -83,7 +84,8 @@ func (g *logGrowth) isBusy() bool {
 	return g.busy
 }
 
-// done records the result of a snapshot. It reports whether the member has to stop.
+// done records the result of a snapshot. It reports whether the member has to stop, because the
+// snapshot failed and the log has grown past its limit.
 func (g *logGrowth) done(err error) (mustStop bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -95,8 +97,8 @@ func (g *logGrowth) done(err error) (mustStop bool) {
 	return g.unsaved > g.limit
 }
 
-// measuredFSM wraps the state machine with two callbacks: throttle runs before each entry is
-// applied, and applied runs after each batch.
+// measuredFSM wraps the state machine with two callbacks. One runs before each entry is applied,
+// and may wait for the garbage collector. The other receives each batch of entries afterwards.
 type measuredFSM struct {
 	*raftfsm.FSM
 	throttle func()
@@ -136,22 +138,22 @@ func (r *Replica) compactIfDue(logs []*raft.Log) {
 // compact takes a snapshot, and keeps enough of the log for slow followers.
 func (r *Replica) compact() error { return r.Snapshot(r.lastEntries(snapshotThreshold(r.FSM.Size()))) }
 
-// Snapshot takes a snapshot. Raft then deletes the entries it covers, but keeps at least trailing
-// entries at the tail of the log.
+// Snapshot takes a snapshot. Raft then deletes the entries that the snapshot covers, but keeps at
+// least the given number of entries at the tail of the log.
 func (r *Replica) Snapshot(trailing uint64) error {
 	return r.validator.betweenInstallations(func() error {
 		if err := r.reload(func(conf *raft.ReloadableConfig) { conf.TrailingLogs = trailing }); err != nil {
 			return err
 		}
-		// It is safe to wait for this future without Replica.Await, which guards against futures that
-		// Raft drops on shutdown. Raft receives this one from an unbuffered channel and always resolves
-		// it. Raft also logs the error.
+		// It is safe to wait for the snapshot's future without Replica.Await, which guards against
+		// futures that Raft drops on shutdown. Raft receives this future from an unbuffered channel, so
+		// it can't be left in a queue, and is always resolved. Raft also logs any error.
 		return r.running.Load().Snapshot().Error()
 	})
 }
 
-// lastEntries returns how many entries at the tail of the log add up to size bytes, or the total
-// number of entries if the log is smaller than that.
+// lastEntries returns how many of the newest log entries it takes to reach the given size in bytes.
+// If the whole log is smaller than that, it returns the total number of entries.
 func (r *Replica) lastEntries(size int64) (n uint64) {
 	last, err := r.store.LastIndex()
 	if err != nil {

@@ -16,8 +16,9 @@ import (
 // Workaround: the replica learns the index by observing Raft's writes to the log and snapshot
 // stores.
 
-// configurations tracks the index of each configuration in the log and in the newest snapshot. Put
-// it between Raft and its stores before Raft starts. It is safe for concurrent use.
+// configurations tracks the index of each Raft configuration in the log and in the newest snapshot.
+// It learns them by observing Raft's writes, so Raft must be started with the stores returned by
+// its Log and Snapshots methods. It is safe for concurrent use.
 type configurations struct {
 	log     raft.LogStore
 	snaps   raft.SnapshotStore
@@ -87,8 +88,8 @@ func (c *configurations) record(l *raft.Log) {
 	if l.Type != raft.LogConfiguration {
 		return
 	}
-	// This call panics on invalid data. The log was verified when it was opened, and failStop checks
-	// new entries.
+	// DecodeConfiguration panics on invalid data, but this entry is known to be valid: the log was
+	// verified when it was opened, and failStop.StoreLogs checks new entries.
 	conf := raft.DecodeConfiguration(l.Data)
 	base.Wake(c.changed)
 	c.mu.Lock()

@@ -56,8 +56,8 @@ func (p *pools) findOrAdd(id raft.ServerID) (t *raft.NetworkTransport, known boo
 	switch {
 	case known:
 	case p.IsShutdown():
-		// Don't create a pool that nobody would close. The main transport is already shut down, so it
-		// won't pool streams.
+		// Don't create a pool during shutdown, because nobody would close it. Use the main transport
+		// instead, which is already shut down and so won't keep any streams open.
 		t = p.NetworkTransport
 	default:
 		t = raft.NewNetworkTransportWithConfig(transportConfig(p.cfg, newDialer(p.cfg.Streams)))
@@ -72,8 +72,8 @@ func (p *pools) closePools(unwanted func(raft.ServerID) bool) {
 	}
 }
 
-// takeOut locks mu, removes the entries of all for which unwanted returns true, and returns them in
-// a new map. The caller can then close them without holding mu.
+// takeOut locks mu, removes the map entries that match the predicate, and returns them in a new
+// map. The caller can then close them without holding mu.
 func takeOut[K comparable, V any](mu *sync.Mutex, all map[K]V, unwanted func(K, V) bool) map[K]V {
 	mu.Lock()
 	defer mu.Unlock()
@@ -130,12 +130,13 @@ func (p *pools) urgentCall(id raft.ServerID, call func(*raft.NetworkTransport) e
 	return call(t)
 }
 
-// dialer is the raft.StreamLayer for one pool. It only dials, and never accepts a stream.
+// dialer is the raft.StreamLayer for the pool of streams to one server. It only dials, and never
+// accepts a stream.
 type dialer struct {
 	*Streams
 	closed chan struct{}
 
-	mu sync.Mutex // guards open
+	mu sync.Mutex // guards the map below
 	// open maps each open stream to the instance ID of its peer, which identifies one run of the
 	// peer's process.
 	open map[net.Conn]wire.UUID

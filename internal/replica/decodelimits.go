@@ -27,8 +27,8 @@ func checkResponses(conn net.Conn) net.Conn {
 	return &walkedConn{Conn: conn, walker: walker{responses: true}}
 }
 
-// walkedConn is a stream whose Read only returns bytes that its walker has validated as part of a
-// Raft message. Reads must not overlap; Raft's reads never do.
+// walkedConn is a stream whose Read only returns bytes that have been validated as part of a Raft
+// message (see walker). It doesn't support concurrent reads, which Raft never makes.
 type walkedConn struct {
 	net.Conn
 	walker   walker
@@ -67,7 +67,7 @@ func (c *walkedConn) Read(p []byte) (int, error) {
 type acceptedConn struct{ walkedConn }
 
 // snapshotReadTimeout bounds each read of a snapshot's body. Raft reads snapshots on its main loop
-// without a timeout, and can't vote or campaign until it is done. This is longer than an RPC
+// without a timeout, and can't vote or campaign until it is done. The value is longer than an RPC
 // timeout, because a failed transfer has to start over.
 const snapshotReadTimeout = 3 * time.Second
 
@@ -101,19 +101,21 @@ func (c *acceptedConn) Write(p []byte) (int, error) {
 // only for timestamps. For all other values it allocates as the data arrives, in steps of 256 KiB
 // or 4,096 list elements.
 const (
-	maxEntries = 1024    // entries in a request, or values in any list; far above maxAppendEntries
-	maxData    = 8 << 20 // bytes in an entry; equals raftfsm.MaxEntry
-	// maxRequest limits a request's size in bytes, excluding any snapshot body. It is far above the
-	// maxAppendBytes that a leader sends.
+	// maxEntries limits the length of any list in a message, such as a request's log entries. It is
+	// far above maxAppendEntries, the most entries that a leader sends in one request.
+	maxEntries = 1024
+	maxData    = 8 << 20 // maximum size of a log entry, in bytes; equals raftfsm.MaxEntry
+	// maxRequest limits a request's size in bytes, excluding any snapshot body. It is far above
+	// maxAppendBytes, the size to which a leader trims its requests.
 	maxRequest  = 1 << 30
 	maxResponse = 64 << 10
-	maxTime     = 16 // bytes in a timestamp or any other extension
-	maxFields   = 64 // fields in a struct; Raft's requests have at most 15
-	maxNested   = 8  // nesting depth; a request with entries needs 3 levels
+	maxTime     = 16 // maximum bytes in a timestamp or any other msgpack extension value
+	maxFields   = 64 // maximum fields in a struct; Raft's requests have at most 15
+	maxNested   = 8  // maximum nesting depth; a request with entries needs 3 levels
 )
 
-// Raft's RPC type codes, sent as the first byte of a request. The walker only needs the code for
-// InstallSnapshot and the highest valid code.
+// Raft's RPC type codes, sent as the first byte of a request. To validate a stream, we only need
+// the code for InstallSnapshot and the highest valid code.
 const (
 	kindSnapshot = 2
 	kindLast     = 4
@@ -137,8 +139,8 @@ const (
 type walker struct {
 	responses bool // the stream carries responses rather than requests
 
-	inside bool   // in the middle of a message
-	kind   byte   // the request's kind; in a response, responseError or responseBody
+	inside bool   // true while we are partway through a message
+	kind   byte   // a request's RPC type code; in a response, responseError or responseBody
 	total  uint64 // bytes that the message's headers have declared so far
 	depth  int
 	left   [maxNested + 1]uint64 // values remaining at each depth, including map keys
@@ -147,14 +149,14 @@ type walker struct {
 	// seen collects the current msgpack header. For a field name or a snapshot's size, it collects the
 	// value too.
 	seen    [32]byte
-	have    int    // bytes received in seen
-	need    int    // bytes to collect in seen before checking them
-	checked bool   // seen's header passed its check; its value is still to be inspected
+	have    int    // how many bytes of the buffer above are filled
+	need    int    // how many bytes the buffer must hold before we check them
+	checked bool   // the buffered header is valid, and we are collecting its value
 	skip    uint64 // remaining bytes of a value that needs no check
 	isTime  bool   // the next value is a timestamp
 	isSize  bool   // the next value is a snapshot's size
 	sized   bool   // the request's Size field has been read
-	size    int64  // the value of the Size field
+	size    int64  // length of the snapshot body, from the request's Size field
 	pending int64  // remaining bytes of a snapshot's body
 }
 
@@ -204,8 +206,9 @@ func (w *walker) isComplete() bool {
 	return allValuesBegun && !withinValue
 }
 
-// begin starts a new message whose first byte is first. It returns the number of bytes that precede
-// the message's msgpack value: 1 for a request's kind, and 0 for a response.
+// begin starts a new message, given its first byte. It returns the number of bytes that precede the
+// message's msgpack value: 1 for a request, which starts with an RPC type code, and 0 for a
+// response.
 func (w *walker) begin(first byte) (n int, err error) {
 	w.inside = true
 	w.left[0] = 1
@@ -231,8 +234,8 @@ func (w *walker) end() {
 	}
 }
 
-// gather accumulates the bytes of a header, or of a value that must be inspected, and checks them
-// once they are complete.
+// gather copies bytes from p into w.seen until it has a complete msgpack header, and then checks
+// the header. For a field name or a snapshot's size, it collects and checks the value too.
 func (w *walker) gather(p []byte) (n int, err error) {
 	if w.have == 0 {
 		w.need = 1 + width(p[0])
@@ -260,7 +263,8 @@ func (w *walker) gather(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// width returns the size in bytes of the length that follows the type code c.
+// width returns the size in bytes of the length field that follows the msgpack type code c, or 0 if
+// there is no such field.
 func width(c byte) int {
 	switch c {
 	case msgpcode.Str8, msgpcode.Bin8, msgpcode.Ext8:
@@ -338,8 +342,8 @@ func (w *walker) mayBeginWith(c byte, isMap bool) bool {
 	return isMap || c == msgpcode.Nil // the response to a failed request may have no body
 }
 
-// open updates the nesting state after a header. If the header starts a list or map, inside is the
-// number of values it contains, and list is true for a list.
+// open updates the nesting state after a msgpack header. The arguments are the number of values
+// nested under the header, and whether they form a list rather than a map.
 func (w *walker) open(inside uint64, list bool) {
 	w.left[w.depth]--
 	if inside > 0 {
@@ -351,8 +355,8 @@ func (w *walker) open(inside uint64, list bool) {
 	}
 }
 
-// inspect validates a field name or a snapshot's size, given its header and contents in value. It
-// does nothing for any other value. The header has already been checked.
+// inspect validates a field name or a snapshot's size, given as a msgpack header followed by its
+// contents. It does nothing for any other value. The header has already been checked.
 func (w *walker) inspect(value []byte) error {
 	if w.isSize {
 		w.isSize = false
@@ -363,7 +367,7 @@ func (w *walker) inspect(value []byte) error {
 		}
 		return nil
 	}
-	if !w.checked { // value is a bare header, so there is no field name to inspect
+	if !w.checked { // only a header was collected, so this isn't a field name
 		return nil
 	}
 	name := value[1:]

@@ -25,7 +25,7 @@ import (
 // Defaults for failStopConfig, and failStop's fixed limits.
 const (
 	// defaultMuteAfter is how long a disk operation may take before Raft's traffic is suspended. It
-	// gives a hung disk the same timeout as an unresponsive leader.
+	// equals the time that a follower waits for an unresponsive leader.
 	defaultMuteAfter = SuspectAfter
 	// DefaultPoisonAfter is how long a disk operation may hang before the member is stopped
 	// permanently (poisoned). It is much longer than defaultMuteAfter, because suspending Raft's
@@ -34,19 +34,20 @@ const (
 	DefaultPoisonAfter = 10 * time.Second
 	// closeWait is how long Close waits for a hung disk.
 	closeWait = base.CallTimeout
-	// diskRunQueueWaits is how many times an operation may have to wait in the run queue of a busy
+	// diskRunQueueWaits is how many times a disk operation may have to wait for a CPU in a busy
 	// process: once to start its goroutine, and once after each system call.
 	diskRunQueueWaits = 4
 )
 
-// ErrPoisoned is wrapped by the errors of a poisoned replica, one that a failure has stopped
-// permanently.
+// ErrPoisoned is wrapped by the errors that a replica returns after a failure has stopped it
+// permanently ("poisoned" it).
 var ErrPoisoned = errors.New("this member can't go on")
 
 // ErrStateMachine is wrapped by errors that come from the state machine rather than from storage.
 var ErrStateMachine = errors.New("state machine")
 
-// ErrReleased is returned by a failStop's operations after Release.
+// ErrReleased is returned by storage operations after failStop.Release has aborted them for a
+// shutdown.
 var ErrReleased = errors.New("storage released")
 
 // failStopConfig holds the timeouts and callbacks of a failStop. The callbacks run one at a time,
@@ -107,7 +108,7 @@ type failStop struct {
 
 	lastWrite atomic.Int64 // duration of the last write, capped at MuteAfter
 
-	terminating atomic.Bool   // terminate has been called; later calls just wait
+	terminating atomic.Bool   // set by the first call of terminate; later calls wait for it
 	dead        chan struct{} // closed when err is set and OnPoison has returned
 	err         error         // why the failStop stopped; written before dead is closed
 
@@ -115,7 +116,7 @@ type failStop struct {
 	// because a callback may block, and blocking on a mutex stalls virtual time in tests.
 	callbackLock chan struct{}
 	slow         int  // operations in flight for longer than MuteAfter
-	terminated   bool // poisoned or released, so OnMute must not be called again
+	terminated   bool // stopped permanently, so OnMute must not be called again
 
 	ops     sync.Mutex    // guards the fields below
 	running int           // operations in flight in the store
@@ -142,7 +143,8 @@ func newFailStop(s store.Store, cfg failStopConfig) *failStop {
 	return &failStop{store: s, cfg: cfg, sync: store.IsMemory(s), work: make(chan func()), dead: make(chan struct{}), callbackLock: make(chan struct{}, 1), idle: make(chan struct{})}
 }
 
-// Err returns the reason g was poisoned or released, or nil if g is still running.
+// Err returns the reason that g stopped permanently (see Poison and Release), or nil if g is still
+// running.
 func (g *failStop) Err() error {
 	select {
 	case <-g.dead:
@@ -152,8 +154,8 @@ func (g *failStop) Err() error {
 	}
 }
 
-// Poison calls OnPoison and then makes all operations fail. Only the first call has an effect;
-// later calls wait for the first.
+// Poison stops this member permanently: it calls OnPoison and then makes all storage operations
+// fail. Only the first call has an effect; later calls wait for the first.
 func (g *failStop) Poison(err error) {
 	g.terminate(fmt.Errorf("%w: %w", ErrPoisoned, err), withCallback)
 }
@@ -196,7 +198,7 @@ func (g *failStop) Do(f func() error) error {
 			if p := recover(); p != nil {
 				err = &panicError{p}
 			} else if !finished {
-				err = cmp.Or(g.Err(), g.cfg.Spawner.Err()) // this failStop or caughtLog called Goexit
+				err = cmp.Or(g.Err(), g.cfg.Spawner.Err()) // a failed store call made f exit with Goexit
 			}
 			done <- err
 		}()
@@ -239,7 +241,8 @@ func (g *failStop) Close() error {
 	}
 }
 
-// begin registers an operation and reports whether it may start.
+// begin counts a store operation as in flight. It returns false, and the operation must not start,
+// if Close has been called.
 func (g *failStop) begin() bool {
 	g.ops.Lock()
 	defer g.ops.Unlock()
@@ -295,10 +298,11 @@ func (g *failStop) run(what string, op func() error) error {
 	if ended, err := await(); ended {
 		return err
 	}
-	// Half of MuteAfter has passed. We wait for it in two halves, because the delay may be this
-	// process's fault rather than the disk's. When a paused process resumes, the timer can fire before
-	// the operation completes, and on a busy process the operation may be waiting for a CPU. The
-	// second half gives it another chance, and is extended by the run-queue latency.
+	// The operation has now taken half of MuteAfter. We split that timeout into two halves, because
+	// the delay may be this process's fault rather than the disk's. When a paused process resumes, the
+	// timer can fire before the operation completes, and on a busy process the operation may be
+	// waiting for a CPU. The second half gives the operation another chance, and is extended by the
+	// time that goroutines currently wait for a CPU.
 	if !g.cfg.Lag.IsBusy() {
 		g.cfg.Lag.Measure(time.Now()) // check whether an overload has just started
 	}
@@ -307,8 +311,8 @@ func (g *failStop) run(what string, op func() error) error {
 		return err
 	}
 	g.mute(+1)
-	// Use defer, so that unmuting comes after any call of poisonOnFailure below. Otherwise Raft's
-	// traffic could resume in between muting and poisoning.
+	// Resume Raft's traffic in a deferred call, so that it happens after any call of poisonOnFailure
+	// below. Otherwise traffic could resume briefly before a failure stops it permanently.
 	defer g.mute(-1)
 	timer.Reset(g.cfg.PoisonAfter - g.cfg.MuteAfter)
 	if ended, err := await(); ended {
@@ -345,8 +349,8 @@ func (g *failStop) spawn(f func()) {
 	})
 }
 
-// mute adds d to the number of slow operations, and calls OnMute when that number changes from or
-// to zero.
+// mute adds d to the number of slow disk operations. It calls OnMute to suspend Raft's traffic when
+// the first one is added, and to resume traffic when the last one is removed.
 func (g *failStop) mute(d int) {
 	g.callbackLock <- struct{}{}
 	defer func() { <-g.callbackLock }()
@@ -374,10 +378,12 @@ func isOrdinary(err error) bool {
 	return errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, store.ErrNotFound) || errors.As(err, &refused)
 }
 
-// isStopped reports whether err comes from a poisoned or released failStop.
+// isStopped reports whether err comes from a failStop that has stopped permanently, after a failure
+// (Poison) or for a shutdown (Release).
 func isStopped(err error) bool { return errors.Is(err, ErrPoisoned) || errors.Is(err, ErrReleased) }
 
-// exitIfStopped calls runtime.Goexit if err comes from a poisoned or released failStop.
+// exitIfStopped calls runtime.Goexit if err shows that the failStop has stopped permanently.
+// Otherwise it returns err.
 func exitIfStopped(err error) error {
 	if isStopped(err) {
 		runtime.Goexit()
@@ -398,7 +404,7 @@ func (g *failStop) GetUint64(key []byte) (uint64, error) {
 	return get(g, "read", func() (uint64, error) { return g.store.GetUint64(key) })
 }
 
-// get is like run, for a read that returns a value.
+// get is like failStop.run, but for a read operation that returns a value.
 func get[T any](g *failStop, what string, op func() (T, error)) (T, error) {
 	var v T // written by op's goroutine, so only safe to read if run succeeds
 	err := g.run(what, func() (err error) {
@@ -428,7 +434,8 @@ func (g *failStop) GetLog(index uint64, l *raft.Log) error {
 
 func (g *failStop) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs rejects entries that Raft would be unable to decode later.
+// StoreLogs appends entries to the log. It stores nothing and returns an error if Raft would later
+// be unable to decode one of them.
 func (g *failStop) StoreLogs(logs []*raft.Log) error {
 	for _, l := range logs {
 		if err := store.CheckEntry(l); err != nil {

@@ -12,8 +12,9 @@ import (
 //
 // Workaround: any of these failures poisons the failStop.
 
-// FSM wraps fsm for Raft. Once g is poisoned or released, fsm is no longer called. Later entries
-// get g's error as their response, which callers must treat as an unknown outcome.
+// FSM wraps fsm so that its failures stop the replica instead of crashing the process. Once g has
+// stopped permanently, fsm is no longer called. Later entries get g's error as their response,
+// which callers must treat as an unknown outcome.
 func (g *failStop) FSM(fsm raft.FSM) raft.BatchingFSM { return &failStopFSM{g: g, fsm: fsm} }
 
 type failStopFSM struct {
@@ -21,8 +22,8 @@ type failStopFSM struct {
 	fsm raft.FSM
 }
 
-// try runs do, unless the replica has already stopped. If do panics or fails, try stops the replica
-// permanently by poisoning the failStop.
+// try runs a state machine operation, unless the replica has already stopped. If the operation
+// panics or fails, try stops the replica permanently.
 func (f *failStopFSM) try(what string, do func() error) error {
 	if err := f.g.Err(); err != nil {
 		return err

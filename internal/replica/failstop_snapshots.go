@@ -14,9 +14,10 @@ import (
 // Workaround: we record each completed snapshot's index in the log store, and store.CheckSnapshots
 // refuses to start if that snapshot is missing.
 
-// Snapshots wraps s for Raft. Every call returns immediately once g is poisoned or released, so a
-// hung disk can't delay shutdown. Errors from s are passed to Raft, which logs them and takes
-// another snapshot later. Calls have no timeout, because a large snapshot can take a long time.
+// Snapshots wraps the snapshot store s so that a hung disk can't delay shutdown: once g has stopped
+// permanently, every call returns immediately. Errors from s are passed to Raft, which logs them
+// and takes another snapshot later. Calls have no timeout, because a large snapshot can take a long
+// time.
 func (g *failStop) Snapshots(s raft.SnapshotStore) raft.SnapshotStore {
 	return &failStopSnapshots{g, s, make(chan struct{}, 1)}
 }

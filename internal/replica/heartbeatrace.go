@@ -43,7 +43,7 @@ func (v *validator) heartbeat(rpc raft.RPC) {
 		return
 	}
 	rpc.Respond(&raft.AppendEntriesResponse{Term: req.Term, Success: true}, nil)
-	rpc.RespChan = make(chan raft.RPCResponse, 1) // we have already responded, so discard Raft's
+	rpc.RespChan = make(chan raft.RPCResponse, 1) // already responded; drop Raft's response
 	select {
 	case v.heartbeats <- rpc:
 	default:

@@ -42,7 +42,8 @@ func (h localLog) has(index, term uint64) bool {
 	return err == nil
 }
 
-// adapt rewrites a request so that Raft handles it as the algorithm specifies.
+// adapt rewrites an AppendEntries request so that hashicorp/raft handles it as the Raft algorithm
+// specifies.
 //
 // Invariant: a follower never commits an entry that it hasn't matched against the leader's log.
 // Entries beyond this request may be a deposed leader's, so without the cap on LeaderCommitIndex,

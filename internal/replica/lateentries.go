@@ -39,8 +39,9 @@ func (p *Proposer) Apply(entry []byte, timeout time.Duration) raft.ApplyFuture {
 	return p.raft.ApplyLog(raft.Log{Data: entry, Extensions: p.mark[:]}, timeout)
 }
 
-// isLate reports whether l came from an earlier Proposer or was assigned a term other than p's.
-// Raft's own entries are untagged and never late.
+// isLate reports whether l must become a no-op, because it came from an earlier Proposer than p or
+// was assigned a term other than p's. Entries that Raft creates itself have no Proposer and are
+// never late.
 func (p *Proposer) isLate(l *raft.Log) bool {
 	if len(l.Extensions) == 0 {
 		return false
@@ -49,15 +50,17 @@ func (p *Proposer) isLate(l *raft.Log) bool {
 	return !hasOwnMark || l.Term != p.term
 }
 
-// lateEntryFilter intercepts Raft's entries before they are stored. It strips the Proposer tags and
-// turns late entries into no-ops.
+// lateEntryFilter intercepts Raft's entries before they are stored. It removes the tag that
+// identifies each entry's Proposer, and turns an entry into a no-op if that Proposer's term is over
+// or the Proposer has been replaced.
 type lateEntryFilter struct {
 	*watchedLog
 	current *atomic.Pointer[Proposer]
 }
 
-// StoreLogs turns late entries into no-ops and stores the result. It runs on Raft's main loop, and
-// modifies the entries in place, because Raft later applies the very structs that it passes here.
+// StoreLogs turns late entries (those from an earlier term or Proposer) into no-ops and stores the
+// result. It runs on Raft's main loop, and modifies the entries in place, because Raft later
+// applies the very structs that it passes here.
 func (t lateEntryFilter) StoreLogs(logs []*raft.Log) error {
 	if p := t.current.Load(); p != nil && p.raft.State() == raft.Leader {
 		for _, l := range logs {

@@ -26,7 +26,8 @@ func (r *Replica) Await(f raft.Future) error {
 	return f.Error()
 }
 
-// shutdownFields caches shutdownField's results, because it is called for every commit.
+// shutdownFields caches the result of shutdownField for each type of future, because every commit
+// needs that reflection lookup.
 var shutdownFields sync.Map
 
 // shutdownField returns the index of the ShutdownCh field in the given struct type, or nil.

@@ -10,8 +10,8 @@ func (r *Replica) Locks(member string) hostmemory.Locks {
 	state := r.FSM.MemoryIn(member)
 	locks := hostmemory.Locks{State: state, Heap: state, Restoring: r.validator.installing.Load()}
 	if size := r.FSM.Size(); !size.Durable && !r.growth.isBusy() {
-		// Without a DataDir, the estimate reserves memory for a snapshot that is being written. None is
-		// right now, so that memory isn't on the heap.
+		// Without a DataDir, snapshots are written to memory, and the estimate includes room for one in
+		// progress. No snapshot is in progress now, so leave that room out of the heap usage.
 		locks.Heap = max(0, state-size.Saved)
 	}
 	return locks

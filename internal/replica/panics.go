@@ -31,8 +31,9 @@ func (l caughtLog) DeleteRange(first, last uint64) (err error) {
 	return l.lateEntryFilter.DeleteRange(first, last)
 }
 
-// GetLog calls runtime.Goexit after a panic, because Raft itself panics if it can't read a
-// committed entry. See failStop for why exiting is safe.
+// GetLog reads an entry. If the read panics, GetLog calls runtime.Goexit rather than return an
+// error, because Raft itself panics if it can't read a committed entry. See failStop for why
+// exiting is safe.
 func (l caughtLog) GetLog(index uint64, entry *raft.Log) error {
 	var panicked error
 	defer func() {

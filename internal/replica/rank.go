@@ -19,14 +19,14 @@ type logEnd struct{ term, index uint64 }
 // server.
 type candidates struct {
 	mu    sync.Mutex // guards the fields below
-	after contactID  // the last contact with a leader; a newer one clears the map
+	after contactID  // last contact with a leader; the map only holds requests made since
 	logs  map[raft.ServerID]logEnd
 }
 
-// record stores the log position from a voter's pre-vote request. after is the most recent contact
-// with a leader, and only each voter's first request since then is kept. A log can grow between
-// requests when a slow write completes, so if we kept later ones, two voters could each conclude
-// that their own log is the longer one.
+// record stores the log position from a voter's pre-vote request. It keeps only each voter's first
+// request since the given contact with a leader. A log can grow between requests when a slow write
+// completes, so if we kept later requests, two voters could each conclude that their own log is the
+// longer one.
 func (c *candidates) record(after contactID, voter raft.ServerID, log logEnd) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -38,7 +38,8 @@ func (c *candidates) record(after contactID, voter raft.ServerID, log logEnd) {
 	}
 }
 
-// rank returns the number of voters that campaign before self, excluding the suspected leader.
+// rank returns the number of voters whose turn to campaign comes before this server's, not counting
+// the leader that is suspected to have failed.
 func (c *candidates) rank(voters []raft.Server, self, leader raft.ServerID) (earlier int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

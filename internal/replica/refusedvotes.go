@@ -25,8 +25,8 @@ import (
 // editVoteRequest rewrites a vote request so that Raft decides it based only on the candidate's
 // log.
 //
-// It also rejects TimeoutNow, the request to start an election, unless this server is a follower.
-// On a leader, TimeoutNow would make it depose itself. A candidate that acted on it could accept a
+// It also rejects TimeoutNow, the request to start an election, unless this server is a follower. A
+// leader that acted on TimeoutNow would depose itself. A candidate that acted on it could accept a
 // larger configuration from its leader in mid-campaign, and then win with too few votes.
 func (r *Replica) editVoteRequest(command any) error {
 	running := r.running.Load()
@@ -47,9 +47,9 @@ func (r *Replica) editVoteRequest(command any) error {
 			r.confirmSuspicion()
 		}
 		if leader := r.suspectedLeader(running); leader != "" {
-			// While Raft knows of a leader, it only considers requests from that leader's address. We
-			// suspect the leader, so pass the request off as coming from there. Raft doesn't use the address
-			// for anything else.
+			// While Raft knows of a leader, it only considers pre-vote requests from that leader's address.
+			// We suspect that the leader has failed, so make the request appear to come from the leader's
+			// address. Raft doesn't use the address for anything else.
 			c.Addr = []byte(leader)
 		}
 		r.campaignIfRemoved(running)
@@ -61,7 +61,8 @@ func (r *Replica) editVoteRequest(command any) error {
 	return nil
 }
 
-// suspectedLeader returns Raft's current leader if this server suspects it, and "" otherwise.
+// suspectedLeader returns Raft's current leader if this server suspects that it has failed, and ""
+// otherwise.
 func (r *Replica) suspectedLeader(running *raft.Raft) raft.ServerAddress {
 	leader, _ := running.LeaderWithID()
 	if silent, gone := r.suspects(); !silent && !gone {

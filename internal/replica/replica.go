@@ -21,7 +21,8 @@ import (
 )
 
 const (
-	// raftCallTimeout bounds an RPC to another server, not counting the extension from base.Lag.
+	// raftCallTimeout bounds an RPC to another server. When this process is overloaded, the timeout is
+	// extended by its scheduling lag (see base.Lag).
 	raftCallTimeout = base.CallTimeout
 
 	// commitTimeout is how often an idle leader resends its commit index. Raft adds up to 100% jitter,
@@ -70,9 +71,9 @@ type Replica struct {
 	FSM       *raftfsm.FSM
 	Raft      *raft.Raft
 	store     *failStop
-	parallel  *parallelLog // wraps store, so that a leader writes while it replicates
+	parallel  *parallelLog // wraps store, so a leader writes its log while replicating it
 	confs     *configurations
-	validator *validator // the receiving side of transport
+	validator *validator // checks and rewrites incoming requests before Raft sees them
 	transport *transport
 	standbys  standbyPacer
 	// Changes receives a value when the leader or the configuration may be about to change.
@@ -88,12 +89,12 @@ type Replica struct {
 	campaigning atomic.Bool    // campaignIfRemoved has a campaign in progress
 	resigning   atomic.Bool    // a Resign is in progress
 	background  base.WaitGroup // tracks the goroutine that takes a snapshot
-	watching    base.WaitGroup // tracks watch and the heartbeats and campaigns it starts
+	watching    base.WaitGroup // tracks the timer loop (watch), heartbeats and campaigns
 
 	suspicion    suspicion
 	candidates   candidates
-	wake         chan struct{}         // makes watch recheck its timers; capacity 1
-	stateChanges chan raft.Observation // wakes watch when Raft's role or leader changes
+	wake         chan struct{}         // makes the watch goroutine recheck its timers
+	stateChanges chan raft.Observation // signals a change of Raft's role or leader to Replica.watch
 
 	reloading sync.Mutex // serializes changes to Raft's ReloadableConfig
 
@@ -101,9 +102,9 @@ type Replica struct {
 	stopped chan struct{} // closed once Raft.Shutdown has been called
 }
 
-// Start opens the stores and starts Raft. If the stores are empty and bootstrap is not nil, it
-// becomes the first configuration. NewRaft panics on data that it cannot decode; Start returns that
-// as an error.
+// Start opens the stores and starts Raft. If the stores are empty and a bootstrap configuration is
+// given, that becomes Raft's first configuration. NewRaft panics on data that it cannot decode;
+// Start returns the panic as an error.
 func Start(cfg Config, bootstrap *raft.Configuration) (*Replica, error) {
 	r := &Replica{
 		cfg: cfg, FSM: cfg.FSM, growth: logGrowth{limit: maxLog},
@@ -138,7 +139,7 @@ func Start(cfg Config, bootstrap *raft.Configuration) (*Replica, error) {
 			return nil, errors.Join(fmt.Errorf("first configuration of the Raft group: %w", err), r.transport.Close(), r.parallel.Close())
 		}
 	}
-	err = r.store.Do(func() (err error) { // recovers a panic of NewRaft
+	err = r.store.Do(func() (err error) { // Do turns a panic in NewRaft into an error
 		stoppable := r.store.Snapshots(snaps)
 		if err := store.CheckSnapshots(storeName(cfg.Dir), r.store, stoppable); err != nil {
 			return err
@@ -208,7 +209,9 @@ func raftConfig(cfg Config) *raft.Config {
 	conf.MaxAppendEntries = maxAppendEntries
 	conf.BatchApplyCh = true
 	conf.ShutdownOnRemove = false
-	conf.SnapshotThreshold = math.MaxUint64 // Raft counts entries; compactIfDue counts bytes
+	// Disable Raft's own snapshot trigger, which counts entries. compactIfDue takes snapshots based on
+	// the log's size in bytes instead.
+	conf.SnapshotThreshold = math.MaxUint64
 	conf.NoLegacyTelemetry = true
 	conf.Logger = cfg.Logger
 	return conf
@@ -218,7 +221,8 @@ func transportConfig(cfg Config, streams raft.StreamLayer) *raft.NetworkTranspor
 	return &raft.NetworkTransportConfig{
 		Stream: streams, MaxPool: 3, Timeout: raftCallTimeout, Logger: cfg.Logger,
 		// Disable pipelining, because it can leave a follower behind (raft #612, hazard 10). failStop
-		// also relies on having only one request in flight.
+		// also needs it disabled: after a store failure, a pipeline's reader goroutine would block Raft's
+		// shutdown.
 		MaxRPCsInFlight: 1,
 	}
 }
@@ -255,8 +259,9 @@ func (r *Replica) onApplied(logs []*raft.Log) {
 	r.compactIfDue(logs)
 }
 
-// replicatesTo reports whether this server should be replicating to the given server: it must be
-// the leader in term, and the target must be a different server in its configuration.
+// replicatesTo reports whether this server should be replicating to the target server. That
+// requires this server to be the leader in the given term, and the target to be another server in
+// the latest configuration.
 func (r *Replica) replicatesTo(to raft.ServerID, term uint64) bool {
 	running := r.running.Load()
 	if running == nil || to == r.id() {
@@ -283,9 +288,9 @@ func (r *Replica) header() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(r.id()), Addr: []byte(r.id())}
 }
 
-// follows reports whether this server is following leader in term. Raft only accepts a leader's
-// heartbeats while that leader's term is still current, so we read the term last, to catch a term
-// change that happens while we read the leader and the role.
+// follows reports whether this server is following the given leader in the given term. Raft only
+// accepts a leader's heartbeats while that leader's term is still current. We therefore read Raft's
+// term last, to catch a term change that happens while we read the leader and the role.
 func (r *Replica) follows(leader raft.ServerID, term uint64) bool {
 	running := r.running.Load()
 	if running == nil {
@@ -295,8 +300,8 @@ func (r *Replica) follows(leader raft.ServerID, term uint64) bool {
 	return known == leader && running.State() == raft.Follower && running.CurrentTerm() == term
 }
 
-// Leader returns the leader known to the local Raft instance. It returns the zero UUID if there is
-// none or its heartbeats have timed out.
+// Leader returns the leader known to the local Raft instance. It returns the zero UUID if no leader
+// is known or the leader's heartbeats have timed out.
 func (r *Replica) Leader() wire.UUID {
 	_, id := r.Raft.LeaderWithID()
 	u, err := wire.ParseUUID(string(id))
@@ -306,7 +311,7 @@ func (r *Replica) Leader() wire.UUID {
 	return u
 }
 
-// reload applies change to Raft's ReloadableConfig.
+// reload modifies Raft's ReloadableConfig with the given function, and makes Raft use the result.
 func (r *Replica) reload(change func(*raft.ReloadableConfig)) error {
 	r.reloading.Lock()
 	defer r.reloading.Unlock()
@@ -370,8 +375,9 @@ func (r *Replica) Server() wire.UUID { return r.cfg.Server }
 // Wall returns the wall-clock time.
 func (r *Replica) Wall() time.Time { return r.cfg.Hooks.Now() }
 
-// LastContact returns when server last responded to the leader of term, and the highest index at
-// which its log is known to match. The time is zero if the server hasn't responded.
+// LastContact returns when the given server last responded to this leader in the given term, and
+// the highest index at which their logs are known to match. The time is zero if the server hasn't
+// responded.
 func (r *Replica) LastContact(server wire.UUID, term uint64) (heard time.Time, matched uint64) {
 	return r.transport.contactWith(raft.ServerID(server.String()), term)
 }
@@ -395,7 +401,8 @@ func (r *Replica) Roles() (map[wire.UUID]wire.Suffrage, bool) {
 	return out, true
 }
 
-// FirstConfiguration returns a configuration of voters for Start, or nil if bootstrap is false.
+// FirstConfiguration returns the initial Raft configuration to pass to Start, consisting of the
+// given voters. It returns nil if bootstrap is false.
 func FirstConfiguration(bootstrap bool, voters []wire.UUID) *raft.Configuration {
 	if !bootstrap {
 		return nil

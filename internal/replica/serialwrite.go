@@ -62,8 +62,9 @@ func (w *pendingWrite) wait() error {
 	return w.err
 }
 
-// writeInParallel wraps log. Raft must use the result as both its log store and its stable store,
-// and must use its Transport. running returns the Raft instance of server self, or nil until it has
+// writeInParallel wraps log so that a leader writes entries to disk while it replicates them. Raft
+// must use the result as both its log store and its stable store, and must use a transport wrapped
+// by parallelLog.Transport. The callback returns this server's Raft instance, or nil until Raft has
 // started.
 func writeInParallel(log *failStop, self raft.ServerID, running func() *raft.Raft) *parallelLog {
 	isOtherVoter := func(s raft.Server) bool { return s.Suffrage == raft.Voter && s.ID != self }
@@ -98,7 +99,7 @@ func (p *parallelLog) StoreLogs(logs []*raft.Log) error {
 	}
 	w := &pendingWrite{logs: logs, done: make(chan struct{})}
 	p.pending.Store(w)
-	p.store.cfg.Spawner.GoIn(&p.writers, func() { // exits when the write does or failStop stops
+	p.store.cfg.Spawner.GoIn(&p.writers, func() { // exits when the write finishes or is aborted
 		defer close(w.done)
 		defer p.store.cfg.Spawner.Catch(&w.err)
 		w.err = p.store.StoreLogs(logs)
@@ -122,8 +123,9 @@ func (p *parallelLog) GetLog(index uint64, l *raft.Log) error {
 	return p.store.GetLog(index, l)
 }
 
-// flushed waits for the pending write and returns the store. It can ignore the write's error: a
-// failure poisons the store, whose methods then report it in a way that Raft can handle.
+// flushed waits for the pending write and returns the store. It can ignore the write's error,
+// because a failed write stops the store permanently, and the store's methods then report the
+// failure in a way that Raft can handle.
 func (p *parallelLog) flushed() *failStop {
 	_ = p.flush()
 	return p.store
@@ -139,7 +141,7 @@ func (p *parallelLog) Get(key []byte) ([]byte, error)       { return p.store.Get
 func (p *parallelLog) GetUint64(key []byte) (uint64, error) { return p.store.GetUint64(key) }
 func (p *parallelLog) IsMonotonic() bool                    { return p.store.IsMonotonic() }
 
-// Close closes the failStop. Raft must have stopped.
+// Close closes the underlying store. Raft must have stopped.
 func (p *parallelLog) Close() error {
 	defer p.writers.Wait()
 	return p.store.Close()

@@ -9,7 +9,7 @@ import "github.com/hashicorp/raft"
 //
 // Workaround: a server takes or installs only one snapshot at a time.
 
-// betweenInstallations calls take, which takes a local snapshot, at a time when no snapshot from
+// betweenInstallations runs a function that takes a local snapshot, at a time when no snapshot from
 // the leader is being installed. An InstallSnapshot request that arrives during the call has to
 // wait, but other requests don't.
 func (v *validator) betweenInstallations(take func() error) error {

@@ -20,27 +20,33 @@ const (
 	// standbyInterval is how long the leader waits between requests that carry entries to a standby.
 	// It limits a standby to 40 requests per second; a longer interval would save little more CPU.
 	standbyInterval = 25 * time.Millisecond
-	// standbyBatch is how much the log must grow, as measured by logCost, for the leader to send to
-	// its standbys without waiting out standbyInterval. It amounts to at most 64 entries, so that even
-	// under heavy load, the wait doesn't put a standby too far behind to count as caught up.
+	// standbyBatch is how many bytes (as measured by logCost) the log must grow for the leader to send
+	// to its standbys before standbyInterval has elapsed. That is at most 64 entries, so that even
+	// under heavy load, waiting between requests doesn't put a standby too far behind to count as
+	// caught up.
 	standbyBatch = 64 * entryCost
 	// expediteWindow is how long ExpediteStandbys suspends the delay between requests to standbys. It
-	// is long enough for the few commits needed to promote a standby to voter. If they take longer,
-	// the delay is small by comparison.
+	// is long enough for the few commits needed to promote a standby to voter. If those commits take
+	// longer than the window, they are so slow that the delay adds little.
 	expediteWindow = 250 * time.Millisecond
 )
 
-// standbyPacer decides when the leader should stop delaying its next request to the standbys. One
-// pacer serves all of them. The zero value is ready to use.
+// standbyPacer decides when the leader, which waits between requests to its standbys in order to
+// batch entries, should stop waiting early. One pacer serves all standbys. The zero value is ready
+// to use.
 type standbyPacer struct {
-	mu            sync.Mutex    // guards the fields below
-	resume        chan struct{} // closed to cut delays short; created on demand
-	grown         int64         // log bytes applied since delays were last cut short
+	mu sync.Mutex // guards the fields below
+	// resume is closed to make the leader send its next requests to the standbys immediately, instead
+	// of waiting for standbyInterval. It is created on demand.
+	resume chan struct{}
+	// grown counts the log bytes applied since the last call of resumeLocked. Once it reaches
+	// standbyBatch, the leader sends to its standbys without further delay.
+	grown         int64
 	expediteUntil time.Time
 }
 
-// ExpediteStandbys briefly suspends pacing, so that the leader replicates to its standbys without
-// delay.
+// ExpediteStandbys briefly makes the leader replicate to its standbys immediately, instead of
+// waiting between requests to batch entries.
 func (r *Replica) ExpediteStandbys() {
 	p := &r.standbys
 	p.mu.Lock()
@@ -49,8 +55,8 @@ func (r *Replica) ExpediteStandbys() {
 	p.resumeLocked()
 }
 
-// count adds newly applied entries to the log's growth, and cuts the standbys' delays short once
-// that growth reaches standbyBatch.
+// count adds up the size of newly applied entries. Once the total reaches standbyBatch, it makes
+// the leader send to its standbys without waiting for the rest of standbyInterval.
 func (p *standbyPacer) count(logs []*raft.Log) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -70,8 +76,8 @@ func (p *standbyPacer) resumeLocked() {
 	}
 }
 
-// resumeSignal returns a channel that is closed when the pacing delay should be cut short, or nil
-// if pacing is suspended.
+// resumeSignal returns a channel that is closed when the leader should stop waiting and send its
+// next request to a standby. It returns nil if ExpediteStandbys has suspended the waiting.
 func (p *standbyPacer) resumeSignal() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -84,8 +90,9 @@ func (p *standbyPacer) resumeSignal() <-chan struct{} {
 	return p.resume
 }
 
-// pacedTransport holds back a standby's responses, which delays Raft's next request to it and so
-// batches its entries. It wraps transport, so LastContact sees each response without the delay.
+// pacedTransport holds back a standby's responses, which delays Raft's next request to that
+// standby, so that each request carries more entries. The underlying transport records each
+// response as it arrives, so Replica.LastContact isn't affected by the delay.
 type pacedTransport struct {
 	*transport
 	replica *Replica
@@ -95,7 +102,8 @@ func (t pacedTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddress,
 	if len(req.Entries) == 0 || !t.replica.isStandby(id) {
 		return t.transport.AppendEntries(id, addr, req, resp)
 	}
-	// Measure the delay from the time of sending, so that a slow standby doesn't fall further behind.
+	// Measure the interval until the next request from the time that this one is sent, not from its
+	// response, so that a slow standby doesn't fall further behind.
 	sent, due := time.Now(), t.replica.standbys.resumeSignal()
 	if err := t.transport.AppendEntries(id, addr, req, resp); err != nil {
 		return err

@@ -47,7 +47,7 @@ var _ raft.StreamLayer = (*Streams)(nil)
 
 var errStreamsClosed = errors.New("raft streams are closed")
 
-// NewStreams returns the Raft streams of server.
+// NewStreams returns the Raft stream layer for the local server, which has the given ID.
 func NewStreams(server wire.UUID, network Network) *Streams {
 	s := &Streams{Network: network, server: server, done: make(chan struct{})}
 	s.dials, s.cancelDials = context.WithCancel(context.Background())
@@ -145,9 +145,9 @@ func (s *Streams) Close() error {
 }
 
 // raftConn is a Raft stream that returns io.EOF after a local close, so that Raft doesn't log an
-// error. It also extends Raft's deadlines to allow for scheduling lag. The extension covers two
-// RPCs, because on a busy process, setting up a new stream involves more waits for a CPU than the
-// RPC itself.
+// error. It also extends Raft's deadlines to allow for scheduling lag. It adds twice the allowance
+// for an RPC, because on a busy process, setting up a new stream involves more waits for a CPU than
+// the RPC itself.
 type raftConn struct {
 	net.Conn
 	lag     *base.Lag

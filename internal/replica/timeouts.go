@@ -28,12 +28,12 @@ const (
 	// how long a v0.1.0 follower waits for one.
 	HeartbeatInterval = 200 * time.Millisecond
 	// SuspectAfter is how long a follower with no scheduling lag waits for a heartbeat before it
-	// suspects its leader. A leader waits twice as long for its followers. The timeout doesn't scale
-	// with SessionTTL, and is short because several elections must fit into the minimum SessionTTL (2
-	// s).
+	// suspects that its leader has failed. A leader waits twice as long for its followers. The timeout
+	// doesn't scale with SessionTTL, and is short because several elections must fit into two seconds,
+	// the minimum SessionTTL.
 	SuspectAfter = 5 * HeartbeatInterval / 2
 	// raftTimeout is the value of Raft's own leader lease, heartbeat timeout and election timeout. It
-	// is long, because they are only a fallback for the replica's timers.
+	// is long, because Raft's timers are only a fallback for the ones in Replica.watch.
 	raftTimeout = base.MaxExtension
 
 	// callHops is the number of scheduling delays (hops) to allow for in an RPC: one for the request
@@ -75,21 +75,22 @@ func (r *Replica) watch() {
 	}
 }
 
-// ledTerm returns Raft's current term and whether this server is the leader in it. It reads the
-// term twice, because the term can change between reading it and reading the state.
+// ledTerm returns Raft's current term and whether this server is the leader in that term. It reads
+// the term both before and after Raft's state, because the term could change in between.
 func (r *Replica) ledTerm() (uint64, bool) {
 	term := r.Raft.CurrentTerm()
 	return term, r.Raft.State() == raft.Leader && r.Raft.CurrentTerm() == term
 }
 
-// leaderState is the state that watch keeps while this server is the leader.
+// leaderState is the state that the timer loop, Replica.watch, keeps while this server is the
+// leader.
 type leaderState struct {
 	term  uint64
 	began time.Time
 }
 
-// lead sends heartbeats, and steps down if it has lost contact with a majority. It returns the time
-// at which it should be called next.
+// lead runs a leader's timers: it sends heartbeats, and steps down if this server has lost contact
+// with a majority of voters. It returns the time at which lead should be called again.
 func (r *Replica) lead(l *leaderState, term uint64) time.Time {
 	if l.term != term {
 		*l = leaderState{term, time.Now()}
@@ -101,8 +102,8 @@ func (r *Replica) lead(l *leaderState, term uint64) time.Time {
 		}
 	}
 	if !r.hasQuorumContact(l, servers) {
-		// Let the other goroutines run and then check again, because they may be about to deliver
-		// responses.
+		// We seem to have lost contact with a majority. Yield to the other goroutines and then check
+		// again, because they may be about to deliver responses.
 		r.cfg.Lag.Measure(time.Now())
 		if !r.hasQuorumContact(l, servers) {
 			r.Resign(term)
@@ -115,8 +116,8 @@ func (r *Replica) lead(l *leaderState, term uint64) time.Time {
 // running.
 func (r *Replica) startUnlessRunning(running *atomic.Bool, f func()) {
 	if !running.Swap(true) {
-		// The goroutine exits, because every caller's f returns once its RPCs time out or the transport
-		// closes.
+		// This goroutine can't leak: every function passed as f returns once its RPCs time out or the
+		// transport closes.
 		r.cfg.Spawner.GoIn(&r.watching, func() {
 			defer running.Store(false)
 			f()
@@ -124,9 +125,9 @@ func (r *Replica) startUnlessRunning(running *atomic.Bool, f func()) {
 	}
 }
 
-// sendHeartbeat sends one heartbeat for term and waits for the response. It first yields to the
-// other goroutines, so that an overloaded leader's heartbeats are as late as the rest of its work.
-// That lets healthy followers replace it.
+// sendHeartbeat sends one heartbeat for the given term and waits for the response. It first yields
+// to the other goroutines, so that an overloaded leader's heartbeats are as late as the rest of its
+// work. Healthy followers can then notice the overload and elect another leader.
 func (r *Replica) sendHeartbeat(to raft.Server, term uint64) {
 	r.cfg.Lag.Measure(time.Now())
 	req := &raft.AppendEntriesRequest{RPCHeader: r.header(), Term: term}
@@ -154,8 +155,8 @@ func (r *Replica) hasQuorumContact(l *leaderState, servers []raft.Server) bool {
 	return answering > voters/2
 }
 
-// HasRefused reports whether server's port refused a heartbeat's connection during term, and the
-// server hasn't responded since.
+// HasRefused reports whether a heartbeat to the given server failed with "connection refused"
+// during the given term, and the server hasn't responded since.
 func (r *Replica) HasRefused(server wire.UUID, term uint64) bool {
 	return r.transport.contact(raft.ServerID(server.String())).refusedIn.Load() == term
 }
@@ -171,7 +172,8 @@ func (r *Replica) responseTimeout(id raft.ServerID) time.Duration {
 	return 2*SuspectAfter + r.cfg.Lag.Extension(2*callHops) + 2*roundTrip
 }
 
-// Resign makes this server a follower if it still leads term. It does not block.
+// Resign makes this server step down if it is still the leader in the given term. It does not
+// block.
 func (r *Replica) Resign(term uint64) {
 	if now, leads := r.ledTerm(); leads && now == term {
 		r.cfg.Logger.Debug("most voters are silent, or no successor took over: this server resigns", "term", term)
@@ -179,8 +181,9 @@ func (r *Replica) Resign(term uint64) {
 	}
 }
 
-// enterTerm makes this server a follower in term, unless it has already reached that term. Raft has
-// no method for this, so we send it a vote request, which makes it adopt any higher term.
+// enterTerm makes this server a follower in the given term, unless it has already reached that
+// term. Raft has no method for this, so we send it a vote request, because Raft adopts any higher
+// term that it sees in one.
 func (r *Replica) enterTerm(term uint64) {
 	_ = r.validator.deliver(r.unwinnableVoteRequest(term)) // fails only if Raft stops
 }

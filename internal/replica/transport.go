@@ -14,9 +14,9 @@ import (
 // Raft doesn't expose when each follower last responded or how much of the log it has. Timeouts and
 // membership changes need both, so this layer records them as RPCs pass through.
 
-// maxAppendBytes is the approximate size limit for one request. Without it, a lagging follower
-// would have to receive up to maxAppendEntries entries of 1 MiB each within raftCallTimeout, and
-// hold them all in memory.
+// maxAppendBytes is the approximate size limit for one AppendEntries request. Without it, a lagging
+// follower would have to receive up to maxAppendEntries entries of 1 MiB each within
+// raftCallTimeout, and hold them all in memory.
 const maxAppendBytes = 2 << 20
 
 // raftTransport is the interface of each layer between Raft and the network.
@@ -30,16 +30,16 @@ type raftTransport interface {
 // for use by backoff.go and timeouts.go.
 type transport struct {
 	raftTransport
-	// replicatesTo reports whether this server still leads term and the target is still in its
-	// configuration.
+	// replicatesTo reports whether this server is still the leader in the given term, and the target
+	// server is still in the configuration.
 	replicatesTo func(to raft.ServerID, term uint64) bool
 
 	downs atomic.Int32 // len(down), readable without locking mu
-	mu    sync.Mutex   // guards down
+	mu    sync.Mutex   // guards the map below
 	// down holds the servers to which replication has failed. Each channel is closed when its server
 	// responds to a heartbeat.
 	down   map[raft.ServerID]chan struct{}
-	closed chan struct{} // closed on shutdown, by release
+	closed chan struct{} // closed on shutdown, to unblock awaitUp
 	once   sync.Once
 
 	contacts sync.Map // raft.ServerID -> *contact
@@ -47,10 +47,12 @@ type transport struct {
 
 // contact tracks one server's responses.
 type contact struct {
-	heartbeatPending atomic.Bool   // a heartbeat is in flight
-	roundTrip        atomic.Int64  // duration of the last heartbeat or vote RPC
-	refusedIn        atomic.Uint64 // term in which the server refused a dial; 0 once it responds
-	warming          atomic.Bool   // a health check of its streams is running
+	heartbeatPending atomic.Bool  // a heartbeat is in flight
+	roundTrip        atomic.Int64 // duration of the last heartbeat or vote RPC
+	// refusedIn is the term in which a heartbeat to the server last failed with "connection refused".
+	// It is reset to 0 when the server responds to a heartbeat.
+	refusedIn atomic.Uint64
+	warming   atomic.Bool // Replica.warm is health-checking the streams to this server
 	// warmed is when the last health check of this server's streams (Replica.warm) started. Only the
 	// Replica.watch goroutine uses it.
 	warmed time.Time
@@ -143,7 +145,8 @@ func (t *transport) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, r
 	return err
 }
 
-// contact returns the record of a server, and creates it if there is none.
+// contact returns what we know about the given server's responses, creating an empty record if
+// there is none.
 func (t *transport) contact(id raft.ServerID) *contact {
 	v, ok := t.contacts.Load(id)
 	if !ok {
@@ -152,15 +155,15 @@ func (t *transport) contact(id raft.ServerID) *contact {
 	return v.(*contact)
 }
 
-// recordResponse records that id responded to the leader of term, and that its log matches up to
-// index matched (0 if unknown).
+// recordResponse records that a server responded to this leader in the given term, along with the
+// highest index at which their logs are known to match (0 if unknown).
 func (t *transport) recordResponse(id raft.ServerID, term, matched uint64) {
 	c := t.contact(id)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if term > c.term {
 		c.term = term
-		c.matched = 0 // the server's log may have been truncated since
+		c.matched = 0 // the server's log may have been truncated since the earlier term
 	}
 	if term == c.term {
 		c.heard = time.Now()
@@ -168,8 +171,9 @@ func (t *transport) recordResponse(id raft.ServerID, term, matched uint64) {
 	}
 }
 
-// contactWith returns when id last responded to the leader of term, and the highest index at which
-// its log is known to match. The time is zero if id hasn't responded.
+// contactWith returns when a server last responded to this leader in the given term, and the
+// highest index at which their logs are known to match. The time is zero if the server hasn't
+// responded.
 func (t *transport) contactWith(id raft.ServerID, term uint64) (heard time.Time, matched uint64) {
 	v, ok := t.contacts.Load(id)
 	if !ok {

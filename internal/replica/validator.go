@@ -11,8 +11,9 @@ import (
 // newValidator wraps t and checks requests before Raft gets them. Use the result in place of t;
 // closing it closes t.
 //
-// edit, if not nil, may change or reject a request other than a snapshot before Raft gets it.
-// follows reports whether this server is a follower of leader in term. Neither callback may block.
+// The edit callback, if not nil, may change or reject a request other than a snapshot before Raft
+// gets it. The follows callback reports whether this server is following the given leader in the
+// given term. Neither callback may block.
 func newValidator(spawner *base.Spawner, t raftTransport, local localLog, edit func(command any) error, follows func(leader raft.ServerID, term uint64) bool) *validator {
 	v := &validator{
 		spawner: spawner, raftTransport: t, local: local, edit: edit, follows: follows,
@@ -28,13 +29,16 @@ func newValidator(spawner *base.Spawner, t raftTransport, local localLog, edit f
 // knownentries.go, refusedvotes.go and snapshotrace.go along the way.
 type validator struct {
 	raftTransport
-	spawner       *base.Spawner
-	local         localLog
-	edit          func(command any) error
-	follows       func(leader raft.ServerID, term uint64) bool
-	heartbeats    chan raft.RPC             // queued for Raft's main loop
-	installations chan raft.RPC             // InstallSnapshot requests whose turn has come
-	snapshotting  chan struct{}             // locked (full) while taking or installing a snapshot
+	spawner    *base.Spawner
+	local      localLog
+	edit       func(command any) error
+	follows    func(leader raft.ServerID, term uint64) bool
+	heartbeats chan raft.RPC // heartbeats waiting to be passed to Raft's main loop
+	// installations carries InstallSnapshot requests that are ready to be passed to Raft, because no
+	// other snapshot is in progress.
+	installations chan raft.RPC
+	// snapshotting is a semaphore of capacity 1, held while taking or installing a snapshot.
+	snapshotting  chan struct{}
 	installing    atomic.Bool               // Raft is receiving or restoring a snapshot
 	own           chan raft.RPC             // requests this server sends to itself
 	lastHeartbeat atomic.Pointer[contactID] // term, time and sender of the latest heartbeat

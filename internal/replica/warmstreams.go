@@ -18,8 +18,9 @@ const (
 	// warmStreams is the number of streams a new leader needs per follower: one for entries and one
 	// for heartbeats.
 	warmStreams = 2
-	// warmInterval is the time between health checks, which replace dead streams. It is long because
-	// streams rarely die, and every check wakes two idle processes.
+	// warmInterval is the time between a follower's health checks of its streams to other followers. A
+	// check replaces any dead streams. The interval is long because streams rarely die, and every
+	// check wakes two idle processes.
 	warmInterval = 5 * time.Second
 )
 

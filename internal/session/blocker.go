@@ -30,8 +30,8 @@ type blocker struct {
 	// description is the leader's human-readable explanation. It is empty until the first report.
 	description string
 	// keyIsBusy is true if the request is waiting for other users of its key, and false if it is
-	// waiting for the cluster, as in a grace period. A timeout only matches base.ErrBusy in the first
-	// case.
+	// waiting for the cluster, as in a grace period. The error for a timeout only matches base.ErrBusy
+	// if this field is true.
 	keyIsBusy bool
 
 	// These fields describe the holder of the key, or the first one if it has several. They are zero

@@ -168,9 +168,9 @@ func (m *Manager) linkTimeout(s *sink, failedAttempts int) time.Duration {
 const renewalHops = 2 * 4
 
 // maxTimeBase caps the TTL from which renewal intervals and link timeouts are derived, so a long
-// SessionTTL gets the same timeouts as the default. If all voters lose power, our connection to the
-// leader still appears open. We have to notice the failure before they restart, in order to warn
-// them that this process holds locks.
+// SessionTTL gets the same timeouts as the default. Long timeouts would be a problem if all voters
+// lost power, because our connection to the leader would still appear open. We have to notice the
+// failure before the voters restart, in order to warn them that this process holds locks.
 const maxTimeBase = 10 * time.Second
 
 func (m *Manager) timeBase() time.Duration { return min(m.ttl(), maxTimeBase) }
@@ -204,8 +204,9 @@ func (m *Manager) createTimeout(s *sink, failedAttempts int) time.Duration {
 }
 
 // create requests a session over link, retrying until it gets one. ok is false if the link failed
-// or the Manager no longer needs a session. fresh is true if the request was only sent once.
-// Otherwise an earlier copy may have created the session, and the caller renews it immediately.
+// or the Manager no longer needs a session. The fresh result is true if the request was only sent
+// once. If it is false, an earlier copy of the request may have created the session, so the caller
+// renews it immediately.
 func (m *Manager) create(link wire.Link, s *sink, failedAttempts int) (fresh, ok bool) {
 	for m.beginCreate() {
 		m.mu.Lock()
@@ -280,7 +281,7 @@ func (m *Manager) handleNameTaken(reply wire.SessionReply) bool {
 		m.cfg.Logger.Info(what+": another process has a session with this name; that session must expire first", "member", m.cfg.Name)
 	}
 	switch {
-	// Renewal counts are per session and per term, so a new session or term starts over.
+	// The leader counts renewals per session and per term, so start over if either has changed.
 	case reply.Session != r.last.Session || reply.Term != r.last.Term:
 		r.increases = 0
 	case reply.Renewals > r.last.Renewals:

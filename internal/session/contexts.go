@@ -10,8 +10,10 @@ import (
 // contexts tracks the contexts derived from one grant, so that they can be cancelled together. It
 // doesn't need a goroutine.
 type contexts struct {
-	mu    sync.Mutex
-	cause error        // guarded by mu, like all fields below; nil until cancelAll
+	mu sync.Mutex
+	// cause is the error passed to cancelAll, or nil before that call. mu guards it and all fields
+	// below.
+	cause error
 	open  []cancelable // the derived contexts; some may already be cancelled by their parent
 	limit int          // len(open) at which cancelled contexts are next pruned
 }

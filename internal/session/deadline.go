@@ -117,8 +117,9 @@ func (m *Manager) sessionEndedLocked() {
 }
 
 // loseLocked permanently abandons the session. Waiting lock requests carry over to the next session
-// in the same order, as do OpReturns and requests that were never sent. All others finish here,
-// because creating the next session closes this one and releases its grants.
+// in the same order, as do pending releases of lost detached grants (OpReturn) and requests that
+// were never sent. All other requests finish here, because creating the next session closes this
+// one and releases its grants.
 //
 // Detached grants are the exception, since they outlive their session. If Lock hasn't returned one
 // yet, or the caller has already unlocked it, the next session starts by releasing it through its
@@ -197,9 +198,9 @@ func (m *Manager) renumberLocked(again []*Grant) {
 	}
 }
 
-// establish makes the given session current. Its first deadline counts from sent, the time at which
-// the CreateSession was sent. If that deadline has already passed, establish returns false, and the
-// caller resends the same CreateSession, which the leader treats as a renewal.
+// establish makes the given session current. The session's first deadline counts from the time at
+// which the CreateSession was sent. If that deadline has already passed, establish returns false,
+// and the caller resends the same CreateSession, which the leader treats as a renewal.
 func (m *Manager) establish(session uint64, sent, ttl time.Duration) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -243,9 +244,10 @@ func (m *Manager) notifyLocked() {
 }
 
 // TimeLeft returns how long the session's grants stay valid without another renewal, and the
-// cluster's SessionTTL. left is 0 if the session was lost or closed, or there hasn't been one yet.
-// Stop doesn't reset it, so callers must watch Done too. "distlock run" passes left to a second
-// process, which can stop the work in time even if this process is paused.
+// cluster's SessionTTL. The remaining time is 0 if the session was lost or closed, or there hasn't
+// been one yet. Stop doesn't reset the remaining time, so callers must watch Done too. "distlock
+// run" passes this time to a second process, which can stop the work in time even if this process
+// is paused.
 func (m *Manager) TimeLeft() (left, ttl time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

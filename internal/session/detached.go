@@ -21,8 +21,9 @@ const (
 	// was slow to confirm the time limit. Two restarts cover a stall and the leader change it may
 	// cause. On a network that is always slow, further restarts would only keep Lock from returning.
 	maxRestarts = 2
-	// minSlowConfirmation is how long the leader must take to confirm a time limit before that counts
-	// as slow. Without it, ordinary commit latency would restart short timers.
+	// minSlowConfirmation is how long the leader must take to confirm a detached lock's time limit
+	// before the Manager restarts the lock's timer. Without this minimum, ordinary commit latency
+	// would be enough to restart a short timer.
 	minSlowConfirmation = 100 * time.Millisecond
 
 	// returnWait is how long Release waits for the leader to release a detached grant that this
@@ -36,9 +37,9 @@ const (
 type detached struct {
 	limit    time.Duration // the time limit that the last OpSetTimeLimit requested
 	sent     time.Duration // on cfg.Clock, when the first copy of the last OpSetTimeLimit was sent
-	revision uint64        // Revision of the last OpSetTimeLimit
+	revision uint64        // sequence number (Revision) of the last OpSetTimeLimit
 	acked    uint64        // the highest Revision that the leader acknowledged
-	reliable time.Duration // local deadline under the last confirmed limit; 0 before the first
+	reliable time.Duration // when Done closes under the last confirmed limit; 0 if none yet
 	returned *Grant        // the request that releases the grant by its handle; nil if none
 }
 
@@ -60,7 +61,7 @@ func (d *detached) deadline() time.Duration { return d.sent + d.limit/5*4 }
 // LimitToHoldFor returns the time limit to request in order to rely on a detached lock for d.
 func LimitToHoldFor(d time.Duration) time.Duration { return d / 4 * 5 }
 
-// op returns the last OpSetTimeLimit.
+// op rebuilds the most recent OpSetTimeLimit, for sending or resending it.
 func (d *detached) op(seq uint64) wire.Op {
 	return wire.Op{Kind: wire.OpSetTimeLimit, Seq: seq, Options: &wire.RequestOptions{Time: millis(d.limit), Revision: d.revision}}
 }
@@ -77,8 +78,9 @@ func (m *Manager) sendTimeLimitLocked(g *Grant, ttl time.Duration) uint64 {
 }
 
 // timeLimitAckedLocked handles the confirmation of the last OpSetTimeLimit, which lets Lock return.
-// The caller expects to get nearly the whole limit, but the timer may have been running since the
-// operation was sent. If that was more than a tenth of the limit ago, it is restarted first.
+// The caller expects to get nearly the whole time limit, but the leader's timer may have been
+// running since the operation was sent. If the confirmation took more than a tenth of the limit,
+// the Manager first restarts the timer by sending the limit again.
 func (m *Manager) timeLimitAckedLocked(g *Grant) {
 	d := g.extras.detached
 	d.acked = d.revision
@@ -112,9 +114,9 @@ func (m *Manager) stopAwaitingRestart(g *Grant) bool {
 	return true
 }
 
-// newReturnLocked creates a request that releases g by its handle. The Manager resends it, even
-// under later sessions, until the leader replies or the Manager closes. Drain waits for that,
-// unless g is a job's record, which blocks nobody.
+// newReturnLocked creates a request that releases the detached grant g by its handle. The Manager
+// resends the request, even under later sessions, until the leader replies or the Manager closes.
+// Drain waits for the reply, unless g only stores a job's state and so blocks nobody.
 func (m *Manager) newReturnLocked(g *Grant) *Grant {
 	h := g.handleLocked()
 	x := &extras{handle: &h, options: &wire.RequestOptions{Handle: h}, unawaited: g.isRecord()}
@@ -142,7 +144,8 @@ func (g *Grant) awaitReturn(ctx context.Context) {
 }
 
 // pendingReturn returns a channel that is closed when the leader has released the lost detached
-// grant g, and how long to wait for that. The limit isn't positive if Release shouldn't wait.
+// grant g, and how long to wait for that. The duration is zero or negative if Release shouldn't
+// wait.
 //
 // Without a link, returnWait counts from the loss of the link. A partitioned process therefore
 // doesn't wait, but one that is just reconnecting after a pause or a leader change does.

@@ -6,18 +6,18 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// Regardless of its size, each batch costs a message, a log entry and a write on every voter. A
-// single response from the leader often wakes many callers, and many of them immediately make
-// another request, so the sender lets them run before it drains the queue. It only waits for
-// goroutines that are already runnable, never for the network or a timer, so a lone caller isn't
-// delayed.
+// Regardless of its size, each batch of operations costs a message, a log entry and a write on
+// every voter, so large batches are cheaper. A single response from the leader often wakes many
+// callers, and many of them immediately make another request, so the send goroutine lets them run
+// before it drains the queue. It only waits for goroutines that are already runnable, never for the
+// network or a timer, so a lone caller isn't delayed.
 
 // wakeups counts the callers that were woken by an outcome, and how many of them have run since.
 // Manager.mu guards the counts.
 type wakeups struct {
 	woken, resumed uint64
-	awaited        uint64        // the sender waits until this many callers have resumed
-	reached        chan struct{} // wakes the sender once enough callers have resumed; cap 1
+	awaited        uint64        // the value of the resumed counter that gather waits for
+	reached        chan struct{} // wakes gather once enough woken callers have run; cap 1
 }
 
 // gather gives runnable callers a chance to add their operations to the next batch. It does nothing
@@ -37,8 +37,8 @@ func (m *Manager) gather() {
 }
 
 // expectWoken reports whether any callers have been woken but haven't run yet. If so,
-// wakeups.reached is signalled once as many callers have resumed as had been woken at this point.
-// Outcomes that arrive later don't prolong the wait.
+// wakeups.reached is signalled once the count of resumed callers catches up with the current count
+// of woken ones. Callers that are woken later don't raise that target.
 func (m *Manager) expectWoken() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -37,7 +37,8 @@ func (m *Manager) postponeLocked(g *Grant, o *wire.Outcome) {
 		return
 	}
 	x.postponed = true
-	m.forgetLocked(g.seq) // the stored rejection would otherwise use up the cluster's lock memory
+	// The state machine keeps the rejection until it gets an OpForget, which uses up lock memory.
+	m.forgetLocked(g.seq)
 	p := &m.postponed
 	if len(p.tries) == 0 {
 		p.pollAt = m.now + base.PollInterval

@@ -79,7 +79,7 @@ type state uint8
 
 const (
 	waiting   state = iota // no final outcome yet
-	detaching              // granted, but the time limit isn't acknowledged yet
+	detaching              // a detached lock is granted, but its time limit is unconfirmed
 	granted                // the grant has arrived, but the caller has not taken it yet
 	held                   // returned to the caller; Done is open
 	finishing              // released, cancelled, revoked or expired; awaiting OutEnded
@@ -120,7 +120,7 @@ type Grant struct {
 
 	state   state // guarded by m.mu, like all fields below
 	sent    bool  // an operation may have reached the leader under the current session
-	checked bool  // the holder has called Err
+	checked bool  // true if the holder has called Err
 	woken   bool  // the caller was woken, but hasn't run yet
 	confirm bool  // in state finishing, send OpConfirm before OpFinish
 	expire  bool  // in state finishing, send OpExpire instead of OpFinish
@@ -132,7 +132,7 @@ type Grant struct {
 	queuedMs  uint16 // time spent waiting for the key, in ms; 0 if longer than standbyWait
 	seq       uint64
 	takenAt   time.Duration // when the caller took the grant, on cfg.Clock
-	origin    *owner        // the session that got the grant; nil if not granted, or adopted
+	origin    *owner        // the session that got the grant; nil if never granted or if adopted
 	extras    *extras       // rarely needed fields; nil for most requests
 
 	wake chan struct{} // wakes the caller when the state changes; nil if nobody is waiting
@@ -146,8 +146,8 @@ type Grant struct {
 // but keys never changes once the caller has the Grant, so the caller can read it without the
 // mutex.
 type extras struct {
-	// req is the caller's request. It is nil if that is a plain one (see isPlain), and once the grant
-	// is held.
+	// req is the caller's request. It is nil for a request without options (see isPlain), and is
+	// cleared once the grant is held.
 	req      *Request
 	parent   *Grant               // the enclosing lock, if this request is nested in one
 	options  *wire.RequestOptions // the first operation's options; nil for OpAcquire
@@ -157,13 +157,13 @@ type extras struct {
 	outlives bool // the request isn't cancelled when the enclosing lock is released
 
 	beganUnlinked bool          // the request began while there was no link
-	orderlyCancel bool          // don't count a cancellation as a timed-out waiter
-	postponed     bool          // a TryLock waiting out a grace period; see grace.go
-	unreachable   bool          // the program leaked the lock; see leaks.go
-	overtaken     bool          // a guard saw a higher token while the lock was still held
+	orderlyCancel bool          // if cancelled, the statistics mustn't count a timeout
+	postponed     bool          // true for a TryLock that is waiting out a grace period
+	unreachable   bool          // true if the program dropped the lock without unlocking it
+	overtaken     bool          // a guard saw a higher fencing token while the lock was held
 	working       bool          // the holder has called WorkContext
 	overran       bool          // we already reported that the work outlasted the lock
-	unawaited     bool          // the request releases a job's record, so Drain doesn't wait for it
+	unawaited     bool          // Drain skips this release, as the lock only stores job state
 	began         time.Duration // when the request began; only set if there was no link then
 	blocker       blocker       // what keeps the request waiting, for error messages
 	blockage      blockage      // what first blocked the request, for the dashboard's statistics
@@ -175,7 +175,7 @@ type extras struct {
 	index    int // position in Manager.timers plus one; 0 if the grant is not in the heap
 
 	detached    *detached     // a detached grant's time limit; nil until it is first sent
-	restarts    uint8         // timer restarts so far in this lock call; see maxRestarts
+	restarts    uint8         // how often a slow confirmation restarted the detached timer
 	downgrading bool          // an OpDowngrade is unacknowledged
 	changed     chan struct{} // closed when the leader confirms an update or Done closes; may be nil
 
@@ -372,8 +372,9 @@ func (g *Grant) releaseAndWait(ctx context.Context) error {
 }
 
 // beginRelease closes Done and queues the release, unless that has already happened. It returns a
-// channel for the caller to wait on: the first caller gets wake, which comes from a pool, and
-// concurrent callers get ended. If both are nil, there is nothing to wait for and result is final.
+// channel for the caller to wait on: the first caller gets the pooled wake channel, and concurrent
+// callers get the shared ended channel. If both channels are nil, there is nothing to wait for, and
+// the returned error is the final result.
 func (g *Grant) beginRelease() (wake chan struct{}, ended <-chan struct{}, result error) {
 	m := g.m
 	m.mu.Lock()
@@ -419,9 +420,9 @@ func (g *Grant) endedLocked() <-chan struct{} {
 	return x.ended
 }
 
-// AwaitReleases blocks until all background releases that have been started so far have finished.
-// Reads need this, because they could overtake those releases. Lock requests don't, because they
-// are queued behind them.
+// AwaitReleases blocks until all background releases that have been started so far have finished. A
+// read has to call it first, because it could otherwise overtake those releases. A lock request
+// doesn't have to, because it is queued behind them.
 func (m *Manager) AwaitReleases(ctx context.Context) error {
 	for _, ended := range m.pendingReleases() {
 		select {
@@ -461,8 +462,9 @@ func (g *Grant) awaitRelease(ctx context.Context, wake chan struct{}) error {
 	}
 }
 
-// releaseResult returns the release's result if it has finished. Otherwise it registers wake to be
-// signalled when it does. The caller passes nil if it is no longer waiting.
+// releaseResult returns the release's result if it has finished. Otherwise it registers the given
+// channel to be signalled when the release finishes. The caller passes nil if it is no longer
+// waiting.
 func (g *Grant) releaseResult(wake chan struct{}) (isFinished bool, result error) {
 	g.m.mu.Lock()
 	defer g.m.mu.Unlock()
@@ -498,8 +500,8 @@ func (g *Grant) unlocks() bool {
 // isDetached reports whether the leader may have detached g from the session.
 func (g *Grant) isDetached() bool { return g.extras != nil && g.extras.detached != nil }
 
-// needsReturn reports whether g is a lost detached grant that may still exist at the leader, and
-// that no OpReturn has been created to release.
+// needsReturn reports whether g is a lost detached grant that still has to be released by its
+// handle: the leader may still have it, and no OpReturn has been created for it yet.
 func (g *Grant) needsReturn() bool {
 	if !g.isDetached() || g.extras.detached.returned != nil {
 		return false
@@ -507,8 +509,8 @@ func (g *Grant) needsReturn() bool {
 	return errors.Is(g.err, base.ErrSessionLost) || errors.Is(g.err, base.ErrExpired)
 }
 
-// notHeld returns the error for a call on a lost grant. The caller must hold m.mu. So must the
-// callers of Grant.describe and Grant.name.
+// notHeld returns the error for a call on a lost grant. The caller must hold m.mu, which
+// Grant.describe and Grant.name also require.
 func (g *Grant) notHeld(verb string, why error) error {
 	return fmt.Errorf("%s %s: %w: %w", verb, g.name(), base.ErrNotHeld, why)
 }
@@ -534,7 +536,7 @@ func (g *Grant) name() string {
 	switch {
 	case g.key == "" && g.extras != nil && g.extras.handle != nil:
 		return fmt.Sprintf("the grant with fence %d", g.extras.handle.Fence)
-	case g.isRecord(): // its key means nothing to the application
+	case g.isRecord(): // the key is internal, and means nothing to the application
 		return "the record of a job"
 	case g.extras != nil && len(g.extras.keys) > 1:
 		return fmt.Sprintf("%q and %d more", g.key, len(g.extras.keys)-1)

@@ -17,8 +17,9 @@ import (
 
 const (
 	searchInterval = time.Second
-	// maxVisits bounds both the tracked grants and the new requests that one scan visits, because the
-	// scan holds Manager.mu.
+	// maxVisits bounds the work of one scan for leaked locks, because the scan holds Manager.mu. It
+	// applies separately to the grants that are already tracked and to the requests that the scan
+	// considers for tracking.
 	maxVisits = 1024
 )
 
@@ -30,8 +31,8 @@ type AcquireSite struct {
 	request <-chan struct{} // the Done channel of the request's context
 }
 
-// Track makes the Manager warn if the program leaks g. ctx is the request's context. skip is the
-// number of library frames on the stack, not counting Track.
+// Track makes the Manager warn if the program leaks g. It takes the request's context, and the
+// number of library frames to skip on the stack, not counting Track.
 func (g *Grant) Track(ctx context.Context, taker *AcquireSite, skip int) {
 	runtime.Callers(skip+2, taker.stack[:])
 	taker.request = ctx.Done()

@@ -49,8 +49,8 @@ func (m *Manager) Drain(ctx context.Context) error {
 	}
 }
 
-// untilDrained returns a channel for Drain to wait on or, if Drain should return, a nil channel and
-// its result. ended is the error of Drain's context.
+// untilDrained returns a channel for Drain to wait on. If Drain should return instead, the channel
+// is nil and the error is Drain's result. The argument is the error of Drain's context.
 func (m *Manager) untilDrained(ended error) (idle <-chan struct{}, result error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -179,8 +179,8 @@ type closeMode int
 
 const (
 	sendNothing closeMode = iota
-	// withdrawUnheld withdraws the requests for which no caller holds a lock. Drain waits for the
-	// acknowledgements.
+	// withdrawUnheld makes closeForCallers cancel, at the leader, the requests for which no caller
+	// holds a lock. Drain waits for the acknowledgements.
 	withdrawUnheld
 )
 
@@ -233,8 +233,8 @@ func (m *Manager) closeForCallers(reason error, mode closeMode) {
 	base.Wake(m.lost)
 }
 
-// withdrawal returns the request that a closing Manager must still send on g's behalf, or nil if
-// closing the session is enough.
+// withdrawal returns the request that a closing Manager must still send in order to cancel or
+// release g at the leader, or nil if closing the session is enough.
 func (g *Grant) withdrawal() *Grant {
 	switch {
 	case g.state == held, g.kind == kindForce, g.kind == kindRelease, g.state == waiting && !g.sent:

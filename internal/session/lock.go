@@ -33,7 +33,7 @@ type Request struct {
 	// isn't counted as a timeout (see isOrderlyCancel).
 	Background bool
 
-	usesReserve bool // a detached lock may use the memory reserved for other locks
+	usesReserve bool // true if a detached lock may use memory reserved for non-detached ones
 }
 
 type reserveKey struct{}
@@ -77,7 +77,7 @@ func (m *Manager) Lock(ctx context.Context, r Request) (*Grant, error) {
 	}
 	switch {
 	case !r.isPlain():
-		kept := r // copy r, so that it only escapes to the heap on this path
+		kept := r // take a copy, so that r doesn't escape to the heap on the other paths
 		kept.usesReserve = r.Detached != 0 && ctx.Value(reserveKey{}) != nil
 		g.extras = &extras{req: &kept, parent: r.Parent, outlives: r.Outlives, keys: r.Keys, mode: r.Mode, ttl: r.TTL}
 	case r.Parent != nil:

@@ -56,7 +56,8 @@ func (m *Manager) reportOverrunLocked(g *Grant) {
 }
 
 // reportDetachedLocked logs the application's detached locks, which a closing session leaves
-// behind. Cron jobs and gocronlock leave some on purpose, so those aren't listed.
+// behind. It omits the locks of cron jobs and of package gocronlock, which are left behind on
+// purpose.
 func (m *Manager) reportDetachedLocked() {
 	var locks []*Grant
 	for _, g := range m.reqs {
@@ -71,9 +72,9 @@ func (m *Manager) reportDetachedLocked() {
 	}
 }
 
-// listKeysLocked returns the grants' keys for a message, quoting up to limit of them and counting
-// the rest. It sorts grants oldest first, but puts those of jobs last, because a few dozen shards
-// would hide all the others.
+// listKeysLocked formats the grants' keys for a message, quoting at most the given number of keys
+// and counting the rest. It lists the oldest grants first, but puts jobs' grants last, because a
+// job with a few dozen shards would crowd out the application's own keys.
 func listKeysLocked(grants []*Grant, limit int) string {
 	slices.SortFunc(grants, func(a, b *Grant) int {
 		switch {

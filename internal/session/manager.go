@@ -29,7 +29,8 @@ type Config struct {
 	// OnTTL, if not nil, is called whenever the leader reports the cluster's SessionTTL. The Manager
 	// holds its mutex during the call.
 	OnTTL func(time.Duration)
-	// Create builds a CreateSession request. previous is this process's previous session, or 0.
+	// Create builds a CreateSession request from a nonce and the ID of this process's previous
+	// session, which is 0 if there was none.
 	Create func(nonce wire.UUID, previous uint64) wire.CreateSession
 	// MaxPending bounds this process's outstanding lock and unlock requests, not counting held locks.
 	// 0 means MaxOutstanding.
@@ -49,7 +50,7 @@ type Config struct {
 // Manager maintains this process's session and its requests. It is safe for concurrent use.
 type Manager struct {
 	cfg        Config
-	started    time.Time    // origin for wait times; Go's clock is cheaper than cfg.Clock
+	started    time.Time    // origin for wait times, on Go's clock (cheaper than cfg.Clock)
 	sessionTTL atomic.Int64 // the current SessionTTL, as a time.Duration
 
 	ctx    context.Context // cancelled by Stop
@@ -73,7 +74,7 @@ type Manager struct {
 	attempt   uint64        // serial number of the most recent renewal
 	owner     *owner        // identifies the current session, or else the last one
 	previous  uint64        // the previous session, which the next CreateSession closes
-	nonce     wire.UUID     // deduplicates CreateSession; for the current or else the next session
+	nonce     wire.UUID     // lets the leader deduplicate CreateSession; replaced on session loss
 	sentNonce wire.UUID     // the nonce of the last CreateSession that was sent
 	losses    uint64        // sessions lost so far
 	creating  bool          // a CreateSession is in progress
@@ -87,7 +88,7 @@ type Manager struct {
 	// of requests, and establish reassigns them.
 	next      uint64
 	reqs      map[uint64]*Grant   // all unfinished requests, by sequence number
-	peak      int                 // high-water mark of len(reqs); see shrinkLocked
+	peak      int                 // highest len(reqs) since the map was allocated
 	held      int                 // number of grants whose Done is open
 	detached  int                 // number of held grants that are detached
 	timers    byDeadline          // requests that have a deadline
@@ -99,8 +100,9 @@ type Manager struct {
 	postponed postponedTries
 	leaks     leakDetector
 
-	// lapsedFence is the highest token of a detached grant that has expired here, but that the leader
-	// may still keep for this session. See unknownOutcomeLocked.
+	// lapsedFence is the highest token of any detached grant that has expired by the local clock, but
+	// that the leader may still keep for this session. unknownOutcomeLocked uses it to recognize
+	// duplicate outcomes for those grants, which must not be released.
 	lapsedFence uint64
 
 	forgets []uint64 // finished requests to send an OpForget for in the next batch
@@ -110,7 +112,7 @@ type Manager struct {
 
 	estimate  *base.Estimate // upper bound on cfg.Clock that rarely needs a system call
 	now       time.Duration  // the latest reading or estimate of cfg.Clock
-	measured  metrics.Locks  // lock metrics, except Lost and SessionsLost, which Metrics adds
+	measured  metrics.Locks  // lock metrics; Metrics fills in Lost and SessionsLost
 	lostLocks lossCounts
 	tally     tally
 

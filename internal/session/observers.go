@@ -24,7 +24,7 @@ const (
 	maxLost = 1 << 20
 
 	// flushTimeout limits how long a stopping Cluster waits for a slow observer. The documentation of
-	// distlock.Observer promises this value.
+	// distlock.Observer states this value, so keep the two in sync.
 	flushTimeout = time.Second
 )
 
@@ -98,8 +98,8 @@ func (o *Observers) Begin(ctx context.Context, keys ...string) *Call {
 	return c
 }
 
-// End reports the result of a lock call. c is the result of Begin. err is a pointer, so that the
-// caller can defer End.
+// End reports the result of a lock call, given the Call that Begin returned. It takes a pointer to
+// the error, so that the caller can defer End.
 func (o *Observers) End(c *Call, err *error) {
 	if *err != nil {
 		countReason(o.failures[:], failureReasons[:], *err)
@@ -203,8 +203,8 @@ const (
 	callEnded
 )
 
-// ended records that Done is closed. It does not block. If byUnlock is true, the caller must call
-// afterUnlock when it holds no mutex.
+// ended records that the lock's Done channel is closed. It does not block. If byUnlock is true, the
+// caller must call afterUnlock once it has released all mutexes.
 func (c *Call) ended(held time.Duration, reason error, byUnlock bool) {
 	c.Held = held
 	c.Reason = reason

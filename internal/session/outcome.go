@@ -66,8 +66,8 @@ func (m *Manager) outcomeLocked(o *wire.Outcome) {
 		case o.Code == wire.CodeSessionEnded:
 			m.sessionEndedLocked()
 		case g.state == waiting && o.Code == wire.CodeLimit:
-			// Cancel the request at the leader too. It may have rejected this copy without writing a log
-			// entry, while an earlier copy is still on its way into the log.
+			// Cancel the request at the leader too. The leader may have rejected a resent copy without
+			// writing a log entry, while an earlier copy is still on its way into the log.
 			m.finishLocked(g, failure(g, o))
 			m.endUnknownLocked(o.Seq, g.kind == kindAdopt)
 		case g.state == waiting && o.ClusterWaits():
@@ -85,9 +85,10 @@ func (m *Manager) outcomeLocked(o *wire.Outcome) {
 		m.revokedLocked(g, revocation(o.Code))
 	}
 	clusterGrants := o.Kind == wire.OutGranted || isBehindOthers
-	// During a grace period we retry one postponed TryLock at a time, to find out when it is over. If
-	// that one is rejected as invalid, we learn nothing. The next ones in line may be invalid too, so
-	// retry them all now.
+	// During a grace period we retry one postponed TryLock at a time, to find out when the period is
+	// over. Retry them all once the cluster is granting locks. Also do so if a TryLock is rejected as
+	// invalid: that tells us nothing about the grace period, and the next ones in line may be invalid
+	// too.
 	if clusterGrants || g.try && o.Code == wire.CodeInvalid {
 		m.retryPostponedLocked()
 	}
@@ -172,8 +173,9 @@ func (m *Manager) revokedLocked(g *Grant, why error) {
 			m.finishLocked(g, g.notHeld("adopt", why)) // adopted, but revoked before the caller took it
 			m.confirmLocked(g.seq)
 		default:
-			// The grant was revoked before the caller took it. The caller keeps waiting, like all other
-			// waiters of a forced key. Confirm the old sequence number and retry with a new one.
+			// The grant was revoked before the caller took it, so the caller keeps waiting, as any waiter
+			// does when a key is force-unlocked. Confirm the revocation under the old sequence number, and
+			// retry with a new one.
 			m.confirmLocked(g.seq)
 			m.retryLocked(g)
 		}
@@ -206,8 +208,9 @@ func (m *Manager) confirmLocked(seq uint64) {
 // must not keep a grant that no caller knows about, so the Manager cancels the request again.
 //
 // The exception is a detached grant whose Done has closed, since its holder may still be working.
-// We recognize its duplicates by their token: outcomes arrive in commit order, so a grant that is
-// reported for the first time has a higher token than any such grant.
+// We recognize duplicate outcomes for these grants by their token. Outcomes arrive in commit order,
+// so a grant that is reported for the first time has a token above m.lapsedFence, the highest token
+// of any expired detached grant.
 func (m *Manager) unknownOutcomeLocked(o *wire.Outcome) {
 	if o.Seq == 0 || o.Seq >= m.next || m.closed != nil {
 		return

@@ -18,7 +18,8 @@ type reason struct {
 
 var (
 	failureReasons = [...]reason{
-		{"no_quorum", base.ErrNoQuorum}, // must be first: such an error also wraps the context's
+		// This must come first, because an ErrNoQuorum also wraps the context's error.
+		{"no_quorum", base.ErrNoQuorum},
 		{"timeout", context.DeadlineExceeded},
 		{"cancelled", context.Canceled},
 		{"held", base.ErrHeld},

@@ -12,10 +12,10 @@ import (
 // sent it. That is why the deadline counts from the send time (see deadline.go). Renewals also
 // serve as the link's health check.
 
-// renewLoop renews session over link. The first renewal is sent immediately, unless fresh reports
-// that the session was just created. Renewals follow at intervals of renewAfter, whether or not the
-// previous one has been acknowledged. It returns true if the session is lost, in which case the
-// link can be reused for the next session. It returns false if the link fails or m.ctx is done.
+// renewLoop renews session over link. The first renewal is sent immediately, unless the session was
+// just created (fresh is true). Renewals follow at intervals of renewAfter, whether or not the
+// previous one has been acknowledged. renewLoop returns true if the session is lost, in which case
+// the link can be reused for the next session. It returns false if the link fails or m.ctx is done.
 func (m *Manager) renewLoop(link wire.Link, s *sink, session uint64, fresh bool, failedAttempts int) bool {
 	first := m.renewAfter()
 	if fresh {
@@ -149,10 +149,10 @@ func (s *sink) recordResponse() {
 // link fails once its timeout has passed and scheduling lag can't explain the missing response
 // either.
 //
-// The timeout and the extra time allowed for lag normally overlap, because their sum would leave
-// too little time to find another leader. They only add up to the extent that the TTL exceeds
-// maxTimeBase. The extra time is returned in steps of at most maxBackoff, because the lag may
-// subside while we wait.
+// The timeout and the allowance for lag normally run concurrently, because their sum would leave
+// too little time to find another leader. If the TTL exceeds maxTimeBase, there is time to spare,
+// and the allowance starts later by up to the difference. The allowance is returned in steps of at
+// most maxBackoff, because the lag may subside while we wait.
 func (m *Manager) untilLinkTimeout(s *sink, failedAttempts int) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()

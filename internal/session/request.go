@@ -59,8 +59,8 @@ func (m *Manager) await(ctx context.Context, g *Grant) (err error) {
 	}
 }
 
-// begin queues g, whose caller will wait on the channel woken. The ended argument is the error of
-// the caller's context. If begin fails, nothing was sent.
+// begin queues g, whose caller will wait on the given channel. The last argument is the error of
+// the caller's context; if it isn't nil, begin fails. If begin fails, nothing was sent.
 func (m *Manager) begin(g *Grant, woken chan struct{}, ended error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -174,7 +174,8 @@ func (m *Manager) takenLocked(g *Grant) {
 	x.blocker = blocker{}
 	m.clearDeadlineLocked(g) // cancels the pending query for who is blocking g
 	switch {
-	case x.req == nil && x.parent == nil && x.handle == nil: // the extras only described the wait
+	case x.req == nil && x.parent == nil && x.handle == nil:
+		// The extras only held details of the wait, which is now over.
 		g.extras = nil
 	case x.detached != nil:
 		m.detached++
@@ -206,8 +207,8 @@ func (m *Manager) withdraw(g *Grant, ended error) error {
 	if m.refused != nil { // the process is leaving
 		g.extrasLocked().orderlyCancel = true
 	}
-	// Expire an adopted grant instead of releasing it. Its previous holder never unlocked it, so its
-	// cooldown must run, and expiry starts the cooldown.
+	// Expire an adopted grant instead of releasing it. Its previous holder never unlocked it, so the
+	// key's cooldown must run, and an expiry starts the cooldown.
 	g.expire = g.kind == kindAdopt
 	if g.isDetached() { // the grant may outlive the session, so Drain must wait for it
 		g.release = true
@@ -246,7 +247,8 @@ func (m *Manager) removeAllLocked() {
 	}
 }
 
-// smallPeak is the largest size that a map or slice can reach and still be reused once it is empty.
+// smallPeak is the largest size that the request map or a send buffer can reach and still be reused
+// once it is empty. Anything larger is dropped, to free its memory.
 const smallPeak = 1 << 12
 
 // shrinkLocked replaces m.reqs if it is empty and was large, because Go's maps never release
@@ -323,9 +325,10 @@ func (m *Manager) waitError(g *Grant, ended error) error {
 	return m.waitErrorLocked(g, ended, now)
 }
 
-// waitErrorLocked returns the error for a call whose context is done. It wraps ended, the context's
-// error, and adds ErrNoQuorum if there is no leader, if the leader is unresponsive, or if there was
-// no leader for more than half of the wait. Otherwise it adds ErrBusy if g was waiting for its key.
+// waitErrorLocked returns the error for a call whose context is done. The result wraps the
+// context's error, and adds ErrNoQuorum if there is no leader, if the leader is unresponsive, or if
+// there was no leader for more than half of the wait. Otherwise it adds ErrBusy if g was waiting
+// for its key.
 func (m *Manager) waitErrorLocked(g *Grant, ended error, now time.Duration) error {
 	noLeader := m.link == nil || !m.maySend() || m.renewalOverdueLocked(now)
 	if x := g.extras; x != nil && x.beganUnlinked && !noLeader {

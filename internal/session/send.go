@@ -12,9 +12,9 @@ import (
 // duplicates. To do that, the state machine remembers the outcome even of a failed request, until
 // an OpForget confirms that we received it.
 
-// maxSentForgets bounds the OpForgets that are resent on a new link. Older ones are almost
-// certainly committed, and a lost OpForget only costs the leader a few bytes for the rest of the
-// session.
+// maxSentForgets bounds the OpForgets that we keep in order to resend them on a new link. Any older
+// ones that we drop are almost certainly committed, and a lost OpForget only costs the leader a few
+// bytes for the rest of the session.
 const maxSentForgets = 1 << 16
 
 // sentForget records a sent OpForget, along with the number of the latest renewal at the time.
@@ -119,11 +119,11 @@ func (m *Manager) flushForgetsLocked() {
 	base.Wake(m.queued)
 }
 
-// dropCommittedForgetsLocked is called when a renewal is acknowledged, with that renewal's number.
-// It drops the OpForgets that were sent before the previous renewal. Those should be committed by
-// now, because the leader only acknowledges a renewal after committing a later entry. Renewals
-// bypass the leader's operation queue, so we leave a margin of one renewal in case that queue is
-// long.
+// dropCommittedForgetsLocked discards the sent OpForgets that no longer need to be resent. It is
+// called with the number of a renewal that was just acknowledged, and drops those sent before the
+// renewal preceding that one. They should be committed by now, because the leader only acknowledges
+// a renewal after committing a later entry. Renewals bypass the leader's operation queue, so we
+// leave a margin of one renewal in case that queue is long.
 func (m *Manager) dropCommittedForgetsLocked(attempt uint64) {
 	n := 0
 	for n < len(m.sentForgets) && m.sentForgets[n].attempt+1 < attempt {

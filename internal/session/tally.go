@@ -18,33 +18,36 @@ const (
 	// minWait is the shortest wait that is added to the per-key statistics. It spares a busy process
 	// from searching the list of keys after every brief wait.
 	minWait = 10 * time.Millisecond
-	// standbyWait is longer than any ordinary request would wait. A caller that waits longer is
-	// assumed to be on standby, as in a leader election, and its grant isn't counted.
+	// standbyWait is longer than any ordinary request would wait for a key. A caller that waits longer
+	// is assumed to be a standby in an application's leader election, and its grant is left out of the
+	// statistics.
 	standbyWait = time.Minute
-	// minFailedWait is how long a cancelled call must have waited to be counted as a failure. An HTTP
-	// server cancels a request when its client times out, but also when it is simply no longer needed.
+	// minFailedWait is how long a cancelled call must have waited to be counted as a failure.
+	// Cancellation alone proves little: an HTTP server cancels a request's context when the client
+	// times out, but also when the client simply no longer needs the response.
 	minFailedWait = 100 * time.Millisecond
 	// Two failed calls for the same key are attributed to a retry loop if they are at most
 	// maxTryLockGap apart for TryLock, or maxLockGap for Lock. A loop around Lock barely needs to
-	// sleep, so its gap is short. With a longer one, occasional requests that time out behind a hung
-	// holder would look like a standby that keeps retrying in a leader election.
+	// sleep, so maxLockGap is short. If it were longer, occasional requests that time out behind a
+	// hung holder would look like a standby that keeps retrying in a leader election.
 	maxTryLockGap = 30 * time.Second
 	maxLockGap    = 3 * time.Second
 
 	// watchedAfter is how long a lock must be held before Holdings reports that the program is
-	// monitoring it for loss, and so holds it on purpose. The report has to reach the dashboard before
-	// the dashboard would flag the key as stuck.
+	// monitoring it for loss, which suggests that it is held on purpose. The delay is short so that
+	// the report arrives before the dashboard would flag the key as stuck.
 	watchedAfter = 2 * time.Second
 	// leakedAfter is how long a lock must be held before Holdings reports it as leaked. This keeps us
 	// from reporting a short-lived program that holds its lock until it exits.
 	leakedAfter = time.Minute
 
-	// maxPolled bounds the keys in tally.turnedAway, which is cleared when it fills up. We then
-	// briefly fail to recognize retry loops, so the dashboard may report a key as stuck when it is
-	// only being used for a leader election.
+	// maxPolled bounds the keys whose last failed call we remember in tally.turnedAway. The map is
+	// cleared when it fills up. We then briefly fail to recognize retry loops, so the dashboard may
+	// report a key as stuck when it is only being used for a leader election.
 	maxPolled = 256
-	// maxScanned bounds the requests that Holdings visits, because it blocks all lock calls while it
-	// runs. With more requests than this, the previous report of leaked locks remains in effect.
+	// maxScanned bounds the requests that Holdings visits, because Holdings blocks all lock calls
+	// while it runs. If the process has more requests, Holdings reports nothing, and the previous
+	// report of leaked locks remains in effect.
 	maxScanned = 10_000
 )
 
@@ -76,7 +79,8 @@ func (m *Manager) tallyBlockedLocked(g *Grant, o *wire.Outcome) {
 		return
 	}
 	x := g.extrasLocked()
-	// If we hold no locks, a holder with our name must be an earlier process.
+	// A holder with our name is only this process if we hold some lock. Otherwise it must be an
+	// earlier process that had the same name.
 	x.blockage = blockage{key: g.key, at: time.Since(m.started), bySelf: m.held > 0 && o.Holder == m.cfg.Name}
 	// For a multi-key request, only the outcome's message names the key that is held.
 	if len(x.keys) > 1 {
@@ -115,8 +119,8 @@ func (t *tally) addTimeInCluster(g *Grant, d time.Duration) {
 	}
 }
 
-// NoteTimeout records that the caller's deadline interrupted the work done under g. The call is
-// counted as failed if it spent more time in the queue than working.
+// NoteTimeout records that the caller's deadline interrupted the work done under g. The lock call
+// is counted as failed if the caller spent more time waiting for the lock than working.
 func (g *Grant) NoteTimeout() {
 	m := g.m
 	now := m.cfg.Clock.Now()
@@ -131,7 +135,8 @@ func (g *Grant) NoteTimeout() {
 	}
 }
 
-// tallyFailure counts g's call if it failed. err is a pointer so that the call can be deferred.
+// tallyFailure counts the lock call for g if it failed. It takes a pointer to the error, so that
+// tallyFailure can be deferred.
 func (m *Manager) tallyFailure(g *Grant, began time.Duration, err *error) {
 	if *err == nil || !g.isTallied() {
 		return
@@ -194,8 +199,9 @@ func (m *Manager) TakeCalls() wire.CallStats {
 	return calls
 }
 
-// Holdings describes the locks that this process has held for a while. known is false if it has too
-// many requests to look at.
+// Holdings reports which of this process's long-held locks have been leaked, and which ones the
+// program is monitoring for loss. The second result is false if there are too many requests to scan
+// (see maxScanned).
 func (m *Manager) Holdings() (h wire.Holdings, known bool) {
 	now := m.cfg.Clock.Now()
 	m.mu.Lock()

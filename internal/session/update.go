@@ -87,8 +87,8 @@ func (g *Grant) beginDowngrade() (committed func() bool, err error) {
 	return func() bool { return g.extras.mode == wire.Shared }, nil
 }
 
-// untilUpdated returns a channel for awaitUpdate to wait on or, if awaitUpdate should return, a nil
-// channel and its result.
+// untilUpdated returns a channel for awaitUpdate to wait on. If awaitUpdate should return instead,
+// the channel is nil and the error is awaitUpdate's result.
 func (g *Grant) untilUpdated(verb string, done func() bool) (changed <-chan struct{}, result error) {
 	m := g.m
 	now := m.cfg.Clock.Now()
@@ -107,8 +107,8 @@ func (g *Grant) untilUpdated(verb string, done func() bool) (changed <-chan stru
 	return g.extras.changed, nil
 }
 
-// awaitUpdate waits until done returns true, g is no longer held, or ctx is cancelled. It calls
-// done with m.mu held.
+// awaitUpdate waits until the given condition returns true, g is no longer held, or ctx is
+// cancelled. It evaluates the condition with m.mu held.
 func (g *Grant) awaitUpdate(ctx context.Context, verb string, done func() bool) error {
 	m := g.m
 	for {

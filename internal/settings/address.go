@@ -64,8 +64,8 @@ func (s *Settings) resolveBind(ctx context.Context, errs *input.Errors, m discov
 	if err != nil && s.Advertise == "" {
 		errs.Invalid("Config.Bind", given, "%w; set Advertise", err)
 	}
-	// We only found a loopback address, but other machines may list this one in Peers. Keep the bound
-	// address, so that AwaitAddress can replace a wildcard once the network is up.
+	// We only found a loopback address, but other machines may list this machine in Peers. Keep the IP
+	// from Bind instead: if it is a wildcard, AwaitAddress replaces it once the network is up.
 	if discovery.Loopback(s.ip) && !s.Setup.MeantAlone {
 		s.ip = ip
 	}

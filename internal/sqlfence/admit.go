@@ -45,8 +45,8 @@ func CheckArguments(ctx context.Context, keys []string, fence uint64) error {
 }
 
 // Admit stores the fencing token for keys, and locks their rows until tx commits or rolls back. The
-// error matches ErrStaleFence if a key has a higher token, or if a key has no row and the floor is
-// higher.
+// error matches ErrStaleFence if a key has a higher token, or if a key has no row and the floor (an
+// upper bound on the tokens that Prune has deleted) is higher.
 //
 // Invariant: once a transaction commits with a token, no later transaction is admitted with a lower
 // token for that key. The upsert never lowers a stored token, and its row lock is held until tx
@@ -91,7 +91,7 @@ type admission struct {
 	setsTimeout bool // the statement that locks the rows also sets PostgreSQL's idle timeouts
 }
 
-// summary aggregates an admission's rows after the upsert.
+// summary aggregates the rows of an Admit call's keys, after the token has been written to them.
 type summary struct{ rows, minFence, maxFence, minAdmissions int64 }
 
 func (a admission) run(ctx context.Context) error {
@@ -164,19 +164,19 @@ func (a admission) selectRows(selection, order string) string {
 	return query
 }
 
-// checkFloor rejects a token below the floor.
+// checkFloor rejects a token below the floor, the upper bound on the tokens that Prune has deleted.
 //
 // Invariant: the floor read here is at least as high as any token that Prune deleted for these
 // keys. Prune commits the floor before it deletes a row, and we read the latest floor after
-// inserting ours. If we read it before the insert, Prune could delete a higher token in between,
-// and we would admit a stale one.
+// inserting our rows. If we read it before the insert, Prune could delete a higher token in
+// between, and we would admit a stale one.
 func (a admission) checkFloor(ctx context.Context) error {
 	floor, err := a.readFloor(ctx)
 	if err != nil || floor <= a.fence {
 		return err
 	}
-	// Raise the new rows to the floor, so that they won't admit this token later even if the caller
-	// doesn't roll back.
+	// Raise the tokens in the rows that we just inserted to the floor, so that those rows won't admit
+	// our stale token later even if the caller doesn't roll back.
 	update := fmt.Sprintf("UPDATE %s SET fence = %d WHERE %s AND admissions = 1", a.byKey(), floor, a.keyIn(len(a.keys)))
 	if err := a.tx.Exec(ctx, update, a.keys...); err != nil {
 		return err
@@ -185,7 +185,8 @@ func (a admission) checkFloor(ctx context.Context) error {
 		a.names(), base.ErrStaleFence, a.fence, floor)
 }
 
-// readFloor returns the latest floor, or fails if the transaction's snapshot is too old to see it.
+// readFloor returns the latest floor (the upper bound on the tokens that Prune has deleted), or
+// fails if the transaction's snapshot is too old to see it.
 func (a admission) readFloor(ctx context.Context) (floor int64, err error) {
 	query := "SELECT COALESCE(MAX(fence), 0) FROM " + a.byKey() + " WHERE " + a.key() + " = " + a.floorKey()
 	switch a.dialect {
@@ -210,8 +211,8 @@ func refreshFloor(table string) string {
 		" WHERE current_setting('transaction_isolation') <> 'read committed' ON CONFLICT DO NOTHING"
 }
 
-// stale returns the error for an admission that was rejected because one of its rows holds the
-// higher token passed as newer. The error names that row's key, if it can be determined.
+// stale returns the error for an Admit call that was rejected because one of its rows holds the
+// given higher token. The error names that row's key, if it can be determined.
 func (a admission) stale(ctx context.Context, newer int64) error {
 	const remedy = "for a newer holder; reacquire the lock"
 	key, _ := a.keys[0].([]byte)

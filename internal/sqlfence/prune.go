@@ -67,8 +67,8 @@ func (p *pruning) run(ctx context.Context, olderThan time.Duration) error {
 	return err
 }
 
-// raiseFloor advances the floor to the highest token among the unused rows. It returns that token,
-// or 0 if there are no such rows.
+// raiseFloor advances the floor, below which keys without a row reject tokens, to the highest token
+// among the unused rows. It returns that token, or 0 if there are no such rows.
 func (p *pruning) raiseFloor(ctx context.Context, unused string) (floor int64, err error) {
 	query := fmt.Sprintf("SELECT COALESCE(MAX(fence), 0) FROM %s WHERE %s > %s AND %s", p.name, p.key(), p.floorKey(), unused)
 	if err := p.db.QueryRowContext(ctx, query).Scan(&floor); err != nil || floor == 0 {
@@ -81,7 +81,7 @@ func (p *pruning) raiseFloor(ctx context.Context, unused string) (floor int64, e
 
 // deleteSQL returns a DELETE without its WHERE clause. In MySQL, only the multi-table form accepts
 // an index hint. MariaDB's sql_safe_updates rejects that form even for a list of primary keys, so
-// we turn it off for the statement.
+// we turn that setting off for the statement.
 func (p *pruning) deleteSQL() string {
 	if p.dialect == MySQL {
 		return "/*M! SET STATEMENT sql_safe_updates = 0 FOR */ DELETE " + p.name + " FROM " + p.byKey()

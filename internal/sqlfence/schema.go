@@ -7,8 +7,9 @@ import (
 	"strings"
 )
 
-// addedColumns are the columns missing from a table created by release v0.0.1. admissions defaults
-// to 2 here but to 1 in CreateSQL, so the floor row reveals whether that release created the table.
+// addedColumns are the columns missing from a table created by release v0.0.1. The admissions
+// column defaults to 2 here but to 1 in CreateSQL, so its value in the floor row (the row with the
+// empty key) reveals whether that release created the table.
 var addedColumns = []struct{ name, definition string }{
 	{"admissions", "BIGINT NOT NULL DEFAULT 2"},
 	{"admitted_at", "BIGINT NOT NULL DEFAULT 0"},
@@ -47,8 +48,9 @@ func (t Table) Create(ctx context.Context, tx Querier) error {
 				c.name, t.name, err, lines(t.migration(ctx, standardTx{tx})))
 		}
 	}
-	// Insert the floor row now, because a transaction that had to insert it would block other new
-	// keys. That doesn't matter in SQLite, which only has one writer at a time anyway.
+	// Insert the floor row (the row with the empty key) now, because a transaction that had to insert
+	// it would block other transactions that add new keys. That doesn't matter in SQLite, which only
+	// has one writer at a time anyway.
 	if t.dialect == SQLite {
 		return nil
 	}

@@ -67,7 +67,8 @@ func (t Table) CreateSQL() string {
 		"fence BIGINT NOT NULL, admissions BIGINT NOT NULL DEFAULT 1, admitted_at BIGINT NOT NULL DEFAULT 0)" + options
 }
 
-// InsertFloorSQL returns the statement that inserts the floor row if it is missing.
+// InsertFloorSQL returns the statement that inserts the floor row if it is missing. That row holds
+// an upper bound on the tokens that Prune has deleted.
 func (t Table) InsertFloorSQL() string {
 	row := t.name + " (" + t.key() + ", fence) VALUES (" + t.floorKey() + ", 0)"
 	if t.dialect == MySQL {

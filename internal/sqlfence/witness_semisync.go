@@ -95,8 +95,8 @@ var errCommitsAlone = errors.New("the server has lost its semisynchronous replic
 	"if another server is the primary, connect to it; otherwise attach a replica, or make sure that no other server " +
 	"accepts writes and run 'FLUSH LOCAL STATUS' on this one (MariaDB 11.5 and later: 'FLUSH LOCAL GLOBAL STATUS')")
 
-// refusal returns an error if a write that completed before s was read may not have been
-// replicated, and must be treated as failed.
+// refusal returns an error if the state s shows that a write completed just before s was read may
+// not have been replicated. The caller must then treat that write as failed.
 func (s semisync) refusal() error {
 	hadReplica := s.value("yes_tx") != "0"
 	if !hadReplica || !s.isAlone() {

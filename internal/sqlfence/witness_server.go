@@ -82,8 +82,8 @@ func newServer(ctx context.Context, conn *sql.Conn, dialect string) (server, err
 }
 
 // read runs a SELECT that returns one row, and fails if the machine that ran it is in an unsafe
-// condition. rest is the part of the statement after the first column, so it is empty or begins
-// with a comma.
+// condition. The first column performs that check. The caller supplies the rest of the statement,
+// which must be empty or begin with a comma.
 func (s server) read(ctx context.Context, rest string, args []any, into ...any) error {
 	query := "SELECT CASE"
 	for i, f := range s.unsafeConditions {

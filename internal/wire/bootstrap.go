@@ -7,14 +7,14 @@ const (
 )
 
 // ClusterSpec holds the parameters that a cluster is bootstrapped with. It is immutable once the
-// first invitation has been sent.
+// first BootstrapInvite has carried it to another process.
 type ClusterSpec struct {
 	Cluster UUID
-	Inviter UUID   // the server that generated Cluster; only this server may bootstrap it
-	Name    string // the inviter's name, for messages
+	Inviter UUID   // the server that chose the cluster ID; only it may bootstrap the cluster
+	Name    string // name of the process that proposed the cluster, for display
 	Expect  int    // processes that must confirm before the cluster is formed
-	// ReformConfirmed means that Expect is lower than configured, because an operator confirmed that
-	// the other processes are gone.
+	// ReformConfirmed is true if the cluster waits for fewer processes than configured, because an
+	// operator confirmed that the rest are gone.
 	ReformConfirmed bool
 	Size            int    // the target number of voters
 	Durable         bool   // the voters have a DataDir
@@ -90,31 +90,33 @@ func DecodeClusterSpec(r *Reader) ClusterSpec {
 type BootstrapKind uint8
 
 const (
-	// BootstrapInvite invites the server Target to accept Spec. Round is the inviter's current round.
+	// BootstrapInvite invites a server to help found a new cluster. The message's Target field names
+	// the server, and Spec describes the cluster.
 	BootstrapInvite BootstrapKind = 1
-	// BootstrapAnswer responds to BootstrapInvite with a Verdict. For VerdictKnown, Known is the
-	// cluster that the sender already belongs to.
+	// BootstrapAnswer responds to BootstrapInvite with a Verdict. If the sender already belongs to a
+	// cluster (VerdictKnown), the message's Known field holds that cluster's ID.
 	BootstrapAnswer BootstrapKind = 2
-	// BootstrapRelease announces that the inviter has abandoned Cluster and will never bootstrap it.
+	// BootstrapRelease announces that the inviter has abandoned the cluster that it proposed, and will
+	// never bootstrap it.
 	BootstrapRelease BootstrapKind = 3
 	// BootstrapBegun announces that the cluster described by Spec has been bootstrapped.
 	BootstrapBegun BootstrapKind = 4
-	// BootstrapBound responds to BootstrapBegun. VerdictAccepted means that the sender belongs to
-	// Cluster. VerdictRefused means that the sender will never again participate in Cluster under the
-	// server ID in Target.
+	// BootstrapBound responds to BootstrapBegun. VerdictAccepted means that the sender belongs to the
+	// announced cluster. VerdictRefused means that the sender will never again participate in that
+	// cluster under the server ID in Bootstrap.Target.
 	BootstrapBound BootstrapKind = 5
-	// BootstrapAsk requests the cluster spec from a member of Cluster, which responds with
+	// BootstrapAsk asks a member of a cluster for its ClusterSpec. The member responds with
 	// BootstrapBegun.
 	BootstrapAsk BootstrapKind = 6
 )
 
-// Verdict is a process's response to an invitation.
+// Verdict is a process's response to an invitation to found a cluster.
 type Verdict uint8
 
 const (
 	VerdictAccepted Verdict = 1
 	VerdictBusy     Verdict = 2 // the process accepted another invitation; retry later
-	VerdictRefused  Verdict = 3 // the refusal is permanent
+	VerdictRefused  Verdict = 3 // the process refuses permanently, so don't retry
 	VerdictKnown    Verdict = 4 // the process already belongs to the cluster in Bootstrap.Known
 )
 
@@ -124,9 +126,11 @@ type Bootstrap struct {
 	Cluster UUID
 	Spec    ClusterSpec // the cluster's parameters, for BootstrapInvite and BootstrapBegun
 	Target  UUID        // the server that BootstrapInvite or BootstrapBound is about
-	Round   uint64      // the inviter's current round, for BootstrapInvite
-	Verdict Verdict     // the response, for BootstrapAnswer and BootstrapBound
-	Known   UUID        // the sender's cluster, for a BootstrapAnswer with VerdictKnown
+	// Round numbers the inviter's attempts to found a cluster, so that the receiver of a
+	// BootstrapInvite can refuse one from an earlier attempt.
+	Round   uint64
+	Verdict Verdict // the response, for BootstrapAnswer and BootstrapBound
+	Known   UUID    // the sender's cluster, for a BootstrapAnswer with VerdictKnown
 	// Text is the human-readable detail of a BootstrapAnswer. For VerdictBusy, it names the inviter
 	// whose invitation the sender already accepted, or is "".
 	Text string

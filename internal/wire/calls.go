@@ -9,8 +9,8 @@ const (
 // Kinds of RPCs (Call) and one-way messages (Msg). The values are part of the protocol and must
 // never be renumbered.
 const (
-	// CallLeader checks whether the receiver leads and, if so, binds the connection to its term. The
-	// request is a LeaderCall, and the reply a LeaderReply.
+	// CallLeader checks whether the receiver is the leader and, if so, ties the connection to the
+	// current Raft term. The request is a LeaderCall, and the reply a LeaderReply.
 	CallLeader       uint8 = 1
 	CallCreate       uint8 = 2 // sends a CreateSession and returns a SessionReply
 	CallCloseSession uint8 = 3 // closes the session with the given ID
@@ -19,13 +19,13 @@ const (
 	CallConfirm      uint8 = 6 // carries a founder's ConfirmCall to the leader
 	CallStartRaft    uint8 = 7 // the leader instructs the receiver to start Raft
 	CallLeave        uint8 = 8 // a departing voter asks the leader to remove it
-	CallFindLeader   uint8 = 9 // returns a LeaderReply naming the receiver's known leader
+	CallFindLeader   uint8 = 9 // asks which server the receiver believes is the leader
 	// CallWatch dedicates the connection to watching a prefix, and returns the leader's term.
 	CallWatch uint8 = 22
 	CallRelay uint8 = 25 // turns the connection into a relay to the given server
 	CallRole  uint8 = 26 // returns a server's Raft role and any planned role change
-	// CallWindow implements flow control. The caller reports how many operations it has sent, and the
-	// leader replies with a new send window once it has proposed them.
+	// CallWindow implements flow control. The caller reports how many operations it has sent. Once the
+	// leader has proposed those operations, it replies with a new send window.
 	CallWindow uint8 = 28
 	// Kind 29 is retired and must not be reused. A newly elected v0.1.0 leader still sends it, gets an
 	// error, and falls back to waiting a full SessionTTL.
@@ -44,44 +44,46 @@ const (
 	// v0.1.0, it returns only the duration of the slowest recent log write.
 	CallLogWrite uint8 = 42
 	CallGrace    uint8 = 43 // returns why the leader isn't granting locks yet
-	// CallConfirmReform passes on an operator's confirmation that no cluster is running at the
-	// addresses that the leader can't account for.
+	// CallConfirmReform tells the leader that an operator confirmed that nothing is running at the
+	// unaccounted-for addresses that are keeping a new cluster from granting locks.
 	CallConfirmReform uint8 = 44
 	CallSplitBrain    uint8 = 45 // exchanges cluster summaries to resolve a split brain
 	// CallEnd is sent when the last members leave. It asks the leader to terminate the cluster and
-	// record a clean shutdown in the witness.
+	// record a clean shutdown in the witness, an external store.
 	CallEnd uint8 = 46
-	// CallLease returns the time left on the leader's witness lease. The caller can have the leader
-	// write a witness heartbeat first.
-	CallLease         uint8 = 47
-	CallTakeoverProbe uint8 = 48 // returns the receiver's identity and cluster before a takeover
+	// CallLease returns the time left on the leader's lease from the witness, an external store. The
+	// caller can have the leader write a heartbeat to that store first.
+	CallLease uint8 = 47
+	// CallTakeoverProbe returns the receiver's identity and cluster. A new cluster sends it to check
+	// that the cluster it is about to replace isn't still running.
+	CallTakeoverProbe uint8 = 48
 	CallTryWitness    uint8 = 49 // the leader checks that a voter can write to the witness
-	// CallStopping warns the leader that the sender is about to leave, so that the leader can give the
-	// sender's vote to another process early.
+	// CallStopping warns the leader that the sender is about to leave, so that the leader can promote
+	// another process to voter in the sender's place ahead of time.
 	CallStopping uint8 = 50
 	// CallForeignPeer tells the leader that a process at a seed address belongs to another cluster.
 	CallForeignPeer     uint8 = 51
 	CallSchedulingDelay uint8 = 52 // a slow leader queries a voter's scheduling lag
 	CallReport          uint8 = 53 // sends a process's lock call statistics for the dashboard
-	// CallWorstKeys hands the dashboard's statistics on the last hour's most contended keys to the
-	// leader's successor.
+	// CallWorstKeys sends the next leader the dashboard's statistics on the most contended keys of the
+	// last hour.
 	CallWorstKeys uint8 = 54
 	CallExtend    uint8 = 55 // sends an ExtendCall and returns an ExtendReply
-	CallSubscribe uint8 = 56 // adds a watch to a stream, and returns the leader's term
-	CallRoster    uint8 = 57 // returns a key's Roster, unless the caller's copy is current
+	CallSubscribe uint8 = 56 // adds a watch to a shared connection; returns the leader's term
+	CallRoster    uint8 = 57 // returns a key's holders, unless the caller's list is current
 	CallJobs      uint8 = 58 // returns one page of jobs
-	CallListKey   uint8 = 62 // streams one key's lock, as MsgLocks
+	CallListKey   uint8 = 62 // streams one key's holders and waiters, as MsgLocks
 	// CallFollowGrant looks up a revoked grant, as CallQuery does, and also has the leader send
 	// MsgGrantEnded when that grant is released.
 	CallFollowGrant uint8 = 63
 
 	MsgAttach      uint8 = 16 // attaches a session to this connection; see Link.Attach
-	MsgOps         uint8 = 17 // carries a session's operations; see also EncodeDetaches
+	MsgOps         uint8 = 17 // carries a batch of a session's operations to the leader
 	MsgRenew       uint8 = 18 // requests a session renewal; see Link.Renew
 	MsgOutcomes    uint8 = 19 // carries the outcomes of a session's requests
 	MsgRenewed     uint8 = 20 // responds to MsgRenew; see Sink.Renewed
 	MsgTermEnded   uint8 = 21 // the leader stepped down; the body is empty or a Successor
-	MsgEvents      uint8 = 23 // carries a watch's events or, on a stream, a list of Delivery
+	MsgEvents      uint8 = 23 // carries events for one watch, or for several (see Delivery)
 	MsgEventsAck   uint8 = 24 // acknowledges one MsgEvents
 	MsgLocks       uint8 = 31 // carries one page of a lock listing
 	MsgUnsubscribe uint8 = 59 // cancels the watch with the given ID

@@ -1,10 +1,11 @@
 package wire
 
-// BytesPerOp is the number of payload bytes that cost the same as one operation.
+// BytesPerOp converts bytes to operations when measuring a batch: this many bytes of payload count
+// as one more operation.
 const BytesPerOp = 1024
 
-// MaxBatchOps bounds the number of operations in one log entry. Larger entries were no faster when
-// measured.
+// MaxBatchOps bounds the number of operations in one log entry. In benchmarks, a higher limit was
+// no faster.
 const MaxBatchOps = 1024
 
 // Limits on the leader's per-connection queues, in units of Cost.Total.
@@ -12,8 +13,8 @@ const (
 	// MaxQueue limits one connection's queue. When it is full, the leader stops reading from that
 	// connection.
 	MaxQueue = 8 * MaxBatchOps
-	// MaxAllQueues limits all queues combined. Even when it is reached, each queue may still hold up
-	// to MinQueue.
+	// MaxAllQueues limits the combined size of all connections' queues. Even when this limit is
+	// reached, each queue may still grow to MinQueue.
 	MaxAllQueues = 128 * MaxBatchOps
 	MinQueue     = MaxAllQueues / 1024
 )

@@ -19,8 +19,8 @@ func EncodeDetaches(w *Writer, ops []Op) {
 }
 
 // DecodeDetaches reads the list written by EncodeDetaches and sets RequestOptions.Detaches in ops.
-// Senders older than DetachesRevision omit the list, so we assume that any of their requests that
-// could be a detached lock is one.
+// Senders older than DetachesRevision omit the list. For them, we set the flag on every request
+// that could be for a detached lock.
 func DecodeDetaches(r *Reader, ops []Op) {
 	if !r.More() {
 		for _, o := range ops {

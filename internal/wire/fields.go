@@ -46,7 +46,7 @@ type Fields struct {
 	r     *Reader
 	name  string // the record's name, for error messages
 	total int
-	left  int // fields not yet claimed by Require or More
+	left  int // number of fields not yet accounted for by calls to Require or More
 }
 
 // Fields starts reading a record, and fails if it has fewer than the required number of fields.
@@ -57,8 +57,8 @@ func (r *Reader) Fields(name string, required int) Fields {
 	return f
 }
 
-// Require marks n more fields as required. It is for records whose leading fields determine which
-// others follow.
+// Require declares that the record must have n more fields, and records an error if it doesn't. It
+// is for records whose leading fields determine which others follow.
 func (f *Fields) Require(n int) {
 	if n > f.left {
 		f.r.Fail("%s with %d fields", f.name, f.total)

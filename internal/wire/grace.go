@@ -19,9 +19,9 @@ const HeldByText = "held by "
 // ClusterWaits reports whether a request was queued or rejected because the cluster isn't granting
 // any locks, rather than because its key is held.
 //
-// Often the message is the only indication. A rejected TryLock has CodeHeld in both cases, because
-// the code is replicated state that all releases must agree on. Older leaders also send OutQueued
-// without a code.
+// Often only the outcome's text distinguishes the two cases. A rejected TryLock has CodeHeld in
+// both, because the code is replicated state that all releases must agree on. Older leaders also
+// send OutQueued without a code.
 func (o *Outcome) ClusterWaits() bool {
 	if o.Kind != OutQueued && o.Code != CodeHeld {
 		return false

@@ -30,10 +30,10 @@ type Hello struct {
 	Name     string
 	Target   UUID // the server that the sender wants to reach
 
-	// HeldFor is how much longer a process may rely on a lock granted by Cluster, in whole
-	// milliseconds. A new cluster bootstrapped alongside Cluster waits this long before its first
-	// grant. HeldFor is 0 if Cluster is still forming, or if the sender neither leads nor has a
-	// session.
+	// HeldFor is how much longer a process may rely on a lock granted by the sender's cluster, in
+	// whole milliseconds. A new cluster that is bootstrapped alongside the sender's delays its first
+	// grant by this duration. HeldFor is 0 if the sender's cluster is still forming, or if the sender
+	// neither leads nor has a session.
 	HeldFor time.Duration
 }
 
@@ -87,8 +87,9 @@ const (
 	RefusedMuted   Refusal = 6 // this kind of stream is unavailable (no Raft, or a stalled disk)
 
 	RefusedIdentity Refusal = 7 // a certificate or committed record contradicts the sender's Hello
-	RefusedPlain    Refusal = 8 // the receiver requires TLS; sent in plain text
-	RefusedTLS      Refusal = 9 // the receiver does not use TLS; sent in plain text
+	// These two refusals are sent in plain text.
+	RefusedPlain Refusal = 8 // the receiver requires TLS, but the stream is unencrypted
+	RefusedTLS   Refusal = 9 // the sender used TLS, but the receiver doesn't use it
 
 	// RefusedClusterEnded means that the receiver abandoned the sender's cluster, because that cluster
 	// permanently lost its quorum.
@@ -110,8 +111,8 @@ type Welcome struct {
 	// doesn't report it.
 	Arrived string
 
-	// HeldFor is how much longer a process may rely on a lock granted by Cluster, as in Hello. A
-	// process that is shutting down sets it too.
+	// HeldFor is how much longer a process may rely on a lock granted by the responder's cluster (see
+	// Hello.HeldFor). The responder sets it even while shutting down.
 	HeldFor time.Duration
 }
 

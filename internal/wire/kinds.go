@@ -19,10 +19,10 @@ const (
 	MaxWhere   = 255                       // bytes in a request's source location
 	MaxUnits   = 1<<31 - 1                 // units of a semaphore
 	MaxTime    = 30 * 24 * 60 * 60 * 1_000 // ms that a grant or a cooldown may last
-	maxCounter = 1 << 62                   // maximum session ID or other counter; can't overflow
+	maxCounter = 1 << 62                   // maximum session ID or counter, far below overflow
 )
 
-// These operations support lock modes, time limits and handles. See OpKind.
+// These additional kinds of Op support lock modes, time limits and handles.
 const (
 	// OpRequest starts a lock request, like OpAcquire, but supports every kind of lock. Options holds
 	// the keys, the mode and the other arguments.
@@ -30,18 +30,19 @@ const (
 	// OpExpire releases a grant, like OpFinish, but is recorded as an expiry and starts the grant's
 	// cooldown. The holder's process sends it when the grant's TTL runs out. Outcome: OutEnded.
 	OpExpire OpKind = 7
-	// OpSetTimeLimit detaches grant Seq from its session. The grant then expires Options.Time after
-	// the commit, even if the session terminates sooner. Another OpSetTimeLimit with a higher
-	// Options.Revision replaces the limit. Outcome: OutUpdated, or OutEnded if the grant is gone.
+	// OpSetTimeLimit detaches the grant identified by Op.Seq from its session. Options.Time gives the
+	// grant's lifetime from the commit, which holds even if the session terminates sooner. Another
+	// OpSetTimeLimit with a higher Options.Revision replaces the limit. Outcome: OutUpdated, or
+	// OutEnded if the grant is gone.
 	OpSetTimeLimit OpKind = 8
 	// OpDowngrade converts an exclusive grant to a shared one with the same fencing token. Outcome:
 	// OutUpdated, or OutEnded if the grant is gone.
 	OpDowngrade OpKind = 9
-	// OpRelease starts request (session, Seq), which revokes the grant identified by Options.Handle.
-	// Outcome: OutSettled once the grant is released, or OutFailed with CodeNotHeld.
+	// OpRelease starts a request that revokes the grant identified by Options.Handle. Outcome:
+	// OutSettled once the grant is released, or OutFailed with CodeNotHeld.
 	OpRelease OpKind = 10
-	// OpAdopt transfers the grant identified by Options.Handle to the new request (session, Seq).
-	// Outcome: OutAdopted once the previous holder has released it, or OutFailed with CodeNotHeld.
+	// OpAdopt starts a request that takes over the grant identified by Options.Handle. Outcome:
+	// OutAdopted once the previous holder has released it, or OutFailed with CodeNotHeld.
 	OpAdopt OpKind = 11
 	// OpReturn unlocks a detached grant that outlived its session, identified by Options.Handle. It is
 	// sent by the process that acquired the grant, and has no effect if the grant was adopted.
@@ -51,14 +52,14 @@ const (
 
 // Outcome kinds for OpRequest, OpSetTimeLimit, OpDowngrade and OpAdopt.
 const (
-	// OutQueued is sent when a request starts waiting, and again for each resend. Fence, Since and the
-	// human-readable Text describe a current holder. Code is CodeNotOpen if the cluster isn't granting
-	// any locks.
+	// OutQueued is sent when a request starts waiting, and again for each resend. The outcome's Fence,
+	// Since and Text fields describe a current holder. Its code is CodeNotOpen if the cluster isn't
+	// granting any locks.
 	OutQueued OutcomeKind = 6
 	// OutUpdated acknowledges OpSetTimeLimit or OpDowngrade. For OpSetTimeLimit, Outcome.Fence holds
 	// the time limit's current Revision instead of a token. For OpDowngrade it is 0.
 	OutUpdated OutcomeKind = 7
-	OutAdopted OutcomeKind = 8 // OpAdopt succeeded; sets Fence, Since and Grant
+	OutAdopted OutcomeKind = 8 // OpAdopt succeeded; the outcome describes the adopted grant
 )
 
 // Codes for deadlocks, for grants revoked through their handle, and for outdated servers.
@@ -79,8 +80,9 @@ const (
 	Units     Mode = 2 // the request holds some of a semaphore's units
 )
 
-// RequestOptions holds an operation's arguments, other than a single key. Fields that don't apply
-// to the operation's kind are zero. The options must not be modified once they are sent.
+// RequestOptions holds all of an operation's arguments that don't fit in Op itself. Fields that
+// don't apply to the operation's kind are zero. The options must not be modified once they are
+// sent.
 type RequestOptions struct {
 	// These fields are used by OpRequest.
 	Keys []string // 1 to MaxKeys distinct keys in ascending order
@@ -90,9 +92,11 @@ type RequestOptions struct {
 	Detaches bool
 	Limit    uint32 // the semaphore's capacity, if Mode is Units
 	Weight   uint32 // how many units to acquire, if Mode is Units
-	Under    uint64 // seq of the lock this request is nested inside; 0 for none
-	TTL      int64  // ms until the holder expires the grant, or 0; restarts on adoption
-	Cooldown int64  // ms that the keys stay blocked after the grant is lost, or 0
+	Under    uint64 // Op.Seq of the lock held while making this request; 0 for none
+	// TTL is how many ms after the grant the holder's process expires it, or 0 for no limit. The
+	// countdown restarts if another process adopts the grant.
+	TTL      int64
+	Cooldown int64 // ms that the keys stay blocked after the grant is lost, or 0
 	Value    []byte
 	Where    string
 

@@ -45,16 +45,18 @@ func DecodeLeaderCall(body []byte) (LeaderCall, error) {
 
 // LeaderReply is the response to CallLeader and CallFindLeader.
 type LeaderReply struct {
-	Leads       bool
-	Leader      UUID // zero when none is known
-	Addr        string
-	Term        uint64 // the leader's term, if Leads is set
-	Applied     uint64 // the responder's own applied index
-	Cluster     UUID   // Cluster, Open and Ended reflect the responder's own log
+	Leads   bool
+	Leader  UUID // zero when none is known
+	Addr    string
+	Term    uint64 // the leader's term, if Leads is set
+	Applied uint64 // index of the last log entry that the responder applied
+	// Cluster is the ID of the responder's cluster. Open is true if that cluster has formed, and Ended
+	// if it has terminated. All three come from the responder's own log.
+	Cluster     UUID
 	Open, Ended bool
 
-	// Leadership, together with Cluster, identifies the responder's term as leader. It is zero if
-	// Leads is false, and in responses to CallFindLeader.
+	// Leadership is a random ID for the responder's current term as leader (see the Leadership type).
+	// It is zero if the responder isn't the leader, and in responses to CallFindLeader.
 	Leadership UUID
 	Durable    bool // voters keep their logs on disk
 }
@@ -90,7 +92,8 @@ func DecodeLeaderReply(body []byte) (LeaderReply, error) {
 	return a, r.End()
 }
 
-// ConfirmCall is a founder's confirmation that it has permanently joined the cluster.
+// ConfirmCall tells the leader of a forming cluster that one of the founding processes has
+// permanently joined.
 type ConfirmCall struct {
 	Cluster, Server, Instance UUID
 	Name                      string
@@ -126,9 +129,9 @@ func DecodeConfirmCall(body []byte) (ConfirmCall, error) {
 	return c, r.End()
 }
 
-// StartRaftCall instructs a process to start Raft for Cluster. It includes the voters' addresses
-// because a voter may have died before the receiver started, and the receiver needs its address to
-// prove that it is dead.
+// StartRaftCall instructs a process to start Raft for the given cluster. It includes the voters'
+// addresses because a voter may have died before the receiver started, and the receiver can only
+// prove a voter dead if it knows that voter's address.
 type StartRaftCall struct {
 	Cluster UUID
 	Voters  map[UUID]Peer
@@ -238,11 +241,11 @@ type Leadership struct {
 // SeenFence is the highest fencing token that a process has received.
 type SeenFence struct {
 	Fence uint64     // 0 if the process hasn't received any
-	From  Leadership // the leadership term that sent it
+	From  Leadership // the leader's term in which the token was received
 }
 
-// Selection is the body of CallHolders and CallInspect. It selects Key or, if Prefix is set, all
-// keys that start with Key.
+// Selection is the body of CallHolders and CallInspect. It selects a single key or, if Prefix is
+// true, all keys that start with the given string.
 type Selection struct {
 	Key    string
 	Prefix bool

@@ -24,23 +24,24 @@ const (
 type OpKind uint8
 
 const (
-	// OpAcquire starts request (session, Seq) for an exclusive lock on Key. A duplicate of a live
-	// request gets that request's current outcome, and a duplicate of a finished one is ignored. If
-	// Try is set, the request fails with CodeHeld instead of waiting.
+	// OpAcquire starts a request for an exclusive lock on Op.Key. A duplicate of a live request gets
+	// that request's current outcome, and a duplicate of a finished one is ignored. If Op.Try is set,
+	// the request fails with CodeHeld instead of waiting.
 	OpAcquire OpKind = 1
-	// OpFinish finishes request Seq in any state, so it serves as both release and cancel: it removes
-	// a waiter, releases a grant, or discards a stored failure. If the OpAcquire for Seq arrives
-	// later, it is never granted. Finishing an OpForce cancels only its response, not the revocation.
-	// OpFinish is idempotent. Outcome: OutEnded.
+	// OpFinish finishes the request identified by Op.Seq in any state, so it serves as both release
+	// and cancel: it removes a waiter, releases a grant, or discards a stored failure. If the
+	// request's OpAcquire arrives later, it is never granted. Finishing an OpForce cancels only its
+	// response, not the revocation. OpFinish is idempotent. Outcome: OutEnded.
 	OpFinish OpKind = 2
-	// OpConfirm acknowledges a revocation. It reports that the holder of grant Seq has closed Done,
-	// and releases the grant. It has no effect on a request that isn't a revoked grant.
+	// OpConfirm acknowledges the revocation of the grant identified by Op.Seq. It reports that the
+	// holder has closed the lock's Done channel, and releases the grant. It has no effect on a request
+	// that isn't a revoked grant.
 	OpConfirm OpKind = 3
-	// OpForce starts request (session, Seq), which revokes Key's grants, whichever sessions hold them.
+	// OpForce starts a request that revokes all grants on Op.Key, whichever sessions hold them.
 	// Outcome: OutSettled once they are released, or OutFailed with CodeNotHeld.
 	//
-	// If Options is set, it revokes only the grant with token Options.Fence. The outcome is then
-	// immediate: OutSettled, or OutFailed with CodeHeld if Key is held under other tokens.
+	// If Op.Options is set, it revokes only the grant with the token in Options.Fence. The outcome is
+	// then immediate: OutSettled, or OutFailed with CodeHeld if the key is held under other tokens.
 	OpForce OpKind = 4
 	// OpForget discards a request that holds nothing, and has no outcome. The session sends it after
 	// OutFailed or OutSettled. It never releases a grant or cancels a waiter. Sent immediately before
@@ -196,10 +197,10 @@ func small(r *Reader) uint8 {
 type OutcomeKind uint8
 
 const (
-	OutGranted OutcomeKind = 1 // the request is granted; sets Fence and Since
+	OutGranted OutcomeKind = 1 // the request was granted; the outcome has the token and time
 	OutFailed  OutcomeKind = 2 // the request holds nothing; Code and Text give the reason
 	OutEnded   OutcomeKind = 3 // the request is finished; acknowledges OpFinish
-	OutRevoked OutcomeKind = 4 // the grant was revoked; the holder must close Done and confirm
+	OutRevoked OutcomeKind = 4 // the grant was revoked; the holder must stop and send OpConfirm
 	OutSettled OutcomeKind = 5 // an OpForce or OpRelease has completed
 )
 

@@ -10,9 +10,9 @@ import (
 // aggregates across the cluster. They are sent as JSON, so fields may be added but their tags must
 // not change.
 
-// MaxReported bounds the length of WorstKeys and Holdings.Watched. If a process watches more locks
-// than this, the dashboard may mistake one that is held on purpose, such as an election's, for a
-// stuck key.
+// MaxReported bounds the length of WorstKeys and Holdings.Watched. The latter lists the locks that
+// a process monitors for loss, which shows that they are held on purpose. If a process has more of
+// those than fit, the dashboard may mistake one, such as an election's, for a stuck key.
 const MaxReported = 64
 
 // CallStats summarizes the lock calls that completed during some period. The zero value is empty.
@@ -30,8 +30,9 @@ type CallStats struct {
 	// Expired counts calls that were granted, but whose lock expired before the work finished.
 	Expired int `json:"Expired,omitempty"`
 
-	// Cluster is the time from a call to the leader's first response, excluding calls that had to wait
-	// for a leader. Queue is the time from that response to the grant, for granted calls only.
+	// Cluster measures the time from a lock call to the leader's first response, excluding calls that
+	// had to wait for a leader. The next histogram, Queue, measures the time from that response to the
+	// grant, for granted calls only.
 	Cluster LatencyHistogram `json:"Cluster"`
 	Queue   LatencyHistogram `json:"Queue"`
 	Keys    WorstKeys        `json:"Keys"`
@@ -104,34 +105,37 @@ type KeyCalls struct {
 	// before the deadline.
 	Interrupted int `json:"Interrupted,omitempty"`
 
-	// Repeated and Concurrent classify the calls counted in GaveUp and Refused. Repeated counts those
-	// that closely followed another call from the same process, as in a polling loop. Concurrent
-	// counts those that overlapped another call, or came from the holder's own process.
+	// Repeated and Concurrent classify the calls that gave up waiting or failed a TryLock. Repeated
+	// counts those that closely followed another call from the same process, as in a polling loop.
+	// Concurrent counts those that overlapped another call, or came from the holder's own process.
 	Repeated   int `json:"Repeated"`
 	Concurrent int `json:"Crowded"`
 
 	Waited  float64       `json:"Waited"`  // total seconds spent queued, over all calls
 	Longest time.Duration `json:"Longest"` // longest time spent queued
 
-	// Last is when calls for this key were last reported, and Watched is when the holder was last seen
-	// watching its lock (see Holdings). The leader sets both.
+	// Last is when calls for this key were last reported. Watched is when the holder last reported
+	// that it monitors its lock for loss (see Holdings). The leader sets both fields.
 	Last    time.Time `json:"Last,omitzero"`
 	Watched time.Time `json:"Watched,omitzero"`
 
-	rank float64 // total Harm, plus the rank inherited from the key that this one evicted
+	// rank decides which key a full WorstKeys list evicts: the lowest goes first. It is this key's
+	// total Harm, plus the rank of the key that this one evicted.
+	rank float64
 }
 
 // Harm is the score by which keys are ranked. A failed TryLock weighs the same as one second of
 // waiting, and an abandoned or interrupted call ten times as much.
 func (k *KeyCalls) Harm() float64 { return float64(10*(k.GaveUp+k.Interrupted)+k.Refused) + k.Waited }
 
-// WorstKeys holds the keys with the highest Harm, in no particular order.
+// WorstKeys holds the most contended keys, as scored by KeyCalls.Harm, in no particular order.
 type WorstKeys []KeyCalls
 
-// Add merges calls into the list, using the Space-Saving algorithm: if the list is full, a new key
-// replaces the lowest-ranked one and inherits its rank. This guarantees that a key with more than
-// 1/MaxReported of the total harm is never displaced, however many harmless keys there are. The
-// counts aren't inherited, so they are never overestimated.
+// Add merges per-key statistics into the list, using the Space-Saving algorithm: if the list is
+// full, a new key replaces the one with the lowest accumulated score (see KeyCalls.Harm) and
+// inherits that score. This guarantees that a key with more than 1/MaxReported of the total score
+// is never displaced, however many low-scoring keys there are. The call counts aren't inherited, so
+// they are never overestimated.
 func (ks *WorstKeys) Add(calls ...KeyCalls) {
 	for _, c := range calls {
 		k := ks.slotFor(c.Key)
@@ -175,14 +179,17 @@ func (ks *WorstKeys) slotFor(key []byte) *KeyCalls {
 // program has called its Done or Err, or one of its contexts is still live. Code that deliberately
 // holds a lock for long must watch it, because any lock can be lost.
 type Holdings struct {
-	// Watched lists the fencing tokens of the watched locks in ascending order, up to MaxReported.
+	// Watched lists the fencing tokens of the locks that the program monitors for loss, in ascending
+	// order. It holds at most MaxReported tokens.
 	Watched []uint64 `json:"Watched"`
 
-	// Leaked counts old locks that have no time limit and that the program no longer references.
+	// Leaked counts the locks that have been held for at least a minute, have no time limit, and are
+	// no longer referenced by the program.
 	Leaked      int    `json:"Forgotten"`
 	OldestKey   []byte `json:"OldestKey"`
 	OldestFence uint64 `json:"OldestFence"`
-	// Unreachable indicates that Leaked counts only unreferenced locks. It is set whenever Leaked is
-	// nonzero, except by older releases, which count every unwatched lock as leaked.
+	// Unreachable is true if the Leaked count includes only locks that the program no longer
+	// references. Current releases set it whenever that count is nonzero. Older releases don't,
+	// because they count every lock that isn't monitored for loss as leaked.
 	Unreachable bool `json:"Unreachable,omitempty"`
 }

@@ -11,12 +11,12 @@ type Roster []RosterEntry
 // RosterEntry is one grant in a Roster.
 type RosterEntry struct {
 	Fence  uint64
-	Member string // "" if the grant is detached
+	Member string // name of the holding process; "" if the grant is detached
 }
 
-// Apply updates the roster with an event for its key. It returns false if the event isn't enough to
-// determine the result, in which case the caller must fetch the roster again. The roster may be
-// newer than e; it becomes accurate again once the events catch up.
+// Apply updates the list of holders with an event for its key. It returns false if the event isn't
+// enough to determine the result, in which case the caller must fetch the list again. If the list
+// was fetched after e happened, it may be wrong until the remaining events are applied.
 func (r *Roster) Apply(e Event) (applied bool) {
 	switch e.Type {
 	case EventGranted:
@@ -60,7 +60,7 @@ func DecodeRoster(body []byte) (Roster, error) {
 	return roster, r.End()
 }
 
-// RosterDigest returns a hash of an encoded Roster.
+// RosterDigest returns a hash of an encoded Roster (a key's list of holders).
 func RosterDigest(encoded []byte) string {
 	sum := sha256.Sum256(encoded)
 	return string(sum[:])
@@ -68,8 +68,10 @@ func RosterDigest(encoded []byte) string {
 
 // RosterCall is the body of a CallRoster.
 type RosterCall struct {
-	Key   string
-	Known string // RosterDigest of the caller's copy; the reply is empty if it is current
+	Key string
+	// Known is the hash (RosterDigest) of the caller's cached list of holders. If that list is still
+	// current, the reply is empty.
+	Known string
 }
 
 // Encode encodes c.

@@ -14,8 +14,8 @@ type Proof struct {
 	Dir   string // device and inode of DataDir's lock file while it is locked; "" without a DataDir
 
 	// Started orders processes on the same kernel. It is the time, in µs since boot, by which the
-	// process had bound its address and locked the file. Without it, a delayed message from a dead
-	// process would appear to prove its successor dead.
+	// process had bound its address and locked its DataDir. Without this field, a delayed message from
+	// a dead process would appear to prove its successor dead.
 	Started int64
 }
 
@@ -69,7 +69,9 @@ type CreateSession struct {
 	Server   UUID
 	Instance UUID
 	Proof    Proof
-	Previous uint64 // this instance's previous session, terminated in the same entry; 0 for none
+	// Previous is the ID of the session that this run of the process had before, or 0. That session is
+	// terminated in the same log entry that creates the new one.
+	Previous uint64
 }
 
 // Encode appends c.
@@ -98,8 +100,8 @@ func DecodeCreateSession(r *Reader) CreateSession {
 }
 
 // SessionReply is the response to a CreateSession. For CodeNameTaken, it describes the session that
-// is using the name. If Renewals increases between two replies with the same Term, that session is
-// still being renewed.
+// is using the name. If the Renewals count increases between two replies from the same Raft term,
+// that session is still being renewed.
 type SessionReply struct {
 	Code     Code
 	Session  uint64

@@ -2,8 +2,8 @@ package wire
 
 import "strings"
 
-// Processes that run shards hold a semaphore whose limit encodes the shard count. These values must
-// be the same in every release.
+// Processes that divide work into shards all hold one semaphore, whose limit encodes the shard
+// count. These constants must be the same in every release.
 const (
 	ShardCountSuffix = "/shards" // suffix of the semaphore's key
 	// ShardCountUnits is multiplied by the shard count to give the semaphore's limit. It exceeds the

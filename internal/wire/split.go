@@ -3,8 +3,8 @@ package wire
 import "iter"
 
 const (
-	// maxPartBytes bounds the total encoded size of the elements in one message. It is far below
-	// MaxFrame.
+	// maxPartBytes bounds the total encoded size of the operations or outcomes in one message. It is
+	// far below MaxFrame.
 	maxPartBytes = 1 << 20
 
 	opOverhead      = 160 // upper bound on an Op's encoded size, excluding its strings

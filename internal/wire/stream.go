@@ -6,7 +6,8 @@ package wire
 // SubscribeCall is the body of a CallSubscribe.
 type SubscribeCall struct {
 	ID uint64 // identifies the watch within its stream
-	// Keys selects either all events under a prefix, or those that change one key's Roster.
+	// Keys selects either all events under a prefix, or only the events that change one key's list of
+	// holders.
 	Keys Selection
 }
 

@@ -11,12 +11,12 @@ const GoneAfter = 30 * time.Second
 
 // suggestReformAfter is how long a process waits for unresponsive peers before its advice mentions
 // Reform. Peers are also unresponsive during a normal startup, when Reform could give a lock two
-// holders. It is shorter than GoneAfter so that the advice appears in the error of a Join with the
-// default timeout.
+// holders. The wait is shorter than GoneAfter so that the advice appears in the error of a Join
+// with the default timeout.
 const suggestReformAfter = GoneAfter - 5*time.Second
 
-// lastResort returns reform, a message that suggests Reform, once the process has waited for
-// suggestReformAfter. Until then it returns "".
+// lastResort withholds a message that suggests Reform. It returns "" until the process has waited
+// for suggestReformAfter, and the given message from then on.
 func lastResort(waited time.Duration, reform string) string {
 	if waited < suggestReformAfter {
 		return ""
@@ -32,7 +32,7 @@ type Missing struct {
 	ReplacedAt time.Time `json:"ReplacedAt"` // when a standby may replace this voter
 	Restarted  bool      `json:"Restarted"`  // the voter restarted without its old data
 	DiskHangs  bool      `json:"DiskHangs"`
-	Rejects    bool      `json:"Rejects"` // the voter runs, but has another secret or group
+	Rejects    bool      `json:"Rejects"` // the voter is up, but its secret or Group differs
 	Left       bool      `json:"Left"`    // the voter called Leave
 	Dead       bool      `json:"Dead"`    // we have proof that the server is dead
 	// Mapped means that the voter seems to have restarted, but a NAT or proxy keeps us from proving

@@ -16,9 +16,11 @@ type Outage struct {
 	Missing           []Missing
 
 	// The next three fields are filled in by Process.Advise or Process.BeforeOpening.
-	Rejected    bool     // peers that this process needs are rejecting it; Advice explains why
-	Unaccounted []string // before the cluster forms: addresses to confirm as gone for Reform
-	Advice      string   // the operator's next step
+	Rejected bool // peers that this process needs are rejecting it; Advice explains why
+	// Unaccounted lists the addresses that an operator must confirm as stopped, using Reform, so that
+	// a cluster can form. It is only set before the cluster has formed.
+	Unaccounted []string
+	Advice      string // the operator's next step
 
 	WitnessDown bool // a reachable voter can't use the witness
 }
@@ -40,7 +42,7 @@ func (p Process) BeforeOpening() Outage {
 // in fact running but reject this process's connections.
 func (p Process) Advise(o *Outage) {
 	o.Advice = join(p.NetworkFault(), p.nextStep(*o))
-	if !o.Durable && p.witnessDecides() { // a takeover will resolve the outage
+	if !o.Durable && p.witnessDecides() { // a new cluster will take over through the witness
 		return
 	}
 	if p.OnlyNoVote {
@@ -77,7 +79,7 @@ func (p Process) NoLeader(o Outage) string {
 		return join(o.Advice, text+" that this process can reach")
 	case o.Voters == 0:
 		return join(text, o.Advice)
-	case len(o.Missing) == 0 && o.WitnessDown: // only a voter has seen the witness fail so far
+	case len(o.Missing) == 0 && o.WitnessDown: // a voter sees the witness fail, but we don't yet
 		return join(text, "a voter reports that its witness calls are failing")
 	case len(o.Missing) == 0:
 		return join(text, p.NetworkFault())
@@ -127,7 +129,7 @@ func (p Process) nextStep(o Outage) string {
 	}
 	ifGone := lastResort(p.WaitedFor, "if they are gone for good, "+reform)
 	switch {
-	case o.Voters == 0 && p.WaitedFor < suggestReformAfter: // it may still be loading its Raft log
+	case o.Voters == 0 && p.WaitedFor < suggestReformAfter: // our Raft log may still be loading
 		return "this process does not yet know who the voters are"
 	case o.Voters == 0:
 		return join("this process does not know who the voters are: start or reconnect them", ifGone)

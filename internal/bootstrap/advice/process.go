@@ -73,9 +73,10 @@ func (p Process) NoCluster() string {
 	return join(rejections.advice(), founding, p.NetworkFault(), p.missingAddresses(len(rejections) > 0))
 }
 
-// seesTooFew reports whether the process has no cluster and sees too few peers to bootstrap one. A
-// true result leads to advice to call Reform, which only includes the processes that gossip knows.
-// It is therefore false if more peers responded to the roll call than gossip knows about.
+// seesTooFew reports whether the process has no cluster and sees too few peers to bootstrap one. If
+// so, the operator is advised to call Reform, which builds a cluster from only the processes that
+// gossip knows. To avoid leaving running peers out, seesTooFew returns false if more of them
+// responded to our probes of the seed addresses than gossip knows about.
 func (p Process) seesTooFew() bool {
 	needsFounders := !p.HasCluster && !p.witnessDecides()
 	return needsFounders && p.GossipSize < p.Expect && p.Roll.Answering() < p.GossipSize

@@ -42,15 +42,15 @@ func OtherClusterAnswers(r rules.Roll) error {
 	return fmt.Errorf("a process that answers has not stopped: %s", Obstacle(rules.OtherCluster, r, 0))
 }
 
-// UnnamedAddresses returns Reform's error for when the addresses in silent don't respond, but the
-// operator didn't list them as stopped.
+// UnnamedAddresses returns Reform's error for addresses that don't respond, but that the operator
+// didn't list as stopped.
 func UnnamedAddresses(silent []string) error {
 	return fmt.Errorf("another cluster may be running at these unreachable addresses: %s; "+
 		"stop those processes and list each one by name or address", strings.Join(silent, ", "))
 }
 
 // UnknownVoters returns the error for a Reform that names no members, in a process that doesn't
-// know who the voters were. silent lists the remembered servers that aren't responding.
+// know who the voters were. The message includes the given list of unresponsive servers.
 func UnknownVoters(silent []string) error {
 	const text = "this process does not know who the voters were: name the members that have stopped"
 	if len(silent) == 0 {

@@ -8,9 +8,9 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 )
 
-// HeldBack explains why the startup probe is failing, which keeps the application from starting.
-// obstacle is the last address at which a leader couldn't be ruled out, or zero. seen is the last
-// witness record that was read, or zero without a witness.
+// HeldBack explains why the startup probe is failing and so keeping the application from starting.
+// Its inputs are the probe's verdict, the last address at which a leader couldn't be ruled out (or
+// zero), and the last witness record that was read (zero without a witness).
 func HeldBack(verdict rules.StartupVerdict, obstacle rules.Sighting, seen witness.ObservedRecord) string {
 	const mayWork = "locking may be working without this process: "
 	switch {
@@ -30,12 +30,12 @@ func HeldBack(verdict rules.StartupVerdict, obstacle rules.Sighting, seen witnes
 }
 
 // When a new process's settings differ from those of the running release, it can't tell which side
-// is wrong. If the running release is, a rolling update can't fix it, and all of its processes must
-// be stopped. The next two functions give that advice, but make it conditional on the operator
-// knowing that the running release is at fault.
+// is wrong. If the mistake is in the running release, a rolling update can't fix it, and all of
+// that release's processes must be stopped. The next two functions advise stopping them, but only
+// if the operator knows that the running release is at fault.
 
-// stopRecordedServers returns conditional advice to stop the servers in the witness record. It
-// returns "" unless we have seen their cluster running.
+// stopRecordedServers advises the operator to stop the servers in the witness record if their
+// release is misconfigured. It returns "" unless we have seen their cluster running.
 func stopRecordedServers(seen witness.ObservedRecord) string {
 	if seen.Vacant() || seen.Advanced != seen.Cluster || len(seen.Servers) == 0 {
 		return ""
@@ -47,8 +47,9 @@ func stopRecordedServers(seen witness.ObservedRecord) string {
 	return stopRelease("Advertise or Secret", Names(names))
 }
 
-// stopRejectingProcesses returns conditional advice to stop the process at obstacle and the rest of
-// its release. It returns "" unless that process rejected us over its Secret, TLS or Group setting.
+// stopRejectingProcesses advises the operator to stop the probed process and the rest of its
+// release if that release is misconfigured. It returns "" unless the process rejected us over its
+// Secret, TLS or Group setting.
 func stopRejectingProcesses(obstacle rules.Sighting) string {
 	switch obstacle.Answer.Outcome {
 	case rules.OtherSecret, rules.OneSidedTLS:

@@ -80,20 +80,21 @@ const (
 	// its members for Timeouts.Joining.
 	MembersVanished
 
-	// EndedBeforeOpening means that the leader terminated the forming cluster, because it was
-	// competing for founders with a cluster that has a lower ID.
+	// EndedBeforeOpening means that the leader terminated its cluster while it was still forming,
+	// because another cluster with a lower ID needed the same processes as founders.
 	EndedBeforeOpening
 
 	// VotersRefuse means that so many of the initial voters have permanently refused the cluster that
 	// it can never have a majority.
 	VotersRefuse
 
-	// Abandoned means that this process has no DataDir, hasn't confirmed the cluster, and has had no
-	// leader for twice Timeouts.GiveUp. It also sees Expect processes, none of which is a member.
+	// Abandoned means that this process has no DataDir, hasn't confirmed the forming cluster as one of
+	// its founders, and has had no leader for twice Timeouts.GiveUp. It also sees Config.Expect
+	// processes, and no other member of the cluster.
 	Abandoned
 
-	// NothingStored means that this process hasn't confirmed the cluster, has had no leader for
-	// Timeouts.GiveUp, and has an empty log.
+	// NothingStored means that this process hasn't confirmed the forming cluster as one of its
+	// founders, has had no leader for Timeouts.GiveUp, and has an empty Raft log.
 	NothingStored
 
 	numReasons
@@ -101,12 +102,12 @@ const (
 
 // rule describes how a process acts on a Reason.
 type rule struct {
-	// despiteLeader means that the process abandons its cluster even if it knows of a leader. The
-	// other reasons are based on missing responses or second-hand reports, and a live leader refutes
-	// both.
+	// despiteLeader means that the process abandons its cluster even if it knows of a leader. Reasons
+	// without this flag are based on missing responses or second-hand reports, and a live leader
+	// refutes both.
 	despiteLeader bool
-	// hasSuccessor means that the next cluster already exists, so the process looks for it before it
-	// bootstraps one.
+	// hasSuccessor means that the next cluster already exists, so the process looks for that cluster
+	// before it considers bootstrapping a new one.
 	hasSuccessor bool
 	// notifiesMembers means that after abandoning the cluster, the process reports the termination to
 	// the members that gossip still knows about.
@@ -165,8 +166,8 @@ const (
 	Outdated
 )
 
-// Check revalidates r just before p acts on it. Collecting the evidence for r takes time, and p may
-// have found a leader or joined another cluster since.
+// Check revalidates the reason just before the process acts on it. Collecting the evidence takes
+// time, and the process may have found a leader or joined another cluster since.
 func (r Reason) Check(p Process) Verdict {
 	switch {
 	case r == None:

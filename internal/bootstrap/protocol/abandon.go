@@ -22,7 +22,8 @@ func (m *Machine) onClusterEnded(ev ClusterEnded) {
 func (m *Machine) forgetEnded(ev ClusterEnded) {
 	m.peers = slices.DeleteFunc(slices.Clone(m.peers), func(p Member) bool { return p.Cluster == ev.Cluster })
 	if ev.Expect > 0 && (m.s.Cluster == ev.Cluster || m.s.Cluster.IsZero()) {
-		m.expect(ev.Expect) // abandon, below, saves this with the new server ID
+		// The call to abandon below persists this cap on Expect along with the new server ID.
+		m.expect(ev.Expect)
 	}
 	if m.s.Cluster == ev.Cluster {
 		m.act(EndSession{})

@@ -68,12 +68,13 @@ type (
 		Leading     bool // this process leads and has applied all entries of earlier terms
 		Initialized bool // the cluster's first command, InitCluster, has been applied
 		Open        bool // the cluster has formed
-		Confirmed   bool // this server's confirmation is committed
+		Confirmed   bool // our confirmation as a founder is committed
 		Ended       bool // termination is committed, so the cluster will never form
 		Memory      bool // a member reported that the voters have no DataDir
 	}
 
-	// Confirmed is the response to ConfirmFounder. It reports that the confirmation was committed.
+	// Confirmed is the response to ConfirmFounder. It reports that the leader committed this server's
+	// confirmation as a founder of the cluster.
 	Confirmed struct {
 		Cluster wire.UUID
 		Open    bool
@@ -83,22 +84,23 @@ type (
 	ClusterEnded struct {
 		Cluster wire.UUID
 		Reason  giveup.Reason
-		// Expect, if nonzero, caps Config.Expect until the next cluster has formed. Only Reform sets it.
+		// Expect, if nonzero, lowers the number of processes needed to form the next cluster
+		// (Config.Expect) to at most this value. Only Reform sets it.
 		Expect int
 		// Durable makes the processes with a DataDir bootstrap the next cluster, even if they are
 		// outnumbered by those without one.
 		Durable bool
 		// NextCluster, if nonzero, is the cluster that this process wrote to the witness record and must
-		// now bootstrap alone (takeover.go). In that case Cluster is zero if the process doesn't belong
-		// to a cluster.
+		// now bootstrap alone (takeover.go). In that case the Cluster field is zero if the process had no
+		// cluster to abandon.
 		NextCluster wire.UUID
 		// NextServer is this process's Raft ID in NextCluster. The witness record already lists it.
 		NextServer wire.UUID
 	}
 
-	// Stopped is the response to a StopRaft without Wipe, sent once the local Raft has stopped. Empty
-	// means that there is no snapshot and no log entry, other than a configuration that this process
-	// bootstrapped itself. Empty is also true if Raft wasn't running.
+	// Stopped is the response to a StopRaft that keeps the log, sent once the local Raft has stopped.
+	// Its Empty field is true if there is no snapshot and no log entry, other than a configuration
+	// that this process bootstrapped itself. Empty is also true if Raft wasn't running.
 	Stopped struct {
 		Cluster wire.UUID
 		Empty   bool
@@ -125,11 +127,12 @@ type (
 	// and a successor may grant them again.
 	EndSession struct{}
 
-	// Save stores Saved, durably if there is a DataDir. Later actions must wait until it is stored. If
-	// saving fails, the process must stop.
+	// Save stores the machine's persistent state, durably if there is a DataDir. Later actions must
+	// wait until it is stored. If saving fails, the process must stop.
 	Save struct{ Saved Saved }
 
-	// Send sends Message to the instance To. The message may be lost.
+	// Send sends a message to the process whose instance ID is in the To field. The message may be
+	// lost.
 	Send struct {
 		To      wire.UUID
 		Message wire.Bootstrap
@@ -156,8 +159,9 @@ type (
 	// retried until RaftStatus.Initialized is true.
 	InitCluster struct{ Spec wire.ClusterSpec }
 
-	// ConfirmFounder asks Cluster's leader to commit this server's confirmation. It is retried until
-	// RaftStatus or Confirmed reports the commit.
+	// ConfirmFounder asks the cluster's leader to commit this server's confirmation, which counts it
+	// as one of the cluster's founders. It is retried until a RaftStatus or Confirmed event reports
+	// the commit.
 	ConfirmFounder struct{ Cluster wire.UUID }
 
 	// CommitEnd makes this process, the leader of the forming Cluster, propose a command that prevents

@@ -19,12 +19,15 @@ type formingState struct {
 	leaderAt time.Duration // when the cluster last had a leader; initially when we joined
 	openAt   time.Duration // when a peer last reported the cluster as formed
 	refused  []wire.UUID   // initial voters that will never participate in the cluster
-	kept     bool          // checkLeaderless decided to keep the cluster; don't check again
-	stopping bool          // StopRaft is in progress
+	// kept means that checkLeaderless decided not to abandon the cluster, and shouldn't check again.
+	kept     bool
+	stopping bool // StopRaft is in progress
 
 	announce, confirm, initCluster, commitEnd time.Duration // earliest retry of each action
 
-	losingSince time.Duration // since when a cluster with a lower UUID has had a leader, or -1
+	// losingSince is when this process, as the leader, first saw that a competing cluster with a lower
+	// UUID has a leader too. It is -1 while that isn't the case.
+	losingSince time.Duration
 	endedAt     time.Duration // when we learned that termination was committed, or -1
 }
 
@@ -138,8 +141,8 @@ func (m *Machine) dead() bool {
 	return v-len(m.forming.refused) < v/2+1
 }
 
-// initAndConfirm proposes InitCluster if this process is the leader. Once InitCluster is committed,
-// it asks the leader to commit this process's confirmation.
+// initAndConfirm proposes InitCluster, the cluster's first command, if this process is the leader.
+// Once that is committed, it asks the leader to commit this process's confirmation as a founder.
 func (m *Machine) initAndConfirm() {
 	b := &m.forming
 	if b.status.Leading && !b.status.Initialized && m.now >= b.initCluster {
@@ -192,8 +195,8 @@ func (m *Machine) announce() {
 	}
 }
 
-// onBound handles a reply to an announcement. It records the initial voters that will never
-// participate in the cluster.
+// onBound handles a peer's reply to our announcement that the cluster was bootstrapped. It records
+// the initial voters that will never participate in the cluster.
 func (m *Machine) onBound(msg wire.Bootstrap) {
 	b := &m.forming
 	voterRefuses := msg.Cluster == m.s.Cluster && msg.Verdict == wire.VerdictRefused && m.s.Spec.Has(msg.Target)
@@ -222,10 +225,11 @@ func (m *Machine) breakTie() {
 	}
 }
 
-// checkLeaderless checks whether this process may abandon a cluster that it hasn't confirmed. It
-// may if the cluster has no leader and the local log is empty, because then no commit ever depended
-// on this server. That is true even if there was a leader that died before sending its first entry.
-// Raft is stopped first so that the log can't change, and onStopped makes the decision.
+// checkLeaderless checks whether this process may abandon a forming cluster that it hasn't
+// confirmed as a founder. It may if the cluster has no leader and the local log is empty, because
+// then no commit ever depended on this server. That is true even if there was a leader that died
+// before sending its first entry. Raft is stopped first so that the log can't change, and onStopped
+// makes the decision.
 func (m *Machine) checkLeaderless() {
 	b := &m.forming
 	if m.s.Confirmed || b.stopping {
@@ -248,9 +252,9 @@ func (m *Machine) checkLeaderless() {
 }
 
 // isDeserted reports whether the cluster has long been leaderless and has no other visible member,
-// even though Expect processes are visible. It only applies without a DataDir, where dead servers
-// never return. Abandoning the cluster is then equivalent to a restart: if it is still running
-// behind a partition, the roll call blocks the next one.
+// even though Config.Expect processes are visible. It only applies without a DataDir, where dead
+// servers never return. Abandoning the cluster is then equivalent to a restart: if the cluster is
+// still running behind a partition, the roll call keeps a new one from starting.
 func (m *Machine) isDeserted() bool {
 	if m.cfg.Durable || m.now-m.forming.leaderAt < 2*m.t.GiveUp || len(m.peers)+1 < m.cfg.Expect {
 		return false
@@ -258,7 +262,8 @@ func (m *Machine) isDeserted() bool {
 	return !slices.ContainsFunc(m.peers, func(p Member) bool { return p.Cluster == m.s.Cluster })
 }
 
-// onStopped completes checkLeaderless by either abandoning the cluster or restarting Raft.
+// onStopped runs once checkLeaderless has stopped Raft to inspect the log. It either abandons the
+// leaderless cluster or restarts Raft.
 func (m *Machine) onStopped(ev Stopped) {
 	b := &m.forming
 	if ev.Cluster != m.s.Cluster || !b.stopping {

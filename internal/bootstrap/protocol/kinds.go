@@ -11,8 +11,8 @@ import (
 // One kind then bootstraps the next cluster, and the other kind joins as clients.
 
 // durableFor is how long processes with a DataDir have priority to bootstrap the next cluster after
-// ClusterEnded.Durable. If no durable cluster starts in that time, whichever kind has more
-// processes, durable or in-memory, bootstraps one.
+// a ClusterEnded event with Durable set. If no durable cluster starts in that time, whichever kind
+// has more processes, durable or in-memory, bootstraps one.
 const durableFor = 15 * time.Second
 
 // chooseKind decides whether the durable or the in-memory unjoined processes may vote in the next
@@ -47,10 +47,10 @@ func (m *Machine) chooseKind() {
 	}
 }
 
-// refusesKind reports whether this process must not confirm c because one is durable and the other
-// isn't. A new process without a DataDir doesn't help bootstrap a durable cluster, because that
-// cluster would reject it. A survivor of an in-memory cluster does help, and carries on as a
-// client.
+// refusesKind reports whether this process must refuse to found the cluster c, because only one of
+// the two uses a DataDir. A new process without a DataDir doesn't help bootstrap a durable cluster,
+// because that cluster would reject it. A survivor of an in-memory cluster does help, and carries
+// on as a client.
 func (m *Machine) refusesKind(c wire.ClusterSpec) bool {
 	return c.Durable != m.cfg.Durable && (c.Has(m.s.Server) || c.Durable && m.cfg.Self.MayVote && !m.survivor)
 }

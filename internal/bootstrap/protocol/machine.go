@@ -12,13 +12,13 @@ import (
 const TickEvery = 100 * time.Millisecond
 
 // Timeouts holds the bootstrap protocol's timeouts. They must match on all members, including those
-// running other releases, so they aren't derived from the constants in package base. Invite must be
-// well below WithdrawDead.
+// running other releases, so they aren't derived from the constants in package base. The Invite
+// timeout must be well below the WithdrawDead timeout.
 type Timeouts struct {
 	// Retry is the interval for resending an unacknowledged message.
 	Retry time.Duration
-	// Settle is how long an inviter waits for late starters, for example while it sees fewer potential
-	// voters than Config.Voters.
+	// Settle is how long a process that is ready to send invitations waits for other processes to
+	// start, for example while it sees fewer potential voters than Config.Voters.
 	Settle time.Duration
 	// NextInviter is how long a process waits for each potential inviter with a lower name before it
 	// sends invitations itself.
@@ -32,8 +32,8 @@ type Timeouts struct {
 	// Leaderless is how long a forming cluster may lack a leader before every member starts announcing
 	// it, to find out which initial voters have refused it.
 	Leaderless time.Duration
-	// GiveUp is how long a forming cluster may lack a leader before a member that hasn't confirmed it
-	// tries to abandon it.
+	// GiveUp is how long a forming cluster may lack a leader before a member tries to abandon it. This
+	// only applies to members that haven't yet confirmed the cluster as founders.
 	GiveUp time.Duration
 	// Joining is how long a process keeps trying to join a formed cluster without seeing any of its
 	// members.
@@ -41,8 +41,8 @@ type Timeouts struct {
 	// TieBreak is how long two forming clusters may compete before the one with the higher UUID
 	// terminates.
 	TieBreak time.Duration
-	// BackOff is how long an inviter leaves out a process that made a round fail, provided that there
-	// are enough others.
+	// BackOff is how long an inviter leaves out a process that made a round of invitations fail,
+	// provided that there are enough other processes to invite.
 	BackOff time.Duration
 }
 
@@ -61,10 +61,12 @@ const MaxInvited = 64
 
 // Config configures a Machine.
 type Config struct {
-	Self     Process
-	Expect   int
-	Voters   int  // size of the Raft group
-	NoSeeds  bool // no Peers or Discover, so with Expect 1 there is nobody to wait for
+	Self   Process
+	Expect int
+	Voters int // size of the Raft group
+	// NoSeeds means that neither Peers nor Discover is set. If Expect is 1, the process can then
+	// bootstrap a cluster without looking for peers first.
+	NoSeeds  bool
 	Durable  bool // the process has a DataDir
 	NewID    func() wire.UUID
 	Timeouts Timeouts // zero means DefaultTimeouts
@@ -84,10 +86,12 @@ type Machine struct {
 	peers      []Member // the other live processes, sorted by name
 	unanswered bool
 	blocked    bool
-	mayVote    bool                        // we may vote, and chooseKind hasn't ruled us out
-	diskUntil  time.Duration               // until when processes with a DataDir have priority
-	survivor   bool                        // this process once belonged to a formed cluster
-	backoff    map[wire.UUID]time.Duration // until when to avoid inviting each instance
+	mayVote    bool // we may vote, and chooseKind hasn't ruled us out
+	// diskUntil is the time until which processes with a DataDir have priority to become the next
+	// cluster's voters.
+	diskUntil time.Duration
+	survivor  bool                        // this process once belonged to a formed cluster
+	backoff   map[wire.UUID]time.Duration // until when to avoid inviting each instance
 
 	warnedOfWait, warnedOfConfig reminder
 
@@ -96,13 +100,16 @@ type Machine struct {
 
 	// State of an unjoined process.
 	round    *round
-	rounds   uint64        // number of rounds this instance has started
+	rounds   uint64        // rounds of invitations started by this instance
 	eligible time.Duration // when this process became able to invite, or -1
 	turn     bool          // this process is next in line to invite
-	nextTry  time.Duration // earliest start of the next round
-	failures int           // number of aborted rounds
-	failure  string        // why the last round was aborted, for JoinStatus
-	asked    time.Duration // when we last asked a forming cluster's leader for its spec
+	nextTry  time.Duration // earliest start of the next round of invitations
+	failures int           // number of aborted rounds of invitations
+	// failure is why the last round of invitations was aborted. It is reported in JoinStatus.
+	failure string
+	// asked is when we last asked a forming cluster's leader for the cluster's parameters, in order to
+	// join it.
+	asked time.Duration
 
 	// State of a process that has accepted another process's invitation.
 	inviter      Process // who sent the invitation; zero after a restart
@@ -129,7 +136,8 @@ func New(cfg Config, saved Saved) *Machine {
 	return m
 }
 
-// expect caps the effective Expect at n. Zero restores Config.Expect.
+// expect lowers the number of processes needed to form a cluster to at most n. Zero restores the
+// configured Config.Expect.
 func (m *Machine) expect(n int) {
 	m.s.Expect = n
 	m.cfg.Expect = m.configured
@@ -149,20 +157,20 @@ func (m *Machine) Server() wire.UUID { return m.s.Server }
 func (m *Machine) Cluster() wire.UUID { return m.s.Cluster }
 
 // Joined reports whether this process belongs to a cluster that is reported to have formed. Unlike
-// Open, it is already true in the joining state, where gossip is the only source.
+// Open, it is already true while only gossip says so, and the cluster itself hasn't responded yet.
 func (m *Machine) Joined() bool { return !m.s.Cluster.IsZero() && m.s.Spec.IsZero() }
 
 // Open reports whether the cluster's own log or leader has shown that the cluster has formed.
 func (m *Machine) Open() bool { return m.s.Open }
 
-// HasTurn reports whether this process is next in line to invite, and will do so as soon as the
-// roll call and its timeouts allow.
+// HasTurn reports whether this process is next in line to invite others to form a cluster, and will
+// do so as soon as the roll call and the protocol's timeouts allow.
 func (m *Machine) HasTurn() bool { return m.turn }
 
 // Step handles one event and returns the actions to perform. now must come from a monotonic clock.
 func (m *Machine) Step(now time.Duration, ev Input) []Action {
-	// A long gap means that this process was paused. Shift the timestamps so that the pause isn't
-	// mistaken for time without a leader or peers.
+	// A long gap since the previous Step means that this process was paused. Shift the timestamps so
+	// that the pause isn't mistaken for time without a leader or peers.
 	if gap := now - m.now; gap > m.t.Leaderless {
 		m.forming.at += gap
 		m.forming.leaderAt += gap
@@ -221,7 +229,8 @@ func (m *Machine) begin() {
 	case !m.s.Cluster.IsZero():
 		m.forming = newFormingState(m.now)
 		m.enter(wire.UUID{})
-	case m.s.Spec.Inviter == m.s.Server: // we were inviting, and that round died with the restart
+	// We were the inviter, and our round of invitations was lost in the restart.
+	case m.s.Spec.Inviter == m.s.Server:
 		m.refuse()
 		m.save()
 	default:
@@ -269,7 +278,7 @@ const remindEvery = time.Minute
 // reminder rate-limits the warnings for one cause.
 type reminder struct{ next time.Duration }
 
-// remind emits warning, unless r has emitted one within remindEvery.
+// remind emits the warning, unless one was already emitted through r within remindEvery.
 func (m *Machine) remind(r *reminder, warning Action) {
 	if m.now >= r.next {
 		r.next = m.now + remindEvery

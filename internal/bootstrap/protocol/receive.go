@@ -94,9 +94,9 @@ func (m *Machine) expects(c wire.ClusterSpec) bool {
 	return c.Expect == m.cfg.Expect || c.ReformConfirmed && c.Expect < m.cfg.Expect
 }
 
-// mayAccept reports whether this process may accept an invitation sent by from. It may if it holds
-// no invitation, holds an earlier one from the same inviter, or is running its own round and from
-// has a lower name.
+// mayAccept reports whether this process may accept an invitation from the given sender. It may if
+// it holds no invitation, holds an earlier one from the same sender, or is inviting others itself
+// and the sender has a lower name.
 func (m *Machine) mayAccept(from Process) bool {
 	if m.s.Accepted.IsZero() {
 		return true
@@ -104,8 +104,8 @@ func (m *Machine) mayAccept(from Process) bool {
 	if m.round != nil {
 		return from.before(m.self())
 	}
-	// A second invitation from one inviter means that its first round was aborted or its process
-	// restarted.
+	// A second invitation from one inviter means that it aborted its first round of invitations, or
+	// that its process restarted.
 	return m.s.Spec.Inviter == from.Server
 }
 
@@ -115,8 +115,8 @@ func (m *Machine) onAnswer(from Process, msg wire.Bootstrap) {
 		if msg.Verdict != wire.VerdictAccepted {
 			return
 		}
-		// A late duplicate acceptance of a cluster that we have since bootstrapped gets the announcement
-		// again.
+		// If an acceptance arrives late, after we have already bootstrapped the cluster, reply by
+		// announcing the bootstrap again.
 		if msg.Cluster == m.s.Cluster && m.s.Bootstrap {
 			m.send(from.Instance, wire.Bootstrap{Kind: wire.BootstrapBegun, Cluster: m.s.Cluster, Spec: m.s.Spec})
 		} else if f, _ := m.s.refusal(msg.Cluster); f.Server == m.s.Server {
@@ -136,9 +136,9 @@ func (m *Machine) onAnswer(from Process, msg wire.Bootstrap) {
 				m.round.accepted[p.Instance] = true
 			}
 		case wire.VerdictBusy:
-			// Two inviters may not see each other, and each may hold a process that the other needs. The one
-			// with the higher name releases its invitees and stays out of the way until its round would have
-			// timed out.
+			// Two inviters may not see each other, and each may have the acceptance of a process that the
+			// other needs. The inviter with the higher name releases its invitees, and doesn't invite again
+			// until its aborted round would have timed out.
 			if competitor := msg.Text; competitor != "" && competitor < m.cfg.Self.Name {
 				deadline := m.round.deadline
 				m.abort(fmt.Sprintf("the lower name %q invites", competitor), &p)
@@ -154,8 +154,8 @@ func (m *Machine) onAnswer(from Process, msg wire.Bootstrap) {
 	}
 }
 
-// onRelease withdraws from a cluster whose round was aborted. The message may arrive before the
-// invitation.
+// onRelease handles an inviter's notice that it aborted its round of invitations, and withdraws
+// from the proposed cluster. The notice may arrive before the invitation itself.
 func (m *Machine) onRelease(from Process, cluster wire.UUID) {
 	_, refused := m.s.refusal(cluster)
 	switch {
@@ -169,7 +169,8 @@ func (m *Machine) onRelease(from Process, cluster wire.UUID) {
 	}
 }
 
-// onSendFailed aborts the round immediately if instance is an invitee that hasn't accepted yet.
+// onSendFailed aborts the round of invitations immediately if the unreachable instance is an
+// invitee that hasn't accepted yet.
 func (m *Machine) onSendFailed(instance wire.UUID) {
 	if m.round == nil || m.round.accepted[instance] {
 		return
@@ -192,7 +193,7 @@ func (m *Machine) onBegun(from Process, c wire.ClusterSpec) {
 	if m.s.Cluster.IsZero() && m.s.Accepted.IsZero() {
 		if _, led := m.leaderOf(c.Cluster); led && m.expects(c) {
 			// A cluster with a leader may need our confirmation to form, so join it even if we refused it
-			// earlier. In that case bind takes a new server ID.
+			// earlier. A refusal is permanent for a server ID, so in that case bind takes a new one.
 			m.bind(c)
 		}
 	}
@@ -203,8 +204,8 @@ func (m *Machine) onBegun(from Process, c wire.ClusterSpec) {
 	}
 	f, ok := m.s.refusal(c.Cluster)
 	if !ok {
-		// Adding to a full refusal list would change the server ID, which isn't allowed while we hold an
-		// invitation or belong to a cluster.
+		// If the list of refused clusters is full, adding to it changes our server ID (see
+		// recordRefusal). That isn't allowed while we hold an invitation or belong to a cluster.
 		hasPromised := !m.s.Accepted.IsZero() || !m.s.Cluster.IsZero()
 		if !c.Has(m.s.Server) || len(m.s.Refused) >= MaxRefused && hasPromised {
 			return

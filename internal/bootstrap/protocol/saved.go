@@ -15,22 +15,23 @@ const MaxRefused = 1024
 // delete the log.
 type Saved struct {
 	Server wire.UUID // this process's Raft server ID; changes whenever its log is wiped
-	// Accepted is the cluster whose invitation we accepted or sent. It is zero if Cluster is set.
+	// Accepted is the proposed cluster whose invitation we accepted or sent. It is zero once the
+	// process belongs to a cluster.
 	Accepted  wire.UUID
 	Cluster   wire.UUID        // the cluster that this process belongs to
 	Spec      wire.ClusterSpec // the accepted or joined cluster's spec; zero once it has formed
 	Bootstrap bool             // this server is the inviter, which bootstraps Raft for Cluster
-	// Confirmed means that this server may have confirmed Cluster, so it must not abandon Cluster
-	// merely for lack of a leader. A forming cluster is then only abandoned if it is dead, if another
-	// cluster has formed, or on ClusterEnded. The flag isn't persisted for a forming in-memory
-	// cluster; see Machine.save.
+	// Confirmed means that this server may have confirmed its cluster as a founder, so it must not
+	// abandon that cluster merely for lack of a leader. A forming cluster is then only abandoned if it
+	// can never form, if another cluster has formed, or on ClusterEnded. The flag isn't persisted for
+	// a forming in-memory cluster; see Machine.save.
 	Confirmed bool
 	Open      bool      // Cluster has formed
 	Expect    int       // if nonzero, caps Config.Expect until the next cluster has formed
 	Refused   []Refusal // the clusters that this process has refused, oldest first
 }
 
-// Refusal records that Server will never participate in Cluster again.
+// Refusal records that a server will never participate in a cluster again.
 type Refusal struct{ Cluster, Server wire.UUID }
 
 func (s Saved) clone() Saved {

@@ -19,8 +19,8 @@ func (m *Machine) bootstrapSingleNode(cluster, server wire.UUID) {
 	}
 	m.cancelInvitations()
 
-	// bootstrap expects the state of an inviter whose invitations were all accepted, so set up a round
-	// with no invitees.
+	// Machine.bootstrap expects the state of an inviter whose invitations were all accepted, so set up
+	// a round of invitations with no invitees.
 	m.round = &round{}
 	m.s.Accepted = cluster
 	m.s.Server = server

@@ -11,8 +11,8 @@ import (
 // This file handles an unjoined process, one that belongs to no cluster. The process joins a
 // cluster if it sees one, and otherwise either holds an invitation or invites others.
 
-// maxTurns limits how many processes, counting from the lowest name, can consider it their turn to
-// invite (see HasTurn) while the roll call is failing.
+// maxTurns limits how many processes can consider themselves next in line to send invitations (see
+// HasTurn) while the roll call is failing. Only the processes with the lowest names qualify.
 const maxTurns = 4
 
 // round is an inviter's attempt to get all invitees to accept a new cluster. That cluster's ID is
@@ -72,8 +72,9 @@ func (m *Machine) holdInvitation() {
 	}
 }
 
-// idle asks to join a forming cluster that has a leader and needs confirmations. If there is none,
-// it starts a round of invitations once this process is next in line.
+// idle runs on a process that has no cluster and no invitation. It asks to join a forming cluster
+// that has a leader and needs more founders. If there is none, it starts a round of invitations
+// once this process is next in line.
 func (m *Machine) idle() {
 	if leader, ok := m.lowestClusterLeader(); ok {
 		m.eligible = -1
@@ -100,8 +101,8 @@ func (m *Machine) idle() {
 	if c.duplicateName() != "" && m.now-m.eligible < m.t.Settle {
 		return // give the processes time to detect their name conflict and stop
 	}
-	// Processes with lower names get to invite first, but each only delays us by NextInviter. One that
-	// is paused or sees too few peers must not block the others forever.
+	// Processes with lower names get to invite first, but we only wait one NextInviter timeout for
+	// each of them. A process that is paused or sees too few peers must not block the others forever.
 	wait := time.Duration(c.lower) * m.t.NextInviter
 	m.turn = m.now-m.eligible >= wait && (c.lower < maxTurns || !m.blocked)
 	switch {
@@ -119,8 +120,8 @@ func (m *Machine) idle() {
 	}
 }
 
-// invite starts a round with all unjoined processes. It omits processes in backoff if there are
-// enough others.
+// invite invites all processes that have no cluster to form a new one. It omits processes that
+// recently made a round of invitations fail, if there are enough others.
 func (m *Machine) invite() {
 	var invited []Process
 	candidates := 1
@@ -150,8 +151,8 @@ func (m *Machine) invite() {
 	m.driveRound()
 }
 
-// configuration returns the initial voters: the first Voters processes by name that may vote. It
-// always includes this process.
+// configuration returns the initial voters: of the processes that may vote, the first Config.Voters
+// in name order. The result always includes this process.
 func (m *Machine) configuration(invited []Process) []wire.UUID {
 	var voters []wire.UUID
 	placed := false
@@ -180,7 +181,8 @@ func (m *Machine) configuration(invited []Process) []wire.UUID {
 	return voters
 }
 
-// driveRound resends unacknowledged invitations, and finishes the round once it succeeds or fails.
+// driveRound resends unacknowledged invitations. It bootstraps the cluster once all invitees have
+// accepted, or aborts the round of invitations if it has failed.
 func (m *Machine) driveRound() {
 	r := m.round
 	if _, led := m.lowestClusterLeader(); led {
@@ -220,8 +222,8 @@ func (m *Machine) driveRound() {
 	}
 }
 
-// duplicateName returns a name shared by two of the processes, or "". others must be sorted by
-// name.
+// duplicateName returns a name shared by two of the given processes, or "". The slice must be
+// sorted by name.
 func duplicateName(self Process, others []Process) string {
 	for i, p := range others {
 		if p.Name == self.Name || i > 0 && p.Name == others[i-1].Name {
@@ -231,8 +233,9 @@ func duplicateName(self Process, others []Process) string {
 	return ""
 }
 
-// abort cancels the round and releases all invitees. It puts blamed into backoff or, after a
-// timeout, every process that didn't accept.
+// abort cancels the round of invitations and releases all invitees. The process that caused the
+// failure, if one is given, is avoided in new rounds for Timeouts.BackOff. After a timeout, that
+// applies to every process that didn't accept.
 func (m *Machine) abort(why string, blamed *Process) {
 	r := m.round
 	cluster := m.s.Accepted
@@ -332,8 +335,11 @@ func (m *Machine) joinOpen(cluster wire.UUID) {
 type peerCounts struct {
 	free, bound []string // names of the processes without and with a cluster
 	candidates  int      // number of unjoined processes that may vote
-	lower       int      // potential inviters ahead of us by name; all of them if we may not vote
-	lowest      string   // the name of the first potential inviter counted in lower
+	// lower counts the potential inviters whose names sort before ours. If we may not vote, it counts
+	// all potential inviters.
+	lower int
+	// lowest is the name of the first potential inviter that is ahead of us in line.
+	lowest string
 }
 
 func (m *Machine) countPeers() peerCounts {

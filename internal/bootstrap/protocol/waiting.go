@@ -24,14 +24,18 @@ const (
 
 	// The process belongs to no cluster.
 
-	Starting            // gossip hasn't delivered a member list yet
-	TooFewProcesses     // fewer than Needed unjoined processes are visible; Names lists them
-	DuplicateName       // two unjoined processes have the same name, given in Name
-	NoneMayVote         // all unjoined processes have NoVote set; Names lists them
-	RollCall            // the caller's roll call has not passed
-	Invitation          // waiting for an invitation from the process given in Name
-	UnresponsiveAddress // waiting up to Limit for a seed address to respond
-	OwnTurn             // this process is about to invite the others
+	Starting // gossip hasn't delivered a member list yet
+	// TooFewProcesses means that too few processes without a cluster are visible. Needed is the
+	// required number, and Names lists the visible ones.
+	TooFewProcesses
+	DuplicateName // two unjoined processes have the same name, given in Name
+	NoneMayVote   // all unjoined processes have NoVote set; Names lists them
+	RollCall      // the caller's roll call has not passed
+	Invitation    // waiting for an invitation from the process given in Name
+	// UnresponsiveAddress means that this process is waiting for a seed address to respond. Limit is
+	// the timeout.
+	UnresponsiveAddress
+	OwnTurn // this process is about to invite the others
 	// Acceptances means that this process is waiting for its invitees to accept. Count is the number
 	// invited, Names lists those yet to accept, and Limit is the timeout.
 	Acceptances
@@ -46,7 +50,9 @@ const (
 
 	LeaderOfOpen   // waiting for the leader, given in Name, to respond
 	NoLeaderOfOpen // no leader is visible, only the members listed in Names
-	NoMemberOfOpen // no member is visible; the cluster is abandoned after Limit
+	// NoMemberOfOpen means that no member of the cluster is visible. Limit is how long this process
+	// waits before it abandons the cluster.
+	NoMemberOfOpen
 
 	// The process belongs to Cluster, which is still forming.
 
@@ -59,8 +65,10 @@ const (
 	// and Voters is the total. Names lists the missing voters, and Unnamed counts further missing ones
 	// whose names are unknown.
 	MissingVoters
-	FirstEntry         // the cluster's first command, InitCluster, isn't committed yet
-	TooFewFounders     // the cluster has fewer than Needed members; Names lists them
+	FirstEntry // the cluster's first command, InitCluster, isn't committed yet
+	// TooFewFounders means that the cluster has too few members to form. Needed is the required
+	// number, and Names lists the current members.
+	TooFewFounders
 	OwnConfirmation    // there are enough members, but our confirmation isn't committed
 	OtherConfirmations // our confirmation is committed, but some other founders' aren't
 )
@@ -77,7 +85,7 @@ type JoinStatus struct {
 
 	// Optional details that may accompany the cause.
 	Stranded    []string // members of a forming cluster that has no leader
-	LastFailure string   // why the last round was aborted, or ""
+	LastFailure string   // why the last round of invitations was aborted, or ""
 	Difference  string   // describes a recent Config mismatch with a peer, or ""
 }
 

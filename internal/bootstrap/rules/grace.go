@@ -30,8 +30,8 @@ const (
 
 // HasGracePeriod reports whether a new cluster starts with a grace period. A process on loopback
 // without a seed list doesn't need one, because no earlier cluster can have had other members. With
-// a witness there is always a grace period, because the leader performs its WitnessAction at the
-// end of it.
+// a witness there is always a grace period, because its end is when the leader makes the witness
+// writes that must precede the first grant (WitnessAction).
 func HasGracePeriod(alone, loopback, hasWitness bool) bool {
 	return !alone || !loopback || hasWitness
 }
@@ -57,9 +57,10 @@ const (
 	// CoverFences advances the fencing tokens past the record's ceiling, which bounds all earlier
 	// tokens, and then moves the ceiling above the new tokens.
 	CoverFences
-	// AddWitness makes the cluster start using the witness, and then advances the tokens and the
-	// ceiling as CoverFences does. It replaces exactly the record version that the grace period was
-	// computed from, because a later version may show a cluster that has run since.
+	// AddWitness makes the cluster start using the witness. It then advances the fencing tokens past
+	// the record's ceiling, and moves the ceiling above the new tokens. It replaces exactly the record
+	// version that the grace period was computed from, because a later version may show a cluster that
+	// has run since.
 	AddWitness
 )
 
@@ -80,8 +81,8 @@ type GraceInputs struct {
 	HasWitness      bool // this process has a Config.Witness
 	SomeLackWitness bool // a member that may vote has no Config.Witness
 	Witnessed       bool // the cluster has committed that its leaders need a witness lease
-	// CleanStart means that this process bootstrapped the cluster over a missing record or a clean
-	// shutdown, so no recorded cluster left any locks behind.
+	// CleanStart means that this process bootstrapped the cluster when the witness record was missing
+	// or showed a clean shutdown, so no recorded cluster left any locks behind.
 	CleanStart  bool
 	RecordInUse bool          // the record names a cluster that hasn't shut down
 	RecordIsOwn bool          // the record belongs to this cluster
@@ -138,7 +139,8 @@ func (w GraceState) Next(l GraceInputs) (GraceState, GraceDecision) {
 		}
 	}
 	if !passed {
-		// A new address holds up the first grant until its probe finishes, but doesn't restart the wait.
+		// A newly listed seed address holds up the first grant until its probe finishes, but doesn't
+		// restart the grace period.
 		if !roll.withoutPending().Passed() {
 			w.PassedSince = time.Time{}
 		}
@@ -150,9 +152,9 @@ func (w GraceState) Next(l GraceInputs) (GraceState, GraceDecision) {
 	if end := w.expiry(l); end.After(l.Now) {
 		return w, GraceDecision{State: AwaitingExpiry, End: end}
 	}
-	// If we inherited the lease from an earlier leader, we may not have read our cluster's record yet.
-	// Wait until we have, because the grace period depends on its SessionTTL, and the first token on
-	// its ceiling.
+	// If we inherited the lease from an earlier leader, we may not have read our cluster's witness
+	// record yet. Wait until we have, because the grace period depends on the record's SessionTTL, and
+	// the first fencing token must exceed the record's ceiling.
 	if l.preparation() == CoverFences && !l.RecordIsOwn {
 		return w, GraceDecision{State: AwaitingRecord}
 	}
@@ -204,9 +206,9 @@ func (l GraceInputs) isFirstOnLoopback() bool {
 	return l.OnLoopback && l.Roll.AllPresent() && !knowsEarlierCluster
 }
 
-// FencesLag reports whether lastFence is at least maxLag behind wall, the leader's clock. If so,
-// the leader advances its fencing tokens, so that they overtake those of any earlier cluster that
-// it never had contact with.
+// FencesLag reports whether the last fencing token, read as a time in microseconds, is at least
+// maxLag behind the leader's wall clock. If so, the leader advances its tokens, so that they
+// overtake those of any earlier cluster that it never had contact with.
 func FencesLag(lastFence uint64, wall time.Time, maxLag time.Duration) bool {
 	limit := wall.Add(-maxLag).UnixMicro()
 	return limit > 0 && lastFence <= uint64(limit)

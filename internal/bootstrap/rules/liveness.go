@@ -55,8 +55,8 @@ type Server struct {
 //
 // If a different server with the same name responds, s has stopped or taken a new server ID,
 // because two processes can't share a port. That doesn't hold behind a NAT or a proxy, where one
-// address may lead to several processes, and mapped reports this case. A leave notice only counts
-// if s doesn't respond, because another process may have passed it on by mistake.
+// address may lead to several processes. The second result is true in that case. A leave notice
+// only counts if s doesn't respond, because another process may have passed it on by mistake.
 func (s Server) Classify(a ProbeResult) (l Liveness, mapped bool) {
 	sameServer := a.Replied() && a.Welcome.Server == s.ID
 	sameName := a.Outcome == Declined && a.Welcome.Name == s.Name
@@ -114,9 +114,9 @@ const (
 )
 
 // CheckReport decides whether a member should accept another process's report that their cluster
-// has terminated (giveup.EndReported). v comes from the member's own probes, so that one mistaken
-// process can't terminate a cluster. fromMember means that the reporter still belongs to the
-// cluster, as it does during Reform.
+// has terminated (giveup.EndReported). The voter count comes from the member's own probes, so that
+// one mistaken process can't terminate a cluster. fromMember means that the reporter still belongs
+// to the cluster, as it does during Reform.
 func (v VoterCount) CheckReport(fromMember, inUse bool) RejectReason {
 	switch {
 	case v.MajorityRuns():

@@ -24,9 +24,11 @@ type Member struct {
 	EverConnected bool          // the process's session has reached a leader before
 	SessionTTL    time.Duration // the cluster's SessionTTL, which may differ from our Config
 
-	Probing    bool          // the previous round of voter probes is still running
-	NextProbe  time.Time     // the earliest time for the next round of voter probes
-	FleetDelay time.Duration // leaderless time before probing; longer in a large or busy fleet
+	Probing   bool      // the previous round of voter probes is still running
+	NextProbe time.Time // the earliest time for the next round of voter probes
+	// FleetDelay is how long the process must be leaderless before it probes the voters. It grows with
+	// the size and load of the fleet.
+	FleetDelay time.Duration
 }
 
 // MemberState is a process's relationship to its cluster.
@@ -94,9 +96,9 @@ func (m Member) MayJoinOtherCluster() bool {
 }
 
 // EndedWhileStopped reports whether a process that starts with a log should abandon the stored
-// cluster (giveup.EndedWhileStopped). answers holds the results of probing the known addresses.
-// inUse means that one of the stored cluster's locks may still be held. In that case reports of its
-// termination are ignored, because an operator may have mistakenly called Reform in a minority
+// cluster (giveup.EndedWhileStopped), given the results of probing the known addresses. inUse means
+// that one of the stored cluster's locks may still be held. In that case reports that the cluster
+// has terminated are ignored, because an operator may have mistakenly called Reform in a minority
 // partition.
 func EndedWhileStopped(answers []ProbeResult, inUse bool) bool {
 	for _, a := range answers {

@@ -28,8 +28,10 @@ type TakeoverStatus struct {
 	Server  wire.UUID
 	Cluster wire.UUID
 	Proof   wire.Proof // the kernel resources that the process holds; zero in older releases
-	Runs    bool       // Cluster has a leader, or the process could lead it with a lease
-	IsLed   bool       // the process has a link to Cluster's leader
+	// Runs means that the responder's cluster is running: it has a leader, or the responder holds a
+	// witness lease and could become its leader.
+	Runs  bool
+	IsLed bool // the process has a link to Cluster's leader
 }
 
 // Outcome classifies the result of a probe.
@@ -112,7 +114,8 @@ func (a ProbeResult) IsFrom(instance wire.UUID) bool {
 	return a.Replied() && a.Welcome.Instance == instance
 }
 
-// ShowsDuplicate reports whether an instance other than own is using the given server ID.
+// ShowsDuplicate reports whether the responder uses the given server ID, but isn't the caller's own
+// instance.
 func (a ProbeResult) ShowsDuplicate(server, own wire.UUID) bool {
 	return a.Outcome == Accepted && a.Welcome.Server == server && a.Welcome.Instance != own
 }

@@ -26,8 +26,8 @@ func WithLiveness(l Liveness, all ...[]Probed) []Probed {
 }
 
 // QuorumProbe holds everything that a process has heard from the members of its leaderless cluster.
-// The whole fleet may be probing at the same time, so each list is only filled in if the earlier
-// ones are inconclusive.
+// The whole fleet may be probing at the same time, so to limit the load, each list of results below
+// is only filled in if the lists before it are inconclusive.
 type QuorumProbe struct {
 	Cluster   wire.UUID
 	ForReform bool // an operator wants to terminate the cluster, so probe all members
@@ -78,18 +78,19 @@ func (s QuorumProbe) NeedsOthers() bool { return !s.VotersRun() && !s.EndReporte
 // cluster's termination. Otherwise it is enough to probe a few, in case they know more than we do.
 func (s QuorumProbe) NeedsAllOthers() bool { return s.ForReform || s.Count().MajorityGone() }
 
-// NeedsReplacements reports whether the processes that replaced voters must be asked for their
-// leader. They must if the cluster is about to be terminated, because finding its leader through
-// them is the only thing that could still prevent that.
+// NeedsReplacements reports whether the new processes found at old voters' addresses must be asked
+// who their leader is. They must if the cluster is about to be terminated, because discovering that
+// it still has a leader is the only thing that could prevent that.
 func (s QuorumProbe) NeedsReplacements() bool { return s.ForReform || s.Next() == EndWithAllOthers }
 
 // Running returns the members that responded and still belong to the cluster.
 func (s QuorumProbe) Running() []Probed { return WithLiveness(Running, s.Voters, s.Others) }
 
-// Candidates returns the unresponsive non-voters that may have been promoted behind a partition.
-// Other members can only hold locks, and the next grace period outlasts those. With a witness there
-// are no candidates, because the record keeps a new cluster from granting alongside this one. An
-// in-memory cluster never promotes a process that has a DataDir.
+// Candidates returns the unresponsive non-voters that may have been promoted to voters behind a
+// partition. The remaining non-voters can at most hold locks, and the next cluster's grace period
+// outlasts those locks. With a witness there are no candidates, because the record keeps a new
+// cluster from granting alongside this one. An in-memory cluster never promotes a process that has
+// a DataDir.
 func (s QuorumProbe) Candidates() []Probed {
 	count := s.Count()
 	isInMemory := count.All > 0 && !count.Durable
@@ -106,13 +107,15 @@ func (s QuorumProbe) Unproven() []Probed {
 	return append(WithLiveness(Unproven, s.Voters), s.Candidates()...)
 }
 
-// FindsLeader reports whether the cluster is still running with different voters. This happens if
-// they all restarted, one at a time, while this process was partitioned.
+// FindsLeader reports whether the cluster is still running with different voters than this process
+// knows of. This happens if the old voters all restarted, one at a time, while this process was
+// partitioned.
 func (s QuorumProbe) FindsLeader() bool {
 	return slices.ContainsFunc(s.Replacements, func(a ProbeResult) bool { return a.Leader.Leads && a.Welcome.Cluster == s.Cluster })
 }
 
-// Referrals returns the addresses at which the Replacements believe the cluster's leader to be.
+// Referrals returns the leader addresses reported by the cluster's new members that responded at
+// old voters' addresses.
 func (s QuorumProbe) Referrals() (addrs []string) {
 	for _, a := range s.Replacements {
 		if a.Welcome.Cluster == s.Cluster {

@@ -37,7 +37,9 @@ func (m Member) PlanReform() ReformPlan {
 type ReformRefusal struct {
 	Kind    RefusalKind
 	Running wire.Peer // the member that responded, if Kind is NamedButRunning
-	Silent  []string  // the members that weren't named, if Kind is SilentButUnnamed
+	// Silent lists the unresponsive members that the operator didn't name, if Kind is
+	// SilentButUnnamed.
+	Silent []string
 }
 
 // RefusalKind classifies a ReformRefusal.
@@ -45,15 +47,18 @@ type RefusalKind uint8
 
 // The reasons for refusing a Reform.
 const (
-	NoRefusal        RefusalKind = iota
-	VotersCanElect               // a majority of the voters responds
-	LeaderAnswers                // the cluster still has a leader, among newer voters
-	NamedButRunning              // a member that the operator named is responding
-	SilentButUnnamed             // the operator named only some of the unresponsive members
+	NoRefusal      RefusalKind = iota
+	VotersCanElect             // a majority of the voters responds
+	// LeaderAnswers means that the cluster still has a leader, among voters that were added since this
+	// process lost contact.
+	LeaderAnswers
+	NamedButRunning  // a member that the operator named is responding
+	SilentButUnnamed // the operator named only some of the unresponsive members
 )
 
-// CheckReform decides whether Reform may terminate the cluster (giveup.Reformed). gone holds the
-// names that the operator passed. An empty list stands for all unresponsive members.
+// CheckReform decides whether Reform may terminate the cluster (giveup.Reformed), given the names
+// of the members that the operator declared stopped. An empty list stands for all unresponsive
+// members.
 func (s QuorumProbe) CheckReform(gone []string) ReformRefusal {
 	switch {
 	case s.VotersRun():

@@ -28,8 +28,10 @@ const (
 
 // Entry is a roll call's result for one address.
 type Entry struct {
-	Addr   string // "" for a failed lookup
-	Fixed  bool   // a Peers entry resolves to only this address, so it denotes one machine
+	Addr string // "" for a failed lookup
+	// Fixed means that an entry in Config.Peers resolves to only this address, so the address denotes
+	// one particular machine.
+	Fixed  bool
 	State  AddressState
 	Answer ProbeResult // the probe result that State was derived from
 }
@@ -50,8 +52,10 @@ type Roll struct {
 	Listed bool // this process is in its own seed list
 	// Assumed means that this process isn't in its own seed list, but is presumably in the other
 	// processes' lists. We assume so if some seed process is missing from its own list too.
-	Assumed         bool
-	AtFixed         bool   // this process is itself at a fixed seed address (see Entry.Fixed)
+	Assumed bool
+	// AtFixed means that this process is itself at a fixed seed address, one that has its own entry in
+	// Config.Peers.
+	AtFixed         bool
 	Alias           string // our seed address, if it differs from the advertised one; or ""
 	ReformConfirmed bool   // an operator confirmed that nothing runs at unresponsive addresses
 	// EmptyList means that the seed list is empty, and that the process has a witness with no record
@@ -89,9 +93,9 @@ func (r Roll) mayHideCluster() bool {
 	if len(unaccounted) == 1 && r.Voters > 1 && !hasFailedLookup {
 		return false
 	}
-	// A fixed seed list may include machines that are powered off or don't resolve. If Expect of its
-	// processes are present, the rest are too few to form another cluster, because Expect is nearly
-	// the whole list.
+	// A fixed seed list may include machines that are powered off or don't resolve. If at least
+	// Config.Expect of the listed processes responded, the rest are too few to form another cluster,
+	// because Expect is required to be nearly the length of the list.
 	present := len(r.filter(func(e Entry) bool { return e.Fixed && e.State == Present }))
 	if r.AtFixed || r.Expect == 1 && !hasFailedLookup {
 		present++ // this process
@@ -129,7 +133,8 @@ func (r Roll) Unaccounted() []Entry {
 	return r.filter(func(e Entry) bool { return e.State >= Pending })
 }
 
-// Failed returns the Unaccounted addresses whose probe or lookup has finished.
+// Failed returns the addresses that could hide another cluster's voter even though their probe or
+// lookup has finished.
 func (r Roll) Failed() []Entry {
 	return r.filter(func(e Entry) bool { return e.State > Pending })
 }
@@ -168,7 +173,8 @@ func (r Roll) HasOtherSecret() bool {
 	return slices.ContainsFunc(r.Entries, func(e Entry) bool { return e.Answer.Outcome == OtherSecret || e.Answer.Outcome == OneSidedTLS })
 }
 
-// AllPresent reports whether every seed address is Present.
+// AllPresent reports whether a process responded at every seed address, and none of them belongs to
+// another running cluster of this group.
 func (r Roll) AllPresent() bool {
 	return r.Fresh && !slices.ContainsFunc(r.Entries, func(e Entry) bool { return e.State != Present })
 }

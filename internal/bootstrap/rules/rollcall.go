@@ -47,11 +47,12 @@ type Gossip struct {
 	OmitsSelf                 bool // the process at the address isn't in its own seed list
 }
 
-// Evaluate returns the resulting Roll, and the addresses that only a probe can account for.
+// Evaluate returns the roll call's result, and the addresses that must be probed because gossip and
+// existing connections don't show what runs there.
 func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 	roll = Roll{Fresh: c.Fresh, ReformConfirmed: c.ReformConfirmed, LookupError: c.LookupError, Expect: c.Expect, Voters: c.Voters}
 	// With a witness, Expect defaults to 1. That is too low to rule out a cluster on the unreachable
-	// machines of a fixed seed list, so require all but one of its addresses.
+	// machines of a fixed seed list, so raise it to one less than the number of fixed addresses.
 	if c.HasWitness {
 		roll.Expect = max(c.Expect, c.FixedAddrs-1)
 	}
@@ -83,8 +84,9 @@ func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 			roll.Others = append(roll.Others, e)
 		}
 	}
-	// We aren't in our own seed list. If a seed process is missing from its own list too, every list
-	// probably omits its owner, so assume that we are in the other processes' lists.
+	// We aren't in our own seed list. If a seed process is missing from its own list too, each process
+	// is probably configured to list only the others, so assume that we are in the other processes'
+	// lists.
 	if !roll.Listed && listsOmitOwners {
 		roll.Assumed = true
 		roll.AtFixed = c.FixedAddrs > 0
@@ -93,7 +95,8 @@ func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 	return roll, needProbe
 }
 
-// entryOf evaluates another process's address.
+// entryOf returns the roll call's result for another process's address, and whether that address
+// must be probed.
 func (c RollCall) entryOf(a Address) (e Entry, needsProbe bool) {
 	e = Entry{Addr: a.Addr, Fixed: a.Fixed, State: c.stateAt(a), Answer: a.Answer}
 	ownMember := Entry{Addr: a.Addr, Fixed: a.Fixed, State: Present, Answer: ProbeResult{Outcome: Accepted, Welcome: wire.Welcome{Server: a.Gossip.Server}}}

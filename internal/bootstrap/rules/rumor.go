@@ -2,15 +2,16 @@ package rules
 
 import "github.com/godistlock/distlock/internal/wire"
 
-// Rumor is an unconfirmed claim from gossip about another cluster: that it has formed or, if Open
-// is false, that it has a leader.
+// Rumor is an unconfirmed claim from gossip about another cluster. If the Open field is true, the
+// claim is that the cluster has formed, and otherwise that it has a leader.
 type Rumor struct {
 	Cluster wire.UUID
 	Open    bool
 }
 
-// IsConfirmed reports whether a, the result of probing the instance that spread r, confirms the
-// rumor. A member of a formed cluster confirms it by declining a caller from another cluster.
+// IsConfirmed reports whether probing the instance that spread the rumor confirmed it. A member of
+// a formed cluster confirms the rumor by declining our probe, because we belong to a different
+// cluster.
 func (r Rumor) IsConfirmed(instance wire.UUID, a ProbeResult) bool {
 	if p := a.Process(); p.Instance != instance || p.Cluster != r.Cluster {
 		return false

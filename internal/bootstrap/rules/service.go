@@ -24,10 +24,14 @@ import (
 
 // Responder is what a process knows about a peer that responded to a probe with the same Group.
 type Responder struct {
-	Listed        bool // the responder's address is currently in the seed list
-	KnownCluster  bool // the responder is in our cluster, an earlier one, or the witness's
-	KnownProcess  bool // gossip knows the responder, or we remember its server ID
-	SeenAsForeign bool // gossip lists members of the responder's cluster as foreign to ours
+	Listed bool // the responder's address is currently in the seed list
+	// KnownCluster means that the responder belongs to our cluster, to one that we know has
+	// terminated, or to the one in the witness record.
+	KnownCluster bool
+	KnownProcess bool // gossip knows the responder, or we remember its server ID
+	// SeenAsForeign means that gossip knows members of the responder's cluster, and treats them as
+	// belonging to a cluster other than ours.
+	SeenAsForeign bool
 	HasCluster    bool // the responder belongs to some cluster
 
 	RememberedName bool // the responder has the name that we remember for its address
@@ -73,8 +77,8 @@ func (r Responder) hasRestartedInPlace() bool {
 	// A dynamic seed list would contain a restarted process of our service, so names aren't needed.
 	case !r.FixedList:
 		return false
-	// Accept a name from the record even if the responder is in an unknown cluster, because the record
-	// may predate the cluster that now runs on these machines.
+	// Accept a name that the witness record lists even if the responder is in an unknown cluster,
+	// because the record may predate the cluster that now runs on these machines.
 	case r.HasWitness:
 		return r.RecordedName
 	}
@@ -84,8 +88,9 @@ func (r Responder) hasRestartedInPlace() bool {
 // Relations maps the address of each process that identified itself to its Relation.
 type Relations map[string]Relation
 
-// Relevant returns the pre-takeover probe results whose TakeoverStatus counts. A process without a
-// cluster always counts, because it can't block the takeover and may supply a proof of death.
+// Relevant filters the results of a pre-takeover probe, dropping failed probes and members of
+// another service's cluster. A process without a cluster is always kept, because it can't block the
+// takeover and may prove that an old server is dead.
 func (r Relations) Relevant(answers []ProbeResult) []ProbeResult {
 	return slices.DeleteFunc(slices.Clone(answers), func(a ProbeResult) bool {
 		isOtherService := r[a.Addr] == OtherService && !a.Welcome.Cluster.IsZero()
@@ -94,7 +99,7 @@ func (r Relations) Relevant(answers []ProbeResult) []ProbeResult {
 }
 
 // Successor returns the name of a responder that may belong to this service and may hold locks in a
-// cluster other than the terminated one, ended.
+// cluster other than the given terminated one.
 func (r Relations) Successor(answers []ProbeResult, ended wire.UUID) (name string, found bool) {
 	for _, a := range answers {
 		if p := a.Process(); p.HeldFor > 0 && p.Cluster != ended && r[a.Addr] != OtherService {
@@ -124,11 +129,12 @@ const (
 )
 
 const (
-	// EvidenceTTL is how long a seed lookup, or a sighting of a foreign peer at a seed address, is
-	// considered current.
+	// EvidenceTTL is how long a seed lookup is considered current. It also applies to the observation
+	// that a member of another cluster is at a seed address.
 	EvidenceTTL = 10 * time.Second
-	// foreignPeerKeptFor is how long we remember a foreign peer after last seeing it. It has to span
-	// the gaps between sightings, because gossip only visits each seed address occasionally.
+	// foreignPeerKeptFor is how long we remember a member of another cluster after last seeing it at a
+	// seed address. It has to span the gaps between such contacts, because gossip only visits each
+	// seed address occasionally.
 	foreignPeerKeptFor = 10 * time.Minute
 )
 
@@ -140,14 +146,15 @@ type ForeignPeer struct {
 	FromFailedLookup  bool // the last lookup failed, so Addr is cached and may be very old
 }
 
-// ForeignPeers records when each foreign peer was first and last seen. It tracks processes rather
-// than clusters. During a long rollout, the seed list may keep leading to another service's cluster
-// through one stale entry after another, but it never leads to any one of its processes for long.
+// ForeignPeers records when each member of another cluster was first and last seen at a seed
+// address. It tracks processes rather than clusters. During a long rollout, the seed list may keep
+// leading to another service's cluster through one stale entry after another, but no single process
+// of that cluster stays in the list for long.
 type ForeignPeers map[ForeignPeer]sightings
 
 type sightings struct{ first, last time.Time }
 
-// Observe records that the given foreign peers are in the seed list at the time now.
+// Observe records that the given members of other clusters are currently in the seed list.
 func (fp ForeignPeers) Observe(now time.Time, found ...ForeignPeer) {
 	maps.DeleteFunc(fp, func(_ ForeignPeer, seen sightings) bool { return now.Sub(seen.last) >= foreignPeerKeptFor })
 	for _, s := range found {
@@ -177,7 +184,8 @@ func (fp ForeignPeers) EvidenceFor(cluster wire.UUID, now time.Time) ListingEvid
 	return evidence
 }
 
-// AddrsSince returns the sorted addresses of the foreign peers that were last seen after since.
+// AddrsSince returns the sorted addresses of the members of other clusters that were seen after the
+// given cutoff.
 func (fp ForeignPeers) AddrsSince(since time.Time) (addrs []string) {
 	for s, seen := range fp {
 		if seen.last.After(since) {
@@ -192,13 +200,13 @@ func (fp ForeignPeers) AddrsSince(since time.Time) (addrs []string) {
 // still sending to the address, or because the seed list has a stale entry. It therefore prefers
 // the cluster that most of its seed addresses lead to.
 
-// NewcomerWait is how long a new process waits for evidence from its seed list, which is enough for
-// a slow lookup and a dial. After that it joins any cluster, because bootstrapping another could
-// give a lock two holders.
+// NewcomerWait is how long a new process waits for its seed list to show which cluster belongs to
+// its service. It is enough for a slow lookup and a dial. After that, the process joins any formed
+// cluster that it sees, because bootstrapping another could give a lock two holders.
 const NewcomerWait = 8 * time.Second
 
-// enoughAddresses is how many seed addresses must lead to a cluster for a newcomer to accept it as
-// its own.
+// enoughAddresses is how many seed addresses must lead to a cluster for a new process to conclude
+// that the cluster belongs to its own service.
 const enoughAddresses = 2
 
 // Newcomer describes a process that has a seed list and has never been in a cluster.

@@ -36,19 +36,22 @@ type Summary struct {
 	Durable      bool
 	Bootstrapped int64 // when the cluster was bootstrapped, in µs since 1970
 	LastFence    uint64
-	Leased       bool            // the cluster holds an unexpired witness lease
-	Evidence     ListingEvidence // how reliably this cluster's seed list leads to the other
-	// Lone means that the cluster is a single process without a seed list. If it is outranked, neither
-	// its grants nor its lease delay or prevent its termination. Otherwise one new process with the
-	// wrong witness could terminate the cluster of its whole service.
+	Leased       bool // the cluster holds an unexpired witness lease
+	// Evidence grades how reliably this cluster's seed list leads to the cluster that it is being
+	// compared with.
+	Evidence ListingEvidence
+	// Lone means that the cluster is a single process without a seed list. If such a cluster ranks
+	// below the other one, neither its grants nor its lease delay or prevent its termination.
+	// Otherwise one new process with the wrong witness could terminate the cluster of its whole
+	// service.
 	Lone bool
 
 	Leader wire.UUID
 	wire.Peer
 }
 
-// OtherLeader returns the responder's cluster and identity, if it leads a formed cluster other than
-// own.
+// OtherLeader returns the responder's cluster and identity, if the responder leads a formed cluster
+// other than the caller's own.
 func OtherLeader(a ProbeResult, own wire.UUID) (_ Summary, found bool) {
 	other := Summary{Cluster: a.Leader.Cluster, Leader: a.Leader.Leader, Peer: wire.Peer{Name: a.Welcome.Name, Addr: a.Addr}}
 	return other, a.LeadsOpenCluster() && other.Cluster != own
@@ -62,9 +65,9 @@ func (s Summary) YieldsTo(o Summary) bool {
 	case s.ignoresOther():
 		return false
 	case s.Outranks(o):
-		// s outranks o, so normally o terminates. But if o holds a lease and ignores s, then s terminates
-		// instead. It first waits until o has been in its seed list for StaleFor, which gives o time to
-		// refresh its own seed list.
+		// s outranks o, so normally o terminates. But if o holds a witness lease and s isn't in o's seed
+		// list, o never yields, so s terminates instead. s first waits until o has been in s's seed list
+		// for StaleFor, which gives o time to refresh its own list.
 		return o.ignoresOther() && s.Evidence == LongListed
 	case s.Evidence == UnknownListing, o.Evidence == UnknownListing, s.succeeds(o), o.succeeds(s):
 		return true
@@ -77,8 +80,9 @@ func (s Summary) YieldsTo(o Summary) bool {
 	return max(s.Evidence, o.Evidence) >= NewlyListed
 }
 
-// ignoresOther reports whether s's witness lease makes it the only legitimate cluster of its
-// service, and nothing in its seed list contradicts that.
+// ignoresOther reports whether s refuses to yield to the other cluster. It does if its witness
+// lease makes it the only legitimate cluster of its service, and no address in its seed list leads
+// to the other cluster.
 func (s Summary) ignoresOther() bool { return s.Leased && s.Evidence == Unlisted && !s.Lone }
 
 func (s Summary) succeeds(o Summary) bool { return slices.Contains(s.Predecessors, o.Cluster) }

@@ -57,10 +57,10 @@ func KnowALeader(answers []ProbeResult) (addrs []string) {
 	return addrs
 }
 
-// Sightings determines whether each responder in answers has a working leader. statements holds the
-// TakeoverStatus responses of those that reported a Raft leader (see KnowALeader). A status can
-// override that report, because Raft also elects leaders that have no lease, and those can't serve
-// anyone.
+// Sightings determines whether each process that responded to a probe has a working leader. The
+// first list holds the probe results. The second holds the TakeoverStatus responses of those
+// processes that reported a Raft leader (see KnowALeader). A status can override that report,
+// because Raft also elects leaders that have no witness lease, and those can't serve anyone.
 func Sightings(answers, statements []ProbeResult) (all []Sighting) {
 	hasLeader := make(map[string]bool)
 	for _, a := range statements {
@@ -74,8 +74,10 @@ func Sightings(answers, statements []ProbeResult) (all []Sighting) {
 
 // Startup describes a process whose application hasn't started yet.
 type Startup struct {
-	HasLeader      bool
-	AwaitsGraceEnd bool // the leader has announced when its grace period ends, and it hasn't yet
+	HasLeader bool
+	// AwaitsGraceEnd means that the leader has announced when its grace period ends, and that time is
+	// still in the future.
+	AwaitsGraceEnd bool
 
 	Record            RecordState
 	HeartbeatInterval time.Duration // the interval at which a healthy leader writes the record
@@ -97,7 +99,8 @@ const (
 	AwaitRecord                          // a cluster may be writing heartbeats
 	AwaitAddresses                       // a cluster may be running at the seed addresses
 	LocksAreDown                         // start the application without locks
-	// LeaderIsUndialable means start the application, so that an update can replace the leader.
+	// LeaderIsUndialable means that the only server can't be reached at its advertised address. The
+	// application starts anyway, so that a rolling update can replace that server.
 	LeaderIsUndialable
 )
 
@@ -128,7 +131,8 @@ func (s Startup) Verdict() StartupVerdict {
 // HasSoleServer reports whether the record names a cluster with only one server.
 func (s Startup) HasSoleServer() bool { return s.Record == RecordInUse && s.Servers == 1 }
 
-// MayHideLeader reports whether a working cluster could be behind the sighting's address.
+// MayHideLeader reports whether a working cluster could be running behind a seed address, given the
+// result of probing it.
 func (s Startup) MayHideLeader(at Sighting) bool {
 	switch at.Answer.Outcome {
 	case Accepted:

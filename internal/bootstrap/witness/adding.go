@@ -13,17 +13,19 @@ import (
 // need a lease, and only then writes the first heartbeat. To release the witness, it blanks the
 // record first and commits afterwards. See adding.pml and release.pml in tests/model.
 //
-// The one exception is Cluster.MayRemove, which relies on a durable record being protected from
-// takeovers.
+// The one exception is Cluster.MayRemove, which lets a durable cluster grant without a lease while
+// the record still names it. That relies on the takeover of a durable record needing Reform, which
+// isn't always true of a record in the state Stopped. MayRemove describes the gap.
 
-// maxProvisional caps the witness timeout used for a provisional lease, which covers a leader that
-// is adding the witness until its first heartbeat. It is long enough for three calls to a slow
-// witness, but short enough that the lease soon expires if another cluster has replaced the blank
-// record.
+// maxProvisional caps the witness timeout used for a provisional lease. A leader that is adding the
+// witness runs on such a lease until its first heartbeat. The cap is long enough for three calls to
+// a slow witness, but short enough that the lease soon expires if another cluster has replaced the
+// blank record that the leader wrote.
 const maxProvisional = 20 * time.Second
 
-// ReadyToAdd reports whether a running cluster should add the witness now. A new cluster adds it at
-// the end of its grace period instead, because it relies on the roll call until then.
+// ReadyToAdd reports whether a running cluster should start using the witness now. A new cluster
+// does so at the end of its grace period instead, because until then it relies on the roll call to
+// rule out other clusters.
 func (c Cluster) ReadyToAdd(allHaveWitness bool) bool {
 	return allHaveWitness && c.Open && !c.InGracePeriod
 }
@@ -37,8 +39,8 @@ const (
 	// belong to another service that is restarting.
 	AwaitOtherCluster AddStep = iota
 	// JoinOtherCluster means commit that our leaders need a lease, even though the record names
-	// another cluster. Our cluster can't get one, so all of its members then abandon it. That is
-	// harmless, because it hasn't granted any locks.
+	// another cluster. Our cluster can never get a lease, so all of its members then abandon it. That
+	// is harmless, because our cluster hasn't granted any locks.
 	JoinOtherCluster
 	// WriteBlank means write a record that names no cluster, and then commit that leaders need a
 	// lease. The write proves that this process has write access. If the write fails, the cluster
@@ -53,7 +55,8 @@ const (
 // read.
 func (c Cluster) AddStep(s ObservedRecord) AddStep {
 	// Measure how long the recorded cluster has gone without a heartbeat. Don't count time during
-	// which our own calls failed, because its leader may have been unable to write then too.
+	// which our own calls failed, because that cluster's leader may have been unable to write then
+	// too.
 	silentFor := s.At.Sub(later(s.UnchangedSince, s.WorksSince))
 	otherMayRun := !s.Vacant()
 	otherHasExpired := !s.IsDurable() && silentFor >= s.Timeout+s.SessionTTL
@@ -75,8 +78,9 @@ func (c Cluster) Clashes(s ObservedRecord) bool {
 	return !s.Cluster.IsZero() && s.Cluster != c.ID && s.Advanced == s.Cluster
 }
 
-// Blank returns the record with which c's leader replaces the current one, was, to reserve it
-// before adding the witness. The new record is owned by c, but names no cluster.
+// Blank returns the record that c's leader writes over the current record to reserve the witness
+// before c starts using it. The new record has c as its Owner, but names no cluster as the lease
+// holder.
 func (c Cluster) Blank(was Record, own Settings) Record {
 	r := was.successor(own)
 	r.Owner = c.ID
@@ -88,13 +92,13 @@ func (c Cluster) Blank(was Record, own Settings) Record {
 	return r
 }
 
-// Provisional returns the lease that covers c's leader between committing the witness and writing
-// its first heartbeat. timeout is the leader's witness timeout. The lease counts from the start of
-// the swap that wrote the blank record.
+// Provisional returns the lease that c's leader runs on after committing that it needs a lease,
+// until it writes its first heartbeat. timeout is the leader's witness timeout. The lease counts
+// from the start of the swap that wrote the blank record.
 //
-// Invariant: c's first heartbeat is written after this lease starts, with at least these timeouts
-// and, once c is granting locks, at least this ceiling. A candidate that waits out that heartbeat
-// has therefore waited out this lease too.
+// Invariant: c's first heartbeat is written after this lease starts, with at least this lease's
+// timeouts and, once c is granting locks, at least this lease's ceiling. A candidate that waits out
+// that heartbeat has therefore waited out this lease too.
 func (c Cluster) Provisional(timeout, sessionTTL time.Duration) Lease {
 	r := Record{Cluster: c.ID, Ceiling: c.LastFence + micros(MinTimeout)}
 	return r.Lease(Timeouts{Timeout: min(timeout, maxProvisional), SessionTTL: sessionTTL})
@@ -110,8 +114,8 @@ func (c Cluster) MayRelease(clock time.Time) bool {
 	return c.Witnessed && grants && uint64(max(0, clock.UnixMicro())) >= c.LastFence
 }
 
-// Released returns the record with which c's leader replaces the current one, was, to stop using
-// the witness.
+// Released returns the record that c's leader writes over the current record when c stops using the
+// witness.
 func (c Cluster) Released(was Record, own Settings) Record {
 	r := c.Blank(was, own)
 	r.State = Released
@@ -120,8 +124,14 @@ func (c Cluster) Released(was Record, own Settings) Record {
 }
 
 // MayRemove reports whether a leader that has no witness configured may commit that c no longer
-// uses one. This is safe for a durable cluster that is past its grace period, because a process
-// with a DataDir never takes over its record without Reform.
+// uses one. Such a leader can't update the record, so the record keeps naming c while heartbeats
+// stop. This is only allowed for a durable cluster that is past its grace period, because taking
+// over a durable record normally requires Reform.
+//
+// That protection has a gap. If c was shut down gracefully and then restarted with no witness
+// configured, the record still says Stopped, and a process without a DataDir may take it over
+// without Reform (Facts.recordNeedsReform). Only the pre-takeover probe prevents this, so if that
+// process can't reach c, both clusters grant locks.
 func (c Cluster) MayRemove(noVoterHasWitness bool) bool {
 	return c.Durable && !c.InGracePeriod && noVoterHasWitness
 }

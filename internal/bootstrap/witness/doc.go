@@ -10,9 +10,12 @@
 //   - Heartbeat (lead.go). Every W/8, and at least every 5 s, the leader commits an entry and then
 //     writes a heartbeat with a fencing token ceiling and the list of servers.
 //   - Lease (lease.go). A leader serves requests for only 0.8 W from the start of an acknowledged
-//     swap. Reads never confer a lease, because they may return a write that a failover loses. The
-//     leader shares the remaining lease with voters and standbys, so elections don't wait for the
-//     witness.
+//     swap. That swap is normally a heartbeat, but two others confer a lease too. The takeover swap
+//     gives the new cluster its first lease. A cluster that adds the witness gets a provisional
+//     lease from the swap that reserves the record, to cover it until its first heartbeat
+//     (Cluster.Provisional). Reads never confer a lease, because they may return a write that a
+//     failover loses. The leader shares the remaining lease with voters and standbys, so elections
+//     don't wait for the witness.
 //   - Takeover (takeover.go). A process that has seen no leader and no new heartbeat for W swaps in
 //     a new cluster and bootstraps it alone. See the timeline below.
 //   - Timeouts (timeouts.go). With a platform, the leader chooses W. The record's W and TTL are
@@ -98,11 +101,12 @@
 // gone, and they can be mixed:
 //
 //   - Proof of death (probe.go). A process with a different server ID now holds the server's port
-//     or DataDir lock on the same kernel. Either the old process exited, or it stopped Raft and
-//     took a new ID. A process that has just taken over, but hasn't yet adopted the ID that it
-//     recorded, also looks gone. Replacing it is safe, because its first grant needs a heartbeat.
-//     That heartbeat and the second takeover race to replace the same version, so only one
-//     succeeds.
+//     or DataDir lock on the same kernel. Either the old process exited or closed its node, or it
+//     stopped Raft and took a new ID. This relies on a closing node ending its leadership before it
+//     releases the port or the DataDir (node.Node.Close, and Cluster.stop in package distlock). A
+//     process that has just taken over, but hasn't yet adopted the ID that it recorded, also looks
+//     gone. Replacing it is safe, because its first grant needs a heartbeat. That heartbeat and the
+//     second takeover race to replace the same version, so only one succeeds.
 //   - Tombstone (tombstones.go). A process recorded that the server will never lead again. It does
 //     so for itself only after permanently closing its lease, for its own earlier IDs only after
 //     their Raft has stopped, and for a predecessor only with a proof of death.
@@ -121,11 +125,15 @@
 // cluster's termination, and only if no session holds a lock (Cluster.hasEndedCleanly), so no lock
 // is held and none can be granted. A process without a seed list therefore skips the grace period
 // too, as it does if it has never seen a record. With a seed list, a cluster may have run without
-// the witness since. The process then waits for a roll call to pass, though only until
-// Facts.rollCallDeadline, and the full grace period applies.
+// the witness since. The process then waits for a roll call to pass, and the full grace period
+// applies. This roll call is only best effort: at Facts.rollCallDeadline the takeover proceeds even
+// if it hasn't passed, unless the pre-takeover probe reaches a running cluster.
 //
-// Reform is not a fast path: it permits the takeover of a durable or released record, but shortens
-// neither wait.
+// Reform permits the takeover of a durable or released record, and shortens neither the wait for W
+// nor the grace period. If the old cluster still needs a lease, a mistaken Reform therefore
+// discards its locks but doesn't create a second holder. A cluster that released or removed the
+// witness needs no lease, so waiting doesn't stop it. In that case safety rests on the operator's
+// word that the cluster has stopped.
 //
 // # Assumptions and models
 //
@@ -134,6 +142,12 @@
 //   - The store compares versions atomically, never reuses a version and never loses an
 //     acknowledged write.
 //   - All processes use the same record, and nobody edits, restores or deletes it.
+//   - No cluster grants locks without the witness while the record allows a takeover. A cluster
+//     that releases the witness ensures this by marking the record Released. Processes that are
+//     restarted with no witness configured can't update the record, so if it shows an in-memory
+//     cluster, a clean shutdown or the state Stopped (see Cluster.MayRemove), a process that still
+//     has the witness and can't reach them may start a second cluster.
+//   - Reform is used truthfully: the processes that the operator declares stopped have stopped.
 //   - The clocks of the old servers and holders run at least 80% as fast as those of the candidate
 //     and the new leader. A clock that stops while its machine is suspended breaks this assumption
 //     (see base.BootClock).

@@ -14,8 +14,8 @@ type Settings struct {
 	NoSeeds             bool // neither Peers nor Discover is set
 	HasDataDir          bool
 	HasPlatform         bool
-	// ChoosesTimeout means that the process has a platform and Timeout is the default, so the leader
-	// may raise it to LongTimeout.
+	// ChoosesTimeout means that the process has a platform and the user didn't configure the witness
+	// timeout, so the leader may raise that timeout to LongTimeout.
 	ChoosesTimeout bool
 }
 
@@ -90,9 +90,9 @@ func (f Facts) Decides() bool {
 	return f.Settings.NoSeeds || !f.Seen.IsRead() || isInUse
 }
 
-// NeedsRollCall reports whether a takeover also requires a roll call. It does after a clean
-// shutdown if the process has a seed list, because a cluster may have started without the witness
-// since then.
+// NeedsRollCall reports whether a takeover should first wait for a roll call to pass. It should
+// after a clean shutdown if the process has a seed list, because a cluster may have started without
+// the witness since then. The wait is best effort, and ends at rollCallDeadline.
 func (f Facts) NeedsRollCall() bool {
 	return f.Seen.ShowsCleanEnd() && !f.Settings.NoSeeds && !f.namesOwnCluster()
 }
@@ -103,8 +103,8 @@ func (f Facts) SeesForeignCluster() bool {
 	return !f.hasLeader() && !f.Seen.ForeignRanAfter.Before(f.LeaderLost)
 }
 
-// HasJustSeenHeartbeat reports whether the last call showed that the recorded cluster was still
-// running after this process lost its leader.
+// HasJustSeenHeartbeat reports whether the last witness call showed that the recorded cluster was
+// still running after this process lost its leader.
 func (f Facts) HasJustSeenHeartbeat() bool {
 	return !f.Seen.RanAfter.IsZero() && !f.Seen.RanAfter.Before(f.LeaderLost)
 }
@@ -119,7 +119,8 @@ func (f Facts) foreignRecordDelay() time.Duration {
 	return 0
 }
 
-// namesOwnCluster reports whether the process has a cluster, and the record names it.
+// namesOwnCluster reports whether the process belongs to a cluster, and the record names that
+// cluster.
 func (f Facts) namesOwnCluster() bool { return !f.Cluster.IsZero() && f.Seen.Cluster == f.Cluster }
 
 func (f Facts) hasLeader() bool { return f.LeaderLost.IsZero() }

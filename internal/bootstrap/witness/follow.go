@@ -18,8 +18,8 @@ const VerifyAttempts = 3
 type Report struct {
 	Lease     Lease // the leader's remaining lease; Cluster is set even if there is none
 	Witnessed bool  // the cluster has committed that its leaders need a lease
-	// HeartbeatAcked means that the witness acknowledged a heartbeat that the leader started after it
-	// received the request.
+	// HeartbeatAcked means that the witness acknowledged a heartbeat that the leader began writing
+	// after it received the member's lease request.
 	HeartbeatAcked bool
 
 	// These fields are only shown to operators.
@@ -40,12 +40,13 @@ func (f Facts) HasReport() bool { return !f.Cluster.IsZero() && f.Report.Lease.C
 func (f Facts) Unverified() bool { return f.LacksHeartbeat() || f.LacksWrite() }
 
 // LacksHeartbeat reports whether the process has yet to see its cluster's heartbeat advance. Until
-// it does, it may be reading a different record, such as a copy. It would take that record over the
-// first time it lost its leader, while the real cluster kept running.
+// then, the process may be reading a different record than its leader, such as a copy. It would
+// take over that other record the first time it lost its leader, while the real cluster kept
+// running.
 func (f Facts) LacksHeartbeat() bool { return f.mustVerify() && f.Seen.Advanced != f.Cluster }
 
-// LacksWrite reports whether the process has yet to prove that it has write access. Without it, the
-// process could become a leader that can't write heartbeats.
+// LacksWrite reports whether the process has yet to prove that it can write to the witness. Without
+// write access, it could become a leader that can't write heartbeats.
 func (f Facts) LacksWrite() bool { return f.mustVerify() && f.Settings.MayVote && !f.MayWrite }
 
 func (f Facts) mustVerify() bool {

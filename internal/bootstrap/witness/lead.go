@@ -33,7 +33,7 @@ type Cluster struct {
 	HoldsLocks bool // some session holds a lock; only computed for a clean shutdown
 }
 
-// LeaderAction is what a leader does with the record in one round.
+// LeaderAction is what a leader does with the record in one iteration of its heartbeat loop.
 type LeaderAction uint8
 
 // The possible results of Cluster.NextAction.
@@ -43,7 +43,7 @@ const (
 	Heartbeat
 )
 
-// NextAction returns what c's leader should do in its next round.
+// NextAction returns what c's leader should do in the next iteration of its heartbeat loop.
 func (c Cluster) NextAction() LeaderAction {
 	switch {
 	case c.ID.IsZero() || c.Ended:
@@ -54,7 +54,8 @@ func (c Cluster) NextAction() LeaderAction {
 	return Heartbeat
 }
 
-// successor returns the starting point for the record that replaces r. It names no cluster yet.
+// successor returns the starting point for the record that replaces r. The result names no cluster
+// yet.
 //
 // Invariant: the ceiling carries over, or a later cluster could reuse fencing tokens. Timeout and
 // SessionTTL don't decrease unless r is a clean shutdown, because a lease or a lock may still
@@ -72,9 +73,10 @@ func (r Record) successor(own Settings) Record {
 	return next
 }
 
-// MustRaiseFences reports whether c's leader must advance its fencing tokens past r's ceiling
-// before it writes a heartbeat over r. c advanced them when it added the witness, but another
-// cluster may have left a higher ceiling in the still blank record since then.
+// MustRaiseFences reports whether c's leader must advance its fencing tokens past r's ceiling, the
+// upper bound on earlier tokens, before it writes a heartbeat over r. The leader already did so
+// when it added the witness, but while the record remained blank, another cluster may have stored a
+// higher ceiling in it.
 func (c Cluster) MustRaiseFences(r Record) bool {
 	return c.mayHeartbeat(r) && r.Cluster.IsZero() && r.Ceiling > c.LastFence
 }
@@ -109,11 +111,12 @@ type HeartbeatInputs struct {
 	// YoungestVoterAge is how long the leader has known every voter, including itself, to be alive.
 	YoungestVoterAge time.Duration
 
-	// TimeoutsStableFor is how long this term has been using the same Timeouts, measured from when the
-	// first heartbeat with those values was acknowledged.
+	// TimeoutsStableFor is how long the leader has been using unchanged Timeouts in its current term,
+	// measured from when the first heartbeat with those values was acknowledged.
 	TimeoutsStableFor time.Duration
-	// HasOldMember means that some member runs a release that may hold on to a lease with longer
-	// Timeouts: v0.2.0 derives a lease from every read, and v0.3.0 never lowers its SessionTTL.
+	// HasOldMember means that some member runs an old release that may keep using a lease's Timeouts
+	// after the leader has lowered them: v0.2.0 derives a lease from every read, and v0.3.0 never
+	// lowers its SessionTTL.
 	HasOldMember bool
 }
 
@@ -134,7 +137,7 @@ type Peer struct {
 	SharesLease bool
 }
 
-// NextHeartbeat returns the heartbeat with which c's leader replaces the current record, was.
+// NextHeartbeat returns the heartbeat that c's leader writes over the given current record.
 func (c Cluster) NextHeartbeat(was Record, l HeartbeatInputs) Record {
 	r := was.successor(l.Settings)
 	r.State, r.Cluster = InMemory, c.ID
@@ -147,8 +150,8 @@ func (c Cluster) NextHeartbeat(was Record, l HeartbeatInputs) Record {
 	// all listed processes are dead. A durable server can come back from its DataDir in a new process.
 	r.Complete = r.Complete && !c.Durable
 	if c.InGracePeriod && !l.AboutToGrant {
-		// Until the first grant, the record must keep describing the earlier clusters' locks, so leave
-		// the ceiling and the durability as they are.
+		// Until the first grant, the record must keep describing the earlier clusters' locks, so don't
+		// change its fencing token ceiling or whether it is marked as durable.
 		if was.IsDurable() {
 			r.State = Durable
 		}
@@ -164,14 +167,14 @@ func (c Cluster) NextHeartbeat(was Record, l HeartbeatInputs) Record {
 	return c.withJobs(r, l.Jobs)
 }
 
-// withJobs adds the job state to r, a heartbeat of a cluster that is granting locks or about to. It
-// deletes the state saved at a clean shutdown before any job runs, because restoring that state
-// twice could repeat a scheduled run.
+// withJobs adds the job state to r, a heartbeat of a cluster that is granting locks or about to.
+// Before any job runs, it also deletes the job state that the previous cluster saved at its clean
+// shutdown, because restoring that state twice could repeat a scheduled run.
 func (c Cluster) withJobs(r Record, jobs Jobs) Record {
 	switch {
 	case c.InGracePeriod && r.Jobs != nil:
-		// The locks that hold the restored state aren't granted yet, so keep a copy in case this cluster
-		// fails too.
+		// Restored job state is stored in locks, and those haven't been granted yet. Keep a copy in the
+		// record in case this cluster fails too.
 		r.RecentJobs, r.OmittedJobs = r.Jobs, 0
 		r.UnsavedJobs = true
 	// The restored jobs aren't in the cluster's state yet, so keep the predecessor's RecentJobs in
@@ -191,9 +194,9 @@ func (c Cluster) withJobs(r Record, jobs Jobs) Record {
 // track the clock in microseconds, and no cluster grants a lock every microsecond. Safety doesn't
 // depend on this estimate, because the lease doesn't cover tokens above the ceiling.
 //
-// After a takeover, the tokens are ahead of the clock. They then get less headroom, roughly the
-// duration of a takeover. Otherwise every crash in a crash loop would push them another witness
-// timeout, w, ahead.
+// The bound is normally one witness timeout, w, ahead of the clock. After a takeover, the tokens
+// are already ahead of the clock, and get only about the duration of a takeover as headroom.
+// Otherwise every crash in a crash loop would push them another witness timeout ahead.
 func (l HeartbeatInputs) ceiling(lastFence uint64, w time.Duration) uint64 {
 	clock := uint64(max(0, l.Clock.UnixMicro()))
 	return max(clock+micros(w), lastFence+micros(max(l.SessionTTL, HeartbeatInterval(w))))
@@ -202,8 +205,8 @@ func (l HeartbeatInputs) ceiling(lastFence uint64, w time.Duration) uint64 {
 func micros(d time.Duration) uint64 { return uint64(max(0, d.Microseconds())) }
 
 // peers returns all servers, starting with the leader. It fills in missing details from the
-// previous record, was, because gossip and the session table may have forgotten a server that is
-// still in the Raft configuration.
+// previous record, because gossip and the session table may have forgotten a server that is still
+// in the Raft configuration.
 func (l HeartbeatInputs) peers(was Record) (all []Peer) {
 	for _, p := range append([]Peer{{Server: l.Settings.Server, Votes: true, SharesLease: true}}, l.OtherServers...) {
 		earlier, wasNamed := was.server(p.ID)
@@ -216,9 +219,9 @@ func (l HeartbeatInputs) peers(was Record) (all []Peer) {
 	return all
 }
 
-// servers returns the server list for the heartbeat that replaces was. The list is complete unless
-// one of the servers runs an old release that, as the next leader, could add a server without
-// listing it first.
+// servers returns the server list for the next heartbeat, given the current record. The list counts
+// as complete unless one of the servers runs an old release that, as the next leader, could add a
+// server to Raft without listing it in the record first.
 func (l HeartbeatInputs) servers(was Record) (servers []Server, complete bool) {
 	complete = true
 	for _, p := range l.peers(was) {
@@ -250,8 +253,8 @@ func (c Cluster) MayRecordStop() bool { return c.Witnessed && c.Durable && !c.In
 // just before it.
 func (c Cluster) hasEndedCleanly() bool { return c.Ended && !c.HoldsLocks }
 
-// EndRecord returns the record of c's clean shutdown. No more tokens will be issued, so the ceiling
-// drops to the last one.
+// EndRecord returns the record of c's clean shutdown. No more fencing tokens will be issued, so the
+// record's token ceiling drops to the last token that c granted.
 func (c Cluster) EndRecord(was Record, own Settings) Record {
 	r := was.successor(own)
 	r.State, r.Cluster = Ended, c.ID

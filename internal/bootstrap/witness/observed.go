@@ -16,7 +16,7 @@ type Membership struct {
 	Witnessed bool      // the process knows that Cluster's leaders need a lease
 }
 
-// Result is what a successful call revealed about the record.
+// Result is what a successful witness call revealed about the record.
 type Result struct {
 	Record  Record
 	Version string     // "" if the witness has no record
@@ -30,21 +30,23 @@ type ObservedRecord struct {
 	// here, so that the process still honors its timeouts and ceiling.
 	Record
 	Version string // "" if the witness has no record
-	// Outdated is an earlier version of the record, or "" if none is known. A swap against it tests
-	// write access without changing the record.
+	// Outdated is an earlier version of the record, or "" if none is known. A compare-and-swap against
+	// that version is bound to be rejected, so it tests write access without changing the record.
 	Outdated string
-	// Before is the process's membership when the last call started. The record says nothing about a
-	// cluster that the process joined after that.
+	// Before is the cluster that the process belonged to when its last witness call started. The
+	// record says nothing about a cluster that the process joined later.
 	Before Membership
 
-	// Each of these is the time at which a successful call returned.
+	// Each of the next four fields is the time at which a successful witness call returned.
 	//
 	// Invariant: an observation is never dated earlier than the write that it observed, so a wait that
 	// counts from it outlasts the writer's lease. Using the start of the call would break this,
 	// because a slow read can return a heartbeat that was written in the meantime.
-	At              time.Time // the most recent call; zero if none has succeeded
-	UnchangedSince  time.Time // the first call that returned the current heartbeat
-	ChallengedSince time.Time // the first call that showed that heartbeat challenged, or zero
+	At             time.Time // the most recent call; zero if none has succeeded
+	UnchangedSince time.Time // the first call that returned the current heartbeat
+	// ChallengedSince is when a call first showed that a candidate had challenged the current
+	// heartbeat by announcing a takeover. It is zero if none has.
+	ChallengedSince time.Time
 	WorksSince      time.Time // the first success since a call last failed; zero if none yet
 
 	// Advanced is the last cluster whose heartbeat changed between two consecutive calls. This proves
@@ -58,12 +60,12 @@ type ObservedRecord struct {
 	// when the previous call returned. Otherwise it is zero.
 	RanAfter time.Time
 	// ForeignRanAfter is the latest time after which a cluster that this process didn't belong to is
-	// known to have been running. It is set like RanAfter, when two consecutive calls show different
-	// heartbeats of that one cluster, but is never reset.
+	// known to have been running. When two consecutive calls show different heartbeats of such a
+	// cluster, it is set to the time at which the first call returned. It is never reset.
 	ForeignRanAfter time.Time
 }
 
-// IsRead reports whether any call has succeeded yet.
+// IsRead reports whether any witness call has succeeded yet.
 func (s ObservedRecord) IsRead() bool { return !s.At.IsZero() }
 
 // NeverExisted reports whether the process has never seen a record in the witness.
@@ -75,10 +77,12 @@ func (s ObservedRecord) ShowsCleanEnd() bool { return s.HasEnded() && s.Version 
 // namesCluster reports whether the record names a cluster, even one that shut down cleanly.
 func (s ObservedRecord) namesCluster() bool { return !s.Vacant() || s.ShowsCleanEnd() }
 
-// namesAllServers reports whether the record is Complete and hasn't been deleted.
+// namesAllServers reports whether the record still exists and lists every server that could lead
+// its cluster.
 func (s ObservedRecord) namesAllServers() bool { return s.Complete && s.Version != "" }
 
-// UnchangedFor returns the time between the first and the latest call that returned this heartbeat.
+// UnchangedFor returns how long the process has seen the current heartbeat: the time between the
+// first and the latest witness call that returned it.
 func (s ObservedRecord) UnchangedFor() time.Duration { return s.At.Sub(s.UnchangedSince) }
 
 // Observe returns s updated with the result of a successful call.

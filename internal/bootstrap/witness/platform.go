@@ -50,8 +50,9 @@ func (r Record) Lacks(s Server) bool {
 	return isNamed && named.Platform != s.Platform
 }
 
-// TerminationReports holds the servers that the platform reported as terminated. The reports are
-// only valid while the record still shows the heartbeat in Beat.
+// TerminationReports holds the servers that the platform reported as terminated. The reports were
+// collected for one heartbeat, identified by the Beat field, and become invalid once the record
+// shows another.
 type TerminationReports struct {
 	Beat       Record
 	Terminated []wire.UUID
@@ -87,10 +88,11 @@ func (f Facts) isReportedTerminated(s Server) bool {
 	return f.terminationsCount() && f.Terminations.Beat.SameHeartbeat(f.Seen.Record) && slices.Contains(f.Terminations.Terminated, s.ID)
 }
 
-// ServersToCheck returns the servers that the process should query the platform about now.
-// needsEach is true for a survivor of the recorded cluster, which can use every result. Any other
-// process needs all of the servers to be gone, so it stops at the first one that isn't. This
-// reduces the load that a large fleet puts on the platform.
+// ServersToCheck returns the recorded servers that the process should query the platform about now.
+// needsEach is true for a surviving member of the recorded cluster, for which every single
+// termination is useful to know. Any other process can only act if all of the servers are gone, so
+// it stops querying at the first one that isn't. This reduces the load that a large fleet puts on
+// the platform.
 func (f Facts) ServersToCheck() (servers []Server, needsEach bool) {
 	if !f.terminationsCount() {
 		return nil, false

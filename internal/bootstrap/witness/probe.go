@@ -44,8 +44,8 @@ func (r Record) ProvenGone(answers []rules.TakeoverStatus) (gone []wire.UUID) {
 	return gone
 }
 
-// withoutLease is the hasLease argument for a status that only serves as a proof of death, where
-// the lease is irrelevant.
+// withoutLease is passed to Facts.TakeoverStatus when the result only serves to prove that another
+// server is dead, so it doesn't matter whether this process has a lease.
 const withoutLease = false
 
 // TakeoverStatus returns the process's response to a pre-takeover probe.
@@ -66,8 +66,8 @@ func (f Facts) MustProbe() bool {
 }
 
 // provesOneGone reports whether this process can prove by itself that at least one recorded server
-// is gone. Only such processes probe for the remaining proofs, which keeps a large fleet from
-// probing all at once.
+// is gone. Only such processes probe their peers for proof that the other servers are gone too,
+// which keeps a large fleet from probing all at once.
 func (f Facts) provesOneGone() bool {
 	return f.Seen.Complete && len(f.gone([]rules.TakeoverStatus{f.TakeoverStatus(withoutLease)})) > 0
 }

@@ -34,7 +34,7 @@ type Record struct {
 	State   RecordState
 	Cluster wire.UUID // zero if the record is Blank or Released
 	// Owner is the cluster that wrote a Blank or Released record. No other cluster may write
-	// heartbeats over such a record, because the owner is granting locks without a lease.
+	// heartbeats over such a record, because the owning cluster is granting locks without a lease.
 	Owner   wire.UUID
 	Ceiling uint64 // upper bound on all fencing tokens granted so far
 
@@ -64,9 +64,9 @@ type Record struct {
 	// Jobs is the job state saved at a clean shutdown, in package jobs' JSON format. It is kept until
 	// the next cluster has restored it.
 	Jobs []byte
-	// RecentJobs is the job state as of the last heartbeat, in the same format. More jobs may have run
-	// since. It is separate from Jobs because an older release would take it for final and repeat
-	// those runs.
+	// RecentJobs is the job state as of the last heartbeat, in package jobs' JSON format. More jobs
+	// may have run since. It is separate from the Jobs field because an older release would treat it
+	// as the final state and repeat those runs.
 	RecentJobs []byte
 	// OmittedJobs is the number of jobs that didn't fit in RecentJobs.
 	OmittedJobs int
@@ -124,7 +124,8 @@ type storedServer struct {
 	Left     bool           `json:"left,omitzero"`
 }
 
-// storedPlatform is the JSON form of a PlatformIdentity. Release v0.3.0 drops it when it writes.
+// storedPlatform is the JSON form of a PlatformIdentity. Release v0.3.0 doesn't know this data, and
+// drops it when rewriting the record.
 type storedPlatform struct {
 	ID      string `json:"id"`
 	Machine string `json:"machine"`
@@ -143,7 +144,7 @@ type storedProof struct {
 func (r Record) OwningCluster() wire.UUID { return cmp.Or(r.Cluster, r.Owner) }
 
 // SameHeartbeat reports whether r and o come from the same heartbeat, and so differ at most in
-// their challenge flag and tombstones.
+// Challenged and in the servers' Left flags.
 func (r Record) SameHeartbeat(o Record) bool {
 	return r.Cluster == o.Cluster && r.Beat == o.Beat && r.Nonce == o.Nonce
 }
@@ -193,20 +194,20 @@ func (r Record) Encode() ([]byte, error) {
 			s.dropRecentJobs(len(data) - MaxRecord)
 			continue
 		}
-		// Even a single server doesn't fit, so drop Jobs. This library never saves that much job state,
-		// so some other writer must have stored it.
+		// The record is too large even with a single server, so drop the saved job state. This library
+		// never saves enough job state to cause that, so some other writer must have stored it.
 		if len(s.Servers) <= 1 && s.Jobs != nil {
 			s.Jobs, s.UnsavedJobs = nil, true
 			continue
 		}
-		// Drop the last server. Even MaxServers or fewer may not fit, because JSON escaping can expand
-		// one character to six bytes.
+		// Drop the last server. Even a list within the MaxServers limit may not fit, because JSON
+		// escaping can expand one character to six bytes.
 		s.Servers = s.Servers[:len(s.Servers)-1]
 	}
 }
 
-// dropRecentJobs trims at least excess bytes from the end of RecentJobs, where the least important
-// jobs are.
+// dropRecentJobs shrinks RecentJobs by at least the given number of bytes. It removes jobs from the
+// end, where the least important ones are.
 func (s *stored) dropRecentJobs(excess int) {
 	var items []json.RawMessage
 	_ = json.Unmarshal(s.RecentJobs, &items) // anything but an array is dropped entirely

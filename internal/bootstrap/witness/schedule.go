@@ -20,8 +20,9 @@ const (
 	retryPart = 32 // the backoff after a failed call is W/32
 	maxBeat   = 5 * time.Second
 
-	// challengeHeartbeats is how many heartbeat intervals a leader gets to respond to a challenge.
-	// That is enough for a hung call, the backoff after it, a read and a swap.
+	// challengeHeartbeats is how many heartbeat intervals a leader gets to write a heartbeat after a
+	// candidate has challenged it by announcing a takeover. That is enough for a hung call, the
+	// backoff after it, a read and a swap.
 	challengeHeartbeats = 4
 
 	// MinRequestedInterval rate-limits the early heartbeats that members can request from the leader.
@@ -33,10 +34,10 @@ const (
 	// pollInterval is the delay between calls while a process waits for something to change. It
 	// doesn't scale with the witness timeout, because the change can happen at any time.
 	pollInterval = time.Second
-	// proofInterval is the shorter polling interval for the few processes that are collecting proofs
-	// of death for an early takeover. They go back to pollInterval once that looks unlikely to
-	// succeed. It is short because the surviving servers take only about a second to abandon their
-	// cluster, which proves them gone.
+	// proofInterval replaces pollInterval for the few processes that are collecting proof that the old
+	// servers are dead, in order to take over early. They go back to pollInterval once that looks
+	// unlikely to succeed. It is short because the surviving servers take only about a second to
+	// abandon their cluster, which proves them gone.
 	proofInterval = 250 * time.Millisecond
 	// jitterPerProcess is how much each process in the fleet adds to the maximum random delay between
 	// a leaderless process's reads. The fleet then averages fewer than 100 reads per second, until the
@@ -70,8 +71,8 @@ func (f Facts) Timeout() time.Duration {
 	return f.Seen.Timeout
 }
 
-// MaxCalls limits the concurrent witness calls of a process that is allowed to overlap them. At the
-// limit, starting a new call cancels the most recent one.
+// MaxCalls limits how many witness calls a leader or a departing process may have running
+// concurrently. At the limit, starting a new call cancels the most recent one.
 const MaxCalls = 4
 
 // MayOverlap reports whether the process may start a call while an earlier one is still running.
@@ -79,9 +80,9 @@ const MaxCalls = 4
 // struggling. Leaders and departing servers may, because they are racing against a deadline.
 func (f Facts) MayOverlap() bool { return f.Leads || f.Leaving }
 
-// Limits holds the two timeouts for a call. There are two because a process can't tell a dead
-// connection from a slow one. After Wait, the call is treated as failed, but a response that
-// arrives within Lifetime is still used.
+// Limits holds the two timeouts for a witness call. There are two because a process can't tell a
+// dead connection from a slow one. Once the Wait timeout passes, the call is treated as failed, but
+// a response that arrives before the Lifetime timeout is still used.
 type Limits struct{ Wait, Lifetime time.Duration }
 
 // CallLimits returns the limits for the next call. lastTook is the duration of the last successful
@@ -108,9 +109,10 @@ func CallLimits(w, lastTook, leaseLeft time.Duration) Limits {
 	return Limits{Wait: min(wait, lifetime), Lifetime: lifetime}
 }
 
-// Single adjusts l for a call that must not overlap with others. It shortens the lifetime, so that
-// a dead connection is replaced sooner. expired is the number of preceding calls that timed out.
-// Each one doubles the lifetime, so that calls to a slow witness eventually succeed.
+// Single adjusts the limits for a witness call that must not overlap with other calls. It shortens
+// the call's lifetime, so that a dead connection is replaced sooner. The argument is the number of
+// preceding calls that timed out. Each of those doubles the lifetime, so that calls to a slow
+// witness eventually succeed.
 func (l Limits) Single(expired int) Limits {
 	lifetime := 2 * l.Wait
 	for range expired {
@@ -123,7 +125,8 @@ func (l Limits) Single(expired int) Limits {
 // do standbys, because they can be promoted and elected during a witness outage.
 func (f Facts) Watches() bool { return f.MayLead || !f.hasLeader() }
 
-// Attempt describes a non-leader's most recent round of calls.
+// Attempt describes the most recent iteration of a non-leader's loop that reads the record or
+// requests the lease.
 type Attempt struct {
 	Cluster      wire.UUID        // the process's cluster when the round started
 	Platform     PlatformIdentity // the process's platform identity when the round started
@@ -182,7 +185,7 @@ func (f Facts) NextRead(last Attempt) (next time.Time, ok bool) {
 	return slices.MinFunc(due, time.Time.Compare), true
 }
 
-// Round describes a leader's most recent round of calls.
+// Round describes the most recent iteration of a leader's heartbeat loop.
 type Round struct {
 	Cluster       Cluster
 	Timeout, Took time.Duration
@@ -191,14 +194,14 @@ type Round struct {
 	LeaseLeft     time.Duration
 }
 
-// AfterRound is what a leader does after a Round.
+// AfterRound is what a leader does after an iteration of its heartbeat loop.
 type AfterRound struct {
 	Pause    time.Duration
 	Stalled  bool // the cluster grants nothing until the witness works again
 	HandOver bool // transfer leadership to a voter that can reach the witness, if any
 }
 
-// Next returns what the leader should do after r.
+// Next returns what the leader should do after the heartbeat loop iteration that r describes.
 func (r Round) Next() AfterRound {
 	w := r.Timeout
 	switch {
@@ -210,7 +213,7 @@ func (r Round) Next() AfterRound {
 	return AfterRound{
 		Pause:   retryBackoff(w),
 		Stalled: r.WitnessFails && r.LeaseLeft == 0,
-		// A handover disrupts the cluster, so wait until half of the lease is used up.
+		// Transferring leadership disrupts the cluster, so wait until half of the lease is used up.
 		HandOver: r.WitnessFails && r.LeaseLeft < w*2/5,
 	}
 }

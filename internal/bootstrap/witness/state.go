@@ -55,8 +55,9 @@ const (
 	TestingAccess // a process rewrites the record unchanged, to test its write access
 )
 
-// KeepsHeartbeat reports whether t changes at most the challenge flag or the tombstones. Such a
-// write confers no lease, and doesn't restart any candidate's wait.
+// KeepsHeartbeat reports whether t leaves the recorded heartbeat as it is, changing at most
+// Record.Challenged or the servers' Left flags. Such a write confers no lease, and doesn't restart
+// any process's wait for a takeover.
 func (t Transition) KeepsHeartbeat() bool {
 	return t == Challenging || t == MarkingAsLeft || t == TestingAccess
 }
@@ -70,12 +71,12 @@ type Change struct {
 	Record Record
 }
 
-// IsLegal reports whether c may replace was. It only checks the state transition. The other files
-// in this package decide when a change is due.
+// IsLegal reports whether the change may be written over the given observed record. It only checks
+// the state transition. The other files in this package decide when a change is due.
 func (c Change) IsLegal(was ObservedRecord) bool {
 	from, to := was.State, c.Record.State
-	// A challenge, a tombstone or an access test must keep the state, and must not recreate a deleted
-	// record.
+	// A write that only announces a takeover, marks servers as gone or tests write access must keep
+	// the record's state, and must not recreate a deleted record.
 	isMark := was.Version != "" && to == from
 	switch c.Transition {
 	case Reserving:

@@ -11,8 +11,8 @@ type Status struct {
 	// InUse means that the record names this process's cluster. It is false during a rolling update
 	// that adds the witness, and while the process has no cluster.
 	InUse bool
-	// Watching means that the fields below are up to date: this process is the leader, has no leader,
-	// or is a voter or standby that gets them from its leader.
+	// Watching means that the fields below are up to date. They are if this process is the leader, has
+	// no leader, or is a voter or standby and so receives the values from its leader.
 	Watching    bool
 	LastSuccess time.Time     // when the last successful call returned, or zero
 	LeaseLeft   time.Duration // how long this process could lead without another call
@@ -72,8 +72,8 @@ func (f Facts) expectedTakeover() time.Time {
 	case wait == ForOwnTakeover:
 		at, _ := f.TakeoverAt()
 		return at
-	// This process can't take over, but one that can has seen the same heartbeats, so its wait should
-	// finish at about the same time as ours would.
+	// This process can't take over. But any process that can has seen the same heartbeats, so estimate
+	// that process's takeover time from our own observations.
 	case wait == ForOtherTakeover && !f.recordNeedsReform():
 		return f.leaseExpiry()
 	}
@@ -81,7 +81,7 @@ func (f Facts) expectedTakeover() time.Time {
 }
 
 // sharesRecord reports whether the process has seen another cluster's heartbeats in the record, and
-// either leads its own cluster without the witness or can't join the other one.
+// either leads its own cluster without the witness or can't join the recorded cluster.
 func (f Facts) sharesRecord() bool {
 	if f.Leads {
 		goesOnWithout := f.HasGranted && !f.Witnessed

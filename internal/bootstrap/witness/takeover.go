@@ -55,8 +55,8 @@ const (
 	// a seed list.
 	RollCallDecides
 	// NamesOtherCluster means that the process belongs to a cluster other than the recorded one. The
-	// record then says nothing about the cluster that the process would leave behind. This doesn't
-	// apply to a process that is still joining, because it leaves nothing behind.
+	// record then says nothing about whether the process's own cluster has stopped. This doesn't apply
+	// to a process that is still joining a cluster, because it isn't a member yet.
 	NamesOtherCluster
 	// NeedsReform means that only an operator can know whether the earlier cluster has stopped
 	// permanently. See Facts.recordNeedsReform.
@@ -95,7 +95,8 @@ func (f Facts) recordNeedsReform() bool {
 	// confirmation was therefore about an earlier cluster, and doesn't count.
 	isConfirmed := f.ReformConfirmed && !f.Open
 	// Stopping every process and restarting without a DataDir is how an operator switches to in-memory
-	// mode, so losing the locks is intended.
+	// mode, so losing the locks is intended. This assumes that the stopped cluster hasn't resumed
+	// without the witness, which would leave the record unchanged (see Cluster.MayRemove).
 	dropsDataDir := f.Seen.State == Stopped && !f.Settings.HasDataDir && f.Cluster.IsZero()
 	isProtected := f.Seen.State == Released || f.Seen.IsDurable() && !dropsDataDir
 	return isProtected && !isConfirmed
@@ -124,10 +125,11 @@ func (f Facts) waitingSince() time.Time {
 	return later(f.Seen.UnchangedSince, cmp.Or(f.LeaderSilent, f.LeaderLost))
 }
 
-// rollCallDeadline returns when the process stops waiting for unresponsive seed addresses after a
-// clean shutdown. Such addresses wouldn't block a takeover after a crash either. No lease is
-// outstanding, so there is no need to sit out a long witness timeout, and the delay is capped at
-// one SessionTTL.
+// rollCallDeadline returns when a process that found a clean shutdown in the record stops waiting
+// for its roll call to pass, and may take over regardless. The roll call is thus only a best-effort
+// check for a cluster that runs without the witness. Unresponsive seed addresses wouldn't block a
+// takeover after a crash either. No lease is outstanding, so there is no need to sit out a long
+// witness timeout, and the delay is capped at one SessionTTL.
 func (f Facts) rollCallDeadline() time.Time {
 	return f.waitingSince().Add(min(f.Settings.Timeout, f.Settings.SessionTTL))
 }
@@ -140,14 +142,15 @@ func (f Facts) challengeWindow() time.Duration {
 	return challengeHeartbeats * HeartbeatInterval(f.Timeout())
 }
 
-// challengeTime returns when to write the challenge, so that the leader's time to respond runs out
-// just as the takeover becomes due.
+// challengeTime returns when to write the challenge, which warns the recorded leader of a takeover.
+// It is timed so that the leader's time to respond runs out just as the takeover becomes due.
 func (f Facts) challengeTime() time.Time {
 	return f.leaseExpiry().Add(f.foreignRecordDelay() - f.challengeWindow())
 }
 
 // TakeoverAt returns when the process may take over if the record doesn't change, or else what
-// blocks it. A proof of death can bring the takeover forward, and a late challenge delays it.
+// blocks the takeover. A proof that the old servers are dead can bring the takeover forward.
+// Writing the challenge late delays it, because the leader still gets its full time to respond.
 func (f Facts) TakeoverAt() (time.Time, TakeoverBlocker) {
 	if veto := f.blocker(); veto != NoBlocker {
 		return time.Time{}, veto
@@ -157,8 +160,8 @@ func (f Facts) TakeoverAt() (time.Time, TakeoverBlocker) {
 		at = later(at, f.rollCallDeadline())
 	}
 	if s := f.Seen; f.needsChallenge() && s.Challenged {
-		// If one of our calls failed, restart the leader's time to respond, because its calls may have
-		// failed too.
+		// If one of our witness calls failed, restart the leader's time to respond to the challenge,
+		// because the leader's calls may have failed too.
 		at = later(at, later(s.ChallengedSince, s.WorksSince).Add(f.challengeWindow()))
 	}
 	return at, NoBlocker
@@ -194,14 +197,16 @@ type Claim struct {
 	Bootstrapped bool
 }
 
-// NewClaim returns an attempt to replace s with cluster. Both IDs must be new.
+// NewClaim returns an attempt to replace the observed record with a new cluster. The cluster ID and
+// the server ID must both be freshly generated.
 func NewClaim(cluster, server wire.UUID, s ObservedRecord) Claim {
 	return Claim{Cluster: cluster, Server: server, BaseVersion: s.Version, Clean: s.HasEnded() || s.NeverExisted()}
 }
 
 func (c Claim) isOpen() bool { return !c.Cluster.IsZero() && !c.Bootstrapped }
 
-// ReusableFor reports whether the next attempt to replace s must reuse c.
+// ReusableFor reports whether the next attempt to take over the observed record must reuse the
+// claim c.
 //
 // Invariant: a cluster ID is tied to exactly one base version. Retries over the same version keep
 // the ID, because an earlier swap may still be applied. A different version needs a new ID, because
@@ -209,12 +214,14 @@ func (c Claim) isOpen() bool { return !c.Cluster.IsZero() && !c.Bootstrapped }
 // over a cluster that has granted locks since.
 func (c Claim) ReusableFor(s ObservedRecord) bool { return c.isOpen() && c.BaseVersion == s.Version }
 
-// Record returns the record that c writes over was. Unless the founder has a DataDir, the record is
-// Complete, so the next takeover can use a fast path even if the founder dies right away.
+// Record returns the record that this takeover writes over the current one. Unless the founder has
+// a DataDir, the new record is Complete, so the next takeover can use a fast path even if the
+// founder dies right away.
 //
 // Timeout is reset to the founder's own, because no earlier lease can still be used. The ceiling
-// carries over. SessionTTL doesn't decrease unless was is a clean shutdown, because earlier locks
-// may still be held, and this cluster may itself be replaced during its grace period.
+// carries over. SessionTTL doesn't decrease unless the replaced record shows a clean shutdown,
+// because earlier locks may still be held, and this cluster may itself be replaced during its grace
+// period.
 func (c Claim) Record(was Record, own Settings) Record {
 	own.Server.ID = c.Server
 	r := was.successor(own)

@@ -22,9 +22,10 @@ const LongTimeout = 3 * time.Minute
 // against witness outages.
 const minVoterAge = time.Minute
 
-// maxVacancy is how long the leader still counts a voter that it demoted for being unresponsive
-// when it decides whether to keep LongTimeout. Kubernetes takes five minutes to replace the pod on
-// a dead node, and locks must survive a witness outage during that time too.
+// maxVacancy is how long the leader expects a replacement for a voter that it demoted for being
+// unresponsive. During that time, the missing voter still counts when the leader decides whether to
+// keep LongTimeout. Kubernetes takes five minutes to replace the pod on a dead node, and locks must
+// survive a witness outage during that time too.
 const maxVacancy = 10 * time.Minute
 
 // Timeouts holds the witness timeout and the SessionTTL that one lease is based on. For as long as
@@ -34,7 +35,8 @@ type Timeouts struct{ Timeout, SessionTTL time.Duration }
 // Timeouts returns the process's configured timeouts.
 func (s Settings) Timeouts() Timeouts { return Timeouts{Timeout: s.Timeout, SessionTTL: s.SessionTTL} }
 
-// Timeouts returns the timeouts that the leader wants for the heartbeat that replaces was.
+// Timeouts returns the timeouts that the leader wants for its next heartbeat, given the current
+// record.
 func (l HeartbeatInputs) Timeouts(was Record) Timeouts {
 	t := Timeouts{Timeout: l.Settings.Timeout, SessionTTL: max(l.Settings.SessionTTL, l.SessionTTL)}
 	mayBeLong := was.Timeout >= LongTimeout || l.YoungestVoterAge >= minVoterAge
@@ -78,28 +80,29 @@ func (l HeartbeatInputs) voters() int {
 	return count
 }
 
-// voterMissingSince returns when a voter that is still awaiting replacement was demoted, or zero.
-// The result is stored as Record.ShrunkAt. It is zero unless the previous record, was, already has
+// voterMissingSince returns the demotion time of a voter that is still awaiting replacement, or
+// zero. The result is stored as Record.ShrunkAt. It is zero unless the previous record already has
 // LongTimeout, so an expected replacement can preserve that timeout but never causes a switch to
 // it.
 func (l HeartbeatInputs) voterMissingSince(was Record) time.Time {
 	since := later(was.ShrunkAt, l.ShrunkAt)
-	isRecent := l.Clock.Sub(since).Abs() < maxVacancy // Abs, as an earlier leader's clock may be ahead
+	// Use the absolute value, because the time may come from an earlier leader whose clock was ahead.
+	isRecent := l.Clock.Sub(since).Abs() < maxVacancy
 	if !isRecent || l.voters() >= l.WantedVoters || was.Timeout < LongTimeout {
 		return time.Time{}
 	}
 	return since
 }
 
-// recordedTimeouts returns the timeouts to store in the heartbeat that replaces was. Increases take
-// effect immediately. A decrease waits until this term has used the lower values for a full
-// was.Timeout, by which time every lease with the old values has expired. It also waits for the end
-// of the grace period, when earlier clusters' locks have expired.
+// recordedTimeouts returns the timeouts to store in the next heartbeat, given the current record.
+// Increases take effect immediately. A decrease waits until this term has used the lower values for
+// the current record's full Timeout, by which time every lease with the old values has expired. It
+// also waits for the end of the grace period, when earlier clusters' locks have expired.
 //
-// Waiting for was.Timeout is enough even if the old SessionTTL is longer, because this cluster's
-// sessions are waited out before l.SessionTTL drops at all. l.SessionTTL is the longer of the
-// cluster's current and previous TTL (raftfsm.FSM.SessionTTL), and the leader only discards the
-// previous TTL after waiting that long (reconcileTTL in membership/ttl.go).
+// Waiting for the recorded Timeout is enough even if the old SessionTTL is longer, because this
+// cluster's sessions are waited out before l.SessionTTL drops at all. l.SessionTTL is the longer of
+// the cluster's current and previous TTL (raftfsm.FSM.SessionTTL), and the leader only discards the
+// previous TTL after waiting for it to elapse (reconcileTTL in membership/ttl.go).
 func (c Cluster) recordedTimeouts(was Record, l HeartbeatInputs) Timeouts {
 	t := l.Timeouts(was)
 	if l.TimeoutsStableFor >= was.Timeout && !c.InGracePeriod && !l.HasOldMember {

@@ -34,9 +34,9 @@ func (r Record) MarkAsLeft(ids ...wire.UUID) (c Change) {
 // abandoned server IDs, and earlier processes whose port or DataDir it now holds.
 func (f Facts) KnownGone() (gone []wire.UUID) {
 	for _, s := range f.Seen.Servers {
-		// A server with our own Proof is this process, not a predecessor, because all of our server IDs
-		// share that Proof. Don't declare it gone, because the record may already list the ID that we are
-		// about to take.
+		// A recorded server that holds the same port and DataDir as we do (the same Proof) is this very
+		// process under another server ID, not a predecessor. Don't declare it gone, because the record
+		// may already list the ID that we are about to take.
 		isPredecessor := s.Proof != f.Settings.Server.Proof && provesGone(f.TakeoverStatus(withoutLease), s)
 		if isPredecessor || slices.Contains(f.AbandonedIDs, s.ID) {
 			gone = append(gone, s.ID)
@@ -45,21 +45,23 @@ func (f Facts) KnownGone() (gone []wire.UUID) {
 	return gone
 }
 
-// GoneAfterLeaving is like KnownGone, but adds the process's current server ID and the one in its
-// Claim. The process must have closed its lease permanently before it writes tombstones for them.
+// GoneAfterLeaving returns the servers that a departing process may mark as gone: those from
+// KnownGone, its current server ID, and the ID from its latest takeover attempt. The process must
+// have closed its lease permanently before it writes tombstones for them.
 func (f Facts) GoneAfterLeaving() []wire.UUID {
 	return append(f.KnownGone(), f.Settings.Server.ID, f.Claim.Server)
 }
 
-// MayBeNamed reports whether this process may have tombstones to write when it leaves, because the
-// record may list one of its server IDs, or a predecessor, without a tombstone.
+// MayBeNamed reports whether this process may have servers to mark as gone when it leaves. It may
+// if the record could list one of its server IDs, or an earlier process that held its port or
+// DataDir, without a tombstone.
 func (f Facts) MayBeNamed() bool {
 	return f.Claim.ReusableFor(f.Seen) || f.Seen.MarkAsLeft(f.GoneAfterLeaving()...).Transition != NoTransition
 }
 
-// Tombstones returns the tombstones to write after a pre-takeover probe with these responses. It
-// returns none while the cluster has a leader, because the leader will remove those servers anyway,
-// and every write makes one of its heartbeat swaps fail.
+// Tombstones returns the change that marks servers as gone, given the responses to a pre-takeover
+// probe. It marks none while the cluster has a leader, because the leader will remove those servers
+// anyway, and any write by another process makes the leader's next compare-and-swap fail.
 func (f Facts) Tombstones(answers []rules.TakeoverStatus) Change {
 	isLed := func(a rules.TakeoverStatus) bool { return a.IsLed && a.Cluster == f.Seen.Cluster }
 	if !f.Seen.namesAllServers() || slices.ContainsFunc(answers, isLed) {
@@ -68,8 +70,9 @@ func (f Facts) Tombstones(answers []rules.TakeoverStatus) Change {
 	return f.Seen.MarkAsLeft(f.KnownGone()...)
 }
 
-// owesTombstones reports whether the process may have tombstones to write. This applies even if it
-// can't take over itself, because another process's takeover may be waiting for them.
+// owesTombstones reports whether the process may have servers to mark as gone in the record. This
+// applies even if it can't take over itself, because another process's takeover may be waiting for
+// those tombstones.
 func (f Facts) owesTombstones() bool {
 	return f.Settings.MayVote && f.isLeaderless() && f.Tombstones(nil).Transition != NoTransition
 }

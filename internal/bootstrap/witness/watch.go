@@ -14,11 +14,12 @@ func (f Facts) IsReplaced(gossipShowsOther bool) bool {
 	switch {
 	case !belongsToOther:
 		return false
-	// We still have a leader, so it has a lease. The record that names another cluster must therefore
-	// be a different record from the one that our leader uses.
+	// We still have a leader, and that leader must have a lease. If the record that we read names
+	// another cluster, it is therefore not the record that our leader uses.
 	case f.hasLeader() && !f.Leads:
 		return false
-	// Our cluster needs a lease, and can never get one again now that another cluster has the record.
+	// Our cluster needs a lease, and can never get one again now that the record belongs to another
+	// cluster.
 	case own.Witnessed:
 		return true
 	}

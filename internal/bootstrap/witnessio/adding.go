@@ -18,8 +18,8 @@ import (
 // The record and the Raft log can't be updated atomically, so safety depends on the order of the
 // two writes. witness/adding.go explains that order and makes the decisions.
 
-// addIfReady runs one round for a leader whose cluster doesn't use the witness yet, and adds the
-// witness if it can.
+// addIfReady runs one iteration of the leader's loop for a cluster that doesn't use the witness
+// yet, and makes the cluster start using it if possible.
 func (w *Witness) addIfReady(ctx context.Context, term *leader.Term, clashLog *base.LogLimiter) (added bool, err error) {
 	if err := w.readAndReconcile(ctx); err != nil {
 		return false, err
@@ -71,7 +71,7 @@ func (w *Witness) warnIfUnused() {
 }
 
 // add makes a cluster that started without the witness use it from now on. If add has to write the
-// record, it only replaces the version in seen.
+// record, the write only succeeds if the record still has the version that the caller observed.
 func (w *Witness) add(ctx context.Context, term *leader.Term, seen witness.ObservedRecord) error {
 	c := clusterOf(term.View())
 	began := w.cfg.Clock.Now()
@@ -107,17 +107,17 @@ func SetWitness(ctx context.Context, term *leader.Term, on bool) error {
 	return err
 }
 
-// PrepareFirstGrant performs the action p before a new cluster's first grant. judged is the record
-// that the grace period and p were computed from.
+// PrepareFirstGrant performs the witness action that must precede a new cluster's first grant. The
+// caller passes the observed record from which it computed the grace period and the action.
 func (w *Witness) PrepareFirstGrant(ctx context.Context, term *leader.Term, p rules.WitnessAction, judged witness.ObservedRecord) error {
 	if p == rules.NoPreparation {
 		return nil
 	}
 	return w.withCallLock(ctx, func() error {
 		if p == rules.AddWitness {
-			// Pass judged to add, rather than the record that this read returns. If the record has changed
-			// since the grace period was computed, the swap then fails, and the next grace period check
-			// evaluates the new version.
+			// Add the witness based on the record that the grace period was computed from, not the one that
+			// this read returns. If the record has changed since, the swap then fails, and the next grace
+			// period check evaluates the new version.
 			if err := w.readAndReconcile(ctx); err != nil {
 				return err
 			}
@@ -159,7 +159,8 @@ func (w *Witness) coverFences(ctx context.Context, term *leader.Term) error {
 // CheckRelease returns the reason why Release would fail right now, or nil.
 func (w *Witness) CheckRelease(term *leader.Term) error {
 	switch {
-	// If a member that runs v0.2.0 were a deposed leader, it could overwrite the released record.
+	// A member that runs v0.2.0 and has just been deposed as leader could still write a heartbeat over
+	// the released record.
 	case w.hasOldMember():
 		return errors.New("a member with a witness runs an earlier release")
 	case !clusterOf(term.View()).MayRelease(w.fenceClock.Now()):
@@ -195,13 +196,14 @@ func (w *Witness) Release(ctx context.Context, term *leader.Term) error {
 	})
 }
 
-// handOverPause is the delay between leadWithoutWitness's attempts. It is short, because the
-// cluster can't grant locks until one succeeds.
+// handOverPause is the delay between attempts by a leader that has no witness configured to hand
+// leadership to a voter that has one. It is short, because the cluster can't grant locks until an
+// attempt succeeds.
 const handOverPause = 250 * time.Millisecond
 
-// leadWithoutWitness handles a leader whose cluster needs a lease, but that has no witness
-// configured. It removes the witness from the cluster if that is safe, and otherwise tries to hand
-// leadership to a voter that has one.
+// leadWithoutWitness runs on a leader that has no witness configured, although its cluster needs a
+// witness lease. It makes the cluster stop using the witness if witness.Cluster.MayRemove allows
+// that, and otherwise tries to hand leadership to a voter that has a witness.
 func (w *Witness) leadWithoutWitness(ctx context.Context, term *leader.Term) {
 	for term.View().Witnessed() {
 		if clusterOf(term.View()).MayRemove(w.membership.NoVoterHasWitness()) {

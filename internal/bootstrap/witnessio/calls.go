@@ -23,13 +23,15 @@ import (
 
 // callState is what the process has learned from its calls so far.
 type callState struct {
-	seen     witness.ObservedRecord
-	results  uint64 // the number of times seen was updated
-	upToDate bool   // seen is the current version, as far as this process knows
+	seen witness.ObservedRecord
+	// results counts the updates to the observed record.
+	results uint64
+	// upToDate means that the observed record is the current version, as far as this process knows.
+	upToDate bool
 	// The durations of the last successful load and swap. Swaps often take much longer.
 	loadTook, swapTook time.Duration
-	// late is closed when any call next updates seen, so that a waiting read can use the result of an
-	// earlier, slow call. It is created on demand.
+	// late is closed when any call next updates the observed record, so that a waiting read can use
+	// the result of an earlier, slow call. The channel is created on demand.
 	late     chan struct{}
 	ownNonce uint32 // the nonce of the last heartbeat that we tried to write
 
@@ -40,8 +42,8 @@ type callState struct {
 
 	loadErr error // set if the last call was a Load that failed
 	swapErr error // the last Swap's error; cleared once any process's swap has worked
-	// cause is the last error that the store returned during the current failure. It is more
-	// informative than our own timeout, but may arrive much later.
+	// cause is the last error that the store returned since calls started failing. It is more
+	// informative than our own timeout error, but may arrive much later.
 	cause   error
 	repeats base.LogLimiter
 	warned  bool // a failure was logged, but the recovery hasn't been yet
@@ -56,13 +58,15 @@ func (s *callState) failure() error {
 
 // call describes one call to the store.
 type call struct {
-	isSwap  bool
-	began   time.Time
-	results uint64 // callState.results at the start, to detect newer results
+	isSwap bool
+	began  time.Time
+	// results is the value of callState.results when the call started. If that counter has changed
+	// since, another call has delivered a record that may be newer.
+	results uint64
 	before  witness.Membership
 	limits  witness.Limits
-	// mayOverlap means that other calls may start while this one is running. Such a call gets a longer
-	// lifetime, because it doesn't block the others if it hangs.
+	// mayOverlap means that other calls may start while this one is running. Such a call may run for
+	// longer before it is cancelled, because it doesn't block the other calls if it hangs.
 	mayOverlap bool
 
 	ctx    context.Context // passed to the store; also cancelled once the result is recorded
@@ -72,15 +76,15 @@ type call struct {
 	acknowledged func()
 	ended        chan error // receives the result; buffered
 
-	// Once the call is in a callList, callList.mu guards these fields. The call stays in the list
-	// while inStore or pending is true.
+	// Once the call is in a callList, callList.mu guards the fields below. The call stays in the list
+	// until both of these flags are false.
 	number  uint64 // the call's sequence number in the list
 	inStore bool   // the store's method hasn't returned, whether or not ctx is done
 	pending bool   // the Witness still counts the call as running; cleared after ctx is done
 }
 
-// withCallLock runs calls while holding the call lock, so that no other goroutine is waiting on the
-// witness.
+// withCallLock runs the given function while holding the call lock, so that no other goroutine is
+// waiting on the witness.
 func (w *Witness) withCallLock(ctx context.Context, calls func() error) error {
 	select {
 	case w.callLock <- struct{}{}:
@@ -126,7 +130,8 @@ func (w *Witness) newCall(kind callKind) (_ *call, nextResult <-chan struct{}) {
 }
 
 // readAndReconcile reads the record and passes it to the Host, which abandons this process's
-// cluster if another one has replaced it. A process must not act on a record before that check.
+// cluster if the record shows that another cluster has replaced it. A process must not act on a
+// record before that check.
 func (w *Witness) readAndReconcile(ctx context.Context) error {
 	if err := w.read(ctx); err != nil {
 		return err
@@ -165,8 +170,8 @@ func (w *Witness) invalidateSeen() {
 	w.calls.upToDate = false
 }
 
-// await blocks until c finishes, enough is closed, ctx is done or c's wait limit passes. In the
-// last case, it records the call as failed but leaves it running.
+// await blocks until the call finishes, the given channel is closed, ctx is done or the call's wait
+// limit passes. In the last case, it records the call as failed but leaves it running.
 func (w *Witness) await(ctx context.Context, c *call, enough <-chan struct{}) error {
 	timer := time.NewTimer(c.limits.Wait)
 	defer timer.Stop()
@@ -192,8 +197,8 @@ func (w *Witness) await(ctx context.Context, c *call, enough <-chan struct{}) er
 // lengthen the wait for a slow store, so that later calls use the short default wait. The slow
 // database server may have died, and a connection pool then hands out each of its dead idle
 // connections before it opens a new one, each costing a full wait. If the server is merely slow,
-// its late response restores the duration. A duration of at least waited is kept, because the
-// timeout doesn't contradict it.
+// its late response restores the duration. A remembered duration is kept if it is at least as long
+// as the wait that just timed out, because the timeout doesn't contradict it.
 func (w *Witness) forgetDurations(waited time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -253,8 +258,8 @@ func (w *Witness) recordReply(c *call, reply Reply) error {
 	return nil
 }
 
-// storeRefusal records that a swap found a different version. The first such response also proves
-// that this process has write access.
+// storeRefusal records that the store rejected a compare-and-swap because the record's version had
+// changed. A rejection, unlike an error, also proves that this process has write access.
 func (w *Witness) storeRefusal() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -282,12 +287,14 @@ func (w *Witness) storeSuccess(c *call, reply Reply) {
 		s.longestTakeover = max(s.longestTakeover, r.Timeout+r.SessionTTL)
 	}
 	// A new heartbeat from another process shows that writes work again, so clear swapErr. Reading
-	// back our own isn't enough: the store may apply our writes without ever acknowledging them.
+	// back our own heartbeat isn't enough: the store may apply our writes without ever acknowledging
+	// them.
 	isOthersBeat := !reply.Record.SameHeartbeat(s.seen.Record) && reply.Record.Nonce != s.ownNonce
 	if c.isSwap || isOthersBeat {
 		s.swapErr = nil
 	}
-	// If another call updated seen while c was running, keep that result, because it may be newer.
+	// If another call updated the observed record while this one was running, keep the other call's
+	// result, because it may be newer.
 	if c.results == s.results {
 		s.seen = s.seen.Observe(witness.Result{Record: reply.Record, Version: reply.Version, At: now, Before: c.before})
 		s.results++
@@ -351,8 +358,9 @@ func (w *Witness) fail(c *call, err error, kind failureKind) error {
 	return err
 }
 
-// storeFailure saves err, unless a call of the same kind has succeeded since c started. It reports
-// whether a warning should be logged.
+// storeFailure saves the error of a failed call, unless the call is outdated: another call has
+// delivered the record since it started, and calls of its kind (Load or Swap) aren't failing. It
+// reports whether a warning should be logged.
 func (w *Witness) storeFailure(c *call, err error, hasEnded bool) (warningDue bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -40,8 +40,8 @@ type Reply struct {
 	Err     error // if set, a Swap may or may not have been applied
 }
 
-// Load starts reading the record. The context passed to the Store expires after lifetime. done is
-// called with the Reply on another goroutine, unless the Store never returns.
+// Load starts reading the record. The context passed to the Store expires after the given lifetime.
+// The callback receives the Reply on another goroutine, unless the Store never returns.
 func (c *Client) Load(ctx context.Context, lifetime time.Duration, done func(Reply)) {
 	c.load(&call{ctx: ctx, limits: witness.Limits{Lifetime: lifetime}}, done)
 }
@@ -62,8 +62,9 @@ func (c *Client) load(cl *call, done func(Reply)) {
 	})
 }
 
-// Swap starts writing r, on the condition that the stored version still equals version. In other
-// respects it works like Load.
+// Swap starts writing r, on the condition that the stored record still has the given version. The
+// context passed to the Store expires after the given lifetime. The callback receives the Reply on
+// another goroutine, unless the Store never returns.
 func (c *Client) Swap(ctx context.Context, lifetime time.Duration, version string, r witness.Record, done func(Reply)) {
 	c.swap(&call{isSwap: true, ctx: ctx, limits: witness.Limits{Lifetime: lifetime}}, version, r, done)
 }
@@ -77,8 +78,9 @@ func (c *Client) swap(cl *call, version string, r witness.Record, done func(Repl
 		risk := c.Risk()
 		next, swapped, err := c.Store.Swap(base.WithRiskReport(ctx, func(text string) { risk = text }), c.Group, version, data)
 		isRefused := err == nil && !swapped
-		// If the swap was refused, ignore any risk of lost writes that the store reported. Every new
-		// process makes such a swap to test its write access, and each would otherwise log the warning.
+		// A store can report that its settings risk losing writes, which we log as a warning. Ignore that
+		// report if the swap was rejected. Every new process makes a rejected swap to test its write
+		// access, so each would otherwise log the warning.
 		if !isRefused {
 			c.recordRisk(risk)
 		}
@@ -94,8 +96,8 @@ func (c *Client) swap(cl *call, version string, r witness.Record, done func(Repl
 	})
 }
 
-// begin runs invoke on its own goroutine. Close doesn't wait for that goroutine, because the Store
-// may never return.
+// begin runs a Store call on its own goroutine. Close doesn't wait for that goroutine, because the
+// Store may never return.
 func (c *Client) begin(cl *call, name string, done func(Reply), invoke func(context.Context) Reply) {
 	ok := c.calls.enter(cl)
 	if !ok {

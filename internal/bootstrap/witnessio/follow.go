@@ -45,8 +45,9 @@ func (w *Witness) followOnce() error {
 	return w.verifyWriting()
 }
 
-// verifyRecord reads the record until it sees a new heartbeat from the cluster that sent report. If
-// it misses too many, this process has the wrong witness, and verifyRecord fails the node.
+// verifyRecord reads the record until it sees a new heartbeat from the cluster whose leader sent
+// the report. If too many reads fail to find a heartbeat that the leader wrote, this process has
+// the wrong witness, and verifyRecord shuts the node down with an error.
 func (w *Witness) verifyRecord(report witness.Report) (err error) {
 	for misses := 0; err == nil && w.Facts().LacksHeartbeat(); misses++ {
 		if err := w.withCallLock(w.ctx, func() error { return w.readAndReconcile(w.ctx) }); err != nil {
@@ -61,7 +62,7 @@ func (w *Witness) verifyRecord(report witness.Report) (err error) {
 		}
 		report, err = w.requestLease(afterHeartbeat)
 		// If the leader couldn't write a new heartbeat, the next read would find none even in the right
-		// witness. Stop, so that it isn't counted as a miss.
+		// witness. Stop here, so that such a read doesn't count as evidence of a wrong witness.
 		if !report.HeartbeatAcked {
 			break
 		}
@@ -82,7 +83,7 @@ func (w *Witness) verifyWriting() error {
 	outdated.Version = f.Seen.Outdated
 	err := w.withCallLock(w.ctx, func() error {
 		// Check again whether write access still needs proving, because an earlier, slow swap may have
-		// proven it while we waited.
+		// succeeded while we waited for our turn to call the store.
 		if err := w.awaitCallSlot(w.ctx); err != nil || !w.Facts().LacksWrite() {
 			return err
 		}
@@ -140,7 +141,8 @@ const (
 	afterHeartbeat
 )
 
-// requestLease fetches a report from the leader, and adopts the lease in it.
+// requestLease asks the leader for a witness.Report, and adopts the share of the leader's lease
+// that the report contains.
 //
 // Invariant: a shared lease expires no later than the leader's own. The leader sends only its
 // remaining time, and we count that from before we sent the request. Counting from the response
@@ -189,8 +191,8 @@ func (w *Witness) callForReport(when replyTime) (witness.Report, error) {
 	return decodeReport(body, time.Now())
 }
 
-// guessReport synthesizes a report for a leader whose release is too old to send one. It assumes
-// that the cluster uses the witness if the record names it.
+// guessReport synthesizes the response to a lease request when the leader's release is too old to
+// send one. It assumes that the cluster uses the witness if the record names that cluster.
 func (w *Witness) guessReport(ctx context.Context) (witness.Report, error) {
 	if !w.LastSeen().IsRead() {
 		if err := w.withCallLock(ctx, func() error { return w.readAndReconcile(ctx) }); err != nil {

@@ -8,8 +8,9 @@ const maxHanging = 64
 
 var errTooManyHang = fmt.Errorf("%d of its calls hang although their contexts have ended", maxHanging)
 
-// guard runs call, which invokes the named method of a user's type, and passes its error to done.
-// If call panics or exits its goroutine, done receives an error that says so.
+// guard runs a function that calls the named method of a user's type, and passes the resulting
+// error to the callback. If the function panics or exits its goroutine, the callback receives an
+// error that says so.
 func guard(name string, call func() error, done func(error)) {
 	err := fmt.Errorf("its %s has ended its goroutine", name)
 	defer func() {

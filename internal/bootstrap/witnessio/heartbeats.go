@@ -41,12 +41,14 @@ func (b *heartbeatState) begin() uint64 {
 	return b.begun
 }
 
-// choose records the term and timeouts of the given heartbeat, and returns
-// witness.HeartbeatInputs.TimeoutsStableFor as of began.
+// choose records the term and timeouts of the heartbeat with the given number. It returns how long
+// the term had been using those timeouts when that heartbeat began, which is
+// witness.HeartbeatInputs.TimeoutsStableFor.
 //
-// Invariant: began precedes the heartbeat's barrier commit. The commit only proves that this term
-// was still leading up to that point. Afterwards, another leader may be renewing sessions with
-// longer timeouts, so counting that time could lower the record's timeouts too soon.
+// Invariant: the start time that the caller passes precedes the heartbeat's barrier commit. The
+// commit only proves that this term was still leading up to that point. Afterwards, another leader
+// may be renewing sessions with longer timeouts, so counting that time could lower the record's
+// timeouts too soon.
 func (b *heartbeatState) choose(number uint64, began time.Time, term wire.Leadership, times witness.Timeouts) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -98,9 +100,9 @@ func (b *heartbeatState) setAboutToGrant(term wire.Leadership) {
 	b.aboutToGrant = term
 }
 
-// describedFor is how long a leader caches a member's Proof and PlatformIdentity. It can be short,
-// because a server resends them with every lease request, and the record retains them once the
-// server is listed.
+// describedFor is how long a leader caches the details that a takeover needs to establish that a
+// member is dead: its Proof and PlatformIdentity. The time can be short, because a server resends
+// both with every lease request, and the record retains them once the server is listed.
 const describedFor = time.Minute
 
 // descriptions caches the Proof and PlatformIdentity recently reported by each member, so that the
@@ -124,7 +126,7 @@ func (d *descriptions) add(s witness.Server) {
 	d.byServer[s.ID] = description{Server: s, at: time.Now()}
 }
 
-// of returns the cached description of server, or the zero value.
+// of returns the Proof and PlatformIdentity that the server recently reported, or the zero value.
 func (d *descriptions) of(server wire.UUID) witness.Server {
 	d.mu.Lock()
 	defer d.mu.Unlock()

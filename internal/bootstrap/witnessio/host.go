@@ -22,8 +22,8 @@ type Config struct {
 	Platform Platform // nil if there is none
 	Group    string   // the record's key in the store
 
-	// These fields describe this process, both in the record and to package witness. See
-	// witness.Settings.
+	// These fields describe this process. They are passed to package witness as witness.Settings, and
+	// some are stored in the record.
 	Name, Addr                   string
 	Proof                        wire.Proof
 	WitnessTimeout, SessionTTL   time.Duration
@@ -66,13 +66,14 @@ type Host interface {
 	// HurryRecovery makes a leaderless process probe its voters immediately.
 	HurryRecovery(ctx context.Context) error
 
-	// Bootstrap starts the cluster that useClaim returns. It calls useClaim just beforehand, on the
-	// goroutine that changes the Identity.
+	// Bootstrap starts the cluster that this process swapped into the record. It obtains that
+	// cluster's IDs by calling useClaim just beforehand, on the goroutine that changes the Identity.
 	Bootstrap(useClaim func() witness.Claim) error
 	// FindServers introduces some of r's servers to gossip, so that this process can join their
 	// cluster.
 	FindServers(r witness.Record)
-	// GiveUpUnrecorded abandons cluster, which lost its leader before the record named it.
+	// GiveUpUnrecorded abandons the given cluster because it lost its leader before the witness record
+	// ever named it.
 	GiveUpUnrecorded(cluster wire.UUID) error
 }
 

@@ -32,8 +32,8 @@ type jobReader struct {
 // jobsForHeartbeat returns the latest job state that the leader has read in term. The caller must
 // hold the call lock.
 func (w *Witness) jobsForHeartbeat(term *leader.Term) witness.Jobs {
-	// Check whether jobs are being restored before taking the view. In that order, a finished restore
-	// is always included in the view.
+	// Check whether jobs are being restored before taking the view of the cluster's state. In that
+	// order, a finished restore is always included in the view.
 	isRestoring := w.node.IsRestoringJobs()
 	view := term.View()
 	if isRestoring || view.InGracePeriod() {
@@ -47,8 +47,8 @@ func (w *Witness) jobsForHeartbeat(term *leader.Term) witness.Jobs {
 	return r.read(w.node.Go, func() jobs.Summary { return r.tracker.Update(view, w.cfg.WallClock()) })
 }
 
-// read starts update using spawn, unless an earlier update is still running. It waits up to
-// maxJobsWait, and returns the most recent result.
+// read starts reading the job state on a new goroutine, unless an earlier read is still running. It
+// waits up to maxJobsWait, and returns the most recent result.
 func (r *jobReader) read(spawn func(func()) bool, update func() jobs.Summary) witness.Jobs {
 	if len(r.result) > 0 { // a slow read finished since the last heartbeat
 		r.keep(<-r.result)
@@ -72,8 +72,8 @@ func (r *jobReader) keep(s jobs.Summary) {
 	r.last = witness.Jobs{HasState: s.HasState, Data: s.Data, Omitted: s.Omitted}
 }
 
-// RequestHeartbeats asks the leader for an early heartbeat whenever it receives from wanted, so
-// that job state reaches the record sooner. It blocks until the node shuts down.
+// RequestHeartbeats asks the leader for an early heartbeat whenever the given channel is signalled,
+// so that job state reaches the record sooner. It blocks until the node shuts down.
 func (w *Witness) RequestHeartbeats(wanted <-chan struct{}) {
 	for {
 		select {

@@ -22,8 +22,9 @@ import (
 // what it writes.
 
 const (
-	// heartbeatAttempts is how many swaps one heartbeat may try. It allows one retry, because another
-	// process's challenge or tombstone changes the record's version and so makes the first swap fail.
+	// heartbeatAttempts is how many compare-and-swaps one heartbeat may try. It allows one retry,
+	// because the first fails if another process has written the record to announce a takeover or to
+	// mark a server as gone.
 	heartbeatAttempts = 2
 	// maxHeartbeatWait limits how long a caller waits for a heartbeat that it requested. It allows for
 	// two calls to a slow witness.
@@ -39,8 +40,9 @@ func clusterOf(view *raftfsm.View) witness.Cluster {
 	}
 }
 
-// Lead keeps renewing the lease for term, which doesn't have to be ready yet. It returns when the
-// term is over. It needs its own goroutine, so that a slow disk can't delay a heartbeat.
+// Lead keeps renewing the witness lease during a leadership term, even before that term is ready to
+// serve requests. It returns when the term is over. It needs its own goroutine, so that a slow disk
+// can't delay a heartbeat.
 func (w *Witness) Lead(term *leader.Term) {
 	ctx, end, ok := term.Context(w.ctx)
 	defer end()
@@ -90,8 +92,9 @@ func (w *Witness) Lead(term *leader.Term) {
 	}
 }
 
-// awaitNextRound sleeps for pause, or until an early heartbeat is requested. began is when the last
-// round started. It returns an error if ctx is done.
+// awaitNextRound sleeps for the given pause, or until an early heartbeat is requested. The caller
+// also passes the start time of the previous heartbeat, which is used to rate-limit such requests.
+// It returns an error if ctx is done.
 func (w *Witness) awaitNextRound(ctx context.Context, began time.Time, pause time.Duration) error {
 	end := time.Now().Add(pause)
 	select {
@@ -104,8 +107,9 @@ func (w *Witness) awaitNextRound(ctx context.Context, began time.Time, pause tim
 	return ctx.Err()
 }
 
-// awaitHeartbeat signals request, and waits until the witness acknowledges a heartbeat that started
-// after this call. It returns an error as soon as witness calls start failing.
+// awaitHeartbeat requests a heartbeat on the given channel, and waits until the witness
+// acknowledges one that started after this call. It returns an error as soon as witness calls start
+// failing.
 func (w *Witness) awaitHeartbeat(ctx context.Context, term *leader.Term, request chan struct{}) error {
 	if err := w.Failure(); err != nil {
 		return err
@@ -152,7 +156,7 @@ func (w *Witness) NameServers(ctx context.Context, term *leader.Term) error {
 // gone.
 func (w *Witness) TriggerHeartbeat() { base.Wake(w.heartbeats.urgent) }
 
-// leadOnce runs one round of Lead.
+// leadOnce runs one iteration of the leader's heartbeat loop.
 func (w *Witness) leadOnce(ctx context.Context, term *leader.Term, clashLog *base.LogLimiter) error {
 	switch clusterOf(term.View()).NextAction() {
 	case witness.NoAction:
@@ -221,8 +225,8 @@ func (w *Witness) gatherLeader(term *leader.Term) (witness.HeartbeatInputs, erro
 	roles, _ := w.raft.Roles()
 	l.WantedVoters = view.Voters()
 	l.YoungestVoterAge = youngestVoterAge(roles, members)
-	// Read the time of the last demotion after the roles. That time is set before the roles change, so
-	// we never see a demotion without its timestamp.
+	// Read the time of the last voter demotion only after reading the servers' roles. That time is set
+	// before the roles change, so we never see a demotion without its timestamp.
 	if at := w.membership.ShrunkAt(term); !at.IsZero() {
 		l.ShrunkAt = l.Clock.Add(-time.Since(at))
 	}

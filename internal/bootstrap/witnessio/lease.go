@@ -17,7 +17,7 @@ type Lease struct {
 	// but may stop on other systems, or where the system call that it needs is unavailable.
 	Clock base.Clock
 
-	mu     sync.Mutex // serializes writes to held, and guards closed
+	mu     sync.Mutex // serializes updates of the lease, and guards the closed flag
 	closed bool
 	held   atomic.Pointer[lease] // nil if there is no lease; read on every commit
 }
@@ -27,8 +27,8 @@ type lease struct {
 	since, end time.Duration // when the lease starts and expires, on Lease.Clock
 }
 
-// Extend updates the held lease with a newly obtained one, more, which starts at the Clock reading
-// since. Leases may arrive out of order.
+// Extend updates the held lease with a newly obtained one, which starts at the given reading of
+// l.Clock. Leases may arrive out of order.
 //
 // Invariant: two leases are only merged if they have the same cluster and SessionTTL. The record's
 // SessionTTL can decrease, and pairing an old, longer TTL with a newer expiry would allow renewals

@@ -18,8 +18,8 @@ import (
 func (w *Witness) awaitCallSlot(ctx context.Context) error {
 	running := w.runningCalls()
 	if w.Facts().MayOverlap() {
-		// At the limit, cancel the newest call. If the store is just slow, the older ones will finish
-		// first.
+		// Too many calls are running, so cancel the newest. If the store is just slow, the older ones
+		// will finish first.
 		if len(running) >= witness.MaxCalls {
 			running[len(running)-1].cancel()
 		}
@@ -35,8 +35,9 @@ func (w *Witness) awaitCallSlot(ctx context.Context) error {
 	return nil
 }
 
-// cancelOverlapping cancels calls left over from when this process was the leader. Their lifetime
-// is too long for a process that can't start another call until they finish.
+// cancelOverlapping cancels calls left over from when this process was the leader and could run
+// several at a time. Those calls have long deadlines, and the process now can't start another call
+// until they finish.
 func cancelOverlapping(calls []*call) {
 	for _, c := range calls {
 		if c.mayOverlap {
@@ -62,8 +63,8 @@ type callList struct {
 	calls []*call    // oldest first
 }
 
-// enter adds c to the list, and reports whether it may call the store. It may not if too many calls
-// are hanging.
+// enter adds c to the list, and reports whether c may proceed to the store. It may not if too many
+// earlier calls are hanging there.
 func (l *callList) enter(c *call) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -91,8 +92,8 @@ func (l *callList) earlier(c *call) int {
 	return countInStore(l.calls[:end])
 }
 
-// collectPending returns the pending calls whose context isn't done yet, and the number of calls
-// that have hit their deadline since it last ran.
+// collectPending returns the calls whose context isn't done yet, and the number of calls that have
+// hit their deadline since the previous collectPending.
 func (l *callList) collectPending() (running []*call, expired int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -113,7 +114,8 @@ func (l *callList) collectPending() (running []*call, expired int) {
 	return running, expired
 }
 
-// dropFinished removes the calls that are neither in the store nor pending. l.mu must be held.
+// dropFinished removes the calls that have returned from the store and that the Witness no longer
+// counts as running. l.mu must be held.
 func (l *callList) dropFinished() {
 	l.calls = slices.DeleteFunc(l.calls, func(c *call) bool { return !c.inStore && !c.pending })
 }

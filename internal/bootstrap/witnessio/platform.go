@@ -17,17 +17,18 @@ import (
 // A takeover needn't wait for the lease if a platform such as Kubernetes reports that all of the
 // old servers have terminated. For that to work, the record must contain each server's platform ID.
 
-// maxLocatePause caps the exponential backoff after a failed call to Self, so that a process learns
-// its location soon after the platform recovers.
+// maxLocatePause caps the exponential backoff after a failed call to Platform.Self, so that a
+// process learns its location soon after the platform recovers.
 const maxLocatePause = 30 * time.Second
 
 // platform tracks the calls to Config.Platform.
 type platform struct {
 	PlatformClient
 	locating sync.Once
-	tried    chan struct{}   // closed once the first call to Self has returned
-	asking   atomic.Bool     // true while collectTerminations is running
-	askLog   base.LogLimiter // rate-limits collectTerminations' warnings; only it uses this
+	tried    chan struct{} // closed once the first call to Self has returned
+	asking   atomic.Bool   // true while collectTerminations is running
+	// askLog rate-limits warnings about failed platform queries. Only collectTerminations uses it.
+	askLog base.LogLimiter
 }
 
 func newPlatform(cfg Config) *platform {
@@ -69,9 +70,9 @@ func (w *Witness) locate() {
 	}
 }
 
-// PlatformZone returns the gossip.Meta.PlatformZone for a process with the given Config.Zone. If
-// that Zone is anything other than the machine's name, the user chose it, and it overrides the
-// platform's.
+// PlatformZone returns the zone that this process gossips as gossip.Meta.PlatformZone, given its
+// Config.Zone. A Config.Zone other than the machine's name was chosen by the user, and overrides
+// the zone that the platform reports.
 func (w *Witness) PlatformZone(configured gossip.FailureDomain) gossip.FailureDomain {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -101,8 +102,9 @@ func (w *Witness) warnOfPlatform(log *base.LogLimiter, err error) {
 	}
 }
 
-// queryPlatform checks whether the ServersToCheck have terminated. It only waits briefly, so that a
-// slow platform doesn't hold up a takeover. Results that arrive later are used in the next round.
+// queryPlatform asks the platform whether the servers from witness.Facts.ServersToCheck have
+// terminated. It only waits briefly, so that a slow platform doesn't hold up a takeover. Results
+// that arrive later are used after the next read of the record.
 func (w *Witness) queryPlatform() {
 	f := w.Facts()
 	servers, needsEach := f.ServersToCheck()

@@ -54,7 +54,7 @@ func (c *PlatformClient) Gone(ctx context.Context, p witness.PlatformIdentity) (
 	return callPlatform(ctx, c, "Gone", func(ctx context.Context) (bool, error) { return c.Platform.Gone(ctx, p.ID) })
 }
 
-// callPlatform runs call on its own goroutine, because it may never return.
+// callPlatform runs a Platform method on its own goroutine, because the method may never return.
 func callPlatform[T any](ctx context.Context, c *PlatformClient, name string, call func(context.Context) (T, error)) (none T, _ error) {
 	if c.open.Load() >= maxHanging {
 		return none, errTooManyHang

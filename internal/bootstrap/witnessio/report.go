@@ -19,8 +19,8 @@ func encodeLeaseRequest(wantsBeat bool, caller witness.Server) []byte {
 	return w.Bytes()
 }
 
-// decodeLeaseRequest decodes a request. Only the Proof and the PlatformIdentity are set in caller,
-// and release v0.3.0 sends neither.
+// decodeLeaseRequest decodes a member's lease request. In the returned description of that member,
+// only the Proof and the PlatformIdentity are set, and release v0.3.0 sends neither.
 func decodeLeaseRequest(body []byte) (wantsBeat bool, caller witness.Server, _ error) {
 	r := wire.NewReader(body)
 	wantsBeat = r.Bool()
@@ -33,8 +33,8 @@ func decodeLeaseRequest(body []byte) (wantsBeat bool, caller witness.Server, _ e
 
 const reportFields = 10
 
-// maxReportedAge caps the reported age of the last successful call. A leader that has had no
-// successful call sends this value.
+// maxReportedAge caps the time since the last successful witness call that a leader reports to
+// members. A leader that has had no successful call sends this value.
 const maxReportedAge = 365 * 24 * time.Hour
 
 // encodeReport encodes times as durations, so that clocks needn't be synchronized.

@@ -8,8 +8,8 @@ func (c *Client) Risk() string {
 	return c.risk
 }
 
-// recordRisk saves risk, and logs a warning only if it is new, because every heartbeat reports it
-// again.
+// recordRisk saves the store's description of a setting that could lose writes. It logs a warning
+// only if the description is new, because the store repeats it with every heartbeat.
 func (c *Client) recordRisk(risk string) {
 	c.mu.Lock()
 	isNew := risk != "" && risk != c.risk

@@ -85,8 +85,8 @@ func (w *Witness) HandleEnd(ctx context.Context, term *leader.Term) error {
 		return w.withCallLock(ctx, func() error { return w.heartbeat(ctx, term) })
 	case !c.MayEndCleanly() || c.HoldsLocks:
 		return nil
-	// Some jobs haven't been restored yet, so a clean shutdown would overwrite the record's saved jobs
-	// with a subset.
+	// Some of the previous cluster's jobs haven't been restored yet, so recording a clean shutdown
+	// would overwrite the record's saved jobs with an incomplete set.
 	case w.node.IsRestoringJobs():
 		return nil
 	}
@@ -119,8 +119,8 @@ func (w *Witness) recordEnd(ctx context.Context) error {
 
 // WriteLast makes the final write for a process that leaves without being removed from the cluster,
 // so that a takeover needn't wait for its lease. It records the clean shutdown if there is one, and
-// tombstones otherwise. It waits for a slow witness until ctx is done or the duration least has
-// passed, whichever is later. If the store returns an error, it stops trying.
+// otherwise writes tombstones, which mark servers as gone. It waits for a slow witness until ctx is
+// done, but at least for the given duration. If the store returns an error, it stops trying.
 func (w *Witness) WriteLast(ctx context.Context, least time.Duration) {
 	if !w.IsConfigured() || w.cfg.HasDataDir {
 		return

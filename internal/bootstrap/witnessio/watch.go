@@ -31,7 +31,7 @@ func (w *Witness) watchOnce() error {
 	}
 	w.queryPlatform()
 	// Some servers appear to be gone. An early takeover needs every surviving server to abandon the
-	// old cluster, so probe the voters now to find out whether this one should.
+	// old cluster, so probe the voters now to find out whether this server should abandon it.
 	if f := w.Facts(); f.MayLead && len(f.PresumedGone()) > 0 {
 		if err := w.host.HurryRecovery(w.ctx); err != nil {
 			return err
@@ -52,8 +52,9 @@ func (w *Witness) watchOnce() error {
 	return nil
 }
 
-// planTakeover returns the change to write over was: a takeover if one is allowed, and otherwise
-// any tombstones or challenge that are due.
+// planTakeover returns the change to write over the given observed record: a takeover if one is
+// allowed. Otherwise it returns whichever is due of marking servers as gone (tombstones) and
+// announcing a takeover (a challenge).
 func (w *Witness) planTakeover(was witness.ObservedRecord) witness.Change {
 	// Invariant: the decision is based on the very version that the swap replaces, even if a late
 	// result updates the observed record in the meantime. The swap then fails if any heartbeat was
@@ -80,8 +81,8 @@ func (w *Witness) planTakeover(was witness.ObservedRecord) witness.Change {
 	return witness.Change{}
 }
 
-// claimOver returns the Claim with which to replace was. It saves the claim before the swap,
-// because the swap may succeed even if its reply is lost.
+// claimOver returns the Claim, or takeover attempt, with which to replace the given record. It
+// saves the claim before the swap, because the swap may succeed even if its reply is lost.
 func (w *Witness) claimOver(was witness.ObservedRecord) witness.Claim {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -91,7 +92,8 @@ func (w *Witness) claimOver(was witness.ObservedRecord) witness.Claim {
 	return w.claim
 }
 
-// useClaim returns the claim that this process swapped in, and marks it as bootstrapped.
+// useClaim returns the takeover attempt that this process wrote to the record, and marks its
+// cluster as bootstrapped.
 func (w *Witness) useClaim() witness.Claim {
 	w.mu.Lock()
 	w.claim.Bootstrapped = true
@@ -109,8 +111,8 @@ func (w *Witness) SawTakeoverBy(cluster wire.UUID) bool {
 	return w.IsConfigured() && !cluster.IsZero() && w.Facts().Seen.TookOver == cluster
 }
 
-// BootstrappedClaim returns the Claim with which this process bootstrapped cluster. ok is false if
-// it didn't.
+// BootstrappedClaim returns the takeover attempt through which this process bootstrapped the given
+// cluster. ok is false if this process didn't bootstrap that cluster in a takeover.
 func (w *Witness) BootstrappedClaim(cluster wire.UUID) (_ witness.Claim, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

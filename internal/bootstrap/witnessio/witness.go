@@ -98,8 +98,9 @@ func (w *Witness) Gather() (f witness.Facts, failure error) {
 	return f, failure
 }
 
-// gatherOwn is the part of Gather that covers what this process has observed and which cluster it
-// is in. It doesn't use gossip, because gossip needs these values before it starts.
+// gatherOwn collects the subset of Gather's facts that covers what this process has observed and
+// which cluster it is in. It doesn't use gossip, because gossip needs these values before it
+// starts.
 func (w *Witness) gatherOwn() (f witness.Facts, failure error) {
 	f.Now = time.Now()
 	f.Settings = w.settings()
@@ -125,7 +126,8 @@ func (w *Witness) addState(f *witness.Facts) (failure error) {
 	return w.calls.failure()
 }
 
-// Facts is like Gather, but doesn't return the failure.
+// Facts collects the inputs for package witness. Unlike Gather, it doesn't return the error that
+// witness calls are failing with.
 func (w *Witness) Facts() witness.Facts {
 	f, _ := w.Gather()
 	return f
@@ -170,7 +172,7 @@ func (w *Witness) Status() witness.Status {
 }
 
 // Risk describes the setting that could make the store lose writes, or returns "". Only the leader
-// reports one, because other processes rarely write.
+// reports such a setting, because other processes rarely write.
 func (w *Witness) Risk() string {
 	if !w.IsConfigured() || w.node.Term() == nil {
 		return ""
@@ -185,13 +187,14 @@ func textOf(err error) string {
 	return err.Error()
 }
 
-// repeat calls round at each time that due returns, until the node shuts down.
+// repeat runs the given function again and again until the node shuts down. Before each run, it
+// waits until the time that the scheduling callback returns.
 func (w *Witness) repeat(round func() error, due func(witness.Facts, witness.Attempt) (time.Time, bool), last witness.Attempt) {
 	for {
 		changed := w.node.Changed()
 		f := w.Facts()
-		// Check again at least every RefreshInterval, because Changed doesn't fire when the leader is
-		// lost.
+		// Check again at least every RefreshInterval, because the node's Changed channel doesn't fire
+		// when the leader is lost.
 		wait := base.RefreshInterval
 		if next, ok := due(f, last); ok {
 			wait = min(wait, time.Until(next))
@@ -205,7 +208,7 @@ func (w *Witness) repeat(round func() error, due func(witness.Facts, witness.Att
 	}
 }
 
-// attempt calls round, and returns its timing and outcome.
+// attempt runs the given function once, and returns its timing and outcome.
 func attempt(f witness.Facts, round func() error) witness.Attempt {
 	err := round()
 	return witness.Attempt{

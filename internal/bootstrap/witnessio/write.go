@@ -26,8 +26,9 @@ type write struct {
 	acknowledged func()           // if not nil, called when the store acknowledges the swap
 }
 
-// replace writes next if it is a legal change and the stored record is still was. It returns nil
-// only if there is nothing to write, or the store acknowledged the swap in time.
+// replace writes the given change if it is legal and the stored record still has the observed
+// version. It returns nil only if there is nothing to write, or the store acknowledged the swap in
+// time.
 //
 // Invariant: replace extends the lease only if the write is a new heartbeat or a takeover, and the
 // store acknowledged it. The lease counts from before the call, because a candidate may read the
@@ -71,9 +72,9 @@ func (w *Witness) newNonce() uint32 {
 	return w.calls.ownNonce
 }
 
-// update applies the change that plan returns for the current record. If our copy of the record may
-// be stale, it calls readAndReconcile first. If another process writes in between, it retries, for
-// at most attempts tries in total.
+// update passes the current record to the planning callback, and writes the change that it returns.
+// If our copy of the record may be stale, update calls readAndReconcile first. If another process
+// writes in between, it retries, up to the given total number of attempts.
 func (w *Witness) update(ctx context.Context, attempts int, plan func(was witness.ObservedRecord) (write, error)) error {
 	var refused []string // the versions over which a swap was rejected
 	for {
@@ -100,7 +101,7 @@ func (w *Witness) update(ctx context.Context, attempts int, plan func(was witnes
 	}
 }
 
-// writeOf returns a write of r by a member of the cluster by.
+// writeOf returns a write of the record r on behalf of the given cluster.
 func writeOf(t witness.Transition, by witness.Cluster, r witness.Record) write {
 	return write{Change: witness.Change{Transition: t, By: by, Record: r}}
 }

@@ -57,11 +57,11 @@ func (b *Backend) Force(ctx context.Context, revoke func(context.Context, string
 // this, so a confirmation from the page rarely needs a new one.
 const shownFor = 3 * time.Second
 
-// ConfirmGone handles an operator's confirmation that the processes in gone have stopped. It
-// reforms the cluster and logs the action, provided that gone lists exactly the processes that the
-// dashboard's "gone" finding reports as missing. Otherwise the error matches diagnose.ErrConflict.
-// After 900 ms, or when ctx is done, it returns an error matching diagnose.ErrPending, and the
-// reform continues in the background.
+// ConfirmGone handles an operator's confirmation that the named processes have stopped. It reforms
+// the cluster and logs the action, provided that the names are exactly those that the dashboard's
+// "gone" finding reports as missing. Otherwise the error matches diagnose.ErrConflict. After 900
+// ms, or when ctx is done, it returns an error matching diagnose.ErrPending, and the reform
+// continues in the background.
 func (b *Backend) ConfirmGone(ctx context.Context, operator string, gone []string) error {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
@@ -88,8 +88,9 @@ func (b *Backend) ConfirmGone(ctx context.Context, operator string, gone []strin
 	return b.runInBackground(ctx, "reform", func() error { return b.reformFor(operator, gone) }, func() { b.reforming.Store(false) })
 }
 
-// runInBackground runs act in a goroutine and waits for it. If ctx is done first, act keeps
-// running. release is called once act returns, or immediately if the node has stopped.
+// runInBackground runs an action in a goroutine and waits for it. If ctx is done first, the action
+// keeps running. The release callback is called once the action returns, or immediately if the node
+// has stopped.
 func (b *Backend) runInBackground(ctx context.Context, what string, act func() error, release func()) error {
 	result := make(chan error, 1)
 	started := b.host.Go(func() { // bounded by act's own timeouts

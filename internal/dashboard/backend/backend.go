@@ -94,15 +94,15 @@ type Backend struct {
 	prefixes      *cache[[]diagnose.Prefix]
 	severityCache *cache[int] // the verdict's severity, for the leader's metrics
 
-	// fetching limits concurrent key and job listings on the process that serves the HTTP request, and
-	// building limits concurrent key listings on the leader. They are separate because a request to
-	// the leader's own dashboard needs both.
+	// These semaphores limit concurrent listings. The first covers key and job listings on the process
+	// that serves the HTTP request, and the second covers key listings on the leader. They are
+	// separate because a request to the leader's own dashboard needs both.
 	fetching, building semaphore
 	acting             semaphore // limits concurrent job triggers, pauses and resumes
 
 	// lastFromLeader is the last overview received from a leader. It is guarded by served.slot.
 	lastFromLeader diagnose.Overview
-	shown          atomic.Pointer[diagnose.Overview] // the overview most recently cached in served
+	shown          atomic.Pointer[diagnose.Overview] // the latest overview built for HTTP clients
 	reforming      atomic.Bool
 	setup          atomic.Pointer[diagnose.Setup]        // the last result of watchSetup
 	undialable     atomic.Pointer[[]diagnose.Undialable] // the last result of WatchDials

@@ -44,7 +44,7 @@ func (a bootstrapParts) latestInstances(servers []wire.UUID) []gossip.Member {
 	return a.Voters.LatestInstances(servers)
 }
 
-// isRestartOf reports whether later is the same process as earlier, restarted with a new server ID.
+// isRestartOf reports whether the first member is a restart of the second, with a new server ID.
 func isRestartOf(later, earlier gossip.Member) bool { return bootstrap.IsRestartOf(later, earlier) }
 
 // addRollCallBlocker records in v why the roll call (the check of the seed addresses for another
@@ -94,8 +94,8 @@ func (a bootstrapParts) lacksWitnessLease() bool {
 	return w.InUse && w.LeaseLeft <= 0
 }
 
-// replacesFailedCluster reports whether state's cluster replaced one that may still have had locks
-// held. It can return false on a process that started after the takeover.
+// replacesFailedCluster reports whether the cluster with the given state replaced one in which
+// locks may still have been held. It can return false on a process that started after the takeover.
 func (a bootstrapParts) replacesFailedCluster(state *raftfsm.View) bool {
 	if claim, isFounder := a.Witness.BootstrappedClaim(state.Cluster()); isFounder {
 		return !claim.Clean
@@ -108,8 +108,8 @@ func (a bootstrapParts) dial(ctx context.Context, limit time.Duration, members [
 	return a.Prober.Ask(ctx, bootstrap.ProbeRequest{Limit: limit}, bootstrap.TargetsOf(members...)...)
 }
 
-// stillInTheirClusters returns the members that respond within limit and confirm that they are
-// still in the cluster that gossip reported.
+// stillInTheirClusters returns the members that respond within the time limit and confirm that they
+// are still in the cluster that gossip reported.
 func (a bootstrapParts) stillInTheirClusters(ctx context.Context, limit time.Duration, members []gossip.Member) (confirmed []gossip.Member) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -61,7 +61,8 @@ func (b *Backend) WatchDials() {
 }
 
 // check dials the voters that haven't been reached recently, and returns those that have now failed
-// two consecutive dials. We heard from them between the two, so they are neither dead nor paused.
+// two consecutive dials. We heard from those voters between the two dials, so they are neither dead
+// nor paused.
 func (c *dialCheck) check() (undialable []diagnose.Undialable) {
 	maps.DeleteFunc(c.reachedAt, func(_ wire.UUID, at time.Time) bool { return time.Since(at) >= redialAfter })
 	due := slices.DeleteFunc(c.votersHeardSince(c.ended), func(m gossip.Member) bool {
@@ -104,7 +105,7 @@ func (b *Backend) votersHeardSince(since time.Time) []gossip.Member {
 	return nil
 }
 
-// candidatesHeardSince returns up to n non-voters that are eligible to vote, and that term's leader
+// candidatesHeardSince returns up to n non-voters that are eligible to vote, and that the leader
 // has heard from since the given time. We ignore their gossip state, because gossip also depends on
 // dialing them.
 func (b *Backend) candidatesHeardSince(term *leader.Term, since time.Time, n int) (candidates []gossip.Member) {

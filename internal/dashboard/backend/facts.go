@@ -132,7 +132,7 @@ func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uin
 		if !gossip.IsLive(m) && !m.Since.IsZero() && m.Since.Before(row.Since) {
 			row.Since = m.Since
 		}
-		// If the server has restarted, its new instance gets the row for this name instead.
+		// If the server has restarted, the member list shows its new instance instead of this failed one.
 		if !restarted {
 			v.Members = append(v.Members, row)
 		}
@@ -147,7 +147,7 @@ func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uin
 	return followers
 }
 
-// withoutRunning removes the names of live members from names.
+// withoutRunning filters a list of process names, removing those of live members.
 func withoutRunning(names []string, members []membership.Member) []string {
 	return slices.DeleteFunc(names, func(name string) bool {
 		return slices.ContainsFunc(members, func(m membership.Member) bool { return m.Name == name && gossip.IsLive(m.Member) })
@@ -221,8 +221,8 @@ func addServerFacts(v *diagnose.Facts, servers []serverFacts, members []membersh
 	}
 	zones := make(map[string]string)
 	for _, m := range members {
-		// members lists a restarted process's current instance first, so keep the first zone found for
-		// each name.
+		// The member list has a restarted process's current instance first, so keep the first zone found
+		// for each name.
 		if zone := names[m.Zone]; zone != "" && zones[m.Name] == "" {
 			zones[m.Name] = zone
 		}
@@ -298,7 +298,7 @@ func addLocks(v *diagnose.Facts, state *raftfsm.View, now time.Time) {
 	}
 }
 
-// addMembers adds the members that have no row yet, and the problems that gossip reports.
+// addMembers adds the members that v doesn't list yet, and the problems that gossip reports.
 func addMembers(v *diagnose.Facts, members []membership.Member) {
 	members = onePerName(members)
 	var newest uint64
@@ -367,7 +367,8 @@ func onePerName(members []membership.Member) []membership.Member {
 // addRejected adds the first peer that this process rejected or was rejected by.
 func (b *Backend) addRejected(v *diagnose.Facts) {
 	rejected := b.rejectedPeers()
-	// Prefer an outgoing dial, because it has the peer's seed address.
+	// Prefer a rejection from an outgoing dial to one from an incoming connection, because only the
+	// dial has the peer's seed address.
 	for _, incoming := range []bool{false, true} {
 		for _, x := range rejected {
 			// Peers from another cluster are reported in Conflicts instead, which clears as soon as the

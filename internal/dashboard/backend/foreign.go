@@ -45,8 +45,8 @@ func (b *Backend) refreshConflicts() {
 }
 
 // probeForeignMembers starts probing a sample of the processes that gossip places in another
-// cluster, with limit as the timeout. The caller must call wait, which returns the names in the
-// updated Conflicts.
+// cluster, with the given timeout. The caller must call the returned function, which waits for the
+// probes and returns the names of the processes that Conflicts now reports.
 func (b *Backend) probeForeignMembers(ctx context.Context, limit time.Duration) (wait func() []string) {
 	var probes base.WaitGroup
 	if seen := b.peers.Gossip.ForeignMembersSinceOpening(); len(seen) > 0 {

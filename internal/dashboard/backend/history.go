@@ -19,8 +19,8 @@ const (
 
 	maxEvents  = 256
 	maxExpired = 16
-	// maxRoutine is how many routine events (see change.isRoutine) are kept: enough for the most
-	// recent start and exit.
+	// maxRoutine is how many starts and clean exits of NoVote processes the history keeps: enough for
+	// the most recent start and exit.
 	maxRoutine = 2
 
 	maxFormerVoters = 16
@@ -52,10 +52,11 @@ type history struct {
 	mu      sync.Mutex // guards the fields below
 	samples ring[sample]
 	events  ring[diagnose.Note]
-	// routine holds the starts and clean exits of NoVote processes, which could flood events.
+	// routine holds the starts and clean exits of NoVote processes. They are kept separately because
+	// they could crowd out all other events.
 	routine ring[diagnose.Note]
-	// expired holds the sessions that expired while holding locks. They are also kept here so that
-	// newer events can't evict them while the "lost" finding needs them.
+	// expired holds the events for sessions that expired while holding locks. This second copy keeps
+	// newer events from evicting them while the dashboard still reports the lost locks.
 	expired     ring[diagnose.Note]
 	opened      time.Time // when the cluster formed
 	replaced    time.Time // when a new cluster last wiped out an earlier one's locks
@@ -128,8 +129,8 @@ func (r *history) openedAt() time.Time {
 	return r.opened
 }
 
-// markReplacement records that cluster replaced an earlier one, whose locks were all lost. It is
-// idempotent.
+// markReplacement records that the given cluster replaced an earlier one, whose locks were all
+// lost. It is idempotent.
 func (r *history) markReplacement(cluster wire.UUID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -137,8 +137,8 @@ func pageOf(state *raftfsm.View, q diagnose.KeyQuery, now time.Time) diagnose.Ke
 	return page
 }
 
-// summaryOf describes a key that is in use. listed caps both the holders and the waiters in the
-// result.
+// summaryOf describes a key that is in use, listing at most the given number of holders and of
+// waiters.
 func summaryOf(state *raftfsm.View, key string, listed int) (summary raftfsm.Summary) {
 	state.EachSummary(key, "", listed, func(first raftfsm.Summary) bool {
 		summary = first

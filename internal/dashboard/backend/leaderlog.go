@@ -54,8 +54,8 @@ func (b *Backend) LogLeader() {
 	isOpen := b.bootstrap.isFormed()
 	if leader.IsZero() && time.Since(b.leaderLog.lost) < b.peers.QueueDelay() {
 		// This process is still waiting for a busy server to respond, or for a leadership handover.
-		// Postpone the log message, because it probes the voters, and a whole fleet doing so would add to
-		// their load.
+		// Postpone the "no leader" message, because preparing it involves probing the voters, and a whole
+		// fleet doing so would add to their load.
 		return
 	}
 	emptied := false

@@ -22,13 +22,14 @@ const (
 	maxPeriods   = int(time.Hour / periodLength)
 )
 
-// A ledger aggregates the reports from all processes. Its timestamps come from Hooks.Now.
+// A ledger aggregates the lock statistics that all processes report to the leader. Its timestamps
+// come from Hooks.Now.
 type ledger struct {
 	mu       sync.Mutex               // guards the fields below
 	minute   []recentStep             // the last minute's call statistics, oldest first
 	hour     []period                 // the last hour's contended keys, oldest first
-	version  uint64                   // incremented when the keys in hour change
-	holdings map[string]wire.Holdings // by process name
+	version  uint64                   // incremented when the last hour's contended keys change
+	holdings map[string]wire.Holdings // the held locks that each process reported, by name
 }
 
 type recentStep struct {
@@ -78,8 +79,8 @@ func (l *ledger) minuteLocked() (calls wire.CallStats) {
 	return calls
 }
 
-// updateBaselineLocked stores the last minute's median latency in the current period, if it is the
-// lowest so far.
+// updateBaselineLocked stores the last minute's median latency as the baseline of the current
+// five-minute bucket, if it is the lowest so far.
 func (l *ledger) updateBaselineLocked() {
 	calls := l.minuteLocked()
 	if n := len(l.hour); n > 0 && calls.Cluster.Count() >= diagnose.MinCalls {

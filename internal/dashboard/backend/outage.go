@@ -162,11 +162,11 @@ func (b *Backend) describeMissing(m gossip.Member) (d advice.Missing, inMemory b
 
 // absences remembers which instances were missing at the start of an outage.
 type absences struct {
-	mu    sync.Mutex              // guards early
+	mu    sync.Mutex              // guards the map below
 	early map[wire.UUID]time.Time // when each instance was last found missing
 }
 
-// since estimates when m went missing. It normally returns lost, the time at which the outage
+// since estimates when m went missing. It normally returns the given time, which is when the outage
 // began. If gossip marked m as failed before that, or much later, it returns gossip's time instead.
 // A later time is ignored if we saw that m was already missing when the outage began, because
 // gossip is slow to declare a failure when few processes are left to confirm it.

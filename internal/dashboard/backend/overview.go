@@ -131,8 +131,8 @@ func (b *Backend) onWall(t time.Time) time.Time {
 	return t
 }
 
-// moveToWall converts the times in v that this process measured from the system clock to the
-// Hooks.Wall clock. Event times are already on the latter.
+// moveToWall takes the times in v that this process measured on the system clock, and converts them
+// to the Hooks.Wall clock. Event times need no conversion, as they already use that clock.
 func (b *Backend) moveToWall(v *diagnose.Facts) {
 	times := []*time.Time{&v.At, &v.Leader.Since, &v.LeaderLost, &v.LocksEnd, &v.GraceEnd, &v.VotersSince, &v.Witness.LastSuccess}
 	times = append(times, &v.Witness.TakeoverAt)

@@ -33,13 +33,13 @@ type recorder struct {
 	grants, gaveUp uint64
 
 	term   uint64
-	leader wire.UUID // the server that leads in the Raft term above
+	leader wire.UUID // the last leader that we saw, elected in r.term
 	// lost is when we last heard from the previous leader. It is zero while a leader is known.
 	lost      time.Time
 	deposed   wire.UUID // the last leader that was lost
 	deposedAt time.Time
 
-	gossiped []gossip.Member // the gossip list that members was built from
+	gossiped []gossip.Member // the gossip list that r.members was built from
 	members  []membership.Member
 
 	// opened is the formation time of the last cluster that recordReplacement checked.
@@ -229,7 +229,8 @@ type change struct {
 	isRoutine bool
 }
 
-// changeOf describes how a member has changed, if it has. old is zero for a new name.
+// changeOf compares a member's previous and current state, and describes the change, if any. The
+// previous state is zero for a name that we haven't seen before.
 func changeOf(old, m gossip.Member) (_ change, changed bool) {
 	lived := old.Name != "" && gossip.IsLive(old)
 	lives := gossip.IsLive(m)

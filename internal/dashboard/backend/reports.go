@@ -55,13 +55,15 @@ type reporter struct {
 	*Backend
 
 	next  report
-	began time.Time // when the unsent report in next started accumulating calls
+	began time.Time // when the unsent report (r.next) started accumulating calls
 
 	route        route
 	sentHoldings wire.Holdings // the held locks last reported to the current leader
 
 	copiedAt time.Time
-	copied   map[wire.UUID]uint64 // the ledger version that each follower was last sent
+	// copied holds the version of the contended key list (ledger.version) that each follower was last
+	// sent.
+	copied map[wire.UUID]uint64
 }
 
 // Report periodically sends this process's reports. It returns when the node stops.
@@ -85,7 +87,8 @@ func (b *Backend) Report(s Session) {
 func (r *reporter) hasCalls() bool { return r.next.Calls.All+r.next.Calls.Failed() > 0 }
 
 func (r *reporter) gather(s Session) {
-	// Drop calls that we couldn't send in time, because the leader would count them as recent.
+	// Drop call statistics that are over a minute old and still unsent, because the leader would count
+	// those calls as recent.
 	if !r.hasCalls() || time.Since(r.began) >= recentFor {
 		r.next.Calls = wire.CallStats{}
 		r.began = time.Now()

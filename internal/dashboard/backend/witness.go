@@ -14,7 +14,7 @@ import (
 // witnessWatch is the recorder's view of the witness. Every voter and standby tracks it, because
 // any of them may be the leader after the outage.
 type witnessWatch struct {
-	// hadLease and failed record whether, at the last check, the cluster had a witness lease and
+	// These flags record the results of the last check: whether the cluster had a witness lease, and
 	// whether witness calls were failing.
 	hadLease, failed bool
 	pausedAt         time.Time // when the outage began; zero if there is none

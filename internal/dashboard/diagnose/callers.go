@@ -33,17 +33,17 @@ const (
 	// slowQueue is the 90th-percentile queue wait at which we report slow queues.
 	slowQueue = time.Second
 
-	// minCrowded is the number of concurrent calls at which we stop assuming that the application uses
-	// a key for leader election. A few are allowed, because a restarted process may briefly contend
-	// with its own old lock.
+	// minCrowded is the number of concurrent calls on a key at which we stop assuming that the
+	// application uses the key for leader election. Some overlap is allowed, because a restarted
+	// process may briefly contend with its own old lock.
 	minCrowded = 3
 	// watchedFor is how long a key still counts as watched after its holder was last seen watching the
 	// lock for loss, as an elected leader would. It is long enough to span a change of holder or of
 	// Raft leader.
 	watchedFor = 2 * time.Minute
 
-	// latestLag is the maximum age of a call in Reports.Latest, which covers 15 s of reports that are
-	// each sent every 5 s.
+	// latestLag is the maximum age of a call counted in Reports.Latest: that field covers the reports
+	// of the last 15 s, and a call can wait 5 s to be reported.
 	latestLag = 20 * time.Second
 
 	maxWorstKeys = 10
@@ -95,8 +95,9 @@ type Reports struct {
 	Forgotten int `json:"Forgotten"`
 	// OldestForgotten holds the oldest leaked locks, at most one per process.
 	OldestForgotten []HeldKey `json:"OldestForgotten"`
-	// Unreachable is set if Forgotten counts only locks that the program no longer references. Older
-	// releases count every unwatched lock, and leave it unset.
+	// Unreachable is set if the leaked lock count (Forgotten) only includes locks that the program no
+	// longer references. Older releases count every lock that nobody watches for loss, and leave
+	// Unreachable unset.
 	Unreachable bool `json:"Unreachable,omitempty"`
 }
 
@@ -112,7 +113,7 @@ type HeldKey struct {
 	Holder Holder `json:"Holder"`
 }
 
-// AddLeaked records that a process has leaked n locks, of which oldest is the oldest.
+// AddLeaked records that a process has leaked n locks, and which of them is the oldest.
 func (r *Reports) AddLeaked(n int, oldest HeldKey) {
 	r.Forgotten += n
 	r.Unreachable = true
@@ -136,8 +137,8 @@ func (k ReportedKey) isElection() bool {
 	return isWatched && isPolled && k.Concurrent < minCrowded
 }
 
-// withoutPolls returns a copy of calls without the unsuccessful attempts on keys that are used for
-// leader election, since those attempts are expected to fail.
+// withoutPolls returns a copy of the call statistics without the unsuccessful attempts on keys that
+// are used for leader election, since those attempts are expected to fail.
 func (r *Reports) withoutPolls(calls *wire.CallStats) wire.CallStats {
 	c := *calls
 	c.Keys = nil
@@ -228,13 +229,13 @@ func (r *Reports) worstKeys() (all []WorstKey) {
 // failedPercent returns the share of the calls in c that have failed.
 func failedPercent(c *wire.CallStats) int { return 100 * c.Failed() / max(c.All, 1) }
 
-// failing adds a finding if too many of c, the last minute's calls, failed. The finding is red for
+// failing adds a finding if too many of the last minute's lock calls failed. The finding is red for
 // as long as the failures continue.
 func (v *Facts) failing(c *wire.CallStats) {
 	failed, percent := c.Failed(), failedPercent(c)
 	isBadLuck := failed < minFailed || percent < minPercent
-	// Ignore a few failures, unless a guard had seen a higher fencing token (Overtaken). That points
-	// to a second cluster, and is never just noise.
+	// Ignore a few failures, unless one occurred because a guard had seen a higher fencing token than
+	// the holder's (Overtaken). That points to a second cluster, and is never just noise.
 	if isBadLuck && c.Overtaken == 0 {
 		return
 	}
@@ -321,7 +322,8 @@ const (
 		"Otherwise, hold it for less time or split the key."
 )
 
-// worstOf returns a clause naming the key with the highest measure, or "" if there is none.
+// worstOf returns a clause such as ", especially for KEY" that names the key for which the given
+// function returns the highest value. It returns "" if no value is positive.
 func worstOf(keys wire.WorstKeys, measure func(wire.KeyCalls) float64) (text string) {
 	var most float64
 	for _, k := range keys {

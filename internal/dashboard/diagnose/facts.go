@@ -31,7 +31,8 @@ type Facts struct {
 	RejectedAt time.Time `json:"RejectedAt,omitzero"` // time of the latest rejection of that peer
 	Old        []string  `json:"Old"`                 // processes that run an older version
 
-	// NoWitness lists the processes that may vote but, unlike others, have no witness configured.
+	// NoWitness lists the processes that may vote and have no witness configured, although other
+	// processes have one.
 	NoWitness   []string `json:"NoWitness"`
 	WitnessDown []string `json:"WitnessDown"` // voters whose witness calls are failing
 	// Unverified lists the processes that haven't yet been able to verify that they use the cluster's

@@ -44,8 +44,9 @@ func (v *Facts) noMajority() {
 	headline := f.Text
 	var missing, restarted, gone []string
 	for _, m := range v.Missing {
-		// Decide whether recovery is waiting for m. It isn't if m is running but rejects us. A candidate,
-		// which may or may not have become a voter, only holds up an in-memory cluster.
+		// Decide whether recovery is waiting for the missing process m. It isn't if m is running but
+		// rejects our connections. If we aren't sure that m ever became a voter (Candidate), it only
+		// holds up an in-memory cluster.
 		isAwaited := !m.Rejects && (!m.Candidate || !v.Durable)
 		if m.Restarted {
 			restarted = append(restarted, m.Name)
@@ -345,7 +346,8 @@ func (v *Facts) fewVoters() {
 		f.Help = "Start another process that can vote."
 	}
 	growsSoon := !lasts && v.Candidate != "" && n < v.WantedVoters
-	// Few voters are normal on a developer's machine, but losing one is an incident anywhere.
+	// Having fewer than three voters is normal on a developer's machine, but losing a voter is an
+	// incident anywhere.
 	isDeployed := v.Setup != nil && !v.Setup.Loopback
 	hasLostVoter := len(missing) > 0
 	expectsOthers := hasLostVoter || isDeployed && !v.Setup.RunsAlone()

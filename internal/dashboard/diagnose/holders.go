@@ -30,9 +30,9 @@ const (
 
 // HasGrown reports whether a key's queue has grown since its last grant. The parameters are the
 // waiters at the front of the queue, the queue's total length, the number of sessions, and the time
-// of that grant. One request per process is ignored, because it may just be standing by to take
-// over. So are requests that arrived within rejoinTime of the grant, so that a fixed pool of
-// workers doesn't count as growth.
+// of that grant. One request per process is ignored, because the process may just be standing by to
+// take over. Requests that arrived within rejoinTime of the grant are ignored too, so that a fixed
+// pool of workers doesn't count as growth.
 func HasGrown(first []Waiter, all, processes int, lastGrant time.Time) bool {
 	growth := 0
 	waits := make(map[string]bool)
@@ -46,8 +46,8 @@ func HasGrown(first []Waiter, all, processes int, lastGrant time.Time) bool {
 	return growth+max(0, unlisted-otherProcesses) >= minGrowth
 }
 
-// MarkStuck sets k.Stuck if requests keep timing out or piling up behind the key's holder. blocked
-// is how long that holder has had the key.
+// MarkStuck sets k.Stuck if requests keep timing out or piling up behind the key's holder. It takes
+// the length of time for which that holder has had the key.
 func (k *Key) MarkStuck(blocked time.Duration) {
 	makesGiveUp := k.GaveUp >= stuckRequests && blocked > stuckAfter
 	k.Stuck = len(k.Holders) > 0 && (makesGiveUp || k.Unserved)

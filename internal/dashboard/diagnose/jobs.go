@@ -128,7 +128,8 @@ type JobRun struct {
 // jobCheck is one kind of finding about a job.
 type jobCheck struct {
 	id string
-	// one and many complete the headline "Locks are granted, but …", for one job and for several.
+	// These phrases complete the headline "Locks are granted, but …", when the finding applies to one
+	// job and to several jobs respectively.
 	one, many string
 	applies   func(Job) bool
 	describe  func(*Facts, Job) Finding
@@ -161,7 +162,7 @@ func (j *Job) MarkProblem() {
 }
 
 // SetJobs stores the jobs in the overview, worst first, and counts those that don't fit. It
-// reorders the all slice.
+// reorders the slice that it is given.
 func (v *Facts) SetJobs(all []Job) {
 	slices.SortStableFunc(all, func(a, b Job) int { return cmp.Compare(a.worst(), b.worst()) })
 	v.Jobs = slices.Clone(all[:min(len(all), maxJobs)])

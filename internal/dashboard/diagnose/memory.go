@@ -23,9 +23,9 @@ type Memory struct {
 // IsNearLimit reports whether memory use is high enough to produce a finding.
 func (m Memory) IsNearLimit() bool { return m.percent() >= fullPercent }
 
-// isFull reports whether all new locks are being refused. A v0.4 leader doesn't report refusals,
-// and doesn't refuse detached locks any earlier than others, so in that case we go by the
-// percentage.
+// isFull reports whether all new locks are being refused. Current leaders report that themselves,
+// and begin by refusing only detached locks. A v0.4 leader does neither, so if no refusals are
+// reported, we go by the percentage of memory in use.
 func (m Memory) isFull() bool {
 	return m.RefusesAll || !m.RefusesDetached && m.percent() >= refusingPercent
 }

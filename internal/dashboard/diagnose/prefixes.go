@@ -26,9 +26,9 @@ type Prefix struct {
 	Percent int    `json:"Percent"`
 }
 
-// LargestPrefixes returns the prefixes that use the most memory, largest first. sizes yields keys
-// with their sizes in bytes, and is iterated twice. A prefix is omitted if longer ones account for
-// its size: "shop/" adds nothing to "shop/mail/" and "shop/order/".
+// LargestPrefixes returns the key prefixes that use the most memory, largest first. The sequence
+// yields keys with their sizes in bytes, and is iterated twice. A prefix is omitted if longer ones
+// account for its size: "shop/" adds nothing to "shop/mail/" and "shop/order/".
 func LargestPrefixes(sizes iter.Seq2[string, int64]) (largest []Prefix) {
 	samples := map[string]int{}
 	for _, key := range sampleKeys(sizes) {

@@ -54,8 +54,8 @@ func Diagnose(v Facts) Overview {
 // alarm adds a red finding.
 func (v *Facts) alarm(headline string, f Finding) { v.add(Bad, headline, f) }
 
-// warn adds an amber finding about a cluster that is still granting locks. short completes the
-// headline "Locks are granted, but …".
+// warn adds an amber finding about a cluster that is still granting locks. The string argument
+// completes the headline "Locks are granted, but …".
 func (v *Facts) warn(short string, f Finding) { v.add(Warn, "Locks are granted, but "+short+".", f) }
 
 // inform adds a finding that does not change the verdict.

@@ -130,8 +130,8 @@ func (v *Facts) witnessFails() {
 }
 
 func (v *Facts) takeover() {
-	// If no voter can reach the witness, that is why the heartbeats stopped, so don't announce a
-	// takeover.
+	// If no voter can reach the witness, that explains why the witness heartbeats stopped. The cluster
+	// hasn't necessarily failed, so don't announce a takeover.
 	if v.noVoterReachesWitness() {
 		v.Witness.TakeoverAt = time.Time{}
 	}

@@ -100,8 +100,8 @@ func (f *Filter) EncodeExchange(x Exchange) []byte {
 	return append(plain, x.UserState...)
 }
 
-// NodePacket returns a packet that has the same effect on the local memberlist as receiving n in an
-// exchange. self is the local node name.
+// NodePacket returns a packet that has the same effect on the local memberlist as receiving n in a
+// peer's member list. The last parameter is the local node's name.
 func (f *Filter) NodePacket(n Node, self string) (*memberlist.Packet, error) {
 	type alive struct {
 		Incarnation, Port uint64
@@ -119,7 +119,8 @@ func (f *Filter) NodePacket(n Node, self string) (*memberlist.Packet, error) {
 	case memberlist.StateLeft:
 		return f.localPacket(encodeMessage(msgDead, report{n.incarnation, n.Name, n.Name}))
 	case memberlist.StateSuspect, memberlist.StateDead:
-		// Even if the peer lists n as dead, only suspect it, so that it has a chance to refute that.
+		// Even if the peer lists n as dead, report it only as suspected, so that n gets a chance to prove
+		// that it is alive.
 		return f.localPacket(encodeMessage(msgSuspect, report{n.incarnation, n.Name, self}))
 	}
 	return nil, errMalformed

@@ -20,14 +20,14 @@ const (
 // Filter validates one process's gossip traffic. It is safe for concurrent use.
 type Filter struct {
 	label      string
-	otherLabel string // the group's label with the opposite encryption setting
+	otherLabel string // the label our group would use if encryption were toggled
 	ciphers    ciphers
 	replays    *replayDetector // used only with encryption
 	budget     budget          // memory budget shared by all incoming streams
 }
 
-// New returns a Filter for the instance self in group. The first key encrypts, and every key
-// decrypts. Without keys, traffic is not encrypted.
+// New returns a Filter for this run of the process, given its group and instance ID. The first key
+// encrypts, and every key decrypts. Without keys, traffic is not encrypted.
 func New(group string, self wire.UUID, keys [][]byte) (*Filter, error) {
 	c, err := newCiphers(keys)
 	if err != nil {
@@ -45,8 +45,9 @@ func New(group string, self wire.UUID, keys [][]byte) (*Filter, error) {
 // Label returns the label that memberlist must put on packets and streams. It separates groups.
 func (f *Filter) Label() string { return f.label }
 
-// groupLabel returns a label of at most 73 bytes; memberlist allows 255. A label is never
-// encrypted, so the label of an encrypted group contains only a hash of the name.
+// groupLabel returns the label that identifies a group's packets and streams. It has at most 73
+// bytes; memberlist allows 255. A label is never encrypted, so the label of an encrypted group
+// contains only a hash of the name.
 func groupLabel(group string, encrypted bool) string {
 	if encrypted {
 		sum := sha256.Sum256([]byte("distlock group " + group))

@@ -111,8 +111,8 @@ func validateMessage(p []byte) error {
 // fields reads a flat msgpack map from the start of b.
 type fields struct{ b []byte }
 
-// read consumes the map, calling number for each numeric field and text for each other field.
-// Either callback may be nil. It returns errShort if the map is truncated.
+// read consumes the map, calling the first callback for each numeric field and the second for every
+// other field. Either callback may be nil. It returns errShort if the map is truncated.
 func (f *fields) read(number func(name string, n uint64), text func(name string, t []byte)) error {
 	n, err := f.mapLen()
 	if err != nil {
@@ -159,8 +159,8 @@ func (f *fields) read(number func(name string, n uint64), text func(name string,
 	return nil
 }
 
-// readNode consumes a map that describes a node. The node must have all its protocol versions,
-// because memberlist v0.6.0 panics on a shorter list (hazard 43).
+// readNode consumes a map that describes a node. Its list of protocol versions must be complete,
+// because memberlist v0.6.0 panics on a short list (hazard 43 in docs/contributing/hazards.md).
 func (f *fields) readNode() error {
 	versions := 0
 	err := f.read(nil, func(name string, t []byte) {

@@ -7,14 +7,16 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// maxPacketIn is the maximum size of an incoming packet, in bytes. memberlist never sends more than
-// 1,400 bytes, and it queues a few thousand unprocessed messages, so this also bounds their memory.
+// maxPacketIn is the maximum size of an incoming packet, in bytes; memberlist itself never sends
+// more than 1,400. The limit also bounds the memory used by memberlist's queue, which holds a few
+// thousand unprocessed messages.
 const maxPacketIn = 4096
 
 var errReplayed = errors.New("the packet is a replay, or is addressed to another instance")
 
 // CheckPacket validates an incoming packet, and returns a decrypted copy for memberlist. If the
-// sender is at fault, the error is a *Rejection. plain is scratch memory for decryption.
+// sender is at fault, the error is a *Rejection. The second parameter is scratch memory for
+// decryption.
 func (f *Filter) CheckPacket(p, plain []byte) ([]byte, error) {
 	stamped := f.ciphers == nil // only encrypted packets need an anti-replay stamp
 	if f.ciphers != nil {
@@ -28,15 +30,15 @@ func (f *Filter) CheckPacket(p, plain []byte) ([]byte, error) {
 	if !ok {
 		return nil, reject(why)
 	}
-	if !stamped { // the packet decrypts, but its stamp is missing or invalid
+	if !stamped { // the packet decrypts, but its anti-replay trailer is missing or invalid
 		return nil, reject(OtherSecret)
 	}
 	return memberlist.AddLabelHeaderToPacket(message, f.label)
 }
 
-// inspect reports whether a packet, with its stamp already removed, is safe to pass to memberlist,
-// and if not, why. message is the decrypted packet without its label. plain is scratch memory for
-// decryption.
+// inspect reports whether a packet is safe to pass to memberlist, and if not, why. It also returns
+// the decrypted packet without its group label. The caller must already have removed the
+// anti-replay trailer. The second parameter is scratch memory for decryption.
 func (f *Filter) inspect(p, plain []byte) (message []byte, why Reason, ok bool) {
 	p, group, err := memberlist.RemoveLabelHeaderFromPacket(p)
 	hasLabel := err == nil && group != ""
@@ -89,7 +91,8 @@ func (f *Filter) SealPacket(p []byte, node string) []byte {
 	message := f.Plaintext(p)
 	label := append(make([]byte, 0, len(p)+f.PacketOverhead()), p[:len(p)-len(message)]...)
 	p = f.ciphers.seal(label, message, []byte(f.label))
-	// If memberlist does not know the name, to is zero, and no process accepts the packet.
+	// If memberlist doesn't know the recipient's node name, parsing yields a zero ID. The packet is
+	// then addressed to nobody, and no process accepts it.
 	to, _ := wire.ParseUUID(node)
 	return f.replays.stamp(p, to)
 }

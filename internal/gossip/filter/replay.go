@@ -19,18 +19,19 @@ import (
 // new or evicted sender.
 
 const (
-	// stampSize is the number of bytes that a stamp adds to an encrypted packet.
+	// stampSize is the size in bytes of the anti-replay trailer (the stamp) on an encrypted packet.
 	stampSize  = sealExtra + 16 + 16 + 8
-	stampOrder = 8          // reordering window: how many recent stamps we keep per sender
-	maxDrift   = 100        // clock rates differ by less than 1/maxDrift
+	stampOrder = 8          // how many recent packets per sender may arrive out of order
+	maxDrift   = 100        // we assume that clock rates differ by under 1/maxDrift
 	maxSenders = MaxMembers // maximum number of senders tracked
 
-	// maxLate is the longest a packet may be in transit. Accepting one that old is harmless: gossip
-	// can be equally stale anyway, and failed processes stay listed for longer.
+	// maxLate is the longest a packet may be in transit and still be accepted. Such a delay is
+	// harmless: gossip can be equally stale anyway, and failed processes stay listed for longer than
+	// maxLate.
 	maxLate = base.GossipDelay
 )
 
-// stamp is the decrypted trailer of a packet.
+// stamp is the decrypted anti-replay trailer of a packet.
 type stamp struct {
 	from, to wire.UUID // instance IDs of the sender and the receiver
 	at       uint64    // sender's uptime in microseconds; unique per packet
@@ -57,7 +58,8 @@ func newReplayDetector(self wire.UUID, keys ciphers) *replayDetector {
 	return &replayDetector{self: self, ciphers: keys, start: time.Now(), senders: make(map[wire.UUID]*sender)}
 }
 
-// stamp appends a stamp addressed to the given instance. p must already be labelled and encrypted.
+// stamp appends an anti-replay trailer that addresses the packet to the given instance. p must
+// already be labelled and encrypted.
 func (r *replayDetector) stamp(p []byte, to wire.UUID) []byte {
 	at := uint64(time.Since(r.start).Microseconds())
 	for last := r.last.Load(); ; last = r.last.Load() {
@@ -70,7 +72,8 @@ func (r *replayDetector) stamp(p []byte, to wire.UUID) []byte {
 	return append(p, r.ciphers.seal(nil, text, p)...)
 }
 
-// unstamp splits p into the packet and its stamp. ok is false if p has no valid stamp.
+// unstamp splits p into the packet and its anti-replay trailer. ok is false if p has no valid
+// trailer.
 func (r *replayDetector) unstamp(p []byte) (rest []byte, s stamp, ok bool) {
 	if len(p) < stampSize {
 		return p, s, false
@@ -86,7 +89,8 @@ func (r *replayDetector) unstamp(p []byte) (rest []byte, s stamp, ok bool) {
 	return rest, s, true
 }
 
-// tryAccept reports whether a packet with this stamp is acceptable. If so, it records the stamp.
+// tryAccept reports whether a packet with trailer s is addressed to this instance, and is neither a
+// duplicate nor late. If so, it remembers s in order to detect later duplicates.
 func (r *replayDetector) tryAccept(s stamp) bool {
 	if s.to != r.self {
 		return false
@@ -121,7 +125,8 @@ func (x *sender) isLate(at uint64, now time.Time) bool {
 	return here-there > maxLate+here/maxDrift
 }
 
-// remember adds a sender. At the limit it evicts the least recently heard one. r.mu must be held.
+// remember starts tracking a sender. If maxSenders are already tracked, it evicts the one heard
+// from least recently. r.mu must be held.
 func (r *replayDetector) remember(from wire.UUID) *sender {
 	if len(r.senders) >= maxSenders {
 		var oldest wire.UUID

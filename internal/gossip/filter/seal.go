@@ -53,7 +53,8 @@ func newCiphers(keys [][]byte) (ciphers, error) {
 	return all, nil
 }
 
-// open decrypts p, authenticates it together with extra, and appends the plaintext to dst.
+// open decrypts p, authenticates it together with the given additional data, and appends the
+// plaintext to dst.
 func (s ciphers) open(dst, p, extra []byte) ([]byte, error) {
 	if len(p) < sealExtra || p[0] != sealVersion {
 		return nil, errSealed
@@ -66,7 +67,7 @@ func (s ciphers) open(dst, p, extra []byte) ([]byte, error) {
 	return nil, errSealed
 }
 
-// seal encrypts plain in memberlist's format, and appends the result to dst.
+// seal encrypts a message in memberlist's format, and appends the result to dst.
 func (s ciphers) seal(dst, plain, extra []byte) []byte {
 	return s[0].Seal(append(dst, sealVersion), nil, plain, extra)
 }

@@ -13,7 +13,8 @@ import (
 // before memberlist gets its first byte. Memory is allocated as bytes arrive, never for a declared
 // length.
 const (
-	// maxExchange bounds one message, in bytes. An exchange needs about 300 bytes per process.
+	// maxExchange bounds one stream message, in bytes. A member list needs about 300 bytes per
+	// process.
 	maxExchange = 8 << 20
 	// freeExchange is how many bytes each stream may buffer without drawing on the shared memory
 	// budget. It is enough for a probe or a list of 200 processes, so those never fail for lack of
@@ -55,18 +56,18 @@ type Incoming struct {
 	budget     *budget
 	ciphers    ciphers
 	label      string
-	otherLabel string // the group's label with the opposite encryption setting
+	otherLabel string // the label our group would use if encryption were toggled
 	// accepted is true if the peer dialed the stream, so the message is a request and starts with a
 	// label. Otherwise the message is a reply.
 	accepted bool
 
 	buf   []byte
-	held  int    // bytes of memory reserved by hold
-	state []byte // the sender's user state, if the message is an exchange
+	held  int    // bytes of memory reserved for this stream (see Incoming.hold)
+	state []byte // the application payload sent with a member list, if any
 }
 
-// NewIncoming returns the receiver for one stream. accepted is true if the peer dialed the stream.
-// The caller must call Drop when the stream is closed.
+// NewIncoming returns the receiver for one stream. Pass true if the peer dialed the stream, and
+// false if this process did. The caller must call Drop when the stream is closed.
 func (f *Filter) NewIncoming(accepted bool) Incoming {
 	return Incoming{
 		budget: &f.budget, ciphers: f.ciphers, label: f.label, otherLabel: f.otherLabel,
@@ -74,7 +75,8 @@ func (f *Filter) NewIncoming(accepted bool) Incoming {
 	}
 }
 
-// UserState returns the user state of the received exchange. It is empty for other messages.
+// UserState returns the application payload (memberlist's "user state") that came with a member
+// list. It is empty for other messages.
 func (m *Incoming) UserState() []byte { return m.state }
 
 // Receive reads the whole message from c, validates it, and returns it decrypted. It blocks at most
@@ -180,7 +182,7 @@ func (m *Incoming) openSealed(c net.Conn, at int) error {
 	return nil
 }
 
-// keepState stores the sender's user state, unless it is too large.
+// keepState stores the application payload that came with a member list, unless it is too large.
 func (m *Incoming) keepState(state []byte) {
 	if len(state) <= maxUserState {
 		m.state = slices.Clone(state)
@@ -249,12 +251,12 @@ type streamParser struct {
 	isReply bool
 	begun   bool // the message type and its header map have been parsed
 	nodes   int  // nodes left to read
-	user    int  // bytes of user state left to read
+	user    int  // bytes of application payload (memberlist's "user state") left to read
 	state   []byte
 }
 
 // maxPending returns how many received bytes may be waiting to be parsed: enough for one incomplete
-// msgpack map, or for the user state.
+// msgpack map or, after the last node, for the application payload.
 func (x *streamParser) maxPending() int {
 	if x.begun && x.nodes == 0 {
 		return x.user

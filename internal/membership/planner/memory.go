@@ -21,9 +21,11 @@ const Unlimited = math.MaxInt64
 
 // Memory describes a process's memory budget for locks, in bytes.
 type Memory struct {
-	Needed   int64 // the lock table's size if the process were a voter or standby
-	Limit    int64 // the process's memory budget for the lock table (MaxState)
-	Capacity int64 // like Limit, but ignores the application's heap, so identical pods match
+	Needed int64 // the lock table's size if the process were a voter or standby
+	Limit  int64 // the process's memory budget for the lock table (MaxState)
+	// Capacity is the budget without regard to the application's heap. Unlike Limit, it is the same
+	// for identical pods, so it is used to compare the sizes of processes.
+	Capacity int64
 }
 
 // isNearlyFull reports whether the lock table would use most of the process's budget. It turns true
@@ -36,9 +38,9 @@ func (m Memory) isNearlyFull(role Suffrage) bool {
 	return m.Needed > m.Limit/4*3
 }
 
-// ExcludeTooSmall clears MayVote for members that have too little memory for a role. memory[i]
-// describes v.Members[i]. It is a separate argument because it changes with every lock, and
-// unchanged Inputs let the leader skip planning.
+// ExcludeTooSmall clears MayVote for members that have too little memory to be a voter or standby.
+// memory[i] describes v.Members[i]. The memory figures aren't part of Inputs because they change
+// with every lock, and the leader can only skip planning while Inputs stays the same.
 func (v *Inputs) ExcludeTooSmall(memory []Memory) {
 	if !slices.ContainsFunc(memory, func(m Memory) bool { return m.isNearlyFull(0) }) {
 		return

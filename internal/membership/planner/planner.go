@@ -328,7 +328,8 @@ func (p *plan) ignoreStopsIfNobodyStays() {
 	}
 }
 
-// better reports whether c supersedes old, another entry for the same server.
+// better reports whether candidate c should replace an earlier candidate with the same server ID. A
+// live process is preferred, and then the one that joined later.
 func better(c, old Candidate) bool {
 	if c.Alive != old.Alive {
 		return c.Alive
@@ -336,16 +337,16 @@ func better(c, old Candidate) bool {
 	return c.Since > old.Since
 }
 
-// order sorts reliable servers first. It breaks ties by age, name and ID, so that plans are
-// deterministic.
+// order compares two servers by preference. Those in the seed list come first, then those known to
+// be running. It breaks ties by age, name and ID, so that plans are deterministic.
 func (p *plan) order(a, b wire.UUID) int {
 	x, y := p.members[a], p.members[b]
 	return cmp.Or(reliableFirst(x, y), cmp.Compare(x.Since, y.Since), cmp.Compare(x.Name, y.Name), bytes.Compare(a[:], b[:]))
 }
 
-// putYoungestFirst re-sorts servers, which must be in order of preference, so that the youngest of
-// the equally reliable come first. When processes are stopping, a rolling update is probably under
-// way, and it will stop the older ones next.
+// putYoungestFirst re-sorts a list that is in order of preference, so that the youngest servers
+// come first among those that reliableFirst ranks equally. When processes are stopping, a rolling
+// update is probably under way, and it will stop the oldest processes next.
 func (p *plan) putYoungestFirst(servers []wire.UUID) {
 	slices.Reverse(servers)
 	slices.SortStableFunc(servers, func(a, b wire.UUID) int { return reliableFirst(p.members[a], p.members[b]) })
@@ -382,7 +383,8 @@ func (p *plan) mustGo(s wire.UUID) bool {
 	return c.Leaving || c.Alive && !c.MayVote
 }
 
-// replaced reports whether s is the displaced voter and its replacement is already voting.
+// replaced reports whether voter s is giving its seat to a better-placed server, and that server is
+// already voting.
 func (p *plan) replaced(s wire.UUID) bool { return s == p.displaced && p.vacancies() == 0 }
 
 // lost reports whether voter s should be replaced because it has been unreachable for a long time.
@@ -442,7 +444,8 @@ func (p *plan) hasMajorityWithout(s wire.UUID) bool {
 	return Majority(len(rest), len(filter(rest, p.living)))
 }
 
-// Majority reports whether living is a majority of voters. It is false if there are no voters.
+// Majority reports whether the living voters are more than half of all voters, given the two
+// counts. It is false if there are no voters.
 func Majority(voters, living int) bool { return voters > 0 && living > voters/2 }
 
 // removeDead immediately removes a server that is proven dead. A dead voter increases the quorum
@@ -510,8 +513,8 @@ func (p *plan) promotable() []wire.UUID {
 	if p.present() < p.Voters {
 		return ready
 	}
-	// We are only replacing unresponsive or stopping voters, which isn't worth the risk of moving a
-	// vote to a server that a roll call wouldn't find.
+	// We are only replacing unresponsive or stopping voters. That isn't worth the risk of moving a
+	// vote to a server outside the seed list, where a new cluster's roll call wouldn't find it.
 	return filter(ready, func(s wire.UUID) bool { return p.members[s].Findable })
 }
 

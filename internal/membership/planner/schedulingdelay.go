@@ -18,8 +18,9 @@ const (
 	// slowFactor is how many times slower than its successor a leader must be. It leaves headroom for
 	// the extra work that the successor takes on as leader.
 	slowFactor = 4
-	// delaysPerElection is the assumed cost of a leader change, in scheduling delays. A process is
-	// only expected to keep its locks through one if SessionTTL is at least this many times its delay.
+	// delaysPerElection is the assumed duration of a leader change, as a multiple of a process's
+	// scheduling delay. A process is only expected to keep its locks through a leader change if
+	// SessionTTL is at least that multiple of its delay.
 	delaysPerElection = 33
 )
 

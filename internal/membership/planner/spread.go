@@ -15,7 +15,9 @@ import (
 // of the whole group. Rebalancing therefore converges, and no move is undone as long as the set of
 // processes stays the same.
 
-// cost measures how poorly a server fits into a group. Costs are compared lexicographically.
+// cost measures how poorly a server is placed relative to a group of servers: whether it is outside
+// the seed list, and how many of them share its failure domains. Costs are compared
+// lexicographically.
 type cost [4]int
 
 const (
@@ -44,9 +46,10 @@ func (p *plan) voterGroup() group {
 	return p.groupOf(filter(p.voters, func(s wire.UUID) bool { return !p.mustGo(s) && !p.lost(s) && !p.isUnresponsiveOrStopping(s) }))
 }
 
-// standbyGroup returns the group against which a nonvoter's cost is computed. Each nonvoter is
-// repeated so that it outweighs all voters combined. Standbys therefore avoid each other's zones
-// first, and some standby survives the loss of any zone.
+// standbyGroup returns the voters and nonvoters, as the group against which a nonvoter's placement
+// cost is computed. Each nonvoter is repeated so that it outweighs all voters combined. Standbys
+// therefore avoid each other's zones before they avoid the voters' zones, and some standby survives
+// the loss of any zone.
 func (p *plan) standbyGroup() group {
 	voters := p.voterGroup()
 	return append(slices.Repeat(p.groupOf(p.nonvoters), len(voters)+1), voters...)
@@ -81,9 +84,9 @@ func (g group) cost(c Candidate) (k cost) {
 // compare orders a and b by their cost.
 func (g group) compare(a, b Candidate) int { return g.cost(a).compare(g.cost(b)) }
 
-// gain returns how much the cost drops if the server in replaces the server out. g must not contain
-// out. Trading a known failure domain for an unknown one is scored as a loss, because it might not
-// improve anything.
+// gain returns how much the placement cost drops if the outgoing server is replaced by the incoming
+// one. g must not contain the outgoing server. Trading a known failure domain for an unknown one is
+// scored as a loss, because it might not improve anything.
 func (g group) gain(out, in Candidate) cost {
 	gain := g.cost(out)
 	for i, k := range g.cost(in) {
@@ -101,14 +104,15 @@ func (g group) gain(out, in Candidate) cost {
 	return gain
 }
 
-// cheapest returns the first of servers with the lowest cost in g. servers must not be empty.
+// cheapest returns the server with the lowest placement cost in g, or the first in a tie. The list
+// must not be empty.
 func (p *plan) cheapest(g group, servers []wire.UUID) wire.UUID {
 	return slices.MinFunc(servers, func(a, b wire.UUID) int { return g.compare(p.members[a], p.members[b]) })
 }
 
-// replacements returns the candidates that would lower the cost of g the most by replacing one of
-// holders, the servers that now have the role. Only swaps whose gain satisfies allowed are
-// considered. The result is empty if none of them lowers the cost.
+// replacements returns the candidates that would lower the placement cost of g the most by taking
+// over a role from one of its current holders. Only swaps whose gain passes the given filter are
+// considered. The result is empty if no such swap lowers the cost.
 func (p *plan) replacements(g group, holders, candidates []wire.UUID, allowed func(gain cost) bool) map[wire.UUID]bool {
 	var most cost
 	best := make(map[wire.UUID]bool)
@@ -120,7 +124,7 @@ func (p *plan) replacements(g group, holders, candidates []wire.UUID, allowed fu
 		for _, s := range candidates {
 			gain := rest.gain(out, p.members[s])
 			if p.members[s].LivenessUnknown && gain[listingCost] == 0 {
-				continue // it may be dead, and calling it would delay other changes
+				continue // the candidate may be dead, and calling it would delay other changes
 			}
 			if gain == (cost{}) || gain.compare(most) < 0 || !allowed(gain) {
 				continue
@@ -142,8 +146,9 @@ func (p *plan) settled() bool {
 	return !p.ListPending && len(filter(p.voters, p.eligible)) == len(p.voters)
 }
 
-// chooseDisplaced sets displaced to the worst-placed voter if another server should replace it or
-// already has. Among equally placed voters, the youngest goes first and the leader last.
+// chooseDisplaced sets p.displaced to the worst-placed voter if a better-placed server should
+// replace it or already has. Among equally placed voters, it picks the youngest, and the leader
+// only as a last resort.
 func (p *plan) chooseDisplaced() {
 	g := p.voterGroup()
 	holders := filter(p.voters, p.eligible)
@@ -171,12 +176,12 @@ func (p *plan) chooseDisplaced() {
 	p.displaced = worst
 }
 
-// mayFill reports whether server s may fill a vacancy. While a voter is being displaced, only the
-// better-placed servers in p.replacers may.
+// mayFill reports whether server s may fill a vacant voter seat. While a voter is being replaced to
+// improve placement, only the better-placed servers in p.replacers may.
 func (p *plan) mayFill(s wire.UUID) bool { return len(p.replacers) == 0 || p.replacers[s] }
 
-// betterStandbys returns the servers outside the configuration that would most improve the
-// standbys' spread.
+// betterStandbys returns the servers outside the Raft configuration that would do the most to
+// spread the standbys across zones and machines.
 func (p *plan) betterStandbys() []wire.UUID {
 	if !p.settled() || p.vacancies() > 0 {
 		return nil

@@ -1,5 +1,6 @@
-// Package catalog lists every metric a process can export in any role, which OpenTelemetry needs up
-// front. The contrib/distlockotel module imports it, so keep its API backward compatible.
+// Package catalog lists every metric that a process can export in any role, because OpenTelemetry
+// needs that list up front. The contrib/distlockotel module imports this package, so keep its API
+// backward compatible.
 package catalog
 
 import "github.com/godistlock/distlock/internal/metrics"

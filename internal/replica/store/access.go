@@ -24,7 +24,7 @@ const (
 	groupWrite  = 0o020
 )
 
-// access is the result of checkAccess.
+// access describes the overly broad permissions that checkAccess found in a DataDir.
 type access struct {
 	loose  []string // our files and directories that the group or other users can access
 	shared bool     // the directory is group-writable
@@ -120,8 +120,9 @@ func checkOwner(dir, path string, info fs.FileInfo, orRoot bool) error {
 	return fmt.Errorf("DataDir %q: %s belongs to user %d, and this process is user %d: run chown -R %d %s, or use another directory", dir, path, owner, me, me, dir)
 }
 
-// restrict revokes group and world access to the files in a.loose. Failures are returned as
-// warnings to log rather than as errors, because some file systems enforce their own modes.
+// restrict revokes group and world access to the files that checkAccess found too permissive.
+// Failures are returned as warnings to log rather than as errors, because some file systems enforce
+// their own modes.
 func (a access) restrict() (remarks []string) {
 	for _, path := range a.loose {
 		info, err := os.Stat(path)

@@ -108,8 +108,8 @@ var errReplaced = errors.New("the file was removed meanwhile")
 // only one system call.
 const lockPoll = 20 * time.Millisecond
 
-// lockFile locks f exclusively, waiting for up to wait. It polls, because the blocking system call
-// has no timeout.
+// lockFile locks f exclusively, retrying until the given timeout expires. It polls, because the
+// blocking system call has no timeout.
 func lockFile(f *os.File, wait time.Duration) error {
 	err := tryLockFile(f)
 	if wait <= 0 || !errors.Is(err, ErrLocked) {
@@ -229,8 +229,8 @@ func checkNotForeign(dir string) error {
 			}
 		case lockFileName, logFile, snapshotsDir, "lost+found":
 		default:
-			// An operator may create a reform file for a process that has never joined a cluster, and so has
-			// no identity file.
+			// The reform file, with which an operator requests a new cluster after quorum loss, is expected
+			// even without an identity file: the process may never have joined a cluster.
 			isReformRequest := name == reformFile && e.Type().IsRegular()
 			if unknown == "" && !isReformRequest {
 				unknown = name

@@ -18,20 +18,20 @@ import (
 const maxRetainedScratch = 1 << 20
 
 // disk is a Store backed by a write-ahead log. Each change is written as one record (see
-// record.go), which is durable before the method returns. The stable values and each entry's
-// location are kept in memory.
+// record.go), which is durable before the method returns. The raft.StableStore values (such as the
+// term and vote) and each entry's location in the file are kept in memory.
 type disk struct {
 	path string
 	file diskFile
 	wal  *wal.Log
 
-	writing sync.Mutex // serializes writers; guards closed and scratch
+	writing sync.Mutex // serializes writers, and guards the next two fields
 	closed  bool
 	scratch *wire.Writer
 
-	// mu guards the fields below. They are only modified with writing held too, so writers can read
-	// them without mu. GetLog holds mu while reading the file, so that the entry's segment can't be
-	// reused during the read.
+	// mu guards the fields below. A writer holds both mu and disk.writing to modify them, so holding
+	// either mutex is enough to read them. GetLog holds mu while reading the file, so that the part of
+	// the file that stores the entry can't be reused during the read.
 	mu      sync.RWMutex
 	span    span
 	entries map[uint64]location // where each entry is stored, by log index
@@ -45,7 +45,8 @@ type diskFile interface {
 	io.Closer
 }
 
-// location identifies a stored entry as the bytes [from:to] of a record.
+// location identifies where a log entry is stored: a record in the write-ahead log, and a byte
+// range within that record.
 type location struct {
 	record   wal.Position
 	from, to int
@@ -162,8 +163,8 @@ func (d *disk) StoreLogs(logs []*raft.Log) error {
 	return err
 }
 
-// DeleteRange deletes entries lo through hi, and frees the segments that precede the oldest
-// remaining entry.
+// DeleteRange deletes entries lo through hi, and frees the segments of the write-ahead log that
+// precede the oldest remaining entry.
 func (d *disk) DeleteRange(lo, hi uint64) error {
 	d.writing.Lock()
 	defer d.writing.Unlock()
@@ -188,7 +189,8 @@ func (d *disk) DeleteRange(lo, hi uint64) error {
 }
 
 func (d *disk) Set(key, val []byte) error {
-	// This can happen, because a vote stores the candidate's name, which comes from a peer.
+	// An oversized value is possible, because a vote stores the candidate's name, which comes from a
+	// peer.
 	if len(val) > maxStableBytes {
 		return refuse("a stable value of %d bytes", len(val))
 	}

@@ -14,7 +14,9 @@ import (
 )
 
 const (
-	keptSnapshots = 2      // keep a spare, in case a crash damages the newest before it is recorded
+	// keptSnapshots is the number of snapshots kept on disk. The older one is a fallback, in case a
+	// crash damages the newest before RecordSnapshot has recorded it as complete.
+	keptSnapshots = 2
 	unfinished    = ".tmp" // raft.FileSnapshotStore's suffix for an incomplete snapshot
 )
 
@@ -45,7 +47,7 @@ type fileSnapshots struct {
 	*raft.FileSnapshotStore
 	folder string
 
-	mu      sync.Mutex      // held throughout Create; guards writing
+	mu      sync.Mutex      // held throughout Create; guards the map below
 	writing map[string]bool // temporary directories of snapshots with an open sink
 }
 
@@ -60,10 +62,10 @@ func (s *fileSnapshots) removeUnfinished() error {
 	return err
 }
 
-// Create restricts the new snapshot's files to their owner before any state is written to them, and
-// they keep that mode afterwards. It first removes the leftovers of failed snapshots so that they
-// don't fill the disk. Those remain if the process was out of file descriptors when the snapshot
-// failed.
+// Create starts a snapshot. It restricts the snapshot's files to their owner before any state is
+// written to them, and they keep that mode afterwards. It first removes the leftovers of failed
+// snapshots, so that they don't fill the disk. A snapshot leaves files behind if it fails while the
+// process is out of file descriptors.
 func (s *fileSnapshots) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64,
 	trans raft.Transport) (raft.SnapshotSink, error) {
 	s.mu.Lock()

@@ -26,7 +26,7 @@ func OpenDisk(dir string) (Store, error) { return OpenThrottled(dir, nil) }
 
 // OpenThrottled is like OpenDisk, for a process that is short of memory. While loading the log, it
 // calls throttle before each read, so that the garbage collector can keep up. Reads after loading
-// aren't throttled, because they hold a lock that writes need.
+// aren't throttled, because they hold a lock, and a delay would block writes.
 func OpenThrottled(dir string, throttle func()) (Store, error) {
 	d, err := openDisk(dir, throttle)
 	if err != nil {
@@ -81,7 +81,8 @@ func openDisk(dir string, throttle func()) (*disk, error) {
 	if err != nil {
 		return nil, err
 	}
-	// If the process crashed before Wipe finished, the log still belongs to the previous server.
+	// If the process took a new server ID but crashed before Wipe had removed the old log, the log
+	// still belongs to the previous ID. Finish wiping it now.
 	if owner := d.server(); known && id.hasReplaced(owner) {
 		if err := errors.Join(d.Close(), Wipe(dir)); err != nil {
 			return nil, err
@@ -132,8 +133,9 @@ func openOrCreate(dir string, id Identity, known bool, throttle func()) (*disk, 
 	return d, nil
 }
 
-// checkIdentity checks that the log and the identity belong to the same server, and records that
-// link in both files.
+// checkIdentity checks that the log and the identity file belong to the same server. It then makes
+// each file refer to the other: the log stores the server ID, and the identity file records that a
+// log exists.
 func (d *disk) checkIdentity(dir string, id Identity, known bool) error {
 	switch server := d.server(); {
 	case !known && server.IsZero():

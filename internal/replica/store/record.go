@@ -8,8 +8,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Limits on the raft.StableStore values (such as the term and vote) read from disk. In practice a
-// server has five short ones.
+// Limits on the number and size of the raft.StableStore values (such as the term and vote) read
+// from disk. In practice a server stores five short values.
 const (
 	maxStableValues = 64
 	maxStableBytes  = 64 << 10
@@ -18,7 +18,7 @@ const (
 // record describes one atomic change to an on-disk Store.
 type record struct {
 	span    span              // the log's index range after the change
-	stable  map[string][]byte // all stable values, or none if they are unchanged
+	stable  map[string][]byte // all raft.StableStore values, or none if they are unchanged
 	entries []*raft.Log       // the new entries
 
 	// Entry i occupies bytes [offsets[i]:offsets[i+1]] of the encoded record.

@@ -43,9 +43,9 @@ const (
 	maxEntryExtensions = 1 << 20
 )
 
-// ErrNotFound is returned for a missing stable key. Its message must never change, and it must
-// reach Raft unwrapped, because hashicorp/raft detects a missing key by comparing error strings. It
-// treats any other error as a store failure (hazard 17).
+// ErrNotFound is returned for a key that is missing from the raft.StableStore. Its message must
+// never change, and it must reach Raft unwrapped, because hashicorp/raft detects a missing key by
+// comparing error strings. Raft treats any other error as a store failure (hazard 17).
 var ErrNotFound = errors.New("not found")
 
 // Keys of the values in the raft.StableStore. All but keyServer are defined by hashicorp/raft.
@@ -57,8 +57,9 @@ var (
 )
 
 func setStable(values map[string][]byte, key, val []byte) {
-	// A new vote term invalidates the stored candidate, so delete it in the same write. Otherwise a
-	// crash could pair the new term with the previous candidate.
+	// Raft saves a vote in two steps, first the term and then the candidate. When it saves the term,
+	// delete the previous candidate in the same write. Otherwise a crash between the steps would pair
+	// the new term with the previous candidate.
 	if bytes.Equal(key, keyVoteTerm) {
 		delete(values, string(keyVoteFor))
 	}
@@ -102,9 +103,10 @@ func (s span) empty() bool { return s.last == 0 }
 
 func (s span) contains(index uint64) bool { return !s.empty() && s.first <= index && index <= s.last }
 
-// appended returns the log's span after storing logs. reset is true if there is a gap between s and
-// logs. Raft only leaves such a gap when a snapshot covers all of s, so the caller deletes the
-// older entries in the same step to keep the log contiguous.
+// appended returns the log's index range after the given entries are stored. The boolean result is
+// true if there is a gap between s and the new entries. Raft only leaves such a gap when a snapshot
+// covers all of s, so the caller deletes the older entries in the same step to keep the log
+// contiguous.
 func (s span) appended(logs []*raft.Log) (after span, reset bool, err error) {
 	first, last := logs[0].Index, logs[len(logs)-1].Index
 	for i, l := range logs {

@@ -12,7 +12,7 @@ import (
 // only then calls Wipe. A crash between the two steps leaves the previous server's log behind, and
 // OpenDisk wipes it.
 
-// HasLog reports whether dir contains a log that belongs to its current server.
+// HasLog reports whether dir contains a log that belongs to the server ID in dir's identity file.
 func HasLog(dir string) bool {
 	id, ok, err := LoadIdentity(dir)
 	if err != nil || !ok {
@@ -21,7 +21,8 @@ func HasLog(dir string) bool {
 	return id.logged && exists(filepath.Join(dir, logFile))
 }
 
-// HasLeftovers reports whether dir contains a log that belongs to its current or previous server.
+// HasLeftovers reports whether dir contains a log that belongs to the server ID in dir's identity
+// file, or to the previous ID that it replaced.
 func HasLeftovers(dir string) bool {
 	id, ok, err := LoadIdentity(dir)
 	if err != nil || !ok {

@@ -78,7 +78,8 @@ func resolveEach(ctx context.Context, spawner *base.Spawner, peers []string, res
 	return found, failed, f.err("peers")
 }
 
-// flatten returns the first MaxAddrs addresses of found, in order and without duplicates.
+// flatten merges the address lists into one, in order and without duplicates, and keeps at most
+// MaxAddrs addresses.
 func flatten(found [][]netip.AddrPort) (addrs []string) {
 	seen := make(map[netip.AddrPort]bool, len(found))
 	for _, ap := range slices.Concat(found...) {
@@ -126,8 +127,8 @@ func (f *errorList) add(err error) {
 	}
 }
 
-// err joins the collected errors. If some were omitted, it appends "and N more " followed by what,
-// a plural noun.
+// err joins the collected errors. If some were omitted, it appends a summary such as "and 3 more
+// peers", using the given plural noun.
 func (f *errorList) err(what string) error {
 	if f.more == 0 {
 		return errors.Join(f.named...)
@@ -231,7 +232,7 @@ func (s *search) records(ctx context.Context, name string) ([]*net.SRV, error) {
 	return records, err
 }
 
-// addrs returns at most limit addresses of host.
+// addrs resolves host to its IP addresses, and returns no more of them than the given limit.
 func (s *search) addrs(ctx context.Context, host string, limit int) ([]netip.Addr, error) {
 	if a, err := netip.ParseAddr(host); err == nil {
 		return []netip.Addr{a.Unmap()}, nil
@@ -251,8 +252,8 @@ func (s *search) addrs(ctx context.Context, host string, limit int) ([]netip.Add
 	return ips[:min(len(ips), limit)], nil
 }
 
-// acquire waits for a lookup slot or for ctx to be done. IP addresses don't need a slot, so Resolve
-// returns them even if every lookup hangs.
+// acquire waits until fewer than maxLookups DNS lookups are running, or ctx is done. Peers given as
+// IP addresses skip this wait, so Resolve returns them even if every lookup hangs.
 func (s *search) acquire(ctx context.Context) error {
 	select {
 	case s.slots <- struct{}{}:

@@ -20,14 +20,15 @@ import (
 type PeerHints struct {
 	Listing
 	LookupError error // the error from looking up Listing, or nil
-	// NetworkUp is true if the lookup of the seed list or a call to the witness succeeded, or if the
-	// process needs neither. The network that the process depends on is then up, even if the machine
-	// has no default route.
+	// NetworkUp is true if resolving the peers' addresses or a call to the witness (an external store)
+	// succeeded, or if the process needs neither. The network that the process depends on is then up,
+	// even if the machine has no default route.
 	NetworkUp bool
 }
 
 // SoleAddr returns the default route's source address, and reports whether it is the machine's only
-// usable address. If so, the peers can't affect the choice, and there is no need to look them up.
+// usable address. If so, it is the only address that the process could advertise, and there is no
+// need to look up the routes to its peers.
 func (m Machine) SoleAddr(bound netip.Addr) (_ netip.Addr, ok bool) {
 	own, hasDefault := m.defaultSource(bound)
 	all, err := m.Interfaces()
@@ -35,8 +36,8 @@ func (m Machine) SoleAddr(bound netip.Addr) (_ netip.Addr, ok bool) {
 	return own, hasDefault && err == nil && !hasOther
 }
 
-// AddrToward returns the address at which the peers in s can reach a listener on the wildcard
-// address bound. A non-nil error explains why the network may not be up yet, in which case the
+// AddrToward returns the address at which the peers in s can reach a listener bound to the given
+// wildcard address. A non-nil error explains why the network may not be up yet, in which case the
 // returned address is either a guess or invalid.
 func (m Machine) AddrToward(bound netip.Addr, s PeerHints) (netip.Addr, error) {
 	remote := remoteHosts(s.Addrs)
@@ -96,10 +97,10 @@ func remoteHosts(addrs []string) (hosts []netip.Addr) {
 	return hosts
 }
 
-// sourceToward returns the source address used by the most routes to peers. Two preferences
-// override that count. IPv4 comes first, so that all dual-stack machines choose the same family.
-// Next comes an address that is itself in the seed list, because that is the one the other
-// processes dial.
+// sourceToward looks up the route to each peer, and returns the local source address that most of
+// the routes use. Two preferences override that count. IPv4 comes first, so that all dual-stack
+// machines choose the same family. Next comes an address that is itself listed as a peer, because
+// that is the one the other processes dial.
 func (m Machine) sourceToward(bound netip.Addr, peers []netip.Addr) (_ netip.Addr, ok bool) {
 	weights := make(map[netip.Addr]int)
 	for _, peer := range peers {
@@ -111,8 +112,8 @@ func (m Machine) sourceToward(bound netip.Addr, peers []netip.Addr) (_ netip.Add
 		return netip.Addr{}, false
 	}
 	for source, routes := range weights {
-		// Prefer a local address that is in the seed list, but only if it is also the source for a route
-		// to another peer. One that only routes to itself may be a floating IP that moves between
+		// Prefer a local address that is itself listed as a peer, but only if it is also the source
+		// address for a route to another peer. Otherwise it may be a floating IP that moves between
 		// machines.
 		if slices.Contains(peers, source) && routes > 1 {
 			weights[source] += maxRoutes

@@ -13,18 +13,18 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// MaxLookup is the timeout for looking up the seed list. It is longer than the five seconds after
-// which most resolvers try their second name server. If a lookup times out, its previous result is
-// used, and if there is none, the lookup is recorded in Listing.Unknown.
+// MaxLookup is the timeout for looking up the peers' addresses. It is longer than the five seconds
+// after which most resolvers try their second name server. If a lookup times out, its previous
+// result is used, and if there is none, the lookup is recorded in Listing.Unknown.
 const MaxLookup = 6 * time.Second
 
 // Listing is the resolved seed list: the addresses where other processes may be running. Callers
 // must not modify it.
 type Listing struct {
 	Addrs []string // addresses from Peers, followed by those from Discover
-	// Fixed contains the addresses that we assume each identify one machine, whether or not its
-	// process is running. An address qualifies if it is the only IPv4 or the only IPv6 result for a
-	// Peers entry other than an SRV name.
+	// Fixed contains the addresses that we assume always belong to one particular machine, whether or
+	// not its process is running. An address qualifies if it is the only IPv4 or the only IPv6 result
+	// for a Peers entry other than an SRV name.
 	Fixed map[string]bool
 	// Literal contains the addresses that appear verbatim in Peers. They need no lookup, so they can't
 	// be stale.
@@ -38,13 +38,14 @@ type Listing struct {
 	Unknown []string
 }
 
-// Seeds returns a function that looks up the seed list, by concurrently resolving the peers in
-// configured and calling discover. A name that doesn't exist contributes no addresses. Any other
-// lookup that fails without a result falls back to its previous result. An SRV name also falls back
-// if the lookup of one of its targets fails for a reason other than "not found".
+// Seeds returns a function that looks up the addresses where other processes may be running. That
+// function resolves the configured peers and calls the discover callback, concurrently. A name that
+// doesn't exist contributes no addresses. Any other lookup that fails without a result falls back
+// to its previous result. An SRV name also falls back if the lookup of one of its targets fails for
+// a reason other than "not found".
 //
 // The returned function is safe for concurrent use, and returns the Listing along with any errors.
-// A discover call may outlive its caller, until MaxLookup elapses or lifetime is done.
+// A discover call may outlive its caller, until MaxLookup elapses or the lifetime context is done.
 func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string, discover func(context.Context) ([]string, error), names Resolver) func(context.Context) (Listing, error) {
 	static := &source{spawner: spawner, names: names}
 	dynamic := &source{spawner: spawner, names: names}
@@ -59,7 +60,7 @@ func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string,
 		}
 		return l, err
 	}
-	if !slices.ContainsFunc(configured, isName) { // with only IP addresses, one lookup is enough
+	if !slices.ContainsFunc(configured, isName) { // IP addresses never change, so resolve them once
 		l, err := peers(lifetime)
 		peers = func(context.Context) (Listing, error) { return l, err }
 	}
@@ -131,7 +132,7 @@ type source struct {
 	spawner *base.Spawner
 	names   Resolver
 
-	mu   sync.Mutex // guards last
+	mu   sync.Mutex // guards the cache below
 	last map[string][]netip.AddrPort
 }
 
@@ -182,8 +183,8 @@ type discoverer struct {
 
 	mu      sync.Mutex  // guards the fields below
 	pending *discovered // nil if no call is pending
-	last    []string    // the latest result
-	known   bool        // some call has produced a result, so last is valid
+	last    []string    // the peers from the latest Discover call that produced a result
+	known   bool        // true once any Discover call has produced a result
 }
 
 // resultAge indicates which Discover call a list came from.
@@ -195,8 +196,8 @@ const (
 	newResult
 )
 
-// latest calls Discover. If that fails without returning any peers, it returns the previous result
-// along with the error.
+// latest calls Discover and returns its peers. If the call fails without returning any, latest
+// returns the peers from an earlier call along with the error.
 func (d *discoverer) latest(ctx context.Context) ([]string, resultAge, error) {
 	peers, err := d.await(ctx)
 	peers = SplitLists(peers)

@@ -8,26 +8,28 @@ import (
 // Limits on the CPU time spent on incoming handshakes that fail. They are derived from the cost of
 // the cryptography, not from network timeouts.
 const (
-	// A bucket earns one unit of CPU time per refillFactor units of real time, which is a tenth of one
-	// core.
+	// refillFactor sets how fast a token bucket of CPU time refills: one second of CPU time per
+	// refillFactor seconds of real time, which is a tenth of one core.
 	refillFactor = 10
-	// bucketSize caps a bucket's debt, which is CPU time spent but not yet earned back. It is higher
-	// than every limit below.
+	// bucketSize caps a token bucket's debt, which is the CPU time spent on handshakes that the bucket
+	// hasn't refilled yet. It is higher than each of the rejection thresholds below.
 	bucketSize = 350 * time.Millisecond
 
-	// failingBurst is the debt at which we reject unauthenticated handshakes from a host whose
-	// handshakes keep failing.
+	// failingBurst is how far unauthenticated handshakes may overspend their CPU allowance before we
+	// reject those from a host whose handshakes keep failing.
 	failingBurst = 50 * time.Millisecond
-	// unknownBurst is the debt at which we reject unauthenticated handshakes even from a host with no
-	// failures.
+	// unknownBurst is how far unauthenticated handshakes may overspend their CPU allowance before we
+	// reject them even from a host with no failures.
 	unknownBurst = 300 * time.Millisecond
-	// replayBurst is the debt at which we reject handshakes with a valid but possibly replayed
-	// authenticator, if their host has failed manyFailures times.
+	// replayBurst applies to handshakes that open with a valid proof of membership (an authenticator),
+	// which an attacker may have replayed. It is how far the failed ones may overspend their CPU
+	// allowance before we reject such handshakes from hosts with at least manyFailures failures.
 	replayBurst = 150 * time.Millisecond
-	// maxStep caps the charge for one step of a handshake. We assume that any excess was spent waiting
-	// for a CPU.
+	// maxStep caps the CPU time that we count for one uninterrupted stretch of handshake work (a
+	// step). If a step takes longer, we assume that the excess was spent waiting for a CPU.
 	maxStep = 50 * time.Millisecond
-	// wakeCost is added to each step's charge, for the system call and wake-up that precede it.
+	// wakeCost is added to the measured CPU time of each step of a handshake, to account for the
+	// system call and goroutine wake-up that precede the step.
 	wakeCost = 20 * time.Microsecond
 
 	manyFailures = 8
@@ -58,23 +60,23 @@ type budget struct {
 	unauthenticated, replays bucket
 	proven                   map[string]bool // hosts that have completed a handshake
 	failures                 map[string]int  // recent failed handshakes per host
-	since                    time.Time       // when failures was last cleared
+	since                    time.Time       // when the failure counts were last reset
 }
 
 // attempt tracks the cost of one handshake.
 type attempt struct {
 	host             string
 	preauthenticated bool
-	spent            time.Duration // CPU time used by its steps so far
-	// limit is how much CPU time all unauthenticated handshakes may owe (budget.unauthenticated)
-	// before this one is rejected. The more often the host has failed, the lower the limit. It is 0
-	// until the first call of budget.allows sets it.
+	spent            time.Duration // CPU time that the handshake has used so far
+	// limit is how far all unauthenticated handshakes together may overspend their CPU allowance
+	// (budget.unauthenticated) before this one is rejected. The more often the host has failed, the
+	// lower the limit. It is 0 until the first call of budget.allows sets it.
 	limit time.Duration
 }
 
-// allows reports whether the handshake may run its next step. We check before every step, because
-// an attacker could start many handshakes and then send expensive certificates on all of them
-// simultaneously.
+// allows reports whether the handshake may run its next stretch of CPU work (a step). We check
+// before every step, not just the first, because an attacker could start many handshakes and then
+// send expensive certificates on all of them simultaneously.
 func (b *budget) allows(now time.Time, a *attempt) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -90,9 +92,10 @@ func (b *budget) allows(now time.Time, a *attempt) bool {
 	return b.unauthenticated.spend(now, 0) < a.limit
 }
 
-// chargeStep records the CPU time used by one step of the handshake. If the handshake has a valid
-// authenticator, the time only counts against a limit later, if the handshake fails, because a
-// thousand members may connect simultaneously.
+// chargeStep records the CPU time used by one step of the handshake. If the dialer opened with a
+// valid proof of membership (an authenticator), the time only counts against a limit later, and
+// only if the handshake fails. Otherwise a thousand members connecting simultaneously could exhaust
+// the budget.
 func (b *budget) chargeStep(now time.Time, a *attempt, took time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Conn is a stream that has completed its handshake. It counts toward the limits until Close, so
-// call Close even if the peer has disconnected.
+// Conn is a stream that has completed its handshake. An incoming Conn counts toward the Mux's
+// limits on open streams until it is closed, so call Close even if the peer has disconnected.
 type Conn struct {
 	net.Conn // the raw stream, or its wrapper from Config.Secure
 	raw      net.Conn
@@ -24,14 +24,15 @@ type Conn struct {
 	once    sync.Once
 	closing chan struct{} // closed by the first Close or abort
 
-	// mux.mu guards kind and all later fields. kind is 0 until an incoming Hello is accepted.
+	// mux.mu guards this field and all later ones. An incoming stream's kind is 0 until its Hello is
+	// accepted.
 	kind    wire.Kind
 	pending bool // the incoming handshake is in progress
-	member  bool // the dialer showed a valid authenticator or certificate
-	// protectedUntil is when this handshake starts to count as stalled, so that it may be evicted to
-	// make room for another from its host. It is zero until the first message arrives. A member's
-	// handshake is never evicted for being idle or stalled. Any handshake can still be evicted when
-	// all slots are taken; see chooseVictim.
+	member  bool // the dialer proved membership, by TLS authenticator or certificate
+	// protectedUntil is when this handshake starts to count as stalled, so that the Mux may close it
+	// to make room for another handshake from the same host. It is zero until the first message
+	// arrives. A member's handshake is never closed for being idle or stalled. Any handshake can still
+	// be closed when the total limit on handshakes is reached; see chooseVictim.
 	protectedUntil time.Time
 	cause          error       // why the Mux closed the stream
 	expiry         *time.Timer // closes the stream when the peer's certificate expires; may be nil

@@ -9,11 +9,12 @@ import (
 )
 
 // TLS only checks certificates during the handshake, but a stream can last for months. We therefore
-// close a stream when the peer's certificate expires. Its owner redials, as it would after any
-// broken connection, and succeeds if the peer has renewed its certificate.
+// close a stream when the peer's certificate expires. The code that uses the stream redials, as it
+// would after any broken connection, and succeeds if the peer has renewed its certificate.
 
-// expirySpread is the window after a certificate's expiry over which its streams are closed.
-// Without this jitter, a whole fleet would redial its leader at the same moment.
+// expirySpread is the maximum random delay between a certificate's expiry and closing a stream that
+// was authenticated with it. Without this jitter, all processes would redial their leader at the
+// same moment.
 const expirySpread = time.Minute
 
 // Expiring is implemented by a Secured stream whose peer's certificate may expire.

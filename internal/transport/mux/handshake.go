@@ -140,8 +140,9 @@ func (m *Mux) clientHandshake(c *Conn, addr string, target wire.UUID, outsider b
 	h.Kind = c.kind
 	h.Target = target
 	if outsider {
-		// Use a fresh instance ID, so that we look like a new process. If a v0.1.0 peer recognized our
-		// instance ID and saw no cluster, it would conclude that this process no longer holds any locks.
+		// Use a fresh instance ID (which identifies one run of a process), so that we look like a new
+		// process. If a v0.1.0 peer recognized our instance ID and saw no cluster, it would conclude that
+		// this process no longer holds any locks.
 		h.Cluster = wire.UUID{}
 		h.HeldFor = 0
 		h.Instance = wire.NewUUID()
@@ -205,8 +206,9 @@ func (m *Mux) serve(c *Conn) {
 	deadline := time.Now().Add(HandshakeTimeout)
 	h, a, err := m.serverHandshake(c, deadline)
 	if err != nil || a.Refusal != 0 {
-		// Failed handshakes slow down the accept loop, but a member's must not. When this process resumes
-		// from a pause, all the dials that members gave up on arrive together and fail.
+		// Each failed handshake slows down the accept loop, unless the dialer is a member. Members are
+		// exempt because when this process resumes from a pause, all the dials that they abandoned in the
+		// meantime arrive together and fail.
 		if !c.member {
 			m.chargeRejection()
 		}
@@ -276,7 +278,7 @@ func (m *Mux) queueFor(kind wire.Kind) chan *Conn {
 	return m.channel(kind)
 }
 
-// Values for secure's server argument.
+// Values for the server argument of Mux.secure, which is true on the accepting side of a stream.
 const (
 	asServer = true
 	asClient = false
@@ -420,7 +422,7 @@ func refuse(why wire.Refusal, format string, args ...any) wire.Welcome {
 }
 
 // logRefusal logs and records why an incoming handshake failed. The reason is err if it is non-nil,
-// and otherwise the refusal in a.
+// and otherwise the refusal in the given Welcome.
 func (m *Mux) logRefusal(c *Conn, h wire.Hello, a wire.Welcome, err error) {
 	if m.ctx.Err() != nil {
 		return

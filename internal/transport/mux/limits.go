@@ -11,8 +11,8 @@ import "github.com/godistlock/distlock/internal/base"
 const (
 	HandshakeTimeout = base.TaskTimeout // for the whole handshake, on both sides
 	FirstByteTimeout = base.CallTimeout // for the first message of a handshake
-	// stallAfter is how long after its first message a non-member's handshake counts as stalled, and
-	// can be evicted to make room.
+	// stallAfter is how long a non-member's handshake may run, counting from its first message, before
+	// the Mux may close it to make room for another handshake from the same host.
 	stallAfter = base.ProbeTimeout
 	MaxHello   = 1024  // size limit for a Hello, in bytes
 	MaxWelcome = 2048  // size limit for a Welcome, in bytes
@@ -31,7 +31,7 @@ const (
 )
 
 // limitsFor returns the limits on handshakes and open streams, given the process's limit on open
-// files. If files is 0, that limit is treated as unlimited.
+// files. An argument of 0 means that the number of open files is unlimited.
 func limitsFor(files uint64) count {
 	most := count{pending: MaxPending, open: MaxStreams}
 	if files == 0 {
@@ -62,15 +62,15 @@ func (l *load) tryBegin(host string) bool {
 	return true
 }
 
-// isFull reports whether there is no slot for another handshake from host.
+// isFull reports whether another handshake from host would exceed the total or per-host limit.
 func (l *load) isFull(host string) bool {
 	return l.total.pending >= l.limit.pending || l.hosts[host].pending >= l.limit.pending/2
 }
 
-// busiestHost is for when all handshake slots are taken and host needs one. It returns the host
-// that should give up a slot: the one with the most pending handshakes, provided that it has at
-// least two more than the requester, or the requester has none. This way an attacker with many
-// addresses can't block another host's first handshake.
+// busiestHost chooses which host must give up a pending handshake when the total limit is reached
+// and the given host wants to start one. It returns the host with the most pending handshakes,
+// provided that this is at least two more than the requester has, or the requester has none. This
+// way an attacker with many addresses can't block another host's first handshake.
 func (l *load) busiestHost(host string) (string, bool) {
 	if l.total.pending < l.limit.pending || l.hosts[host].pending >= l.limit.pending/2 {
 		return "", false
@@ -87,8 +87,8 @@ func (l *load) busiestHost(host string) (string, bool) {
 	return busiest, busiest != ""
 }
 
-// tryOpen converts a handshake slot into an open-stream slot, and reports whether the limits
-// allowed it.
+// tryOpen counts a stream from host as open rather than handshaking, and reports whether the limits
+// on open streams allowed that.
 func (l *load) tryOpen(host string) bool {
 	h := l.hosts[host]
 	if l.total.open >= l.limit.open || h.open >= l.limit.open/2 {

@@ -25,13 +25,14 @@ type Secured interface {
 	net.Conn
 	// VerifySubject returns an error unless the peer's certificate has these values.
 	VerifySubject(group, name string, server wire.UUID) error
-	// Trust lifts the limit on how many bytes may be read from the peer, which applies until its
-	// identity has been verified.
+	// Trust lifts the limit on how many bytes may be read from the peer. That limit protects this
+	// process until the peer's identity has been verified.
 	Trust()
 }
 
-// Secure wraps a raw stream and authenticates the peer. On the accepting side (server), it calls
-// step before each expensive step and done after it, and fails if step returns an error.
+// Secure wraps a raw stream and authenticates the peer. On the accepting side (server is true), it
+// calls the step callback before each expensive stretch of CPU work, and fails if the callback
+// returns an error. After the work, it calls the function that the callback returned.
 // preauthenticated is true if the dialer's first message shows that it is a member.
 type Secure func(raw net.Conn, server bool, step func(preauthenticated bool) (done func(), err error)) (Secured, error)
 
@@ -39,11 +40,12 @@ type Secure func(raw net.Conn, server bool, step func(preauthenticated bool) (do
 type Config struct {
 	Listener net.Listener // owned and closed by the Mux
 	Dial     func(ctx context.Context, addr string) (net.Conn, error)
-	Hold     func() (io.Closer, error) // occupies a file descriptor as a spare; may be nil
+	Hold     func() (io.Closer, error) // opens a file descriptor to keep in reserve; may be nil
 
-	// Self describes this process. The Mux sends the result when it dials. It also uses it to fill in
-	// a Welcome's Cluster, Server, Instance and Name if they are zero, but not HeldFor. The Mux sets
-	// Version, Kind and Target itself. Self is called concurrently and must not block.
+	// Self returns the Hello that describes this process, which the Mux sends when it dials. The Mux
+	// also uses that Hello to fill in a Welcome's Cluster, Server, Instance and Name if they are zero,
+	// but not HeldFor. The Mux sets Version, Kind and Target itself. Self is called concurrently and
+	// must not block.
 	Self func(kind wire.Kind, target wire.UUID) wire.Hello
 
 	// Admit accepts an incoming stream, or refuses it with a nonzero Refusal. The Mux itself refuses
@@ -60,7 +62,9 @@ type Config struct {
 	// deadline, and is closed when the Mux closes. If Secure is nil, streams aren't wrapped.
 	Secure Secure
 
-	Lag     *base.Lag // tells readers when the process is busy enough to poll; may be nil
+	// Lag reports when the process is overloaded, in which case readers poll their sockets instead of
+	// blocking (see polling.go). It may be nil.
+	Lag     *base.Lag
 	Spawner *base.Spawner
 	Logger  *slog.Logger // nil disables logging
 }
@@ -90,7 +94,7 @@ type Mux struct {
 	budget        budget // limits CPU time spent on incoming handshakes
 
 	acceptError atomic.Pointer[error] // the result of the latest Accept; nil after a success
-	polling     atomic.Int32          // number of polling readers; see polling.go
+	polling     atomic.Int32          // readers now polling their sockets instead of blocking
 }
 
 // New returns a Mux that immediately starts accepting streams on cfg.Listener.
@@ -125,7 +129,8 @@ func (m *Mux) Addr() net.Addr { return m.cfg.Listener.Addr() }
 func (m *Mux) Done() <-chan struct{} { return m.ctx.Done() }
 
 // Accept returns the channel on which incoming streams of the given kind are delivered. The Mux
-// closes any stream that isn't received within HandshakeTimeout. Close closes the channel.
+// closes any stream that isn't received from the channel within HandshakeTimeout. The channel is
+// closed when the Mux is.
 func (m *Mux) Accept(kind wire.Kind) <-chan *Conn {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -145,9 +150,9 @@ func (m *Mux) channel(kind wire.Kind) chan *Conn {
 	return ch
 }
 
-// Mute disables streams of the given kind if on is true, and re-enables them otherwise. Muting
-// closes all such streams, even in mid-handshake. While a kind is muted, the Mux refuses incoming
-// streams with RefusedMuted, and Dial returns ErrMuted.
+// Mute(kind, true) disables streams of the given kind, and Mute(kind, false) re-enables them.
+// Muting closes all such streams, even in mid-handshake. While a kind is muted, the Mux refuses
+// incoming streams with RefusedMuted, and Dial returns ErrMuted.
 func (m *Mux) Mute(kind wire.Kind, on bool) {
 	m.mu.Lock()
 	m.muted[kind] = on
@@ -227,7 +232,7 @@ func (m *Mux) usable(kind wire.Kind) error {
 	return nil
 }
 
-// untrack removes c and frees its slot. It is idempotent.
+// untrack forgets c, so that it no longer counts toward the stream limits. It is idempotent.
 func (m *Mux) untrack(c *Conn) {
 	m.reserve.fill()
 	m.mu.Lock()
@@ -246,20 +251,21 @@ func (m *Mux) untrack(c *Conn) {
 }
 
 const (
-	// The backoff after a failed Accept doubles between these bounds, as in net/http.
+	// The backoff after a failed Accept starts at acceptBackoffMin and doubles up to acceptBackoffMax,
+	// as it does in net/http.
 	acceptBackoffMin = 5 * time.Millisecond
 	acceptBackoffMax = time.Second
 
 	// rejectionCharge is what each rejected connection costs in the token bucket that throttles the
 	// accept loop. It allows 1,250 rejections per second. Rejecting a handshake on its first message
 	// takes 100 to 140 µs, so that rate uses less than a fifth of one core. Any further connections
-	// wait in the kernel's backlog. rejectionBurst is small, because a Lock call may be waiting behind
-	// a burst of rejections.
+	// wait in the kernel's backlog. The allowed burst (rejectionBurst) is small, because a Lock call
+	// may be waiting behind a burst of rejections.
 	rejectionCharge = 80 * time.Microsecond
 	rejectionBurst  = 16 * rejectionCharge
 	acceptPause     = 2 * time.Millisecond
-	// floodWindow is how long after the accept loop was last throttled we assume that a flood of
-	// connections is still going on.
+	// floodWindow is how long we assume that a flood of connections is still going on, counting from
+	// the last time that the accept loop was throttled.
 	floodWindow = 100 * time.Millisecond
 )
 
@@ -340,7 +346,8 @@ func (m *Mux) AcceptError() error {
 	return nil
 }
 
-// incoming starts the handshake on a newly accepted connection, or closes it if no slot is free.
+// incoming starts the handshake on a newly accepted connection, or closes the connection if too
+// many handshakes are pending.
 func (m *Mux) incoming(raw net.Conn) {
 	c := &Conn{mux: m, host: hostOf(raw), incoming: true, pending: true, closing: make(chan struct{})}
 	c.use(raw)
@@ -361,7 +368,8 @@ func (m *Mux) incoming(raw net.Conn) {
 	m.cfg.Spawner.GoIn(&m.wg, func() { m.serve(c) })
 }
 
-// beginHandshake tracks the incoming stream c, and reports whether there was a slot for it.
+// beginHandshake tracks the incoming stream c, and reports whether the limits on pending handshakes
+// allowed it to start.
 func (m *Mux) beginHandshake(c *Conn) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -411,8 +419,9 @@ func (m *Mux) Dial(ctx context.Context, addr string, kind wire.Kind, target wire
 	return m.open(ctx, addr, kind, target, asItself)
 }
 
-// DialAsOutsider opens an RPC stream to whichever server is at addr, identifying itself as a new
-// process with no cluster. Members of other clusters accept such a stream in every release.
+// DialAsOutsider opens an RPC stream to whichever server is at addr, presenting this process as a
+// new one that belongs to no cluster. Members of other clusters accept such a stream, whichever
+// release they run.
 func (m *Mux) DialAsOutsider(ctx context.Context, addr string) (net.Conn, wire.Welcome, error) {
 	return m.open(ctx, addr, wire.KindCall, wire.UUID{}, asOutsider)
 }
@@ -482,7 +491,8 @@ func (m *Mux) dial(ctx context.Context, addr string, kind wire.Kind, target wire
 	return c, nil
 }
 
-// dialError returns the cause if Close, Mute or ctx interrupted the dial, and otherwise err.
+// dialError returns the error to report for a failed dial. If Close, Mute or ctx interrupted the
+// dial, that is the reason for the interruption, and otherwise it is err.
 func (m *Mux) dialError(ctx context.Context, c *Conn, err error) error {
 	var refused *RefusedError
 	var rejected *RejectedPeerError

@@ -12,8 +12,8 @@ import (
 
 // Network opens streams and packet sockets. Tests in virtual time use an in-memory Network.
 type Network interface {
-	// Listen opens TCP and UDP on the same port of bind (host:port). Port 0 picks one that is free for
-	// both.
+	// Listen opens a TCP listener and a UDP socket on the same host:port. Port 0 picks a port that is
+	// free for both.
 	Listen(bind string) (net.Listener, net.PacketConn, error)
 	// Dial opens a stream. ctx only bounds the dial, not the stream's lifetime.
 	Dial(ctx context.Context, addr string) (net.Conn, error)

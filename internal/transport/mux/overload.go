@@ -5,7 +5,8 @@ import "time"
 // floodAdvice is appended to warnings about too many handshakes.
 const floodAdvice = "a short burst is normal when many processes start; if this persists, block that address from this port"
 
-// evictIfFull evicts one pending handshake if there is no slot for another handshake from host.
+// evictIfFull tries to close one pending handshake if the limits leave no room for a new handshake
+// from host.
 func (m *Mux) evictIfFull(host string) {
 	victim := m.chooseVictim(host)
 	if victim == nil {
@@ -17,10 +18,11 @@ func (m *Mux) evictIfFull(host string) {
 	}
 }
 
-// chooseVictim returns the pending handshake to close so that host can start a new one, or nil. If
-// another host holds more than its share of the slots (busiestHost), unprovenFirst makes the
-// choice. Otherwise chooseVictim picks an idle or stalled handshake from host itself, which keeps
-// an attacker that shares a member's address from locking that member out.
+// chooseVictim returns the pending handshake to close so that the given host can start a new one,
+// or nil. If a different host has more than its share of the pending handshakes (see busiestHost),
+// the choice is left to Mux.unprovenFirst. Otherwise chooseVictim picks an idle or stalled
+// handshake from the given host itself, which keeps an attacker that shares a member's address from
+// locking that member out.
 func (m *Mux) chooseVictim(host string) *Conn {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -39,10 +41,10 @@ func (m *Mux) chooseVictim(host string) *Conn {
 	return nil
 }
 
-// unprovenFirst picks a handshake to evict. It prefers one whose dialer isn't known to be a member,
-// ideally from busiest, the host with the most pending handshakes. If every handshake appears to be
-// from a member, it still picks one from that host, because an attacker may have replayed a
-// member's first message. m.mu must be held.
+// unprovenFirst picks a pending handshake to close, given the host that has the most of them. It
+// prefers a handshake whose dialer isn't known to be a member, ideally from that host. If every
+// handshake appears to be from a member, it still picks one from that host, because an attacker may
+// have replayed a member's first message. m.mu must be held.
 func (m *Mux) unprovenFirst(busiest string) (victim *Conn) {
 	for c := range m.pending {
 		switch {

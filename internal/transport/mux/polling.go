@@ -88,9 +88,10 @@ func (p *polledConn) mustWait() (blocks bool) {
 	return blocks
 }
 
-// isCritical reports whether c is important enough to poll even when maxPolling readers already do.
-// That applies to Raft's streams, on which every lock in the cluster depends, and to streams that
-// this process dialed, since its own locks depend on one of them. There are few of either.
+// isCritical reports whether c is important enough that its reader should poll the socket even when
+// maxPolling other readers already do. That applies to Raft's streams, on which every lock in the
+// cluster depends. It also applies to streams that this process dialed, since this process's locks
+// depend on one of them. There are few of either.
 func (c *Conn) isCritical() bool {
 	c.mux.mu.Lock()
 	defer c.mux.mu.Unlock()
@@ -110,7 +111,8 @@ func (m *Mux) acceptNext() (net.Conn, error) {
 	return m.cfg.Listener.Accept()
 }
 
-// pollWhileBusy polls until mustWait returns false or this process is no longer busy.
+// pollWhileBusy sleeps in short intervals until the callback reports that the socket would no
+// longer block, or this process is no longer overloaded.
 func (m *Mux) pollWhileBusy(mustWait func() bool) {
 	for m.cfg.Lag.IsBusy() && mustWait() {
 		pause := min(m.cfg.Lag.RunQueueLatency()/pollsPerRunQueueLatency, base.RoundTrip)

@@ -82,7 +82,8 @@ func rejectionText(a wire.Welcome) string {
 	return a.Text
 }
 
-// refusalText describes the refusing peer. The text completes a sentence that begins with "it".
+// refusalText describes a refusal as a statement about the peer that sent it, without the subject:
+// for example, "belongs to another group".
 func refusalText(r wire.Refusal) string {
 	switch r {
 	case wire.RefusedVersion:

@@ -132,12 +132,14 @@ func refusalAdvice(r wire.Refusal) string {
 	return credentialsAdvice
 }
 
-// needsWarning reports whether to log a warning for the permanent refusal r. We don't for a cluster
-// mismatch, because two clusters can briefly coexist during a normal startup and then merge
-// automatically. If that causes any harm, their leaders and the gossip layer log it.
+// needsWarning reports whether to log a warning for r, a refusal that retrying can't fix. We don't
+// warn about a cluster mismatch, because two clusters can briefly coexist during a normal startup
+// and then merge automatically. If the mismatch causes any harm, the clusters' leaders and the
+// gossip layer log it.
 func needsWarning(r wire.Refusal) bool { return r != wire.RefusedCluster }
 
-// refusedBy records and logs a permanent refusal by the process at addr.
+// refusedBy records and logs that the process at addr refused our stream, unless the refusal is
+// temporary.
 func (m *Mux) refusedBy(addr string, a wire.Welcome, err error) {
 	if !isPermanent(a.Refusal) || m.ctx.Err() != nil {
 		return
@@ -162,7 +164,8 @@ func (m *Mux) recordRejection(err *RejectedPeerError) {
 	}
 }
 
-// Describe returns Text, prefixed with the peer's address unless it already starts with it.
+// Describe returns x.Text, prefixed with the peer's address unless the text already starts with
+// that address.
 func (x RejectedPeer) Describe() string {
 	if strings.HasPrefix(x.Text, x.Addr) {
 		return x.Text

@@ -15,8 +15,9 @@ import (
 // that failed for lack of them. Only RPC streams may use the reserve, because Raft and gossip can
 // carry on without this process.
 
-// reserveSize is the number of spare file descriptors. It is enough for the session's stream, the
-// event stream, and the parallel dials that a process makes while looking for the leader.
+// reserveSize is the number of spare file descriptors. It is enough for the stream that carries
+// this process's lock session, the stream on which it receives events, and the parallel dials that
+// it makes while looking for the leader.
 const reserveSize = 8
 
 // reserve holds spare file descriptors.

@@ -55,7 +55,7 @@ type Conn struct {
 	wake    chan struct{}        // tells the writer that frames are queued; capacity 1
 	wg      base.WaitGroup       // tracks the writer and handlers; the reader waits for it
 	writeBy time.Time            // the write deadline; only the writer uses it
-	onward  atomic.Pointer[Conn] // after Splice, the connection that frames are relayed to
+	onward  atomic.Pointer[Conn] // the connection that Splice relays frames to, or nil
 
 	peerRevision atomic.Uint32 // the peer's wire.Revision; only the reader writes it
 
@@ -64,7 +64,7 @@ type Conn struct {
 	queue   []byte        // frames waiting for the writer
 	writing int           // size of the write in progress, in bytes
 	drained chan struct{} // closed after the next write; nil if no sender is waiting
-	pong    bool          // a pong is already queued
+	pong    bool          // true if a pong is queued, so further pings don't add another
 	lastID  uint64
 	// calls holds the outgoing calls that await a reply, by ID. Each channel is buffered for one
 	// result.

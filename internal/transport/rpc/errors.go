@@ -9,10 +9,11 @@ var (
 	// ErrBroken means that the connection failed or was closed. The outcome of any pending call is
 	// unknown.
 	ErrBroken = errors.New("connection broken")
-	// ErrSlow accompanies ErrBroken if the peer read so slowly that MaxQueued bytes were queued or a
-	// write timed out.
+	// ErrSlow is wrapped together with ErrBroken if the connection broke because the peer read too
+	// slowly: either MaxQueued bytes were queued or a write timed out.
 	ErrSlow = errors.New("the other side does not keep up")
-	// ErrUnresponsive accompanies ErrBroken if nothing was received for BrokenAfter.
+	// ErrUnresponsive is wrapped together with ErrBroken if the connection broke because nothing was
+	// received for BrokenAfter.
 	ErrUnresponsive = errors.New("nothing heard from the other side")
 	// ErrTooLarge means that a body exceeds MaxBody. Nothing is sent, and the connection stays open.
 	ErrTooLarge = fmt.Errorf("message of more than %d bytes", MaxBody)

@@ -13,11 +13,11 @@ import (
 // Frame types. A frame consists of a length (4 bytes, big endian, excluding itself), a type, and
 // the fields listed here. Call IDs are chosen by the caller (see callID).
 const (
-	frameMessage byte = 1 // kind, body
-	frameCall    byte = 2 // id, kind, body
-	frameReply   byte = 3 // id, body
-	frameFailed  byte = 4 // id, code, text
-	frameCancel  byte = 5 // id
+	frameMessage byte = 1 // fields: kind, body
+	frameCall    byte = 2 // fields: call ID, kind, body
+	frameReply   byte = 3 // fields: call ID, body
+	frameFailed  byte = 4 // fields: call ID, error code, error text
+	frameCancel  byte = 5 // fields: call ID
 	framePing    byte = 6
 	framePong    byte = 7
 )
@@ -29,9 +29,11 @@ const (
 	// MaxBody is the maximum body size of a message, call or reply, in bytes.
 	MaxBody = wire.MaxFrame - 1 - idSize - 1
 
-	readBuffer  = 16 << 10 // read buffer size per connection; a frame that fits is not copied
-	firstChunk  = 64 << 10 // initial buffer for a frame over readBuffer; grows as bytes arrive
-	keepScratch = 1 << 20  // largest buffer for long frames that is kept for reuse
+	readBuffer = 16 << 10 // read buffer size per connection; a frame that fits is not copied
+	// firstChunk is the initial buffer size for a frame that doesn't fit in readBuffer. The buffer
+	// grows as the frame's bytes arrive.
+	firstChunk  = 64 << 10
+	keepScratch = 1 << 20 // largest buffer for long frames that is kept for reuse
 )
 
 // frame is a decoded frame. Its body points into the reader's buffers, and is only valid until the

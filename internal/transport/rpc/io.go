@@ -27,7 +27,7 @@ func (c *Conn) enqueue(f frame) error {
 var errQueueFull = errors.New("no room for the frame")
 
 // enqueueWait waits until fewer than MaxRelayQueue bytes are queued, and then queues a frame for
-// the writer. It returns errQueueFull if cancelled is closed first.
+// the writer. It returns errQueueFull if the given channel is closed first.
 func (c *Conn) enqueueWait(f frame, cancelled <-chan struct{}) error {
 	for {
 		room, err := c.offer(f, MaxRelayQueue-1)
@@ -43,8 +43,9 @@ func (c *Conn) enqueueWait(f frame, cancelled <-chan struct{}) error {
 	}
 }
 
-// offer queues f, unless c is broken or more than limit bytes are already queued. In the latter
-// case it returns a channel that is closed after the next write.
+// offer queues f, unless c is broken or the bytes already queued exceed the given limit. In the
+// latter case it returns a channel that is closed after the next write, when the caller can try
+// again.
 func (c *Conn) offer(f frame, limit int) (room <-chan struct{}, broken error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -98,7 +99,7 @@ func (c *Conn) write() {
 	}
 }
 
-// put writes p, and fails if the peer stops reading. Without that timeout, a peer that sends but
+// put writes p, and times out if the peer stops reading. Without a timeout, a peer that sends but
 // never reads would pin the queue in memory forever. To avoid timer updates on a busy connection,
 // put renews the deadline only occasionally, so the timeout for each chunk of writeStep bytes is
 // between BrokenAfter and twice that.
@@ -127,8 +128,9 @@ func (c *Conn) put(p []byte) error {
 // separately.
 const writeStep = 256 << 10
 
-// keepaliveReader reads the stream and sends pings while it is idle. It owns the read deadline and
-// renews it only after it has expired, to save timer updates on a busy connection.
+// keepaliveReader reads the stream and sends pings while the stream is idle. It manages the read
+// deadline, and renews the deadline only once it has expired, to save timer updates on a busy
+// connection.
 type keepaliveReader struct {
 	c    *Conn
 	last time.Time // the time of the last successful read
@@ -264,7 +266,7 @@ func (c *Conn) admit(f frame) (context.Context, error) {
 	return ctx, nil
 }
 
-// release undoes admit for a call whose body has size bytes.
+// release unregisters a finished incoming call, given its ID and the size of its body in bytes.
 func (c *Conn) release(id uint64, size int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -276,7 +278,8 @@ func (c *Conn) release(id uint64, size int) {
 // runHandler calls the handler and returns its result as a frame.
 func (c *Conn) runHandler(ctx context.Context, id uint64, kind uint8, body []byte) frame {
 	reply, err := c.handler.Call(ctx, c, kind, body)
-	// Compute the ID only now, because it depends on whether the handler has called Splice.
+	// Compute the reply's ID only after the handler returns. If the handler has called Splice, we are
+	// now just a relay, and must not put our own protocol revision in the ID.
 	id = c.replyID(id)
 	if err == nil && len(reply) > MaxBody {
 		err = ErrTooLarge

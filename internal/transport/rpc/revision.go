@@ -29,9 +29,9 @@ func (c *Conn) PeerRevision() uint8 { return uint8(c.peerRevision.Load()) }
 // callID returns the ID of an outgoing call.
 func callID(serial uint64) uint64 { return wire.Revision<<callerShift | serial&serialMask }
 
-// replyID returns the ID for the reply to call id, with this process's revision added if the caller
-// announced its own. A relay (see Splice) doesn't add its revision, because the caller's subsequent
-// frames go to a different process.
+// replyID returns the ID to use in the reply to a call. That is the call's ID, with this process's
+// protocol revision added if the caller announced its own. A relay (see Splice) doesn't add its
+// revision, because the caller's subsequent frames go to a different process.
 func (c *Conn) replyID(id uint64) uint64 {
 	if id>>callerShift == 0 || c.onward.Load() != nil {
 		return id

@@ -5,9 +5,9 @@ import (
 	"net"
 )
 
-// MaxRelayQueue limits the bytes queued by SendWait and by each direction of a splice. The last
-// frame queued may exceed it. At the limit a splice stops reading, so the sender's queue grows just
-// as it would on a direct connection.
+// MaxRelayQueue limits the bytes queued by SendWait, and in each direction between two connections
+// joined by Splice. The last frame queued may exceed it. At the limit, the relay stops reading, so
+// the sender's queue grows just as it would on a direct connection.
 const MaxRelayQueue = 1 << 20
 
 // Splice takes ownership of nc and relays frames between nc and c, unchanged and in order. Only
@@ -26,9 +26,9 @@ func (c *Conn) Splice(nc net.Conn) *Conn {
 	return far
 }
 
-// forward relays a frame from c to the other side of a splice, waiting until there is queue space
-// or either connection breaks. c doesn't respond to pings while it waits, so its peer will break
-// the connection after BrokenAfter.
+// forward relays a frame from c to the connection that Splice joined it to, waiting until there is
+// queue space or either connection breaks. c doesn't respond to pings during that wait, so c's peer
+// will break the connection after BrokenAfter.
 func (c *Conn) forward(f frame, to *Conn) error {
 	err := to.enqueueWait(f, c.done)
 	if errors.Is(err, errQueueFull) {
@@ -37,5 +37,6 @@ func (c *Conn) forward(f frame, to *Conn) error {
 	return err
 }
 
-// isForwarded reports whether a splice relays f.
+// isForwarded reports whether f is relayed between connections joined by Splice. Pings and pongs
+// are handled locally instead.
 func isForwarded(f frame) bool { return f.typ != framePing && f.typ != framePong }

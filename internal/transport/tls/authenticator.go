@@ -8,8 +8,8 @@ import (
 	"sync"
 )
 
-// maxNonces limits each of replayCache's two sets of nonces, recent and old. Together they take
-// about 3 MiB.
+// maxNonces limits the size of each of the two sets in which a replayCache remembers nonces.
+// Together the sets take about 3 MiB.
 const maxNonces = 16384
 
 // The lengths of a nonce, and of an authenticator (a nonce followed by its HMAC in hex). They are
@@ -32,14 +32,15 @@ func nonceMAC(key []byte, nonce string) string {
 	return hex.EncodeToString(h.Sum(nil))
 }
 
-// replayCache remembers the nonces of accepted authenticators, to prevent replays.
+// replayCache remembers the nonces of accepted authenticators (the proofs of membership that
+// dialers send), so that a recorded one can't be replayed.
 type replayCache struct {
 	mu          sync.Mutex // guards the fields below
 	recent, old map[string]struct{}
 }
 
-// accept reports whether text is a valid authenticator under one of keys, and its nonce isn't in
-// the cache. text must be authenticatorSize bytes long.
+// accept reports whether text is a valid authenticator: a nonce that isn't in the cache yet,
+// followed by its HMAC under one of the given keys. text must be authenticatorSize bytes long.
 func (c *replayCache) accept(text string, keys [][]byte) bool {
 	nonce, mac := text[:nonceSize], text[nonceSize:]
 	for _, key := range keys {

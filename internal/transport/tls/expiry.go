@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// A certificate is considered to be expiring soon during the last tenth of its lifetime, capped at
-// maxNotice. No fixed window would suit both one-hour and one-year certificates, and automatic
-// renewal usually happens before this point.
+// A certificate counts as expiring soon during the last tenth of its lifetime, but no earlier than
+// maxNotice before it expires. No fixed window would suit both one-hour and one-year certificates,
+// and automatic renewal usually happens before the last tenth.
 const (
 	noticeShare = 10
 	maxNotice   = 30 * 24 * time.Hour
@@ -18,8 +18,10 @@ const (
 // Expiry describes when this process's certificates expire, including the CA certificates in their
 // chains.
 type Expiry struct {
-	At  time.Time         // the earliest expiry; zero if no certificate is known
-	Due *x509.Certificate // the first to expire of those expired or expiring soon, or nil
+	At time.Time // the earliest expiry; zero if no certificate is known
+	// Due is the certificate that expires first among those that have expired or will expire soon. It
+	// is nil if there are none.
+	Due *x509.Certificate
 
 	Expired bool
 }
@@ -59,7 +61,7 @@ func expiryOf(certs []*x509.Certificate, now time.Time) (e Expiry) {
 }
 
 // ownPath returns the chain from cert to a root, as a peer would build it. server is true if that
-// peer is the accepting side. Unrelated certificates in the same file are ignored.
+// peer is the accepting side. Any unrelated certificates bundled with cert are ignored.
 func (p *pki) ownPath(cert *tls.Certificate, server bool) []*x509.Certificate {
 	chain, err := parseOwn(cert)
 	if err != nil {

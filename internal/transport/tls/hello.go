@@ -14,10 +14,11 @@ const (
 	failureAlert    = "\x15\x03\x03\x00\x02\x02\x28"
 )
 
-// checkClientHello reads the first record of an incoming stream, and reports whether it contains a
-// valid authenticator. It returns an error if the dialer can't be a member. It finds the
-// authenticator with a plain byte search rather than by parsing, because an attacker can make a
-// ClientHello expensive to parse. crypto/tls validates the message later.
+// checkClientHello reads the first TLS record of an incoming stream, and reports whether it
+// contains a valid authenticator, the dialer's proof of membership. It returns an error if the
+// dialer can't be a member. It finds the authenticator with a plain byte search rather than by
+// parsing, because an attacker can make a ClientHello expensive to parse. crypto/tls validates the
+// message later.
 func (c *Credentials) checkClientHello(m *metered, self Subject) (member bool, err error) {
 	hello, err := readFirstRecord(m)
 	if err != nil {

@@ -120,8 +120,9 @@ func waitingKey(key crypto.PrivateKey, wait func() (end func())) crypto.PrivateK
 	return key
 }
 
-// authenticatorKeys returns the cluster ID as the only key for authenticators, since only members
-// know it. An authenticator isn't required, because new members don't know the ID yet.
+// authenticatorKeys returns the HMAC key with which a dialer proves membership in its ClientHello.
+// With a PKI, that key is the cluster ID, since only members know it. The proof is optional,
+// because new members don't know the ID yet.
 func (p *pki) authenticatorKeys(self Subject) (keys [][]byte, required bool) {
 	if self.Cluster.IsZero() {
 		return nil, false
@@ -151,9 +152,10 @@ func (p *pki) verify(chain []*x509.Certificate, server bool) ([][]*x509.Certific
 	return verifyChain(chain, p.roots(server), p.now(), server)
 }
 
-// verifyChain returns the paths from chain[0] to roots. The remaining certificates may be in any
-// order. Left to itself, crypto/x509 would search every path through an attacker's certificates,
-// using keys of the attacker's choice, so we only give it certificates that descend from a root.
+// verifyChain returns the paths from the leaf, chain[0], to one of the trusted roots. The remaining
+// certificates may be in any order. Left to itself, crypto/x509 would search every path through an
+// attacker's certificates, using keys of the attacker's choice, so we only give it certificates
+// that descend from a root.
 func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, now time.Time, server bool) ([][]*x509.Certificate, error) {
 	opts := x509.VerifyOptions{Roots: roots, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
 	genuine, err := descendants(chain, opts)
@@ -180,8 +182,8 @@ func descendants(chain []*x509.Certificate, opts x509.VerifyOptions) (genuine []
 	of := func(c *x509.Certificate) authority {
 		return authority{string(c.RawSubject), string(c.RawSubjectPublicKeyInfo)}
 	}
-	tried := map[authority]bool{} // issuers already tried against everything in rest
-	var rest []*x509.Certificate  // certificates not yet known to be genuine
+	tried := map[authority]bool{} // issuers already checked against all unverified certificates
+	var rest []*x509.Certificate  // certificates not yet known to descend from a root
 	var fault error               // first error other than unknown issuer, such as an expiry
 	for _, cert := range chain {
 		paths, err := cert.Verify(opts)
@@ -193,10 +195,11 @@ func descendants(chain []*x509.Certificate, opts x509.VerifyOptions) (genuine []
 			continue
 		}
 		genuine = append(genuine, cert)
-		// Mark the root as tried, because cert.Verify already checks every certificate against it.
+		// Mark the root as tried, so that the loop below skips it: this loop already checks every
+		// certificate against the roots.
 		tried[of(paths[0][len(paths[0])-1])] = true
 	}
-	for i := 0; i < len(genuine); i++ { // the loop appends to genuine
+	for i := 0; i < len(genuine); i++ { // the slice grows as more certificates are verified
 		issuer := genuine[i]
 		if tried[of(issuer)] {
 			continue
@@ -216,9 +219,9 @@ func descendants(chain []*x509.Certificate, opts x509.VerifyOptions) (genuine []
 	return genuine, nil
 }
 
-// covers reports whether a process with the certificate leaf may use the given member name. A
-// wildcard such as *.example.com matches one label under that domain. It also matches a bare label
-// with no domain, and allows a trailing port, because a pod's default name looks like
+// covers reports whether a process that presents the given certificate may use the given member
+// name. A wildcard such as *.example.com matches one label under that domain. It also matches a
+// bare label with no domain, and allows a trailing port, because a pod's default name looks like
 // "shop-7d9f:7950".
 func covers(leaf *x509.Certificate, name string) bool {
 	host, _, err := net.SplitHostPort(name)

@@ -46,9 +46,10 @@ func (p *pki) restrictClient(c *tls.Config, wait func() (end func())) {
 	}
 }
 
-// checkConfigForClient applies the result of GetConfigForClient as an additional restriction. It
-// never admits a peer that would otherwise be rejected, because a web server sharing the tls.Config
-// may return its customers' CA.
+// checkConfigForClient checks the peer against the tls.Config that the user's GetConfigForClient
+// returns. That configuration can only reject more peers, never admit additional ones. A web server
+// that shares the callback may return its customers' CA, and their certificates must not make them
+// members.
 func (p *pki) checkConfigForClient(hello *tls.ClientHelloInfo, s tls.ConnectionState) error {
 	if p.given.GetConfigForClient == nil {
 		return nil
@@ -108,8 +109,8 @@ func (c *Credentials) DropUnfitServerName(self Subject) (reason string) {
 }
 
 // likelyServerLeaf returns the certificate that dialers will probably see, or nil. The user's
-// GetCertificate can only be called during a real handshake, so if its result isn't known, we
-// assume that it is the client certificate.
+// GetCertificate can only be called during a real handshake, so until its result is known, we
+// assume that this process presents its client certificate to dialers too.
 func (p *pki) likelyServerLeaf() *x509.Certificate {
 	cert := p.serverCertificate()
 	if cert == nil {

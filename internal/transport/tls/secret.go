@@ -50,7 +50,8 @@ type authority struct {
 	cert *x509.Certificate
 	key  ed25519.PrivateKey
 
-	// The keys for gossip packets, for the subjects in certificates, and for authenticators.
+	// gossip encrypts gossip packets. subject is the HMAC key that hides a member's identity in its
+	// certificate, and authenticator is the HMAC key with which a dialer proves membership.
 	gossip, subject, authenticator []byte
 }
 
@@ -91,18 +92,19 @@ func newAuthority(secret string) (*authority, error) {
 	return a, err
 }
 
-// secrets is the provider for shared secrets. It holds one authority per secret, and this process's
-// own certificate.
+// secrets supplies and verifies certificates that are derived from shared secrets. It holds one
+// certificate authority per secret, and this process's own certificate.
 type secrets struct {
 	all []*authority       // one per secret; the first signs our certificate
 	key ed25519.PrivateKey // this process's key, generated at startup
 
 	mu      sync.Mutex // guards the fields below
-	subject Subject    // the subject for which leaf was issued
+	subject Subject    // the identity for which the cached certificate below was issued
 	leaf    *tls.Certificate
 }
 
-// FromSecrets returns credentials that use the first secret and accept all of them.
+// FromSecrets returns credentials that authenticate this process with the first secret, and accept
+// peers that use any of the secrets.
 func FromSecrets(texts []string) (*Credentials, error) {
 	if len(texts) == 0 {
 		return nil, fmt.Errorf("no secret")
@@ -127,7 +129,8 @@ func FromSecrets(texts []string) (*Credentials, error) {
 	return c, nil
 }
 
-// certificate returns the certificate for self, issuing a new one if self has changed.
+// certificate returns this process's certificate for the given identity. It issues a new one if the
+// identity has changed since the last call.
 func (s *secrets) certificate(self Subject) (*tls.Certificate, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

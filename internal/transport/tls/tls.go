@@ -33,27 +33,30 @@ const (
 	// budget applies. A member's ClientHello is about 1,600 bytes.
 	maxClientHello = 4 << 10
 
-	// maxAfterHello limits how many bytes an incoming handshake may send after its ClientHello when
-	// using a secret, which needs only one small certificate. Without this limit, an attacker who
-	// replayed an authenticator could send large certificates.
+	// maxAfterHello limits how many bytes a dialer may send during the handshake after its
+	// ClientHello. It only applies when using a secret, where a member sends just one small
+	// certificate. Without this limit, an attacker who replayed a member's ClientHello could send
+	// large certificates.
 	maxAfterHello = 4 << 10
 
-	// minRead is the minimum that one read counts against a handshake's byte limit, since every read
-	// costs a system call. It is less than a full TCP segment.
+	// minRead is the minimum number of bytes that one read counts against a handshake's byte limit,
+	// since even a tiny read costs a system call. It is less than a full TCP segment.
 	minRead = 512
 )
 
 // provider supplies and verifies certificates. It is implemented by secrets and pki.
 type provider interface {
-	// dialing and accepting return the base configuration for each side. User code may fetch a
-	// certificate or signature from another machine. To let other handshakes run in the meantime, the
-	// accepting configuration calls wait before running user code, and calls the function that wait
-	// returned afterwards. The configuration's VerifyConnection, if any, runs after verify and
-	// receives its paths as VerifiedChains.
+	// The dialing and accepting methods return the base configuration for each side of a handshake.
+	// User code may fetch a certificate or signature from another machine. To let other handshakes run
+	// in the meantime, the accepting configuration calls the wait callback before it runs user code,
+	// and afterwards calls the function that the callback returned. The configuration's
+	// VerifyConnection, if any, runs after provider.verify, and receives the resulting paths as
+	// VerifiedChains.
 	dialing() *tls.Config
 	accepting(wait func() (end func())) *tls.Config
-	// authenticatorKeys returns the keys under which an authenticator is valid. Dialers use the first.
-	// If required is true, dialers without a valid authenticator are rejected.
+	// authenticatorKeys returns the HMAC keys that are accepted for an authenticator, the proof of
+	// membership in a dialer's ClientHello. Dialers use the first key. The boolean result is true if
+	// dialers without a valid authenticator must be rejected.
 	authenticatorKeys(self Subject) (keys [][]byte, required bool)
 	// certificate returns this process's certificate, or nil if the base configuration provides it.
 	certificate(self Subject) (*tls.Certificate, error)
@@ -71,9 +74,9 @@ type Credentials struct {
 	replays  replayCache
 
 	// An incoming handshake holds one of these mutexes while it is using the CPU, so that a flood of
-	// handshakes can't starve other goroutines. There are two so that a preauthenticated member never
-	// waits behind an unauthenticated peer's cryptography.
-	memberCPU   sync.Mutex // for handshakes with a valid authenticator
+	// handshakes can't starve other goroutines. There are two, so that a dialer that proved membership
+	// in its first message never waits behind an unauthenticated peer's cryptography.
+	memberCPU   sync.Mutex // for dialers whose first message proved membership
 	unprovenCPU sync.Mutex // for all other handshakes
 }
 
@@ -104,8 +107,8 @@ func (c *Conn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Trust lifts the limit on how many bytes may be read from the peer, which applies until the caller
-// has verified its identity.
+// Trust lifts the limit on how many bytes may be read from the peer. Call it once the peer's
+// identity has been verified.
 func (c *Conn) Trust() { c.raw.left = unmetered }
 
 // Dial runs the dialing side of a handshake on raw, within raw's deadline. After an error, which
@@ -123,9 +126,10 @@ func (c *Credentials) Dial(raw net.Conn, self Subject) (*Conn, error) {
 }
 
 // Accept runs the accepting side of a handshake. The CPU work is done in steps, separated by waits
-// for the peer or for user code. Accept calls step before each one and done after it, and fails if
-// step returns an error. preauthenticated reports whether the first message had a valid
-// authenticator. When using a secret, Accept rejects dialers without one before the first step.
+// for the peer or for user code. Before each step, Accept calls the given callback, and fails if it
+// returns an error. After the step, it calls the function that the callback returned. The
+// callback's argument is true if the dialer's first message had a valid authenticator (a proof of
+// membership). When using a secret, Accept rejects dialers without one before the first step.
 func (c *Credentials) Accept(raw net.Conn, self Subject, step func(preauthenticated bool) (done func(), err error)) (*Conn, error) {
 	m := &metered{Conn: raw, left: maxClientHello}
 	preauthenticated, err := c.checkClientHello(m, self)
@@ -163,7 +167,8 @@ func (c *Credentials) handshake(m *metered, conf *tls.Config, server bool) (*Con
 	var validUntil time.Time
 	restrict := conf.VerifyConnection
 	// InsecureSkipVerify disables the built-in chain and host name checks. We verify the chain
-	// ourselves instead, on both sides, and the certificates don't name the dialed host.
+	// ourselves instead, on both sides. The host name check doesn't apply, because members'
+	// certificates don't name the dialed host.
 	conf.ClientAuth = tls.RequireAnyClientCert
 	conf.InsecureSkipVerify = true
 	conf.VerifyConnection = func(s tls.ConnectionState) (err error) {
@@ -213,9 +218,9 @@ func (c *Credentials) config(conf *tls.Config, self Subject) (*tls.Config, error
 	return conf, nil
 }
 
-// defaultCurves returns only cheap key exchanges, because the dialer, who may be an attacker, picks
-// one, and P-521 costs five times as much. Under GODEBUG=fips140=only it returns just P-256: that
-// mode forbids X25519, and in Go 1.25 also its use in X25519MLKEM768.
+// defaultCurves returns only cheap key exchanges, because the dialer picks one and may be an
+// attacker. P-521, for example, costs five times as much as these. Under GODEBUG=fips140=only it
+// returns just P-256, because that mode forbids X25519, and in Go 1.25 also X25519MLKEM768.
 func defaultCurves() []tls.CurveID {
 	if _, err := ecdh.X25519().NewPublicKey(make([]byte, 32)); err != nil {
 		return []tls.CurveID{tls.CurveP256}
@@ -336,16 +341,16 @@ func refused(err error) error {
 type metered struct {
 	net.Conn
 	unread []byte // consumed by checkClientHello; Read returns these first
-	// left is how many more bytes may be read, or unmetered. It needs no lock, because it is set
-	// before the stream is passed to another goroutine.
+	// left is how many more bytes may be read, or the constant unmetered if there is no limit. It
+	// needs no lock, because it is set before the stream is passed to another goroutine.
 	left int
 
 	// The fields below are set only during an incoming handshake.
 	cpu      *sync.Mutex // serializes handshakes' CPU work; released during I/O and user code
 	holdsCPU bool
 	step     func() (done func(), err error)
-	done     func() // finishes the current step; nil between steps
-	stopped  error  // the error returned by step, if any
+	done     func() // reports the end of a stretch of CPU work; nil outside of one
+	stopped  error  // why the step callback refused more CPU time, or nil
 }
 
 const unmetered = -1
@@ -391,9 +396,9 @@ func (m *metered) wait() (end func()) {
 	return m.beginStep
 }
 
-// beginStep acquires m.cpu and starts the handshake's next stretch of CPU work. If m.step denies
-// it, beginStep closes the stream without sending a TLS alert, which the dialer would mistake for a
-// rejection of its certificate.
+// beginStep locks m.cpu and starts the handshake's next stretch of CPU work. If the m.step callback
+// refuses to allow more work, beginStep closes the stream. It sends no TLS alert, because the
+// dialer would mistake one for a rejection of its certificate.
 func (m *metered) beginStep() {
 	m.takeCPU()
 	if m.stopped != nil {
@@ -414,7 +419,8 @@ func (m *metered) takeCPU() {
 	m.holdsCPU = true
 }
 
-// endStep finishes the current step and unlocks m.cpu. It is a no-op if m.cpu isn't held.
+// endStep reports the end of the handshake's current stretch of CPU work, and unlocks m.cpu. It is
+// a no-op if m.cpu isn't held.
 func (m *metered) endStep() {
 	if !m.holdsCPU {
 		return

@@ -63,9 +63,9 @@ func isZero(sector []byte) bool {
 
 // header is the content of the first sector.
 type header struct {
-	slots uint64   // the number of segment slots in the file
-	first Position // the oldest record
-	end   Position // all records before end are durable; more may follow
+	slots uint64   // how many segments the file has room for
+	first Position // position of the oldest record
+	end   Position // all records before this position are durable; more may follow
 }
 
 func (h header) encode() []byte {

@@ -43,10 +43,10 @@ func Open(file File, visit func(at Position, record []byte) error) (*Log, error)
 	return l, nil
 }
 
-// scan reads the header, verifies every sector and locates each segment's slot in the file. It
-// returns a position before which all records are known to have been durable. A write only starts
-// after the previous one is synced, so finding any sector of a record proves that all earlier
-// records were durable.
+// scan reads the header, verifies every sector and finds where each log segment is stored in the
+// file. It returns a position before which all records are known to have been durable. A write only
+// starts after the previous one is synced, so finding any sector of a record proves that all
+// earlier records were durable.
 func (l *Log) scan() (durable Position, err error) {
 	content := make([]byte, segmentSize)
 	if _, err := l.file.ReadAt(content[:sectorSize], 0); err != nil {
@@ -73,16 +73,17 @@ func (l *Log) scan() (durable Position, err error) {
 		case taken:
 			return 0, corrupt("segment %d exists twice", use.segment)
 		default:
-			// Keep the slot even if it holds only a torn record, so that the segment never gets a second
-			// slot.
+			// This part of the file stays assigned to its segment even if it holds only a torn record.
+			// Otherwise a later append could store the same segment in a second place, which Open reports as
+			// corruption.
 			l.offsets[use.segment] = offset
 		}
 	}
 	return durable, nil
 }
 
-// slotUse describes the newest segment in a slot. Any other sectors in the slot are left over from
-// trimmed segments.
+// slotUse describes the newest log segment found in a slot, which is a reusable 64 KiB region of
+// the file. Any other sectors in the slot are left over from segments that Trim has dropped.
 type slotUse struct {
 	written bool
 	segment uint64
@@ -119,8 +120,8 @@ func (l *Log) readRecord(at Position) ([]byte, error) {
 	}
 	record, err := l.Read(at, 0, int(found.length))
 	if err == nil && checksum(record) != found.sum {
-		// Each sector is valid, but together they aren't: they come from two different torn writes at
-		// this position.
+		// Each sector's checksum is valid, but the record's isn't, so the sectors come from two different
+		// torn writes at this position.
 		return nil, errIncomplete
 	}
 	return record, err

@@ -11,8 +11,9 @@ import (
 const (
 	// MaxRecord is the maximum length of a record, in bytes.
 	MaxRecord = 1 << 30
-	// maxGrowth is the maximum number of 64 KiB slots added to the file at a time, unless a single
-	// record needs more. It is small because the append blocks while they are zero-filled.
+	// maxGrowth limits how many 64 KiB slots (the space for one log segment) are added to the file at
+	// a time, unless a single record needs more. It is small because Append blocks while the new space
+	// is zero-filled.
 	maxGrowth = 16
 	// maxRetainedBuffer is the largest scratch buffer, in bytes, that is kept for reuse after a write.
 	maxRetainedBuffer = 1 << 20
@@ -41,7 +42,7 @@ type Log struct {
 
 	// Only the goroutine that writes to the Log uses these fields, so they need no lock.
 	header header
-	free   []int64 // file offsets of the unused slots
+	free   []int64 // file offsets of the 64 KiB regions (slots) that hold no live segment
 	buffer []byte
 	failed error
 
@@ -72,7 +73,7 @@ func (l *Log) Append(record []byte) (Position, error) {
 	})
 }
 
-// Trim durably drops all records before position first. Later appends reuse the freed slots.
+// Trim durably drops all records before the given position. Later appends reuse the freed space.
 func (l *Log) Trim(first Position) error {
 	return l.change(func() error {
 		oldest := l.header.first.segment()
@@ -94,7 +95,8 @@ func (l *Log) Trim(first Position) error {
 // record. Call it before closing the file.
 func (l *Log) MarkEnd() error { return l.change(l.saveHeader) }
 
-// change runs write, unless an earlier write has failed.
+// change runs a function that writes to the file, and remembers its error. After one failure, it
+// returns an error without running anything.
 func (l *Log) change(write func() error) error {
 	if l.failed != nil {
 		return fmt.Errorf("not written after an earlier failure: %w", l.failed)
@@ -110,7 +112,8 @@ func (l *Log) saveHeader() error {
 	return l.file.Sync()
 }
 
-// assignSlots assigns a slot to each segment from first through last that doesn't have one yet.
+// assignSlots reserves a region of the file (a slot) for each log segment in the given inclusive
+// range that doesn't have one yet.
 func (l *Log) assignSlots(first, last uint64) error {
 	for segment := first; segment <= last; segment++ {
 		if _, ok := l.offsets[segment]; ok {
@@ -128,8 +131,8 @@ func (l *Log) assignSlots(first, last uint64) error {
 	return nil
 }
 
-// grow adds n slots. It zero-fills and syncs them before recording them in the header, so that Open
-// never scans an uninitialized slot.
+// grow extends the file by n slots, each of which can hold one log segment. It zero-fills and syncs
+// them before recording them in the header, so that Open never scans an uninitialized slot.
 func (l *Log) grow(n uint64) error {
 	zeros := make([]byte, segmentSize)
 	for range n {
@@ -194,7 +197,8 @@ func (l *Log) Read(record Position, from, to int) ([]byte, error) {
 	if err := l.transfer(l.file.ReadAt, at, sectors); err != nil {
 		return nil, err
 	}
-	// Collect the payloads in place. This only overwrites sectors that the loop has already checked.
+	// Strip the label and checksum from each sector, reusing the same buffer for the result. This only
+	// overwrites sectors that the loop has already checked.
 	payload := sectors[:0]
 	for sector := range slices.Chunk(sectors, sectorSize) {
 		if found := decodeLabel(sector); !isSealed(sector) || found.record != record || found.position() != at {
