@@ -15,11 +15,12 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// This file has the events with more requests than fit into a message, an entry or MaxState.
+// This file contains events that generate more requests than fit in one message, one log entry or
+// MaxState.
 
 const (
 	leastMaxState = 1 << 20
-	// maxStateSlack covers the one request that may cross MaxState, and those of the workers.
+	// maxStateSlack allows for the one request that may cross MaxState, plus the workers' requests.
 	maxStateSlack = 48 << 10
 )
 
@@ -51,9 +52,10 @@ func (s *Swarm) mustLock(r *world.Replica, request LockRequest) *distlock.Lock {
 	return lock
 }
 
-// fillState checks that a full state refuses new requests, and keeps the held and the waiting ones.
-// A new leader gets the waiting requests again, and must count them once. An election while there
-// is room shows a count that is too high, and one in the full state shows a count that is too low.
+// fillState checks that a cluster at MaxState rejects new requests but keeps its holders and
+// waiters. Waiting requests are resent to a new leader, which must count each of them exactly once.
+// An election while there is still capacity exposes overcounting, and an election at the limit
+// exposes undercounting.
 func (s *Swarm) fillState(step swarmStep) {
 	_, followers := Split(s.beginEvent(step), Leads)
 	gate := s.mustLock(followers[0], lastingRequest(s.work.FreshKey()))
@@ -99,7 +101,8 @@ func (s *Swarm) fillState(step swarmStep) {
 	s.isFilled.Store(false)
 }
 
-// lockUntilRefused takes locks in r, and checks that ErrLimit comes when they fill MaxState.
+// lockUntilRefused acquires locks on r until it gets ErrLimit, and checks that this happens when
+// memory usage reaches MaxState.
 func (s *Swarm) lockUntilRefused(r *world.Replica) (held []*distlock.Lock) {
 	for {
 		lock, err := largeRequest(s.work.FreshKey()).send(s.World.Until(world.ServedWithin), r.Cluster())
@@ -116,8 +119,8 @@ func (s *Swarm) lockUntilRefused(r *world.Replica) (held []*distlock.Lock) {
 	}
 }
 
-// releaseWatchedKeys checks that a watch gets all events of a burst, although none follows that
-// could push them on.
+// releaseWatchedKeys checks that a watch receives every event in a burst, even when no later event
+// arrives to flush them.
 func (s *Swarm) releaseWatchedKeys(step swarmStep) {
 	holder, prefix := s.beginEvent(step)[0], s.work.FreshKey()+"/"
 	var held []*distlock.Lock

@@ -13,19 +13,19 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// Checker decides which checks apply (see condition), and passes the grants to the history. It
-// has the checks that hold only within one cluster. All goroutines may use it.
+// Checker decides which checks apply (see condition) and forwards grants to the history. It also
+// implements the checks that only hold within a single cluster. It is safe for concurrent use.
 type Checker struct {
 	swarm *Swarm
 
 	mu       sync.Mutex // guards the fields below
 	broken   []condition
-	granting []wire.UUID // the clusters that have granted, in the order of their first grants
-	endedBy  condition   // the broken condition that has ended the checks, or ""
+	granting []wire.UUID // clusters that have granted a lock, ordered by first grant
+	endedBy  condition   // the violated condition that disabled the checks, or ""
 	reserved map[keyOfCluster]reservation
 	servers  map[wire.UUID]*servers
-	revoked  []distlock.Fence // Revoke was called for them
-	greatest distlock.Fence   // of all grants, also after the checks have ended
+	revoked  []distlock.Fence // tokens passed to Revoke
+	greatest distlock.Fence   // highest token granted, even after the checks are disabled
 }
 
 type keyOfCluster struct {
@@ -33,7 +33,7 @@ type keyOfCluster struct {
 	key     string
 }
 
-// reservation is the time for which the latest grant of a key must keep it locked.
+// reservation records how long a key's latest grant must keep it locked.
 type reservation struct {
 	fence distlock.Fence
 	until time.Time
@@ -48,7 +48,7 @@ type Hold struct {
 	cluster wire.UUID   // zero if the lock was lost before its cluster was known
 }
 
-// releasing is called before Unlock.
+// releasing must be called before Unlock.
 func (h *Hold) releasing() {
 	if h.hold != nil {
 		h.history.Releasing(h.hold)
@@ -66,7 +66,7 @@ func newSwarmChecker(s *Swarm) *Checker {
 	return ch
 }
 
-// breaks records that the run no longer keeps to c.
+// breaks records that the run has violated c.
 func (ch *Checker) breaks(c condition) {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
@@ -81,7 +81,8 @@ func (ch *Checker) hasBroken(c condition) bool {
 	return slices.Contains(ch.broken, c)
 }
 
-// hasEndedChecks reports whether the history gets no more grants.
+// hasEndedChecks reports whether a violated condition has stopped us from recording grants in the
+// history.
 func (ch *Checker) hasEndedChecks() bool {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
@@ -94,7 +95,7 @@ func (ch *Checker) hasGranted(cluster wire.UUID) bool {
 	return slices.Contains(ch.granting, cluster)
 }
 
-// hasGrantedAfter reports whether another cluster has begun to grant after old.
+// hasGrantedAfter reports whether old granted locks and another cluster has since started to.
 func (ch *Checker) hasGrantedAfter(old wire.UUID) bool {
 	return ch.hasGranted(old) && ch.LatestCluster() != old
 }
@@ -105,7 +106,8 @@ func (ch *Checker) greatestFence() distlock.Fence {
 	return ch.greatest
 }
 
-// LatestCluster returns the last cluster that has begun to grant. One must have.
+// LatestCluster returns the cluster that most recently started granting locks. It panics if none
+// has.
 func (ch *Checker) LatestCluster() wire.UUID {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
@@ -122,7 +124,7 @@ func (ch *Checker) summary() string {
 func (ch *Checker) granted(p *Process, c world.Claim, asked world.CallStart, lock *distlock.Lock) *Hold {
 	w := ch.swarm.World
 	h := &Hold{history: w.History, Lock: lock, cluster: world.ClusterOf(p.Cluster)}
-	if lock.Err() != nil { // the process may be in another cluster by now
+	if lock.Err() != nil { // the process may have joined another cluster by now
 		h.cluster = wire.UUID{}
 	}
 	ch.mu.Lock()
@@ -153,7 +155,7 @@ func (ch *Checker) granted(p *Process, c world.Claim, asked world.CallStart, loc
 	return h
 }
 
-// beginClusterLocked records the first grant of a cluster.
+// beginClusterLocked records a cluster's first grant.
 func (ch *Checker) beginClusterLocked(id wire.UUID) {
 	s, broken := ch.swarm, ch.broken
 	s.World.Note("cluster %v grants", id)
@@ -166,8 +168,9 @@ func (ch *Checker) beginClusterLocked(id wire.UUID) {
 	}
 }
 
-// hasResumedBlindlyLocked reports whether cluster is durable, and grants after a later one although
-// a fault may hide that from its leader. That is no excuse for the start of the later one.
+// hasResumedBlindlyLocked reports whether cluster is a durable cluster that resumed granting after
+// a newer one started, while a fault may be hiding the newer one from its leader. This excuses the
+// old cluster for resuming, but not the newer one for starting.
 func (ch *Checker) hasResumedBlindlyLocked(p *Process, cluster wire.UUID) bool {
 	if cluster.IsZero() || cluster == ch.granting[len(ch.granting)-1] {
 		return false
@@ -176,7 +179,8 @@ func (ch *Checker) hasResumedBlindlyLocked(p *Process, cluster wire.UUID) bool {
 	return isHidden && testhook.Inspect(p.Cluster).Node.Durability.ExpectsLogs()
 }
 
-// excuseLocked ends the checks that depend on broken, unless a witness replaces those conditions.
+// excuseLocked disables the checks that depend on the broken conditions, unless a witness makes
+// those conditions unnecessary or the plan must not lose any lock.
 func (ch *Checker) excuseLocked(broken ...condition) {
 	s := ch.swarm
 	if s.reliesOnWitness() || s.Plan.keepsLocks {
@@ -191,8 +195,8 @@ func (ch *Checker) excuseLocked(broken ...condition) {
 	}
 }
 
-// hasLoneVoterLocked reports whether a cluster that has granted runs with a single voter. A plan
-// cannot know that, because a cluster moves its votes itself.
+// hasLoneVoterLocked reports whether a cluster that has granted locks is running with a single
+// voter. The plan can't predict this, because clusters reassign votes on their own.
 func (ch *Checker) hasLoneVoterLocked() bool {
 	return ch.swarm.Plan.Voters > 1 && slices.ContainsFunc(ch.swarm.AllHosts(), func(h *Host) bool {
 		c := h.Cluster()
@@ -204,8 +208,9 @@ func (ch *Checker) hasLoneVoterLocked() bool {
 	})
 }
 
-// countsAnswer reports whether the history gets an answer that p has just received. A new cluster
-// does not know the locks of an earlier one, so only the latest cluster that has granted counts.
+// countsAnswer reports whether a response that p just received should be recorded in the history. A
+// new cluster knows nothing about its predecessor's locks, so its responses only count once it has
+// granted a lock itself.
 func (ch *Checker) countsAnswer(p *Process) bool {
 	id := world.ClusterOf(p.Cluster)
 	ch.mu.Lock()
@@ -213,8 +218,8 @@ func (ch *Checker) countsAnswer(p *Process) bool {
 	return p.WouldRun() && ch.endedBy == "" && slices.Contains(ch.granting, id)
 }
 
-// reserve records that the cluster of h must not grant its key again before until. It
-// replaces an earlier reservation of h, but not that of a later grant.
+// reserve records that h's cluster must not grant h's key again before until. It replaces any
+// earlier reservation for h, but not one for a later grant.
 func (ch *Checker) reserve(h *Hold, until time.Time) {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
@@ -224,8 +229,8 @@ func (ch *Checker) reserve(h *Hold, until time.Time) {
 	}
 }
 
-// serversOf returns the comparison of the logs of one cluster. The logs must agree even if the run
-// has broken a condition.
+// serversOf returns the checker that compares a cluster's Raft logs. The logs must agree even if
+// the run has violated a condition.
 func (ch *Checker) serversOf(cluster wire.UUID) *servers {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
@@ -237,11 +242,11 @@ func (ch *Checker) serversOf(cluster wire.UUID) *servers {
 	return ch.servers[cluster]
 }
 
-// stoppedByItself checks that a fault explains the end of a Cluster that nobody has stopped.
+// stoppedByItself is called when a Cluster stops on its own, and checks that a fault explains it.
 func (ch *Checker) stoppedByItself(h *Host, err error) {
 	lostItsName := errors.Is(err, distlock.ErrNameTaken) && h.nameClashed.Load()
 	lacksProof := errors.Is(err, distlock.ErrInvalid) && h.sawOtherRecord.Load()
-	ch.swarm.ledger.noteFault(time.Second, h.Replica) // it restarts after that
+	ch.swarm.ledger.noteFault(time.Second, h.Replica) // the supervisor restarts it after a second
 	switch {
 	case lostItsName:
 		ch.swarm.allow(nameWasTaken)
@@ -254,7 +259,7 @@ func (ch *Checker) stoppedByItself(h *Host, err error) {
 	}
 }
 
-// lostSession checks that a fault explains why p has lost its session, and with it the lock of h.
+// lostSession checks that a fault explains why p lost its session, and therefore the lock h.
 func (ch *Checker) lostSession(p *Process, h *Hold) {
 	s := ch.swarm
 	if !p.WouldRun() || p.Wanted.Err() != nil || s.Plan.ChecksLossesItself {
@@ -274,14 +279,15 @@ func (ch *Checker) lostSession(p *Process, h *Hold) {
 	}
 }
 
-// revoking is called before Revoke.
+// revoking must be called before Revoke.
 func (ch *Checker) revoking(fence distlock.Fence) {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
 	ch.revoked = append(ch.revoked, fence)
 }
 
-// forced checks that somebody has asked for the end of h.
+// forced checks that h, which was lost with ErrForced, could have been the target of a ForceUnlock
+// or Revoke call.
 func (ch *Checker) forced(h *Hold) {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
@@ -297,7 +303,8 @@ type Anchor struct {
 	Fence   distlock.Fence
 }
 
-// TakeAnchor takes the lock that shows at the end whether the cluster has kept its state.
+// TakeAnchor acquires the anchor lock. At the end of the run, it reveals whether the cluster kept
+// its state.
 func (s *Swarm) TakeAnchor() {
 	c := s.Replicas[0].Cluster()
 	lock, err := c.Lock(s.World.Until(world.ServedWithin), AnchorKey, distlock.Detached(24*time.Hour), distlock.Wait(world.ServedWithin))
@@ -307,8 +314,9 @@ func (s *Swarm) TakeAnchor() {
 	s.Anchor = Anchor{world.ClusterOf(c), lock.Fence()}
 }
 
-// checkAnchor checks that the first cluster has kept its anchor. Only Reform or the removal of
-// DataDir ends a durable cluster, or without a witness the loss of its directories.
+// checkAnchor checks that the first cluster still holds the anchor, unless it was allowed to
+// terminate. A durable cluster may only terminate through Reform, removing the DataDir setting or,
+// if it has no witness, losing its data directories.
 func (s *Swarm) checkAnchor() {
 	c := s.Replicas[0].Cluster()
 	mayBeReplaced := !s.reliesOnWitness() && (s.Shrunk || s.Checker.hasEndedChecks())

@@ -13,15 +13,15 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// A plan with cron jobs has two kinds of them. One is due every two seconds, so each fault hits one
-// of its ticks. But its next run soon hides what has become of that tick. The others are nightly
-// jobs, which have a single tick in a run of the swarm. They must still show a lost tick at the
-// end, and no later tick replaces their retries.
+// Plans with cron jobs use two kinds. The frequent job is due every two seconds, so every fault
+// hits one of its ticks, but the next run soon hides what happened to that tick. Nightly jobs have
+// only one tick per simulation, so a lost tick must still be visible at the end, and no later tick
+// supersedes their retries.
 
 const nightlyJobs = 4
 
-// nightly is a schedule that is due each day at this time after midnight in UTC. Virtual time
-// begins at midnight.
+// nightly is a schedule that fires daily at this offset from midnight UTC. Virtual time starts at
+// midnight.
 type nightly time.Duration
 
 func (n nightly) Next(t time.Time) time.Time {
@@ -29,12 +29,12 @@ func (n nightly) Next(t time.Time) time.Time {
 	return t.Add(-time.Duration(n)).Truncate(day).Add(day + time.Duration(n))
 }
 
-// cronHabits say when a cron job is due, and how its runs go.
+// cronHabits describes when a cron job is due and how its runs behave.
 type cronHabits struct {
 	schedule   distlock.Schedule
-	lasts      time.Duration // each run, unless it is cancelled
-	failures   int           // so many runs fail before each one that succeeds
-	retryAfter time.Duration // wraps each error in RetryAfter, unless it is zero
+	lasts      time.Duration // the duration of a run that isn't cancelled
+	failures   int           // the number of failed runs before each success
+	retryAfter time.Duration // if nonzero, errors are wrapped in RetryAfter
 }
 
 func (h cronHabits) String() string {
@@ -50,12 +50,14 @@ func (h cronHabits) isNightly() bool {
 	return isNightly
 }
 
-// succeedsWithin bounds the time from a tick to its success, if no fault disturbs the retries.
+// succeedsWithin bounds the time from a tick to its successful run, provided that no fault disrupts
+// the retries.
 func (h cronHabits) succeedsWithin() time.Duration {
 	return time.Duration(h.failures+1) * (h.lasts + h.retryAfter)
 }
 
-// drawRuns decides how the runs go. A long one outlasts a session that a fault ends.
+// drawRuns randomly chooses how the job's runs behave. Long runs last long enough for a fault to
+// expire their session.
 func (h *cronHabits) drawRuns(rng *rand.Rand, ttl time.Duration) {
 	const short = 300 * time.Millisecond
 	if h.isNightly() {
@@ -63,12 +65,13 @@ func (h *cronHabits) drawRuns(rng *rand.Rand, ttl time.Duration) {
 		h.retryAfter = world.OneOf(rng, 0, 100*time.Millisecond, time.Second, 2*ttl)
 		return
 	}
-	// Most runs are short and succeed, because a job that always shows a fault can hide nothing.
+	// Most runs are short and succeed. If the job reported a failure all the time, we couldn't detect
+	// a tick that was lost without a report.
 	h.lasts, h.failures = world.OneOf(rng, short, short, short, short, 3*time.Second), world.OneOf(rng, 0, 0, 0, 1)
 	h.retryAfter = world.OneOf(rng, 0, 100*time.Millisecond, 3*time.Second)
 }
 
-// drawNightlyJobs returns jobs whose ticks lie between the first grants and the recovery of p.
+// drawNightlyJobs returns jobs whose ticks fall between p's first grants and its recovery.
 func (p *Plan) drawNightlyJobs(rng *rand.Rand) (all []swarmJob) {
 	var lastStep, lastRepair time.Duration
 	for _, step := range p.steps {
@@ -104,8 +107,8 @@ func (p *Process) runTick(ctx context.Context, job swarmJob, tick time.Time) err
 	return err
 }
 
-// A tick gets lost if its process or its cluster ends shortly before it, or during its run. Small
-// fleets have that most often, because each stop can end their cluster.
+// A tick can be lost if its process or cluster terminates shortly before the tick or during its
+// run. This is most common in small fleets, where any shutdown can terminate the cluster.
 var onTicks = swarmFocus{
 	name:  "the ticks of cron jobs",
 	fleet: (*Plan).useFleetForCron,
@@ -127,7 +130,8 @@ var onTicks = swarmFocus{
 	},
 }
 
-// A retry gets lost if the session ends during the run, and only that process knows of the retry.
+// A retry can be lost if the session expires during the run, leaving the process that ran it as the
+// only one that knows about the retry.
 var onRetries = swarmFocus{
 	name:  "the retries of cron jobs",
 	fleet: (*Plan).useFleetForCron,
@@ -168,8 +172,8 @@ var (
 	jobActions = append(kindsNamed("pause a job", "trigger a job"), stepKind{name: "force the key of a job", do: (*Swarm).forceJob})
 )
 
-// enterRun waits for the next nightly tick, if one is left. The next step then comes early in its
-// run, or between the commits that end that run.
+// enterRun waits for the next nightly tick, if there is one. It times the next step to land either
+// early in that run or between the commits that complete it.
 func (s *Swarm) enterRun(step swarmStep) {
 	due := s.nightlyJobsDueWithin(time.Hour)
 	if len(due) == 0 {
@@ -187,13 +191,14 @@ func (s *Swarm) nightlyJobsDueWithin(d time.Duration) []swarmJob {
 	})
 }
 
-// someCommits returns a part of the time that the commits at the start and the end of a run take.
+// someCommits returns a random fraction of the time taken by the commits that start and finish a
+// run.
 func (s *Swarm) someCommits(rng *rand.Rand) time.Duration {
 	return time.Duration(rng.Int64N(int64(30 * s.Plan.Latency)))
 }
 
-// approachTick waits until the next step comes just before a tick, between the commits that begin
-// or end its run, or in that run. It prefers a nightly tick that is due within the length of step.
+// approachTick times the next step to land just before a tick, between the commits that start or
+// finish its run, or during the run. It prefers a nightly tick that is due within step.lasts.
 func (s *Swarm) approachTick(step swarmStep) {
 	job := s.Plan.jobs[0]
 	if due := s.nightlyJobsDueWithin(step.lasts); len(due) > 0 {

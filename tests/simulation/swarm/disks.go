@@ -35,17 +35,17 @@ var diskFaults = []stepKind{
 	{name: "cut the power during a write", fits: Plan.isDurable, do: (*Swarm).cutPower},
 }
 
-// swarmDisk is the disk of one host. It has the faults, and passes each log to the servers of its
-// cluster, which compare it with the others.
+// swarmDisk is one host's disk. It injects disk faults, and hands each Raft log to its cluster's
+// log checker (see servers) for comparison with the other logs.
 type swarmDisk struct {
-	server // only its counts of faults are used
+	server // only its fault counters are used
 	swarm  *Swarm
 	host   *Host
 
-	slowWrites, hangs, fails atomic.Int32 // the number of such faults in effect
-	mayHaveFailed            atomic.Bool  // a write has failed or hung, which may stop the Cluster
+	slowWrites, hangs, fails atomic.Int32 // the number of active faults of each kind
+	mayHaveFailed            atomic.Bool  // a write failed or hung, which may stop the Cluster
 
-	log atomic.Pointer[swarmLog] // of the current Raft
+	log atomic.Pointer[swarmLog] // the current Raft server's log
 }
 
 func newSwarmDisk(s *Swarm, h *Host) *swarmDisk {
@@ -67,7 +67,7 @@ func newSwarmDisk(s *Swarm, h *Host) *swarmDisk {
 	return d
 }
 
-// diskFault returns the number of faults of one kind that a disk has.
+// diskFault selects a disk's counter for one kind of fault.
 type diskFault func(*swarmDisk) *atomic.Int32
 
 func slowReadsOf(d *swarmDisk) *atomic.Int32 { return &d.slowReads }
@@ -87,7 +87,8 @@ func (s *Swarm) troubleEach(some []*world.Replica, d time.Duration, faults diskF
 	}
 }
 
-// cutPower holds the writes of the targets back for a moment, and then loses them.
+// cutPower stalls the targets' writes briefly, then reboots the machines so that those writes are
+// lost.
 func (s *Swarm) cutPower(step swarmStep) {
 	for _, r := range s.beginTrouble(step) {
 		disk := s.Host(r).disk
@@ -106,11 +107,12 @@ type swarmLog struct {
 	store.Store
 	disk    *swarmDisk
 	process *world.Instance
-	server  atomic.Pointer[server] // nil until the cluster of the log is known
-	term    atomic.Uint64          // of the last applied entry
+	server  atomic.Pointer[server] // nil until we know which cluster the log belongs to
+	term    atomic.Uint64          // the term of the last applied entry
 }
 
-// write does op when the disk is ready. A write that is pending when its process dies is lost.
+// write runs op once the disk is ready. A write that is still pending when its process dies is
+// lost.
 func (l *swarmLog) write(op func() error) error {
 	d := l.disk
 	delay(&d.slowWrites, 300*time.Millisecond)
@@ -127,7 +129,7 @@ func (l *swarmLog) write(op func() error) error {
 		return op()
 	}
 	d.mayHaveFailed.Store(true)
-	if rand.N(2) == 0 { // only the sync fails
+	if rand.N(2) == 0 { // the write succeeds, but the sync fails
 		_ = op()
 	}
 	return fixture.ErrDisk
@@ -177,8 +179,8 @@ func (l *swarmLog) applied(r *raftfsm.Result) {
 	l.server.Load().compareApplied(r)
 }
 
-// takeSnapshots makes the server take snapshots at random moments until ctx ends. Few entries
-// stay in the log, so a server that falls behind must install a snapshot.
+// takeSnapshots makes the server take snapshots at random times until ctx is done. It keeps only a
+// few entries in the log, so a server that falls behind has to install a snapshot.
 func (d *swarmDisk) takeSnapshots(ctx context.Context, rng *rand.Rand) {
 	for world.SleepWithin(ctx, world.RandomDuration(rng, 2*time.Second)) {
 		log, rep := d.log.Load(), d.host.RaftServer()

@@ -7,7 +7,8 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// partitionFaults separate processes. Most breaches of safety need one, so each plan has some.
+// partitionFaults separate processes from each other. Most safety violations require a partition,
+// so drawAnySteps always includes some.
 var partitionFaults = []stepKind{
 	{name: "isolate each", do: func(s *Swarm, step swarmStep) { s.isolate(s.beginFault(step), step.lasts) }},
 	{name: "cut in one direction", do: (*Swarm).cutOneWay},
@@ -57,40 +58,42 @@ var witnessFaults = []stepKind{
 	}},
 }
 
-// beginFault records that a fault begins, and returns its targets.
+// beginFault chooses a fault's targets, saves them in Affected and returns them.
 func (s *Swarm) beginFault(step swarmStep) []*world.Replica {
 	s.Affected = s.choose(step)
 	return s.Affected
 }
 
-// beginTrouble is beginFault for a fault inside the processes or their machines.
+// beginTrouble is like beginFault, for a fault inside the target processes or their machines. It
+// also records the fault in the ledger.
 func (s *Swarm) beginTrouble(step swarmStep) []*world.Replica {
 	s.ledger.noteFault(step.lasts, s.beginFault(step)...)
 	return s.Affected
 }
 
-// startElection makes r campaign, which troubles the leader.
+// startElection makes r campaign, and records this as a fault affecting the current leader.
 func (s *Swarm) startElection(r *world.Replica) {
 	leaders, _ := Split(s.Replicas, Leads)
 	s.ledger.noteFault(0, leaders...)
 	r.Campaign()
 }
 
-// linkState is what the faults do to the messages from one host to another.
+// linkState is the combined effect of all faults on traffic from one host to another.
 type linkState struct {
 	cut           bool
 	delay, jitter time.Duration
 	loss          float64
 }
 
-// linkFault changes the state of the links that it affects. It is also asked for hosts that are
-// created later.
+// linkFault modifies the state of the links that it affects. It also applies to hosts created after
+// the fault began.
 type linkFault func(from, to *world.Replica, state *linkState)
 
-// swarmLinks lets the faults of the network overlap: the end of one does not end another.
+// swarmLinks tracks the active network faults, so that they can overlap: repairing one doesn't undo
+// another.
 type swarmLinks struct {
 	faults []*linkFault
-	state  map[[2]string]linkState // by IP addresses
+	state  map[[2]string]linkState // keyed by source and destination IP
 }
 
 func (s *Swarm) disturbLinks(d time.Duration, fault linkFault) {
@@ -103,7 +106,7 @@ func (s *Swarm) disturbLinks(d time.Duration, fault linkFault) {
 	})
 }
 
-// rewire brings the network into the state that the present faults describe.
+// rewire updates the simulated network to match the active faults.
 func (s *Swarm) rewire() {
 	_, wired := Split(s.Created, func(r *world.Replica) bool { return s.Host(r).lostAddress })
 	for i, a := range wired {
@@ -159,7 +162,8 @@ func (s *Swarm) cutOneWay(step swarmStep) {
 	})
 }
 
-// cutLinks cuts the targets from one other process. They still reach it through a relay.
+// cutLinks cuts the links between the targets and one other process. They can still reach it
+// through a relay.
 func (s *Swarm) cutLinks(step swarmStep) {
 	some, other := s.beginFault(step), s.Pick(step.rng, 1)[0]
 	s.CutWhere(step.lasts, func(from, to *world.Replica) bool {
@@ -174,8 +178,8 @@ func (s *Swarm) cutLinkOneWay(step swarmStep) {
 	s.CutWhere(step.lasts, func(from, to *world.Replica) bool { return from == sender && to == receiver })
 }
 
-// missElection starts an election while a process is cut off. Its links return one by one, so it
-// may hear the old leader before the new one.
+// missElection starts an election while one process is partitioned. Its links are restored one at a
+// time, so it may hear from the old leader before the new one.
 func (s *Swarm) missElection(step swarmStep) {
 	absent := s.beginFault(step)[0]
 	for _, other := range world.Without(s.Replicas, absent) {
@@ -184,7 +188,7 @@ func (s *Swarm) missElection(step swarmStep) {
 			return link == [2]*world.Replica{absent, other} || link == [2]*world.Replica{other, absent}
 		})
 	}
-	if world.OneIn(step.rng, 2) { // a deposed leader is then still reading what it wants to send
+	if world.OneIn(step.rng, 2) { // keep a deposed leader busy reading entries to send
 		s.troubleEach(world.Without(s.Replicas, absent), step.lasts, slowReadsOf)
 	}
 	_, followers := Split(world.Without(s.Pick(step.rng, len(s.Replicas)), absent), Leads)
@@ -193,8 +197,8 @@ func (s *Swarm) missElection(step swarmStep) {
 	}
 }
 
-// slowDownThenPartition delays the messages to the targets, and then lets only those in flight
-// arrive. So the last answer that a holder gets is old.
+// slowDownThenPartition delays messages to the targets, then cuts their outgoing links so that only
+// responses already in flight arrive. As a result, the last response that a holder receives is old.
 func (s *Swarm) slowDownThenPartition(step swarmStep) {
 	some, delay := s.beginFault(step), world.RandomDuration(step.rng, s.Settings.TTL/2)
 	slowFor := s.Settings.TTL/4 + world.RandomDuration(step.rng, s.Settings.TTL/2)
@@ -202,7 +206,7 @@ func (s *Swarm) slowDownThenPartition(step swarmStep) {
 	s.Later(slowFor, func() { s.cutFrom(some, step.lasts) })
 }
 
-// delayTo delays the messages of the other processes to some.
+// delayTo delays messages from the rest of the fleet to the given replicas.
 func (s *Swarm) delayTo(some []*world.Replica, delay, lasts time.Duration) {
 	s.disturbLinks(lasts, func(from, to *world.Replica, state *linkState) {
 		if !slices.Contains(some, from) && slices.Contains(some, to) {
@@ -211,13 +215,13 @@ func (s *Swarm) delayTo(some []*world.Replica, delay, lasts time.Duration) {
 	})
 }
 
-// cutFrom stops the messages of some to the other processes.
+// cutFrom drops messages from the given replicas to the rest of the fleet.
 func (s *Swarm) cutFrom(some []*world.Replica, lasts time.Duration) {
 	s.CutWhere(lasts, func(from, to *world.Replica) bool { return slices.Contains(some, from) && !slices.Contains(some, to) })
 }
 
-// beginIsland cuts the targets from all other processes and from the witness. On the island, a
-// cluster can keep its majority and its holders while another one forms.
+// beginIsland partitions the targets from all other processes and from the witness. On this island,
+// a cluster can keep its majority and its holders while another cluster forms outside.
 func (s *Swarm) beginIsland(step swarmStep) (island []*world.Replica) {
 	island = s.beginFault(step)
 	s.Partition(island, step.lasts)
@@ -236,7 +240,7 @@ func (s *Swarm) restartOthers(step swarmStep, island []*world.Replica) {
 	}
 }
 
-// troubleWitness replaces an earlier trouble of the witness.
+// troubleWitness injects a witness fault for the given replicas, replacing any earlier one.
 func (s *Swarm) troubleWitness(some []*world.Replica, step swarmStep, trouble WitnessTrouble) {
 	delay := s.Settings.witnessTimeout / world.OneOf[time.Duration](step.rng, 16, 6, 3)
 	s.Record("the witness is in trouble for %s", world.Names(some))
@@ -248,12 +252,12 @@ func (s *Swarm) troubleWitness(some []*world.Replica, step swarmStep, trouble Wi
 	}
 }
 
-// setWitness gives the calls of the troubled replicas this trouble for d.
+// setWitness applies trouble for d to the witness calls of the replicas that match troubled.
 func (s *Swarm) setWitness(troubled func(*world.Replica) bool, d time.Duration, trouble WitnessTrouble, delay time.Duration) {
 	s.Record("for %s, the witness %s (%s)", d, trouble, delay)
 	isBridged := s.Settings.witnessTimeout == world.LongWitnessTimeout && d <= world.BridgedOutage
 	if !isBridged {
-		s.ledger.noteWitnessFault(d + 4*delay) // a late swap takes so long
+		s.ledger.noteWitnessFault(d + 4*delay) // a late swap can take up to 4*delay
 	}
 	ends := time.Now().Add(d)
 	s.Witness.Set(trouble, delay, func(r *world.Replica) bool { return troubled(r) && time.Now().Before(ends) })
@@ -280,7 +284,7 @@ func (s *Swarm) losePackets(step swarmStep) {
 	})
 }
 
-// breakStreams resets streams of the targets in the middle of a request or a reply.
+// breakStreams resets the targets' connections in the middle of a request or response.
 func (s *Swarm) breakStreams(step swarmStep) {
 	for _, r := range s.beginTrouble(step) {
 		for _, other := range world.Without(s.Replicas, r) {
@@ -306,19 +310,19 @@ func (s *Swarm) pause(step swarmStep) {
 	}
 }
 
-// freezeNetwork stops the sockets of the targets. Unlike in a pause, their clocks run on.
+// freezeNetwork freezes the targets' sockets. Unlike in a pause, their clocks keep running.
 func (s *Swarm) freezeNetwork(step swarmStep) {
 	for _, r := range s.beginTrouble(step) {
 		s.World.Net.Freeze(r.IP)
 		s.Later(step.lasts, func() {
-			if !r.Clock.Stopped() { // otherwise the end of that pause thaws them
+			if !r.Clock.Stopped() { // a paused process is thawed when its pause is over
 				s.World.Net.Thaw(r.IP)
 			}
 		})
 	}
 }
 
-// overload is Member.Overload for faults that overlap.
+// overload is like Member.Overload, but can overlap with other faults.
 func (s *Swarm) overload(step swarmStep) {
 	some, lag := s.beginTrouble(step), time.Millisecond+world.RandomDuration(step.rng, world.OneOf(step.rng, 100*time.Millisecond, time.Second))
 	for _, r := range some {
@@ -333,8 +337,8 @@ func (s *Swarm) overload(step swarmStep) {
 	s.postponeRecovery(step.lasts + 2*lag)
 }
 
-// crashIfSpare kills a process and restarts it in place. A voter in memory is then lost, so nothing
-// happens until the last one has been replaced.
+// crashIfSpare kills a process and restarts it in place. Doing so loses an in-memory voter, so the
+// step is skipped until the previous victim has been replaced.
 func (s *Swarm) crashIfSpare(step swarmStep) {
 	isRestarting := func(r *world.Replica) bool { return len(r.Busy) > 0 || r.Cluster() == nil }
 	if slices.ContainsFunc(s.Replicas, isRestarting) || s.World.VoterCount() < min(s.Plan.Size, s.Plan.Voters) {
@@ -343,7 +347,7 @@ func (s *Swarm) crashIfSpare(step swarmStep) {
 	s.RestartInPlace(s.choose(step)[0], false, world.OneOf(step.rng, 0, step.lasts, step.lasts))
 }
 
-// switchOff kills processes with their machines, which are silent until they have booted again.
+// switchOff powers off the targets' machines, which are unresponsive until they have rebooted.
 func (s *Swarm) switchOff(step swarmStep) {
 	some := s.beginFault(step)
 	s.isolate(some, step.lasts)
@@ -355,9 +359,10 @@ func (s *Swarm) switchOff(step swarmStep) {
 	}
 }
 
-// stepWallClock sets wall clocks wrong, and later right again.
+// stepWallClock skews the targets' wall clocks, and later corrects them.
 func (s *Swarm) stepWallClock(step swarmStep) {
-	// Small steps break no condition, because all of one plan add up to less than SessionTTL.
+	// Small steps don't violate wallClocksAgree, because even all of a plan's steps together add up to
+	// less than SessionTTL.
 	small := shortestSessionTTL / time.Duration(2*len(s.Plan.steps)+1)
 	size := world.OneOf(step.rng, small, time.Minute, 24*time.Hour)
 	if size > small {
@@ -373,12 +378,12 @@ func (s *Swarm) stepWallClock(step swarmStep) {
 	}
 }
 
-// suspend lets the clocks of hosts leap ahead of Go's timers, as the sleep of a machine does.
+// suspend makes the targets' clocks jump ahead of Go's timers, as happens when a machine sleeps.
 func (s *Swarm) suspend(step swarmStep) {
 	for _, r := range s.beginTrouble(step) {
 		r.Clock.Jump(step.lasts)
 	}
 }
 
-// postponeRecovery makes the check of the recovery wait for a fault that ends by itself after d.
+// postponeRecovery delays the recovery check by at least d, for a fault that clears on its own.
 func (s *Swarm) postponeRecovery(d time.Duration) { s.Later(d, func() {}) }

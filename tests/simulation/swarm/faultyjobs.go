@@ -10,9 +10,9 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// A job can be the fault itself: it ignores its cancellation, or kills each process that runs it.
-// The first step plays one of those in a calm fleet, and checks what the manual promises. The later
-// steps mix them with other faults.
+// A job can itself be the fault, by ignoring cancellation or by killing every process that runs it.
+// The first step simulates one of these in a healthy fleet and checks what the manual promises.
+// Later steps combine them with other faults.
 var onFaultyJobs = swarmFocus{
 	name: "jobs that hang or kill their process",
 	fleet: func(p *Plan, rng *rand.Rand) {
@@ -38,7 +38,7 @@ var (
 	killingJob  = stepKind{name: "a job kills its processes", do: func(s *Swarm, step swarmStep) { s.poisonJob(step.rng, step.lasts) }}
 )
 
-// faultyJobPoll is shorter than any run.
+// faultyJobPoll is the polling interval for faulty jobs. It is shorter than any job run.
 const faultyJobPoll = 100 * time.Millisecond
 
 // hangJobs keeps cancelled jobs from returning for d.
@@ -47,7 +47,7 @@ func (s *Swarm) hangJobs(d time.Duration) {
 	s.Later(d, func() { s.work.hangs.Add(-1) })
 }
 
-// hang blocks a cancelled job while hangJobs applies and its process lives.
+// hang blocks a cancelled job for as long as hangJobs is in effect and the process is alive.
 func (p *Process) hang() {
 	for p.hangs.Load() > 0 && !p.Instance.Stopped() && p.ctx.Err() == nil {
 		time.Sleep(faultyJobPoll)
@@ -59,7 +59,7 @@ func (p *Process) isFaulty(ctx context.Context) bool {
 	return strings.TrimSuffix(distlock.LockFrom(ctx).Key(), "/0") == p.swarm.Plan.jobs[0].name
 }
 
-// faultyRunner returns the replica that runs the job of isFaulty, or nil.
+// faultyRunner returns the replica that is running the faulty job (see isFaulty), or nil.
 func (s *Swarm) faultyRunner() *world.Replica {
 	for _, r := range s.Replicas {
 		if p := s.Host(r).application.Load(); p != nil && p.faultyRuns.Load() > 0 && len(r.Busy) == 0 {
@@ -69,7 +69,8 @@ func (s *Swarm) faultyRunner() *world.Replica {
 	return nil
 }
 
-// poisonJob kills each faultyRunner for d. The result counts the crashes while the swarm waits.
+// poisonJob kills whichever process runs the faulty job, repeatedly, for d. The returned counter is
+// incremented for each crash as the swarm waits.
 func (s *Swarm) poisonJob(rng *rand.Rand, d time.Duration) (crashes *int) {
 	crashes = new(int)
 	end, down := time.Now().Add(d), s.Settings.TTL+world.RandomDuration(rng, 2*s.Settings.TTL)
@@ -106,7 +107,7 @@ func (s *Swarm) checkHangIsReported(swarmStep) {
 	s.awaitJobs()
 	s.work.hangs.Add(1)
 	defer s.work.hangs.Add(-1)
-	// A pause can miss a short run of a cron job.
+	// PauseJob can miss a short cron run, so try several times.
 	for attempts := 0; ; attempts++ {
 		if attempts == 10 || !s.eventually(longestJobPause, func() bool { return s.faultyRunner() != nil }) {
 			s.World.Fatalf("got no run of %s to cancel, want one", job.name)

@@ -17,47 +17,48 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// swarmService says to which service a process belongs.
+// swarmService identifies the service that a process belongs to.
 type swarmService uint8
 
 const (
 	ownService    swarmService = iota
-	copiedService              // it has the same secret, and a copy of the record
-	otherService               // it has the same Group and witness, and another secret
+	copiedService              // same secret, but a copy of the witness record
+	otherService               // same Group and witness, but a different secret
 )
 
-// Host is what the swarm knows of a replica. All goroutines may use it.
+// Host is the swarm's state for one replica. It is safe for concurrent use, except as noted.
 type Host struct {
 	*world.Replica
 	service     swarmService
 	noVote      bool
-	unlisted    bool // discovery never gives its address
+	unlisted    bool // discovery never returns its address
 	Machine     string
 	clockRate   float64
 	disk        *swarmDisk
-	skew        atomic.Int64 // of the wall clock, a time.Duration
-	Gone        atomic.Bool  // it has stopped for good
+	skew        atomic.Int64 // wall clock offset, as a time.Duration
+	Gone        atomic.Bool  // permanently stopped
 	CreatedAt   time.Time
-	goneAt      time.Time    // valid once gone is set
-	vanished    atomic.Bool  // it has gone with its DataDir, or its goodbye may be lost
-	StaysListed atomic.Bool  // although it has gone
+	goneAt      time.Time    // valid once Gone is set
+	vanished    atomic.Bool  // Gone with its DataDir, and its leave notice may be lost
+	StaysListed atomic.Bool  // discovery keeps returning it after it is Gone
 	unready     atomic.Int32 // the number of faults that keep it out of discovery
-	holding     atomic.Bool  // it holds keptKey
-	nameClashed atomic.Bool  // it has had the name of another process, or another process had its name
-	// sawOtherRecord says that it has had a copy of the record, or the old primary of the store.
+	holding     atomic.Bool  // currently holds keptKey
+	nameClashed atomic.Bool  // shared its name with another process at some point
+	// sawOtherRecord is set once the host has been pointed at a copy of the witness record, or at the
+	// store's old primary.
 	sawOtherRecord atomic.Bool
 
-	application   atomic.Pointer[Process]     // nil while none runs
-	state         atomic.Pointer[raftfsm.FSM] // of its latest server, also during Join
+	application   atomic.Pointer[Process]     // nil if the application isn't running
+	state         atomic.Pointer[raftfsm.FSM] // its latest server's FSM, even during Join
 	hasHadDataDir atomic.Bool
 	Off           atomic.Int32                   // the number of faults that keep its machine off
-	Exited        atomic.Pointer[world.Instance] // the last process that the orchestrator has stopped
-	timeouts      sync.Map                       // the set of its processes' configuredTimeouts
+	Exited        atomic.Pointer[world.Instance] // the last process the orchestrator stopped
+	timeouts      sync.Map                       // each configuredTimeout its processes used
 
 	// Only the test's goroutine uses these.
-	dead        bool // its machine never answers again
-	lostAddress bool // a later host has it
-	IsOutdated  bool // it is to be replaced, so new pods are spread without regard to it
+	dead        bool // its machine is permanently unresponsive
+	lostAddress bool // its address was reassigned to a newer host
+	IsOutdated  bool // about to be replaced, so it's ignored when spreading new pods
 }
 
 // Host returns the host of r.
@@ -70,17 +71,17 @@ func (s *Swarm) AllHosts() []*Host {
 	return s.hosts
 }
 
-// create returns a new replica, and starts its application. An empty name means a new
-// one. The caller configures the replica.
+// create returns a new replica and starts its application. If name is empty, it generates one. The
+// caller must configure the replica.
 func (s *Swarm) create(rng *rand.Rand, name, dir string, noVote bool) *world.Replica {
 	return s.createIn(ownService, rng, name, dir, noVote)
 }
 
-// createIn is create for any service.
+// createIn is like create, but for any service.
 func (s *Swarm) createIn(service swarmService, rng *rand.Rand, name, dir string, noVote bool) *world.Replica {
 	p := s.Plan
 	if name == "" {
-		// The first letter is random, because the process with the lowest name founds a cluster.
+		// Randomize the first letter, because the process with the lowest name bootstraps the cluster.
 		name = fmt.Sprintf("%c-%d", 'a'+rng.IntN(26), len(s.Created))
 	}
 	r := s.NewReplica(name, dir)
@@ -94,13 +95,14 @@ func (s *Swarm) createIn(service swarmService, rng *rand.Rand, name, dir string,
 	h := &Host{Replica: r, service: service, noVote: noVote, Machine: machine, clockRate: 1, CreatedAt: time.Now()}
 	h.unlisted = p.hidesClients && noVote || p.discovery == BySeeds && r.Index >= p.Size
 	h.disk = newSwarmDisk(s, h)
-	if p.slowestClock != 0 { // Go's timers have the rate 1, which is in each range
+	if p.slowestClock != 0 { // every range includes 1, the rate of Go's timers
 		h.clockRate = p.slowestClock * world.OneOf(rng, 1, 1, 1.1, 1.2)
 		r.Clock.SetRate(h.clockRate)
 	}
 	if p.wallsDiffer {
-		// No clock is behind, because virtual time begins in 2000, as gossip.Millis does. All starts
-		// before that would get the same time. onClocksThatGoBack plays that.
+		// Only skew clocks forward. Virtual time starts in 2000, which is also the epoch of
+		// gossip.Millis, so all earlier start times would collapse to the same value. onClocksThatGoBack
+		// covers that case.
 		h.skew.Store(int64(world.OneOf[time.Duration](rng, 48, 24, 0) * time.Hour))
 	}
 	r.Hooks.Wall = func() time.Time { return time.Now().Add(time.Duration(h.skew.Load())) }
@@ -110,13 +112,13 @@ func (s *Swarm) createIn(service swarmService, rng *rand.Rand, name, dir string,
 	s.hosts = append(s.hosts, h)
 	s.mu.Unlock()
 	s.rewire()
-	if service != otherService { // the keys of two services are independent
-		s.workers.Go(func() { s.work.follow(h) }) // ends with the host or the run
+	if service != otherService { // another service's keys are independent of ours
+		s.workers.Go(func() { s.work.follow(h) }) // exits when h is Gone or the run is over
 	}
 	return r
 }
 
-// use makes next the settings of the processes that start from now on.
+// use applies next to all processes that start from now on.
 func (s *Swarm) use(next Settings) {
 	if next.TTL < s.longest.TTL {
 		s.Checker.breaks(ttlIsNotShortened)
@@ -126,8 +128,8 @@ func (s *Swarm) use(next Settings) {
 	s.longestTTL.Store(int64(s.longest.TTL))
 }
 
-// configuration returns a function that gives r the present settings of the fleet. It also undoes
-// each mistake of the operator.
+// configuration returns a function that applies the fleet's current settings to r's Config, which
+// also undoes any operator mistake.
 func (s *Swarm) configuration(r *world.Replica) func(*distlock.Config) {
 	settings, dir := s.Settings, s.Directory()
 	var peers []string
@@ -167,7 +169,7 @@ func (s *Swarm) configuration(r *world.Replica) func(*distlock.Config) {
 	}
 }
 
-// giveWitness sets the fields of cfg that concern the witness.
+// giveWitness sets the witness-related fields of cfg.
 func (s *Swarm) giveWitness(h *Host, cfg *distlock.Config, settings Settings) {
 	access := faultyAccess{cmp.Or(settings.copied, s.Witness), h.Replica}
 	line := &world.WitnessLine{Witness: access}
@@ -185,17 +187,18 @@ func (s *Swarm) giveWitness(h *Host, cfg *distlock.Config, settings Settings) {
 	}
 }
 
-// noteSwap logs the swaps that are no beats, or that arrive after their caller has timed out.
+// noteSwap logs unusual swaps: those that leave the record vacant or challenged, and those that
+// took effect after their caller timed out.
 func (s *Swarm) noteSwap(r *world.Replica, record witness.Record, late bool) {
 	if late || record.Vacant() || record.Challenged {
 		s.World.Note("m%d swaps%s: %+v", r.Index, world.IfTrue(late, " late"), record)
 	}
 }
 
-// StoredRecord returns the record, or zero if there is none.
+// StoredRecord returns the witness record, or the zero Record if there is none.
 func (s *Swarm) StoredRecord() witness.Record { return s.World.ReadRecord(s.Witness.store) }
 
-// choose returns the targets of step, and records the step. The result is not empty.
+// choose selects step's targets and records the step. It always returns at least one replica.
 func (s *Swarm) choose(step swarmStep) []*world.Replica {
 	all := s.Pick(step.rng, len(s.Replicas))
 	count := 1 + step.rng.IntN(len(all))

@@ -8,18 +8,18 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// swarmFocus steers a plan to the states in which one family of safety rules matters. Such a state
-// needs several choices to coincide, which an even draw makes too rare. All that a focus does not
-// decide stays random.
+// swarmFocus steers a plan toward the states in which one family of safety rules matters. Reaching
+// such a state takes several coinciding choices, which is too rare with uniform sampling. Whatever
+// the focus doesn't set stays random.
 //
-// Some focuses test more than safety and recovery. A promise such as "an outage of the witness
-// costs no lock" holds only if nothing else fails, so its plans have no other faults. And most
-// plans have short timeouts, with which a needless wait for the WitnessTimeout cannot show. So some
-// have exactly a recommended setup, and play single failures, each with the time that the manual
-// promises.
+// Some focuses test more than safety and recovery. A guarantee such as "no lock is lost in a
+// witness outage" only holds if nothing else fails, so those plans contain no other faults. Also,
+// most plans use short timeouts, which would hide an unnecessary wait for the WitnessTimeout. Some
+// focuses therefore use a recommended setup unchanged, inject one failure at a time, and check the
+// recovery time that the manual promises.
 type swarmFocus struct {
 	name string
-	// fleet changes the fleet that the seed has drawn.
+	// fleet adjusts the randomly generated fleet.
 	fleet func(*Plan, *rand.Rand)
 	steps func(*Plan, *rand.Rand)
 }
@@ -27,7 +27,7 @@ type swarmFocus struct {
 var (
 	onAnything = swarmFocus{"anything", (*Plan).mayLetTheLeaderChoose, (*Plan).drawAnySteps}
 
-	// A lease matters if its holder is cut off, and the others can grant the key again.
+	// Leases matter when a holder is partitioned and the rest of the cluster can grant its key again.
 	onLeases = swarmFocus{
 		name: "leases",
 		fleet: func(p *Plan, rng *rand.Rand) {
@@ -45,7 +45,7 @@ var (
 		},
 	}
 
-	// Logs diverge if leaders change while entries and snapshots are under way.
+	// Logs can diverge when the leader changes while entries and snapshots are in flight.
 	onLogs = swarmFocus{
 		name: "the logs of Raft",
 		fleet: func(p *Plan, rng *rand.Rand) {
@@ -64,7 +64,8 @@ var (
 		},
 	}
 
-	// While most voters live, the cluster must recover soon from any number of faults.
+	// As long as a majority of voters survives, the cluster must recover quickly from any number of
+	// faults.
 	onOverlappingFaults = swarmFocus{
 		name: "overlapping faults",
 		fleet: func(p *Plan, rng *rand.Rand) {
@@ -79,7 +80,7 @@ var (
 			p.demands.servedWithin, p.demands.comparesLogs = world.RecoverWithin, true
 		},
 		steps: func(p *Plan, rng *rand.Rand) {
-			p.Expect = max(p.Expect, p.Size/2+1) // a second cluster would end the checks
+			p.Expect = max(p.Expect, p.Size/2+1) // a second cluster would disable the checks
 			kinds := kindsNamed("isolate each", "cut single links", "cut one link in one direction", "cut in one direction", "miss an election",
 				"delay", "lose packets", "break streams", "overload", "freeze the network", "pause", "slow reads", "slow snapshots")
 			whom := []targets{theLeader, anyOne}
@@ -93,7 +94,8 @@ var (
 		},
 	}
 
-	// The roll call matters if processes without a cluster cannot reach one that still grants.
+	// The roll call matters when processes that have no cluster can't reach one that is still granting
+	// locks.
 	onRollCall = swarmFocus{
 		name: "the roll call",
 		fleet: func(p *Plan, rng *rand.Rand) {
@@ -106,7 +108,7 @@ var (
 		},
 	}
 
-	// The witness's record matters if one cluster follows another.
+	// The witness record matters when one cluster succeeds another.
 	onSuccessors = swarmFocus{
 		name: "the successors of a cluster",
 		fleet: func(p *Plan, rng *rand.Rand) {
@@ -119,14 +121,14 @@ var (
 		},
 	}
 
-	// The witness's lease matters if a cluster keeps its majority, but loses the witness.
+	// The witness lease matters when a cluster keeps its majority but loses access to the witness.
 	onTakeovers = swarmFocus{
 		name: "takeovers",
 		fleet: func(p *Plan, rng *rand.Rand) {
 			p.Size, p.troubledStart = min(max(p.Size, 2), 4), false
 			p.Settings.witness, p.Settings.Durable = true, p.Settings.Durable && world.OneIn(rng, 2)
-			p.Settings.TTL = world.OneOf(rng, shortestSessionTTL, 5*time.Second) // 5 s outlasts a start
-			// A slow clock uses up the margin of the lease.
+			p.Settings.TTL = world.OneOf(rng, shortestSessionTTL, 5*time.Second) // 5 s outlasts startup
+			// A slow clock uses up the lease's safety margin.
 			if world.OneIn(rng, 2) {
 				p.slowestClock = 1 / 1.2
 			}
@@ -139,7 +141,7 @@ var (
 		},
 	}
 
-	// The first start lasts for a moment, so only faults that come at once disturb it.
+	// The initial bootstrap is brief, so faults must be injected immediately to disrupt it.
 	onFirstStart = swarmFocus{
 		name: "the first start",
 		fleet: func(p *Plan, rng *rand.Rand) {
@@ -153,7 +155,8 @@ var (
 		},
 	}
 
-	// Reform is needed after most voters are lost for good, and is a mistake in a partition.
+	// Reform is necessary after a majority of voters is permanently lost, but is a mistake during a
+	// partition.
 	onReform = swarmFocus{
 		name: "Reform",
 		fleet: func(p *Plan, rng *rand.Rand) {
@@ -187,7 +190,8 @@ var (
 )
 
 func drawFocus(seed uint64, rng, extra *rand.Rand) swarmFocus {
-	// With a stream of its own, a change to a list leaves the plans of the other seeds as they are.
+	// Each group of focuses has its own random stream, so editing one list doesn't change the plans of
+	// unrelated seeds.
 	if own := rand.New(rand.NewPCG(seed, 4)); world.OneIn(own, 10) {
 		return world.OneOf(own, onSingleRules...)
 	}
@@ -221,7 +225,8 @@ func drawFocus(seed uint64, rng, extra *rand.Rand) swarmFocus {
 	return world.OneOf(rng, onLeases, onLogs, onRollCall, onSuccessors, onTakeovers, onFirstStart, onReform, onUpdates)
 }
 
-// oneAtATime is the timing of steps that do not overlap, and each last at least for least.
+// oneAtATime returns the timing for count non-overlapping steps, each with a minimum duration of
+// least.
 func oneAtATime(count int, least time.Duration) stepTiming {
 	return stepTiming{count: count, gaps: []time.Duration{2 * time.Second}, lengths: []time.Duration{least / 2}, least: least, inTurn: true}
 }

@@ -10,12 +10,12 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// A second cluster can form if processes start while others are paused, slow, cut off or down. An
-// incident is one such fault, together with what the operator does to the other processes
-// meanwhile.
+// A second cluster can form if processes start while others are paused, slow, partitioned or down.
+// An incident is one such fault, combined with whatever the operator does to the other processes
+// while it lasts.
 
 var (
-	// Without a witness, only discovery and the roll call keep the clusters apart.
+	// Without a witness, only discovery and the roll call prevent a second cluster.
 	onIncidents = swarmFocus{
 		name: "incidents",
 		fleet: func(p *Plan, rng *rand.Rand) {
@@ -31,7 +31,7 @@ var (
 		},
 	}
 
-	// With a witness, neither wrong Peers nor a needless Reform may give a key two holders.
+	// With a witness, mutual exclusion must survive both incorrect Peers and an unnecessary Reform.
 	onIncidentsWithAWitness = swarmFocus{
 		name: "incidents with a witness",
 		fleet: func(p *Plan, rng *rand.Rand) {
@@ -52,7 +52,7 @@ var (
 			}
 			faults := []stepKind{{name: "partition from the witness too", do: func(s *Swarm, step swarmStep) { s.beginIsland(step) }}}
 			actions := kindsNamed("trouble the witness", "lose with the disk", "scale down", "use Peers where nothing runs")
-			// Most faults end near a takeover, or near the first grant after it.
+			// Time most faults to clear around a takeover, or around the first grant after it.
 			takeover := p.Settings.witnessTimeout
 			p.addIncidents(rng, faults, actions, world.OneOf(rng, 0, takeover, takeover+p.Settings.TTL))
 		},
@@ -77,8 +77,8 @@ func (p *Plan) weakenDiscovery(rng *rand.Rand) {
 	}
 }
 
-// addIncidents adds one or two incidents. It draws from the usual faults and actions, and from the
-// given ones.
+// addIncidents adds one or two incidents, chosen from the standard faults and actions as well as
+// the given ones.
 func (p *Plan) addIncidents(rng *rand.Rand, faults, actions []stepKind, least time.Duration) {
 	if world.OneIn(rng, 2) {
 		faults = kindsNamed("pause", "delay", "cut in one direction", "kill", "switch machines off", "call Reform during a partition")
@@ -93,8 +93,8 @@ func (p *Plan) addIncidents(rng *rand.Rand, faults, actions []stepKind, least ti
 	}
 }
 
-// scaleUpForAWhile may remove the new processes before the fault ends. A cluster of theirs then
-// never meets the other one.
+// scaleUpForAWhile adds processes temporarily, and may remove them before the fault is repaired. If
+// they formed their own cluster, it then never comes into contact with the original one.
 func (s *Swarm) scaleUpForAWhile(step swarmStep) {
 	graceful := world.OneIn(step.rng, 2)
 	for _, r := range s.addEnoughForACluster(step.rng) {
@@ -106,8 +106,8 @@ func (s *Swarm) scaleUpForAWhile(step swarmStep) {
 	}
 }
 
-// adoptWitness adds the witness. Once all voters know of it, the run has the checks of a fleet that
-// began with one.
+// adoptWitness adds a witness to the fleet. Once all voters know about it, the run is checked as
+// strictly as one that had a witness from the start.
 func (s *Swarm) adoptWitness(step swarmStep) {
 	s.AwaitReady(s.Replicas...)
 	s.change(func(next *Settings) { next.witness, next.noExpect = true, true })
@@ -119,12 +119,13 @@ func (s *Swarm) adoptWitness(step swarmStep) {
 	s.hasAdoptedWitness.Store(true)
 }
 
-// ignoresWitness reports whether r has not joined, or votes and does not know of the witness.
+// ignoresWitness reports whether r hasn't joined yet, or is a voter that doesn't know about the
+// witness.
 func ignoresWitness(r *world.Replica) bool {
 	c := r.Cluster()
 	return c == nil || c.Status().Role == distlock.Voter && !testhook.Inspect(c).Node.LocalRaft.Witnessed()
 }
 
-// reliesOnWitness reports whether the record decides which cluster may grant. All goroutines may
-// call it.
+// reliesOnWitness reports whether the witness record decides which cluster may grant locks. It is
+// safe for concurrent use.
 func (s *Swarm) reliesOnWitness() bool { return s.Plan.HasWitness() || s.hasAdoptedWitness.Load() }

@@ -17,8 +17,8 @@ import (
 type swarmJob struct {
 	name    string
 	kind    jobs.Kind
-	keys    int           // how many of its locks are held while all is well
-	stopsIn time.Duration // how long it runs on after its cancellation
+	keys    int           // the number of locks it holds in a healthy fleet
+	stopsIn time.Duration // how long it keeps running after cancellation
 	cronHabits
 }
 
@@ -34,11 +34,11 @@ var (
 	shardedJob   = swarmJob{name: "shards", kind: jobs.Shards}
 	frequentJob  = swarmJob{name: "cron", kind: jobs.Cron, cronHabits: cronHabits{schedule: distlock.Every(2 * time.Second)}}
 
-	// swarmJobs lack the details that drawJobDetails adds.
+	// swarmJobs are templates, which drawJobDetails completes.
 	swarmJobs = []swarmJob{singletonJob, shardedJob, frequentJob}
 )
 
-// Singletons and shards move if a fault hits the process that runs them.
+// Singletons and shards move to another process when a fault hits the one running them.
 var onMovingJobs = swarmFocus{
 	name: "jobs that move",
 	fleet: func(p *Plan, rng *rand.Rand) {
@@ -54,7 +54,7 @@ var onMovingJobs = swarmFocus{
 	},
 }
 
-// drawJobDetails decides how the jobs of p behave. It needs the steps of p.
+// drawJobDetails randomly chooses how p's jobs behave. Call it after generating p's steps.
 func (p *Plan) drawJobDetails(rng *rand.Rand) {
 	if slices.ContainsFunc(p.jobs, swarmJob.isCron) {
 		p.jobs = append(p.jobs, p.drawNightlyJobs(rng)...)
@@ -73,10 +73,11 @@ func (p *Plan) drawJobDetails(rng *rand.Rand) {
 
 func (j swarmJob) isCron() bool { return j.kind == jobs.Cron }
 
-// offer runs job whenever the cluster gives it to p. It returns when p or the run ends.
+// offer runs job whenever the cluster assigns it to p. It returns when p stops or the simulation is
+// over.
 func (p *Process) offer(job swarmJob) {
 	var err error
-	// The context is not that of the process, because Leave must end the job.
+	// Use the workload's context rather than the process's, so that it's up to Leave to stop the job.
 	switch job.kind {
 	case jobs.Singleton:
 		err = p.Cluster.RunSingleton(p.ctx, job.name, func(ctx context.Context) error { return p.runUntilCancelled(ctx, job) })
@@ -99,7 +100,7 @@ func (p *Process) offer(job swarmJob) {
 // runUntilCancelled is the body of a singleton or a shard.
 func (p *Process) runUntilCancelled(ctx context.Context, job swarmJob) error {
 	lock := distlock.LockFrom(ctx)
-	// A job keeps its lock through a short pause.
+	// A job keeps its lock across a short pause, so we may see the same token again.
 	_, again := p.jobFences.LoadOrStore(lock.Fence(), true)
 	h := p.swarm.Checker.granted(p, world.Claim{Adopted: again}, world.CallStart{}, lock)
 	p.runningJobs.Add(1)
@@ -114,7 +115,8 @@ func (p *Process) runUntilCancelled(ctx context.Context, job swarmJob) error {
 
 const longerThanAnyRun = 1000 * time.Hour
 
-// work takes d, or returns the error of ctx when job has stopped.
+// work simulates a run of length d. If ctx is cancelled first, it returns ctx.Err() after the job's
+// shutdown delay.
 func (p *Process) work(ctx context.Context, job swarmJob, d time.Duration) error {
 	p.ownRuns.Add(1)
 	defer p.ownRuns.Add(-1)
@@ -126,13 +128,13 @@ func (p *Process) work(ctx context.Context, job swarmJob, d time.Duration) error
 		return nil
 	}
 	p.hang()
-	if !p.Instance.Stopped() { // a killed process needs no time
+	if !p.Instance.Stopped() { // a killed process stops immediately
 		time.Sleep(job.stopsIn)
 	}
 	return ctx.Err()
 }
 
-// jobControl is a method of Cluster with which an operator controls a job.
+// jobControl is a Cluster method that an operator uses to control a job, such as PauseJob.
 type jobControl func(c *distlock.Cluster, ctx context.Context, key string) error
 
 // controlJob calls control on r in the background. Any fault may make it fail.
@@ -145,7 +147,7 @@ func (s *Swarm) controlJob(r *world.Replica, control jobControl, job swarmJob) {
 	}
 }
 
-// chooseJob returns the job that step is about. A cron job is mostly one that runs now.
+// chooseJob returns the job that step acts on. It favors cron jobs that are currently running.
 func (s *Swarm) chooseJob(step swarmStep) swarmJob {
 	running := slices.DeleteFunc(slices.Clone(s.Plan.jobs), func(job swarmJob) bool { return !s.ticks.isRunning(job) })
 	if len(running) > 0 && world.OneIn(step.rng, 2) {
@@ -167,7 +169,7 @@ func (s *Swarm) triggerJob(step swarmStep) {
 	s.controlJob(s.choose(step)[0], (*distlock.Cluster).TriggerJob, job)
 }
 
-// forceJob ends a run as an operator ends one that hangs.
+// forceJob force-unlocks a job's key, as an operator would to abort a hung run.
 func (s *Swarm) forceJob(step swarmStep) {
 	s.controlJob(s.choose(step)[0], func(c *distlock.Cluster, ctx context.Context, key string) error {
 		(&world.Load{World: s.World}).Force(ctx, c, key)
@@ -175,7 +177,8 @@ func (s *Swarm) forceJob(step swarmStep) {
 	}, s.chooseJob(step))
 }
 
-// resumeJobs repeats each ResumeJob after the recovery. A new cluster may not list the job yet.
+// resumeJobs repeats every ResumeJob call after recovery. It tolerates ErrInvalid, because a new
+// cluster may not know about the job yet.
 func (s *Swarm) resumeJobs() {
 	for _, job := range s.pausedJobs {
 		if err := s.Replicas[0].Cluster().ResumeJob(s.World.Until(world.ServedWithin), job.name); err != nil && !errors.Is(err, distlock.ErrInvalid) {
@@ -184,7 +187,7 @@ func (s *Swarm) resumeJobs() {
 	}
 }
 
-// pauseAllJobs pauses the jobs of a cluster that works.
+// pauseAllJobs pauses every job. The cluster must be healthy.
 func (s *Swarm) pauseAllJobs() {
 	for _, job := range s.Plan.jobs {
 		s.pausedJobs = append(s.pausedJobs, job)
@@ -194,9 +197,10 @@ func (s *Swarm) pauseAllJobs() {
 	}
 }
 
-// checkJobsArePaused checks that the cluster after a clean end knows the pauses of pauseAllJobs.
+// checkJobsArePaused checks that the jobs paused by pauseAllJobs are still paused in the cluster
+// that follows a clean shutdown.
 func (s *Swarm) checkJobsArePaused() {
-	s.Wait(time.Second) // the application registers its jobs
+	s.Wait(time.Second) // let the application register its jobs
 	all, err := s.Replicas[0].Cluster().Jobs(s.World.Until(world.ServedWithin))
 	runs := func(job distlock.JobInfo) bool { return !job.Paused || len(job.Running) > 0 }
 	if err != nil || len(all) != len(s.Plan.jobs) || slices.ContainsFunc(all, runs) {
@@ -204,12 +208,13 @@ func (s *Swarm) checkJobsArePaused() {
 	}
 }
 
-// awaitJobs waits until all jobs run, and the shards have come to rest in even shares.
+// awaitJobs waits until all jobs are running and the shards have settled into an even distribution.
 func (s *Swarm) awaitJobs() {
 	keys, ticks, wantsTick := 0, s.work.ticks.Load(), false
 	for _, job := range s.Plan.jobs {
 		keys += job.keys
-		// A process whose clock was ahead has run the ticks of the future already.
+		// Don't expect a tick if clocks were skewed: a process whose clock was ahead has already run
+		// future ticks.
 		wantsTick = wantsTick || job.isCron() && !s.Checker.hasBroken(wallClocksAgree)
 	}
 	limit := longestJobPause + s.longest.TTL + world.EvenWithin
@@ -221,8 +226,9 @@ func (s *Swarm) awaitJobs() {
 	}
 }
 
-// shardsStayEven reports whether the shares differ by at most one, and no shard moves for a while.
-// The first even spread may not be final, because a session can expire after the last fault.
+// shardsStayEven reports whether the processes' shard counts differ by at most one, and no shard
+// moves for a while. The first even distribution may not be final, because a session can still
+// expire after the last fault.
 func (s *Swarm) shardsStayEven() bool {
 	shares, starts := s.sharesOfShards(), s.work.shardStarts.Load()
 	switch most := slices.Max(shares); {

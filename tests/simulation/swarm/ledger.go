@@ -12,31 +12,31 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// faultLedger knows whom the faults have hit, and who has voted and led meanwhile. So it can say
-// whether a fault explains a lost lock. All goroutines may use it.
+// faultLedger tracks which processes were hit by faults, and which were voters and leaders at the
+// time, in order to decide whether a fault explains a lost lock. It is safe for concurrent use.
 type faultLedger struct {
 	swarm *Swarm
 
 	mu            sync.Mutex // guards the fields below
 	badLinks      map[[2]*world.Replica]bool
-	troubleEnds   map[*world.Replica]time.Time // of faults inside a process or its machine
+	troubleEnds   map[*world.Replica]time.Time // when each process's or machine's faults clear
 	witnessHeals  time.Time
 	lastFaultEnds time.Time
 	lastNewTerm   time.Time
 
 	servers  map[wire.UUID]observedServer
 	clusters map[wire.UUID]observedCluster
-	causes   map[*world.Replica]observedCause // the latest
+	causes   map[*world.Replica]observedCause // the latest cause for each replica
 }
 
-// observedServer is the last process that has acted as a server.
+// observedServer is the most recent process seen using a given server ID.
 type observedServer struct {
 	host *Host
 	c    *distlock.Cluster
 }
 
-// runs reports whether the server can still answer. It stops its Raft traffic before it sends its
-// goodbyes, which can take most of a short SessionTTL.
+// runs reports whether the server can still respond. A server that is leaving can't: it stops its
+// Raft traffic before sending its leave notices, which can take most of a short SessionTTL.
 func (o observedServer) runs() bool {
 	if o.host == nil || o.host.Cluster() != o.c || o.host.Present.Load().Stopped() {
 		return false
@@ -45,7 +45,7 @@ func (o observedServer) runs() bool {
 	return !n.Goodbyes.Has(n.Identity.ServerID())
 }
 
-// observedCluster is a cluster as its latest leader has seen it.
+// observedCluster is a cluster as seen by its most recent leader.
 type observedCluster struct {
 	term   uint64
 	leader wire.UUID
@@ -57,7 +57,8 @@ type observedCause struct {
 	at time.Time
 }
 
-// observeEvery is far shorter than a fault that can cost a lock.
+// observeEvery is the ledger's sampling interval. It is far shorter than any fault that can cause a
+// lost lock.
 const observeEvery = 200 * time.Millisecond
 
 func newFaultLedger(s *Swarm) *faultLedger {
@@ -70,7 +71,8 @@ func newFaultLedger(s *Swarm) *faultLedger {
 // Latest returns the latest of the given times.
 func Latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
-// noteFault records a fault that lasts for d, and the processes that it troubles from inside.
+// noteFault records a fault of duration d. troubled lists the processes that it affects directly,
+// rather than through the network.
 func (l *faultLedger) noteFault(d time.Duration, troubled ...*world.Replica) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -88,28 +90,29 @@ func (l *faultLedger) noteWitnessFault(d time.Duration) {
 	l.witnessHeals = Latest(l.witnessHeals, time.Now().Add(d))
 }
 
-// noteLink records the state of a link. Lost packets do not count, because locks use streams.
+// noteLink records a link's state. Packet loss is ignored, because lock traffic uses streams.
 func (l *faultLedger) noteLink(from, to *world.Replica, state linkState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.badLinks[[2]*world.Replica{from, to}] = state.cut || state.delay > 0
 }
 
-// calmSince returns the end of the last fault, which may be in the future.
+// calmSince returns the time at which the last fault clears, which may be in the future.
 func (l *faultLedger) calmSince() time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.lastFaultEnds
 }
 
-// noteNewTerm records that a server has applied its first entry of some term.
+// noteNewTerm records that a server applied its first entry in a new term.
 func (l *faultLedger) noteNewTerm() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lastNewTerm = time.Now()
 }
 
-// steadySince is calmSince, but also counts each new leader, which gives the sessions more time.
+// steadySince is like calmSince, but also treats a leader change as a disruption, because a new
+// leader gives sessions more time.
 func (l *faultLedger) steadySince() time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -126,7 +129,7 @@ func (l *faultLedger) isTroubledLocked(r *world.Replica) bool {
 	return !time.Now().After(l.troubleEnds[r])
 }
 
-// follow observes the processes until the run ends.
+// follow samples the processes periodically until the run is over.
 func (l *faultLedger) follow() {
 	for world.SleepWithin(l.swarm.Ctx, observeEvery) {
 		for _, h := range l.swarm.AllHosts() {
@@ -149,7 +152,8 @@ func (l *faultLedger) observeRoles(h *Host) {
 	id, term := n.Identity.IDs(), n.Term()
 	voters, _ := n.LocalRaft.VoterSet()
 	isMissed := l.swarm.Plan.listsWhatRuns() && !h.isListed(l.swarm.Plan.DNSLag)
-	// A new cluster of unlisted processes must not excuse its own first grant.
+	// Require an earlier grant, so that a new cluster of undiscoverable processes can't excuse its own
+	// first one.
 	isBeyondSeeds := h.unlisted && l.swarm.Checker.hasGranted(id.Cluster)
 	if voters[id.Server] && (isMissed || isBeyondSeeds) {
 		l.swarm.Checker.breaks(votersAreListed)
@@ -162,8 +166,8 @@ func (l *faultLedger) observeRoles(h *Host) {
 	}
 }
 
-// observeCause records the fault that can now keep h from renewing its session in cluster, if there
-// is one. It returns the latest such fault.
+// observeCause records the fault, if any, that could currently prevent h from renewing its session
+// in cluster. It returns the most recent such fault.
 func (l *faultLedger) observeCause(h *Host, cluster wire.UUID) observedCause {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -177,21 +181,21 @@ func (l *faultLedger) causeLocked(h *Host, cluster wire.UUID) allowance {
 	c := l.clusters[cluster]
 	leaderWorks := l.servesLocked(c.leader, h) && l.hasMajorityLocked(c, l.servers[c.leader].host)
 	switch {
-	case l.lastFaultEnds.IsZero(): // a graceful stop is no fault, so it must not cost the majority
+	case l.lastFaultEnds.IsZero(): // graceful shutdowns alone must never lose the majority
 		return ""
 	case l.isTroubledLocked(h.Replica):
 		return holderWasHit
 	case !l.hasMajorityLocked(c, h):
 		return majorityWasHit
 	case !leaderWorks && l.swarm.Plan.Settings.TTL < fixture.DefaultSessionTTL:
-		return leaderWasHit // an election may take half of such a SessionTTL
+		return leaderWasHit // an election can take half of a SessionTTL this short
 	case time.Now().Before(l.witnessHeals):
 		return witnessWasHit
 	}
 	return ""
 }
 
-// servesLocked reports whether the process of server runs well, and has good links with h.
+// servesLocked reports whether server's process is healthy and has working links to and from h.
 func (l *faultLedger) servesLocked(server wire.UUID, h *Host) bool {
 	o := l.servers[server]
 	if !o.runs() || l.isTroubledLocked(o.host.Replica) {
@@ -214,7 +218,8 @@ func (c observedCluster) mostVoters(are func(server wire.UUID) bool) bool {
 	return count > len(c.voters)/2
 }
 
-// explainLoss returns the fault that explains why h has just lost its session in cluster, or "".
+// explainLoss returns the fault that explains why h just lost its session in cluster, or "" if
+// there is none.
 func (l *faultLedger) explainLoss(h *Host, cluster wire.UUID) allowance {
 	cause := l.observeCause(h, cluster)
 	if time.Since(cause.at) > time.Duration(l.swarm.longestTTL.Load()) {
@@ -223,10 +228,12 @@ func (l *faultLedger) explainLoss(h *Host, cluster wire.UUID) allowance {
 	return cause.allowance
 }
 
-// hasLostMajority reports whether some cluster lacks most of its voters for good. A cluster whose
-// processes are all still in Join cannot be observed, so it may have.
+// hasLostMajority reports whether any cluster has permanently lost its majority. We can't observe a
+// cluster whose processes are all still in Join, so if none has been observed, we assume that one
+// has.
 func (l *faultLedger) hasLostMajority(durable bool) bool {
-	// A disk passes to the next pod with the same name, which may vanish before anybody observes it.
+	// Track disks by name: a disk is inherited by the next pod with the same name, which may vanish
+	// before we ever observe it.
 	lostDisks := map[string]bool{}
 	for _, h := range l.swarm.AllHosts() {
 		lostDisks[h.Name] = lostDisks[h.Name] || h.vanished.Load()

@@ -12,15 +12,15 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// This file has the promised events in which a cluster with a witness ends. Each limit counts from
-// the first process that can act.
+// This file contains the events that terminate a cluster with a witness, and for which the manual
+// promises a recovery time. Each limit is measured from when the first process is able to act.
 
-// afterSilence returns the limit of a takeover that must wait for W.
+// afterSilence returns the time limit for a takeover that must wait out the witness timeout.
 func (s *Swarm) afterSilence() time.Duration {
 	return s.longest.witnessTimeout + s.Settings.TTL + world.TakeoverSlack
 }
 
-// afterUnprovenEnd returns the limit of a takeover that only a Platform can hasten.
+// afterUnprovenEnd returns the time limit for a takeover that only a Platform can speed up.
 func (s *Swarm) afterUnprovenEnd() time.Duration {
 	if s.Plan.HasPlatform() {
 		return world.AfterTerminationReports
@@ -28,7 +28,8 @@ func (s *Swarm) afterUnprovenEnd() time.Duration {
 	return s.afterSilence()
 }
 
-// afterCleanEnd returns the limit for pods that start now, after all others have left.
+// afterCleanEnd returns the time limit for pods that start now, after all the previous ones shut
+// down cleanly.
 func (s *Swarm) afterCleanEnd() time.Duration {
 	switch {
 	case !s.Plan.listsWhatRuns():
@@ -46,7 +47,7 @@ func (s *Swarm) crashMostVoters(step swarmStep) {
 	s.keepsPromise(s.Replicas, afterARestart)
 }
 
-// restartTwoVoters is crashMostVoters with no time between the crash and the restart.
+// restartTwoVoters is like crashMostVoters, but restarts the voters immediately.
 func (s *Swarm) restartTwoVoters(step swarmStep) {
 	voters, before := s.beginEvent(step), s.StoredRecord().Takeovers
 	s.crash(voters[:2], 0)
@@ -56,7 +57,8 @@ func (s *Swarm) restartTwoVoters(step swarmStep) {
 	}
 }
 
-// restartBesideDeadMachine restarts one of two voters, when the record no longer names the third.
+// restartBesideDeadMachine kills one voter's machine, waits for it to be dropped from the witness
+// record, and then restarts one of the two remaining voters.
 func (s *Swarm) restartBesideDeadMachine(step swarmStep) {
 	voters := s.beginEvent(step)
 	dead := s.Host(voters[0])
@@ -82,7 +84,7 @@ func (s *Swarm) killMostVoters(step swarmStep) {
 	s.keepsPromise(s.Replicas, s.afterSilence())
 }
 
-// killCrowdedNode kills the node that has most voters, with all its pods.
+// killCrowdedNode kills the node that hosts a majority of the voters, along with all its pods.
 func (s *Swarm) killCrowdedNode(step swarmStep) {
 	s.ageVoters()
 	voters := s.beginEvent(step)
@@ -96,15 +98,15 @@ func (s *Swarm) killCrowdedNode(step swarmStep) {
 	s.keepsPromise(s.Replicas, s.afterSilence())
 }
 
-// crashAll returns when all pods have restarted in place. That can take seconds, because the
-// goroutines of a killed Join must end first.
+// crashAll crashes all pods and returns once they have restarted in place. This can take seconds,
+// because the goroutines of a killed Join must exit first.
 func (s *Swarm) crashAll() {
 	s.crash(s.Replicas, time.Second)
 	s.Actions.Wait()
 }
 
-// crashUntilATakeover restarts all pods in place. It returns in the moment of their takeover, or
-// during the grace period that follows.
+// crashUntilATakeover restarts all pods in place. It returns either at the moment of their takeover
+// or during the grace period that follows.
 func (s *Swarm) crashUntilATakeover(rng *rand.Rand) {
 	was := s.StoredRecord().Cluster
 	s.crashAll()
@@ -119,15 +121,16 @@ func (s *Swarm) crashInALoop(step swarmStep) {
 	}
 	s.crashAll()
 	s.keepsPromise(s.Replicas, afterProofs)
-	// The first takeover puts the fences up to W ahead, and the others must not add to that.
+	// The first takeover advances tokens by up to one witness timeout beyond the clock. Later
+	// takeovers must not add to that lead.
 	lead := time.Until(time.UnixMicro(int64(s.Checker.greatestFence())))
 	if s.Plan.hasLongTimeout() && lead > world.LongWitnessTimeout {
 		s.World.Errorf("the fences are %s ahead of the clock", lead)
 	}
 }
 
-// repairCrashLoop starts one new pod while the old ones wait for their next restart. The Deployment
-// replaces those only when that pod is ready.
+// repairCrashLoop starts one new pod while the old ones are in restart backoff. The Deployment only
+// replaces them once the new pod is ready.
 func (s *Swarm) repairCrashLoop(step swarmStep) {
 	s.beginEvent(step)
 	s.crashUntilATakeover(step.rng)
@@ -147,12 +150,12 @@ func (s *Swarm) leaveWhileVotersRestart(step swarmStep) {
 	leaders, followers := Split(s.beginEvent(step), Leads)
 	standbys, _ := Split(s.Replicas, HasRole(distlock.Standby))
 	s.Later(time.Second, func() { s.renew(step.rng, standbys[0], true, 0) })
-	s.crash(append(leaders, followers[0]), 20*time.Second) // it has left by then
+	s.crash(append(leaders, followers[0]), 20*time.Second) // the standby has left by then
 	s.keepsPromise(s.Replicas, afterProofs)
 }
 
-// renewSandboxes restarts two voters in new network namespaces, so the kernel proves nothing. They
-// keep their names, and perhaps their addresses.
+// renewSandboxes restarts two voters in new network namespaces, so the kernel provides no proof of
+// death. They keep their names, and possibly their addresses.
 func (s *Swarm) renewSandboxes(step swarmStep) {
 	for _, r := range s.beginEvent(step)[:2] {
 		down := world.RandomDuration(step.rng, 3*time.Second)
@@ -165,14 +168,15 @@ func (s *Swarm) renewSandboxes(step swarmStep) {
 	s.keepsPromise(s.Replicas, s.afterUnprovenEnd())
 }
 
-// exitMostVoters kills voters that nothing replaces, as the end of a blue-green deployment does.
+// exitMostVoters kills voters without replacing them, as happens at the end of a blue-green
+// deployment.
 func (s *Swarm) exitMostVoters(step swarmStep) {
 	blue := mostOf(step.rng, s.beginEvent(step))
 	s.deletePods(blue[:min(len(blue), len(s.Replicas)-1)], false)
 	s.keepsPromise(s.Replicas, s.afterUnprovenEnd())
 }
 
-// deletePods stops some together and for good, and waits for that.
+// deletePods permanently stops the given pods, all at the same time, and waits for them to exit.
 func (s *Swarm) deletePods(some []*world.Replica, graceful bool) {
 	for _, r := range some {
 		s.Replicas, s.Shrunk = world.Without(s.Replicas, r), true
@@ -181,7 +185,8 @@ func (s *Swarm) deletePods(some []*world.Replica, graceful bool) {
 	s.Settle()
 }
 
-// replaceAll stops all pods together, calls between, and starts as many new ones.
+// replaceAll stops all pods at the same time, calls between, and starts the same number of new
+// pods.
 func (s *Swarm) replaceAll(rng *rand.Rand, graceful bool, between func()) {
 	old := s.Replicas
 	s.deletePods(old, graceful)
@@ -198,10 +203,11 @@ func (s *Swarm) deleteAllByForce(step swarmStep) {
 	s.keepsPromise(s.Replicas, s.afterUnprovenEnd())
 }
 
-// redeploy also checks that a paused job stays paused.
+// redeploy shuts all pods down gracefully and starts new ones. It also checks that paused jobs stay
+// paused.
 func (s *Swarm) redeploy(step swarmStep) {
 	s.beginEvent(step)
-	// The lock of a dead pod prevents a clean end until its session has expired.
+	// A lock held by a dead pod prevents a clean shutdown until its session expires.
 	s.WaitFor(world.ServedWithin, func() bool { return time.Since(s.ledger.calmSince()) > s.Settings.TTL+anElection })
 	s.pauseAllJobs()
 	var limit time.Duration
@@ -221,7 +227,8 @@ func (s *Swarm) redeployBesideDeadPods(step swarmStep) {
 	s.redeploy(step)
 }
 
-// redeployWithTheAccount is "kubectl delete -f", which deletes the pods' rights before they stop.
+// redeployWithTheAccount simulates "kubectl delete -f", which revokes the pods' RBAC permissions
+// before they stop.
 func (s *Swarm) redeployWithTheAccount(step swarmStep) {
 	s.beginEvent(step)
 	s.Witness.Set(WitnessIsDown, 0, everyReplica)
@@ -229,12 +236,12 @@ func (s *Swarm) redeployWithTheAccount(step swarmStep) {
 	s.keepsPromise(s.Replicas, s.afterUnprovenEnd())
 }
 
-// failATakeover lets new pods hear of a cluster from its last survivor. That one then dies, and so
-// does the machine of a candidate that has just written the record.
+// failATakeover lets new pods learn about a cluster from its last survivor. The survivor then dies,
+// and so does the machine of a takeover candidate that has just written the witness record.
 func (s *Swarm) failATakeover(step swarmStep) {
 	survivors, _ := Split(s.beginEvent(step), Leads)
 	for _, r := range world.Without(s.Replicas, survivors[0]) {
-		s.renew(step.rng, r, false, 3*time.Second) // the survivor knows no leader by then
+		s.renew(step.rng, r, false, 3*time.Second) // the survivor is leaderless by then
 	}
 	s.Wait(3500 * time.Millisecond)
 	s.deletePods(survivors, false)

@@ -10,8 +10,8 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// Short timeouts hide a needless wait, and mixed faults can need several calls of Reform. So these
-// plans have the default timeouts, no witness, and one operation at a time.
+// Short timeouts hide unnecessary waits, and a mix of faults can require several Reform calls.
+// These plans therefore use the default timeouts, no witness, and one operation at a time.
 var onOperations = swarmFocus{
 	name: "operations",
 	fleet: func(p *Plan, rng *rand.Rand) {
@@ -44,7 +44,7 @@ var onOperations = swarmFocus{
 	},
 }
 
-// fleetOperations need a cluster that works, so they come first in a plan.
+// fleetOperations require a healthy cluster, so they come first in a plan.
 var fleetOperations = []stepKind{
 	{name: "give all processes another Group", do: func(s *Swarm, step swarmStep) {
 		for _, r := range s.choose(step) {
@@ -55,7 +55,8 @@ var fleetOperations = []stepKind{
 	{name: "update without a probe", do: (*Swarm).updateWithoutProbe},
 }
 
-// startAllButOne never starts one of the listed processes, if Expect allows that.
+// startAllButOne starts all but one of the processes in the seed list, or all of them if Expect
+// requires it.
 func (s *Swarm) startAllButOne() {
 	if len(s.Replicas) > s.Expect {
 		missing := s.Pick(s.World.Rand, 1)[0]
@@ -65,7 +66,8 @@ func (s *Swarm) startAllButOne() {
 	s.startAll()
 }
 
-// startWithOneName starts all processes with the name of the first, and then corrects the others.
+// startWithOneName starts every process with the first one's name, and later restarts the others
+// with their correct names.
 func (s *Swarm) startWithOneName() {
 	name := s.Replicas[0].Name
 	s.Record("all processes start with the name %s", name)
@@ -81,8 +83,8 @@ func (s *Swarm) startWithOneName() {
 	s.Settle()
 }
 
-// scaleToOneAndBack checks that a cluster goes on with fewer than Expect processes. The others then
-// return with what their platform keeps, such as an outdated DataDir.
+// scaleToOneAndBack checks that a cluster keeps working with fewer than Expect processes. The
+// others then come back with whatever state their platform preserves, such as an outdated DataDir.
 func (s *Swarm) scaleToOneAndBack(step swarmStep) {
 	s.AwaitReady(s.Replicas...)
 	all, oneByOne := s.choose(step), world.OneIn(step.rng, 2)
@@ -107,8 +109,8 @@ func (s *Swarm) scaleToOneAndBack(step swarmStep) {
 	}
 }
 
-// updateWithoutProbe is a rolling update that does not wait until a process is ready. A Deployment
-// starts each new pod before it stops an old one.
+// updateWithoutProbe performs a rolling update that doesn't wait for readiness. A Deployment starts
+// each new pod before stopping an old one.
 func (s *Swarm) updateWithoutProbe(step swarmStep) {
 	graceful := world.OneIn(step.rng, 2)
 	s.Record("an update without a probe begins (graceful: %v)", graceful)

@@ -16,7 +16,8 @@ import (
 const (
 	mostSwarmProcesses = 8
 	wrongGroup         = "other"
-	// An operator goes on with a rolling update after this time, even if a process is not ready.
+	// updateReadyTimeout is how long a rolling update waits for a process to become ready before
+	// moving on anyway.
 	updateReadyTimeout = 6 * time.Second
 )
 
@@ -43,13 +44,13 @@ var operatorActions = []stepKind{
 	}},
 	{name: "add directories", fits: func(p Plan) bool { return !p.isDurable() && p.platform != world.Deployment && p.discovery != "" }, do: func(s *Swarm, step swarmStep) {
 		s.update(step, func(next *Settings) { next.Durable = true })
-		s.ledger.noteFault(step.lasts) // the cluster in memory ends with its last voter
+		s.ledger.noteFault(step.lasts) // the in-memory cluster terminates with its last voter
 	}},
 	{name: "add the witness", fits: func(p Plan) bool { return !p.HasWitness() }, do: func(s *Swarm, step swarmStep) {
 		s.update(step, func(next *Settings) { next.witness = true })
 	}},
-	// A rollback must wait until the leader's clock has passed the fences. With clocks that are days
-	// apart, this operator would stop the last voter long before that.
+	// A rollback must wait for the leader's clock to pass the highest token. If clocks were days
+	// apart, our simulated operator would stop the last voter long before then.
 	{name: "add the witness, and roll back", fits: func(p Plan) bool { return !p.HasWitness() && !p.wallsDiffer }, do: func(s *Swarm, step swarmStep) {
 		s.update(step, func(next *Settings) { next.witness = true })
 		s.Later(2*step.lasts, func() { s.removeWitness(step) })
@@ -59,7 +60,7 @@ var operatorActions = []stepKind{
 var operatorMistakes = []stepKind{
 	{name: "use the name of another process", do: (*Swarm).useWrongName},
 	{name: "use another Group", do: func(s *Swarm, step swarmStep) {
-		// An empty DataDir would belong to the other Group for good.
+		// Skip this if the DataDir may be empty, because the other Group would claim it permanently.
 		if r := s.choose(step)[0]; !s.Durable || s.Plan.isDurable() && r.Cluster() != nil {
 			s.misconfigure(r, step, func(cfg *distlock.Config) { cfg.Group = wrongGroup })
 		}
@@ -67,7 +68,8 @@ var operatorMistakes = []stepKind{
 	{name: "use another Secret", do: func(s *Swarm, step swarmStep) {
 		s.misconfigure(s.choose(step)[0], step, useWrongSecret)
 	}},
-	// Another service could take the record of a durable cluster that has stopped.
+	// Durable fleets are excluded, because another service could take over the witness record while
+	// the cluster is stopped.
 	{name: "give another service the same Group", fits: func(p Plan) bool { return p.HasWitness() && !p.isDurable() }, do: (*Swarm).runOtherService},
 	{name: "use Peers where nothing runs", do: func(s *Swarm, step swarmStep) {
 		s.Checker.breaks(votersAreListed)
@@ -96,7 +98,7 @@ var operatorMistakes = []stepKind{
 	}},
 }
 
-// stopEach calls stop for each target of step, with the time for which the process stays down.
+// stopEach calls stop for each of step's targets, passing a random downtime.
 func (s *Swarm) stopEach(step swarmStep, graceful bool, stop func(r *world.Replica, graceful bool, down time.Duration)) {
 	s.Record("the next processes %s", map[bool]string{true: "leave", false: "are killed"}[graceful])
 	some, longest := s.choose(step), world.OneOf(step.rng, 50*time.Millisecond, 500*time.Millisecond, step.lasts)
@@ -105,7 +107,7 @@ func (s *Swarm) stopEach(step swarmStep, graceful bool, stop func(r *world.Repli
 	}
 }
 
-// restartWith restarts r in place with the settings that it has, except for changes.
+// restartWith restarts r in place, applying changes to its existing Config.
 func (s *Swarm) restartWith(r *world.Replica, graceful bool, down time.Duration, changes ...func(*distlock.Config)) {
 	s.Background(r, func() {
 		if s.Host(r).Gone.Load() {
@@ -125,7 +127,7 @@ func (s *Swarm) RestartInPlace(r *world.Replica, graceful bool, down time.Durati
 	s.restartWith(r, graceful, down)
 }
 
-// restartEmpty kills r, and starts it with an empty DataDir.
+// restartEmpty kills r and restarts it with an empty DataDir.
 func (s *Swarm) restartEmpty(r *world.Replica) {
 	s.Record("%s restarts with an empty DataDir", r.Name)
 	dir := s.World.T.TempDir()
@@ -135,13 +137,14 @@ func (s *Swarm) restartEmpty(r *world.Replica) {
 	})
 }
 
-// Reboot restarts r with its machine, so nothing proves the death of the earlier process.
+// Reboot restarts r along with its machine, so the new process has no proof that the old one died.
 func (s *Swarm) Reboot(r *world.Replica, graceful bool, down time.Duration) {
 	boot := fmt.Sprintf("boot of %s at %s", r.IP, time.Since(s.World.Began))
 	s.restartWith(r, graceful, down, func(*distlock.Config) { r.Proof.Boot = boot })
 }
 
-// renew replaces r as its platform does, and returns the replica that has the present settings.
+// renew replaces r the way its platform would, and returns the replacement, which uses the current
+// settings. On fixed machines, the replacement is r itself.
 func (s *Swarm) renew(rng *rand.Rand, r *world.Replica, graceful bool, down time.Duration) *world.Replica {
 	if s.Platform == world.Machines {
 		s.restartWith(r, graceful, down, s.configuration(r))
@@ -153,14 +156,15 @@ func (s *Swarm) renew(rng *rand.Rand, r *world.Replica, graceful bool, down time
 	return next
 }
 
-// ReplaceWithoutDisk replaces r by a process with another name and an empty DataDir.
+// ReplaceWithoutDisk replaces r with a process that has a new name and an empty DataDir.
 func (s *Swarm) ReplaceWithoutDisk(rng *rand.Rand, r *world.Replica, graceful bool, down time.Duration) {
 	s.Shrunk = true
 	s.replaceWith(r, s.create(rng, "", "", s.Host(r).noVote), graceful, down)
 }
 
-// Stop ends the process of r, which then stays down for a while. A graceful stop counts as a fault
-// only if too few processes stay for a majority. All goroutines may call Stop.
+// Stop stops r's process, which the caller will leave stopped for down. A graceful shutdown only
+// counts as a fault if too few processes remain to form a majority. Stop is safe for concurrent
+// use.
 func (s *Swarm) Stop(r *world.Replica, graceful bool, down time.Duration) {
 	noteFault := func() {
 		staying := slices.DeleteFunc(slices.Clone(s.AllHosts()), func(h *Host) bool {
@@ -173,16 +177,16 @@ func (s *Swarm) Stop(r *world.Replica, graceful bool, down time.Duration) {
 	noteFault()
 	r.End(graceful)
 	s.Host(r).Exited.Store(r.Present.Load())
-	noteFault() // others may have begun to stop meanwhile
+	noteFault() // others may have started shutting down in the meantime
 }
 
-// replaceWith stops r for good, and starts next in its place after down.
+// replaceWith permanently stops r, and starts next in its place after down.
 func (s *Swarm) replaceWith(r, next *world.Replica, graceful bool, down time.Duration, inherit ...func(*distlock.Config)) {
 	s.Record("%s (m%d) replaces %s", next.Name, next.Index, r.Name)
 	s.Replicas[slices.Index(s.Replicas, r)] = next
 	changes := append(inherit, s.configuration(next))
 	s.Host(next).nameClashed.Store(s.Host(r).nameClashed.Load())
-	next.Busy <- struct{}{} // later actions on next wait for its start
+	next.Busy <- struct{}{} // make later actions on next wait until it has started
 	s.StopForGood(r, graceful, func() {
 		defer func() { <-next.Busy }()
 		time.Sleep(down)
@@ -193,11 +197,11 @@ func (s *Swarm) replaceWith(r, next *world.Replica, graceful bool, down time.Dur
 	})
 }
 
-// StopForGood stops r, which never starts again, and then calls next.
+// StopForGood permanently stops r in the background, and then calls next.
 func (s *Swarm) StopForGood(r *world.Replica, graceful bool, next func()) {
 	keepsDisk := s.Plan.isDurable() && slices.ContainsFunc(s.Replicas, func(o *world.Replica) bool { return o.Name == r.Name })
 	h := s.Host(r)
-	began := time.Now() // the goodbye that matters may be that of a restart which is still under way
+	began := time.Now() // the relevant leave notice may come from a restart still in progress
 	s.Background(r, func() {
 		s.Stop(r, graceful, 0)
 		h.vanished.Store(!keepsDisk && s.ledger.calmSince().After(began))
@@ -212,7 +216,7 @@ func (s *Swarm) StopForGood(r *world.Replica, graceful bool, next func()) {
 
 func (s *Swarm) scaleUp(step swarmStep) { s.addEnoughForACluster(step.rng) }
 
-// addEnoughForACluster starts Expect processes, or sometimes one less.
+// addEnoughForACluster starts Expect processes, or occasionally one fewer.
 func (s *Swarm) addEnoughForACluster(rng *rand.Rand, changes ...func(*distlock.Config)) (added []*world.Replica) {
 	for range min(max(1, s.Expect-rng.IntN(4)/3), mostSwarmProcesses-len(s.Replicas)) {
 		added = append(added, s.AddProcess(rng, changes...))
@@ -237,8 +241,8 @@ func (s *Swarm) scaleDown(step swarmStep) {
 	s.stopEach(step, !world.OneIn(step.rng, 3), func(r *world.Replica, graceful bool, _ time.Duration) { s.removeUnlessNeeded(r, graceful) })
 }
 
-// removeUnlessNeeded stops r for good, but keeps as many processes that may vote as a new cluster
-// needs.
+// removeUnlessNeeded permanently stops r, unless that would leave too few potential voters to
+// bootstrap a new cluster.
 func (s *Swarm) removeUnlessNeeded(r *world.Replica, graceful bool) {
 	_, mayVote := Split(world.Without(s.Replicas, r), func(o *world.Replica) bool { return s.Host(o).noVote })
 	if len(mayVote) < max(1, s.Expect) {
@@ -253,15 +257,15 @@ func (s *Swarm) updateTimeouts(step swarmStep) {
 	s.update(step, func(next *Settings) { next.drawTimeouts(step.rng) })
 }
 
-// rollBack returns to the previous timeouts.
+// rollBack starts a rolling update that restores the previous timeouts.
 func (s *Swarm) rollBack(step swarmStep) {
 	s.update(step, func(next *Settings) {
 		next.TTL, next.witnessTimeout, next.timeoutIsUnset = s.previous.TTL, s.previous.witnessTimeout, s.previous.timeoutIsUnset
 	})
 }
 
-// update begins a rolling update, which replaces one that is in progress. Other steps go on
-// meanwhile.
+// update starts a rolling update, superseding any that is in progress. Other steps continue while
+// it runs.
 func (s *Swarm) update(step swarmStep, change func(*Settings)) {
 	next, graceful, waits := s.Settings, !world.OneIn(step.rng, 4), !world.OneIn(step.rng, 4)
 	change(&next)
@@ -279,11 +283,11 @@ type swarmUpdate struct {
 	rng             *rand.Rand
 	graceful, waits bool
 	outdated        []*world.Replica
-	latest          *world.Replica // nil before the first
+	latest          *world.Replica // the latest replacement; nil before the first
 	began           time.Time
 }
 
-// proceed replaces the next process if that is due, and comes back later.
+// proceed replaces the next process if it's time to, and reschedules itself.
 func (u *swarmUpdate) proceed() {
 	s := u.swarm
 	u.outdated, _ = Split(u.outdated, func(r *world.Replica) bool { return slices.Contains(s.Replicas, r) })
@@ -304,13 +308,14 @@ func (u *swarmUpdate) renewNext() {
 	u.latest = u.swarm.renew(u.rng, r, u.graceful, world.RandomDuration(u.rng, 300*time.Millisecond))
 }
 
-// misconfigure restarts r with a wrong configuration, and later with the right one.
+// misconfigure restarts r with a bad configuration, and later restarts it with the correct one.
 func (s *Swarm) misconfigure(r *world.Replica, step swarmStep, mistake func(*distlock.Config)) {
 	s.correctLater(r, step.lasts)
 	s.restartWith(r, !world.OneIn(step.rng, 4), 0, mistake)
 }
 
-// correctLater counts the configuration of r as a fault for d, and then restarts r without it.
+// correctLater records r's misconfiguration as a fault lasting d, and then restarts r with the
+// correct configuration.
 func (s *Swarm) correctLater(r *world.Replica, d time.Duration) {
 	s.ledger.noteFault(d, r)
 	s.Later(d, func() {
@@ -331,10 +336,11 @@ func (s *Swarm) useWrongName(step swarmStep) {
 	s.misconfigure(r, step, func(cfg *distlock.Config) { cfg.Name = other.Name })
 }
 
-// reform asks r to reform the cluster, and reports whether it could ask.
+// reform requests a Reform on r, through the API or the "reform" file. It reports whether the
+// request was made without an error.
 func (s *Swarm) reform(r *world.Replica, gone ...string) bool {
 	select {
-	case r.Busy <- struct{}{}: // a restart would change its Config
+	case r.Busy <- struct{}{}: // block restarts, which would modify r.Config
 		defer func() { <-r.Busy }()
 	default:
 		return false
@@ -344,10 +350,10 @@ func (s *Swarm) reform(r *world.Replica, gone ...string) bool {
 	case r.Clock.Stopped() || s.Host(r).Gone.Load():
 		return false
 	case c != nil:
-		s.reformed = true // also a call that fails may have an effect
+		s.reformed = true // even a failed call may take effect
 		err = c.Reform(s.World.Until(2*time.Second), gone...)
 	case r.Config.DataDir != "" && !r.Config.NoVote && r.Present.Load() != nil:
-		// A DataDir that was never used would refuse the file.
+		// A process whose DataDir has never been used would reject the file.
 		s.reformed = true
 		err = os.WriteFile(filepath.Join(r.Config.DataDir, "reform"), []byte(strings.Join(gone, "\n")), 0o600)
 	default:

@@ -13,21 +13,24 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// This file has the failures for which docs/guarantees.md promises more than a recovery: that
-// nothing happens, or that the next cluster comes early. No other fault may overlap with them.
+// This file contains the failures for which docs/guarantees.md promises more than eventual
+// recovery: either no disruption at all, or an early takeover. They must not overlap with any other
+// fault.
 
 const (
-	// slowestHarmlessCall is a quarter of the 8 s for which the witness may be away by default. A new
+	// slowestHarmlessCall is a quarter of the 8 s witness outage that is tolerated by default. A new
 	// leader needs four calls if its predecessor's last swap lands between its own load and swap.
 	slowestHarmlessCall = 2 * time.Second
-	// slowestCallOfOneLeader applies while the leader stays, which needs only one call for a beat.
+	// slowestCallOfOneLeader is the limit when the leader doesn't change, and so needs only one call
+	// per heartbeat.
 	slowestCallOfOneLeader = 4 * time.Second
-	// restartSlack is what the first grant after a restart in place may take beyond SessionTTL.
+	// restartSlack is how much longer than SessionTTL the first grant may take after an in-place
+	// restart.
 	restartSlack = 2 * time.Second
 )
 
 var (
-	// A lease bridges an outage of the witness, also if the leader changes.
+	// The lease rides out a witness outage, even if the leader changes.
 	onOutages = swarmFocus{
 		name: "outages that cost nothing",
 		fleet: func(p *Plan, rng *rand.Rand) {
@@ -37,7 +40,7 @@ var (
 				p.platform, p.Settings.Durable = world.Deployment, false
 			}
 			p.slowestClock = 0 // a fast clock shortens the lease
-			// The long timeouts are rare, because their outages are expensive.
+			// Choose long timeouts rarely, because their outages are expensive to simulate.
 			const byDefault = 2 * fixture.DefaultSessionTTL
 			p.Settings.witness, p.Settings.TTL = true, fixture.DefaultSessionTTL
 			p.Settings.witnessTimeout = world.OneOf(rng, byDefault, byDefault, byDefault, byDefault, byDefault, byDefault, time.Minute, world.LongWitnessTimeout)
@@ -48,7 +51,7 @@ var (
 		},
 	}
 
-	// A proof of death saves the wait of a takeover, however long that is.
+	// A proof of death lets a takeover skip the witness timeout, however long it is.
 	onRestartsInPlace = swarmFocus{
 		name: "restarts in place",
 		fleet: func(p *Plan, rng *rand.Rand) {
@@ -64,8 +67,9 @@ var (
 		},
 	}
 
-	// After a restart, gossip lists two instances at one address. If the wall clock has gone back,
-	// the dead one seems to be the later one, and could hide the next cluster from a survivor.
+	// After a restart, gossip knows two instances at the same address. If the wall clock went
+	// backward, the dead one appears to be newer, and could hide the next cluster from a surviving
+	// process.
 	onClocksThatGoBack = swarmFocus{
 		name: "clocks that go back",
 		fleet: func(p *Plan, rng *rand.Rand) {
@@ -82,17 +86,17 @@ var (
 				p.startsWithin, p.steps = 10*time.Millisecond, p.steps[:1]
 				p.steps[0].kind = stepKind{name: "restart new voters with earlier clocks", do: (*Swarm).restartSoonWithEarlierClocks}
 				p.steps[0].after = 0
-				p.discovery, p.DNSLag = "", 0 // with Peers, the first cluster begins with a grace period
+				p.discovery, p.DNSLag = "", 0 // with Peers, the first cluster starts with a grace period
 			}
 		},
 	}
 
-	// A clock that was wrong for a moment matters if its fences outlive the cluster.
+	// A briefly incorrect clock matters when the tokens derived from it outlive the cluster.
 	onClockSteps = swarmFocus{
 		name: "a short step of the clocks",
 		fleet: func(p *Plan, _ *rand.Rand) {
 			p.troubledStart, p.wallsDiffer, p.Settings.Durable = false, false, false
-			p.jobs = nil // a cron job would run the ticks of tomorrow
+			p.jobs = nil // a cron job would run tomorrow's ticks
 		},
 		steps: func(p *Plan, rng *rand.Rand) {
 			p.addStep(rng, stepKind{name: "set the clocks a day ahead for a moment", do: (*Swarm).stepClocksBriefly})
@@ -118,8 +122,8 @@ var harmlessOutages = []stepKind{
 
 func everyReplica(*world.Replica) bool { return true }
 
-// beatEvery returns the interval of the beats. It does not ask the library, so that a longer one
-// does not shorten the outages.
+// beatEvery returns the witness heartbeat interval. We compute it independently of the library, so
+// that lengthening the library's interval can't silently shorten the outages we test.
 func (s *Swarm) beatEvery() time.Duration { return min(s.Settings.witnessTimeout/8, 5*time.Second) }
 
 // awaitCalm waits until all processes have their roles, and the servers have a lease.
@@ -128,12 +132,12 @@ func (s *Swarm) awaitCalm() {
 	s.Wait(s.beatEvery())
 }
 
-// beginOutage troubles the witness of all processes for nearly as long as the lease bridges that.
-// It returns a time by which the leader has a new lease.
+// beginOutage makes the witness fail for all processes, for almost as long as the lease can ride
+// out. It returns a time by which the leader will have renewed the lease.
 func (s *Swarm) beginOutage(step swarmStep) (over time.Time) {
 	s.awaitCalm()
-	// The lease may be two beats old on the next leader. The last call may hang for another beat, and
-	// a pause follows it.
+	// The next leader's lease may already be two heartbeats old. The last call may hang for one more
+	// heartbeat interval, and is followed by a backoff.
 	longest := s.Settings.witnessTimeout/5*4 - 3*s.beatEvery() - time.Second
 	lasts := longest - world.RandomDuration(step.rng, longest/16)
 	trouble := world.OneOf(step.rng, WitnessIsDown, WitnessHangs, WitnessIsLocked, WitnessLosesReplies, WitnessHasFailedOver)
@@ -141,7 +145,8 @@ func (s *Swarm) beginOutage(step swarmStep) (over time.Time) {
 	return time.Now().Add(lasts + 2*s.beatEvery())
 }
 
-// keepServing checks until end that each of some gets a lock at once.
+// keepServing repeatedly checks, until end, that each of the given replicas can acquire a lock
+// promptly.
 func (s *Swarm) keepServing(some []*world.Replica, end time.Time) {
 	for time.Now().Before(end) {
 		s.mustServe(some, time.Second, "the lease should bridge the trouble of the witness")
@@ -149,7 +154,7 @@ func (s *Swarm) keepServing(some []*world.Replica, end time.Time) {
 	}
 }
 
-// mustServe fails the test unless each of some has taken a lock within limit.
+// mustServe fails the test unless each of the given replicas acquires a lock within limit.
 func (s *Swarm) mustServe(some []*world.Replica, limit time.Duration, why string) {
 	if _, unserved := (&world.Fleet{Replicas: some}).Served(limit); len(unserved) > 0 {
 		s.Explain(unserved)
@@ -163,7 +168,8 @@ func (s *Swarm) killLeaderInOutage(step swarmStep) {
 	s.killLeaderAndServe(step, over)
 }
 
-// killLeaderAndServe checks until over that the survivors of the leader get their locks.
+// killLeaderAndServe kills the leader, and checks that the survivors can keep acquiring locks until
+// over, and for a while after.
 func (s *Swarm) killLeaderAndServe(step swarmStep, over time.Time) {
 	step.whom = theLeader
 	leader := s.choose(step)[0]
@@ -178,12 +184,11 @@ func (s *Swarm) killLeaderAndServe(step swarmStep, over time.Time) {
 	}
 }
 
-// someRoundTrips returns the time for the messages that give a cluster its leader, and each process
-// a lock.
+// someRoundTrips returns the network time needed to elect a leader and grant each process a lock.
 func (s *Swarm) someRoundTrips() time.Duration { return 20 * 2 * s.Plan.Latency }
 
-// slowDownWitness checks that slow calls cost neither a grant nor the leader, and that a new
-// process can prove its witness meanwhile.
+// slowDownWitness checks that slow witness calls neither block grants nor cause a leader change,
+// and that a new process can still verify its witness.
 func (s *Swarm) slowDownWitness(step swarmStep) {
 	s.awaitCalm()
 	lasts := 5*slowestCallOfOneLeader + world.RandomDuration(step.rng, 5*slowestCallOfOneLeader)
@@ -202,10 +207,11 @@ func (s *Swarm) slowDownWitness(step swarmStep) {
 	}
 }
 
-// beginHarmlessSlowness makes each call of the witness nearly as slow as a change of the leader
-// allows. It returns a time by which a lease that is inherited now has run out.
+// beginHarmlessSlowness makes every witness call almost as slow as a leader change can tolerate. It
+// returns a time by which a lease inherited now will have expired.
 func (s *Swarm) beginHarmlessSlowness(step swarmStep) (over time.Time) {
-	// The lease must come from calls of this speed, and the change may come at any point of a beat.
+	// Wait until the lease has been renewed by calls this slow, plus a random offset so that the
+	// leader change can land anywhere in the heartbeat interval.
 	settling := 2*slowestCallOfOneLeader + world.RandomDuration(step.rng, s.beatEvery())
 	over = time.Now().Add(settling + world.DefaultTimeout)
 	s.setWitness(everyReplica, time.Until(over), WitnessCrawls, slowestHarmlessCall)
@@ -218,14 +224,15 @@ func (s *Swarm) killLeaderBesideSlowWitness(step swarmStep) {
 	s.killLeaderAndServe(step, s.beginHarmlessSlowness(step))
 }
 
-// updateInOutage begins an update, which stalls until its first process can prove its witness.
+// updateInOutage starts an update during a witness outage. The update stalls until its first new
+// process can verify its witness.
 func (s *Swarm) updateInOutage(step swarmStep) {
 	over := s.beginOutage(step)
 	s.Wait(world.RandomDuration(step.rng, time.Until(over)/2))
 	step.whom = world.OneOf(step.rng, theLeader, anyOne)
 	renewal := s.BeginRenewal(step.rng, s.choose(step)[0])
 	others := world.Without(s.Replicas, renewal.Next)
-	s.Wait(time.Second) // the leader may hand over
+	s.Wait(time.Second) // allow time for a leadership transfer
 	for time.Now().Before(over) && !isInService(renewal.Next) {
 		s.keepServing(others, time.Now().Add(swarmPollEvery))
 	}
@@ -243,31 +250,34 @@ func (s *Swarm) restartWithProof(step swarmStep) {
 	}
 	s.Settle()
 	limit := s.Settings.TTL + restartSlack
-	if s.Plan.Size > 3 { // the standbys must give the cluster up too
+	if s.Plan.Size > 3 { // the standbys must abandon the cluster too
 		limit = s.Settings.TTL + world.TakeoverSlack
 	}
 	s.mustServe(s.Replicas, limit+s.someRoundTrips(), "the restarts prove the deaths")
 }
 
-// restartWithEarlierClocks checks the manual's limit for a restart in place. The client must not
-// need all of it: a missed probe tells it which instance is dead.
+// restartWithEarlierClocks checks the manual's time limit for an in-place restart. The client must
+// recover sooner than that, because a missed gossip probe reveals which instance is dead.
 func (s *Swarm) restartWithEarlierClocks(step swarmStep) {
 	s.AwaitReady(s.Replicas...)
-	// Gossip orders two instances by their clocks if it has discovered both within a second.
+	// Gossip orders two instances by their clocks if it discovered both within a second, so wait
+	// longer than that.
 	s.Wait(2 * time.Second)
 	isUnprobed := func(m gossip.Member) bool { return m.State == gossip.Alive }
 	s.restartAnHourEarlier(step, afterARestart, isUnprobed, "the dead instances have missed a probe")
 }
 
-// restartSoonWithEarlierClocks restarts voters that the client has only just discovered. A missed
-// probe then does not tell it which instance is dead, so it waits until gossip declares the death.
+// restartSoonWithEarlierClocks restarts voters that the client has only just discovered. In that
+// case a missed probe doesn't reveal which instance is dead, so the client has to wait for gossip
+// to declare it dead.
 func (s *Swarm) restartSoonWithEarlierClocks(step swarmStep) {
 	const afterFailureDetection = 35 * time.Second
 	s.restartAnHourEarlier(step, afterFailureDetection, gossip.IsLive, "gossip has declared the deaths")
 }
 
-// restartAnHourEarlier restarts all voters, and checks that all processes are served within limit.
-// The client must follow the next cluster as soon as no dead instance may hide its successor.
+// restartAnHourEarlier restarts all voters with their clocks set back an hour, and checks that
+// every process can acquire a lock within limit. The client must join the next cluster as soon as
+// mayHide is false for every dead instance.
 func (s *Swarm) restartAnHourEarlier(step swarmStep, limit time.Duration, mayHide func(gossip.Member) bool, why string) {
 	clients, servers := Split(s.choose(step), func(r *world.Replica) bool { return s.Host(r).noVote })
 	old, dead := world.ClusterOf(clients[0].Cluster()), map[wire.UUID]bool{}
@@ -285,14 +295,14 @@ func (s *Swarm) restartAnHourEarlier(step swarmStep, limit time.Duration, mayHid
 	s.keepsPromise(s.Replicas, time.Until(deadline))
 }
 
-// stepClocksBriefly sets all clocks a day ahead, and right again. That breaks no condition, because
-// no process starts meanwhile.
+// stepClocksBriefly sets all clocks a day ahead and then corrects them. This doesn't violate
+// wallClocksAgree, because no process starts in between.
 func (s *Swarm) stepClocksBriefly(step swarmStep) {
 	const size = 24 * time.Hour
 	for _, r := range s.choose(step) {
 		s.Host(r).skew.Add(int64(size))
 	}
-	if world.OneIn(step.rng, 2) { // a term begins by raising the fences
+	if world.OneIn(step.rng, 2) { // a new leader begins by advancing the tokens
 		s.startElection(s.Pick(step.rng, 1)[0])
 	}
 	s.Wait(2*time.Second + step.lasts)

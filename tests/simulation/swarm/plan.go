@@ -12,13 +12,13 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// A condition is a rule of "What you must ensure" in docs/guarantees.md that a run can break. No
-// run breaks the others.
+// A condition is one of the rules under "What you must ensure" in docs/guarantees.md that a run can
+// violate. Runs always obey the remaining rules.
 //
-// A run has all checks, unless it began without a witness, a step has broken a condition, and
-// another cluster grants after that step. That is enough, because each of these conditions only
-// keeps a new cluster apart from an earlier one, and a witness replaces them all. Checker
-// applies the rule.
+// All checks apply unless the run started without a witness, a step violated a condition, and
+// another cluster granted a lock after that step. No broader exemption is needed, because these
+// conditions only serve to keep a new cluster from overlapping with an earlier one, and a witness
+// makes them all unnecessary. Checker implements this logic.
 type condition string
 
 const (
@@ -29,7 +29,7 @@ const (
 	reformIsTrue        condition = "Reform is called only for processes that have stopped"
 	ttlIsNotShortened   condition = "SessionTTL is not shortened while all processes restart"
 	allHaveTheWitness   condition = "only a careful rolling update removes the witness"
-	// Only the fences depend on this one.
+	// This one only affects fencing tokens, not mutual exclusion.
 	wallClocksAgree condition = "wall clocks differ by less than SessionTTL"
 )
 
@@ -52,26 +52,26 @@ type Plan struct {
 	Site
 	Focus          string
 	platform       world.Platform
-	discovery      DiscoveryMethod // "": only through the witness
+	discovery      DiscoveryMethod // "" means only through the witness
 	Size           int             // processes that may vote
 	clients        int             // processes with NoVote
 	Voters, Expect int
 	zones          bool
 	Settings       Settings
 	Latency        time.Duration
-	slowestClock   float64 // the rates of the clocks are from this to 1.2 times this; 0: all are 1
-	wallsDiffer    bool    // the wall clocks are days apart from the start
-	snapshots      bool    // the servers take snapshots at any moment
-	PlainMemory    bool    // logs in memory are not wrapped, so they take their usual path
+	slowestClock   float64 // clock rates are 1 to 1.2 times this; 0 means all run at rate 1
+	wallsDiffer    bool    // wall clocks start out days apart
+	snapshots      bool    // servers take snapshots at random times
+	PlainMemory    bool    // leave in-memory logs unwrapped, to test their normal code path
 	startsWithin   time.Duration
-	isWholeSetup   bool // the focus has chosen all settings, and the discovery
-	troubledStart  bool // the steps do not wait for the first cluster
-	keepsLocks     bool // the rules promise that its steps cost no lock, and keep the first cluster
+	isWholeSetup   bool // the focus chose all settings, including discovery
+	troubledStart  bool // start the steps without waiting for the first cluster
+	keepsLocks     bool // no lock may be lost, and the first cluster must survive
 
-	ChecksLossesItself bool // the test judges each lost lock, in place of the faultLedger
+	ChecksLossesItself bool // the test checks lost locks itself, instead of using faultLedger
 
-	joinTimeout time.Duration // 0: the default
-	firstStart  func(*Swarm)  // nil: Swarm.startAll
+	joinTimeout time.Duration // 0 means the default
+	firstStart  func(*Swarm)  // nil means Swarm.startAll
 	demands     recoveryDemands
 
 	Calls     []Call
@@ -80,7 +80,7 @@ type Plan struct {
 	defaults  LockRequest
 	maxState  int64
 	jobs      []swarmJob
-	CallEvery time.Duration // the longest pause of a worker
+	CallEvery time.Duration // the maximum delay between a worker's calls
 	steps     []swarmStep
 }
 
@@ -92,10 +92,10 @@ type Settings struct {
 	witness        bool
 	Secret         bool
 	noExpect       bool
-	platform       bool           // a process that has the witness has a Platform too
-	timeoutIsUnset bool           // witnessTimeout is only the W that the steps expect
-	readOnly       bool           // the account may not write the record
-	copied         *FaultyWitness // replaces the witness if it is not nil
+	platform       bool           // processes with a witness also get a Platform
+	timeoutIsUnset bool           // witnessTimeout is only the value that the steps expect
+	readOnly       bool           // the process lacks permission to write the witness record
+	copied         *FaultyWitness // if not nil, used instead of the real witness
 }
 
 func (s Settings) String() string {
@@ -113,23 +113,23 @@ func (s Settings) configuredTimeout() time.Duration {
 	return s.witnessTimeout
 }
 
-// stepKind is a fault, or an action of the operator.
+// stepKind is a kind of fault or operator action.
 type stepKind struct {
 	name string
 	do   func(*Swarm, swarmStep)
 	fits func(Plan) bool // nil if it fits every plan
 }
 
-// swarmStep is one use of a stepKind. It draws further choices from its own rng, so the other steps
-// stay the same if the shrinker leaves it out.
+// swarmStep is one occurrence of a stepKind. It has its own rng for further random choices, so the
+// other steps are unaffected if the shrinker omits it.
 type swarmStep struct {
 	kind         stepKind
-	after, lasts time.Duration // since the previous step, and until its repair
+	after, lasts time.Duration // delay since the previous step, and time until repair
 	whom         targets
 	rng          *rand.Rand
 }
 
-// targets says which processes a step is about. Swarm.choose finds them when the step begins.
+// targets describes which processes a step affects. Swarm.choose resolves it when the step starts.
 type targets string
 
 const (
@@ -155,7 +155,7 @@ func (p Plan) String() string {
 		p.Calls, p.sideCalls, p.jobs, p.defaults.describeDefaults(), p.maxState)
 }
 
-// someOf returns from least to most of the choices, in a random order.
+// someOf returns between least and most of the choices, in random order.
 func someOf[T any](rng *rand.Rand, least, most int, choices []T) (some []T) {
 	n := min(least+rng.IntN(most-least+1), len(choices))
 	for _, i := range rng.Perm(len(choices))[:n] {
@@ -166,12 +166,13 @@ func someOf[T any](rng *rand.Rand, least, most int, choices []T) (some []T) {
 
 func drawSwarmPlan(seed uint64) Plan {
 	rng := rand.New(rand.NewPCG(seed, 1))
-	// A change to what extra draws leaves the rest of each plan as it is.
+	// extra is a separate stream, so changing what we draw from it doesn't affect the rest of each
+	// plan.
 	extra := rand.New(rand.NewPCG(seed, 2))
 	return drawPlan(drawFocus(seed, rng, extra), rng, extra)
 }
 
-// drawPlanWith is drawSwarmPlan for a given focus.
+// drawPlanWith is like drawSwarmPlan, but uses the given focus.
 func drawPlanWith(focus swarmFocus, seed uint64) Plan {
 	return drawPlan(focus, rand.New(rand.NewPCG(seed, 1)), rand.New(rand.NewPCG(seed, 2)))
 }
@@ -226,7 +227,8 @@ func (s *Settings) drawTimeouts(rng *rand.Rand) {
 	s.timeoutIsUnset = false
 }
 
-// drawDiscovery follows the advice of docs/guarantees.md on Expect, except in a few plans.
+// drawDiscovery chooses a discovery method and Expect. All but a few plans follow the advice on
+// Expect in docs/guarantees.md.
 func (p *Plan) drawDiscovery(rng *rand.Rand) {
 	p.discovery, p.Expect = world.OneOf(rng, ByName, ByDiscover), min(p.Size, world.OneOf(rng, 2, 3, 3))
 	if p.platform == world.Machines && world.OneIn(rng, 2) {
@@ -238,7 +240,7 @@ func (p *Plan) drawDiscovery(rng *rand.Rand) {
 	switch {
 	case p.Settings.witness:
 		p.Expect = 0
-		// All addresses of a StatefulSet can change at once, so a durable one keeps its Peers.
+		// A StatefulSet's addresses can all change simultaneously, so a durable one still needs Peers.
 		if needsPeers := p.Settings.Durable && p.platform == world.StatefulSet; !needsPeers && !world.OneIn(rng, 3) {
 			p.discovery = ""
 		}
@@ -247,7 +249,7 @@ func (p *Plan) drawDiscovery(rng *rand.Rand) {
 	}
 }
 
-// drawAnySteps first selects a few kinds of steps and of targets, and then uses only those.
+// drawAnySteps picks a few kinds of steps and targets, and generates the plan from only those.
 func (p *Plan) drawAnySteps(rng *rand.Rand) {
 	kinds := slices.Concat(
 		someOf(rng, 1, 2, p.fitting(partitionFaults)),
@@ -258,8 +260,8 @@ func (p *Plan) drawAnySteps(rng *rand.Rand) {
 	)
 	whom := someOf(rng, 2, 5, []targets{theLeader, theLeader, aHolder, anyOne, anySome, allButOne, allButHolder, everyOne, theSame, theOthers})
 
-	// A plan has either few long faults or many short ones, because a wrong lease shows only in a
-	// fault that outlasts it, and a wrong log mostly after many changes of the leader.
+	// A plan has either a few long faults or many short ones. A lease bug only shows up in a fault
+	// that outlasts the lease, whereas a log bug usually takes many leader changes.
 	outlasts := p.Settings.TTL
 	if p.Settings.witness {
 		outlasts += p.Settings.witnessTimeout
@@ -278,12 +280,12 @@ func (p *Plan) drawAnySteps(rng *rand.Rand) {
 	p.addSteps(rng, kinds, whom, timing)
 }
 
-// stepTiming says how many steps a plan has, and how they follow each other.
+// stepTiming describes how many steps to generate and how to space them.
 type stepTiming struct {
 	count         int
-	gaps, lengths []time.Duration // each step picks one as the limit of its own
-	least         time.Duration   // is added to each length
-	inTurn        bool            // the gap begins when the previous step is over
+	gaps, lengths []time.Duration // each step picks one of each as its upper bound
+	least         time.Duration   // added to each step's length
+	inTurn        bool            // start the gap only once the previous step is over
 }
 
 func (p *Plan) addSteps(rng *rand.Rand, kinds []stepKind, whom []targets, timing stepTiming) {
@@ -300,19 +302,20 @@ func (p *Plan) addSteps(rng *rand.Rand, kinds []stepKind, whom []targets, timing
 	}
 }
 
-// addStep adds one step that is about all processes.
+// addStep adds a single step that targets all processes.
 func (p *Plan) addStep(rng *rand.Rand, kind stepKind) {
 	p.addSteps(rng, []stepKind{kind}, []targets{everyOne}, oneAtATime(1, time.Second))
 }
 
-// keepLocks makes p a plan that must lose no lock.
+// keepLocks marks p as a plan that must not lose any lock.
 func (p *Plan) keepLocks() {
-	// A cluster releases the witness only when the leader's clock has passed the fences.
+	// Keep wall clocks in sync, because a cluster only releases the witness once the leader's clock
+	// has passed the highest token.
 	p.keepsLocks, p.troubledStart, p.wallsDiffer = true, false, false
 }
 
-// useSturdyFleet gives p three voters that keep their roles while nothing fails, and their locks
-// through an election.
+// useSturdyFleet gives p three voters that keep their roles unless something fails, with timeouts
+// long enough for locks to survive an election.
 func (p *Plan) useSturdyFleet() {
 	p.Size, p.Voters, p.clients = 3, 3, 0
 	p.zones, p.troubledStart = false, false
@@ -337,5 +340,5 @@ func (p Plan) HasPlatform() bool { return p.Settings.platform }
 
 func (p Plan) canScale() bool { return p.discovery != ByList }
 
-// listsWhatRuns reports whether discovery follows the processes.
+// listsWhatRuns reports whether discovery is dynamic, tracking processes as they come and go.
 func (p Plan) listsWhatRuns() bool { return p.discovery == ByName || p.discovery == ByDiscover }

@@ -10,16 +10,17 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// This file has the Platform of the swarm, and the W that a leader chooses with it.
+// This file contains the swarm's Platform, and tests for the witness timeout that a leader chooses
+// when it has one.
 
-// swarmPlatform is the distlock.Platform of one replica. It tells the truth. The server of the
-// witness answers its calls, so they have the same troubles.
+// swarmPlatform is one replica's distlock.Platform. Its results are always accurate. Its calls go
+// to the same server as the witness's, so they suffer the same faults.
 type swarmPlatform struct {
 	swarm *Swarm
 	api   faultyAccess
 }
 
-// platformProcess is a process that has got an ID.
+// platformProcess is a process that the Platform has assigned an ID to.
 type platformProcess struct {
 	host     *Host
 	instance *world.Instance
@@ -59,7 +60,7 @@ func (p platformProcess) isSeenToHaveEnded() bool {
 	h := p.host
 	hasEnded := p.instance.Stopped() || h.Exited.Load() == p.instance || h.Present.Load() != p.instance
 	runsOrIsDeleted := h.Off.Load() == 0 || h.Gone.Load()
-	// The pod of a dead node stays until an operator deletes it.
+	// A pod on a dead node remains visible until an operator deletes it.
 	return hasEnded && runsOrIsDeleted && !h.StaysListed.Load()
 }
 
@@ -75,7 +76,8 @@ func (p *Plan) mayLetTheLeaderChoose(rng *rand.Rand) {
 // LetsTheLeaderChoose reports whether the leader selects the witness timeout.
 func (s Settings) LetsTheLeaderChoose() bool { return s.platform && s.timeoutIsUnset }
 
-// expectChosenTimeout makes the steps rely on the long W if each pod has its own machine.
+// expectChosenTimeout makes the steps expect the long witness timeout if the leader chooses it and
+// each pod has its own machine.
 func (p *Plan) expectChosenTimeout() {
 	if p.Settings.LetsTheLeaderChoose() && p.Nodes == 0 {
 		p.Settings.witnessTimeout = world.LongWitnessTimeout
@@ -90,14 +92,14 @@ func (s *Swarm) AwaitLongTimeout() {
 	}
 }
 
-// ageVoters waits until the voters are old enough for the long W. Before that, W is short on any
-// machines, so a short takeover would show nothing.
+// ageVoters waits until the voters have run long enough to qualify for the long witness timeout.
+// Until then the timeout is short regardless of placement, so a quick takeover would prove nothing.
 func (s *Swarm) ageVoters() {
 	s.AwaitReady(s.Replicas...)
 	s.Wait(world.LongTimeoutAfter + 2*world.AMoment)
 }
 
-// longestTimeout returns the longest W that a leader with these settings may write.
+// longestTimeout returns the longest witness timeout that a leader with these settings may write.
 func (p Plan) longestTimeout(s Settings) time.Duration {
 	if s.LetsTheLeaderChoose() && !p.crowdsVoters() {
 		return world.LongWitnessTimeout
@@ -105,7 +107,8 @@ func (p Plan) longestTimeout(s Settings) time.Duration {
 	return s.witnessTimeout
 }
 
-// Standbys on other machines do not keep a majority, so they must not lead to the long W.
+// Standbys on other machines don't preserve a majority, so they must not cause the leader to choose
+// the long witness timeout.
 var onOneVoter = swarmFocus{
 	name: "one voter with standbys",
 	fleet: func(p *Plan, _ *rand.Rand) {

@@ -41,7 +41,7 @@ type portedJob struct {
 	key          string
 	expiry, work time.Duration
 	renews       bool
-	// locked, if not nil, is called when Lock has returned.
+	// locked, if not nil, is called once the lock has been acquired.
 	locked func(*Hold)
 }
 
@@ -50,7 +50,7 @@ func drawPortedJob(rng *rand.Rand, key string) portedJob {
 	return portedJob{key: key, expiry: expiry, work: world.RandomDuration(rng, 2*expiry), renews: !world.OneIn(rng, 3)}
 }
 
-// runPorted locks, works and unlocks.
+// runPorted acquires the lock, simulates the work and unlocks.
 func (k *Worker) runPorted(job portedJob) {
 	h := k.lock(LockRequest{Keys: Only(job.key), detached: job.expiry, wait: time.Hour, ignoresDone: true})
 	if h == nil {
@@ -133,7 +133,7 @@ func (s *Swarm) stallRenewal(step swarmStep) {
 }
 
 // stallLock partitions a process at a random point in its Lock call. Lock restarts the timer after
-// such a stall, so the expiry must be nearly whole when it returns.
+// such a stall, so nearly the full expiry must remain when it returns.
 func (s *Swarm) stallLock(step swarmStep) {
 	job := drawPortedJob(step.rng, s.work.FreshKey())
 	job.renews, job.work = false, job.expiry
@@ -146,8 +146,8 @@ func (s *Swarm) stallLock(step swarmStep) {
 	finished()
 }
 
-// startContested starts job in one process of a calm fleet. Once it has the lock, another process
-// waits for the key, which exposes an early release. finished waits for both.
+// startContested starts job in one process of a healthy fleet. Once that process has the lock,
+// another one waits for the key, which exposes an early release. finished waits for both.
 func (s *Swarm) startContested(step swarmStep, job portedJob) (holder []*world.Replica, finished func()) {
 	voters := s.beginEvent(step)
 	newWorker := func(r *world.Replica) *Worker {

@@ -11,11 +11,11 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// This file plays single failures with exactly the recommended settings. Each event has the limit
-// of docs/guarantees.md or a tighter one, so a needless wait for WitnessTimeout shows. faultLedger
-// checks the lost locks.
+// This file injects one failure at a time into fleets that use exactly the recommended settings.
+// Each event's time limit is the one in docs/guarantees.md or tighter, which exposes any
+// unnecessary wait for WitnessTimeout. Lost locks are checked by faultLedger.
 
-// The limits of the events. A time that the manual gives as "about" gets 2 s more.
+// Time limits for the events. Where the manual gives an approximate time, we allow 2 s more.
 const (
 	anElection       = 3 * time.Second
 	afterARestart    = 14 * time.Second
@@ -42,7 +42,7 @@ var (
 	}
 )
 
-// focusOnSetup returns the focus on a setup with a witness.
+// focusOnSetup returns a focus for a setup that has a witness.
 func focusOnSetup(name string, use func(*Plan)) swarmFocus {
 	return swarmFocus{
 		name: name,
@@ -94,8 +94,9 @@ func hasStandbys(n int) func(Plan) bool {
 
 func (p Plan) hasLongTimeout() bool { return p.Settings.witnessTimeout == world.LongWitnessTimeout }
 
-// replacesEndedServersSoon reports whether the end of servers on living machines costs seconds.
-// Otherwise it costs as much as the death of their machines, which is expensive to play.
+// replacesEndedServersSoon reports whether the fleet recovers within seconds when servers exit but
+// their machines stay up. If not, recovery takes as long as after a machine failure, which is
+// expensive to simulate.
 func (p Plan) replacesEndedServersSoon() bool { return p.HasPlatform() || !p.hasLongTimeout() }
 
 var shortWitnessEvents = []stepKind{
@@ -144,7 +145,8 @@ func HasRole(role distlock.Role) func(*world.Replica) bool {
 	}
 }
 
-// beginEvent waits until the last event has left no trace. It returns the voters, shuffled.
+// beginEvent waits until the fleet has fully recovered from the previous event. It returns the
+// voters in random order.
 func (s *Swarm) beginEvent(step swarmStep) (voters []*world.Replica) {
 	if !s.WaitFor(time.Minute, func() bool {
 		voters, _ = Split(s.Pick(step.rng, len(s.Replicas)), HasRole(distlock.Voter))
@@ -166,9 +168,9 @@ func (s *Swarm) beginEvent(step swarmStep) (voters []*world.Replica) {
 	return voters
 }
 
-// keepsPromise fails the test unless each of some has taken a lock within limit.
+// keepsPromise fails the test unless each of the given replicas acquires a lock within limit.
 func (s *Swarm) keepsPromise(some []*world.Replica, limit time.Duration) {
-	s.Wait(time.Millisecond) // the actions in the background begin
+	s.Wait(time.Millisecond) // let the background actions start
 	s.mustServe(some, limit, "docs/guarantees.md promises that")
 }
 
@@ -208,7 +210,7 @@ func (s *Swarm) killVotersInTurn(step swarmStep, count int) {
 	}
 }
 
-// crash kills some, and returns when they have restarted in place after down.
+// crash kills the given replicas, and returns when they restart in place after down.
 func (s *Swarm) crash(some []*world.Replica, down time.Duration) {
 	s.Record("%s crash, and restart after %s", world.Names(some), down)
 	for _, r := range some {

@@ -16,7 +16,7 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// servers compares the logs of the Raft servers of one cluster, entry by entry.
+// servers compares the Raft logs of a cluster's servers, entry by entry.
 type servers struct {
 	w *world.World
 
@@ -24,7 +24,7 @@ type servers struct {
 	stored    map[entryPlace]entryContent
 	before    map[entryPlace]uint64 // the term of the preceding entry
 	committed map[uint64]entryContent
-	taken     int // snapshots
+	taken     int // the number of snapshots taken
 }
 
 type entryPlace struct{ index, term uint64 }
@@ -39,18 +39,19 @@ func contentOf(l *raft.Log) entryContent {
 	return entryContent{l.Term, l.Type, crc32.ChecksumIEEE(l.Data)}
 }
 
-// server is the Raft server of one member: its log, and the faults of its disk.
+// server is one member's Raft server: its log and its disk faults.
 type server struct {
 	all  *servers
 	name string
 
-	slowReads, slowSnapshots atomic.Int32 // the number of such faults in effect
+	slowReads, slowSnapshots atomic.Int32 // the number of active faults of each kind
 
-	log      store.Store // of the current Raft, without delays
-	compared uint64      // the entries up to this index were compared with the committed ones
+	log      store.Store // the current Raft server's log, without injected delays
+	compared uint64      // the highest index compared with the committed entries
 }
 
-// agrees records value under key if it is the first, and reports whether it equals the first.
+// agrees stores value under key if the key is new. It returns the first value stored for key, and
+// whether value equals it.
 func agrees[K, V comparable](seen map[K]V, key K, value V) (first V, ok bool) {
 	first, known := seen[key]
 	if !known {
@@ -59,8 +60,8 @@ func agrees[K, V comparable](seen map[K]V, key K, value V) (first V, ok bool) {
 	return first, first == value
 }
 
-// compareStored checks Raft's log matching property: two logs that have an entry of the same index
-// and term are equal up to that entry.
+// compareStored checks Raft's log matching property: if two logs contain an entry with the same
+// index and term, they are identical up to that entry.
 func (s *server) compareStored(log store.Store, logs []*raft.Log) {
 	all := s.all
 	all.mu.Lock()
@@ -70,7 +71,7 @@ func (s *server) compareStored(log store.Store, logs []*raft.Log) {
 		all.w.Errorf("%s is in term %d and stores entry %d of term %d", s.name, current, l.Index, l.Term)
 	}
 	previous := new(raft.Log)
-	_ = log.GetLog(logs[0].Index-1, previous) // its term stays 0 if a snapshot has replaced it
+	_ = log.GetLog(logs[0].Index-1, previous) // the term stays 0 if the entry was compacted
 	for _, l := range logs {
 		at := entryPlace{l.Index, l.Term}
 		if first, ok := agrees(all.stored, at, contentOf(l)); !ok {
@@ -85,20 +86,20 @@ func (s *server) compareStored(log store.Store, logs []*raft.Log) {
 	}
 }
 
-// compareApplied checks that all servers have the same entries up to the one that they apply,
-// and that this server has stored that one.
+// compareApplied checks that this server has stored the entry it is applying, and that all servers
+// agree on the entries up to that one.
 func (s *server) compareApplied(r *raftfsm.Result) {
 	all := s.all
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	// This can fail on a leader, because it writes its own copy while it replicates.
+	// A leader could violate this, because it writes its own log in parallel with replication.
 	if last, _ := s.log.LastIndex(); last != 0 && last < r.Index {
 		all.w.Errorf("%s applies entry %d that its disk does not have", s.name, r.Index)
 	}
 	for index := s.compared + 1; index <= r.Index; index++ {
 		var l raft.Log
 		if err := s.log.GetLog(index, &l); err != nil {
-			continue // a snapshot has replaced it
+			continue // compacted by a snapshot
 		}
 		if first, ok := agrees(all.committed, index, contentOf(&l)); !ok {
 			all.w.Errorf("the committed entry %d is %+v on %s and %+v on another server", index, contentOf(&l), s.name, first)
@@ -107,7 +108,7 @@ func (s *server) compareApplied(r *raftfsm.Result) {
 	s.compared = r.Index
 }
 
-// delay sleeps for up to most while a fault is in effect.
+// delay sleeps for a random time up to most if a fault is active.
 func delay(faults *atomic.Int32, most time.Duration) {
 	if faults.Load() > 0 {
 		time.Sleep(rand.N(most))
@@ -135,9 +136,8 @@ func (s slowSink) Close() error {
 	return s.SnapshotSink.Close()
 }
 
-// checkLogFollowsSnapshot checks that there is no gap between the log and the snapshot that Raft
-// regards as its latest, because a leader with such a gap could not send those entries to a
-// follower.
+// checkLogFollowsSnapshot checks that there is no gap between Raft's latest snapshot and the start
+// of its log. A leader with such a gap couldn't send the missing entries to a follower.
 func (s *server) checkLogFollowsSnapshot(r *raftserver.Replica) {
 	s.all.mu.Lock()
 	defer s.all.mu.Unlock()

@@ -14,21 +14,22 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// recordChecker compares each change of the witness's record with the state of the processes. A
-// breach of one of these rules gives two holders only if several more faults come at the right
-// moments, so the history alone would seldom show it. All goroutines may use it.
+// recordChecker checks every change to the witness record against the state of the processes.
+// Violating one of these rules only produces two holders if several more faults occur at just the
+// right times, so the history alone would rarely catch it. It is safe for concurrent use.
 type recordChecker struct {
 	swarm *Swarm
-	marks atomic.Int32 // how many servers were marked as left
+	marks atomic.Int32 // the number of tombstones written
 
 	mu sync.Mutex // guards the fields below
-	// waitEnds has the earliest time of a takeover without a proof of death, by cluster.
+	// waitEnds holds, for each cluster, the earliest time at which it may be taken over without a
+	// proof of death.
 	waitEnds map[wire.UUID]time.Time
 	lastBeat beatCommit
 	series   beatSeries
 }
 
-// beatCommit is the end of a leader's committed log at one of its beats.
+// beatCommit is a leader's commit index at the time of one of its witness heartbeats.
 type beatCommit struct {
 	term  *leader.Term
 	index uint64
@@ -38,7 +39,7 @@ func newRecordChecker(s *Swarm) *recordChecker {
 	return &recordChecker{swarm: s, waitEnds: map[wire.UUID]time.Time{}}
 }
 
-// check is FaultyWitness.replaced.
+// check is the FaultyWitness.replaced callback for the real witness.
 func (ch *recordChecker) check(c recordChange) {
 	ch.checkTransition(c)
 	ch.checkMarks(c)
@@ -56,7 +57,8 @@ func (ch *recordChecker) check(c recordChange) {
 		ch.checkTakeover(c.was)
 		return
 	}
-	// A mark may come from any process, and the writer of a late swap may no longer lead.
+	// Skip the leader checks: any process may write a tombstone or challenge, and the writer of a late
+	// swap may no longer be the leader.
 	if c.late || c.now.SameHeartbeat(c.was) {
 		return
 	}
@@ -66,7 +68,8 @@ func (ch *recordChecker) check(c recordChange) {
 	}
 }
 
-// checkCommit checks that term has committed an entry since its last beat. It may be nil.
+// checkCommit checks that term has committed an entry since its previous heartbeat. term may be
+// nil.
 func (ch *recordChecker) checkCommit(term *leader.Term, now witness.Record) {
 	if term == nil || now.HasEnded() {
 		return
@@ -80,14 +83,15 @@ func (ch *recordChecker) checkCommit(term *leader.Term, now witness.Record) {
 	ch.lastBeat = beat
 }
 
-// noteBeat records the wait of a candidate that reads r at once.
+// noteBeat records when a takeover candidate that read r immediately would finish waiting.
 func (ch *recordChecker) noteBeat(r witness.Record) {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
 	ch.waitEnds[r.OwningCluster()] = time.Now().Add(r.Timeout)
 }
 
-// waitEnd returns when the wait for cluster ends. ok is false if that has never written the record.
+// waitEnd returns the earliest time at which cluster may be taken over without a proof of death. ok
+// is false if cluster has never written the record.
 func (ch *recordChecker) waitEnd(cluster wire.UUID) (end time.Time, ok bool) {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
@@ -95,7 +99,7 @@ func (ch *recordChecker) waitEnd(cluster wire.UUID) (end time.Time, ok bool) {
 	return end, ok
 }
 
-// nodeOf returns the node of h if that runs and belongs to cluster, and otherwise nil.
+// nodeOf returns h's node if it is running and belongs to cluster, or nil otherwise.
 func (ch *recordChecker) nodeOf(h *Host, cluster wire.UUID) *node.Node {
 	c := h.Cluster()
 	if c == nil || world.ClusterOf(c) != cluster {
@@ -107,8 +111,8 @@ func (ch *recordChecker) nodeOf(h *Host, cluster wire.UUID) *node.Node {
 	return testhook.Inspect(c).Node
 }
 
-// checkLease checks that the lease of h ends before a candidate may take over. That holds also if
-// the record has long belonged to another cluster.
+// checkLease checks that h's lease expires before a candidate may take over. This must hold even if
+// another cluster has owned the record for a long time.
 func (ch *recordChecker) checkLease(h *Host) {
 	c := h.Cluster()
 	if c == nil {
@@ -126,7 +130,7 @@ func (ch *recordChecker) checkLease(h *Host) {
 	}
 }
 
-// checkTakeover checks that no server of was can lead with a lease any more.
+// checkTakeover checks that none of the servers in the replaced record still has a lease.
 func (ch *recordChecker) checkTakeover(was witness.Record) {
 	for _, h := range ch.swarm.AllHosts() {
 		n := ch.nodeOf(h, was.Cluster)
@@ -139,7 +143,7 @@ func (ch *recordChecker) checkTakeover(was witness.Record) {
 	}
 }
 
-// checkMarks checks that no server that c marks as left has a lease.
+// checkMarks checks that c doesn't add a tombstone for a server that still has a lease.
 func (ch *recordChecker) checkMarks(c recordChange) {
 	for _, server := range c.now.Servers {
 		if !server.Left || isMarkedAsLeft(c.was, server.ID) {
@@ -157,7 +161,8 @@ func (ch *recordChecker) checkMarks(c recordChange) {
 	}
 }
 
-// checkLeader checks the record that a leader has replaced. A candidate may have relied on it.
+// checkLeader checks the record that a leader just replaced, since a takeover candidate may have
+// relied on it.
 func (ch *recordChecker) checkLeader(writer *node.Node, c recordChange) {
 	w := ch.swarm.World
 	if c.now.State == witness.Released && !writer.LocalRaft.Witnessed() {
@@ -171,7 +176,8 @@ func (ch *recordChecker) checkLeader(writer *node.Node, c recordChange) {
 	}
 }
 
-// checkCopy is FaultyWitness.replaced of a copy. A mark in it does no harm.
+// checkCopy is the FaultyWitness.replaced callback for a copy of the witness. Writing a tombstone
+// or challenge to a copy is harmless, but writing a heartbeat isn't.
 func (ch *recordChecker) checkCopy(c recordChange) {
 	if !c.now.SameHeartbeat(c.was) {
 		ch.swarm.World.Errorf("a copy of the record is in use: m%d has written %+v", c.writer.Index, c.now)

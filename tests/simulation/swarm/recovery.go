@@ -14,26 +14,26 @@ import (
 
 const (
 	swarmPollEvery  = 250 * time.Millisecond
-	longestJobPause = time.Minute // after runs that have lost their sessions
+	longestJobPause = time.Minute // the maximum backoff after runs lose their sessions
 )
 
-// These limits count from the end of the last fault.
+// These limits are measured from when the last fault clears.
 const (
 	oneClusterWithin = 15 * time.Second
-	fencesRiseWithin = time.Minute // above those of another cluster
+	fencesRiseWithin = time.Minute // for tokens to exceed those of every other cluster
 )
 
-// recoveryDemands are further checks for a focus that draws only some kinds of faults.
+// recoveryDemands are additional checks for a focus that only uses certain kinds of faults.
 type recoveryDemands struct {
-	servedWithin time.Duration // replaces the constant unless it is zero
-	mergesInTime bool          // oneClusterWithin does not wait until all processes are served
-	mergesFirst  bool          // with a witness, one cluster is left when all are served
-	reformsOnce  bool          // the processes name a lost voter, and one Reform is enough
-	comparesLogs bool          // the run proves nothing unless it has compared entries and snapshots
+	servedWithin time.Duration // if nonzero, overrides world.ServedWithin
+	mergesInTime bool          // enforce oneClusterWithin even before all processes can lock
+	mergesFirst  bool          // with a witness, only one cluster may remain once all can lock
+	reformsOnce  bool          // a lost voter must be reported, and one Reform must suffice
+	comparesLogs bool          // fail unless the run compared log entries and took snapshots
 }
 
-// CheckEnd checks the recovery, once the last fault is over. The fleet must recover even if the run
-// has broken a condition.
+// CheckEnd checks that the fleet recovers after the last fault. It must do so even if the run
+// violated a condition.
 func (s *Swarm) CheckEnd() {
 	if s.World.T.Failed() {
 		return
@@ -65,7 +65,7 @@ func (s *Swarm) checkOneCluster() {
 	}
 }
 
-// awaitOneLeader waits until the Status of each process is ready, and names the same leader.
+// awaitOneLeader waits until every process's Status is ready and reports the same leader.
 func (s *Swarm) awaitOneLeader() {
 	if !s.eventually(world.ServedWithin, func() bool {
 		leaders := map[string]bool{}
@@ -83,8 +83,9 @@ func (s *Swarm) awaitOneLeader() {
 	}
 }
 
-// awaitRisingFences checks that the last cluster overtakes the fences of all others, also of those
-// that it has never met. While the history gets the grants, it checks more than that.
+// awaitRisingFences checks that the surviving cluster's tokens eventually exceed those of all other
+// clusters, even ones it never had contact with. This is only needed once the history has stopped
+// recording grants, because the history's own check is stricter.
 func (s *Swarm) awaitRisingFences(deadline time.Time) {
 	if !s.Checker.hasEndedChecks() || s.Checker.hasBroken(wallClocksAgree) {
 		return
@@ -99,7 +100,7 @@ func (s *Swarm) awaitRisingFences(deadline time.Time) {
 	}
 }
 
-// recoveryLimit returns the time within which all processes can lock, after any mix of faults.
+// recoveryLimit returns how soon all processes must be able to lock after any mix of faults.
 func (s *Swarm) recoveryLimit() time.Duration {
 	if !s.reliesOnWitness() || s.Durable {
 		return cmp.Or(s.Plan.demands.servedWithin, world.ServedWithin) + s.Plan.DNSLag
@@ -107,7 +108,8 @@ func (s *Swarm) recoveryLimit() time.Duration {
 	return s.longest.witnessTimeout + s.longest.TTL + world.TakeoverSlack + s.Plan.DNSLag
 }
 
-// needForOperator returns why docs/guarantees.md lets the fleet wait for an operator, or "".
+// needForOperator returns the reason why docs/guarantees.md allows the fleet to wait for an
+// operator, or "" if there is none.
 func (s *Swarm) needForOperator() allowance {
 	record := s.StoredRecord()
 	hasVanished := slices.ContainsFunc(s.AllHosts(), func(h *Host) bool { return h.vanished.Load() })
@@ -124,8 +126,9 @@ func (s *Swarm) needForOperator() allowance {
 	return ""
 }
 
-// awaitService waits until all processes can lock, and returns those that cannot in time. The
-// operator acts only if the manual demands it, and the fleet has not recovered by itself.
+// awaitService waits until all processes can lock, and returns those that miss the deadline. The
+// simulated operator only intervenes if the fleet hasn't recovered on its own and the manual calls
+// for it.
 func (s *Swarm) awaitService() (unserved []*world.Replica) {
 	record := s.StoredRecord()
 	_, unserved = s.Served(s.recoveryLimit())
@@ -154,8 +157,9 @@ func (s *Swarm) awaitService() (unserved []*world.Replica) {
 	return unserved
 }
 
-// checkNeedForReform checks that no Reform has been in vain, and that the operator can see which
-// process is lost. A process in Join says nothing before its timeout.
+// checkNeedForReform checks that no earlier Reform failed to restore service, and that the operator
+// can see which process was lost. Processes still in Join are exempt, because they report nothing
+// until they time out.
 func (s *Swarm) checkNeedForReform(waiting []*world.Replica) {
 	joined, _ := Split(waiting, func(r *world.Replica) bool { return r.Cluster() != nil })
 	switch {
@@ -168,7 +172,7 @@ func (s *Swarm) checkNeedForReform(waiting []*world.Replica) {
 	}
 }
 
-// namesLostVoter reports whether the Status or the last error of r has a voter that has vanished.
+// namesLostVoter reports whether r's Status or last error mentions a voter that has vanished.
 func (s *Swarm) namesLostVoter(r *world.Replica) bool {
 	said := []string{r.LastProblem()}
 	if c := r.Cluster(); c != nil {
@@ -183,7 +187,8 @@ func (s *Swarm) namesLostVoter(r *world.Replica) bool {
 	})
 }
 
-// AwaitRecovery waits until one cluster serves all processes. It follows the runbook meanwhile.
+// AwaitRecovery waits until a single cluster serves all processes, following the runbook if
+// necessary.
 func (s *Swarm) AwaitRecovery() {
 	limit := s.recoveryLimit()
 	if unserved := s.awaitService(); len(unserved) > 0 {
@@ -203,8 +208,9 @@ func (s *Swarm) AwaitRecovery() {
 	}
 }
 
-// tryRepair does what the errors of the waiting processes advise, and reports whether it acted.
-// A process that does not know the voters refuses Reform, unless the call names the lost ones.
+// tryRepair follows the advice in the waiting processes' errors, and reports whether it did
+// anything. A process that doesn't know the voters rejects Reform unless the call names the lost
+// ones, which namesGone enables.
 func (s *Swarm) tryRepair(waiting []*world.Replica, namesGone bool) bool {
 	stuck, _ := Split(waiting, advises("restart this process with an empty DataDir"))
 	for _, r := range stuck {
@@ -230,13 +236,13 @@ func (s *Swarm) tryRepair(waiting []*world.Replica, namesGone bool) bool {
 	return len(stuck) > 0
 }
 
-// repeatRefusedFile writes the file "reform" again if the log of r asks for that. Reform with names
-// refuses while another member is silent, and each member that restarts after a failed Join is
-// silent for a moment. Only the log has the answer to a file.
+// repeatRefusedFile rewrites r's "reform" file if the log shows that it was rejected. A Reform with
+// names is rejected while any other member is unresponsive, and every member that restarts after a
+// failed Join is briefly unresponsive. The outcome of a file request only appears in the log.
 func (s *Swarm) repeatRefusedFile(r *world.Replica, gone []string) {
 	const repeats, answersWithin = 3, 3 * time.Second
 	isRefusal := func(l simhost.Line) bool { return strings.Contains(l.String(), "other members are also unreachable") }
-	s.World.Logs.Take() // the answers to earlier files
+	s.World.Logs.Take() // discard the responses to earlier files
 	for range repeats {
 		time.Sleep(answersWithin)
 		if !slices.ContainsFunc(s.World.Logs.Take(), isRefusal) {
@@ -246,13 +252,13 @@ func (s *Swarm) repeatRefusedFile(r *world.Replica, gone []string) {
 	}
 }
 
-// advises returns a function that reports whether the last error of a replica contains text. An
-// operator has only that text too.
+// advises returns a predicate that reports whether a replica's last error contains text. We match
+// on the message because it's all that a real operator would have.
 func advises(text string) func(*world.Replica) bool {
 	return func(r *world.Replica) bool { return strings.Contains(r.LastProblem(), text) }
 }
 
-// Explain records what the processes say about their wait.
+// Explain records why each of the given replicas reports that it is waiting.
 func (s *Swarm) Explain(some []*world.Replica) {
 	for _, r := range some {
 		problem := r.LastProblem()

@@ -10,30 +10,31 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// refusalChecker checks that other requests explain each ErrHeld and ErrBusy, because a caller
-// skips its work for these errors. All goroutines may use it.
+// refusalChecker checks that every ErrHeld and ErrBusy is explained by other requests, because
+// callers skip their work on these errors. It is safe for concurrent use.
 //
-// It knows only what the application sees, so a request that the library leaks explains nothing.
-// A request counts from its call until it is surely gone. That is so when Unlock has confirmed the
-// release, or a try was refused. For a request that was cancelled or lost, see provesGone.
+// It only knows what the application sees, so a request leaked by the library doesn't count as an
+// explanation. A request is live from the start of its call until it is definitely gone, meaning
+// that Unlock confirmed the release or a TryLock was refused. For requests that were cancelled or
+// lost, see provesGone.
 type refusalChecker struct {
 	swarm *Swarm
 
-	mu   sync.Mutex  // guards live, and the changing fields of each lockCall
-	live []*lockCall // the cluster may still have their requests
+	mu   sync.Mutex  // guards live and the mutable fields of each lockCall
+	live []*lockCall // calls whose requests the cluster may still have
 }
 
-// lockCall is one LockRequest of a process, with the defaults applied.
+// lockCall is a LockRequest made by one process, with the defaults applied.
 type lockCall struct {
 	LockRequest
 	process *Process
 	asked   world.CallStart
 	began   time.Time
 
-	// Only these change.
-	contenders []*lockCall    // those that were live for one of its keys since it began
-	lock       *distlock.Lock // nil without a grant
-	abandoned  time.Time      // when the call or its lock was first seen to have ended
+	// Only these fields are mutable.
+	contenders []*lockCall    // other calls that were live on its keys since it began
+	lock       *distlock.Lock // nil unless granted
+	abandoned  time.Time      // when we first saw that the call failed or its lock was gone
 }
 
 func (ch *refusalChecker) begin(p *Process, r LockRequest) *lockCall {
@@ -60,14 +61,14 @@ func (ch *refusalChecker) granted(call *lockCall, lock *distlock.Lock) {
 	ch.live = slices.DeleteFunc(ch.live, call.provesGone)
 }
 
-// forget records that the cluster has confirmed the end of call.
+// forget records that the cluster has confirmed that call's request is gone.
 func (ch *refusalChecker) forget(call *lockCall) {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
 	ch.live = slices.DeleteFunc(ch.live, func(other *lockCall) bool { return other == call })
 }
 
-// abandon records that the caller no longer waits for the lock of call, or renews it.
+// abandon records that the caller has stopped waiting for or renewing call's lock.
 func (ch *refusalChecker) abandon(call *lockCall) {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
@@ -93,14 +94,15 @@ func (ch *refusalChecker) failed(call *lockCall, err error) {
 	}
 }
 
-// mayHaveLeftACooldown reports whether a fault may have cost c a grant before the caller got it.
-// The request then queues again, behind the cooldown of that grant.
+// mayHaveLeftACooldown reports whether a fault may have caused c to lose a grant before the caller
+// received it. In that case the request is queued again, behind that grant's cooldown.
 func (c *lockCall) mayHaveLeftACooldown() bool {
 	return c.cooldown > 0 && !c.process.swarm.ledger.steadySince().Before(c.began)
 }
 
-// provesGone reports whether earlier was gone when the leader answered c. The leader applies the
-// operations of one process in order. And in a steady cluster, sessions and timers end in time.
+// provesGone reports whether earlier must have been gone by the time the leader responded to c. It
+// relies on two facts: the leader applies each process's operations in order, and in a stable
+// cluster, sessions and timers expire on time.
 func (c *lockCall) provesGone(earlier *lockCall) bool {
 	if earlier.abandoned.IsZero() || !earlier.abandoned.Before(c.began) || !c.process.WouldRun() {
 		return false
@@ -115,8 +117,8 @@ func (c *lockCall) provesGone(earlier *lockCall) bool {
 	return c.began.Sub(Latest(earlier.abandoned, s.ledger.steadySince())) > lingers
 }
 
-// conflictsWith reports whether contenders can keep a request with the claim c waiting. In a
-// semaphore, it may also wait behind a request with a smaller limit.
+// conflictsWith reports whether contenders can block a request with claim c. A semaphore request
+// may also have to wait behind one with a smaller limit.
 func conflictsWith(c world.Claim, contenders []*lockCall) bool {
 	units, limit := c.Weight, c.Limit
 	for _, contender := range contenders {

@@ -17,20 +17,21 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// This file reads what the clusters report of a cron job. During the run it reads the state of the
-// servers, which needs no network. At the end it asks as a user does.
+// This file reads what clusters report about cron jobs. During the run it inspects the servers'
+// state directly, which doesn't need the network. At the end it queries the cluster as a user
+// would.
 
-// shownRecord is what one cluster shows of a job.
+// shownRecord is what one cluster reports about a job.
 type shownRecord struct {
-	fences    []uint64 // of the locks of the record, which info describes
+	fences    []uint64 // tokens of the locks that info was decoded from
 	info      jobs.Info
-	lastRun   time.Time // the start of the last run that it has shown, on the clock of that run
-	lastStart time.Time // when it has begun to show that run
-	lastRetry time.Time // when it has last shown a stored retry
+	lastRun   time.Time // start of the last reported run, by the runner's clock
+	lastStart time.Time // when that run was first reported
+	lastRetry time.Time // when a stored retry was last reported
 }
 
-// observe reads the jobs after the server of h has applied an entry. Polling would not do, because
-// the next run of a frequent job can end a report at once.
+// observe reads the state of the jobs each time h's server applies an entry. Polling isn't enough,
+// because a frequent job's next run can clear a report immediately.
 func (ch *tickChecker) observe(h *Host) {
 	if len(ch.ledgers) == 0 || h.Present.Load().Stopped() {
 		return
@@ -38,7 +39,7 @@ func (ch *tickChecker) observe(h *Host) {
 	view := h.state.Load().View()
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
-	if view.Index() <= ch.applied[view.Cluster()] { // another server was faster
+	if view.Index() <= ch.applied[view.Cluster()] { // another server already applied this entry
 		return
 	}
 	ch.applied[view.Cluster()] = view.Index()
@@ -71,7 +72,7 @@ func (ch *tickChecker) observeJobLocked(l *cronLedger, view *raftfsm.View) {
 	if l.since.IsZero() && view.Cluster() == l.newest && !is.Next.IsZero() {
 		l.since = now
 	}
-	// The old state counts too, because the job has shown it until now.
+	// The previous state counts too, because it was visible until now.
 	if reportsTick(was) || reportsTick(is) {
 		l.reported = append(l.reported, now)
 	}
@@ -88,12 +89,12 @@ func (ch *tickChecker) observeJobLocked(l *cronLedger, view *raftfsm.View) {
 
 func reportsTick(job jobs.Info) bool { return job.Failing || !job.Missed.IsZero() || job.Paused }
 
-// userView is what a user sees of one job, in each place that the manual names.
+// userView is what a user sees of one job, in each of the places that the manual points to.
 type userView struct {
 	cluster wire.UUID
-	listed  distlock.JobInfo // by Cluster.Jobs
-	finding string           // the dashboard's worst one
-	alerts  bool             // a metric has a value on which a shipped alert fires
+	listed  distlock.JobInfo // from Cluster.Jobs
+	finding string           // the dashboard's most severe finding
+	alerts  bool             // a metric would trigger one of the alerts that we ship
 }
 
 func (j userView) String() string {
@@ -108,7 +109,7 @@ func (j userView) anyShowsFault() bool {
 	return j.listed.Last.Err != "" || j.finding != "" || j.alerts
 }
 
-// lookAt returns what a fleet that has recovered shows of job.
+// lookAt returns what the fleet reports about job. The fleet must have recovered.
 func (s *Swarm) lookAt(job swarmJob) userView {
 	c := s.Replicas[0].Cluster()
 	seen := userView{cluster: world.ClusterOf(c)}
@@ -137,7 +138,7 @@ func (s *Swarm) lookAt(job swarmJob) userView {
 	return seen
 }
 
-// get returns the body of a route of the handler of c.
+// get requests path from c's HTTP handler and returns the response body.
 func (s *Swarm) get(c *distlock.Cluster, path string) []byte {
 	answer := httptest.NewRecorder()
 	c.Handler().ServeHTTP(answer, httptest.NewRequestWithContext(s.World.Until(world.ServedWithin), http.MethodGet, path, nil))

@@ -11,10 +11,11 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// This file has the path of each lock request of the application. A request is data, so that the
-// checks know what it was promised.
+// All of the application's lock requests go through this file. Requests are represented as data, so
+// that the checkers know which guarantees apply to each.
 
-// LockRequest is the arguments of a lock call, or Config.Defaults. A zero field is not set.
+// LockRequest holds the arguments of a lock call, or Config.Defaults. A zero field means that the
+// option isn't set.
 type LockRequest struct {
 	world.Claim
 	Keys                          []string
@@ -28,7 +29,8 @@ type LockRequest struct {
 // Only returns a key list that contains just key.
 func Only(key string) []string { return []string{key} }
 
-// lastingRequest returns a request whose wait and lock no default cuts short.
+// lastingRequest returns a request with a long Wait and TTL, so that Config.Defaults can't cut it
+// short.
 func lastingRequest(keys ...string) LockRequest {
 	return LockRequest{Keys: keys, wait: time.Hour, ttl: time.Hour}
 }
@@ -52,7 +54,7 @@ func (r LockRequest) options() (opts []distlock.LockOption) {
 	return opts
 }
 
-// withDefaults returns what r means according to the documentation of Config.Defaults.
+// withDefaults applies defaults to r, following the documentation of Config.Defaults.
 func (r LockRequest) withDefaults(defaults LockRequest) LockRequest {
 	r.wait = cmp.Or(r.wait, defaults.wait)
 	r.caller = r.caller || defaults.caller
@@ -84,7 +86,7 @@ func (r LockRequest) send(ctx context.Context, c *distlock.Cluster) (*distlock.L
 	return c.Lock(ctx, r.Keys[0], r.options()...)
 }
 
-// lock makes the request r, and checks its result. It returns nil if r fails.
+// lock sends r and checks the result. It returns nil if the request fails.
 func (k *Worker) lock(r LockRequest) *Hold { return k.LockIn(k.Ctx, r) }
 
 // LockIn requests a lock and passes the result to the checkers. It returns nil if no lock was
@@ -99,7 +101,7 @@ func (k *Worker) LockIn(ctx context.Context, r LockRequest) *Hold {
 	return k.granted(call, lock)
 }
 
-// begin is called before a lock call. Then granted or failed gets the result.
+// begin must be called before a lock call. Pass the call's result to granted or failed.
 func (k *Worker) begin(r LockRequest) *lockCall {
 	return k.swarm.refusals.begin(k.Process, r.withDefaults(k.swarm.Plan.defaults))
 }
@@ -124,7 +126,7 @@ func (k *Worker) failed(ctx context.Context, call *lockCall, err error) {
 	case errors.Is(err, context.DeadlineExceeded) && hasTimeLeft:
 		k.swarm.World.Errorf("a call gives up early, after %s: %v", time.Since(call.began), err)
 	case errors.Is(err, distlock.ErrLimit) && k.swarm.isFilled.Load():
-	case outer != nil && outer.Err() != nil: // the error is that of the outer lock
+	case outer != nil && outer.Err() != nil: // the error came from the outer lock
 	default:
 		k.expect("lock", err, distlock.ErrDeadlock)
 	}

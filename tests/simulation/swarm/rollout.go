@@ -8,8 +8,9 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// This file has the rolling update of a careful orchestrator. It stops each process gracefully, and
-// goes on only when the new one is ready. Unlike with Swarm.update, no other step begins meanwhile.
+// This file implements a careful orchestrator's rolling update. It shuts each process down
+// gracefully, and only continues once the replacement is ready. Unlike with Swarm.update, no other
+// step starts while it runs.
 
 // Renewal is the replacement of one process.
 type Renewal struct {
@@ -29,10 +30,10 @@ func (s *Swarm) WaitFor(limit time.Duration, holds func() bool) bool {
 	return false
 }
 
-// isInService reports whether r is ready, and no restart of it is under way.
+// isInService reports whether r is ready and isn't being restarted.
 func isInService(r *world.Replica) bool { return len(r.Busy) == 0 && r.IsReady() }
 
-// AwaitReady fails the test unless some become ready.
+// AwaitReady waits for the given replicas to become ready, and fails the test if they don't.
 func (s *Swarm) AwaitReady(some ...*world.Replica) {
 	var waiting []*world.Replica
 	if !s.WaitFor(world.ServedWithin, func() bool {
@@ -44,7 +45,7 @@ func (s *Swarm) AwaitReady(some ...*world.Replica) {
 	}
 }
 
-// BeginRenewal starts the successor of r with the present settings. On a Deployment r runs on.
+// BeginRenewal starts r's successor with the current settings. In a Deployment, r keeps running.
 func (s *Swarm) BeginRenewal(rng *rand.Rand, r *world.Replica) Renewal {
 	s.Record("a careful update to %+v reaches %s", s.Settings, r.Name)
 	down := world.RandomDuration(rng, 300*time.Millisecond)
@@ -66,7 +67,8 @@ func (s *Swarm) finishRenewal(n Renewal) {
 	}
 }
 
-// undoRenewal replaces a successor that has not become ready. The settings are right again.
+// undoRenewal replaces a successor that never became ready. The caller must already have restored
+// the correct settings.
 func (s *Swarm) undoRenewal(rng *rand.Rand, n Renewal) {
 	if s.Platform == world.Deployment {
 		s.retire(n.Next)
@@ -75,7 +77,7 @@ func (s *Swarm) undoRenewal(rng *rand.Rand, n Renewal) {
 	s.finishRenewal(s.BeginRenewal(rng, n.Next))
 }
 
-// retire stops r gracefully and for good, and waits for that.
+// retire shuts r down gracefully and permanently, and waits for it to exit.
 func (s *Swarm) retire(r *world.Replica) {
 	s.Record("%s leaves for good", r.Name)
 	s.Replicas, s.Shrunk = world.Without(s.Replicas, r), true
@@ -85,7 +87,8 @@ func (s *Swarm) retire(r *world.Replica) {
 	}
 }
 
-// rollOut renews some, and returns their successors. It calls between before each one.
+// rollOut replaces the given replicas one at a time, calling between before each, and returns their
+// successors.
 func (s *Swarm) rollOut(rng *rand.Rand, some []*world.Replica, between func()) (successors []*world.Replica) {
 	for _, r := range slices.Clone(some) {
 		between()
@@ -96,7 +99,7 @@ func (s *Swarm) rollOut(rng *rand.Rand, some []*world.Replica, between func()) (
 	return successors
 }
 
-// change gives the processes that start from now on other settings.
+// change modifies the settings of processes that start from now on.
 func (s *Swarm) change(change func(*Settings)) {
 	next := s.Settings
 	change(&next)

@@ -12,14 +12,17 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// This file has the changes of a setup with a witness, and the natural mistakes in them. A careful
-// orchestrator makes them, so most of them must cost no lock.
+// This file contains configuration changes involving a witness, and the mistakes that are easy to
+// make with them. They are rolled out by a careful orchestrator, so most of them must not lose any
+// lock.
 
-// otherWitnessError is in the error of a process whose witness is not that of its cluster.
+// otherWitnessError is part of the error that a process reports when its witness isn't the one its
+// cluster uses.
 const otherWitnessError = "it is not the witness of the cluster"
 
 var (
-	// A process with a copy of the record would take it over, and the cluster would go on.
+	// Without a safeguard, a process pointed at a copy of the witness record would take the copy over
+	// while the original cluster kept running.
 	onCopies = swarmFocus{
 		name: "copies of the record",
 		fleet: func(p *Plan, rng *rand.Rand) {
@@ -35,19 +38,21 @@ var (
 		},
 	}
 
-	// The record has no power over a cluster that has not committed it, or has released it.
+	// The witness record has no authority over a cluster that hasn't committed to using it, or that
+	// has released it.
 	onAddingTheWitness = swarmFocus{
 		name: "adding the witness",
 		fleet: func(p *Plan, rng *rand.Rand) {
 			p.keepLocks()
 			p.allowCarefulUpdates()
 			p.Settings.witness = false
-			p.keepsLocks = !world.OneIn(rng, 4) // the other plans have faults between the replacements
+			p.keepsLocks = !world.OneIn(rng, 4) // otherwise, inject faults between replacements
 		},
 		steps: func(p *Plan, rng *rand.Rand) { p.addStep(rng, world.OneOf(rng, p.fitting(waysToAddTheWitness)...)) },
 	}
 
-	// W falls only after a calm time, and no longer lease may be left by then.
+	// The witness timeout may only decrease after a stable period, by which time all longer leases
+	// must have expired.
 	onALowerTimeout = swarmFocus{
 		name: "a lower WitnessTimeout",
 		fleet: func(p *Plan, _ *rand.Rand) {
@@ -60,7 +65,8 @@ var (
 		},
 	}
 
-	// The record of a durable cluster needs Reform, unless that cluster has stopped in order.
+	// Replacing a durable cluster's witness record requires Reform, unless that cluster shut down
+	// cleanly.
 	onRemovingDirectories = swarmFocus{
 		name: "removing DataDir",
 		fleet: func(p *Plan, rng *rand.Rand) {
@@ -84,7 +90,7 @@ var waysToAddTheWitness = []stepKind{
 	{name: "add a witness that another service uses", do: (*Swarm).addUsedWitness, fits: func(p Plan) bool { return p.keepsLocks }},
 }
 
-// allowCarefulUpdates makes sure that the other processes keep the cluster while one is replaced.
+// allowCarefulUpdates sizes the fleet so that the cluster survives while one process is replaced.
 func (p *Plan) allowCarefulUpdates() {
 	if p.platform == world.Deployment {
 		p.Size = min(p.Size, 4)
@@ -93,7 +99,7 @@ func (p *Plan) allowCarefulUpdates() {
 	}
 }
 
-// copyWitness copies the present record into another store, as the dump of a database does.
+// copyWitness copies the current witness record into a new store, as a database dump would.
 func (s *Swarm) copyWitness() *FaultyWitness {
 	copied := &FaultyWitness{
 		ctx: s.Ctx, store: distlocktest.NewWitness(), swapped: s.noteSwap, replaced: s.records.checkCopy, rng: s.World.RandFor(0, -3),
@@ -108,7 +114,8 @@ func (s *Swarm) copyWitness() *FaultyWitness {
 	return copied
 }
 
-// updateToCopy begins an update whose first process must stop. Then the operator undoes it.
+// updateToCopy starts an update that points to a copy of the witness. The first updated process
+// must stop with an error, after which the operator rolls back.
 func (s *Swarm) updateToCopy(step swarmStep) {
 	s.awaitCalm()
 	s.change(func(next *Settings) { next.copied = s.copyWitness() })
@@ -123,7 +130,8 @@ func (s *Swarm) updateToCopy(step swarmStep) {
 	s.undoRenewal(step.rng, renewal)
 }
 
-// updateToReadOnlyAccount begins an update that must stall. Then the operator undoes it.
+// updateToReadOnlyAccount starts an update to an account that can't write the witness record. The
+// update must stall, after which the operator rolls back.
 func (s *Swarm) updateToReadOnlyAccount(step swarmStep) {
 	old := s.beginEvent(step)
 	s.change(func(next *Settings) { next.readOnly = true })
@@ -136,21 +144,22 @@ func (s *Swarm) updateToReadOnlyAccount(step swarmStep) {
 	s.undoRenewal(step.rng, renewal)
 }
 
-// cutOffBriefly cuts a new process off until shortly before it could take its copy over. A longer
-// time would break a condition, because nothing tells a copy from the record of a dead cluster.
+// cutOffBriefly partitions a new process until just before it could take over its copy of the
+// record. A longer partition would violate a condition, because the copy would be indistinguishable
+// from a dead cluster's record.
 func (s *Swarm) cutOffBriefly(rng *rand.Rand, next *world.Replica) {
 	const poll = 25 * time.Millisecond
 	cutOff := []*world.Replica{next}
-	// Its wait has begun with its start, which is less than four polls ago.
+	// The process began waiting when it started, which was less than four polls ago.
 	margin := 4*poll + world.RandomDuration(rng, 200*time.Millisecond)
-	// On a machine, the old process must be able to leave first.
+	// On a fixed machine, the old process must be able to leave before the partition begins.
 	fromTheStart := s.Platform != world.Machines && !world.OneIn(rng, 3)
 	if fromTheStart {
 		for next.Present.Load() == nil {
 			s.isolate(cutOff, 2*poll)
 			s.Wait(poll)
 		}
-		margin = 2 * poll // too short to join, so only the answers of the fleet prevent the takeover
+		margin = 2 * poll // too short to join; only probe responses can stop the takeover
 	} else {
 		s.Settle()
 	}
@@ -159,7 +168,8 @@ func (s *Swarm) cutOffBriefly(rng *rand.Rand, next *world.Replica) {
 	s.isolate(cutOff, lasts)
 }
 
-// awaitRefusal checks that each of some stops because it has a copy, and is never ready before.
+// awaitRefusal checks that each of the given replicas detects that its record is a copy and stops,
+// without ever becoming ready.
 func (s *Swarm) awaitRefusal(some ...*world.Replica) {
 	var running []*world.Replica
 	if !s.WaitFor(world.ServedWithin, func() bool {
@@ -174,7 +184,8 @@ func (s *Swarm) awaitRefusal(some ...*world.Replica) {
 	}
 }
 
-// createOutsider returns a replica of another service, which the fleet's discovery does not list.
+// createOutsider returns a replica that belongs to another service, and so isn't in the fleet's
+// seed list.
 func (s *Swarm) createOutsider(rng *rand.Rand, service swarmService) *world.Replica {
 	r := s.createIn(service, rng, "", "", false)
 	s.configuration(r)(&r.Config)
@@ -182,8 +193,8 @@ func (s *Swarm) createOutsider(rng *rand.Rand, service swarmService) *world.Repl
 	return r
 }
 
-// copyService starts a copy of some processes, with a copy of the record and the same secret. Only
-// the record leads them to the fleet.
+// copyService starts a clone of the service, with the same secret and a copy of the witness record.
+// The record is the clone's only way to discover the original fleet.
 func (s *Swarm) copyService(step swarmStep) {
 	s.awaitCalm()
 	copied := s.copyWitness()
@@ -219,21 +230,22 @@ func (s *Swarm) startOtherService(rng *rand.Rand) *world.Replica {
 	return r
 }
 
-// runOtherService runs another service for the length of step. It may get the record meanwhile.
+// runOtherService runs another service for the duration of step. That service may acquire the
+// witness record in the meantime.
 func (s *Swarm) runOtherService(step swarmStep) {
 	r, graceful := s.startOtherService(step.rng), world.OneIn(step.rng, 2)
 	s.Later(step.lasts, func() { s.StopForGood(r, graceful, func() {}) })
 }
 
-// addWaitingService starts another service, and lets it see the fleet beat. It runs until the end,
-// and must never get the record.
+// addWaitingService starts another service and lets it observe the fleet's witness heartbeats. It
+// keeps running for the rest of the simulation, and must never acquire the record.
 func (s *Swarm) addWaitingService(step swarmStep) {
 	s.startOtherService(step.rng)
 	s.Wait(s.beatEvery() + 2*time.Second)
 }
 
-// addUsedWitness adds the witness while the record belongs to another service. The fleet gets the
-// record only if that service stops.
+// addUsedWitness adds the witness while another service owns the record. The fleet may only acquire
+// the record after that service stops.
 func (s *Swarm) addUsedWitness(step swarmStep) {
 	other := s.startOtherService(step.rng)
 	s.AwaitReady(append(slices.Clone(s.Replicas), other)...)
@@ -248,7 +260,8 @@ func (s *Swarm) addUsedWitness(step swarmStep) {
 	s.awaitWitnessed()
 }
 
-// awaitWitnessed fails the test unless the record comes to name the cluster of the fleet.
+// awaitWitnessed waits for the witness record to name the fleet's cluster, and fails the test if it
+// doesn't.
 func (s *Swarm) awaitWitnessed() {
 	if !s.WaitFor(world.ServedWithin, func() bool {
 		c := s.Replicas[0].Cluster()
@@ -258,8 +271,9 @@ func (s *Swarm) awaitWitnessed() {
 	}
 }
 
-// addWitnessWithoutPeers removes Expect and the fleet's name in the update that adds the witness.
-// The first new process finds nobody, and must not found a cluster beside the running one.
+// addWitnessWithoutPeers adds the witness in an update that also removes Expect and empties the
+// seed list. The first new process discovers no peers, but must not bootstrap a second cluster
+// alongside the running one.
 func (s *Swarm) addWitnessWithoutPeers(step swarmStep) {
 	s.AwaitReady(s.Replicas...)
 	s.listsNothing.Store(true)
@@ -273,8 +287,8 @@ func (s *Swarm) addWitnessWithoutPeers(step swarmStep) {
 	s.awaitWitnessed()
 }
 
-// addWitnessTwice undoes the update that adds the witness, and makes it again. The first attempt
-// may stop halfway.
+// addWitnessTwice adds the witness, rolls the update back, and adds it again. The first attempt may
+// stop partway through.
 func (s *Swarm) addWitnessTwice(step swarmStep) {
 	rng := step.rng
 	between := func() {
@@ -298,9 +312,9 @@ func (s *Swarm) addWitnessTwice(step swarmStep) {
 	s.awaitWitnessed()
 }
 
-// troubleRollout troubles the witness during the next replacement, or cuts a process off for long
-// enough that it could take over. The partition ends before the next process leaves, because that
-// one could otherwise not say goodbye.
+// troubleRollout either injects a witness fault during the next replacement, or partitions a
+// process for long enough that it could take over. The partition heals before the next process
+// leaves, because that process might otherwise be unable to deliver its leave notice.
 func (s *Swarm) troubleRollout(step swarmStep) {
 	if world.OneIn(step.rng, 2) {
 		step.whom, step.lasts = world.OneOf(step.rng, theLeader, everyOne), time.Millisecond+world.RandomDuration(step.rng, s.Settings.witnessTimeout)
@@ -314,7 +328,7 @@ func (s *Swarm) troubleRollout(step swarmStep) {
 	s.AwaitReady(s.Replicas...)
 }
 
-// lowerTimeout halves WitnessTimeout, and waits until the record has the new time.
+// lowerTimeout halves WitnessTimeout, and waits for the witness record to reflect the new value.
 func (s *Swarm) lowerTimeout(step swarmStep) {
 	s.awaitCalm()
 	s.change(func(next *Settings) { next.witnessTimeout /= 2 })
@@ -324,7 +338,8 @@ func (s *Swarm) lowerTimeout(step swarmStep) {
 	}
 }
 
-// removeDirectories follows docs/upgrading.md: all processes stop, and start without a DataDir.
+// removeDirectories follows the procedure in docs/upgrading.md: stop all processes, then start them
+// without a DataDir.
 func (s *Swarm) removeDirectories(step swarmStep) {
 	s.AwaitReady(s.Replicas...)
 	oneByOne := world.OneIn(step.rng, 2)
@@ -342,7 +357,7 @@ func (s *Swarm) removeDirectories(step swarmStep) {
 	}
 }
 
-// removeWitness begins a rolling update that takes the witness out. Other steps may overlap.
+// removeWitness starts a rolling update that removes the witness. Other steps may overlap with it.
 func (s *Swarm) removeWitness(step swarmStep) {
 	s.Checker.breaks(allHaveTheWitness)
 	s.update(step, func(next *Settings) { next.witness = false })

@@ -11,9 +11,9 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// sideCalls run in a worker of their own. So they take no turns from the calls that a focus has
-// chosen, and two calls of one process overlap. They are drawn from a second random stream, so a
-// new side call leaves the rest of each plan as it is.
+// sideCalls run in a separate worker, so that they don't displace the calls chosen by the focus,
+// and so that a process has two calls in flight. They are drawn from a second random stream, so
+// adding one doesn't change the rest of each plan.
 var sideCalls = []Call{
 	{"TryLockAll", func(k *Worker) { k.lockAndHold(LockRequest{Keys: []string{k.key(), k.key()}, try: true}) }},
 	{"several limits", func(k *Worker) {
@@ -27,7 +27,7 @@ var sideCalls = []Call{
 	{"outlast the TTL", (*Worker).outlastTTL},
 }
 
-// drawExtras adds what fits each plan, whatever its focus.
+// drawExtras adds random features that are compatible with every focus.
 func (p *Plan) drawExtras(rng *rand.Rand) {
 	if world.OneIn(rng, 4) {
 		p.maxState = leastMaxState
@@ -43,10 +43,10 @@ func (p *Plan) drawExtras(rng *rand.Rand) {
 	}
 }
 
-// FreshKey returns a key that no request has named yet.
+// FreshKey returns a key that no request has used yet.
 func (l *Workload) FreshKey() string { return fmt.Sprint("fresh/", l.freshKeys.Add(1)) }
 
-// anywhere returns a worker that continues the current call of k in a random process.
+// anywhere returns a worker that continues k's current call in a random process.
 func (k *Worker) anywhere() *Worker {
 	running := []*Process{k.Process}
 	for _, h := range k.swarm.AllHosts() {
@@ -63,7 +63,7 @@ func (k *Worker) lockAndUnlock(r LockRequest) {
 	}
 }
 
-// takeFreeKey makes a request that no state of the cluster may refuse.
+// takeFreeKey requests unused keys, which must never be refused, whatever state the cluster is in.
 func (k *Worker) takeFreeKey() {
 	keys := Only(k.FreshKey())
 	if world.OneIn(k.rng, 3) {
@@ -72,8 +72,8 @@ func (k *Worker) takeFreeKey() {
 	k.lockAndUnlock(LockRequest{Keys: keys, try: !world.OneIn(k.rng, 4)})
 }
 
-// passKeyOn tries a key as soon as it must be free: after Unlock, or after a TryLockAll that
-// another key has refused.
+// passKeyOn calls TryLock on a key as soon as it must be free: after Unlock, or after a TryLockAll
+// that failed because of another key.
 func (k *Worker) passKeyOn() {
 	key := k.FreshKey()
 	k.lockAndUnlock(world.OneOf(k.rng,
@@ -86,8 +86,8 @@ func (k *Worker) passKeyOn() {
 	k.anywhere().lockAndUnlock(LockRequest{Keys: Only(key), try: true})
 }
 
-// extendByHandle lengthens or shortens a detached lock, often while the leader is about to end it.
-// It does so only once, because a call that has failed may still take effect after a later one.
+// extendByHandle lengthens or shortens a detached lock, often just as the leader is about to expire
+// it. It only calls Extend once, because a failed call could still take effect after a later one.
 func (k *Worker) extendByHandle() {
 	lasts, next := 200*time.Millisecond+world.RandomDuration(k.rng, time.Second), time.Millisecond+world.RandomDuration(k.rng, 2*time.Second)
 	h := k.lock(LockRequest{Keys: Only(k.FreshKey()), detached: lasts})
@@ -114,10 +114,10 @@ func (k *Worker) extendByHandle() {
 	case errors.Is(err, distlock.ErrNotHeld) && time.Now().Before(ends):
 		k.swarm.World.Errorf("an acknowledged grant is lost, %s before its end: %v", time.Until(ends), err)
 	}
-	k.lockAndUnlock(LockRequest{Keys: h.call.Keys}) // shows an early end
+	k.lockAndUnlock(LockRequest{Keys: h.call.Keys}) // exposes an early expiry
 }
 
-// inspectOwnLock checks that the cluster describes a grant as it was requested.
+// inspectOwnLock checks that Inspect describes a grant the way it was requested.
 func (k *Worker) inspectOwnLock() {
 	key := k.FreshKey()
 	h := k.lock(LockRequest{Keys: Only(key), value: world.OneOf(k.rng, "", key), caller: world.OneIn(k.rng, 2)})
@@ -135,7 +135,8 @@ func (k *Worker) inspectOwnLock() {
 	}
 }
 
-// outlastTTL checks that a lock ends after its own TTL, or else after the default one, or never.
+// outlastTTL checks that a lock expires after its own TTL if it has one, otherwise after the
+// default TTL, and never if neither is set.
 func (k *Worker) outlastTTL() {
 	asked := k.Host.Clock.Now()
 	h := k.lock(LockRequest{Keys: Only(k.FreshKey()), ttl: world.OneOf(k.rng, 0, 0, 300*time.Millisecond, time.Hour)})
@@ -146,7 +147,7 @@ func (k *Worker) outlastTTL() {
 	ttl, granted := h.call.ttl, time.Now()
 	isHeld := k.TryHold(k.Ctx, h, 2*time.Second)
 	isDue := ttl > 0 && k.Host.Clock.Now()-asked >= ttl
-	// Half a TTL more covers a slow clock.
+	// Allow an extra half TTL for a slow clock.
 	isOverdue := ttl > 0 && time.Since(Latest(granted, k.swarm.ledger.calmSince())) > ttl/2*3
 	switch {
 	case errors.Is(h.Lock.Err(), distlock.ErrExpired) && !isDue:

@@ -9,10 +9,11 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// The rules of safety overlap, so a wrong one mostly hides behind the others. Each of these focuses
-// leads to a state in which a promise rests on a single rule.
+// The safety rules overlap, so a bug in one is usually masked by the others. Each of these focuses
+// leads to a state in which a guarantee depends on a single rule.
 var onSingleRules = []swarmFocus{
-	// The roll call passes with one silent address, and the lease at that address outlasts the start.
+	// The roll call passes despite one unresponsive address, and the lease held at that address
+	// outlasts the new cluster's startup.
 	{
 		name: "the grace period",
 		fleet: func(p *Plan, rng *rand.Rand) {
@@ -21,7 +22,7 @@ var onSingleRules = []swarmFocus{
 		},
 		steps: func(p *Plan, rng *rand.Rand) { p.addRestartWithout(rng, aHolder) },
 	},
-	// With one voter, one silent address can hide a cluster that grants.
+	// With a single voter, one unresponsive address can hide a cluster that is granting locks.
 	{
 		name: "a silent only voter",
 		fleet: func(p *Plan, rng *rand.Rand) {
@@ -30,7 +31,8 @@ var onSingleRules = []swarmFocus{
 		},
 		steps: func(p *Plan, rng *rand.Rand) { p.addRestartWithout(rng, theLeader) },
 	},
-	// A new pod has a new address, so the running cluster does not find it either.
+	// The new pod can't discover the running cluster, and since it has a new address, the cluster
+	// can't find it either.
 	{
 		name: "an empty list of peers",
 		fleet: func(p *Plan, rng *rand.Rand) {
@@ -40,7 +42,8 @@ var onSingleRules = []swarmFocus{
 		},
 		steps: func(p *Plan, rng *rand.Rand) { p.addStep(rng, addingTheWitnessWithoutPeers) },
 	},
-	// A pod that could not join in time has only the answers of the fleet to keep it from a takeover.
+	// If a pod can't join in time, only the fleet's responses stop it from taking over its copy of the
+	// record.
 	{
 		name: "a copy of the record that is overdue",
 		fleet: func(p *Plan, rng *rand.Rand) {
@@ -51,7 +54,8 @@ var onSingleRules = []swarmFocus{
 			p.addStep(rng, stepKind{name: "an update points to a copy of the witness", do: (*Swarm).updateToCopy})
 		},
 	},
-	// The margin of a lease covers a short delay, so only a long one shows from when it counts.
+	// The lease's safety margin absorbs short delays, so only a long delay reveals whether the lease
+	// is measured from the right moment.
 	{
 		name: "late answers to renewals",
 		fleet: func(p *Plan, rng *rand.Rand) {
@@ -63,7 +67,7 @@ var onSingleRules = []swarmFocus{
 			p.addSteps(rng, []stepKind{kind}, []targets{aHolder}, oneAtATime(3, 4*p.Settings.TTL))
 		},
 	},
-	// A deposed leader has an old state for less than a second, so only frequent reads see it.
+	// A deposed leader has stale state for less than a second, so only frequent reads can catch it.
 	{
 		name: "the reads of a deposed leader",
 		fleet: func(p *Plan, rng *rand.Rand) {
@@ -80,7 +84,7 @@ var onSingleRules = []swarmFocus{
 	onOneVoter,
 }
 
-// useRollCallOfThree gives p three processes in memory, any two of which can found a cluster.
+// useRollCallOfThree gives p three in-memory processes, any two of which can bootstrap a cluster.
 func (p *Plan) useRollCallOfThree(rng *rand.Rand) {
 	p.Size, p.clients, p.Voters, p.Expect = 3, 0, 3, 2
 	p.Settings.witness, p.Settings.Durable = false, false
@@ -88,14 +92,14 @@ func (p *Plan) useRollCallOfThree(rng *rand.Rand) {
 	p.discovery, p.isWholeSetup = world.OneOf(rng, ByName, ByDiscover), true
 }
 
-// addRestartWithout adds a step that cuts whom off, and restarts all other processes.
+// addRestartWithout adds a step that partitions whom and restarts all the other processes.
 func (p *Plan) addRestartWithout(rng *rand.Rand, whom targets) {
-	p.DNSLag = 0 // a lag would break a condition, which ends the checks
+	p.DNSLag = 0 // DNS lag would violate a condition and disable the checks
 	p.addSteps(rng, kindsNamed("partition, while the others restart"), []targets{whom}, oneAtATime(1, p.Settings.TTL+6*time.Second))
 }
 
-// slowDownGradually is like slowDownThenPartition, but raises the delay in small steps. A sudden
-// delay of that length would make the targets give up their links to the leader.
+// slowDownGradually is like slowDownThenPartition, but increases the delay in small steps. A sudden
+// delay that long would make the targets drop their connections to the leader.
 func (s *Swarm) slowDownGradually(step swarmStep) {
 	const increases = 4
 	some, ttl := s.beginFault(step), s.Settings.TTL

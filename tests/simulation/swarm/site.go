@@ -13,17 +13,17 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// This file has the place in which a fleet runs: its machines, its addresses and its DNS.
+// This file simulates a fleet's environment: its machines, addresses and DNS.
 
 var wrongPeers = []string{"10.9.9.9:7950"}
 
 // Site describes the machines, addresses and DNS that a fleet runs on.
 type Site struct {
-	Nodes           int           // the pods share so many kernels; 0: each has its own
-	SpreadsPods     bool          // a new pod gets the emptiest of them, and not a random one
-	DNSLag          time.Duration // discovery is so far behind
-	SilencesPods    bool          // the address of a deleted pod is silent; otherwise it refuses
-	reusesAddresses bool          // a new pod gets such an address
+	Nodes           int           // the number of nodes the pods share; 0 means one each
+	SpreadsPods     bool          // place new pods on the emptiest node, not a random one
+	DNSLag          time.Duration // how far discovery lags behind reality
+	SilencesPods    bool          // dials to a deleted pod time out instead of being refused
+	reusesAddresses bool          // new pods get the addresses of deleted ones
 
 	hidesClients      bool // discovery does not list processes with NoVote
 	unreliableLookups bool // see discoverFor
@@ -33,7 +33,7 @@ func (p *Plan) drawSite(rng *rand.Rand) {
 	if p.platform == world.Deployment {
 		p.Nodes = world.OneOf(rng, 0, 0, 1, 2, 3)
 	}
-	// Without a witness, a lag can break the condition that voters are listed.
+	// Without a witness, DNS lag can violate votersAreListed.
 	if p.listsWhatRuns() && (p.HasWitness() || !p.keepsLocks) {
 		p.DNSLag = world.OneOf(rng, 0, 0, time.Second, 5*time.Second)
 	}
@@ -42,7 +42,7 @@ func (p *Plan) drawSite(rng *rand.Rand) {
 	}
 }
 
-// assignMachine gives a new replica its kernel, and returns the name of its machine.
+// assignMachine places a new replica on a machine, and returns the machine's name.
 func (s *Swarm) assignMachine(rng *rand.Rand, r *world.Replica) (machine string) {
 	if s.Plan.Nodes == 0 {
 		return fmt.Sprint("machine ", r.Index)
@@ -55,11 +55,11 @@ func (s *Swarm) assignMachine(rng *rand.Rand, r *world.Replica) (machine string)
 		machine += "+"
 	}
 	r.Proof.Boot = "boot of " + machine
-	r.Clock.Jump(time.Since(s.World.Began)) // a proof has the time since that boot
+	r.Clock.Jump(time.Since(s.World.Began)) // a process identity includes the time since boot
 	return machine
 }
 
-// emptiestNode returns the living node that has the fewest current pods.
+// emptiestNode returns the live node with the fewest up-to-date pods.
 func (s *Swarm) emptiestNode() (emptiest string) {
 	pods := map[string]int{}
 	for _, h := range s.AllHosts() {
@@ -76,7 +76,8 @@ func (s *Swarm) emptiestNode() (emptiest string) {
 	return emptiest
 }
 
-// crowdsVoters reports whether some node always has two of three voters.
+// crowdsVoters reports whether there are so few nodes that one must host at least two of the three
+// voters.
 func (p Plan) crowdsVoters() bool { return p.Nodes == 1 || p.Nodes == 2 }
 
 // reuseAddress may give a new replica the address of a deleted one.
@@ -86,7 +87,7 @@ func (s *Swarm) reuseAddress(r *world.Replica, service swarmService) {
 	}
 	for _, old := range s.AllHosts() {
 		isFree := old.Gone.Load() && !old.dead && !old.lostAddress
-		if isFree && !s.ledger.isTroubled(old.Replica) { // the end of that fault would hit r
+		if isFree && !s.ledger.isTroubled(old.Replica) { // repairing that fault would affect r
 			s.Record("%s gets the address of %s", r.Name, old.Name)
 			old.lostAddress = true
 			r.IP, r.Config.Bind = old.IP, old.Config.Bind
@@ -95,13 +96,13 @@ func (s *Swarm) reuseAddress(r *world.Replica, service swarmService) {
 	}
 }
 
-// isSilent reports whether nothing answers at the address of r any more.
+// isSilent reports whether r's address has become unresponsive.
 func (s *Swarm) isSilent(r *world.Replica) bool {
 	h := s.Host(r)
 	return h.dead || s.Plan.SilencesPods && h.Gone.Load()
 }
 
-// silenceWhenGone takes the network of h away soon after its process has stopped.
+// silenceWhenGone disconnects h from the network shortly after its process stops for good.
 func (s *Swarm) silenceWhenGone(h *Host) {
 	s.Later(swarmPollEvery, func() {
 		if h.Gone.Load() {
@@ -112,8 +113,8 @@ func (s *Swarm) silenceWhenGone(h *Host) {
 	})
 }
 
-// killMachines ends some with their machines, which stay dead and listed. New processes start
-// elsewhere.
+// killMachines permanently kills the given replicas' machines, whose addresses stay in the seed
+// list. Replacements start on other machines.
 func (s *Swarm) killMachines(rng *rand.Rand, some []*world.Replica) {
 	s.Record("the machines of %s die for good", world.Names(some))
 	for _, r := range some {
@@ -126,13 +127,14 @@ func (s *Swarm) killMachines(rng *rand.Rand, some []*world.Replica) {
 	}
 }
 
-// deadBlockTheRollCall reports whether the listed dead machines could hide a cluster.
+// deadBlockTheRollCall reports whether the seed list contains enough dead machines to hide a
+// cluster.
 func (s *Swarm) deadBlockTheRollCall() bool {
 	dead, _ := Split(s.Created, func(r *world.Replica) bool { return s.Host(r).StaysListed.Load() })
 	return s.Plan.listsWhatRuns() && len(dead) >= min(2, s.Plan.Voters)
 }
 
-// unlistDead is what the runbook tells an operator to do about them.
+// unlistDead removes the dead machines from discovery, as the runbook instructs.
 func (s *Swarm) unlistDead() {
 	s.Record("the dead machines are removed from discovery")
 	for _, h := range s.AllHosts() {
@@ -140,7 +142,7 @@ func (s *Swarm) unlistDead() {
 	}
 }
 
-// isListed reports whether discovery gives the address of h, if it is lag behind.
+// isListed reports whether discovery returns h's address when its data is out of date by lag.
 func (h *Host) isListed(lag time.Duration) bool {
 	if h.service != ownService || h.unlisted || h.unready.Load() > 0 || time.Since(h.CreatedAt) < lag {
 		return false
@@ -148,7 +150,7 @@ func (h *Host) isListed(lag time.Duration) bool {
 	return !h.Gone.Load() || h.StaysListed.Load() || time.Since(h.goneAt) < lag
 }
 
-// listed returns the addresses that DNS and Discover give now.
+// listed returns the addresses that DNS and Discover currently return.
 func (s *Swarm) listed() []netip.Addr { return s.listedWithLag(s.Plan.DNSLag) }
 
 func (s *Swarm) listedWithLag(lag time.Duration) (ips []netip.Addr) {
@@ -163,8 +165,8 @@ func (s *Swarm) listedWithLag(lag time.Duration) (ips []netip.Addr) {
 	return ips
 }
 
-// discoverFor returns Config.Discover for r. With unreliableLookups, each process has a lag of its
-// own, and its lookups may be slow, or fail at first.
+// discoverFor returns r's Config.Discover. With unreliableLookups, each process has its own lag,
+// and its lookups may be slow or fail initially.
 func (s *Swarm) discoverFor(r *world.Replica) func(context.Context) ([]string, error) {
 	lag, takes, worksFrom := s.Plan.DNSLag, time.Duration(0), time.Now()
 	if s.Plan.unreliableLookups {

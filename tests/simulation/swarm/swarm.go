@@ -13,11 +13,12 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// Swarm is one run. Only the test's goroutine uses its fields, except as noted.
+// Swarm is the state of one simulation run. Only the test's goroutine uses its fields, except as
+// noted.
 type Swarm struct {
 	*world.Fleet
-	Plan     Plan            // does not change
-	Ctx      context.Context // ends with the run
+	Plan     Plan            // immutable
+	Ctx      context.Context // cancelled when the run is over
 	workers  sync.WaitGroup
 	Witness  *FaultyWitness
 	Checker  *Checker
@@ -27,33 +28,33 @@ type Swarm struct {
 	ledger   *faultLedger
 	work     *Workload
 
-	schedule  []timedAction    // the actions that are due later, by time
+	schedule  []timedAction    // pending actions, sorted by time
 	Affected  []*world.Replica // the targets of the latest fault
 	links     swarmLinks
 	DeadNodes []string // new pods avoid them
-	Anchor    Anchor   // zero after a troubled start
+	Anchor    Anchor   // zero if Plan.troubledStart is set
 
-	Settings Settings // for processes that start now
-	previous Settings // before the last update
-	updates  int      // a rolling update goes on only while it is the latest
-	longest  Settings // has the longest timeouts of the run
+	Settings Settings // applied to newly started processes
+	previous Settings // the settings before the last update
+	updates  int      // counts rolling updates; only the latest one proceeds
+	longest  Settings // the longest timeouts used so far
 
-	Shrunk         bool // a process has gone for good, with its name and its DataDir
+	Shrunk         bool // a process is permanently gone, along with its name and DataDir
 	reformed       bool // Reform was called
-	reformAccepted bool // tryRepair has called it without an error
+	reformAccepted bool // tryRepair called Reform successfully
 
-	pausedJobs []swarmJob // PauseJob was called for them
+	pausedJobs []swarmJob // jobs passed to PauseJob
 
 	// Other goroutines use these too.
-	listsNothing      atomic.Bool  // discovery gives no address
+	listsNothing      atomic.Bool  // discovery returns no addresses
 	hasAdoptedWitness atomic.Bool  // see adoptWitness
-	isFilled          atomic.Bool  // a step fills MaxState
+	isFilled          atomic.Bool  // a step is filling the state up to MaxState
 	longestTTL        atomic.Int64 // longest.TTL
 	processes         sync.Map     // each platformProcess, by its ID
-	allowed           sync.Map     // the allowances that have applied
+	allowed           sync.Map     // the allowances used so far
 
 	mu    sync.Mutex // guards hosts, which other goroutines read too
-	hosts []*Host    // by the number of the member
+	hosts []*Host    // indexed by Member.Index
 }
 
 func playSwarm(w *world.World, p Plan) {
@@ -75,7 +76,7 @@ func playSwarm(w *world.World, p Plan) {
 	for _, step := range p.steps {
 		s.Wait(step.after)
 		if w.T.Failed() {
-			return // later failures would only follow from the first
+			return // further failures would just be consequences of the first
 		}
 		if w.Inject("%s", step) {
 			step.kind.do(s, step)
@@ -117,7 +118,7 @@ func (s *Swarm) startAll() {
 	}
 }
 
-// timedAction is something that the test's goroutine does later, such as the repair of a fault.
+// timedAction is an action scheduled on the test's goroutine, such as repairing a fault.
 type timedAction struct {
 	at time.Time
 	do func()

@@ -13,23 +13,24 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// The checks of cron jobs compare the calls of a job with what its cluster shows:
+// The cron checks compare a job's actual runs with what its cluster reports:
 //
-//   - No tick runs twice, unless its last run has asked for a retry, or a graceful stop has
-//     interrupted it.
-//   - Each tick that was due has succeeded, or its job has shown a failure, a miss or a pause
-//     before its next success. Without such a success, it still shows that at the end of the run.
-//   - A retry runs if its cluster has stored it, or if its process and its cluster both last.
-//   - A job shows no fault before its first tick, and runs a tick that comes after the recovery.
+//   - No tick runs twice, unless its previous run requested a retry or was interrupted by a
+//     graceful shutdown.
+//   - Every tick that was due either succeeded, or its job reported a failure, a miss or a pause
+//     before its next success. If there is no later success, the report is still visible at the end
+//     of the simulation.
+//   - A retry runs if its cluster stored it, or if both its process and its cluster survive.
+//   - A job reports no problem before its first tick, and runs any tick that is due after recovery.
 //
-// They hold within one cluster, and from one cluster to the next if a witness carries the state of
-// the job. Otherwise they begin anew in the next cluster, which costs an allowance.
+// These properties hold within a cluster, and across clusters if a witness carries the job's state
+// over. Otherwise the checks start afresh in the next cluster, which is recorded as an allowance.
 
-// beatsToSave is the number of beats after which the witness has the state of a new job. The leader
-// may have prepared the first one before the job began.
+// beatsToSave is the number of heartbeats after which the witness is sure to have a new job's
+// state. One isn't enough, because the leader may have prepared it before the job started.
 const beatsToSave = 2
 
-// runOutcome is the end of a run, as far as it decides about another run of its tick.
+// runOutcome classifies how a run finished, which determines whether its tick may run again.
 type runOutcome string
 
 const (
@@ -40,7 +41,7 @@ const (
 	wasInterrupted runOutcome = "was interrupted"
 )
 
-// outcomeOf classifies a run of job that returns err. cause is that of its context.
+// outcomeOf classifies a run of job that returned err. cause is the run's context.Cause.
 func outcomeOf(job swarmJob, err, cause error) runOutcome {
 	switch {
 	case err == nil:
@@ -50,16 +51,16 @@ func outcomeOf(job swarmJob, err, cause error) runOutcome {
 	case job.retryAfter > 0 && (cause == nil || errors.Is(cause, distlock.ErrSessionLost)):
 		return wantsRetry
 	}
-	return failedForGood // also if the run was paused or forced
+	return failedForGood // includes runs that were paused or force-unlocked
 }
 
-// tickRun is one call of a cron job.
+// tickRun is one invocation of a cron job.
 type tickRun struct {
-	number  int // counts the calls of the job in all processes, from 0
+	number  int // zero-based index among the job's runs in all processes
 	tick    time.Time
 	process *Process
 	cluster wire.UUID // zero if the lock was lost before the call
-	counts  bool      // the history has its lock; see Checker.granted
+	counts  bool      // its lock was recorded in the history; see Checker.granted
 	began   time.Time
 
 	// tickChecker.mu guards these.
@@ -67,32 +68,32 @@ type tickRun struct {
 	outcome runOutcome
 }
 
-// cronLedger is all that tickChecker knows of one job.
+// cronLedger is everything that tickChecker knows about one job.
 type cronLedger struct {
 	swarmJob
 	calls     int
-	runs      []*tickRun // in the order of their starts
+	runs      []*tickRun // ordered by start time
 	triggered bool       // an operator has tried to trigger the job
 
-	since time.Time // the ticks after it are checked; zero until the job has started
-	// unsaved is why the next cluster need not know the job, or "" if it must.
+	since time.Time // only later ticks are checked; zero until the job has started
+	// unsaved is the reason why the next cluster may not know about the job, or "" if it must.
 	unsaved allowance
-	beats   int // that the witness has stored since the job has started
+	beats   int // heartbeats stored by the witness since the job started
 
 	records   map[wire.UUID]*shownRecord
-	newest    wire.UUID   // the last cluster that has begun to list the job
-	reported  []time.Time // when a cluster has shown a failure, a miss or a pause
-	lastPause time.Time   // when a cluster has last shown a pause
+	newest    wire.UUID   // the cluster that most recently started listing the job
+	reported  []time.Time // times when a cluster reported a failure, miss or pause
+	lastPause time.Time   // when a cluster last reported a pause
 }
 
-// tickChecker has the checks of cron jobs. All goroutines may use it.
+// tickChecker implements the cron checks. It is safe for concurrent use.
 type tickChecker struct {
 	swarm   *Swarm
-	ledgers []*cronLedger // the list does not change
+	ledgers []*cronLedger // the slice itself is immutable
 
 	mu      sync.Mutex           // guards the ledgers, and the fields below
-	applied map[wire.UUID]uint64 // the last index of each cluster that was observed
-	skew    time.Duration        // bounds the error of each wall clock
+	applied map[wire.UUID]uint64 // the last index observed in each cluster
+	skew    time.Duration        // an upper bound on any wall clock's error
 }
 
 func newTickChecker(s *Swarm) *tickChecker {
@@ -105,7 +106,7 @@ func newTickChecker(s *Swarm) *tickChecker {
 	return ch
 }
 
-// ledgerOf returns nil for a singleton or shards.
+// ledgerOf returns job's ledger, or nil if it isn't a cron job.
 func (ch *tickChecker) ledgerOf(job swarmJob) *cronLedger {
 	for _, l := range ch.ledgers {
 		if l.name == job.name {
@@ -124,14 +125,14 @@ func (ch *tickChecker) noteTrigger(job swarmJob) {
 	}
 }
 
-// noteClockStep records that wall clocks are set wrong by size.
+// noteClockStep records that some wall clocks were skewed by size.
 func (ch *tickChecker) noteClockStep(size time.Duration) {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
 	ch.skew += size.Abs()
 }
 
-// noteSwap follows whether the witness has the state of each job.
+// noteSwap tracks whether the witness has saved each job's state.
 func (ch *tickChecker) noteSwap(c recordChange) {
 	if len(ch.ledgers) == 0 || !ch.swarm.reliesOnWitness() {
 		return
@@ -164,7 +165,7 @@ func (l *cronLedger) isRunning() bool {
 	return slices.ContainsFunc(l.runs, func(run *tickRun) bool { return run.outcome == stillRuns })
 }
 
-// begin records a call of job under the lock of h, and checks that tick may run.
+// begin records a run of job under the lock h, and checks that tick is allowed to run.
 func (ch *tickChecker) begin(p *Process, job swarmJob, tick time.Time, h *Hold) *tickRun {
 	s := ch.swarm
 	run := &tickRun{
@@ -184,7 +185,7 @@ func (ch *tickChecker) begin(p *Process, job swarmJob, tick time.Time, h *Hold) 
 	return run
 }
 
-// lastRunOf returns the last run of tick that counts, or nil.
+// lastRunOf returns the most recent run of tick that has counts set, or nil.
 func (l *cronLedger) lastRunOf(tick time.Time) *tickRun {
 	for _, run := range slices.Backward(l.runs) {
 		if run.counts && run.tick.Equal(tick) {
@@ -196,7 +197,7 @@ func (l *cronLedger) lastRunOf(tick time.Time) *tickRun {
 
 // end records that run is about to return.
 func (ch *tickChecker) end(run *tickRun, outcome runOutcome) {
-	if run.process.Instance.Stopped() { // a real process would not have got here
+	if run.process.Instance.Stopped() { // a real process would have died before this point
 		outcome = failedForGood
 	}
 	ch.swarm.World.Note("m%d: the run of the tick %s %s", run.process.Host.Index, run.tick.Sub(ch.swarm.World.Began), outcome)
@@ -205,7 +206,7 @@ func (ch *tickChecker) end(run *tickRun, outcome runOutcome) {
 	run.ended, run.outcome = time.Now(), outcome
 }
 
-// beginClusterLocked records that cluster lists the job of l for the first time.
+// beginClusterLocked records that cluster has listed l's job for the first time.
 func (ch *tickChecker) beginClusterLocked(l *cronLedger, cluster wire.UUID) *shownRecord {
 	isFirst := len(l.records) == 0
 	if !isFirst && l.unsaved != "" {
@@ -221,13 +222,15 @@ func (ch *tickChecker) beginClusterLocked(l *cronLedger, cluster wire.UUID) *sho
 	return l.records[cluster]
 }
 
-// awaitTicks waits until each tick has ended in a way that its job shows. The fleet has recovered.
+// awaitTicks waits until every tick has either succeeded or been reported by its job. The fleet
+// must have recovered.
 func (s *Swarm) awaitTicks() {
 	if len(s.ticks.ledgers) == 0 || s.Checker.hasEndedChecks() || s.Checker.hasBroken(wallClocksAgree) {
 		return
 	}
 	recovered := time.Now()
-	// A dead process may still have the turn of a job. Its successor must keep the job's report.
+	// A dead process may still hold a job's scheduler lock. Wait for it to expire, so that we also
+	// check that the successor preserves the job's report.
 	s.Wait(s.longest.TTL + time.Second)
 	until := time.Now()
 	for _, l := range s.ticks.ledgers {
@@ -241,7 +244,8 @@ func (s *Swarm) awaitTicks() {
 	}
 }
 
-// check returns the first fault of a job in the ticks up to until. seen is what the job shows now.
+// check returns the first violation among a job's ticks up to until. seen is what the job currently
+// reports.
 func (ch *tickChecker) check(l *cronLedger, seen userView, recovered, until time.Time) error {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
@@ -257,7 +261,7 @@ func (ch *tickChecker) check(l *cronLedger, seen userView, recovered, until time
 			return fmt.Errorf("a tick after the recovery does not run: %s", tick.Sub(ch.swarm.World.Began))
 		}
 	}
-	if !l.isNightly() { // its next tick replaces a retry
+	if !l.isNightly() { // the next tick supersedes any retry
 		return nil
 	}
 	wasNeverDue := l.schedule.Next(ch.swarm.World.Began).After(time.Now().Add(ch.skew))
@@ -267,7 +271,7 @@ func (ch *tickChecker) check(l *cronLedger, seen userView, recovered, until time
 	return ch.checkRetryLocked(l, seen.cluster)
 }
 
-// checkTickLocked checks that tick has succeeded, or that its job has reported it.
+// checkTickLocked checks that tick either succeeded or was reported by its job.
 func (ch *tickChecker) checkTickLocked(l *cronLedger, tick time.Time, seen userView) error {
 	var nextSuccess time.Time
 	for _, run := range l.runs {
@@ -296,7 +300,8 @@ func (ch *tickChecker) checkTickLocked(l *cronLedger, tick time.Time, seen userV
 	return nil
 }
 
-// checkRetryLocked checks that the last run of a job does not wait for a retry that cluster owes.
+// checkRetryLocked checks that the job's last run isn't still waiting for a retry that cluster
+// should have run.
 func (ch *tickChecker) checkRetryLocked(l *cronLedger, cluster wire.UUID) error {
 	record := l.records[cluster]
 	if len(l.runs) == 0 || record == nil {
@@ -309,7 +314,7 @@ func (ch *tickChecker) checkRetryLocked(l *cronLedger, cluster wire.UUID) error 
 	case run.outcome == stillRuns, record.info.Runs > 0:
 		return fmt.Errorf("a run does not end: that of %s", run.tick.Sub(ch.swarm.World.Began))
 	case run.outcome != wantsRetry:
-	case l.schedule.Next(run.tick).Before(time.Now()): // it has replaced the retry of a triggered run
+	case l.schedule.Next(run.tick).Before(time.Now()): // the next tick superseded the retry
 	case l.lastPause.After(run.began):
 		ch.swarm.allow(retryWasPaused)
 	case !wasStored && !canBeStored:

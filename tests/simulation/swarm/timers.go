@@ -10,12 +10,12 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// timerSlack covers the handovers during a timer, and the commit of its end.
+// timerSlack allows for leadership transfers while a timer runs, and for committing its expiry.
 const timerSlack = 2 * time.Second
 
-// startTimer takes a detached lock, and checks in the background that it ends in time. A crash may
-// restart so short a timer, but a graceful change of the leader must not. Checker.reserve
-// checks that no timer ends early.
+// startTimer acquires a detached lock, and checks in the background that it expires on time. A
+// crash may restart a timer this short, but a graceful leader change must not. Early expiry is
+// checked by Checker.reserve.
 func (s *Swarm) startTimer() {
 	lasts := 2*time.Second + world.RandomDuration(s.World.Rand, 8*time.Second)
 	lock, err := s.Replicas[0].Cluster().Lock(s.World.Until(world.ServedWithin), timerKey, distlock.Detached(lasts), distlock.Wait(world.ServedWithin))
@@ -36,7 +36,7 @@ func (s *Swarm) startTimer() {
 	})
 }
 
-// isStillHeld reports whether some process can confirm the grant of lock.
+// isStillHeld reports whether CheckFence succeeds for lock on any process.
 func (s *Swarm) isStillHeld(lock *distlock.Lock) bool {
 	return slices.ContainsFunc(s.AllHosts(), func(h *Host) bool {
 		ctx, cancel := context.WithTimeout(s.Ctx, time.Second)
@@ -46,8 +46,8 @@ func (s *Swarm) isStillHeld(lock *distlock.Lock) bool {
 	})
 }
 
-// The log counts a timer from its proposal, and the caller from its commit. The difference matters
-// if that commit is slow, and the next leader comes fast.
+// The log measures a timer from when it was proposed, but the caller measures it from when it was
+// committed. The difference matters when that commit is slow and a new leader takes over quickly.
 var onTimers = swarmFocus{
 	name:  "timers",
 	fleet: func(p *Plan, _ *rand.Rand) { p.useSturdyFleet() },
@@ -56,8 +56,9 @@ var onTimers = swarmFocus{
 	},
 }
 
-// handTimerOver checks both ends of the time that Detached or Cluster.Extend has set. The leader
-// makes the call, so that it returns at the moment of the commit.
+// handTimerOver checks that a timer set by Detached or Cluster.Extend expires neither early nor
+// late across a leadership transfer. The call is made on the leader, so that it returns at the
+// moment of the commit.
 func (s *Swarm) handTimerOver(step swarmStep) {
 	const slowFor = 2 * time.Second
 	lasts, handOverAfter := 5*time.Second, slowFor
@@ -67,8 +68,8 @@ func (s *Swarm) handTimerOver(step swarmStep) {
 	s.disturbLinks(slowFor, func(_, _ *world.Replica, state *linkState) { state.delay += delay })
 	request := LockRequest{Keys: Only(key), wait: world.ServedWithin, detached: world.OneOf(step.rng, lasts, lasts, lasts/2, time.Hour)}
 	if world.OneIn(step.rng, 3) {
-		// The leader also saves each timer after every eighth of its length, so a handover can lose
-		// more than timerSlack only from a long one.
+		// The leader also checkpoints each timer at every eighth of its duration, so only a long timer
+		// can lose more than timerSlack of progress in a transfer.
 		lasts, handOverAfter = 32*time.Second, timerSlack+time.Second
 		request.detached = lasts
 	}

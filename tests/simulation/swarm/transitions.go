@@ -11,9 +11,9 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// This file says what one swap may change in the record.
+// This file defines what a single swap may change in the witness record.
 
-// beatSeries is the latest beats, as far back as one replica has written all for one cluster.
+// beatSeries is the latest unbroken series of heartbeats written by one replica for one cluster.
 type beatSeries struct {
 	writer  *world.Replica
 	cluster wire.UUID
@@ -28,7 +28,7 @@ func (ch *recordChecker) forbid(c recordChange, happens bool, what string) {
 
 func (c recordChange) ends() bool { return c.now.HasEnded() && !c.was.HasEnded() }
 
-// takesOver reports whether c replaces one cluster by another.
+// takesOver reports whether c replaces one cluster with another.
 func (c recordChange) takesOver() bool {
 	return !c.was.Cluster.IsZero() && !c.now.Cluster.IsZero() && c.now.Cluster != c.was.Cluster
 }
@@ -44,7 +44,8 @@ func (c recordChange) isInTheList() bool {
 	return false
 }
 
-// checkTransition checks that c is a legal transition, and keeps what later clusters rely on.
+// checkTransition checks that c is a legal transition, and that it preserves everything that later
+// clusters rely on.
 func (ch *recordChecker) checkTransition(c recordChange) {
 	was, now := c.was, c.now
 	ch.forbid(c, !c.isInTheList(), "it is not in the list")
@@ -69,7 +70,7 @@ func (ch *recordChecker) checkTransition(c recordChange) {
 	}
 }
 
-// checkTimes checks the W and the SessionTTL of a new beat.
+// checkTimes checks the witness timeout and SessionTTL in a new heartbeat.
 func (ch *recordChecker) checkTimes(c recordChange) {
 	was, now := c.was, c.now
 	leasesHaveEnded := ch.continueSeries(c) >= was.Timeout/5*4
@@ -83,7 +84,7 @@ func (ch *recordChecker) checkTimes(c recordChange) {
 	}
 }
 
-// continueSeries records the beat of c, and returns for how long its series has lasted.
+// continueSeries records c's heartbeat, and returns how long the current series has lasted.
 func (ch *recordChecker) continueSeries(c recordChange) time.Duration {
 	ch.mu.Lock()
 	defer ch.mu.Unlock()

@@ -9,7 +9,8 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// A vote moves within a few round trips, so only a fault that waits for that moment disturbs it.
+// Reassigning a vote takes only a few round trips, so a fault has to be timed precisely to disrupt
+// it.
 var onMovingVotes = swarmFocus{
 	name: "a vote that moves",
 	fleet: func(p *Plan, _ *rand.Rand) {
@@ -22,8 +23,9 @@ var onMovingVotes = swarmFocus{
 	},
 }
 
-// cutOffWhileAVoteMoves lets a standby get the vote of a silent voter. Then nobody hears the leader
-// any more. It must take no vote away now, because it cannot know which voters it will need.
+// cutOffWhileAVoteMoves waits for a standby to be promoted in place of an unresponsive voter, and
+// then drops all messages from the leader. The leader must not demote anyone at that point, because
+// it can't know which voters it will need.
 func (s *Swarm) cutOffWhileAVoteMoves(step swarmStep) {
 	leaders, followers := Split(s.beginEvent(step), Leads)
 	leader, silent := leaders[0], followers[0]
@@ -34,10 +36,10 @@ func (s *Swarm) cutOffWhileAVoteMoves(step swarmStep) {
 	others := world.Without(world.Without(s.Replicas, silent), leader)
 	s.isolate([]*world.Replica{silent}, world.AMoment+step.lasts)
 	s.World.Within(world.AMoment, "the standby gets a vote", func() bool { return !slices.ContainsFunc(others, lacksNewVoter) })
-	// The answers that commit the new vote are on their way.
+	// The acknowledgments that commit the promotion are already in flight.
 	s.CutWhere(step.lasts, func(from, _ *world.Replica) bool { return from == leader })
 	s.Wait(step.lasts - time.Millisecond)
-	// A voter that is ahead has stored an entry beyond that commit, which counts as an answer.
+	// If one voter is ahead, it stored an entry after that commit, so the leader did get a response.
 	oneIsAhead := others[0].RaftServer().Raft.LastIndex() != others[1].RaftServer().Raft.LastIndex()
 	if lacksNewVoter(leader) && !oneIsAhead {
 		s.World.Errorf("a vote is taken although most voters do not answer: by %s", leader.Name)

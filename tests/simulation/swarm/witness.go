@@ -33,8 +33,8 @@ const (
 )
 
 const (
-	// deadConnections is the size of a process's pool. A call on a dead connection ignores its
-	// context, as one of lib/pq does, and fails after deadConnectionFails.
+	// deadConnections is the size of a process's connection pool. As with lib/pq, a call on a dead
+	// connection ignores its context. It fails after deadConnectionFails.
 	deadConnections     = 2
 	deadConnectionFails = time.Minute
 )
@@ -43,9 +43,10 @@ var errNoWitness = errors.New("the witness does not answer")
 
 // FaultyWitness is a shared witness store that can fail differently for each process.
 type FaultyWitness struct {
-	ctx   context.Context // ends the calls that ignore their own context
+	ctx   context.Context // cancels calls that ignore their own context
 	store *distlocktest.Witness
-	// swapped is called after each swap that took effect. late means that its caller had timed out.
+	// swapped is called after each swap that took effect. late means that the caller had already timed
+	// out.
 	swapped func(r *world.Replica, record witness.Record, late bool)
 	// replaced is called after swapped, for the default Group. It may be nil.
 	replaced func(recordChange)
@@ -54,11 +55,11 @@ type FaultyWitness struct {
 	rng       *rand.Rand
 	trouble   WitnessTrouble
 	troubled  func(*world.Replica) bool
-	delay     time.Duration // the longest delay of a slow or late call, in each direction
-	lastDelay time.Time     // when the last delay ends
+	delay     time.Duration // the maximum one-way delay of a slow or late call
+	lastDelay time.Time     // when the last delayed call completes
 
-	deadCalls  map[*world.Replica]int // during this trouble
-	oldPrimary *oldPrimary            // as of the start of this trouble
+	deadCalls  map[*world.Replica]int // calls per replica since the last Set
+	oldPrimary *oldPrimary            // a copy of the store as of the last Set
 }
 
 // recordChange is a swap that has taken effect.
@@ -68,9 +69,10 @@ type recordChange struct {
 	late     bool           // the writer had timed out
 }
 
-// oldPrimary is a database with synchronous replication, which runs on after a failover. It gets no
-// more writes of the new primary. Its own commits wait for a replica until their callers cancel
-// them. PostgreSQL then reports a success, and shows the write to later reads.
+// oldPrimary simulates a synchronously replicated database primary that keeps running after a
+// failover. It doesn't receive the new primary's writes. Its own commits block waiting for a
+// replica until the caller cancels them, at which point PostgreSQL reports success and makes the
+// write visible to later reads.
 type oldPrimary struct {
 	mu      sync.Mutex // guards the fields below
 	record  []byte
@@ -104,11 +106,11 @@ func (fw *FaultyWitness) Set(trouble WitnessTrouble, delay time.Duration, troubl
 	defer fw.mu.Unlock()
 	fw.trouble, fw.delay, fw.troubled = trouble, delay, troubled
 	fw.deadCalls = map[*world.Replica]int{}
-	record, version, _ := fw.store.Load(fw.ctx, fixture.DefaultGroup) // it fails only after the run
+	record, version, _ := fw.store.Load(fw.ctx, fixture.DefaultGroup) // only fails after the run
 	fw.oldPrimary = &oldPrimary{record: record, version: version}
 }
 
-// oldPrimaryOf returns the old primary if a call of r reaches that one, and otherwise nil.
+// oldPrimaryOf returns the old primary if r's calls are routed to it, or nil otherwise.
 func (fw *FaultyWitness) oldPrimaryOf(r *world.Replica, group string) *oldPrimary {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
@@ -119,7 +121,7 @@ func (fw *FaultyWitness) oldPrimaryOf(r *world.Replica, group string) *oldPrimar
 	return fw.oldPrimary
 }
 
-// heal ends the trouble, and blocks until no call is delayed any more.
+// heal clears the fault, and blocks until all delayed calls have completed.
 func (fw *FaultyWitness) heal() {
 	fw.Set(WitnessWorks, 0, nil)
 	fw.mu.Lock()
@@ -128,7 +130,7 @@ func (fw *FaultyWitness) heal() {
 	time.Sleep(time.Until(end))
 }
 
-// draw returns the trouble of a call of r, and the delays of its request and its reply.
+// draw returns the fault to apply to a call from r, and the delays of its request and response.
 func (fw *FaultyWitness) draw(r *world.Replica) (trouble WitnessTrouble, there, back time.Duration) {
 	fw.mu.Lock()
 	defer fw.mu.Unlock()
@@ -183,7 +185,7 @@ func (a faultyAccess) Swap(ctx context.Context, group, version string, record []
 		return old.swap(ctx, version, record)
 	}
 	failed := a.call(ctx, true, func() {
-		// The swap succeeds only over this record, because versions do not repeat.
+		// If the swap succeeds, this is the record that it replaced, because versions never repeat.
 		was, _, _ := a.store.Load(a.ctx, group)
 		next, swapped, err = a.store.Swap(a.ctx, group, version, record)
 		if swapped {
@@ -211,8 +213,8 @@ func (a faultyAccess) report(group string, was, now []byte, late bool) {
 	}
 }
 
-// call takes a request to the store and its reply back. A killed or paused process sends and
-// receives nothing, but a request that it has sent arrives.
+// call simulates a round trip to the store, running arrive when the request gets there. A killed or
+// paused process can't send or receive, but a request that it already sent still arrives.
 func (a faultyAccess) call(ctx context.Context, swap bool, arrive func()) error {
 	process := a.r.Present.Load()
 	trouble, there, back := a.draw(a.r)

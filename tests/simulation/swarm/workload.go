@@ -16,9 +16,10 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// The keys of the swarm. Those that begin with "k" have exclusive locks, which Porcupine checks.
+// The keys that the swarm uses. Those starting with "k" only get exclusive locks, which Porcupine
+// checks.
 const (
-	keptKey      = "kept" // always held and waited for, so a second holder shows at once
+	keptKey      = "kept" // always contended, so a second holder is detected immediately
 	readersKey   = "readers"
 	semaphoreKey = "semaphore"
 	detachedKey  = "detached"
@@ -28,7 +29,7 @@ const (
 	timerKey     = "timer"  // see startTimer
 	portedKey    = "ported" // see onPortedCode
 
-	swarmUnits = 3 // of semaphoreKey
+	swarmUnits = 3 // the limit of semaphoreKey
 )
 
 // Call is one way in which the application uses locks.
@@ -43,7 +44,7 @@ var swarmCalls = []Call{
 	{"Lock", func(k *Worker) { k.lockAndHold(LockRequest{Keys: Only(k.key())}) }},
 	{"TryLock", func(k *Worker) { k.lockAndHold(LockRequest{Keys: Only(k.key()), try: true}) }},
 	{"LockAll", func(k *Worker) { k.lockAndHold(LockRequest{Keys: []string{k.key(), k.key(), k.key()}}) }},
-	{"cancel", func(k *Worker) { // at about the time of the grant
+	{"cancel", func(k *Worker) { // cancels at about the time of the grant
 		k.lockAndHold(LockRequest{Keys: Only(k.key()), wait: 1 + time.Duration(k.rng.Int64N(int64(8*k.swarm.Plan.Latency)))})
 	}},
 	{"AsyncUnlock", func(k *Worker) { k.lockAndHold(LockRequest{Keys: Only(k.key()), async: true}) }},
@@ -65,17 +66,17 @@ var swarmCalls = []Call{
 	{"dashboard", (*Worker).inspect},
 }
 
-// Workload is the application on all processes. All goroutines may use it.
+// Workload is the application state shared by all processes. It is safe for concurrent use.
 type Workload struct {
 	swarm       *Swarm
-	ctx         context.Context // ends the calls and the jobs
+	ctx         context.Context // cancels all calls and jobs
 	stop        context.CancelFunc
-	handle      atomic.Pointer[distlock.Handle] // of the latest lock of movingKey
+	handle      atomic.Pointer[distlock.Handle] // the latest lock on movingKey
 	runningJobs atomic.Int32                    // singletons and shards
-	shardStarts atomic.Int32                    // calls of the job with shards
-	ticks       atomic.Int32                    // calls of the frequent cron job
-	freshKeys   atomic.Int32                    // how many FreshKey has returned
-	hangs       atomic.Int32                    // cancelled jobs hang while it is above zero
+	shardStarts atomic.Int32                    // runs of the sharded job
+	ticks       atomic.Int32                    // runs of the frequent cron job
+	freshKeys   atomic.Int32                    // keys returned by FreshKey
+	hangs       atomic.Int32                    // while positive, cancelled jobs hang
 
 	errorsAreFatal atomic.Bool // see exitOnErrors
 }
@@ -92,16 +93,16 @@ type Process struct {
 	Host     *Host
 	Instance *world.Instance
 	Cluster  *distlock.Cluster
-	Wanted   context.Context // ends when the process is to stop
+	Wanted   context.Context // cancelled when the process should stop
 
-	jobFences  sync.Map     // of the singletons and shards that it has run
-	ownRuns    atomic.Int32 // its runs in progress, of all jobs
-	ownShards  atomic.Int32 // those of them that are shards
-	faultyRuns atomic.Int32 // those of them for which isFaulty holds
+	jobFences  sync.Map     // tokens of the singletons and shards that it has run
+	ownRuns    atomic.Int32 // job runs in progress
+	ownShards  atomic.Int32 // the subset of ownRuns that are shards
+	faultyRuns atomic.Int32 // the subset of ownRuns that match isFaulty
 	exited     atomic.Bool  // the application has called exit
 }
 
-// follow runs the application in each process of h, until h is gone or the run ends.
+// follow runs the application in each successive process on h, until h is gone or the run is over.
 func (l *Workload) follow(h *Host) {
 	var last *distlock.Cluster
 	for starts := 0; !h.Gone.Load(); {
@@ -113,14 +114,14 @@ func (l *Workload) follow(h *Host) {
 			continue
 		}
 		last, starts = c, starts+1
-		if testhook.Inspect(c).Group != wrongGroup { // the keys of two groups are independent
+		if testhook.Inspect(c).Group != wrongGroup { // another group's keys are independent of ours
 			p := &Process{Workload: l, Host: h, Instance: h.Present.Load(), Cluster: c, Wanted: *h.Wanted.Load()}
 			p.run(l.swarm.World.RandFor(h.Index, starts))
 		}
 	}
 }
 
-// run returns when the Cluster has stopped.
+// run runs the application's workers and jobs until the Cluster stops.
 func (p *Process) run(rng *rand.Rand) {
 	plan := p.swarm.Plan
 	var wg sync.WaitGroup
@@ -154,7 +155,8 @@ func (p *Process) run(rng *rand.Rand) {
 	}
 }
 
-// expect checks that err is nil, one of also, or an error that any call may return.
+// expect checks that err is nil, matches one of the errors in also, or is an error that any call
+// may return.
 func (p *Process) expect(what string, err error, also ...error) {
 	if err != nil {
 		allowed := append(also, context.DeadlineExceeded, context.Canceled, distlock.ErrClosed, distlock.ErrLeaving)
@@ -162,19 +164,19 @@ func (p *Process) expect(what string, err error, also ...error) {
 	}
 }
 
-// WouldRun reports whether a real process would run now. In the simulation, the goroutines of a
-// paused or killed process run on, and an only voter even grants to itself.
+// WouldRun reports whether a real process would be running now. In the simulation, a paused or
+// killed process's goroutines keep running, and a sole voter even grants locks to itself.
 func (p *Process) WouldRun() bool { return !p.Host.Clock.Stopped() && !p.Instance.Stopped() }
 
 // Worker is one goroutine of the application.
 type Worker struct {
 	*Process
 	rng *rand.Rand
-	Ctx context.Context // of the current call
+	Ctx context.Context // the current call's context
 }
 
-// keep competes for keptKey until ctx ends. It keeps the lock for long, so a holder relies on each
-// cluster until the last moment.
+// keep competes for keptKey until ctx is done. It holds the lock for long periods, so that every
+// cluster has a holder relying on it right up to the end.
 func (k *Worker) keep(ctx context.Context) {
 	request := LockRequest{Keys: Only(keptKey)}
 	if defaults := k.swarm.Plan.defaults; defaults.wait > 0 || defaults.ttl > 0 {
@@ -194,7 +196,7 @@ func (k *Worker) keep(ctx context.Context) {
 	}
 }
 
-// call makes some of calls until ctx ends.
+// call repeatedly makes a random call from calls until ctx is done.
 func (k *Worker) call(ctx context.Context, calls []Call, longestPause time.Duration) {
 	for world.SleepWithin(ctx, time.Millisecond+world.RandomDuration(k.rng, longestPause)) {
 		var cancel context.CancelFunc
@@ -204,7 +206,8 @@ func (k *Worker) call(ctx context.Context, calls []Call, longestPause time.Durat
 	}
 }
 
-// callHeavily runs two more workers that hardly pause, so that each fault hits calls in flight.
+// callHeavily runs two more workers with almost no delay between calls, so that every fault hits
+// calls in flight.
 func callHeavily(ctx context.Context, k *Worker) {
 	calls := append(callsNamed("Lock", "TryLock", "cancel", "CheckFence"), k.swarm.Plan.Calls...)
 	var wg sync.WaitGroup
@@ -222,10 +225,10 @@ func (k *Worker) keyToInspect() string { return world.OneOf(k.rng, keptKey, k.ke
 
 func (k *Worker) lockAndHold(r LockRequest) { k.holdBriefly(k.lock(r)) }
 
-// TryHold keeps h for d, or until ctx ends. It reports whether the lock is still held.
+// TryHold holds h for d, or until ctx is done. It reports whether the lock is still held.
 func (k *Worker) TryHold(ctx context.Context, h *Hold, d time.Duration) bool {
 	if h.hold == nil {
-		d = 0 // the history does not know it
+		d = 0 // the history isn't tracking this lock
 	}
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -289,7 +292,7 @@ func (k *Worker) expire() {
 	k.holdBriefly(h)
 }
 
-// nest takes two keys in any order, so that the cluster must break cycles.
+// nest acquires two keys in random order, creating deadlocks that the cluster must break.
 func (k *Worker) nest() {
 	outer := k.lock(LockRequest{Keys: Only(k.key())})
 	if outer == nil {
@@ -314,7 +317,7 @@ func (k *Worker) share() {
 	k.holdBriefly(h)
 }
 
-// detach takes a detached lock, and never unlocks it.
+// detach acquires a detached lock and never unlocks it.
 func (k *Worker) detach() {
 	asked, lasts := time.Now(), 100*time.Millisecond+world.RandomDuration(k.rng, world.OneOf(k.rng, time.Second, longestReservation))
 	if h := k.lock(LockRequest{Keys: Only(detachedKey), detached: lasts}); h != nil {
@@ -325,7 +328,8 @@ func (k *Worker) detach() {
 // longestReservation bounds how long a detached lock or a cooldown keeps a key.
 const longestReservation = 6 * time.Second
 
-// move takes a lock and publishes its handle, or adopts or releases the lock of another worker.
+// move either acquires a lock and publishes its handle, or adopts or releases another worker's
+// lock.
 func (k *Worker) move() {
 	handle := k.handle.Load()
 	switch action := k.rng.IntN(4); {
@@ -358,7 +362,7 @@ func (k *Worker) adopt(handle distlock.Handle) {
 	k.holdBriefly(k.granted(call, lock))
 }
 
-// coolDown takes a lock that ends without Unlock.
+// coolDown acquires a lock with a cooldown, and lets it expire instead of unlocking it.
 func (k *Worker) coolDown() {
 	cooldown := world.RandomDuration(k.rng, longestReservation/3)
 	h := k.lock(LockRequest{Keys: Only(cooldownKey), cooldown: cooldown, ttl: time.Millisecond + k.briefly()})
@@ -367,7 +371,8 @@ func (k *Worker) coolDown() {
 	}
 }
 
-// revoke ends the latest grant of a key. It may repeat the call, which must spare the next holder.
+// revoke revokes a key's latest grant. It may repeat the call, which must not affect the next
+// holder.
 func (k *Worker) revoke() {
 	history, key := k.swarm.World.History, k.keyToInspect()
 	fence := history.LatestFence(key)
@@ -438,7 +443,7 @@ func (k *Worker) readLocks() {
 	history.Read(asked, key, fence)
 }
 
-// watch checks that the grants of one watch come in the order of their fences.
+// watch checks that a watch delivers grants in token order.
 func (k *Worker) watch() {
 	events, err := k.Cluster.Watch(k.Ctx, "k")
 	k.expect("watch", err)
@@ -448,7 +453,7 @@ func (k *Worker) watch() {
 	var last distlock.Fence
 	for e := range events {
 		switch e.Type {
-		case distlock.EventMissed: // another cluster may follow
+		case distlock.EventMissed: // later events may come from another cluster
 			last = 0
 		case distlock.EventGranted:
 			if e.Fence < last {
@@ -476,7 +481,8 @@ func (k *Worker) do() {
 	k.expect("do", err, distlock.ErrNotHeld)
 }
 
-// inspect reads what an operator's tools read. They must answer in any state of the cluster.
+// inspect queries the endpoints that an operator's tools use. They must respond whatever state the
+// cluster is in.
 func (k *Worker) inspect() {
 	path, answer := world.OneOf(k.rng, "/", "/metrics", "/readyz"), httptest.NewRecorder()
 	k.Cluster.Handler().ServeHTTP(answer, httptest.NewRequestWithContext(k.Ctx, http.MethodGet, path, nil))

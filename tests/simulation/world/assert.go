@@ -32,8 +32,8 @@ func (w *World) Succeeds(err error) {
 	}
 }
 
-// Within polls cond every 5 ms of virtual time and returns the time until it held. It fails the
-// test after limit.
+// Within polls cond every 5 ms of virtual time and returns how long it took to become true. It
+// fails the test if that takes longer than limit.
 func (w *World) Within(limit time.Duration, what string, cond func() bool) time.Duration {
 	w.T.Helper()
 	began := time.Now()
@@ -83,8 +83,8 @@ func (w *World) AwaitRoles(limit time.Duration, voters, standbys, clients int) t
 	})
 }
 
-// Recovers checks that every running member can lock within limit, and that no key stays in use.
-// Call it after all faults have ended.
+// Recovers checks that every running member can acquire a lock within limit, and that no holders or
+// waiters are left behind. Call it once all faults have been repaired.
 func (w *World) Recovers(limit time.Duration) time.Duration {
 	w.T.Helper()
 	began := time.Now()

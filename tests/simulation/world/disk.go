@@ -7,8 +7,8 @@ import (
 	"github.com/godistlock/distlock/internal/replica/store"
 )
 
-// mortalLog is the log of a process that appends nothing after its crash. A simulation ends a
-// crashed process with Close, during which an only voter would go on committing.
+// mortalLog is a Raft log that rejects appends once its process has crashed. We simulate a crash by
+// calling Close, and a sole voter would otherwise keep committing while it closes.
 type mortalLog struct {
 	store.Store
 	process *Instance
@@ -23,7 +23,8 @@ func (l mortalLog) StoreLogs(entries []*raft.Log) error {
 	return l.Store.StoreLogs(entries)
 }
 
-// mortalIn returns a hook for the log that applies wrap, which may be nil, and then mortalLog.
+// mortalIn returns a Store hook that wraps the log first with wrap, if it isn't nil, and then with
+// mortalLog.
 func mortalIn(process *Instance, wrap func(store.Store) store.Store) func(store.Store) store.Store {
 	return func(log store.Store) store.Store {
 		if wrap != nil {

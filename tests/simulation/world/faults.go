@@ -11,7 +11,7 @@ import (
 // Inject numbers and logs a random fault, and reports whether the caller should cause it. It
 // returns false if the run omits that number, which is how the shrinker removes faults.
 //
-// Omitting a fault must not change the numbers or times of the others. So draw all of the fault's
+// Omitting a fault must not change the numbers or times of the others, so draw all of the fault's
 // random values before calling Inject, and call it regardless of the cluster's state.
 func (w *World) Inject(format string, args ...any) bool {
 	text := fmt.Sprintf(format, args...)
@@ -41,7 +41,8 @@ func (m *Member) Crash() {
 	m.SetCluster(nil)
 }
 
-// Unplug is the part of a crash that others notice; it does not block.
+// Unplug performs the part of a crash that peers can observe. Unlike [Member.Crash], it doesn't
+// block.
 func (m *Member) Unplug() {
 	m.World.History.crashed(m.Index)
 	m.host().Kill(m.Instance)
@@ -67,9 +68,10 @@ func (m *Member) Thaw() {
 	m.World.History.setPaused(m.Index, false)
 }
 
-// Overload makes each goroutine of m wait for about lag when the network wakes it, or when it
-// yields the processor. A real process does that if its application computes in many goroutines.
-// Its readers then poll, so lag stands for about half of its scheduling delay. 0 ends the overload.
+// Overload simulates an application with many CPU-bound goroutines: each of m's goroutines is
+// delayed by about lag when the network wakes it or when it yields the CPU. A real process switches
+// its readers to polling under such load, so lag corresponds to about half of its scheduling lag.
+// Pass 0 to remove the overload.
 func (m *Member) Overload(lag time.Duration) {
 	m.Lag.Store(int64(lag))
 	for _, o := range m.World.Members {
@@ -79,8 +81,8 @@ func (m *Member) Overload(lag time.Duration) {
 	}
 }
 
-// MoveTo moves a stopped member to another host with its name and DataDir, as an orchestrator does.
-// The other members are not told.
+// MoveTo moves a stopped member to another host, keeping its name and DataDir, as an orchestrator
+// would. The other members aren't notified.
 func (m *Member) MoveTo(ip string) {
 	if open := m.World.Net.Open(m.IP); open != 0 {
 		m.World.T.Errorf("%s leaves %d sockets open at %s", m.Config.Name, open, m.IP)

@@ -18,27 +18,27 @@ import (
 // StopTimeout is the orchestrator's grace period between SIGTERM and SIGKILL.
 const StopTimeout = 30 * time.Second
 
-// FleetPeers is the Peers setting with which the replicas of a fleet find each other.
+// FleetPeers is the Peers setting that a fleet's replicas use to find each other.
 var FleetPeers = []string{"shop.test:7950"}
 
 // Platform determines which state survives the replacement of a process.
 type Platform string
 
 const (
-	Machines    Platform = "machines"      // its host, and so name, address and DataDir
-	StatefulSet Platform = "a StatefulSet" // its name and its DataDir
-	Deployment  Platform = "a Deployment"  // nothing
+	Machines    Platform = "machines"      // keeps its host: name, address and DataDir
+	StatefulSet Platform = "a StatefulSet" // keeps its name and DataDir
+	Deployment  Platform = "a Deployment"  // keeps nothing
 )
 
-// Fleet is a group of replicas and the orchestrator that runs them. Its methods are called by the
-// test's own goroutine.
+// Fleet is a group of replicas and the orchestrator that runs them. Call its methods only from the
+// test's goroutine.
 type Fleet struct {
 	World    *World
 	Platform Platform
 	Durable  bool
 	Voters   int
 	Expect   int
-	Replicas []*Replica // the replicas that should run
+	Replicas []*Replica // the replicas that should be running
 	Created  []*Replica // all replicas ever created
 	Load     *Load
 	Names    *fixture.Resolver
@@ -46,14 +46,14 @@ type Fleet struct {
 	Sequence []string       // the steps so far, for the failure report
 }
 
-// Replica is a process with its host: a machine or a pod.
+// Replica is a process together with its host, which is a machine or a pod.
 type Replica struct {
 	*Member
 	Name    string
-	Busy    chan struct{}                   // cap 1: full during a start or a stop
+	Busy    chan struct{}                   // semaphore held while starting or stopping
 	Present atomic.Pointer[Instance]        // the current or last run of the process
 	Wanted  atomic.Pointer[context.Context] // cancelled by End; nil before the first start
-	stop    context.CancelFunc              // ends the supervisor; nil while nothing should run
+	stop    context.CancelFunc              // stops the supervisor; nil if there is none
 	ended   chan struct{}
 	Problem atomic.Value // string: see LastProblem
 }
@@ -102,14 +102,14 @@ func Names(some []*Replica) string {
 	return strings.Join(all, ", ")
 }
 
-// Record adds a line to the description of the sequence.
+// Record logs a step and appends it to Sequence, which is printed if the test fails.
 func (f *Fleet) Record(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	f.World.Note("step: %s", text)
 	f.Sequence = append(f.Sequence, fmt.Sprintf("%8s %s", time.Since(f.World.Began).Round(100*time.Millisecond), text))
 }
 
-// Pick returns n replicas, or all if there are fewer.
+// Pick returns n random replicas, or all of them in random order if there are fewer.
 func (f *Fleet) Pick(rng *rand.Rand, n int) []*Replica {
 	var some []*Replica
 	for _, i := range rng.Perm(len(f.Replicas))[:min(n, len(f.Replicas))] {
@@ -137,14 +137,14 @@ func (f *Fleet) NewReplica(name, dir string) *Replica {
 	return r
 }
 
-// newPod returns a replica in memory that finds the others by the fleet's DNS name.
+// newPod returns an in-memory replica that discovers its peers through the fleet's DNS name.
 func (f *Fleet) newPod(name string) *Replica {
 	r := f.NewReplica(name, "")
 	r.Config.Peers = FleetPeers
 	return r
 }
 
-// publish updates the DNS name of the fleet.
+// publish points the fleet's DNS name at the current replicas.
 func (f *Fleet) publish() {
 	var ips []string
 	for _, r := range f.Replicas {
@@ -171,11 +171,11 @@ func (f *Fleet) Start(r *Replica, after time.Duration) {
 	})
 }
 
-// ReplacePod kills r, and starts a pod with its name at another address.
+// ReplacePod kills r and starts a pod with the same name at a new address.
 func (f *Fleet) ReplacePod(r *Replica) {
 	next := f.newPod(r.Name)
 	f.Replicas[slices.Index(f.Replicas, r)] = next
-	next.Busy <- struct{}{} // later actions on next wait for its start
+	next.Busy <- struct{}{} // make later actions on next wait until it has started
 	f.Background(r, func() {
 		defer func() { <-next.Busy }()
 		r.End(false)
@@ -195,7 +195,7 @@ func (r *Replica) IsReady() bool {
 // Settle waits until no process is being started or stopped.
 func (f *Fleet) Settle() {
 	stopped := make(chan struct{})
-	go func() { // ends with the actions, each of which is bounded
+	go func() { // exits once the actions finish; each of them is bounded
 		defer close(stopped)
 		f.Actions.Wait()
 	}()
@@ -218,7 +218,7 @@ func (r *Replica) Run() {
 	ctx, r.stop = context.WithCancel(context.Background())
 	r.Wanted.Store(&ctx)
 	r.ended = make(chan struct{})
-	go func() { // ends with stop
+	go func() { // exits when r.stop is called
 		defer close(r.ended)
 		for ctx.Err() == nil {
 			process := &Instance{Network: r.World.Net.Host(r.IP)}
@@ -243,19 +243,20 @@ func (r *Replica) Run() {
 	}()
 }
 
-// noteProblem logs err, and keeps it for the checks.
+// noteProblem logs err and saves it for LastProblem.
 func (r *Replica) noteProblem(what string, err error) {
 	r.Problem.Store(fmt.Sprintf("%s: %v", what, err))
 	r.World.Note("%s: %s: %v", r.Name, what, err)
 }
 
-// LastProblem returns the text of the last error of Join, of a lock or of the Cluster, or "".
+// LastProblem returns the most recent error message from Join, a lock call or Cluster.Err, or "" if
+// there has been none.
 func (r *Replica) LastProblem() string {
 	text, _ := r.Problem.Load().(string)
 	return text
 }
 
-// End stops the process: gracefully, or as SIGKILL does.
+// End stops the process, either gracefully or as if by SIGKILL, and doesn't restart it.
 func (r *Replica) End(graceful bool) {
 	if r.stop == nil {
 		return
@@ -285,7 +286,8 @@ func (r *Replica) End(graceful bool) {
 	r.SetCluster(nil)
 }
 
-// lockOnce takes and releases a lock. It retries until ctx ends.
+// lockOnce acquires and releases a lock, retrying until ctx is done. It reports whether it
+// succeeded.
 func (r *Replica) lockOnce(ctx context.Context) bool {
 	for ctx.Err() == nil {
 		c := r.Cluster()
@@ -303,13 +305,13 @@ func (r *Replica) lockOnce(ctx context.Context) bool {
 			return true
 		}
 		r.Problem.Store(fmt.Sprintf("lock: %v", err))
-		time.Sleep(time.Millisecond) // a process that is stopping fails at once
+		time.Sleep(time.Millisecond) // don't spin: calls fail immediately during shutdown
 	}
 	return false
 }
 
-// Served waits until every replica has taken a lock. It returns how long that took, and the
-// replicas that had no lock within limit.
+// Served waits until every replica has acquired a lock. It returns how long that took, and the
+// replicas that didn't get one within limit.
 func (f *Fleet) Served(limit time.Duration) (took time.Duration, unserved []*Replica) {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(context.Background(), limit)

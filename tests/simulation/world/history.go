@@ -13,7 +13,7 @@ import (
 )
 
 // History records what lock holders observe, and checks mutual exclusion and fencing tokens. It
-// sees only the calls that are reported to it, as those of a [Load] are.
+// only sees the calls that are reported to it; a [Load] reports all of its own.
 //
 // Each grant is checked immediately: the previous holder must have called Unlock or had its Done
 // channel closed, and the token must exceed all earlier ones. [History.Check] then uses Porcupine
@@ -25,17 +25,17 @@ type History struct {
 	mu       sync.Mutex // guards the fields below
 	moment   int64      // a logical clock that orders the events within one instant of virtual time
 	holds    map[string][]*Hold
-	last     map[string]*Hold // the hold with the greatest fence, by key
+	last     map[string]*Hold // by key, the hold with the highest token
 	fences   map[distlock.Fence]*Hold
-	floor    distlock.Fence   // the greatest fence seen
-	isPaused map[int]bool     // by member: its process is paused now
+	floor    distlock.Fence   // the highest token seen
+	isPaused map[int]bool     // whether each member is currently paused
 	forcing  map[string]int   // ForceUnlock calls in progress
-	forced   map[string]int64 // when the last ForceUnlock ended; neverReturned if unknown
+	forced   map[string]int64 // when ForceUnlock last returned; see EndForce
 	ops      map[string][]porcupine.Operation
-	mixed    map[string]bool // the key has had a grant that virtualModel does not know
+	mixed    map[string]bool // keys with a grant that virtualModel can't represent
 	grants   int
-	Lost     int // holds that ended by Done and not by Unlock
-	expired  int // lost holds that ended with ErrSessionLost
+	Lost     int // holds whose Done closed before Unlock was called
+	expired  int // the subset of Lost caused by ErrSessionLost
 
 	fencesMayFall bool // see AllowFallingFences
 }
@@ -43,8 +43,8 @@ type History struct {
 // Claim describes how a grant holds each of its keys. The zero value is an exclusive lock.
 type Claim struct {
 	Shared        bool
-	Weight, Limit int  // of a semaphore
-	Adopted       bool // the grant has moved here with its fence
+	Weight, Limit int  // semaphores only
+	Adopted       bool // obtained with Adopt, so the token isn't new
 }
 
 // IsExclusive reports whether c is neither a shared lock nor a semaphore.
@@ -59,10 +59,10 @@ type Hold struct {
 	at        time.Duration
 	callStart int64
 	granted   int64
-	released  int64          // when Unlock was called; 0 before
-	paused    bool           // the process was paused, so only the fence protects the resource
+	released  int64          // when Unlock was called, or 0 if it hasn't been
+	paused    bool           // the process was paused, so only fencing protects the resource
 	dead      bool           // the process has crashed
-	ends      map[string]int // the index of its end in the ops of each key
+	ends      map[string]int // by key, the index of this hold's evEnd in History.ops
 }
 
 func (h *Hold) String() string {
@@ -84,13 +84,13 @@ func (h *Hold) isDone() bool {
 }
 
 // NewHistory returns an empty History for a second group, whose keys and fencing tokens are
-// unrelated to those in World.History. It isn't told about crashes and pauses.
+// unrelated to those in World.History. It isn't notified of crashes and pauses.
 func (w *World) NewHistory() *History {
 	return &History{w: w, holds: map[string][]*Hold{}, last: map[string]*Hold{}, fences: map[distlock.Fence]*Hold{}, isPaused: map[int]bool{},
 		forcing: map[string]int{}, forced: map[string]int64{}, ops: map[string][]porcupine.Operation{}, mixed: map[string]bool{}}
 }
 
-// CallStart records the moment before a call and the greatest fence seen until then.
+// CallStart records the logical time just before a call, and the highest token seen up to then.
 type CallStart struct {
 	moment int64
 	floor  distlock.Fence
@@ -102,7 +102,7 @@ func (h *History) tick() int64 {
 	return h.moment
 }
 
-// BeginCall is called before a call whose result goes into the history.
+// BeginCall must be called just before any call whose result will be recorded in the history.
 func (h *History) BeginCall() CallStart {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -124,7 +124,7 @@ func (h *History) GrantedAs(c Claim, member int, a CallStart, l *distlock.Lock) 
 	}
 	h.grants++
 	for _, key := range l.Keys() {
-		if !n.isDone() { // a slow process may get a lock that is lost already
+		if !n.isDone() { // a slow process may receive a lock that is already lost
 			h.checkHoldersLocked(key, n)
 		}
 		h.mixed[key] = h.mixed[key] || c != Claim{}
@@ -136,7 +136,7 @@ func (h *History) GrantedAs(c Claim, member int, a CallStart, l *distlock.Lock) 
 	return n
 }
 
-// checkHoldersLocked checks that n can hold key beside the present holders, and adds n to them.
+// checkHoldersLocked checks that n is compatible with key's current holders, and adds it to them.
 func (h *History) checkHoldersLocked(key string, n *Hold) {
 	living := h.holds[key][:0]
 	for _, o := range h.holds[key] {
@@ -152,8 +152,8 @@ func (h *History) checkHoldersLocked(key string, n *Hold) {
 	h.checkUnits(n.at, h.holds[key])
 }
 
-// checkUnits checks that each of holders fits into its own limit, beside the older ones. Grants may
-// be recorded in any order, so the fences give their age.
+// checkUnits checks that each holder's weight, added to that of the older holders, is within its
+// own limit. Grants may be recorded out of order, so we sort them by token.
 func (h *History) checkUnits(at time.Duration, holders []*Hold) {
 	byAge := func(a, b *Hold) int { return cmp.Compare(a.Lock.Fence(), b.Lock.Fence()) }
 	units := 0
@@ -165,7 +165,7 @@ func (h *History) checkUnits(at time.Duration, holders []*Hold) {
 	}
 }
 
-// checkFenceLocked checks that the fence of n is new, and above those of the earlier grants.
+// checkFenceLocked checks that n's token is unique and higher than those of earlier grants.
 func (h *History) checkFenceLocked(a CallStart, n *Hold) {
 	fence := n.Lock.Fence()
 	if twice := h.fences[fence]; twice != nil {
@@ -182,7 +182,8 @@ func (h *History) checkFenceLocked(a CallStart, n *Hold) {
 			h.last[key] = n
 			continue
 		}
-		// Later grants may be recorded first if n is already lost, or holds the key beside them.
+		// A later grant can legitimately be recorded before n if n is already lost, its process was
+		// paused, or the two can share the key.
 		excludeEachOther := n.IsExclusive() || last.IsExclusive()
 		if excludeEachOther && !n.isDone() && !n.paused {
 			h.w.T.Errorf("fence not above that of the grant before: %v and %v", last, n)
@@ -190,10 +191,11 @@ func (h *History) checkFenceLocked(a CallStart, n *Hold) {
 	}
 }
 
-// addOperationsLocked adds the grant n and its end, which may come at any later time.
+// addOperationsLocked adds two Porcupine operations per key: the grant n, and its release, which
+// may take effect at any later time until Released narrows it down.
 func (h *History) addOperationsLocked(n *Hold) {
 	fence, endsFrom := n.Lock.Fence(), n.granted
-	if n.isDone() { // it has ended before Lock returned
+	if n.isDone() { // the lock was lost before Lock returned
 		endsFrom = n.callStart
 	}
 	for _, key := range n.Lock.Keys() {
@@ -211,7 +213,7 @@ func (h *History) AllowFallingFences() {
 	h.fencesMayFall = true
 }
 
-// Downgrading is called before Downgrade.
+// Downgrading must be called before Downgrade. From then on, n is treated as a shared lock.
 func (h *History) Downgrading(n *Hold) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -221,7 +223,7 @@ func (h *History) Downgrading(n *Hold) {
 // neverReturned is later than every moment of the logical clock.
 const neverReturned = int64(1<<62 - 1)
 
-// Releasing is called before Unlock, unless Done is closed already.
+// Releasing must be called before Unlock, unless Done is already closed.
 func (h *History) Releasing(n *Hold) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -240,7 +242,7 @@ func (h *History) Released(n *Hold, err error) {
 	for key, end := range n.ends {
 		op := &h.ops[key][end]
 		op.Return = now
-		if !forced { // a ForceUnlock may have ended the grant before Unlock was called
+		if !forced { // otherwise ForceUnlock may have revoked it before Unlock
 			op.Call = n.released
 		}
 	}
@@ -251,8 +253,8 @@ func (h *History) wasForcedLocked(key string, n *Hold) bool {
 	return h.forcing[key] > 0 || h.forced[key] >= n.granted
 }
 
-// BeginForce is called before ForceUnlock. CheckFence may report a forced grant as stale before its
-// holder knows.
+// BeginForce must be called before ForceUnlock, because CheckFence may report a force-unlocked
+// grant as stale before its holder finds out.
 func (h *History) BeginForce(key string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -280,8 +282,8 @@ func (h *History) wasLost(expired bool) {
 	}
 }
 
-// Read records a reply that key is held with this fence. Fence 0 means that no recorded grant holds
-// it.
+// Read records a response stating that key is held with the given token. A token of 0 means that no
+// recorded grant holds the key.
 func (h *History) Read(a CallStart, key string, fence distlock.Fence) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -291,18 +293,18 @@ func (h *History) Read(a CallStart, key string, fence distlock.Fence) {
 	h.ops[key] = append(h.ops[key], porcupine.Operation{Input: virtualEvent{kind: evRead, fence: fence}, Call: a.moment, Return: h.tick()})
 }
 
-// Stale records a reply that the grant with this fence is not held.
+// Stale records a response stating that the grant with the given token doesn't hold key.
 func (h *History) Stale(a CallStart, key string, fence distlock.Fence) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	n := h.fences[fence]
 	if h.fencesMayFall || slices.ContainsFunc(n.Lock.Keys(), func(key string) bool { return h.wasForcedLocked(key, n) }) {
-		return // a revoked grant is stale at once, but stays listed until its holder releases it
+		return // a revoked grant is stale immediately, but is listed until it's released
 	}
 	h.ops[key] = append(h.ops[key], porcupine.Operation{Input: virtualEvent{kind: evStale, fence: fence}, Call: a.moment, Return: h.tick()})
 }
 
-// LatestFence returns the latest recorded fence of key, or 0.
+// LatestFence returns the highest token recorded for key, or 0 if there is none.
 func (h *History) LatestFence(key string) distlock.Fence {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -312,7 +314,7 @@ func (h *History) LatestFence(key string) distlock.Fence {
 	return 0
 }
 
-// Holder returns a hold of key that has not ended, and otherwise nil.
+// Holder returns an active hold on key, or nil if there is none.
 func (h *History) Holder(key string) *Hold {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -324,13 +326,13 @@ func (h *History) Holder(key string) *Hold {
 	return nil
 }
 
-// crashed ends all holds of a member.
+// crashed marks all of a member's holds as dead.
 func (h *History) crashed(member int) {
 	h.each(member, func(n *Hold) { n.dead = true })
 }
 
-// setPaused records that a pause of a member begins or ends. A hold that has met a pause no longer
-// excludes other holders, because a paused process cannot close Done in time.
+// setPaused records that a member was paused or resumed. A hold that overlaps a pause no longer
+// excludes other holders, because a paused process can't close Done in time.
 func (h *History) setPaused(member int, on bool) {
 	h.each(member, func(n *Hold) { n.paused = true })
 	h.mu.Lock()
@@ -338,7 +340,7 @@ func (h *History) setPaused(member int, on bool) {
 	h.isPaused[member] = on
 }
 
-// each calls f for each hold of a member that may not have ended.
+// each calls f for each of a member's holds that may still be active.
 func (h *History) each(member int, f func(*Hold)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -14,13 +14,14 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// OpenCluster returns the ID of n's cluster, or zero, and whether n knows that it has opened.
+// OpenCluster returns the ID of n's cluster, or zero if it has none, and whether n knows that the
+// cluster has finished forming.
 func OpenCluster(n *node.Node) (wire.UUID, bool) {
 	id := n.Identity.IDs()
 	return id.Cluster, id.Open
 }
 
-// IsDurable reports whether the log of n says that the voters have DataDirs.
+// IsDurable reports whether, according to n's replicated state, the voters have DataDirs.
 func IsDurable(n *node.Node) bool {
 	rep := n.LocalRaft.Replica()
 	return rep != nil && rep.FSM.View().Durable()
@@ -79,7 +80,7 @@ func (w *World) Leader(among ...*Member) *Member {
 	return found
 }
 
-// LeaderFirst returns the running processes, the leader first.
+// LeaderFirst returns the running members, starting with the leader.
 func (w *World) LeaderFirst() []*Member {
 	leader := w.Leader()
 	return append([]*Member{leader}, w.Others(leader)...)
@@ -95,11 +96,12 @@ func (w *World) WithRole(r distlock.Role) (out []*Member) {
 	return out
 }
 
-// Clusters returns the open clusters of all running members.
+// Clusters returns the names of the running members, grouped by cluster. It omits clusters that are
+// still forming.
 func (w *World) Clusters() map[wire.UUID][]string {
 	found := make(map[wire.UUID][]string)
 	for _, m := range w.Members {
-		c := m.Cluster() // asked once, because the member may be restarting
+		c := m.Cluster() // read it only once, because the member may be restarting
 		if c == nil {
 			continue
 		}
@@ -128,7 +130,7 @@ func (m *Member) ClusterID() wire.UUID {
 // Node returns the internals of a running member.
 func (m *Member) Node() *node.Node { return testhook.Inspect(m.Cluster()).Node }
 
-// RaftServer returns the Raft server of m, or nil if none runs.
+// RaftServer returns m's Raft server, or nil if it isn't running one.
 func (m *Member) RaftServer() *raftserver.Replica {
 	c := m.Cluster()
 	if c == nil {
@@ -137,7 +139,7 @@ func (m *Member) RaftServer() *raftserver.Replica {
 	return testhook.Inspect(c).Node.LocalRaft.Replica()
 }
 
-// Roles counts the living members by role, as m sees them.
+// Roles counts the live members in each role, from m's point of view.
 func (m *Member) Roles() (voters, standbys, clients int) {
 	for _, o := range m.Cluster().Status().Members {
 		if o.State != distlock.Alive && o.State != distlock.Suspect {

@@ -2,7 +2,7 @@ package world
 
 import "time"
 
-// Witness timeouts, as the manual documents them.
+// Witness timeouts, as documented in the manual.
 const (
 	// DefaultTimeout is the default WitnessTimeout.
 	DefaultTimeout = 20 * time.Second
@@ -14,8 +14,8 @@ const (
 	BridgedOutage = 2 * time.Minute
 )
 
-// Recovery limits that more than one suite checks. Some quote docs/guarantees.md, and the others
-// are the tests' own. Never raise one above what that page promises.
+// Recovery limits shared by several suites. Some come from docs/guarantees.md, and the rest are
+// specific to the tests. Never raise one above what that page promises.
 const (
 	// AMoment bounds a recovery that doesn't have to wait for a session or a lease to expire.
 	AMoment = 5 * time.Second
@@ -24,16 +24,18 @@ const (
 	ServedWithin = 40 * time.Second
 	// RecoverWithin is the same limit with a short SessionTTL, provided that a majority survived.
 	RecoverWithin = 20 * time.Second
-	// AfterReturn bounds the wait after the witness, a majority or a single process comes back.
+	// AfterReturn bounds the recovery time after the witness, a majority or a single process comes
+	// back.
 	AfterReturn = 15 * time.Second
 	// AfterLoss bounds the time from the loss of a cluster until its successor grants locks.
 	AfterLoss = 35 * time.Second
-	// AfterTerminationReports is that limit when the Platform reports that the servers have exited.
+	// AfterTerminationReports replaces AfterLoss when the Platform reports that the servers have
+	// exited.
 	AfterTerminationReports = 25 * time.Second
 	// TakeoverSlack is how long a takeover may take beyond WitnessTimeout and SessionTTL.
 	TakeoverSlack = 5 * time.Second
-	// DeadVoterGoesWithin bounds the removal of a dead voter, given a witness, or a DataDir and a
-	// spare process.
+	// DeadVoterGoesWithin bounds the time to remove a dead voter, provided that the cluster has either
+	// a witness, or a DataDir and a spare process.
 	DeadVoterGoesWithin = 30 * time.Second
 	// EvenWithin bounds the time from a membership change until shards are balanced again.
 	EvenWithin = 2 * time.Second

@@ -15,24 +15,24 @@ type eventKind int
 const (
 	evGrant eventKind = iota
 	evEnd
-	evRead  // exactly this fence is held; 0: no grant that was seen
-	evStale // this fence is not held
+	evRead  // the key is held with this token; 0 means by no recorded grant
+	evStale // the key isn't held with this token
 )
 
 type virtualEvent struct {
 	kind   eventKind
 	fence  distlock.Fence
-	number int // position of the grant among the key's grants in fence order, from 1
+	number int // the grant's 1-based position among the key's grants, in token order
 }
 
-// virtualState is the state of a key: its current or last grant.
+// virtualState is the model's state for one key: its current or most recent grant.
 type virtualState struct {
 	last  int
-	fence distlock.Fence // 0: not held
+	fence distlock.Fence // 0 if the key is free
 }
 
-// virtualModel models one lock. All observed grants are known in advance, so the next grant must
-// have the lowest remaining fence. This keeps Porcupine's search short.
+// virtualModel models a single lock. All observed grants are known in advance, so we can require
+// the next grant to have the lowest remaining token, which keeps Porcupine's search short.
 var virtualModel = porcupine.Model{
 	Init: func() any { return virtualState{} },
 	Step: func(state, input, _ any) (bool, any) {
@@ -49,7 +49,7 @@ var virtualModel = porcupine.Model{
 	},
 }
 
-// Check verifies that the complete history is linearizable. Call it after the load has ended.
+// Check verifies that the complete history is linearizable. Call it after stopping the load.
 func (h *History) Check() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -59,7 +59,7 @@ func (h *History) Check() {
 			continue
 		}
 		h.w.T.Errorf("no order of the %d grants, ends and answers about %q makes sense", len(ops), key)
-		for i, op := range ops { // find the reply that does not fit
+		for i, op := range ops { // look for a single response that breaks linearizability
 			if e := op.Input.(virtualEvent); e.kind >= evRead && porcupine.CheckOperations(virtualModel, slices.Delete(slices.Clone(ops), i, i+1)) {
 				h.w.T.Logf("without %v it would", e)
 			}
@@ -75,8 +75,9 @@ func (e virtualEvent) String() string {
 	return fmt.Sprintf("%s %d", [...]string{"grant", "end", "an answer that it is held:", "an answer that it is not held:"}[e.kind], e.fence)
 }
 
-// numbered returns ops with the grant numbers that the model needs. A reply may name a grant that
-// was cancelled before Lock returned it. Such a fence becomes 0.
+// numbered returns ops with the grant numbers that the model needs. A response may refer to a grant
+// that was cancelled before Lock returned it, and so was never recorded. Its token is replaced by
+// 0.
 func (h *History) numbered(ops []porcupine.Operation) []porcupine.Operation {
 	numbers := map[distlock.Fence]int{}
 	for _, f := range sortedFences(ops) {
@@ -95,7 +96,7 @@ func (h *History) numbered(ops []porcupine.Operation) []porcupine.Operation {
 	return out
 }
 
-// sortedFences returns the fences of the grants among ops.
+// sortedFences returns the tokens of the grants in ops, in ascending order.
 func sortedFences(ops []porcupine.Operation) []distlock.Fence {
 	var all []distlock.Fence
 	for _, op := range ops {

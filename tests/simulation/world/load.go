@@ -18,9 +18,9 @@ type Load struct {
 	World     *World
 	Workers   int           // per member
 	Keys      int           // keep this small to cause contention
-	Hold      time.Duration // the usual upper bound for holding a lock
+	Hold      time.Duration // the usual maximum hold time
 	OnlyLocks bool          // only Lock and Unlock, without very short timeouts
-	Pause     time.Duration // the longest wait between two calls of a worker; 0: 30 ms
+	Pause     time.Duration // maximum delay between a worker's calls; 0 means 30 ms
 
 	Stop chan struct{}
 	wg   sync.WaitGroup
@@ -35,11 +35,11 @@ func (l *Load) Begin(w *World) *Load {
 	return l
 }
 
-// add starts the workers of one more member.
+// add starts m's workers.
 func (l *Load) add(m *Member) {
 	for k := range l.Workers {
 		rng := l.World.RandFor(m.Index, k)
-		l.wg.Go(func() { l.work(m, rng) }) // ends after Stop closes, when its current call returns
+		l.wg.Go(func() { l.work(m, rng) }) // exits after Stop closes and its call returns
 	}
 }
 
@@ -130,7 +130,7 @@ func (l *Load) Lock(ctx context.Context, m *Member, c *distlock.Cluster, key str
 	}
 }
 
-// lostHold checks the errors of a lock that ended without Unlock.
+// lostHold checks the errors reported by a lock that was lost before Unlock was called.
 func (l *Load) lostHold(lock *distlock.Lock) {
 	reason := lock.Err()
 	l.Expect("a lock that was lost", reason, distlock.ErrSessionLost, distlock.ErrForced, distlock.ErrClosed)

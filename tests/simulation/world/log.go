@@ -9,14 +9,14 @@ import (
 	"github.com/godistlock/distlock/internal/sim/simhost"
 )
 
-// Log is the log of all members. A failed test prints its latest lines.
+// Log is the combined log of all members. A failed test prints its most recent lines.
 //
-// DISTLOCK_LOG prints the log of a test that passes too. Under exact replay it prints each line at
-// once, so that neither the size of the ring nor a panic loses one.
+// With DISTLOCK_LOG set, passing tests print it too. Under exact replay, each line is then printed
+// immediately, so that none is lost to a panic or to the ring buffer's size limit.
 type Log struct {
 	*simhost.Log
 	wanted bool
-	level  slog.Level // the lowest that is printed
+	level  slog.Level // the minimum level to print
 }
 
 func newLogRing() *Log {
@@ -28,7 +28,8 @@ func newLogRing() *Log {
 		r.Log = simhost.NewLog(r.level)
 		return r
 	}
-	// The members always write debug records. Otherwise printing those would change the run.
+	// Members always emit debug records, even if we don't print them. Otherwise, turning on debug
+	// output would change the run.
 	r.Log = simhost.NewLog(slog.LevelInfo)
 	r.Watch(func(l simhost.Line) {
 		if r.wanted && (l.Record == nil || l.Record.Level >= r.level) {
@@ -38,7 +39,8 @@ func newLogRing() *Log {
 	return r
 }
 
-// printAtEnd prints the log if it is needed, and has not been printed line by line.
+// printAtEnd prints the log if the test failed or DISTLOCK_LOG is set, unless it was already
+// printed line by line.
 func (r *Log) printAtEnd(t *testing.T) {
 	if isPrinted := replay.Exact && r.wanted; !isPrinted && (t.Failed() || r.wanted) {
 		t.Logf("the log of the members:\n%s", r)

@@ -18,21 +18,21 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// Member is a host and the process on it, if one runs.
+// Member is a simulated host, and the process running on it, if any.
 type Member struct {
 	World    *World
 	Index    int
 	IP       string
 	Config   distlock.Config
-	Proof    wire.Proof     // zero: a restart proves nothing
+	Proof    wire.Proof     // if zero, a restart provides no proof of death
 	Clock    *simhost.Clock // the host's clock, which survives restarts
 	Hooks    node.Hooks
-	Lag      atomic.Int64 // scheduling delay, as a time.Duration; see Overload
+	Lag      atomic.Int64 // scheduling lag, as a time.Duration; see Overload
 	Instance *Instance    // the current or last run of the process
 
 	mu      sync.Mutex        // guards c
 	c       *distlock.Cluster // nil while no process has joined
-	Joining *Joining          // the last Begin, until Crash; used only by the test's goroutine
+	Joining *Joining          // set by Begin, cleared by Crash; test goroutine only
 }
 
 // Joining is a Join that runs in the background.
@@ -78,13 +78,13 @@ func (m *Member) SetCluster(c *distlock.Cluster) {
 	m.c = c
 }
 
-// Begin starts the member's process and does not wait for it.
+// Begin starts the member's process without waiting for it to join.
 func (m *Member) Begin() *Joining {
 	ctx, cancel := context.WithCancel(context.Background())
 	j := &Joining{Cancel: cancel, Done: make(chan struct{})}
 	m.Joining = j
 	process := m.NewInstance()
-	go func() { // ends with Join
+	go func() { // exits when Join returns
 		defer close(j.Done)
 		j.Err = m.JoinAs(ctx, process)
 	}()
@@ -94,7 +94,8 @@ func (m *Member) Begin() *Joining {
 // Join starts a new instance of the member and waits for it to join.
 func (m *Member) Join(ctx context.Context) error { return m.JoinAs(ctx, m.NewInstance()) }
 
-// Start runs the member's process with distlock.Start, which must take no time.
+// Start starts the member's process with distlock.Start, and checks that the call takes no virtual
+// time.
 func (m *Member) Start() *distlock.Cluster {
 	m.World.T.Helper()
 	cfg, l, began := m.Config, m.NewInstance(), time.Now()
@@ -132,8 +133,8 @@ func (m *Member) JoinAs(ctx context.Context, process *Instance) error {
 	return nil
 }
 
-// proofAt returns the proof of a process that uses the DataDir dir. It names the directory by a
-// number, because the inode of its lock file differs from run to run.
+// proofAt returns the process identity of an instance whose DataDir is dir. It identifies the
+// directory by a sequence number, because the lock file's inode differs from run to run.
 func (m *Member) proofAt(dir string) wire.Proof {
 	w, proof := m.World, m.Proof
 	if dir == "" {
@@ -155,7 +156,7 @@ func (m *Member) Leave(ctx context.Context) error {
 	return err
 }
 
-// Lock takes a lock and fails the test on an error.
+// Lock acquires a lock, and fails the test on an error.
 func (m *Member) Lock(key string) *distlock.Lock {
 	m.World.T.Helper()
 	l, err := m.Cluster().Lock(m.World.Until(20*time.Second), key)

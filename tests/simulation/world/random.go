@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// RandFor returns the random source of one worker.
+// RandFor returns a random source derived from the seed, for one worker of one member.
 func (w *World) RandFor(member, worker int) *rand.Rand {
 	return rand.New(rand.NewPCG(w.Seed, uint64(1000*member+worker+1)))
 }

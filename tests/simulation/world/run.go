@@ -23,7 +23,7 @@ func Run(t *testing.T, n int, f func(w *World)) {
 // RunSeeds runs f once per seed, each in its own bubble, in parallel with other tests.
 func RunSeeds(t *testing.T, seeds []uint64, f func(w *World)) {
 	t.Helper()
-	if !fixture.Race { // with -race there is only one processor
+	if !fixture.Race { // race builds run on a single CPU
 		t.Parallel()
 	}
 	for _, seed := range seeds {
@@ -34,8 +34,8 @@ func RunSeeds(t *testing.T, seeds []uint64, f func(w *World)) {
 	}
 }
 
-// StuckAfter is the real time after which a simulation on the normal runtime counts as stuck. The
-// limit is in real time, because virtual time stops while a goroutine waits for a mutex.
+// StuckAfter is how long a simulation may run on the normal runtime before we consider it stuck. It
+// is measured in real time, because virtual time stops while a goroutine waits for a mutex.
 const StuckAfter = 4 * time.Minute
 
 // InBubble runs f once with the given seed, in a new synctest bubble. Most tests use [Run] instead.
@@ -56,8 +56,8 @@ func InBubbleFor(t *testing.T, seed uint64, limit time.Duration, f func(w *World
 	}()
 	bubble := virtualtime.Test
 	if replay.Exact {
-		// The deterministic runtime needs no timer, because it notices a stuck run at once. It also
-		// has its own settings for the garbage collector.
+		// The deterministic runtime detects a stuck run immediately, so it needs no timer. It also has
+		// its own garbage collector settings.
 		bubble = synctest.Test
 	} else {
 		defer time.AfterFunc(limit, func() { panicWithStacks(t, seed) }).Stop()
@@ -75,8 +75,7 @@ func panicWithStacks(t *testing.T, seed uint64) {
 	panic(fmt.Sprintf("seed %d is stuck; rerun: %s\n%s", seed, commandFor(t, seed), buf[:runtime.Stack(buf, true)]))
 }
 
-// end closes all members and checks that they leave nothing open. A goroutine that is left makes
-// synctest fail.
+// end closes all members and checks for leaked sockets. Leaked goroutines are caught by synctest.
 func (w *World) end() {
 	w.Net.HealAll()
 	for _, m := range w.Members {
@@ -92,7 +91,7 @@ func (w *World) end() {
 			w.T.Errorf("%s leaves %d sockets open", m.Config.Name, open)
 		}
 	}
-	if w.T.Failed() && !replay.Exact { // the command tests/replay prints its own advice
+	if w.T.Failed() && !replay.Exact { // tests/replay prints its own instructions
 		name, _ := strings.CutSuffix(w.T.Name(), fmt.Sprint("/seed=", w.Seed))
 		w.T.Logf("rerun: %s\nlook for a failure that replays exactly: go run ./tests/replay sweep -time 5m -failfast -seed %d -run '^%s$'",
 			w.Rerun(), w.Seed, strings.ReplaceAll(regexp.QuoteMeta(name), "'", "."))

@@ -40,8 +40,8 @@ func ByTier[T any](short, long T) T {
 	return short
 }
 
-// seedsOfTier returns one seed in the short tier and n in the long tier, unless DISTLOCK_SEEDS sets
-// their number.
+// seedsOfTier returns one seed in the short tier and n in the long tier. DISTLOCK_SEEDS overrides
+// the count.
 func seedsOfTier(t *testing.T, n int) []uint64 {
 	t.Helper()
 	if os.Getenv("DISTLOCK_SEEDS") != "" {
@@ -57,7 +57,7 @@ func seedsOfTier(t *testing.T, n int) []uint64 {
 // commandFor returns the shell command that runs only t, in this tier and with this seed.
 func commandFor(t testing.TB, seed uint64) string {
 	command := testseed.Command(t, seed, packageDir())
-	if longTier && !testseed.Long(t) { // the command of a TestLong function has the tag already
+	if longTier && !testseed.Long(t) { // TestLong commands already include the tag
 		command += " -tags long"
 	}
 	return command
@@ -66,7 +66,7 @@ func commandFor(t testing.TB, seed uint64) string {
 // packageDir returns the directory of the running tests, relative to the repository root.
 func packageDir() string {
 	const parent = "/tests/simulation"
-	dir, _ := os.Getwd() // on an error, the parent is the best guess
+	dir, _ := os.Getwd() // on error, fall back to parent
 	dir = filepath.ToSlash(dir)
 	if i := strings.LastIndex(dir, parent); i >= 0 {
 		return "." + dir[i:]

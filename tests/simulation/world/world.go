@@ -32,7 +32,7 @@ type World struct {
 	Replay  *replay.Run
 
 	mu          sync.Mutex // guards directories
-	directories []string   // each DataDir that a process has used
+	directories []string   // every DataDir used so far
 }
 
 func newWorld(t *testing.T, seed uint64, run *replay.Run) *World {
@@ -59,7 +59,7 @@ func (w *World) Add(n int, opts ...func(*Member)) {
 	}
 }
 
-// NewMember returns a new member on a host of its own. It has no peers yet.
+// NewMember returns a new member on its own host, with no Peers configured.
 func (w *World) NewMember() *Member {
 	i := len(w.Members)
 	m := &Member{World: w, Index: i, IP: simhost.IP(i), Clock: simhost.NewClock()}
@@ -107,7 +107,7 @@ func (w *World) Until(d time.Duration) context.Context {
 	return ctx
 }
 
-// Note adds a line from the test to the members' log.
+// Note adds a test message to the members' log.
 func (w *World) Note(format string, args ...any) { w.Logs.Add(-1, fmt.Sprintf(format, args...)) }
 
 // Unlock releases l, and fails the test on an error.
