@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/raftfsm"
@@ -29,7 +28,7 @@ func (mg *Manager) commonTTL() time.Duration {
 //
 // Invariant: the leader's expiry timeout is never shorter than a TTL that a holder may still be
 // relying on. The state machine remembers only one previous value, so once a decrease is applied,
-// we wait out the old TTL before proposing again. The wait starts when the last proposal returned,
+// we wait out the old TTL before proposing again. The wait starts when the last proposal committed,
 // or when the term began. Otherwise a key could be granted while its previous holder still
 // considers it held.
 func (mg *Manager) reconcileTTL(ctx context.Context, term *leader.Term) error {
@@ -48,8 +47,8 @@ func (mg *Manager) reconcileTTL(ctx context.Context, term *leader.Term) error {
 	if next == ttl && expiry == ttl {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, base.CallTimeout)
-	defer cancel()
+	// Don't set a timeout. The entry could still commit after it, and a retry would then drop the
+	// previous value too early. Propose returns when the term ends.
 	_, err := term.Propose(ctx, raftfsm.SetTTL{Term: term.Number, TTL: next.Milliseconds()})
 	ts.ttlSince = time.Now()
 	return err
