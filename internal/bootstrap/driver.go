@@ -125,6 +125,7 @@ func (dr *Driver) Restore() error {
 	dr.machine = protocol.New(protocol.Config{
 		Self:   protocol.Process{Server: saved.Server, Instance: cfg.Instance, Name: cfg.Name, MayVote: cfg.MayVote},
 		Expect: cfg.Expect, Voters: cfg.Voters, NoSeeds: alone, Durable: cfg.Dir != "", NewID: wire.NewStampedUUID,
+		HasLog: cfg.Dir != "" && store.HasLog(cfg.Dir),
 	}, saved)
 	dr.publishWait()
 	return nil

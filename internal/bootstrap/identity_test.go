@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -118,4 +119,44 @@ func TestKilledTwiceBeforeTheLogIsWiped(t *testing.T) {
 		}
 	}
 	open()
+}
+
+// The leader can ask a joining process to start Raft before that process knows that the cluster has
+// formed. From then on, the log must stay with its server ID and its cluster across restarts.
+func TestJoiningProcessKeepsItsLogAcrossRestarts(t *testing.T) {
+	dir := t.TempDir()
+	joining := protocol.Saved{Server: wire.NewUUID(), Cluster: wire.NewUUID()}
+	if err := bareDriver(Config{Dir: dir}).saveIdentity(joining); err != nil {
+		t.Fatal(err)
+	}
+	logs, err := store.OpenDisk(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := logs.Close(); err != nil {
+		t.Fatal(err)
+	}
+	for restart := 1; restart <= 2; restart++ {
+		id, _, err := store.LoadIdentity(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		dr := bareDriver(Config{Dir: dir, Identity: id, Expect: 3, Voters: 3, MayVote: true})
+		if err := dr.Restore(); err != nil {
+			t.Fatal(err)
+		}
+		for _, action := range dr.machine.Step(time.Hour, protocol.View{}) {
+			if save, ok := action.(protocol.Save); ok {
+				if err := dr.saveIdentity(save.Saved); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		if got := dr.identity.IDs(); got.Server != joining.Server || got.Cluster != joining.Cluster {
+			t.Errorf("restart %d: server %v of cluster %v, want %v of %v", restart, got.Server, got.Cluster, joining.Server, joining.Cluster)
+		}
+		if err := id.CheckLog(dir); err != nil {
+			t.Errorf("restart %d: %v", restart, err)
+		}
+	}
 }

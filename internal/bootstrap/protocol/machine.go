@@ -68,6 +68,7 @@ type Config struct {
 	// bootstrap a cluster without looking for peers first.
 	NoSeeds  bool
 	Durable  bool // the process has a DataDir
+	HasLog   bool // the DataDir holds a Raft log of the saved server
 	NewID    func() wire.UUID
 	Timeouts Timeouts // zero means DefaultTimeouts
 }
@@ -222,8 +223,9 @@ func (m *Machine) begin() {
 	switch {
 	case m.s.Open:
 		m.act(Join{Cluster: m.s.Cluster})
-	// We were only joining a formed cluster and promised it nothing, so forget it and start over.
-	case !m.s.Cluster.IsZero() && m.s.Spec.IsZero():
+	case !m.s.Cluster.IsZero() && m.s.Spec.IsZero() && !m.cfg.HasLog:
+		// A joining process has promised nothing until it runs Raft. Once it has a log, it resumes
+		// below, because only abandon may separate a server from its cluster and its log.
 		m.s.Cluster = wire.UUID{}
 		m.save()
 	case !m.s.Cluster.IsZero():
