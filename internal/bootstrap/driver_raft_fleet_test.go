@@ -20,6 +20,7 @@ import (
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica"
+	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -229,5 +230,24 @@ func TestLeaderRestartsRaftOnAStandby(t *testing.T) {
 		nodetest.Await(t, lead, "the standby follows the log again", func() bool {
 			return l.UnresponsiveFor(standby.Identity.ServerID(), time.Now()) < leader.HeardWithin && l.CaughtUp(standby.Identity.ServerID())
 		})
+	})
+}
+
+// A leave notice promises that the server will never vote again, even if a slow write finishes.
+func TestRaftStaysMutedAfterTheLeaveNotice(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		f := nodetest.StartFleet(t, 3, 3)
+		n, other := f[0], f[1]
+		setDiskHangs := n.Driver.ReplicaConfig().OnDiskHang
+		setDiskHangs(true)
+		n.Prober.SendLeaveNotice()
+		setDiskHangs(false)
+		conn, _, err := n.Peers.Dial(t.Context(), other.Config.Addr, wire.KindRaft, other.Identity.ServerID())
+		if err == nil {
+			conn.Close()
+		}
+		if !errors.Is(err, mux.ErrMuted) {
+			t.Errorf("Dial() = %v, want %v", err, mux.ErrMuted)
+		}
 	})
 }

@@ -50,7 +50,7 @@ func (pr *Prober) SendLeaveNoticeWithin(timeout time.Duration, departure Departu
 	}
 	// Invariant: Raft is muted before the notice is sent. Recipients count this server as gone, so a
 	// later vote could give a quorum to a cluster that they have already written off.
-	pr.raft.mute(true)
+	pr.raft.muteForever()
 	pr.goodbyes.Add(pr.identity.ServerID())
 	// Send the notice even if the context passed to Leave is done.
 	ctx, cancel := context.WithTimeout(pr.ctx, timeout)

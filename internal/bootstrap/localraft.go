@@ -129,7 +129,9 @@ func (r *LocalRaft) setDiskHangs(on bool) {
 	r.host.Notify()
 }
 
-// mute stops or resumes Raft's traffic. A process that has failed stays muted.
-func (r *LocalRaft) mute(on bool) {
-	r.raftHost.Mux().Mute(wire.KindRaft, on || r.host.Failure() != nil)
-}
+// mute stops or resumes Raft's traffic. A process that has failed or sent its leave notice stays
+// muted.
+func (r *LocalRaft) mute(on bool) { r.raftHost.Mux().Mute(wire.KindRaft, on) }
+
+// muteForever permanently stops Raft's traffic.
+func (r *LocalRaft) muteForever() { r.raftHost.Mux().MuteForever(wire.KindRaft) }

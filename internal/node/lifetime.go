@@ -73,7 +73,7 @@ func (n *Node) Fail(err error) {
 	n.failOnce.Do(func() {
 		err = n.advise(err)
 		n.failure.Store(&err)
-		n.mux.Mute(wire.KindRaft, true)
+		n.mux.MuteForever(wire.KindRaft)
 		n.Config.Logger.Error("cluster member stopped: it can no longer acquire locks; fix the error, then restart this process",
 			"error", base.WithStack(err))
 		n.Config.Failed(err)

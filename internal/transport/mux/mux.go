@@ -84,6 +84,7 @@ type Mux struct {
 	acceptClosed bool       // the accept channels are closed
 	streams      map[*Conn]struct{}
 	muted        map[wire.Kind]bool
+	mutedForever map[wire.Kind]bool
 	accept       map[wire.Kind]chan *Conn
 	load         load               // counts the incoming streams
 	pending      map[*Conn]struct{} // incoming streams that are still handshaking
@@ -102,14 +103,15 @@ func New(cfg Config) *Mux { return newMux(cfg, limitsFor(openFiles())) }
 
 func newMux(cfg Config, limit count) *Mux {
 	m := &Mux{
-		cfg:     cfg,
-		log:     cfg.Logger,
-		streams: map[*Conn]struct{}{},
-		pending: map[*Conn]struct{}{},
-		muted:   map[wire.Kind]bool{},
-		accept:  map[wire.Kind]chan *Conn{},
-		load:    load{limit: limit},
-		reserve: reserve{hold: cfg.Hold},
+		cfg:          cfg,
+		log:          cfg.Logger,
+		streams:      map[*Conn]struct{}{},
+		pending:      map[*Conn]struct{}{},
+		muted:        map[wire.Kind]bool{},
+		mutedForever: map[wire.Kind]bool{},
+		accept:       map[wire.Kind]chan *Conn{},
+		load:         load{limit: limit},
+		reserve:      reserve{hold: cfg.Hold},
 
 		rejectedPeers: rejectedPeers{streams: map[rejectedKey]RejectedPeer{}, gossip: map[rejectedKey]RejectedPeer{}},
 	}
@@ -160,6 +162,14 @@ func (m *Mux) Mute(kind wire.Kind, on bool) {
 	if on {
 		m.closeAll(ErrMuted, kind)
 	}
+}
+
+// MuteForever mutes the given kind like Mute, except that no later call can undo it.
+func (m *Mux) MuteForever(kind wire.Kind) {
+	m.mu.Lock()
+	m.mutedForever[kind] = true
+	m.mu.Unlock()
+	m.closeAll(ErrMuted, kind)
 }
 
 // CloseStreams closes all currently open streams of the given kind, both dialed and accepted.
@@ -226,7 +236,7 @@ func (m *Mux) usable(kind wire.Kind) error {
 	switch {
 	case m.closed:
 		return net.ErrClosed
-	case m.muted[kind]:
+	case m.muted[kind], m.mutedForever[kind]:
 		return ErrMuted
 	}
 	return nil
