@@ -153,7 +153,10 @@ func (n *Node) HasSession() bool { return n.session.Load() != nil }
 // EndSession terminates this process's session, as if the leader had reported it as unknown. Every
 // lock's Done channel is closed by the time EndSession returns.
 func (n *Node) EndSession() {
-	if s := n.session.Swap(nil); s != nil {
+	// Clear the session only after reporting it, so that a concurrent call can't find it gone while
+	// Done is still open. Reporting it twice is harmless.
+	if s := n.session.Load(); s != nil {
 		wire.ReportEnded(s.sink, s.id)
+		n.session.CompareAndSwap(s, nil)
 	}
 }
