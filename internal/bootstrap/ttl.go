@@ -2,6 +2,7 @@ package bootstrap
 
 import (
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,28 +22,46 @@ import (
 type TTL struct {
 	env
 
-	current, previous atomic.Int64              // time.Duration values; 0 if not received yet
-	previousEnd       atomic.Pointer[time.Time] // when nobody relies on previous anymore, or nil
-	receivedAt        atomic.Pointer[time.Time] // when the session was last created or renewed, or nil
-	announced         atomic.Int64              // see updateLongest; 0 if not known yet
-	logged            time.Duration             // see warnOfDifference
+	announced atomic.Int64  // see updateLongest; 0 if not known yet
+	logged    time.Duration // see warnOfDifference
+
+	mu          sync.Mutex    // guards the fields below
+	current     time.Duration // 0 if not received yet
+	receivedAt  time.Time     // when the session was last created or renewed, or zero
+	previous    time.Duration // the longest earlier value that a process may rely on
+	previousEnd time.Time     // when nobody relies on an earlier value anymore
 }
 
 // Set records the cluster's SessionTTL from a leader's response. It does not block.
 func (t *TTL) Set(ttl time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	now := time.Now()
-	t.receivedAt.Store(&now)
-	if was := t.current.Swap(int64(ttl)); was != int64(ttl) {
-		end := now.Add(time.Duration(was))
-		t.previous.Store(was)
-		t.previousEnd.Store(&end)
+	t.receivedAt = now
+	if ttl == t.current {
+		return
 	}
+	if !now.Before(t.previousEnd) {
+		t.previous = 0
+	}
+	t.previous = max(t.previous, t.current)
+	if end := now.Add(t.current); end.After(t.previousEnd) {
+		t.previousEnd = end
+	}
+	t.current = ttl
+}
+
+// latest returns the value from the last call to Set and the time of that call, or zeros.
+func (t *TTL) latest() (ttl time.Duration, at time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.current, t.receivedAt
 }
 
 // warnOfDifference warns once if the cluster's SessionTTL differs from Config.SessionTTL. Only the
 // driver loop may call it.
 func (t *TTL) warnOfDifference() {
-	ttl := time.Duration(t.current.Load())
+	ttl, _ := t.latest()
 	if ttl == 0 || ttl == t.cfg.SessionTTL || ttl == t.logged {
 		return
 	}
@@ -62,15 +81,16 @@ func (t *TTL) OfCluster() time.Duration {
 
 // fromLeader returns the SessionTTL received from the leader, or 0 if there is none yet.
 //
-// Invariant: after a decrease, fromLeader keeps returning the old value until that much time has
-// passed. Sessions renewed just before the change last that long, and reporting less would let a
-// successor cluster grant their locks too early. Only the most recent change is remembered.
+// Invariant: after a decrease, fromLeader keeps returning the old value for at least that long,
+// even if more changes follow. Sessions renewed just before the change last that long, and
+// reporting less would let a successor cluster grant their locks too early.
 func (t *TTL) fromLeader() time.Duration {
-	ttl := t.current.Load()
-	if end := t.previousEnd.Load(); end != nil && time.Now().Before(*end) {
-		ttl = max(ttl, t.previous.Load())
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if time.Now().Before(t.previousEnd) {
+		return max(t.current, t.previous)
 	}
-	return time.Duration(ttl)
+	return t.current
 }
 
 // longest returns the longest SessionTTL that any member advertises.
@@ -99,15 +119,15 @@ func (t *TTL) updateLongest() {
 // long. Raft's last contact time wouldn't do, because it includes leaders that never committed
 // anything.
 func (t *TTL) WasStalled() bool {
-	at := t.receivedAt.Load()
-	return at == nil || time.Since(*at) >= min(time.Duration(t.current.Load()), t.cfg.SessionTTL)/2
+	ttl, at := t.latest()
+	return at.IsZero() || time.Since(at) >= min(ttl, t.cfg.SessionTTL)/2
 }
 
 // SessionDeadline returns the time by which this process drops its locks unless a leader renews its
 // session. It is zero if the process never had a session.
 func (t *TTL) SessionDeadline() time.Time {
-	if at := t.receivedAt.Load(); at != nil {
-		return at.Add(time.Duration(t.current.Load()) / 5 * 4)
+	if ttl, at := t.latest(); !at.IsZero() {
+		return at.Add(ttl / 5 * 4)
 	}
 	return time.Time{}
 }

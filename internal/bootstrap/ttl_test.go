@@ -20,3 +20,20 @@ func TestEarlierSessionTTLDoesNotHideAStall(t *testing.T) {
 		}
 	})
 }
+
+func TestLongestSessionTTLOutlastsTwoDecreases(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		ttl := bareDriver(Config{}).ttl
+		ttl.Set(time.Minute)
+		ttl.Set(20 * time.Second)
+		ttl.Set(10 * time.Second)
+		time.Sleep(time.Minute - time.Second)
+		if got := ttl.OfCluster(); got != time.Minute {
+			t.Errorf("OfCluster() = %v while a session may rely on the first value, want 1m", got)
+		}
+		time.Sleep(time.Second)
+		if got := ttl.OfCluster(); got != 10*time.Second {
+			t.Errorf("OfCluster() = %v after a minute, want 10s", got)
+		}
+	})
+}
