@@ -200,18 +200,19 @@ const (
 // returns the peers from an earlier call along with the error.
 func (d *discoverer) latest(ctx context.Context) ([]string, resultAge, error) {
 	peers, err := d.await(ctx)
-	peers = SplitLists(peers)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch {
-	case err == nil, len(peers) > 0, isAbsent(err):
-		d.last, d.known = peers, true
+	case isResult(peers, err):
 		return peers, newResult, err
 	case d.known:
 		return d.last, cachedResult, err
 	}
 	return nil, noResult, err
 }
+
+// isResult reports whether a Discover call produced a list, even an empty one.
+func isResult(peers []string, err error) bool { return err == nil || len(peers) > 0 || isAbsent(err) }
 
 // discovered is the result of one Discover call, shared by all callers waiting for it.
 type discovered struct {
@@ -220,17 +221,12 @@ type discovered struct {
 	err   error
 }
 
-// await waits for Discover's result or for ctx to be done. If Discover hasn't returned by then, the
-// next call to await waits for the same result.
+// await waits for Discover's result or for ctx to be done. It joins a call that is still running,
+// but never returns the result of one that had already finished, which could be arbitrarily old.
 func (d *discoverer) await(ctx context.Context) ([]string, error) {
 	a := d.call()
 	select {
 	case <-a.done:
-		d.mu.Lock()
-		if d.pending == a {
-			d.pending = nil
-		}
-		d.mu.Unlock()
 		return a.peers, a.err
 	case <-ctx.Done():
 		return nil, fmt.Errorf("it has not come back: %w", ctx.Err())
@@ -248,11 +244,24 @@ func (d *discoverer) call() *discovered {
 	d.pending = a
 	d.spawner.Go(func() { // exits when the user's function returns, which we can't force
 		defer close(a.done)
+		defer d.finish(a)
 		defer d.spawner.Catch(&a.err)
 		// Later callers share this call, so it must not inherit the first caller's deadline.
 		ctx, cancel := context.WithTimeout(d.lifetime, MaxLookup)
 		defer cancel()
-		a.peers, a.err = d.discover(ctx)
+		peers, err := d.discover(ctx)
+		a.peers, a.err = SplitLists(peers), err
 	})
 	return a
+}
+
+// finish retires the pending call a. It caches the result even if no caller is waiting, so that a
+// Discover function that is always too slow still yields addresses.
+func (d *discoverer) finish(a *discovered) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.pending = nil
+	if isResult(a.peers, a.err) {
+		d.last, d.known = a.peers, true
+	}
 }

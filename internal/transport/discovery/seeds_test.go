@@ -185,3 +185,36 @@ func TestDiscoverMayReturnLists(t *testing.T) {
 		t.Errorf("got addresses %q, %v, want 10.0.0.1:1 and 10.0.0.2:1", l.Addrs, err)
 	}
 }
+
+// A result that arrives after its caller has timed out is only a fallback for later lookups.
+func TestLateDiscoverResultIsNotFresh(t *testing.T) {
+	const old, current = "10.0.0.1:1", "10.0.0.2:1"
+	for _, c := range []struct {
+		timeout time.Duration // of the second lookup
+		want    string
+		cached  bool
+	}{{3 * time.Second, current, false}, {time.Second, old, true}} {
+		virtualtime.Test(t, func(t *testing.T) {
+			results := make(chan string, 2)
+			results <- old
+			results <- current
+			seeds := Seeds(t.Context(), nil, nil, func(context.Context) ([]string, error) {
+				time.Sleep(2 * time.Second)
+				return []string{<-results}, nil
+			}, nil)
+			lookUp := func(timeout time.Duration) (Listing, error) {
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
+				defer cancel()
+				defer time.Sleep(time.Hour) // Discover returns in the meantime
+				return seeds(ctx)
+			}
+			if _, err := lookUp(time.Second); !errors.Is(err, context.DeadlineExceeded) {
+				t.Fatalf("first lookup: %v, want a timeout", err)
+			}
+			got, err := lookUp(c.timeout)
+			if describe(got) != c.want || got.FromFailedLookup[c.want] != c.cached {
+				t.Errorf("lookup within %v = %+v, %v, want %s with cached = %v", c.timeout, got, err, c.want, c.cached)
+			}
+		})
+	}
+}
