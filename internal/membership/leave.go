@@ -67,11 +67,11 @@ func (mg *Manager) MayGo() bool { return mg.mayGo.Load() }
 
 // LeaveRaft blocks until the leader allows this voter or standby to leave.
 //
-// A voter stays until the leader has dropped it from the latest Raft configuration, which may not
-// be committed yet. The leader first promotes a replacement, if one is ready in time, and waits
-// until the remaining voters form a quorum, so voters leave one at a time. A voter with a DataDir
-// may stay in the configuration (see planner.MayKeep). If no other process could replace this one,
-// LeaveRaft returns without the leader's permission.
+// A voter stays until its removal from the Raft configuration has committed. The leader first
+// promotes a replacement, if one is ready in time, and waits until the remaining voters form a
+// quorum, so voters leave one at a time. A voter with a DataDir may stay in the configuration (see
+// planner.MayKeep). If no other process could replace this one, LeaveRaft returns without the
+// leader's permission.
 //
 // The boolean result is true if the request to leave failed, in which case the server may still be
 // in the configuration. LeaveRaft only treats that as an error for a voter without a DataDir.
@@ -277,8 +277,8 @@ func (mg *Manager) awaitReasonToGiveUp(ctx context.Context) error {
 	}
 }
 
-// AwaitRemoval marks server as leaving, so that Run removes it. It blocks until server is removed,
-// or can safely exit while remaining in the Raft configuration.
+// AwaitRemoval marks server as leaving, so that Run removes it. It blocks until the removal has
+// committed, or server can safely exit while remaining in the Raft configuration.
 func (mg *Manager) AwaitRemoval(ctx context.Context, term *leader.Term, server wire.UUID) error {
 	ts := mg.stateOf(term)
 	var meta gossip.Meta
@@ -295,12 +295,18 @@ func (mg *Manager) AwaitRemoval(ctx context.Context, term *leader.Term, server w
 		if err != nil {
 			return err
 		}
+		isCommitted := index <= term.Replica.Raft.AppliedIndex()
 		if !inConfiguration(conf, server) {
-			return nil
+			if isCommitted {
+				return nil
+			}
+			// If we fail before the removal commits, the next election may still need this server. The
+			// server is never the leader itself, which transfers leadership before it is removed.
+			return term.Barrier(ctx)
 		}
 		// An empty plan doesn't mean that the server may exit, because the planner also proposes nothing
 		// when no change is safe. MayKeep checks the remaining conditions.
-		if v := mg.plannerInputs(term, conf, index); index > 0 && index <= term.Replica.Raft.AppliedIndex() && planner.MayKeep(v, server) {
+		if v := mg.plannerInputs(term, conf, index); index > 0 && isCommitted && planner.MayKeep(v, server) {
 			if mg.othersFormQuorum(ctx, term, v, server, len(v.VotersWithout(server))+1) {
 				return term.Barrier(ctx)
 			}

@@ -1,0 +1,34 @@
+package membership_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/godistlock/distlock/internal/harness/nodetest"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+// If the leader fails before a removal commits, the next election may still need the removed voter.
+func TestVoterStaysUntilItsRemovalCommits(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		f := nodetest.StartFleet(t, 3, 3)
+		lead, term := f.Leader(t)
+		time.Sleep(5 * time.Second) // for the configuration to settle
+		followers := f.Others(lead)
+		leaving := followers[0].Identity.ServerID()
+		followers[1].Mux().Mute(wire.KindRaft, true) // the removal can't commit without this voter
+		term.Replica.Raft.RemoveServer(raft.ServerID(leaving.String()), 0, 0)
+		time.Sleep(10 * time.Millisecond)
+		if roles, _ := term.Replica.Roles(); len(roles) != 2 {
+			t.Fatalf("wrong setup: Roles() = %v, want two servers", roles)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		if err := lead.Membership.AwaitRemoval(ctx, term, leaving); err == nil {
+			t.Error("AwaitRemoval() = nil before the removal has committed")
+		}
+	})
+}
