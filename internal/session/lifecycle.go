@@ -169,6 +169,7 @@ func (m *Manager) Stop(reason error) {
 	defer m.mu.Unlock()
 	m.removeAllLocked()
 	m.session = 0
+	m.deadline = 0
 }
 
 // Close calls Stop with ErrClosed. To the leader this looks like a crash.

@@ -555,3 +555,14 @@ func TestStopFailsAllCallsAtOnce(t *testing.T) {
 		c.elect()
 	})
 }
+
+func TestNoTimeIsLeftAfterStop(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, c *cluster) {
+		m := c.member("a", ttl)
+		mustLock(t, m, "k")
+		m.Close()
+		if left, _ := m.TimeLeft(); left != 0 {
+			t.Errorf("TimeLeft() = %v, want 0", left)
+		}
+	})
+}
