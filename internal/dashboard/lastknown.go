@@ -47,6 +47,7 @@ func writeLastKnown(w io.Writer, known diagnose.LastKnown) {
 	}
 	fmt.Fprintf(w, "Last known state as of %s. No leader has confirmed it.\n", known.Stale.Format(time.DateTime+" MST"))
 	if known.Partial {
-		fmt.Fprintln(w, "The list is incomplete, because this process is a client. A voter or standby has all of it.")
+		fmt.Fprintln(w, "The list is incomplete, because this process has no copy of the cluster's state. "+
+			"Ask a voter or standby that was running before the outage.")
 	}
 }

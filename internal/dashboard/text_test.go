@@ -3,6 +3,7 @@ package dashboard
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/wire"
@@ -24,5 +25,14 @@ func TestLatencyIsUnknownIfNoCallGotAnAnswer(t *testing.T) {
 	const want = "Median time: cluster unknown, queue unknown. 99th percentile: unknown, unknown."
 	if !strings.Contains(text.String(), want) {
 		t.Errorf("got\n%s\nwant %q in it", &text, want)
+	}
+}
+
+// A restarted voter has no copy of the state either, so the warning can't assume a role.
+func TestPartialListDoesNotCallTheProcessAClient(t *testing.T) {
+	var text strings.Builder
+	writeLastKnown(&text, diagnose.LastKnown{Stale: time.Now(), Partial: true})
+	if got := text.String(); !strings.Contains(got, "incomplete") || strings.Contains(got, "is a client") {
+		t.Errorf("got %q, want a warning that the list is incomplete, without a role", got)
 	}
 }
