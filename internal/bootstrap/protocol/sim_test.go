@@ -246,6 +246,7 @@ func (s *sim) start(p *proc) {
 	p.m = New(Config{
 		Self:   Process{Server: p.server, Instance: p.instance, Name: p.name, MayVote: p.mayVote},
 		Expect: p.expect, Voters: s.plan.voters, NoSeeds: s.plan.n == 1, Durable: p.durable, NewID: s.newID,
+		HasLog: p.logs[saved.Cluster] != nil,
 	}, saved)
 	p.m.survivor = s.plan.memory > 0
 	s.logf("%s starts as %s", p.name, short(p.server))
