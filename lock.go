@@ -330,7 +330,7 @@ func (c *Cluster) acquireAll(ctx context.Context, keys []string, try bool, opts 
 	}
 	r, wait, err := c.request(try, opts)
 	if err != nil {
-		return nil, fmt.Errorf("lock all %q and so on: %w", named[0], err)
+		return nil, fmt.Errorf("lock all %q and others: %w", named[0], err)
 	}
 	r.Keys = sorted
 	r.Call = call

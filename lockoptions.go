@@ -193,7 +193,7 @@ func buildLockOptions(opts []LockOption) (lockOptions, error) {
 	var o lockOptions
 	for i, opt := range opts {
 		if opt == nil {
-			o.errs.Invalid("LockOption", "nil", "it is number %d of %d; leave it out", i+1, len(opts))
+			o.errs.Invalid("LockOption", "nil", "it is option %d of %d; omit it", i+1, len(opts))
 			continue
 		}
 		opt(&o)

@@ -56,7 +56,7 @@ func TestInvalidLockOptionsAreRejected(t *testing.T) {
 		is      error
 		phrases []string
 	}{
-		{"nil", []LockOption{Shared(), nil}, ErrInvalid, []string{"number 2 of 2"}},
+		{"nil", []LockOption{Shared(), nil}, ErrInvalid, []string{"option 2 of 2"}},
 		{"limit 0", []LockOption{Limit(0)}, ErrInvalid, []string{"Limit 0"}},
 		{"limit -1", []LockOption{Limit(-1)}, ErrInvalid, []string{"Limit -1"}},
 		{"limit over", []LockOption{Limit(maxLimit), Limit(beyond)}, errBeyond, []string{"Limit", bound}},

@@ -17,7 +17,7 @@ func TestSQLWitnessRejectsBadInput(t *testing.T) {
 		group, want string
 		hasTable    bool
 	}{
-		{distlock.SQLWitness{Dialect: distlock.Postgres}, "g", "SQLWitness.DB: there is no database", true},
+		{distlock.SQLWitness{Dialect: distlock.Postgres}, "g", "SQLWitness.DB: it must not be nil", true},
 		{distlock.SQLWitness{DB: unused}, "g", `SQLWitness.Dialect "": it must be "postgres"`, false},
 		{distlock.SQLWitness{DB: unused, Dialect: "pgx"}, "g", `SQLWitness.Dialect "pgx"`, false},
 		{distlock.SQLWitness{DB: unused, Dialect: distlock.MySQL, Table: "a`; --"}, "g", "SQLWitness.Table \"a`; --\": it must be a plain name", false},

@@ -65,7 +65,7 @@ func TestDiscoverThatHangs(t *testing.T) {
 		if !slices.Equal(got.Addrs, []string{"10.0.0.1:7950"}) {
 			t.Errorf("got %q", got.Addrs)
 		}
-		fixture.WantError(t, "Discover", err, context.DeadlineExceeded, "Config.Discover", "not come back")
+		fixture.WantError(t, "Discover", err, context.DeadlineExceeded, "Config.Discover", "has not returned")
 	})
 }
 

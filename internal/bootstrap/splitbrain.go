@@ -22,7 +22,7 @@ import (
 //
 // This file implements the exchange. Package rules picks the loser (rules.Summary.YieldsTo).
 
-var errNoCluster = errors.New("no leader of another open cluster answers")
+var errNoCluster = errors.New("no leader of another open cluster responded")
 
 // summarize builds our cluster's summary, to be compared with the other cluster's to decide which
 // one terminates. It first commits a barrier, so that a deposed leader can't speak for the cluster

@@ -16,7 +16,7 @@ import (
 func wantNoMeeting(t *testing.T, n *nodetest.Node, term *leader.Term, cluster wire.UUID) {
 	t.Helper()
 	_, err := n.Grace.HandleSplitBrain(t.Context(), term, bootstrap.EncodeSummary(rules.Summary{Cluster: cluster}))
-	wantRefusal(t, err, "no leader of another open cluster answers")
+	wantRefusal(t, err, "no leader of another open cluster responded")
 }
 
 func TestUnopenedClusterMeetsNoOther(t *testing.T) {

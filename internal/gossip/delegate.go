@@ -101,7 +101,7 @@ func (g *Gossip) NotifyMerge(peers []*memberlist.Node) (err error) {
 	}
 	if foreign > 0 {
 		g.notifyChanged()
-		return fmt.Errorf("all %d processes there are of another open cluster", foreign)
+		return fmt.Errorf("all %d processes there belong to another open cluster", foreign)
 	}
 	return nil
 }

@@ -132,7 +132,7 @@ func Millis(t time.Time) uint64 {
 func (m Meta) check() error {
 	switch {
 	case m.Instance.IsZero():
-		return fmt.Errorf("gossip: a process without an instance")
+		return fmt.Errorf("gossip: the instance ID is missing")
 	case m.Name == "" || len(m.Name) > wire.MaxName:
 		return fmt.Errorf("gossip: name of %d bytes, it must have 1 to %d", len(m.Name), wire.MaxName)
 	case m.Addr == "" || len(m.Addr) > wire.MaxAddr:

@@ -201,7 +201,7 @@ func (c *streamCarrier) serve(p *destination) {
 		err = c.carry(p, nc)
 	}
 	if err != nil && c.ctx.Err() == nil {
-		c.log.Debug("packets over streams: a stream has ended", "to", p.to.String(), "error", err)
+		c.log.Debug("packets over streams: a stream was closed", "to", p.to.String(), "error", err)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -151,7 +151,7 @@ func (s store) pollRecord(ctx context.Context, condition func(record) bool) (rec
 		}
 		sleep(ctx, max(minPollInterval, time.Since(began)/10)) // poll less often as the wait grows
 		if ctx.Err() != nil {
-			return nil, fmt.Errorf("no process of the job has started yet: %w", ctx.Err())
+			return nil, fmt.Errorf("no process has started the job yet: %w", ctx.Err())
 		}
 	}
 }

@@ -120,7 +120,7 @@ func TestSavedStateIsRestoredOnlyOnce(t *testing.T) {
 			f.runCron(0, s)
 		}
 		f.wantTicks(at(3, 0))
-		f.wantWarning(stateLost, "not ended cleanly")
+		f.wantWarning(stateLost, "did not shut down cleanly")
 	})
 }
 
@@ -168,7 +168,7 @@ func TestLossOfStateWithoutAWitnessIsLogged(t *testing.T) {
 				f.leave(i)
 			}
 		},
-		"given up": func(f *fleet) {
+		"abandoned": func(f *fleet) {
 			f.Pause(1)
 			f.Pause(2)
 			time.Sleep(15 * time.Second)

@@ -84,7 +84,7 @@ func lossOf(jobs ...*savedJob) (l Loss) {
 }
 
 // RecordFull is the reason to pass to Loss.Log for jobs that Save had no room for.
-const RecordFull = "the record of the witness is full"
+const RecordFull = "the witness record is full"
 
 // Log logs a warning about l, unless it is empty.
 func (l Loss) Log(logger *slog.Logger, reason string) {

@@ -49,7 +49,7 @@ func (t *Term) withinBounds(id uint64, ops []wire.Op, sink wire.Sink, size raftf
 		switch {
 		case request && full.state:
 			outs = append(outs, refusal(ops[i].Seq, fmt.Sprintf(
-				"held and queued locks use %d MiB across the cluster (maxState); hold fewer at a time, or use smaller keys and values", t.bounds.state>>20)))
+				"held and queued locks use %d MiB across the cluster, which is the fixed maximum; hold fewer at a time, or use smaller keys and values", t.bounds.state>>20)))
 		case waiter && full.waiting:
 			outs = append(outs, refusal(ops[i].Seq, fmt.Sprintf(
 				"%d requests are waiting across the cluster (maxWaiting); use TryLock, or reduce the number of concurrent waiters", t.bounds.waiting)))

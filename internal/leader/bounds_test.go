@@ -114,7 +114,7 @@ func TestTheStateIsBounded(t *testing.T) {
 		wantOutcomes(t, "the last", a.ask(acquires("last", held+1, held+1)...), 1, wire.OutGranted, 0)
 		refused := a.ask(acquires("one more", held+2, held+2)...)
 		wantOutcomes(t, "one more", refused, 1, wire.OutFailed, wire.CodeLimit)
-		if len(refused) > 0 && !strings.Contains(refused[0].Text, "(maxState)") {
+		if len(refused) > 0 && !strings.Contains(refused[0].Text, "the fixed maximum") {
 			t.Errorf("the error does not name the limit: %q", refused[0].Text)
 		}
 		wantOutcomes(t, "a copy", a.ask(acquires("last", held+1, held+1)...), 1, wire.OutGranted, 0)

@@ -38,7 +38,7 @@ func TestListingsHaveTurns(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := term.List(ctx, wire.Selection{Prefix: true}, nil); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "maxListings") {
+		if err := term.List(ctx, wire.Selection{Prefix: true}, nil); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "other listings to finish") {
 			t.Errorf("a listing that never had its turn: %v", err)
 		}
 		for i := range all {

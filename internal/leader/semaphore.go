@@ -15,7 +15,7 @@ func (s Semaphore) Acquire(ctx context.Context, ended <-chan struct{}) error {
 	case s <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("%w while %d other listings were read (maxListings)", ctx.Err(), cap(s))
+		return fmt.Errorf("%w while waiting for %d other listings to finish", ctx.Err(), cap(s))
 	case <-ended:
 		return ErrNotLeader
 	}

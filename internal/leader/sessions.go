@@ -139,7 +139,7 @@ func (t *Term) renew(id, attempt uint64, sink wire.Sink) {
 // while it was down.
 func (t *Term) Create(ctx context.Context, c wire.CreateSession) (wire.SessionReply, error) {
 	if !t.awaitSessions(ctx) {
-		why := "the leader checks whether another cluster still holds locks"
+		why := "the leader is checking whether another cluster still holds locks"
 		if d := t.Delay.Load(); d != nil {
 			why = d.Reason
 		}

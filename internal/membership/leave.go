@@ -249,7 +249,7 @@ func (mg *Manager) RequestLeave(ctx context.Context, server wire.UUID) error {
 
 // Errors returned by awaitReasonToGiveUp.
 var (
-	errNoSuccessor = errors.New("no other process can take the vote")
+	errNoSuccessor = errors.New("no other process can replace this voter")
 	errNoLeader    = fmt.Errorf("%w: there is no leader", base.ErrNoQuorum)
 )
 

@@ -120,7 +120,7 @@ func (mg *Manager) checkStandby(ctx context.Context, term *leader.Term, standby 
 		mg.cfg.Spawner.GoIn(&caller, func() { answer = mg.askToRunRaft(ctx, standby) })
 	}
 	if mg.awaitAcks(ctx, term, []wire.UUID{standby}, 1) == 0 {
-		return errors.New("it stores no entry")
+		return errors.New("it did not acknowledge a new log entry")
 	}
 	caller.Wait()
 	return answer

@@ -159,7 +159,7 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 		f = term.Replica.Raft.AddNonvoter(id, addr, change.Index, changeTimeout)
 	case planner.Promote:
 		if err := mg.preparePromotion(ctx, term, change.Server); err != nil {
-			return fmt.Errorf("a standby is not promoted, because it does not answer: %w", err)
+			return fmt.Errorf("cannot promote an unresponsive standby: %w", err)
 		}
 		if !planner.MayPromote(mg.plannerInputs(term, conf, index), change.Server) {
 			return nil // the standby may have begun shutting down during the slow check
@@ -167,7 +167,7 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 		f = term.Replica.Raft.AddVoter(id, addr, change.Index, changeTimeout)
 	case planner.Demote, planner.Remove:
 		if !mg.othersFormQuorum(ctx, term, v, change.Server, len(v.VotersWithout(change.Server))) {
-			return fmt.Errorf("server %s keeps its role: without it most voters do not answer", change.Server)
+			return fmt.Errorf("server %s keeps its role: without it, too few voters are responding for a quorum", change.Server)
 		}
 		// Record the time of the shrink before dropping the voter. Otherwise a concurrent heartbeat could
 		// write the smaller configuration to the witness record with no ShrunkAt time.
@@ -209,7 +209,7 @@ func (mg *Manager) prepareServer(ctx context.Context, term *leader.Term, server 
 	ctx, stop := mg.cancelWhen(ctx, term, isVoteChangeDue)
 	defer stop()
 	if err := mg.host.Record().NameServers(ctx, term); err != nil {
-		return fmt.Errorf("server %s is not added before the witness has its name: %w", server, err)
+		return fmt.Errorf("cannot add server %s until it is recorded in the witness: %w", server, err)
 	}
 	err := mg.askToRunRaft(ctx, server)
 	if ctx.Err() != nil { // we aborted, so don't penalize the server

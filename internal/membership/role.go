@@ -301,7 +301,7 @@ func (mg *Manager) checkRole(ctx context.Context, first bool, ask func(context.C
 		return self.VerificationErr
 	}
 	if err := mg.awaitLink(ctx); err != nil {
-		return fmt.Errorf("%w: this process looks for its leader: %w", base.ErrNoQuorum, err)
+		return fmt.Errorf("%w: this process is still looking for the leader: %w", base.ErrNoQuorum, err)
 	}
 	s, err := ask(ctx, first)
 	switch {

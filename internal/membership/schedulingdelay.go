@@ -37,7 +37,7 @@ const (
 	firstHandoverBackoff = 5 * time.Minute
 )
 
-var errDelayUnknown = errors.New("this process has not measured its pace yet")
+var errDelayUnknown = errors.New("this process has not measured its scheduling delay yet")
 
 // delayMeter tracks this process's scheduling delay.
 type delayMeter struct {

@@ -125,7 +125,7 @@ func (mg *Manager) transferLeadership(term *leader.Term, successor wire.UUID) {
 		for range transferTries {
 			// Check before every attempt, because an entry may still be appended after the term ends.
 			if !awaitWholeLog(mg.ctx, term, successor, limit/2) {
-				return errors.New("the next leader lacks entries")
+				return errors.New("the successor's log has not caught up")
 			}
 			//nolint:forbidigo // handOver bounds the wait
 			err = term.Replica.Await(term.Replica.Raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(id)))

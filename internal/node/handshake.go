@@ -129,11 +129,11 @@ func (n *Node) admit(h wire.Hello) wire.Welcome {
 	case !h.Target.IsZero() && h.Target != id.Server:
 		return refuse(wire.RefusedTarget, "another server has this address now")
 	case isRaft && id.RaftCluster.IsZero():
-		return refuse(wire.RefusedMuted, "this process runs no Raft")
+		return refuse(wire.RefusedMuted, "this process is not running Raft")
 	case isRaft && (lacksIDs || h.Cluster != id.RaftCluster):
-		return refuse(wire.RefusedCluster, "Raft's streams are taken from this cluster only")
+		return refuse(wire.RefusedCluster, "this process only accepts Raft streams from its own cluster")
 	case isCall && id.Open && namesOtherCluster:
-		return refuse(wire.RefusedCluster, "this process is of another cluster")
+		return refuse(wire.RefusedCluster, "this process belongs to another cluster")
 	}
 	return a
 }

@@ -62,7 +62,7 @@ func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, r witness.Rec
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
 	if !pollUntil(ctx, func() bool { return n.Jobs() != nil }) {
-		n.warnOfAllJobs("this process has not started in time")
+		n.warnOfAllJobs("this process did not start in time")
 		return
 	}
 	keys, err := restore(n.Jobs(), n.restoreContext(term), saved, n.Go)
@@ -115,7 +115,7 @@ func (n *Node) restoreContext(term *leader.Term) context.Context {
 
 // warnOfLostJobs logs any job state that the previous cluster didn't save in the witness record r.
 func (n *Node) warnOfLostJobs(r witness.Record) {
-	const unclean = "the previous cluster has not ended cleanly"
+	const unclean = "the previous cluster did not shut down cleanly"
 	switch {
 	case r.RecentJobs != nil:
 		n.Config.Logger.Warn("job state lost: pauses, resumes and triggers since the last witness heartbeat were not saved; "+
@@ -131,7 +131,7 @@ func (n *Node) warnOfLostJobs(r witness.Record) {
 }
 
 func (n *Node) warnOfAllJobs(reason string) {
-	n.Config.Logger.Warn("job state lost: paused jobs start again, and missed ticks are not made up; "+
+	n.Config.Logger.Warn("job state lost: paused jobs start again, and cron jobs won't catch up on missed ticks; "+
 		"pause those jobs again, and trigger those that were due during the downtime", "reason", reason)
 }
 
@@ -194,7 +194,7 @@ func (n *Node) warnOfAbandonedJobs(view *raftfsm.View) {
 	switch {
 	case n.Membership.Leaving():
 	case !view.Witnessed():
-		jobs.AtRisk(view, n.Config.Hooks.Now()).Log(n.Config.Logger, "this process has given up its cluster")
+		jobs.AtRisk(view, n.Config.Hooks.Now()).Log(n.Config.Logger, "this process has abandoned its cluster")
 	case !view.Dissolved():
 		// Some jobs may not have fit into the witness record. The next cluster only learns how many were
 		// left out, so log the details here.

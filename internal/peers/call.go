@@ -17,7 +17,7 @@ import (
 const maxParallelCalls = 64 // ForEach's concurrency limit
 
 // ErrNoCalls is returned for an incoming call on a connection that only makes outgoing ones.
-var ErrNoCalls = errors.New("this connection takes no calls")
+var ErrNoCalls = errors.New("this connection does not accept calls")
 
 // NoHandler is the rpc.Handler of a connection that only makes outgoing calls.
 type NoHandler struct{}

@@ -58,7 +58,7 @@ func (k *RemoteLink) hasEnded() bool {
 
 // Call returns an error, because a leader makes no calls on this connection.
 func (k *RemoteLink) Call(context.Context, *rpc.Conn, uint8, []byte) ([]byte, error) {
-	return nil, errors.New("this connection takes no calls")
+	return nil, errors.New("this connection does not accept calls")
 }
 
 // Message dispatches outcomes, renewal acknowledgements and notifications that a grant is gone. Any

@@ -244,9 +244,9 @@ func (m *Manager) notifyLocked() {
 }
 
 // TimeLeft returns how long the session's grants stay valid without another renewal, and the
-// cluster's SessionTTL. left is 0 if there is no session. A grant can end sooner, so callers must
-// watch Done too. "distlock run" passes left to a second process, which can stop the work in time
-// even if this process is paused.
+// cluster's SessionTTL. The remaining time is 0 if there is no session. A lock can be lost sooner,
+// so callers must watch Done too. "distlock run" passes this time to a second process, which can
+// stop the work in time even if this process is paused.
 func (m *Manager) TimeLeft() (left, ttl time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

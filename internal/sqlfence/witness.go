@@ -93,7 +93,7 @@ func (w Witness) call(ctx context.Context, db *sql.DB, group string, statement f
 	t := w.table
 	switch {
 	case db == nil:
-		return fmt.Errorf("%w SQLWitness.DB: there is no database (nil)", base.ErrInvalid)
+		return fmt.Errorf("%w SQLWitness.DB: it must not be nil", base.ErrInvalid)
 	case len(group) > wire.MaxGroup: // MySQL could silently truncate a longer name
 		return fmt.Errorf("%w group %.200q: it has %d bytes; use at most %d", base.ErrInvalid, group, len(group), wire.MaxGroup)
 	}
@@ -126,7 +126,7 @@ func connect(ctx context.Context, db *sql.DB) (*sql.Conn, error) {
 		return conn, nil
 	}
 	if s := db.Stats(); ctx.Err() != nil && s.MaxOpenConnections > 0 && s.InUse >= s.MaxOpenConnections {
-		return nil, fmt.Errorf("the pool of DB is exhausted, with %d of %d connections in use: %w; "+
+		return nil, fmt.Errorf("DB's connection pool is exhausted, with %d of %d connections in use: %w; "+
 			"give the witness a *sql.DB of its own", s.InUse, s.MaxOpenConnections, err)
 	}
 	return nil, fmt.Errorf("connecting to the database: %w", err)

@@ -33,7 +33,7 @@ func DecodeDetaches(r *Reader, ops []Op) {
 	for range r.Array(len(ops)) {
 		i := r.Uint()
 		if i >= uint64(len(ops)) || ops[i].Kind != OpRequest {
-			r.Fail("operation %d is no request that can be detached", i)
+			r.Fail("operation %d is marked as detached, but is not a lock request", i)
 			return
 		}
 		ops[i].Options.Detaches = true

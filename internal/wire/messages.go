@@ -38,7 +38,7 @@ func DecodeLeaderCall(body []byte) (LeaderCall, error) {
 	c := LeaderCall{LastLeader: r.UUID(), Term: r.Uint(), Seen: SeenFence{From: Leadership{Cluster: r.UUID(), ID: r.UUID()}, Fence: r.Uint()}}
 	f.End()
 	if c.Seen.Fence > MaxFence {
-		r.Fail("fence %d, which no state machine can have given", c.Seen.Fence)
+		r.Fail("fence %d is greater than any valid fencing token", c.Seen.Fence)
 	}
 	return c, r.End()
 }

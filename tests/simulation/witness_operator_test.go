@@ -281,7 +281,7 @@ func TestVirtualARollbackWaitsForTheRelease(t *testing.T) {
 			}
 			s.run(defaultTTL+2*time.Second, s.all()...)
 		},
-		"the witness does not work": func(s *podSet) {
+		"cannot use the witness": func(s *podSet) {
 			s.store.Fail()
 			time.AfterFunc(30*time.Second, s.store.Heal)
 			time.Sleep(5 * time.Second)

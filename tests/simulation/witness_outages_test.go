@@ -72,7 +72,7 @@ func TestVirtualTheLogHasTheErrorOfACallThatHangs(t *testing.T) {
 		hangs.Store(true)
 		time.Sleep(2 * world.DefaultTimeout)
 		w.WantLogged("this process will retry; if this persists, fix the witness, because locks work only until the cluster's lease expires " +
-			"distlock=distlock error=the witness does not work: its Swap has failed: the pool is exhausted")
+			"distlock=distlock error=cannot use the witness: Swap failed: the pool is exhausted")
 		explains(s.all()[0], "the pool is exhausted")
 	})
 }

@@ -249,7 +249,7 @@ func TestVirtualAClusterResumesWithItsWitness(t *testing.T) {
 		w.store.Fail()
 		time.Sleep(3 * witnessedTimeout)
 		_, err := all[1].Cluster().Lock(w.Until(time.Second), "key")
-		w.WantFailure("Lock", err, "the witness does not work: its Load has failed", distlock.ErrNoQuorum)
+		w.WantFailure("Lock", err, "cannot use the witness: Load failed", distlock.ErrNoQuorum)
 		if held.Err() == nil {
 			w.Errorf("a lock is held without a lease")
 		}
@@ -477,12 +477,12 @@ func TestVirtualABrokenWitnessIsNamed(t *testing.T) {
 			return func() ([]byte, string, error) { return []byte(text), "1", nil }
 		}
 		for text, b := range map[string]brokenWitness{
-			"its Load has not returned within 1s": func() ([]byte, string, error) { <-release; return nil, "", nil },
-			"its Load has panicked: oops":         func() ([]byte, string, error) { panic("oops") },
-			"it is not the JSON of a record":      record("\xff<html>"),
-			"it has 1048576 bytes":                record(strings.Repeat(" ", 1<<20)),
-			"has format 2":                        record(`{"format":2,"beat":"many"}`),
-			"its Swap refuses the version":        func() ([]byte, string, error) { return nil, "", nil },
+			"Load has not returned within 1s": func() ([]byte, string, error) { <-release; return nil, "", nil },
+			"Load panicked: oops":             func() ([]byte, string, error) { panic("oops") },
+			"it is not the JSON of a record":  record("\xff<html>"),
+			"it has 1048576 bytes":            record(strings.Repeat(" ", 1<<20)),
+			"has format 2":                    record(`{"format":2,"beat":"many"}`),
+			"Swap rejected the version":       func() ([]byte, string, error) { return nil, "", nil },
 		} {
 			m := w.NewMember()
 			m.Config.Witness = b

@@ -117,7 +117,7 @@ type rule struct {
 }
 
 var table = [numReasons]rule{
-	EndCommitted:      {despiteLeader: true, hasSuccessor: true, notifiesMembers: true, text: "its log holds its end"},
+	EndCommitted:      {despiteLeader: true, hasSuccessor: true, notifiesMembers: true, text: "its termination is committed in its log"},
 	MajorityGone:      {notifiesMembers: true, text: "most of its voters are permanently gone"},
 	EndFoundByProbe:   {notifiesMembers: true, text: "a probe has shown that it has ended"},
 	EndReported:       {text: "another process has reported its end"},
@@ -130,7 +130,7 @@ var table = [numReasons]rule{
 
 	OtherClusterOpened: {text: "another cluster has opened"},
 	MembersVanished:    {text: "no visible peer reports it as open"},
-	EndedBeforeOpening: {text: "its end is committed"},
+	EndedBeforeOpening: {text: "its termination is committed"},
 	VotersRefuse:       {text: "too many voters refuse it, so it can never have a majority"},
 	Abandoned:          {text: "it lost its leader, and no visible peer belongs to it"},
 	NothingStored:      {text: "it has no leader, and the local log is empty"},

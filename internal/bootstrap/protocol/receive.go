@@ -57,7 +57,7 @@ func (m *Machine) onInvite(from Process, msg wire.Bootstrap) {
 		answer.Verdict = wire.VerdictRefused // older than the invitation that we already accepted
 	default:
 		if m.round != nil {
-			m.abort(fmt.Sprintf("the lower name %q invites", from.Name), nil)
+			m.abort(fmt.Sprintf("an invitation arrived from %q, whose name sorts first", from.Name), nil)
 		} else if !m.s.Accepted.IsZero() {
 			m.refuse()
 		}
@@ -141,7 +141,7 @@ func (m *Machine) onAnswer(from Process, msg wire.Bootstrap) {
 			// until its aborted round would have timed out.
 			if competitor := msg.Text; competitor != "" && competitor < m.cfg.Self.Name {
 				deadline := m.round.deadline
-				m.abort(fmt.Sprintf("the lower name %q invites", competitor), &p)
+				m.abort(fmt.Sprintf("an invitation arrived from %q, whose name sorts first", competitor), &p)
 				m.nextTry = max(m.nextTry, deadline)
 			}
 		case wire.VerdictRefused, wire.VerdictKnown:

@@ -76,7 +76,7 @@ func (s Saved) Encode(w *wire.Writer) {
 // DecodeSaved reads a Saved written by Encode. Errors are reported through r.
 func DecodeSaved(r *wire.Reader) Saved {
 	if n := r.Array(9); n != 9 {
-		r.Fail("first start's state with %d fields", n)
+		r.Fail("bootstrap state with %d fields", n)
 	}
 	s := Saved{Server: r.UUID(), Accepted: r.UUID(), Cluster: r.UUID()}
 	if r.Array(1) == 1 {
@@ -87,7 +87,7 @@ func DecodeSaved(r *wire.Reader) Saved {
 	s.Open = r.Bool()
 	expect := r.Uint()
 	if expect > wire.MaxSpecExpect {
-		r.Fail("first start that expects %d processes", expect)
+		r.Fail("bootstrap state that expects %d processes", expect)
 	}
 	s.Expect = int(expect)
 	n := r.Array(MaxRefused)

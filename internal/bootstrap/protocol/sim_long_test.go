@@ -54,7 +54,7 @@ func (c *coverage) enough(t *testing.T, seeds int) {
 	} {
 		want(seeds/2500, "left: "+why)
 	}
-	for _, why := range []string{"no answer in time from …", "the lower name … invites", "… can't be reached", "… refused", "…, which was invited, is gone"} {
+	for _, why := range []string{"no answer in time from …", "an invitation arrived from …, whose name sorts first", "… can't be reached", "… refused", "…, which was invited, is gone"} {
 		want(seeds/400, "given up: "+why)
 	}
 	want(seeds/200, "an acceptance is withdrawn")

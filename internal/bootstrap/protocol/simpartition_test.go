@@ -120,7 +120,7 @@ func TestTwoUnopenedClustersMeet(t *testing.T) {
 		if len(s.violations) > 0 || !s.converged() {
 			t.Fatalf("want convergence with no violations, got:\n%v", s.report())
 		}
-		if s.cover.met["two unopened clusters are led"] == 0 || s.cover.met["left: its end is committed"] == 0 || len(s.order) != 2 {
+		if s.cover.met["two unopened clusters are led"] == 0 || s.cover.met["left: its termination is committed"] == 0 || len(s.order) != 2 {
 			t.Errorf("seed %d: %d clusters have begun and did not meet: %v", seed, len(s.order), s.cover.met)
 		}
 		if first, second := s.order[0], s.order[1]; (first.opened > 0) == (second.opened > 0) {

@@ -315,7 +315,7 @@ func (m *Machine) joinOpen(cluster wire.UUID) {
 		return
 	}
 	if m.round != nil {
-		m.abort("an open cluster is seen", nil)
+		m.abort("an open cluster was found", nil)
 	} else if !m.s.Accepted.IsZero() {
 		m.refuse()
 	}

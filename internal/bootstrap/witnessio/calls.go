@@ -190,7 +190,7 @@ func (w *Witness) await(ctx context.Context, c *call, enough <-chan struct{}) er
 	if c.isSwap {
 		name = "Swap"
 	}
-	return w.fail(c, fmt.Errorf("its %s has not returned within %v", name, c.limits.Wait), callStillRuns)
+	return w.fail(c, fmt.Errorf("%s has not returned within %v", name, c.limits.Wait), callStillRuns)
 }
 
 // forgetDurations is called when a call times out. It clears the remembered call durations, which
@@ -344,7 +344,7 @@ func (w *Witness) fail(c *call, err error, kind failureKind) error {
 		w.node.Fail(fmt.Errorf("Config.Witness: %w", err))
 		return err
 	}
-	err = errors.New("the witness does not work: " + printableText(err))
+	err = errors.New("cannot use the witness: " + printableText(err))
 	hadWorked := w.Failure() == nil
 	warningDue := w.storeFailure(c, err, kind == callHasEnded)
 	if hadWorked && w.Failure() != nil {

@@ -51,9 +51,9 @@ func (c *Client) load(cl *call, done func(Reply)) {
 		data, version, err := c.Store.Load(ctx, c.Group)
 		switch {
 		case err != nil:
-			return Reply{Err: fmt.Errorf("its Load has failed: %w", err)}
+			return Reply{Err: fmt.Errorf("Load failed: %w", err)}
 		case version == "" && len(data) > 0:
-			return Reply{Err: errors.New("its Load returns a record without a version")}
+			return Reply{Err: errors.New("Load returned a record without a version")}
 		case version == "":
 			return Reply{}
 		}
@@ -86,11 +86,11 @@ func (c *Client) swap(cl *call, version string, r witness.Record, done func(Repl
 		}
 		switch {
 		case err != nil:
-			return Reply{Err: fmt.Errorf("its Swap has failed: %w", err)}
+			return Reply{Err: fmt.Errorf("Swap failed: %w", err)}
 		case !swapped:
 			return Reply{}
 		case next == "" || next == version:
-			return Reply{Err: errors.New("its Swap returns no new version")}
+			return Reply{Err: errors.New("Swap did not return a new version")}
 		}
 		return Reply{Record: r, Version: next}
 	})
@@ -116,7 +116,7 @@ func (c *Client) begin(cl *call, name string, done func(Reply), invoke func(cont
 			// success for a commit that was cancelled while waiting for its replicas, and a failover could
 			// still lose that write.
 			if reply.Err == nil && ctx.Err() != nil {
-				return fmt.Errorf("its %s has not returned within %v", name, lifetime)
+				return fmt.Errorf("%s has not returned within %v", name, lifetime)
 			}
 			return reply.Err
 		}, func(err error) {

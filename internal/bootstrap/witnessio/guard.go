@@ -6,16 +6,16 @@ import "fmt"
 // calls ignore their context. Further calls then fail immediately.
 const maxHanging = 64
 
-var errTooManyHang = fmt.Errorf("%d of its calls hang although their contexts have ended", maxHanging)
+var errTooManyHang = fmt.Errorf("%d earlier calls are still running after their contexts were cancelled", maxHanging)
 
 // guard runs a function that calls the named method of a user's type, and passes the resulting
 // error to the callback. If the function panics or exits its goroutine, the callback receives an
 // error that says so.
 func guard(name string, call func() error, done func(error)) {
-	err := fmt.Errorf("its %s has ended its goroutine", name)
+	err := fmt.Errorf("%s called runtime.Goexit", name)
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("its %s has panicked: %v", name, p)
+			err = fmt.Errorf("%s panicked: %v", name, p)
 		}
 		done(err)
 	}()

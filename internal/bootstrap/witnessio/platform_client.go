@@ -68,7 +68,7 @@ func callPlatform[T any](ctx context.Context, c *PlatformClient, name string, ca
 		guard(name, func() (err error) {
 			result, err = call(ctx)
 			if err != nil {
-				return fmt.Errorf("its %s has failed: %w", name, err)
+				return fmt.Errorf("%s failed: %w", name, err)
 			}
 			return nil
 		}, func(err error) {
@@ -83,6 +83,6 @@ func callPlatform[T any](ctx context.Context, c *PlatformClient, name string, ca
 		}
 		return result, nil
 	case <-ctx.Done():
-		return none, fmt.Errorf("its %s has not returned within %v", name, platformTimeout)
+		return none, fmt.Errorf("%s has not returned within %v", name, platformTimeout)
 	}
 }

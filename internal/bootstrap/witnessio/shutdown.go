@@ -112,7 +112,7 @@ func (w *Witness) recordEnd(ctx context.Context) error {
 		return writeOf(witness.Ending, end.cluster, r), nil
 	})
 	if err != nil && !errors.Is(err, errOtherCluster) {
-		return fmt.Errorf("the end of the cluster is not recorded: %w", err)
+		return fmt.Errorf("could not record the cluster's shutdown: %w", err)
 	}
 	return nil
 }

@@ -106,7 +106,7 @@ func TestHangingCallsAreBounded(t *testing.T) {
 			load()
 		}
 		hanging := c.calls.earlier(&call{number: math.MaxUint64})
-		if err := (<-replies).Err; hanging != maxHanging || err == nil || !strings.Contains(err.Error(), "calls hang") {
+		if err := (<-replies).Err; hanging != maxHanging || err == nil || !strings.Contains(err.Error(), "calls are still running") {
 			t.Errorf("%d calls run, and the last error is %v", hanging, err)
 		}
 		close(d.release)

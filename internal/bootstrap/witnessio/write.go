@@ -15,8 +15,8 @@ import (
 // version that its decision was based on. witness/state.go defines which changes are legal.
 
 var (
-	errRecordChanged = errors.New("another process has changed the record of the witness")
-	errOtherCluster  = errors.New("the record of the witness names another cluster")
+	errRecordChanged = errors.New("another process has changed the witness record")
+	errOtherCluster  = errors.New("the witness record names another cluster")
 )
 
 // write is a change that a process wants to make. The zero value changes nothing.
@@ -86,7 +86,7 @@ func (w *Witness) update(ctx context.Context, attempts int, plan func(was witnes
 		was := w.LastSeen()
 		switch {
 		case slices.Contains(refused, was.Version):
-			return w.fail(&call{isSwap: true, results: w.results()}, errors.New("its Swap refuses the version that its Load returns"), callHasEnded)
+			return w.fail(&call{isSwap: true, results: w.results()}, errors.New("Swap rejected the version that Load returned"), callHasEnded)
 		case len(refused) == attempts:
 			return errRecordChanged
 		}

@@ -125,7 +125,7 @@ func (v *Facts) offerReform(since time.Time, gone []string) {
 	v.Gone = slices.Compact(slices.Sorted(slices.Values(gone)))
 	v.alarm(noLocks, Finding{
 		ID: "gone", Since: since,
-		Text: fmt.Sprintf("Missing since %s, but possibly still running: %s.", v.clock(since), strings.Join(v.Gone, ", ")),
+		Text: fmt.Sprintf("Processes missing since %s may still be running. Reform would treat %s as stopped.", v.clock(since), strings.Join(v.Gone, ", ")),
 		Help: "They may only be disconnected from " + v.From + ", so check their dashboards first. " + v.reformRisk(),
 	})
 }

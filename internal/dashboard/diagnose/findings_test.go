@@ -68,9 +68,9 @@ func TestFindings(t *testing.T) {
 			none + "14:02:09: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks expire at 14:02:17, unless they are detached." + nextStep},
 		"gone": {func(v *Facts) { outage(v, 30); v.Missing[0].Dead = true },
 			none + "14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks expired by 14:01:49, unless they are detached." + nextStep +
-				"\ngone bad Missing since 14:01:41, but possibly still running: shop-3." + gone},
+				"\ngone bad Processes missing since 14:01:41 may still be running. Reform would treat shop-3 as stopped." + gone},
 		"an isolated voter": {func(v *Facts) { outage(v, 30); v.Isolated = true },
-			alone + nextStep + "\ngone bad Missing since 14:01:41, but possibly still running: shop-2, shop-3." + gone},
+			alone + nextStep + "\ngone bad Processes missing since 14:01:41 may still be running. Reform would treat shop-2, shop-3 as stopped." + gone},
 		"an isolated client": {func(v *Facts) { outage(v, 30); v.Isolated, v.Voters.Answering = true, 0 },
 			alone + nextStep + " shop-1 cannot reach any voter, so its dashboard does not offer Reform: use a surviving voter's dashboard. " +
 				"If there is none, " +
@@ -84,7 +84,7 @@ func TestFindings(t *testing.T) {
 			v.Unaccounted = []string{"b:1", "a:1"}
 		},
 			"bad No locks can be granted.\nno-majority bad No locks can be granted." + nextStep +
-				"\ngone bad Missing since 14:01:41, but possibly still running: a:1, b:1." + gone + unknown},
+				"\ngone bad Processes missing since 14:01:41 may still be running. Reform would treat a:1, b:1 as stopped." + gone + unknown},
 		"the last voter to stop has not restarted": {func(v *Facts) {
 			outage(v, 30)
 			v.Stale, v.LocksEnd = time.Time{}, time.Time{}
@@ -93,7 +93,7 @@ func TestFindings(t *testing.T) {
 		},
 			none + "14:01:41: shop-3 (10.0.0.3:7950). The cluster last had only 1 voter. " +
 				"This is normal if its processes were stopped one at a time: each gives up its vote, so the last to stop has the latest locks." +
-				nextStep + "\ngone bad Missing since 14:01:41, but possibly still running: shop-3." + gone + unknown},
+				nextStep + "\ngone bad Processes missing since 14:01:41 may still be running. Reform would treat shop-3 as stopped." + gone + unknown},
 		"the worst finding is the headline": {func(v *Facts) { v.Conflicts, v.Rejected = []string{"shop-8", "shop-9"}, "Fix it." },
 			"bad Two clusters may grant the same locks.\n" +
 				"two-clusters bad shop-8 and shop-9 form another cluster of the same group. | " +
@@ -109,7 +109,7 @@ func TestFindings(t *testing.T) {
 			v.Leader.Since = ago(30)
 		},
 			"bad New cluster: no locks are granted yet.\ngrace-period bad New cluster: no locks are granted yet." + nextStep +
-				"\ngone bad Missing since 14:01:41, but possibly still running: a:1." + gone},
+				"\ngone bad Processes missing since 14:01:41 may still be running. Reform would treat a:1 as stopped." + gone},
 		"a cluster resumes": {func(v *Facts) { v.Grace, v.Resumes = true, true }, "warn The cluster is resuming: no locks are granted yet.\n" +
 			"grace-period warn The cluster is resuming: no locks are granted yet. " +
 			"The leader is checking the listed addresses for another cluster."},
@@ -217,7 +217,7 @@ func TestFindings(t *testing.T) {
 			ok + "\nno-witness info a has no Witness, and so cannot vote." + lacks},
 		"a takeover needs no Reform": {func(v *Facts) { outage(v, 30); witness(v, 0, ""); v.Isolated = true }, alone + nextStep},
 		"a durable cluster with a witness needs Reform": {func(v *Facts) { outage(v, 30); witness(v, 0, ""); v.Isolated, v.Durable = true, true },
-			alone + nextStep + "\ngone bad Missing since 14:01:41, but possibly still running: shop-2, shop-3." + strings.TrimSuffix(gone, risk) +
+			alone + nextStep + "\ngone bad Processes missing since 14:01:41 may still be running. Reform would treat shop-2, shop-3 as stopped." + strings.TrimSuffix(gone, risk) +
 				" The witness allows Reform only if the missing processes have no leader." + drops},
 		"a witness prevents a split": {func(v *Facts) {
 			v.Setup = &Setup{Witness: true, Voters: 3, Unlisted: []string{"a"}, Expect: 1, Fixed: 3, NoPeers: true}

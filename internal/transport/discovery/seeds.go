@@ -229,7 +229,7 @@ func (d *discoverer) await(ctx context.Context) ([]string, error) {
 	case <-a.done:
 		return a.peers, a.err
 	case <-ctx.Done():
-		return nil, fmt.Errorf("it has not come back: %w", ctx.Err())
+		return nil, fmt.Errorf("it has not returned: %w", ctx.Err())
 	}
 }
 

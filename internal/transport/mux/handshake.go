@@ -361,7 +361,7 @@ func (m *Mux) admit(c *Conn, h, self wire.Hello) wire.Welcome {
 		// Invariant: Raft messages only reach the server they are addressed to, regardless of what Admit
 		// would allow. Otherwise a new process at a reused address could vote or acknowledge entries on
 		// its predecessor's behalf (docs/contributing/hazards.md, row 4).
-		return refuse(wire.RefusedTarget, "server %s was wanted, this is %s", h.Target, self.Server)
+		return refuse(wire.RefusedTarget, "expected server %s, but this is %s", h.Target, self.Server)
 	}
 	var a wire.Welcome
 	if m.cfg.Admit != nil {
@@ -396,10 +396,10 @@ func (m *Mux) markOpen(c *Conn, kind wire.Kind, a wire.Welcome) wire.Welcome {
 		return refuse(wire.RefusedMuted, "%v", net.ErrClosed)
 	}
 	if kind == wire.KindRaft && m.raftStreams() >= MaxRaftStreams {
-		return refuse(wire.RefusedBusy, "%d streams for Raft are open", MaxRaftStreams)
+		return refuse(wire.RefusedBusy, "%d Raft streams are already open", MaxRaftStreams)
 	}
 	if !m.load.tryOpen(c.host) {
-		return refuse(wire.RefusedBusy, "too many connections, in all or from %s", c.host)
+		return refuse(wire.RefusedBusy, "too many connections, either in total or from %s", c.host)
 	}
 	c.kind = kind
 	c.pending = false

@@ -150,7 +150,7 @@ func TestRefusals(t *testing.T) {
 		{name: "cluster", kind: wire.KindGossip, admit: wire.RefusedCluster, want: wire.RefusedCluster, text: "another cluster"},
 		{name: "busy", kind: wire.KindGossip, admit: wire.RefusedBusy, want: wire.RefusedBusy, text: "too many"},
 		{name: "raft for another (hazard 4)", kind: wire.KindRaft, target: other, want: wire.RefusedTarget, text: other.String()},
-		{name: "a call for another", kind: wire.KindCall, target: other, want: wire.RefusedTarget, text: "not the server"},
+		{name: "a call for another", kind: wire.KindCall, target: other, want: wire.RefusedTarget, text: "not the expected server"},
 		{name: "an unknown kind", kind: 'X', want: wire.RefusedMuted, text: `kind 'X'`},
 	}
 	for _, tt := range tests {

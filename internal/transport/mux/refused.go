@@ -93,11 +93,11 @@ func refusalText(r wire.Refusal) string {
 	case wire.RefusedCluster:
 		return "belongs to another cluster"
 	case wire.RefusedTarget:
-		return "is not the server that is wanted"
+		return "is not the expected server"
 	case wire.RefusedBusy:
 		return "has too many connections"
 	case wire.RefusedMuted:
-		return "accepts no streams of this kind now"
+		return "is not accepting streams of this kind right now"
 	case wire.RefusedIdentity:
 		return "knows this process under another identity"
 	case wire.RefusedPlain:

@@ -302,7 +302,7 @@ func (c *Conn) runHandler(ctx context.Context, id uint64, kind uint8, body []byt
 type noHandler struct{}
 
 func (noHandler) Call(context.Context, *Conn, uint8, []byte) ([]byte, error) {
-	return nil, errors.New("no calls are taken here")
+	return nil, errors.New("this connection does not accept calls")
 }
 func (noHandler) Message(*Conn, uint8, []byte) {}
 func (noHandler) Closed(*Conn)                 {}

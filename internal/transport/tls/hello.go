@@ -52,7 +52,7 @@ func readFirstRecord(r io.Reader) ([]byte, error) {
 		return nil, err
 	}
 	if !bytes.HasPrefix(first, []byte(handshakePrefix)) {
-		return nil, tls.RecordHeaderError{Msg: "the first record is no TLS handshake", RecordHeader: [recordHeader]byte(first)}
+		return nil, tls.RecordHeaderError{Msg: "the first record is not a TLS handshake", RecordHeader: [recordHeader]byte(first)}
 	}
 	size := recordHeader + int(binary.BigEndian.Uint16(first[recordHeader-2:]))
 	if size > maxClientHello {

@@ -170,7 +170,7 @@ func (s *secrets) authenticatorKeys(Subject) (keys [][]byte, required bool) {
 // validity periods.
 func (s *secrets) verify(chain []*x509.Certificate, _ bool) ([][]*x509.Certificate, error) {
 	if len(chain) > 1 {
-		return nil, fmt.Errorf("it has a chain of %d, and a process with a Secret shows one", len(chain))
+		return nil, fmt.Errorf("its chain has %d certificates, but a process with a Secret presents only one", len(chain))
 	}
 	for _, a := range s.all {
 		if chain[0].CheckSignatureFrom(a.cert) == nil {

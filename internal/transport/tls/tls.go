@@ -234,7 +234,7 @@ func (c *Credentials) verify(chain []*x509.Certificate, server bool) (paths [][]
 	case n == 0:
 		err = errors.New("there is none")
 	case n > maxChain:
-		err = fmt.Errorf("it has a chain of %d, at most %d", n, maxChain)
+		err = fmt.Errorf("its chain has %d certificates; the maximum is %d", n, maxChain)
 	case slices.ContainsFunc(chain, hasLargeKey):
 		err = errLargeKey
 	default:

@@ -102,7 +102,7 @@ func witnessView() diagnose.Facts {
 	v := healthyView()
 	v.Witness = diagnose.Witness{
 		InUse: true, Timeout: 20, LastSuccess: ago(4), LeaseLeft: 11.9, Lease: 16, Takeovers: 1,
-		Error: "the witness does not work: its Swap has failed: <img src=x onerror=alert(1)>\n\t\u202e" + strings.Repeat("W", 200),
+		Error: "cannot use the witness: Swap failed: <img src=x onerror=alert(1)>\n\t\u202e" + strings.Repeat("W", 200),
 	}
 	return v
 }

@@ -147,7 +147,7 @@ func TestClusterLogsAnExhaustedPoolAndResumes(t *testing.T) {
 	first := acquire(t, c, "k")
 	taken := []*sql.Tx{begin(t, w.DB, sql.LevelDefault), begin(t, w.DB, sql.LevelDefault)}
 	eventually(t, "the cluster stops, and the holder loses its lock", func() bool { return first.Err() != nil })
-	for _, want := range []string{"the pool of DB is exhausted, with 2 of 2 connections in use", "give the witness a *sql.DB of its own"} {
+	for _, want := range []string{"DB's connection pool is exhausted, with 2 of 2 connections in use", "give the witness a *sql.DB of its own"} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("no warning says %q", want)
 		}

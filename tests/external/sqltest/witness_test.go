@@ -241,7 +241,7 @@ func TestWitnessNamesAnExhaustedPool(t *testing.T) {
 		version := swap(t, w, "") // one connection is enough, also to create the table
 		conn, err := w.DB.Conn(t.Context())
 		wants(t, "the application's connection", err, nil)
-		fails(t, w, 50*time.Millisecond, "pool of DB is exhausted", "1 of 1 connections", "a *sql.DB of its own")
+		fails(t, w, 50*time.Millisecond, "connection pool is exhausted", "1 of 1 connections", "a *sql.DB of its own")
 		conn.Close()
 		swap(t, w, version)
 	})
