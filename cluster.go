@@ -339,7 +339,7 @@ func (c *Cluster) startParts(ctx context.Context, env environment, joining bool)
 	}()
 	defer c.spawner.Catch(&err)
 	nc := c.nodeConfig(env, seeds)
-	c.jobs = &jobs.Runner{Name: s.Name, Started: env.Hooks.Now(), Spawner: c.spawner, Logger: s.Logger, Now: env.Hooks.Now, Leaving: c.leaving}
+	c.jobs = &jobs.Runner{Name: s.Name, Started: env.Hooks.WallClock(), Spawner: c.spawner, Logger: s.Logger, Now: env.Hooks.WallClock, Leaving: c.leaving}
 	c.node, err = node.Start(nc)
 	if err != nil {
 		return err

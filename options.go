@@ -284,7 +284,7 @@ type Config struct {
 
 	secretsMayBeSplit bool // ConfigFromEnv split Secrets at a comma that may be part of a secret
 
-	hiddenSimulator //nolint:unused // see simulator
+	hiddenAPI //nolint:unused // see internalAPI
 }
 
 // internal converts c to a settings.Config. It omits Defaults, which only this package can

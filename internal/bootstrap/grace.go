@@ -147,7 +147,7 @@ func (l *leadership) round(ctx context.Context) (pause time.Duration, wake <-cha
 		l.rollCall = l.rollCalls.begin()
 	}
 	if delay.State != rules.Granting {
-		clock := advice.Clock{Now: time.Now(), Wall: l.cfg.Hooks.Now()}
+		clock := advice.Clock{Now: time.Now(), Wall: l.cfg.Hooks.WallClock()}
 		isBlocked := delay.Blocker != rules.NoBlocker || delay.State == rules.AwaitingRecord
 		l.publish(advice.Delay(facts, delay, clock, l.witness.Failure()), delay.End, isBlocked)
 		pause = base.PollInterval

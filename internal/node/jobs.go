@@ -156,7 +156,7 @@ func (n *Node) warnOfUnsavedJobs() {
 		return
 	}
 	if view := rep.FSM.View(); !view.Durable() && !view.Witnessed() {
-		jobs.AtRisk(view, n.Config.Hooks.Now()).Log(n.Config.Logger, "the cluster is shutting down, and has neither a witness nor a DataDir to keep its state")
+		jobs.AtRisk(view, n.Config.Hooks.WallClock()).Log(n.Config.Logger, "the cluster is shutting down, and has neither a witness nor a DataDir to keep its state")
 	}
 }
 
@@ -194,11 +194,11 @@ func (n *Node) warnOfAbandonedJobs(view *raftfsm.View) {
 	switch {
 	case n.Membership.Leaving():
 	case !view.Witnessed():
-		jobs.AtRisk(view, n.Config.Hooks.Now()).Log(n.Config.Logger, "this process has abandoned its cluster")
+		jobs.AtRisk(view, n.Config.Hooks.WallClock()).Log(n.Config.Logger, "this process has abandoned its cluster")
 	case !view.Dissolved():
 		// Some jobs may not have fit into the witness record. The next cluster only learns how many were
 		// left out, so log the details here.
-		_, lost := jobs.Save(view, n.Config.Hooks.Now())
+		_, lost := jobs.Save(view, n.Config.Hooks.WallClock())
 		lost.Log(n.Config.Logger, jobs.RecordFull)
 	}
 }

@@ -48,6 +48,6 @@ func (n *Node) clusterMetrics(term *leader.Term) *metrics.Cluster {
 		Keys: c.Keys, Holders: c.Holders, Waiters: c.Waiters, Sessions: c.Sessions,
 		Grants: c.Grants, Releases: c.Releases, Expirations: c.Expirations,
 		Voters: voters, VotersResponding: answering, Commits: n.commits.Histogram(),
-		Alone: n.Dashboard.RunsAlone(), Verdict: n.Dashboard.Severity(term), Jobs: jobs.Metrics(view, n.Config.Hooks.Now()),
+		Alone: n.Dashboard.RunsAlone(), Verdict: n.Dashboard.Severity(term), Jobs: jobs.Metrics(view, n.Config.Hooks.WallClock()),
 	}
 }

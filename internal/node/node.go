@@ -179,10 +179,10 @@ func compose(cfg Config) *Node {
 	// The TTL is sent and committed in milliseconds.
 	cfg.SessionTTL = cmp.Or(cfg.SessionTTL, wire.MaxHeldFor).Truncate(time.Millisecond)
 	n := &Node{
-		Config: cfg, started: gossip.Millis(cfg.Hooks.Now()), changed: make(chan struct{}), conns: make(map[*peerConn]*rpc.Conn),
+		Config: cfg, started: gossip.Millis(cfg.Hooks.WallClock()), changed: make(chan struct{}), conns: make(map[*peerConn]*rpc.Conn),
 		listings: make(leader.Semaphore, leader.MaxListings), shortReads: make(chan struct{}, maxShortReads),
 		grantQueries: make(chan struct{}, maxGrantQueries),
-		leaveBegun:   make(chan struct{}), fenceClock: leader.NewFenceClock(cfg.Hooks.Now),
+		leaveBegun:   make(chan struct{}), fenceClock: leader.NewFenceClock(cfg.Hooks.WallClock),
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.collector = &hostmemory.Collector{Heap: cfg.Heap, Limits: cfg.Memory, Go: cfg.Spawner.Go}

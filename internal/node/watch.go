@@ -146,7 +146,7 @@ func (w *watch) keepSubscribed(ctx context.Context, s *subscription) {
 		}
 		// Send EventMissed only after resubscribing. A reader typically responds by listing the locks,
 		// and that listing must reflect every event that it missed.
-		s.open(wire.Event{Type: wire.EventMissed, Index: w.queue.LastIndex(), Time: w.node.Config.Hooks.Now()})
+		s.open(wire.Event{Type: wire.EventMissed, Index: w.queue.LastIndex(), Time: w.node.Config.Hooks.WallClock()})
 	}
 }
 

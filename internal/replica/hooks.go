@@ -8,8 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Hooks lets tests inject faults and clocks. The zero value changes nothing. No hook may skip or
-// shorten a safety rule, because tests must exercise the same rules as production.
+// Hooks supplies a process's wall clock, and lets tests replace it and inject faults. Production
+// uses the zero value. No hook may skip or shorten a safety rule, because tests must exercise the
+// same rules as production.
 type Hooks struct {
 	// Store wraps the log store, below the failStop that handles the store's failures.
 	Store func(store.Store) store.Store
@@ -27,9 +28,9 @@ type Hooks struct {
 	NoSetupWarnings bool
 }
 
-// Now returns the wall-clock time. It is used for display, for job schedules and as a lower bound
-// for fencing tokens, never to expire a lock or a session.
-func (h Hooks) Now() time.Time {
+// WallClock returns the wall-clock time. It is used for display, for job schedules and as a lower
+// bound for fencing tokens, never to expire a lock or a session.
+func (h Hooks) WallClock() time.Time {
 	if h.Wall == nil {
 		return time.Now()
 	}

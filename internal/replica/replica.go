@@ -373,7 +373,7 @@ func (r *Replica) Shutdown() (err error) {
 func (r *Replica) Server() wire.UUID { return r.cfg.Server }
 
 // Wall returns the wall-clock time.
-func (r *Replica) Wall() time.Time { return r.cfg.Hooks.Now() }
+func (r *Replica) Wall() time.Time { return r.cfg.Hooks.WallClock() }
 
 // LastContact returns when the given server last responded to this leader in the given term, and
 // the highest index at which their logs are known to match. The time is zero if the server hasn't

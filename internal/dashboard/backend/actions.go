@@ -69,7 +69,7 @@ func (b *Backend) ConfirmGone(ctx context.Context, operator string, gone []strin
 	// that is out of date.
 	gone = slices.Compact(slices.Sorted(slices.Values(gone)))
 	o := b.shown.Load()
-	if o == nil || b.cfg.Hooks.Now().Sub(o.At) > shownFor || !slices.Equal(gone, o.Gone) {
+	if o == nil || b.cfg.Hooks.WallClock().Sub(o.At) > shownFor || !slices.Equal(gone, o.Gone) {
 		fresh := b.Overview(ctx)
 		o = &fresh
 	}
@@ -143,5 +143,5 @@ func (b *Backend) Reform(ctx context.Context, gone []string) error {
 
 // RecordReform adds an event stating that the named process reformed the cluster.
 func (b *Backend) RecordReform(by string) {
-	b.history.add(diagnose.Note{At: b.cfg.Hooks.Now(), Level: diagnose.Warn, Text: "cluster reformed from " + by + "; all locks were lost", Member: by})
+	b.history.add(diagnose.Note{At: b.cfg.Hooks.WallClock(), Level: diagnose.Warn, Text: "cluster reformed from " + by + "; all locks were lost", Member: by})
 }

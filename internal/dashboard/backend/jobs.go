@@ -30,7 +30,7 @@ func (b *Backend) Jobs(ctx context.Context) (diagnose.JobPage, error) {
 	}
 	defer b.fetching.release()
 	all, err := b.host.Jobs().List(ctx)
-	return diagnose.JobPage{At: b.cfg.Hooks.Now(), Jobs: jobsOf(all)}, err
+	return diagnose.JobPage{At: b.cfg.Hooks.WallClock(), Jobs: jobsOf(all)}, err
 }
 
 // ControlJob performs the action "trigger", "pause" or "resume", and logs it. The error matches

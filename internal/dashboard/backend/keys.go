@@ -96,7 +96,7 @@ func (b *Backend) handleKeys(ctx context.Context, term *leader.Term, body []byte
 		return nil, err
 	}
 	state := term.View()
-	page := pageOf(state, q, b.cfg.Hooks.Now())
+	page := pageOf(state, q, b.cfg.Hooks.WallClock())
 	reports := b.ledger.sum(state, page.At)
 	for i := range page.Keys {
 		page.Keys[i].ExcuseElection(reports)

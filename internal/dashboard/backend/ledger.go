@@ -23,7 +23,7 @@ const (
 )
 
 // A ledger aggregates the lock statistics that all processes report to the leader. Its timestamps
-// come from Hooks.Now.
+// come from Hooks.WallClock.
 type ledger struct {
 	mu       sync.Mutex               // guards the fields below
 	minute   []recentStep             // the last minute's call statistics, oldest first

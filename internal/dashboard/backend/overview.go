@@ -42,7 +42,7 @@ func (b *Backend) Overview(ctx context.Context) diagnose.Overview {
 		return o, nil
 	})
 	if err != nil || b.ctx.Err() != nil {
-		return b.diagnose(diagnose.Facts{Overview: diagnose.Overview{At: b.cfg.Hooks.Now()}})
+		return b.diagnose(diagnose.Facts{Overview: diagnose.Overview{At: b.cfg.Hooks.WallClock()}})
 	}
 	return o
 }

@@ -111,7 +111,7 @@ func (r *reporter) send() {
 		return
 	}
 	if to.term != nil {
-		r.ledger.add(&r.next, to.term.View(), r.cfg.Hooks.Now())
+		r.ledger.add(&r.next, to.term.View(), r.cfg.Hooks.WallClock())
 	} else if body, err := json.Marshal(&r.next); err == nil {
 		ctx, cancel := context.WithTimeout(r.ctx, reportEvery)
 		defer cancel()
@@ -125,7 +125,7 @@ func (r *reporter) send() {
 // latest list.
 func (r *reporter) copyWorstKeys(term *leader.Term) {
 	r.copiedAt = time.Now()
-	hour, version := r.ledger.copyHour(r.cfg.Hooks.Now())
+	hour, version := r.ledger.copyHour(r.cfg.Hooks.WallClock())
 	if len(hour) == 0 {
 		return
 	}
@@ -166,7 +166,7 @@ func (b *Backend) Receive(kind uint8, body []byte) error {
 	}
 	r, err := decode[report](body)
 	if err == nil {
-		b.ledger.add(&r, term.View(), b.cfg.Hooks.Now())
+		b.ledger.add(&r, term.View(), b.cfg.Hooks.WallClock())
 	}
 	return err
 }

@@ -53,7 +53,7 @@ func (b *Backend) gatherProcess() advice.Process {
 	id := parts.Identity.IDs()
 	listing, _ := b.peers.Listing()
 	p := advice.Process{
-		Clock: advice.Clock{Now: time.Now(), Wall: b.cfg.Hooks.Now()},
+		Clock: advice.Clock{Now: time.Now(), Wall: b.cfg.Hooks.WallClock()},
 		Addr:  b.cfg.Addr, Dir: b.cfg.Dir, Expect: b.cfg.Expect, NoSeeds: b.cfg.NoSeeds, OnlyLocal: b.cfg.OnlyLocal,
 		HasCluster: !id.Cluster.IsZero(), Open: id.Open, ExpectsLogs: parts.Durability.ExpectsLogs(), DiskHangs: parts.LocalRaft.DiskHangs(),
 		Listed: listing.Addrs, ListsOwnAddr: parts.RollCalls.ListsSelf(), Rejections: b.recentRejections(),
