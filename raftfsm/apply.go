@@ -21,7 +21,7 @@ func (m *machine) apply(index, term uint64, e Entry) *Result {
 	}
 	res := &Result{Index: index, Term: term, Wall: e.Wall, Replies: make([]Reply, len(e.Commands))}
 	if ops > 0 {
-		// Allow for one outcome per operation, plus one for each waiter that a release may unblock.
+		// Reserve space for one outcome per operation, plus one per waiter that a release may unblock.
 		res.Outcomes = make([]Routed, 0, ops+min(ops, m.waiting))
 	}
 	m.res = res

@@ -143,9 +143,9 @@ func (m *machine) raiseFences(c RaiseFences) Reply {
 	return Reply{}
 }
 
-// endGracePeriod lets the cluster start granting locks. It needn't look for requests that queued
-// during the grace period: enqueue put their keys in the backlog (the keys whose waiters have yet
-// to be served), and serveAll starts on the backlog at the end of this log entry.
+// endGracePeriod lets the cluster start granting locks. Requests that queued during the grace
+// period need no special handling. Their keys are already in the backlog of keys to serve (see
+// enqueue), which serveAll starts processing at the end of this log entry.
 func (m *machine) endGracePeriod(c EndGracePeriod) Reply {
 	if !m.gracePeriod || c.Term != m.term {
 		return Reply{Code: wire.CodeStale}

@@ -7,9 +7,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Version is the newest log format this package can read and write. A leader uses a new version
-// only once it needs to and all voters and standbys support it. Snapshots use that version from
-// then on.
+// Version is the newest log format that this package can read and write. A leader switches to a
+// newer format only when it needs that format and all voters and standbys support it. From then on,
+// snapshots use the newer format too.
 const Version = wire.Format
 
 // WitnessVersion is the version that introduced SetWitness. It adds one field to snapshots.
@@ -113,10 +113,10 @@ type (
 		Timers []Timer
 	}
 
-	// PassTime advances all timers by the time that the leader, in the given term, has measured since
-	// its previous log entry. Every timer is left with at least 1 ms, because only UpdateTimers may
-	// expire one. PassTime is valid in every log format version. Reply: CodeOK, or CodeStale if the
-	// term is over.
+	// PassTime advances all timers by the time that has elapsed since the leader's previous log entry,
+	// as measured by the leader of the given term. It leaves every timer with at least 1 ms, because
+	// only UpdateTimers may expire one. PassTime is valid in every log format version. Reply: CodeOK,
+	// or CodeStale if the term is over.
 	PassTime struct {
 		Term    uint64
 		Elapsed int64 // time to advance by, in ms; at most 30 days
@@ -129,10 +129,10 @@ type (
 		Time   int64 // ms until the grant expires; more than 0 and at most 30 days
 	}
 
-	// Bind ties a server ID to the name in that server's certificate. The leader proposes it before
-	// adding the server to the Raft configuration or, failing that, as soon as possible. Reply: CodeOK
-	// (even if the binding already exists), CodeHeld if the ID is bound to a different name,
-	// CodeLimit, or CodeInvalid.
+	// Bind ties a server ID to the name in that server's certificate. The leader normally proposes it
+	// before adding the server to the Raft configuration, and otherwise as soon as possible afterward.
+	// Reply: CodeOK (even if the binding already exists), CodeHeld if the ID is bound to a different
+	// name, CodeLimit, or CodeInvalid.
 	Bind struct {
 		Server wire.UUID
 		Name   string
@@ -147,19 +147,19 @@ type (
 	}
 
 	// EndDue takes away the temporary priority that a starving multi-key request was given (see
-	// queue.go). The leader proposes it when the priority times out. Moves is the value that the
-	// leader saw in Due.Moves, which identifies one period of priority. Reply: CodeOK, or CodeStale if
-	// that period is already over.
+	// queue.go). The leader proposes it when the priority times out. The Moves field, copied from
+	// Due.Moves, identifies which period of priority to end. Reply: CodeOK, or CodeStale if that
+	// period is already over.
 	EndDue struct{ Session, Seq, Moves uint64 }
 
 	// RejectDeadlock breaks a deadlock by rejecting the first request in the cycle. Links lists the
 	// cycle's edges. Reply: CodeOK, or CodeStale if any edge is no longer valid.
 	RejectDeadlock struct{ Links []Edge }
 
-	// SetTTL sets the cluster's SessionTTL. Processes may still rely on the old TTL, so sessions
-	// expire after the old or the new one, whichever is longer. Once no process relies on the old TTL,
-	// the leader discards it by committing the command a second time. Reply: CodeOK, CodeInvalid, or
-	// CodeStale if the given term is over.
+	// SetTTL sets the cluster's SessionTTL. Processes may still rely on the old TTL, so at first
+	// sessions expire after the longer of the two TTLs. Once no process relies on the old TTL, the
+	// leader commits the same command again, and only the new TTL applies. Reply: CodeOK, CodeInvalid,
+	// or CodeStale if the given term is over.
 	SetTTL struct {
 		Term uint64
 		TTL  int64 // the new SessionTTL in ms
@@ -195,9 +195,11 @@ const MaxTimers = 4096
 type Timer struct {
 	Key   string
 	Fence uint64
-	Armed uint64 // log index at which the leader saw the timer last start; detects stale updates
-	Left  int64  // time remaining in ms
-	Keys  int    // number of keys freed on expiry; set only in a Result or View
+	// Armed is the log index at which the timer was last started. UpdateTimers skips the timer if it
+	// has been restarted since then.
+	Armed uint64
+	Left  int64 // time remaining in ms
+	Keys  int   // number of keys freed on expiry; set only in a Result or View
 }
 
 // MaxLinks is the number of edges in the longest detectable deadlock cycle.

@@ -87,20 +87,21 @@ func (v *View) youngestSince(l *lock) (since int64) {
 }
 
 // EachSummary calls f for each key in use that has the given prefix and sorts after the given key,
-// until f returns false. The length of each holder and waiter list is capped by the listed
-// parameter, which must be positive.
+// until f returns false. The listed argument is the maximum number of holders, and of waiters, in
+// each Summary. It must be positive.
 func (v *View) EachSummary(prefix, after string, listed int, f func(Summary) bool) {
 	v.eachLock(prefix, after, func(l *lock) bool { return f(v.summary(l, listed)) })
 }
 
 // Contended returns the keys that have waiting or abandoned requests, up to the given limit. They
 // are sorted by the number of abandoned requests (fewer than 3 count as 0) and then by the number
-// of waiters. The look parameter caps both the number of waiters and the number of keys scanned,
-// and the second result reports whether that cap cut the scan short. The cost is independent of the
-// number of held keys.
+// of waiters.
+//
+// The look argument limits how many waiters, and how many keys, are scanned. The second result is
+// true if the scan was cut short. The cost is independent of the number of held keys.
 func (v *View) Contended(limit, look int) (keys []Summary, partial bool) {
-	// Looking up every key would be too slow, so we only consider the top keys by abandoned requests
-	// and the top keys by queue length.
+	// Looking up every key would be too slow, so we only consider the keys with the most abandoned
+	// requests and those with the longest queues.
 	var candidates []keyCount
 	v.s.gaveUpKeys.Ascend(func(k keyCount) bool {
 		candidates = append(candidates, k)
@@ -125,8 +126,8 @@ func (v *View) Contended(limit, look int) (keys []Summary, partial bool) {
 }
 
 // longestQueues returns the keys with the most waiters, up to the given limit. The iterator must
-// produce one index entry per waiter, sorted by key. The look parameter caps how many entries are
-// scanned.
+// yield one entry per waiter, sorted by key. The scan stops after the number of entries given by
+// the last argument.
 func longestQueues(ascend func(btree.ItemIteratorG[indexEntry]), limit, look int) (top []keyCount) {
 	var run keyCount
 	shortest := 0 // queue length that a key must exceed to be included in the result

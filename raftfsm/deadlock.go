@@ -33,8 +33,8 @@ func (r *request) demand() uint32 {
 	return 1
 }
 
-// needs reports whether holder h must release l to make room for another request, given how much of
-// the key that request demands (see request.demand).
+// needs reports whether holder h must release l before a request with the given demand can be
+// granted. The demand is how much of the key the request needs (see request.demand).
 func (l *lock) needs(demand uint32, h *request) bool {
 	if l.limit > 0 {
 		return uint64(h.weight)+uint64(demand) > wire.MaxUnits
@@ -46,10 +46,13 @@ func (l *lock) needs(demand uint32, h *request) bool {
 func (s *state) waitsFor(w, h *request, l *lock) bool { return l.needs(s.demandAt(l, w), h) }
 
 // demandAt returns how much of l must be free before waiter w can be granted, in the units of
-// request.demand. It is the maximum of w's own demand and the demands of the older queued requests
-// that w can't overtake. One is the first single-key waiter. In addition, a multi-key request with
-// at least maxOvertaken multi-key waiters ahead of it has to wait for one of the first
-// maxOvertaken, so we count the smallest of their demands.
+// request.demand. If w is queued on l, it also has to wait for the older requests that it can't
+// overtake, so the result is the largest of:
+//
+//   - w's own demand
+//   - the demand of the first single-key waiter, if that waiter is older than w
+//   - the smallest demand among the first maxOvertaken multi-key waiters, if w is a multi-key
+//     request behind all of them, because it can't overtake them all
 func (s *state) demandAt(l *lock, w *request) uint32 {
 	demand := w.demand()
 	if w.key != l.key {
@@ -93,9 +96,9 @@ func (m *machine) rejectDeadlock(c RejectDeadlock) Reply {
 	return Reply{}
 }
 
-// isValidEdge reports whether one edge of a deadlock cycle still exists, given the edge that
-// follows it. The first edge's request must still be blocked by the holder that the edge names. The
-// following edge's request must still be waiting, nested inside that holder's grant.
+// isValidEdge reports whether edge l of a deadlock cycle still exists. The edge's request must
+// still be blocked by the holder that the edge names. In addition, the next request in the cycle
+// must still be waiting, and be nested inside that holder's grant.
 func (m *machine) isValidEdge(l, after *Edge) bool {
 	w, n := m.request(l.Session, l.Seq), m.request(after.Session, after.Seq)
 	if !isWaiting(w) || !isWaiting(n) {
@@ -142,10 +145,10 @@ func (m *machine) describeCycle(edges []Edge) string {
 // LastTicket returns the most recent ticket. Tickets increase in the order requests start waiting.
 func (v *View) LastTicket() uint64 { return v.s.lastTicket }
 
-// Deadlock searches for a cycle of requests that wait for each other. It starts from the waiting
-// nested requests whose tickets don't exceed the given one (see LastTicket). The search is limited
-// to roughly the given number of steps, and the second result reports whether that was enough to
-// find a cycle or rule one out.
+// Deadlock searches for a cycle of requests that wait for each other. The search starts from each
+// waiting request that was made while holding another lock, skipping those queued after the given
+// ticket (see LastTicket). It stops after roughly the given number of steps. The second result is
+// false if it ran out of steps before finding a cycle or ruling one out.
 func (v *View) Deadlock(last uint64, steps int) (cycle []Edge, whole bool) {
 	s := &search{
 		s: &v.s, steps: steps, seen: btree.NewG(treeDegree, byMark), released: btree.NewG(treeDegree, byMark),
@@ -164,7 +167,7 @@ func (v *View) Deadlock(last uint64, steps int) (cycle []Edge, whole bool) {
 // marked identifies a request that the search has visited.
 type marked struct {
 	session, seq uint64
-	free         bool // true once the search has shown that no cycle is reachable from here
+	free         bool // true if the search has ruled out any cycle reachable from this request
 }
 
 func byMark(a, b marked) bool {
@@ -182,11 +185,11 @@ type search struct {
 	cycle    []Edge
 }
 
-// A searchedKey memoizes a negative result: no cycle is reachable from the holders of key that
-// block a request with this demand.
+// A searchedKey records that the search found no cycle through a key's holders. The key needs to be
+// searched again only for a request that demands more of it.
 type searchedKey struct {
 	key    string
-	demand uint32 // how much of the key the largest request searched so far needs
+	demand uint32 // the largest request.demand for which no cycle was found
 }
 
 // visit searches from the waiter w and reports whether it found a cycle.
@@ -214,8 +217,8 @@ func (s *search) visit(w *request) bool {
 	return false
 }
 
-// followHolders continues the deadlock search from each holder of key that blocks waiter w. The
-// last parameter is the index of w's edge in s.path.
+// followHolders continues the search from each holder of key that blocks waiter w, and reports
+// whether it found a cycle. It records the holder being searched in w's edge, s.path[at].
 func (s *search) followHolders(w *request, key string, at int) (found bool) {
 	l, _ := s.s.locks.Get(&lock{key: key})
 	if l.holders == 0 {

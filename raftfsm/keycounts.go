@@ -8,7 +8,7 @@ type KeyCounts struct {
 	Holders int    // number of grants and cooldowns on the key
 	Waiters int    // number of requests in the key's queue
 	GaveUp  int    // requests cancelled while waiting behind the key's oldest holder
-	Session uint64 // ID of the session that holds the key exclusively; invalid if there is none
+	Session uint64 // the holder's session ID; only meaningful if the key is held exclusively
 }
 
 // EachKey calls f for each key in use that has the given prefix and sorts after the given key,
@@ -19,8 +19,8 @@ func (v *View) EachKey(prefix, after string, f func(KeyCounts) bool) {
 	})
 }
 
-// CountHolders returns the number of grants on key. It is cheap even with many holders, because it
-// subtracts the key's cooldowns from a stored total.
+// CountHolders returns the number of grants on key, excluding cooldowns. It is cheap even if the
+// key has many holders.
 func (v *View) CountHolders(key string) (n int) {
 	v.eachLock(key, "", func(l *lock) bool {
 		if l.key != key {
@@ -38,9 +38,9 @@ func (v *View) CountHolders(key string) (n int) {
 	return n
 }
 
-// HasNestedWaiter reports whether any request made while holding another lock is waiting, a
-// precondition for deadlock. A false result stays valid until another request is queued, which the
-// caller can detect by an increase in LastTicket.
+// HasNestedWaiter reports whether any waiting request was made while holding another lock. Without
+// such a request, there can be no deadlock. A false result stays valid until another request is
+// queued, which increases LastTicket.
 func (v *View) HasNestedWaiter() (found bool) {
 	probe := new(request)
 	v.s.nested.Ascend(func(c child) bool {

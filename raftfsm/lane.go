@@ -86,8 +86,8 @@ func (l *lock) eachInLane(before uint64, f func(waiter) bool) {
 }
 
 // ascendLanes calls f for each multi-key waiter, ordered by key and then age, until f returns
-// false. It visits at most maxKeys keys, because many keys may have an empty queue, for which f
-// never gets a chance to stop the scan.
+// false. It visits at most maxKeys keys. Without that limit, f couldn't stop a long scan of empty
+// queues, because it isn't called for them.
 func (s *state) ascendLanes(maxKeys int, f func(indexEntry) bool) {
 	more := true
 	s.laneKeys.Ascend(func(key string) bool {

@@ -12,11 +12,11 @@ const (
 	MaxRequests = 1 << 20
 	MaxGaps     = 65_536  // ranges of sequence numbers that a session has skipped
 	MaxWaiters  = 100_000 // waiters per key
-	MaxExpect   = 65_536  // processes that bootstrap a cluster
+	MaxExpect   = 65_536  // processes that a new cluster can be configured to wait for
 	MaxVoters   = 7       // voters that a cluster can be configured for
 	MaxDead     = 128     // servers that are remembered as proven dead
 
-	MaxPredecessors  = wire.MaxPredecessors // remembered clusters that the founders abandoned
+	MaxPredecessors  = wire.MaxPredecessors // earlier, abandoned clusters that are remembered
 	MaxSkippedRanges = 64                   // remembered ranges of skipped fencing tokens
 )
 
@@ -26,8 +26,9 @@ const MaxFence = wire.MaxFence
 
 const (
 	fenceEnd = MaxFence + 1
-	// maxClock caps the clock reading accepted from a founder or leader, so that even a wildly wrong
-	// clock leaves 2^50 tokens to issue.
+	// maxClock caps the clock reading accepted from a founding process or a leader. Fencing tokens are
+	// raised to that reading, so the cap leaves 2^50 tokens to issue even if the clock is wildly
+	// wrong.
 	maxClock = fenceEnd - 1<<50
 )
 
@@ -55,7 +56,7 @@ const (
 	maxShare = 16
 	// maxNesting is the maximum depth to which we follow locks acquired while holding other locks.
 	maxNesting = 64
-	// maxOvertaken is how many of a key's oldest multi-key waiters are considered for the next grant.
-	// Multi-key waiters further back in the queue can't overtake them.
+	// maxOvertaken limits overtaking among a key's multi-key waiters. Only this many of the oldest
+	// ones are considered for the next grant.
 	maxOvertaken = 16
 )

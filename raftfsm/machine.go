@@ -23,7 +23,7 @@ type machine struct {
 
 	wall        int64    // the leader's wall clock in the current entry (Entry.Wall)
 	res         *Result  // result of the current entry
-	dirty       []string // keys that may have become free; served at the end of the entry
+	dirty       []string // possibly freed keys, whose waiters are served at the end of the entry
 	served      int      // how much of the budget for serving waiters this log entry has used
 	cleaned     int      // how much of the cleanup budget (maxCleanup) this log entry has used
 	oneKey      [1]string
@@ -44,9 +44,9 @@ type machine struct {
 	// and takeRequest modify that tree.
 	recentRequests [2 << recentBits]*request
 
-	// orderlyCancel identifies the last waiting request that got an OpForget, which announces a
-	// deliberate cancellation such as a shutdown. If that request is then cancelled, the contention
-	// statistics don't count it as abandoned. The field isn't stored in snapshots.
+	// orderlyCancel identifies the last waiter that received an OpForget. For a waiter, OpForget
+	// signals that the cancellation to follow is deliberate, as in a shutdown, so the contention
+	// statistics don't count the request as abandoned. The field isn't stored in snapshots.
 	orderlyCancel wire.Origin
 }
 
@@ -253,9 +253,10 @@ func (m *machine) countGaveUp(key string) {
 	m.gaveUpKeys.ReplaceOrInsert(keyCount{l.key, n})
 }
 
-// resetGaveUpOnProgress resets l's abandoned-request counter if releasing r brought the waiters
-// closer to a grant, that is, if r was the oldest grant or l is a semaphore. Releasing a newer
-// shared grant doesn't help, because the older one still blocks them. l must be mutable.
+// resetGaveUpOnProgress resets l's count of cancelled waiters if releasing r brought the remaining
+// waiters closer to a grant. That is the case if r was the oldest grant or l is a semaphore.
+// Releasing a newer shared grant doesn't help, because the oldest one still blocks the waiters. l
+// must be mutable.
 func (m *machine) resetGaveUpOnProgress(l *lock, r *request) {
 	if l.gaveUp == 0 {
 		return

@@ -155,7 +155,7 @@ func (s Size) MemoryOf(ops []wire.Op) (n int64) {
 
 // A footprint is an upper bound on the bytes used by one or more requests.
 type footprint struct {
-	heap  int64 // heap bytes on a replica that also made the requests itself
+	heap  int64 // heap bytes on a replica, plus those in the process that made the requests
 	saved int64 // bytes in a snapshot
 }
 

@@ -42,7 +42,7 @@ func revocation(r *request) wire.Outcome {
 	return wire.Outcome{Kind: wire.OutRevoked, Seq: r.seq, Fence: r.fence, Since: r.since, Code: r.code}
 }
 
-// grant describes r to the session that is adopting it.
+// grant returns the description of r that is sent to the session adopting it.
 func (r *request) grant() *wire.Grant {
 	return &wire.Grant{Keys: r.keys(), Mode: r.mode, Limit: r.extras.limit, Weight: r.weight, TTL: r.extras.ttl}
 }
@@ -119,7 +119,7 @@ func (m *machine) appendHolder(p []byte, l *lock, h *request) []byte {
 }
 
 // queued returns the OutQueued outcome that tells waiter r which holder it is waiting for. The
-// message counts all other waiters as being ahead of r. The last parameter is a prefix for that
+// message counts all other waiters as being ahead of r. The bound argument is printed before that
 // count: "up to " if the count is only an upper bound, and "" if it is exact.
 func (m *machine) queued(r *request, bound string) wire.Outcome {
 	o := wire.Outcome{Kind: wire.OutQueued, Seq: r.seq}

@@ -71,8 +71,8 @@ func (m *machine) leaveQueue(l *lock, r *request) {
 	}
 }
 
-// stopWaiting removes r from the waiter counts, and takes away any priority that it was given for
-// starving. r must already have left its queue. Locks that become idle are not deleted.
+// stopWaiting stops counting r as a waiter. If r had priority because it was starving, it loses
+// that priority. r must already have left its queue. Locks that become idle are not deleted.
 func (m *machine) stopWaiting(r *request) {
 	m.waiting--
 	if !r.isMultiKey() {
@@ -147,10 +147,10 @@ func (m *machine) serveBefore(keys []string) {
 	}
 }
 
-// serve grants key to its waiters in order, until none is eligible or the work counted in m.served
-// reaches the given budget. If the budget runs out, it puts the key in the backlog to be served
-// later, but still serves one single-key request. That is cheap, and it keeps requests with many
-// keys from delaying everyone else.
+// serve grants key to its waiters in order, until none is eligible or m.served reaches the budget.
+// If the budget runs out, the key goes into the backlog to be served later, but one more single-key
+// request may still be granted. Such a grant is cheap, and keeps requests with many keys from
+// delaying everyone else.
 func (m *machine) serve(key string, budget int) {
 	for m.granting() {
 		l := m.lock(key)
@@ -206,8 +206,8 @@ func (m *machine) isOrphaned(r *request) bool {
 	return m.ended.Len() > 0 && m.session(r.session) == nil
 }
 
-// nextInLine returns the waiter that should get l now, or nil. A single-key request is never
-// overtaken.
+// nextInLine returns the waiter that should get l now, or nil. No waiter can overtake an older
+// single-key waiter.
 func (m *machine) nextInLine(l *lock) (found *request) {
 	if l.session != 0 { // held exclusively
 		return nil
@@ -285,9 +285,9 @@ func (m *machine) countMove(r *request) {
 	}
 }
 
-// countOvertakes must be called just before r is granted. On each of r's keys where r overtakes the
-// oldest multi-key waiter, it advances that waiter's starvation count, which eventually gives the
-// waiter priority (see countMove).
+// countOvertakes records that r is overtaking older waiters, and must be called just before r is
+// granted. For each of r's keys, if the oldest multi-key waiter is older than r, that waiter moves
+// one step closer to getting priority (see countMove).
 func (m *machine) countOvertakes(r *request) {
 	if m.laneKeys.Len() == 0 {
 		return
@@ -395,8 +395,8 @@ func (s *state) isReserved(key string, r *request) bool {
 	return ok && p.at < r.age() && !s.parentBlocks(r, s.at(p))
 }
 
-// parentBlocks reports whether r was made while holding a lock on one of the keys that the given
-// starving request is waiting for.
+// parentBlocks reports whether r is nested inside a grant that holds a key wanted by the given
+// starving request.
 func (s *state) parentBlocks(r, due *request) (found bool) {
 	s.eachParent(r, func(g *request) bool {
 		found = shareKey(g.keys(), due.extras.keys)
@@ -434,8 +434,9 @@ func (s *state) eachParent(r *request, f func(*request) bool) {
 	}
 }
 
-// selfDeadlockText returns an error message if r would wait for its own caller, because a lock that
-// r is nested inside holds one of r's keys exclusively. Otherwise it returns "".
+// selfDeadlockText returns an error message if r would deadlock because its caller already holds
+// one of the requested keys exclusively, in a grant that r is nested inside. Otherwise it returns
+// "".
 func (m *machine) selfDeadlockText(r *request) (text string) {
 	m.eachParent(r, func(g *request) bool {
 		for _, key := range r.keys() {

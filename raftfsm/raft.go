@@ -36,8 +36,8 @@ type FSM struct {
 	watch  bool // true if Result.Events should be filled in; set by Watch
 
 	waiting, requests, sessions atomic.Int64 // current counts, for lock-free reads
-	memory                      atomic.Int64 // published as Size.Memory
-	durable                     atomic.Bool  // published as Size.Durable
+	memory                      atomic.Int64 // returned in Size.Memory
+	durable                     atomic.Bool  // returned in Size.Durable
 	logged                      atomic.Int64 // total bytes of all applied entries
 	saved                       atomic.Pointer[savedSize]
 	// needsMonitoring is true while there are requests that the leader must watch: nested ones, which
@@ -75,9 +75,9 @@ func (f *FSM) Watch(on bool) {
 }
 
 // OnRestore registers a callback that runs on the applying goroutine after each Restore. A nil
-// error means that the snapshot replaced the state; the OnResult callback isn't told about that.
-// After an error the state is unchanged and the process must leave the cluster, because raft only
-// logs the error and the process would never catch up. Call OnRestore before raft starts.
+// error means that the snapshot replaced the state. Restores are not reported to the OnResult
+// callback. After an error the state is unchanged and the process must leave the cluster, because
+// raft only logs the error and the process would never catch up. Call OnRestore before raft starts.
 func (f *FSM) OnRestore(restored func(error)) { f.restored = restored }
 
 // View returns the state as of the last batch, in constant time. It is safe for concurrent use.
@@ -101,8 +101,9 @@ func (f *FSM) Session(id uint64) (SessionInfo, bool) {
 	return SessionInfo{}, false
 }
 
-// SessionTTL returns the cluster's SessionTTL and how long a session can go unrenewed before the
-// leader may expire it (see SetTTL). Both are 0 before bootstrap.
+// SessionTTL returns two durations: the cluster's configured SessionTTL, and how long a session can
+// go unrenewed before the leader may expire it. They differ if the last SetTTL lowered the TTL.
+// Both are 0 before bootstrap.
 func (f *FSM) SessionTTL() (ttl, expiry time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -110,8 +111,8 @@ func (f *FSM) SessionTTL() (ttl, expiry time.Duration) {
 	return ms(f.m.ttl), ms(max(f.m.ttl, f.m.previousTTL))
 }
 
-// LeaseNeed holds the values that a leader checks against its lease from the witness (an external
-// store) before it serves requests.
+// LeaseNeed is the part of the state that a leader compares with its lease before serving requests.
+// The lease comes from the witness, an external store.
 type LeaseNeed struct {
 	Cluster       wire.UUID
 	LastFence     uint64
@@ -176,7 +177,7 @@ func (f *FSM) applyOne(l *raft.Log) (res *Result) {
 	defer func() { // a panic on raft's goroutine would crash the application
 		if p := recover(); p != nil {
 			f.broken = fmt.Errorf("%w: entry %d of term %d: %v\n%s", ErrBroken, l.Index, l.Term, p, debug.Stack())
-			// A View of inconsistent trees could be wrong, or panic too.
+			// Discard the trees. They may be inconsistent, so a View could return wrong results or panic.
 			f.m.trees = newState().trees
 			f.m.holders = 0
 			f.m.tally = tally{}

@@ -140,7 +140,7 @@ func (r *request) rank() uint64 {
 	return r.fence
 }
 
-// force returns the index entry under which trees.forces stores r, a force-unlock, release or adopt
+// force returns r's index entry in trees.forces. r must be a force-unlock, release or adopt
 // request.
 func (r *request) force() force { return force{r.key, r.fence, r.ticket, r.session, r.seq} }
 
@@ -150,13 +150,12 @@ type extras struct {
 
 	adopted bool        // an OpAdopt moved the grant to its current session
 	timer   timer       // set for cooldowns and detached grants
-	origin  wire.Origin // the request that first got the grant, if it has since changed owner
+	origin  wire.Origin // the grant's original request, if the grant has changed owner
 	nonce   wire.UUID   // the original session's nonce, for verifying handles
 }
 
-// details holds a request's options and failure message. It is separate from the extras struct so
-// that a detached grant, which needs extras for its timer, uses no memory for options that it
-// doesn't have.
+// details holds a request's options and failure message. Keeping them out of the extras struct
+// saves memory for detached grants, which always need a timer but may have no options.
 type details struct {
 	keys     []string // all keys in ascending order; nil for a single key
 	limit    uint32   // semaphore capacity, in units
@@ -197,10 +196,10 @@ func (x *extras) clone() *extras {
 	return c
 }
 
-// leaveParent marks x's request as no longer nested inside another lock. x must come from clone, so
-// that it is safe to modify.
+// leaveParent clears the link to the enclosing lock, so that the request is no longer nested. x
+// must come from clone, so that it is safe to modify.
 func (x *extras) leaveParent() {
-	if x.parent != 0 { // avoid writing to the shared noDetails
+	if x.parent != 0 { // x.details may be the shared noDetails, which must never be written
 		x.parent = 0
 	}
 }
@@ -225,9 +224,9 @@ func (x *extras) hasOnlyText() bool { return x.limit == 0 && !x.hasOptions() && 
 // hasOnlyLimit reports whether all fields of x except limit are empty.
 func (x *extras) hasOnlyLimit() bool { return x.text == "" && !x.hasOptions() && !x.hasGrantState() }
 
-// extrasCache saves memory on semaphore requests that set nothing but a limit. Those with equal
-// limits share one extras struct, which is larger than the request itself. The cache only remembers
-// the most recent struct.
+// extrasCache lets semaphore requests share one extras struct if they specify the same limit and no
+// other options. This saves memory, since the struct is larger than the request itself. Only the
+// most recent struct is cached.
 type extrasCache struct{ last *extras }
 
 // intern returns a shared value equal to x if possible, and x itself otherwise.
@@ -245,7 +244,7 @@ func (s *extrasCache) intern(x *extras) *extras {
 type timer struct {
 	expiresAt int64  // the value of state.elapsed at which the timer runs out
 	armed     uint64 // index of the entry that last started the timer; 0 if it is not running
-	revision  uint64 // Revision of the last OpSetTimeLimit, so that older ones can be ignored
+	revision  uint64 // revision number of the last OpSetTimeLimit; older ones are ignored
 	byHandle  bool   // true if last set by Extend, so the holder doesn't know the new expiry
 }
 
@@ -254,20 +253,20 @@ type lock struct {
 	gen     uint64 // copy-on-write generation (machine.gen) that may modify this record
 	key     string
 	session uint64 // the exclusive holder's session, or 0; other holders are in trees.holds
-	seq     uint64 // the exclusive holder's sequence number
-	waiters uint32 // requests in its queue
+	seq     uint64 // sequence number of the exclusive holder's request
+	waiters uint32 // number of requests in this key's queue
 	wanted  uint32 // multi-key waiters that want this key, whichever queue they are in
 	forces  uint16 // number of force-unlock, release and adopt requests waiting on this key
 	gaveUp  uint16 // waiters that cancelled, for diagnostics; not in snapshots
 	holders uint32 // number of grants and cooldowns, including an exclusive one
 	used    uint32 // semaphore units in use
-	// limit is 0 for a plain lock. For a semaphore, it is the limit named by one of the key's
-	// requests. Replicas may have picked different requests, so they agree only on the kind of key
-	// that the value implies (see isSameKind).
+	// limit is 0 for a plain lock. For a semaphore, it is the limit specified by one of the key's
+	// requests. Replicas may have picked different requests, so they agree only on which new requests
+	// are compatible with the key (see isSameKind), not on the value itself.
 	limit uint32
 	mode  wire.Mode // mode of the holders, if there are any
 
-	lane *btree.BTreeG[waiter] // the multi-key waiters in its queue, or nil; see lane.go
+	lane *btree.BTreeG[waiter] // multi-key waiters queued on this key, or nil; see lane.go
 }
 
 // isAwaited reports whether any request is waiting to acquire l, or for one of its grants to be
@@ -297,7 +296,7 @@ type session struct {
 	gen      uint64 // copy-on-write generation (machine.gen) that may modify this record
 	id       uint64
 	next     uint64              // the highest sequence number seen, plus one
-	renewed  uint64              // log index of the session's latest Create; detects a stale Expire
+	renewed  uint64              // log index of the latest Create; used to reject a stale Expire
 	owner    *wire.CreateSession // the request that created the session; never changes
 	requests uint32              // live requests
 	revoked  uint32              // number of the session's grants that are revoked but not released
@@ -326,9 +325,9 @@ type indexEntry struct {
 	session, seq uint64
 }
 
-// A force is an index entry for a force-unlock, release or adopt request. The request is waiting
-// for the release of the key's grant with the stored fencing token or, for a force-unlock, of all
-// grants up to that token.
+// A force is an index entry for a waiting force-unlock, release or adopt request. A release or
+// adopt request waits for the one grant whose token equals force.fence. A force-unlock waits for
+// all of the key's grants up to that token.
 type force struct {
 	key           string
 	fence, ticket uint64
@@ -341,8 +340,8 @@ type fenceRange struct {
 	from, to uint64
 }
 
-// A child is an index entry for a nested request, meaning a waiter or holder that was requested
-// while holding another lock (its parent) in the same session.
+// A child is an index entry for a nested request: one that a session made while holding another
+// lock, called the parent. The request may be waiting or granted.
 type child struct{ session, parent, seq uint64 }
 
 // A skippedRange is a range of tokens, (from, to], that RaiseFences skipped and no grant ever had.

@@ -53,13 +53,13 @@ func (m *machine) op(ses *session, o *wire.Op) {
 		m.adopt(ses, o)
 	case wire.OpReturn:
 		m.returnDetached(o.Options.Handle)
-		m.finish(ses, o.Seq, byUnlock) // marks the number as seen and emits OutEnded
+		m.finish(ses, o.Seq, byUnlock) // marks o.Seq as seen and emits OutEnded
 	}
 }
 
-// begin reports whether o starts a new request. If o duplicates a live request, begin emits that
-// request's current outcome again. It ignores a duplicate of a finished request, which must not be
-// granted a second time.
+// begin reports whether an operation starts a new request. For a duplicate of a live request, it
+// emits that request's current outcome again. It ignores a duplicate of a finished request, which
+// must not be granted a second time.
 func (m *machine) begin(ses *session, o *wire.Op) bool {
 	if o.Seq < ses.next {
 		if r := m.request(ses.id, o.Seq); r != nil {
@@ -95,7 +95,7 @@ func (m *machine) record(ses *session, o *wire.Op, key string, state requestStat
 	return r
 }
 
-// reject stores o as a failed request and emits the failure.
+// reject stores a failed request for the operation, and emits the failure.
 func (m *machine) reject(ses *session, o *wire.Op, code wire.Code, text string) {
 	m.fail(m.record(ses, o, "", failed), code, text)
 }
@@ -229,8 +229,8 @@ var (
 )
 
 // finish removes a request in any state, releasing or cancelling it as needed. If the request
-// hasn't arrived yet, finish ensures that it will be ignored when it does. The last parameter is
-// the reason for the release, and only matters if the request was granted.
+// hasn't arrived yet, finish ensures that it will be ignored when it does. The cause only matters
+// when a grant is released.
 func (m *machine) finish(ses *session, seq uint64, why cause) {
 	var r *request
 	if seq < ses.next {

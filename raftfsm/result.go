@@ -19,7 +19,7 @@ type Result struct {
 	Disarmed   []uint64 // fencing tokens of the timers that were stopped
 	Wall       int64    // the entry's time on the leader's wall clock, in µs since 1970
 	Events     []Event  // in order of occurrence; empty unless enabled by FSM.Watch
-	HasBacklog bool     // true if work was deferred, so the leader must commit another entry
+	HasBacklog bool     // work was deferred, so the leader must commit another entry
 	// Opened reports whether this entry completed the cluster's formation, by confirming the last of
 	// its founding processes. From then on, the cluster accepts sessions and, unless
 	// View.InGracePeriod is true, grants locks.
@@ -36,7 +36,7 @@ type NoticeKind uint8
 
 const (
 	SessionClosed  NoticeKind = iota + 1 // the process closed its session
-	SessionExpired                       // the session timed out, on the leader or in the process
+	SessionExpired                       // timed out, or reported lost by its process
 	SessionDead                          // a newer process proved that the session's owner is dead
 	LockForced
 )

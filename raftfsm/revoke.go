@@ -17,8 +17,8 @@ import (
 // believes it has the lock. A detached grant without a session has nobody to notify, so its
 // revocation completes immediately.
 
-// byOrigin returns the grant originally made to request o, wherever it has moved since, or nil if
-// it was released.
+// byOrigin looks up a grant by the request that first received it, even if the grant has changed
+// owner since. It returns nil if the grant was released.
 func (m *machine) byOrigin(o wire.Origin) *request {
 	r := m.request(o.Session, o.Seq)
 	if r == nil || r.state != granted || r.origin() != o {
@@ -88,8 +88,8 @@ func (m *machine) force(ses *session, o *wire.Op) {
 	m.revokeForced()
 }
 
-// forceGrant revokes l's grant with the fencing token given in o. It responds immediately, although
-// the key stays held until the holder releases it.
+// forceGrant applies an OpForce that names a single grant by its fencing token. It revokes that
+// grant and responds immediately, although the key stays held until the holder releases it.
 func (m *machine) forceGrant(ses *session, o *wire.Op, l *lock) {
 	var g *request
 	m.eachHolderFrom(l, o.Options.Fence, func(h *request) bool {
@@ -172,8 +172,8 @@ func (m *machine) adopt(ses *session, o *wire.Op) {
 	m.revokeByHandle(ses, o, adopting, wire.CodeMoved)
 }
 
-// revokeByHandle revokes the grant identified by o's handle, and makes o wait until the holder
-// releases it.
+// revokeByHandle applies an OpRelease or OpAdopt. It revokes the grant identified by the
+// operation's handle, and stores a request that waits until the holder gives the grant up.
 func (m *machine) revokeByHandle(ses *session, o *wire.Op, state requestState, code wire.Code) {
 	if !m.begin(ses, o) {
 		return
@@ -203,7 +203,7 @@ func (m *machine) returnDetached(h wire.Handle) {
 }
 
 // await makes r, a new force-unlock, release or adopt request, wait until the grants that it
-// revokes are released. The last parameter is the highest fencing token among those grants.
+// revokes are released. The fence argument is the highest fencing token among those grants.
 func (m *machine) await(r *request, fence uint64) {
 	r.ticket = m.ticket()
 	r.fence = fence
@@ -287,7 +287,7 @@ func (m *machine) moveTo(ses *session, r, a *request) {
 	n.revoked, n.code = false, wire.CodeOK
 	m.event(evMoved, n)
 	m.emitState(n)
-	if m.adopter(n) != nil { // another adopter is waiting, so the grant must move again
+	if m.adopter(n) != nil { // another request is waiting to adopt the same grant
 		m.revoke(n, wire.CodeMoved)
 	}
 }

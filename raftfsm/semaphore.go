@@ -34,8 +34,9 @@ func (s *state) kindMismatchText(l *lock) string {
 	return fmt.Sprintf("%q is in use as a semaphore of %d units (Limit); use another key, or the same Limit everywhere", l.key, l.limit)
 }
 
-// shownLimit returns the value for LockInfo.Limit. It prefers the newest grant's limit: that grant
-// had to fit alongside all older ones, so the listed holders never exceed it.
+// shownLimit returns the semaphore capacity to report in LockInfo.Limit. It prefers the newest
+// grant's limit. That grant had to fit alongside all older ones, so the listed holders never exceed
+// the reported capacity.
 func (s *state) shownLimit(l *lock) (limit uint32) {
 	if l.limit == 0 {
 		return 0

@@ -7,9 +7,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// create creates a session for a process. If c is a retry, it renews the existing session instead.
-// Another session with the same name is replaced only if c declares it lost (Previous) or proves
-// that its process is dead.
+// create creates a session for a process or, if the command is a retry, renews the existing one.
+// Another session with the same name is replaced only if the command reports that session as lost
+// (in c.Previous) or proves that its process is dead.
 func (m *machine) create(c *wire.CreateSession) Reply {
 	if !m.open {
 		return Reply{Code: wire.CodeNotOpen, Text: "the cluster has not opened yet"}
@@ -29,7 +29,7 @@ func (m *machine) create(c *wire.CreateSession) Reply {
 	}
 	if old := m.named(c.Name); old != nil {
 		// Death can only be proven by a different run (instance) of the process. If the instances match,
-		// c is a delayed duplicate and the process has since created a newer session.
+		// this command is a delayed duplicate and the process has since created a newer session.
 		if old.owner.Instance == c.Instance || !c.Proof.ProvesDead(old.owner.Proof) {
 			return Reply{Code: wire.CodeNameTaken, Session: old.id, Text: fmt.Sprintf("the session of a process named %q is still alive", c.Name)}
 		}
@@ -77,8 +77,8 @@ func (m *machine) expire(c Expire) Reply {
 }
 
 // endSession terminates a session and starts removing all of its requests except detached grants.
-// If that doesn't fit in this entry's budget, the session stays in m.ended and later entries finish
-// the job.
+// If the current log entry's cleanup budget (maxCleanup) runs out, the session stays in m.ended and
+// later entries finish the job.
 func (m *machine) endSession(ses *session, how endReason, kind NoticeKind) {
 	m.res.Notices = append(m.res.Notices, Notice{Kind: kind, Member: ses.owner.Name, Locks: m.heldBy(ses.id, MaxCounted)})
 	m.sessions.Delete(ses)
@@ -141,7 +141,8 @@ func (m *machine) cleanUpSome(ses *session) {
 	}
 }
 
-// cleanUpGrant disposes of grant r, which belongs to the terminated session ses. The caller must
+// cleanUpGrant handles a grant whose session has terminated. It completes a pending revocation if
+// there is one. Otherwise it releases the grant, unless the grant is detached. The caller must
 // already have removed r from m.requests.
 func (m *machine) cleanUpGrant(ses *session, r *request) {
 	why := byExpiry

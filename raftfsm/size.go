@@ -69,9 +69,9 @@ func (f *FSM) Size() Size {
 // View.
 func (f *FSM) NeedsLeader() bool { return f.needsMonitoring.Load() }
 
-// Adds reports whether applying o now would add a request to the state, and whether that request
-// might wait. Both results are false for retries and for operations on an existing request or
-// grant, which are always allowed.
+// Adds reports whether applying the operation now would add a request to the state, and whether
+// that request might wait. Both results are false for retries and for operations on an existing
+// request or grant, which are always allowed.
 func (f *FSM) Adds(session uint64, o *wire.Op) (request, waiter bool) {
 	var keys []string
 	switch {

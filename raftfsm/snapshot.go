@@ -12,9 +12,9 @@ import (
 )
 
 // A snapshot consists of the magic string, a series of data blocks, an empty block, and a CRC-64 of
-// everything before it. Each block is a length followed by msgpack values. The first holds the
-// header, which includes the item counts. The rest hold the sessions (by ID), gaps, requests (by
-// session and sequence number) and pending work.
+// everything before it. Each block is a length followed by msgpack values. The first block holds
+// the header, which includes the item counts. The other blocks hold the sessions (by ID), ranges of
+// unseen sequence numbers, requests (by session and sequence number) and pending work.
 //
 // Locks, names and queues are rebuilt from those items rather than stored, so they can't be
 // inconsistent with them. Equal states produce identical bytes.

@@ -12,8 +12,8 @@ import (
 
 // This file decodes and validates the items of a snapshot. snapshot_encode.go writes them.
 
-// decodeSkippedRanges reads the ranges of fencing tokens that were never issued. They must be in
-// ascending order, and must not exceed the given token.
+// decodeSkippedRanges reads the ranges of fencing tokens that were never issued. The ranges must be
+// in ascending order, and must not extend past the given token.
 func decodeSkippedRanges(r *wire.Reader, fence uint64) []skippedRange {
 	var ranges []skippedRange
 	last := uint64(0)
@@ -57,8 +57,8 @@ func decodeExtras(r *wire.Reader, version uint64) *extras {
 	return x.clone()
 }
 
-// duration reads a number of milliseconds. It can't use number, because the value may overflow a
-// 32-bit int.
+// duration reads a time in milliseconds. It can't call the number helper, because the value may
+// overflow a 32-bit int.
 func duration(r *wire.Reader) int64 {
 	ms := r.Int()
 	if ms < 0 || ms > wire.MaxTime {
@@ -68,8 +68,8 @@ func duration(r *wire.Reader) int64 {
 	return ms
 }
 
-// maxCount bounds the session and ticket counters. No real cluster reaches it, and a higher value
-// could overflow.
+// maxCount is the highest value of state.lastSession and state.lastTicket that a snapshot may
+// contain. No real cluster reaches it, and a higher value could make those counters overflow.
 const maxCount = 1 << 62
 
 // header holds the number of items of each kind in a snapshot.
@@ -321,7 +321,7 @@ func (r *request) consistent(lastFence, lastTicket uint64) error {
 // hasValidFence reports whether r.fence is valid for r's state.
 func (r *request) hasValidFence(lastFence uint64) bool {
 	switch {
-	case r.state == waiting: // fence counts queue changes, which only multi-key requests make
+	case r.state == waiting: // r.fence is a starvation count, which only multi-key waiters have
 		return r.fence == 0 || r.isMultiKey()
 	case r.state == granted, r.state == cooling, r.state.revokes():
 		return r.fence > 0 && r.fence <= lastFence
@@ -554,8 +554,8 @@ func (l *loader) check() error {
 	return nil
 }
 
-// awaitsRevoked reports whether the grants that r is waiting for include one on k that has been
-// revoked, or is about to be.
+// awaitsRevoked reports whether r is waiting for at least one grant on lock k that has been revoked
+// or is about to be.
 func (l *loader) awaitsRevoked(k *lock, r *request) (found bool) {
 	pending, _ := l.revoking.Get(fenceRange{key: k.key})
 	l.eachHolder(k, func(h *request) bool {

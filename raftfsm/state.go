@@ -27,7 +27,7 @@ type trees struct {
 	revoking *btree.BTreeG[fenceRange] // grants that an OpForce has yet to revoke, by key
 	holds    *btree.BTreeG[indexEntry] // shared and semaphore holders, by key and then token
 	due      *btree.BTreeG[indexEntry] // starving requests with priority, by key and then age
-	nested   *btree.BTreeG[child]      // requests made while holding a lock, by that lock
+	nested   *btree.BTreeG[child]      // nested requests, by the enclosing lock
 	backlog  *btree.BTreeG[string]     // keys whose waiters have yet to be served
 	moves    *btree.BTreeG[move]       // grants that changed owner, by original request
 	// gaveUpKeys holds keys ordered by their number of cancelled waiters, highest first. It isn't
@@ -45,7 +45,7 @@ type state struct {
 	cluster wire.UUID
 	expect  int
 	voters  int
-	open    bool // the cluster has formed: all founders confirmed
+	open    bool // true once enough processes have confirmed to form the cluster
 	// gracePeriod is true until EndGracePeriod. No locks are granted in that time, because processes
 	// may still hold locks from an earlier cluster.
 	gracePeriod bool
@@ -64,8 +64,8 @@ type state struct {
 	elapsed int64 // clock for all timers: total ms added by PassTime since the last restore
 
 	clock int64 // highest wall clock reported by a founder, in µs since 1970
-	// founders lists the servers that have confirmed so far, and is cleared once the cluster forms.
-	// The slice is replaced, never modified in place.
+	// founders lists the servers that have confirmed their part in forming the cluster so far. It is
+	// cleared once the cluster forms. The slice is replaced, never modified in place.
 	founders []wire.UUID
 
 	fence       uint64         // the last fencing token issued or skipped
@@ -74,10 +74,10 @@ type state struct {
 	lastTicket  uint64
 	dead        []wire.UUID // servers proven dead, oldest first; never modified in place
 
-	bindings *Bindings // the name bound to each server; replaced, never modified in place
+	bindings *Bindings // maps server IDs to certificate names; never modified in place
 
 	format  uint64 // highest entry version applied so far; snapshots use this version
-	holders int    // number of grants, not cooldowns; a multi-key grant counts once per key
+	holders int    // number of grants, counted once per key; excludes cooldowns
 	waiting int    // queued requests
 	tally   tally  // totals for estimating memory use; see memory.go
 

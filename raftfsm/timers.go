@@ -9,8 +9,10 @@ import "github.com/godistlock/distlock/internal/wire"
 // Invariant: no outcome depends on a timer's remaining time. The value is only an upper bound for
 // the next leader to resume from, and a timer expires only when a leader commits that decision. A
 // replica running an older release ignores PassTime and ends up with larger bounds, so it would
-// diverge if they affected any outcome. Because they don't, PassTime needs no new format version,
-// which would have prevented any cluster with a timer from rolling back to such a release.
+// diverge if the bounds affected any outcome.
+//
+// Thanks to this invariant, PassTime needs no new format version. A new version would have
+// prevented any cluster with a timer from rolling back to an older release.
 
 // left returns t's remaining time in ms. For a running timer it is at least 1, however much time
 // has elapsed.
@@ -151,8 +153,8 @@ func (m *machine) updateTimers(c UpdateTimers) Reply {
 	return Reply{}
 }
 
-// withdraw releases a grant without an OpFinish from its session, and notifies the session if it is
-// still live.
+// withdraw releases a grant even though its session hasn't sent an OpFinish for it. The session is
+// notified if it is still live.
 func (m *machine) withdraw(r *request, why cause, count *uint64) {
 	m.takeRequest(r.session, r.seq)
 	if ses := m.session(r.session); ses != nil {

@@ -128,11 +128,12 @@ func (v *View) Dead() []wire.UUID { return slices.Clone(v.s.dead) }
 // Dissolved reports whether the cluster was shut down by Dissolve or Retire.
 func (v *View) Dissolved() bool { return v.s.terminated }
 
-// HasConfirmed reports whether server has confirmed as a founder. It is always false once the
-// cluster has formed.
+// HasConfirmed reports whether server has confirmed its part in forming the cluster. It is always
+// false once the cluster has formed.
 func (v *View) HasConfirmed(server wire.UUID) bool { return slices.Contains(v.s.founders, server) }
 
-// Confirmed returns the number of confirmed founders while the cluster is forming.
+// Confirmed returns how many servers have confirmed their part in forming the cluster. It is 0 once
+// the cluster has formed.
 func (v *View) Confirmed() int { return len(v.s.founders) }
 
 // Counters returns the counters in constant time.
@@ -277,8 +278,8 @@ func (v *View) Revoked(id uint64) []wire.Outcome {
 	return outs
 }
 
-// Locks lists the keys in use that have the given prefix and sort after the given key, up to the
-// limit. They are returned in byte order, with all their waiters.
+// Locks returns a page of the keys in use that have the given prefix, in byte order and with all
+// their waiters. The page starts after the given key and has at most limit entries.
 func (v *View) Locks(prefix, after string, limit int) (all []LockInfo) {
 	if limit > 0 {
 		v.eachLock(prefix, after, func(l *lock) bool {
@@ -290,8 +291,8 @@ func (v *View) Locks(prefix, after string, limit int) (all []LockInfo) {
 }
 
 // EachLock calls f for key if it is in use. If prefix is true, it instead visits every key that
-// starts with key, in byte order, until f returns false. The length of each holder and waiter list
-// is capped by the listed parameter, which must be positive.
+// starts with key, in byte order, until f returns false. The listed argument, which must be
+// positive, is the maximum length of each holder list and waiter list.
 func (v *View) EachLock(key string, prefix bool, listed int, f func(LockInfo) bool) {
 	if prefix {
 		v.eachLock(key, "", func(l *lock) bool { return f(v.lockInfo(l, listed)) })
@@ -315,8 +316,8 @@ func (v *View) eachLock(prefix, after string, f func(*lock) bool) {
 	})
 }
 
-// lockInfo describes l. The last parameter caps the length of both the holder list and the waiter
-// list.
+// lockInfo describes l. The listed argument is the maximum length of the holder list and of the
+// waiter list.
 func (v *View) lockInfo(l *lock, listed int) LockInfo {
 	info := LockInfo{Key: l.key, Limit: v.s.shownLimit(l), Mode: l.mode}
 	v.s.eachHolder(l, func(h *request) bool {
@@ -360,9 +361,10 @@ func (s *state) eachWaiter(key string, f func(*request) bool) {
 	visitSinglesBefore(youngest)
 }
 
-// EachInLine visits a grant and the requests waiting behind it. If the grant still exists, it first
-// calls f with the grant and its number of keys. If f returns true, it then calls f for the waiters
-// of each of those keys, oldest first; returning false for a waiter skips to the next key.
+// EachInLine calls f for a grant and then for the requests waiting behind it, passing each one's
+// number of keys. It does nothing if the grant no longer exists, and stops if f returns false for
+// the grant. Waiters are visited key by key, oldest first. If f returns false for a waiter,
+// EachInLine skips to the grant's next key.
 func (v *View) EachInLine(grant wire.Origin, f func(r wire.Origin, keys int) bool) {
 	g := v.s.at(indexEntry{session: grant.Session, seq: grant.Seq})
 	if g == nil || g.state != granted {
@@ -376,7 +378,7 @@ func (v *View) EachInLine(grant wire.Origin, f func(r wire.Origin, keys int) boo
 	}
 }
 
-// Bindings returns the bindings of servers to names.
+// Bindings returns the mapping from server IDs to certificate names.
 func (v *View) Bindings() *Bindings { return v.s.bindings }
 
 // Due identifies a starving multi-key request that temporarily has priority (see queue.go). Moves

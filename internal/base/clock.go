@@ -35,7 +35,8 @@ type Estimate struct {
 	reading    time.Duration // the result of the last read of source
 }
 
-// NewEstimate returns an Estimate of source. It is exact unless source needs a system call.
+// NewEstimate returns an Estimate of the given clock. If reading that clock needs no system call,
+// the Estimate reads it directly and is exact.
 func NewEstimate(source Clock) *Estimate {
 	e := &Estimate{source: source}
 	if _, ok := source.(interface{ systemCall() }); ok {

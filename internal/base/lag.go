@@ -64,7 +64,8 @@ func (l *Lag) Note(due time.Time) {
 }
 
 // LateSince reports whether this process suffered a significant scheduling delay that began after
-// t. A delay is significant if it was at least half the lag at the time.
+// t. A delay is significant if it is at least half as long as the longest one in the last two
+// sampling periods, as of when it was recorded.
 func (l *Lag) LateSince(t time.Time) bool {
 	if l == nil {
 		return false
@@ -129,7 +130,8 @@ func (l *Lag) Watch(ctx context.Context) {
 	}
 }
 
-// RunQueueLatency returns how long the latest Measure waited for the other runnable goroutines.
+// RunQueueLatency returns how long the latest call to Measure waited for a CPU after yielding to
+// the other runnable goroutines.
 func (l *Lag) RunQueueLatency() time.Duration {
 	if l == nil {
 		return 0

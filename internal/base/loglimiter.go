@@ -20,7 +20,7 @@ type LogLimiter struct {
 	wait time.Duration // how long after the last message the next one is allowed
 }
 
-// Allow reports whether the message should be logged now, and if so assumes that it is.
+// Allow reports whether the message should be logged now. If so, it counts the message as logged.
 func (r *LogLimiter) Allow(now time.Time) bool {
 	since := now.Sub(r.last)
 	if since < r.wait {
@@ -47,7 +47,8 @@ type KeyedLogLimiter struct {
 	last map[string]time.Time
 }
 
-// Allow reports whether the message for key should be logged now, and if so assumes that it is.
+// Allow reports whether the message for the given key should be logged now. If so, it counts the
+// message as logged.
 func (r *KeyedLogLimiter) Allow(now time.Time, key string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -4,8 +4,8 @@ import "context"
 
 type earlierCallsKey struct{}
 
-// WithEarlierCalls returns a context for a call to the witness store that may overlap the caller's
-// earlier calls. count must return how many of those are still running.
+// WithEarlierCalls returns a context that lets a witness store find out, through EarlierCalls, how
+// many of the caller's earlier calls are still running. The count function must return that number.
 func WithEarlierCalls(ctx context.Context, count func() int) context.Context {
 	return context.WithValue(ctx, earlierCallsKey{}, count)
 }

@@ -13,9 +13,11 @@ import (
 var errHasLeader = errors.New("this process knows a leader of that cluster")
 
 // abandon is the only place where this process abandons a formed cluster. Package giveup lists the
-// reasons. It returns errHasLeader if ev.Reason assumes that the cluster is leaderless but we know
-// of a leader. Otherwise, unless the reason no longer applies, the Done channels of all our locks
-// in ev.Cluster are closed by the time it returns. It must run on the driver loop.
+// possible reasons. abandon must run on the driver loop.
+//
+// If the reason assumes that the cluster is leaderless but we know of a leader, abandon returns
+// errHasLeader. If the reason no longer applies, it does nothing. Otherwise, the Done channels of
+// all our locks in ev.Cluster are closed by the time it returns.
 func (dr *Driver) abandon(ev protocol.ClusterEnded) error {
 	p := giveup.Process{Belongs: ev.Cluster == dr.machine.Cluster(), Open: dr.machine.Open(), HasLeader: !dr.contact.Leaderless()}
 	switch ev.Reason.Check(p) {

@@ -38,8 +38,8 @@ type Config struct {
 	Witness        witnessio.Store // nil if there is none
 	WitnessTimeout time.Duration
 	Platform       witnessio.Platform // nil if there is none
-	// ChoosesTimeout means that there is a Platform and WitnessTimeout wasn't configured, so the
-	// leader may raise the timeout.
+	// ChoosesTimeout means that the leader may raise the witness timeout. It is set if there is a
+	// Platform and WitnessTimeout wasn't configured.
 	ChoosesTimeout bool
 	Proof          wire.Proof // kernel resources that let others prove that this process has died
 	Clock          base.Clock // the clock that times the witness lease

@@ -72,9 +72,9 @@ func (c *LeaderContact) leaderlessFor() time.Duration {
 	return max(1, time.Since(lost))
 }
 
-// raftHasLeader reports whether the local Raft knows of a leader that can serve requests. With a
-// witness, that also requires a valid lease, because a cluster that was replaced can still elect
-// leaders.
+// raftHasLeader reports whether the local Raft knows of a leader that can serve requests. A cluster
+// with a witness must also hold a valid witness lease, because it can still elect leaders after
+// another cluster has replaced it.
 func (c *LeaderContact) raftHasLeader() bool {
 	rep := c.raft.Replica()
 	isLed := c.host.Term() != nil || rep != nil && !rep.Leader().IsZero()

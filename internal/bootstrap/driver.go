@@ -94,7 +94,7 @@ type Driver struct {
 
 	// State for recovering from a loss of quorum (recovery.go and reform.go).
 	recovery      recoveryState
-	staleJoiners  *staleJoiners        // who to notify of a terminated cluster, or nil
+	staleJoiners  *staleJoiners        // processes to notify of a termination; may be nil
 	reformFileLog base.KeyedLogLimiter // rate-limits the unreadable "reform" file warning
 }
 
@@ -148,9 +148,9 @@ func (dr *Driver) Run() {
 	leads := false
 	for {
 		changed := dr.host.Changed()
-		// If this process has just stopped leading, tick soon. A leader waits twice as long as a follower
-		// before it concludes that it has lost contact, so it is already late to start quorum-loss
-		// recovery and shouldn't also sit out an idle tick.
+		// If this process has just stopped leading, tick soon so that quorum-loss recovery can start.
+		// Recovery is already late, because a leader takes twice as long as a follower to conclude that
+		// it has lost contact.
 		hasLed := leads
 		leads = dr.host.Term() != nil
 		if hasLed && !leads {
@@ -268,8 +268,8 @@ func (dr *Driver) callRoll() rules.Roll {
 		return rules.Roll{}
 	}
 	if dr.rollCall == nil {
-		// Backdate calledAt so that even a throttled process dials the seed addresses soon. Its first log
-		// line can then name the ones that don't respond.
+		// Start a new roll call. Backdating calledAt makes even a throttled process dial the seed
+		// addresses soon, so that its first log message can name the ones that don't respond.
 		dr.rollCall = dr.rollCalls.begin()
 		dr.roll = rules.Roll{}
 		dr.calledAt = time.Now().Add(-callEvery * 3 / 4)
@@ -305,8 +305,9 @@ func (dr *Driver) view() protocol.View {
 	if own := dr.machine.Cluster(); !own.IsZero() && !dr.machine.Joined() && !dr.machine.Open() {
 		members = dr.confirmedOnly(members, own)
 	}
-	// Find the latest instance at each address before withoutEnded filters the list. Otherwise a dead
-	// instance could be taken for the latest one.
+	// Find the latest instance at each address before withoutEnded removes the members of abandoned
+	// clusters. If the latest instance were removed first, an older, dead one could be mistaken for
+	// it.
 	latest := gossip.LatestByAddr(members)
 	if !dr.machine.Open() {
 		members = dr.withoutEnded(members)
@@ -338,7 +339,8 @@ func (dr *Driver) step(ev protocol.Input) (acted bool) {
 	wasOpen := dr.machine.Open()
 	hadTurn := dr.machine.HasTurn()
 	if _, isView := ev.(protocol.View); isView && dr.membership.LeavesAlone() {
-		// We're shutting down. Don't bootstrap or join a cluster only to leave it without a leader.
+		// This process is leaving and has no cluster. It must not bootstrap or join one now, because its
+		// exit could leave that cluster without a leader.
 		return false
 	}
 	server := dr.machine.Server()
@@ -489,8 +491,8 @@ func (dr *Driver) propose(do func(context.Context, *leader.Term) error) {
 	}
 }
 
-// confirm asks the leader to commit that this process belongs to cluster permanently. It does not
-// block, and posts protocol.Confirmed on success.
+// confirm asks the leader to record this process as a permanent member of the given cluster. It
+// does not block, and posts protocol.Confirmed on success.
 func (dr *Driver) confirm(cluster wire.UUID) {
 	call := wire.ConfirmCall{
 		Cluster: cluster, Server: dr.machine.Server(), Instance: dr.cfg.Instance, Name: dr.cfg.Name,
@@ -534,8 +536,8 @@ func (dr *Driver) reportRaftStatus() bool {
 	})
 }
 
-// pollRaftStatus asks other processes how far the bootstrap has progressed when no leader is
-// replicating to this one. That happens if this process doesn't run Raft, or if it started Raft but
+// pollRaftStatus asks other processes how far the bootstrap has progressed. It only does so while
+// no leader is replicating to this process, either because this process doesn't run Raft or because
 // the leader added another server instead. At most one request is in flight.
 func (dr *Driver) pollRaftStatus() {
 	cluster := dr.machine.Cluster()

@@ -16,16 +16,18 @@ type sender struct {
 	addr     string
 }
 
-// received is a protocol.Received plus the sender's address.
+// received is an incoming bootstrap message together with its sender.
 type received struct {
 	protocol.Received
 	sender
 }
 
-// send delivers a message in the background and posts protocol.SendFailed on failure. If gossip
-// doesn't know the recipient but it sent us the last message, we reply to that message's address.
-// This happens because a client's gossip may omit other clients, and the replacements for dead
-// voters count as clients for as long as those voters still appear alive.
+// send delivers a message in the background and posts protocol.SendFailed on failure.
+//
+// If gossip doesn't know the recipient, but the last message we received came from that recipient,
+// send uses the return address in that message. This fallback is needed because a client's gossip
+// may omit other clients. A process that replaces a dead voter counts as a client for as long as
+// the dead voter still appears alive.
 func (dr *Driver) send(to wire.UUID, msg wire.Bootstrap) {
 	addr := ""
 	if dr.sender.instance == to {

@@ -170,8 +170,8 @@ func (dr *Driver) startFollower(cluster wire.UUID) error {
 	case cluster.IsZero() || cluster != dr.machine.Cluster():
 		return fmt.Errorf("this process does not belong to cluster %s", cluster)
 	case dr.membership.MayGo():
-		// The leader may still see an earlier instance of this server in gossip, and not know that we
-		// left.
+		// The leader may not know that we left, because its gossip may still show an earlier instance of
+		// this server.
 		return errors.New("this process has left")
 	case dr.replica != nil:
 		return nil
@@ -185,7 +185,8 @@ func (dr *Driver) startFollower(cluster wire.UUID) error {
 	if err == nil || dr.host.Failure() != nil || dr.ctx.Err() != nil {
 		return err
 	}
-	if dr.startFailureLog.Allow(time.Now(), err.Error()) { // the leader keeps retrying
+	// Rate-limit the warning, because the leader keeps repeating its request.
+	if dr.startFailureLog.Allow(time.Now(), err.Error()) {
 		dr.cfg.Logger.Warn("this process cannot start Raft, so the cluster lacks a voter or a standby; the leader will retry; "+
 			"if this persists, check the DataDir disk, since it is usually full or read-only", "error", err)
 	}
@@ -243,9 +244,10 @@ type roleReply struct {
 	err           error
 }
 
-// checkRole asks the leader in the background whether the local replica is still needed. It asks if
-// the local Raft configuration lacks this server, or if no leader has made contact for a while.
-// Otherwise a removed server would start elections forever.
+// checkRole asks the leader in the background whether the local replica is still needed. Without
+// this check, a removed server would start elections forever. The request is only sent when this
+// server is missing from the local Raft configuration, or when no leader has made contact for a
+// while.
 func (dr *Driver) checkRole() {
 	rep := dr.replica
 	if rep == nil || dr.checkingRole || rep.Raft.State() == raft.Leader {

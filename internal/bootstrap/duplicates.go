@@ -63,9 +63,9 @@ const (
 	maxDuplicates = 4
 )
 
-// tryUseIdentity blocks until this process may act as the stored server. It returns false if
-// another process is using that server ID or the node stops, in which case this process doesn't get
-// a session either.
+// tryUseIdentity blocks until this process may use the server ID stored in its DataDir. It returns
+// false if another process is using that ID or if the node stops. After a false result, this
+// process never gets a session.
 func (dr *Driver) tryUseIdentity() bool {
 	if !dr.findsNoDuplicate() {
 		return false
@@ -76,8 +76,9 @@ func (dr *Driver) tryUseIdentity() bool {
 	return true
 }
 
-// findsNoDuplicate listens for another process that uses the stored server ID. If it finds one, it
-// stops the node.
+// findsNoDuplicate watches gossip for another process that uses the stored server ID, and returns
+// true if it finds none. If it finds one, it stops the node. It also returns false if the node
+// stops during the wait.
 func (dr *Driver) findsNoDuplicate() bool {
 	t := time.NewTimer(duplicateWait)
 	defer t.Stop()
@@ -122,9 +123,9 @@ func duplicatesOf(server, instance wire.UUID, addr string, members []gossip.Memb
 	return out
 }
 
-// findDuplicate returns the first suspect at whose address another instance responds with our
-// server ID. It has to probe them, because gossip takes seconds to notice that a process has
-// exited.
+// findDuplicate probes the suspects' addresses, and returns the first suspect where another process
+// responds with our server ID. Gossip alone isn't enough, because it takes seconds to notice that a
+// process has exited.
 func (dr *Driver) findDuplicate(suspects []gossip.Member) (gossip.Member, bool) {
 	answers := dr.prober.Ask(dr.ctx, ProbeRequest{Limit: shortProbeTimeout}, TargetsOf(suspects...)...)
 	for i, m := range suspects {
@@ -166,8 +167,9 @@ func (dr *Driver) checkDuplicate() {
 	})
 }
 
-// startedAfter reports whether the given instance started after m. The instance IDs break a tie.
-// If two clocks disagree, the wrong duplicate may stop; nothing else tells them apart.
+// startedAfter reports whether the given instance started after the gossip member m, using the
+// instance IDs to break a tie. If the two clocks disagree, the wrong duplicate may stop, but we
+// have no other way to tell the two apart.
 func startedAfter(started uint64, instance wire.UUID, m gossip.Member) bool {
 	if started != m.Started {
 		return started > m.Started

@@ -38,7 +38,8 @@ const (
 	resolveReportedFor = 3 * callEvery
 )
 
-// Grace keeps a cluster from granting locks that another cluster may have granted.
+// Grace enforces the grace period, which keeps a cluster from granting locks that another cluster
+// may have granted.
 type Grace struct {
 	env
 	identity     *Identity
@@ -86,16 +87,16 @@ func (gr *Grace) Lead(term *leader.Term, connected func() map[wire.UUID]bool) {
 	l.granting = !l.gather(rules.Roll{}, gr.witness.LastSeen()).MustWait()
 	if l.granting {
 		term.AllowSessions()
-		// Give the members time to connect before the first roll call, which doesn't need to dial those
-		// that have.
+		// Give the members time to connect before the first roll call, so that it has fewer addresses to
+		// dial.
 		if base.Sleep(ctx, callEvery, nil) != nil {
 			return
 		}
 	}
-	// Invariant: the grace period only counts roll calls that started after the cluster formed, which
-	// is why this one begins after awaitOpen. Of two clusters that form at about the same time, the
-	// later one is then sure to probe while the other exists. With older results, each could have
-	// missed the other.
+	// Invariant: the grace period only counts roll calls that started after the cluster formed, so
+	// this roll call must begin after awaitOpen. If two clusters form at about the same time, the
+	// later one is then sure to probe while the other exists. If earlier probes counted, each cluster
+	// could miss the other.
 	l.rollCall = gr.rollCalls.begin()
 	for !term.View().Dissolved() {
 		pause, wake, err := l.round(ctx)
@@ -164,9 +165,9 @@ func (l *leadership) round(ctx context.Context) (pause time.Duration, wake <-cha
 	return callEvery, l.rollCall.changed, l.beginGrants(ctx)
 }
 
-// resolveIfDue starts split-brain resolution with a foreign cluster, at most once per callEvery. It
-// picks among the given processes, which our own roll call found, and the clusters that members
-// reported.
+// resolveIfDue starts split-brain resolution with another cluster, at most once per callEvery. The
+// candidates are the processes that our own roll call found (the others argument) and those that
+// our members recently reported.
 func (l *leadership) resolveIfDue(ctx context.Context, others []rules.Entry) {
 	if time.Since(l.resolvedAt) < callEvery {
 		return
@@ -303,8 +304,8 @@ func (l *leadership) followClock(ctx context.Context) error {
 	return l.term.RaiseFences(ctx, 0)
 }
 
-// ConfirmGone handles wire.CallConfirmReform, with which an operator confirms that no process is
-// running at the unaccounted-for addresses that are holding up the grace period.
+// ConfirmGone handles wire.CallConfirmReform. It records an operator's confirmation that no process
+// is running at the unaccounted-for addresses, so that they stop prolonging the grace period.
 func (gr *Grace) ConfirmGone(term *leader.Term) error {
 	roll := gr.rollCalls.Latest()
 	switch {

@@ -36,7 +36,8 @@ func (h *HeldLocks) HeldFor() time.Duration {
 	return 0
 }
 
-// Note records the HeldFor value that a member of cluster sent in a handshake.
+// Note records that the given cluster's locks may be held for another heldFor, as reported in a
+// handshake by one of its members.
 func (h *HeldLocks) Note(cluster wire.UUID, heldFor time.Duration) {
 	if heldFor <= 0 || cluster.IsZero() {
 		return

@@ -64,8 +64,9 @@ func (dr *Driver) saveIdentity(saved protocol.Saved) error {
 	return dr.store(ident)
 }
 
-// storeAddresses stores the addresses of the known servers if they have changed. Otherwise all
-// stored addresses might be stale when this process restarts. It runs on the driver loop.
+// storeAddresses updates the known servers' addresses in the identity file if they have changed.
+// Without these updates, every stored address might be stale by the time this process restarts. It
+// runs on the driver loop.
 func (dr *Driver) storeAddresses() {
 	if dr.cfg.Dir == "" || dr.stored.Server.IsZero() || time.Since(dr.storedAt) < storeEvery {
 		return
@@ -74,7 +75,7 @@ func (dr *Driver) storeAddresses() {
 	if maps.Equal(known, dr.stored.Peers) && dr.stored.Name == dr.cfg.Name {
 		return
 	}
-	ident := dr.stored // leave the stored protocol state unchanged
+	ident := dr.stored // copy the stored identity, so that only Peers changes
 	ident.Peers = known
 	dr.storedAt = time.Now()
 	if err := dr.store(ident); err != nil { // not fatal: the previous file is still there

@@ -12,7 +12,7 @@ import (
 type IDs struct {
 	Server      wire.UUID
 	Cluster     wire.UUID // zero if the process knows no cluster
-	RaftCluster wire.UUID // the cluster whose Raft streams it accepts; zero while Raft is stopped
+	RaftCluster wire.UUID // the cluster whose Raft streams we accept; zero while Raft is stopped
 	Open        bool      // the cluster is known to have formed
 }
 
@@ -74,7 +74,8 @@ func (id *Identity) set(server, cluster wire.UUID) {
 // SetCluster records this process's cluster and announces it to gossip.
 func (id *Identity) SetCluster(cluster wire.UUID, open bool) {
 	if open {
-		id.ended.Drop(cluster) // if our cluster stayed marked as terminated, we could reject its calls
+		// Our own cluster must not stay marked as terminated, or we could reject calls from its members.
+		id.ended.Drop(cluster)
 	}
 	id.mu.Lock()
 	id.ids.Cluster = cluster
@@ -112,8 +113,9 @@ type EndedClusters struct {
 	raft *LocalRaft
 }
 
-// HasEnded reports whether cluster is known to have terminated, which includes the predecessors
-// recorded in our own cluster's log. cluster must not be this process's own.
+// HasEnded reports whether the given cluster is known to have terminated. The predecessors recorded
+// in our own cluster's log count as terminated. The argument must not be this process's own
+// cluster.
 func (e *EndedClusters) HasEnded(cluster wire.UUID) bool {
 	fsm := e.raft.fsm.Load()
 	return e.Has(cluster) || fsm != nil && slices.Contains(fsm.View().Predecessors(), cluster)

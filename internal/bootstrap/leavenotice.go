@@ -17,7 +17,7 @@ import (
 // proves that the server is gone, so other processes don't have to wait for it. See recovery.go.
 
 const (
-	// maxNotified caps the processes that SendLeaveNotice or checkStoredCluster contacts.
+	// maxNotified limits how many processes SendLeaveNotice and checkStoredCluster each contact.
 	maxNotified = 64
 	// maxAsked is roughly how many peers the whole fleet contacts in one round of quorum-loss
 	// recovery. The total is divided among the processes, but each contacts at least minAsked peers.
@@ -63,8 +63,9 @@ func (pr *Prober) SendLeaveNoticeWithin(timeout time.Duration, departure Departu
 		}
 	}
 	staying := slices.DeleteFunc(slices.Clone(to), func(m gossip.Member) bool { return m.Leaving })
-	// With ClusterGoesOn, this process no longer has a Raft role. If there is also a witness, no
-	// recovery depends on our notice, so we only notify the Raft servers that are staying.
+	// If the cluster carries on without us, this process no longer has a Raft role. If the cluster
+	// also has a witness, no recovery depends on our notice, so it is enough to notify the Raft
+	// servers that are staying.
 	if departure == ClusterGoesOn && pr.cfg.Witness != nil && len(staying) > 0 {
 		to = staying
 	} else {
@@ -77,8 +78,9 @@ func (pr *Prober) SendLeaveNoticeWithin(timeout time.Duration, departure Departu
 	})
 }
 
-// addFounders appends an entry to the member list for each address at which a successor cluster may
-// start. It first refreshes the seed list, waiting no longer than the given limit.
+// addFounders extends the given member list with the addresses at which a successor cluster may be
+// bootstrapped. It first refreshes the seed list, and waits no longer than the given limit for
+// that.
 func (pr *Prober) addFounders(ctx context.Context, members []gossip.Member, limit time.Duration) []gossip.Member {
 	pr.peers.RefreshSeeds(ctx, limit)
 	for _, addr := range pr.peers.FounderAddresses() {

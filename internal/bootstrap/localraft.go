@@ -70,7 +70,8 @@ func (r *LocalRaft) Roles() (map[wire.UUID]planner.Suffrage, bool) {
 	return rep.Roles()
 }
 
-// VoterSet returns the voters among Roles.
+// VoterSet returns the voters in the local Raft configuration. It returns false if this process
+// runs no Raft.
 func (r *LocalRaft) VoterSet() (map[wire.UUID]bool, bool) {
 	roles, known := r.Roles()
 	out := make(map[wire.UUID]bool)
@@ -100,8 +101,8 @@ func (r *LocalRaft) Witnessed() bool {
 	return witnessed
 }
 
-// CampaignEarly reports that server's process is gone. If it was the leader, the voters can start
-// an election without waiting for a timeout.
+// CampaignEarly tells the local replica that the given server's process is gone. If that server was
+// the leader, the voters can start an election without waiting for a timeout.
 func (r *LocalRaft) CampaignEarly(server wire.UUID) {
 	if rep := r.replica.Load(); rep != nil {
 		rep.SuspectGone(server)

@@ -33,7 +33,7 @@ func (pr *Prober) LogState() (s LogState) {
 	}
 	stats := rep.Raft.Stats()
 	for _, last := range []string{"last_log_", "last_snapshot_"} {
-		term, _ := strconv.ParseUint(stats[last+"term"], 10, 64) // Raft formats valid numbers
+		term, _ := strconv.ParseUint(stats[last+"term"], 10, 64) // Raft always reports valid numbers
 		index, _ := strconv.ParseUint(stats[last+"index"], 10, 64)
 		if e := (LogState{Term: term, Index: index}); e.newer(s) {
 			s = e

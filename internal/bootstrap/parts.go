@@ -24,7 +24,7 @@ type Parts struct {
 	TTL           *TTL               // the cluster's SessionTTL
 	Contact       *LeaderContact     // how long this process has been without a leader
 	HeldLocks     *HeldLocks         // how long each cluster's locks may still be held
-	Voters        *Voters            // the voters, even after gossip has dropped them
+	Voters        *Voters            // remembers the voters' names and addresses
 
 	Prober       *Prober       // probes other processes
 	RollCalls    *RollCalls    // probes the seed list

@@ -24,7 +24,7 @@ type Prober struct {
 	// Diagnostics from the last quorum-loss probe. They never affect a decision.
 	candidates atomic.Pointer[[]gossip.Member] // unresponsive processes that may have become voters
 	unproven   atomic.Pointer[[]gossip.Member] // members that the operator must name in Reform
-	newerLog   atomic.Pointer[LogState]        // a voter's log with a newer configuration than ours
+	newerLog   atomic.Pointer[LogState]        // set if a voter has a newer Raft configuration
 	mapped     IDSet                           // servers that seem to have restarted behind a NAT
 }
 

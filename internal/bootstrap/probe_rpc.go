@@ -41,7 +41,7 @@ type ProbeKind uint8
 const (
 	ProbeHandshake      ProbeKind = iota
 	ProbeLeader                   // asks who the leader is; sets ProbeResult.Leader
-	ProbeTakeoverStatus           // pre-takeover probe; sets ProbeResult.TakeoverStatus
+	ProbeTakeoverStatus           // asks whether the target's cluster runs; sets TakeoverStatus
 )
 
 // identityProbe returns the usual request, which only performs the handshake.
@@ -74,7 +74,8 @@ func (pr *Prober) askAt(ctx context.Context, q ProbeRequest, addr string) rules.
 	return pr.Ask(ctx, q, rules.Target{Addr: addr})[0]
 }
 
-// anyoneAt returns a target for each address that accepts whichever server is there.
+// anyoneAt returns a probe target for each address. The targets have no server ID, so they match
+// whichever server responds.
 func anyoneAt(addrs []string) (targets []rules.Target) {
 	for _, addr := range addrs {
 		targets = append(targets, rules.Target{Addr: addr})
@@ -82,7 +83,8 @@ func anyoneAt(addrs []string) (targets []rules.Target) {
 	return targets
 }
 
-// TargetsOf returns a target for each member that only accepts that member's server ID.
+// TargetsOf returns a probe target for each member. Each target matches only that member's server
+// ID.
 func TargetsOf(members ...gossip.Member) (targets []rules.Target) {
 	for _, m := range members {
 		targets = append(targets, rules.Target{Addr: m.Addr, Server: m.Server})
@@ -109,8 +111,8 @@ func (pr *Prober) probe(ctx context.Context, q ProbeRequest, t rules.Target) (ru
 		stream.Close()
 		return answer, nil
 	}
-	// The process completed the handshake, so it is alive. Give the RPC a longer timeout, because a
-	// timeout here would lose a response that could veto a takeover.
+	// The process completed the handshake, so it is alive. Give the RPC a longer timeout, so that we
+	// don't miss a slow response that would prevent a takeover.
 	ctx, cancel := context.WithTimeout(ctx, base.CallTimeout+pr.peers.Backoff())
 	defer cancel()
 	conn := rpc.New(stream, peers.NoHandler{}, pr.cfg.Spawner)
@@ -187,7 +189,8 @@ func answerOf(w wire.Welcome, connected bool, err error) rules.ProbeResult {
 	return a
 }
 
-// outcomeOf classifies a dial that didn't get an explicit refusal in the handshake.
+// outcomeOf maps the error from a dial or RPC to a probe outcome. Explicit handshake refusals are
+// handled by answerOf instead.
 func outcomeOf(connected bool, err error) rules.Outcome {
 	var rejected *mux.RejectedPeerError
 	timedOut := errors.Is(err, context.DeadlineExceeded)

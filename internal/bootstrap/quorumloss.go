@@ -26,8 +26,8 @@ type quorumProbe struct {
 	members map[wire.UUID]gossip.Member // by server
 }
 
-// membersFor returns the gossip members for the given probe results. It takes instance IDs from the
-// responses, because gossip may still have an earlier instance.
+// membersFor returns the gossip members for the given probe results. It prefers the instance IDs in
+// the responses, because gossip may not know yet that a process has restarted.
 func (s quorumProbe) membersFor(some []rules.Probed) (members []gossip.Member) {
 	for _, p := range some {
 		m := s.members[p.ID]
@@ -42,7 +42,9 @@ func (s quorumProbe) membersFor(some []rules.Probed) (members []gossip.Member) {
 // probeQuorum probes the members of a leaderless cluster to find out whether its quorum is lost for
 // good. The caller passes the gossip member list from when we last had a leader.
 func (pr *Prober) probeQuorum(cluster wire.UUID, before []gossip.Member) quorumProbe {
-	if !pr.raft.Runs() { // one live voter is enough to show a client that it should keep waiting
+	// A client first probes a single voter. If that voter is still running, the client leaves recovery
+	// to the voters.
+	if !pr.raft.Runs() {
 		first := rules.QuorumProbe{Cluster: cluster, Voters: pr.probeMembers(pr.anyVoter(cluster))}
 		if len(first.Running()) > 0 {
 			return quorumProbe{QuorumProbe: first}
@@ -51,8 +53,8 @@ func (pr *Prober) probeQuorum(cluster wire.UUID, before []gossip.Member) quorumP
 	return pr.completeProbe(pr.probeVoters(cluster, before))
 }
 
-// probeQuorumForReform is like probeQuorum, but probes every member, because an operator wants to
-// terminate cluster.
+// probeQuorumForReform is like probeQuorum, but probes every member. It is used when an operator
+// calls Reform to terminate the cluster.
 func (pr *Prober) probeQuorumForReform(cluster wire.UUID, before []gossip.Member) quorumProbe {
 	s, others := pr.probeVoters(cluster, before)
 	s.ForReform = true
@@ -94,9 +96,9 @@ func (pr *Prober) anyVoter(cluster wire.UUID) []gossip.Member {
 	return nil
 }
 
-// probeVoters starts a quorum-loss probe with cluster's voters, and also returns the remaining
-// members. If a voter has a newer Raft configuration than this process, it starts over with that
-// configuration.
+// probeVoters performs the first stage of a quorum-loss probe, which covers only the voters. It
+// also returns the remaining members, which it hasn't probed. If a voter has a newer Raft
+// configuration than this process, the probe starts over with that configuration.
 func (pr *Prober) probeVoters(cluster wire.UUID, before []gossip.Member) (quorumProbe, []gossip.Member) {
 	own := pr.LogState()
 	for log := own; ; {
@@ -159,8 +161,9 @@ func (pr *Prober) unlistedVoters(roles map[wire.UUID]planner.Suffrage, listed []
 	return out
 }
 
-// unlistedStandbys returns the standbys in roles that a durable process knows only from its
-// DataDir, for example after a restart. They may have been promoted to voters behind a partition.
+// unlistedStandbys returns the standbys that are in the given Raft configuration but missing from
+// the given gossip member list, for example after this process restarted. They may have been
+// promoted to voters behind a partition. It returns nil if this process has no DataDir.
 func (pr *Prober) unlistedStandbys(roles map[wire.UUID]planner.Suffrage, listed []gossip.Member) (out []gossip.Member) {
 	if pr.cfg.Dir == "" {
 		return nil
@@ -213,7 +216,8 @@ func (pr *Prober) probeMembers(members []gossip.Member) (all []rules.Probed) {
 		}
 		switch liveness, mapped := server.Classify(answers[i]); {
 		case liveness == rules.Replaced:
-			pr.goodbyes.Add(m.Server) // remember it's dead, in case the new process at its address exits
+			// Remember that the server is dead, because we lose the evidence if its replacement exits.
+			pr.goodbyes.Add(m.Server)
 		case mapped:
 			pr.mapped.Add(m.Server)
 		}
@@ -225,7 +229,8 @@ func (pr *Prober) probeMembers(members []gossip.Member) (all []rules.Probed) {
 // keepForOperator saves the unresponsive members in s, so that operator messages can name them.
 func (pr *Prober) keepForOperator(s quorumProbe) {
 	candidates := s.membersFor(s.Candidates())
-	if s.Count().Durable { // Reform is needed anyway, so don't report these as blocking recovery
+	// A durable cluster needs Reform anyway, so don't report these members as blocking recovery.
+	if s.Count().Durable {
 		candidates = nil
 	}
 	slices.SortFunc(candidates, func(a, b gossip.Member) int { return cmp.Compare(a.Name, b.Name) })
@@ -268,7 +273,8 @@ func (pr *Prober) NewestVoters() (others []gossip.Member, all int) {
 	return pr.voters.LatestInstances(servers), all
 }
 
-// addNeededByReform adds unresponsive addresses to NeededByReform, using each address as the name.
+// addNeededByReform adds the given addresses to the list of members that the operator must confirm
+// as stopped (see NeededByReform). Each address also serves as the member's name.
 func (pr *Prober) addNeededByReform(addrs []string) {
 	all := pr.NeededByReform()
 	for _, addr := range addrs {

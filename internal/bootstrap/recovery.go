@@ -34,12 +34,12 @@ const (
 	// recoverEvery is the base interval between attempts at quorum-loss recovery. It is short because
 	// no locks can be granted until recovery succeeds. Large fleets wait longer.
 	recoverEvery = 250 * time.Millisecond
-	// recoverEach is added to the interval between recovery attempts once for each member, so that the
-	// whole fleet makes only a few hundred attempts per second. It also delays the first attempt.
+	// recoverEach is the extra delay per member before each recovery attempt, including the first. It
+	// limits the whole fleet to a few hundred attempts per second.
 	recoverEach = 5 * time.Millisecond
-	// recoverBackoff lengthens the pause after a slow recovery attempt: the pause grows by this
-	// multiple of the time that the attempt took. If peers are responding slowly, more probes would
-	// only make them slower.
+	// recoverBackoff is multiplied by the duration of a recovery attempt, and the result is added to
+	// the pause before the next one. If peers are responding slowly, more probes would only make them
+	// slower.
 	recoverBackoff = 2
 )
 
@@ -60,8 +60,8 @@ func (dr *Driver) gatherMember() rules.Member {
 	// several members, so it is delayed by a multiple of that.
 	const backoffsPerAttempt = 4
 	spread := max(time.Duration(dr.peers.Gossip.Size())*recoverEach, dr.peers.HandoverDelay())
-	// A client also delays its recovery probes while its search for the leader is waiting for a busy
-	// server to respond. Raft servers don't, because there are too few of them to add much load.
+	// A client also delays its recovery probes while it is waiting for a busy server to say who the
+	// leader is. Raft servers skip this delay, because there are too few of them to add much load.
 	if dr.replica == nil {
 		spread = max(spread, dr.peers.QueueDelay())
 	}
@@ -91,12 +91,13 @@ func (dr *Driver) checkForEnd() {
 	dr.notifyStaleJoiners()
 	dr.correctEnded()
 	dr.reformByFile()
-	if !dr.membership.MayGo() { // a process that has left needs no leader
+	if !dr.membership.MayGo() { // a process that has left the cluster doesn't need to recover it
 		dr.stepRecovery(m)
 	}
 }
 
-// stepRecovery takes the next recovery step, given this process's state m.
+// stepRecovery saves the members that a later recovery attempt will probe, and starts an attempt in
+// the background if one is due.
 func (dr *Driver) stepRecovery(m rules.Member) {
 	r := &dr.recovery
 	switch m.Recovery() {
@@ -126,8 +127,8 @@ func (dr *Driver) expediteRecovery() {
 	dr.stepRecovery(m)
 }
 
-// addServers adds the voters, standbys and leaders among members to r.members. We need our own
-// record, because gossip forgets them once they restart.
+// addServers remembers those of the given members that run Raft (voters, standbys and leaders),
+// because gossip forgets them once they restart.
 func (r *recoveryState) addServers(members []gossip.Member) {
 	// Clip the slice so that append copies it, because gossip and a running probe may still be reading
 	// the underlying array.
@@ -143,14 +144,14 @@ func hasInstance(members []gossip.Member, instance wire.UUID) bool {
 	return slices.ContainsFunc(members, func(m gossip.Member) bool { return m.Instance == instance })
 }
 
-// attemptRecovery makes one attempt to get this process out of the leaderless cluster, either by
-// joining another cluster or by establishing that this one is gone for good. m is the process's
-// state when the attempt started.
+// attemptRecovery makes one attempt to get this process out of a leaderless cluster, either by
+// joining another cluster or by establishing that the current one is gone for good.
 func (dr *Driver) attemptRecovery(m rules.Member, cluster wire.UUID, before []gossip.Member) {
 	r := &dr.recovery
 	if m.MayJoinOtherCluster() {
 		if dr.tryJoinOtherCluster(cluster) {
-			_ = dr.onLoop(dr.ctx, func() error { r.probing = false; return nil }) // fails on shutdown
+			// The error is ignored because onLoop only fails during shutdown.
+			_ = dr.onLoop(dr.ctx, func() error { r.probing = false; return nil })
 			return
 		}
 	}
@@ -211,7 +212,7 @@ func (dr *Driver) checkStoredCluster() {
 	}
 }
 
-// HandleClusterEnded handles reporter's notification that a cluster has terminated. It returns an
+// HandleClusterEnded abandons a cluster that another process reports as terminated. It returns an
 // error if this process disagrees and stays in that cluster.
 func (dr *Driver) HandleClusterEnded(ctx context.Context, ev protocol.ClusterEnded, reporter wire.Hello) error {
 	var before []gossip.Member

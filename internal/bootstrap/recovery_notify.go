@@ -15,15 +15,17 @@ import (
 
 // roundTimeout bounds one round of probing the known addresses to learn whether a cluster has
 // terminated or has a successor. It is long enough for two consecutive batches of probes. Reform
-// also uses it for the preceding lookup.
+// also uses it as the timeout for looking up the seed addresses.
 const roundTimeout = 2 * base.ProbeTimeout
 
-// notifyMembers notifies all of a cluster's live members that it has terminated, and reports
-// whether every one that may vote has abandoned it. Gossip isn't a reliable list of recipients: it
-// reports dead processes as alive for several seconds, and may miss live ones after a partition. We
-// therefore correct its list with the quorum-loss probe s. We skip the members that the probe found
-// gone and the potential voters that it found unresponsive, and add everyone who responded to it.
-// The caller may pass additional members that it knows to be running.
+// notifyMembers tells a cluster's live members that the cluster has terminated. It reports whether
+// all recipients that may vote have abandoned the cluster.
+//
+// Gossip alone isn't a reliable list of recipients: it reports dead processes as alive for several
+// seconds, and may miss live ones after a partition. The list is therefore corrected with the
+// results of the given quorum-loss probe. Members that the probe found running are added. Members
+// that are gone, and potential voters that didn't respond, are skipped. The caller may pass
+// additional members that it knows to be running.
 func (pr *Prober) notifyMembers(ev protocol.ClusterEnded, s quorumProbe, more ...gossip.Member) (allAgree bool) {
 	live := append(s.membersFor(s.Running()), more...)
 	silent := s.membersFor(rules.WithLiveness(rules.Unproven, s.Voters, s.Others))

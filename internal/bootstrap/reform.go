@@ -88,8 +88,8 @@ func (dr *Driver) lastEndedCluster() wire.UUID {
 	return wire.NewUUID()
 }
 
-// confirmAtLeader tells a new cluster's leader that its grace period may finish even though some
-// addresses are unaccounted for.
+// confirmAtLeader tells a new cluster's leader that it may finish its grace period even though some
+// seed addresses haven't responded.
 func (dr *Driver) confirmAtLeader(ctx context.Context, gone []string) error {
 	if dr.grace.Status().Grants {
 		return errNothingToRepair
@@ -121,9 +121,9 @@ func (dr *Driver) reformLeaderless(ctx context.Context, cluster wire.UUID, befor
 	return dr.bootstrapWithReachable(ctx, cluster, s)
 }
 
-// checkRememberedServers validates a Reform in a process that started after the voters stopped, and
-// so doesn't know who they were. It returns an error unless this process remembers some Raft
-// servers and each of them either responds or is provably gone.
+// checkRememberedServers decides whether Reform may proceed when this process doesn't know who the
+// voters were, because it started after they stopped. It returns an error unless this process
+// remembers some Raft servers and each of them either responds or is provably gone.
 func (dr *Driver) checkRememberedServers() error {
 	var servers []gossip.Member
 	for server, p := range dr.peers.KnownServers() {
@@ -161,7 +161,8 @@ func (dr *Driver) findSuccessor(ctx context.Context, ended wire.UUID) (name stri
 }
 
 // checkUnnamed probes the seed addresses that the operator didn't list as stopped. It returns an
-// error if so many of them are unresponsive that another cluster's majority could be running there.
+// error if the unresponsive addresses are numerous enough to host a majority of another cluster's
+// voters.
 func (dr *Driver) checkUnnamed(ctx context.Context, gone []string) error {
 	if len(gone) == 0 {
 		return nil
@@ -197,10 +198,12 @@ func (dr *Driver) splitByNames(gone []string) (unnamed []gossip.Member, unplaced
 }
 
 // bootstrapWithReachable makes the reachable processes abandon the cluster and bootstrap a
-// successor. A process is reachable if it is a member that responded, or if it responded and has no
-// cluster. Their number replaces Config.Expect, so that they don't wait for the missing processes.
-// All of them must be told that number, because this process may not be able to bootstrap a cluster
-// itself.
+// successor. This covers the members that responded to a probe, and responsive processes that have
+// no cluster.
+//
+// Config.Expect is lowered to the number of reachable processes, so that they don't wait for the
+// missing ones. Each of them must be told the new value, because this process may not be able to
+// bootstrap a cluster itself.
 func (dr *Driver) bootstrapWithReachable(ctx context.Context, cluster wire.UUID, s quorumProbe) error {
 	running := s.membersFor(s.Running())
 	more := dr.findReachable(cluster, running)
@@ -222,13 +225,13 @@ func (dr *Driver) bootstrapWithReachable(ctx context.Context, cluster wire.UUID,
 	if err := dr.despiteOldHeartbeat(ctx, errHasLeader, func() error { return dr.requestAbandon(ctx, ev) }); err != nil {
 		return err
 	}
-	// Processes that had already abandoned the cluster rejected our call while we were still a member.
-	// Now that we have abandoned it too, try them again.
+	// Processes that had already abandoned the cluster rejected the notification, because we were
+	// still a member. Now that we have abandoned the cluster too, notify them again.
 	_, err = dr.notifyFree(ctx, ev, refused)
 	return err
 }
 
-// reachable holds responsive processes that the quorum-loss probe didn't count.
+// reachable lists the additional live processes that Reform finds after the quorum-loss probe.
 type reachable struct {
 	members []gossip.Member // members of the terminating cluster
 	free    []gossip.Member // processes with no cluster
@@ -267,7 +270,7 @@ func (dr *Driver) findReachable(cluster wire.UUID, counted []gossip.Member) (r r
 
 // notifyFree sends ev to processes that have no cluster, and returns those that rejected the call.
 func (dr *Driver) notifyFree(ctx context.Context, ev protocol.ClusterEnded, free []gossip.Member) (refused []gossip.Member, failed error) {
-	var mu sync.Mutex // guards both results
+	var mu sync.Mutex // guards the two return values
 	dr.peers.ForEach(free, func(m gossip.Member) {
 		_, err := dr.peers.CallAddr(ctx, m.Addr, m.Server, wire.CallClusterEnded, EncodeClusterEnded(ev))
 		mu.Lock()

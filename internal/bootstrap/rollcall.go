@@ -30,9 +30,9 @@ type rateLimit struct {
 }
 
 var (
-	// urgent is the rate limit for a roll call whose result a cluster is waiting for. An unresponsive
-	// address occupies a dial slot until its 2 s timeout, so a new or resuming cluster is delayed by 2
-	// s for every 256 unresponsive addresses.
+	// urgent is the rate limit for a roll call that is holding up a new or resuming cluster. An
+	// unresponsive address occupies a dial slot until it times out, so every 256 such addresses delay
+	// the cluster by two seconds.
 	urgent = rateLimit{dials: 256, lookUp: callEvery}
 	// steady is the rate limit for a leader that is already granting locks.
 	steady = rateLimit{dials: 32, lookUp: 5 * callEvery}
@@ -213,7 +213,8 @@ func inFamily(addrs []string, own netip.AddrPort) []string {
 	return slices.DeleteFunc(addrs, inOtherFamily)
 }
 
-// lookUpIfDue begins a lookup if one is due. rc.mu must be held.
+// lookUpIfDue starts refreshing the seed list in the background, if a refresh is due. rc.mu must be
+// held.
 func (rc *rollCall) lookUpIfDue(limit rateLimit) {
 	if rc.cfg.NoSeeds || rc.looking || time.Since(rc.lookedUp) < limit.lookUp {
 		return
@@ -257,9 +258,9 @@ func (rc *rollCall) dialIfDue(ctx context.Context, limit rateLimit, addrs []stri
 	}
 }
 
-// record runs the given function with rc.mu held to store a dial or lookup result, and signals
-// rc.changed after a short delay. The delay batches results, because evaluating the roll call takes
-// time proportional to the length of the seed list.
+// record stores a dial or lookup result by calling the given function with rc.mu held. It signals
+// rc.changed after a short delay, so that results are evaluated in batches. Batching matters
+// because each evaluation takes time proportional to the length of the seed list.
 func (rc *rollCall) record(store func()) {
 	const delayPerAddress = time.Millisecond / 16
 	rc.mu.Lock()
@@ -278,8 +279,9 @@ func (rc *rollCall) wake() {
 	base.Wake(rc.changed)
 }
 
-// dial probes addr. If the process there isn't in our cluster and gossip doesn't know it, dial
-// starts a gossip sync with it, so that whichever of us has no cluster discovers the other's.
+// dial probes addr. If the process there isn't in our cluster and gossip doesn't know it, dial also
+// starts a gossip sync with that process. If only one side has a cluster, the sync lets the other
+// side discover it.
 func (rc *rollCall) dial(ctx context.Context, addr string) rules.ProbeResult {
 	a := rc.prober.askAt(ctx, ProbeRequest{Limit: base.CallTimeout}, addr)
 	isKnown := func(m gossip.Member) bool {

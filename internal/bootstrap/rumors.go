@@ -30,9 +30,10 @@ type rumors struct {
 	asked     time.Time
 }
 
-// confirmedOnly returns a copy of members without unconfirmed rumors: if a member of a cluster
-// other than own claims that it leads or that its cluster has formed, the claim is cleared until an
-// RPC confirms it. confirmedOnly also starts one such RPC in the background.
+// confirmedOnly returns a copy of the member list without unconfirmed rumors. If a member of
+// another cluster claims to be the leader, or that its cluster has formed, the claim is cleared
+// until an RPC confirms it. confirmedOnly also starts one such RPC in the background, at most once
+// per confirmEvery.
 func (dr *Driver) confirmedOnly(members []gossip.Member, own wire.UUID) (out []gossip.Member) {
 	r := &dr.rumors
 	maps.DeleteFunc(r.confirmed, func(_ rules.Rumor, at time.Time) bool { return time.Since(at) >= confirmedFor })
@@ -55,7 +56,8 @@ func (dr *Driver) confirmedOnly(members []gossip.Member, own wire.UUID) (out []g
 	return out
 }
 
-// confirmRumor probes m, and records what it gossiped as confirmed if the response agrees.
+// confirmRumor probes the source of a rumor, and marks the rumor as confirmed if the response
+// agrees with it.
 func (dr *Driver) confirmRumor(m gossip.Member) {
 	answer := dr.prober.askAt(dr.ctx, leaderProbe(), m.Addr)
 	if !rumorOf(m).IsConfirmed(m.Instance, answer) {

@@ -40,8 +40,9 @@ func (dr *Driver) CheckGossipPartner(addr string, p wire.Welcome) error {
 	return nil
 }
 
-// mayFollow reports whether this process, having lost its leader, may join m's cluster. With
-// neither a seed list nor a witness it can't tell services apart, so it accepts any cluster.
+// mayFollow reports whether this process, having lost its leader, may join the given member's
+// cluster. A process with neither a seed list nor a witness can't tell services apart, so it
+// accepts any cluster.
 func (dr *Driver) mayFollow(m gossip.Member) bool {
 	r := dr.gatherResponder(m.Addr, wire.Welcome{Cluster: m.Cluster, Server: m.Server, Instance: m.Instance, Name: m.Name})
 	r.Listed = r.Listed || dr.foreignPeers.evidenceFor(m.Cluster) != rules.Unlisted
@@ -158,8 +159,8 @@ func (fp *ForeignPeers) report(s rules.ForeignPeer) {
 	fp.host.Go(func() { // exits when the call times out
 		ctx, cancel := context.WithTimeout(fp.ctx, base.CallTimeout)
 		defer cancel()
-		// Ignore errors: gossip's next dial triggers another report, and a leader too old to know this
-		// RPC has no use for one.
+		// Ignore errors. Gossip's next dial triggers another report, and a leader that is too old to know
+		// this RPC wouldn't use the report anyway.
 		_, _ = conn.Call(ctx, wire.CallForeignPeer, encodeForeignPeer(s))
 	})
 }
@@ -196,8 +197,9 @@ func decodeForeignPeer(body []byte) (rules.ForeignPeer, error) {
 }
 
 // withoutUnrecognized hides formed clusters from a newly started process until its seed list shows
-// that they belong to its service. awaitsList reports whether any were hidden. If so, the process
-// must not bootstrap a cluster, because one of them may turn out to be its own service's.
+// that they belong to the same service. awaitsList reports whether any were hidden. If so, the
+// process must not bootstrap a cluster, because a hidden cluster may turn out to be the one that it
+// should join.
 func (dr *Driver) withoutUnrecognized(members []gossip.Member, roll rules.Roll) (_ []gossip.Member, awaitsList bool) {
 	isNewcomer := dr.machine.Cluster().IsZero() && !dr.peers.EverConnected() && !dr.cfg.NoSeeds
 	isOpen := func(m gossip.Member) bool { return m.Open && gossip.IsLive(m) }

@@ -24,9 +24,9 @@ import (
 
 var errNoCluster = errors.New("no leader of another open cluster responded")
 
-// summarize builds our cluster's summary, to be compared with the other cluster's to decide which
-// one terminates. It first commits a barrier, so that a deposed leader can't speak for the cluster
-// with stale state.
+// summarize builds our cluster's summary, which the two leaders use to decide which cluster
+// terminates. It first commits a barrier, so that a deposed leader can't send a summary based on
+// stale state.
 func (gr *Grace) summarize(ctx context.Context, term *leader.Term, other rules.Summary) (rules.Summary, error) {
 	if err := term.Barrier(ctx); err != nil {
 		return rules.Summary{}, err
@@ -52,8 +52,8 @@ func (gr *Grace) summarize(ctx context.Context, term *leader.Term, other rules.S
 	return own, nil
 }
 
-// tryResolveWithOneOf starts split-brain resolution with the cluster at a random one of addrs,
-// unless a resolution is already in progress.
+// tryResolveWithOneOf picks one of the addresses at random and starts split-brain resolution with
+// the cluster there. It does nothing if a resolution is already in progress.
 func (gr *Grace) tryResolveWithOneOf(ctx context.Context, term *leader.Term, addrs []string) (begun bool) {
 	if len(addrs) == 0 {
 		return false
@@ -111,9 +111,9 @@ func (gr *Grace) HandleSplitBrain(ctx context.Context, term *leader.Term, body [
 	return encodeSummary(own), gr.endOrOvertake(ctx, term, own, other)
 }
 
-// endOrOvertake acts on a pair of summaries. If our cluster loses, it commits its own termination,
-// and the members then abandon it (giveup.EndCommitted). If it wins, it advances its fencing tokens
-// past the loser's, so that guards prefer its holders.
+// endOrOvertake compares the two summaries and acts on the result. If our cluster loses, it commits
+// its own termination, and the members then abandon it (giveup.EndCommitted). If our cluster wins,
+// it advances its fencing tokens past the loser's, so that guards prefer the winner's lock holders.
 //
 // One exchange terminates at most one of the two clusters, because both leaders apply the same
 // deterministic rule to the same pair of summaries. Two overlapping exchanges can see different
@@ -142,8 +142,8 @@ func (gr *Grace) endOrOvertake(ctx context.Context, term *leader.Term, own, othe
 	return err
 }
 
-// logResolution logs which cluster terminates. This is only an error if the loser has granted a
-// lock. Processes that start simultaneously can bootstrap two clusters, which then merge
+// logResolution logs which cluster terminates. It only logs at error level if the loser has granted
+// a lock, because processes that start simultaneously can bootstrap two clusters that then merge
 // harmlessly.
 func (gr *Grace) logResolution(own, other rules.Summary) {
 	if own.LoserHasGranted(other) {

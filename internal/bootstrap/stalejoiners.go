@@ -33,7 +33,8 @@ func newStaleJoiners(ev protocol.ClusterEnded) *staleJoiners {
 	return &staleJoiners{ended: ev, since: time.Now(), told: make(map[wire.UUID]time.Time)}
 }
 
-// isDue reports whether m should be notified now.
+// isDue reports whether a process should be told now that the cluster has terminated. Each process
+// is told once, and then periodically for as long as gossip still shows it in that cluster.
 func (l *staleJoiners) isDue(m gossip.Member) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -40,8 +40,8 @@ type Startup struct {
 	leaderAt string
 }
 
-// Pass lets the application start. Call it once the process is ready and, if a dial-back is
-// required, the leader has confirmed that it can dial this process.
+// Pass lets the application start. Call it once the process is ready. If the leader has to confirm
+// that it can dial this process, wait for that confirmation too.
 func (s *Startup) Pass() { s.passed.Store(true) }
 
 // HasPassed reports whether the application may start.
@@ -62,7 +62,8 @@ func (s *Startup) Check() error {
 	return errors.New(advice.HeldBack(verdict, s.lastObstacle(), seen))
 }
 
-// decide evaluates facts, and marks startup as passed if the verdict allows it.
+// decide returns the startup verdict, and marks startup as passed if the application may start even
+// though this process isn't ready.
 func (s *Startup) decide(facts rules.Startup) rules.StartupVerdict {
 	verdict := facts.Verdict()
 	switch {
@@ -155,7 +156,7 @@ func (s *Startup) showsUndialableLeader(record witness.Record) bool {
 	}
 	listed, _ := s.peers.LookUpSeeds(s.ctx) // ignore the error: gossip's own lookups log it
 	if advertised.Outcome == rules.OtherSecret && slices.Contains(listed, server.Addr) {
-		return false // every address would reject us, so don't bother probing them
+		return false // our secret would be rejected at every address, so skip the probes
 	}
 	listed = slices.DeleteFunc(slices.Clone(listed), func(addr string) bool { return addr == server.Addr })
 	for _, batch := range s.inBatches(listed, s.leaderAt) {
@@ -208,10 +209,10 @@ func (s *Startup) findObstacle(facts rules.Startup) (_ rules.Sighting, found boo
 	return rules.Sighting{}, false
 }
 
-// inBatches splits the other processes' seed addresses into batches, in probing order. The address
-// at which the previous search for a possible leader stopped gets the first batch to itself. If
-// nothing has changed, the search stops there again, so a process that waits for hours probes just
-// one address per round.
+// inBatches splits the other processes' seed addresses into batches, in probing order. The first
+// batch holds only the address at which the previous search stopped, if that address is still
+// listed. If nothing has changed, the search stops there again, so a process that waits for hours
+// probes just one address per round.
 func (s *Startup) inBatches(listed []string, last string) [][]string {
 	addrs := slices.DeleteFunc(inFamily(listed, s.peers.Gossip.Advertised()), s.isOwnAddr)
 	batches := slices.Collect(slices.Chunk(addrs, slowDials))

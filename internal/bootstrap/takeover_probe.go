@@ -23,8 +23,8 @@ import (
 // responses.
 
 // Inquire runs the pre-takeover probe. It returns this process's own status, plus those of the
-// processes at the addresses in r, Peers and gossip. If one of them belongs to a running cluster,
-// it also starts a gossip sync with that process.
+// processes at the addresses known from the record, Peers and gossip. It also starts a gossip sync
+// with any responder that belongs to a running cluster.
 func (h *witnessHost) Inquire(r witness.Record) (answers []rules.TakeoverStatus) {
 	if !h.cfg.NoSeeds {
 		h.peers.RefreshSeeds(h.ctx, base.ProbeTimeout)
@@ -72,8 +72,8 @@ func (dr *Driver) ownStatement(ctx context.Context) (rules.TakeoverStatus, error
 
 // HandleTakeoverProbe handles wire.CallTakeoverProbe. Processes without a witness respond too.
 func (dr *Driver) HandleTakeoverProbe(ctx context.Context) ([]byte, error) {
-	// The sender wants to take over and is waiting for us to abandon our cluster, so check now whether
-	// we should.
+	// The sender wants to take over and is waiting for us to abandon our cluster. Check right away
+	// whether that cluster should be abandoned.
 	if err := dr.requestRecovery(ctx); err != nil {
 		return nil, err
 	}

@@ -22,14 +22,14 @@ import (
 type TTL struct {
 	env
 
-	announced atomic.Int64  // see updateLongest; 0 if not known yet
-	logged    time.Duration // see warnOfDifference
+	announced atomic.Int64  // the longest advertised SessionTTL; 0 if not known yet
+	logged    time.Duration // the cluster's SessionTTL when warnOfDifference last warned
 
 	mu          sync.Mutex    // guards the fields below
 	current     time.Duration // 0 if not received yet
 	receivedAt  time.Time     // when the session was last created or renewed, or zero
 	previous    time.Duration // the longest earlier value that a process may rely on
-	previousEnd time.Time     // when nobody relies on an earlier value anymore
+	previousEnd time.Time     // when the last session that uses an earlier value expires
 }
 
 // Set records the cluster's SessionTTL from a leader's response. It does not block.
@@ -101,8 +101,8 @@ func (t *TTL) longest() time.Duration {
 	return wire.MaxHeldFor // gossip hasn't started, so assume the maximum
 }
 
-// updateLongest updates longest from gossip. A member that failed long ago does not count, because
-// its session has expired.
+// updateLongest recomputes the longest SessionTTL that any member advertises through gossip. A
+// member that failed long ago does not count, because its session has expired.
 func (t *TTL) updateLongest() {
 	now := time.Now()
 	longest := t.cfg.SessionTTL

@@ -30,7 +30,8 @@ func (v *Voters) remember() {
 	voters := make(map[wire.UUID]gossip.Member)
 	roles, known := v.raft.Roles()
 	votes := func(m gossip.Member) bool {
-		announcesVote := !known && (m.Voter || m.Leader) // only trust gossip if we don't run Raft
+		// Only rely on the role that a member gossips if this process doesn't run Raft.
+		announcesVote := !known && (m.Voter || m.Leader)
 		return m.Cluster == cluster && (roles[m.Server] == planner.Voter || announcesVote)
 	}
 	if old := v.records.Load(); old != nil && (known || v.contact.Leaderless()) {
@@ -51,8 +52,8 @@ func (v *Voters) remember() {
 	v.records.Store(&voters)
 }
 
-// remembered returns the saved record for a voter that gossip doesn't know about. If its name is
-// unknown, the address is used instead, or failing that the server ID.
+// remembered returns the saved details of a voter that gossip doesn't know about. If the voter's
+// name is unknown, its address serves as the name, or failing that its server ID.
 func (v *Voters) remembered(server wire.UUID) gossip.Member {
 	if voters := v.records.Load(); voters != nil {
 		if m, ok := (*voters)[server]; ok {
@@ -125,7 +126,8 @@ func (v *Voters) Missing() []gossip.Member {
 	return slices.DeleteFunc(others, gossip.IsLive)
 }
 
-// IsRestartOf reports whether the first member is the second one, restarted under a new server ID.
+// IsRestartOf reports whether a member is a restart of an earlier one: it is alive and has the same
+// name but a new server ID, and the earlier member has stopped.
 func IsRestartOf(later, earlier gossip.Member) bool {
 	isOtherServer := later.Server != earlier.Server && !later.Server.IsZero()
 	// Gossip reports a dead process as alive for several seconds, so also treat the old process as

@@ -57,8 +57,8 @@ func (h *witnessHost) AddFacts(f *witness.Facts) {
 
 // Reconcile abandons this process's cluster if the witness record shows that it was replaced.
 func (h *witnessHost) Reconcile(ctx context.Context, f witness.Facts) error {
-	// A new heartbeat proves that the recorded cluster is alive, whatever an operator or a probe
-	// claimed.
+	// A new heartbeat proves that the recorded cluster is alive, so discard any earlier report from an
+	// operator or a probe that it had stopped.
 	if f.HasJustSeenHeartbeat() {
 		h.ended.Drop(f.Seen.Cluster)
 		h.identity.setReformConfirmed(false)

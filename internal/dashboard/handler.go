@@ -154,8 +154,8 @@ func (h *Handler) index(w http.ResponseWriter, r *http.Request) error {
 func (h *Handler) overview(w http.ResponseWriter, r *http.Request) error {
 	o := h.Overview(r.Context())
 	o.NoOperator = h.Operator == nil
-	// The Operator callback may be slow, so only call it if the page has an action to offer or
-	// explicitly asks for the check.
+	// The Operator callback may be slow, so only call it if there is an action to offer, or if the
+	// request explicitly asks for the authorization check.
 	asked := len(o.Gone) > 0 || r.URL.Query().Has("operator") || slices.ContainsFunc(o.Findings, diagnose.Finding.Forceable)
 	allowed := asked && h.isOperator(r)
 	return h.pages.render(w, asJSON(w, "", struct {

@@ -18,7 +18,8 @@ import (
 
 var symbols = map[diagnose.Level]string{diagnose.OK: "●", diagnose.Warn: "▲", diagnose.Bad: "■"}
 
-// writeOverview writes the headline, the findings, the waiting keys and the jobs for a terminal.
+// writeOverview writes o as plain text: the headline, the findings, the keys that have waiters, and
+// the jobs.
 func writeOverview(w io.Writer, o diagnose.Overview) { writeAdvised(w, o, AnyURL) }
 
 // writeAdvised is like writeOverview, but uses address as the dashboard's URL in suggested
@@ -90,7 +91,8 @@ func actionText(o diagnose.Overview, f diagnose.Finding, address string) string 
 	case o.NoOperator:
 		return "Config.Operator is not set, so only the program can reform the cluster, with Cluster.Reform. " +
 			"If you use a DataDir, a file named reform in it has the same effect. Otherwise, stop all processes and start them again."
-	// Suggest a reform. The command needs no process names, because the CLI lists them and prompts.
+	// Suggest the reform command. It needs no process names, because the CLI lists the processes and
+	// prompts the user.
 	case !f.Forceable():
 		return commandLine("reform", address)
 	}
@@ -137,7 +139,8 @@ func witnessText(o diagnose.Overview) string {
 	if !w.LastSuccess.IsZero() {
 		last = "last success " + diagnose.Age(o.At.Sub(w.LastSuccess)) + " ago"
 	}
-	if !w.InUse && !o.Proven && w.LastSuccess.IsZero() { // this process has never read the record
+	// This process has never read the witness record.
+	if !w.InUse && !o.Proven && w.LastSuccess.IsZero() {
 		return "Witness unknown, " + last + "."
 	}
 	if !w.InUse && w.Error != "" {

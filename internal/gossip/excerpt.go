@@ -34,8 +34,8 @@ type cachedMemberList struct {
 	until time.Time
 }
 
-// trim removes the nodes that the recipient doesn't need from p, an outgoing member list. If p is
-// any other kind of stream message, it is returned unchanged.
+// trim takes an outgoing member list, and returns it without the nodes that the recipient doesn't
+// need. Any other kind of stream message is returned unchanged.
 func (t *transport) trim(p []byte, reader Meta) []byte {
 	if reader.Instance.IsZero() {
 		return p
@@ -132,7 +132,8 @@ func (t *table) excerpt(list *cachedMemberList, reader Meta) (nodes []filter.Nod
 	return nodes
 }
 
-// isCurrent reports whether l shows the process as alive, with exactly the metadata m.
+// isCurrent reports whether the cached list shows the process described by m as alive, and with the
+// same metadata.
 func (l *cachedMemberList) isCurrent(m Meta) bool {
 	entry, isWritten := l.nodes[m.Instance.String()]
 	if !isWritten || entry.State != memberlist.StateAlive {

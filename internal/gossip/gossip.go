@@ -25,9 +25,9 @@ type Config struct {
 	Self  Meta
 	Group string // processes of other groups are ignored
 
-	// Stored is a previously saved server ID that this process may adopt while Self.Server is still
-	// zero. Any other process with that ID is always included in the member list, so that duplicates
-	// can be detected.
+	// Stored is a server ID that was saved earlier, and that this process may reuse as long as
+	// Self.Server is zero. The member list always includes any other process that has this ID, so that
+	// duplicates can be detected.
 	Stored wire.UUID
 
 	// Keys encrypt all packets and streams. There are at most eight, of KeySize bytes each. The first
@@ -89,7 +89,7 @@ type Gossip struct {
 	slowLookups bool // true if the next seed lookup gets the long timeout; owned by lookUpSeeds
 
 	changed          chan struct{} // cap 1: signals that Members may have changed
-	update           chan struct{} // cap 1: our own metadata changed
+	update           chan struct{} // cap 1: signals that this process's metadata changed
 	recheck          chan struct{} // cap 1: reevaluate whether peers are missing
 	rediscover       chan struct{} // cap 1: Rediscover was called
 	abandonedCluster chan struct{} // cap 1: this process abandoned a formed cluster
@@ -225,9 +225,9 @@ func (g *Gossip) Members() []Member { return g.members.list() }
 // seen in the last five minutes.
 func (g *Gossip) ForeignMembers() []Member { return g.members.listForeign() }
 
-// ForeignMembersSinceOpening returns the subset of ForeignMembers that was seen after this
-// process's cluster formed. Foreign members seen only before then may have died along with an
-// earlier cluster, so they are worth probing but shouldn't be reported.
+// ForeignMembersSinceOpening is like ForeignMembers, but returns only the processes that were seen
+// after this process's cluster formed. The others may have died along with an earlier cluster, so
+// they are worth probing but shouldn't be reported.
 func (g *Gossip) ForeignMembersSinceOpening() []Member { return g.members.listForeignSinceOpening() }
 
 // Changed returns a channel that receives a value when Members may have changed. On a voter or
@@ -392,8 +392,8 @@ type chanMutex chan struct{} // a channel with capacity 1
 func (t chanMutex) lock()   { t <- struct{}{} }
 func (t chanMutex) unlock() { <-t }
 
-// isLagging reports whether scheduling lag is too high for this process to read a probe's ack
-// before the probe times out.
+// isLagging reports whether scheduling delays are so long that a probe would time out before this
+// process could read the reply.
 func (cfg *Config) isLagging() bool {
 	const hops = 8 // message hops in a probe over a stream, each delayed by the lag
 	return cfg.Lag.Extension(hops) > probeTimeout

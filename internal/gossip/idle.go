@@ -20,9 +20,9 @@ import (
 type idleSleep struct {
 	lastActivity atomic.Pointer[time.Time] // time of the last markActive call; nil if none
 	wake         chan struct{}             // cap 1: wakes the gossip goroutine
-	// emptyPacket is the byte limit that memberlist passes to GetBroadcasts when the packet it is
-	// building is still empty. The limit is smaller if the packet already holds a probe or an ack,
-	// which is how we recognize the calls that must not block.
+	// emptyPacket is the space available in an empty packet, in bytes. memberlist passes a smaller
+	// limit to GetBroadcasts if the packet already holds a message, such as a probe or an ack. In that
+	// case GetBroadcasts must not block.
 	emptyPacket int
 }
 
@@ -67,8 +67,8 @@ func (g *Gossip) sleep(d time.Duration) error {
 func (g *Gossip) GetBroadcasts(_, room int) [][]byte {
 	defer g.cfg.Spawner.Catch(nil)
 	hasMessage := room != g.idle.emptyPacket
-	// On a client in a large fleet, the gossip goroutine goes straight back to sleep after a
-	// membership change. Otherwise each change would keep all clients awake at the same time.
+	// Stay awake after a membership change, unless this process is a client in a large fleet. There,
+	// each change would keep all the clients awake at the same time.
 	if hasMessage || g.idle.wasActive() && !g.Partial() {
 		return nil
 	}

@@ -10,8 +10,8 @@ import (
 // If we counted every instance, a few repeatedly restarting processes would look like a large fleet
 // and would stop listing each other. We therefore count only the latest instance of each process.
 
-// supersedes reports whether the first argument describes a later run (instance) of the same
-// process as the second.
+// supersedes reports whether m is a restart of the older process: it has the same name and address,
+// but a later start time.
 func supersedes(m, old Meta) bool {
 	return m.Name == old.Name && m.Addr == old.Addr && m.Started > old.Started
 }
@@ -86,10 +86,12 @@ func LatestInstance(server wire.UUID, all []Member) (latest Member, ok bool) {
 	return latest, ok
 }
 
-// IsLaterInstance reports whether the first of two runs (instances) of a server should be
-// considered the more recent one. Gossip can list both, because a server with a DataDir keeps its
-// ID across restarts, and it takes seconds to notice that the previous run exited. Alive ranks
-// above Suspect, which ranks above all other states. Ties go to the most recently discovered run.
+// IsLaterInstance compares two runs (instances) of a server, and reports whether the first should
+// be considered more recent. It prefers Alive to Suspect, and Suspect to any other state. In a tie,
+// it prefers the run that was discovered last.
+//
+// Gossip can list two runs of one server because a server with a DataDir keeps its ID across
+// restarts, and it takes seconds to notice that the previous run exited.
 func IsLaterInstance(m, old Member) bool {
 	better := rankOf(m.State) - rankOf(old.State)
 	return better > 0 || better == 0 && cameLater(m, old)
@@ -122,9 +124,9 @@ func LatestByAddr(all []Member) map[string]Member {
 	return latest
 }
 
-// isReplaced reports whether the given member is unresponsive, and a responsive process was
-// discovered at its address in a later exchange of member lists. Comparing the two states alone
-// isn't enough, because a dead process stays Alive until it is probed.
+// isReplaced reports whether the given member is Suspect, and an Alive process was discovered at
+// the same address in a later exchange of member lists. The order of discovery matters because the
+// Alive process could be the dead one: it stays Alive until it is probed.
 func isReplaced(old Member, all []Member) bool {
 	return old.State == Suspect && slices.ContainsFunc(all, func(m Member) bool {
 		return m.State == Alive && m.Addr == old.Addr && m.Since.Sub(old.Since) >= sameExchange

@@ -21,13 +21,16 @@ import (
 // other. A process therefore keeps searching for peers for as long as it runs. Many addresses may
 // have nothing listening, so attempts run concurrently.
 
-// Peer search timing. While this process knows no peers, or fewer than it expects, the search backs
-// off exponentially from firstRetry to fastRetry. Otherwise it runs every slowRetry, so that the
-// two sides of a healed partition find each other again. A call to Rediscover shortens that slow
-// wait to firstRediscover. On repeated calls the shortened wait doubles, up to slowRetry.
+// Timing of the search for peers. While this process knows no peers, or fewer than it expects, the
+// delay between searches grows exponentially from firstRetry to fastRetry. Once it knows enough
+// peers, it still searches every slowRetry, so that the two sides of a healed partition find each
+// other again.
+//
+// Rediscover shortens the delay from slowRetry to firstRediscover. If Rediscover keeps being
+// called, the shortened delay doubles after each search, up to slowRetry.
 const (
 	firstRetry      = 50 * time.Millisecond // initial backoff; processes often start together
-	fastRetry       = 2 * time.Second       // backoff cap; low, as startup may be waiting
+	fastRetry       = 2 * time.Second       // maximum backoff; short, so startup isn't delayed
 	slowRetry       = 2 * exchangeInterval
 	firstRediscover = base.RefreshInterval
 
@@ -51,13 +54,14 @@ const (
 type seedTable struct {
 	own []netip.AddrPort
 
-	mu        sync.Mutex              // guards the fields below
-	exchanged bool                    // true once we exchanged member lists with any address
-	tried     map[netip.AddrPort]bool // known addresses; true once an attempt has finished
-	learned   []string                // the last result of Config.Seeds
-	current   []netip.AddrPort        // the parsed seed addresses, excluding our own
-	old       []netip.AddrPort        // resolved addresses from Config.Remembered
-	inFlight  map[netip.AddrPort]bool // addresses being tried; true if from Config.Remembered
+	mu        sync.Mutex // guards the fields below
+	exchanged bool       // true once we exchanged member lists with any address
+	// tried maps each known address to whether an attempt to reach it has finished.
+	tried    map[netip.AddrPort]bool
+	learned  []string                // the last result of Config.Seeds
+	current  []netip.AddrPort        // the parsed seed addresses, excluding our own
+	old      []netip.AddrPort        // resolved addresses from Config.Remembered
+	inFlight map[netip.AddrPort]bool // addresses being tried; true if from Config.Remembered
 }
 
 func (b *seedTable) init(advertise netip.AddrPort, bound net.Addr) {
@@ -103,9 +107,9 @@ func (b *seedTable) appendAddrs(list []netip.AddrPort, addrs []string) []netip.A
 	return list
 }
 
-// begin picks random addresses to try, marks them as in flight, and returns them. It tops up the
-// attempts in flight to n for seeds, and to minAttempts for addresses from Config.Remembered. It
-// never picks an address in the skip set.
+// begin picks random addresses to try, marks them as in flight, and returns them. It picks enough
+// to have up to n seed addresses in flight, plus up to minAttempts addresses from
+// Config.Remembered. Addresses in the skip set are never picked.
 func (b *seedTable) begin(n int, skip map[netip.AddrPort]bool) []netip.AddrPort {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -118,9 +122,9 @@ const (
 	seedAddrs       = false
 )
 
-// pick chooses random addresses from a list of either seeds or remembered addresses
-// (Config.Remembered), until n of that kind are in flight. The boolean parameter is true for
-// remembered addresses. b.mu must be held.
+// pick chooses random addresses from the given list and marks them as in flight, until n addresses
+// of the same origin are in flight. The origin is either seedAddrs (Config.Seeds) or
+// rememberedAddrs (Config.Remembered). b.mu must be held.
 func (b *seedTable) pick(from []netip.AddrPort, n int, old bool, skip map[netip.AddrPort]bool) []netip.AddrPort {
 	for _, o := range b.inFlight {
 		if o == old {
@@ -180,7 +184,7 @@ func (g *Gossip) joiner() {
 		return
 	}
 	wait := firstRetry // next backoff to use while peers are missing
-	// soon is the shortened wait that replaces slowRetry if Rediscover is called.
+	// If Rediscover is called, we wait for this long between searches instead of slowRetry.
 	soon := firstRediscover
 	since := time.Now() // when we began to ramp up the number of concurrent attempts
 	for {
@@ -217,9 +221,9 @@ func (g *Gossip) joiner() {
 
 func jitter(d time.Duration) time.Duration { return d/2 + base.Jitter(d) }
 
-// lookUpSeeds refreshes the seed list and the remembered addresses. Whenever a lookup times out, it
-// switches between a short and a long timeout. The long one lets a slow lookup succeed, while the
-// short one limits how long a hung lookup delays attempts at all the other addresses.
+// lookUpSeeds refreshes the seed list and the remembered addresses. Each time the seed lookup times
+// out, the next one switches from the short timeout to the long one, or back. The long timeout lets
+// a slow lookup succeed. The short one keeps a hung lookup from holding up the search for long.
 func (g *Gossip) lookUpSeeds() {
 	limit := lookupTimeout
 	if g.slowLookups {
@@ -283,10 +287,12 @@ const (
 	pauseClosed
 )
 
-// pause waits for d before the peer search tries its addresses again. If enough peers are known,
-// the caller also passes a shorter, positive duration, which replaces d if Rediscover is called. In
-// that case the wait also stops early if peers go missing. pause always returns immediately if this
-// process abandons its cluster, because another cluster may now accept the process.
+// pause waits for d between two searches for peers. It returns early on Close, or if this process
+// abandons its cluster, because another cluster may then accept the process.
+//
+// The second duration is positive only when enough peers are known. In that case, a call to
+// Rediscover shortens the wait to that duration, and the wait ends immediately if too few peers
+// remain.
 func (g *Gossip) pause(d, soon time.Duration) pauseResult {
 	began := time.Now()
 	end := pauseElapsed

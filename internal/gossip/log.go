@@ -80,7 +80,8 @@ const (
 	streamInput inputKind = "stream"
 )
 
-// reject reports and logs input that the filter rejected. It ignores other errors.
+// reject handles an error from reading a packet or stream. If the filter rejected the input, it
+// calls Config.Rejected and logs a rate-limited warning. Other errors are ignored.
 func (t *transport) reject(what inputKind, from net.Addr, err error) {
 	var rejection *filter.Rejection
 	if !errors.As(err, &rejection) {

@@ -76,7 +76,7 @@ var (
 type table struct {
 	log     *slog.Logger
 	repeats base.KeyedLogLimiter
-	stored  wire.UUID // server ID that this process may adopt (Config.Stored)
+	stored  wire.UUID // saved server ID that this process may reuse; see Config.Stored
 	probes  probeCounts
 
 	mu             sync.Mutex // guards the fields below
@@ -154,7 +154,8 @@ func (t *table) setSelf(m Meta) bool {
 	t.switchCluster(m.Cluster)
 	t.self = m
 	t.listed = nil
-	for _, r := range t.rows { // once our cluster forms, peers may turn out to be in another one
+	// Once our cluster has formed, some peers may turn out to belong to a different cluster.
+	for _, r := range t.rows {
 		r.foreign = t.isForeign(r.Meta)
 		if r.foreign && r.State == Alive {
 			t.keepForeign(r.Meta, t.foreign[r.Instance].sinceOpening)
@@ -163,9 +164,9 @@ func (t *table) setSelf(m Meta) bool {
 	return true
 }
 
-// isForeign reports whether m and this process belong to different formed clusters. If either
-// cluster is still forming, the two need to see each other so that the forming one can be
-// abandoned.
+// isForeign reports whether m and this process belong to different clusters that have both formed.
+// A cluster that is still forming doesn't count: its processes must be able to see the other
+// cluster, so that they can abandon their own.
 func (t *table) isForeign(m Meta) bool {
 	return m.inOpenCluster() && t.self.inOpenCluster() && m.Cluster != t.self.Cluster
 }
@@ -281,8 +282,8 @@ func (t *table) checkAlive(node string, m Meta) error {
 	return nil
 }
 
-// put records the state that memberlist reported for n. It reports whether Members shows the change
-// immediately, as opposed to the change being batched or ignored.
+// put records the state that memberlist reported for n. It returns true if the change is
+// immediately visible in Members, and false if the change was batched or ignored.
 func (t *table) put(n *memberlist.Node, s State) bool {
 	m, err := parseNode(n)
 	if err != nil {
@@ -374,7 +375,7 @@ func (t *table) heard(node string) {
 	}
 }
 
-// missed records that node didn't ack a probe.
+// missed records that the named node didn't acknowledge a probe.
 func (t *table) missed(node string) {
 	t.probes.missed.Add(1)
 	t.mu.Lock()
@@ -420,10 +421,10 @@ func (g *Gossip) ClustersByAddr() map[string]wire.UUID {
 	return at
 }
 
-// NoteDisplaced records that a different server responded at addr, where gossip still lists server.
-// The peer search normally skips the addresses of live members, so without this it wouldn't find
-// the new process until the old one was marked Failed. That takes a long time if most members have
-// restarted.
+// NoteDisplaced records that gossip lists the given server at addr, but a different server
+// responded there. This makes the search for peers try addr, although it normally skips the
+// addresses of live members. Otherwise the new process wouldn't be found until the old one was
+// marked Failed, which takes a long time if most members have restarted.
 func (g *Gossip) NoteDisplaced(server wire.UUID, addr string) {
 	t := &g.members
 	t.mu.Lock()
@@ -468,8 +469,8 @@ func (t *table) recordForeign(m Meta) {
 	t.keepForeign(m, true)
 }
 
-// keepForeign adds m to the known members of other clusters, unless maxForeign are already known.
-// t.mu must be held.
+// keepForeign records m as a member of another cluster, and drops expired records. It doesn't add a
+// new record if there are already maxForeign of them. t.mu must be held.
 func (t *table) keepForeign(m Meta, sinceOpening bool) {
 	now := time.Now()
 	for id, c := range t.foreign {
@@ -482,9 +483,9 @@ func (t *table) keepForeign(m Meta, sinceOpening bool) {
 	}
 }
 
-// forgetForeignAt removes m, a live peer of ours, from the known members of other clusters, along
-// with earlier processes at m's address. Otherwise they would be reported as members of another
-// cluster again once m stops. t.mu must be held.
+// forgetForeignAt is called when m is a live peer of ours. It deletes any record that shows m, or
+// an earlier process at the same address, as a member of another cluster. Otherwise those records
+// would be reported again once m stops. t.mu must be held.
 func (t *table) forgetForeignAt(m Meta) {
 	maps.DeleteFunc(t.foreign, func(_ wire.UUID, c foreignMember) bool { return c.Addr == m.Addr && c.Started <= m.Started })
 }
@@ -557,7 +558,7 @@ func (t *table) relist(now time.Time) {
 	self := Member{Meta: t.self, State: Alive, Since: t.since}
 	all := make([]Member, 0, 1+len(t.sorted))
 	t.listedUntil = now.Add(deadFor)
-	until := func(at time.Time) { // makes the cached list expire by the given time
+	until := func(at time.Time) { // moves the cache's expiry earlier, to the given time
 		if at.After(now) && at.Before(t.listedUntil) {
 			t.listedUntil = at
 		}

@@ -24,7 +24,7 @@ const MaxMeta = memberlist.MetaMaxSize
 type Meta struct {
 	Instance wire.UUID // random ID for this run of the process
 	Server   wire.UUID // Raft server ID
-	Cluster  wire.UUID // zero if the process knows no cluster
+	Cluster  wire.UUID // cluster ID; zero if the process doesn't know of a cluster
 	Name     string
 	Addr     string // host:port that peers dial
 	Term     uint64 // Raft term; if two processes claim leadership, the higher term wins
@@ -39,7 +39,9 @@ type Meta struct {
 	Leader  bool
 	Standby bool
 	Leaving bool // the process is leaving or has left
-	Overdue bool // a leaving voter can't wait any longer for another process to take its vote
+	// Overdue is true if the process is a voter that is leaving, and can't wait any longer for another
+	// process to replace it.
+	Overdue bool
 
 	OmitsSelf bool // the process's seed list (Peers and Discover) lacks its own address
 	Exhausted bool // accepting connections recently failed for lack of descriptors or memory
@@ -50,21 +52,22 @@ type Meta struct {
 	// SharesLease is true if the process has a Config.Witness, and runs a library version that can
 	// obtain the witness lease through the leader.
 	SharesLease bool
-	// Unverified is true if the process has a Config.Witness, but has yet to prove that it can use its
-	// cluster's record in that store, for example by seeing the leader's heartbeat advance.
+	// Unverified is true if the process has a Config.Witness, but hasn't yet proved that it can use
+	// the record that its cluster keeps in the witness. One such proof is seeing the leader's
+	// heartbeat advance.
 	Unverified bool
 
 	Zone    FailureDomain // hash of the process's Config.Zone
 	Machine FailureDomain // hash of the kernel's boot ID
-	// PlatformZone is the hash of the zone that the process's Config.Platform reports. If PlatformZone
-	// is set, Meta.Zone identifies the node that the process runs on, rather than a zone.
+	// PlatformZone is the hash of the zone reported by the process's Config.Platform. If it is set,
+	// the Zone field identifies the host that the process runs on, rather than a zone.
 	PlatformZone FailureDomain
 
 	SessionTTL time.Duration // at most wire.MaxHeldFor; sent in milliseconds, rounded up
 
 	MaxState int64 // the process's memory limit for lock state, in bytes; 0 means no limit
-	// Capacity is what the MaxState limit would be if the application used no heap. Unlike that limit,
-	// it is equal on identically sized pods.
+	// Capacity is the value that MaxState would have if the application used no heap memory. Unlike
+	// MaxState, it is the same on all pods of the same size.
 	Capacity int64
 
 	Started uint64 // join time on the process's wall clock (see Millis); only for ordering
@@ -94,7 +97,7 @@ const (
 	machineShift      = zoneShift + failureDomainBits
 )
 
-// MaxFormat bounds Meta.Format.
+// MaxFormat is the highest log format version that Meta.Format can hold.
 const MaxFormat = 255
 
 const (
@@ -150,10 +153,11 @@ func (m Meta) encode() []byte { return m.encodeWith(0) }
 // maxFiller is the maximum size in bytes of the filler, the padding at the end of an encoded Meta.
 const maxFiller = 31
 
-// fillerStart returns the leading bytes of the filler, the padding at the end of an encoded Meta.
-// They hold MaxState, Capacity and PlatformZone, because there are no flag bits left. Older
-// releases send zeros for the values they don't know about, which decode as no limit, a Capacity
-// equal to MaxState, and no zone.
+// fillerStart returns the first bytes of the padding (the filler) that ends an encoded Meta.
+// MaxState, Capacity and PlatformZone are stored there, because the flags have no bits left.
+//
+// Older releases send zeros for the fields they don't know about. A zero MaxState means no limit, a
+// zero Capacity decodes as MaxState, and a zero PlatformZone means no zone.
 func (m Meta) fillerStart() []byte {
 	capacity := int64(0)
 	if m.MaxState > 0 && m.Capacity > m.MaxState {

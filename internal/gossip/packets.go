@@ -13,7 +13,7 @@ import (
 
 // packetCarrier sends and receives packets, over UDP or over streams. Any packet may be lost.
 type packetCarrier interface {
-	// send never blocks, and may retain b.
+	// send queues a packet for the given address. It never blocks, and may retain b.
 	send(b []byte, to netip.AddrPort)
 	// receive waits for the next packet, which is valid until the next call. Only one goroutine may
 	// call it. ok is false once the carrier is closed.

@@ -27,7 +27,7 @@ import (
 // these acks to detect a dead stream and dial again; the kernel would retry for about 15 minutes.
 // The first packet to an address opens a stream, and an idle stream is closed.
 type PacketStreams struct {
-	Local net.Addr // the address of the listener, which is never tried as a seed
+	Local net.Addr // the listener's address; the search for peers skips it
 	// Dial opens a packet stream to an IP:port, and Accept returns the next incoming one. They have
 	// the same contracts as Config.Dial and Config.Accept.
 	Dial   func(ctx context.Context, addr string) (net.Conn, error)
@@ -87,7 +87,7 @@ func (c *streamCarrier) close() {
 
 // Limits on outgoing traffic. Packets that would exceed them are dropped.
 const (
-	maxDestinations  = 256 // addresses that have a stream or a failed dial
+	maxDestinations  = 256 // addresses tracked, including those whose dial failed
 	maxDials         = 64  // concurrent dials
 	destinationQueue = 32  // queued packets for each address
 	gatherBytes      = 16 << 10
@@ -210,7 +210,7 @@ func (c *streamCarrier) serve(p *destination) {
 		<-p.queue
 	}
 	switch {
-	case c.dests[p.to] != p: // p was evicted, so there is nothing to update
+	case c.dests[p.to] != p: // the destination was evicted, so there is nothing to update
 	case err == nil:
 		delete(c.dests, p.to)
 	case time.Since(began) < busyFor: // the dial failed, or the stream closed immediately
@@ -265,7 +265,8 @@ func appendFrame(buf, b []byte) []byte {
 	return append(binary.BigEndian.AppendUint16(buf, uint16(len(b))), b...)
 }
 
-// acks tracks how long an ack has been outstanding.
+// acks reads the acknowledgments on an outgoing stream, and tracks how long the sender has been
+// waiting for one.
 type acks struct {
 	began time.Time
 	since atomic.Int64 // time of the oldest unacked write, in ns since acks.began; 0 if none
@@ -297,7 +298,7 @@ func (a *acks) read(nc net.Conn) {
 
 // Limits on incoming streams.
 const (
-	maxSources = 512 // maximum open streams; one more evicts the stream idle the longest
+	maxSources = 512 // maximum open streams; at the limit, the longest idle one is evicted
 	// idleIn is how long an incoming stream may be idle. A live sender closes its idle stream after
 	// idleOut, so a stream that is idle for twice as long has probably lost its sender.
 	idleIn       = 2 * idleOut

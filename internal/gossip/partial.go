@@ -26,8 +26,8 @@ const (
 )
 
 // In a large cluster, clients come and go constantly, and every change makes the callers of Members
-// rescan the whole list. Voters and standbys therefore publish changes to clients in batches. Only
-// changes to other voters and standbys are published immediately.
+// rescan the whole list. Voters and standbys therefore batch the changes that concern clients.
+// Changes that concern a voter or standby appear in Members immediately.
 const (
 	largeClusterSize = 64 // number of processes at which a cluster counts as large
 	// clientBatchDelay is how long a voter or standby collects changes to clients before publishing
@@ -45,11 +45,12 @@ func (t *table) isBatchedClient(m Meta) bool {
 // inRaft reports whether the process is a member of a Raft configuration.
 func (m Meta) inRaft() bool { return m.Voter || m.Standby || m.Leader }
 
-// isServer reports whether m is a voter or standby in any cluster other than the one this process
-// abandoned. That cluster's servers are either dead or have abandoned it too, but gossip may list
-// them as alive for a few more seconds. While any server is listed, only servers act as hubs
-// (processes that list every peer). Counting the stale ones could therefore keep the next cluster's
-// founders from finding each other. t.mu must be held.
+// isServer reports whether m is a voter or standby. It doesn't count the servers of the cluster
+// that this process abandoned. Those are dead or have abandoned the cluster too, but gossip may
+// list them as alive for a few more seconds.
+//
+// Counting them could keep the founders of the next cluster from finding each other, because as
+// long as any server is listed, only servers keep a full member list. t.mu must be held.
 func (t *table) isServer(m Meta) bool {
 	return m.inRaft() && (m.Cluster != t.abandoned || t.abandoned.IsZero())
 }
@@ -160,8 +161,8 @@ func (t *table) greeting() greeting {
 }
 
 // greetingMeta returns the metadata that this process attaches to the member lists it sends. If the
-// process has no server ID yet, it uses the saved one (Config.Stored), so that peers report other
-// processes with that ID. t.mu must be held.
+// process has no server ID yet, the metadata carries the saved ID (Config.Stored), so that peers
+// tell us about any other process with that ID. t.mu must be held.
 func (t *table) greetingMeta() Meta {
 	m := t.self
 	if m.Server.IsZero() {
@@ -170,8 +171,8 @@ func (t *table) greetingMeta() Meta {
 	return m
 }
 
-// sameNameOrServer reports whether a and b have the same name or server ID. If so, one of them is
-// a duplicate or an earlier instance.
+// sameNameOrServer reports whether two processes have the same name or server ID. If so, they are
+// either duplicates or successive runs of the same process.
 func sameNameOrServer(a, b Meta) bool {
 	return a.Name == b.Name || !a.Server.IsZero() && a.Server == b.Server
 }
@@ -243,8 +244,8 @@ func (t *table) nodesFor(reader Meta) map[string]bool {
 // t.mu must be held.
 func (t *table) sendsAllTo(reader Meta) bool { return t.isHub(reader) || !t.isLargeFleet() }
 
-// isNeededBy reports whether the first process must have the second in its member list. t.mu must
-// be held.
+// isNeededBy reports whether the given peer must have process m in its member list. t.mu must be
+// held.
 func (t *table) isNeededBy(reader, m Meta) bool { return t.isHub(m) || sameNameOrServer(reader, m) }
 
 // neededBy returns the processes that the given peer must have in its member list: those that
@@ -259,9 +260,9 @@ func (t *table) neededBy(reader Meta) (rows []*row) {
 	return rows
 }
 
-// candidatesFor returns a superset of the processes that the given peer must have in its member
-// list, for neededBy to filter. In a large cluster, it avoids scanning the whole table where
-// possible. t.mu must be held.
+// candidatesFor returns the rows that neededBy has to examine. They include every process that the
+// given peer must have in its member list. In a large cluster, candidatesFor avoids scanning the
+// whole table where possible. t.mu must be held.
 func (t *table) candidatesFor(reader Meta) []*row {
 	if t.living < largeClusterSize || !t.hasServers() {
 		return t.sorted
@@ -279,9 +280,9 @@ func (t *table) candidatesFor(reader Meta) []*row {
 	return rows
 }
 
-// othersFor picks maxOthers random clients to send to the given peer, among those that pass the
-// filter function. If fewer qualify, it returns them all. Sending fewer than maxOthers when more
-// exist would make the peer mistake its list for the whole fleet. t.mu must be held.
+// othersFor picks maxOthers random clients to include in the member list for the given peer. Only
+// clients that the callback accepts qualify. It returns fewer than maxOthers only if no more
+// qualify, because the peer would mistake a shorter list for the whole fleet. t.mu must be held.
 func (t *table) othersFor(reader Meta, usable func(Meta) bool) (rows []*row) {
 	for r := range t.drawRows {
 		isOther := r.isPresent() && !t.isNeededBy(reader, r.Meta)
@@ -310,7 +311,7 @@ func (t *table) drawRows(yield func(*row) bool) {
 // every peer) exchanges member lists with another hub whenever its own list changes. These
 // constants determine the delay between the change and the exchange.
 const (
-	shareAfter = gossipInterval // minimum wait while the cluster is forming
+	shareAfter = gossipInterval // minimum delay before the cluster has formed
 	// shareOpenAfter is the minimum delay before passing on a member list change once the cluster has
 	// formed. It can be longer than shareAfter, because processes then send their updates directly to
 	// the leader.
@@ -360,19 +361,21 @@ func (t *table) shareDelay() time.Duration {
 	return max(least, time.Duration(t.living)*shareEach)
 }
 
-// partners chooses up to two peers to exchange member lists with next. The first is another hub (a
-// process that lists every peer), and is empty if this process is a client or every process has the
-// full list anyway. The second is a process that was just declared Failed, or empty. In a large
-// fleet, or without UDP, that process might otherwise never learn that it was declared Failed, and
-// so never refute it.
+// partners returns up to two peers to exchange member lists with next. Either result may be empty.
+//
+// The first is another hub (a process that lists every peer). It is only chosen if this process is
+// itself a hub in a large fleet.
+//
+// The second is a process that was just declared Failed. In a large fleet, or without UDP, that
+// process might otherwise never hear of the declaration, and so could never refute it.
 func (t *table) partners() (partner, failed string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	isLarge := t.isLargeFleet()
 	isHub := t.isHub(t.self)
 	needsPartner := isLarge && isHub
-	// In a large fleet, a client only contacts failed voters and standbys to see if they are still
-	// alive. It leaves failed clients to the processes that list every peer (the hubs).
+	// In a large fleet, a client checks whether failed voters and standbys are in fact alive, but not
+	// failed clients. Those are checked by the hubs, which list every peer.
 	rechecksAll := !isLarge || isHub
 	for _, i := range rand.Perm(len(t.sorted)) {
 		r := t.sorted[i]
@@ -393,13 +396,13 @@ func (t *table) partners() (partner, failed string) {
 	return partner, failed
 }
 
-// A process can miss gossip packets, and memberlist takes 15 seconds or more to repair the loss.
-// That's too slow for syncWithVoter and syncWithFounders, which exchange member lists over a stream
-// instead.
+// If a process misses a gossip packet, memberlist takes 15 seconds or more to repair the loss.
+// Where that is too slow, syncWithVoter and syncWithFounders start their own exchange of member
+// lists over a stream.
 
 const (
-	// syncWithin is the period over which clients spread their exchanges with a voter, so that clients
-	// that start together don't all make them at the same time.
+	// syncWithin is the period within which a client exchanges member lists with a voter. Each client
+	// picks a random time, so that clients that start together don't all contact the voters at once.
 	syncWithin     = base.GossipDelay
 	foundersSynced = 2 // how many processes syncWithFounders contacts
 )

@@ -151,7 +151,7 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	if err != nil {
 		return nil, err
 	}
-	// memberlist writes its label before it sets a deadline of its own.
+	// Set a deadline now, because memberlist writes its label to the stream before it sets one.
 	if err := nc.SetDeadline(time.Now().Add(timeout)); err != nil {
 		_ = nc.Close()
 		return nil, err
@@ -225,9 +225,9 @@ func (t *transport) Shutdown() error {
 	return nil
 }
 
-// ackPendingPings completes memberlist's outstanding probes by faking their acks. Every ack takes
-// effect, because t.in is unbuffered and memberlist handles a packet it has received before it
-// checks for shutdown.
+// ackPendingPings completes memberlist's outstanding probes by faking their acks. An ack can't be
+// lost once it is sent: t.in is unbuffered, and memberlist always handles a received packet before
+// it checks for shutdown.
 func (t *transport) ackPendingPings() {
 	// Use a timeout, because nothing reads t.in if memberlist failed to start.
 	limit := time.NewTimer(base.PollInterval)
@@ -255,9 +255,10 @@ func (t *transport) ackPendingPings() {
 	}
 }
 
-// stream is a connection whose input passes the filter. It closes itself when a write fails,
-// because memberlist leaks a stream whose label it could not write. memberlist reads and closes a
-// stream on one goroutine.
+// stream is a connection whose input is validated by package filter. It closes itself when a write
+// fails, because memberlist leaks the stream if writing the label fails.
+//
+// memberlist calls Read and Close from the same goroutine.
 type stream struct {
 	net.Conn
 	t        *transport
@@ -303,8 +304,8 @@ func (s *stream) receive() error {
 	return err
 }
 
-// replyFromCache replies to an incoming exchange from the cached member list, if possible.
-// memberlist then sees an empty stream.
+// replyFromCache answers a peer's request to exchange member lists with the cached list, if
+// possible. memberlist then sees an empty stream.
 func (s *stream) replyFromCache() {
 	if !s.accepted {
 		return
@@ -329,7 +330,7 @@ func (s *stream) peer() Meta {
 	if !s.accepted {
 		return s.t.members.metaOf(s.node)
 	}
-	g, _ := decodeGreeting(s.message.UserState()) // fails if the message is not an exchange
+	g, _ := decodeGreeting(s.message.UserState()) // fails unless the peer is exchanging member lists
 	return g.Meta
 }
 

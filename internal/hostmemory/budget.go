@@ -65,14 +65,16 @@ func NewBudget(l Limits, durable bool) *Budget {
 // memory.
 func (b *Budget) Capacity() int64 { return b.maxStateFor(0) }
 
-// headroom returns how many bytes MaxState keeps available for new locks when it is lowered,
-// however much memory the application uses.
+// headroom returns how many bytes must remain available for new locks when MaxState is lowered, no
+// matter how much memory the application uses.
 func (b *Budget) headroom() int64 { return max(b.maxLive/16, MinState) }
 
-// maxStateFor returns the MaxState that fits in memory, given how many bytes of heap everything
-// other than locks takes. A lagging replica keeps its old locks while it loads the leader's
-// snapshot, so there must be space for a second copy of the locks. Without a DataDir, that copy
-// needs only about half of MaxState, because MaxState then also covers in-memory snapshots.
+// maxStateFor returns the MaxState that fits in memory, given the size in bytes of the heap
+// excluding locks.
+//
+// A lagging replica keeps its old locks while it loads the leader's snapshot, so there must be
+// space for a second copy of the locks. Without a DataDir, that copy needs only about half of
+// MaxState, because MaxState then also covers in-memory snapshots.
 func (b *Budget) maxStateFor(rest int64) int64 {
 	free := b.maxLive - max(rest, minOtherHeap)
 	if b.durable {

@@ -45,8 +45,8 @@ type Collector struct {
 
 type collection struct {
 	throttleAt int64 // Throttle blocks once HeapSize.Used reaches this
-	// throttleDeadline returns the time at which Throttle stops waiting for this garbage collection:
-	// maxThrottle after the first call of throttleDeadline.
+	// throttleDeadline returns when Throttle must stop waiting for this garbage collection. The first
+	// call fixes the deadline, at maxThrottle from then.
 	throttleDeadline func() time.Time
 	done             chan struct{}
 }

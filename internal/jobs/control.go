@@ -23,7 +23,7 @@ import (
 const (
 	// registrationWait is how long a command waits for its job to appear in the record. A program may
 	// call TriggerJob right after "go RunCron(…)", before that goroutine has started. Also, a v0.2.0
-	// process only appears in the record while it is the one waiting for the next tick.
+	// process only appears in the record during its turn to wait for the next tick.
 	registrationWait = 300 * time.Millisecond
 	// minPollInterval is the minimum delay between reads while a command waits for its job. We can't
 	// poll in a tight loop, because each read costs a Raft commit.
@@ -65,8 +65,8 @@ func (r *Runner) Resume(ctx context.Context, key string) error {
 type command struct {
 	// verb names the command in errors.
 	verb string
-	// waitsFor reports whether the job's record shows that the job has started. We only wait briefly
-	// for that, so the write callback must also handle a job that hasn't started.
+	// waitsFor reports whether the job's record shows that the job has started. A command only waits
+	// briefly for the job to start, so the write callback must also handle a job that hasn't.
 	waitsFor func(record) bool
 	// write adds the command's entry to rec, the record of an existing job. It returns an error if the
 	// command isn't valid for the job.
@@ -136,14 +136,14 @@ func (s store) apply(ctx context.Context, cmd command) error {
 	return s.notifyListeners(ctx)
 }
 
-// pollRecord rereads the record until it satisfies condition, and returns the last version read.
-// After registrationWait it stops without an error, unless this process is itself still starting
-// the job, in which case the job is certain to appear.
+// pollRecord rereads the job's record until condition returns true, and returns the last version
+// read. After registrationWait, it gives up without an error. However, it keeps polling while this
+// process is still starting the job, because the job is then certain to appear.
 func (s store) pollRecord(ctx context.Context, condition func(record) bool) (record, error) {
 	began := time.Now()
 	for {
-		// Decide whether this is the last read before making it. Otherwise the job could finish starting
-		// between the read and the check, and we would return a record from before the job started.
+		// Check whether to give up before reading the record. If we checked afterwards, the job could
+		// finish starting between the read and the check, and we would return an outdated record.
 		isLastRead := !s.isStarting(s.key) && time.Since(began) >= registrationWait
 		rec, err := s.read(ctx, "")
 		if err != nil || condition(rec) || isLastRead {

@@ -43,14 +43,15 @@ func RecordLocks(v *raftfsm.View) (keys, holders, contended int) {
 
 // HelperKey is a key outside Prefix that is only used to coordinate a job's processes.
 type HelperKey struct {
-	// stem is what a listing's prefix must start with for the key to be shown. It is the whole key or,
-	// for the "job@time" key that marks a cron tick as started, just "job@".
+	// stem is the shortest prefix that a listing must request for the key to be shown. For a cron
+	// tick's marker ("job@time"), it is "job@". For other helper keys, it is the whole key.
 	stem    string
 	holders int
 }
 
-// Hidden reports whether a listing of the keys with the given prefix should omit k. A helper key is
-// only listed if the prefix names it explicitly. The zero HelperKey is never hidden.
+// Hidden reports whether a listing of the given prefix should omit k. Helper keys are only listed
+// when asked for explicitly, by their full name or, for a cron tick's marker, by a prefix that
+// starts with "job@". The zero HelperKey is never hidden.
 func (k HelperKey) Hidden(prefix string) bool { return !strings.HasPrefix(prefix, k.stem) }
 
 // HelperKeys returns the keys that record which cron ticks have started (markers), and the keys
@@ -88,9 +89,9 @@ func HelperKeys(v *raftfsm.View) map[string]HelperKey {
 	return helpers
 }
 
-// Waiting counts the queued requests in v that belong to jobs waiting to run. Most of them are
-// queued on keys in job records. The rest wait for a singleton's own key, and are also counted per
-// key in ofSingletons.
+// Waiting counts the queued lock requests in v that belong to jobs waiting to run. The first result
+// is the total. Most of these requests are for keys inside job records. The rest are for the keys
+// that singletons run under, and the second result breaks those down by key.
 func Waiting(v *raftfsm.View) (all int, ofSingletons map[string]int) {
 	if v.Counters().Waiters == 0 {
 		return 0, nil
@@ -122,10 +123,9 @@ func Waiting(v *raftfsm.View) (all int, ofSingletons map[string]int) {
 	return all, ofSingletons
 }
 
-// singletonKey returns the job key for the record with the given prefix, or "" if it can't be
-// determined. A long key only appears in the prefix as a hash. It is then read from the value of a
-// candidate lock (held by each process waiting to run the job), so the record must contain such a
-// lock.
+// singletonKey returns the key of the singleton whose record has the given prefix, or "" if it
+// can't be determined. If the prefix only contains a hash of the key, the key is read from a
+// waiting process's candidate lock, so at least one process must be waiting to run the job.
 func singletonKey(v *raftfsm.View, prefix string) (key string) {
 	if id := prefix[len(Prefix) : len(prefix)-1]; !strings.HasPrefix(id, hashMark) {
 		key, _ = url.PathUnescape(id)

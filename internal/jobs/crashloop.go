@@ -7,10 +7,11 @@ import (
 	"time"
 )
 
-// A job that crashes two voters in a row terminates an in-memory cluster, and its backoff would be
-// lost along with the cluster. To prevent a crash loop, the witness record stores each unit's
-// number of recent crashes, and a takeover counts as one more. A holder that backs off requests an
-// early witness heartbeat, because the next regular one might not come before the next crash.
+// A job that crashes two voters in a row terminates an in-memory cluster, and the job's backoff
+// would be lost along with the cluster. To prevent a crash loop, the witness record stores the
+// number of recent crashes of each job or shard, and a takeover by a new cluster counts as one
+// more. A holder that backs off requests an early witness heartbeat, because the next regular one
+// might not come before the next crash.
 //
 // The count only starts with a crash that a cluster has observed. A takeover on its own is no
 // evidence against a job, and treating it as such would delay healthy jobs whenever all processes
@@ -24,8 +25,8 @@ const crashLoopText = "the process died during a run, and the cluster restarted 
 // affect its backoff.
 func (s *state) recentDeaths(now time.Time) int {
 	switch {
-	// Count a recent panic as a crash even if none is recorded, since the next holder may start
-	// without a backoff.
+	// After a recent panic, report at least one crash even if the stored count is zero, since the next
+	// holder may start without a backoff.
 	case now.Sub(s.Panicked) < steadyAfter:
 		return max(s.Deaths, 1)
 	case now.Sub(latest(s.Current.Started, s.NotBefore)) < steadyAfter:
@@ -58,8 +59,8 @@ func (j *savedJob) setDeaths(r record, now time.Time) {
 // another job from the witness record, and we don't warn if there is no room for it.
 func (j *savedJob) hasOnlyDeaths() bool { return j.Kind != Cron && !j.Paused }
 
-// backOffAfterTakeover counts the previous cluster's failure as one more crash for the job, or for
-// each of its shards, if it had crashed recently.
+// backOffAfterTakeover counts the previous cluster's failure as one more crash for a job that had
+// crashed recently. For a sharded job, this only affects the shards that had crashed.
 func (s store) backOffAfterTakeover(j *savedJob, now time.Time) {
 	most := 0
 	for unit := range j.Deaths {

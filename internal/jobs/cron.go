@@ -12,10 +12,11 @@ import (
 )
 
 // Each tick of a cron job should run in only one process. The job's processes therefore queue for
-// the scheduler lock, whose holder handles a single run and then releases it:
+// the scheduler lock, whose holder handles a single run and then releases the lock:
 //
 //  1. Read the record and the markers, and wait until the next run is due (ticks.go).
-//  2. Lock the job's key and reread the markers, as v0.1.0 uses only the key and the markers.
+//  2. Lock the job's key and reread the markers, because v0.1.0 processes ignore the scheduler
+//     lock and coordinate only through the key and the markers.
 //  3. Acquire the tick's marker (markers.go), and run the job.
 //  4. Remove the older markers or, if the job was interrupted, the new one.
 
@@ -37,18 +38,18 @@ type cron struct {
 	job     func(context.Context, time.Time) error
 	began   time.Time // when this call began, on the wall clock
 
-	// peak is the last wall clock reading before the clock was set back, if it was, and peakAt is the
-	// monotonic time of that reading. readClock uses them to work out what the clock would show had it
-	// not been set back.
+	// peak is the last wall clock reading taken before any backward jump, and peakAt is the monotonic
+	// time of that reading. readClock uses them to work out what the clock would show had it not been
+	// set back.
 	peak, peakAt  time.Time
 	futureTickLog base.LogLimiter
 
 	// registration is the lock that shows that this RunCron call is alive. Its value holds the
 	// process's priority for rerunning an interrupted tick, and a fingerprint of the schedule.
 	registration registration
-	// passedState keeps this call from giving up the scheduler lock twice for the same interrupted
-	// tick, which another call (state.Successor) was chosen to rerun. It is the fencing token of the
-	// stored job state that last caused this call to give up the lock.
+	// passedState is the fencing token of the job state for which this call last yielded the scheduler
+	// lock to another call. It prevents yielding twice for the same interrupted tick (see
+	// yieldsToSuccessor).
 	passedState uint64
 	// lateRetry is a retry that couldn't be saved in the job's state, and has yet to be sent to the
 	// scheduler lock's holder (see lateretry.go).
@@ -254,7 +255,7 @@ func (c *cron) beginRun(ctx context.Context) (tick time.Time, marker Lock, err e
 	return tick, marker, nil
 }
 
-// runDue runs the job under l, and records the result.
+// runDue performs the run that is due and records the result. l is the lock on the job's key.
 func (c *cron) runDue(ctx context.Context, l Lock) error {
 	before := c.state
 	tick, marker, err := c.beginRun(ctx)
@@ -263,7 +264,7 @@ func (c *cron) runDue(ctx context.Context, l Lock) error {
 	}
 	endWarning := c.warnIfOverdue(tick)
 	defer endWarning()
-	// We can't stop a hung job, but once the job has lost its lock, it must not hold up later ticks.
+	// We can't stop a hung job. If it loses its lock, we abandon it so that later ticks can run.
 	abandoned := false
 	abandon := func(context.Context) {
 		abandoned = true
@@ -337,7 +338,7 @@ func (c *cron) complete(ctx context.Context, tick time.Time, marker Lock) {
 }
 
 // findSuccessor returns the owner ID of the call that should rerun an interrupted tick, or "" if
-// there is none. It picks the newest process, because a rolling update replaces that one last.
+// there is none. It prefers the newest process, which a rolling update will replace last.
 func (c *cron) findSuccessor(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 	defer cancel()

@@ -12,9 +12,9 @@ import (
 )
 
 // A cancelled job that never returns keeps its lock, usually without doing any work. Releasing the
-// lock could start a second copy alongside it, so we leave that decision to an operator and only
-// report the run as failed. Readers detect a hang from the age of the state entry that has Stopping
-// set.
+// lock could start a second copy of the job, so we leave that decision to an operator and only
+// report the run as failed. A run counts as hung once its stored state has had Stopping set for
+// hungAfter.
 
 // hungAfter is how long a cancelled job may take to return before it is reported as failed.
 // distlock.Cluster.RunSingleton documents this value.
@@ -62,8 +62,8 @@ func (s *singleton) reportLostLock(ctx context.Context, run Run) {
 }
 
 // locklessRun looks for a singleton that is still running after losing its lock, and returns the
-// registration entry in which its process reported that. It ignores registrations that don't
-// describe a run, because older releases don't withdraw them when the job returns.
+// registration entry in which its process reported the loss. Reports that don't describe a run are
+// ignored: they come from older releases, which don't withdraw the report when the job returns.
 func (r record) locklessRun() (_ entry, found bool) {
 	for _, e := range r {
 		if strings.HasPrefix(e.part, alivePart) && e.Stopping && e.Current.Process != "" {
@@ -85,8 +85,8 @@ type hang struct {
 	text  string
 }
 
-// hangOf describes the run in progress in e, the stored state of a job or shard, if that run is
-// hung. Otherwise it returns nil. lockKey is the key that the run holds.
+// hangOf checks the stored state of a job or shard for a hung run. It returns a description of the
+// hang, or nil if there is none. lockKey is the key that the run holds.
 func (r record) hangOf(e entry, lockKey string, now time.Time) *hang {
 	if e.Kind == Singleton {
 		if registration := r.latest(alivePart + e.Owner); registration.Stopping {

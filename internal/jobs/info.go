@@ -47,7 +47,8 @@ type Info struct {
 	Retry time.Time `json:"Retry"`
 	// Manual reports whether a cron job keeps waiting for triggers when it has no next tick.
 	Manual bool `json:"Manual"`
-	// Schedules groups a cron job's processes by schedule. It is nil unless their ticks may differ.
+	// Schedules groups a cron job's processes by schedule. It is only set if the processes may
+	// disagree about when the job is due.
 	Schedules []ScheduleGroup `json:"Schedules"`
 	// Missed is a tick that was skipped before the last run, or that is a minute overdue now.
 	Missed time.Time `json:"Missed"`
@@ -136,9 +137,9 @@ func (info *Info) lockKey(unit string) string {
 	return info.Key
 }
 
-// add merges e, the stored state of one shard or of a whole unsharded job, into info. The alive
-// flag says whether the process that wrote e still has its session. The last argument is non-nil if
-// the run should have returned by now.
+// add merges the stored state of one shard, or of a whole unsharded job, into info. The alive flag
+// says whether the process that wrote the state still has its session. The hung argument is nil
+// unless the run should have returned by now.
 func (info *Info) add(e entry, now time.Time, alive bool, hung *hang) {
 	s := e.state
 	hasFailedOver := false
@@ -153,8 +154,8 @@ func (info *Info) add(e entry, now time.Time, alive bool, hung *hang) {
 		}
 		if hung != nil {
 			s.endRun(e.Kind, hung.since, hung.text)
-			// Put back the full error message, which endRun may have truncated, because it names the key to
-			// force-unlock.
+			// endRun may have truncated the error message. Restore the full text, which tells the operator
+			// which key to force-unlock.
 			s.Last.Err = hung.text
 			break
 		}

@@ -68,10 +68,10 @@ func (c *cron) acceptLateRetries() {
 	}
 }
 
-// allowsLateRetry reports whether the scheduler lock's holder, whose state is s, should accept a
-// retry request from a process that couldn't store the retry itself. It refuses if the job has been
-// paused since the run started, because the pause would have cancelled the run had that process not
-// been partitioned.
+// allowsLateRetry reports whether to accept a retry request from a process that couldn't store the
+// retry itself. The receiver is the state of the scheduler lock's holder. The request is refused if
+// the job has been paused since the run started, because the pause would have cancelled the run if
+// the requesting process hadn't been partitioned.
 func (s *state) allowsLateRetry(request state, control record) bool {
 	isLastRun := s.Last.Process == request.Last.Process && s.Last.Started.Equal(request.Last.Started)
 	wasPaused := control.paused() || control.resumed() > request.Resumed

@@ -34,10 +34,11 @@ type listener struct {
 }
 
 // subscribeAndRead subscribes to changes in the job's record if necessary, and returns the entries
-// whose keys within the record have the given prefix. The prefix must cover the control entries,
-// such as pauses (controlPart). The subscription's Done channel is closed when the entries may have
-// changed. If the job's pause entry is old, subscribeAndRead also rewrites it to keep it from
-// expiring.
+// whose keys within the record have the given prefix. The subscription's Done channel is closed
+// when the entries may have changed.
+//
+// It also rewrites an old pause entry to keep it from expiring. The prefix must therefore cover the
+// control entries (controlPart).
 func (l *listener) subscribeAndRead(ctx context.Context, part string) (rec record, err error) {
 	if l.subscription == nil || l.subscription.Err() != nil {
 		l.close(ctx)

@@ -12,10 +12,11 @@ import (
 // A marker records that a tick has started. It is a detached lock on "key@tick", so it outlives the
 // process that acquired it.
 //
-// Invariant: a process acquires a scheduled tick's marker before it starts the job. The marker is
-// an exclusive lock requested without waiting, so a second process gets ErrHeld and skips the tick.
-// It stays in place until it expires or a later tick completes, unless its own tick has to be rerun
-// (see runDue). If we acquired it after the run, a crash would repeat the tick.
+// Invariant: a process acquires a scheduled tick's marker before it starts the job. If it acquired
+// the marker after the run, a crash would repeat the tick. The marker is an exclusive lock
+// requested without waiting, so a second process gets ErrHeld and skips the tick. The marker stays
+// in place until it expires or a later tick completes, unless its own tick has to be rerun (see
+// runDue).
 
 // MarkerSuffix is the maximum number of bytes appended to a cron job's key to form a marker, the
 // key that records that a tick has started.
@@ -88,10 +89,10 @@ func (c *cron) markDue(ctx context.Context) (tick time.Time, marker Lock, err er
 	return tick, marker, nil
 }
 
-// missUnrecorded records a missed tick if the state has no run for the given tick, the latest one
-// marked as started. A process acquires a tick's marker before recording that the run started. If
-// it crashes in between, the marker prevents the tick from running, and nothing else would reveal
-// that.
+// missUnrecorded records a missed tick if the latest tick with a marker has no run in the state.
+// This happens when a process crashes after acquiring the marker but before recording the start of
+// the run. The marker then prevents the tick from running, and the miss would otherwise go
+// unnoticed.
 func (s *state) missUnrecorded(marked, now time.Time) (isMissed bool) {
 	if s.Next.IsZero() || s.Next.After(marked) || !marked.After(s.From) {
 		return false

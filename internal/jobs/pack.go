@@ -18,9 +18,9 @@ const (
 	maxHealthy = 8 << 10
 	// MaxSaved is the maximum size of Save's result in bytes, including the reserve for failures.
 	MaxSaved = maxHealthy + maxHealthy/4
-	// minHealthy is the minimum number of bytes that each job is charged against the maxHealthy
-	// budget. An extra quarter of that budget is reserved for failures, so charging four times the
-	// size of a failure count guarantees every job room to record one.
+	// minHealthy is the minimum number of bytes that a job counts for against maxHealthy. The reserve
+	// for failures is a quarter of maxHealthy. Counting each job as at least four times the size of a
+	// failure count therefore ensures that the reserve has room for every job to fail.
 	minHealthy = 4 * len(`,"failures":1`)
 	// Once fewer than nearlyFull bytes of the budget are left, we stop at the first job that doesn't
 	// fit, rather than looking for smaller ones. Otherwise each witness heartbeat could encode
@@ -39,9 +39,9 @@ const (
 	withLastRun
 )
 
-// encode returns j as JSON, or nil if there is nothing to save at the given level of detail. If
-// that level has no place for the job's retry, trigger, missed tick or unfinished run, the job is
-// saved as failed instead.
+// encode returns j as JSON, or nil if there is nothing to save at the given level of detail. Lower
+// levels omit pending retries and triggers, missed ticks and unfinished runs. A job that loses any
+// of these is saved as failed instead, except at the asIfHealthy level.
 func (j *savedJob) encode(level detail) []byte {
 	if j.hasOnlyDeaths() && level < withResults {
 		return nil

@@ -23,9 +23,9 @@ const (
 	// isn't a multiple of a day or an hour, so the probes fall on every day of the week and at all
 	// times of day.
 	probeStride = 15*24*time.Hour + 7*time.Hour + 11*time.Minute
-	// probes is the number of times at which a schedule is sampled for its profile. If two schedules
-	// differ only between those times, the dashboard doesn't show it. The difference is only logged,
-	// when another process acquires the scheduler lock.
+	// probes is the number of times at which a schedule is sampled. If two schedules agree on every
+	// sample, the dashboard shows them as equal. Any other difference between them is only logged,
+	// when the scheduler lock passes to another process.
 	probes = 24
 	// probeTicks is how many consecutive ticks are hashed after each sample time. The second one
 	// reveals the schedule's interval.
@@ -69,7 +69,7 @@ func profileOf(next func(time.Time) time.Time, now time.Time) profile {
 	return p
 }
 
-// appendTicks appends the first ticks after t to text.
+// appendTicks formats the first probeTicks ticks after t, and appends them to text.
 func appendTicks(text []byte, next func(time.Time) time.Time, t time.Time) []byte {
 	for i := 0; i < probeTicks && !t.IsZero(); i++ {
 		t = next(t).UTC()
@@ -78,8 +78,7 @@ func appendTicks(text []byte, next func(time.Time) time.Time, t time.Time) []byt
 	return text
 }
 
-// overlap returns the digests of p and of o for the sample times that both schedule fingerprints
-// cover.
+// overlap returns each profile's digests, trimmed to the sample times that both profiles cover.
 func (p profile) overlap(o profile) (ofP, ofO []byte) {
 	from := func(x profile) []byte {
 		skipped := min(uint64(max(p.First, o.First)-x.First), probes)
@@ -149,7 +148,7 @@ type comparison struct {
 	profile     profile   // the schedule fingerprint that this call has published
 	profiledAt  time.Time // when the profile was last checked
 	review      *time.Ticker
-	agreed      bool // our schedule matched that of a scheduler lock holder
+	agreed      bool // the scheduler lock's holder was found to have the same schedule
 	mismatchLog base.LogLimiter
 }
 

@@ -32,8 +32,8 @@ import (
 // Prefix is the common prefix of all keys in job records.
 const Prefix = wire.RecordPrefix
 
-// Hidden reports whether a listing or watch of the given prefix should omit key. The keys of job
-// records are only shown if the requested prefix itself starts with the constant Prefix.
+// Hidden reports whether a listing or watch of the given prefix should omit key. Job records are
+// hidden unless the caller asks for them explicitly, with a prefix that starts with [Prefix].
 func Hidden(key, prefix string) bool {
 	return strings.HasPrefix(key, Prefix) && !strings.HasPrefix(prefix, Prefix)
 }
@@ -45,8 +45,8 @@ const (
 	resumedPart = controlPart + "resumed/"
 	triggerPart = controlPart + "trigger/"
 	retryPart   = controlPart + "retry/"
-	// subscriptionPart is the key that listeners hold as their subscription. It can't be renamed,
-	// because all releases must agree on it.
+	// subscriptionPart is the key that listeners lock to subscribe to changes. Its value must stay the
+	// same in all releases.
 	subscriptionPart  = "bell"
 	alivePart         = "alive/"
 	schedulerLockPart = "turn"
@@ -91,8 +91,8 @@ func unknownRun(tick, now time.Time, reason string) Run {
 // header holds the fields common to every entry in a record.
 type header struct {
 	Kind Kind `json:"kind"`
-	// Key is the job's key. It is only stored if it is too long to appear in the record's lock keys,
-	// which then contain a hash of it.
+	// Key is the job's key. It is only stored for long keys, which appear in the record's prefix as a
+	// hash.
 	Key    []byte `json:"key,omitempty"`
 	Shards int    `json:"shards,omitempty"`
 	Owner  string `json:"owner"` // random ID of the call that wrote the entry
@@ -136,8 +136,8 @@ type state struct {
 	Successor string `json:"heir,omitempty"`
 	// Triggered is the fencing token of the last trigger entry that was handled.
 	Triggered uint64 `json:"triggered,omitempty"`
-	// Resumed is the fencing token of the last ResumeJob command that was handled, by skipping the
-	// ticks that fell within the pause.
+	// Resumed is the fencing token of the last ResumeJob command that was handled. Handling a resume
+	// means skipping the ticks that fell within the pause.
 	Resumed   uint64    `json:"resumed,omitempty"`
 	Inherited inherited `json:"inherited,omitzero"`
 }
@@ -321,9 +321,10 @@ func (s *state) endRun(kind Kind, now time.Time, failure string) {
 	}
 }
 
-// stateForNextHolder returns the state in e, updated for the fact that the process that wrote it no
-// longer runs the job. The alive flag says whether that process still has its session. The second
-// result is true if the session was lost during a run that hadn't been cancelled.
+// stateForNextHolder returns the state that the job's next holder should start from: the state
+// stored in e, with any unfinished run marked as failed. The alive flag says whether the process
+// that wrote e still has its session. The second result is true if the session was lost during a
+// run that hadn't been cancelled.
 func (e entry) stateForNextHolder(now time.Time, alive bool) (s state, died bool) {
 	s = e.state
 	if s.Current.Process == "" {

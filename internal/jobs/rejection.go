@@ -18,8 +18,9 @@ import (
 // without a public method on distlock.Lock.
 var RunnerOf func(l Lock) *Runner
 
-// CancelIfRejected cancels the job running under l, if there is one and err is ErrStaleFence. err
-// is the result of checking l's own token against a guard, and may be nil.
+// CancelIfRejected cancels the job running under l, if any, when a guard has rejected l's fencing
+// token. The caller passes in the result of checking l's own token. Anything other than
+// ErrStaleFence, including nil, is ignored.
 //
 // Call it after the rollback: the transaction may use the job's context, and drivers close a
 // connection whose rollback is cancelled.
@@ -40,8 +41,8 @@ type rejectedError struct{ error }
 
 func (e *rejectedError) Unwrap() error { return e.error }
 
-// with combines the token rejection with err, the error that the cancelled job returned. The result
-// wraps both, so that a RetryAfter in err still applies.
+// with returns an error that wraps both the fencing token's rejection and the error that the
+// cancelled job returned. Wrapping the job's error preserves any RetryAfter request in it.
 func (e *rejectedError) with(err error) error {
 	switch {
 	case err == nil:

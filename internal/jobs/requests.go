@@ -8,8 +8,9 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// IsOwnRequest reports whether o, an OpAcquire or OpRequest, is for a key that a job needs.
-// Requests don't identify their origin, so we infer it from the key and the job's record.
+// IsOwnRequest reports whether a lock request was made on behalf of a job. Requests don't identify
+// their origin, so we infer it from the key and the job's record. The operation must be an
+// OpAcquire or OpRequest.
 func IsOwnRequest(v *raftfsm.View, o *wire.Op) bool {
 	if o.Kind == wire.OpAcquire {
 		return isOwnKey(v, o.Key)

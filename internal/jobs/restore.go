@@ -24,9 +24,9 @@ const (
 	noDetailsText  = "a run did not succeed before the cluster restarted; see the logs for details"
 )
 
-// Restore writes the output of Save to a new cluster's job records. It returns the entries' keys
-// immediately, and acquires them in the background, in goroutines started with spawn, until ctx is
-// done. It logs anything that it can't restore.
+// Restore writes the output of Save to a new cluster's job records. It immediately returns the keys
+// of the entries that it will write. The writes happen in goroutines started with spawn, and stop
+// when ctx is done. Anything that can't be restored is logged.
 func (r *Runner) Restore(ctx context.Context, data []byte, spawn func(func()) bool) (keys []string, err error) {
 	return r.restoreAll(ctx, data, spawn, func(store, *savedJob, time.Time) {})
 }
@@ -79,7 +79,8 @@ func (s store) failOpenRun(j *savedJob, now time.Time) {
 	j.Running = time.Time{}
 }
 
-// failSaved stores the given run as j's last one, and reports it as failed.
+// failSaved records a run with an unknown outcome as the saved job's last run, and counts and logs
+// it as a failure.
 func (s store) failSaved(j *savedJob, run Run) {
 	j.Last = run
 	j.Failures++
@@ -88,8 +89,8 @@ func (s store) failSaved(j *savedJob, run Run) {
 		"key", s.key, "tick", run.Tick, "error", run.Err)
 }
 
-// entries returns the record entries needed to restore j, indexed by where in the record each
-// belongs, such as pausedPart.
+// entries returns the record entries needed to restore j. The map is indexed by each entry's key
+// prefix within the record, such as pausedPart.
 func (j *savedJob) entries() map[string]entry {
 	entries := map[string]entry{}
 	if j.Paused {

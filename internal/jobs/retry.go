@@ -51,8 +51,8 @@ func (c *cron) wantedRetry(tick time.Time, o outcome) retry {
 	return retry{Tick: tick, At: c.wall().Add(max(request.Delay, minRetryDelay))}
 }
 
-// planRetry stores the given retry in the job's state, unless it is zero or a later tick would be
-// due before it.
+// planRetry stores the given retry in the job's state. It ignores a retry that is zero, or that a
+// later tick would supersede (see pruneRetry).
 func (c *cron) planRetry(wanted retry) {
 	// If this was a triggered run, an earlier tick may still be waiting for its retry. Keep that retry
 	// unless the new one replaces it.
@@ -62,8 +62,9 @@ func (c *cron) planRetry(wanted retry) {
 	c.Retry = cmp.Or(c.Retry, pending)
 }
 
-// pruneRetry drops the pending retry if a later tick has started or is due before it. It also drops
-// a retry that was due at or before pausedUntil, the end of a pause.
+// pruneRetry drops the pending retry if a later tick has already started, or if the next tick is
+// due no later than the retry. It also drops a retry that was due at or before pausedUntil, the end
+// of a pause.
 func (c *cron) pruneRetry(pausedUntil time.Time) {
 	laterHasRun := len(c.marked) > 0 && c.marked[len(c.marked)-1].After(c.Retry.Tick)
 	laterComesFirst := !c.Next.IsZero() && !c.Next.After(c.Retry.At)

@@ -233,10 +233,12 @@ func (r *Runner) lock(ctx context.Context, key string, request session.Request) 
 	}
 }
 
-// lockWhile is like lock, for a caller that may stop needing the lock while it waits. It asks the
-// callback whether the lock is still wanted whenever the check channel fires, and whenever the lock
-// in *watched is released. In the second case, the callback must store a new lock in *watched. If
-// the callback returns false, lockWhile cancels the request and returns a nil Lock.
+// lockWhile is like lock, for a caller that may stop needing the lock while it waits. The wanted
+// callback reports whether to keep waiting. If it returns false, lockWhile cancels the request and
+// returns a nil Lock.
+//
+// The callback runs whenever the check channel fires, and whenever the lock that watched points to
+// is released. In the latter case, the callback must replace the released lock with a new one.
 func (r *Runner) lockWhile(
 	ctx context.Context, key string, request session.Request, watched *Lock, check <-chan time.Time, wanted func() (bool, error),
 ) (Lock, error) {
@@ -262,7 +264,7 @@ func (r *Runner) lockWhile(
 		if still, err := wanted(); err != nil || !still {
 			giveUp()
 			<-answered
-			if lockErr == nil { // granted before we could cancel
+			if lockErr == nil { // the lock was granted before we could cancel the request
 				unlock(ctx, granted)
 			}
 			return nil, err
@@ -274,14 +276,14 @@ func (r *Runner) lockWhile(
 // already lost.
 func unlock(ctx context.Context, l Lock) { _ = l.Unlock(context.WithoutCancel(ctx)) }
 
-// runLocked repeatedly locks key, calls the given function and unlocks key, until ctx is done or
-// Leave begins.
+// runLocked calls run repeatedly, locking key before each call and unlocking it afterwards. It
+// stops on an error, when ctx is done or when Leave begins.
 func (r *Runner) runLocked(ctx context.Context, key string, request session.Request, run runFunc) error {
 	for !r.cancelled(ctx) {
 		l, err := r.lock(ctx, key, request)
 		switch {
 		case err != nil:
-		case r.cancelled(ctx): // granted just as we were cancelled
+		case r.cancelled(ctx): // the lock was granted just as ctx was cancelled
 			unlock(ctx, l)
 		default:
 			err = r.runOnce(ctx, l, run)
@@ -324,7 +326,7 @@ func (r *Runner) runOnce(ctx context.Context, l Lock, run runFunc) error {
 func (r *Runner) call(ctx context.Context, key string, job func(context.Context) error) error {
 	returned := make(chan struct{})
 	logged := make(chan struct{})
-	stop := r.Spawner.AfterDone(ctx, func() { // exits when job returns
+	stop := r.Spawner.AfterDone(ctx, func() { // the goroutine exits when the job returns
 		defer close(logged)
 		r.logSlowStop(key, context.Cause(ctx), returned)
 	})

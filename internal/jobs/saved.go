@@ -12,9 +12,9 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// Job records are lost when an in-memory cluster terminates. Its leader therefore saves the
+// Job records are lost when an in-memory cluster terminates. The leader therefore saves the
 // essentials in the witness record: which jobs are paused, where each cron job should continue, and
-// whether it needs attention. This happens on a clean shutdown (Save) and with every witness
+// which cron jobs need attention. This happens on a clean shutdown (Save) and with every witness
 // heartbeat (tracker.go). The next cluster restores the state (restore.go).
 
 const maxLogged = 20 // maximum keys listed in one warning
@@ -38,13 +38,14 @@ type savedJob struct {
 	Failures  int       `json:"failures,omitempty"`
 	Missed    time.Time `json:"missed,omitzero"`
 	Running   time.Time `json:"running,omitzero"` // the tick of an unfinished run
-	// Last describes the unfinished run if there is one, and otherwise the last run if it had an
-	// error. Its Err is empty or one of builtinErrors, unless an earlier release wrote it.
+	// Last describes the unfinished run, if there is one. Otherwise it describes the last run, but
+	// only if that run had an error. Last.Err is empty or one of builtinErrors, unless the job was
+	// saved by an earlier release.
 	Last Run `json:"last,omitzero"`
 
 	// Deaths maps each shard number (0 if the job isn't sharded) to its recent crash count.
 	Deaths      map[int]int `json:"deaths,omitempty"`
-	takenOverAt time.Time   // when the crash backoff starts; not stored
+	takenOverAt time.Time   // start time of the crash backoff; not encoded
 }
 
 func (j *savedJob) written() time.Time { return time.Unix(j.Written, 0).UTC() }
@@ -67,8 +68,8 @@ func (j *savedJob) importance() time.Duration {
 
 // Loss lists the jobs whose state won't survive their cluster.
 type Loss struct {
-	Paused []string // paused jobs that will run again
-	Cron   []string // cron jobs that won't catch up on a tick missed before they next start
+	Paused []string // jobs that will no longer be paused
+	Cron   []string // cron jobs that won't catch up on a tick missed during the downtime
 }
 
 func lossOf(jobs ...*savedJob) (l Loss) {
@@ -105,7 +106,8 @@ func shortened(keys []string) []string {
 	return append(keys[:maxLogged:maxLogged], fmt.Sprintf("and %d more", len(keys)-maxLogged))
 }
 
-// AtRisk returns what would be lost if v's cluster terminated without a witness.
+// AtRisk returns the jobs in v whose state would be lost if the cluster terminated without a
+// witness.
 func AtRisk(v *raftfsm.View, now time.Time) Loss { return lossOf(worthSaving(v, now)...) }
 
 // Save returns the state of the jobs in v as JSON, or nil if they have none. It also returns the
@@ -149,7 +151,7 @@ func (r record) saved(key string, marked, now time.Time) *savedJob {
 	if pause, paused := r.pause(); paused {
 		j.Paused = true
 		j.Written = pause.written().Unix()
-		if isCron { // keep its failures, so that they are shown again after a resume
+		if isCron { // keep the job's failures, so that they are shown again after a resume
 			j.setResults(s.state)
 		}
 		return j
@@ -174,8 +176,8 @@ func (r record) saved(key string, marked, now time.Time) *savedJob {
 		j.skipPausedTicks(resume.written())
 		j.Retry = retry{}
 	}
-	// The schedule has never had a tick. Forget its history, so that the next cluster sees it as new
-	// and reports the problem again.
+	// If the schedule has never had a tick, forget the job's history, so that the next cluster treats
+	// the job as new and reports the empty schedule again.
 	if s.Never {
 		j.From = time.Time{}
 	}
@@ -187,10 +189,12 @@ func (r record) saved(key string, marked, now time.Time) *savedJob {
 	return j
 }
 
-// skipPausedTicks makes j skip the ticks up to resumedAt. If the planned tick is among them, only a
-// process that has the schedule can compute the next one, so we store the range in j.Inherited for
-// that process to skip. If we simply advanced j.From, that process would conclude that the schedule
-// had changed, and would skip a due tick without reporting it.
+// skipPausedTicks makes j skip the ticks up to resumedAt, the end of a pause.
+//
+// If the job's next tick is among them, a new one must be computed, which requires the schedule. We
+// therefore store the time range in j.Inherited, for a process that runs the job to skip. If we
+// simply advanced j.From, that process would conclude that the schedule had changed, and would skip
+// a due tick without reporting it.
 func (j *savedJob) skipPausedTicks(resumedAt time.Time) {
 	if j.Next.IsZero() || j.Next.After(resumedAt) {
 		j.From = latest(j.From, resumedAt)

@@ -22,9 +22,9 @@ import (
 // with its own. Only the best in a group goes on to read the next larger group, and finally all
 // candidates.
 
-// Processes waiting to run a singleton pick the best candidate in a tournament, grouped by the
-// prefixes of their random IDs. rounds is the prefix length for the first, smallest groups. Each
-// later round uses one character fewer, so its groups are about 32 times larger.
+// rounds is the number of preliminary rounds in the tournament described above. In the first round,
+// candidates are grouped by that many leading characters of their random IDs. Each later round uses
+// one character fewer, so its groups are about 32 times larger.
 const rounds = 2
 
 // A job that returns early restarts after minBackoff. The backoff doubles, up to maxBackoff, with
@@ -61,7 +61,8 @@ type singleton struct {
 	rank         int64 // priority for running the job; higher goes first, then earlier arrival
 }
 
-// Singleton implements distlock.Cluster.RunSingleton. request holds the options of the lock.
+// Singleton implements distlock.Cluster.RunSingleton. The request argument specifies the options
+// for locking key.
 func (r *Runner) Singleton(ctx context.Context, key string, request session.Request, job func(context.Context) error) error {
 	st, err := r.begin(key, Singleton, 0)
 	if err != nil {
@@ -116,9 +117,9 @@ func (s *singleton) awaitKey(ctx context.Context) (l Lock, err error) {
 	return l, err
 }
 
-// advance takes one step toward running the singleton. It waits until a process with higher
-// priority releases its candidate lock or, if there is no such process, until this one acquires the
-// job's key.
+// advance takes one step toward running the singleton. If a process with higher priority is
+// waiting, advance blocks until that process releases its candidate lock. Otherwise it queues for
+// the job's key.
 func (s *singleton) advance(ctx context.Context, self string, arriving bool) (Lock, error) {
 	var rec record
 	for shared := rounds; shared >= 0; shared-- {
@@ -227,8 +228,8 @@ func (u *unit) runUnpaused(ctx context.Context, l Lock, job func(context.Context
 	}
 }
 
-// readEntries reads what u needs from the job's record: all of it if u listens for changes, and
-// otherwise only what readState returns.
+// readEntries reads the job's whole record if u listens for changes. Otherwise it only reads u's
+// stored state and, if a run is unfinished, the registration of the call that started the run.
 func (u *unit) readEntries(ctx context.Context) (record, error) {
 	if u.listener != nil {
 		return u.listener.subscribeAndRead(ctx, "")

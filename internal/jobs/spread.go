@@ -10,10 +10,12 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
-// If a key's shards don't divide evenly, its first members each run one extra shard. The same
-// processes tend to be first for every key, so a process with too many extra shards rejoins one of
-// the keys, which moves it to the end of that member list. Each key's plan remains a function of
-// its member list alone, so all processes and builds agree on it, whatever else they are running.
+// If a job's shards don't divide evenly, the processes at the front of its member list each run one
+// extra shard. The same processes tend to be at the front for every job. A process with too many
+// extra shards therefore rejoins one of the jobs, which moves it to the end of that job's list.
+//
+// Each job's plan still depends only on its own member list, so all processes and builds agree on
+// the plan, whatever else they are running.
 
 // spreadDelay is how long the member lists of all sharded jobs must be stable before a process
 // moves to the end of one of them to even out the shards. By then the process has seen the effect
@@ -91,9 +93,8 @@ func planRejoins(self string, lists map[string]memberList) (rejoins []string) {
 			extras[from]--
 			extras[to]++
 			// When the overloaded member rejoins at the end of the list, its extra shard goes to the first
-			// member that has none (rest[0]). For the shard to reach the least loaded member, the members of
-			// rest that are ahead of that one must rejoin first. Their rejoining moves no shards, because
-			// they have no extra one.
+			// member without one. We want that to be the least loaded member, so any other members without
+			// an extra shard that are ahead in the list must rejoin first. Moving them reassigns no shards.
 			ahead := rest[:slices.Index(rest, to)]
 			if slices.Contains(ahead, self) || len(ahead) == 0 && from == self {
 				rejoins = append(rejoins, key)

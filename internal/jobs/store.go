@@ -117,7 +117,7 @@ func (p *registration) describe(value entry) {
 	p.outdated = true
 }
 
-// ensureHeld acquires the lock, unless it is already held with the current value.
+// ensureHeld acquires the registration lock, unless it is already held and its value is up to date.
 func (p *registration) ensureHeld(ctx context.Context, s store) error {
 	if p.lock != nil && p.lock.Err() == nil && !p.outdated {
 		return nil
@@ -126,7 +126,7 @@ func (p *registration) ensureHeld(ctx context.Context, s store) error {
 	if err != nil {
 		return err
 	}
-	p.release(ctx) // release the old lock last, so that the call never appears to be gone
+	p.release(ctx) // release the old lock last, so that we never appear to be unregistered
 	p.lock = l
 	p.outdated = false
 	return nil
@@ -173,8 +173,8 @@ func (s store) discard(ctx context.Context, entries ...entry) {
 	}
 }
 
-// replace adds an empty entry to the job's record under the given key prefix, and then discards the
-// given older entries.
+// replace supersedes the given older entries. It adds an empty entry to the job's record under the
+// given key prefix and, if that succeeds, removes the older ones in the background.
 func (s store) replace(ctx context.Context, part string, older record) error {
 	_, err := s.put(ctx, part, entry{})
 	if err == nil {

@@ -9,8 +9,8 @@ import "time"
 // Invariant: the new cluster doesn't start a run that was due before the takeover, because the old
 // cluster may already have run it. takeOver reports such runs, drops due retries and triggers, and
 // sets Inherited so that due ticks are skipped. Later ticks and retries run as planned, since the
-// old cluster terminated before they were due. Both sides of that comparison are wall clock times,
-// so this is only as accurate as the clocks.
+// old cluster terminated before they were due. Due times and the takeover time both come from wall
+// clocks, so the invariant is only as accurate as those clocks.
 
 // The values of Run.Err for runs whose outcome was lost in a takeover.
 const (
@@ -19,18 +19,21 @@ const (
 	unknownTriggerText = "the previous cluster has failed, so a triggered run may not have started"
 )
 
-// inherited describes the ticks to skip after a takeover or a resume. It stands in for state.From,
-// the time up to which ticks are no longer due, until one of the job's processes skips them. Only
-// those processes have the schedule needed to do so.
+// inherited describes the ticks to skip after a takeover or a resume. Skipping them means advancing
+// state.From, the time up to which ticks are no longer due. That requires the schedule, which only
+// the job's own processes have, so the range is kept here until one of them applies it.
 //
-// state.From is zero in the meantime, for the sake of earlier releases, which ignore inherited.
-// They would run the latest tick after state.From, but if it is zero they wait for their next tick.
+// In the meantime, state.From is set to zero for the sake of earlier releases, which ignore this
+// struct. They would run the latest tick after a non-zero state.From, but with zero they wait for
+// their next tick.
 type inherited struct {
 	From  time.Time `json:"from"`
 	Until time.Time `json:"until"` // the time of the takeover or the resume
 }
 
-// takeOver reports the runs of j that were due before now, and removes them from j.
+// takeOver adjusts a job that was saved by the previous cluster. It reports any runs that were due
+// by now as having an unknown outcome, and keeps them from starting in this cluster. For a paused
+// job, it only logs a warning.
 func (s store) takeOver(j *savedJob, now time.Time) {
 	if j.Paused {
 		s.Logger.Warn("job pause restored: it may have been lifted just before the previous cluster failed; if so, resume the job again",

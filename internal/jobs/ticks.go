@@ -72,9 +72,9 @@ func (c *cron) findLast(now, latestValid time.Time) (isNewSchedule bool) {
 		c.last = firstBase(c.next, now)
 		c.From = c.last
 		c.Next = time.Time{}
-	// The record has no history, so only the markers show which ticks have started. Treat the second
-	// newest of those ticks as complete, if there is one, because the newest may still be interrupted
-	// and rerun.
+	// The job's record has no history, so only the tick markers show which ticks have started. The
+	// newest marked tick may still be interrupted and rerun, so treat the one before it as complete,
+	// if there is one.
 	case c.From.IsZero():
 		c.From = c.marked[max(len(c.marked)-2, 0)]
 	case !c.keepsPlan():
@@ -84,35 +84,37 @@ func (c *cron) findLast(now, latestValid time.Time) (isNewSchedule bool) {
 		}
 		c.Next = time.Time{}
 	}
-	// If a run never finished, its marker is the only evidence that it started. Copy that into the
-	// record before the marker expires.
+	// If a run never finished, its marker is the only evidence that it started. Advance c.From to that
+	// run's tick, so that the record still shows it after the marker expires.
 	if now.Sub(c.last) > entryRefresh {
 		c.From = c.last
 	}
 	return isNewSchedule
 }
 
-// keepsPlan reports whether the record's planned tick could have come from this call's schedule.
+// keepsPlan reports whether the schedule appears unchanged, meaning that our schedule could have
+// produced the planned tick that is stored in the job's record.
 func (c *cron) keepsPlan() bool {
 	first := c.next(c.From)
 	if !c.profile.Random || first.IsZero() || c.Planned.IsZero() {
 		return first.Equal(c.Planned)
 	}
-	// A random schedule never returns the same time twice, so we can only detect a schedule change if
-	// the stored tick (c.Planned) skips a whole tick of our schedule.
+	// A random schedule never returns the same time twice, so we can't compare ticks for equality.
+	// Only treat the schedule as changed if waiting for the stored tick (c.Planned) would skip a whole
+	// tick of our schedule.
 	second := c.next(first)
 	return second.IsZero() || c.Planned.Before(second)
 }
 
-// skipTicksBeforeCall switches to a new schedule. Its ticks from before this call started aren't
-// due, because no process was waiting for them. On entry, c.Next is still the old schedule's next
-// tick.
+// skipTicksBeforeCall handles a schedule change by skipping the new schedule's ticks from before
+// this process started scheduling the job (c.began). No process was waiting for those ticks, so
+// they aren't due. On entry, c.Next must still be the old schedule's next tick.
 func (c *cron) skipTicksBeforeCall() {
 	old := c.Next
 	first := c.next(c.last)
-	// If the new schedule's first tick is still in the future, leave c.last alone, or we could skip
-	// that tick. For example, a schedule that adds a delay to 03:00 would return the next day's tick
-	// if we called it with 03:01.
+	// If the new schedule's first tick comes after c.began, don't advance c.last, or we could skip
+	// that tick. For example, a schedule of "03:00 plus a delay" returns the next day's tick when
+	// asked for the tick after 03:01.
 	isSkipped := !first.After(c.began)
 	movesIntoPast := isSkipped && !first.IsZero() && old.Sub(first).Abs() < c.next(c.began).Sub(old).Abs()
 	switch {
@@ -138,8 +140,9 @@ func (c *cron) tickAfter(last time.Time) (time.Time, error) {
 	return nextAfter(c.next, last)
 }
 
-// applyPauses records the latest resume in c.Resumed. It returns the time up to which ticks are
-// dropped because of a pause, or the zero time if there is no pause to apply.
+// applyPauses returns the time up to which ticks are dropped because the job is or was paused, or
+// the zero time if there is no pause to apply. It records the latest resume in c.Resumed, so that
+// each resume is only applied once.
 func (c *cron) applyPauses(now time.Time) (pausedUntil time.Time) {
 	if resume := c.control.latest(resumedPart); resume.grant.Fence > c.Resumed {
 		pausedUntil = resume.written()
@@ -187,8 +190,8 @@ func (c *cron) isDue(t time.Time) bool {
 
 func (c *cron) due() bool { return c.isDue(c.Next) || c.isDue(c.Retry.At) || c.triggered() }
 
-// miss records that one or more ticks were skipped. It takes the first skipped tick, and the tick
-// that runs instead, which is zero if none does.
+// miss records and logs that one or more ticks were skipped. The arguments are the earliest skipped
+// tick and the tick that runs instead, which is zero if none does.
 func (c *cron) miss(first, tick time.Time) {
 	c.Missed = first
 	c.countMissed()
@@ -201,9 +204,9 @@ func (c *cron) miss(first, tick time.Time) {
 	}
 }
 
-// readClock returns the wall clock time in UTC, and the latest tick that a process with a tolerable
-// clock could have marked as started. The second result disregards backward clock steps of up to
-// maxClockStep, because markers written before the step must remain valid.
+// readClock returns the wall clock time in UTC, and the latest time that a valid tick marker can
+// have, allowing for maxClockSkew. If the clock is set back by up to maxClockStep, latestValid
+// doesn't move back with it, because markers written before the change must remain valid.
 func (c *cron) readClock() (now, latestValid time.Time) {
 	now = c.wall()
 	unstepped := c.peak.Add(time.Since(c.peakAt))
@@ -215,13 +218,14 @@ func (c *cron) readClock() (now, latestValid time.Time) {
 	return now, unstepped.Add(maxClockSkew)
 }
 
-// awaitTick waits until a retry, or the tick that follows the given previous tick, is due, and
-// returns that time. It returns the zero time if the clock was set back so far that the previous
-// tick is more than maxClockSkew in the future.
+// awaitTick waits until a retry or the next tick is due, and returns that time. last is the
+// previous tick, and unfinished is true if the job's record doesn't show that tick as complete.
 //
-// The unfinished flag means that the record doesn't show the previous tick as complete. If that
-// tick's process was partitioned before it started the job, it will release the tick's marker
-// later. awaitTick then also returns the zero time, so that the caller replans.
+// It returns the zero time, so that the caller plans again, in two cases:
+//
+//   - The clock was set back so far that the previous tick is more than maxClockSkew in the future.
+//   - The previous tick is unfinished and its marker has been released. This happens if the process
+//     that marked the tick was partitioned before it could start the job.
 func (c *cron) awaitTick(ctx context.Context, last time.Time, unfinished bool) (time.Time, error) {
 	tick, err := c.tickAfter(last)
 	// Wait for the retry if there is one. pruneRetry has already dropped it if a tick comes first.
@@ -242,9 +246,9 @@ func (c *cron) awaitTick(ctx context.Context, last time.Time, unfinished bool) (
 			break
 		}
 		if last.After(now.Add(maxClockSkew)) {
-			// Our clock was set back, so the last tick now appears to be far in the future. Other processes
-			// may be ignoring that tick for the same reason, in which case they have an earlier one due.
-			// Return, which releases the scheduler lock to them.
+			// Our clock was set back, so the previous tick now appears to be far in the future. Other
+			// processes may be ignoring that tick for the same reason, and may have an earlier tick to run.
+			// Return after a short wait, so that they can take the scheduler lock.
 			sleep(ctx, min(tick.Sub(last).Abs()/2, clockCheck))
 			break
 		}

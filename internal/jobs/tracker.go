@@ -19,7 +19,7 @@ import (
 
 // Summary is the job state saved by a witness heartbeat.
 type Summary struct {
-	HasState bool   // some job is paused or is a cron job
+	HasState bool   // true if at least one job is paused or is a cron job
 	Data     []byte // same format as Save's result; never modified
 	Omitted  int    // number of jobs that didn't fit in Data
 }
@@ -73,8 +73,8 @@ func (t *Tracker) Update(v *raftfsm.View, now time.Time) Summary {
 	return t.summary
 }
 
-// eachRecordKeys calls f for each record in v with the keys of its control and state entries, which
-// determine what is saved. f must not retain keys.
+// eachRecordKeys calls f once for each job record in v, passing the keys of the record's control
+// and state entries. Those entries determine what a heartbeat saves. f must not retain the slice.
 func eachRecordKeys(v *raftfsm.View, f func(prefix string, keys []string)) {
 	var (
 		current string
@@ -109,8 +109,8 @@ func (x *excerpt) track(prefix string, keys []string, now time.Time) *trackedJob
 	x.entries.sort()
 	tracked.saved = x.entries.saved(x.key, lastMarked(x.view, x.key, now), now)
 	if j := tracked.saved; j != nil {
-		// Fold Inherited into From to save space in the witness record for other jobs. Nothing is lost,
-		// because the next takeover recomputes Inherited.
+		// Merge j.Inherited into j.From, which leaves more room for other jobs in the witness record.
+		// Nothing is lost, because the next takeover recomputes j.Inherited.
 		j.From, j.Inherited = j.from(), inherited{}
 	}
 	tracked.hasState = tracked.saved != nil && tracked.saved.Paused || x.entries.latest(statePart).Kind == Cron

@@ -25,13 +25,13 @@ type unit struct {
 	store
 	state
 	lockKey  string    // the lock under which the job runs
-	part     string    // key prefix of the state in the job's record: "state/UNIT/"
+	part     string    // prefix of this unit's state keys in the job's record: "state/UNIT/"
 	listener *listener // cancels a run when the job is paused; nil for a shard
 
 	entries record    // stored copies of the state, which the next save replaces
 	saved   state     // the state as it was last stored
 	savedAt time.Time // wall clock time of the last save; zero forces the next one to write
-	resumed uint64    // fencing token of the last ResumeJob seen before a run started
+	resumed uint64    // fencing token of the latest ResumeJob, as read before the run started
 
 	triggerWaits bool // a triggered run is waiting for the current one to finish
 }
@@ -61,8 +61,8 @@ func (u *unit) load(rec record) {
 	u.savedAt = e.written()
 	if len(u.entries) > 1 {
 		// The previous holder didn't remove its older copies of the state, so it may have lost its
-		// session before its write of the newest copy (e) was acknowledged. If so, its next session will
-		// release the lock that stores e, and the state would be lost. Force our next save to write a new
+		// session before its last write was acknowledged. If so, its next session will release the lock
+		// that stores the newest copy, and the state would be lost. Force our next save to write another
 		// copy.
 		u.savedAt = time.Time{}
 	}
@@ -105,8 +105,8 @@ func (u *unit) save(ctx context.Context) error {
 func (u *unit) saveUnder(ctx context.Context, l Lock) {
 	held := l.Context(context.WithoutCancel(ctx))
 	err := u.save(held)
-	// Leave cancels lock contexts a few seconds before it releases the locks and fails pending
-	// requests, so there is still time to retry.
+	// Cluster.Leave cancels lock contexts a few seconds before it releases the locks and fails pending
+	// requests. If that cancellation interrupted the save, there is still time to retry.
 	if err != nil && l.Err() == nil && errors.Is(context.Cause(held), base.ErrLeaving) {
 		_ = u.save(context.WithoutCancel(held))
 	}
@@ -134,8 +134,8 @@ type outcome struct {
 	ended  error // the job context's error
 	called bool
 
-	// rejected is set if a guard rejected the run's fencing token. err then counts as a failure, even
-	// though the job was cancelled.
+	// rejected is set if the job was cancelled because a guard rejected the run's fencing token.
+	// Unlike other cancellations, this counts as a failure.
 	rejected bool
 }
 
@@ -150,9 +150,9 @@ func (o outcome) failure() error {
 	return o.err
 }
 
-// An abandonFunc is called when a job keeps running after losing its lock. It runs concurrently
-// with the job, and has exclusive use of the unit while it does. Its context is cancelled when the
-// job returns, and unit.run then waits for it to finish.
+// An abandonFunc is called when a job keeps running after losing its lock. The function runs
+// concurrently with the job, and has exclusive use of the unit. When the job returns, unit.run
+// cancels the function's context and waits for the function to return.
 type abandonFunc func(context.Context)
 
 // run records the start of a run, and then calls job unless it has been cancelled in the meantime.
@@ -206,8 +206,9 @@ func (u *unit) run(parent context.Context, l Lock, tick time.Time, job func(cont
 	return outcome{err: err, cause: u.cause(ctx), ended: ctx.Err(), called: true}, nil
 }
 
-// outlivesLock reports whether a job is still running stoppingDelay after its lock l is lost. It
-// blocks until then, or until the given channel is closed to signal that the job has returned.
+// outlivesLock waits for l to be lost, and reports whether the job is still running stoppingDelay
+// later. It returns false as soon as the job returns, which the caller signals by closing the
+// channel.
 func outlivesLock(l Lock, returned <-chan struct{}) bool {
 	select {
 	case <-returned:
@@ -225,9 +226,9 @@ func outlivesLock(l Lock, returned <-chan struct{}) bool {
 // wasNotified reports whether the record may have changed since the listener last read it.
 func (u *unit) wasNotified() bool { return u.listener != nil && u.listener.subscription.Err() != nil }
 
-// maintainRecord runs alongside a job. It periodically rewrites the job's stored state, cancels the
-// job if it is paused, and records a cancellation. The first context is the job's own, and
-// maintainRecord returns once the second is done.
+// maintainRecord runs alongside a job, and periodically rewrites the job's stored state. It cancels
+// the run if the job is paused, and records in the state when a cancelled run is slow to stop. ctx
+// is the job's context. maintainRecord returns early if the running context is done.
 func (u *unit) maintainRecord(ctx, running context.Context, cancel context.CancelCauseFunc) {
 	refresh := time.NewTicker(entryRefresh)
 	defer refresh.Stop()
@@ -252,8 +253,8 @@ func (u *unit) maintainRecord(ctx, running context.Context, cancel context.Cance
 		case <-listening.Done():
 		}
 	}
-	// Record that the job was cancelled, because Leave may close the session before the job returns.
-	// The next holder would otherwise mistake that for a crash caused by the job.
+	// Record that the job was cancelled, because Cluster.Leave may close the session before the job
+	// returns. The next holder would otherwise conclude that the job had crashed its process.
 	sleep(running, stoppingDelay)
 	if running.Err() == nil {
 		u.Stopping = true

@@ -95,8 +95,8 @@ func (x *excerpt) decode(g raftfsm.GrantInfo) {
 	x.key = key
 }
 
-// eachOfOutline calls f for each lock in a record's outline: its control and state entries, plus
-// one lock that shows that some process is participating in the job.
+// eachOfOutline calls f for the locks that summarize a job's record: all of its control and state
+// entries, plus one lock that shows that some process is participating in the job.
 func eachOfOutline(v *raftfsm.View, prefix string, f func(raftfsm.GrantInfo)) {
 	for _, part := range coreParts {
 		v.EachHolder(prefix+part, true, func(g raftfsm.GrantInfo) bool {
@@ -121,10 +121,14 @@ func firstGrant(v *raftfsm.View, prefix string) (first raftfsm.GrantInfo, found 
 	return first, found
 }
 
-// readOutline resets x to the essentials of a job's record: its commands and run states, one lock
-// that shows that some process is participating, and the registration of each call with a run in
-// progress. If the job is a singleton with no run in progress, it also looks for a run that is
-// continuing without its lock.
+// readOutline resets x to the entries that summarize a job's record:
+//
+//   - the control and state entries,
+//   - one lock that shows that some process is participating in the job, and
+//   - the registration lock of each process that has a run in progress.
+//
+// If the job is a singleton with no run in progress, readOutline also looks for a process that is
+// still running the job after losing its lock.
 func (x *excerpt) readOutline(prefix string) {
 	x.prefix = prefix
 	x.entries = x.entries[:0]
@@ -144,8 +148,8 @@ func (x *excerpt) readOutline(prefix string) {
 	}
 }
 
-// addLocklessRuns adds the registrations of processes that are still running the job after losing
-// its lock.
+// addLocklessRuns finds the processes that are still running the job although they have lost the
+// job's lock, and adds their registration locks to x.
 func (x *excerpt) addLocklessRuns() {
 	x.view.EachHolder(x.prefix+alivePart, true, func(g raftfsm.GrantInfo) bool {
 		if bytes.Contains(g.Value, []byte(`"current":`)) {
@@ -192,7 +196,8 @@ func (x *excerpt) readAll() {
 }
 
 // finishUnlockedShards marks cancelled runs as finished if their shard is no longer locked. The
-// next holder normally does that, but a paused shard has none, so its run would appear to hang.
+// shard's next holder normally does that, but nobody acquires a paused shard, so the run would
+// appear to hang.
 func (x *excerpt) finishUnlockedShards() {
 	for i, e := range x.entries {
 		if e.Kind != Shards || !e.Stopping {
@@ -222,8 +227,8 @@ func infos(v *raftfsm.View, after string, now time.Time) iter.Seq2[string, Info]
 				continue
 			}
 			info := x.info(now)
-			// The processes' schedules may differ. Reporting that means naming every process, so read the
-			// whole record instead of a sample.
+			// The sample suggests that the job's processes disagree on the schedule. The report must then
+			// name every process, so read the whole record.
 			if info.Schedules != nil {
 				x.readAll()
 				info = x.info(now)
@@ -246,9 +251,8 @@ func ListView(v *raftfsm.View, now time.Time) (all []Info) {
 
 func byKey(a, b Info) int { return strings.Compare(a.Key, b.Key) }
 
-// Metrics returns the metrics for the jobs in v, sorted by key. No metric describes a job's
-// individual processes, so the cost doesn't depend on how many there are, except for a singleton
-// that isn't running.
+// Metrics returns the metrics for the jobs in v, sorted by key. The cost doesn't grow with the
+// number of processes that participate in a job, except for a singleton job that isn't running.
 func Metrics(v *raftfsm.View, now time.Time) (all []metrics.Job) {
 	x := excerpt{view: v}
 	for prefix := range recordPrefixes(v, "") {

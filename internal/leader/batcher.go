@@ -28,8 +28,8 @@ const (
 	maxRenewalDelay = base.RoundTrip
 )
 
-// maxCommandBytes is the size at which a command of timer updates is considered full. The batcher
-// doesn't limit a command's size itself: a log entry always accepts its first command, however
+// maxCommandBytes is the size at which the leader stops adding timer updates to a command. The
+// batcher can't enforce this limit, because a log entry always accepts its first command, however
 // large.
 const maxCommandBytes = wire.MaxBatchOps * wire.BytesPerOp
 
@@ -57,10 +57,11 @@ type item struct {
 	done func(raftfsm.Reply, error)
 }
 
-// cost returns how much of an entry the item takes up, measured in operations. No member could read
-// an entry larger than raftfsm.MaxEntry, so everything has to be accounted for: a command without
-// operations costs one (thousands of sessions may be created simultaneously), and bytes add to the
-// cost (a request may have 64 keys of 1 KiB each).
+// cost returns how much of a log entry the item takes up, measured in operations.
+//
+// No member could read an entry larger than raftfsm.MaxEntry, so everything has to be counted. A
+// command without operations costs one, because thousands of sessions may be created at once. Bytes
+// add to the cost, because a single request may have 64 keys of 1 KiB each.
 func (it item) cost() int {
 	if it.cmd == nil {
 		return 0
@@ -183,7 +184,8 @@ func (b *batcher) run(done <-chan struct{}) {
 	workers.Wait()
 }
 
-// commitNext proposes the next entry and waits for its result. It returns false if none is due.
+// commitNext proposes the next entry and waits for its result. It returns false if no items are
+// ready to be proposed.
 func (b *batcher) commitNext(inOrder chan struct{}) bool {
 	items, p := b.proposeNext(inOrder)
 	if len(items) == 0 {
@@ -242,7 +244,7 @@ func (b *batcher) take() []item {
 	items := b.barriers
 	room := wire.MaxBatchOps
 	b.barriers = nil
-	most := room          // the part of the entry's capacity that b.waiting may use
+	most := room          // capacity for commands that bypass the client queues
 	if len(b.turns) > 0 { // the client queues get at least half of the entry
 		most = room / 2
 	}

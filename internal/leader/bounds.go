@@ -7,9 +7,10 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// These limits bound the cluster-wide state, and with it every replica's memory use and snapshot
-// size. (Without a DataDir, snapshots are kept in memory too.) The leader checks them before
-// proposing, so requests in flight can overshoot. They never affect how an entry is applied.
+// These limits bound the cluster-wide state, and therefore every replica's memory use and snapshot
+// size. (Without a DataDir, snapshots are kept in memory too.) The leader checks the limits before
+// proposing, so requests in flight can exceed them. The limits never affect how an entry is
+// applied.
 const (
 	// maxWaiting bounds the number of waiting requests. Beyond it, a request that would have to wait
 	// gets ErrLimit, but free keys are still granted.

@@ -62,7 +62,8 @@ func (b *batcher) newQueue(gone <-chan struct{}) *clientQueue {
 	return &clientQueue{batch: b, gone: gone}
 }
 
-// submit adds p to q. It blocks until q has capacity, the connection closes or the term ends.
+// submit adds an item to a client queue. If the queue is full, it blocks until there is capacity,
+// the connection closes or the term ends.
 func (b *batcher) submit(q *clientQueue, p item) {
 	if p.size.Ops == 0 {
 		return
@@ -83,8 +84,8 @@ func (b *batcher) submit(q *clientQueue, p item) {
 	}
 }
 
-// tryToSubmit queues p unless the batcher is closed. If q is full, it returns a channel that is
-// closed when it is worth trying again.
+// tryToSubmit adds an item to a client queue, unless the batcher is closed. If the queue is full,
+// it instead returns a channel that is closed when the caller should try again.
 func (b *batcher) tryToSubmit(q *clientQueue, p item) (progress <-chan struct{}, closed bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -229,9 +230,9 @@ func (q *clientQueue) end() {
 	q.signalProgress()
 }
 
-// awaitWindow waits until the given total number of operations have been dequeued from q or
-// rejected. It returns the send window, which limits how much the sender may have outstanding. The
-// window is q's share of the total capacity of all queues.
+// awaitWindow waits until the total number of operations dequeued from q or rejected reaches the
+// given count. It then returns the flow-control window, which limits how much the sender may have
+// outstanding. The window is this queue's share of the capacity of all queues.
 func (b *batcher) awaitWindow(ctx context.Context, q *clientQueue, ops uint64, ended <-chan struct{}) (window int, err error) {
 	for {
 		window, progress := b.windowAfter(q, ops)
@@ -263,7 +264,7 @@ func (b *batcher) windowAfter(q *clientQueue, ops uint64) (window int, progress 
 // activity counts the client queues that received operations recently.
 type activity struct {
 	began  time.Time
-	period int64 // number of the current period of length activeFor, starting at 1
+	period int64 // index of the current period, starting at 1; each period lasts for activeFor
 	now    int   // active queues in the current period
 	before int   // active queues in the previous period
 }

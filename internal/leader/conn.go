@@ -71,7 +71,7 @@ func (p *Conn) Call(ctx context.Context, _ *rpc.Conn, kind uint8, body []byte) (
 	return nil, ErrUnknownMessage
 }
 
-// serveWindow handles CallWindow. It waits until the number of operations given in body have left
+// serveWindow handles CallWindow. It waits until the requested total number of operations have left
 // this connection's queue, and returns the peer's new flow-control window.
 func (p *Conn) serveWindow(ctx context.Context, body []byte) ([]byte, error) {
 	r := wire.NewReader(body)

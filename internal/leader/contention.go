@@ -27,14 +27,13 @@ const (
 	// maxSteps caps the step limit of a deadlock search. A search that reaches the cap can delay
 	// Term.End by 0.5 s.
 	maxSteps = 16 * deadlockSteps
-	// restFactor is the minimum time between the starts of two deadlock searches, as a multiple of the
-	// first one's duration. The searches therefore use at most 1/20 of a core.
+	// restFactor limits deadlock searches to 1/20 of a core. If a search takes time d, the next one
+	// starts no sooner than restFactor*d after the first one started.
 	restFactor = 20
 )
 
-// Contention holds the leader's state for timing out the priority of starving requests and for
-// detecting deadlocks. Reset it to the zero value whenever no request is starving or might be
-// deadlocked.
+// Contention detects deadlocks, and limits how long a starving request has priority over other
+// waiters. Reset it to the zero value whenever no request is starving or might be deadlocked.
 type Contention struct {
 	due map[raftfsm.Due]time.Time // when the leader first saw each starving request
 	// tickets holds View.LastTicket as of one and two ticks ago. Tickets number the requests in the
@@ -42,9 +41,9 @@ type Contention struct {
 	tickets [2]uint64
 	steps   int       // step limit of the next deadlock search
 	next    time.Time // earliest start of the next deadlock search
-	// calmAt is View.LastTicket as of the last check that found no waiting request nested inside
-	// another lock. There can be no deadlock until another request starts waiting, which changes
-	// LastTicket.
+	// calmAt is the value of View.LastTicket when we last found that no waiting request was made while
+	// holding another lock. Until LastTicket changes, no new request has started waiting, so there can
+	// be no deadlock.
 	calmAt uint64
 }
 
@@ -82,15 +81,15 @@ func (t *Term) resolveContention() {
 	}
 }
 
-// Tick times out the priority of starving requests and searches view for deadlocks. It passes any
-// resulting commands to propose.
+// Tick ends the priority of starving requests that have had it for too long, and searches the view
+// for deadlocks. It calls the propose function with each resulting command.
 func (c *Contention) Tick(view *raftfsm.View, propose func(raftfsm.Command)) {
 	c.expirePriorities(view.Due(), propose)
 	c.rejectDeadlocks(view, propose)
 }
 
-// expirePriorities proposes ending the priority of each starving request whose time with priority
-// (see priorityFor) has run out.
+// expirePriorities proposes ending the priority of each starving request that has had priority for
+// too long (see priorityFor).
 func (c *Contention) expirePriorities(due []raftfsm.Due, propose func(raftfsm.Command)) {
 	now := time.Now()
 	known := c.due
@@ -107,9 +106,11 @@ func (c *Contention) expirePriorities(due []raftfsm.Due, propose func(raftfsm.Co
 	}
 }
 
-// rejectDeadlocks searches for a deadlock cycle, and proposes rejecting one of its requests. The
-// search starts from requests that have been waiting for two ticks, and restFactor limits its CPU
-// use. If a search runs out of steps, the next one gets twice as many.
+// rejectDeadlocks searches for a deadlock cycle, and proposes rejecting one of the requests in it.
+// The search starts from requests that have been waiting for two ticks.
+//
+// To limit CPU use, searches are spaced out (see restFactor) and have a step limit. If a search
+// reaches the limit, the limit doubles, up to maxSteps.
 func (c *Contention) rejectDeadlocks(view *raftfsm.View, propose func(raftfsm.Command)) {
 	last := c.tickets[1]
 	c.tickets[0], c.tickets[1] = view.LastTicket(), c.tickets[0]

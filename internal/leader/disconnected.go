@@ -98,9 +98,10 @@ func (t *Term) reclaimUnsent(id uint64) {
 	}
 }
 
-// withdraw marks the grants that disconnected session id was never sent as withdrawn, and returns
-// the operations that release them, grouped by session. It also withdraws any disconnected waiters
-// that are next in line, because each of them would otherwise block the key for another commit.
+// withdraw starts reclaiming the grants that a disconnected session was never sent. It adds their
+// requests to t.withdrawn, and returns the operations that release them, grouped by session. It
+// also withdraws any disconnected waiters that are next in line, because each of them would
+// otherwise block the key for another commit.
 func (t *Term) withdraw(id uint64) map[uint64][]wire.Op {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -122,8 +123,8 @@ func (t *Term) withdraw(id uint64) map[uint64][]wire.Op {
 		ops[r.Session] = append(ops[r.Session], wire.Op{Kind: wire.OpForget, Seq: r.Seq}, wire.Op{Kind: wire.OpFinish, Seq: r.Seq, Keys: keys})
 		return true
 	}
-	// It is safe to withdraw a request that is still waiting in this view. It can't have been sent a
-	// grant, because the view includes every entry whose outcomes Deliver has sent.
+	// It is safe to withdraw a request that is still waiting in this view. The view includes every
+	// entry whose outcomes Deliver has sent, so no grant can have been sent for that request.
 	view := t.View()
 	for _, seq := range unsent {
 		view.EachInLine(wire.Origin{Session: id, Seq: seq}, end)
@@ -131,9 +132,11 @@ func (t *Term) withdraw(id uint64) map[uint64][]wire.Op {
 	return ops
 }
 
-// appendOutcomeLocked appends outcome o to outs, which will be sent to o's session. If the leader
-// is reclaiming the request's grant, it drops OutGranted, and inserts a retryOutcome before
-// OutEnded, because the session may have resent the request and be waiting for a response.
+// appendOutcomeLocked appends an outcome to the list that will be sent to its session.
+//
+// If the leader is reclaiming the request's grant, an OutGranted is dropped instead, and an
+// OutEnded is preceded by a retryOutcome. The retryOutcome is needed because the session may have
+// resent the request and be waiting for a response.
 func (t *Term) appendOutcomeLocked(outs []wire.Outcome, o *raftfsm.Routed) []wire.Outcome {
 	if len(t.withdrawn) > 0 && t.withdrawn[wire.Origin{Session: o.Session, Seq: o.Seq}] {
 		switch o.Kind {
@@ -147,8 +150,9 @@ func (t *Term) appendOutcomeLocked(outs []wire.Outcome, o *raftfsm.Routed) []wir
 }
 
 // replyToIgnoredLocked sends a retryOutcome for each resent request that the state machine ignored
-// because it had already finished. A process can only still be waiting for a finished request if a
-// leader withdrew it. In every other case, the process harmlessly ignores or confirms the outcome.
+// because the request had already finished. The reply only matters if a leader withdrew the
+// request, since that is the only way a process can still be waiting for it. Otherwise the process
+// ignores or confirms the outcome, which is harmless.
 func (t *Term) replyToIgnoredLocked(ignored []wire.Origin) {
 	outs := make([]raftfsm.Routed, len(ignored))
 	for i, r := range ignored {

@@ -81,8 +81,8 @@ func (t *Term) extendSessions(d time.Duration) {
 	}
 }
 
-// nextCheck returns when the expiry loop must run again. The sessions argument is the time of the
-// next check for expired sessions, and is ignored if there are no sessions.
+// nextCheck returns when the expiry loop must run again. It takes the planned time of the next
+// check for expired sessions, and ignores that time if there are no sessions.
 func (t *Term) nextCheck(sessions time.Time) time.Time {
 	now := time.Now()
 	next := now.Add(base.Idle)
@@ -144,8 +144,8 @@ func (t *Term) expire() {
 	}
 }
 
-// logExpired logs that a process has lost its session. The message can safely claim that the voters
-// have a majority, because they just committed the expiry.
+// logExpired logs that a process has lost its session. The message says that a majority of the
+// voters is still available, which we know because they just committed the expiry.
 func (t *Term) logExpired(member string, locks int) {
 	voters, answering, standbys := t.CountResponsive()
 	text := "session expired: the process was killed, disconnected, or paused for longer than SessionTTL; the voters still have a majority"
@@ -185,6 +185,6 @@ func (t *Term) CountResponsive() (all, voters, standbys int) {
 	return all, voters, standbys
 }
 
-// VotersText formats the value of the log attribute "voters": how many of all voters are
-// responding, as in "2 of 3".
+// VotersText formats the number of responding voters for the "voters" log attribute, as in "2 of
+// 3".
 func VotersText(all, answering int) string { return fmt.Sprintf("%d of %d", answering, all) }

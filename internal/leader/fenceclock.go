@@ -31,7 +31,7 @@ type FenceClock struct {
 	// jump until the jump has lasted for StepLasts.
 	trusted time.Time
 	latest  time.Time
-	stepped time.Duration // time from the clock's creation to the last jump that it saw
+	stepped time.Duration // when the last clock jump was seen, relative to the start field
 }
 
 // NewFenceClock returns a FenceClock that assumes that the given wall clock is currently correct.

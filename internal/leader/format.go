@@ -16,8 +16,8 @@ import (
 // Format returns the format version of the entries that the term writes.
 func (t *Term) Format() uint64 { return t.batch.format.Load() }
 
-// StillWrites waits for any decision to upgrade the log format, and then reports whether the term
-// still writes the given format. To add a server without racing an upgrade, first make
+// StillWrites reports whether the term still writes the given log format. If an upgrade is being
+// decided, it waits for the decision first. To add a server without racing an upgrade, first make
 // Term.ServersRead take that server into account, and then call StillWrites.
 func (t *Term) StillWrites(format uint64) bool {
 	t.formatMu.Lock()
@@ -38,9 +38,9 @@ func (t *Term) raiseFormatIf(format uint64, allowed func(format uint64) bool) {
 	}
 }
 
-// prepareLimits upgrades the format if the item requests a semaphore with a different limit than
-// another request, either in the state or in an entry that hasn't been applied yet. If some server
-// can't read the new format, the request fails instead.
+// prepareLimits upgrades the log format if the item would give one semaphore two different limits.
+// It compares the item's requests with those in the state and those in entries that haven't been
+// applied yet. If some server can't read the new format, there is no upgrade and the request fails.
 func (t *Term) prepareLimits(it *item) {
 	c, ok := it.cmd.(raftfsm.Ops)
 	if !ok || t.Format() >= raftfsm.LimitsVersion {

@@ -10,13 +10,15 @@ import (
 // Lease is the witness's permission to lead. Once a cluster has committed raftfsm.SetWitness, it
 // may be replaced when its lease expires, even if it still has a majority.
 //
-// Invariant: a term only reports a commit while the lease covers it, which includes the highest
-// token issued so far and the SessionTTL. A term doesn't become ready without a lease, and
-// Term.Deliver and batcher.finish end it at the first commit that isn't covered. Checking at
-// commits is enough, because every grant, renewal acknowledgement and read follows a commit that
-// was proposed after its request arrived. Without the check, a replaced cluster could keep its
-// holders' locks alive past its successor's grace period, or hand out tokens above the ceiling from
-// which the successor starts.
+// Invariant: a term only reports a commit while the lease covers it. That means that the lease
+// hasn't expired, and allows both the SessionTTL and the highest token issued so far. A term
+// doesn't become ready without a lease, and Term.Deliver and batcher.finish end the term at the
+// first commit that isn't covered.
+//
+// Checking at commits is enough, because every grant, renewal acknowledgement and read follows a
+// commit that was proposed after its request arrived. Without the check, a replaced cluster could
+// keep its holders' locks alive past its successor's grace period, or hand out tokens above the
+// ceiling from which the successor starts.
 type Lease interface {
 	Covers(cluster wire.UUID, fence uint64, ttl time.Duration) bool
 }

@@ -54,7 +54,7 @@ func (t *Term) List(ctx context.Context, s wire.Selection, take func(context.Con
 	return p.flush()
 }
 
-// setTimeLeft sets each grant's Left field to its remaining time, including for grants with a TTL.
+// setTimeLeft sets each grant's Left field to its remaining time (see raftfsm.GrantInfo.LeftAt).
 // The time passed in must come from the leader's wall clock.
 func setTimeLeft(grants []raftfsm.GrantInfo, now time.Time) {
 	for i := range grants {
@@ -85,7 +85,8 @@ func (p *pager) add(k raftfsm.LockInfo) error {
 	}
 }
 
-// fit splits a slice into the leading elements that fit on p's current page, and the rest.
+// fit splits a slice into the leading elements that fit on the current page, and the rest. It adds
+// the size of the leading elements to p.size.
 func fit[T any](p *pager, all []T, size func(*T) int) (now, later []T) {
 	for i := range all {
 		if p.size >= pageBytes {
@@ -240,10 +241,12 @@ func (t *Term) Inspect(ctx context.Context, revision uint8, body []byte) ([]byte
 	})
 }
 
-// shortReply serves a read whose result should fit on a single page. It waits for a Barrier, and
-// builds the page by calling the collect function with the Selection in body. If the page exceeds
-// maxShortReply, it returns an empty reply, which makes the caller request a listing. revision is
-// the caller's wire.Revision.
+// shortReply serves a read whose result should fit on a single page. It decodes a Selection from
+// the request body, waits for a Barrier, and calls the collect function to fill the page. The page
+// is encoded for the peer's wire.Revision.
+//
+// If the page exceeds maxShortReply, the reply is empty, which tells the peer to request a listing
+// instead.
 func (t *Term) shortReply(ctx context.Context, revision uint8, body []byte, collect func(s wire.Selection, add func(raftfsm.LockInfo) bool)) ([]byte, error) {
 	selection, err := wire.DecodeSelection(body)
 	if err != nil {

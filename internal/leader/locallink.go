@@ -17,7 +17,7 @@ type localLink struct {
 	opsQueue *clientQueue
 	sink     wire.Sink
 	record   func([]wire.Outcome, *wire.Leadership) // remembers the grants' fencing tokens
-	from     wire.Leadership                        // identifies this term in calls to record
+	from     wire.Leadership                        // identifies this term to the record callback
 	done     chan struct{}                          // closed by Close or when the term ends
 	once     sync.Once
 	wg       base.WaitGroup

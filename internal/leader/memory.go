@@ -44,7 +44,7 @@ func (l MemoryLimit) percent(n int64) int64 { return l.Limit / 100 * n }
 
 // MemoryUse reports how many bytes the locks occupy on one member.
 type MemoryUse struct {
-	MemoryLimit // zero if no voter or standby has a limit
+	MemoryLimit // the member and its limit; zero if no voter or standby has a limit
 	Used        int64
 }
 
@@ -94,7 +94,8 @@ type headroom struct {
 // at their worst-case size.
 func (r headroom) isUsedUp() bool { return r.free <= r.percent(1) }
 
-// headrooms holds the smallest headroom of any member, separately for detached and other locks.
+// headrooms holds the smallest headroom among all members, once for detached locks and once for all
+// other locks.
 type headrooms struct{ detached, attached headroom }
 
 func (r *headrooms) of(o *wire.Op) headroom {
@@ -110,9 +111,11 @@ func (r *headrooms) take(bytes int64) {
 }
 
 // minHeadroom returns the least memory that any member has left for new requests, and warns about
-// members that are near their limits. It skips members that would stay below warningPercent even
-// after adding the bytes that the caller wants. That test only needs the given state size and
-// usually skips every member, which keeps the FSM's mutex off the hot path.
+// members that are near their limits.
+//
+// It skips members that would stay below warningPercent even if the state grew by the wanted number
+// of bytes. Usually that is every member, so the hot path doesn't have to take the state machine's
+// mutex.
 func (t *Term) minHeadroom(size raftfsm.Size, wanted int64) headrooms {
 	unlimited := headroom{free: math.MaxInt64}
 	least := headrooms{unlimited, unlimited}
@@ -151,8 +154,8 @@ func (t *Term) warnIfNear(u MemoryUse) {
 	}
 }
 
-// refuseForMemory returns the outcome that rejects o for lack of memory, and logs a rate-limited
-// warning.
+// refuseForMemory returns an outcome that rejects a request for lack of memory, and logs a
+// rate-limited warning.
 func (t *Term) refuseForMemory(o *wire.Op, room headroom) wire.Outcome {
 	problem := "the locks of the whole cluster fill"
 	if o.Detaches() {
@@ -200,9 +203,11 @@ func (s *jobShare) get(view func() *raftfsm.View) int64 {
 // mebibytes converts bytes to the nearest number of MiB.
 func mebibytes(bytes int64) int64 { return (bytes>>19 + 1) / 2 }
 
-// lastResent returns the highest sequence number in ops that the FSM already knows, or 0. Those
-// requests need no additional memory. Resends come first on a connection, so after the first new
-// request we stop checking, which keeps the FSM's mutex off the hot path.
+// lastResent returns the highest sequence number among the resent requests in ops, or 0 if there
+// are none. The state machine already knows those requests, so they need no additional memory.
+//
+// A connection sends all its resends first, so we stop checking after its first new request. This
+// keeps the state machine's mutex off the hot path.
 func (t *Term) lastResent(id uint64, ops []wire.Op, q *clientQueue) (seq uint64) {
 	for i := 0; i < len(ops) && !q.hasNewRequest.Load(); i++ {
 		if isNew, _ := t.Replica.FSM.Adds(id, &ops[i]); isNew {

@@ -27,9 +27,9 @@ func (t *Term) LacksFence(seen wire.SeenFence) bool {
 	return seen.Fence > t.inherited || view.SkippedFence(seen.Fence)
 }
 
-// RevokeSessions notifies all attached processes that their sessions are gone. A leader whose log
-// has lost grants may have granted keys that another process still holds. The new holders then stop
-// immediately instead of when their sessions expire.
+// RevokeSessions notifies all attached processes that their sessions are gone. It is needed when
+// the log has lost grants, because the leader may then have granted keys that another process still
+// holds. The notification stops the new holders immediately instead of when their sessions expire.
 func (t *Term) RevokeSessions() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -56,7 +56,8 @@ func (t *Term) HasLostFence(ctx context.Context, seen wire.SeenFence) (bool, err
 	return true, nil
 }
 
-// Overtake advances this cluster's tokens past one that a process received from another cluster.
+// Overtake advances this cluster's fencing tokens past a token that a process received from another
+// cluster.
 func (t *Term) Overtake(ctx context.Context, seen wire.SeenFence) error {
 	if view := t.View(); seen.From.Cluster == view.Cluster() || seen.Fence <= view.Counters().LastFence {
 		return nil

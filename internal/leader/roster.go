@@ -91,9 +91,9 @@ func (t *Term) watchedRoster(key string) *watchedRoster {
 	return t.rosters[key]
 }
 
-// shareEncoding returns a memoized version of the encode function, which all callers share until
-// the key's holders next change. If the given roster is no longer watched, it returns the function
-// unchanged.
+// shareEncoding wraps the encode function so that it runs once, and all callers share the result
+// until the key's holders next change. If the roster is nil or no longer watched, shareEncoding
+// returns the function unwrapped.
 func (t *Term) shareEncoding(key string, roster *watchedRoster, encode func() encodedRoster) func() encodedRoster {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -26,7 +26,7 @@ func (t *Term) pushLocked(outs []raftfsm.Routed) {
 	for len(outs) > 0 {
 		id := outs[0].Session
 		n := 1
-		for n < len(outs) && outs[n].Session == id { // most outcomes of a session are adjacent
+		for n < len(outs) && outs[n].Session == id { // a session's outcomes are usually adjacent
 			n++
 		}
 		if t.sinks[id] != nil {
@@ -90,8 +90,8 @@ func (t *Term) submit(id uint64, ops []wire.Op, sink wire.Sink, q *clientQueue) 
 	size := t.Replica.FSM.Size()
 	wanted := size.MemoryOf(ops)
 	rooms := t.minHeadroom(size, wanted)
-	// Check against the memory left for detached locks, which have the stricter limit. If the requests
-	// fit there, they fit whatever their kind.
+	// Detached locks have the stricter memory limit, so requests that fit within that limit fit
+	// regardless of their kind.
 	if t.bounds.full(size) != (fullness{}) || rooms.detached.free < wanted {
 		all := len(ops)
 		ops = t.withinBounds(id, ops, sink, size, rooms)
@@ -134,9 +134,9 @@ func (t *Term) renew(id, attempt uint64, sink wire.Sink) {
 	}})
 }
 
-// Create creates a session, or reports which session already has that name. If Term.Resumes is set,
-// it creates none until AllowSessions is called, because another cluster may have replaced this one
-// while it was down.
+// Create creates a session, or reports which session already has the requested name. If
+// Term.Resumes is set, Create refuses until AllowSessions is called, because this cluster may have
+// been down and replaced by another in the meantime.
 func (t *Term) Create(ctx context.Context, c wire.CreateSession) (wire.SessionReply, error) {
 	if !t.awaitSessions(ctx) {
 		why := "the leader is checking whether another cluster still holds locks"
@@ -202,9 +202,9 @@ func (t *Term) GraceText() string {
 	return raftfsm.GracePeriodText
 }
 
-// explainGracePeriod substitutes GraceText, which includes when the grace period will be over, into
-// the outcomes. The state machine has no clock, so it can only write the placeholder
-// raftfsm.GracePeriodText.
+// explainGracePeriod replaces the placeholder raftfsm.GracePeriodText in the outcomes with
+// GraceText, which says when the grace period will be over. The state machine can't write that text
+// itself, because it has no clock.
 func (t *Term) explainGracePeriod(outs []raftfsm.Routed) {
 	if t.Delay.Load() == nil {
 		return
@@ -215,6 +215,5 @@ func (t *Term) explainGracePeriod(outs []raftfsm.Routed) {
 	}
 }
 
-// AllowSessions lets Create proceed in a durable cluster that may have been down for a long time
-// (see Term.Resumes).
+// AllowSessions lets Create start creating sessions. It is only needed if Term.Resumes is set.
 func (t *Term) AllowSessions() { t.allowOnce.Do(func() { close(t.sessionsAllowed) }) }

@@ -50,8 +50,10 @@ func (w *peerWatch) Push(all []wire.Event) {
 }
 
 // Watch handles CallSubscribe and CallWatch: it adds a watch and returns the encoded term number.
-// From then on, the connection only serves watches. term is nil if this process is not the leader.
-// spawn starts the goroutine that sends the events.
+// From then on, the connection only serves watches.
+//
+// The caller passes a nil term if this process is not the leader. Watch uses the spawn function to
+// start the goroutine that sends the events.
 func (p *Conn) Watch(ctx context.Context, c *rpc.Conn, term *Term, kind uint8, body []byte, spawn func(func()) bool) ([]byte, error) {
 	call, err := decodeWatch(kind, body)
 	if err != nil {
@@ -143,9 +145,11 @@ func (s *stream) subscribe(ctx context.Context, call wire.SubscribeCall) error {
 	return nil
 }
 
-// keep records watch w so that unsubscribe can find it. The watch can't leak if the peer gives up
-// on subscribing, because the peer cancels its call before it sends MsgUnsubscribe: either ctx is
-// already done here, or the MsgUnsubscribe will find w.
+// keep records a watch so that unsubscribe can find it.
+//
+// The watch can't leak if the peer gives up on subscribing, because the peer cancels its call
+// before it sends MsgUnsubscribe. Either ctx is already done and we don't record the watch, or the
+// MsgUnsubscribe arrives later and finds it.
 func (s *stream) keep(ctx context.Context, w *peerWatch) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

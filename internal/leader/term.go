@@ -38,17 +38,18 @@ type Term struct {
 	ready   chan struct{} // closed by Begin, once the state includes all earlier commits
 	done    chan struct{} // closed by EndAsync
 
-	// Clock is the time that fencing tokens are advanced to. It may be replaced before Begin.
+	// Clock returns the time that RaiseFences advances the fencing tokens to. It may be replaced
+	// before Begin.
 	Clock        func() time.Time
 	Lease        Lease         // set before Begin; nil if this process has no witness
 	leaseChanged chan struct{} // wakes awaitLease; cap 1
 
-	// Resumes is true if the cluster is durable and may have been down for a long time. The term then
-	// creates no sessions until AllowSessions is called.
+	// Resumes is true if the cluster keeps its state on disk and may have been down for a long time.
+	// In that case, the term creates no sessions until AllowSessions is called.
 	Resumes         bool
 	sessionsAllowed chan struct{} // closed by AllowSessions
 	allowOnce       sync.Once
-	Delay           atomic.Pointer[Delay] // why no locks are granted yet; nil if not reported
+	Delay           atomic.Pointer[Delay] // why the cluster isn't granting locks yet; may be nil
 
 	Predecessor wire.UUID // the previous leader's server ID, or zero; set before Begin
 
@@ -95,7 +96,7 @@ type Term struct {
 	rosterWatches map[EventSink]string      // the key whose holders each sink watches
 
 	lastFence uint64               // the highest token inherited or delivered so far
-	withdrawn map[wire.Origin]bool // disconnected sessions' requests that are being reclaimed
+	withdrawn map[wire.Origin]bool // requests whose grants are being reclaimed (disconnected.go)
 
 	endSinks map[uint64]map[EndSink]bool // who to notify when a revoked grant is gone, by token
 }
@@ -109,7 +110,7 @@ type liveness struct {
 	renewedAt time.Time // when the latest renewal arrived; zero if none has in this term
 
 	graceEnds time.Time // if still disconnected at this time, the session loses its unsent grants
-	unsent    []uint64  // sequence numbers of the requests granted while it was disconnected
+	unsent    []uint64  // sequence numbers of requests granted while the session was disconnected
 }
 
 // Start starts the term that the local Raft server has just won. The caller must then call Begin.
@@ -169,7 +170,8 @@ func (t *Term) Begin() error {
 	if err := t.RaiseFences(context.Background(), 0); err != nil {
 		return err
 	}
-	now := time.Now() // later than every commit in view
+	// Inherited TTLs count from this time, which is later than every commit in the view.
+	now := time.Now()
 	t.inherit(view.Sessions(), now)
 	close(t.ready)
 	return nil
@@ -278,9 +280,10 @@ func (t *Term) Propose(ctx context.Context, c raftfsm.Command) (raftfsm.Reply, e
 }
 
 // RaiseFences makes all future fencing tokens higher than both the given token and the time on
-// t.Clock, in µs. It has no effect on a cluster that is still forming. If the given token is 0 and
-// the Lease doesn't allow tokens as high as the clock's value, it does nothing, because exceeding
-// the lease would end the term.
+// t.Clock, in µs. It has no effect on a cluster that is still forming.
+//
+// A token of 0 asks only to catch up with the clock. RaiseFences skips that if the Lease doesn't
+// allow tokens that high, because exceeding the lease would end the term.
 func (t *Term) RaiseFences(ctx context.Context, above uint64) error {
 	clock := uint64(max(1, t.Clock().UnixMicro()))
 	if above == 0 && !t.covers(clock) {

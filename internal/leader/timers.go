@@ -15,9 +15,9 @@ import (
 // clocks can't be compared, so the leader counts each timer down and commits the remaining time.
 // The next leader continues from there.
 //
-// Invariant: a timer may expire late, but never early. A leader only starts one after applying its
-// entry, rounds the remaining time up, and adds resumeMargin to any that it inherits. An early
-// expiry would free a detached lock that its holder is still relying on.
+// Invariant: a timer may expire late, but never early. A leader only starts a timer after applying
+// the log entry that set it, rounds the remaining time up, and adds resumeMargin to every timer
+// that it inherits. An early expiry would free a detached lock that its holder is still relying on.
 //
 // The leader commits time in two ways. Each entry carries the time since the previous one, which
 // counts against all timers (see stopwatch), and raftfsm.UpdateTimers sets or expires individual
@@ -53,13 +53,13 @@ const timersPerOp = 16
 // in a heap, so only those that are due cost CPU time. Term.mu guards all fields.
 type timers struct {
 	began time.Time     // origin of all time offsets in this struct and in runningTimer
-	saved time.Duration // when a commit of the elapsed time was last requested
+	saved time.Duration // when takeSave last returned true
 	byID  map[uint64]*runningTimer
 	heap  timerHeap
 }
 
-// runningTimer is one timer. It starts only after its entry was applied, so it never underestimates
-// the remaining time.
+// runningTimer counts down one detached grant or cooldown. The countdown only starts after the log
+// entry that set the timer has been applied, so it never underestimates the remaining time.
 type runningTimer struct {
 	raftfsm.Timer               // a copy of the timer as it was when it started
 	began         time.Duration // when the timer started, relative to timers.began
@@ -116,10 +116,12 @@ func (t *runningTimer) plan(now time.Duration) {
 
 func ms(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
 
-// apply starts and stops timers as r directs. It reports whether the next update is now due sooner.
+// apply starts and stops the timers that a log entry set or cancelled. It reports whether the next
+// timer update is now due sooner.
 //
-// If one entry both stops and sets the timer for a token, the result doesn't show which came first,
-// so we treat it as set. That is safe, because the state machine ignores updates to unknown timers.
+// If one entry both cancels and sets the same timer, the result doesn't show which came first, so
+// we treat the timer as set. That is safe, because the state machine ignores updates to unknown
+// timers.
 func (s *timers) apply(r *raftfsm.Result, now time.Time) (sooner bool) {
 	for _, fence := range r.Disarmed {
 		s.stop(fence)
@@ -132,7 +134,7 @@ func (s *timers) apply(r *raftfsm.Result, now time.Time) (sooner bool) {
 	return sooner
 }
 
-// start starts t and reports whether t is the next timer to become due.
+// start starts a timer, and reports whether it needs an update before any other timer does.
 func (s *timers) start(t raftfsm.Timer, now time.Time) bool {
 	if s.byID == nil {
 		s.byID = make(map[uint64]*runningTimer)
@@ -171,8 +173,8 @@ func (s *timers) resume(t raftfsm.Timer, now time.Time) {
 
 func (s *timers) anyRunning() bool { return len(s.heap) > 0 }
 
-// takeSave reports whether it is time to commit the elapsed time, which is once per saveInterval
-// while timers are running.
+// takeSave reports whether the caller should commit the elapsed time now. It returns true at most
+// once per saveInterval, and only while timers are running.
 func (s *timers) takeSave(now time.Time) bool {
 	at := now.Sub(s.began)
 	if !s.anyRunning() || at < s.saved+saveInterval {
@@ -191,9 +193,9 @@ func (s *timers) next() (time.Time, bool) {
 	return s.began.Add(min(s.heap[0].next, s.saved+saveInterval)), true
 }
 
-// due returns as many of the timer updates that are due as fit into one command, and their cost in
-// bytes. It forgets expired timers right away, which is safe: either the command commits, or the
-// term ends and the next leader resumes them.
+// due returns the timer updates that are due, up to the limit of one command, and their cost in
+// bytes. It removes expired timers right away. That is safe because either the command commits, or
+// the term ends and the next leader resumes those timers.
 func (s *timers) due(now time.Time) (out []raftfsm.Timer, size int) {
 	at := now.Sub(s.began)
 	for len(s.heap) > 0 && len(out) < raftfsm.MaxTimers && size < maxCommandBytes {
@@ -282,8 +284,9 @@ func (t *Term) proposeTimers() {
 func (t *Term) Extend(ctx context.Context, call wire.ExtendCall) (wire.Code, error) {
 	t.raiseFormatIf(raftfsm.ExtendVersion, t.ServersRead)
 	if t.Format() < raftfsm.ExtendVersion {
-		// Some server can't read the format that Extend needs. A deposed leader could be wrong about
-		// that, so commit a barrier first. If it fails, the caller retries with the next leader.
+		// Some server can't read the log format that Extend needs. A deposed leader could be wrong about
+		// that, so confirm our leadership with a barrier before we refuse. If the barrier fails, the
+		// caller retries with the next leader.
 		return wire.CodeOldServer, t.Barrier(ctx)
 	}
 	reply, err := t.Propose(ctx, raftfsm.Extend(call))

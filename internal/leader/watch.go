@@ -12,10 +12,10 @@ import (
 
 var errTooManyWatches = fmt.Errorf("%w: %d watches across the cluster (maxLeaderWatches); cancel some, or watch from fewer processes", base.ErrLimit, maxLeaderWatches)
 
-// Subscribe sends sink all events under a prefix, or those that change one key's holders, until
-// Unsubscribe is called or the term ends. The notify callback runs when the term ends. Subscribe
-// enables events and then waits for a Barrier, so a caller that reads the state afterwards can't
-// miss a change.
+// Subscribe starts sending events to sink: either all events under a prefix, or those that change
+// one key's holders. The watch lasts until Unsubscribe is called or the term ends. The notify
+// callback runs when the term ends. Subscribe enables events and then waits for a Barrier, so a
+// caller that reads the state afterwards can't miss a change.
 //
 // Only the number of prefix watches is limited here, because every event has to be compared with
 // each of them. Watches on one key's holders belong to jobs, which have their own limits.
@@ -61,7 +61,9 @@ func (t *Term) Unsubscribe(sink EventSink) {
 	t.cancelOnEnd(sink)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.watchCountLocked() == 0 { // don't disable events that the next term may have enabled
+	// A term that has ended has no watches. Return early, so that we don't disable events that the
+	// next term may have enabled.
+	if t.watchCountLocked() == 0 {
 		return
 	}
 	delete(t.watches, sink)

@@ -34,9 +34,9 @@ type dialBack struct {
 
 func (d dialBack) hasSucceeded() bool { return !d.ended.IsZero() && d.err == nil }
 
-// NeedsDialBack reports whether the startup probe must call DialedBack instead of RoleStable. That
-// is unnecessary if this process has NoVote, is the leader, or has a leader that predates the
-// check.
+// NeedsDialBack reports whether the startup probe must call DialedBack instead of RoleStable. It
+// returns false if this process has NoVote or is the leader, or if the leader's release doesn't
+// support dialing back.
 func (mg *Manager) NeedsDialBack() bool {
 	if !mg.cfg.MayVote || mg.peers.LeaderState().Leads {
 		return false
@@ -53,9 +53,8 @@ func (mg *Manager) DialedBack(ctx context.Context) error {
 	return mg.checkRole(ctx, first, mg.askForDialBack)
 }
 
-// askForDialBack is like AskRole, but also asks the leader to dial this process. It only uses the
-// session's connection, because there we know whether the leader's protocol revision supports that
-// request.
+// askForDialBack is like AskRole, but also asks the leader to dial this process. It uses only the
+// session's connection, whose protocol revision tells us whether the leader supports the request.
 func (mg *Manager) askForDialBack(ctx context.Context, first bool) (RaftRole, error) {
 	conn := mg.peers.LeaderConn()
 	if conn == nil || conn.PeerRevision() < wire.DialBackRevision {
@@ -107,8 +106,8 @@ func (ts *termState) tryBeginDialBack(instance wire.UUID, retryAfter time.Durati
 	return true
 }
 
-// endDialBack records the result of a dial. If the leader was backing off from giving this process
-// a role, a success cancels the backoff, so that it gets the role as soon as its network is fixed.
+// endDialBack records the result of a dial. A successful dial also ends any backoff for the
+// process, so that the leader can give it a role as soon as its network is fixed.
 func (ts *termState) endDialBack(call RoleCall, err error) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
@@ -124,8 +123,8 @@ func (ts *termState) endDialBack(call RoleCall, err error) {
 func (ts *termState) pendingDialBack(call RoleCall, p plannedRoles) string {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
-	// The planner treats a candidate in backoff as unable to vote, so the plan won't show the role
-	// that it is still waiting for. We have to check the backoff separately.
+	// Check the backoff separately. The planner treats a candidate in backoff as unable to vote, so
+	// the plan doesn't show that the candidate is still waiting for a role.
 	wasPostponed := ts.backoff[call.Server].until.After(p.at)
 	switch d := ts.dialBacks[call.Instance]; {
 	case call.DialBack == "", p.cannotVote[call.Server] && !wasPostponed:

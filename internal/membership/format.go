@@ -39,9 +39,10 @@ func (mg *Manager) FormatBlocker(term *leader.Term, format uint64) string {
 	return ""
 }
 
-// formatBlocker is FormatBlocker for one server. If this process has never seen the server, we use
-// the format stamped into its ID by the release that generated it. If the server was downgraded
-// since then, it halts on the first entry it can't read, as it would after any late rollback.
+// formatBlocker is FormatBlocker for one server. For a server that this process has never seen, it
+// relies on the log format encoded in the server's ID, which comes from the release that generated
+// the ID. A server that has been downgraded since then halts on the first entry it can't read, as
+// after any rollback that comes too late.
 func formatBlocker(m gossip.Member, format uint64) string {
 	switch {
 	case cmp.Or(m.Format, m.Server.StampedFormat()) >= format:

@@ -15,9 +15,10 @@ type Host interface {
 	// Facts returns this process's current local state. It is cheap and makes no RPCs.
 	Facts() Facts
 
-	// MissingVoters returns the voters that aren't alive according to gossip. VoterPeers returns the
-	// names and addresses of all voters. Both scan the member list, which is too slow for Facts.
+	// MissingVoters returns the voters that aren't alive according to gossip. Like VoterPeers, it
+	// scans the member list, so it is too slow to be part of Facts.
 	MissingVoters() []gossip.Member
+	// VoterPeers returns the names and addresses of all voters.
 	VoterPeers() map[wire.UUID]wire.Peer
 	// LatestInstances returns the last known state of each of servers, excluding this process. It
 	// remembers voters for longer than gossip does.
@@ -25,10 +26,11 @@ type Host interface {
 	// SaidGoodbye reports whether server sent a leave notice, promising never to vote again.
 	SaidGoodbye(server wire.UUID) bool
 
-	// ConnectedTo returns the instances whose sessions have a direct connection to term.
+	// ConnectedTo returns the instances whose sessions are directly connected to this leader in the
+	// given term.
 	ConnectedTo(term *leader.Term) map[wire.UUID]bool
-	// Changed returns a channel that is closed on the node's next state change, such as a new link to
-	// a leader.
+	// Changed returns a channel that is closed on the node's next state change, such as a new
+	// connection to a leader.
 	Changed() <-chan struct{}
 
 	// AskLeader makes one call to the leader, which may be this process.

@@ -22,9 +22,9 @@ func (mg *Manager) plannerInputs(term *leader.Term, conf raft.Configuration, ind
 	return o.inputsLocked()
 }
 
-// beginRound is plannerInputs for the reconcile loop, which also keeps two pieces of the term's
-// state up to date: whether unsent grants may be reclaimed, and which servers were recently
-// unresponsive.
+// beginRound returns the planner's input for one iteration of Run. Unlike plannerInputs, it has
+// side effects: it records which servers are unresponsive, and tells the term whether it may
+// reclaim grants that were never sent to their sessions.
 func (mg *Manager) beginRound(term *leader.Term, conf raft.Configuration, index uint64) planner.Inputs {
 	o := mg.observe(term, conf, index)
 	term.KeepUnsentGrants(o.hasLegacyServer())
@@ -47,8 +47,8 @@ type observation struct {
 	state *raftfsm.View
 	now   time.Time
 
-	cluster   planner.Inputs                 // the fields that don't depend on ts
-	roles     map[wire.UUID]planner.Suffrage // of the servers in the Raft configuration
+	cluster   planner.Inputs                 // the inputs that don't depend on termState
+	roles     map[wire.UUID]planner.Suffrage // each server's role in the Raft configuration
 	members   []gossip.Member
 	zones     nodeZones
 	connected map[wire.UUID]bool // the instances that have a connection to the leader
@@ -89,8 +89,8 @@ func serversOf(conf raft.Configuration) (servers []planner.Server, roles map[wir
 	return servers, roles
 }
 
-// deadServers returns the servers that are proven dead. As in package rules, a leave notice only
-// counts once its server has stopped responding.
+// deadServers returns the servers that are proven dead. A server that sent a leave notice only
+// counts as dead once it has stopped responding, as in package rules.
 func (o *observation) deadServers() map[wire.UUID]bool {
 	dead := make(map[wire.UUID]bool)
 	for id := range o.roles {
@@ -109,7 +109,8 @@ func (o *observation) hasLegacyServer() bool {
 	})
 }
 
-// inputsLocked completes the planner's input. The caller must hold o.ts.mu.
+// inputsLocked combines the observation with the term's state to build the planner's input. The
+// caller must hold o.ts.mu.
 func (o *observation) inputsLocked() planner.Inputs {
 	v := o.cluster
 	v.ListPending = !o.ts.listKnown && !v.Witnessed // with a witness, there's no roll call
@@ -137,12 +138,14 @@ func (o *observation) inputsLocked() planner.Inputs {
 	return v
 }
 
-// candidateLocked describes a member that gossip knows. heard is zero unless it runs Raft.
+// candidateLocked builds the planner's view of a member that gossip knows. The responsiveness is
+// the zero value for a member that doesn't run Raft.
 func (o *observation) candidateLocked(m gossip.Member, heard responsiveness) planner.Candidate {
 	ts, durable, witnessed := o.ts, o.cluster.Durable, o.cluster.Witnessed
 	role := o.roles[m.Server]
 	backoff := o.now.Before(ts.backoff[m.Server].until)
-	// Gossip reports a process as alive even if it can't accept connections.
+	// Gossip reports a process as alive even if it can't accept connections. Treat such a process as
+	// down once it has been unresponsive for a long time.
 	alive := gossip.IsLive(m) && !(m.Exhausted && heard.longUnresponsive)
 	// A standby that the leader can't reach is useless. It is added again once it responds.
 	lost := heard.longUnresponsive && (!alive || role == planner.Nonvoter)
@@ -151,8 +154,8 @@ func (o *observation) candidateLocked(m gossip.Member, heard responsiveness) pla
 	}
 	// A candidate that didn't respond is skipped for a while, so that others get a chance.
 	postponed := role == 0 && backoff
-	// A server can only be added once it has verified its witness and the leader can write it to the
-	// witness record.
+	// A server can only be added once it has verified that its witness is the cluster's, and the
+	// leader is able to list the server in the witness record.
 	hasNoRole := witnessed && m.Witness && role == 0
 	awaitsWitness := hasNoRole && (m.Unverified || o.cluster.CannotAdd)
 	// An open connection isn't enough if the server was recently unresponsive, because a connection
@@ -196,7 +199,8 @@ func (o *observation) unknownCandidateLocked(server wire.UUID, heard responsiven
 	}
 }
 
-// mayVoteIn reports whether m's settings allow it to vote in the given kind of cluster.
+// mayVoteIn reports whether a member's settings allow it to vote in a cluster with the given
+// durability and witness settings.
 func mayVoteIn(m gossip.Member, durable, witnessed bool) bool {
 	lacksWitness := witnessed && !m.Witness
 	return m.MayVote && m.Durable == durable && !lacksWitness

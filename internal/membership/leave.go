@@ -30,7 +30,7 @@ const (
 	// check scans the member list.
 	giveUpCheckInterval = 500 * time.Millisecond
 	// maxReplacementWait is the longest a departing in-memory voter waits for a replacement before it
-	// asks to be removed without one (see Overdue). If there is a deadline, it waits at most half the
+	// asks to be removed without one (see Overdue). A voter with a deadline waits at most half the
 	// remaining time, because on busy processes the removal itself needs the other half.
 	maxReplacementWait = 10 * time.Second
 	// slowLeave is how long a leave must take before we log it. A typical handover is faster.
@@ -121,8 +121,8 @@ func (mg *Manager) becomeOverdueBefore(ctx context.Context) *time.Timer {
 	})
 }
 
-// leaveAsVoter asks the leader to let this voter leave. It logs the reason if that is slow, and
-// names any missing voters in the error if it fails.
+// leaveAsVoter asks the leader to let this voter leave. If the request takes a long time, it logs
+// why. If the request fails, the error names any missing voters.
 func (mg *Manager) leaveAsVoter(ctx context.Context, server wire.UUID) error {
 	var reporter base.WaitGroup
 	defer reporter.Wait()
@@ -184,9 +184,10 @@ func (mg *Manager) leaveAsStandby(ctx context.Context, server wire.UUID) (remove
 // OthersStay reports whether a process that is not leaving could replace this one.
 func (mg *Manager) OthersStay() bool {
 	self := mg.host.Facts()
-	needsWitness := self.witnessed() && !mg.cfg.HasPeers // with a seed list, the witness is optional
-	// We don't need the leader's member list. A Raft server's gossip knows every member, and a
-	// client's knows all the Raft servers.
+	// A cluster that has a seed list can continue without its witness.
+	needsWitness := self.witnessed() && !mg.cfg.HasPeers
+	// The local member list is enough here. Through gossip, a Raft server knows every member, and a
+	// client knows all the Raft servers.
 	for _, m := range mg.LocalMembers() {
 		stays := !m.Self && m.State == gossip.Alive && !m.Leaving
 		if stays && mayVoteIn(m.Member, mg.cfg.Durable, needsWitness) {
@@ -198,8 +199,10 @@ func (mg *Manager) OthersStay() bool {
 
 // countJoining counts the processes that have a session but that gossip doesn't show in this
 // cluster yet. Their Join may already have returned, so any of them may be about to replace this
-// process. The uncertainty is brief: either gossip catches up or the session expires. Without a
-// leader the count is zero, because sessions don't expire and no vote can be handed over.
+// process. They don't count for long: either gossip catches up or the session expires.
+//
+// Without a leader the count is zero, because sessions don't expire then and no vote can be handed
+// over.
 func (mg *Manager) countJoining(self Facts) (count int) {
 	if self.Replica == nil || self.Leaderless {
 		return 0
@@ -300,8 +303,9 @@ func (mg *Manager) AwaitRemoval(ctx context.Context, term *leader.Term, server w
 			if isCommitted {
 				return nil
 			}
-			// If we fail before the removal commits, the next election may still need this server. The
-			// server is never the leader itself, which transfers leadership before it is removed.
+			// Wait for the removal to commit. If this leader fails before then, the next election may still
+			// need the departing server. That server is never the leader itself, because a leader transfers
+			// leadership before it is removed.
 			return term.Barrier(ctx)
 		}
 		// An empty plan doesn't mean that the server may exit, because the planner also proposes nothing

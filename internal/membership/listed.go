@@ -29,9 +29,10 @@ func (mg *Manager) NoteListed(term *leader.Term, servers []wire.UUID) {
 }
 
 // NoteRollCallEnded records that the leader's roll call has a result for every seed address, so any
-// server that it didn't find is outside the seed list. If assumed is true, this process isn't in
-// its own seed list but is presumably in the other processes' lists, and it counts as being in the
-// seed list until the next roll call finishes.
+// server that wasn't found is outside the seed list.
+//
+// Set assumed if this process is missing from its own seed list but is presumably in the other
+// processes' lists. The process then counts as listed until the next roll call finishes.
 func (mg *Manager) NoteRollCallEnded(term *leader.Term, assumed bool) {
 	ts := mg.stateOf(term)
 	self := mg.host.Facts().Server
@@ -58,7 +59,8 @@ func (ts *termState) isUnlistedLocked(server wire.UUID) bool {
 	return ts.listKnown && !ts.listed.has(server) && server != ts.assumed
 }
 
-// ClearListed treats every process as listed, because a witness has made the roll call unnecessary.
+// ClearListed discards the roll call's results, so that no server counts as outside the seed list.
+// Call it once a witness has made the roll call unnecessary.
 func (mg *Manager) ClearListed(term *leader.Term) {
 	ts := mg.stateOf(term)
 	ts.mu.Lock()

@@ -110,10 +110,12 @@ func (mg *Manager) checkStandby(ctx context.Context, term *leader.Term, standby 
 	defer caller.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// Test the connection by asking the standby to run Raft. Do so in the background with the full
-	// timeout, because a busy standby is slow to complete a handshake. A dead standby doesn't cost us
-	// that timeout, because awaitAcks notices its missing Raft responses sooner. A busy leader skips
-	// the request if the standby was only just added, since it responded to the same request then.
+	// Test the connection by asking the standby to run Raft. The request runs in the background with
+	// the full timeout, because a busy standby is slow to complete a handshake. If the standby is
+	// dead, awaitAcks notices well before that timeout.
+	//
+	// A busy leader skips the request for a standby that was only just added, because the standby
+	// answered the same request then.
 	var answer error
 	if !mg.stateOf(term).addedWithin(standby, 2*mg.peers.Backoff()) {
 		answer = base.ErrPanic

@@ -22,7 +22,7 @@ type Config struct {
 	Name       string
 	Instance   wire.UUID
 	Addr       string // the address that this process advertises
-	MayVote    bool   // this process does not have NoVote
+	MayVote    bool   // false if this process has NoVote
 	Durable    bool   // this process has a DataDir
 	HasPeers   bool   // this process has Peers or Discover
 	Expect     int
@@ -31,7 +31,8 @@ type Config struct {
 	Logger     *slog.Logger
 }
 
-// Manager changes the Raft configuration on the leader, and requests changes on other members.
+// Manager handles Raft membership for one process. On the leader, it changes the Raft
+// configuration. On other members, it sends requests to the leader.
 type Manager struct {
 	ctx   context.Context // cancelled when the node closes
 	cfg   Config
@@ -80,7 +81,9 @@ type termState struct {
 	// while they stay the same. Only Run uses it.
 	settled planner.Inputs
 
-	ttlSince time.Time // when this term began, or last committed a SessionTTL; only Run uses it
+	// ttlSince is when this term last proposed a SessionTTL and got the result. It starts out as the
+	// time the term began. Only Run uses it.
+	ttlSince time.Time
 
 	plannedMu    sync.Mutex // guards the next field
 	plannedRoles plannedRoles
@@ -88,7 +91,7 @@ type termState struct {
 	mu sync.Mutex // guards the fields below
 	// The server whose role is being changed; zero if there is none.
 	changing wire.UUID
-	// Servers that asked to leave, each with its process's gossip metadata if that is known.
+	// leaving maps each server that asked to leave to its gossip metadata, which is zero if unknown.
 	leaving   map[wire.UUID]gossip.Meta
 	backoff   map[wire.UUID]backoffState // candidates for a role that didn't respond
 	dialBacks map[wire.UUID]dialBack     // the leader's attempts to dial each instance back
@@ -132,9 +135,9 @@ type plannedRoles struct {
 	of      []raft.Server // the Raft configuration that the plan is based on
 	now     map[wire.UUID]planner.Suffrage
 	planned map[wire.UUID]planner.Suffrage
-	servers map[wire.UUID]wire.UUID // server IDs of this cluster's live instances
+	servers map[wire.UUID]wire.UUID // maps each live instance in this cluster to its server ID
 	// awaitsWitness holds the servers that can't get a role yet, because they haven't verified their
-	// witness or the leader can't record them there.
+	// witness or the leader can't list them in the witness record.
 	awaitsWitness map[wire.UUID]bool
 	lacksWitness  map[wire.UUID]bool // servers with no witness, in a cluster that uses one
 	cannotRead    map[wire.UUID]bool // servers that may vote, but can't read the log format

@@ -14,9 +14,11 @@ type Member struct {
 	Self bool
 }
 
-// Members returns this cluster's processes, including this one, sorted by name. If no cluster is
-// known yet, it returns the processes that have none. Roles from Raft take precedence over roles
-// from gossip. While there is no leader, the result includes the missing voters.
+// Members returns this cluster's processes, including this one, sorted by name. If this process
+// doesn't know a cluster yet, Members returns the processes that don't have one either.
+//
+// Roles from Raft take precedence over roles from gossip. While there is no leader, the result
+// includes the missing voters.
 func (mg *Manager) Members() []Member { return mg.membersAmong(mg.peers.AllMembers()) }
 
 // LocalMembers is like Members, but omits clients that appear only in the leader's member list. It

@@ -21,8 +21,7 @@ func (mg *Manager) MemoryLimits(term *leader.Term) (limits []leader.MemoryLimit)
 	return limits
 }
 
-// memoryOf returns how much memory the lock table would need in the process m, and that process's
-// budget for it.
+// memoryOf returns a member's memory budget, and how much of it the lock table would need.
 func memoryOf(term *leader.Term, m gossip.Member) planner.Memory {
 	if m.MaxState == 0 {
 		return planner.Memory{Limit: planner.Unlimited, Capacity: planner.Unlimited}

@@ -124,7 +124,7 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	if mg.cfg.HasPeers && planner.NeedsProcessWithoutWitness(v) {
 		err := mg.host.Record().Release(ctx, term)
 		if err == nil {
-			return nil // the witness is released now, so plan again on the next iteration
+			return nil // the cluster has dropped its witness, so plan again on the next iteration
 		}
 		mg.cfg.Logger.Debug("a voter is not replaced yet", "error", err)
 	}
@@ -135,9 +135,9 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	}
 	ts.setChanging(change.Server)
 	defer ts.setChanging(wire.UUID{})
-	// Call setChanging before StillWrites and prepareServer, so that ServersToRecord includes the new
-	// server. Both the check before a format upgrade (ServersCanRead) and the witness heartbeat rely
-	// on that list.
+	// setChanging must come before StillWrites and prepareServer, because it adds the new server to
+	// ServersToRecord. The check before a log format upgrade (ServersCanRead) and the witness
+	// heartbeat both rely on that list.
 	if !term.StillWrites(v.Format) {
 		return nil
 	}
@@ -169,8 +169,9 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 		if !mg.othersFormQuorum(ctx, term, v, change.Server, len(v.VotersWithout(change.Server))) {
 			return fmt.Errorf("server %s keeps its role: without it, too few voters are responding for a quorum", change.Server)
 		}
-		// Record the time of the shrink before dropping the voter. Otherwise a concurrent heartbeat could
-		// write the smaller configuration to the witness record with no ShrunkAt time.
+		// If the voter is being dropped without a replacement, record the time first. Otherwise a
+		// concurrent heartbeat could write the smaller configuration to the witness record with no
+		// ShrunkAt time.
 		if change.Shrinks {
 			ts.setShrunkAt(time.Now())
 		}
@@ -267,8 +268,8 @@ func (ts *termState) isChanging(server wire.UUID) bool {
 	return !server.IsZero() && ts.changing == server
 }
 
-// askToRunRaft asks server to start Raft. The call bypasses relays, because replication needs a
-// direct route.
+// askToRunRaft asks server to start Raft. It dials the server directly rather than relaying the
+// call through another process, because replication needs a direct route.
 func (mg *Manager) askToRunRaft(ctx context.Context, server wire.UUID) error {
 	addr, ok := mg.peers.AddrOf(server)
 	if !ok {

@@ -43,7 +43,8 @@ func (mg *Manager) restartRaftOn(ctx context.Context, term *leader.Term, asked e
 	now := time.Now()
 	self := mg.host.Facts()
 	for _, m := range mg.peers.Gossip.Members() {
-		// Until a process knows that the cluster has formed, bootstrap decides when it runs Raft.
+		// Skip processes that don't know yet that the cluster has formed. Package bootstrap decides when
+		// those run Raft.
 		isMember := m.Cluster == self.Cluster && m.Open
 		stays := m.State == gossip.Alive && !m.Leaving
 		shouldFollow := isMember && stays && m.Server != self.Server

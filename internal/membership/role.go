@@ -27,9 +27,9 @@ const (
 	// riskFor is how long an unresponsive voter keeps new processes from becoming ready. It is longer
 	// than LostAfter, so that the leader has time to replace the voter if there is a candidate.
 	riskFor = 2 * LostAfter
-	// cachedPerMember sets how long the planned roles are cached: this duration multiplied by the
-	// number of members. It far exceeds the time that one member adds to computing a plan, so planning
-	// stays cheap in a large fleet.
+	// cachedPerMember, multiplied by the number of members, is how long the planned roles are cached
+	// (at most reconcileInterval). It far exceeds the planning time per member, so planning stays
+	// cheap in a large fleet.
 	cachedPerMember = 2 * time.Millisecond
 )
 
@@ -46,20 +46,21 @@ type RaftRole struct {
 	Risk string
 }
 
-// IsChanging reports whether the leader plans to change the role. We test Pending because that is
-// the only indication a leader running an earlier release sends.
+// IsChanging reports whether the leader plans to change the role. It relies on the Pending text
+// because leaders running earlier releases send no other indication.
 func (r RaftRole) IsChanging() bool { return r.Pending != "" }
 
-// HasRisk reports whether stopping another process is risky. We test Risk because that is the only
-// indication a leader running an earlier release sends.
+// HasRisk reports whether stopping another process could cost the cluster its quorum. It relies on
+// the Risk text because leaders running earlier releases send no other indication.
 func (r RaftRole) HasRisk() bool { return r.Risk != "" }
 
 // RoleCall asks the leader for an instance's role.
 type RoleCall struct {
 	Server, Instance wire.UUID
 	First            bool // the caller has never been ready, and needs RaftRole.Risk
-	// DialBack is the caller's advertised address, or "". If it is set and the caller may vote, the
-	// role is pending until the leader has dialed it. It requires wire.DialBackRevision.
+	// DialBack is the address at which the leader should dial the caller, or "". If it is set and the
+	// caller may vote, the role is reported as pending until the dial succeeds. The leader must
+	// support wire.DialBackRevision.
 	DialBack string
 }
 
@@ -73,7 +74,8 @@ func (mg *Manager) RoleOf(ctx context.Context, term *leader.Term, call RoleCall)
 	if err := term.Barrier(ctx); err != nil {
 		return RaftRole{}, err
 	}
-	changing := ts.isChanging(server) // read before the plan, which may be cached and miss the change
+	// Check for a change in progress before fetching the plan, because a cached plan may not show it.
+	changing := ts.isChanging(server)
 	p, err := mg.plannedRoles(term)
 	if err != nil {
 		return RaftRole{}, err
@@ -83,7 +85,9 @@ func (mg *Manager) RoleOf(ctx context.Context, term *leader.Term, call RoleCall)
 	switch planned := p.planned[server]; {
 	case term.View().InGracePeriod():
 		s.Pending = term.GraceText()
-	case undialed != "": // checked early, since an undialable process also matches most cases below
+	// Check for a pending dial-back early, because a process that can't be dialed also matches most of
+	// the cases below.
+	case undialed != "":
 		s.Pending = undialed
 	case changing:
 		s.Pending = "its role in the Raft group is being changed"
@@ -119,9 +123,10 @@ func (p plannedRoles) promotes(server wire.UUID) bool {
 	return p.planned[server] == planner.Voter && p.now[server] != planner.Voter
 }
 
-// formatRisk returns RaftRole.Risk for a process that can never replace a voter because it can't
-// read the log. Without this check, a rollback would go on until it had stopped every process that
-// can read it.
+// formatRisk returns the RaftRole.Risk message for a process that can't read the log and so can
+// never replace a voter. It returns "" for other processes, or if the cluster has a voter to spare.
+// Without this check, a rollback would continue until it had stopped every process that can read
+// the log.
 func (p plannedRoles) formatRisk(server wire.UUID) string {
 	if !p.cannotRead[server] || p.hasSpare {
 		return ""
@@ -223,8 +228,7 @@ func (mg *Manager) riskSince(ctx context.Context, term *leader.Term, p plannedRo
 	}
 }
 
-// risk is like riskSince but doesn't wait. It only counts the responses that the leader has already
-// received after the given time.
+// risk is like riskSince, but doesn't wait for more responses from the voters.
 func (mg *Manager) risk(term *leader.Term, p plannedRoles, since time.Time) string {
 	self := mg.host.Facts().Server
 	var voters, living int
@@ -278,9 +282,10 @@ func (mg *Manager) AskRole(ctx context.Context, first bool) (RaftRole, error) {
 }
 
 // RoleStable returns nil if this process's role isn't about to change and its log is up to date.
-// Until it first succeeds, it also requires that the cluster can lose another process, which is
-// what a rolling update waits for before it stops the next one. That requirement is then dropped,
-// so that a voter failure doesn't make every other process unready.
+//
+// Until its first success, RoleStable also requires that the cluster can afford to lose another
+// process, because a rolling update stops the next process once this one is ready. Later calls skip
+// that check, so that a voter failure doesn't make every other process unready.
 func (mg *Manager) RoleStable(ctx context.Context) error {
 	mg.mu.Lock()
 	first := mg.stableAt.IsZero()
@@ -318,9 +323,9 @@ func (mg *Manager) checkRole(ctx context.Context, first bool, ask func(context.C
 	return nil
 }
 
-// awaitLink blocks until this process is the leader or its session has connected to one. Without
-// it, every readiness probe would search for the leader separately, just when a new leader can
-// least afford the handshakes.
+// awaitLink blocks until this process is the leader or its session has connected to the leader.
+// Without this wait, every readiness probe would search for the leader separately, just when a new
+// leader can least afford the handshakes.
 func (mg *Manager) awaitLink(ctx context.Context) error {
 	for {
 		changed := mg.host.Changed()

@@ -23,20 +23,21 @@ const (
 	// ordinary election chooses the next leader.
 	transferTimeout = base.CallTimeout
 	transferTries   = 5
-	transferPause   = 20 * time.Millisecond // delay between tries; short, since there is no leader
+	transferPause   = 20 * time.Millisecond // pause between tries; short, as no leader is serving
 )
 
 // transferRetry is the minimum interval between leadership transfer attempts. A leader accepts no
-// entries during a transfer, so this leaves it a second for real work after one that hangs.
+// entries during a transfer, so the extra second lets it serve requests even if every attempt
+// hangs.
 const transferRetry = transferTimeout + time.Second
 
 // stepDownIfLeaving transfers leadership if this process is leaving or may not vote, because a
 // leader never removes itself. The successor must be a voter that is staying, or departing voters
 // would pass leadership back and forth.
 func (mg *Manager) stepDownIfLeaving(term *leader.Term, v planner.Inputs) {
-	// Wait a little after becoming the leader, or we might pick a successor that is stopping too. A
-	// voter can only report that once it has found the new leader and connected, and on busy processes
-	// that takes longer than Run's first few iterations.
+	// Wait a little after becoming the leader, so that we don't pick a successor that is also
+	// stopping. A stopping voter must find the new leader and connect before it can tell us, and on
+	// busy processes that takes longer than Run's first few iterations.
 	if time.Since(term.Began) < 2*mg.peers.Backoff() {
 		return
 	}
@@ -71,8 +72,8 @@ func (mg *Manager) stepDownIfUnreachable(term *leader.Term) {
 	mg.host.CloseRaftStreams()
 }
 
-// reachableVoter returns a voter that is accepting connections. ok is false unless such voters form
-// a majority, because the next leader may be unable to reach this process.
+// reachableVoter returns another voter that is accepting connections. ok is true only if such
+// voters form a majority on their own, because the next leader may be unable to reach this process.
 func (mg *Manager) reachableVoter(term *leader.Term) (successor wire.UUID, ok bool) {
 	voters, _ := mg.host.Facts().voters()
 	reachable := mg.successorCandidates(term, func(m gossip.Member) bool { return !m.Exhausted })
@@ -139,7 +140,9 @@ func (mg *Manager) transferLeadership(term *leader.Term, successor wire.UUID) {
 		}
 		return err
 	})
-	if !inTime { // otherwise Raft would reject all entries until its own, much longer timeout
+	// Resign if the transfer hangs. Otherwise Raft would reject all entries until its own, much longer
+	// timeout expires.
+	if !inTime {
 		term.Replica.Resign(term.Number)
 	}
 }

@@ -22,15 +22,15 @@ func (mg *Manager) commonTTL() time.Duration {
 	return mg.cfg.SessionTTL
 }
 
-// reconcileTTL commits the result of commonTTL. Sessions expire after the longer of the current and
-// previous values. Once no process can still rely on the previous value, reconcileTTL drops it by
-// committing the current value again.
+// reconcileTTL commits a new SessionTTL once the members agree on one (see commonTTL). Sessions
+// expire after the longer of the current and previous values. Once no process can still rely on the
+// previous value, reconcileTTL drops it by committing the current value again.
 //
 // Invariant: the leader's expiry timeout is never shorter than a TTL that a holder may still be
-// relying on. The state machine remembers only one previous value, so once a decrease is applied,
-// we wait out the old TTL before proposing again. The wait starts when the last proposal committed,
-// or when the term began. Otherwise a key could be granted while its previous holder still
-// considers it held.
+// relying on. Otherwise a key could be granted while its previous holder still considers it held.
+// The state machine remembers only one previous value, so once a decrease is applied, we wait out
+// the old TTL before proposing again. The wait starts when the last proposal committed, or when the
+// term began.
 func (mg *Manager) reconcileTTL(ctx context.Context, term *leader.Term) error {
 	ts := mg.stateOf(term)
 	ttl, expiry := term.Replica.FSM.SessionTTL()

@@ -20,7 +20,8 @@ import (
 
 // WithoutWitness reports whether some member that may vote has no witness. It considers every
 // server in the Raft configuration, even absent ones, and the live processes that could be added.
-// The second result is true if this process doesn't know the configuration or one of its servers.
+// The second result is true if the answer may be incomplete, because this process has no
+// configuration or gossip doesn't know one of the servers.
 func (mg *Manager) WithoutWitness() (some, unknown bool) {
 	members := mg.peers.Gossip.Members()
 	self := mg.host.Facts()
@@ -56,9 +57,9 @@ func (mg *Manager) NoVoterHasWitness() bool {
 // and any server that is about to be added.
 func (mg *Manager) ServersToRecord(term *leader.Term) ([]wire.UUID, error) {
 	ts := mg.stateOf(term)
-	// Read ts.changing, the server being added, before the Raft configuration. It is cleared once the
-	// server is in the configuration, so in the opposite order we could miss the server in both
-	// places.
+	// Read the server that is being added before reading the Raft configuration. ts.changing is
+	// cleared once the server is in the configuration, so in the opposite order we could miss the
+	// server in both places.
 	ts.mu.Lock()
 	changing := ts.changing
 	ts.mu.Unlock()
@@ -99,9 +100,10 @@ func (ts *termState) setShrunkAt(at time.Time) {
 	ts.shrunkAt = at
 }
 
-// HandOverToWitness transfers leadership to a voter that can currently write to the witness, unless
-// this leader's own writes have recovered. Transferring to any other voter would disrupt the
-// cluster for no gain. ctx must be cancelled when term is over.
+// HandOverToWitness transfers leadership to a voter that can currently write to the witness. It
+// does nothing if no voter can, since a transfer would disrupt the cluster for no gain, or if
+// stillFails reports that this leader's own writes have recovered. ctx must be cancelled when term
+// is over.
 func (mg *Manager) HandOverToWitness(ctx context.Context, term *leader.Term, stillFails func() bool) {
 	began := time.Now()
 	successor := mg.voterWithWitness(ctx, term)

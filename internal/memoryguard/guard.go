@@ -114,9 +114,9 @@ func (g *Guard) shardOf(key string) *guardShard {
 	return &g.shards[maphash.String(g.seed, key)%guardShards]
 }
 
-// firstName splits off the first segment of a key from which depth segments have already been
-// removed. The returned name includes the trailing separator, if any. isSpace is true if the
-// segment is a prefix that names a nested keySpace, rather than the key's final segment.
+// firstName returns the first segment of the rest of a key, including any trailing separator. depth
+// is the number of segments that have already been removed. isSpace is true if the segment names a
+// nested keySpace, and false if it is the key's final segment.
 func firstName(rest string, depth int) (name string, isSpace bool) {
 	if end := strings.IndexAny(rest, spaceSeparators) + 1; end > 0 && depth < maxSpaceDepth {
 		return rest[:end], true
@@ -178,12 +178,13 @@ func (s *keySpace) update(inner *keySpace, change func()) {
 	}
 }
 
-// evict removes one entry (a key or a whole nested space) from s or from a space nested in s. s
-// must contain at least two keys.
+// evict removes one entry (a key or a whole nested space) from this space or from one nested in it.
+// The space must contain at least two keys.
 //
-// We evict from within the largest nested space if it has several keys and uses more memory than
-// entryOverhead times the number of s's own entries. A nested space that is s's only entry always
-// qualifies, so s never evicts its only entry.
+// If the largest nested space has several keys and uses more than entryOverhead bytes for each
+// entry of this space, evict recurses into it. Otherwise it removes the entry with the lowest
+// token. A nested space that is the only entry always meets the condition, so a space never evicts
+// its only entry.
 func (s *keySpace) evict() {
 	if len(s.largest) > 0 {
 		if inner := s.largest[0]; inner.keys > 1 && inner.bytes > len(s.entries)*entryOverhead {

@@ -13,8 +13,8 @@ import (
 // with a problem (see Job.needsAttention) take precedence.
 const MaxJobs = 1000
 
-// Jobs counts the job runs that one process has finished, by kind of job, and how often it has
-// skipped cron ticks.
+// Jobs holds one process's job counters: finished runs for each type of job, and how often cron
+// ticks were skipped.
 type Jobs struct {
 	Singleton, Cron, Shards Runs
 	Missed                  uint64

@@ -1,9 +1,9 @@
-// Package mistyped detects settings that clearly aren't what their author intended. Environment
-// files have no standard syntax: systemd and Docker keep trailing comments and don't expand
-// variables.
+// Package mistyped detects settings that clearly aren't what their author intended. Such mistakes
+// are easy to make, because environment files have no standard syntax: systemd and Docker keep
+// trailing comments and don't expand variables.
 //
-// Its functions return a description to follow the setting's name in a message, or "" if the value
-// looks fine. Descriptions never reveal any part of a secret.
+// The checks return a description of the mistake, worded to follow the setting's name in a message,
+// or "" if the value looks fine. Descriptions never reveal any part of a secret.
 package mistyped
 
 import (

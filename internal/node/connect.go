@@ -14,7 +14,7 @@ import (
 // connecting. Session IDs are only unique within a cluster, so a session must never attach to the
 // wrong one.
 
-// sessionLink is a wire.Link that records which session this process attached.
+// sessionLink wraps a wire.Link so that the node knows which session is attached to the link.
 type sessionLink struct {
 	wire.Link
 	sink    wire.Sink
@@ -42,9 +42,11 @@ func (k *sessionLink) Create(ctx context.Context, c wire.CreateSession) (wire.Se
 	return reply, err
 }
 
-// awaitVerification blocks until this process may open a session, ctx is done, or the link closes.
-// A process that found its cluster only through the record stored at the witness must verify that
-// record first. On error the session tries another link, as it would if a request got no response.
+// awaitVerification blocks until this process may open a session. A process that found its cluster
+// only through the record stored at the witness must verify that record first.
+//
+// It returns an error if ctx is done or the link closes. The session then tries another link, as it
+// would if a request got no response.
 func (k *sessionLink) awaitVerification(ctx context.Context) error {
 	n := k.node
 	for {
@@ -120,8 +122,8 @@ func (n *Node) tryLink(ctx context.Context, now peers.LeaderState, sink wire.Sin
 	return n.Peers.Connect(ctx, sink, n.mayJoin)
 }
 
-// mayJoin reports whether this process may use the leader's cluster. It stops the node if it is
-// joining a durable cluster as a potential voter but has no DataDir (see
+// mayJoin reports whether this process may use the leader's cluster. If this process is joining a
+// durable cluster as a potential voter but has no DataDir, mayJoin also stops the node (see
 // bootstrap.Durability.Check).
 func (n *Node) mayJoin(reply wire.LeaderReply) bool {
 	// The server may have bootstrapped a new cluster between the handshake and this reply. In the new
@@ -153,8 +155,9 @@ func (n *Node) HasSession() bool { return n.session.Load() != nil }
 // EndSession terminates this process's session, as if the leader had reported it as unknown. Every
 // lock's Done channel is closed by the time EndSession returns.
 func (n *Node) EndSession() {
-	// Clear the session only after reporting it, so that a concurrent call can't find it gone while
-	// Done is still open. Reporting it twice is harmless.
+	// Report the session's end before clearing n.session. Otherwise a concurrent call could find no
+	// session and return while the locks' Done channels are still open. A duplicate report is
+	// harmless.
 	if s := n.session.Load(); s != nil {
 		wire.ReportEnded(s.sink, s.id)
 		n.session.CompareAndSwap(s, nil)

@@ -35,8 +35,7 @@ func (n *Node) handleCall(ctx context.Context, from wire.Hello, revision, kind u
 			return nil, err
 		}
 		err = n.Driver.HandleClusterEnded(ctx, ev, from)
-		// The notice that a cluster has ended only has a nonzero Expect field if a call to Reform ended
-		// it.
+		// A nonzero Expect field means that the cluster was ended by a call to Reform.
 		if ev.Expect > 0 && n.EndedClusters.Has(ev.Cluster) {
 			n.Dashboard.RecordReform(from.Name)
 		}

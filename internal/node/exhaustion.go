@@ -15,13 +15,14 @@ const (
 	// shortageCheck is the minimum interval between checks for a shortage of file descriptors or of
 	// memory for connections.
 	shortageCheck = idlePoll / 2
-	// shortageFor is how long a leader must be unable to accept connections before it steps down. A
-	// process gossips such a shortage after two consecutive checks find it, so the delay lets the
-	// leader learn whether the other voters have one too.
+	// shortageFor is how long a leader must be unable to accept connections before it steps down. The
+	// delay gives the leader time to learn whether the other voters have the same problem: each
+	// process gossips its shortage once two consecutive checks have found it.
 	shortageFor = 3 * idlePoll
-	// shortageKept is how long after running out of resources for connections this process may not
-	// take over from a leader that has the same problem. A cluster can need more connections than any
-	// one process is allowed, and without this delay leadership would rotate forever.
+	// shortageKept is how long a process remembers that it ran out of resources for connections.
+	// During that time it may not take over from a leader that has the same problem. Otherwise, if the
+	// cluster needed more connections than any one process is allowed, leadership would rotate
+	// forever.
 	shortageKept = base.IncidentMemory
 )
 

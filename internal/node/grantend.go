@@ -66,7 +66,8 @@ type followedGrant struct {
 	leaderLost     <-chan struct{} // closed when the leader's term ends or its connection closes
 }
 
-// followGrant makes one attempt to read the grant that q selects.
+// followGrant makes one attempt to read a grant from the leader. If the leader supports it, the
+// read also requests a notification when the grant is gone.
 func (n *Node) followGrant(ctx context.Context, q wire.Query) (followedGrant, error) {
 	if term := n.term.Load(); term != nil && term.IsReady() {
 		a, err := term.FollowGrant(ctx, q, &n.Peers.GrantEnds)

@@ -14,7 +14,8 @@ import (
 // therefore starts with a handshake in which both sides identify themselves, and the receiver may
 // reject it.
 
-// dialing returns a function that opens a stream of the given kind to any server at an address.
+// dialing returns a function that opens a stream of the given kind to an address, regardless of
+// which server is listening there.
 func (n *Node) dialing(kind wire.Kind) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) {
 		conn, _, err := n.mux.Dial(ctx, addr, kind, wire.UUID{})
@@ -76,7 +77,7 @@ func (n *Node) securing() mux.Secure {
 			c, err = n.Config.Credentials.Dial(raw, self)
 		}
 		if err != nil {
-			return nil, err // a nil *Conn would be a non-nil mux.Secured
+			return nil, err // returning c would wrap a nil pointer in a non-nil interface
 		}
 		return c, nil
 	}

@@ -31,8 +31,8 @@ func (n *Node) Jobs() *jobs.Runner { return n.jobs.Load() }
 // that takes longer is still restored, but its jobs may have started by then.
 const restoreTimeout = base.CallTimeout
 
-// restorePoll is the polling interval in RestoreJobs. It is short because the cluster's first grant
-// is waiting.
+// restorePoll is the polling interval in RestoreJobs. It is short because a new cluster grants no
+// locks while RestoreJobs is running.
 const restorePoll = 25 * time.Millisecond
 
 // CheckRestoreJobs returns an error if the witness record r contains job state that this process
@@ -47,9 +47,9 @@ func (n *Node) CheckRestoreJobs(r witness.Record) error {
 }
 
 // RestoreJobs restores the job state that the previous cluster saved in the witness record r. Job
-// state is stored as locks, so RestoreJobs requests those locks and waits until the requests are
-// committed. It is called just before term ends the grace period, at which point the locks are
-// granted.
+// state is stored as locks, so RestoreJobs requests those locks and waits up to restoreTimeout for
+// the requests to commit. It is called just before the leader ends the grace period, at which point
+// the locks are granted.
 func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, r witness.Record) {
 	n.warnOfLostJobs(r)
 	saved, restore := r.Jobs, (*jobs.Runner).Restore
@@ -87,11 +87,11 @@ func (n *Node) IsRestoringJobs() bool {
 	return runner != nil && runner.IsRestoring()
 }
 
-// restoreContext returns the context for the lock requests with which term restores job state. A
-// session resends unacknowledged requests, and one that is granted late could resurrect a job retry
-// that already ran. The context is therefore cancelled when this process leaves the cluster, or if
-// it steps down during the grace period. The next leader then finds the state in the witness record
-// and restores it again.
+// restoreContext returns the context for the lock requests that restore job state. A session
+// resends unacknowledged requests, and a request that is granted late could resurrect a job retry
+// that already ran. The context is therefore cancelled when this process leaves the cluster, or
+// steps down as the leader during the grace period. The next leader then finds the state in the
+// witness record and restores it again.
 func (n *Node) restoreContext(term *leader.Term) context.Context {
 	ctx, cancel := context.WithCancel(n.ctx)
 	cluster, termEnded := term.View().Cluster(), term.Done()

@@ -18,7 +18,8 @@ type leaderCounters struct {
 	seen   raftfsm.Counters // the cluster's counters when totals was last updated
 }
 
-// begin starts counting for term, which must have applied all entries from earlier terms.
+// begin starts counting for a new leadership term. All entries from earlier terms must already have
+// been applied.
 func (l *leaderCounters) begin(term *leader.Term) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -19,7 +19,8 @@ import (
 
 // Raft may send a notification before its state actually changes. leadershipLoop therefore polls
 // the state again after firstPoll, and then doubles the interval up to idlePoll. Each interval
-// divides idlePoll evenly, so the polls line up with the wake-ups of an idle process.
+// divides idlePoll evenly, so that these polls coincide with other periodic work and an idle
+// process wakes up less often.
 const (
 	idlePoll  = base.RefreshInterval
 	firstPoll = idlePoll / 64

@@ -8,9 +8,9 @@ import (
 	"github.com/godistlock/distlock/internal/membership"
 )
 
-// BeginStop notifies the leader that this process will leave soon, so that its vote moves to a
-// process that is staying. Locks keep working. BeginStop does not block, and may be called
-// repeatedly.
+// BeginStop notifies the leader that this process will leave soon, so that a process that is
+// staying can replace this one as a voter. Locks keep working. BeginStop does not block, and may be
+// called repeatedly.
 func (n *Node) BeginStop() {
 	isFirstCall := n.Membership.BeginStop()
 	if isFirstCall {
@@ -33,7 +33,9 @@ func (n *Node) LeaveBy(ctx context.Context, goodbyeBy time.Time) error {
 		return nil
 	}
 	hadLeader := !n.Contact.Leaderless()
-	n.Contact.SetLeaderLost(time.Now()) // the session is closed, so only Raft knows the leader now
+	// The session is closed, so record the leader as lost. From now on, only Raft can tell whether
+	// there is a leader.
+	n.Contact.SetLeaderLost(time.Now())
 	close(n.leaveBegun)
 	n.Announce()
 	unanswered, err := n.Membership.LeaveRaft(ctx)

@@ -27,8 +27,8 @@ func (n *Node) Go(f func()) bool {
 	return true
 }
 
-// stop cancels the node's context and waits for the goroutines started by Go. It fails if they are
-// stuck on a hung disk.
+// stop cancels the node's context and waits for the goroutines started by Go. It returns an error
+// if any are still running after stopTimeout, for example because the disk hangs.
 func (n *Node) stop() error {
 	n.lifeMu.Lock()
 	n.stopping = true

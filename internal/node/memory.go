@@ -17,7 +17,8 @@ const (
 	idleHeapCheck = 250 * time.Millisecond
 )
 
-// hasMemoryLimit reports whether the cluster's locks could push this process to a memory limit.
+// hasMemoryLimit reports whether this process has a memory limit and may become a voter, in which
+// case storing the cluster's locks could push it to that limit.
 func (c *Config) hasMemoryLimit() bool { return c.MayVote && c.Memory != hostmemory.Limits{} }
 
 func (c *Config) newBudget() *hostmemory.Budget { return hostmemory.NewBudget(c.Memory, c.Dir != "") }

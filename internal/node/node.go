@@ -34,11 +34,12 @@ import (
 type Config struct {
 	bootstrap.Config // a zero SessionTTL means wire.MaxHeldFor
 
-	Zone        string // this process's availability zone; "" if unknown
-	Setup       backend.OwnSetup
-	Listener    net.Listener
-	Packets     net.PacketConn // if nil, gossip packets are sent over streams
-	PacketAddr  string         // the IP:port that peers send gossip packets to; defaults to Addr's
+	Zone     string // this process's availability zone; "" if unknown
+	Setup    backend.OwnSetup
+	Listener net.Listener
+	Packets  net.PacketConn // if nil, gossip packets are sent over streams
+	// PacketAddr is the IP:port that peers send gossip packets to. If empty, it is resolved from Addr.
+	PacketAddr  string
 	Dial        func(ctx context.Context, addr string) (net.Conn, error)
 	Hold        func() (io.Closer, error) // occupies a file descriptor until the result is closed
 	Credentials *tls.Credentials          // nil: streams are not encrypted
@@ -89,7 +90,8 @@ type Node struct {
 	// Only leadershipLoop writes these.
 	term        atomic.Pointer[leader.Term] // nil while this process is not the leader
 	unreachable atomic.Bool                 // true if other processes persistently fail to connect
-	// exhausted is true if this process was unable to accept connections within the last shortageKept.
+	// exhausted is true if this process has recently been unable to accept connections; see
+	// shortageKept.
 	exhausted     atomic.Bool
 	shortage      shortage
 	leaderChanges atomic.Uint64
@@ -111,7 +113,7 @@ type Node struct {
 	session      atomic.Pointer[attachedSession] // this process's session; nil if there is none
 	jobs         atomic.Pointer[jobs.Runner]
 	listings     leader.Semaphore
-	shortReads   chan struct{} // semaphore that limits concurrent askShort calls
+	shortReads   chan struct{} // limits concurrent short reads from a remote leader
 	grantQueries chan struct{} // semaphore that limits concurrent reads of revoked grants
 
 	mu      sync.Mutex // guards the fields below
@@ -216,7 +218,8 @@ func compose(cfg Config) *Node {
 // Mux returns the multiplexer for the node's port.
 func (n *Node) Mux() *mux.Mux { return n.mux }
 
-// connectedTo returns the instance IDs of the processes that have a connection to term.
+// connectedTo returns the instance IDs of the processes that are connected to this process in the
+// given leadership term.
 func (n *Node) connectedTo(term *leader.Term) map[wire.UUID]bool {
 	n.mu.Lock()
 	conns := slices.Collect(maps.Keys(n.conns))
@@ -264,8 +267,8 @@ func (n *Node) removePeer(p *peerConn) {
 	delete(n.conns, p)
 }
 
-// Close stops the node without leaving the cluster, as a crash would. It waits for the node's
-// goroutines to exit.
+// Close stops the node without leaving the cluster, as a crash would. It waits up to stopTimeout
+// for the node's goroutines to exit, and returns an error if they don't.
 func (n *Node) Close() error {
 	n.mu.Lock()
 	if n.closed {
@@ -278,20 +281,22 @@ func (n *Node) Close() error {
 		conns = append(conns, c)
 	}
 	n.mu.Unlock()
-	err := n.stop() // after this, no term is running and no new replica can start
+	// If stop succeeds, any leadership term has ended and no new replica can start. If it times out,
+	// neither is guaranteed, but we still go on to close everything and release the port.
+	err := n.stop()
 	for _, c := range conns {
 		c.Close()
 	}
 	for _, closePart := range []func() error{n.LocalRaft.Close, n.Gossip.Close, n.mux.Close} {
-		// Run recovers panics, so the port is closed even if an earlier step panics.
+		// Spawner.Run recovers panics, so the port is closed even if an earlier step panics.
 		n.Config.Spawner.Run(func() { err = errors.Join(err, closePart()) })
 	}
 	return err
 }
 
 // Abort closes the node of a process that failed or never had a session. If other processes may
-// consider it a member, it first sends a leave notice, which they will need if they later lose
-// quorum. Every lock's Done channel must already be closed.
+// consider this one a member, Abort first sends them a leave notice. They will need the notice if
+// they later lose quorum. Every lock's Done channel must already be closed.
 func (n *Node) Abort() error {
 	if n.LocalRaft.Runs() || n.Identity.Open() {
 		n.Config.Spawner.Run(n.Prober.SendLeaveNotice)

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// JoinProgress explains why Join is still waiting, for its error and the log. It describes one
-// rejected peer per rejection reason, preferring peers that this process dialed.
+// JoinProgress explains why Join is still waiting. The text appears in Join's error and in the log.
+// It describes one rejected peer per rejection reason, preferring peers that this process dialed.
 func (n *Node) JoinProgress() string {
 	var parts, reasons []string
 	rejected := n.mux.RejectedPeers()

@@ -95,9 +95,8 @@ const maxShortReads = 32
 // askShort makes one call to the leader, for which it expects a short reply. It uses the session's
 // connection if there is one, because a dial costs many times more than the call.
 func (n *Node) askShort(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
-	// Skip the limit on concurrent reads if this process is the leader. The limit protects the
-	// session's connection, which local reads don't use, so any number of them may run and share a
-	// barrier.
+	// The limit on concurrent reads protects the session's connection. The leader's own reads don't
+	// use that connection, so they aren't limited.
 	if n.IsLeader() {
 		return n.AskLeader(ctx, kind, body)
 	}

@@ -25,8 +25,9 @@ const revocationTime = 4 * base.RoundTrip
 
 // checkSeenFence checks the fencing token that a connecting process reports. If the token is from
 // another cluster, checkSeenFence advances this cluster's tokens past it. If the token is from this
-// cluster but term's state is missing that grant, checkSeenFence stops this member and returns an
-// error. The name identifies the reporting process, or the relay on a relayed connection.
+// cluster but the leader's state is missing that grant, checkSeenFence stops this member and
+// returns an error. The name identifies the reporting process, or the relay on a relayed
+// connection.
 func (n *Node) checkSeenFence(ctx context.Context, term *leader.Term, seen wire.SeenFence, name string) error {
 	if err := term.Overtake(ctx, seen); err != nil {
 		return err

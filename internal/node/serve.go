@@ -13,10 +13,12 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// maxReplyDelay is the longest that awaitNextLeader holds a reply while it waits for an election,
-// so that the reply arrives before the call times out. A process with scheduling lag extends this
-// limit, because lag also prolongs the election, and a premature reply costs the caller another
-// handshake. A caller with no lag of its own may then retry before the reply arrives.
+// maxReplyDelay is the longest that awaitNextLeader holds a reply while it waits for an election.
+// It is short enough for the reply to arrive before the call times out.
+//
+// A process with scheduling lag extends this limit, because lag also prolongs the election, and
+// replying too early costs the caller another handshake. The drawback is that a caller with no lag
+// of its own may retry before the reply arrives.
 const maxReplyDelay = base.CallTimeout / 2
 
 // replySpacing is the average interval between the replies in which awaitNextLeader tells waiting
@@ -177,7 +179,7 @@ func (p *peerConn) relay(ctx context.Context, c *rpc.Conn, body []byte) ([]byte,
 	}
 	n := p.node
 	if server == n.Identity.ServerID() {
-		return nil, nil // this process is the target
+		return nil, nil // the caller wants to reach this process, so no relay is needed
 	}
 	if cluster := n.Identity.ClusterID(); cluster.IsZero() || p.hello.Cluster != cluster || n.Membership.Leaving() {
 		return nil, errNoRelay

@@ -55,8 +55,8 @@ func (ss *streams) subscribe(ctx context.Context, s *subscription) error {
 }
 
 // openUnlessRefused is like open, but if the leader rejects a WatchRoster subscription with
-// ErrLimit, it caches that error for all of this process's WatchRoster calls. Otherwise each of
-// them would keep redialing a leader that is at its limit.
+// ErrLimit, further WatchRoster subscriptions get the same error for rosterPollInterval, without a
+// dial. Otherwise every WatchRoster call would keep redialing a leader that has too many watches.
 func (ss *streams) openUnlessRefused(ctx context.Context, s *subscription) error {
 	if s.keys.Prefix {
 		return ss.open(ctx, s)
@@ -79,7 +79,7 @@ func (ss *streams) openUnlessRefused(ctx context.Context, s *subscription) error
 // open opens a stream, with s as its first watch.
 func (ss *streams) open(ctx context.Context, s *subscription) error {
 	n := ss.node
-	if n.IsLeader() { // we won an election while s was waiting to open the stream
+	if n.IsLeader() { // we won an election while waiting to open the stream
 		return errLeadsNow
 	}
 	ctx, cancel := context.WithTimeout(ctx, base.CallTimeout)
@@ -151,8 +151,8 @@ func (st *stream) tryAdd(s *subscription) bool {
 	return true
 }
 
-// subscribe requests s's events from the leader, and returns the leader's term. It needs no
-// timeout, because the stream closes if the leader is unresponsive or replaced.
+// subscribe asks the leader to send the subscription's events, and returns the leader's term. The
+// call needs no timeout, because the stream closes if the leader is unresponsive or replaced.
 func (st *stream) subscribe(ctx context.Context, s *subscription) (term uint64, _ error) {
 	return st.call(ctx, wire.CallSubscribe, wire.SubscribeCall{ID: s.id, Keys: s.keys}.Encode())
 }

@@ -19,9 +19,9 @@ import (
 // maxWatches bounds the active Watch calls in one process. Additional calls get ErrLimit.
 const maxWatches = 256
 
-// rosterPollInterval is how often, at most, we reread a roster (the list of a key's holders) if the
-// leader is at its watch limit and rejects the watch on it. The interval is long because a leader
-// at that limit is already serving over a thousand RunShards calls.
+// rosterPollInterval is the minimum interval between polls of a roster (the list of a key's
+// holders). We only poll if the leader has too many watches to accept another. The interval is long
+// because such a leader is already serving over a thousand RunShards calls.
 const rosterPollInterval = 5 * time.Second
 
 // Watch returns the events for keys that begin with prefix, in commit order. The channel is closed
@@ -190,7 +190,7 @@ func (w *watch) newSubscription() *subscription {
 	return &subscription{keys: w.keys, to: w.queue, early: leader.NewEventQueue(), done: make(chan struct{})}
 }
 
-// subscribeLocal subscribes directly to term, when this process is the leader.
+// subscribeLocal subscribes to events without using a connection, when this process is the leader.
 func (w *watch) subscribeLocal(ctx context.Context, term *leader.Term, s *subscription) error {
 	ctx, cancel := context.WithTimeout(ctx, base.CallTimeout)
 	defer cancel()
@@ -216,7 +216,7 @@ func (w *watch) poll() *subscription {
 	return s
 }
 
-// subscription is the part of a watch that one leadership term serves.
+// subscription delivers a watch's events during one leadership term.
 type subscription struct {
 	keys wire.Selection
 	id   uint64        // unique within its stream

@@ -23,7 +23,7 @@ type addressEntry struct {
 	reassigned bool // another service now has the address; see MarkReassigned
 }
 
-// learn records server's address. It keeps the known name if p has none.
+// learn records a server's address and name. An empty name doesn't overwrite a known one.
 func (b *addressBook) learn(server wire.UUID, p wire.Peer) {
 	if server.IsZero() || p.Addr == "" {
 		return

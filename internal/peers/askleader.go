@@ -18,8 +18,8 @@ func (ps *Peers) FindLeader(ctx context.Context) (wire.UUID, error) {
 	return reply.Leader, err
 }
 
-// CallLeader makes one call to a remote leader. It reuses the connection on which it found the
-// leader, because on a busy process a handshake costs several times more than a call.
+// CallLeader finds a remote leader and makes one call to it. The call reuses the connection that
+// the search opened, because on a busy process a handshake costs several times more than a call.
 func (ps *Peers) CallLeader(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
 	found, err := ps.findResponder(ctx, leads)
 	if err != nil {
@@ -62,8 +62,8 @@ func (ps *Peers) findResponder(ctx context.Context, enough func(wire.LeaderReply
 			return nil, wire.UUID{}
 		}
 		reply, err := ps.askWhoLeads(ctx, conn)
-		// If the previous leader announced this server as its successor, the server should win its
-		// election shortly. Asking it again on this connection is faster than redialing.
+		// The announced successor of the previous leader should win its election shortly. Keep asking it
+		// on this connection, which is faster than redialing.
 		for err == nil && !enough(reply) && server == successor {
 			select {
 			case <-time.After(base.RoundTrip):

@@ -24,9 +24,11 @@ import (
 const queueTimePerMember = 20 * time.Millisecond
 
 // queueTime returns how long a call should wait for a busy server to start serving a connection
-// that the server's kernel has already accepted. The result never drops below the estimate that any
-// pending call started with. That is because estimateQueueTime can dip when this process turns from
-// a client into a standby, even though the server is just as busy.
+// that the server's kernel has already accepted.
+//
+// It returns the largest of the current estimate and the estimates that pending calls started with.
+// The current estimate alone can dip when this process turns from a client into a standby, even
+// though the server is just as busy.
 func (ps *Peers) queueTime() time.Duration {
 	wait := ps.estimateQueueTime()
 	ps.mu.Lock()
@@ -42,7 +44,7 @@ func (ps *Peers) queueTime() time.Duration {
 // another call.
 func (ps *Peers) estimateQueueTime() time.Duration {
 	size := ps.Gossip.Size()
-	if ps.Gossip.Partial() { // the fleet may have grown since this client last learned its size
+	if ps.Gossip.Partial() { // a client's estimate of the cluster size may be outdated and too low
 		size = max(size, assumedClusterSize)
 	}
 	// Wait at least CallTimeout. Even a few processes can swamp a CPU-starved leader if they keep
@@ -51,9 +53,9 @@ func (ps *Peers) estimateQueueTime() time.Duration {
 	return min(wait, mux.HandshakeTimeout, ps.cfg.SessionTTL/2)
 }
 
-// lastChance returns the time at which sink's session will have just enough time left to ask two
-// more members who the leader is, and then renew. If there is no session, the result is zero or in
-// the past.
+// lastChance returns the time at which the session will have just enough time left to ask two more
+// members who the leader is, and then renew. If there is no session, the result is zero or in the
+// past.
 func (ps *Peers) lastChance(sink wire.Sink) time.Time {
 	session, ok := sink.(wire.DeadlineSink)
 	if !ok {

@@ -7,8 +7,8 @@ import (
 )
 
 // A leader that transfers leadership announces its successor. Each process then dials only the
-// successor, without waiting for it to be elected. This saves asking another member first: on busy
-// processes a handshake takes seconds, and two in a row can outlast the session.
+// successor, without waiting for it to be elected. Asking another member first would cost a second
+// handshake. On busy processes each handshake takes seconds, so the session could expire meanwhile.
 
 // handover is a leadership transfer that was announced to this process.
 type handover struct {
@@ -40,8 +40,8 @@ func (ps *Peers) HandoverDelay() time.Duration {
 }
 
 // waitEnds returns when a leader search may start querying servers other than the successor. The
-// successor may be paused, so the wait is cut short at lastChance, when the session has just enough
-// time left to find another leader.
+// successor may be paused, so the wait is cut short at the given deadline, when the session has
+// just enough time left to find another leader.
 func (h handover) waitEnds(lastChance time.Time) time.Time {
 	if h.from.Before(lastChance) && lastChance.Before(h.to) {
 		return lastChance

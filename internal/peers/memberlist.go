@@ -19,9 +19,9 @@ const (
 	listFresh = base.RefreshInterval // age after which a read refreshes the cached member list
 	listValid = 2 * time.Minute      // age at which the cached member list is too stale to use
 
-	// listFreshEach slows down the refreshes of a long member list: the cached list stays fresh for
-	// this long per member, if that adds up to more than listFresh. On average, the leader therefore
-	// sends each client at most a hundred members per second.
+	// listFreshEach makes clients refresh a long member list less often. The cached list stays fresh
+	// for listFreshEach times the number of members, or for listFresh if that is longer. On average,
+	// the leader therefore sends each client at most a hundred list entries per second.
 	listFreshEach = 10 * time.Millisecond
 )
 

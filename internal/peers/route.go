@@ -116,7 +116,8 @@ func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, gon
 	failed := net.ErrClosed // the direct route's error
 	for pending > 0 || len(relays) > 0 && ctx.Err() == nil {
 		var done <-chan struct{}
-		// Only watch ctx if no dial is pending. A cancelled dial reports a more useful error than ctx.
+		// If ctx is cancelled while a dial is pending, wait for the dial to fail: its error is more
+		// useful than ctx.Err().
 		if pending == 0 {
 			done = ctx.Done()
 		}
@@ -152,9 +153,9 @@ func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, gon
 				next.Reset(0)
 			}
 		case <-next.C:
-			// If this server is no longer at its address, and no member has reported it as the leader, hold
-			// off on relays while the leader search is waiting for another server. That server's reply will
-			// tell us whether this one is still the leader.
+			// Hold off on relays if the target is no longer at its address, no member has reported it as the
+			// leader, and the leader search is waiting for another server. That server's reply will tell us
+			// whether the target is still the leader.
 			awaitsTurn := direct.gone.Load() && !direct.named.Load() && time.Since(began) < ps.QueueDelay()
 			if len(relays) > 0 && !direct.accepted.Load() && !awaitsTurn {
 				via := relays[0]
@@ -205,8 +206,9 @@ func (ps *Peers) dialServer(ctx context.Context, server wire.UUID) route {
 	}
 	stream, _, err := ps.Dial(ctx, addr, wire.KindCall, server)
 	if isFull(err) && server == ps.host.LeaderFacts().RaftLeader {
-		// When a process is killed, the kernel may close its listener last and reset our connection. Only
-		// "connection refused" triggers an early election, so a follower redials immediately.
+		// A killed leader may reset our connection instead of refusing it, because the kernel may close
+		// the listener last. Only "connection refused" triggers an early election, so a follower redials
+		// immediately to get that error.
 		stream, _, err = ps.Dial(ctx, addr, wire.KindCall, server)
 	}
 	if isAnotherServer(err) {
@@ -217,7 +219,8 @@ func (ps *Peers) dialServer(ctx context.Context, server wire.UUID) route {
 
 // dialRelay connects to server through the given relay.
 func (ps *Peers) dialRelay(ctx context.Context, via, server wire.UUID) route {
-	// Use a new attempt, so that a connection to the relay isn't mistaken for one to the server.
+	// Track this dial as a separate attempt. Otherwise, when the relay accepts the connection, it
+	// would look as if the target server had accepted it.
 	first := ps.dialServer(withAttempt(ctx, &attempt{}), via)
 	if first.err != nil {
 		return route{via: via, err: first.err}
@@ -237,7 +240,7 @@ func relayHelps(err error) bool {
 	if errors.As(err, &refused) { // if the server has moved, a relay may know its new address
 		return refused.Welcome.Refusal == wire.RefusedTarget
 	}
-	// An overloaded server has no time for relayed connections either.
+	// A relay can't help if the server is overloaded: it would have no time for that connection.
 	return !errors.Is(err, net.ErrClosed) && !isFull(err)
 }
 

@@ -27,27 +27,29 @@ const (
 	nextRetry = base.PollInterval
 	// firstRetry is the initial backoff before a search restarts; see RetryPause.
 	firstRetry = base.RoundTrip
-	// maxRetry caps both delays, because callers are blocked in the meantime. A search adds ±50%
-	// jitter.
+	// maxRetry caps the delays that start at nextRetry and firstRetry, because callers are blocked in
+	// the meantime. A search adds ±50% jitter.
 	maxRetry = 400 * time.Millisecond
 	// sameRetry is the backoff before re-querying a member that already responded. It doubles with
 	// each call, up to maxDoublings times.
 	sameRetry = base.PollInterval
 	// leaderRetry is the backoff before re-querying the presumed leader while a call to it is still
-	// pending. It is longer than sameRetry, because that call may yet succeed, and it doubles one time
-	// fewer.
+	// pending. It is longer than sameRetry, because that call may yet succeed. It doubles up to
+	// maxDoublings-1 times.
 	leaderRetry = 300 * time.Millisecond
-	// maxDoublings caps both backoffs at 1.2 s, so that a search finishes soon after an overload.
+	// maxDoublings caps the backoffs that start at sameRetry and leaderRetry at 1.2 s, so that a
+	// search finishes soon after an overload.
 	maxDoublings = 3
-	// replyTimeout bounds one call. It allows for a held reply plus a few round trips to a distant or
-	// busy member.
+	// replyTimeout bounds one call. It allows time for a voter to delay its reply during an election,
+	// plus a few round trips to a distant or busy member.
 	replyTimeout = 3 * time.Second
 	// rediscoverAfter is how long a search runs before it makes gossip look for more members. An
 	// election is faster than this, so by then the leader may be a member that gossip hasn't found.
 	rediscoverAfter = time.Second
 
-	// pausePerMember is added to the delays once per member, so that the whole cluster makes about a
-	// thousand calls per second. Any more would take CPU time that the leader needs to respond.
+	// pausePerMember is multiplied by the cluster size and added to the delay between a search's
+	// calls, so that the whole cluster makes about a thousand calls per second. Any more would take
+	// CPU time that the leader needs to respond.
 	pausePerMember = time.Millisecond
 
 	// serveTimePerMember is the time a new leader needs for one member's handshake and first calls.
@@ -69,16 +71,19 @@ func (ps *Peers) askInterval() time.Duration {
 }
 
 // timeToServeAll estimates how long a new leader needs to serve the whole cluster. A search waits
-// that long before trying elsewhere, because each extra handshake takes CPU time away from the
-// reply.
+// that long for a reply before trying elsewhere, because extra handshakes use CPU time and would
+// only delay the reply.
 func (ps *Peers) timeToServeAll() time.Duration {
 	return min(time.Duration(ps.Gossip.Size())*serveTimePerMember, replyTimeout/2, ps.cfg.SessionTTL/6)
 }
 
 // firstPause returns how long a search waits to hear of a new leader before making its first call.
-// Only clients in a large fleet wait, and only while the presumed leader is still the one they just
-// lost. The voters need their CPU for the election first, and a killed leader's port stays open
-// until the kernel has closed all its connections.
+// Only clients in a large cluster wait, and only while the presumed leader is still the one they
+// just lost.
+//
+// Calling right away would take CPU time that the voters need for the election. A dial to the old
+// leader may not fail fast, because a killed process's port stays open until the kernel has closed
+// all its connections.
 func (ps *Peers) firstPause(presumed, lost wire.UUID) time.Duration {
 	hasNoNews := !lost.IsZero() && presumed == lost && ps.openLink() == nil
 	if !hasNoNews || !ps.Gossip.Partial() {
@@ -87,9 +92,9 @@ func (ps *Peers) firstPause(presumed, lost wire.UUID) time.Duration {
 	return ps.timeToServeAll()/4 + base.Jitter(ps.timeToServeAll()/2)
 }
 
-// Connect searches for a remote leader and opens the session's link to it. accept may reject the
-// leader. The result is nil if ctx is done, or if this process becomes the leader or changes
-// clusters.
+// Connect searches for a remote leader and opens the session's link to it. The search continues if
+// the accept callback rejects a leader. The result is nil if ctx is done, or if this process
+// becomes the leader or changes clusters.
 func (ps *Peers) Connect(ctx context.Context, sink wire.Sink, accept func(wire.LeaderReply) bool) wire.Link {
 	k, ok := search(ctx, ps, ps.lastChance(sink), func(ctx context.Context, server wire.UUID) (*RemoteLink, wire.UUID) {
 		return ps.linkTo(ctx, server, sink, accept)
@@ -109,10 +114,12 @@ func (ps *Peers) Connect(ctx context.Context, sink wire.Sink, accept func(wire.L
 	return k
 }
 
-// search calls ask on one member after another until it gets a result. If ask has no result, it
-// returns nil and the leader reported by that member. Any results after the first are passed to
-// drop. search returns false if ctx is done, or if this process becomes the leader or joins or
-// leaves a cluster. lastChance may be zero; see hedgeDelay.
+// search queries one member after another, using the ask callback, until it gets a non-nil result.
+// When the callback has no result, it should return nil and the leader that the member reported.
+// Any results after the first are passed to the drop callback.
+//
+// search returns false if ctx is done, or if this process becomes the leader or joins or leaves a
+// cluster. The lastChance deadline may be zero; see hedgeDelay.
 func search[T any](ctx context.Context, ps *Peers, lastChance time.Time, ask func(context.Context, wire.UUID) (*T, wire.UUID), drop func(*T)) (*T, bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -171,10 +178,10 @@ type searchCalls[T any] struct {
 	gone    chan struct{} // cap 1; signalled when a pending call finds that its member is gone
 }
 
-// searchReply is the result of one call to server.
+// searchReply is the result of one call that a search made.
 type searchReply[T any] struct {
 	server wire.UUID
-	leader wire.UUID // the leader according to server, or zero
+	leader wire.UUID // the leader that the server reported, or zero
 	found  *T        // nil if the search must continue
 }
 
@@ -242,9 +249,9 @@ func (ps *Peers) linkTo(ctx context.Context, server wire.UUID, sink wire.Sink, a
 // long.
 func RetryPause(round int) time.Duration { return min(firstRetry<<min(round/8, 10), maxRetry) }
 
-// WaitRetry waits until the LeaderState differs from was, or for between one and two times pause.
-// It ignores other changes, which are frequent in a large cluster. It returns an error if ctx is
-// done or the node has stopped.
+// WaitRetry waits until the LeaderState differs from the given one, or for a random time between
+// the given pause and twice that. Other changes, which are frequent in a large cluster, don't end
+// the wait. WaitRetry returns an error if ctx is done or the node has stopped.
 func (ps *Peers) WaitRetry(ctx context.Context, was LeaderState, pause time.Duration) error {
 	t := time.NewTimer(pause + base.Jitter(pause))
 	defer t.Stop()
@@ -320,7 +327,7 @@ func (ps *Peers) leaderCandidates() []wire.UUID {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	slices.SortFunc(voters, func(a, b wire.UUID) int { return bytes.Compare(a[:], b[:]) })
-	if len(voters) == 0 { // right after a restart gossip knows no voters, so use the stored servers
+	if len(voters) == 0 { // gossip knows no voters right after a restart, so use the address book
 		voters = slices.Collect(maps.Keys(ps.addrs.entries))
 		rand.Shuffle(len(voters), func(i, j int) { voters[i], voters[j] = voters[j], voters[i] })
 	}

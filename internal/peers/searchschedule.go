@@ -28,7 +28,9 @@ func newSearchSchedule(ps *Peers, lastChance time.Time) *searchSchedule {
 	s.lost = ps.last
 	ps.mu.Unlock()
 	s.named = ps.currentHandover().next
-	if s.lost == s.named { // we became the leader after that link, and are handing leadership back
+	// If the announced successor is the leader that we last connected to, we led in between and are
+	// handing leadership back. Don't treat that server as lost.
+	if s.lost == s.named {
 		s.lost = wire.UUID{}
 	}
 	return s
@@ -43,8 +45,8 @@ func (s *searchSchedule) leaderChanged(now LeaderState) {
 	s.delay = nextRetry + s.ps.askInterval()
 }
 
-// pick returns the most likely member that may be queried now. If there is none, it returns zero
-// and the time until it should be called again.
+// pick returns the member most likely to be the leader, among those that may be queried now. If
+// there is none, it returns zero and how long to wait before calling pick again.
 func (s *searchSchedule) pick() (best wire.UUID, wait time.Duration) {
 	hedgeAt := s.hedgeTime()
 	wait = max(sameRetry, time.Until(hedgeAt)) // cut short by a reply or a leader change
@@ -77,8 +79,8 @@ func (s *searchSchedule) hedgeTime() time.Time {
 	return latest
 }
 
-// untilDue returns the time until server may be queried. A newly presumed leader doesn't have to
-// wait for hedgeAt.
+// untilDue returns how long to wait before querying server. This includes waiting until the given
+// hedge time (see hedgeTime), unless the server is a newly presumed leader with no call pending.
 func (s *searchSchedule) untilDue(server wire.UUID, hedgeAt time.Time) time.Duration {
 	q := s.probes[server]
 	due := time.Until(q.again)
@@ -110,8 +112,8 @@ func (s *searchSchedule) backOff() time.Duration {
 	return wait
 }
 
-// end records that a call to server returned without a result. leader is the leader that server
-// reported, or zero.
+// end records that a call to server returned without ending the search. If the server reported a
+// leader, that one becomes the first candidate to query.
 func (s *searchSchedule) end(server, leader wire.UUID) {
 	s.probes[server].end()
 	if !leader.IsZero() {
@@ -133,23 +135,25 @@ type leaderProbe struct {
 // isQueued reports whether the last call is waiting in the member's accept queue.
 func (q *leaderProbe) isQueued() bool { return q.pending > 0 && q.last.accepted.Load() }
 
-// hedgeDelay returns how long a search waits for q's last call before it also queries other
-// members. A wait in an accept queue is cut off at lastChance: the member may be paused, and that
-// is the last moment at which another one could still save the session.
+// hedgeDelay returns how long a search waits for its last call to a member before it also queries
+// other members. A call in the member's accept queue gets longer, but the member may be paused. If
+// the call began before lastChance, the last moment at which another member could still save the
+// session, we therefore wait no later than that.
 func (ps *Peers) hedgeDelay(q *leaderProbe, lastChance time.Time) time.Duration {
 	switch {
 	case q.isQueued() && q.began.Before(lastChance):
 		return min(ps.queueTime(), lastChance.Sub(q.began))
 	case q.isQueued():
 		return ps.queueTime()
-	// Don't wait for a server that is gone. After a rolling update, gossip may still list many.
+	// Don't wait for a server that is gone. Gossip may list many such servers after a rolling update.
 	case q.pending > 0 && q.last.gone.Load():
 		return 0
 	}
 	return ps.timeToServeAll()
 }
 
-// begin records the start of a call. leader is true if the member is the presumed leader.
+// begin records the start of a call, and sets when the member may be queried again. The presumed
+// leader may be queried sooner than other members.
 func (q *leaderProbe) begin(leader bool) {
 	pause := replyTimeout
 	if leader {
@@ -162,7 +166,7 @@ func (q *leaderProbe) begin(leader bool) {
 	q.again = time.Now().Add(pause)
 }
 
-// end records that a call returned without a result.
+// end records that a call returned without ending the search.
 func (q *leaderProbe) end() {
 	q.pending--
 	if q.pending == 0 {
@@ -171,8 +175,9 @@ func (q *leaderProbe) end() {
 	}
 }
 
-// elected resets the backoff when the member becomes the presumed leader. Its last reply is now
-// stale, but if a call is pending we give that one time to return first.
+// elected resets the backoff when the member becomes the presumed leader, because its last reply is
+// now stale. If a call is pending, the next one is delayed to give the pending call a chance to
+// return.
 func (q *leaderProbe) elected() {
 	q.times = 1
 	q.again = time.Now()

@@ -23,9 +23,9 @@ type sendWindow struct {
 	spawner *base.Spawner
 	ask     func(ctx context.Context, ops uint64) (window int, err error)
 
-	ctx    context.Context // cancelled by stop
+	ctx    context.Context // cancelled when the window is stopped
 	cancel context.CancelFunc
-	wg     base.WaitGroup // waits for run
+	wg     base.WaitGroup // tracks the goroutine that requests acknowledgements
 
 	mu      sync.Mutex // guards the fields below
 	size    int
@@ -100,8 +100,8 @@ func (p *sendWindow) run() {
 	}
 }
 
-// handleAck records the leader's reply to a request for an acknowledgement, and reports whether
-// another request is needed.
+// handleAck records an acknowledgement from the leader, or the failure to get one. It reports
+// whether another acknowledgement should be requested.
 func (p *sendWindow) handleAck(about sum, window int, err error) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -121,7 +121,8 @@ func (p *sendWindow) handleAck(about sum, window int, err error) bool {
 	return p.asking
 }
 
-// stop unblocks all sends and waits for run to exit. The connection must already be closed.
+// stop unblocks all sends and waits for the goroutine that requests acknowledgements to exit. The
+// connection must already be closed.
 func (p *sendWindow) stop() {
 	p.mu.Lock()
 	p.off = true

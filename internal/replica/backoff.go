@@ -45,8 +45,8 @@ func (t *transport) markUp(id raft.ServerID) {
 }
 
 // awaitUp blocks while the given server is marked down. It returns once that server responds to a
-// heartbeat, or this server no longer has to replicate to it. The second condition is polled,
-// because Raft doesn't signal when a term is over or a server is removed.
+// heartbeat, or the local server no longer has to replicate to it. Raft doesn't signal when a term
+// ends or a server is removed, so awaitUp polls for those events.
 func (t *transport) awaitUp(id raft.ServerID, term uint64) {
 	if t.downs.Load() == 0 {
 		return
@@ -68,6 +68,7 @@ func (t *transport) awaitUp(id raft.ServerID, term uint64) {
 		case <-tick.C:
 		}
 	}
-	// We no longer replicate to id, so forget it. Otherwise t.down would grow without bound.
+	// We no longer replicate to this server, so remove it from t.down, which would otherwise grow
+	// without bound.
 	t.markUp(id)
 }

@@ -38,18 +38,18 @@ const (
 	// voteWrites is the number of disk writes Raft needs to record a vote, plus one as a margin. An
 	// election waits for these writes twice: first on the candidate, and then on the voters.
 	voteWrites = 4
-	// campaignHops bounds how many times goroutines wait for a CPU before a follower campaigns: two
-	// times during the pre-vote's round trip, and four more because the follower then waits for two
-	// round trips.
+	// campaignHops bounds how many times goroutines wait for a CPU before a follower campaigns. That
+	// takes three round trips (one for the pre-vote and two for the delay after it), with two waits in
+	// each.
 	campaignHops = 3 * 2
 )
 
 // suspicion tracks this server's evidence that its leader has failed.
 type suspicion struct {
 	mu sync.Mutex // guards the fields below
-	// Each of the next three fields records an event, by storing what was then the latest message from
-	// the leader (see contactID). An event only counts until the leader is heard from again, so a new
-	// heartbeat invalidates all three.
+	// The next three fields record signs that the leader has failed. Each stores the value that
+	// lastContact returned when the sign was seen, and counts only while that value is still current.
+	// A new heartbeat therefore invalidates all three.
 	timedOut  contactID // the leader's heartbeats timed out
 	gone      contactID // the leader's process is gone
 	confirmed contactID // another voter also suspects the leader: it requested a pre-vote
@@ -66,10 +66,13 @@ type contactID struct {
 }
 
 // lastContact identifies the last time that this server heard from a leader or voted for a
-// candidate. Once a heartbeat has arrived in the current term, it considers only heartbeats: they
-// don't wait for either server's disk, and gaps between them reveal an overloaded leader. Before
-// the first contact it returns the replica's start time, because the suspicion and followerState
-// structs use the zero contactID to mean "no event".
+// candidate.
+//
+// Once a heartbeat has arrived in the current term, only heartbeats count as contact. They don't
+// wait for either server's disk, and gaps between them reveal an overloaded leader.
+//
+// Before the first contact, the result holds the replica's start time. It is never the zero
+// contactID, which the suspicion and followerState structs use to mean "no event".
 func (r *Replica) lastContact() contactID {
 	running := r.running.Load()
 	term := running.CurrentTerm()
@@ -109,10 +112,12 @@ func (r *Replica) confirmSuspicion() {
 	base.Wake(r.wake)
 }
 
-// extension returns how much to extend a timeout to allow for scheduling lag, given the most recent
-// contact with the leader and how many times the operation waits for a CPU. It returns 0 if, since
-// that contact, another voter has suspected the leader and this process has been scheduled on time,
-// because local lag then can't explain the missing heartbeats.
+// extension returns how much to extend a timeout to allow for scheduling lag. The arguments are the
+// most recent contact with the leader, and the number of times that the operation waits for a CPU.
+//
+// The extension is 0 if, since that contact, another voter has suspected the leader and this
+// process has had no significant scheduling delay. In that case, local lag can't explain the
+// missing heartbeats.
 func (r *Replica) extension(last contactID, hops int) time.Duration {
 	r.suspicion.mu.Lock()
 	defer r.suspicion.mu.Unlock()
@@ -140,8 +145,8 @@ type followerState struct {
 	began          time.Time // when this server started or stepped down
 	leaderTimedOut bool      // the leader's heartbeats had timed out at the last check
 
-	// preVoteAfter identifies the last message from the leader before the latest pre-vote. If the
-	// leader has been heard from since, the pre-vote backoff starts over.
+	// preVoteAfter is the value of lastContact when the latest pre-vote started. If there has been a
+	// newer contact, the pre-vote backoff starts over.
 	preVoteAfter contactID
 	backoff      time.Duration // delay between the next pre-vote and its retry
 	// nextPreVote is when the next pre-vote is due, before any extension for scheduling lag.
@@ -191,8 +196,8 @@ func (r *Replica) follow(f *followerState) time.Time {
 	if time.Since(f.nextPreVote) >= extension {
 		// The goroutine exits once its RPCs return or time out.
 		r.cfg.Spawner.GoIn(&r.watching, func() { r.campaign(voters, last) })
-		// A server that is shutting down has probably been removed from the configuration without
-		// learning of it, and every pre-vote would open new streams, so retry less often.
+		// Retry less often during shutdown. This server has probably been removed from the configuration
+		// without being told, and every pre-vote would open new streams.
 		if r.isStopping() {
 			f.backoff = 2 * SuspectAfter
 		}
@@ -219,9 +224,9 @@ func (r *Replica) voters() []raft.Server {
 }
 
 // campaign runs a pre-vote. If this server wins, it waits for its turn among the followers (see
-// rank.go) and then starts an election, unless it has had a newer contact with a leader or
-// candidate than the one passed in. Calls may overlap, so an unresponsive voter doesn't delay later
-// pre-votes.
+// rank.go) and then starts an election. The election is skipped if the given contact with a leader
+// or candidate is no longer the most recent one. Calls may overlap, so an unresponsive voter
+// doesn't delay later pre-votes.
 func (r *Replica) campaign(voters []raft.Server, last contactID) {
 	began := time.Now()
 	if !r.winsPreVote(voters) {
@@ -240,8 +245,8 @@ func (r *Replica) campaign(voters []raft.Server, last contactID) {
 		return
 	}
 	if earlier > 0 {
-		// Another follower is due to campaign before us. We estimated how long it needs from our
-		// pre-vote's round trip, which is unreliable on an overloaded process: that round trip may have
+		// Another follower is due to campaign before us. The time we allowed it is based on our
+		// pre-vote's round trip, and may be too short on an overloaded process: the round trip may have
 		// been unusually fast, or the load may have started since. To avoid a split vote, extend the wait
 		// according to the current scheduling lag.
 		r.cfg.Lag.Measure(time.Now())
@@ -280,9 +285,9 @@ func (r *Replica) sleep(d time.Duration) error {
 	}
 }
 
-// beginCampaign records the start of a campaign with the given timeout. It returns false if this
-// server has had a newer contact with a leader or candidate than the one passed in, or if the
-// previous campaign hasn't timed out yet.
+// beginCampaign records the start of a campaign with the given timeout. It returns false if the
+// given contact with a leader or candidate is no longer the most recent one, or if the previous
+// campaign hasn't timed out yet.
 func (r *Replica) beginCampaign(last contactID, length time.Duration) bool {
 	r.suspicion.mu.Lock()
 	defer r.suspicion.mu.Unlock()

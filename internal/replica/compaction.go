@@ -46,16 +46,17 @@ type logGrowth struct {
 	mu      sync.Mutex // guards the fields below
 	limit   int64      // most log bytes to tolerate while snapshots fail; normally maxLog
 	grown   int64      // log bytes (logCost) applied since the last snapshot started
-	unsaved int64      // log bytes from before the last snapshot started; 0 once it succeeds
+	unsaved int64      // log bytes that a running or failed snapshot was meant to cover
 	busy    bool       // a snapshot is being written
 	failed  bool       // the last snapshot failed
 }
 
 // add counts applied entries and reports whether to take a snapshot. If it returns true, the caller
-// must report the snapshot's result to logGrowth.done. A snapshot is needed once either the log has
-// grown, or the state machine has grown or shrunk, by snapshotThreshold bytes. In the latter case,
-// the new snapshot frees the memory of released locks and corrects the estimate of the state's
-// size.
+// must report the snapshot's result to logGrowth.done.
+//
+// A snapshot is due when the log has grown by snapshotThreshold bytes. One is also due when the
+// state machine has grown or shrunk by that much, because a new snapshot frees the memory of
+// released locks and corrects the estimate of the state's size.
 func (g *logGrowth) add(logs []*raft.Log, state raftfsm.Size) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -97,8 +98,8 @@ func (g *logGrowth) done(err error) (mustStop bool) {
 	return g.unsaved > g.limit
 }
 
-// measuredFSM wraps the state machine with two callbacks. One runs before each entry is applied,
-// and may wait for the garbage collector. The other receives each batch of entries afterwards.
+// measuredFSM wraps the state machine to pace and measure its work. It may wait for the garbage
+// collector before applying each entry, and it reports each applied batch to a callback.
 type measuredFSM struct {
 	*raftfsm.FSM
 	throttle func()

@@ -15,13 +15,13 @@ import (
 //
 // Workaround: give each server its own pool, which lets us fix three problems:
 //
-//   - A vote request can fail on a stream that died while idle, wasting an election round. pools
-//     retries the request on a new stream.
-//   - Streams to a removed server stay open forever. pools closes them the next time it creates a
-//     pool for another server.
+//   - A vote request can fail on a stream that died while idle, wasting an election round. We retry
+//     the request on a new stream.
+//   - Streams to a removed server stay open forever. We close them the next time we create a pool
+//     for another server.
 //   - Sending a snapshot to a machine that has vanished blocks for 8 s per MiB, even if the server
-//     has restarted elsewhere. Opening a stream to the new instance closes all streams to the old
-//     one.
+//     has restarted elsewhere. When we open a stream to the restarted process, we close all streams
+//     to the old one.
 
 // pools is Raft's network transport with a separate pool of streams for each server.
 type pools struct {
@@ -169,7 +169,8 @@ func (d *dialer) Accept() (net.Conn, error) {
 	return nil, errStreamsClosed
 }
 
-// Close unblocks Accept and closes all of d's streams. The pool's transport calls it only once.
+// Close unblocks Accept and closes all streams that the dialer opened. The pool's transport calls
+// Close only once.
 func (d *dialer) Close() error {
 	close(d.closed)
 	d.closeStreams(func(wire.UUID) bool { return true })

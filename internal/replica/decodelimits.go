@@ -132,10 +132,10 @@ const (
 // reads, and rejects any header that declares something Raft never sends. It only accepts input
 // that Raft's decoder parses the same way, so the two always agree on where the headers are.
 //
-// A request is a kind byte followed by a map. A snapshot request is followed by a body whose length
-// is given by its Size field. A response is a string followed by a map. Structs must be encoded as
-// maps with named fields. The decoder would also accept lists, but then we could only recognize a
-// timestamp by its position.
+// A request is a one-byte RPC type code followed by a map. A snapshot request is followed by a body
+// whose length is given by the request's Size field. A response is a string followed by a map.
+// Structs must be encoded as maps with named fields. The decoder would also accept lists, but then
+// we could only recognize a timestamp by its position.
 type walker struct {
 	responses bool // the stream carries responses rather than requests
 
@@ -234,8 +234,8 @@ func (w *walker) end() {
 	}
 }
 
-// gather copies bytes from p into w.seen until it has a complete msgpack header, and then checks
-// the header. For a field name or a snapshot's size, it collects and checks the value too.
+// gather buffers bytes from p until it has a complete msgpack header, and then checks the header.
+// If the header starts a field name or a snapshot's size, gather buffers and checks that value too.
 func (w *walker) gather(p []byte) (n int, err error) {
 	if w.have == 0 {
 		w.need = 1 + width(p[0])
@@ -249,7 +249,7 @@ func (w *walker) gather(p []byte) (n int, err error) {
 		if err := w.checkHeader(w.seen[:w.have]); err != nil {
 			return n - 1, err
 		}
-		// If the value after the header must be inspected too, checkHeader has increased w.need.
+		// If checkHeader asked for more bytes, keep buffering: the value must be inspected too.
 		w.checked = w.have < w.need
 		if w.checked {
 			return n, nil

@@ -108,7 +108,7 @@ type failStop struct {
 
 	lastWrite atomic.Int64 // duration of the last write, capped at MuteAfter
 
-	terminating atomic.Bool   // set by the first call of terminate; later calls wait for it
+	terminating atomic.Bool   // set once stopping has begun; makes terminate run only once
 	dead        chan struct{} // closed when err is set and OnPoison has returned
 	err         error         // why the failStop stopped; written before dead is closed
 
@@ -143,8 +143,8 @@ func newFailStop(s store.Store, cfg failStopConfig) *failStop {
 	return &failStop{store: s, cfg: cfg, sync: store.IsMemory(s), work: make(chan func()), dead: make(chan struct{}), callbackLock: make(chan struct{}, 1), idle: make(chan struct{})}
 }
 
-// Err returns the reason that g stopped permanently (see Poison and Release), or nil if g is still
-// running.
+// Err returns the reason that the failStop stopped permanently (see Poison and Release), or nil if
+// it is still running.
 func (g *failStop) Err() error {
 	select {
 	case <-g.dead:
@@ -298,11 +298,10 @@ func (g *failStop) run(what string, op func() error) error {
 	if ended, err := await(); ended {
 		return err
 	}
-	// The operation has now taken half of MuteAfter. We split that timeout into two halves, because
-	// the delay may be this process's fault rather than the disk's. When a paused process resumes, the
-	// timer can fire before the operation completes, and on a busy process the operation may be
-	// waiting for a CPU. The second half gives the operation another chance, and is extended by the
-	// time that goroutines currently wait for a CPU.
+	// The operation has taken half of MuteAfter, but the delay may be this process's fault rather than
+	// the disk's. When a paused process resumes, the timer can fire before the operation completes,
+	// and on a busy process the operation may be waiting for a CPU. So we time the second half
+	// separately, and extend it by how long goroutines currently wait for a CPU.
 	if !g.cfg.Lag.IsBusy() {
 		g.cfg.Lag.Measure(time.Now()) // check whether an overload has just started
 	}
@@ -311,8 +310,8 @@ func (g *failStop) run(what string, op func() error) error {
 		return err
 	}
 	g.mute(+1)
-	// Resume Raft's traffic in a deferred call, so that it happens after any call of poisonOnFailure
-	// below. Otherwise traffic could resume briefly before a failure stops it permanently.
+	// Resume Raft's traffic only after any failure below has been handled. Otherwise traffic could
+	// resume briefly before the failure stops it permanently.
 	defer g.mute(-1)
 	timer.Reset(g.cfg.PoisonAfter - g.cfg.MuteAfter)
 	if ended, err := await(); ended {
@@ -337,7 +336,7 @@ func (g *failStop) spawn(f func()) {
 		return
 	default:
 	}
-	g.cfg.Spawner.Go(func() { // exits once g has stopped and f has returned
+	g.cfg.Spawner.Go(func() { // exits when idle, once the failStop has stopped
 		for {
 			f()
 			select {
@@ -349,8 +348,8 @@ func (g *failStop) spawn(f func()) {
 	})
 }
 
-// mute adds d to the number of slow disk operations. It calls OnMute to suspend Raft's traffic when
-// the first one is added, and to resume traffic when the last one is removed.
+// mute adjusts the count of slow disk operations by the given amount. It calls OnMute to suspend
+// Raft's traffic when the count rises from zero, and to resume traffic when it returns to zero.
 func (g *failStop) mute(d int) {
 	g.callbackLock <- struct{}{}
 	defer func() { <-g.callbackLock }()
@@ -362,8 +361,8 @@ func (g *failStop) mute(d int) {
 	}
 }
 
-// poisonOnFailure stops g permanently, unless err is nil or an error that a healthy store can
-// return.
+// poisonOnFailure stops the member permanently, unless err is nil or an error that a healthy store
+// can return.
 func (g *failStop) poisonOnFailure(what string, err error) error {
 	if err == nil || isOrdinary(err) || isStopped(err) {
 		return err

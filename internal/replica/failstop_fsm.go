@@ -10,11 +10,11 @@ import (
 // Bug (hazards 14 and 15): Raft panics if the state machine panics or returns the wrong number of
 // results. If Restore fails, Raft just logs the error and carries on with the old state.
 //
-// Workaround: any of these failures poisons the failStop.
+// Workaround: any of these failures stops the replica permanently (see failStop.Poison).
 
-// FSM wraps fsm so that its failures stop the replica instead of crashing the process. Once g has
-// stopped permanently, fsm is no longer called. Later entries get g's error as their response,
-// which callers must treat as an unknown outcome.
+// FSM wraps a state machine so that its failures stop the replica instead of crashing the process.
+// Once the replica has stopped permanently, the state machine is no longer called. The response to
+// each later entry is the error from Err, which callers must treat as an unknown outcome.
 func (g *failStop) FSM(fsm raft.FSM) raft.BatchingFSM { return &failStopFSM{g: g, fsm: fsm} }
 
 type failStopFSM struct {

@@ -14,10 +14,10 @@ import (
 // Workaround: we record each completed snapshot's index in the log store, and store.CheckSnapshots
 // refuses to start if that snapshot is missing.
 
-// Snapshots wraps the snapshot store s so that a hung disk can't delay shutdown: once g has stopped
-// permanently, every call returns immediately. Errors from s are passed to Raft, which logs them
-// and takes another snapshot later. Calls have no timeout, because a large snapshot can take a long
-// time.
+// Snapshots wraps a snapshot store so that a hung disk can't delay shutdown: once the failStop has
+// stopped permanently, every call returns immediately. The store's errors are passed to Raft, which
+// logs them and takes another snapshot later. Calls have no timeout, because a large snapshot can
+// take a long time.
 func (g *failStop) Snapshots(s raft.SnapshotStore) raft.SnapshotStore {
 	return &failStopSnapshots{g, s, make(chan struct{}, 1)}
 }
@@ -32,8 +32,8 @@ type failStopSnapshots struct {
 	recording chan struct{}
 }
 
-// interruptible runs op and returns its result. If g stops first, it returns g's error without
-// waiting for op.
+// interruptible runs op and returns its result. If the failStop stops first, interruptible returns
+// the reason for the stop without waiting for op.
 func interruptible[T any](g *failStop, op func() (T, error)) (T, error) {
 	var none, v T
 	if err := g.Err(); err != nil {

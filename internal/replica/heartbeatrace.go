@@ -17,7 +17,8 @@ import (
 // is appending an entry. The one exception is Raft.Shutdown, which sets the state to Shutdown from
 // its caller's goroutine but leaves the term alone.
 
-// SetHeartbeatHandler ignores Raft's handler and sets v.heartbeat in its place.
+// SetHeartbeatHandler ignores Raft's handler, and installs one that forwards heartbeats to Raft's
+// main loop instead.
 func (v *validator) SetHeartbeatHandler(func(raft.RPC)) {
 	v.raftTransport.SetHeartbeatHandler(v.heartbeat)
 }

@@ -12,17 +12,19 @@ import (
 // uses the zero value. No hook may skip or shorten a safety rule, because tests must exercise the
 // same rules as production.
 type Hooks struct {
-	// Store wraps the log store, below the failStop that handles the store's failures.
+	// Store wraps the log store. Errors from the wrapper are handled like errors from the store itself
+	// (see failStop).
 	Store func(store.Store) store.Store
-	// Snapshots wraps the snapshot store in the same way.
+	// Snapshots wraps the snapshot store.
 	Snapshots func(raft.SnapshotStore) raft.SnapshotStore
 	// Opened is called with each new server's state machine, before any entry is applied.
 	Opened func(*raftfsm.FSM)
-	// Applied runs for each entry on the applying goroutine, before the result is delivered.
+	// Applied is called on Raft's FSM goroutine with each entry's result, just before Config.OnResult.
 	Applied func(*raftfsm.Result)
 	Wall    func() time.Time // the wall clock; default time.Now
-	Yield   func()           // see base.Lag
-	// FenceFloor returns a lower bound for a new cluster's fencing tokens, regardless of Wall.
+	Yield   func()           // replaces runtime.Gosched when measuring scheduling lag
+	// FenceFloor returns a lower bound for a new cluster's fencing tokens. The bound applies even if
+	// the wall clock would give a lower one.
 	FenceFloor func() uint64
 	// NoSetupWarnings disables warnings about the deployment, which are meaningless in tests.
 	NoSetupWarnings bool
@@ -37,8 +39,8 @@ func (h Hooks) WallClock() time.Time {
 	return h.Wall()
 }
 
-// FirstFence returns the value that all of a new cluster's fencing tokens must exceed: clock in
-// microseconds, or FenceFloor if that is higher.
+// FirstFence returns the value that all of a new cluster's fencing tokens must exceed. This is the
+// given time in Unix microseconds, or the result of FenceFloor if that is higher.
 func (h Hooks) FirstFence(clock time.Time) int64 {
 	if h.FenceFloor == nil {
 		return clock.UnixMicro()

@@ -29,7 +29,8 @@ type localLog struct {
 	Applied func() uint64 // last index passed to the state machine; 0 before Raft runs
 }
 
-// has reports whether this server has applied or durably stored the leader's entry (index, term).
+// has reports whether this server has applied or durably stored the leader's entry with the given
+// index and term.
 func (h localLog) has(index, term uint64) bool {
 	if index <= h.Applied() {
 		return true
@@ -90,9 +91,9 @@ func dropContradicted(log raft.LogStore, newest *raft.SnapshotMeta) error {
 }
 
 // lastDeletable returns the last index that is safe to delete when Raft tries to delete the whole
-// log, from lo to hi. Raft does this after installing a snapshot, but then behaves as if the
+// log, from lo to hi. Raft deletes the log after installing a snapshot, but then behaves as if the
 // entries after the snapshot still existed. We keep those entries until Raft overwrites them with
-// the leader's.
+// entries from the leader.
 func (c *configurations) lastDeletable(lo, hi uint64) (uint64, error) {
 	metas, err := c.snaps.List()
 	if err != nil || len(metas) == 0 || metas[0].Index < lo {

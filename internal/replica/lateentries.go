@@ -33,15 +33,15 @@ func (r *Replica) NewProposer(term uint64) *Proposer {
 	return p
 }
 
-// Apply is like Raft.Apply. If p's term is over or p has been replaced by the time Raft appends the
-// entry, the entry becomes a no-op, and the future has a nil error and a nil response.
+// Apply is like Raft.Apply. If the Proposer has been replaced or its term is over by the time Raft
+// appends the entry, the entry becomes a no-op, and the future has a nil error and a nil response.
 func (p *Proposer) Apply(entry []byte, timeout time.Duration) raft.ApplyFuture {
 	return p.raft.ApplyLog(raft.Log{Data: entry, Extensions: p.mark[:]}, timeout)
 }
 
-// isLate reports whether l must become a no-op, because it came from an earlier Proposer than p or
-// was assigned a term other than p's. Entries that Raft creates itself have no Proposer and are
-// never late.
+// isLate reports whether an entry must become a no-op, because it came from an earlier Proposer or
+// was appended in a term other than this Proposer's. Entries that Raft creates itself have no
+// Proposer and are never late.
 func (p *Proposer) isLate(l *raft.Log) bool {
 	if len(l.Extensions) == 0 {
 		return false

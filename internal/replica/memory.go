@@ -10,8 +10,8 @@ func (r *Replica) Locks(member string) hostmemory.Locks {
 	state := r.FSM.MemoryIn(member)
 	locks := hostmemory.Locks{State: state, Heap: state, Restoring: r.validator.installing.Load()}
 	if size := r.FSM.Size(); !size.Durable && !r.growth.isBusy() {
-		// Without a DataDir, snapshots are written to memory, and the estimate includes room for one in
-		// progress. No snapshot is in progress now, so leave that room out of the heap usage.
+		// Without a DataDir, snapshots are written to memory, so the estimate reserves room for writing
+		// one. None is being written now, so don't count that room as heap usage.
 		locks.Heap = max(0, state-size.Saved)
 	}
 	return locks

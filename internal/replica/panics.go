@@ -11,9 +11,9 @@ import (
 // Bug: Raft calls the log and the transport on its own goroutines and never recovers from a panic,
 // so a panic in any of this package's layers would crash the application.
 //
-// Workaround: the outermost layers catch the panic, which shuts down the Cluster. In the meantime
-// Raft just sees a failed call, which it can handle. failstop_fsm.go does the same for the state
-// machine.
+// Workaround: the outermost layers catch the panic and make the Cluster shut down. Until then, Raft
+// just sees a failed call, which it can handle. Panics in the state machine are caught in
+// failstop_fsm.go.
 
 // caughtLog is the outermost log layer. It catches panics in the layers below.
 type caughtLog struct {

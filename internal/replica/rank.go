@@ -18,8 +18,10 @@ type logEnd struct{ term, index uint64 }
 // candidates records the log position of each voter that has requested a pre-vote, including this
 // server.
 type candidates struct {
-	mu    sync.Mutex // guards the fields below
-	after contactID  // last contact with a leader; the map only holds requests made since
+	mu sync.Mutex // guards the fields below
+	// after is the most recent contact with a leader. The map below only holds the positions from
+	// pre-vote requests made since then.
+	after contactID
 	logs  map[raft.ServerID]logEnd
 }
 

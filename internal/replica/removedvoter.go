@@ -11,8 +11,8 @@ import (
 // Workaround: as the algorithm specifies, the removed server campaigns, commits the entry and steps
 // down (Ongaro's thesis, 4.2.2).
 
-// campaignIfRemoved starts an election in the background if the entry that removed or demoted this
-// voter may be uncommitted. It is called when another candidate requests a pre-vote.
+// campaignIfRemoved starts an election in the background if this server has been removed or demoted
+// by an entry that may be uncommitted. It is called when another server requests a pre-vote.
 func (r *Replica) campaignIfRemoved(running *raft.Raft) {
 	if leader, _ := running.LeaderWithID(); leader != "" && r.suspectedLeader(running) == "" {
 		return

@@ -93,8 +93,8 @@ type Replica struct {
 
 	suspicion    suspicion
 	candidates   candidates
-	wake         chan struct{}         // makes the watch goroutine recheck its timers
-	stateChanges chan raft.Observation // signals a change of Raft's role or leader to Replica.watch
+	wake         chan struct{}         // makes the timer loop recheck its timers
+	stateChanges chan raft.Observation // tells the timer loop that Raft's role or leader changed
 
 	reloading sync.Mutex // serializes changes to Raft's ReloadableConfig
 

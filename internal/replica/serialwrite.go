@@ -123,8 +123,8 @@ func (p *parallelLog) GetLog(index uint64, l *raft.Log) error {
 	return p.store.GetLog(index, l)
 }
 
-// flushed waits for the pending write and returns the store. It can ignore the write's error,
-// because a failed write stops the store permanently, and the store's methods then report the
+// flushed waits for the pending write and returns the underlying store. Ignoring the write's error
+// is safe: a failed write stops the store permanently, and the store's methods then report the
 // failure in a way that Raft can handle.
 func (p *parallelLog) flushed() *failStop {
 	_ = p.flush()

@@ -9,9 +9,9 @@ import "github.com/hashicorp/raft"
 //
 // Workaround: a server takes or installs only one snapshot at a time.
 
-// betweenInstallations runs a function that takes a local snapshot, at a time when no snapshot from
-// the leader is being installed. An InstallSnapshot request that arrives during the call has to
-// wait, but other requests don't.
+// betweenInstallations waits until no snapshot from the leader is being installed, and then calls
+// the given function, which takes a local snapshot. An InstallSnapshot request that arrives during
+// the call has to wait, but other requests don't.
 func (v *validator) betweenInstallations(take func() error) error {
 	select {
 	case v.snapshotting <- struct{}{}:
@@ -22,8 +22,9 @@ func (v *validator) betweenInstallations(take func() error) error {
 	return take()
 }
 
-// queueInstallation waits for any snapshot in progress by acquiring v.snapshotting, and then passes
-// the InstallSnapshot request to the goroutine that forwards requests to Raft (v.pump).
+// queueInstallation waits until no snapshot is being taken or installed, and then queues an
+// InstallSnapshot request for Raft. It acquires the v.snapshotting lock, which validator.install
+// releases.
 func (v *validator) queueInstallation(rpc raft.RPC) {
 	select {
 	case v.snapshotting <- struct{}{}:
@@ -36,9 +37,9 @@ func (v *validator) queueInstallation(rpc raft.RPC) {
 	}
 }
 
-// install passes the leader's snapshot to Raft, unless this server already has the entries it
-// covers. It runs on the v.pump goroutine, and releases v.snapshotting, which queueInstallation
-// acquired.
+// install passes the leader's snapshot to Raft, unless this server already has the entries that the
+// snapshot covers. It runs on the goroutine that forwards requests to Raft. On return, it releases
+// the v.snapshotting lock that queueInstallation acquired.
 func (v *validator) install(rpc raft.RPC) {
 	defer func() { <-v.snapshotting }()
 	// Send Raft a heartbeat first, for two reasons:

@@ -20,10 +20,9 @@ const (
 	// standbyInterval is how long the leader waits between requests that carry entries to a standby.
 	// It limits a standby to 40 requests per second; a longer interval would save little more CPU.
 	standbyInterval = 25 * time.Millisecond
-	// standbyBatch is how many bytes (as measured by logCost) the log must grow for the leader to send
-	// to its standbys before standbyInterval has elapsed. That is at most 64 entries, so that even
-	// under heavy load, waiting between requests doesn't put a standby too far behind to count as
-	// caught up.
+	// standbyBatch is the log growth in bytes (see logCost) at which the leader sends to its standbys
+	// without waiting for standbyInterval. It amounts to at most 64 entries, so that a standby stays
+	// close enough to count as caught up, even under heavy load.
 	standbyBatch = 64 * entryCost
 	// expediteWindow is how long ExpediteStandbys suspends the delay between requests to standbys. It
 	// is long enough for the few commits needed to promote a standby to voter. If those commits take
@@ -31,9 +30,8 @@ const (
 	expediteWindow = 250 * time.Millisecond
 )
 
-// standbyPacer decides when the leader, which waits between requests to its standbys in order to
-// batch entries, should stop waiting early. One pacer serves all standbys. The zero value is ready
-// to use.
+// standbyPacer decides when to cut short the leader's delay between requests to its standbys. The
+// delay exists to batch entries. One pacer serves all standbys. The zero value is ready to use.
 type standbyPacer struct {
 	mu sync.Mutex // guards the fields below
 	// resume is closed to make the leader send its next requests to the standbys immediately, instead

@@ -92,7 +92,7 @@ func (s *Streams) dialLatest(ctx context.Context, target wire.UUID, dial func(co
 		}
 		attempt, stop := context.WithCancel(ctx)
 		moved := make(chan bool, 1)
-		s.Spawner.Go(func() { // exits when attempt is done
+		s.Spawner.Go(func() { // exits when this dial attempt ends
 			defer stop()
 			defer close(moved)
 			moved <- s.awaitMove(attempt, changed, target, addr)
@@ -145,9 +145,11 @@ func (s *Streams) Close() error {
 }
 
 // raftConn is a Raft stream that returns io.EOF after a local close, so that Raft doesn't log an
-// error. It also extends Raft's deadlines to allow for scheduling lag. It adds twice the allowance
-// for an RPC, because on a busy process, setting up a new stream involves more waits for a CPU than
-// the RPC itself.
+// error.
+//
+// It also extends Raft's deadlines to allow for scheduling lag. The extension covers twice as many
+// scheduling delays as one RPC involves, because on a busy process, setting up a new stream waits
+// for a CPU more often than the RPC itself does.
 type raftConn struct {
 	net.Conn
 	lag     *base.Lag

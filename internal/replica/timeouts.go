@@ -116,8 +116,8 @@ func (r *Replica) lead(l *leaderState, term uint64) time.Time {
 // running.
 func (r *Replica) startUnlessRunning(running *atomic.Bool, f func()) {
 	if !running.Swap(true) {
-		// This goroutine can't leak: every function passed as f returns once its RPCs time out or the
-		// transport closes.
+		// This goroutine can't leak, because every task that is started here returns once its RPCs time
+		// out or the transport closes.
 		r.cfg.Spawner.GoIn(&r.watching, func() {
 			defer running.Store(false)
 			f()
@@ -182,8 +182,8 @@ func (r *Replica) Resign(term uint64) {
 }
 
 // enterTerm makes this server a follower in the given term, unless it has already reached that
-// term. Raft has no method for this, so we send it a vote request, because Raft adopts any higher
-// term that it sees in one.
+// term. Raft has no method for this, but a vote request with a higher term has the same effect, so
+// the server sends one to itself.
 func (r *Replica) enterTerm(term uint64) {
 	_ = r.validator.deliver(r.unwinnableVoteRequest(term)) // fails only if Raft stops
 }

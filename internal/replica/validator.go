@@ -11,9 +11,10 @@ import (
 // newValidator wraps t and checks requests before Raft gets them. Use the result in place of t;
 // closing it closes t.
 //
-// The edit callback, if not nil, may change or reject a request other than a snapshot before Raft
-// gets it. The follows callback reports whether this server is following the given leader in the
-// given term. Neither callback may block.
+// It takes two callbacks, neither of which may block:
+//
+//   - edit, if not nil, may change or reject a request other than a snapshot before Raft gets it.
+//   - follows reports whether this server is following the given leader in the given term.
 func newValidator(spawner *base.Spawner, t raftTransport, local localLog, edit func(command any) error, follows func(leader raft.ServerID, term uint64) bool) *validator {
 	v := &validator{
 		spawner: spawner, raftTransport: t, local: local, edit: edit, follows: follows,

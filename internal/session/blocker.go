@@ -20,8 +20,8 @@ import (
 // with the current holder.
 
 // maxRefreshLead caps how long before its deadline a waiting request asks the leader again who is
-// blocking it. The response needs a commit, and this leaves enough time for one even if the voters
-// are in different zones.
+// blocking it. The response needs a commit, so the value allows enough time to commit even if the
+// voters are in different zones.
 const maxRefreshLead = 100 * time.Millisecond
 
 // blocker describes what keeps a request waiting, as the leader last reported it. The zero value
@@ -41,7 +41,7 @@ type blocker struct {
 	holderIsSelf bool   // the holder is this process, for example in another goroutine
 }
 
-// queuedLocked handles o, the leader's report that g is waiting in a queue.
+// queuedLocked records what is blocking g, after the leader reports that g is waiting in a queue.
 func (m *Manager) queuedLocked(g *Grant, o *wire.Outcome) {
 	x := g.extrasLocked()
 	isFirstReport := x.blocker.description == ""
@@ -62,11 +62,12 @@ func (m *Manager) queuedLocked(g *Grant, o *wire.Outcome) {
 	}
 }
 
-// scheduleBlockerRefreshLocked arranges for expireLocked to call refreshBlockerLocked shortly
-// before the caller's deadline. It borrows g's expiry timer, which is unused until g is held. A
-// short wait is refreshed three quarters of the way through, so that the description is recent.
+// scheduleBlockerRefreshLocked arranges to ask the leader again who is blocking g, shortly before
+// the caller's deadline. If the deadline is near, the refresh happens three quarters of the way
+// through the wait, so that the answer is still recent at the timeout. The refresh borrows g's
+// expiry timer, which is unused until g is held.
 func (m *Manager) scheduleBlockerRefreshLocked(g *Grant) {
-	const longestWait = wire.MaxTime * time.Millisecond // keeps a distant deadline from overflowing
+	const longestWait = wire.MaxTime * time.Millisecond // prevents overflow if the deadline is far off
 	untilDeadline := min(g.callerDeadline-time.Since(m.started), longestWait)
 	lead := min(untilDeadline/4, maxRefreshLead)
 	m.setDeadlineLocked(g, m.now+untilDeadline-lead)
@@ -85,7 +86,8 @@ func (m *Manager) refreshBlockerLocked(g *Grant) {
 // users of its key.
 func (g *Grant) waitsForBusyKey() bool { return g.extras != nil && g.extras.blocker.keyIsBusy }
 
-// holderIsSelf reports whether o names this process as the holder that blocks a request.
+// holderIsSelf reports whether, according to the outcome, the request is blocked by a lock that
+// this process holds.
 func (m *Manager) holderIsSelf(o *wire.Outcome) bool {
 	holder := blockingHolder(o)
 	return holder != "" && holder == m.cfg.Name

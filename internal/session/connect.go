@@ -27,7 +27,7 @@ const (
 	maxBackoff = 320 * time.Millisecond
 )
 
-// These errors explain why a Manager has no session yet; see Pending.
+// These errors explain why a Manager has no session yet. Manager.Pending returns them.
 var (
 	errNoLeader           = fmt.Errorf("%w: no leader is known", base.ErrNoQuorum)
 	errLeaderUnresponsive = fmt.Errorf("%w: the leader does not answer", base.ErrNoQuorum)
@@ -76,8 +76,8 @@ func (m *Manager) connectLoop() {
 	}
 }
 
-// needsLink reports whether the Manager still needs the leader. Even a closed Manager does, until
-// its session is gone.
+// needsLink reports whether the Manager still needs a connection to the leader. A closed Manager
+// needs one until its session is gone.
 func (m *Manager) needsLink() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -203,10 +203,11 @@ func (m *Manager) createTimeout(s *sink, failedAttempts int) time.Duration {
 	return m.linkTimeout(s, failedAttempts) + m.cfg.Lag.Extension(renewalHops)
 }
 
-// create requests a session over link, retrying until it gets one. ok is false if the link failed
-// or the Manager no longer needs a session. The fresh result is true if the request was only sent
-// once. If it is false, an earlier copy of the request may have created the session, so the caller
-// renews it immediately.
+// create requests a session over link, retrying until it gets one. It returns ok=false if the link
+// fails or the Manager no longer needs a session.
+//
+// It returns fresh=true if the request was sent only once. Otherwise an earlier copy of the request
+// may have created the session, so the caller renews the session immediately.
 func (m *Manager) create(link wire.Link, s *sink, failedAttempts int) (fresh, ok bool) {
 	for m.beginCreate() {
 		m.mu.Lock()
@@ -258,9 +259,9 @@ func (m *Manager) create(link wire.Link, s *sink, failedAttempts int) (fresh, ok
 	return false, false
 }
 
-// rejectionBackoff returns how long to wait after the leader rejects a session. It is roughly one
-// renewal interval, because handleNameTaken watches the renewal count of the session that has our
-// name, and that count doesn't change any faster.
+// rejectionBackoff returns how long to wait after the leader refuses to create a session. The wait
+// is roughly one renewal interval. If another session has our name, each retry checks whether that
+// session has been renewed (see handleNameTaken), so retrying sooner would reveal nothing new.
 func (m *Manager) rejectionBackoff() time.Duration { return max(m.ttl()/6, minRetry) }
 
 // aliveAfterIncreases applies when another session already has this process's name. It is how many
@@ -268,9 +269,10 @@ func (m *Manager) rejectionBackoff() time.Duration { return max(m.ttl()/6, minRe
 // single increase could be a delayed renewal from a dead process.
 const aliveAfterIncreases = 2
 
-// handleNameTaken handles a CodeNameTaken reply and reports whether the other process is alive. If
-// it is, the Manager fails; see Config.Failed. This isn't limited to startup: a process that loses
-// its session, during a partition or while a new cluster bootstraps, can lose its name too.
+// handleNameTaken handles a reply saying that another process has a session with our name, and
+// reports whether that process is known to be alive. If so, the Manager fails (see Config.Failed).
+// This can happen after startup too: a process that loses its session, during a partition or while
+// a new cluster bootstraps, can also lose its name.
 func (m *Manager) handleNameTaken(reply wire.SessionReply) bool {
 	r := &m.conflict
 	if r.last.Session == 0 {

@@ -15,7 +15,7 @@ type contexts struct {
 	// below.
 	cause error
 	open  []cancelable // the derived contexts; some may already be cancelled by their parent
-	limit int          // len(open) at which cancelled contexts are next pruned
+	limit int          // cancelled contexts are pruned when the slice reaches this length
 }
 
 type cancelable struct {

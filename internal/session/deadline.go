@@ -44,8 +44,9 @@ func (m *Manager) deadlineLoop() {
 	}
 }
 
-// checkDeadlines calls checkLocked. If there is a session or a grant with a deadline, it returns
-// the time until the next check.
+// checkDeadlines enforces the deadlines of the session and its grants, and runs the other periodic
+// checks. It returns the time until the next check, and whether one is needed, which is the case
+// while there is a session or a request with a deadline.
 func (m *Manager) checkDeadlines() (left time.Duration, due bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -78,8 +79,9 @@ func (m *Manager) checkLocked(now time.Duration) {
 	}
 }
 
-// checkNowLocked is a cheaper checkLocked for the lock path. It uses an upper bound on the clock,
-// which rarely needs a system call, so it may enforce a deadline up to a millisecond early.
+// checkNowLocked is a cheaper version of checkLocked, for use in lock calls. It estimates the time
+// with an upper bound that rarely needs a system call, so it may enforce a deadline up to a
+// millisecond early.
 func (m *Manager) checkNowLocked() { m.checkLocked(m.estimate.UpperBound()) }
 
 // ttl returns the SessionTTL that the leader most recently reported. The leader keeps a session for
@@ -226,8 +228,8 @@ func (m *Manager) linkLocked(link wire.Link) {
 	m.notifyLocked()
 }
 
-// unlinkLocked removes the link and drops the send queue. linkLocked rebuilds the queue from the
-// states of the requests.
+// unlinkLocked removes the link and drops the send queue. When the next link is attached, the queue
+// is rebuilt from the states of the requests.
 func (m *Manager) unlinkLocked() {
 	if m.link != nil {
 		m.unlinkedAt = m.cfg.Clock.Now()

@@ -21,9 +21,9 @@ const (
 	// was slow to confirm the time limit. Two restarts cover a stall and the leader change it may
 	// cause. On a network that is always slow, further restarts would only keep Lock from returning.
 	maxRestarts = 2
-	// minSlowConfirmation is how long the leader must take to confirm a detached lock's time limit
-	// before the Manager restarts the lock's timer. Without this minimum, ordinary commit latency
-	// would be enough to restart a short timer.
+	// minSlowConfirmation is the threshold below which the leader's confirmation of a detached lock's
+	// time limit never counts as slow. A slow confirmation restarts the lock's timer, so without this
+	// threshold, ordinary commit latency would be enough to restart a short one.
 	minSlowConfirmation = 100 * time.Millisecond
 
 	// returnWait is how long Release waits for the leader to release a detached grant that this
@@ -36,8 +36,8 @@ const (
 // OpSetTimeLimit, and the leader counts it down.
 type detached struct {
 	limit    time.Duration // the time limit that the last OpSetTimeLimit requested
-	sent     time.Duration // on cfg.Clock, when the first copy of the last OpSetTimeLimit was sent
-	revision uint64        // sequence number (Revision) of the last OpSetTimeLimit
+	sent     time.Duration // when the last OpSetTimeLimit was first sent, on cfg.Clock
+	revision uint64        // the Revision of the last OpSetTimeLimit; starts at 1
 	acked    uint64        // the highest Revision that the leader acknowledged
 	reliable time.Duration // when Done closes under the last confirmed limit; 0 if none yet
 	returned *Grant        // the request that releases the grant by its handle; nil if none
@@ -100,10 +100,10 @@ func (m *Manager) timeLimitAckedLocked(g *Grant) {
 	}
 }
 
-// stopAwaitingRestart is called when the caller's deadline passes. If g was granted and is only
-// waiting for the leader to restart its timer, and the previously confirmed deadline hasn't passed,
-// it lets the caller take g under that deadline and returns true. Without this, a restart could
-// turn a call that had already succeeded into a timeout.
+// stopAwaitingRestart keeps the restart of a detached lock's timer from turning a successful call
+// into a timeout. It is called when the caller's deadline passes. If g is only waiting for the
+// restart, and is still valid under the previously confirmed time limit, it lets the caller take g
+// with that limit and returns true.
 func (m *Manager) stopAwaitingRestart(g *Grant) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -116,7 +116,8 @@ func (m *Manager) stopAwaitingRestart(g *Grant) bool {
 
 // newReturnLocked creates a request that releases the detached grant g by its handle. The Manager
 // resends the request, even under later sessions, until the leader replies or the Manager closes.
-// Drain waits for the reply, unless g only stores a job's state and so blocks nobody.
+// Drain waits for the reply, unless g only stores the state of a background job and so blocks
+// nobody.
 func (m *Manager) newReturnLocked(g *Grant) *Grant {
 	h := g.handleLocked()
 	x := &extras{handle: &h, options: &wire.RequestOptions{Handle: h}, unawaited: g.isRecord()}
@@ -147,8 +148,9 @@ func (g *Grant) awaitReturn(ctx context.Context) {
 // grant g, and how long to wait for that. The duration is zero or negative if Release shouldn't
 // wait.
 //
-// Without a link, returnWait counts from the loss of the link. A partitioned process therefore
-// doesn't wait, but one that is just reconnecting after a pause or a leader change does.
+// If there is no link to the leader, the wait ends returnWait after the link was lost. A process
+// that has been partitioned for a while therefore doesn't wait, but one that is just reconnecting
+// after a pause or a leader change does.
 func (g *Grant) pendingReturn() (ended <-chan struct{}, limit time.Duration) {
 	m := g.m
 	m.mu.Lock()
@@ -166,8 +168,8 @@ func (g *Grant) pendingReturn() (ended <-chan struct{}, limit time.Duration) {
 	return r.endedLocked(), returnWait
 }
 
-// retryLocked resubmits g under a new sequence number. The caller ensures that the old number holds
-// no grant at the leader, or is about to lose it.
+// retryLocked resubmits g under a new sequence number. The caller must ensure that the leader has
+// no grant under the old number, or is about to end that grant.
 func (m *Manager) retryLocked(g *Grant) {
 	if m.reqs[g.seq] == g {
 		delete(m.reqs, g.seq)
@@ -185,7 +187,8 @@ func (m *Manager) resetLocked(g *Grant) {
 	if g.extras != nil {
 		g.extras.detached = nil
 		g.extras.postponed = false
-		// The key may be free by now, for example in a new cluster. We won't know until the next outcome.
+		// The leader's last report may be stale: the key could be free by now, for example in a new
+		// cluster. We won't know until the next outcome.
 		g.extras.blocker.keyIsBusy = false
 		g.extras.blocker.holderFence = 0
 	}

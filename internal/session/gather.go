@@ -16,7 +16,7 @@ import (
 // Manager.mu guards the counts.
 type wakeups struct {
 	woken, resumed uint64
-	awaited        uint64        // the value of the resumed counter that gather waits for
+	awaited        uint64        // gather waits until this many callers have resumed in total
 	reached        chan struct{} // wakes gather once enough woken callers have run; cap 1
 }
 
@@ -36,9 +36,9 @@ func (m *Manager) gather() {
 	runtime.Gosched() // also let callers run that weren't woken by an outcome
 }
 
-// expectWoken reports whether any callers have been woken but haven't run yet. If so,
-// wakeups.reached is signalled once the count of resumed callers catches up with the current count
-// of woken ones. Callers that are woken later don't raise that target.
+// expectWoken reports whether any callers have been woken but haven't run yet. If so, it arranges
+// for wakeups.reached to be signalled once that many callers have run. Later wakeups don't increase
+// the number to wait for.
 func (m *Manager) expectWoken() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

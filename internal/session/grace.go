@@ -29,15 +29,16 @@ func (g *Grant) isPostponed() bool {
 	return g.state == waiting && g.extras != nil && g.extras.postponed
 }
 
-// postponeLocked handles o, which rejects the TryLock request g because of a grace period.
+// postponeLocked schedules a retry of the TryLock request g, which the leader rejected because of a
+// grace period.
 func (m *Manager) postponeLocked(g *Grant, o *wire.Outcome) {
 	x := g.extrasLocked()
 	x.blocker = blocker{description: o.Text}
-	if x.postponed { // o is a duplicate
+	if x.postponed { // duplicate rejection
 		return
 	}
 	x.postponed = true
-	// The state machine keeps the rejection until it gets an OpForget, which uses up lock memory.
+	// The rejection takes up memory in the state machine until we send an OpForget.
 	m.forgetLocked(g.seq)
 	p := &m.postponed
 	if len(p.tries) == 0 {

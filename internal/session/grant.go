@@ -103,20 +103,20 @@ type Grant struct {
 	m    *Manager
 	call *Call // nil if the request has no observer
 	// key and fence never change once the caller has the Grant, so it can read them without m.mu.
-	key   string // the first key; "" while only a handle identifies the grant
+	key   string // the request's first key; "" while only the grant's handle is known
 	fence uint64
 
 	// callerDeadline is the deadline of the caller's context, relative to m.started, or 0.
 	callerDeadline time.Duration
-	// acquireSite is where the program acquired the lock, for leak warnings. Track sets it, and it is
-	// cleared when a leak scan picks it up or Done closes.
+	// acquireSite is where the program acquired the lock, for leak warnings. It is set by Track, and
+	// cleared when the leak detector first visits the grant or when Done closes.
 	acquireSite atomic.Pointer[AcquireSite]
 
 	kind       requestKind
 	try        bool
 	measured   bool // the request is included in the metrics
 	async      bool // Release doesn't wait for the leader
-	background bool // the request was made by a job
+	background bool // the request was made by a background job, such as a cron job
 
 	state   state // guarded by m.mu, like all fields below
 	sent    bool  // an operation may have reached the leader under the current session
@@ -129,7 +129,7 @@ type Grant struct {
 	release   bool
 	hasHandle bool   // Handle was called, so any process may release the grant
 	sawOutage bool   // the request had to wait for a leader or a grace period
-	queuedMs  uint16 // time spent waiting for the key, in ms; 0 if longer than standbyWait
+	queuedMs  uint16 // time spent waiting for the key, in ms; 0 if under minWait or not tallied
 	seq       uint64
 	takenAt   time.Duration // when the caller took the grant, on cfg.Clock
 	origin    *owner        // the session that got the grant; nil if never granted or if adopted
@@ -152,19 +152,19 @@ type extras struct {
 	parent   *Grant               // the enclosing lock, if this request is nested in one
 	options  *wire.RequestOptions // the first operation's options; nil for OpAcquire
 	handle   *wire.Handle         // set for OpRelease, OpAdopt, OpReturn and an adopted grant
-	keys     []string             // all keys; nil for a plain single-key request
+	keys     []string             // the request's keys; nil for a single-key request without options
 	mode     wire.Mode
 	outlives bool // the request isn't cancelled when the enclosing lock is released
 
 	beganUnlinked bool          // the request began while there was no link
-	orderlyCancel bool          // if cancelled, the statistics mustn't count a timeout
+	orderlyCancel bool          // don't count a cancellation as a timeout in the statistics
 	postponed     bool          // true for a TryLock that is waiting out a grace period
 	unreachable   bool          // true if the program dropped the lock without unlocking it
-	overtaken     bool          // a guard saw a higher fencing token while the lock was held
+	overtaken     bool          // a storage guard saw a higher fencing token while we held the lock
 	working       bool          // the holder has called WorkContext
 	overran       bool          // we already reported that the work outlasted the lock
-	unawaited     bool          // Drain skips this release, as the lock only stores job state
-	began         time.Duration // when the request began; only set if there was no link then
+	unawaited     bool          // Drain doesn't wait for this release (see newReturnLocked)
+	began         time.Duration // when the request began; only set if beganUnlinked is true
 	blocker       blocker       // what keeps the request waiting, for error messages
 	blockage      blockage      // what first blocked the request, for the dashboard's statistics
 
@@ -484,10 +484,10 @@ func (g *Grant) notifyLocked() {
 	}
 }
 
-// isHeld reports whether Done is open.
+// isHeld reports whether the caller holds the lock: it has taken the grant, and Done is still open.
 func (g *Grant) isHeld() bool { return g.state == held }
 
-// isRecord reports whether g is one of the locks in which a job stores its state.
+// isRecord reports whether g is an internal lock that a background job uses to store its state.
 func (g *Grant) isRecord() bool { return strings.HasPrefix(g.key, wire.RecordPrefix) }
 
 // unlocks reports whether g releases a lock, whether ours or another process's. Drain waits for
@@ -544,9 +544,9 @@ func (g *Grant) name() string {
 	return strconv.Quote(g.key)
 }
 
-// isOrderlyCancel reports whether g was cancelled because its job is stopping or the process is
-// leaving. The cluster's statistics mustn't count that as a timed-out waiter, because they are
-// meant to show the keys that callers wait too long for.
+// isOrderlyCancel reports whether g was cancelled because the background job that requested it is
+// stopping, or because the process is leaving. The cluster's statistics mustn't count that as a
+// timeout, because they are meant to show the keys that callers wait too long for.
 func (g *Grant) isOrderlyCancel() bool {
 	return g.fence == 0 && g.extras != nil && g.extras.orderlyCancel
 }

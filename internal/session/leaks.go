@@ -31,8 +31,9 @@ type AcquireSite struct {
 	request <-chan struct{} // the Done channel of the request's context
 }
 
-// Track makes the Manager warn if the program leaks g. It takes the request's context, and the
-// number of library frames to skip on the stack, not counting Track.
+// Track makes the Manager warn if the program drops its last reference to the lock without
+// unlocking it. ctx is the request's context, and skip is the number of library frames to skip on
+// the stack, not counting Track.
 func (g *Grant) Track(ctx context.Context, taker *AcquireSite, skip int) {
 	runtime.Callers(skip+2, taker.stack[:])
 	taker.request = ctx.Done()
@@ -116,8 +117,8 @@ func (g *Grant) isLeaked() bool { return g.extras != nil && g.extras.unreachable
 
 // isUnreachable reports whether the program has dropped its last reference to the grant.
 func (t *trackedGrant) isUnreachable() bool {
-	// A program that holds a lock for its whole lifetime may keep nothing but the Done channel. That
-	// isn't a leak as long as the request's context is alive.
+	// A program that holds a lock until it exits may keep only the Done channel. We don't treat that
+	// as a leak until the request's context is done.
 	isForLife := t.grant.done != nil && t.requestRuns()
 	return t.original.Value() == nil && !isForLife
 }

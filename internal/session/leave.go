@@ -49,8 +49,8 @@ func (m *Manager) Drain(ctx context.Context) error {
 	}
 }
 
-// untilDrained returns a channel for Drain to wait on. If Drain should return instead, the channel
-// is nil and the error is Drain's result. The argument is the error of Drain's context.
+// untilDrained returns a channel for Drain to wait on, or a nil channel and Drain's result if the
+// wait is over. Drain passes its ctx.Err() as the argument.
 func (m *Manager) untilDrained(ended error) (idle <-chan struct{}, result error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -58,8 +58,9 @@ func Start(cfg Config) (*Manager, error) {
 }
 
 // AwaitFirstSession blocks until the Manager has had a session. If ctx is done first, the error
-// matches both ctx.Err() and Pending's error. If another live process has the same name, the error
-// matches ErrNameTaken, and the caller must stop the Manager.
+// wraps both ctx.Err() and the reason that there is no session (see Manager.Pending). If another
+// live process has the same name, the error matches ErrNameTaken, and the caller must stop the
+// Manager.
 func (m *Manager) AwaitFirstSession(ctx context.Context) error {
 	select {
 	case <-m.opened:
@@ -78,7 +79,8 @@ func (m *Manager) AwaitFirstSession(ctx context.Context) error {
 }
 
 // Pending returns why the Manager has not had a session yet, or nil. The error matches ErrNoQuorum,
-// unless the leader refuses the session because of its name or a limit.
+// unless the leader refused the session because this process's name is in use or a limit was
+// reached.
 func (m *Manager) Pending() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -110,9 +112,9 @@ func (m *Manager) AwaitReady(ctx context.Context) error {
 // the session at the leader, which frees the locks immediately. It waits for a leader until ctx is
 // done, after which the session is left to expire. The caller must call Stop afterwards.
 //
-// Before closing the session, it withdraws the failed calls' requests, because the leader may have
-// granted one by now. Even though no caller ever had that lock, it would otherwise start a cooldown
-// or, if detached, stay locked until its time limit.
+// The failed calls' requests are withdrawn before the session is closed, because the leader may
+// have granted one by now. Otherwise a lock that no caller ever held would start a cooldown or, if
+// detached, stay locked until its time limit.
 func (m *Manager) CloseSession(ctx context.Context) error {
 	m.closeForCallers(base.ErrClosed, withdrawUnheld)
 	_ = m.Drain(ctx) // we close the session either way
@@ -180,8 +182,8 @@ type closeMode int
 
 const (
 	sendNothing closeMode = iota
-	// withdrawUnheld makes closeForCallers cancel, at the leader, the requests for which no caller
-	// holds a lock. Drain waits for the acknowledgements.
+	// withdrawUnheld tells the leader to cancel the outstanding requests, except for locks that
+	// callers currently hold. Drain waits for the acknowledgements.
 	withdrawUnheld
 )
 

@@ -27,20 +27,20 @@ type Request struct {
 	Outlives bool
 
 	Call       *Call // collects what is reported to observers; may be nil
-	Unmeasured bool  // the lock only stores data, and is left out of the metrics
+	Unmeasured bool  // leave the lock out of the metrics; for locks that jobs use internally
 	Async      bool  // Release does not wait for the leader; see AwaitReleases
-	// Background marks a request made by a job. Its wait is left out of the metrics, and cancelling it
-	// isn't counted as a timeout (see isOrderlyCancel).
+	// Background marks a request made by a background job, such as a cron job. The request's wait time
+	// is left out of the metrics, and cancelling the request doesn't count as a timeout.
 	Background bool
 
-	usesReserve bool // true if a detached lock may use memory reserved for non-detached ones
+	usesReserve bool // a detached request may use the leader's reserved memory (see WithReserve)
 }
 
 type reserveKey struct{}
 
-// WithReserve returns a context in which a detached lock may use the memory that the leader
-// reserves for non-detached ones. It is meant for a process that acquires a single lock in order to
-// run a job.
+// WithReserve returns a context that lets detached locks use the memory that the leader otherwise
+// reserves for ordinary locks. It is meant for a process that acquires a single lock in order to
+// run a command, as "distlock run" does.
 func WithReserve(ctx context.Context) context.Context {
 	return context.WithValue(ctx, reserveKey{}, true)
 }
@@ -77,7 +77,7 @@ func (m *Manager) Lock(ctx context.Context, r Request) (*Grant, error) {
 	}
 	switch {
 	case !r.isPlain():
-		kept := r // take a copy, so that r doesn't escape to the heap on the other paths
+		kept := r // copy r, so that it doesn't escape to the heap for plain requests
 		kept.usesReserve = r.Detached != 0 && ctx.Value(reserveKey{}) != nil
 		g.extras = &extras{req: &kept, parent: r.Parent, outlives: r.Outlives, keys: r.Keys, mode: r.Mode, ttl: r.TTL}
 	case r.Parent != nil:
@@ -93,7 +93,7 @@ func (m *Manager) Lock(ctx context.Context, r Request) (*Grant, error) {
 }
 
 // isPlain reports whether r is for one exclusive key, with no options except perhaps Try or Parent.
-// Unless it is nested, such a request can be sent as a compact OpAcquire.
+// Such a request can be sent as a compact OpAcquire, unless it is nested in another lock.
 func (r *Request) isPlain() bool {
 	oneExclusiveKey := len(r.Keys) == 1 && r.Mode == wire.Exclusive
 	hasTimes := r.TTL != 0 || r.Cooldown != 0 || r.Detached != 0
@@ -170,8 +170,8 @@ func (m *Manager) buildOptionsLocked(g *Grant) {
 	}
 }
 
-// parentSeqLocked returns the sequence number of the innermost enclosing lock that the session
-// still has, or 0 if there is none.
+// parentSeqLocked returns the sequence number of the innermost enclosing lock that hasn't finished
+// yet, or 0 if there is none.
 func (m *Manager) parentSeqLocked(x *extras) uint64 {
 	for x != nil && x.parent != nil && !x.outlives {
 		if g := x.parent; m.reqs[g.seq] == g {

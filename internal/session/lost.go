@@ -32,7 +32,7 @@ func (g *Grant) WorkContext(parent context.Context) context.Context {
 func (g *Grant) beginWork() *contexts {
 	g.m.mu.Lock()
 	defer g.m.mu.Unlock()
-	if g.extras != nil { // a grant without extras has no time limit to overrun
+	if g.extras != nil { // if extras is nil, the grant has no time limit that work could exceed
 		g.extras.working = true
 	}
 	return g.derivedLocked()
@@ -45,7 +45,7 @@ func (m *Manager) reportOverrunLocked(g *Grant) {
 		return
 	}
 	g.extras.overran = true
-	if g.isTallied() && !g.extras.overtaken { // otherwise NoteError already counted a failure
+	if g.isTallied() && !g.extras.overtaken { // NoteError already counted overtaken grants as failed
 		m.tally.calls.Expired++
 	}
 	if m.overrunLog.Allow(time.Now(), g.key) {
@@ -72,9 +72,9 @@ func (m *Manager) reportDetachedLocked() {
 	}
 }
 
-// listKeysLocked formats the grants' keys for a message, quoting at most the given number of keys
-// and counting the rest. It lists the oldest grants first, but puts jobs' grants last, because a
-// job with a few dozen shards would crowd out the application's own keys.
+// listKeysLocked formats the grants' keys for a message, quoting at most limit keys and counting
+// the rest. The oldest grants come first. Grants of background jobs come last, because a job with a
+// few dozen shards would crowd out the application's own keys.
 func listKeysLocked(grants []*Grant, limit int) string {
 	slices.SortFunc(grants, func(a, b *Grant) int {
 		switch {

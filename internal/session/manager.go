@@ -50,7 +50,7 @@ type Config struct {
 // Manager maintains this process's session and its requests. It is safe for concurrent use.
 type Manager struct {
 	cfg        Config
-	started    time.Time    // origin for wait times, on Go's clock (cheaper than cfg.Clock)
+	started    time.Time    // when the Manager started; Go's clock is cheaper to read than cfg.Clock
 	sessionTTL atomic.Int64 // the current SessionTTL, as a time.Duration
 
 	ctx    context.Context // cancelled by Stop
@@ -110,19 +110,19 @@ type Manager struct {
 	// they are committed.
 	sentForgets []sentForget
 
-	estimate  *base.Estimate // upper bound on cfg.Clock that rarely needs a system call
+	estimate  *base.Estimate // gives an upper bound on cfg.Clock, usually without a system call
 	now       time.Duration  // the latest reading or estimate of cfg.Clock
 	measured  metrics.Locks  // lock metrics; Metrics fills in Lost and SessionsLost
 	lostLocks lossCounts
 	tally     tally
 
-	overtakenLog base.LogLimiter      // rate-limits NoteError's warning
-	overrunLog   base.KeyedLogLimiter // rate-limits reportOverrunLocked's warning
+	overtakenLog base.LogLimiter      // rate-limits warnings about rejected fencing tokens
+	overrunLog   base.KeyedLogLimiter // rate-limits warnings about work that outlasted its lock
 
 	refused error // why new requests are refused; nil while they are accepted
 	gone    bool  // the Manager is closed, and the leader has removed its session
 	closed  error // why the Manager closed, matching ErrClosed; nil while it is open
-	fatal   error // why no session can ever be created
+	fatal   error // the error that permanently prevents creating a session; nil if none
 	pending error // why there is no session yet, for example no quorum or a name conflict
 }
 
@@ -136,10 +136,11 @@ type attempt struct {
 // CreateSession.
 type nameConflict struct {
 	last      wire.SessionReply
-	increases int // how many replies showed that the other session had renewed again
+	increases int // number of replies in which that session's renewal count had grown
 }
 
-// owner identifies a current or past session. The handles of its grants are derived from it.
+// owner identifies a current or past session. A grant's handle is derived from the owner that
+// acquired the grant.
 type owner struct {
 	session uint64
 	nonce   wire.UUID

@@ -134,7 +134,7 @@ func (o *Observers) reportLost() {
 	c := o.nextLost()
 	defer func() {
 		if c != nil { // an observer called runtime.Goexit
-			o.Spawner.Go(o.reportLost) // replaces this goroutine; Flush waits for it
+			o.Spawner.Go(o.reportLost) // continue in a new goroutine, which Flush waits for
 		}
 	}()
 	for ; c != nil; c = o.nextLost() {
@@ -237,8 +237,8 @@ func (c *Call) report(to func(Observer, context.Context, *Call)) {
 	}
 }
 
-// reportTo calls one observer and recovers if it panics, since the panic would otherwise leak the
-// lock or crash the process.
+// reportTo runs one observer's callback. It recovers from a panic in the callback, which would
+// otherwise leak the lock or crash the process.
 func (c *Call) reportTo(o Observer, to func(Observer, context.Context, *Call)) {
 	defer func() {
 		if p := recover(); p != nil && c.observers.Logger != nil {
@@ -249,13 +249,14 @@ func (c *Call) reportTo(o Observer, to func(Observer, context.Context, *Call)) {
 	to(o, c.ctx, c)
 }
 
-// blockingHolder returns the name of the process that is blocking o's request, or "". The result is
-// only used for diagnostics.
+// blockingHolder returns the name of the process that an outcome reports as blocking the request,
+// or "". The result is only used for diagnostics.
 //
-// The name is normally in Outcome.Holder, but in two cases it has to be parsed from the message.
-// One is an outcome from a leader older than wire.HolderRevision. The other is a stored failure,
-// replayed in response to a resent TryLock, because all released snapshot formats store only its
-// message.
+// The name is normally in Outcome.Holder, but in two cases it has to be parsed from the message:
+//
+//   - The leader is older than wire.HolderRevision.
+//   - The leader is replaying a stored failure in response to a resent TryLock. All released
+//     snapshot formats store only the failure's message.
 func blockingHolder(o *wire.Outcome) string {
 	if o.Holder != "" {
 		return o.Holder

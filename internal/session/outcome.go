@@ -9,9 +9,9 @@ import (
 )
 
 // An outcome is the leader's report on one request, such as granted, queued or revoked. Because
-// requests are resent, an outcome may arrive twice, or after the caller has stopped waiting. What
-// it means therefore depends on the request's state (see the table at state), and a grant that no
-// caller wants is released.
+// requests are resent, an outcome may arrive twice, or after the caller has stopped waiting. The
+// Manager therefore handles each outcome according to the request's state (see the table on the
+// state type in grant.go), and releases any grant that no caller wants.
 
 // Outcomes implements wire.Sink. It is idempotent, because an outcome only affects a request whose
 // state expects it.
@@ -85,10 +85,10 @@ func (m *Manager) outcomeLocked(o *wire.Outcome) {
 		m.revokedLocked(g, revocation(o.Code))
 	}
 	clusterGrants := o.Kind == wire.OutGranted || isBehindOthers
-	// During a grace period we retry one postponed TryLock at a time, to find out when the period is
-	// over. Retry them all once the cluster is granting locks. Also do so if a TryLock is rejected as
-	// invalid: that tells us nothing about the grace period, and the next ones in line may be invalid
-	// too.
+	// While the cluster rejects every TryLock (a grace period), we postpone those requests and retry
+	// one at a time to find out when the period is over. Retry them all once the cluster is granting
+	// locks. Also do so if a TryLock is rejected as invalid: that tells us nothing about the grace
+	// period, and the next ones in line may be invalid too.
 	if clusterGrants || g.try && o.Code == wire.CodeInvalid {
 		m.retryPostponedLocked()
 	}
@@ -118,7 +118,8 @@ func (m *Manager) adoptedLocked(g *Grant, o *wire.Outcome) {
 	m.wakeLocked(g)
 }
 
-// settledLocked finishes g, a request that got its final outcome and holds no key.
+// settledLocked finishes a request that has its final outcome and holds no key, and schedules an
+// OpForget so that the leader can discard that outcome.
 func (m *Manager) settledLocked(g *Grant, end error) {
 	m.finishLocked(g, end)
 	m.forgetLocked(g.seq)
@@ -144,7 +145,7 @@ func (m *Manager) endedLocked(g *Grant) {
 	case detaching, granted: // the grant expired before the caller took it
 		m.retryLocked(g)
 	case held:
-		if g.isDetached() { // the grant expired at the leader first, because the clocks differ
+		if g.isDetached() { // the clocks differ, so the leader saw the grant expire before we did
 			m.closeDoneLocked(g, base.ErrExpired)
 			m.finishLocked(g, nil)
 			return
@@ -173,9 +174,8 @@ func (m *Manager) revokedLocked(g *Grant, why error) {
 			m.finishLocked(g, g.notHeld("adopt", why)) // adopted, but revoked before the caller took it
 			m.confirmLocked(g.seq)
 		default:
-			// The grant was revoked before the caller took it, so the caller keeps waiting, as any waiter
-			// does when a key is force-unlocked. Confirm the revocation under the old sequence number, and
-			// retry with a new one.
+			// The grant was revoked before the caller accepted it, so the caller can simply keep waiting.
+			// Confirm the revocation under the old sequence number, and retry with a new one.
 			m.confirmLocked(g.seq)
 			m.retryLocked(g)
 		}
@@ -195,8 +195,8 @@ func revocation(code wire.Code) error {
 	return base.ErrForced
 }
 
-// confirmLocked confirms the revocation of grant seq, which no caller holds. It replaces any
-// request with that sequence number.
+// confirmLocked tells the leader that no caller holds the revoked grant with the given sequence
+// number. The confirmation replaces any entry for that number in m.reqs.
 func (m *Manager) confirmLocked(seq uint64) {
 	g := &Grant{m: m, seq: seq, state: finishing, confirm: true}
 	m.reqs[seq] = g
@@ -236,7 +236,7 @@ func (m *Manager) endUnknownLocked(seq uint64, adopted bool) {
 	m.enqueueLocked(g)
 }
 
-// failure returns the caller's error for an OutFailed.
+// failure converts the leader's rejection of a request (OutFailed) into the caller's error.
 func failure(g *Grant, o *wire.Outcome) error {
 	var why error
 	switch o.Code {

@@ -94,8 +94,8 @@ func (m *Manager) beginRenewal(session uint64) (number uint64, alive bool) {
 	return m.attempt, true
 }
 
-// Renewed implements wire.Sink. It extends the session's deadline to validFor after the renewal's
-// send time. It never moves the deadline back.
+// Renewed implements wire.Sink. It sets the session's deadline to the renewal's send time plus
+// m.validFor(), unless the current deadline is later.
 func (s *sink) Renewed(session, number uint64, ttl time.Duration) {
 	m := s.m
 	m.mu.Lock()
@@ -145,14 +145,13 @@ func (s *sink) recordResponse() {
 	s.hasResponded = true
 }
 
-// untilLinkTimeout returns how much longer the Manager should wait for a response on s's link. The
-// link fails once its timeout has passed and scheduling lag can't explain the missing response
-// either.
+// untilLinkTimeout returns how much longer the Manager should wait for a response on the link. The
+// link fails once two periods have passed: its timeout, and an allowance for scheduling lag.
 //
-// The timeout and the allowance for lag normally run concurrently, because their sum would leave
-// too little time to find another leader. If the TTL exceeds maxTimeBase, there is time to spare,
-// and the allowance starts later by up to the difference. The allowance is returned in steps of at
-// most maxBackoff, because the lag may subside while we wait.
+// The two periods normally overlap, because their sum would leave too little time to find another
+// leader. If the TTL exceeds maxTimeBase, there is time to spare, and the allowance starts later by
+// up to the difference. Once the timeout has passed, the result is capped at maxBackoff, so that
+// the caller checks again in case the lag has subsided.
 func (m *Manager) untilLinkTimeout(s *sink, failedAttempts int) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()

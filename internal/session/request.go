@@ -12,10 +12,11 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// This file is the caller's side of a request. The outcome races with the caller's context being
-// cancelled and with the session being lost, so a grant is only held once the caller has taken it
-// under the mutex (see take). A caller that stops waiting also cancels the request at the leader
-// (see withdraw), because it may have been granted in the meantime.
+// This file is the caller's side of a request. The leader's response can race with context
+// cancellation and with the loss of the session, so a grant only counts as held once the caller has
+// accepted it under the mutex (see Manager.take). A caller that stops waiting also cancels the
+// request at the leader (see Manager.withdraw), because the lock may have been granted in the
+// meantime.
 
 // Force revokes the grant on key, whichever process holds it. It returns once the holder has closed
 // Done or the holder's session is gone. If key has no holder, the error matches ErrNotHeld. If the
@@ -59,8 +60,9 @@ func (m *Manager) await(ctx context.Context, g *Grant) (err error) {
 	}
 }
 
-// begin queues g, whose caller will wait on the given channel. The last argument is the error of
-// the caller's context; if it isn't nil, begin fails. If begin fails, nothing was sent.
+// begin queues the request g for sending, and registers the channel that wakes its caller. It fails
+// if the caller's context is already done, as indicated by a non-nil last argument. If begin fails,
+// nothing was sent.
 func (m *Manager) begin(g *Grant, woken chan struct{}, ended error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -71,7 +73,9 @@ func (m *Manager) begin(g *Grant, woken chan struct{}, ended error) error {
 		return fmt.Errorf("%w: %d calls are pending in this process (Config.MaxPending); make fewer concurrent calls", base.ErrLimit, m.cfg.MaxPending)
 	}
 	g.wake = woken
-	if m.link == nil { // lets waitErrorLocked decide whether to report ErrNoQuorum
+	// Record when a wait without a leader began. If the call times out, waitErrorLocked uses this to
+	// decide whether to report ErrNoQuorum.
+	if m.link == nil {
 		x := g.extrasLocked()
 		x.beganUnlinked = true
 		x.began = m.cfg.Clock.Now()
@@ -100,9 +104,9 @@ func (m *Manager) refusalLocked(g *Grant) error {
 	return m.refused
 }
 
-// take hands g's result to the caller after a wakeup. It returns false if there is no result yet,
-// either because the wakeup was left over from the pooled channel's previous user, or because g has
-// since been requeued.
+// take hands the request's result to the caller after a wakeup. It returns false if there is no
+// result yet. That happens if the request has since been requeued, or if the wakeup was meant for
+// an earlier request that used the same pooled channel.
 func (m *Manager) take(g *Grant, waited time.Duration) (bool, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -166,21 +170,22 @@ func (m *Manager) measureHoldLocked(g *Grant) {
 	}
 }
 
-// takenLocked runs when the caller takes the grant. It discards the state that was only needed
-// while waiting, and sets g's deadline if it has a time limit.
+// takenLocked discards the state that g only needed while waiting, and sets g's deadline if it has
+// a time limit. It runs when the caller accepts the grant.
 func (m *Manager) takenLocked(g *Grant) {
 	x := g.extras
 	x.beganUnlinked = false
 	x.blocker = blocker{}
-	m.clearDeadlineLocked(g) // cancels the pending query for who is blocking g
+	m.clearDeadlineLocked(g) // no need to ask who is blocking the request any more
 	switch {
 	case x.req == nil && x.parent == nil && x.handle == nil:
-		// The extras only held details of the wait, which is now over.
+		// g.extras only held details of the wait, which is now over.
 		g.extras = nil
 	case x.detached != nil:
 		m.detached++
 		m.setDeadlineLocked(g, x.detached.reliable)
-	case x.ttl > 0: // m.now may overestimate the time, so read the clock too
+	case x.ttl > 0:
+		// m.now may be an estimate that runs ahead of the clock, so use the earlier of the two.
 		m.setDeadlineLocked(g, min(m.now, m.cfg.Clock.Now())+x.ttl)
 	}
 	x.req, x.options = nil, nil // a held grant is never requested again
@@ -204,11 +209,11 @@ func (m *Manager) withdraw(g *Grant, ended error) error {
 		return err
 	}
 	g.state = finishing   // a cancel and a release are the same operation
-	if m.refused != nil { // the process is leaving
+	if m.refused != nil { // the process is leaving the cluster
 		g.extrasLocked().orderlyCancel = true
 	}
 	// Expire an adopted grant instead of releasing it. Its previous holder never unlocked it, so the
-	// key's cooldown must run, and an expiry starts the cooldown.
+	// key must still go through the cooldown that follows an expiry.
 	g.expire = g.kind == kindAdopt
 	if g.isDetached() { // the grant may outlive the session, so Drain must wait for it
 		g.release = true
@@ -296,8 +301,8 @@ func (m *Manager) finishLocked(g *Grant, result error) {
 	g.wake = nil
 	if g.extras != nil && g.extras.ended != nil {
 		close(g.extras.ended)
-		// Clear the channel so that it isn't closed twice: when the Manager closes, it copies a pending
-		// OpReturn, and the copy shares these extras (see Grant.withdrawal).
+		// Clear the channel so that it isn't closed twice. A closing Manager makes a copy of each pending
+		// OpReturn request, and the copy shares g.extras (see Grant.withdrawal).
 		g.extras.ended = nil
 	}
 }

@@ -17,7 +17,8 @@ import (
 // bytes for the rest of the session.
 const maxSentForgets = 1 << 16
 
-// sentForget records a sent OpForget, along with the number of the latest renewal at the time.
+// sentForget records an OpForget that we sent, and the number of the latest session renewal at the
+// time.
 type sentForget struct{ seq, attempt uint64 }
 
 // enqueueLocked queues the operations for the current state of g. Without a link it does nothing;
@@ -31,8 +32,9 @@ func (m *Manager) enqueueLocked(g *Grant) {
 	base.Wake(m.queued)
 }
 
-// queueLocked queues o if there is a link. If o must not get lost, the caller must also record it
-// in the request's state, for resendLocked.
+// queueLocked adds an operation to the send queue, or drops it if there is no link. If the
+// operation must not get lost, the caller must also record it in the request's state, so that
+// resendLocked can queue it again.
 func (m *Manager) queueLocked(o wire.Op) {
 	if m.link != nil {
 		m.queue = append(m.queue, o)
@@ -119,11 +121,12 @@ func (m *Manager) flushForgetsLocked() {
 	base.Wake(m.queued)
 }
 
-// dropCommittedForgetsLocked discards the sent OpForgets that no longer need to be resent. It is
-// called with the number of a renewal that was just acknowledged, and drops those sent before the
-// renewal preceding that one. They should be committed by now, because the leader only acknowledges
-// a renewal after committing a later entry. Renewals bypass the leader's operation queue, so we
-// leave a margin of one renewal in case that queue is long.
+// dropCommittedForgetsLocked discards the sent OpForgets that no longer need to be resent. When
+// renewal n is acknowledged, it drops those sent before renewal n-1.
+//
+// They should be committed by now, because the leader only acknowledges a renewal after committing
+// a later log entry. The margin of one renewal is needed because renewals bypass the leader's
+// operation queue, which may be long.
 func (m *Manager) dropCommittedForgetsLocked(attempt uint64) {
 	n := 0
 	for n < len(m.sentForgets) && m.sentForgets[n].attempt+1 < attempt {

@@ -15,8 +15,8 @@ import (
 // collects those statistics for the dashboard. Calls made by jobs are excluded.
 
 const (
-	// minWait is the shortest wait that is added to the per-key statistics. It spares a busy process
-	// from searching the list of keys after every brief wait.
+	// minWait is the shortest wait that is added to the per-key statistics. Ignoring shorter waits
+	// saves a busy process from searching the list of keys after each one.
 	minWait = 10 * time.Millisecond
 	// standbyWait is longer than any ordinary request would wait for a key. A caller that waits longer
 	// is assumed to be a standby in an application's leader election, and its grant is left out of the
@@ -33,9 +33,9 @@ const (
 	maxTryLockGap = 30 * time.Second
 	maxLockGap    = 3 * time.Second
 
-	// watchedAfter is how long a lock must be held before Holdings reports that the program is
-	// monitoring it for loss, which suggests that it is held on purpose. The delay is short so that
-	// the report arrives before the dashboard would flag the key as stuck.
+	// watchedAfter is the minimum age of a lock that Holdings reports as monitored for loss. Such
+	// monitoring suggests that the program holds the lock on purpose. The value is small so that the
+	// report arrives before the dashboard would flag the key as stuck.
 	watchedAfter = 2 * time.Second
 	// leakedAfter is how long a lock must be held before Holdings reports it as leaked. This keeps us
 	// from reporting a short-lived program that holds its lock until it exits.
@@ -45,9 +45,9 @@ const (
 	// cleared when it fills up. We then briefly fail to recognize retry loops, so the dashboard may
 	// report a key as stuck when it is only being used for a leader election.
 	maxPolled = 256
-	// maxScanned bounds the requests that Holdings visits, because Holdings blocks all lock calls
-	// while it runs. If the process has more requests, Holdings reports nothing, and the previous
-	// report of leaked locks remains in effect.
+	// maxScanned limits how many requests Holdings scans, because the scan blocks all lock calls. If
+	// the process has more requests, Holdings reports nothing, and the previous report of leaked locks
+	// remains in effect.
 	maxScanned = 10_000
 )
 
@@ -73,14 +73,14 @@ func (g *Grant) blockageLocked() (b blockage, blocked bool) {
 	return b, b.key != ""
 }
 
-// tallyBlockedLocked records o, which reports that one of g's keys is held.
+// tallyBlockedLocked records the leader's first report that one of the request's keys is held.
 func (m *Manager) tallyBlockedLocked(g *Grant, o *wire.Outcome) {
 	if _, known := g.blockageLocked(); known || g.state != waiting || !g.isTallied() {
 		return
 	}
 	x := g.extrasLocked()
-	// A holder with our name is only this process if we hold some lock. Otherwise it must be an
-	// earlier process that had the same name.
+	// If this process holds no locks, a holder with our name must be an earlier process that had the
+	// same name.
 	x.blockage = blockage{key: g.key, at: time.Since(m.started), bySelf: m.held > 0 && o.Holder == m.cfg.Name}
 	// For a multi-key request, only the outcome's message names the key that is held.
 	if len(x.keys) > 1 {
@@ -149,7 +149,7 @@ func (m *Manager) tallyFailure(g *Grant, began time.Duration, err *error) {
 	defer m.mu.Unlock()
 	c := &m.tally.calls
 	switch b, blocked := g.blockageLocked(); {
-	case m.refused != nil: // the process is leaving
+	case m.refused != nil: // the process is leaving the cluster
 		return
 	case errors.Is(*err, base.ErrLimit), errors.Is(*err, base.ErrDeadlock):
 		c.Rejected++

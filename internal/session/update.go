@@ -13,9 +13,9 @@ import (
 // OpDowngrade. The Manager resends it on every new link until the leader acknowledges it.
 
 // Extend makes the grant expire ttl from now, even if it had no time limit before. For a detached
-// grant, it returns once the change is committed. For a lost grant, the error matches ErrNotHeld
-// and Err. If the error wraps ctx.Err(), the outcome is unknown, and the earlier of the old and new
-// deadlines applies.
+// grant, it returns once the change is committed. For a lost grant, the error matches both
+// ErrNotHeld and g.Err(). If the error wraps ctx.Err(), the outcome is unknown, and the earlier of
+// the old and new deadlines applies.
 func (g *Grant) Extend(ctx context.Context, ttl time.Duration) error {
 	if err := validateDuration(ttl); err != nil {
 		return fmt.Errorf("extend %q: %w", g.key, err)
@@ -30,8 +30,9 @@ func (g *Grant) Extend(ctx context.Context, ttl time.Duration) error {
 	return g.awaitUpdate(ctx, "extend", committed)
 }
 
-// beginExtend sets the new deadline. If the leader must commit it too, beginExtend returns a
-// function that reports whether it has.
+// beginExtend starts changing the grant's deadline. For a detached grant, the leader must commit
+// the change, so beginExtend returns a function that reports whether the commit has happened. Other
+// grants are updated immediately, and the function is nil.
 func (g *Grant) beginExtend(ttl time.Duration) (committed func() bool, err error) {
 	m := g.m
 	now := m.cfg.Clock.Now()
@@ -54,7 +55,7 @@ func (g *Grant) beginExtend(ttl time.Duration) (committed func() bool, err error
 
 // Downgrade atomically turns an exclusive grant into a shared one with the same fencing token. It
 // returns nil if the grant is already shared, and ErrInvalid for a semaphore. For a lost grant, the
-// error matches ErrNotHeld and Err. If ctx is done first, the downgrade continues in the
+// error matches both ErrNotHeld and g.Err(). If ctx is done first, the downgrade continues in the
 // background.
 func (g *Grant) Downgrade(ctx context.Context) error {
 	committed, err := g.beginDowngrade()
@@ -132,8 +133,9 @@ func (g *Grant) awaitUpdate(ctx context.Context, verb string, done func() bool) 
 	}
 }
 
-// updateAckedLocked handles OutUpdated, which acknowledges an update. o.Fence is 0 for a downgrade,
-// and otherwise carries the OpSetTimeLimit's revision. Superseded revisions are ignored.
+// updateAckedLocked applies a downgrade or a new time limit that the leader has acknowledged
+// (OutUpdated). The outcome's Fence field is 0 for a downgrade, and otherwise holds the revision
+// number of the time limit. Time limits that have since been replaced are ignored.
 func (m *Manager) updateAckedLocked(g *Grant, o *wire.Outcome) {
 	switch {
 	case g.extras == nil:

@@ -15,8 +15,8 @@ import (
 // lookupTimeout is the timeout for resolving the host in Bind, which may take several DNS queries.
 const lookupTimeout = 5 * time.Second
 
-// splitOwn parses a Bind or Advertise address. If it has a CIDR block in place of a host, the block
-// is returned as network and host is empty.
+// splitOwn parses a Bind or Advertise address. If the address has a CIDR block in place of a host
+// name, splitOwn returns the block and an empty host.
 func splitOwn(addr string) (host string, network netip.Prefix, port int, err error) {
 	if discovery.IsNetwork(addr) {
 		network, port, err = discovery.SplitNetwork(addr)
@@ -64,8 +64,8 @@ func (s *Settings) resolveBind(ctx context.Context, errs *input.Errors, m discov
 	if err != nil && s.Advertise == "" {
 		errs.Invalid("Config.Bind", given, "%w; set Advertise", err)
 	}
-	// We only found a loopback address, but other machines may list this machine in Peers. Keep the IP
-	// from Bind instead: if it is a wildcard, AwaitAddress replaces it once the network is up.
+	// Other machines may list this one in Peers, so don't settle for a loopback address. Keep the IP
+	// from Bind instead. If that IP is a wildcard, AwaitAddress replaces it once the network is up.
 	if discovery.Loopback(s.ip) && !s.Setup.MeantAlone {
 		s.ip = ip
 	}

@@ -23,7 +23,7 @@ func Check(errs *input.Errors, c Config, field func(string) string) {
 	c.checkPeers(errs, field)
 }
 
-// check implements Check for every field except Peers.
+// check validates every field except Peers, and adds any errors to errs.
 func (s *Settings) check(errs *input.Errors, field func(string) string) {
 	errs.CheckLabel(field("Group"), s.Group, wire.MaxGroup)
 	if s.Zone != "" {
@@ -75,9 +75,9 @@ func checkAdvertise(addr string) error {
 	return discovery.Dialable(addr)
 }
 
-// checkDataDir rejects a mistyped path that would create a new directory next to the intended
-// volume, where the log would be lost along with the container. If the directory already exists, it
-// only warns.
+// checkDataDir rejects a DataDir that looks mistyped. Such a path would create a new directory
+// outside the intended volume, and the log would be lost along with the container. If the
+// suspicious directory already exists, checkDataDir only warns.
 func (s *Settings) checkDataDir(errs *input.Errors, field string) {
 	const checkVolume = "check that this directory is on the intended volume"
 	for dir := filepath.Clean(s.DataDir); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {

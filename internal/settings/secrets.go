@@ -16,8 +16,9 @@ import (
 // the middle of a secret.
 const QuoteEachSecret = `in DISTLOCK_SECRETS, quote each secret and follow it with a comma: "new","old,one",`
 
-// checkSecrets validates Secret and Secrets. Its errors never include a secret. It doesn't clean up
-// a secret that looks mistyped, because the other processes may be using the same bytes.
+// checkSecrets validates Secret and Secrets, without ever including a secret in an error. A secret
+// that looks mistyped is left unchanged, because the other processes may be using exactly the same
+// value.
 func (s *Settings) checkSecrets(errs *input.Errors, field func(string) string) {
 	if s.Secret != "" {
 		s.checkSecret(errs, field("Secret"), s.Secret)

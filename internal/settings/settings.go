@@ -1,6 +1,6 @@
 // Package settings turns a user's Config into the process's effective settings.
 //
-// Some defaults depend on the machine, so this takes three steps. Resolve applies the rest and
+// Some defaults depend on the network, so there are three steps. Resolve applies most defaults and
 // validates the result before anything is opened. AwaitAddress picks an address for a wildcard
 // listener. SetPort fills in Name and Advertise once the port is bound.
 package settings
@@ -33,7 +33,7 @@ type Settings struct {
 	HasDefaultWitnessTimeout, HasDefaultJoinTimeout bool
 
 	hostname string     // the host part of the default Name
-	ip       netip.Addr // the IP of the default Advertise; may be a wildcard until AwaitAddress
+	ip       netip.Addr // IP to advertise by default; AwaitAddress replaces a wildcard
 	warnings []string   // warnings about values that work but look mistyped
 }
 
@@ -47,7 +47,7 @@ func Resolve(ctx context.Context, c Config, m discovery.Machine) (*Settings, inp
 	s.HasDefaultJoinTimeout = c.JoinTimeout == 0
 	field := func(name string) string { return "Config." + name }
 	s.check(&errs, field)
-	c.checkPeers(&errs, field) // check the original list, so errors cite the user's indexes
+	c.checkPeers(&errs, field) // use the original list, so errors cite the right positions
 	s.resolveName(&errs)
 	s.resolveBind(ctx, &errs, m)
 	s.resolveAdvertise(&errs, m)

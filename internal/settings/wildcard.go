@@ -29,11 +29,12 @@ const (
 type Search struct {
 	Machine discovery.Machine
 	Seeds   func(context.Context) (discovery.Listing, error) // looks up Peers and Discover
-	Spawner *base.Spawner                                    // runs the test read of the witness
+	Spawner *base.Spawner                                    // runs the witness reachability check
 }
 
 // AwaitAddress replaces a wildcard in s.ip with the address at which peers can reach this machine.
-// It waits until the machine has one or ctx is done. joining is set if the caller is Join.
+// It waits until the machine has such an address or ctx is done. The wait is limited to JoinTimeout
+// if the process is joining the cluster, and to maxAddressWait otherwise.
 func (s *Settings) AwaitAddress(ctx context.Context, search Search, joining bool) error {
 	if !s.ip.IsUnspecified() {
 		return nil

@@ -79,9 +79,9 @@ func (a admission) admit(ctx context.Context, keys []string) error {
 	return err
 }
 
-// admission holds the state of one Admit call. It always sends keys as parameters. MySQL converts
-// parameters between character sets but not binary literals, so a literal could select a different
-// row.
+// admission holds the state of one Admit call. Its statements always pass keys as parameters, never
+// as binary literals. MySQL applies character set conversion only to parameters, so the two forms
+// of a key could select different rows.
 type admission struct {
 	Table
 	tx    Tx
@@ -101,7 +101,9 @@ func (a admission) run(ctx context.Context) error {
 		return err
 	case s.rows != int64(len(a.keys)) || s.minFence < a.fence:
 		return ErrNotStored
-	case s.minAdmissions == 1: // a row is new, so Prune may have deleted a higher token for its key
+	case s.minAdmissions == 1:
+		// At least one row was just inserted, so Prune may have deleted an earlier row for the same key
+		// with a higher token.
 		if err := a.checkFloor(ctx); err != nil {
 			return err
 		}
@@ -175,8 +177,8 @@ func (a admission) checkFloor(ctx context.Context) error {
 	if err != nil || floor <= a.fence {
 		return err
 	}
-	// Raise the tokens in the rows that we just inserted to the floor, so that those rows won't admit
-	// our stale token later even if the caller doesn't roll back.
+	// Store the floor as the token in the rows that we just inserted, so that they won't admit our
+	// stale token later even if the caller doesn't roll back.
 	update := fmt.Sprintf("UPDATE %s SET fence = %d WHERE %s AND admissions = 1", a.byKey(), floor, a.keyIn(len(a.keys)))
 	if err := a.tx.Exec(ctx, update, a.keys...); err != nil {
 		return err
@@ -192,9 +194,9 @@ func (a admission) readFloor(ctx context.Context) (floor int64, err error) {
 	switch a.dialect {
 	case Postgres:
 		query = "WITH fresh AS (" + refreshFloor(a.name) + ") " + query
-	// Make sure that the floor row exists. Otherwise the locking read would take a gap lock, which
-	// blocks inserts of other keys.
 	case MySQL:
+		// Make sure that the floor row exists. Otherwise the locking read below would take a gap lock,
+		// which blocks inserts of other keys.
 		if err := a.tx.Exec(ctx, a.InsertFloorSQL()); err != nil {
 			return 0, err
 		}

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// pruneBatch is how many rows one statement changes. Their keys must fit in a socket buffer.
-// Otherwise a paused caller would stall the SELECT FOR UPDATE that returns them, and the rows would
-// stay locked.
+// pruneBatch is the maximum number of rows that one statement changes. It must be small enough for
+// their keys to fit in a socket buffer. Otherwise a paused caller would stall the SELECT FOR UPDATE
+// that returns the keys, and the rows would stay locked.
 const pruneBatch = 50
 
 // Prune deletes the rows that haven't admitted a token for olderThan, and returns how many it
@@ -44,8 +44,8 @@ func (p *pruning) run(ctx context.Context, olderThan time.Duration) error {
 		return p.db.QueryRowContext(ctx, "SELECT "+p.now()).Scan(&now)
 	})
 	// Give the rows written by release v0.0.1 a timestamp, so that they can be pruned later. Do this
-	// only once the table is flagged as safe to prune, because until then ensureTrigger uses the
-	// missing timestamps to detect that release.
+	// only once the table is flagged as safe to prune. Until then, ensureTrigger relies on the missing
+	// timestamps to tell that v0.0.1 has used the table.
 	if err == nil && isProtected {
 		_, err = p.change(ctx, fmt.Sprintf("UPDATE %s SET admitted_at = %d", p.byKey(), now), "admitted_at = 0")
 	}
@@ -67,8 +67,9 @@ func (p *pruning) run(ctx context.Context, olderThan time.Duration) error {
 	return err
 }
 
-// raiseFloor advances the floor, below which keys without a row reject tokens, to the highest token
-// among the unused rows. It returns that token, or 0 if there are no such rows.
+// raiseFloor makes sure that the floor (the lowest token accepted for a key without a row) is at
+// least the highest token among the unused rows. It returns that highest token, or 0 if there are
+// no unused rows.
 func (p *pruning) raiseFloor(ctx context.Context, unused string) (floor int64, err error) {
 	query := fmt.Sprintf("SELECT COALESCE(MAX(fence), 0) FROM %s WHERE %s > %s AND %s", p.name, p.key(), p.floorKey(), unused)
 	if err := p.db.QueryRowContext(ctx, query).Scan(&floor); err != nil || floor == 0 {
@@ -132,7 +133,7 @@ func (p *pruning) changeBatch(ctx context.Context, statement, condition string, 
 
 // storedKeys formats keys returned by selectKeys as a comma-separated SQL list, and returns the
 // matching arguments. For MySQL it uses binary literals, because a parameter may be converted to
-// another character set. The key would then no longer match its row, and change could select the
+// another character set. The key would then no longer match its row, and Prune could select the
 // same batch forever.
 func (p *pruning) storedKeys(keys ...[]byte) (list string, args []any) {
 	values := make([]string, len(keys))
@@ -150,7 +151,7 @@ func (p *pruning) storedKeys(keys ...[]byte) (list string, args []any) {
 // selectKeys returns the keys of the matching rows, exactly as they are stored.
 func (p *pruning) selectKeys(ctx context.Context, where string, args []any) (keys [][]byte, err error) {
 	column := p.key()
-	if p.dialect == MySQL { // a text column would be converted to the connection's character set
+	if p.dialect == MySQL { // read raw bytes, to avoid character set conversion
 		column = "CAST(" + column + " AS BINARY)"
 	}
 	rows, err := p.db.QueryContext(ctx, "SELECT "+column+" FROM "+p.byKey()+" WHERE "+where, args...)

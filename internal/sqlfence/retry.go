@@ -23,7 +23,7 @@ func (t Table) RetryTx(ctx context.Context, attempt func() error) error {
 		began := time.Now()
 		err := attempt()
 		took := time.Since(began)
-		mayHaveTimedOut := took >= idleLimit && t.dialect != SQLite // SQLite has no such limit
+		mayHaveTimedOut := took >= idleLimit && t.dialect != SQLite // SQLite has no idle timeout
 		if err == nil || !mayHaveTimedOut || errors.Is(err, base.ErrStaleFence) {
 			return err
 		}

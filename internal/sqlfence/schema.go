@@ -7,9 +7,10 @@ import (
 	"strings"
 )
 
-// addedColumns are the columns missing from a table created by release v0.0.1. The admissions
-// column defaults to 2 here but to 1 in CreateSQL, so its value in the floor row (the row with the
-// empty key) reveals whether that release created the table.
+// addedColumns are the columns missing from a table created by release v0.0.1.
+//
+// The admissions column defaults to 2 here but to 1 in CreateSQL. A value of 2 in the floor row
+// (the row with the empty key) therefore shows that v0.0.1 created the table.
 var addedColumns = []struct{ name, definition string }{
 	{"admissions", "BIGINT NOT NULL DEFAULT 2"},
 	{"admitted_at", "BIGINT NOT NULL DEFAULT 0"},
@@ -90,8 +91,9 @@ func (t Table) addColumnSQL(name, definition string) string {
 	return "ALTER TABLE " + t.name + " ADD COLUMN " + name + " " + definition
 }
 
-// migration returns the statements that add the columns tx can't see. In an aborted PostgreSQL
-// transaction that is all of them, but the statements skip any that exist.
+// migration returns the statements that add any missing columns. In an aborted PostgreSQL
+// transaction, every column appears to be missing. That is harmless, because the PostgreSQL
+// statements skip existing columns.
 func (t Table) migration(ctx context.Context, tx Tx) (statements []string) {
 	for _, c := range addedColumns {
 		if !t.hasColumn(ctx, tx, c.name) {
@@ -138,7 +140,8 @@ func (t Table) alter(ctx context.Context, tx Querier, statement string) error {
 	case t.dialect == Postgres && isPool(tx):
 		statement = "DO $limit$ BEGIN SET LOCAL lock_timeout = '1s'; " + statement +
 			"; EXCEPTION WHEN lock_not_available THEN RAISE serialization_failure USING MESSAGE = SQLERRM; END $limit$"
-	// MySQL's lock timeout is a session variable, so reserve a connection and restore it afterwards.
+	// MySQL's lock timeout is a session variable, so set it on a reserved connection, and restore the
+	// old value afterwards.
 	case t.dialect == MySQL && canReserve:
 		conn, err := db.Conn(ctx)
 		if err != nil {

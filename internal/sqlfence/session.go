@@ -15,14 +15,15 @@ const (
 	LimitPostgres = "SELECT " + limitPostgresColumns
 
 	// limitPostgresColumns are two SELECT columns that set the timeouts for the current transaction.
-	// Versions before 12 lack tcp_user_timeout.
+	// The second is conditional, because tcp_user_timeout doesn't exist before PostgreSQL 12.
 	limitPostgresColumns = "set_config('idle_in_transaction_session_timeout', '10000', true), " +
 		"CASE WHEN current_setting('tcp_user_timeout', true) IS NOT NULL THEN set_config('tcp_user_timeout', '10000', true) END"
 
-	// limitMySQL saves the session's settings and sets the timeouts before the transaction, and
-	// restoreMySQL undoes that afterwards. MySQL executes only the /*! */ part, and MariaDB only the
-	// /*M! */ part. Autocommit is turned off so that if the transaction is committed or rolled back
-	// early, the statements after that point can still be rolled back.
+	// limitMySQL runs before the transaction, to save the session's settings and set the timeouts. It
+	// also turns off autocommit, so that if the transaction ends early, any later statements can still
+	// be rolled back.
+	//
+	// Only MySQL executes the /*! */ part, and only MariaDB executes the /*M! */ part.
 	limitMySQL = "SET @distlock_idle = /*!80000 @@SESSION.wait_timeout, SESSION wait_timeout = 10 */" +
 		" /*M!100300 @@SESSION.idle_transaction_timeout, SESSION idle_transaction_timeout = 10," +
 		" @distlock_idle_write = @@SESSION.idle_write_transaction_timeout, SESSION idle_write_transaction_timeout = 10 */," +

@@ -28,7 +28,8 @@ var (
 	errNoAutocommit = fmt.Errorf("%w SQLGuard: CreateTable and Prune require autocommit to be enabled", base.ErrInvalid)
 )
 
-// lacksAutocommit reports whether a write to db would leave a transaction open in its pool.
+// lacksAutocommit reports whether db is a MySQL pool with autocommit turned off. A write would then
+// return its connection to the pool with a transaction still open.
 func (t Table) lacksAutocommit(ctx context.Context, db Querier) bool {
 	if t.dialect != MySQL || !isPool(db) {
 		return false
@@ -38,7 +39,7 @@ func (t Table) lacksAutocommit(ctx context.Context, db Querier) bool {
 	return err == nil && off
 }
 
-// checkTx returns an error if tx cannot be a transaction.
+// checkTx returns an error if tx is nil, or is a pool or connection rather than a transaction.
 func checkTx(tx Querier) error {
 	if t, is := tx.(*sql.Tx); tx == nil || is && t == nil {
 		return errNoTx
@@ -49,9 +50,9 @@ func checkTx(tx Querier) error {
 	return nil
 }
 
-// isPool reports whether q can begin transactions and isn't one itself. Libraries give Begin their
-// own result types, so we match on the method name only. Commit is checked first, because some
-// transactions have a Begin method for savepoints.
+// isPool reports whether q can begin transactions and isn't a transaction itself. The result type
+// of Begin varies between libraries, so we match on the method name only. We look for a Commit
+// method first, because some transactions have a Begin method for savepoints.
 func isPool(q Querier) bool {
 	if _, isTx := q.(interface{ Commit() error }); isTx {
 		return false

@@ -50,10 +50,11 @@ func (t Table) ensureTrigger(ctx context.Context, db *sql.DB) (isProtected bool,
 	return true, nil
 }
 
-// wasUsedByOldRelease reports whether the table shows either trace of release v0.0.1:
+// wasUsedByOldRelease reports whether release v0.0.1 has used the table. There are two signs:
 //
-//   - A key's row has admitted_at = 0, so that release inserted it.
-//   - The floor row has admissions > 1, so that release created the table (see addedColumns).
+//   - A key's row has admitted_at = 0, which means that v0.0.1 inserted the row.
+//   - The floor row has admissions > 1, which means that v0.0.1 created the table (see
+//     addedColumns).
 func (t Table) wasUsedByOldRelease(ctx context.Context, db *sql.DB) (bool, error) {
 	return t.hasRow(ctx, db, "admitted_at = 0 AND (admissions > 1 OR NOT "+t.isFloorRow()+")")
 }

@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// RunTx runs fn in a transaction, and commits. Except in SQLite, the transaction has an idle
-// timeout. fn must call AdmitManaged first, which sets that timeout in PostgreSQL. RunTx retries
-// like RetryTx.
+// RunTx runs fn in a transaction and commits it, retrying like RetryTx. Except in SQLite, the
+// transaction has an idle timeout. fn must call AdmitManaged first, because in PostgreSQL that call
+// sets the timeout.
 func (t Table) RunTx(ctx context.Context, db *sql.DB, fn func(tx *sql.Tx) error) error {
 	return t.RetryTx(ctx, func() error {
 		if t.dialect == MySQL {

@@ -43,7 +43,7 @@ func (w Witness) CreateSQL() string {
 // Load returns group's record and its version, which is "" if there is no row.
 func (w Witness) Load(ctx context.Context, db *sql.DB, group string) (record []byte, version string, err error) {
 	t := w.table
-	// With MAX, the query returns one row even if the group has none.
+	// MAX makes the query return exactly one row, even if the table has no row for the group.
 	rest := ", MAX(version), MAX(record) FROM " + t.name + " WHERE group_name = " + t.placeholder(1)
 	var stored sql.NullString
 	err = w.call(ctx, db, group, func(s server) error {

@@ -27,7 +27,7 @@ const (
 	awaitStandbys = " RETURNING CASE WHEN " + commitsEarly + " THEN set_config('synchronous_commit', 'on', true) END"
 )
 
-// write tracks one Swap's statement across retries.
+// write holds the SQL statement for one Swap call, and remembers its progress across retries.
 type write struct {
 	table Table
 	query string
@@ -80,7 +80,9 @@ func (w *write) exec(ctx context.Context, s server) (sql.Result, error) {
 	return s.conn.ExecContext(ctx, w.query, w.args...)
 }
 
-// checkCommit describes any settings under which the server could lose writes, or returns "".
+// checkCommit returns an error if the write that just completed may not have been replicated, or if
+// the check itself fails. It also describes any settings under which the server could lose writes,
+// or returns "" if there are none.
 func (w *write) checkCommit(ctx context.Context, s server) (risk string, err error) {
 	switch {
 	case s.hasSemisync:

@@ -34,9 +34,9 @@ type semisync struct {
 	values map[string]string // settings and status variables, by lowercase name
 }
 
-// readSemisync reads the server's semisync state. It uses a transaction, which takes no locks,
-// because a router might otherwise send SHOW to a replica. It avoids sql.Tx, whose Rollback would
-// ignore ctx.
+// readSemisync reads the server's semisync state. Its SHOW statements run in a transaction, so that
+// a router won't send them to a replica. The transaction takes no locks. We don't use sql.Tx,
+// because its Rollback would ignore ctx.
 func readSemisync(ctx context.Context, conn *sql.Conn) (_ semisync, err error) {
 	// With MariaDB's sql_mode=ORACLE, BEGIN would open a statement block instead.
 	if _, err := conn.ExecContext(ctx, "START TRANSACTION"); err != nil {
@@ -95,8 +95,9 @@ var errCommitsAlone = errors.New("the server has lost its semisynchronous replic
 	"if another server is the primary, connect to it; otherwise attach a replica, or make sure that no other server " +
 	"accepts writes and run 'FLUSH LOCAL STATUS' on this one (MariaDB 11.5 and later: 'FLUSH LOCAL GLOBAL STATUS')")
 
-// refusal returns an error if the state s shows that a write completed just before s was read may
-// not have been replicated. The caller must then treat that write as failed.
+// refusal returns an error if the primary has lost its replica, so that recent writes may not have
+// been replicated. The caller must read the state right after a write, and treat that write as
+// failed if refusal returns an error.
 func (s semisync) refusal() error {
 	hadReplica := s.value("yes_tx") != "0"
 	if !hadReplica || !s.isAlone() {
@@ -117,8 +118,8 @@ func (s semisync) risk() string {
 			changes = append(changes, "set "+s.prefix+name+"=ON")
 		}
 	}
-	// Recommend attaching a replica first, because without one the other settings would block all
-	// commits.
+	// Put the advice to attach a replica first. Without a replica, the other recommended changes would
+	// block all commits.
 	if s.isAlone() {
 		changes = append([]string{"attach a semisynchronous replica"}, changes...)
 	}

@@ -32,8 +32,8 @@ var (
 		errors.New("the connection does not commit its writes; set autocommit=1 in the DSN"),
 	}
 
-	// galeraMayLag detects a Galera session that could see stale data, because wsrep_sync_wait lacks
-	// one of the three bits that make a node catch up before each SELECT, UPDATE and INSERT.
+	// galeraMayLag detects a Galera session that could see stale data. To be safe, wsrep_sync_wait
+	// must include the three bits that make a node catch up before each SELECT, UPDATE and INSERT.
 	galeraMayLag = unsafeCondition{
 		"@@session.wsrep_on AND (@@session.wsrep_sync_wait & 7) <> 7",
 		errors.New("this Galera node may return a stale record; set wsrep_sync_wait=7 in the DSN"),
@@ -51,7 +51,7 @@ var (
 type server struct {
 	conn             *sql.Conn
 	dialect          string
-	unsafeConditions []unsafeCondition // the ones that apply to this kind of server
+	unsafeConditions []unsafeCondition // the conditions that reads must check for
 
 	hasSemisync bool // the server supports semisynchronous replication, even if it is off
 }
@@ -63,8 +63,8 @@ func newServer(ctx context.Context, conn *sql.Conn, dialect string) (server, err
 	case SQLite:
 		return server{conn: conn, dialect: dialect, unsafeConditions: []unsafeCondition{sqliteInMemory}}, nil
 	}
-	// A SELECT fails if it references a variable that the server lacks, so find out which ones exist.
-	// Ignore the values that SHOW returns, because they may come from a different machine.
+	// A SELECT fails if it references a variable that the server lacks, so find out which variables
+	// exist. Ignore their values, because a router may have sent the SHOW to a different machine.
 	const optional = "SHOW VARIABLES WHERE Variable_name = 'wsrep_sync_wait' OR Variable_name LIKE 'rpl_semi_sync%enabled'"
 	variables := map[string]string{}
 	if err := show(ctx, conn, optional, variables); err != nil {
@@ -81,9 +81,9 @@ func newServer(ctx context.Context, conn *sql.Conn, dialect string) (server, err
 	return s, nil
 }
 
-// read runs a SELECT that returns one row, and fails if the machine that ran it is in an unsafe
-// condition. The first column performs that check. The caller supplies the rest of the statement,
-// which must be empty or begin with a comma.
+// read runs a SELECT that returns one row, and fails if the machine that ran the query is in an
+// unsafe condition. It builds a first column that performs this check, and appends the caller's
+// SQL, which must be empty or begin with a comma.
 func (s server) read(ctx context.Context, rest string, args []any, into ...any) error {
 	query := "SELECT CASE"
 	for i, f := range s.unsafeConditions {

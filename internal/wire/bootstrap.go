@@ -3,7 +3,7 @@ package wire
 // Limits on bootstrap messages.
 const (
 	MaxSpecVoters = 7       // servers in the initial Raft configuration
-	MaxSpecExpect = 1 << 20 // founders that a forming cluster may wait for
+	MaxSpecExpect = 1 << 20 // processes that a new cluster may wait for before it forms
 )
 
 // ClusterSpec holds the parameters that a cluster is bootstrapped with. It is immutable once the
@@ -12,7 +12,7 @@ type ClusterSpec struct {
 	Cluster UUID
 	Inviter UUID   // the server that chose the cluster ID; only it may bootstrap the cluster
 	Name    string // name of the process that proposed the cluster, for display
-	Expect  int    // processes that must confirm before the cluster is formed
+	Expect  int    // how many processes must confirm that they joined before the cluster forms
 	// ReformConfirmed is true if the cluster waits for fewer processes than configured, because an
 	// operator confirmed that the rest are gone.
 	ReformConfirmed bool
@@ -34,7 +34,7 @@ func (c ClusterSpec) Has(server UUID) bool {
 	return false
 }
 
-// Encode appends c.
+// Encode appends the encoding of c to w.
 func (c ClusterSpec) Encode(w *Writer) {
 	w.Array(8)
 	w.UUID(c.Cluster)
@@ -136,7 +136,7 @@ type Bootstrap struct {
 	Text string
 }
 
-// Encode appends m.
+// Encode appends the encoding of m to w.
 func (m Bootstrap) Encode(w *Writer) {
 	switch m.Kind {
 	case BootstrapInvite:

@@ -16,7 +16,7 @@ const (
 	CallCloseSession uint8 = 3 // closes the session with the given ID
 	CallQuery        uint8 = 4 // a linearizable read
 	CallBootstrap    uint8 = 5 // carries a Bootstrap message while a cluster is forming
-	CallConfirm      uint8 = 6 // carries a founder's ConfirmCall to the leader
+	CallConfirm      uint8 = 6 // tells a forming cluster's leader that the sender joined
 	CallStartRaft    uint8 = 7 // the leader instructs the receiver to start Raft
 	CallLeave        uint8 = 8 // a departing voter asks the leader to remove it
 	CallFindLeader   uint8 = 9 // asks which server the receiver believes is the leader
@@ -44,15 +44,16 @@ const (
 	// v0.1.0, it returns only the duration of the slowest recent log write.
 	CallLogWrite uint8 = 42
 	CallGrace    uint8 = 43 // returns why the leader isn't granting locks yet
-	// CallConfirmReform tells the leader that an operator confirmed that nothing is running at the
-	// unaccounted-for addresses that are keeping a new cluster from granting locks.
+	// CallConfirmReform tells the leader of a new cluster that an operator has confirmed that nothing
+	// is running at the addresses it can't account for. Those addresses then no longer keep the
+	// cluster from granting locks.
 	CallConfirmReform uint8 = 44
 	CallSplitBrain    uint8 = 45 // exchanges cluster summaries to resolve a split brain
 	// CallEnd is sent when the last members leave. It asks the leader to terminate the cluster and
-	// record a clean shutdown in the witness, an external store.
+	// record a clean shutdown in the external store (the witness).
 	CallEnd uint8 = 46
-	// CallLease returns the time left on the leader's lease from the witness, an external store. The
-	// caller can have the leader write a heartbeat to that store first.
+	// CallLease returns the time left on the leader's lease in the external store (the witness). The
+	// request can ask the leader to write a heartbeat to that store first.
 	CallLease uint8 = 47
 	// CallTakeoverProbe returns the receiver's identity and cluster. A new cluster sends it to check
 	// that the cluster it is about to replace isn't still running.
@@ -63,7 +64,7 @@ const (
 	CallStopping uint8 = 50
 	// CallForeignPeer tells the leader that a process at a seed address belongs to another cluster.
 	CallForeignPeer     uint8 = 51
-	CallSchedulingDelay uint8 = 52 // a slow leader queries a voter's scheduling lag
+	CallSchedulingDelay uint8 = 52 // returns how long the receiver waits for a CPU
 	CallReport          uint8 = 53 // sends a process's lock call statistics for the dashboard
 	// CallWorstKeys sends the next leader the dashboard's statistics on the most contended keys of the
 	// last hour.

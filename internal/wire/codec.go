@@ -142,9 +142,9 @@ func (r *Reader) Array(limit int) int {
 	return n
 }
 
-// length reads a length using decode. msgpack reports nil as -1, but on 32-bit platforms a length
-// of 2 GiB or more also comes back negative. We distinguish them by size, since nil is encoded as a
-// single byte.
+// length reads a length using decode. A negative result from msgpack means either nil or, on 32-bit
+// platforms, a length of 2 GiB or more. We tell the two apart by how much input was consumed, since
+// nil is encoded as a single byte.
 func (r *Reader) length(decode func(*msgpack.Decoder) (int, error)) int {
 	before := r.src.Len()
 	n, err := decode(r.dec)
@@ -176,7 +176,7 @@ func Printable(text string) string {
 	return strings.Map(func(c rune) rune {
 		switch {
 		case unicode.IsSpace(c):
-			return ' ' // joined errors are separated by newlines
+			return ' ' // keeps multi-line text, such as from errors.Join, readable
 		case unprintable(c):
 			return '?'
 		}

@@ -1,8 +1,9 @@
 package wire
 
-// Under memory pressure the leader rejects detached locks first, but they look like ordinary
-// requests until they are granted. We can't encode a flag in the Op, because that would change the
-// Raft log format. Instead, MsgOps has a second list with the indexes of the detached requests.
+// Under memory pressure, the leader rejects requests for detached locks first. Such a request looks
+// like any other until it is granted, so the sender has to mark it. Adding a flag to the encoded Op
+// would change the Raft log format, so MsgOps instead has a second list with the indexes of these
+// requests.
 
 // EncodeDetaches appends the indexes of the ops that have RequestOptions.Detaches set.
 func EncodeDetaches(w *Writer, ops []Op) {

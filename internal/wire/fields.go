@@ -57,8 +57,8 @@ func (r *Reader) Fields(name string, required int) Fields {
 	return f
 }
 
-// Require declares that the record must have n more fields, and records an error if it doesn't. It
-// is for records whose leading fields determine which others follow.
+// Require records an error unless the record has at least n more fields. Use it when a record's
+// leading fields determine which other fields must follow.
 func (f *Fields) Require(n int) {
 	if n > f.left {
 		f.r.Fail("%s with %d fields", f.name, f.total)

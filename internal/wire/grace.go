@@ -12,8 +12,8 @@ const (
 	NotResumedText  = "the cluster in DataDir does not resume yet"
 )
 
-// HeldByText precedes the holder's quoted name in an outcome's message. Sessions parse it, and
-// snapshots store it, so it must not change either.
+// HeldByText precedes the holder's quoted name in an outcome's message. It must not change, because
+// sessions parse these messages and snapshots store them.
 const HeldByText = "held by "
 
 // ClusterWaits reports whether a request was queued or rejected because the cluster isn't granting

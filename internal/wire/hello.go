@@ -2,11 +2,12 @@ package wire
 
 import "time"
 
-// ProtocolVersion is the version of all messages on a connection. A process rejects any other
-// version, and responds with its own.
+// ProtocolVersion is the version of the wire protocol. A process refuses connections that use any
+// other version, and includes its own version in the refusal.
 const ProtocolVersion = 1
 
-// Kind is the header byte that routes a stream on the shared port.
+// Kind is a header byte that identifies the type of a stream, so that Raft, RPCs and gossip can
+// share one port.
 type Kind uint8
 
 const (
@@ -84,10 +85,12 @@ const (
 	RefusedCluster Refusal = 3 // the sender belongs to another cluster
 	RefusedTarget  Refusal = 4 // the receiver is not the target server
 	RefusedBusy    Refusal = 5 // too many connections
-	RefusedMuted   Refusal = 6 // this kind of stream is unavailable (no Raft, or a stalled disk)
+	// RefusedMuted means that the receiver isn't accepting this kind of stream, for example because it
+	// isn't running Raft or its disk has stalled.
+	RefusedMuted Refusal = 6
 
-	RefusedIdentity Refusal = 7 // a certificate or committed record contradicts the sender's Hello
-	// These two refusals are sent in plain text.
+	RefusedIdentity Refusal = 7 // the receiver couldn't verify the identity claimed in the Hello
+	// RefusedPlain and RefusedTLS are sent unencrypted.
 	RefusedPlain Refusal = 8 // the receiver requires TLS, but the stream is unencrypted
 	RefusedTLS   Refusal = 9 // the sender used TLS, but the receiver doesn't use it
 

@@ -30,8 +30,8 @@ const (
 	// OpExpire releases a grant, like OpFinish, but is recorded as an expiry and starts the grant's
 	// cooldown. The holder's process sends it when the grant's TTL runs out. Outcome: OutEnded.
 	OpExpire OpKind = 7
-	// OpSetTimeLimit detaches the grant identified by Op.Seq from its session. Options.Time gives the
-	// grant's lifetime from the commit, which holds even if the session terminates sooner. Another
+	// OpSetTimeLimit detaches the grant identified by Op.Seq from its session. The grant then lasts
+	// for Options.Time after the operation commits, even if the session terminates sooner. Another
 	// OpSetTimeLimit with a higher Options.Revision replaces the limit. Outcome: OutUpdated, or
 	// OutEnded if the grant is gone.
 	OpSetTimeLimit OpKind = 8
@@ -44,17 +44,17 @@ const (
 	// OpAdopt starts a request that takes over the grant identified by Options.Handle. Outcome:
 	// OutAdopted once the previous holder has released it, or OutFailed with CodeNotHeld.
 	OpAdopt OpKind = 11
-	// OpReturn unlocks a detached grant that outlived its session, identified by Options.Handle. It is
-	// sent by the process that acquired the grant, and has no effect if the grant was adopted.
-	// Outcome: OutEnded, even if the grant was already gone.
+	// OpReturn unlocks the detached grant identified by Options.Handle. The process that acquired the
+	// grant sends this operation if the grant has outlived its session. It has no effect if the grant
+	// was adopted. Outcome: OutEnded, even if the grant was already gone.
 	OpReturn OpKind = 12
 )
 
 // Outcome kinds for OpRequest, OpSetTimeLimit, OpDowngrade and OpAdopt.
 const (
-	// OutQueued is sent when a request starts waiting, and again for each resend. The outcome's Fence,
-	// Since and Text fields describe a current holder. Its code is CodeNotOpen if the cluster isn't
-	// granting any locks.
+	// OutQueued is sent when a request starts waiting, and again whenever the session resends the
+	// request. The outcome's Fence, Since and Text fields describe a current holder of the key.
+	// Outcome.Code is CodeNotOpen if the cluster isn't granting any locks.
 	OutQueued OutcomeKind = 6
 	// OutUpdated acknowledges OpSetTimeLimit or OpDowngrade. For OpSetTimeLimit, Outcome.Fence holds
 	// the time limit's current Revision instead of a token. For OpDowngrade it is 0.
@@ -92,9 +92,9 @@ type RequestOptions struct {
 	Detaches bool
 	Limit    uint32 // the semaphore's capacity, if Mode is Units
 	Weight   uint32 // how many units to acquire, if Mode is Units
-	Under    uint64 // Op.Seq of the lock held while making this request; 0 for none
-	// TTL is how many ms after the grant the holder's process expires it, or 0 for no limit. The
-	// countdown restarts if another process adopts the grant.
+	Under    uint64 // Op.Seq of the parent lock, held while making this request; 0 if none
+	// TTL is the grant's lifetime in ms, or 0 for no limit. It is enforced by the holder's process.
+	// The countdown restarts if another process adopts the grant.
 	TTL      int64
 	Cooldown int64 // ms that the keys stay blocked after the grant is lost, or 0
 	Value    []byte
@@ -120,8 +120,9 @@ type Handle struct {
 	Proof UUID
 }
 
-// NewHandle returns the handle for request o's grant, given the nonce of o's session. Only cluster
-// members know the nonce, so a fencing token isn't enough to forge a handle.
+// NewHandle returns the handle for a grant, given the request that first received the grant and the
+// nonce of that request's session. Only cluster members know the nonce, so a fencing token isn't
+// enough to forge a handle.
 func NewHandle(nonce UUID, o Origin, fence uint64) Handle {
 	mac := hmac.New(sha256.New, nonce[:])
 	var p [24]byte

@@ -41,7 +41,8 @@ type Link interface {
 	// send window is full, it blocks until there is space or the link closes. Only one goroutine at a
 	// time may call Submit.
 	Submit(session uint64, ops []Op) error
-	// Renew requests a renewal without blocking. The response is delivered to Sink.Renewed.
+	// Renew asks the leader to renew the session, without blocking. The response is delivered to
+	// Sink.Renewed.
 	Renew(session, attempt uint64) error
 	// CloseSession closes the session and finishes its requests. It returns nil once that is
 	// committed, even if the session was already gone.
@@ -59,7 +60,8 @@ type Sink interface {
 	Renewed(session, attempt uint64, ttl time.Duration)
 }
 
-// DeadlineSink is a Sink that knows how urgently its session needs a Link.
+// DeadlineSink is a Sink that also reports how much time is left to reconnect to the leader before
+// its session is lost.
 type DeadlineSink interface {
 	Sink
 	// TimeLeft returns the time until the session is lost, or 0 if there is no session.

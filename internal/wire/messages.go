@@ -241,7 +241,7 @@ type Leadership struct {
 // SeenFence is the highest fencing token that a process has received.
 type SeenFence struct {
 	Fence uint64     // 0 if the process hasn't received any
-	From  Leadership // the leader's term in which the token was received
+	From  Leadership // identifies the leader that the token was received from
 }
 
 // Selection is the body of CallHolders and CallInspect. It selects a single key or, if Prefix is

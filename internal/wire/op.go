@@ -16,7 +16,7 @@ const (
 	MaxText  = 1024    // bytes in a human-readable reason
 	MaxGroup = 64      // bytes in a group's name
 	MaxOps   = 4096    // operations in one message from a session
-	MaxFrame = 8 << 20 // bytes in one frame of a connection
+	MaxFrame = 8 << 20 // bytes in one frame sent over a connection
 	MaxSeq   = 1 << 62 // highest sequence number; low enough that arithmetic can't overflow
 )
 
@@ -43,10 +43,12 @@ const (
 	// If Op.Options is set, it revokes only the grant with the token in Options.Fence. The outcome is
 	// then immediate: OutSettled, or OutFailed with CodeHeld if the key is held under other tokens.
 	OpForce OpKind = 4
-	// OpForget discards a request that holds nothing, and has no outcome. The session sends it after
-	// OutFailed or OutSettled. It never releases a grant or cancels a waiter. Sent immediately before
-	// a waiter's OpFinish, it marks an orderly cancellation, such as a job stopping or the process
-	// shutting down, so that the statistics don't count the request as abandoned.
+	// OpForget discards a request that holds nothing. The session sends it after OutFailed or
+	// OutSettled. It produces no outcome, and never releases a grant or cancels a waiter.
+	//
+	// A session also sends OpForget immediately before a waiter's OpFinish to mark an orderly
+	// cancellation, such as a job stopping or the process shutting down. The statistics then don't
+	// count the request as abandoned.
 	OpForget OpKind = 5
 )
 
@@ -63,9 +65,9 @@ type Op struct {
 	// optional for OpForce.
 	Options *RequestOptions
 
-	// Keys is how many keys the request has, with 0 meaning 1. The leader uses it to limit the work in
-	// one entry. It is only set for OpFinish, OpConfirm, OpExpire and OpDowngrade, which touch all of
-	// a request's keys without naming them.
+	// Keys is the number of keys in the request; 0 is treated as 1. The leader uses this count to
+	// limit the work in one log entry. It is only set for OpFinish, OpConfirm, OpExpire and
+	// OpDowngrade, which affect all of a request's keys without naming them.
 	Keys int
 }
 

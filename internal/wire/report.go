@@ -10,9 +10,9 @@ import (
 // aggregates across the cluster. They are sent as JSON, so fields may be added but their tags must
 // not change.
 
-// MaxReported bounds the length of WorstKeys and Holdings.Watched. The latter lists the locks that
-// a process monitors for loss, which shows that they are held on purpose. If a process has more of
-// those than fit, the dashboard may mistake one, such as an election's, for a stuck key.
+// MaxReported bounds the length of WorstKeys and of Holdings.Watched. A lock listed in
+// Holdings.Watched is known to be held on purpose. If that list overflows, the dashboard may report
+// an omitted lock, such as one held by an election's winner, as stuck.
 const MaxReported = 64
 
 // CallStats summarizes the lock calls that completed during some period. The zero value is empty.
@@ -20,22 +20,22 @@ type CallStats struct {
 	All        int `json:"All"`
 	GaveUp     int `json:"GaveUp"`   // cancelled or timed out while queued
 	NoResponse int `json:"NoAnswer"` // cancelled or timed out before the leader replied
-	Rejected   int `json:"Rejected"` // hit a limit, or rejected to break a deadlock
+	Rejected   int `json:"Rejected"` // exceeded a limit, or chosen as a deadlock victim
 	// Interrupted counts calls to Do that were granted, but spent most of their deadline queued and
 	// had too little time left for their work.
 	Interrupted int `json:"Interrupted,omitempty"`
-	// Overtaken counts calls that were granted, but a guard had already accepted a higher fencing
-	// token for the key.
+	// Overtaken counts calls that were granted a lock, but whose fencing token was lower than one that
+	// a guard had already accepted for the key.
 	Overtaken int `json:"Overtaken,omitempty"`
 	// Expired counts calls that were granted, but whose lock expired before the work finished.
 	Expired int `json:"Expired,omitempty"`
 
 	// Cluster measures the time from a lock call to the leader's first response, excluding calls that
-	// had to wait for a leader. The next histogram, Queue, measures the time from that response to the
-	// grant, for granted calls only.
+	// had to wait for a leader.
 	Cluster LatencyHistogram `json:"Cluster"`
-	Queue   LatencyHistogram `json:"Queue"`
-	Keys    WorstKeys        `json:"Keys"`
+	// Queue measures the time from the leader's first response to the grant, for granted calls only.
+	Queue LatencyHistogram `json:"Queue"`
+	Keys  WorstKeys        `json:"Keys"`
 }
 
 // Failed returns the number of calls that failed.
@@ -114,13 +114,14 @@ type KeyCalls struct {
 	Waited  float64       `json:"Waited"`  // total seconds spent queued, over all calls
 	Longest time.Duration `json:"Longest"` // longest time spent queued
 
-	// Last is when calls for this key were last reported. Watched is when the holder last reported
-	// that it monitors its lock for loss (see Holdings). The leader sets both fields.
-	Last    time.Time `json:"Last,omitzero"`
+	// Last is when calls for this key were last reported. It is set by the leader.
+	Last time.Time `json:"Last,omitzero"`
+	// Watched is when the key's holder last reported that it monitors its lock for loss (see
+	// Holdings). It is set by the leader.
 	Watched time.Time `json:"Watched,omitzero"`
 
-	// rank decides which key a full WorstKeys list evicts: the lowest goes first. It is this key's
-	// total Harm, plus the rank of the key that this one evicted.
+	// rank is this key's total Harm, plus the rank of the key that it replaced in WorstKeys, if any.
+	// When the list is full, the key with the lowest rank is evicted.
 	rank float64
 }
 
@@ -189,7 +190,7 @@ type Holdings struct {
 	OldestKey   []byte `json:"OldestKey"`
 	OldestFence uint64 `json:"OldestFence"`
 	// Unreachable is true if the Leaked count includes only locks that the program no longer
-	// references. Current releases set it whenever that count is nonzero. Older releases don't,
-	// because they count every lock that isn't monitored for loss as leaked.
+	// references. Current releases set this flag whenever the count is nonzero. Older releases never
+	// set it, and count a lock as leaked merely because the program doesn't monitor it for loss.
 	Unreachable bool `json:"Unreachable,omitempty"`
 }

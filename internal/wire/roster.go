@@ -14,9 +14,9 @@ type RosterEntry struct {
 	Member string // name of the holding process; "" if the grant is detached
 }
 
-// Apply updates the list of holders with an event for its key. It returns false if the event isn't
-// enough to determine the result, in which case the caller must fetch the list again. If the list
-// was fetched after e happened, it may be wrong until the remaining events are applied.
+// Apply updates a key's list of holders with event e. It returns false if the event isn't enough to
+// determine the result, in which case the caller must fetch the list again. Applying an event that
+// is older than the list can make the list wrong until the later events have been applied too.
 func (r *Roster) Apply(e Event) (applied bool) {
 	switch e.Type {
 	case EventGranted:

@@ -8,14 +8,14 @@ const MaxID = 255
 // Proof identifies a process by kernel resources that it holds exclusively. If a later process
 // holds the same ones, the earlier process must be dead; see ProvesDead.
 type Proof struct {
-	Boot  string // the kernel's boot ID; if "" (unavailable), nothing can be proven
+	Boot  string // the kernel's boot ID; "" if unavailable, which makes ProvesDead return false
 	NetNS string // identifies the process's network namespace
 	Bound string // the listener's actual address, not the advertised one
 	Dir   string // device and inode of DataDir's lock file while it is locked; "" without a DataDir
 
-	// Started orders processes on the same kernel. It is the time, in µs since boot, by which the
-	// process had bound its address and locked its DataDir. Without this field, a delayed message from
-	// a dead process would appear to prove its successor dead.
+	// Started is a time, in µs since boot, by which the process had bound its address and locked its
+	// DataDir. It tells which of two processes on the same kernel came first. Without it, a delayed
+	// message from a dead process would appear to prove that the process's successor is dead.
 	Started int64
 }
 
@@ -69,8 +69,8 @@ type CreateSession struct {
 	Server   UUID
 	Instance UUID
 	Proof    Proof
-	// Previous is the ID of the session that this run of the process had before, or 0. That session is
-	// terminated in the same log entry that creates the new one.
+	// Previous is the ID of the last session that this process had since it started, or 0 if none.
+	// That session is terminated in the same log entry that creates the new one.
 	Previous uint64
 }
 

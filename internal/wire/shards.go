@@ -11,10 +11,10 @@ const (
 	ShardCountUnits = 1 << 20
 )
 
-// IsFlexibleLimit reports whether a request with this limit can share key with requests that have
-// different limits. A plain lock (limit 0) can't. Neither can a shard count, because rejecting the
-// mismatch is what keeps processes with different shard counts from running simultaneously. This
-// rule is part of the log format.
+// IsFlexibleLimit reports whether a request with this limit may use key at the same time as
+// requests with other limits. It is false for a plain lock (limit 0). It is also false for a
+// semaphore whose limit encodes a shard count: rejecting a different limit is what keeps processes
+// with different shard counts from running simultaneously. This rule is part of the log format.
 func IsFlexibleLimit(key string, limit uint32) bool {
 	countsShards := limit%ShardCountUnits == 0 && strings.HasSuffix(key, ShardCountSuffix)
 	return limit > 0 && !countsShards

@@ -28,8 +28,9 @@ const (
 	stampAt = len(UUID{}) - len(stamp) - 1
 )
 
-// NewStampedUUID returns a random UUID that embeds this release's Format. Server IDs are stamped
-// because, after restarts, the ID may be all that other members know about a server.
+// NewStampedUUID returns a random UUID that embeds this release's Format. It is used for server
+// IDs, so that other members can tell which log format a server supports. After restarts, the ID
+// may be all that they know about the server.
 func NewStampedUUID() UUID {
 	u := NewUUID()
 	copy(u[stampAt:], stamp)

@@ -12,7 +12,7 @@ import (
 // cluster grants locks.
 const GraceUnknown = "this process is asking the leader whether the cluster grants locks"
 
-// Delay explains why the leader l isn't granting locks yet. witnessFailure may be nil.
+// Delay explains why the leader isn't granting locks yet. witnessFailure may be nil.
 func Delay(l rules.GraceInputs, d rules.GraceDecision, c Clock, witnessFailure error) string {
 	text := wire.GracePeriodText
 	if !l.IsNew {

@@ -15,8 +15,8 @@ const GoneAfter = 30 * time.Second
 // with the default timeout.
 const suggestReformAfter = GoneAfter - 5*time.Second
 
-// lastResort withholds a message that suggests Reform. It returns "" until the process has waited
-// for suggestReformAfter, and the given message from then on.
+// lastResort delays advice that suggests Reform. It returns the given advice if the process has
+// waited for at least suggestReformAfter, and "" otherwise.
 func lastResort(waited time.Duration, reform string) string {
 	if waited < suggestReformAfter {
 		return ""

@@ -68,7 +68,8 @@ func (p Process) Advise(o *Outage) {
 	}
 }
 
-// NoLeader explains why a formed cluster has no leader. o must have been passed to Advise.
+// NoLeader explains why a formed cluster has no leader. The caller must first pass the Outage to
+// Advise.
 func (p Process) NoLeader(o Outage) string {
 	text := "the cluster has no leader"
 	if p.DiskHangs {
@@ -79,7 +80,8 @@ func (p Process) NoLeader(o Outage) string {
 		return join(o.Advice, text+" that this process can reach")
 	case o.Voters == 0:
 		return join(text, o.Advice)
-	case len(o.Missing) == 0 && o.WitnessDown: // a voter sees the witness fail, but we don't yet
+	case len(o.Missing) == 0 && o.WitnessDown:
+		// A voter's witness calls are failing, although this process hasn't seen a failure yet.
 		return join(text, "a voter reports that its witness calls are failing")
 	case len(o.Missing) == 0:
 		return join(text, p.NetworkFault())
@@ -143,7 +145,8 @@ func (p Process) nextStep(o Outage) string {
 		return "the missing voters are running again, but with empty data directories; restart them with the old ones; if those are lost for good, " + reform
 	case slices.ContainsFunc(missing, func(m Missing) bool { return m.Mapped }):
 		return "ports are mapped, so a restart does not prove that the old process has stopped; if the missing voters have stopped, " + reform
-	case p.witnessDecides() && p.NoSeeds: // the witness only knows the voters' old addresses
+	case p.witnessDecides() && p.NoSeeds:
+		// Without a seed list, the only known addresses are the old ones in the witness record.
 		return join("start or reconnect the missing voters, with their data directories; if they all have new addresses, set Peers or Discover", ifGone)
 	case p.WaitedFor < suggestReformAfter:
 		return "start or reconnect the missing voters"

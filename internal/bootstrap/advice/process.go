@@ -82,8 +82,9 @@ func (p Process) seesTooFew() bool {
 	return needsFounders && p.GossipSize < p.Expect && p.Roll.Answering() < p.GossipSize
 }
 
-// missingAddresses lists the seed addresses that a process with no cluster is waiting for, along
-// with advice. rejected indicates that running processes are rejecting this one.
+// missingAddresses returns a message that lists the seed addresses that a process with no cluster
+// is waiting for, and says what to do about them. The caller sets rejected if running processes are
+// rejecting this one.
 func (p Process) missingAddresses(rejected bool) string {
 	roll := p.Roll
 	obstacle := p.Roll.Blocker()

@@ -11,7 +11,8 @@ import (
 
 // This file builds the errors that Reform returns when it refuses to act.
 
-// ReformRefused returns the error for r, or nil if r isn't a refusal.
+// ReformRefused returns an error that explains why Reform refused to act, or nil if it didn't
+// refuse.
 func ReformRefused(r rules.ReformRefusal, voters rules.VoterCount) error {
 	switch r.Kind {
 	case rules.VotersCanElect:
@@ -26,8 +27,8 @@ func ReformRefused(r rules.ReformRefusal, voters rules.VoterCount) error {
 	return nil
 }
 
-// NotOpened returns Reform's error for a cluster that has a leader but is still forming. w
-// describes what it is waiting for.
+// NotOpened returns Reform's error for a cluster that has a leader but is still forming. The
+// message says what the cluster is waiting for.
 func NotOpened(w protocol.JoinStatus) error {
 	return fmt.Errorf("the cluster has a leader, but has not opened: %s", Founding(w))
 }
@@ -37,7 +38,8 @@ func SuccessorExists(name string) error {
 	return fmt.Errorf("%q already belongs to a new cluster, so there is nothing to fix: this process will join that cluster", name)
 }
 
-// OtherClusterAnswers returns Reform's error for when the roll call r found another cluster.
+// OtherClusterAnswers returns the error with which Reform fails if a roll call found another
+// cluster.
 func OtherClusterAnswers(r rules.Roll) error {
 	return fmt.Errorf("a process that answers has not stopped: %s", Obstacle(rules.OtherCluster, r, 0))
 }
@@ -49,8 +51,8 @@ func UnnamedAddresses(silent []string) error {
 		"stop those processes and list each one by name or address", strings.Join(silent, ", "))
 }
 
-// UnknownVoters returns the error for a Reform that names no members, in a process that doesn't
-// know who the voters were. The message includes the given list of unresponsive servers.
+// UnknownVoters returns the error with which Reform fails if the operator named no members and this
+// process doesn't know who the voters were. The message lists the given unresponsive servers.
 func UnknownVoters(silent []string) error {
 	const text = "this process does not know who the voters were: name the members that have stopped"
 	if len(silent) == 0 {

@@ -51,9 +51,9 @@ func (r Rejections) advice() string {
 	return Names(addrs) + verbs + " a different " + setting + "; correct that setting or Peers, and restart the misconfigured process"
 }
 
-// relevantRejections returns a copy of p.Rejections. If there is a seed list and no rejection came
-// from an address in it, the result is nil, because the sender may be an unrelated service that
-// inherited a dead member's address.
+// relevantRejections returns a copy of p.Rejections, or nil if there is a seed list and none of the
+// rejections came from an address in it. A rejection from any other address may come from an
+// unrelated service that inherited a dead member's address.
 func (p Process) relevantRejections() Rejections {
 	if len(p.Listed) > 0 && !slices.ContainsFunc(p.Listed, p.Rejections.has) {
 		return nil
@@ -61,7 +61,8 @@ func (p Process) relevantRejections() Rejections {
 	return slices.Clone(p.Rejections)
 }
 
-// rejectionsOutside returns the rejections that keep a process without a cluster from finding one.
+// rejectionsOutside returns the rejections that may be keeping this process from joining a cluster.
+// It returns nil if the process already has a cluster.
 func (p Process) rejectionsOutside() Rejections {
 	if p.HasCluster {
 		return nil

@@ -56,9 +56,9 @@ func entries(all []rules.Entry) string {
 const nothingListed = "Peers and Discover list no processes, not even this one, " +
 	"so there may be a running cluster that this process cannot find"
 
-// Obstacle explains why the roll call r (a probe of every seed address) can't rule out another
-// cluster, and what an operator can do about it. The advice depends on how long the process has
-// waited. It returns "" for rules.NoBlocker.
+// Obstacle explains why a roll call (a probe of every seed address) can't rule out another cluster,
+// and what an operator can do about it. The advice depends on how long the process has waited.
+// Obstacle returns "" for rules.NoBlocker.
 func Obstacle(o rules.RollCallBlocker, r rules.Roll, waited time.Duration) string {
 	switch o {
 	case rules.OtherCluster:
@@ -81,9 +81,9 @@ func Obstacle(o rules.RollCallBlocker, r rules.Roll, waited time.Duration) strin
 	return ""
 }
 
-// Gone returns the addresses that an operator must confirm as stopped, using Reform, so that a
-// cluster can start despite the roll call result r. tooFew means that fewer than Config.Expect
-// processes can see each other. Gone returns nil if Reform wouldn't help.
+// Gone returns the addresses that an operator must confirm as stopped, using Reform, before a
+// cluster can start. It returns nil if the roll call's result shows that Reform wouldn't help. The
+// caller sets tooFew if fewer than Config.Expect processes can see each other.
 func Gone(r rules.Roll, tooFew bool) (gone []string) {
 	var waitedFor []rules.Entry
 	switch obstacle := r.Blocker(); {

@@ -8,7 +8,7 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 )
 
-// HeldBack explains why the startup probe is failing and so keeping the application from starting.
+// HeldBack explains why the startup probe is failing, which keeps the application from starting.
 // Its inputs are the probe's verdict, the last address at which a leader couldn't be ruled out (or
 // zero), and the last witness record that was read (zero without a witness).
 func HeldBack(verdict rules.StartupVerdict, obstacle rules.Sighting, seen witness.ObservedRecord) string {
@@ -34,8 +34,8 @@ func HeldBack(verdict rules.StartupVerdict, obstacle rules.Sighting, seen witnes
 // that release's processes must be stopped. The next two functions advise stopping them, but only
 // if the operator knows that the running release is at fault.
 
-// stopRecordedServers advises the operator to stop the servers in the witness record if their
-// release is misconfigured. It returns "" unless we have seen their cluster running.
+// stopRecordedServers returns advice to stop the servers named in the witness record, in case their
+// release is the misconfigured one. It returns "" unless we have seen their cluster running.
 func stopRecordedServers(seen witness.ObservedRecord) string {
 	if seen.Vacant() || seen.Advanced != seen.Cluster || len(seen.Servers) == 0 {
 		return ""
@@ -47,9 +47,9 @@ func stopRecordedServers(seen witness.ObservedRecord) string {
 	return stopRelease("Advertise or Secret", Names(names))
 }
 
-// stopRejectingProcesses advises the operator to stop the probed process and the rest of its
-// release if that release is misconfigured. It returns "" unless the process rejected us over its
-// Secret, TLS or Group setting.
+// stopRejectingProcesses returns advice to stop the probed process and the rest of its release, in
+// case that release is the misconfigured one. It returns "" unless the probed process rejected us
+// because its Secret, TLS or Group setting differs from ours.
 func stopRejectingProcesses(obstacle rules.Sighting) string {
 	switch obstacle.Answer.Outcome {
 	case rules.OtherSecret, rules.OneSidedTLS:

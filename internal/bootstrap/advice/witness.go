@@ -81,8 +81,8 @@ func (p Process) recordedCluster() string {
 	return RecordedCluster(p.Witness.Seen.Record)
 }
 
-// AwaitsVerification explains the wait of a process that hasn't yet seen one of its cluster's
-// witness heartbeats. failure is the error from its witness calls, or nil.
+// AwaitsVerification explains that a process is waiting to see one of its cluster's heartbeats in
+// the witness. If the process's witness calls are failing, the message includes the given error.
 func AwaitsVerification(failure error) string {
 	text := "this process has not yet verified that it has the same witness as its cluster and can use it"
 	if failure != nil {
@@ -106,7 +106,7 @@ func OtherWitness(s witness.ObservedRecord, cluster wire.UUID) string {
 		"if this service is a copy of another one, delete its record and give it its own Secret"
 }
 
-// RecordedCluster describes the cluster in r by naming a few of its servers.
+// RecordedCluster describes the cluster in a witness record by naming a few of its servers.
 func RecordedCluster(r witness.Record) string {
 	var texts []string
 	servers := r.Servers

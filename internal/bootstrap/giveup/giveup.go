@@ -37,9 +37,9 @@ const (
 	// also be unable to grant locks. See rules.QuorumProbe.Next and rules.VoterCount.MayStillGrant.
 	EndFoundByProbe
 
-	// EndReported means that another process notified us that the cluster has terminated, and we can't
-	// reach a majority of the voters either. A durable cluster that may still be granting only accepts
-	// this from its own members. See rules.VoterCount.CheckReport.
+	// EndReported means that another process reported that the cluster has terminated, and our own
+	// probes don't reach a majority of the voters. If the cluster is durable and may still be granting
+	// locks, the report must come from one of its members. See rules.VoterCount.CheckReport.
 	EndReported
 
 	// EndedWhileStopped means that this process just started with a DataDir, a peer at a known address
@@ -56,14 +56,14 @@ const (
 	// members have stopped. See rules.QuorumProbe.CheckReform.
 	Reformed
 
-	// ReplacedInWitness means that the witness record belongs to another cluster, and that this
-	// process either is the leader or has none. Unless it knows that its own cluster needs a witness
-	// lease, it must also have seen the other cluster's heartbeats and one of its members. See
-	// witness.Facts.IsReplaced.
+	// ReplacedInWitness means that the witness record belongs to another cluster, and this process
+	// either is the leader or has no leader. If the process doesn't know that its own cluster needs a
+	// witness lease, it must also have seen the other cluster's heartbeats and one of that cluster's
+	// members. See witness.Facts.IsReplaced.
 	ReplacedInWitness
 
-	// TakesOver means that this process swapped a new cluster into the witness record, and is about to
-	// bootstrap it. See witness.Facts.MayTakeOver.
+	// TakesOver means that this process wrote a new cluster to the witness record by compare-and-swap,
+	// and is about to bootstrap that cluster. See witness.Facts.MayTakeOver.
 	TakesOver
 
 	// NeverRecorded means that an in-memory cluster lost its leader before its first grant, and the
@@ -73,7 +73,8 @@ const (
 	// The remaining reasons only apply until this process learns that its cluster has formed. It has
 	// no session before then, so it loses no locks. protocol.Machine evaluates them.
 
-	// OtherClusterOpened means that gossip shows another formed cluster, but not this one.
+	// OtherClusterOpened means that gossip shows that another cluster has formed, and doesn't show
+	// that this process's cluster has.
 	OtherClusterOpened
 
 	// MembersVanished means that this process tried to join a formed cluster, but hasn't seen any of
@@ -157,8 +158,8 @@ type Verdict uint8
 
 // The possible results of Reason.Check.
 const (
-	// Proceed means that the process abandons the cluster. If it isn't a member, it only remembers
-	// that the cluster has terminated.
+	// Proceed means that the process abandons the cluster. A process that doesn't belong to the
+	// cluster only records that the cluster has terminated.
 	Proceed Verdict = iota
 	// HasLeader means that the process keeps its cluster, because a live leader refutes the Reason.
 	HasLeader

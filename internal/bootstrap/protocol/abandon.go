@@ -17,8 +17,8 @@ func (m *Machine) onClusterEnded(ev ClusterEnded) {
 	}
 }
 
-// forgetEnded abandons ev.Cluster if this process belongs to it, which restarts the protocol. The
-// caller must omit that cluster's members from every later View.
+// forgetEnded abandons the terminated cluster and restarts the protocol, if this process is a
+// member. The caller must omit that cluster's members from every later View.
 func (m *Machine) forgetEnded(ev ClusterEnded) {
 	m.peers = slices.DeleteFunc(slices.Clone(m.peers), func(p Member) bool { return p.Cluster == ev.Cluster })
 	if ev.Expect > 0 && (m.s.Cluster == ev.Cluster || m.s.Cluster.IsZero()) {

@@ -98,9 +98,11 @@ type (
 		NextServer wire.UUID
 	}
 
-	// Stopped is the response to a StopRaft that keeps the log, sent once the local Raft has stopped.
-	// Its Empty field is true if there is no snapshot and no log entry, other than a configuration
-	// that this process bootstrapped itself. Empty is also true if Raft wasn't running.
+	// Stopped is the response to a StopRaft that keeps the log. It is sent once the local Raft has
+	// stopped.
+	//
+	// Empty is true if Raft wasn't running, or if there is neither a snapshot nor a log entry. A
+	// configuration entry that this process bootstrapped itself doesn't count.
 	Stopped struct {
 		Cluster wire.UUID
 		Empty   bool
@@ -123,8 +125,8 @@ type (
 	// EndSession closes this process's session and the Done channels of all its locks.
 	//
 	// Invariant: when a process abandons a formed cluster, EndSession precedes the Save that changes
-	// the server ID. From then on, other members treat this process as a new one that holds no locks,
-	// and a successor may grant them again.
+	// the server ID. Once the ID has changed, other members treat this process as a new one that holds
+	// no locks, and a successor cluster may grant its old locks again.
 	EndSession struct{}
 
 	// Save stores the machine's persistent state, durably if there is a DataDir. Later actions must
@@ -164,13 +166,14 @@ type (
 	// the commit.
 	ConfirmFounder struct{ Cluster wire.UUID }
 
-	// CommitEnd makes this process, the leader of the forming Cluster, propose a command that prevents
-	// Cluster from ever forming. A caller that has no such command may ignore the action.
+	// CommitEnd asks the leader of a forming cluster to propose a command that prevents the cluster
+	// from ever forming. A caller whose state machine has no such command may ignore the action.
 	CommitEnd struct{ Cluster wire.UUID }
 
-	// Join reports that this process now belongs to Cluster, as a new or returning member. The leader
-	// decides whether to add it to the Raft configuration, unless the local log already lists it.
-	// Renounced, if not zero, is this process's previous server ID, which will never act again.
+	// Join reports that this process now belongs to Cluster, as a new or returning member. Unless the
+	// Raft configuration in the local log already includes the process, the leader decides whether to
+	// add it. Renounced, if not zero, is this process's previous server ID, which will never be used
+	// again.
 	Join struct {
 		Cluster   wire.UUID
 		Renounced wire.UUID

@@ -39,8 +39,8 @@ func newFormingState(now time.Duration) formingState {
 func (m *Machine) onRaftStatus(ev RaftStatus) {
 	b := &m.forming
 	if ev.Cluster != m.s.Cluster || m.s.Open || b.stopping {
-		// Ignore updates about another cluster or one that has already formed. Also ignore them while
-		// Raft is stopping, because the Stopped event decides whether it starts again.
+		// Ignore updates about another cluster, and all updates once ours has formed. Also ignore them
+		// while Raft is stopping, because onStopped decides whether Raft starts again.
 		return
 	}
 	b.status = ev
@@ -132,10 +132,10 @@ func (m *Machine) driveForming() {
 // dead reports whether so many initial voters have refused the cluster that the rest can't make a
 // quorum. Refusals are permanent, so the initial voters can't commit any further confirmations.
 //
-// A voter that refuses either never stored one of the cluster's entries, or has abandoned the
-// cluster for a reason listed in package giveup. If most voters never stored an entry, nothing was
-// ever committed. Otherwise earlier entries may have been, so dead doesn't prove that the cluster
-// never formed.
+// A true result doesn't prove that the cluster never formed. A voter that refuses has either never
+// stored one of the cluster's entries, or abandoned the cluster for a reason listed in package
+// giveup. If most voters never stored an entry, nothing was ever committed. Otherwise some entries
+// may have been committed before the refusals.
 func (m *Machine) dead() bool {
 	v := len(m.s.Spec.Voters)
 	return v-len(m.forming.refused) < v/2+1
@@ -205,8 +205,9 @@ func (m *Machine) onBound(msg wire.Bootstrap) {
 	}
 }
 
-// breakTie makes the leader terminate this cluster if another cluster has a leader and a lower
-// UUID. Otherwise each could hold founders that the other needs, and neither would ever form.
+// breakTie makes the leader terminate this cluster if a competing cluster has a leader and a lower
+// UUID. Without this rule, each cluster could hold founders that the other needs, and neither would
+// ever form.
 func (m *Machine) breakTie() {
 	b := &m.forming
 	other, ok := m.lowestClusterLeader()
@@ -226,10 +227,11 @@ func (m *Machine) breakTie() {
 }
 
 // checkLeaderless checks whether this process may abandon a forming cluster that it hasn't
-// confirmed as a founder. It may if the cluster has no leader and the local log is empty, because
-// then no commit ever depended on this server. That is true even if there was a leader that died
-// before sending its first entry. Raft is stopped first so that the log can't change, and onStopped
-// makes the decision.
+// confirmed as a founder. Abandoning is safe if the cluster has no leader and the local log is
+// empty, because then no commit ever depended on this server. That is true even if there was a
+// leader that died before sending its first entry.
+//
+// Raft is stopped first so that the log can't change, and onStopped makes the decision.
 func (m *Machine) checkLeaderless() {
 	b := &m.forming
 	if m.s.Confirmed || b.stopping {
@@ -252,9 +254,11 @@ func (m *Machine) checkLeaderless() {
 }
 
 // isDeserted reports whether the cluster has long been leaderless and has no other visible member,
-// even though Config.Expect processes are visible. It only applies without a DataDir, where dead
-// servers never return. Abandoning the cluster is then equivalent to a restart: if the cluster is
-// still running behind a partition, the roll call keeps a new one from starting.
+// even though Config.Expect processes are visible.
+//
+// It is always false with a DataDir, because durable servers can return. For a process without one,
+// abandoning the cluster is equivalent to a restart: if the cluster is still running behind a
+// partition, the roll call keeps a new one from starting.
 func (m *Machine) isDeserted() bool {
 	if m.cfg.Durable || m.now-m.forming.leaderAt < 2*m.t.GiveUp || len(m.peers)+1 < m.cfg.Expect {
 		return false

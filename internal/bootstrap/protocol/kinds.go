@@ -15,11 +15,12 @@ import (
 // has more processes, durable or in-memory, bootstraps one.
 const durableFor = 15 * time.Second
 
-// chooseKind decides whether the durable or the in-memory unjoined processes may vote in the next
-// bootstrap when both kinds are present. The more numerous kind votes, because the remaining
-// processes are then too few to bootstrap a second cluster during a partition. Durable processes
-// win a tie. They also win if an in-memory cluster terminated because only they could replace its
-// lost voters (ClusterEnded.Durable).
+// chooseKind decides which unjoined processes may vote in the next cluster when some have a DataDir
+// and others don't. The larger group votes, because the remaining processes are then too few to
+// bootstrap a second cluster during a partition.
+//
+// Processes with a DataDir win a tie. They also win if the previous, in-memory cluster terminated
+// so that they could replace its lost voters (ClusterEnded.Durable).
 func (m *Machine) chooseKind() {
 	memory, durable := 0, 0
 	count := func(p Member) {
@@ -47,10 +48,10 @@ func (m *Machine) chooseKind() {
 	}
 }
 
-// refusesKind reports whether this process must refuse to found the cluster c, because only one of
-// the two uses a DataDir. A new process without a DataDir doesn't help bootstrap a durable cluster,
-// because that cluster would reject it. A survivor of an in-memory cluster does help, and carries
-// on as a client.
+// refusesKind reports whether this process must refuse an invitation because its DataDir setting
+// doesn't match the proposed cluster's. A new process without a DataDir doesn't help bootstrap a
+// durable cluster, because that cluster would reject it. A survivor of an in-memory cluster does
+// help, and carries on as a client.
 func (m *Machine) refusesKind(c wire.ClusterSpec) bool {
 	return c.Durable != m.cfg.Durable && (c.Has(m.s.Server) || c.Durable && m.cfg.Self.MayVote && !m.survivor)
 }

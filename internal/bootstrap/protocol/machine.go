@@ -17,8 +17,8 @@ const TickEvery = 100 * time.Millisecond
 type Timeouts struct {
 	// Retry is the interval for resending an unacknowledged message.
 	Retry time.Duration
-	// Settle is how long a process that is ready to send invitations waits for other processes to
-	// start, for example while it sees fewer potential voters than Config.Voters.
+	// Settle is how long a process delays its invitations to give other processes time to start. It
+	// applies, for example, while fewer than Config.Voters potential voters are visible.
 	Settle time.Duration
 	// NextInviter is how long a process waits for each potential inviter with a lower name before it
 	// sends invitations itself.
@@ -30,7 +30,7 @@ type Timeouts struct {
 	// Withdraw is how long a process holds an accepted invitation even if the inviter looks alive.
 	Withdraw time.Duration
 	// Leaderless is how long a forming cluster may lack a leader before every member starts announcing
-	// it, to find out which initial voters have refused it.
+	// the cluster to its peers. Their replies reveal which initial voters have refused to join.
 	Leaderless time.Duration
 	// GiveUp is how long a forming cluster may lack a leader before a member tries to abandon it. This
 	// only applies to members that haven't yet confirmed the cluster as founders.
@@ -68,7 +68,7 @@ type Config struct {
 	// bootstrap a cluster without looking for peers first.
 	NoSeeds  bool
 	Durable  bool // the process has a DataDir
-	HasLog   bool // the DataDir holds a Raft log of the saved server
+	HasLog   bool // the DataDir holds a Raft log for Saved.Server
 	NewID    func() wire.UUID
 	Timeouts Timeouts // zero means DefaultTimeouts
 }
@@ -87,12 +87,12 @@ type Machine struct {
 	peers      []Member // the other live processes, sorted by name
 	unanswered bool
 	blocked    bool
-	mayVote    bool // we may vote, and chooseKind hasn't ruled us out
+	mayVote    bool // our MayVote setting, unless chooseKind overrides it
 	// diskUntil is the time until which processes with a DataDir have priority to become the next
 	// cluster's voters.
 	diskUntil time.Duration
 	survivor  bool                        // this process once belonged to a formed cluster
-	backoff   map[wire.UUID]time.Duration // until when to avoid inviting each instance
+	backoff   map[wire.UUID]time.Duration // when each instance's invitation backoff ends
 
 	warnedOfWait, warnedOfConfig reminder
 
@@ -158,7 +158,7 @@ func (m *Machine) Server() wire.UUID { return m.s.Server }
 func (m *Machine) Cluster() wire.UUID { return m.s.Cluster }
 
 // Joined reports whether this process belongs to a cluster that is reported to have formed. Unlike
-// Open, it is already true while only gossip says so, and the cluster itself hasn't responded yet.
+// Open, it accepts a report from gossip and doesn't wait to hear from the cluster itself.
 func (m *Machine) Joined() bool { return !m.s.Cluster.IsZero() && m.s.Spec.IsZero() }
 
 // Open reports whether the cluster's own log or leader has shown that the cluster has formed.
@@ -224,8 +224,9 @@ func (m *Machine) begin() {
 	case m.s.Open:
 		m.act(Join{Cluster: m.s.Cluster})
 	case !m.s.Cluster.IsZero() && m.s.Spec.IsZero() && !m.cfg.HasLog:
-		// A joining process has promised nothing until it runs Raft. Once it has a log, it resumes
-		// below, because only abandon may separate a server from its cluster and its log.
+		// A joining process has promised nothing until it runs Raft, so it can simply forget the cluster.
+		// A process that has a log must resume instead (the next case), because a server may only give up
+		// its cluster and log through Machine.abandon.
 		m.s.Cluster = wire.UUID{}
 		m.save()
 	case !m.s.Cluster.IsZero():
@@ -242,12 +243,13 @@ func (m *Machine) begin() {
 
 func (m *Machine) act(a Action) { m.out = append(m.out, a) }
 
-// save emits a Save. A process with a DataDir records its membership of an in-memory cluster as
-// merely joining, because that cluster may be gone by the time the process restarts.
+// save emits a Save action. If a process with a DataDir belongs to an in-memory cluster, it is
+// saved as merely joining that cluster, because the cluster may be gone by the time the process
+// restarts.
 //
-// That record omits the process's acceptance or confirmation of the forming cluster. After a
-// restart it may therefore confirm a second cluster, just like a process without a DataDir. It
-// can't vote twice, because it is never a voter in an in-memory cluster.
+// In that case the saved state omits any acceptance or confirmation of the forming cluster. After a
+// restart the process may therefore confirm a second cluster, just like a process without a
+// DataDir. It can't vote twice, because it is never a voter in an in-memory cluster.
 func (m *Machine) save() {
 	s := m.s.clone()
 	if c := s.Spec; m.cfg.Durable && !c.IsZero() && !c.Durable {
@@ -280,7 +282,7 @@ const remindEvery = time.Minute
 // reminder rate-limits the warnings for one cause.
 type reminder struct{ next time.Duration }
 
-// remind emits the warning, unless one was already emitted through r within remindEvery.
+// remind emits a warning, at most once per remindEvery for each reminder.
 func (m *Machine) remind(r *reminder, warning Action) {
 	if m.now >= r.next {
 		r.next = m.now + remindEvery

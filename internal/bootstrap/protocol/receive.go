@@ -54,7 +54,7 @@ func (m *Machine) onInvite(from Process, msg wire.Bootstrap) {
 	case !m.mayAccept(from):
 		answer.Verdict, answer.Text = wire.VerdictBusy, m.s.Spec.Name
 	case m.inviter.Instance == from.Instance && msg.Round < m.inviterRound:
-		answer.Verdict = wire.VerdictRefused // older than the invitation that we already accepted
+		answer.Verdict = wire.VerdictRefused // we already accepted a newer invitation from this sender
 	default:
 		if m.round != nil {
 			m.abort(fmt.Sprintf("an invitation arrived from %q, whose name sorts first", from.Name), nil)
@@ -88,8 +88,9 @@ func (m *Machine) describeDifference(from Process, c wire.ClusterSpec) string {
 	return fmt.Sprintf("%q has a DataDir, %q has none: set one on all processes that can vote, or on none", with, without)
 }
 
-// expects reports whether c's Expect is acceptable. It must equal ours, but may be smaller after
-// Reform or after a clean shutdown recorded in the witness.
+// expects reports whether a proposed cluster's Expect setting is compatible with ours. The two must
+// be equal, except that the cluster's may be smaller after Reform or after a clean shutdown
+// recorded in the witness.
 func (m *Machine) expects(c wire.ClusterSpec) bool {
 	return c.Expect == m.cfg.Expect || c.ReformConfirmed && c.Expect < m.cfg.Expect
 }
@@ -205,7 +206,7 @@ func (m *Machine) onBegun(from Process, c wire.ClusterSpec) {
 	f, ok := m.s.refusal(c.Cluster)
 	if !ok {
 		// If the list of refused clusters is full, adding to it changes our server ID (see
-		// recordRefusal). That isn't allowed while we hold an invitation or belong to a cluster.
+		// recordRefusal). The ID must not change while we hold an invitation or belong to a cluster.
 		hasPromised := !m.s.Accepted.IsZero() || !m.s.Cluster.IsZero()
 		if !c.Has(m.s.Server) || len(m.s.Refused) >= MaxRefused && hasPromised {
 			return

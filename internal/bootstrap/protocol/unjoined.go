@@ -54,8 +54,8 @@ func (m *Machine) driveUnjoined() {
 func (m *Machine) holdInvitation() {
 	for _, p := range m.peers {
 		if p.Cluster == m.s.Accepted {
-			// Gossip shows a member, so the cluster has been bootstrapped. Join it without waiting for the
-			// BootstrapBegun message, which may be late or lost.
+			// Gossip shows that a peer already belongs to the cluster, so it has been bootstrapped. Join
+			// without waiting for the BootstrapBegun message, which may be late or lost.
 			m.bind(m.s.Spec)
 			return
 		}
@@ -101,14 +101,15 @@ func (m *Machine) idle() {
 	if c.duplicateName() != "" && m.now-m.eligible < m.t.Settle {
 		return // give the processes time to detect their name conflict and stop
 	}
-	// Processes with lower names get to invite first, but we only wait one NextInviter timeout for
-	// each of them. A process that is paused or sees too few peers must not block the others forever.
+	// Processes with lower names get to invite first. We wait only one NextInviter timeout for each of
+	// them, so that a process that is paused or sees too few peers can't block the others forever.
 	wait := time.Duration(c.lower) * m.t.NextInviter
 	m.turn = m.now-m.eligible >= wait && (c.lower < maxTurns || !m.blocked)
 	switch {
 	case len(c.bound) > 0 || seeksPeers && m.unanswered:
-		// With Expect 1, don't rush to bootstrap a second cluster when the peers may already have one.
-		// Gossip lags, so it can show a formed cluster as still forming.
+		// Don't rush to bootstrap a second cluster when the peers may already have one. Gossip lags, so
+		// it can show a formed cluster as still forming. With Expect 1, a seed address that hasn't
+		// responded may also belong to a cluster.
 		wait = max(wait, m.t.NextInviter)
 	case m.cfg.Expect > 1 && m.unanswered:
 		wait = max(wait, m.t.Settle) // a process with a lower name may be about to invite others
@@ -233,9 +234,9 @@ func duplicateName(self Process, others []Process) string {
 	return ""
 }
 
-// abort cancels the round of invitations and releases all invitees. The process that caused the
-// failure, if one is given, is avoided in new rounds for Timeouts.BackOff. After a timeout, that
-// applies to every process that didn't accept.
+// abort cancels the round of invitations and releases all invitees. If a process is blamed for the
+// failure, new rounds avoid it for Timeouts.BackOff. If the round timed out instead, they avoid
+// every invitee that didn't accept.
 func (m *Machine) abort(why string, blamed *Process) {
 	r := m.round
 	cluster := m.s.Accepted

@@ -18,7 +18,7 @@ const maxNamed = 7
 // Cause identifies what a process is waiting for.
 type Cause uint8
 
-// The causes. Each one's comment refers to the JoinStatus fields that are set for it.
+// The possible causes. The comments below name the JoinStatus fields that each cause sets.
 const (
 	NoCause Cause = iota // the cluster has formed
 
@@ -49,7 +49,7 @@ const (
 	// The process is joining Cluster, which has formed.
 
 	LeaderOfOpen   // waiting for the leader, given in Name, to respond
-	NoLeaderOfOpen // no leader is visible, only the members listed in Names
+	NoLeaderOfOpen // the members listed in Names are visible, but no leader is
 	// NoMemberOfOpen means that no member of the cluster is visible. Limit is how long this process
 	// waits before it abandons the cluster.
 	NoMemberOfOpen
@@ -89,7 +89,8 @@ type JoinStatus struct {
 	Difference  string   // describes a recent Config mismatch with a peer, or ""
 }
 
-// Wait reports what this process is waiting for until its cluster has formed.
+// Wait reports what this process is waiting for. It returns the zero JoinStatus once the cluster
+// has formed.
 func (m *Machine) Wait() (w JoinStatus) {
 	switch {
 	case m.s.Open:
@@ -191,7 +192,8 @@ func (m *Machine) waitForming() JoinStatus {
 	return w
 }
 
-// waitForLeader reports whether enough voters are alive for an election, and which are missing.
+// waitForLeader implements Wait for a forming cluster that has no leader. The result says whether
+// enough voters are alive for an election, and names the missing ones.
 func (m *Machine) waitForLeader() JoinStatus {
 	voters := m.s.Spec.Voters
 	w := JoinStatus{Cause: MissingVoters, Cluster: m.s.Cluster, Voters: len(voters), Needed: len(voters)/2 + 1, Durable: m.cfg.Durable}

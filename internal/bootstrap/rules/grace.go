@@ -30,8 +30,8 @@ const (
 
 // HasGracePeriod reports whether a new cluster starts with a grace period. A process on loopback
 // without a seed list doesn't need one, because no earlier cluster can have had other members. With
-// a witness there is always a grace period, because its end is when the leader makes the witness
-// writes that must precede the first grant (WitnessAction).
+// a witness there is always a grace period, because the witness writes that must precede the first
+// grant (WitnessAction) are made when the grace period ends.
 func HasGracePeriod(alone, loopback, hasWitness bool) bool {
 	return !alone || !loopback || hasWitness
 }
@@ -39,7 +39,8 @@ func HasGracePeriod(alone, loopback, hasWitness bool) bool {
 // LeaderState is a leader's progress toward granting locks.
 type LeaderState uint8
 
-// The leader's states. If a roll call fails before it starts granting, it goes back to CallingRoll.
+// The leader's states. A leader that isn't granting locks yet returns to CallingRoll whenever a
+// roll call fails.
 const (
 	CallingRoll    LeaderState = iota // another cluster may be granting locks
 	AwaitingExpiry                    // no other cluster is granting, but old locks may be held
@@ -54,12 +55,12 @@ type WitnessAction uint8
 // The possible witness actions. witnessio.Witness.PrepareFirstGrant performs them.
 const (
 	NoPreparation WitnessAction = iota
-	// CoverFences advances the fencing tokens past the record's ceiling, which bounds all earlier
-	// tokens, and then moves the ceiling above the new tokens.
+	// CoverFences advances the fencing tokens past the ceiling in the witness record, which is an
+	// upper bound on all earlier tokens. It then raises the ceiling above the new tokens.
 	CoverFences
-	// AddWitness makes the cluster start using the witness. It then advances the fencing tokens past
-	// the record's ceiling, and moves the ceiling above the new tokens. It replaces exactly the record
-	// version that the grace period was computed from, because a later version may show a cluster that
+	// AddWitness makes the cluster start using the witness, and then advances the fencing tokens and
+	// the ceiling as CoverFences does. The write only succeeds if the witness record is still at the
+	// version used to compute the grace period, because a later version may show that another cluster
 	// has run since.
 	AddWitness
 )
@@ -81,8 +82,9 @@ type GraceInputs struct {
 	HasWitness      bool // this process has a Config.Witness
 	SomeLackWitness bool // a member that may vote has no Config.Witness
 	Witnessed       bool // the cluster has committed that its leaders need a witness lease
-	// CleanStart means that this process bootstrapped the cluster when the witness record was missing
-	// or showed a clean shutdown, so no recorded cluster left any locks behind.
+	// CleanStart means that the witness record was missing or showed a clean shutdown when this
+	// process bootstrapped the cluster. Earlier clusters that used the witness therefore left no locks
+	// behind.
 	CleanStart  bool
 	RecordInUse bool          // the record names a cluster that hasn't shut down
 	RecordIsOwn bool          // the record belongs to this cluster
@@ -90,8 +92,8 @@ type GraceInputs struct {
 }
 
 // MustWait reports whether the leader has to go through GraceState.Next before it grants locks. A
-// resuming durable cluster with a witness doesn't, because the record kept other clusters from
-// starting while it was down.
+// resuming durable cluster can skip the wait if it has a witness, because the witness record kept
+// other clusters from starting during the downtime.
 func (l GraceInputs) MustWait() bool { return l.IsNew || l.Resumes && !l.Witnessed }
 
 // GraceState is what a leader remembers between checks. The zero value is the initial state.
@@ -152,9 +154,10 @@ func (w GraceState) Next(l GraceInputs) (GraceState, GraceDecision) {
 	if end := w.expiry(l); end.After(l.Now) {
 		return w, GraceDecision{State: AwaitingExpiry, End: end}
 	}
-	// If we inherited the lease from an earlier leader, we may not have read our cluster's witness
-	// record yet. Wait until we have, because the grace period depends on the record's SessionTTL, and
-	// the first fencing token must exceed the record's ceiling.
+	// If we inherited the witness lease from an earlier leader, we may not have read our cluster's
+	// witness record yet. Wait until it has been read, because the grace period depends on the
+	// record's SessionTTL, and the first fencing token must exceed the upper bound on earlier tokens
+	// that is stored there.
 	if l.preparation() == CoverFences && !l.RecordIsOwn {
 		return w, GraceDecision{State: AwaitingRecord}
 	}
@@ -179,14 +182,17 @@ func (w GraceState) expiry(l GraceInputs) time.Time {
 	switch {
 	case !l.IsNew:
 		length = w.LongestTTL
-	// No recorded cluster left any locks behind, so there is nothing to wait for. This doesn't hold
-	// with a seed list, because a cluster may then have run without the witness.
+	// Earlier clusters that used the witness left no locks behind, so there is nothing to wait for.
+	// With a seed list we still have to wait, because a cluster may have run without the witness.
 	case l.CleanStart && l.NoSeeds:
 		return w.PassedSince
 	case l.Witnessed && l.RecordInUse:
-		// This is the grace period after a takeover. It starts after the swap, when the old cluster can
-		// no longer renew sessions, and the record's SessionTTL bounds every earlier renewal. HeldUntil
-		// is ignored, because the replaced cluster's handshakes may keep reporting locks forever.
+		// This is the grace period after a takeover. It starts after the compare-and-swap on the witness
+		// record, when the old cluster can no longer renew sessions. No earlier renewal lasts longer than
+		// the record's SessionTTL.
+		//
+		// HeldUntil is ignored, because the replaced cluster may keep reporting locks in its handshakes
+		// forever.
 		return w.PassedSince.Add(l.RecordTTL)
 	case l.isFirstOnLoopback():
 		length = LoopbackGrace

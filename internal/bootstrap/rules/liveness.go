@@ -11,10 +11,10 @@ import "github.com/godistlock/distlock/internal/wire"
 // else that name and address may belong to another network. A server's leave notice carries the
 // same weight.
 //
-// The stronger kind is kernel-based (wire.Proof): since the same boot, a later process holds the
-// same port in the same network namespace, or the same DataDir. Any process may rely on it, even if
-// it got the old server's details from the witness record. The tombstone that a departing server
-// writes to the record carries the same weight.
+// The stronger kind is kernel-based (wire.Proof): on the same machine, with no reboot in between, a
+// later process holds the same port in the same network namespace, or the same DataDir. Any process
+// may rely on this proof, even one that got the old server's details from the witness record. The
+// tombstone that a departing server writes to the record carries the same weight.
 //
 // Invariant: address-based proof is only ever used to abandon a cluster, never to skip the wait for
 // a session or a lease. Abandoning a cluster by mistake loses its locks but can't create a second
@@ -51,12 +51,15 @@ type Server struct {
 	Alive, MayVote, Standby, Durable bool
 }
 
-// Classify returns what the result of probing s's address proves about s.
+// Classify determines the server's liveness from the result of probing its address.
 //
-// If a different server with the same name responds, s has stopped or taken a new server ID,
-// because two processes can't share a port. That doesn't hold behind a NAT or a proxy, where one
-// address may lead to several processes. The second result is true in that case. A leave notice
-// only counts if s doesn't respond, because another process may have passed it on by mistake.
+// If a different server with the same name responds, the original has stopped or taken a new server
+// ID, because two processes can't share a port. That doesn't hold behind a NAT or a proxy, where
+// one address may lead to several processes. Such a response then proves nothing, and the second
+// result is true.
+//
+// A leave notice only counts if the server doesn't respond, because another process may have
+// forwarded the notice by mistake.
 func (s Server) Classify(a ProbeResult) (l Liveness, mapped bool) {
 	sameServer := a.Replied() && a.Welcome.Server == s.ID
 	sameName := a.Outcome == Declined && a.Welcome.Name == s.Name
@@ -90,15 +93,16 @@ func (v VoterCount) MajorityRuns() bool { return v.Running >= v.majority() }
 // still running.
 func (v VoterCount) MajorityGone() bool { return v.Running+v.Unproven < v.majority() }
 
-// MayStillGrant reports whether the cluster is durable and may still be granting locks, even if
-// another cluster claims that it has terminated. inUse means that some member had a leader within
-// the last SessionTTL. In that case the claim may be wrong, because an operator may have called
-// Reform in a minority partition.
+// MayStillGrant reports whether the cluster is durable and may still be granting locks, despite
+// another cluster's claim to have replaced it. Such a claim can be wrong, because an operator may
+// have called Reform in a minority partition. inUse means that some member had a leader within the
+// last SessionTTL.
 func (v VoterCount) MayStillGrant(inUse bool) bool { return v.Durable && !v.MajorityGone() && inUse }
 
-// LeavesRecoveryToVoters reports whether a process should stop its quorum-loss probe, unless it is
-// running Reform. It stops if it knows no voters. A process that doesn't run Raft also stops as
-// soon as one voter responds, because the voters have a more accurate view of the configuration.
+// LeavesRecoveryToVoters reports whether a process should stop its quorum-loss probe early. A
+// process stops if it knows no voters. One that doesn't run Raft also stops as soon as a voter
+// responds, because the voters have a more accurate view of the configuration. The result doesn't
+// apply during Reform.
 func (v VoterCount) LeavesRecoveryToVoters(runsRaft bool) bool {
 	return v.All == 0 || v.Running > 0 && !runsRaft
 }

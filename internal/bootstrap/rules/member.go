@@ -40,7 +40,7 @@ const (
 	Founding                      // the cluster is still forming
 	Joined                        // the cluster has formed, and a leader is known
 	Leaderless                    // the cluster has formed, but no leader is known
-	Ending                        // the cluster committed its termination: giveup.EndCommitted
+	Ending                        // the cluster has committed its own termination
 )
 
 // State classifies m's relationship to its cluster.
@@ -87,10 +87,10 @@ func (m Member) Recovery() RecoveryStep {
 	return ProbeVoters
 }
 
-// MayJoinOtherCluster reports whether m may abandon its cluster for another one whose leader
-// responds (giveup.OtherClusterLeads). It has nothing to lose, because after a SessionTTL without a
-// leader its locks have expired. A member of a durable cluster stays, because that cluster can
-// resume with its locks.
+// MayJoinOtherCluster reports whether the member may abandon its cluster for another one whose
+// leader responds (giveup.OtherClusterLeads). This is allowed after a SessionTTL without a leader,
+// when the member's locks have expired and it has nothing to lose. A member of a durable cluster
+// stays, because that cluster can resume with its locks.
 func (m Member) MayJoinOtherCluster() bool {
 	return !m.VotersAreDurable && m.LeaderlessFor >= m.SessionTTL
 }

@@ -17,7 +17,8 @@ type Probed struct {
 	Answer ProbeResult
 }
 
-// WithLiveness returns the servers in the given lists that are classified as l.
+// WithLiveness returns the servers from all of the lists whose probe result shows the given
+// Liveness.
 func WithLiveness(l Liveness, all ...[]Probed) []Probed {
 	return slices.DeleteFunc(slices.Concat(all...), func(p Probed) bool {
 		liveness, _ := p.Classify(p.Answer)
@@ -55,8 +56,9 @@ func (s QuorumProbe) Count() VoterCount {
 	return count
 }
 
-// VotersRun reports whether a majority of the voters responded, or this process should leave
-// recovery to the voters.
+// VotersRun reports whether a majority of the voters is running. Except during Reform, it also
+// returns true if this process should leave recovery to the voters (see
+// VoterCount.LeavesRecoveryToVoters).
 func (s QuorumProbe) VotersRun() bool {
 	count := s.Count()
 	return count.MajorityRuns() || !s.ForReform && count.LeavesRecoveryToVoters(s.RunsRaft)
@@ -79,8 +81,8 @@ func (s QuorumProbe) NeedsOthers() bool { return !s.VotersRun() && !s.EndReporte
 func (s QuorumProbe) NeedsAllOthers() bool { return s.ForReform || s.Count().MajorityGone() }
 
 // NeedsReplacements reports whether the new processes found at old voters' addresses must be asked
-// who their leader is. They must if the cluster is about to be terminated, because discovering that
-// it still has a leader is the only thing that could prevent that.
+// who their leader is. This is needed when the cluster is about to be terminated, as a last check
+// that it doesn't still have a leader.
 func (s QuorumProbe) NeedsReplacements() bool { return s.ForReform || s.Next() == EndWithAllOthers }
 
 // Running returns the members that responded and still belong to the cluster.
@@ -88,9 +90,11 @@ func (s QuorumProbe) Running() []Probed { return WithLiveness(Running, s.Voters,
 
 // Candidates returns the unresponsive non-voters that may have been promoted to voters behind a
 // partition. The remaining non-voters can at most hold locks, and the next cluster's grace period
-// outlasts those locks. With a witness there are no candidates, because the record keeps a new
-// cluster from granting alongside this one. An in-memory cluster never promotes a process that has
-// a DataDir.
+// outlasts those locks.
+//
+// With a witness there are no candidates, because the record keeps a new cluster from granting
+// locks alongside this one. In an in-memory cluster, having a DataDir keeps a process from being
+// promoted.
 func (s QuorumProbe) Candidates() []Probed {
 	count := s.Count()
 	isInMemory := count.All > 0 && !count.Durable
@@ -107,15 +111,15 @@ func (s QuorumProbe) Unproven() []Probed {
 	return append(WithLiveness(Unproven, s.Voters), s.Candidates()...)
 }
 
-// FindsLeader reports whether the cluster is still running with different voters than this process
-// knows of. This happens if the old voters all restarted, one at a time, while this process was
-// partitioned.
+// FindsLeader reports whether the cluster still has a leader, among voters that this process
+// doesn't know about. This happens if the old voters all restarted, one at a time, while this
+// process was partitioned.
 func (s QuorumProbe) FindsLeader() bool {
 	return slices.ContainsFunc(s.Replacements, func(a ProbeResult) bool { return a.Leader.Leads && a.Welcome.Cluster == s.Cluster })
 }
 
-// Referrals returns the leader addresses reported by the cluster's new members that responded at
-// old voters' addresses.
+// Referrals returns the leader address reported by each of the Replacements that belongs to this
+// cluster.
 func (s QuorumProbe) Referrals() (addrs []string) {
 	for _, a := range s.Replacements {
 		if a.Welcome.Cluster == s.Cluster {
@@ -133,8 +137,8 @@ const (
 	KeepCluster         QuorumProbeStep = iota
 	RequestLeaveNotices                 // ask peers for leave notices, which may prove a member gone
 	BelieveEnd                          // accept a reported termination (giveup.EndFoundByProbe)
-	// EndWithAllOthers means notify all members that the majority is gone, and abandon the cluster if
-	// they all agree (giveup.MajorityGone).
+	// EndWithAllOthers tells the process to notify all members that the majority is gone, and to
+	// abandon the cluster if they all agree (giveup.MajorityGone).
 	EndWithAllOthers
 )
 

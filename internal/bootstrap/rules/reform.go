@@ -6,8 +6,9 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// By calling Reform, an operator vouches that the unresponsive members have stopped, in place of a
-// proof. The rules in this file reject an assurance that is evidently wrong or incomplete.
+// By calling Reform, an operator asserts that the unresponsive members have stopped, so no proof of
+// their death is needed. The rules in this file reject an assertion that is clearly wrong or
+// incomplete.
 
 // ReformPlan identifies the problem that Reform has to fix.
 type ReformPlan uint8
@@ -20,7 +21,7 @@ const (
 	EndCluster                         // the cluster has no leader; terminate it
 )
 
-// PlanReform returns what Reform should do in m's state.
+// PlanReform returns what Reform should do, given the member's current state.
 func (m Member) PlanReform() ReformPlan {
 	switch {
 	case !m.HasCluster:
@@ -49,7 +50,7 @@ type RefusalKind uint8
 const (
 	NoRefusal      RefusalKind = iota
 	VotersCanElect             // a majority of the voters responds
-	// LeaderAnswers means that the cluster still has a leader, among voters that were added since this
+	// LeaderAnswers means that the cluster still has a leader. That leader became a voter after this
 	// process lost contact.
 	LeaderAnswers
 	NamedButRunning  // a member that the operator named is responding
@@ -93,13 +94,13 @@ func NamesOf(all ...[]Probed) (names []string) {
 // Reform.
 type UnnamedAddresses struct {
 	Answers  []ProbeResult
-	Unplaced int // how many of the operator's names have no known address
+	Unplaced int // how many processes the operator named whose address is unknown
 	Voters   int // Config.Voters
 }
 
 // MayHideCluster reports whether the unresponsive addresses could hold a majority of another
-// cluster. If the operator named a process whose address is unknown, that name may account for any
-// one address. Such names are matched to addresses that refused the connection first, because the
+// cluster. Each process that the operator named but whose address is unknown is assumed to account
+// for one address. Addresses that refused the connection are accounted for first, because the
 // operator most likely meant those.
 func (u UnnamedAddresses) MayHideCluster() (silent []string, mayHide bool) {
 	closed := 0

@@ -59,9 +59,9 @@ type Roll struct {
 	Alias           string // our seed address, if it differs from the advertised one; or ""
 	ReformConfirmed bool   // an operator confirmed that nothing runs at unresponsive addresses
 	// EmptyList means that the seed list is empty, and that the process has a witness with no record
-	// of an earlier cluster. The roll call then fails, because it has checked nothing. A process
-	// without a witness needs no such rule, because Expect keeps it from bootstrapping a cluster
-	// alone.
+	// of an earlier cluster. The roll call then fails, because it has checked nothing. Without a
+	// witness this rule isn't needed, because Config.Expect keeps a process from bootstrapping a
+	// cluster alone.
 	EmptyList   bool
 	LookupError error // the last seed lookup's error, such as an unknown host name
 
@@ -115,7 +115,7 @@ const (
 	NothingListed                               // the seed list is empty
 )
 
-// Blocker returns the reason why r fails, if there is a persistent one.
+// Blocker returns the reason why the roll call will keep failing, or NoBlocker if there is none.
 func (r Roll) Blocker() RollCallBlocker {
 	switch {
 	case len(r.Foreign()) > 0:
@@ -133,8 +133,8 @@ func (r Roll) Unaccounted() []Entry {
 	return r.filter(func(e Entry) bool { return e.State >= Pending })
 }
 
-// Failed returns the addresses that could hide another cluster's voter even though their probe or
-// lookup has finished.
+// Failed returns the addresses whose probe or lookup finished without ruling out that another
+// cluster's voter is running there.
 func (r Roll) Failed() []Entry {
 	return r.filter(func(e Entry) bool { return e.State > Pending })
 }
@@ -149,7 +149,7 @@ func (r Roll) Missing() []Entry {
 	return r.filter(func(e Entry) bool { return e.State >= Closed })
 }
 
-// Misdirected returns the addresses at which some other program responded.
+// Misdirected returns the addresses at which the responder spoke a different protocol.
 func (r Roll) Misdirected() (addrs []string) {
 	for _, e := range r.filter(func(e Entry) bool { return e.Answer.Outcome == OtherProgram }) {
 		addrs = append(addrs, e.Addr)

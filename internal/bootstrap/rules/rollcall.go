@@ -51,8 +51,9 @@ type Gossip struct {
 // existing connections don't show what runs there.
 func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 	roll = Roll{Fresh: c.Fresh, ReformConfirmed: c.ReformConfirmed, LookupError: c.LookupError, Expect: c.Expect, Voters: c.Voters}
-	// With a witness, Expect defaults to 1. That is too low to rule out a cluster on the unreachable
-	// machines of a fixed seed list, so raise it to one less than the number of fixed addresses.
+	// With a witness, Expect defaults to 1. That is too low to rule out that another cluster is
+	// running on the unreachable machines of a fixed seed list. Raise Expect to one less than the
+	// number of fixed addresses.
 	if c.HasWitness {
 		roll.Expect = max(c.Expect, c.FixedAddrs-1)
 	}
@@ -84,9 +85,8 @@ func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 			roll.Others = append(roll.Others, e)
 		}
 	}
-	// We aren't in our own seed list. If a seed process is missing from its own list too, each process
-	// is probably configured to list only the others, so assume that we are in the other processes'
-	// lists.
+	// If both this process and some seed are missing from their own seed lists, each process is
+	// probably configured to list only the others. Assume then that the others list us.
 	if !roll.Listed && listsOmitOwners {
 		roll.Assumed = true
 		roll.AtFixed = c.FixedAddrs > 0
@@ -108,15 +108,15 @@ func (c RollCall) entryOf(a Address) (e Entry, needsProbe bool) {
 	case c.Connected[a.Answer.Process().Instance]:
 		e.State = Present
 		return e, false
-	// No process responded, but gossip has a member of our cluster at this address, which perhaps only
-	// other members can reach. Count it as present, but keep probing.
+	// No process responded, but gossip shows a member of our cluster at this address. Other members
+	// may be able to reach it even though we can't, so count it as present, but keep probing.
 	case inOwnCluster && e.State > Foreign:
 		return ownMember, true
 	}
 	return e, true
 }
 
-// stateAt classifies the result of a's last probe.
+// stateAt classifies the result of the last probe of an address.
 func (c RollCall) stateAt(a Address) AddressState {
 	switch a.Answer.Outcome {
 	case Accepted, Declined:
@@ -136,11 +136,11 @@ func (c RollCall) stateAt(a Address) AddressState {
 	return Unclear
 }
 
-// isForeign reports whether the process that responded with w belongs to another cluster that may
-// be granting locks. A process without a cluster ignores clusters that are still forming, because
-// package protocol makes it either join such a cluster or carry on after that cluster fails. A
-// leader doesn't ignore them, because the responder may simply not have heard yet that its cluster
-// has formed.
+// isForeign reports whether the responder belongs to another cluster that may be granting locks.
+//
+// A process without a cluster ignores clusters that are still forming, because it will either join
+// such a cluster or carry on after that cluster fails (see package protocol). A leader doesn't
+// ignore them, because the responder may simply not have heard yet that its cluster has formed.
 func (c RollCall) isForeign(w wire.Welcome, g Gossip) bool {
 	knownAsUnopened := g.Instance == w.Instance && g.Cluster == w.Cluster && !g.Open
 	if c.Cluster.IsZero() && knownAsUnopened {

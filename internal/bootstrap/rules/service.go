@@ -48,7 +48,8 @@ type Relation uint8
 
 // The possible results of Responder.Relation.
 const (
-	// OtherService means that nothing but the address connects the responder to us, so it is ignored.
+	// OtherService means that the responder is ignored, because its address is the only thing that
+	// links it to our service.
 	OtherService Relation = iota
 	// MaybeSameService means that the evidence is inconclusive. The responder can block a takeover or
 	// Reform, but this process doesn't gossip with it.
@@ -74,7 +75,8 @@ func (r Responder) Relation() Relation {
 // to find a restarted process.
 func (r Responder) hasRestartedInPlace() bool {
 	switch {
-	// A dynamic seed list would contain a restarted process of our service, so names aren't needed.
+	// If the seed list is dynamic, a restarted process of our service would appear in it, so there is
+	// no need to rely on names.
 	case !r.FixedList:
 		return false
 	// Accept a name that the witness record lists even if the responder is in an unknown cluster,
@@ -121,11 +123,11 @@ type ListingEvidence uint8
 
 // The levels of evidence, from weakest to strongest.
 const (
-	UnknownListing ListingEvidence = iota // sent by an older leader, which only uses Summary.Outranks
+	UnknownListing ListingEvidence = iota // not reported; older leaders only use Summary.Outranks
 	Unlisted                              // no seed address leads to the foreign cluster
-	NewlyListed                           // a seed address leads to it, but may be a stale entry
-	ListedAsFixed                         // a literal IP address in Peers leads to it
-	LongListed                            // one of its processes has been a seed for StaleFor
+	NewlyListed                           // a seed address leads to the cluster, but may be stale
+	ListedAsFixed                         // a literal IP address in Peers leads to the cluster
+	LongListed                            // a member of the cluster has been a seed for StaleFor
 )
 
 const (
@@ -147,9 +149,9 @@ type ForeignPeer struct {
 }
 
 // ForeignPeers records when each member of another cluster was first and last seen at a seed
-// address. It tracks processes rather than clusters. During a long rollout, the seed list may keep
-// leading to another service's cluster through one stale entry after another, but no single process
-// of that cluster stays in the list for long.
+// address. It tracks processes rather than clusters, so that a series of stale entries doesn't look
+// like one lasting entry. During a long rollout, one stale entry after another may lead to another
+// service's cluster, but no single process of that cluster stays in the seed list for long.
 type ForeignPeers map[ForeignPeer]sightings
 
 type sightings struct{ first, last time.Time }
@@ -212,13 +214,13 @@ const enoughAddresses = 2
 // Newcomer describes a process that has a seed list and has never been in a cluster.
 type Newcomer struct {
 	Age      time.Duration     // how long the process has been looking for a cluster
-	Recorded wire.UUID         // the cluster that its witness names, or zero
-	Listed   int               // the number of seed addresses, excluding its own
+	Recorded wire.UUID         // the cluster that owns the witness record, or zero
+	Listed   int               // the number of seed addresses, excluding the process's own
 	Found    map[wire.UUID]int // the number of seed addresses that lead to each cluster
 	TriedAll bool              // all lookups succeeded, and every address was probed
 }
 
-// MayJoin reports whether n may join the given formed cluster now.
+// MayJoin reports whether the new process may join the given formed cluster now.
 func (n Newcomer) MayJoin(cluster wire.UUID) bool {
 	if cluster == n.Recorded || n.Age >= NewcomerWait {
 		return true

@@ -32,7 +32,7 @@ type Summary struct {
 	// field is never sent.
 	CannotEnd    bool
 	Granted      bool        // the cluster has granted a lock
-	Predecessors []wire.UUID // the terminated clusters that its founders belonged to
+	Predecessors []wire.UUID // the terminated clusters that this cluster's founders belonged to
 	Durable      bool
 	Bootstrapped int64 // when the cluster was bootstrapped, in µs since 1970
 	LastFence    uint64
@@ -41,9 +41,9 @@ type Summary struct {
 	// compared with.
 	Evidence ListingEvidence
 	// Lone means that the cluster is a single process without a seed list. If such a cluster ranks
-	// below the other one, neither its grants nor its lease delay or prevent its termination.
-	// Otherwise one new process with the wrong witness could terminate the cluster of its whole
-	// service.
+	// lower, having granted locks or holding a lease doesn't delay or prevent its termination. Without
+	// this rule, one new process with the wrong witness could force the service's real cluster to
+	// terminate.
 	Lone bool
 
 	Leader wire.UUID
@@ -57,17 +57,18 @@ func OtherLeader(a ProbeResult, own wire.UUID) (_ Summary, found bool) {
 	return other, a.LeadsOpenCluster() && other.Cluster != own
 }
 
-// YieldsTo reports whether s's cluster must terminate in favor of o's. At most one of the two
-// yields. Both keep running if they may be different services with the same Group that came into
-// contact through a reused address.
+// YieldsTo reports whether this cluster must terminate in favor of the other. At most one of the
+// two yields. Both keep running if they may be different services with the same Group that came
+// into contact through a reused address.
 func (s Summary) YieldsTo(o Summary) bool {
 	switch {
 	case s.ignoresOther():
 		return false
 	case s.Outranks(o):
-		// s outranks o, so normally o terminates. But if o holds a witness lease and s isn't in o's seed
-		// list, o never yields, so s terminates instead. s first waits until o has been in s's seed list
-		// for StaleFor, which gives o time to refresh its own list.
+		// This cluster ranks higher, so normally the other one terminates. But the other one never yields
+		// if it holds a witness lease and this cluster isn't in its seed list. This cluster then
+		// terminates instead, but only after the other has been in this cluster's seed list for StaleFor.
+		// The delay gives the other cluster time to refresh its own list.
 		return o.ignoresOther() && s.Evidence == LongListed
 	case s.Evidence == UnknownListing, o.Evidence == UnknownListing, s.succeeds(o), o.succeeds(s):
 		return true
@@ -80,16 +81,16 @@ func (s Summary) YieldsTo(o Summary) bool {
 	return max(s.Evidence, o.Evidence) >= NewlyListed
 }
 
-// ignoresOther reports whether s refuses to yield to the other cluster. It does if its witness
-// lease makes it the only legitimate cluster of its service, and no address in its seed list leads
-// to the other cluster.
+// ignoresOther reports whether this cluster refuses to yield regardless of rank. It refuses if its
+// witness lease makes it the only legitimate cluster of its service, and none of its seed addresses
+// leads to the other cluster.
 func (s Summary) ignoresOther() bool { return s.Leased && s.Evidence == Unlisted && !s.Lone }
 
 func (s Summary) succeeds(o Summary) bool { return slices.Contains(s.Predecessors, o.Cluster) }
 
-// Outranks reports whether s's cluster ranks above o's. In order of precedence, the winner is the
-// one that can't terminate, has granted a lock, is the other's successor, is durable, is older, or
-// has the lower ID.
+// Outranks reports whether this cluster ranks above the other. The first criterion that only one of
+// them meets decides: it can't terminate, it has granted a lock, it is the other's successor, it is
+// durable, it is older, or it has the lower ID.
 func (s Summary) Outranks(o Summary) bool {
 	succeeds, precedes := s.succeeds(o), o.succeeds(s)
 	switch {
@@ -112,7 +113,7 @@ func (s Summary) LoserHasGranted(o Summary) bool {
 	return s.YieldsTo(o) && s.Granted || o.YieldsTo(s) && o.Granted
 }
 
-// BothMayHaveGranted reports whether a lock may have had a holder in both clusters. s must be the
-// local cluster. A leader with CannotEnd doesn't report whether it has granted, so we assume that
-// it has.
+// BothMayHaveGranted reports whether a lock may have had a holder in both clusters. The receiver
+// must be the local cluster. If the other summary has CannotEnd set, its leader is too old to
+// report whether it has granted locks, so we assume that it has.
 func (s Summary) BothMayHaveGranted(o Summary) bool { return s.Granted && (o.Granted || o.CannotEnd) }

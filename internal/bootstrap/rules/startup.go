@@ -57,10 +57,10 @@ func KnowALeader(answers []ProbeResult) (addrs []string) {
 	return addrs
 }
 
-// Sightings determines whether each process that responded to a probe has a working leader. The
-// first list holds the probe results. The second holds the TakeoverStatus responses of those
-// processes that reported a Raft leader (see KnowALeader). A status can override that report,
-// because Raft also elects leaders that have no witness lease, and those can't serve anyone.
+// Sightings determines whether each probed process has a working leader. The first list holds the
+// probe results. The second holds the responses to a follow-up request for a TakeoverStatus, sent
+// to the processes that reported a Raft leader (see KnowALeader). The follow-up is needed because
+// Raft can elect a leader that has no witness lease and so can't serve requests.
 func Sightings(answers, statements []ProbeResult) (all []Sighting) {
 	hasLeader := make(map[string]bool)
 	for _, a := range statements {
@@ -112,8 +112,8 @@ func (s Startup) Verdict() StartupVerdict {
 	// Wait for readiness even if heartbeats have stopped, because the leader's lease is still valid.
 	case s.HasLeader && s.Record != RecordVacant:
 		return AwaitReadiness
-	// The first cluster leaves the record vacant until its grace period is over, so a vacant record
-	// doesn't indicate an outage yet.
+	// A service's first cluster doesn't write heartbeats until its grace period is over, so a vacant
+	// record doesn't indicate an outage yet.
 	case s.HasLeader && s.AwaitsGraceEnd:
 		return AwaitReadiness
 	case s.HasSoleServer() && s.UndialableFor >= UndialableAfter:
@@ -131,8 +131,8 @@ func (s Startup) Verdict() StartupVerdict {
 // HasSoleServer reports whether the record names a cluster with only one server.
 func (s Startup) HasSoleServer() bool { return s.Record == RecordInUse && s.Servers == 1 }
 
-// MayHideLeader reports whether a working cluster could be running behind a seed address, given the
-// result of probing it.
+// MayHideLeader reports whether the result of probing a seed address leaves open the possibility
+// that a working cluster is running there.
 func (s Startup) MayHideLeader(at Sighting) bool {
 	switch at.Answer.Outcome {
 	case Accepted:

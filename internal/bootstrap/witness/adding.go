@@ -23,9 +23,9 @@ import (
 // blank record that the leader wrote.
 const maxProvisional = 20 * time.Second
 
-// ReadyToAdd reports whether a running cluster should start using the witness now. A new cluster
-// does so at the end of its grace period instead, because until then it relies on the roll call to
-// rule out other clusters.
+// ReadyToAdd reports whether a running cluster should start using the witness now. It returns false
+// during the grace period, in which a new cluster relies on the roll call to rule out other
+// clusters. A new cluster adds the witness as part of ending its grace period instead.
 func (c Cluster) ReadyToAdd(allHaveWitness bool) bool {
 	return allHaveWitness && c.Open && !c.InGracePeriod
 }
@@ -35,23 +35,23 @@ type AddStep uint8
 
 // The possible results of Cluster.AddStep.
 const (
-	// AwaitOtherCluster means do nothing for now. The recorded cluster may still have holders, or may
-	// belong to another service that is restarting.
+	// AwaitOtherCluster tells the leader to wait. The cluster in the record may still have lock
+	// holders, or may belong to another service that is restarting.
 	AwaitOtherCluster AddStep = iota
-	// JoinOtherCluster means commit that our leaders need a lease, even though the record names
-	// another cluster. Our cluster can never get a lease, so all of its members then abandon it. That
-	// is harmless, because our cluster hasn't granted any locks.
+	// JoinOtherCluster tells the leader to commit that its cluster needs a lease, even though the
+	// record names another cluster. The leader's cluster can never get that lease, so all of its
+	// members then abandon it. This is harmless, because it hasn't granted any locks.
 	JoinOtherCluster
-	// WriteBlank means write a record that names no cluster, and then commit that leaders need a
-	// lease. The write proves that this process has write access. If the write fails, the cluster
-	// keeps running without the witness.
+	// WriteBlank tells the leader to write a record that names no cluster, and then to commit that its
+	// cluster needs a lease. The write proves that this process has write access. If the write fails,
+	// the cluster keeps running without the witness.
 	WriteBlank
-	// UseOwn means commit that leaders need a lease without writing the record first, because the
-	// record already names this cluster.
+	// UseOwn tells the leader to commit that its cluster needs a lease. The record already names this
+	// cluster, so there is no need to write it first.
 	UseOwn
 )
 
-// AddStep returns what c's leader should do to add the witness, given the record s that it just
+// AddStep returns what the leader should do next to add the witness, given the record that it just
 // read.
 func (c Cluster) AddStep(s ObservedRecord) AddStep {
 	// Measure how long the recorded cluster has gone without a heartbeat. Don't count time during
@@ -72,19 +72,18 @@ func (c Cluster) AddStep(s ObservedRecord) AddStep {
 	return WriteBlank
 }
 
-// Clashes reports whether the record belongs to a cluster other than c, and c's leader has seen
-// that cluster's heartbeat advance.
+// Clashes reports whether the record names another cluster, and the leader has seen that cluster
+// write a new heartbeat.
 func (c Cluster) Clashes(s ObservedRecord) bool {
 	return !s.Cluster.IsZero() && s.Cluster != c.ID && s.Advanced == s.Cluster
 }
 
-// Blank returns the record that c's leader writes over the current record to reserve the witness
-// before c starts using it. The new record has c as its Owner, but names no cluster as the lease
-// holder.
+// Blank returns the record that the leader writes to reserve the witness before its cluster starts
+// using it. The record has this cluster as its Owner, but names no cluster as the lease holder.
 func (c Cluster) Blank(was Record, own Settings) Record {
 	r := was.successor(own)
 	r.Owner = c.ID
-	// Keep the Released state until c's first heartbeat, because the cluster that released the record
+	// Keep the Released state until our first heartbeat, because the cluster that released the record
 	// may still be granting locks without the witness.
 	if was.State == Released {
 		r.State = Released
@@ -92,13 +91,15 @@ func (c Cluster) Blank(was Record, own Settings) Record {
 	return r
 }
 
-// Provisional returns the lease that c's leader runs on after committing that it needs a lease,
-// until it writes its first heartbeat. timeout is the leader's witness timeout. The lease counts
-// from the start of the swap that wrote the blank record.
+// Provisional returns a temporary lease for a leader that is adding the witness. It covers the time
+// between committing that the cluster needs a lease and writing the first heartbeat. The lease
+// counts from the start of the swap that wrote the blank record. The timeout argument is the
+// leader's witness timeout.
 //
-// Invariant: c's first heartbeat is written after this lease starts, with at least this lease's
-// timeouts and, once c is granting locks, at least this lease's ceiling. A candidate that waits out
-// that heartbeat has therefore waited out this lease too.
+// Invariant: the first heartbeat is written after this lease starts, and its timeouts are at least
+// as long as the lease's. Once the cluster is granting locks, the heartbeat's token ceiling is at
+// least as high as the lease's too. A candidate that waits out that heartbeat has therefore also
+// waited out this lease.
 func (c Cluster) Provisional(timeout, sessionTTL time.Duration) Lease {
 	r := Record{Cluster: c.ID, Ceiling: c.LastFence + micros(MinTimeout)}
 	return r.Lease(Timeouts{Timeout: min(timeout, maxProvisional), SessionTTL: sessionTTL})
@@ -114,8 +115,7 @@ func (c Cluster) MayRelease(clock time.Time) bool {
 	return c.Witnessed && grants && uint64(max(0, clock.UnixMicro())) >= c.LastFence
 }
 
-// Released returns the record that c's leader writes over the current record when c stops using the
-// witness.
+// Released returns the record that the leader writes when its cluster stops using the witness.
 func (c Cluster) Released(was Record, own Settings) Record {
 	r := c.Blank(was, own)
 	r.State = Released
@@ -123,15 +123,15 @@ func (c Cluster) Released(was Record, own Settings) Record {
 	return r
 }
 
-// MayRemove reports whether a leader that has no witness configured may commit that c no longer
-// uses one. Such a leader can't update the record, so the record keeps naming c while heartbeats
-// stop. This is only allowed for a durable cluster that is past its grace period, because taking
-// over a durable record normally requires Reform.
+// MayRemove reports whether a leader that has no witness configured may commit that its cluster no
+// longer uses one. Such a leader can't update the record, so the record keeps naming the cluster
+// while heartbeats stop. This is only allowed for a durable cluster that is past its grace period,
+// because taking over a durable record normally requires Reform.
 //
-// That protection has a gap. If c was shut down gracefully and then restarted with no witness
-// configured, the record still says Stopped, and a process without a DataDir may take it over
-// without Reform (Facts.recordNeedsReform). Only the pre-takeover probe prevents this, so if that
-// process can't reach c, both clusters grant locks.
+// That protection has a gap. If the cluster was shut down gracefully and then restarted with no
+// witness configured, the record still says Stopped, and a process without a DataDir may take it
+// over without Reform (Facts.recordNeedsReform). Only the pre-takeover probe prevents this, so if
+// that process can't reach the restarted cluster, both clusters grant locks.
 func (c Cluster) MayRemove(noVoterHasWitness bool) bool {
 	return c.Durable && !c.InGracePeriod && noVoterHasWitness
 }

@@ -97,7 +97,8 @@
 // that it lists every server that could lead, and each of those servers is gone (Facts.allGone). No
 // server can be missing from the list. It must appear in an acknowledged heartbeat before it is
 // added to Raft, it stays listed until its removal is committed, and a heartbeat that the candidate
-// hasn't read makes the candidate's swap fail. There are three kinds of evidence that a server is
+// hasn't read makes the candidate's swap fail. A durable cluster's record is never Complete,
+// because its servers can return from disk. There are three kinds of evidence that a server is
 // gone, and they can be mixed:
 //
 //   - Proof of death (probe.go). A process with a different server ID now holds the server's port
@@ -129,6 +130,10 @@
 // applies. This roll call is only best effort: at Facts.rollCallDeadline the takeover proceeds even
 // if it hasn't passed, unless the pre-takeover probe reaches a running cluster.
 //
+// A running cluster that adds the witness can also replace a record that names another cluster. It
+// doesn't take that cluster over, and has no grace period to follow, so it waits for both W and TTL
+// without a heartbeat first (Cluster.AddStep).
+//
 // Reform permits the takeover of a durable or released record, and shortens neither the wait for W
 // nor the grace period. If the old cluster still needs a lease, a mistaken Reform therefore
 // discards its locks but doesn't create a second holder. A cluster that released or removed the
@@ -146,7 +151,9 @@
 //     that releases the witness ensures this by marking the record Released. Processes that are
 //     restarted with no witness configured can't update the record, so if it shows an in-memory
 //     cluster, a clean shutdown or the state Stopped (see Cluster.MayRemove), a process that still
-//     has the witness and can't reach them may start a second cluster.
+//     has the witness and can't reach them may start a second cluster. So may a process without a
+//     seed list while the record is still blank, which is why a rollout that adds the witness must
+//     keep the seed list.
 //   - Reform is used truthfully: the processes that the operator declares stopped have stopped.
 //   - The clocks of the old servers and holders run at least 80% as fast as those of the candidate
 //     and the new leader. A clock that stops while its machine is suspended breaks this assumption

@@ -34,7 +34,7 @@ type Facts struct {
 
 	MayWrite     bool        // write access is proven: one of our swaps returned no error
 	AbandonedIDs []wire.UUID // this process's earlier server IDs, whose Raft has stopped
-	RollPassed   bool        // a takeover needs a roll call, and the latest one passed
+	RollPassed   bool        // the latest roll call passed; only set if NeedsRollCall is true
 
 	Membership
 	Open             bool // the process's cluster has formed
@@ -82,17 +82,18 @@ func (f Facts) State() State {
 	return Watching
 }
 
-// Decides reports whether the witness alone determines if this process may bootstrap a cluster.
-// With a seed list, the roll call decides instead while the record names no cluster, because a
-// cluster may be running without the witness.
+// Decides reports whether the witness alone determines whether this process may bootstrap a
+// cluster. If the process has a seed list and the record names no cluster, the roll call decides
+// instead, because a cluster may be running without the witness.
 func (f Facts) Decides() bool {
 	isInUse := f.Seen.namesCluster() || f.Now.Before(f.Seen.UnchangedSince.Add(f.foreignRecordDelay()))
 	return f.Settings.NoSeeds || !f.Seen.IsRead() || isInUse
 }
 
-// NeedsRollCall reports whether a takeover should first wait for a roll call to pass. It should
-// after a clean shutdown if the process has a seed list, because a cluster may have started without
-// the witness since then. The wait is best effort, and ends at rollCallDeadline.
+// NeedsRollCall reports whether a takeover should first wait for a roll call to pass. This is the
+// case if the record shows a clean shutdown and the process has a seed list, because a cluster may
+// have started without the witness since that shutdown. The wait is best effort, and ends at
+// rollCallDeadline.
 func (f Facts) NeedsRollCall() bool {
 	return f.Seen.ShowsCleanEnd() && !f.Settings.NoSeeds && !f.namesOwnCluster()
 }

@@ -57,8 +57,8 @@ func (f Facts) mustVerify() bool {
 // NextLeaseRequest returns when the process should next request a Report from its leader. ok is
 // false if it doesn't need one.
 func (f Facts) NextLeaseRequest(last Attempt) (next time.Time, ok bool) {
-	// A departing process has closed its session, which is its link to the leader. The leader may
-	// still be there, and a voter or standby still needs the lease.
+	// A departing process looks leaderless because it has closed its session, but the leader may still
+	// be there. If the process is a voter or a standby, it still needs the lease.
 	mayHaveLeader := f.hasLeader() || f.Leaving && f.MayLead
 	if f.Leads || !f.Open || !mayHaveLeader {
 		return next, false
@@ -73,7 +73,8 @@ func (f Facts) NextLeaseRequest(last Attempt) (next time.Time, ok bool) {
 		return last.Ended.Add(retryBackoff(w)), true
 	case f.MayLead:
 		return last.Began.Add(HeartbeatInterval(w)), true
-	case !f.HasReport() || !f.Report.Witnessed: // the cluster may add the witness later
+	// Keep asking, because the cluster may start using the witness later.
+	case !f.HasReport() || !f.Report.Witnessed:
 		return last.Ended.Add(f.pollDelay(last)), true
 	}
 	return next, false

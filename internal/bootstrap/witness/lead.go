@@ -43,7 +43,7 @@ const (
 	Heartbeat
 )
 
-// NextAction returns what c's leader should do in the next iteration of its heartbeat loop.
+// NextAction returns what the leader should do in the next iteration of its heartbeat loop.
 func (c Cluster) NextAction() LeaderAction {
 	switch {
 	case c.ID.IsZero() || c.Ended:
@@ -54,12 +54,12 @@ func (c Cluster) NextAction() LeaderAction {
 	return Heartbeat
 }
 
-// successor returns the starting point for the record that replaces r. The result names no cluster
-// yet.
+// successor returns the starting point for the record that replaces this one. The result names no
+// cluster yet.
 //
-// Invariant: the ceiling carries over, or a later cluster could reuse fencing tokens. Timeout and
-// SessionTTL don't decrease unless r is a clean shutdown, because a lease or a lock may still
-// depend on them.
+// Invariant: the fencing token ceiling carries over, or a later cluster could reuse tokens. Timeout
+// and SessionTTL don't decrease, because a lease or a lock may still depend on them. They may only
+// decrease if the old record shows a clean shutdown.
 func (r Record) successor(own Settings) Record {
 	next := Record{
 		Ceiling: r.Ceiling, Timeout: own.Timeout, SessionTTL: own.SessionTTL,
@@ -73,15 +73,15 @@ func (r Record) successor(own Settings) Record {
 	return next
 }
 
-// MustRaiseFences reports whether c's leader must advance its fencing tokens past r's ceiling, the
-// upper bound on earlier tokens, before it writes a heartbeat over r. The leader already did so
-// when it added the witness, but while the record remained blank, another cluster may have stored a
-// higher ceiling in it.
+// MustRaiseFences reports whether the leader must advance its fencing tokens past the record's
+// ceiling, the upper bound on earlier tokens, before writing a heartbeat. The leader already
+// advanced them when it added the witness, but another cluster may have raised the ceiling while
+// the record was still blank.
 func (c Cluster) MustRaiseFences(r Record) bool {
 	return c.mayHeartbeat(r) && r.Cluster.IsZero() && r.Ceiling > c.LastFence
 }
 
-// mayHeartbeat reports whether c's leader may replace r with a heartbeat.
+// mayHeartbeat reports whether the leader may replace the given record with a heartbeat.
 //
 // Invariant: a leader never writes a heartbeat over another cluster's record. This is what makes a
 // takeover final. Otherwise the old cluster could regain a lease while its successor is granting
@@ -108,7 +108,8 @@ type HeartbeatInputs struct {
 	// ShrunkAt is when this leader demoted an unresponsive voter in its current term, on the same
 	// clock as the Clock field. It is zero if there was no such demotion.
 	ShrunkAt time.Time
-	// YoungestVoterAge is how long the leader has known every voter, including itself, to be alive.
+	// YoungestVoterAge is the shortest time for which the leader has known any voter, including
+	// itself, to be alive. It is zero if some voter isn't alive.
 	YoungestVoterAge time.Duration
 
 	// TimeoutsStableFor is how long the leader has been using unchanged Timeouts in its current term,
@@ -132,12 +133,13 @@ type Jobs struct {
 type Peer struct {
 	Server
 	Votes bool
-	// SharesLease means that the server runs a library version that gets its lease from the leader.
-	// When such a version leads, it lists each new server in the record before adding it to Raft.
+	// SharesLease means that the server runs a release in which the leader shares its lease with other
+	// servers. A leader that runs such a release also lists each new server in the record before
+	// adding it to Raft.
 	SharesLease bool
 }
 
-// NextHeartbeat returns the heartbeat that c's leader writes over the given current record.
+// NextHeartbeat returns the heartbeat that the leader should write over the current record.
 func (c Cluster) NextHeartbeat(was Record, l HeartbeatInputs) Record {
 	r := was.successor(l.Settings)
 	r.State, r.Cluster = InMemory, c.ID
@@ -167,18 +169,18 @@ func (c Cluster) NextHeartbeat(was Record, l HeartbeatInputs) Record {
 	return c.withJobs(r, l.Jobs)
 }
 
-// withJobs adds the job state to r, a heartbeat of a cluster that is granting locks or about to.
-// Before any job runs, it also deletes the job state that the previous cluster saved at its clean
-// shutdown, because restoring that state twice could repeat a scheduled run.
+// withJobs adds the job state to a heartbeat. It is only called once the cluster is granting locks
+// or about to. The job state that the previous cluster saved at its clean shutdown is deleted
+// before any job runs, because restoring that state twice could repeat a scheduled run.
 func (c Cluster) withJobs(r Record, jobs Jobs) Record {
 	switch {
 	case c.InGracePeriod && r.Jobs != nil:
-		// Restored job state is stored in locks, and those haven't been granted yet. Keep a copy in the
-		// record in case this cluster fails too.
+		// The restored job state will be stored in locks, which haven't been granted yet. Keep a copy in
+		// the record in case this cluster fails too.
 		r.RecentJobs, r.OmittedJobs = r.Jobs, 0
 		r.UnsavedJobs = true
-	// The restored jobs aren't in the cluster's state yet, so keep the predecessor's RecentJobs in
-	// case this cluster fails too.
+	// This cluster hasn't restored the jobs yet, so keep the previous cluster's RecentJobs in case
+	// this one fails too.
 	case c.InGracePeriod:
 	case jobs.IsPending:
 		r.UnsavedJobs = true
@@ -194,9 +196,10 @@ func (c Cluster) withJobs(r Record, jobs Jobs) Record {
 // track the clock in microseconds, and no cluster grants a lock every microsecond. Safety doesn't
 // depend on this estimate, because the lease doesn't cover tokens above the ceiling.
 //
-// The bound is normally one witness timeout, w, ahead of the clock. After a takeover, the tokens
-// are already ahead of the clock, and get only about the duration of a takeover as headroom.
-// Otherwise every crash in a crash loop would push them another witness timeout ahead.
+// The bound is normally one witness timeout ahead of the clock. After a takeover, the tokens are
+// already ahead of the clock, so the bound only exceeds the last token by about the duration of a
+// takeover. If it added a full witness timeout, every crash in a crash loop would push the tokens
+// that much further ahead.
 func (l HeartbeatInputs) ceiling(lastFence uint64, w time.Duration) uint64 {
 	clock := uint64(max(0, l.Clock.UnixMicro()))
 	return max(clock+micros(w), lastFence+micros(max(l.SessionTTL, HeartbeatInterval(w))))
@@ -234,15 +237,16 @@ func (l HeartbeatInputs) servers(was Record) (servers []Server, complete bool) {
 	return servers, complete
 }
 
-// MayEndCleanly reports whether c's last processes may record a clean shutdown once no lock is
-// held. A durable cluster may not, because it will resume from disk. Neither may a cluster in its
-// grace period, because its predecessor's locks may still be held.
+// MayEndCleanly reports whether the cluster's last processes may record a clean shutdown once no
+// lock is held. A durable cluster may not, because it will resume from disk. Neither may a cluster
+// in its grace period, because its predecessor's locks may still be held.
 func (c Cluster) MayEndCleanly() bool {
 	grants := c.Open && !c.InGracePeriod
 	return c.Witnessed && grants && !c.Durable
 }
 
-// MayRecordStop reports whether c's last processes should write a heartbeat with the state Stopped.
+// MayRecordStop reports whether the last processes to leave should mark the record Stopped, to show
+// that a durable cluster is shutting down.
 func (c Cluster) MayRecordStop() bool { return c.Witnessed && c.Durable && !c.InGracePeriod }
 
 // hasEndedCleanly reports whether c's termination may be recorded as a clean shutdown.
@@ -253,8 +257,8 @@ func (c Cluster) MayRecordStop() bool { return c.Witnessed && c.Durable && !c.In
 // just before it.
 func (c Cluster) hasEndedCleanly() bool { return c.Ended && !c.HoldsLocks }
 
-// EndRecord returns the record of c's clean shutdown. No more fencing tokens will be issued, so the
-// record's token ceiling drops to the last token that c granted.
+// EndRecord returns the record to write at a clean shutdown. No more fencing tokens will be issued,
+// so the record's token ceiling drops to the last token that the cluster granted.
 func (c Cluster) EndRecord(was Record, own Settings) Record {
 	r := was.successor(own)
 	r.State, r.Cluster = Ended, c.ID

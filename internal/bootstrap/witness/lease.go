@@ -20,12 +20,13 @@ type Lease struct {
 	SessionTTL time.Duration // the longest TTL for which a session may be renewed
 }
 
-// Lease returns the lease that the writer of r earns once the swap is acknowledged. It counts from
-// the start of the swap. t holds the timeouts that the writer chose, which never exceed those in r.
+// Lease returns the lease that a process earns by writing this record, once the swap is
+// acknowledged. The lease counts from the start of the swap. It uses the timeouts that the writer
+// chose, which never exceed those in the record.
 //
-// Invariant: the lease expires before any candidate finishes waiting. A candidate waits r.Timeout
-// from reading r, which can only happen after the swap started, and the lease is 20% shorter than
-// that to allow for clock drift.
+// Invariant: the lease expires before any candidate finishes waiting. A candidate waits for the
+// record's Timeout after reading the record, and it can only read it after the swap started. The
+// lease is 20% shorter than the timeout to allow for clock drift.
 func (r Record) Lease(t Timeouts) Lease {
 	return Lease{Cluster: r.Cluster, Length: leaseLength(t.Timeout), Ceiling: r.Ceiling, SessionTTL: t.SessionTTL}
 }

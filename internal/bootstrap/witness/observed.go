@@ -52,16 +52,16 @@ type ObservedRecord struct {
 	// Advanced is the last cluster whose heartbeat changed between two consecutive calls. This proves
 	// that the cluster was running, and that it writes to this very record rather than to a copy.
 	Advanced wire.UUID
-	// TookOver is the last cluster that this process saw take over the record, which shows as a new
-	// heartbeat with a higher Takeovers count.
+	// TookOver is the last cluster that this process saw take over the record. A takeover is
+	// recognized by a new heartbeat with a higher Takeovers count.
 	TookOver wire.UUID
-	// RanAfter is a time after which the recorded cluster is known to have been running. If the latest
-	// call showed a new heartbeat, that heartbeat wasn't there for the previous call, so RanAfter is
-	// when the previous call returned. Otherwise it is zero.
+	// RanAfter is a time after which the recorded cluster is known to have been running. It is zero
+	// unless the latest witness call showed a new heartbeat. That heartbeat is newer than the one that
+	// the previous call saw, so RanAfter is set to when the previous call returned.
 	RanAfter time.Time
-	// ForeignRanAfter is the latest time after which a cluster that this process didn't belong to is
-	// known to have been running. When two consecutive calls show different heartbeats of such a
-	// cluster, it is set to the time at which the first call returned. It is never reset.
+	// ForeignRanAfter is like RanAfter, but only covers clusters that this process didn't belong to,
+	// and is never reset. When two consecutive witness calls show different heartbeats from one such
+	// cluster, it is set to when the first of the two calls returned.
 	ForeignRanAfter time.Time
 }
 
@@ -71,7 +71,7 @@ func (s ObservedRecord) IsRead() bool { return !s.At.IsZero() }
 // NeverExisted reports whether the process has never seen a record in the witness.
 func (s ObservedRecord) NeverExisted() bool { return s.isZero() }
 
-// ShowsCleanEnd reports whether the record shows a clean shutdown and hasn't been deleted.
+// ShowsCleanEnd reports whether the record still exists and shows a clean shutdown.
 func (s ObservedRecord) ShowsCleanEnd() bool { return s.HasEnded() && s.Version != "" }
 
 // namesCluster reports whether the record names a cluster, even one that shut down cleanly.
@@ -85,7 +85,7 @@ func (s ObservedRecord) namesAllServers() bool { return s.Complete && s.Version 
 // first and the latest witness call that returned it.
 func (s ObservedRecord) UnchangedFor() time.Duration { return s.At.Sub(s.UnchangedSince) }
 
-// Observe returns s updated with the result of a successful call.
+// Observe returns a copy of the observation, updated with the result of a successful witness call.
 func (s ObservedRecord) Observe(r Result) ObservedRecord {
 	if r.Version == "" {
 		r.Record = s.Record
@@ -130,9 +130,9 @@ func (s ObservedRecord) AfterFailure() ObservedRecord {
 	return s
 }
 
-// showsHeartbeat reports whether r proves that the recorded cluster is running. The first record
-// that a process sees proves nothing, because it may be old or come from a backup that is being
-// restored.
+// showsHeartbeat reports whether a witness call returned a new heartbeat, which proves that the
+// recorded cluster is running. The first record that a process sees proves nothing, because it may
+// be old or come from a backup that is being restored.
 func (s ObservedRecord) showsHeartbeat(r Result) bool {
 	return s.Version != "" && !r.Record.SameHeartbeat(s.Record) && !r.Record.Vacant()
 }

@@ -44,7 +44,8 @@ func checkText(name, text string, most int) error {
 	return nil
 }
 
-// Lacks reports whether r lists s, but with a missing or outdated PlatformIdentity.
+// Lacks reports whether the record lists the given server with a missing or outdated
+// PlatformIdentity.
 func (r Record) Lacks(s Server) bool {
 	named, isNamed := r.server(s.ID)
 	return isNamed && named.Platform != s.Platform
@@ -58,8 +59,8 @@ type TerminationReports struct {
 	Terminated []wire.UUID
 }
 
-// With returns t plus a termination report for one of r's servers. It drops any reports that were
-// collected for a different heartbeat.
+// With returns a copy of the reports, plus one for the given server. It drops any reports that
+// weren't collected for the given record's heartbeat.
 func (t TerminationReports) With(r Record, server wire.UUID) TerminationReports {
 	if !t.Beat.SameHeartbeat(r) {
 		t = TerminationReports{Beat: r}
@@ -89,10 +90,11 @@ func (f Facts) isReportedTerminated(s Server) bool {
 }
 
 // ServersToCheck returns the recorded servers that the process should query the platform about now.
-// needsEach is true for a surviving member of the recorded cluster, for which every single
-// termination is useful to know. Any other process can only act if all of the servers are gone, so
-// it stops querying at the first one that isn't. This reduces the load that a large fleet puts on
-// the platform.
+//
+// needsEach is true if this process is itself a server in the record, and so benefits from learning
+// of each termination. Any other process can only act if all of the servers are gone, so it stops
+// querying at the first one that isn't. This reduces the load that a large fleet puts on the
+// platform.
 func (f Facts) ServersToCheck() (servers []Server, needsEach bool) {
 	if !f.terminationsCount() {
 		return nil, false

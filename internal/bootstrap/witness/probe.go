@@ -20,14 +20,14 @@ import (
 // Facts.allGone). Only a tombstone or a kernel-level proof of death establishes that (see
 // rules/liveness.go), although a platform's termination report is accepted in place of a proof.
 
-// provesGone reports whether the probe response proves that s can never lead again: its process
-// either died, or abandoned the cluster and took a new server ID.
+// provesGone reports whether the probe response proves that the given server can never lead again:
+// its process either died, or abandoned the cluster and took a new server ID.
 //
-// Invariant: the response was obtained after the read that returned s. Otherwise it could carry the
-// process's old ID, and we would declare its current one dead.
+// Invariant: the response was obtained after the server was read from the record. An earlier
+// response could carry the process's old ID, and we would declare its current one dead.
 //
-// That can still happen to a process that has taken over but not yet bootstrapped, because its
-// Claim records the ID that it is about to adopt. This is safe, because it can't grant a lock
+// A process that has taken over but not yet bootstrapped can still be mistaken for dead, because
+// its Claim records the ID that it is about to adopt. This is safe, because it can't grant a lock
 // before writing a heartbeat. Either that heartbeat makes our swap fail, or our swap makes the
 // heartbeat fail. See tests/model/founder.pml.
 func provesGone(a rules.TakeoverStatus, s Server) bool {

@@ -81,7 +81,7 @@ type Record struct {
 type Server struct {
 	Name, Addr string
 	ID         wire.UUID        // zero if the server may be running an older release
-	Proof      wire.Proof       // kernel resources it holds, for a proof of death; or zero
+	Proof      wire.Proof       // the server's kernel resources, for proving its death; or zero
 	Platform   PlatformIdentity // zero if unknown
 	Left       bool             // tombstone: the server will never lead again
 }

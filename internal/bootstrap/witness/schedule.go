@@ -10,14 +10,16 @@ import (
 // This file defines the intervals and timeouts for all witness calls. A leader must call often
 // enough to keep its lease, but a large fleet must not overload the witness.
 
-// Intervals are fractions of the witness timeout, W, up to a cap. Beyond the cap, a longer W goes
-// entirely toward riding out longer witness outages. The longest outage that goes unnoticed is the
-// 0.8 W lease minus three delays of up to one heartbeat interval each: the age of the last
-// heartbeat, the age of the next leader's copy of the lease, and one hung call. With W = 20 s, that
-// is 16 s − 3 × 2.5 s = 8.5 s.
+// The heartbeat interval and the retry backoff are fractions of the witness timeout, W, up to a
+// cap. Increasing W beyond that point only lets the cluster ride out longer witness outages.
+//
+// A lease lasts 0.8 W, but three delays of up to one heartbeat interval each can use part of it:
+// the age of the last heartbeat, the age of the next leader's copy of the lease, and one hung call.
+// What remains is the longest outage that goes unnoticed. With W = 20 s, that is 16 s − 3 × 2.5 s =
+// 8.5 s.
 const (
-	beatPart  = 8  // the heartbeat interval is W/8
-	retryPart = 32 // the backoff after a failed call is W/32
+	beatPart  = 8  // the heartbeat interval is 1/8 of the witness timeout
+	retryPart = 32 // the backoff after a failed call is 1/32 of the witness timeout
 	maxBeat   = 5 * time.Second
 
 	// challengeHeartbeats is how many heartbeat intervals a leader gets to write a heartbeat after a
@@ -34,14 +36,14 @@ const (
 	// pollInterval is the delay between calls while a process waits for something to change. It
 	// doesn't scale with the witness timeout, because the change can happen at any time.
 	pollInterval = time.Second
-	// proofInterval replaces pollInterval for the few processes that are collecting proof that the old
-	// servers are dead, in order to take over early. They go back to pollInterval once that looks
-	// unlikely to succeed. It is short because the surviving servers take only about a second to
-	// abandon their cluster, which proves them gone.
+	// proofInterval replaces pollInterval for the few processes that are trying to take over early by
+	// proving that the old servers are dead. They go back to pollInterval once a proof looks unlikely.
+	// The interval is short because a surviving server counts as gone once it abandons its cluster,
+	// which takes only about a second.
 	proofInterval = 250 * time.Millisecond
-	// jitterPerProcess is how much each process in the fleet adds to the maximum random delay between
-	// a leaderless process's reads. The fleet then averages fewer than 100 reads per second, until the
-	// jitter reaches its cap of half the witness timeout.
+	// jitterPerProcess spreads out the reads of processes that have no leader. The maximum random
+	// delay between reads is this value times the number of processes, capped at half the witness
+	// timeout. Below that cap, the whole fleet averages fewer than 100 reads per second.
 	jitterPerProcess = 20 * time.Millisecond
 	// maxLifetime caps how long a hung call runs before it is cancelled. It leaves a database driver
 	// time to try several hosts.
@@ -62,8 +64,8 @@ func (r Record) WriterInterval(w time.Duration) time.Duration {
 
 func retryBackoff(w time.Duration) time.Duration { return min(w/retryPart, pollInterval) }
 
-// Timeout returns the witness timeout in effect: the recorded cluster's, or this process's own if
-// the record is vacant.
+// Timeout returns the witness timeout in effect. This is the value in the record, or this process's
+// configured value if the record gives no cluster a lease.
 func (f Facts) Timeout() time.Duration {
 	if f.Seen.Vacant() {
 		return f.Settings.Timeout
@@ -85,17 +87,21 @@ func (f Facts) MayOverlap() bool { return f.Leads || f.Leaving }
 // a response that arrives before the Lifetime timeout is still used.
 type Limits struct{ Wait, Lifetime time.Duration }
 
-// CallLimits returns the limits for the next call. lastTook is the duration of the last successful
-// call. The wait scales with it, so that a witness that is merely slow isn't treated as failing.
+// CallLimits returns the limits for the next witness call, given the witness timeout W, the
+// duration of the last successful call, and the time left on the lease (0 if there is no lease).
 //
-// A slow database server may also die, so the wait leaves half of leaseLeft for retries, unless a
-// single call needs that time. leaseLeft is 0 if there is no lease.
+// The wait grows with the duration of the last call, so that a witness that is merely slow isn't
+// treated as failing. A slow database server may also die, so the wait leaves half of the remaining
+// lease for retries, unless a single call needs that time.
 //
-// A call may outlive its wait, and a late acknowledgement still counts. With W = 20 s, a leader
-// therefore keeps its lease even if calls take 4 s. A newly elected leader may need four calls for
-// its first heartbeat, so it can only tolerate 2 s. A dead idle connection costs the leader one
-// wait, or about one heartbeat interval. However, if calls were taking over 6 s just before, the
-// wait is so long that grants may stall for a few seconds.
+// A call may outlive its wait, and a late acknowledgement still counts. For example, with W = 20 s:
+//
+//   - A leader keeps its lease even if calls take 4 s.
+//   - A newly elected leader can only tolerate 2 s per call, because its first heartbeat may need
+//     four calls.
+//   - A dead idle connection costs the leader one wait, or about one heartbeat interval. If calls
+//     were taking over 6 s just before, the wait is so long that grants may stall for a few
+//     seconds.
 func CallLimits(w, lastTook, leaseLeft time.Duration) Limits {
 	lifetime := min(2*w, maxLifetime)
 	patience := 2 * lastTook
@@ -109,10 +115,10 @@ func CallLimits(w, lastTook, leaseLeft time.Duration) Limits {
 	return Limits{Wait: min(wait, lifetime), Lifetime: lifetime}
 }
 
-// Single adjusts the limits for a witness call that must not overlap with other calls. It shortens
-// the call's lifetime, so that a dead connection is replaced sooner. The argument is the number of
-// preceding calls that timed out. Each of those doubles the lifetime, so that calls to a slow
-// witness eventually succeed.
+// Single returns the limits for a witness call that must not overlap with other calls. It shortens
+// the call's lifetime, so that a dead connection is replaced sooner. The lifetime then doubles for
+// each preceding call that timed out, up to l.Lifetime, so that calls to a slow witness eventually
+// succeed.
 func (l Limits) Single(expired int) Limits {
 	lifetime := 2 * l.Wait
 	for range expired {
@@ -128,9 +134,9 @@ func (f Facts) Watches() bool { return f.MayLead || !f.hasLeader() }
 // Attempt describes the most recent iteration of a non-leader's loop that reads the record or
 // requests the lease.
 type Attempt struct {
-	Cluster      wire.UUID        // the process's cluster when the round started
-	Platform     PlatformIdentity // the process's platform identity when the round started
-	RollPassed   bool             // the roll call had already passed when the round started
+	Cluster      wire.UUID        // the process's cluster when the attempt began
+	Platform     PlatformIdentity // the process's platform identity when the attempt began
+	RollPassed   bool             // the roll call had already passed when the attempt began
 	Began, Ended time.Time
 	Failed       bool
 	Jitter       float64 // random, from 0 to 1
@@ -149,8 +155,8 @@ func (f Facts) NextRead(last Attempt) (next time.Time, ok bool) {
 	switch {
 	case f.Leads || !f.Watches():
 		return next, false
-	// Raft stopped hearing from the leader after our last read. Read again soon, because the wait for
-	// a takeover counts from the first read that returns the last heartbeat.
+	// Raft stopped hearing from the leader after our last read. Read again soon, because the countdown
+	// to a takeover only starts once we have read the leader's final heartbeat.
 	case last.Began.Before(f.LeaderSilent):
 		return f.LeaderSilent.Add(proofInterval), true
 	case f.hasLeader() && f.Failing:

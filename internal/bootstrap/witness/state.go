@@ -8,13 +8,14 @@ import "slices"
 // That cluster's leader renews its lease by rewriting the record, which is called a heartbeat.
 // Other processes may add a challenge or a tombstone, neither of which renews the lease.
 
-// RecordState describes the recorded cluster, and so determines what a successor may do.
+// RecordState is the state of the cluster in the record. It determines what a cluster that wants to
+// replace it may do.
 type RecordState uint8
 
 // The record's states. Change.IsLegal defines the transitions between them.
 const (
-	Blank    RecordState = iota // no cluster is named; the Owner, if any, is adding the witness
-	Released                    // no cluster is named; the Owner runs without the witness
+	Blank    RecordState = iota // no cluster is named; Record.Owner, if set, is adding the witness
+	Released                    // no cluster is named; Record.Owner runs without the witness
 	InMemory                    // the named cluster has no locks on disk
 	Durable                     // the named cluster has granted locks that are on disk
 	Stopped                     // the named cluster is durable, and all its processes are leaving
@@ -44,11 +45,11 @@ type Transition uint8
 const (
 	NoTransition Transition = iota // nothing is written
 
-	Reserving  // a cluster starts adding the witness: Cluster.Blank
-	Beating    // the leader writes a heartbeat: Cluster.NextHeartbeat
-	Releasing  // a cluster stops using the witness: Cluster.Released
-	Ending     // a cluster records its clean shutdown: Cluster.EndRecord
-	TakingOver // a candidate swaps in a new cluster: Claim.Record
+	Reserving  // a cluster starts adding the witness (see Cluster.Blank)
+	Beating    // the leader writes a heartbeat (see Cluster.NextHeartbeat)
+	Releasing  // a cluster stops using the witness (see Cluster.Released)
+	Ending     // a cluster records its clean shutdown (see Cluster.EndRecord)
+	TakingOver // a process replaces the recorded cluster with a new one (see Claim.Record)
 
 	Challenging   // a candidate announces a takeover; the next heartbeat cancels it
 	MarkingAsLeft // a process adds tombstones; see tombstones.go

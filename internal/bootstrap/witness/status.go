@@ -11,8 +11,9 @@ type Status struct {
 	// InUse means that the record names this process's cluster. It is false during a rolling update
 	// that adds the witness, and while the process has no cluster.
 	InUse bool
-	// Watching means that the fields below are up to date. They are if this process is the leader, has
-	// no leader, or is a voter or standby and so receives the values from its leader.
+	// Watching means that the fields below are up to date. This is the case on the leader, on a
+	// process that has no leader, and on voters and standbys, which receive the values from their
+	// leader.
 	Watching    bool
 	LastSuccess time.Time     // when the last successful call returned, or zero
 	LeaseLeft   time.Duration // how long this process could lead without another call
@@ -72,16 +73,17 @@ func (f Facts) expectedTakeover() time.Time {
 	case wait == ForOwnTakeover:
 		at, _ := f.TakeoverAt()
 		return at
-	// This process can't take over. But any process that can has seen the same heartbeats, so estimate
-	// that process's takeover time from our own observations.
+	// Another process has to take over. It has seen the same heartbeats as we have, so estimate the
+	// time from our own observations.
 	case wait == ForOtherTakeover && !f.recordNeedsReform():
 		return f.leaseExpiry()
 	}
 	return time.Time{}
 }
 
-// sharesRecord reports whether the process has seen another cluster's heartbeats in the record, and
-// either leads its own cluster without the witness or can't join the recorded cluster.
+// sharesRecord reports whether another cluster appears to be using this process's record. That is
+// the case if the process has seen the other cluster's heartbeats, and is either leading its own
+// cluster without the witness or unable to join the other one.
 func (f Facts) sharesRecord() bool {
 	if f.Leads {
 		goesOnWithout := f.HasGranted && !f.Witnessed

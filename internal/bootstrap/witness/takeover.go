@@ -50,9 +50,12 @@ const (
 	HasLeader
 	// NotObserved means that the process has never read the record.
 	NotObserved
-	// RollCallDecides means that a cluster may be running without the witness. Either the record is
-	// vacant and the process belongs to a cluster, or the record names no cluster and the process has
-	// a seed list.
+	// RollCallDecides means that the record can't rule out a cluster that runs without the witness, so
+	// the roll call of the seed addresses decides whether to start a new one. This happens in two
+	// cases:
+	//
+	//   - The record gives no cluster a lease, and the process belongs to a cluster.
+	//   - The record names no cluster, and the process has a seed list.
 	RollCallDecides
 	// NamesOtherCluster means that the process belongs to a cluster other than the recorded one. The
 	// record then says nothing about whether the process's own cluster has stopped. This doesn't apply
@@ -91,8 +94,8 @@ func (f Facts) blocker() TakeoverBlocker {
 // protects a cluster that keeps its locks even without heartbeats. A durable cluster can recover
 // them from disk, and a cluster that released the record keeps granting without it.
 func (f Facts) recordNeedsReform() bool {
-	// Reform makes a process abandon its cluster. If the process is in a formed cluster now, any
-	// confirmation was therefore about an earlier cluster, and doesn't count.
+	// An operator's confirmation doesn't count if the process is in a formed cluster. Reform makes a
+	// process abandon its cluster, so the confirmation must have been about an earlier one.
 	isConfirmed := f.ReformConfirmed && !f.Open
 	// Stopping every process and restarting without a DataDir is how an operator switches to in-memory
 	// mode, so losing the locks is intended. This assumes that the stopped cluster hasn't resumed
@@ -126,10 +129,11 @@ func (f Facts) waitingSince() time.Time {
 }
 
 // rollCallDeadline returns when a process that found a clean shutdown in the record stops waiting
-// for its roll call to pass, and may take over regardless. The roll call is thus only a best-effort
-// check for a cluster that runs without the witness. Unresponsive seed addresses wouldn't block a
-// takeover after a crash either. No lease is outstanding, so there is no need to sit out a long
-// witness timeout, and the delay is capped at one SessionTTL.
+// for its roll call to pass, and may take over regardless.
+//
+// The roll call is only a best-effort check for a cluster that runs without the witness, and a
+// takeover after a crash doesn't wait for unresponsive seed addresses either. The delay is capped
+// at one SessionTTL, because after a clean shutdown there is no lease to wait out.
 func (f Facts) rollCallDeadline() time.Time {
 	return f.waitingSince().Add(min(f.Settings.Timeout, f.Settings.SessionTTL))
 }
@@ -148,9 +152,12 @@ func (f Facts) challengeTime() time.Time {
 	return f.leaseExpiry().Add(f.foreignRecordDelay() - f.challengeWindow())
 }
 
-// TakeoverAt returns when the process may take over if the record doesn't change, or else what
-// blocks the takeover. A proof that the old servers are dead can bring the takeover forward.
-// Writing the challenge late delays it, because the leader still gets its full time to respond.
+// TakeoverAt returns when the process may take over, assuming that the record doesn't change. If
+// the process must not take over, it returns the reason instead.
+//
+// The takeover can happen sooner if the old servers are proven dead. It happens later if the
+// challenge that announces it is written late, because the leader always gets its full time to
+// respond.
 func (f Facts) TakeoverAt() (time.Time, TakeoverBlocker) {
 	if veto := f.blocker(); veto != NoBlocker {
 		return time.Time{}, veto
@@ -160,8 +167,8 @@ func (f Facts) TakeoverAt() (time.Time, TakeoverBlocker) {
 		at = later(at, f.rollCallDeadline())
 	}
 	if s := f.Seen; f.needsChallenge() && s.Challenged {
-		// If one of our witness calls failed, restart the leader's time to respond to the challenge,
-		// because the leader's calls may have failed too.
+		// Count the leader's time to respond to the challenge from when our witness calls last started
+		// working, if that is later. While our calls were failing, the leader's may have failed too.
 		at = later(at, later(s.ChallengedSince, s.WorksSince).Add(f.challengeWindow()))
 	}
 	return at, NoBlocker
@@ -214,14 +221,14 @@ func (c Claim) isOpen() bool { return !c.Cluster.IsZero() && !c.Bootstrapped }
 // over a cluster that has granted locks since.
 func (c Claim) ReusableFor(s ObservedRecord) bool { return c.isOpen() && c.BaseVersion == s.Version }
 
-// Record returns the record that this takeover writes over the current one. Unless the founder has
-// a DataDir, the new record is Complete, so the next takeover can use a fast path even if the
-// founder dies right away.
+// Record returns the record that this takeover writes over the current one. Unless this process has
+// a DataDir, the server list is marked Complete. The next takeover can then skip the wait for the
+// lease by proving this process gone, even if it dies right away.
 //
-// Timeout is reset to the founder's own, because no earlier lease can still be used. The ceiling
-// carries over. SessionTTL doesn't decrease unless the replaced record shows a clean shutdown,
-// because earlier locks may still be held, and this cluster may itself be replaced during its grace
-// period.
+// Timeout is reset to this process's own, because no earlier lease can still be used. The upper
+// bound on fencing tokens carries over. SessionTTL only decreases if the replaced record shows a
+// clean shutdown. Otherwise earlier locks may still be held, and the new cluster may itself be
+// replaced before they expire.
 func (c Claim) Record(was Record, own Settings) Record {
 	own.Server.ID = c.Server
 	r := was.successor(own)

@@ -46,10 +46,15 @@ func (l HeartbeatInputs) Timeouts(was Record) Timeouts {
 	return t
 }
 
-// affordsLongTimeout reports whether no single failure could force a takeover to wait for the full
-// witness timeout. The platform must know every server. It can't vouch for processes on a dead
-// machine, so a majority of the voters must also survive the loss of any one machine. An expected
-// replacement is counted as a voter on a machine of its own. Zones are ignored.
+// affordsLongTimeout reports whether LongTimeout is acceptable, because no single failure could
+// force a takeover to wait that long. Two conditions must hold:
+//
+//   - Every server has a platform ID, so that the platform can report its termination.
+//   - A majority of the voters survives the loss of any one machine, because the platform can't
+//     confirm that the processes on a dead machine have stopped.
+//
+// The expected replacement for a missing voter counts as a voter on a machine of its own. Zones are
+// ignored.
 func (l HeartbeatInputs) affordsLongTimeout(was Record) bool {
 	mostOnOne := 0
 	byMachine := make(map[string]int)
@@ -80,10 +85,11 @@ func (l HeartbeatInputs) voters() int {
 	return count
 }
 
-// voterMissingSince returns the demotion time of a voter that is still awaiting replacement, or
-// zero. The result is stored as Record.ShrunkAt. It is zero unless the previous record already has
-// LongTimeout, so an expected replacement can preserve that timeout but never causes a switch to
-// it.
+// voterMissingSince returns when a voter that is still awaiting replacement was demoted, or zero if
+// there is none. The result is stored as Record.ShrunkAt.
+//
+// It also returns zero unless the previous record already has LongTimeout. An expected replacement
+// can thus keep the timeout long, but never makes it long.
 func (l HeartbeatInputs) voterMissingSince(was Record) time.Time {
 	since := later(was.ShrunkAt, l.ShrunkAt)
 	// Use the absolute value, because the time may come from an earlier leader whose clock was ahead.
@@ -99,10 +105,11 @@ func (l HeartbeatInputs) voterMissingSince(was Record) time.Time {
 // the current record's full Timeout, by which time every lease with the old values has expired. It
 // also waits for the end of the grace period, when earlier clusters' locks have expired.
 //
-// Waiting for the recorded Timeout is enough even if the old SessionTTL is longer, because this
-// cluster's sessions are waited out before l.SessionTTL drops at all. l.SessionTTL is the longer of
-// the cluster's current and previous TTL (raftfsm.FSM.SessionTTL), and the leader only discards the
-// previous TTL after waiting for it to elapse (reconcileTTL in membership/ttl.go).
+// Waiting for the recorded Timeout is enough even if the old SessionTTL is longer, because
+// l.SessionTTL doesn't drop until this cluster's sessions no longer rely on the old value. It is
+// the longer of the cluster's current and previous TTL (raftfsm.FSM.SessionTTL), and the leader
+// only discards the previous TTL after that much time has passed (reconcileTTL in
+// membership/ttl.go).
 func (c Cluster) recordedTimeouts(was Record, l HeartbeatInputs) Timeouts {
 	t := l.Timeouts(was)
 	if l.TimeoutsStableFor >= was.Timeout && !c.InGracePeriod && !l.HasOldMember {

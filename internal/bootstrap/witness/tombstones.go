@@ -17,8 +17,8 @@ import (
 // uses its lease. The only sources are KnownGone and GoneAfterLeaving, never a probe response or a
 // termination report. See marks.pml and founder.pml in tests/model.
 
-// MarkAsLeft returns the change that adds tombstones for the given servers. It returns the zero
-// Change if each of them either has one already or isn't listed in r.
+// MarkAsLeft returns the change that marks the given servers as gone in r. It skips servers that
+// are already marked or aren't listed, and returns the zero Change if that leaves none.
 func (r Record) MarkAsLeft(ids ...wire.UUID) (c Change) {
 	r.Servers = slices.Clone(r.Servers)
 	for i, s := range r.Servers {
@@ -34,9 +34,9 @@ func (r Record) MarkAsLeft(ids ...wire.UUID) (c Change) {
 // abandoned server IDs, and earlier processes whose port or DataDir it now holds.
 func (f Facts) KnownGone() (gone []wire.UUID) {
 	for _, s := range f.Seen.Servers {
-		// A recorded server that holds the same port and DataDir as we do (the same Proof) is this very
-		// process under another server ID, not a predecessor. Don't declare it gone, because the record
-		// may already list the ID that we are about to take.
+		// A recorded server with the same Proof as ours is this very process under another server ID, not
+		// an earlier process. Don't declare it gone, because the record may already list the ID that we
+		// are about to take.
 		isPredecessor := s.Proof != f.Settings.Server.Proof && provesGone(f.TakeoverStatus(withoutLease), s)
 		if isPredecessor || slices.Contains(f.AbandonedIDs, s.ID) {
 			gone = append(gone, s.ID)
@@ -52,9 +52,9 @@ func (f Facts) GoneAfterLeaving() []wire.UUID {
 	return append(f.KnownGone(), f.Settings.Server.ID, f.Claim.Server)
 }
 
-// MayBeNamed reports whether this process may have servers to mark as gone when it leaves. It may
-// if the record could list one of its server IDs, or an earlier process that held its port or
-// DataDir, without a tombstone.
+// MayBeNamed reports whether the record may list a server that this process should mark as gone
+// when it leaves. That could be one of its own server IDs, or an earlier process that held its port
+// or DataDir. Servers that are already marked don't count.
 func (f Facts) MayBeNamed() bool {
 	return f.Claim.ReusableFor(f.Seen) || f.Seen.MarkAsLeft(f.GoneAfterLeaving()...).Transition != NoTransition
 }
@@ -77,10 +77,12 @@ func (f Facts) owesTombstones() bool {
 	return f.Settings.MayVote && f.isLeaderless() && f.Tombstones(nil).Transition != NoTransition
 }
 
-// PresumedGone returns the servers that have a tombstone or a termination report. After two missed
-// heartbeats, it adds those that are in the local Raft configuration but not in the record, because
-// they were removed without this process noticing. A survivor abandons its cluster if these servers
-// don't respond and no majority is left without them.
+// PresumedGone returns the servers that the record marks as gone, or that the platform has reported
+// as terminated. After two missed heartbeats, it also includes servers that are in the local Raft
+// configuration but not in the record, because they were removed without this process noticing.
+//
+// A surviving server abandons its cluster if these servers don't respond and the rest can't form a
+// majority.
 func (f Facts) PresumedGone() (gone []wire.UUID) {
 	for _, id := range f.Configuration {
 		if _, isNamed := f.Seen.server(id); !isNamed && f.namesOwnCluster() && f.hasMissedTwoHeartbeats() {

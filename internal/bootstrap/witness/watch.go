@@ -4,9 +4,10 @@ package witness
 // partitioned process may find that its cluster has been replaced, and a new process may have no
 // addresses to contact except those in the record.
 
-// IsReplaced reports whether the process must abandon Seen.Before.Cluster, the cluster that it
-// belonged to when its last call started (giveup.ReplacedInWitness). gossipShowsOther means that
-// gossip knows a member of the recorded cluster.
+// IsReplaced reports whether the record shows that the process's cluster was replaced, so that the
+// process must abandon it. The cluster in question is Seen.Before.Cluster, which the process
+// belonged to when its last witness call started. The argument says whether gossip knows a member
+// of the recorded cluster.
 func (f Facts) IsReplaced(gossipShowsOther bool) bool {
 	own := f.Seen.Before
 	user := f.Seen.OwningCluster()
@@ -14,8 +15,8 @@ func (f Facts) IsReplaced(gossipShowsOther bool) bool {
 	switch {
 	case !belongsToOther:
 		return false
-	// We still have a leader, and that leader must have a lease. If the record that we read names
-	// another cluster, it is therefore not the record that our leader uses.
+	// We still have a leader, and it must hold a lease from a record that names our cluster. The
+	// record that we read names another cluster, so it can't be the one that our leader uses.
 	case f.hasLeader() && !f.Leads:
 		return false
 	// Our cluster needs a lease, and can never get one again now that the record belongs to another
@@ -23,13 +24,14 @@ func (f Facts) IsReplaced(gossipShowsOther bool) bool {
 	case own.Witnessed:
 		return true
 	}
-	// A process that restarted from its log may not know that its cluster needs a lease. But the
-	// record could also be a leftover from an earlier use, or belong to another service with a
-	// different secret, so require evidence that the other cluster is both running and reachable.
+	// A process that restarted from its log may not know that its cluster needs a lease, so it may
+	// have been replaced too. However, the record could also be left over from an earlier use, or
+	// belong to another service with a different secret. Require evidence that the other cluster is
+	// both running and reachable.
 	return f.SeesForeignCluster() && !f.Leads && gossipShowsOther
 }
 
-// Step is what a process does after reading the record and possibly swapping it.
+// Step is what a process does next, after reading the record and making any write that was due.
 type Step uint8
 
 // The possible results of Facts.AfterRead.
@@ -49,8 +51,8 @@ func (f Facts) AfterRead() Step {
 		return Stay
 	case f.neverReachedRecord() && f.Now.Sub(f.LeaderLost) >= f.Timeout():
 		// The record doesn't name our cluster, so no takeover will ever unblock us. Abandoning the
-		// cluster is as safe as restarting, because the next one is still subject to the roll call or the
-		// record.
+		// cluster is as safe as restarting the process, because the roll call or the record still decides
+		// whether a new cluster may start.
 		return StartAgain
 	case !f.Seen.Vacant():
 		return FindServers
@@ -71,7 +73,7 @@ func (f Facts) NeedsReform() bool {
 	return f.recordNeedsReform() && (f.Seen.State == Released || f.Seen.UnchangedFor() >= f.challengeWindow())
 }
 
-// WaitReason explains how the witness is involved in a process's wait for a leader.
+// WaitReason is the witness-related reason, if any, why a process is still waiting for a leader.
 type WaitReason uint8
 
 // The possible results of Facts.WaitReason.

@@ -14,9 +14,10 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// This file commits whether a cluster uses its witness, which a rolling update can add or remove.
-// The record and the Raft log can't be updated atomically, so safety depends on the order of the
-// two writes. witness/adding.go explains that order and makes the decisions.
+// This file makes a cluster start or stop using its witness, as happens when a rolling update adds
+// or removes one. Each change writes both the record and the Raft log. The two writes can't be
+// atomic, so safety depends on their order. witness/adding.go explains that order and makes the
+// decisions.
 
 // addIfReady runs one iteration of the leader's loop for a cluster that doesn't use the witness
 // yet, and makes the cluster start using it if possible.
@@ -100,15 +101,18 @@ func (w *Witness) add(ctx context.Context, term *leader.Term, seen witness.Obser
 	return nil
 }
 
-// SetWitness commits whether the leader needs a lease.
+// SetWitness commits a Raft entry that turns the cluster's use of the witness on or off. While it
+// is on, the leader needs a witness lease.
 func SetWitness(ctx context.Context, term *leader.Term, on bool) error {
 	term.RaiseFormat(raftfsm.WitnessVersion)
 	_, err := term.Propose(ctx, raftfsm.SetWitness{Term: term.Number, On: on})
 	return err
 }
 
-// PrepareFirstGrant performs the witness action that must precede a new cluster's first grant. The
-// caller passes the observed record from which it computed the grace period and the action.
+// PrepareFirstGrant gets the witness ready for a new cluster's first grant. It adds the witness if
+// p says so, advances the fencing tokens, and writes a heartbeat. It does nothing if p is
+// rules.NoPreparation. The given record must be the one from which the caller computed the grace
+// period and p.
 func (w *Witness) PrepareFirstGrant(ctx context.Context, term *leader.Term, p rules.WitnessAction, judged witness.ObservedRecord) error {
 	if p == rules.NoPreparation {
 		return nil
@@ -130,12 +134,12 @@ func (w *Witness) PrepareFirstGrant(ctx context.Context, term *leader.Term, p ru
 }
 
 // coverFences advances a new cluster's fencing tokens past those of all earlier clusters, restores
-// their jobs, and writes a heartbeat.
+// those clusters' jobs, and writes a heartbeat.
 //
-// Invariant: both the advance and the heartbeat precede the first grant. The old ceiling bounds
-// every earlier token, so starting above it keeps tokens increasing across clusters. The heartbeat
-// then moves the ceiling above the new tokens, so that the next takeover can do the same. See the
-// FENCES cases of tests/model/takeover.pml.
+// Invariant: the tokens are advanced and the heartbeat is written before the first grant. The
+// record's Ceiling is an upper bound on every earlier token, so starting above it keeps tokens
+// increasing across clusters. The heartbeat then raises Ceiling above the new tokens, so that the
+// next takeover can do the same. See the FENCES cases of tests/model/takeover.pml.
 func (w *Witness) coverFences(ctx context.Context, term *leader.Term) error {
 	if !w.heartbeats.isAboutToGrant(term.Leadership()) {
 		if err := term.RaiseFences(ctx, w.LastSeen().Ceiling); err != nil {
@@ -169,12 +173,14 @@ func (w *Witness) CheckRelease(term *leader.Term) error {
 	return w.Failure()
 }
 
-// Release makes term's cluster stop using the witness, so that processes without one may vote.
+// Release makes term's cluster stop using the witness, so that processes without one may vote. It
+// marks the record as released, and then commits the change to the Raft log.
 //
-// Invariant: the release is acknowledged before the commit, and no heartbeat is written between the
-// two. Otherwise the record would name a cluster that needs no lease, and a candidate could take
-// over while it is granting. The call lock keeps heartbeats out, and ctx must last as long as term
-// so that we don't drop that lock with the commit still in flight.
+// Invariant: the store acknowledges that write before the commit, and no heartbeat is written
+// between the two. Otherwise the record would name a cluster that needs no lease, and another
+// process could take over while that cluster is granting locks. Holding the call lock prevents
+// heartbeats. ctx must last as long as term, so that we don't drop that lock with the commit still
+// in flight.
 func (w *Witness) Release(ctx context.Context, term *leader.Term) error {
 	if err := w.CheckRelease(term); err != nil {
 		return err

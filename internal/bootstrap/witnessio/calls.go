@@ -40,8 +40,8 @@ type callState struct {
 	mayWrite        bool          // write access is proven: a swap returned no error
 	longestTakeover time.Duration // the largest Timeout + SessionTTL seen in a record
 
-	loadErr error // set if the last call was a Load that failed
-	swapErr error // the last Swap's error; cleared once any process's swap has worked
+	loadErr error // the last call's error, if that call was a failed Load
+	swapErr error // the last Swap's error; cleared once a swap by any process succeeds
 	// cause is the last error that the store returned since calls started failing. It is more
 	// informative than our own timeout error, but may arrive much later.
 	cause   error
@@ -77,7 +77,7 @@ type call struct {
 	ended        chan error // receives the result; buffered
 
 	// Once the call is in a callList, callList.mu guards the fields below. The call stays in the list
-	// until both of these flags are false.
+	// until inStore and pending are both false.
 	number  uint64 // the call's sequence number in the list
 	inStore bool   // the store's method hasn't returned, whether or not ctx is done
 	pending bool   // the Witness still counts the call as running; cleared after ctx is done
@@ -170,8 +170,8 @@ func (w *Witness) invalidateSeen() {
 	w.calls.upToDate = false
 }
 
-// await blocks until the call finishes, the given channel is closed, ctx is done or the call's wait
-// limit passes. In the last case, it records the call as failed but leaves it running.
+// await blocks until the call finishes, the given channel is closed, ctx is done, or c.limits.Wait
+// has passed. If that limit passes first, await records the call as failed but leaves it running.
 func (w *Witness) await(ctx context.Context, c *call, enough <-chan struct{}) error {
 	timer := time.NewTimer(c.limits.Wait)
 	defer timer.Stop()
@@ -193,12 +193,13 @@ func (w *Witness) await(ctx context.Context, c *call, enough <-chan struct{}) er
 	return w.fail(c, fmt.Errorf("%s has not returned within %v", name, c.limits.Wait), callStillRuns)
 }
 
-// forgetDurations is called when a call times out. It clears the remembered call durations, which
-// lengthen the wait for a slow store, so that later calls use the short default wait. The slow
-// database server may have died, and a connection pool then hands out each of its dead idle
-// connections before it opens a new one, each costing a full wait. If the server is merely slow,
-// its late response restores the duration. A remembered duration is kept if it is at least as long
-// as the wait that just timed out, because the timeout doesn't contradict it.
+// forgetDurations resets the remembered durations of earlier calls after a timeout, so that later
+// calls go back to the short default wait. It keeps any duration that is at least as long as the
+// wait that just timed out, because the timeout doesn't contradict it.
+//
+// A long wait is costly if a slow database server has died: a connection pool hands out all of its
+// dead idle connections before it opens a new one, and each costs a full wait. If the server is
+// merely slow, its late response sets the duration again.
 func (w *Witness) forgetDurations(waited time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -358,9 +359,9 @@ func (w *Witness) fail(c *call, err error, kind failureKind) error {
 	return err
 }
 
-// storeFailure saves the error of a failed call, unless the call is outdated: another call has
-// delivered the record since it started, and calls of its kind (Load or Swap) aren't failing. It
-// reports whether a warning should be logged.
+// storeFailure saves the error of a failed call, and reports whether a warning should be logged. It
+// ignores the error if another call has returned the record since this one started, unless calls to
+// the same method (Load or Swap) are already failing.
 func (w *Witness) storeFailure(c *call, err error, hasEnded bool) (warningDue bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

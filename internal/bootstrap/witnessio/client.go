@@ -79,8 +79,8 @@ func (c *Client) swap(cl *call, version string, r witness.Record, done func(Repl
 		next, swapped, err := c.Store.Swap(base.WithRiskReport(ctx, func(text string) { risk = text }), c.Group, version, data)
 		isRefused := err == nil && !swapped
 		// A store can report that its settings risk losing writes, which we log as a warning. Ignore that
-		// report if the swap was rejected. Every new process makes a rejected swap to test its write
-		// access, so each would otherwise log the warning.
+		// report if the swap was rejected. Otherwise every new process would log the warning, because it
+		// tests its write access with a swap that is meant to be rejected.
 		if !isRefused {
 			c.recordRisk(risk)
 		}

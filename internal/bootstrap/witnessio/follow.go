@@ -45,9 +45,10 @@ func (w *Witness) followOnce() error {
 	return w.verifyWriting()
 }
 
-// verifyRecord reads the record until it sees a new heartbeat from the cluster whose leader sent
-// the report. If too many reads fail to find a heartbeat that the leader wrote, this process has
-// the wrong witness, and verifyRecord shuts the node down with an error.
+// verifyRecord checks that this process uses the same witness as its leader, by reading the record
+// until it sees a new heartbeat from the leader's cluster. If too many reads miss a heartbeat that
+// the leader is known to have written, the witness is the wrong one, and verifyRecord shuts the
+// node down with an error.
 func (w *Witness) verifyRecord(report witness.Report) (err error) {
 	for misses := 0; err == nil && w.Facts().LacksHeartbeat(); misses++ {
 		if err := w.withCallLock(w.ctx, func() error { return w.readAndReconcile(w.ctx) }); err != nil {
@@ -61,8 +62,8 @@ func (w *Witness) verifyRecord(report witness.Report) (err error) {
 			return nil
 		}
 		report, err = w.requestLease(afterHeartbeat)
-		// If the leader couldn't write a new heartbeat, the next read would find none even in the right
-		// witness. Stop here, so that such a read doesn't count as evidence of a wrong witness.
+		// Stop if the leader couldn't write a new heartbeat. The next read would find none even in the
+		// right witness, and must not count as evidence that we have the wrong one.
 		if !report.HeartbeatAcked {
 			break
 		}
@@ -121,8 +122,8 @@ func (w *Witness) MayOpenSession() bool {
 }
 
 // listsVerifiedMember reports whether the seed list contains another member of this process's
-// cluster that has verified the record. Other processes of a cloned service never qualify, because
-// they are unverified too.
+// cluster that has verified its witness. If this process belongs to a cloned service, the other
+// clones on its seed list never qualify, because they are unverified too.
 func (w *Witness) listsVerifiedMember() bool {
 	listed := w.peers.ConfiguredAddresses()
 	own := w.host.Identity().Cluster

@@ -15,8 +15,8 @@ import (
 // starts after a given point.
 type heartbeatState struct {
 	// A send on either channel asks Lead for an early heartbeat. Both have a buffer of one.
-	urgent    chan struct{} // the heartbeat starts immediately
-	requested chan struct{} // rate-limited by witness.MinRequestedInterval
+	urgent    chan struct{} // starts the heartbeat immediately
+	requested chan struct{} // starts it subject to witness.MinRequestedInterval
 
 	mu           sync.Mutex // guards the fields below
 	begun, acked uint64
@@ -42,13 +42,13 @@ func (b *heartbeatState) begin() uint64 {
 }
 
 // choose records the term and timeouts of the heartbeat with the given number. It returns how long
-// the term had been using those timeouts when that heartbeat began, which is
-// witness.HeartbeatInputs.TimeoutsStableFor.
+// the term had been using those timeouts when that heartbeat began (see
+// witness.HeartbeatInputs.TimeoutsStableFor).
 //
-// Invariant: the start time that the caller passes precedes the heartbeat's barrier commit. The
-// commit only proves that this term was still leading up to that point. Afterwards, another leader
-// may be renewing sessions with longer timeouts, so counting that time could lower the record's
-// timeouts too soon.
+// Invariant: the caller takes the start time before it commits the heartbeat's Raft barrier. The
+// barrier only proves that this term was still leading until the commit. After that, another leader
+// may be renewing sessions with longer timeouts, so counting any later time could lower the
+// record's timeouts too soon.
 func (b *heartbeatState) choose(number uint64, began time.Time, term wire.Leadership, times witness.Timeouts) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -86,8 +86,8 @@ func (b *heartbeatState) state() (begun, acked uint64, onAck <-chan struct{}) {
 	return b.begun, b.acked, b.onAck
 }
 
-// isAboutToGrant reports whether the leader has advanced the fencing tokens in term, in preparation
-// for the cluster's first grant.
+// isAboutToGrant reports whether the given term has already advanced the fencing tokens in
+// preparation for the cluster's first grant.
 func (b *heartbeatState) isAboutToGrant(term wire.Leadership) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

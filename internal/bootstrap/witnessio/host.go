@@ -60,17 +60,18 @@ type Host interface {
 	// Reconcile acts on a record that was just read. It abandons this process's cluster if f shows
 	// that another cluster has replaced it.
 	Reconcile(ctx context.Context, f witness.Facts) error
-	// Inquire runs the pre-takeover probe. It returns the responses from all known processes,
-	// including r's servers and this process itself.
+	// Inquire probes all known processes before a takeover, and returns their responses. This includes
+	// the servers listed in r and this process itself.
 	Inquire(r witness.Record) []rules.TakeoverStatus
 	// HurryRecovery makes a leaderless process probe its voters immediately.
 	HurryRecovery(ctx context.Context) error
 
-	// Bootstrap starts the cluster that this process swapped into the record. It obtains that
-	// cluster's IDs by calling useClaim just beforehand, on the goroutine that changes the Identity.
+	// Bootstrap starts the new cluster that this process wrote to the record in a takeover. Just
+	// beforehand, it calls the given function to get the new cluster ID and server ID. That call runs
+	// on the goroutine that updates the process's Identity.
 	Bootstrap(useClaim func() witness.Claim) error
-	// FindServers introduces some of r's servers to gossip, so that this process can join their
-	// cluster.
+	// FindServers contacts some of the servers listed in r through gossip, so that this process can
+	// join their cluster.
 	FindServers(r witness.Record)
 	// GiveUpUnrecorded abandons the given cluster because it lost its leader before the witness record
 	// ever named it.
@@ -81,7 +82,7 @@ type Host interface {
 type Identity struct {
 	Server  wire.UUID
 	Cluster wire.UUID // zero if the process knows no cluster
-	Open    bool      // Cluster is known to have formed
+	Open    bool      // true if the cluster is known to have formed
 }
 
 // Node owns this process's goroutines and leadership term. Package node documents the methods.

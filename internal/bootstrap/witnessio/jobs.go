@@ -10,15 +10,16 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Every heartbeat carries the job state. To produce it, a new leader has to decode every job, as
-// does any leader when all jobs run at midnight. With thousands of jobs in a busy process this
-// takes seconds, and the lease can't wait that long.
+// Every heartbeat carries the state of the jobs. Computing that state can mean decoding every job,
+// either because the leader is new or because all jobs have just run, at midnight for example. With
+// thousands of jobs in a busy process this takes seconds, and the lease renewal can't wait that
+// long.
 //
-// The jobs are therefore read on a separate goroutine. If it is slow, the heartbeat carries an
-// older state. This is safe because the next cluster always treats this state as possibly stale.
+// The jobs are therefore read on a separate goroutine. If the read is slow, the heartbeat carries
+// an older state. This is safe because the next cluster always treats this state as possibly stale.
 
 // maxJobsWait is how long a heartbeat waits for the job state. It is a tenth of the shortest
-// heartbeat interval, and long enough to compare the keys of thousands of jobs.
+// heartbeat interval, which is enough time to check thousands of jobs for changes.
 const maxJobsWait = witness.MinTimeout / 80
 
 // jobReader reads the job state for one term's heartbeats. The call lock guards its fields.
@@ -32,8 +33,8 @@ type jobReader struct {
 // jobsForHeartbeat returns the latest job state that the leader has read in term. The caller must
 // hold the call lock.
 func (w *Witness) jobsForHeartbeat(term *leader.Term) witness.Jobs {
-	// Check whether jobs are being restored before taking the view of the cluster's state. In that
-	// order, a finished restore is always included in the view.
+	// Check for a restore in progress before taking the view. If the restore has finished, the view is
+	// then sure to include the restored jobs.
 	isRestoring := w.node.IsRestoringJobs()
 	view := term.View()
 	if isRestoring || view.InGracePeriod() {

@@ -141,9 +141,9 @@ func (w *Witness) awaitHeartbeat(ctx context.Context, term *leader.Term, request
 // leader is about to add.
 //
 // Invariant: a server is listed in an acknowledged heartbeat before it is added to Raft. Otherwise
-// a candidate could prove all listed servers dead and take over early, while the unlisted one goes
-// on leading. An earlier heartbeat doesn't count, because it may have collected its servers before
-// the leader chose this one. See tests/model/names.pml.
+// another process could prove all listed servers dead and take over early, while the unlisted one
+// goes on leading. A heartbeat that started before this call doesn't count, because its server list
+// may predate the decision to add the new server. See tests/model/names.pml.
 func (w *Witness) NameServers(ctx context.Context, term *leader.Term) error {
 	if !term.View().Witnessed() {
 		return nil
@@ -185,8 +185,8 @@ func (w *Witness) heartbeat(ctx context.Context, term *leader.Term) error {
 			return write{}, err
 		}
 		// Invariant: a server stays in the record until its removal is committed, because until then it
-		// could still lead. The barrier comes after gatherLeader, so any removal that gatherLeader saw is
-		// committed by the time we write.
+		// could still lead. confirmedCluster commits a Raft barrier after gatherLeader has listed the
+		// servers, so any removal reflected in that list is committed by the time we write.
 		c, err := confirmedCluster(ctx, term)
 		if err != nil {
 			return write{}, err
@@ -202,9 +202,9 @@ func (w *Witness) heartbeat(ctx context.Context, term *leader.Term) error {
 	})
 }
 
-// confirmedCluster commits a barrier, and returns the state of term's cluster. A leader calls it
-// between reading and writing the record, so that a deposed leader can't overwrite the next
-// leader's heartbeat.
+// confirmedCluster commits a Raft barrier to confirm that term is still leading, and returns the
+// cluster's state. A leader calls it between reading and writing the record, so that a deposed
+// leader can't overwrite the next leader's heartbeat.
 func confirmedCluster(ctx context.Context, term *leader.Term) (witness.Cluster, error) {
 	err := term.Barrier(ctx)
 	return clusterOf(term.View()), err
@@ -225,8 +225,8 @@ func (w *Witness) gatherLeader(term *leader.Term) (witness.HeartbeatInputs, erro
 	roles, _ := w.raft.Roles()
 	l.WantedVoters = view.Voters()
 	l.YoungestVoterAge = youngestVoterAge(roles, members)
-	// Read the time of the last voter demotion only after reading the servers' roles. That time is set
-	// before the roles change, so we never see a demotion without its timestamp.
+	// Read the time of the last voter demotion after reading the roles. A demotion sets that time
+	// before it changes the role, so we never see a demoted voter without the time.
 	if at := w.membership.ShrunkAt(term); !at.IsZero() {
 		l.ShrunkAt = l.Clock.Add(-time.Since(at))
 	}

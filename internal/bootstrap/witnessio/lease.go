@@ -74,12 +74,12 @@ func (l *Lease) Remaining(cluster wire.UUID) witness.Lease {
 // Left returns the time until cluster's lease expires, or 0 if there is none.
 func (l *Lease) Left(cluster wire.UUID) time.Duration { return l.Remaining(cluster).Length }
 
-// Covers reports whether cluster's leader may currently grant the fencing token fence and renew
-// sessions for ttl.
+// Covers reports whether the lease currently allows the cluster's leader to grant the given fencing
+// token and to renew sessions for the given TTL.
 //
-// Invariant: a leader that needs a lease reports nothing that this check doesn't cover (see
-// leader.Lease). Each comparison matches one step of a takeover: the successor waits out the
-// expiry, then waits out SessionTTL, and then starts its tokens above the ceiling.
+// Invariant: a leader that needs a lease only reports a commit if this check passes (see
+// leader.Lease). Each comparison matches one step of a takeover: the new cluster waits for the
+// lease to expire, then waits for SessionTTL, and then starts its tokens above Ceiling.
 func (l *Lease) Covers(cluster wire.UUID, fence uint64, ttl time.Duration) bool {
 	h := l.held.Load()
 	if h == nil || h.Cluster != cluster {

@@ -11,7 +11,8 @@ import (
 )
 
 // This file limits concurrent calls to the store, because every hung call ties up a connection to a
-// store that is already struggling. witness.Facts.MayOverlap decides who may overlap calls.
+// store that is already struggling. witness.Facts.MayOverlap decides which processes may run
+// several calls at once.
 
 // awaitCallSlot returns nil once the next call may start. It returns an error if the process may
 // not overlap calls and an earlier one is still hanging.
@@ -63,8 +64,8 @@ type callList struct {
 	calls []*call    // oldest first
 }
 
-// enter adds c to the list, and reports whether c may proceed to the store. It may not if too many
-// earlier calls are hanging there.
+// enter adds c to the list, and reports whether c may call the store. It returns false if too many
+// earlier calls have yet to return.
 func (l *callList) enter(c *call) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -84,7 +85,7 @@ func (l *callList) leave(c *call) {
 	l.dropFinished()
 }
 
-// earlier returns the number of calls that started before c and are still inside the store.
+// earlier returns the number of calls that started before c and haven't returned from the store.
 func (l *callList) earlier(c *call) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()

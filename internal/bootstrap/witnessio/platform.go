@@ -70,9 +70,9 @@ func (w *Witness) locate() {
 	}
 }
 
-// PlatformZone returns the zone that this process gossips as gossip.Meta.PlatformZone, given its
-// Config.Zone. A Config.Zone other than the machine's name was chosen by the user, and overrides
-// the zone that the platform reports.
+// PlatformZone returns the value to gossip as gossip.Meta.PlatformZone: the zone that the platform
+// reports, or 0 if the user chose a zone. The given Config.Zone counts as the user's choice if it
+// is set and differs from the machine's name.
 func (w *Witness) PlatformZone(configured gossip.FailureDomain) gossip.FailureDomain {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -123,8 +123,9 @@ func (w *Witness) queryPlatform() {
 	_ = base.Sleep(w.ctx, base.ProbeTimeout, done)
 }
 
-// collectTerminations queries the platform about the given servers of r, and saves the termination
-// reports. Unless needsEach is set, it stops at the first server that isn't reported as terminated.
+// collectTerminations asks the platform whether each of the given servers has terminated, and
+// records those that have. It stops at the first server that isn't reported as terminated, unless
+// the caller needs an answer for each one.
 func (w *Witness) collectTerminations(r witness.Record, servers []witness.Server, needsEach bool) {
 	for _, s := range servers {
 		isGone, err := w.platform.Gone(w.ctx, s.Platform)

@@ -37,7 +37,8 @@ const reportFields = 10
 // members. A leader that has had no successful call sends this value.
 const maxReportedAge = 365 * 24 * time.Hour
 
-// encodeReport encodes times as durations, so that clocks needn't be synchronized.
+// encodeReport encodes the response to a lease request. Times are sent as durations, so that clocks
+// needn't be synchronized.
 func encodeReport(report witness.Report, now time.Time) []byte {
 	w := wire.NewWriter()
 	millis := func(d time.Duration) { w.Int(max(0, d.Milliseconds())) } // rounded down

@@ -52,8 +52,8 @@ func (w *Witness) EndCleanly(ctx context.Context) {
 }
 
 // endingCluster is like clusterOf, but also sets HoldsLocks if any session holds a lock. A detached
-// lock belongs to its session while that session lives, and counts until then. One that has
-// outlived its session doesn't count, and is lost with the cluster.
+// lock only counts while its session is alive. One that has outlived its session is lost with the
+// cluster.
 func endingCluster(view *raftfsm.View) witness.Cluster {
 	c := clusterOf(view)
 	view.EachHolder("", true, func(g raftfsm.GrantInfo) bool {
@@ -63,16 +63,16 @@ func endingCluster(view *raftfsm.View) witness.Cluster {
 	return c
 }
 
-// cleanEnd is a cluster termination that this process committed, and may record as a clean
-// shutdown.
+// cleanEnd holds what this process needs to record a clean shutdown in the witness, after it has
+// committed the cluster's termination to the Raft log.
 type cleanEnd struct {
 	cluster witness.Cluster
 	jobs    []byte
 }
 
-// HandleEnd handles wire.CallEnd. If this process is leaving too and no process holds a lock, it
-// terminates the cluster and records a clean shutdown. A durable cluster only records that it is
-// stopping.
+// HandleEnd handles a member's request to terminate the cluster (wire.CallEnd). If this leader is
+// shutting down too and no process holds a lock, it terminates the cluster and records a clean
+// shutdown. For a durable cluster, it only records that the cluster is stopping.
 func (w *Witness) HandleEnd(ctx context.Context, term *leader.Term) error {
 	if err := term.Barrier(ctx); err != nil {
 		return err
@@ -117,10 +117,12 @@ func (w *Witness) recordEnd(ctx context.Context) error {
 	return nil
 }
 
-// WriteLast makes the final write for a process that leaves without being removed from the cluster,
-// so that a takeover needn't wait for its lease. It records the clean shutdown if there is one, and
-// otherwise writes tombstones, which mark servers as gone. It waits for a slow witness until ctx is
-// done, but at least for the given duration. If the store returns an error, it stops trying.
+// WriteLast updates the record when a process leaves without being removed from the cluster, so
+// that a takeover needn't wait for its lease. It records the cluster's clean shutdown if there was
+// one, and otherwise marks servers as gone.
+//
+// If the witness is slow, WriteLast waits until ctx is done or the given duration has passed,
+// whichever is later. If the store returns an error, it gives up.
 func (w *Witness) WriteLast(ctx context.Context, least time.Duration) {
 	if !w.IsConfigured() || w.cfg.HasDataDir {
 		return

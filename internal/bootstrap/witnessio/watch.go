@@ -11,11 +11,11 @@ import (
 // uses it to find the cluster, and takes over if that cluster is gone. witness/takeover.go and
 // witness/watch.go make the decisions.
 //
-// A leaderless process can't tell whether a cluster is running somewhere out of reach, but the
-// record can: it keeps changing for as long as a leader renews its lease.
+// On its own, a leaderless process can't tell whether a cluster is running somewhere out of reach.
+// The record reveals this, because it keeps changing for as long as a leader renews its lease.
 
-// Watch reads the record at startup, and then whenever witness.Facts.NextRead is due. It blocks
-// until the node shuts down.
+// Watch reads the record at startup, and then at the times that witness.Facts.NextRead returns. It
+// blocks until the node shuts down.
 func (w *Witness) Watch() {
 	if !w.IsConfigured() {
 		return
@@ -52,9 +52,9 @@ func (w *Witness) watchOnce() error {
 	return nil
 }
 
-// planTakeover returns the change to write over the given observed record: a takeover if one is
-// allowed. Otherwise it returns whichever is due of marking servers as gone (tombstones) and
-// announcing a takeover (a challenge).
+// planTakeover returns the change to write over the given observed record. In order of preference,
+// it takes over, marks servers as gone, or announces a takeover. It returns the zero Change if none
+// of these is due.
 func (w *Witness) planTakeover(was witness.ObservedRecord) witness.Change {
 	// Invariant: the decision is based on the very version that the swap replaces, even if a late
 	// result updates the observed record in the meantime. The swap then fails if any heartbeat was

@@ -42,7 +42,7 @@ type Witness struct {
 	jobReader    atomic.Pointer[jobReader] // reads jobs for the latest term's heartbeats; or nil
 
 	mu           sync.Mutex     // guards the fields below
-	calls        callState      // what calls to the store have shown
+	calls        callState      // the results and errors of calls to the store
 	claim        witness.Claim  // the latest takeover attempt
 	report       witness.Report // the latest report from a leader
 	location     Location       // zero until the platform has responded
@@ -83,15 +83,16 @@ func (w *Witness) settings() witness.Settings {
 	}
 }
 
-// Gather collects the inputs for package witness. If f.Failing is set, failure is the cause.
+// Gather collects the facts on which package witness bases its decisions. If witness calls are
+// failing, it also returns their error.
 //
 // It reads the clock before anything else. If the process is paused partway through, f.Now is then
 // too early rather than too late, so a takeover can't appear due before it is.
 func (w *Witness) Gather() (f witness.Facts, failure error) {
 	f, failure = w.gatherOwn()
 	w.host.AddFacts(&f)
-	// If the session has never reached a leader, a zero LeaderLost only means that it hasn't started
-	// looking yet. Treat the process as leaderless since startup.
+	// A zero LeaderLost normally means that the process has a leader. If it has never connected to
+	// one, it just hasn't started looking yet, so treat it as leaderless since startup.
 	if f.LeaderLost.IsZero() && !w.peers.EverConnected() {
 		f.LeaderLost = w.began
 	}
@@ -187,8 +188,8 @@ func textOf(err error) string {
 	return err.Error()
 }
 
-// repeat runs the given function again and again until the node shuts down. Before each run, it
-// waits until the time that the scheduling callback returns.
+// repeat runs a function repeatedly until the node shuts down. The second callback returns the time
+// of the next run, or false if none is needed yet.
 func (w *Witness) repeat(round func() error, due func(witness.Facts, witness.Attempt) (time.Time, bool), last witness.Attempt) {
 	for {
 		changed := w.node.Changed()
@@ -208,7 +209,7 @@ func (w *Witness) repeat(round func() error, due func(witness.Facts, witness.Att
 	}
 }
 
-// attempt runs the given function once, and returns its timing and outcome.
+// attempt runs the given function once, and returns a witness.Attempt with its timing and outcome.
 func attempt(f witness.Facts, round func() error) witness.Attempt {
 	err := round()
 	return witness.Attempt{

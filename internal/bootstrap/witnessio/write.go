@@ -22,7 +22,7 @@ var (
 // write is a change that a process wants to make. The zero value changes nothing.
 type write struct {
 	witness.Change
-	times        witness.Timeouts // the timeouts of the resulting lease; zero means as configured
+	times        witness.Timeouts // the resulting lease's timeouts; if zero, the configured ones
 	acknowledged func()           // if not nil, called when the store acknowledges the swap
 }
 
@@ -31,9 +31,10 @@ type write struct {
 // time.
 //
 // Invariant: replace extends the lease only if the write is a new heartbeat or a takeover, and the
-// store acknowledged it. The lease counts from before the call, because a candidate may read the
-// write and start its wait before the call returns. A challenge or a tombstone confers no lease,
-// because it doesn't restart that wait. See tests/model/lease.pml.
+// store acknowledged it. The lease counts from before the call, because another process may read
+// the write and start its countdown to a takeover before the call returns. Announcing a takeover or
+// marking a server as gone confers no lease, because neither restarts that countdown. See
+// tests/model/lease.pml.
 func (w *Witness) replace(ctx context.Context, was witness.ObservedRecord, next write) error {
 	if next.Transition == witness.NoTransition {
 		return nil

@@ -93,7 +93,7 @@ func (b *Backend) ConfirmGone(ctx context.Context, operator string, gone []strin
 // has stopped.
 func (b *Backend) runInBackground(ctx context.Context, what string, act func() error, release func()) error {
 	result := make(chan error, 1)
-	started := b.host.Go(func() { // bounded by act's own timeouts
+	started := b.host.Go(func() { // exits when the action returns or times out
 		var err error
 		defer func() { result <- err }()
 		defer release()
@@ -126,13 +126,15 @@ func (b *Backend) reformFor(operator string, gone []string) error {
 	return nil
 }
 
-// reformError matches diagnose.ErrConflict but doesn't use its message, "nothing was changed",
-// because a failed reform may already have taken effect on some members.
+// reformError wraps the error of a failed reform, and matches diagnose.ErrConflict. It omits
+// ErrConflict's message, "nothing was changed", because the reform may already have taken effect on
+// some members.
 type reformError struct{ error }
 
 func (reformError) Is(target error) bool { return target == diagnose.ErrConflict }
 
-// Reform calls bootstrap.Driver.Reform and records the event.
+// Reform reforms the cluster without the named processes (see bootstrap.Driver.Reform). On success,
+// it adds an event to the dashboard's history.
 func (b *Backend) Reform(ctx context.Context, gone []string) error {
 	err := b.bootstrap.Driver.Reform(ctx, gone)
 	if err == nil {

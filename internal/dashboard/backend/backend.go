@@ -25,7 +25,7 @@ type Config struct {
 	Name, Group string
 	Instance    wire.UUID
 	Addr        string // the address that peers dial
-	Dir         string // the DataDir, or ""
+	Dir         string // the data directory, or "" if there is none
 	Zone        string // "" if it is not known
 	Expect      int
 	NoSeeds     bool // the process has no Peers and no Discover
@@ -89,18 +89,19 @@ type Backend struct {
 	witnessOutage atomic.Pointer[diagnose.WitnessOutage] // the last completed outage
 
 	served        *cache[diagnose.Overview] // the overview that HTTP clients get
-	built         *cache[[]byte]            // the encoded facts that this process serves as leader
+	built         *cache[[]byte]            // the leader's encoded response to requests for facts
 	servers       *cache[[]serverFacts]     // responses from the voters and standbys
 	prefixes      *cache[[]diagnose.Prefix]
 	severityCache *cache[int] // the verdict's severity, for the leader's metrics
 
-	// These semaphores limit concurrent listings. The first covers key and job listings on the process
-	// that serves the HTTP request, and the second covers key listings on the leader. They are
-	// separate because a request to the leader's own dashboard needs both.
+	// These semaphores limit concurrent listings: fetching limits those on the process that serves the
+	// HTTP request, and building limits key listings on the leader. They are separate because a
+	// request to the leader's own dashboard needs both.
 	fetching, building semaphore
 	acting             semaphore // limits concurrent job triggers, pauses and resumes
 
-	// lastFromLeader is the last overview received from a leader. It is guarded by served.slot.
+	// lastFromLeader is the last overview received from a leader. It is guarded by the lock of the
+	// overview cache (served.slot).
 	lastFromLeader diagnose.Overview
 	shown          atomic.Pointer[diagnose.Overview] // the latest overview built for HTTP clients
 	reforming      atomic.Bool

@@ -19,8 +19,8 @@ import (
 // user code, so it could be arbitrarily long.
 const maxWitnessError = 1000
 
-// bootstrapParts adapts package bootstrap, which knows which cluster this process is in, and why
-// that cluster grants no locks.
+// bootstrapParts gives the dashboard access to the state in package bootstrap, such as which
+// cluster this process is in and what is keeping that cluster from granting locks.
 type bootstrapParts struct{ bootstrap.Parts }
 
 func (a bootstrapParts) isFormed() bool                  { return a.Identity.Open() }
@@ -54,7 +54,8 @@ func (a bootstrapParts) addRollCallBlocker(v *diagnose.Facts) {
 	if !v.Resumes {
 		v.Unaccounted = advice.Gone(roll, false)
 	}
-	// Unresponsive addresses don't block a cluster that is resuming.
+	// A cluster that is resuming, rather than newly formed, is only blocked if the roll call finds
+	// another cluster. Unresponsive addresses don't block it.
 	if obstacle := roll.Blocker(); !v.Resumes || obstacle == rules.OtherCluster {
 		v.RollCallBlocker = advice.Obstacle(obstacle, roll, v.At.Sub(v.Leader.Since))
 	}

@@ -60,9 +60,9 @@ func (b *Backend) WatchDials() {
 	}
 }
 
-// check dials the voters that haven't been reached recently, and returns those that have now failed
-// two consecutive dials. We heard from those voters between the two dials, so they are neither dead
-// nor paused.
+// check dials the voters that haven't been reached recently, and returns those for which two dials
+// in a row have failed. It only dials voters that we have heard from since the previous check, so
+// the ones it returns are neither dead nor paused.
 func (c *dialCheck) check() (undialable []diagnose.Undialable) {
 	maps.DeleteFunc(c.reachedAt, func(_ wire.UUID, at time.Time) bool { return time.Since(at) >= redialAfter })
 	due := slices.DeleteFunc(c.votersHeardSince(c.ended), func(m gossip.Member) bool {
@@ -87,8 +87,8 @@ func (c *dialCheck) check() (undialable []diagnose.Undialable) {
 }
 
 // votersHeardSince returns the other voters that this process has heard from since the given time.
-// On the leader, it adds a promotable process for each voter that is missing. A follower only hears
-// from its leader, and a client hears from no voter.
+// A follower only hears from its leader, and a client hears from no voter. If the leader has heard
+// from fewer voters than the cluster wants, it fills the gap with processes that could be promoted.
 func (b *Backend) votersHeardSince(since time.Time) []gossip.Member {
 	if term := b.host.Term(); term != nil {
 		voters := b.bootstrap.latestInstances(slices.Collect(maps.Keys(b.bootstrap.voters())))
@@ -109,7 +109,7 @@ func (b *Backend) votersHeardSince(since time.Time) []gossip.Member {
 // has heard from since the given time. We ignore their gossip state, because gossip also depends on
 // dialing them.
 func (b *Backend) candidatesHeardSince(term *leader.Term, since time.Time, n int) (candidates []gossip.Member) {
-	if n <= 0 { // listing the members is expensive in a large fleet
+	if n <= 0 { // avoid listing the members, which is expensive in a large fleet
 		return nil
 	}
 	for _, m := range b.membership.Members() {

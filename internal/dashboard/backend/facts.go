@@ -128,7 +128,8 @@ func (b *Backend) addServers(v *diagnose.Facts, term *leader.Term, committed uin
 		}
 		row.State = diagnose.Failed
 		row.Since = v.At.Add(-silent)
-		// The member may have failed before this term began, in which case only gossip knows when.
+		// If the member failed before this leader's term began, only gossip knows the time of the
+		// failure.
 		if !gossip.IsLive(m) && !m.Since.IsZero() && m.Since.Before(row.Since) {
 			row.Since = m.Since
 		}
@@ -167,7 +168,7 @@ type serverFacts struct {
 
 	// Mistakes describes the server's settings that are valid but probably mistyped.
 	Mistakes []string `json:"Mistakes,omitempty"`
-	// Certificate warns that the server's certificate has expired or will soon, or is "".
+	// Certificate holds a warning if the server's certificate has expired or will soon.
 	Certificate string `json:"Certificate,omitempty"`
 
 	Undialable []diagnose.Undialable `json:"Undialable,omitempty"`
@@ -184,7 +185,7 @@ func (b *Backend) ownFacts() serverFacts {
 func (b *Backend) queryServers(ctx context.Context, followers []gossip.Member) []serverFacts {
 	ctx, cancel := context.WithTimeout(ctx, serverFactsTimeout)
 	defer cancel()
-	var mu sync.Mutex // guards all
+	var mu sync.Mutex // guards the slice below
 	all := []serverFacts{b.ownFacts()}
 	b.peers.ForEach(followers, func(m gossip.Member) {
 		// Any non-empty body requests serverFacts. v0.1.0 ignores the body and replies with a duration.
@@ -259,7 +260,8 @@ func (b *Backend) localFacts(probed advice.Outage) diagnose.Facts {
 		v.Waiting = last.Waiting
 		v.Jobs, v.MoreJobs = last.Jobs, last.MoreJobs
 	}
-	// Mark the voters that failed our probe as failed now, because gossip takes seconds to notice.
+	// List the voters that didn't respond to our probe as failed, without waiting the seconds that
+	// gossip takes to notice.
 	for _, m := range probed.Missing {
 		if !m.Restarted && !m.Candidate && !m.Rejects {
 			v.Members = append(v.Members, diagnose.Member{Name: m.Name, Addr: m.Addr, Role: diagnose.Voter, State: diagnose.Failed, Since: m.Since})
@@ -270,8 +272,8 @@ func (b *Backend) localFacts(probed advice.Outage) diagnose.Facts {
 	return v
 }
 
-// addLocks adds the totals and the contended keys to v, excluding job records and jobs that are
-// waiting to run.
+// addLocks adds the lock totals and the contended keys to v. It leaves out the locks that store job
+// records, and doesn't count jobs that are waiting to run as waiters.
 func addLocks(v *diagnose.Facts, state *raftfsm.View, now time.Time) {
 	n := state.Counters()
 	waiting, ofSingletons := jobs.Waiting(state)
@@ -340,7 +342,7 @@ func addMembers(v *diagnose.Facts, members []membership.Member) {
 	v.Members = append(v.Members, clients[:min(len(clients), maxClients)]...)
 }
 
-// addLiveMember adds m to each of v's problem lists that applies to it.
+// addLiveMember records a live member's problems, such as an old version or a hung disk.
 func addLiveMember(v *diagnose.Facts, m gossip.Member, newestFormat uint64, anyWitness bool) {
 	if m.Format < newestFormat {
 		v.Old = append(v.Old, m.Name)
@@ -358,8 +360,8 @@ func addLiveMember(v *diagnose.Facts, m gossip.Member, newestFormat uint64, anyW
 	addWitnessProblems(v, m)
 }
 
-// onePerName drops the earlier instance of a voter that has restarted. Without a leader,
-// membership.Manager.Members lists that instance after the current one.
+// onePerName drops the earlier instance of a voter that has restarted. When there is no leader,
+// membership.Manager.Members lists both instances, with the current one first.
 func onePerName(members []membership.Member) []membership.Member {
 	return slices.CompactFunc(members, func(a, b membership.Member) bool { return a.Name == b.Name })
 }

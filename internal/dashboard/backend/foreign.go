@@ -13,11 +13,11 @@ import (
 // still show the dead voters as live members of another cluster. The dashboard and Status therefore
 // only report a process once it has responded to a probe and confirmed that it is in that cluster.
 
-// conflictCheckEach is multiplied by the fleet size to get refreshConflicts' interval. The interval
-// has to scale, because every process may be dialing the same few addresses.
+// refreshConflicts waits conflictCheckEach per known process between checks. The interval grows
+// with the number of processes, because they may all be dialing the same few addresses.
 const conflictCheckEach = 100 * time.Millisecond
 
-// conflictCheck is the result of probeForeignMembers.
+// conflictCheck records which processes a probe confirmed to be in another cluster, and when.
 type conflictCheck struct {
 	at        time.Time
 	confirmed []gossip.Member
@@ -44,9 +44,9 @@ func (b *Backend) refreshConflicts() {
 	}
 }
 
-// probeForeignMembers starts probing a sample of the processes that gossip places in another
-// cluster, with the given timeout. The caller must call the returned function, which waits for the
-// probes and returns the names of the processes that Conflicts now reports.
+// probeForeignMembers starts probing a sample of the processes that, according to gossip, belong to
+// another cluster. The probes use the given timeout. The caller must call the returned function,
+// which waits for the probes and returns the names of the processes that Conflicts then reports.
 func (b *Backend) probeForeignMembers(ctx context.Context, limit time.Duration) (wait func() []string) {
 	var probes base.WaitGroup
 	if seen := b.peers.Gossip.ForeignMembersSinceOpening(); len(seen) > 0 {

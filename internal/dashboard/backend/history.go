@@ -19,8 +19,8 @@ const (
 
 	maxEvents  = 256
 	maxExpired = 16
-	// maxRoutine is how many starts and clean exits of NoVote processes the history keeps: enough for
-	// the most recent start and exit.
+	// maxRoutine limits how many starts and clean exits of NoVote processes the history keeps. Two is
+	// enough for the latest start and exit.
 	maxRoutine = 2
 
 	maxFormerVoters = 16
@@ -59,7 +59,7 @@ type history struct {
 	// newer events from evicting them while the dashboard still reports the lost locks.
 	expired     ring[diagnose.Note]
 	opened      time.Time // when the cluster formed
-	replaced    time.Time // when a new cluster last wiped out an earlier one's locks
+	replaced    time.Time // when a new cluster last took over, losing all locks
 	voters      map[wire.UUID]bool
 	votersSince time.Time // when the number of voters last changed
 	former      []string  // names of former voters, most recent first

@@ -40,7 +40,8 @@ func (b *Backend) Jobs(ctx context.Context) (diagnose.JobPage, error) {
 func (b *Backend) ControlJob(ctx context.Context, operator, action, key string) error {
 	ctx, cancel := context.WithTimeout(ctx, actionTimeout)
 	defer cancel()
-	// Don't start without a leader, or the action could take effect long after it was requested.
+	// Use a read to check that there is a leader. Without one, the action could take effect long after
+	// it was requested.
 	if _, err := b.host.Holders(ctx, key); err != nil {
 		return err
 	}
@@ -101,9 +102,9 @@ func addJobs(v *diagnose.Facts, state *raftfsm.View, now time.Time) {
 // the job instead.
 func isRecord(key string) bool { return strings.HasPrefix(key, jobs.Prefix) }
 
-// withoutJobs returns k with its waiter count reduced by n, the number of processes that are queued
-// only to run a singleton job. If application requests are waiting too, those processes stay in the
-// listed queue, because the requests are waiting behind them.
+// withoutJobs subtracts n from a key's waiter count, where n is the number of processes that are
+// queued only to run a singleton job. If application requests are waiting too, those processes stay
+// in the list of waiters, because the requests are queued behind them.
 func withoutJobs(k raftfsm.Summary, n int) raftfsm.Summary {
 	k.AllWaiters -= n
 	if k.AllWaiters == 0 {

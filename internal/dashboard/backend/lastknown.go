@@ -65,8 +65,8 @@ func (b *Backend) LastJobs(ctx context.Context) (known diagnose.KnownJobs, _ err
 	return known, err
 }
 
-// ownCopy returns the local replica's state, and the last time it was following a leader. The state
-// is nil on a client, and on a replica that hasn't caught up since this process started.
+// ownCopy returns the local replica's state, and the last time the replica was following a leader.
+// The state is nil on a client, and on a replica that hasn't caught up since this process started.
 //
 // A restarted replica has at most its last snapshot until it learns the commit index from a leader.
 // We consider it caught up once its state includes this process's own session.

@@ -42,8 +42,8 @@ type recentStep struct {
 type period struct {
 	Began time.Time      `json:"Began"`
 	Keys  wire.WorstKeys `json:"Keys"`
-	// Usual is the period's baseline latency: the lowest one-minute median of the time to the leader's
-	// first response, or 0 if unknown.
+	// Usual is the period's baseline latency, or 0 if unknown. We measure how long lock calls wait for
+	// the leader's first response, and keep the lowest one-minute median.
 	Usual time.Duration `json:"Usual"`
 }
 

@@ -73,9 +73,9 @@ func (b *Backend) otherStandbys() (standbys []gossip.Member) {
 	return standbys
 }
 
-// someOthers returns a sample of the other members. If none of them responds, this process is
-// isolated. We can't rely on gossip for this, because an isolated process takes minutes to mark a
-// large cluster as failed.
+// someOthers returns a sample of the other members to probe. If none of them responds, this process
+// is isolated. Gossip would be too slow to detect isolation, because an isolated process takes
+// minutes to mark a large cluster as failed.
 func (b *Backend) someOthers() (some []gossip.Member) {
 	for _, m := range b.peers.Gossip.Members() {
 		if len(some) < maxSampled && gossip.IsLive(m) && m.Instance != b.cfg.Instance {
@@ -137,7 +137,7 @@ func (b *Backend) describeCandidate(m gossip.Member) advice.Missing {
 	return d
 }
 
-// describeVoter describes voter m, including whether it has restarted or its disk is hung.
+// describeVoter describes a missing voter, including whether it has restarted or its disk is hung.
 func (b *Backend) describeVoter(m gossip.Member) advice.Missing {
 	d, inMemory := b.describeMissing(m)
 	for _, later := range b.peers.Gossip.Members() {
@@ -166,10 +166,13 @@ type absences struct {
 	early map[wire.UUID]time.Time // when each instance was last found missing
 }
 
-// since estimates when m went missing. It normally returns the given time, which is when the outage
-// began. If gossip marked m as failed before that, or much later, it returns gossip's time instead.
-// A later time is ignored if we saw that m was already missing when the outage began, because
-// gossip is slow to declare a failure when few processes are left to confirm it.
+// since estimates when a member went missing. It normally returns the given time, which is the
+// start of the outage. If gossip marked the member as failed before the outage, or long after it
+// began, since returns gossip's time instead.
+//
+// The exception is a member that we saw was already missing at the start of the outage. We ignore
+// gossip's later time in that case, because gossip is slow to declare a failure when few processes
+// are left to confirm it.
 func (a *absences) since(m gossip.Member, lost time.Time) time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -15,8 +15,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// cacheFor is how long an overview is shared among callers. It's too short for a person to notice,
-// and makes the cost independent of the number of open pages.
+// cacheFor is how long an overview is cached. Caching makes the cost independent of the number of
+// open pages, and the delay is too short for a person to notice.
 const cacheFor = time.Second
 
 // An HTTP handler must respond within a second, including the time to encode the response.
@@ -69,8 +69,8 @@ func (b *Backend) facts() diagnose.Facts {
 	if ctx.Err() != nil || !b.bootstrap.isFormed() || leaderless {
 		return b.localFacts(b.probeOutage(ctx))
 	}
-	// If the leader is slow to respond, start probing the voters while we wait. We need the result if
-	// the call fails, and there would be no time left to probe after it times out.
+	// If the leader is slow to respond, start probing the voters while we wait. We'll need the probe
+	// results if the call to the leader times out, and by then there would be no time left to probe.
 	var probed advice.Outage
 	var probe base.WaitGroup
 	failed := make(chan struct{})
@@ -131,8 +131,8 @@ func (b *Backend) onWall(t time.Time) time.Time {
 	return t
 }
 
-// moveToWall takes the times in v that this process measured on the system clock, and converts them
-// to the Hooks.Wall clock. Event times need no conversion, as they already use that clock.
+// moveToWall converts the timestamps in v from this process's system clock to the Hooks.Wall clock.
+// It skips event times, which already use Hooks.Wall.
 func (b *Backend) moveToWall(v *diagnose.Facts) {
 	times := []*time.Time{&v.At, &v.Leader.Since, &v.LeaderLost, &v.LocksEnd, &v.GraceEnd, &v.VotersSince, &v.Witness.LastSuccess}
 	times = append(times, &v.Witness.TakeoverAt)

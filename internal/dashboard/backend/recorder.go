@@ -42,7 +42,8 @@ type recorder struct {
 	gossiped []gossip.Member // the gossip list that r.members was built from
 	members  []membership.Member
 
-	// opened is the formation time of the last cluster that recordReplacement checked.
+	// opened lets recordReplacement check each cluster only once. It holds the time at which the last
+	// checked cluster formed.
 	opened  time.Time
 	witness witnessWatch
 
@@ -112,7 +113,8 @@ func (r *recorder) sample(fsm *raftfsm.FSM, now time.Time) {
 	}
 }
 
-// recordVoters records the voters, and the names of those that have lost their vote.
+// recordVoters updates the history's set of voters, and remembers the names of servers that are no
+// longer voters.
 func (r *recorder) recordVoters(now time.Time) {
 	for _, server := range r.history.setVoters(r.bootstrap.voters(), now) {
 		// Skip servers that aren't in the address book, since a replica replaying its log also sees
@@ -123,8 +125,9 @@ func (r *recorder) recordVoters(now time.Time) {
 	}
 }
 
-// recordReplacement checks whether a newly formed cluster replaced a failed one. It checks only
-// once per cluster, because taking a View forces later entries to copy the state.
+// recordReplacement adds an event if a newly formed cluster replaced a failed one. It checks only
+// once per cluster, because taking a View forces the FSM to copy state when it applies later log
+// entries.
 func (r *recorder) recordReplacement(fsm *raftfsm.FSM) {
 	opened := r.history.openedAt()
 	if opened.Equal(r.opened) {
@@ -176,7 +179,8 @@ func (r *recorder) recordLeader(rep *replica.Replica, now time.Time) {
 // recordMembers records membership changes. Identical changes to several clients are merged into
 // one event.
 func (r *recorder) recordMembers(now time.Time) {
-	// Don't record the founders joining one by one. The "cluster opened" event stands for them all.
+	// Don't record an event for each process that joins while the cluster is forming. The "cluster
+	// opened" event covers them all.
 	if !r.bootstrap.isFormed() {
 		r.gossiped, r.members = nil, nil
 		return

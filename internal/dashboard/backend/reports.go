@@ -42,8 +42,8 @@ type report struct {
 	Holdings wire.Holdings  `json:"Holdings"`
 }
 
-// A route identifies the current leadership term and how to reach it. It is zero if there is no
-// leader.
+// A route identifies the current leader, either by its term (if this process leads) or by a
+// connection to it. It is zero if there is no leader.
 type route struct {
 	term *leader.Term // non-nil if this process is the leader
 	conn *rpc.Conn

@@ -23,8 +23,8 @@ type OwnSetup struct {
 // discovery lags by a few seconds.
 const unlistedAfter = membership.ListedFor
 
-// watchSetup keeps the description of the deployment in Backend.setup up to date while this process
-// leads, and logs a warning for each risk that it reveals.
+// watchSetup refreshes Backend.setup, which describes the deployment, and logs a warning for each
+// risk in the deployment. It only does so while this process is the leader.
 func (r *recorder) watchSetup(now time.Time) {
 	term := r.host.Term()
 	leads := term != nil && term.IsReady()
@@ -52,11 +52,12 @@ func (r *recorder) watchSetup(now time.Time) {
 	r.warned = warned
 }
 
-// mayHaveRisks reports whether the deployment is worth checking for risks. Test clusters aren't. On
-// loopback, the only risk is a process that is running alone by mistake, which happens when it
-// starts without its environment variables. A witness doesn't help in that case, because such a
-// process also has the default Group, and therefore a different witness record from the rest of its
-// service.
+// mayHaveRisks reports whether the deployment is worth checking for risks. It returns false for
+// test clusters.
+//
+// On loopback, the only risk is a process that is running alone by mistake, because it started
+// without its environment variables. A witness doesn't help in that case. Such a process also has
+// the default Group, so it uses a different witness record from the rest of its service.
 func (r *recorder) mayHaveRisks() bool {
 	aloneByMistake := r.hasNoPeers() && !r.cfg.Setup.MeantAlone
 	return !r.cfg.Hooks.NoSetupWarnings && (!r.isOnLoopback() || aloneByMistake)
@@ -72,14 +73,15 @@ func (r *recorder) hasNoPeers() bool { return r.cfg.NoSeeds && r.peers.Gossip.Si
 // dashboard shows as the "no-peers" finding. It does not block.
 func (b *Backend) RunsAlone() bool { return b.setup.Load().RunsAlone() }
 
-// addMistakes adds the mistyped settings of one process.
+// addMistakes records the settings of one process that are probably mistyped.
 func addMistakes(v *diagnose.Facts, member string, texts []string) {
 	for _, text := range texts {
 		v.Mistakes = append(v.Mistakes, diagnose.Mistake{Member: member, Text: text})
 	}
 }
 
-// setupOf describes the deployment as the leader of term sees it. It updates r.unlisted.
+// setupOf describes the deployment from the leader's point of view. It also tracks, in r.unlisted,
+// how long each voter has been missing from the seed list.
 func (r *recorder) setupOf(term *leader.Term, now time.Time) diagnose.Setup {
 	if r.isOnLoopback() {
 		return diagnose.Setup{Loopback: true, NoPeers: true, Witness: r.cfg.HasWitness}

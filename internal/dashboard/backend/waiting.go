@@ -32,8 +32,8 @@ func (b *Backend) Waiting() string {
 	return p.NoLeader(o)
 }
 
-// WithNetworkFault appends any suspected connectivity problem to err, which describes what a
-// process with a known leader is waiting for.
+// WithNetworkFault appends any suspected connectivity problem to err. It is meant for errors that
+// describe what this process is waiting for once it knows the leader.
 func (b *Backend) WithNetworkFault(err error) error {
 	if b.host.CertificateHasExpired() {
 		return fmt.Errorf("%w; %s", err, advice.ExpiredCertificate)

@@ -44,13 +44,14 @@ func (r *recorder) recordWitness(now time.Time) {
 	}
 }
 
-// addWitnessProblems adds m to each of v's witness problem lists that applies to it.
+// addWitnessProblems records whether the member is a voter whose witness calls are failing, or a
+// client that is unable to verify the witness.
 func addWitnessProblems(v *diagnose.Facts, m gossip.Member) {
 	if m.Voter && m.WitnessDown {
 		v.WitnessDown = append(v.WitnessDown, m.Name)
 	}
-	// Every new process takes a moment to verify that it uses the cluster's witness. That is only
-	// worth reporting if witness calls are failing, because then it can't finish.
+	// Every new process takes a moment to verify that it uses the cluster's witness. Only report an
+	// unverified process if witness calls are failing, because verification can't finish then.
 	callsFail := m.WitnessDown || v.Witness.Error != ""
 	// Leave out unverified voters and standbys. They joined before the cluster started using the
 	// witness, and keep their roles.

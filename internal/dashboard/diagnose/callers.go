@@ -37,13 +37,12 @@ const (
 	// application uses the key for leader election. Some overlap is allowed, because a restarted
 	// process may briefly contend with its own old lock.
 	minCrowded = 3
-	// watchedFor is how long a key still counts as watched after its holder was last seen watching the
-	// lock for loss, as an elected leader would. It is long enough to span a change of holder or of
-	// Raft leader.
+	// An elected leader watches its lock for loss. We treat a key as watched for this long after we
+	// last saw its holder doing so, which is enough to span a change of holder or of Raft leader.
 	watchedFor = 2 * time.Minute
 
-	// latestLag is the maximum age of a call counted in Reports.Latest: that field covers the reports
-	// of the last 15 s, and a call can wait 5 s to be reported.
+	// latestLag is the maximum age of a call counted in Reports.Latest. That field covers the reports
+	// received in the last 15 s, and a call can wait up to 5 s to be reported.
 	latestLag = 20 * time.Second
 
 	maxWorstKeys = 10
@@ -77,8 +76,8 @@ type WorstKey struct {
 	Last      time.Time `json:"last"`
 	Election  bool      `json:"election,omitempty"`
 
-	// Interrupted counts calls to Do that were granted, but spent most of their deadline queued and
-	// had too little time left for their work.
+	// Interrupted counts calls to Do that acquired the lock, but spent most of their deadline queued
+	// and had too little time left for their work.
 	Interrupted int `json:"interrupted,omitempty"`
 }
 
@@ -107,7 +106,7 @@ type ReportedKey struct {
 	Holder Holder `json:"Holder,omitzero"` // set if the key currently has exactly one holder
 }
 
-// HeldKey is a key with one of its holders.
+// HeldKey pairs a key with one of its holders.
 type HeldKey struct {
 	Key    []byte `json:"Key"`
 	Holder Holder `json:"Holder"`
@@ -127,10 +126,12 @@ func (r *Reports) IsElection(key string) bool {
 	return r != nil && slices.ContainsFunc(r.Hour, func(k ReportedKey) bool { return string(k.Key) == key && k.isElection() })
 }
 
-// isElection reports whether the key is used like a leader election: the holder watches its lock,
-// and every other process polls for it in a single loop. A leaked lock doesn't qualify, because
-// nobody watches it. Nor does a lock held by hung work, because the requests for it overlap, come
-// from the holder's own process, or aren't repeated.
+// isElection reports whether the application appears to use the key for leader election: the holder
+// watches for the loss of its lock, and every other process polls for the key in a single loop.
+//
+// A leaked lock doesn't qualify, because nobody watches it. Nor does a lock whose holder is hung,
+// because the requests for that lock overlap, come from the holder's own process, or aren't
+// repeated.
 func (k ReportedKey) isElection() bool {
 	isWatched := k.Last.Sub(k.Watched) < watchedFor
 	isPolled := k.Repeated > 0 && 3*k.Repeated >= k.GaveUp+k.Refused
@@ -170,9 +171,10 @@ func (v *Facts) callers() {
 	v.slowQueue(&c)
 }
 
-// queueTimes returns the distribution of queue waits, including calls that timed out. Processes
-// only report the timed-out waits as per-key totals, so each one is counted at its key's average.
-// Using per-key totals also lets us leave out election polls, which only the leader can recognize.
+// queueTimes returns the distribution of queue waits, including calls that timed out. Each
+// timed-out call is counted at its key's average wait, because processes only report those waits as
+// per-key totals. The totals also let the leader, which alone can recognize election keys, leave
+// out the polling on those keys.
 func queueTimes(c *wire.CallStats) *wire.LatencyHistogram {
 	times := c.Queue
 	listed := 0
@@ -277,8 +279,8 @@ func (v *Facts) failing(c *wire.CallStats) {
 	cause(c.Rejected, "hit a limit or a deadlock", "The callers' errors name the limit or the keys.")
 	cause(c.Expired, "ran past their lock's expiry", `Search the logs for "lock expired", which names the keys. `+
 		"Raise the TTL or Detached expiry, or find out why the work is slow.")
-	// A guard had seen a higher fencing token, so a lock may have two holders. The advice for that
-	// overrides any other.
+	// If a guard has seen a higher fencing token than the holder's, the lock may have two holders.
+	// Advice about this takes priority over all other advice.
 	if c.Overtaken > 0 {
 		causes = append(causes, Number(c.Overtaken)+" held the lock, but a guard had seen a higher fencing token")
 		f.Help = overtakenHelp
@@ -296,7 +298,8 @@ func (k ReportedKey) timedOutIn(calls *wire.CallStats) bool {
 }
 
 // failedHolder returns the name of a process whose failure explains the last minute's timeouts, or
-// "". If calls are still timing out well after its session expired, they must have another cause.
+// "" if there is none. A process isn't blamed if calls are still timing out well after its session
+// expired.
 func (v *Facts) failedHolder(minute, latest *wire.CallStats) string {
 	for _, k := range v.Reports.Hour {
 		isDown := slices.ContainsFunc(v.Members, func(m Member) bool { return m.Name == k.Holder.Member && m.State != Alive })
@@ -322,8 +325,8 @@ const (
 		"Otherwise, hold it for less time or split the key."
 )
 
-// worstOf returns a clause such as ", especially for KEY" that names the key for which the given
-// function returns the highest value. It returns "" if no value is positive.
+// worstOf returns a clause of the form ", especially for KEY", naming the key that scores highest
+// by the given measure. It returns "" if no key has a positive score.
 func worstOf(keys wire.WorstKeys, measure func(wire.KeyCalls) float64) (text string) {
 	var most float64
 	for _, k := range keys {

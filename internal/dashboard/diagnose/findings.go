@@ -44,8 +44,8 @@ func (v *Facts) noMajority() {
 	headline := f.Text
 	var missing, restarted, gone []string
 	for _, m := range v.Missing {
-		// Decide whether recovery is waiting for the missing process m. It isn't if m is running but
-		// rejects our connections. If we aren't sure that m ever became a voter (Candidate), it only
+		// Decide whether recovery is waiting for this process. A process that rejects our connections is
+		// running, so we aren't waiting for it. A candidate, which may never have become a voter, only
 		// holds up an in-memory cluster.
 		isAwaited := !m.Rejects && (!m.Candidate || !v.Durable)
 		if m.Restarted {
@@ -144,8 +144,8 @@ func (v *Facts) twoClusters() {
 	}
 }
 
-// unproven keeps the headline from claiming that locks are being granted when no leader has
-// confirmed it.
+// unproven raises a warning if no leader has confirmed the data, so that the headline doesn't claim
+// that locks are being granted.
 func (v *Facts) unproven() {
 	if !v.Proven {
 		v.raise(Warn, "No leader is responding right now.")
@@ -174,9 +174,9 @@ func (v *Facts) gracePeriod() {
 	v.offerReform(f.Since, v.Unaccounted)
 }
 
-// noSession keeps the headline from claiming that locks are being granted while the serving process
-// can't request one. After a power failure, this is true of every process for a while, even though
-// the cluster has a leader.
+// noSession warns if the serving process has no session yet, and so can't request locks. Otherwise
+// the headline would claim that locks are being granted. After a power failure, every process lacks
+// a session for a while, even though the cluster has a leader.
 func (v *Facts) noSession() {
 	if v.NoSession && v.Proven && !v.Grace {
 		v.add(Warn, v.From+" cannot acquire locks yet.", Finding{

@@ -11,8 +11,8 @@ import (
 // This file evaluates long-held locks. They are merely informational until they harm a caller.
 
 const (
-	// A key is stuck if one grant has held it for stuckAfter and at least stuckRequests requests have
-	// timed out waiting for it.
+	// A key is stuck if the same holder has had it for longer than stuckAfter, and at least
+	// stuckRequests requests have timed out waiting for it.
 	stuckAfter    = 10 * time.Second
 	stuckRequests = 3
 	// maxStuck is the maximum number of keys that are reported individually for one kind of problem.
@@ -28,11 +28,13 @@ const (
 	rejoinTime = time.Second
 )
 
-// HasGrown reports whether a key's queue has grown since its last grant. The parameters are the
+// HasGrown reports whether a key's queue has grown since the key was last granted. It takes the
 // waiters at the front of the queue, the queue's total length, the number of sessions, and the time
-// of that grant. One request per process is ignored, because the process may just be standing by to
-// take over. Requests that arrived within rejoinTime of the grant are ignored too, so that a fixed
-// pool of workers doesn't count as growth.
+// of the last grant.
+//
+// One request per process is ignored, because the process may just be standing by to take over.
+// Requests that arrived within rejoinTime of the grant are ignored too, so that a fixed pool of
+// workers doesn't count as growth.
 func HasGrown(first []Waiter, all, processes int, lastGrant time.Time) bool {
 	growth := 0
 	waits := make(map[string]bool)
@@ -46,8 +48,8 @@ func HasGrown(first []Waiter, all, processes int, lastGrant time.Time) bool {
 	return growth+max(0, unlisted-otherProcesses) >= minGrowth
 }
 
-// MarkStuck sets k.Stuck if requests keep timing out or piling up behind the key's holder. It takes
-// the length of time for which that holder has had the key.
+// MarkStuck sets k.Stuck if requests keep timing out or piling up behind the key's holder. The
+// argument is how long that holder has had the key.
 func (k *Key) MarkStuck(blocked time.Duration) {
 	makesGiveUp := k.GaveUp >= stuckRequests && blocked > stuckAfter
 	k.Stuck = len(k.Holders) > 0 && (makesGiveUp || k.Unserved)
@@ -86,7 +88,7 @@ func stuckText(n int) string { return plural(n, "one key is stuck", Number(n)+" 
 // UnknownHolder is the warning about a detached lock whose Holder has no name.
 const UnknownHolder = "The holder of this detached lock is unknown, but its work may still be running."
 
-// holderText returns h for use in a sentence.
+// holderText names the holder's process for use in a sentence, noting if the lock is detached.
 func holderText(h Holder) string {
 	if h.Detached {
 		return cmp.Or(h.Process, "an unknown process") + " (detached)"

@@ -39,13 +39,13 @@ type Job struct {
 	KeyBase64 []byte   `json:"key_base64,omitempty"` // only if the key is not valid UTF-8
 	Kind      string   `json:"kind"`                 // "singleton", "cron" or "shards"
 	Shards    int      `json:"shards,omitempty"`
-	Running   []string `json:"running"` // the processes that run it now
+	Running   []string `json:"running"` // the processes currently running the job
 	// MoreRunning counts the processes omitted from Running, which an Overview truncates.
 	MoreRunning int `json:"more_running,omitempty"`
 	// Runs counts the runs in progress. It is at most 1, or one per shard for a sharded job.
 	Runs       int       `json:"runs,omitempty"`
 	Since      time.Time `json:"since,omitzero"`       // when the oldest run started
-	Unattended bool      `json:"unattended,omitempty"` // no process runs it or waits to run it
+	Unattended bool      `json:"unattended,omitempty"` // no process is running or awaiting the job
 	// Blocked is set if processes have been waiting for two minutes to run the job, and none is
 	// running it.
 	Blocked   bool      `json:"blocked,omitempty"`
@@ -53,7 +53,8 @@ type Job struct {
 	Triggered bool      `json:"triggered,omitempty"` // a requested run has not started yet
 	Next      time.Time `json:"next,omitzero"`       // the next tick of a cron job
 	Retry     time.Time `json:"retry,omitzero"`      // when a failed tick will be retried
-	// Manual means that a cron job with no next tick keeps waiting for triggers instead of exiting.
+	// Manual is set if the cron job keeps waiting for triggers, instead of exiting, when it has no
+	// next tick.
 	Manual     bool      `json:"manual,omitempty"`
 	Last       JobRun    `json:"last,omitzero"` // absent until a run has finished
 	LastOK     time.Time `json:"last_ok,omitzero"`
@@ -61,10 +62,10 @@ type Job struct {
 	FailedOver bool      `json:"failed_over,omitempty"` // the only failure was an ordinary failover
 	Missed     time.Time `json:"missed,omitzero"`       // a tick that was skipped or is overdue
 	NeverDue   bool      `json:"never_due,omitempty"`
-	Problem    string    `json:"problem,omitempty"` // the ID of its worst finding
+	Problem    string    `json:"problem,omitempty"` // the ID of the job's worst finding
 
-	// Schedules groups a cron job's processes by schedule. It is only set if they may disagree about
-	// the ticks.
+	// Schedules groups a cron job's processes by schedule. It is only set if the processes may
+	// disagree about when the job is due.
 	Schedules []Schedule `json:"schedules,omitempty"`
 }
 
@@ -81,7 +82,7 @@ func (j *Job) AddSchedule(processes []string, random bool) {
 	j.Schedules = append(j.Schedules, Schedule{Processes: processes[:named], More: len(processes) - named, Random: random})
 }
 
-// IsFailing reports whether the failures of j need attention.
+// IsFailing reports whether the job is failing for a reason other than an ordinary failover.
 func (j Job) IsFailing() bool { return j.Failures > 0 && !j.FailedOver }
 
 // Result summarizes the last run's outcome in one word. page.js uses the same words.
@@ -103,8 +104,8 @@ func (j Job) Result() string {
 // excludes hung runs.
 func (j Job) hasOpenRun() bool { return j.Runs > 0 || len(j.Running) > 0 }
 
-// obeysPause reports whether j is paused and isn't hung, meaning that it has stopped or still has
-// time to stop.
+// obeysPause reports whether the job is paused, and has either stopped or still has time to stop. A
+// hung job doesn't count.
 func (j Job) obeysPause() bool {
 	hangs := j.Runs == 0 && len(j.Running) > 0
 	return j.Paused && !hangs

@@ -18,7 +18,7 @@ const (
 var (
 	// ErrConflict means that the cluster is not in the state that the operator saw.
 	ErrConflict = errors.New("nothing was changed")
-	// ErrFree means that no grant holds the key.
+	// ErrFree means that nobody holds the key.
 	ErrFree = errors.New("the key is not held")
 	// ErrNoJob means that no job has the key.
 	ErrNoJob = errors.New("no job has this key")
@@ -33,8 +33,8 @@ type KeyQuery struct {
 	Values        bool // whether to fill in each Holder.Value
 }
 
-// KeyPage is the response to GET keys. If the keys are large, it may have fewer than
-// KeyQuery.Limit.
+// KeyPage is the response to GET keys. To bound its size, a page may contain fewer keys than
+// KeyQuery.Limit allows.
 type KeyPage struct {
 	At   time.Time `json:"at"`
 	Keys []Key     `json:"keys"`
@@ -43,7 +43,7 @@ type KeyPage struct {
 	NextBase64 []byte `json:"next_base64,omitempty"`
 }
 
-// Key is a key in use.
+// Key describes a key that is in use, along with its holders and waiters.
 type Key struct {
 	Key       string `json:"key"`
 	KeyBase64 []byte `json:"key_base64,omitempty"` // only if the key is not valid UTF-8
@@ -61,11 +61,12 @@ type Key struct {
 	Unserved    bool     `json:"unserved,omitempty"` // the queue has grown since the last grant
 }
 
-// Holder is a grant of a key.
+// Holder describes one holder of a lock.
 type Holder struct {
 	Member string `json:"member"` // the holding process; "" if the grant is detached
-	// Process names the process that acquired a detached lock, for as long as its session holds the
-	// lock. Leaders of older releases omit it. Its absence doesn't mean that the work has stopped.
+	// Process names the process that acquired a detached lock. It is only set while that process's
+	// session holds the lock, and leaders running older releases never set it. An empty value doesn't
+	// mean that the holder's work has stopped.
 	Process string `json:"process,omitempty"`
 
 	Since    time.Time `json:"since"`

@@ -23,8 +23,8 @@ type Memory struct {
 // IsNearLimit reports whether memory use is high enough to produce a finding.
 func (m Memory) IsNearLimit() bool { return m.percent() >= fullPercent }
 
-// isFull reports whether all new locks are being refused. Current leaders report that themselves,
-// and begin by refusing only detached locks. A v0.4 leader does neither, so if no refusals are
+// isFull reports whether the leader is refusing all new locks. Current leaders report their
+// refusals, which start with detached locks only. A v0.4 leader reports none, so if no refusals are
 // reported, we go by the percentage of memory in use.
 func (m Memory) isFull() bool {
 	return m.RefusesAll || !m.RefusesDetached && m.percent() >= refusingPercent

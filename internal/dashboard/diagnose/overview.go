@@ -20,9 +20,9 @@ type Overview struct {
 	// Proven is set if the data comes from a leader that has just confirmed its leadership by
 	// committing an entry.
 	Proven bool `json:"proven"`
-	// Stale is only set if no leader confirmed the data. It is the time at which the fields Now,
-	// History, Waiting and Jobs were last known to be accurate. It is zero if the process has no such
-	// data, in which case those fields are empty.
+	// Stale is the time at which the fields Now, History, Waiting and Jobs were last known to be
+	// accurate. It is zero if a leader confirmed the data. It is also zero if the process has no data
+	// for those fields, in which case they are empty.
 	Stale      time.Time `json:"stale,omitzero"`
 	SessionTTL float64   `json:"session_ttl_s"`
 	Verdict    Verdict   `json:"verdict"`
@@ -37,9 +37,9 @@ type Overview struct {
 	History History  `json:"history"`
 	// Waiting lists the contended keys, without their full queues or their holders' values.
 	Waiting []Key `json:"waiting"`
-	// WaitingPartial reports whether the leader stopped before it had looked at all waiters.
+	// WaitingPartial is set if Waiting may be incomplete, because there were too many waiters to scan.
 	WaitingPartial bool     `json:"waiting_partial,omitempty"`
-	Jobs           []Job    `json:"jobs"` // at most 50, those with a problem first
+	Jobs           []Job    `json:"jobs"` // at most 50; jobs with problems come first
 	MoreJobs       int      `json:"more_jobs,omitempty"`
 	Members        []Member `json:"members"` // the leader, voters, standbys, then some clients
 	Clients        Clients  `json:"clients"`
@@ -77,7 +77,7 @@ type Finding struct {
 // Forceable reports whether f recommends force-unlocking a lock.
 func (f Finding) Forceable() bool { return f.Fence != 0 }
 
-// Leader describes a leadership term.
+// Leader identifies the Raft leader and its term.
 type Leader struct {
 	Name  string    `json:"name"`
 	Since time.Time `json:"since,omitzero"`
@@ -129,7 +129,7 @@ type Member struct {
 	Zone  string    `json:"zone,omitempty"`
 	Role  string    `json:"role"`
 	State string    `json:"state"`
-	Since time.Time `json:"since,omitzero"` // when State began, if that is known
+	Since time.Time `json:"since,omitzero"` // when the member entered this state, if known
 	// Behind counts the log entries that the member lacks. It is 0 for a client, and nil for a voter
 	// or standby whose log the leader has not seen.
 	Behind *uint64 `json:"behind"`

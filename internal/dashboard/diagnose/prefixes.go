@@ -20,7 +20,8 @@ const (
 	keySeparators = "/:.-_@|# "
 )
 
-// A Prefix is a key, or the start of keys up to a separator, with its share of the locks' memory.
+// A Prefix is a key prefix and the percentage of lock memory that its keys use. The prefix either
+// ends in a separator or is a whole key.
 type Prefix struct {
 	Text    string `json:"Text"`
 	Percent int    `json:"Percent"`
@@ -52,9 +53,10 @@ func LargestPrefixes(sizes iter.Seq2[string, int64]) (largest []Prefix) {
 	return largest[:min(len(largest), maxPrefixes)]
 }
 
-// sampleKeys samples keys in proportion to their size. It divides the total bytes into keySamples
-// equal parts, and picks the key at one offset in each. The offset varies to avoid aliasing, since
-// an application may acquire different kinds of locks in a repeating pattern.
+// sampleKeys samples keys with a probability proportional to their size. It lays the keys end to
+// end, divides the bytes into keySamples equal parts, and picks one key from each part. The
+// position within each part varies, so that an application that acquires locks in a repeating
+// pattern doesn't skew the sample.
 func sampleKeys(sizes iter.Seq2[string, int64]) (keys []string) {
 	var total, passed float64
 	for _, size := range sizes {

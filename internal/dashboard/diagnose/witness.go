@@ -80,14 +80,14 @@ func (v *Facts) witness() {
 	v.witnessRisk()
 }
 
-// lacksLeaderFor reports whether the serving process has had no leader for d.
+// lacksLeaderFor reports whether the serving process has been without a leader for at least d.
 func (v *Facts) lacksLeaderFor(d time.Duration) bool {
 	return !v.LeaderLost.IsZero() && v.At.Sub(v.LeaderLost) >= d
 }
 
-// noVoterReachesWitness reports whether the witness is failing on every running voter. If the
-// witness only rejects writes, a client has to learn this from gossip, because its own reads
-// succeed.
+// noVoterReachesWitness reports whether witness calls are failing on every running voter. A client
+// has to learn this from gossip, because its own reads still succeed if the witness only rejects
+// writes.
 func (v *Facts) noVoterReachesWitness() bool {
 	return len(v.WitnessDown) >= max(v.Voters.Answering, 1)
 }
@@ -162,8 +162,8 @@ func (v *Facts) witnessOutage() {
 	})
 }
 
-// expiredForWitness reports whether the last witness outage explains session expiry e. That
-// includes expiries up to one SessionTTL after the outage, because the leader gives each session
+// expiredForWitness reports whether the last witness outage explains the given session expiry. An
+// expiry up to one SessionTTL after the outage still counts, because the leader gives each session
 // that much extra time.
 func (v *Facts) expiredForWitness(e Note) bool {
 	o := v.WitnessOutage
@@ -181,7 +181,7 @@ func (v *Facts) witnessShared() {
 		f.Text = "Another cluster is using the witness record, so this one is running without it." + names
 		v.warn("another service is using the witness", f)
 	// A new process sees its own cluster's witness heartbeats shortly before it joins, so only raise
-	// the alarm once it has been without a leader for a while.
+	// the alarm once the process has been without a leader for a while.
 	case v.lacksLeaderFor(advice.GoneAfter):
 		f.Text = "A cluster is using the witness record, and " + v.From + " cannot join it." + names
 		f.Help += " If these processes belong to this service, check the secret and the network."

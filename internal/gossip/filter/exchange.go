@@ -100,8 +100,8 @@ func (f *Filter) EncodeExchange(x Exchange) []byte {
 	return append(plain, x.UserState...)
 }
 
-// NodePacket returns a packet that has the same effect on the local memberlist as receiving n in a
-// peer's member list. The last parameter is the local node's name.
+// NodePacket converts n, an entry in a peer's member list, into a packet that has the same effect
+// on the local memberlist. The caller passes the local node's name as self.
 func (f *Filter) NodePacket(n Node, self string) (*memberlist.Packet, error) {
 	type alive struct {
 		Incarnation, Port uint64

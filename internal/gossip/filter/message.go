@@ -111,8 +111,8 @@ func validateMessage(p []byte) error {
 // fields reads a flat msgpack map from the start of b.
 type fields struct{ b []byte }
 
-// read consumes the map, calling the first callback for each numeric field and the second for every
-// other field. Either callback may be nil. It returns errShort if the map is truncated.
+// read consumes the map. It passes string fields to the text callback, and all other fields to the
+// number callback. Either callback may be nil. It returns errShort if the map is truncated.
 func (f *fields) read(number func(name string, n uint64), text func(name string, t []byte)) error {
 	n, err := f.mapLen()
 	if err != nil {
@@ -129,7 +129,7 @@ func (f *fields) read(number func(name string, n uint64), text func(name string,
 		}
 		for _, other := range names[:i] {
 			if string(other) == string(name) {
-				// Reject a duplicate field, because memberlist might use a different copy than we checked.
+				// Reject duplicate fields, because memberlist might not use the value that we checked.
 				return errMalformed
 			}
 		}

@@ -14,9 +14,9 @@ const maxPacketIn = 4096
 
 var errReplayed = errors.New("the packet is a replay, or is addressed to another instance")
 
-// CheckPacket validates an incoming packet, and returns a decrypted copy for memberlist. If the
-// sender is at fault, the error is a *Rejection. The second parameter is scratch memory for
-// decryption.
+// CheckPacket validates the incoming packet p, and returns a decrypted copy for memberlist. It uses
+// the other slice as a scratch buffer for decryption. If the sender is at fault, the error is a
+// *Rejection.
 func (f *Filter) CheckPacket(p, plain []byte) ([]byte, error) {
 	stamped := f.ciphers == nil // only encrypted packets need an anti-replay stamp
 	if f.ciphers != nil {
@@ -36,9 +36,9 @@ func (f *Filter) CheckPacket(p, plain []byte) ([]byte, error) {
 	return memberlist.AddLabelHeaderToPacket(message, f.label)
 }
 
-// inspect reports whether a packet is safe to pass to memberlist, and if not, why. It also returns
-// the decrypted packet without its group label. The caller must already have removed the
-// anti-replay trailer. The second parameter is scratch memory for decryption.
+// inspect checks that packet p is safe to pass to memberlist. It returns either the decrypted
+// message without its group label, or the reason for rejecting it. The other slice is a scratch
+// buffer for decryption. The caller must already have removed the anti-replay trailer.
 func (f *Filter) inspect(p, plain []byte) (message []byte, why Reason, ok bool) {
 	p, group, err := memberlist.RemoveLabelHeaderFromPacket(p)
 	hasLabel := err == nil && group != ""
@@ -91,8 +91,8 @@ func (f *Filter) SealPacket(p []byte, node string) []byte {
 	message := f.Plaintext(p)
 	label := append(make([]byte, 0, len(p)+f.PacketOverhead()), p[:len(p)-len(message)]...)
 	p = f.ciphers.seal(label, message, []byte(f.label))
-	// If memberlist doesn't know the recipient's node name, parsing yields a zero ID. The packet is
-	// then addressed to nobody, and no process accepts it.
+	// If memberlist doesn't know the recipient's node name, ParseUUID returns the zero ID. No process
+	// has that ID, so none will accept the packet.
 	to, _ := wire.ParseUUID(node)
 	return f.replays.stamp(p, to)
 }

@@ -13,10 +13,10 @@ import (
 
 // An attacker can't read an encrypted packet, but can record and replay it. memberlist would then
 // treat a message from an earlier cluster as current. To prevent that, each encrypted packet has a
-// trailer, the stamp, with its sender, its receiver and the sender's uptime. A process accepts a
-// packet only if it is addressed to this instance, and isn't a duplicate or late. Those last two
-// checks compare it with the sender's earlier packets, so they can't reject the first packet from a
-// new or evicted sender.
+// trailer (the stamp) that holds its sender, its receiver and the sender's uptime. A process
+// rejects packets that are addressed to another instance, as well as duplicate and late packets.
+// Duplicate and late packets are detected by comparison with the sender's earlier packets, so those
+// checks can't reject the first packet from a new or evicted sender.
 
 const (
 	// stampSize is the size in bytes of the anti-replay trailer (the stamp) on an encrypted packet.
@@ -142,9 +142,9 @@ func (r *replayDetector) remember(from wire.UUID) *sender {
 	return x
 }
 
-// recordReply records that node replied on a stream, which resets the baseline for isLate. A
-// machine's clock stops while it is suspended, so without this, all its packets would look late
-// after it resumes.
+// recordReply records that the named node replied on a stream, so that isLate measures the delay of
+// its packets from now. This matters when the sender's machine was suspended: its clock stopped in
+// the meantime, so all its later packets would otherwise look late.
 func (r *replayDetector) recordReply(node string) {
 	id, err := wire.ParseUUID(node)
 	if err != nil {

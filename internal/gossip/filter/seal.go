@@ -25,9 +25,10 @@ const (
 
 var errSealed = errors.New("no key decrypts the message")
 
-// ciphers encrypts and decrypts in memberlist's format. memberlist itself has no key: the filter
-// must read the traffic anyway, and GODEBUG=fips140=only forbids memberlist's use of GCM. Nil means
-// no encryption.
+// ciphers encrypts and decrypts messages in memberlist's format. Nil means no encryption.
+//
+// We don't let memberlist do the encryption, because the filter has to decrypt the traffic anyway,
+// and because GODEBUG=fips140=only forbids the way memberlist uses GCM.
 type ciphers []cipher.AEAD
 
 // newCiphers returns a cipher for each key. The first one encrypts.

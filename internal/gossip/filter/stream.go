@@ -22,8 +22,10 @@ const (
 	freeExchange = 64 << 10
 	allExchanges = 16 << 20 // bytes in the budget that all streams share
 	maxNodes     = 2 * MaxMembers
-	minNode      = 64 // minimum encoded bytes per node; memberlist allocates about 100 for each
-	readStep     = 4 << 10
+	// minNode is the minimum size of an encoded node, in bytes. memberlist allocates about 100 bytes
+	// per node, so smaller nodes would let a short message cause a large allocation.
+	minNode  = 64
+	readStep = 4 << 10
 )
 
 var errOverBudget = errors.New("gossip: incoming streams exceed their memory budget")
@@ -255,8 +257,8 @@ type streamParser struct {
 	state   []byte
 }
 
-// maxPending returns how many received bytes may be waiting to be parsed: enough for one incomplete
-// msgpack map or, after the last node, for the application payload.
+// maxPending returns the limit on bytes that have been received but not yet parsed. The limit
+// allows for one incomplete msgpack map or, once all nodes are parsed, for the application payload.
 func (x *streamParser) maxPending() int {
 	if x.begun && x.nodes == 0 {
 		return x.user

@@ -16,21 +16,21 @@ import (
 //     larger. The cluster then runs with fewer voters. If no voter is staying, we accept the small
 //     process, because it is the only way to preserve the locks.
 
-// Unlimited is the Limit and the Capacity of a process without a memory limit.
+// Unlimited is the value of Memory.Limit and Memory.Capacity for a process without a memory limit.
 const Unlimited = math.MaxInt64
 
 // Memory describes a process's memory budget for locks, in bytes.
 type Memory struct {
 	Needed int64 // the lock table's size if the process were a voter or standby
 	Limit  int64 // the process's memory budget for the lock table (MaxState)
-	// Capacity is the budget without regard to the application's heap. Unlike Limit, it is the same
-	// for identical pods, so it is used to compare the sizes of processes.
+	// Capacity is what Limit would be if the application itself used little memory. Unlike Limit, it
+	// is the same for identical pods, so it is used to compare the sizes of processes.
 	Capacity int64
 }
 
 // isNearlyFull reports whether the lock table would use most of the process's budget. It turns true
-// before the first memory warning is due. The threshold is lower for a process without a role, and
-// this hysteresis keeps votes from flapping when usage hovers around it.
+// before the first memory warning is due. The threshold is lower for a process that isn't yet a
+// voter or standby, so that votes don't move back and forth when usage hovers near the threshold.
 func (m Memory) isNearlyFull(role Suffrage) bool {
 	if role == 0 {
 		return m.Needed > m.Limit/3*2
@@ -61,7 +61,8 @@ func (v *Inputs) ExcludeTooSmall(memory []Memory) {
 			voterCapacities = append(voterCapacities, memory[i].Capacity)
 		}
 	}
-	// bestLimit is the limit that the cluster would have if its largest processes were the voters.
+	// bestLimit is the memory limit that the cluster would have if the processes with the most memory
+	// were the voters.
 	var bestLimit int64
 	if len(limits) >= p.Voters {
 		slices.Sort(limits)

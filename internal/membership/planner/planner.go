@@ -84,20 +84,20 @@ type Candidate struct {
 	// MayVote is false if the process's settings bar it from voting in this cluster, if it has too
 	// little memory (see memory.go), or while the leader is backing off from adding it.
 	MayVote bool
-	// AwaitsWitness means that the process cannot be added yet: it has not verified its witness, or
-	// the leader cannot record it there.
+	// AwaitsWitness means that the process cannot be added yet: it has not verified that its witness
+	// is the cluster's, or the leader cannot list the process in the witness record.
 	AwaitsWitness bool
 	// LacksWitness means that the process could vote, except that the cluster uses a witness and the
 	// process has none.
 	LacksWitness bool
 
 	Unlisted bool // the process isn't in the seed list, so a roll call would miss it
-	Findable bool // a roll call found it in the seed list, or a witness makes that unnecessary
+	Findable bool // a roll call found the process in the seed list, or the cluster has a witness
 
 	// Failure domains. Processes with the same value may fail together; 0 means unknown.
 	Zone         uint32 // the zone that the Platform reports, or else Config.Zone
 	Kernel       uint32 // the machine, identified by its kernel's boot ID
-	PlatformNode uint32 // the Kubernetes node (from Config.Zone); its pods may not share a kernel
+	PlatformNode uint32 // the Kubernetes node (Config.Zone), whose pods can have separate kernels
 }
 
 // Inputs holds everything that the planner bases a decision on.
@@ -189,10 +189,12 @@ func Next(v Inputs) (Change, bool) {
 // A rule returns the change that it calls for, if any.
 type rule func(*plan) (Change, bool)
 
-// rules returns the rules, most urgent first. A leader that is shutting down has little time, and
-// during a rolling update the standbys change constantly, so it moves the votes first and leaves
-// the standbys to its successor. Until it has a successor, it adds servers that are staying before
-// it removes standbys that aren't, because each change takes seconds under overload.
+// rules returns the rules, most urgent first.
+//
+// A leader that is shutting down has little time, and during a rolling update the standbys change
+// constantly. Such a leader therefore moves the votes first and leaves the standbys to its
+// successor. If it has no successor yet, it adds new standbys before removing the ones that are
+// going away, because each change takes seconds under overload.
 func (p *plan) rules() []rule {
 	moveVotes := []rule{(*plan).promote, (*plan).shrink, (*plan).removeLost, (*plan).removeDeparting, (*plan).removeSurplus}
 	switch {
@@ -218,8 +220,9 @@ func Successor(v Inputs) (wire.UUID, bool) {
 	return successor, true
 }
 
-// NeedsProcessWithoutWitness reports whether a voter must be replaced and the only candidates have
-// no witness. This happens when an operator removes the witness in a rolling update.
+// NeedsProcessWithoutWitness reports whether a voter must be replaced, but every process that could
+// replace it lacks a witness. This happens when an operator removes the witness in a rolling
+// update.
 func NeedsProcessWithoutWitness(v Inputs) bool {
 	p := newPlan(v)
 	going := len(filter(p.voters, func(s wire.UUID) bool { return p.mustGo(s) || p.lost(s) || p.Dead[s] }))
@@ -462,8 +465,8 @@ func (p *plan) removeDead() (Change, bool) {
 	return Change{}, false
 }
 
-// dropNonvoter removes a nonvoter that is not eligible or not needed. A nonvoter does not affect
-// the quorum, so gossip is enough evidence.
+// dropNonvoter removes a nonvoter that is not eligible or not needed. It can safely act on gossip
+// alone, because a nonvoter does not affect the quorum.
 func (p *plan) dropNonvoter() (Change, bool) {
 	for _, s := range p.nonvoters {
 		if !p.eligible(s) {
@@ -593,10 +596,10 @@ func (p *plan) awaitsReplacement(s wire.UUID) bool {
 	return replacementComes && !p.members[s].Overdue
 }
 
-// keeps reports whether the leaving durable voter s should stay in the configuration, which is the
-// case if the number of voters is odd, no other voter is missing, and s has no replacement.
-// Removing s would gain nothing, since the quorum is 2 with either three voters or two. And if
-// another voter died after the removal, s couldn't restore the quorum by coming back.
+// keeps reports whether a leaving durable voter should stay in the configuration. It should if the
+// number of voters is odd, no other voter is departing or lost, and it has no replacement. Removing
+// the voter would gain nothing: for example, two voters need the same quorum as three. And if
+// another voter died after the removal, this one couldn't restore the quorum by coming back.
 func (p *plan) keeps(s wire.UUID) bool {
 	odd := len(p.voters)%2 != 0
 	unreplaced := len(p.voters) <= p.Voters
@@ -652,8 +655,9 @@ func (p *plan) removeSurplus() (Change, bool) {
 	return Change{}, false
 }
 
-// addNonvoter adds a server if more voters or standbys are needed, or if it is better placed than
-// an existing nonvoter. In the latter case, dropNonvoter then removes the worst one.
+// addNonvoter adds a server as a nonvoter if more voters or standbys are needed. It also adds a
+// server that is better placed than an existing nonvoter, after which dropNonvoter removes the
+// worst-placed one.
 func (p *plan) addNonvoter() (Change, bool) {
 	var wanted []wire.UUID
 	switch {

@@ -8,8 +8,9 @@ import (
 
 // Every lock waits for the leader several times, but never for a single slow follower. A leader
 // therefore transfers leadership if, even at its best, it has been much slower than another voter
-// at its worst. This ignores transient problems, since a pause or a burst of load doesn't affect
-// the leader's best period. It also ignores uniform load, since the voters then differ too little.
+// at its worst. A pause or a burst of load doesn't trigger a transfer, because the leader's best
+// period is unaffected. Neither does uniform load, because the voters' delays then differ too
+// little.
 
 const (
 	// slowDelay is the scheduling delay at which a leader is considered slow. For scale, a process
@@ -18,9 +19,9 @@ const (
 	// slowFactor is how many times slower than its successor a leader must be. It leaves headroom for
 	// the extra work that the successor takes on as leader.
 	slowFactor = 4
-	// delaysPerElection is the assumed duration of a leader change, as a multiple of a process's
-	// scheduling delay. A process is only expected to keep its locks through a leader change if
-	// SessionTTL is at least that multiple of its delay.
+	// delaysPerElection estimates how long a leader change takes, as a multiple of a process's
+	// scheduling delay. We only expect a process to keep its locks through a leader change if
+	// SessionTTL is at least that long.
 	delaysPerElection = 33
 )
 
@@ -43,8 +44,8 @@ func (d SchedulingDelay) survivesElection(sessionTTL time.Duration) bool {
 }
 
 // FasterVoter returns the voter to which a slow leader should transfer leadership, if any. Speed
-// isn't worth any risk, so the leader stays if a change is pending, or unless delays shows that
-// every live voter would keep its locks through the transfer.
+// isn't worth any risk, so it only returns a voter if no change is pending and the measured delays
+// show that every live voter would keep its locks through the transfer.
 func FasterVoter(v Inputs, delays map[wire.UUID]SchedulingDelay, sessionTTL time.Duration) (wire.UUID, bool) {
 	leader := delays[v.Leader]
 	if !leader.SeeksFasterVoter(sessionTTL) || !IsSettled(v) {

@@ -8,23 +8,23 @@ import (
 
 // An in-memory cluster with a witness drops an unresponsive voter even without a replacement.
 //
-// This is a trade-off. While the third voter is unresponsive, the other two can't tolerate a
-// failure either way. But it may only be partitioned. If one of the two then fails, the third could
-// restore quorum by coming back. Once it has been dropped it can't, so the cluster terminates and
-// its detached locks are lost.
+// This is a trade-off. While one of three voters is unresponsive, the other two can't tolerate a
+// failure, whether or not it is dropped. But the unresponsive voter may only be partitioned. If one
+// of the other two then fails, it could restore quorum by coming back. A dropped voter can't do
+// that, so the cluster terminates and its detached locks are lost.
 //
-// Dropping it is still better, because a voter that has been unresponsive for LostAfter is usually
-// dead. Either of the two remaining voters can then leave. And if one crashes, they can prove that
-// their cluster has terminated, whereas an unresponsive server in the witness record would make the
-// takeover wait for WitnessTimeout.
+// Dropping the voter is still better, because one that has been unresponsive for LostAfter is
+// usually dead. Either of the two remaining voters can then leave. And if one crashes, they can
+// prove that their cluster has terminated, whereas an unresponsive server in the witness record
+// would make the takeover wait for WitnessTimeout.
 //
 // Without a witness the unresponsive voter stays, because the cluster could shrink to a single
 // voter, which a roll call might miss. A durable voter stays because it may return with its log.
 
 // shrink drops a voter without replacing it. The voter must either be lost, or have been
 // unresponsive for several seconds (LeaveWaitExpired) while another voter is waiting to leave. In
-// the second case it remains a nonvoter until it is lost, because adding it back would require the
-// witness.
+// the second case, the dropped voter stays on as a nonvoter until it is lost, because re-adding a
+// removed server would require a write to the witness.
 func (p *plan) shrink() (Change, bool) {
 	if !p.Witnessed || p.Durable || !p.hasMajority() {
 		return Change{}, false

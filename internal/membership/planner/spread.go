@@ -46,10 +46,10 @@ func (p *plan) voterGroup() group {
 	return p.groupOf(filter(p.voters, func(s wire.UUID) bool { return !p.mustGo(s) && !p.lost(s) && !p.isUnresponsiveOrStopping(s) }))
 }
 
-// standbyGroup returns the voters and nonvoters, as the group against which a nonvoter's placement
-// cost is computed. Each nonvoter is repeated so that it outweighs all voters combined. Standbys
-// therefore avoid each other's zones before they avoid the voters' zones, and some standby survives
-// the loss of any zone.
+// standbyGroup returns the group used to compute a nonvoter's placement cost. The group contains
+// the voters and the nonvoters, with each nonvoter repeated so that it outweighs all voters
+// combined. Standbys therefore avoid each other's zones before they avoid the voters' zones, and
+// some standby survives the loss of any zone.
 func (p *plan) standbyGroup() group {
 	voters := p.voterGroup()
 	return append(slices.Repeat(p.groupOf(p.nonvoters), len(voters)+1), voters...)
@@ -110,9 +110,9 @@ func (p *plan) cheapest(g group, servers []wire.UUID) wire.UUID {
 	return slices.MinFunc(servers, func(a, b wire.UUID) int { return g.compare(p.members[a], p.members[b]) })
 }
 
-// replacements returns the candidates that would lower the placement cost of g the most by taking
-// over a role from one of its current holders. Only swaps whose gain passes the given filter are
-// considered. The result is empty if no such swap lowers the cost.
+// replacements considers swapping each server in holders for each candidate, and returns the
+// candidates whose swap would lower the group's placement cost the most. It skips swaps that the
+// allowed function rejects. The result is empty if no swap lowers the cost.
 func (p *plan) replacements(g group, holders, candidates []wire.UUID, allowed func(gain cost) bool) map[wire.UUID]bool {
 	var most cost
 	best := make(map[wire.UUID]bool)
@@ -146,9 +146,9 @@ func (p *plan) settled() bool {
 	return !p.ListPending && len(filter(p.voters, p.eligible)) == len(p.voters)
 }
 
-// chooseDisplaced sets p.displaced to the worst-placed voter if a better-placed server should
-// replace it or already has. Among equally placed voters, it picks the youngest, and the leader
-// only as a last resort.
+// chooseDisplaced sets p.displaced to the worst-placed voter, if that voter should give up its seat
+// to a better-placed server (which may already be voting). Ties go to the youngest voter, and to
+// the leader only as a last resort.
 func (p *plan) chooseDisplaced() {
 	g := p.voterGroup()
 	holders := filter(p.voters, p.eligible)
@@ -171,7 +171,7 @@ func (p *plan) chooseDisplaced() {
 		return // dropping a live voter would lose the quorum, so leave it to removeSurplus
 	case p.members[worst].Unlisted:
 	case worst != p.Leader, len(holders) < len(g):
-		return // leave the choice to removeSurplus, which can drop any voter but the leader
+		return // let removeSurplus choose which voter to drop; it never drops the leader
 	}
 	p.displaced = worst
 }

@@ -62,10 +62,11 @@ func (s *fileSnapshots) removeUnfinished() error {
 	return err
 }
 
-// Create starts a snapshot. It restricts the snapshot's files to their owner before any state is
-// written to them, and they keep that mode afterwards. It first removes the leftovers of failed
-// snapshots, so that they don't fill the disk. A snapshot leaves files behind if it fails while the
-// process is out of file descriptors.
+// Create starts a snapshot. Its files are made accessible only to their owner before any state is
+// written to them, and they keep that mode afterwards.
+//
+// Create first removes any files left by failed snapshots, so that they don't fill the disk. Such
+// files remain when a snapshot fails while the process is out of file descriptors.
 func (s *fileSnapshots) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64,
 	trans raft.Transport) (raft.SnapshotSink, error) {
 	s.mu.Lock()

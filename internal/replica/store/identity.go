@@ -34,19 +34,19 @@ const (
 // Identity is what a process with a DataDir remembers about itself across restarts.
 type Identity struct {
 	Server        wire.UUID               // the Raft server that owns the log in this directory
-	Group         string                  // Config.Group
-	Name          string                  // the process's name when this was saved
+	Group         string                  // the process's Config.Group setting
+	Name          string                  // the process's name when the identity was saved
 	Cluster       wire.UUID               // zero if the process has no cluster
 	EndedClusters []wire.UUID             // terminated clusters, most recent last
 	Peers         map[wire.UUID]wire.Peer // the known servers
-	Bootstrap     []byte                  // bootstrap promises, encoded by package protocol
+	Bootstrap     []byte                  // saved state of the bootstrap protocol; opaque here
 
-	logged bool      // a log was created for Server, so a missing log means damage
-	former wire.UUID // the previous server, whose log may still need wiping, or zero
+	logged bool      // the server's log has been created, so a missing log means damage
+	former wire.UUID // previous server ID, or zero; its log may still need wiping
 }
 
-// CheckName returns an error if the directory belongs to a process with a different name. With a
-// PKI, v0.1.0 members would reject the server if its name changed.
+// CheckName returns an error if the directory belongs to a process with a different name. A server
+// must keep its name, because v0.1.0 members that use a PKI would otherwise reject it.
 func (id Identity) CheckName(dir, name string) error {
 	if id.Name == "" || id.Name == name { // a new identity has no name
 		return nil
@@ -121,7 +121,7 @@ func SaveIdentity(dir string, id Identity) error {
 		id.former = wire.UUID{}
 	case old.Server == id.Server:
 		id.logged, id.former = old.logged, old.former
-	default: // a new server does not own any existing log
+	default: // the server ID has changed, so any existing log isn't the new server's
 		id.logged = false
 		id.former = old.Server
 	}

@@ -11,9 +11,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// checkNotLegacy returns an error if dir was written by v0.0.1. It is enough for either the
-// identity file or the log to have the old format, since a client has no log, and a voter's
-// identity file may be damaged.
+// checkNotLegacy returns an error if the identity file or the log in dir was written by v0.0.1. It
+// checks both files, because a client has no log, and a voter's identity file may be damaged.
 func checkNotLegacy(dir string) error {
 	if !isLegacyIdentity(readHead(dir, identityFile)) && !isLegacyLog(readHead(dir, logFile)) {
 		return nil

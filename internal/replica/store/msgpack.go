@@ -60,8 +60,8 @@ func MeasureValue(p []byte) (size, inside uint64, ok bool) {
 	return 0, 0, false // 0xc1, which msgpack does not use
 }
 
-// length decodes the width-byte length that follows the type code in p[0]. head is the size of the
-// whole header.
+// length decodes the length field of the msgpack header at the start of p, given the field's width
+// in bytes. It returns the length and the size of the whole header, or false if p is too short.
 func length(p []byte, width int) (n, head uint64, ok bool) {
 	if len(p) < 1+width {
 		return 0, 0, false

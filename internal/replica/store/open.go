@@ -103,8 +103,8 @@ func openDisk(dir string, throttle func()) (*disk, error) {
 	return d, nil
 }
 
-// hasReplaced reports whether server is this process's previous server ID, the one that id.Server
-// replaced.
+// hasReplaced reports whether the given server ID is the one that this process used before its
+// current one.
 func (id Identity) hasReplaced(server wire.UUID) bool {
 	return !server.IsZero() && server == id.former && server != id.Server
 }

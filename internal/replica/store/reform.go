@@ -73,7 +73,7 @@ func ConsumeReformFile(dir string) (names []string, ok bool, err error) {
 	} else {
 		err = refuse("a file %q that is not regular, or has more than %d bytes", path, maxReform)
 	}
-	// The removal must be durable, or the file could cause a second reform later.
+	// The removal must be durable, or the file could reappear and make us abandon the new cluster too.
 	if err := errors.Join(err, os.RemoveAll(path), syncDir(dir)); err != nil {
 		return nil, false, err
 	}

@@ -72,7 +72,8 @@ func (m *memorySnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, er
 	return &meta, io.NopCloser(&data), nil
 }
 
-// memorySink is not safe for concurrent use. Raft uses a sink from one goroutine.
+// memorySink buffers a snapshot while it is being written. It is not safe for concurrent use, but
+// Raft only uses a sink from one goroutine.
 type memorySink struct {
 	store *memorySnapshots
 	meta  raft.SnapshotMeta

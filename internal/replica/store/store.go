@@ -27,13 +27,13 @@ type Store interface {
 	Close() error
 }
 
-// Names of the files in a DataDir. Other files suggest that the directory belongs to another
-// program.
+// Names of the files in a DataDir. A directory that contains unrecognized files may belong to
+// another program.
 const (
 	logFile      = "raft.db"
 	identityFile = "identity"
 	lockFileName = "distlock.lock"
-	snapshotsDir = "snapshots" // named by raft.FileSnapshotStore
+	snapshotsDir = "snapshots" // raft.FileSnapshotStore requires this name
 	newSuffix    = ".new"      // marks a temporary file that will be renamed
 )
 

@@ -33,7 +33,8 @@ func verifyLog(s Store, stored span) error {
 		}
 		term = l.Term
 	}
-	if current, _ := s.GetUint64(keyCurrentTerm); current == 0 && term > 0 { // 0 if missing
+	// Ignore the error, because a missing term reads as 0.
+	if current, _ := s.GetUint64(keyCurrentTerm); current == 0 && term > 0 {
 		return corrupt("the term is 0, but the log reaches term %d", term)
 	}
 	return nil

@@ -21,8 +21,8 @@ func HasLog(dir string) bool {
 	return id.logged && exists(filepath.Join(dir, logFile))
 }
 
-// HasLeftovers reports whether dir contains a log that belongs to the server ID in dir's identity
-// file, or to the previous ID that it replaced.
+// HasLeftovers reports whether dir contains a log that belongs to either the current or the
+// previous server ID in dir's identity file.
 func HasLeftovers(dir string) bool {
 	id, ok, err := LoadIdentity(dir)
 	if err != nil || !ok {
@@ -32,8 +32,8 @@ func HasLeftovers(dir string) bool {
 	return mayHaveLog && exists(filepath.Join(dir, logFile))
 }
 
-// Wipe durably removes the snapshots and the log from dir. It keeps the identity, which must
-// already name a new server. The caller must have closed the stores. The log is removed last,
+// Wipe durably removes the snapshots and the log from dir. It keeps the identity file, which must
+// already contain a new server ID. The caller must have closed the stores. The log is removed last,
 // because OpenDisk relies on it to determine which server the snapshots belong to.
 func Wipe(dir string) error {
 	err := os.RemoveAll(filepath.Join(dir, snapshotsDir))

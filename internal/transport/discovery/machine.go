@@ -81,10 +81,10 @@ func (m Machine) AddrIn(network netip.Prefix) (netip.Addr, error) {
 // Loopback reports whether only processes on this machine can reach ip.
 func Loopback(ip netip.Addr) bool { return ip.Unmap().IsLoopback() }
 
-// Advertised returns the address at which peers can reach a listener bound to the given address.
-// Unless that is a wildcard, it is returned unchanged. For a wildcard, the result is the default
-// route's source address or, failing that, the machine's only usable address. If the machine has no
-// usable address, Advertised returns the loopback address.
+// Advertised returns the address at which peers can reach a listener bound to the given address. A
+// specific address is returned unchanged. For a wildcard, the result is the default route's source
+// address or, failing that, the machine's only usable address. If the machine has no usable
+// address, Advertised returns the loopback address.
 func (m Machine) Advertised(bound netip.Addr) (netip.Addr, error) {
 	if !bound.IsUnspecified() {
 		return bound, nil

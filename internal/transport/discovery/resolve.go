@@ -42,8 +42,8 @@ func Resolve(ctx context.Context, spawner *base.Spawner, peers []string, resolve
 	return flatten(found), err
 }
 
-// resolveEach resolves the first MaxPeers peers. It returns each peer's addresses and error,
-// followed by a combined error.
+// resolveEach resolves the first MaxPeers peers. found[i] and failed[i] hold the addresses and the
+// error for peers[i]. The last result combines all the errors.
 func resolveEach(ctx context.Context, spawner *base.Spawner, peers []string, resolver Resolver) (found [][]netip.AddrPort, failed []error, _ error) {
 	if resolver == nil {
 		resolver = net.DefaultResolver

@@ -19,7 +19,7 @@ import (
 // PeerHints is what a process has learned about its peers before it opens its port.
 type PeerHints struct {
 	Listing
-	LookupError error // the error from looking up Listing, or nil
+	LookupError error // the error from looking up the peers' addresses, or nil
 	// NetworkUp is true if resolving the peers' addresses or a call to the witness (an external store)
 	// succeeded, or if the process needs neither. The network that the process depends on is then up,
 	// even if the machine has no default route.
@@ -36,7 +36,7 @@ func (m Machine) SoleAddr(bound netip.Addr) (_ netip.Addr, ok bool) {
 	return own, hasDefault && err == nil && !hasOther
 }
 
-// AddrToward returns the address at which the peers in s can reach a listener bound to the given
+// AddrToward returns the address at which the given peers can reach a listener bound to the given
 // wildcard address. A non-nil error explains why the network may not be up yet, in which case the
 // returned address is either a guess or invalid.
 func (m Machine) AddrToward(bound netip.Addr, s PeerHints) (netip.Addr, error) {
@@ -97,10 +97,12 @@ func remoteHosts(addrs []string) (hosts []netip.Addr) {
 	return hosts
 }
 
-// sourceToward looks up the route to each peer, and returns the local source address that most of
-// the routes use. Two preferences override that count. IPv4 comes first, so that all dual-stack
-// machines choose the same family. Next comes an address that is itself listed as a peer, because
-// that is the one the other processes dial.
+// sourceToward looks up the route to each peer, and picks one of the routes' local source
+// addresses. In order of priority, it prefers:
+//
+//   - IPv4, so that all dual-stack machines choose the same family.
+//   - An address that is itself listed as a peer, because the other processes dial that address.
+//   - The address that the most routes use.
 func (m Machine) sourceToward(bound netip.Addr, peers []netip.Addr) (_ netip.Addr, ok bool) {
 	weights := make(map[netip.Addr]int)
 	for _, peer := range peers {

@@ -89,7 +89,8 @@ func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string,
 		looked.Wait()
 		l.Addrs = slices.Concat(l.Addrs, flatten(r.found))
 		l.Unknown = slices.Concat(l.Unknown, r.unknown)
-		kept := setOf(r.cached) // a new map, because other calls may share l.FromFailedLookup
+		// Merge into a new map, because other calls may share l.FromFailedLookup.
+		kept := setOf(r.cached)
 		maps.Copy(kept, l.FromFailedLookup)
 		l.FromFailedLookup = kept
 		return l, errors.Join(err, derr)
@@ -242,7 +243,7 @@ func (d *discoverer) call() *discovered {
 	}
 	a := &discovered{done: make(chan struct{})}
 	d.pending = a
-	d.spawner.Go(func() { // exits when the user's function returns, which we can't force
+	d.spawner.Go(func() { // exits only when the user's Discover function returns
 		defer close(a.done)
 		defer d.finish(a)
 		defer d.spawner.Catch(&a.err)
@@ -255,8 +256,8 @@ func (d *discoverer) call() *discovered {
 	return a
 }
 
-// finish retires the pending call a. It caches the result even if no caller is waiting, so that a
-// Discover function that is always too slow still yields addresses.
+// finish records that the pending Discover call has returned. It caches the result even if no
+// caller is waiting, so that a Discover function that is always too slow still yields addresses.
 func (d *discoverer) finish(a *discovered) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -11,8 +11,8 @@ const (
 	// refillFactor sets how fast a token bucket of CPU time refills: one second of CPU time per
 	// refillFactor seconds of real time, which is a tenth of one core.
 	refillFactor = 10
-	// bucketSize caps a token bucket's debt, which is the CPU time spent on handshakes that the bucket
-	// hasn't refilled yet. It is higher than each of the rejection thresholds below.
+	// bucketSize caps a token bucket's debt: the CPU time that handshakes have used and that refills
+	// haven't yet paid back. The cap is higher than each of the rejection thresholds below.
 	bucketSize = 350 * time.Millisecond
 
 	// failingBurst is how far unauthenticated handshakes may overspend their CPU allowance before we
@@ -21,9 +21,9 @@ const (
 	// unknownBurst is how far unauthenticated handshakes may overspend their CPU allowance before we
 	// reject them even from a host with no failures.
 	unknownBurst = 300 * time.Millisecond
-	// replayBurst applies to handshakes that open with a valid proof of membership (an authenticator),
-	// which an attacker may have replayed. It is how far the failed ones may overspend their CPU
-	// allowance before we reject such handshakes from hosts with at least manyFailures failures.
+	// replayBurst limits the damage from an attacker who replays a member's proof of membership (an
+	// authenticator). Once failed handshakes with a valid proof have overspent their CPU allowance by
+	// this much, we reject such handshakes from hosts with at least manyFailures failures.
 	replayBurst = 150 * time.Millisecond
 	// maxStep caps the CPU time that we count for one uninterrupted stretch of handshake work (a
 	// step). If a step takes longer, we assume that the excess was spent waiting for a CPU.
@@ -51,10 +51,11 @@ func (b *bucket) spend(now time.Time, d time.Duration) time.Duration {
 
 // budget limits the CPU time spent on handshakes with unauthenticated peers.
 //
-// A handshake is preauthenticated if its first message contains a valid authenticator (see package
-// tls). The budget never rejects such a handshake from a host that it remembers completing one.
-// From any other host, the authenticator might be a replay. Those handshakes are charged to a
-// separate bucket, so that a flood of unauthenticated connections can't lock out new members.
+// A handshake is preauthenticated if its first message contains a valid proof of membership (an
+// authenticator; see package tls). Such a handshake is always allowed if the budget remembers a
+// successful handshake with the same host. From any other host, the proof might be a replay. Those
+// handshakes are charged to a separate bucket, so that a flood of unauthenticated connections can't
+// lock out new members.
 type budget struct {
 	mu                       sync.Mutex // guards the fields below
 	unauthenticated, replays bucket
@@ -68,9 +69,8 @@ type attempt struct {
 	host             string
 	preauthenticated bool
 	spent            time.Duration // CPU time that the handshake has used so far
-	// limit is how far all unauthenticated handshakes together may overspend their CPU allowance
-	// (budget.unauthenticated) before this one is rejected. The more often the host has failed, the
-	// lower the limit. It is 0 until the first call of budget.allows sets it.
+	// limit is the debt in budget.unauthenticated at which this handshake is rejected. The more often
+	// the host has failed, the lower the limit. It is 0 until budget.allows sets it.
 	limit time.Duration
 }
 
@@ -92,10 +92,10 @@ func (b *budget) allows(now time.Time, a *attempt) bool {
 	return b.unauthenticated.spend(now, 0) < a.limit
 }
 
-// chargeStep records the CPU time used by one step of the handshake. If the dialer opened with a
-// valid proof of membership (an authenticator), the time only counts against a limit later, and
-// only if the handshake fails. Otherwise a thousand members connecting simultaneously could exhaust
-// the budget.
+// chargeStep records the CPU time used by one step of the handshake. The time is charged to the
+// budget immediately, unless the dialer opened with a valid proof of membership. Such handshakes
+// are only charged if they fail, so that a thousand members connecting at once can't exhaust the
+// budget.
 func (b *budget) chargeStep(now time.Time, a *attempt, took time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -29,10 +29,11 @@ type Conn struct {
 	kind    wire.Kind
 	pending bool // the incoming handshake is in progress
 	member  bool // the dialer proved membership, by TLS authenticator or certificate
-	// protectedUntil is when this handshake starts to count as stalled, so that the Mux may close it
-	// to make room for another handshake from the same host. It is zero until the first message
-	// arrives. A member's handshake is never closed for being idle or stalled. Any handshake can still
-	// be closed when the total limit on handshakes is reached; see chooseVictim.
+	// protectedUntil is the time after which this handshake counts as stalled, and may be closed to
+	// make room for another one from the same host. It is zero until the first message arrives.
+	//
+	// A member's handshake is never closed for being idle or stalled. However, any handshake can be
+	// closed when the total limit on handshakes is reached; see chooseVictim.
 	protectedUntil time.Time
 	cause          error       // why the Mux closed the stream
 	expiry         *time.Timer // closes the stream when the peer's certificate expires; may be nil
@@ -55,8 +56,8 @@ func (c *Conn) Close() error {
 	return err
 }
 
-// abort closes the stream while its owner may still use it. It closes the raw connection, because
-// closing TLS writes an alert and can block.
+// abort closes the stream, even if another goroutine is still using it. It closes the raw
+// connection directly, because closing the TLS layer writes an alert and can block.
 func (c *Conn) abort() {
 	c.once.Do(func() {
 		close(c.closing)

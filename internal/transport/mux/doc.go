@@ -7,28 +7,31 @@
 // target server. The acceptor replies with a wire.Welcome, which may be a refusal. An incoming
 // stream passes four checks:
 //
-//  1. The Mux applies per-host and total limits, and allows HandshakeTimeout for all checks.
-//  2. Config.Secure authenticates the dialer, within a CPU budget.
-//  3. The Mux reads a Hello of up to MaxHello bytes, and rejects mismatched protocol versions and
+//   - The Mux applies per-host and total limits, and allows HandshakeTimeout for all checks.
+//   - Config.Secure authenticates the dialer, within a CPU budget.
+//   - The Mux reads a Hello of up to MaxHello bytes, and rejects mismatched protocol versions and
 //     Raft streams meant for a different server.
-//  4. Config.Admit checks the group and the cluster, and the Mux compares the Hello with the
+//   - Config.Admit checks the group and the cluster, and the Mux compares the Hello with the
 //     certificate.
 //
 // If an operator can fix the cause of a refusal, both sides log it once a minute and list it in
 // RejectedPeers along with the senders of rejected gossip. If only one side uses TLS, the refusal
 // is sent in plaintext.
 //
-// Both messages state how much longer locks from the sender's cluster may be held, and
-// Config.OnHandshake receives this even if the stream is refused. The value is zero in refusals
-// that come from the Mux rather than from Config.Admit. Members reject calls from other clusters,
-// so a leader contacts them with DialAsOutsider. NothingListens and IsAnotherProgram classify an
-// address from its dial error.
+// The Hello and the Welcome both state how much longer locks from the sender's cluster may be held.
+// Config.OnHandshake receives this duration even if the stream is refused. It is zero in refusals
+// that come from the Mux rather than from Config.Admit.
+//
+// Members reject calls from other clusters, so a leader uses DialAsOutsider to contact another
+// cluster. After a failed dial, NothingListens and IsAnotherProgram help determine what is running
+// at the address.
 //
 // # Open streams
 //
-// The Mux tracks and limits open streams, and can close all of them or just one kind, because
-// hashicorp/raft's transport leaves accepted streams open.
+// The Mux tracks and limits open streams. It can also close all of them, or all of one kind, which
+// is needed because hashicorp/raft's transport leaves accepted streams open.
 //
-// A handshake describes one server, and Accept and Mute work on a whole kind. Several Raft groups
-// on one port would have to share the server ID, and name the group at the start of each stream.
+// The design assumes one Raft group per port: a handshake describes a single server, and Accept and
+// Mute apply to all streams of a kind. Several Raft groups on one port would have to share the
+// server ID, and name the group at the start of each stream.
 package mux

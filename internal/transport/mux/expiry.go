@@ -26,7 +26,8 @@ type Expiring interface {
 // timer.
 func (m *Mux) closeAtExpiry(c *Conn, kind wire.Kind, s Expiring) {
 	d, expires := s.ValidFor()
-	// Some certificates last until the year 9999, and adding jitter to d would overflow.
+	// Skip the timer if expiry is so far off that adding jitter would overflow. Some certificates last
+	// until the year 9999.
 	if !expires || d > math.MaxInt64-expirySpread {
 		return
 	}

@@ -119,8 +119,8 @@ func readOpening(r io.Reader, head []byte, limit int) ([]byte, error) {
 	return body, err
 }
 
-// errNewServerID aborts a handshake if this process's server ID changed partway through, because
-// the certificate that it has already presented names the previous ID.
+// errNewServerID aborts a handshake if this process's server ID changes partway through. The
+// certificate that the peer has already received still names the old ID.
 var errNewServerID = fmt.Errorf("this process has just taken a new server ID: %w", net.ErrClosed)
 
 // clientHandshake runs the dialing side of the handshake. Close c to interrupt it.
@@ -140,9 +140,8 @@ func (m *Mux) clientHandshake(c *Conn, addr string, target wire.UUID, outsider b
 	h.Kind = c.kind
 	h.Target = target
 	if outsider {
-		// Use a fresh instance ID (which identifies one run of a process), so that we look like a new
-		// process. If a v0.1.0 peer recognized our instance ID and saw no cluster, it would conclude that
-		// this process no longer holds any locks.
+		// Pose as a new process that belongs to no cluster. This needs a fresh instance ID: if a v0.1.0
+		// peer saw our real one without a cluster, it would conclude that we no longer hold any locks.
 		h.Cluster = wire.UUID{}
 		h.HeldFor = 0
 		h.Instance = wire.NewUUID()
@@ -206,9 +205,9 @@ func (m *Mux) serve(c *Conn) {
 	deadline := time.Now().Add(HandshakeTimeout)
 	h, a, err := m.serverHandshake(c, deadline)
 	if err != nil || a.Refusal != 0 {
-		// Each failed handshake slows down the accept loop, unless the dialer is a member. Members are
-		// exempt because when this process resumes from a pause, all the dials that they abandoned in the
-		// meantime arrive together and fail.
+		// Count the failure toward throttling the accept loop, unless the dialer is a member. Members'
+		// handshakes can fail in bulk for a harmless reason: when this process resumes from a pause, it
+		// accepts all the connections that they gave up on in the meantime.
 		if !c.member {
 			m.chargeRejection()
 		}
@@ -384,8 +383,9 @@ func isKnownKind(kind wire.Kind) bool {
 	return false
 }
 
-// markOpen sets c's kind and counts c as open. It does so atomically with the checks for Mute,
-// Close and the stream limits.
+// markOpen records that c has finished its handshake and is an open stream of the given kind, and
+// returns the given Welcome. It returns a refusal instead if the Mux or stream is closed, the kind
+// is muted, or a stream limit is reached. The checks and the update are atomic.
 func (m *Mux) markOpen(c *Conn, kind wire.Kind, a wire.Welcome) wire.Welcome {
 	m.mu.Lock()
 	defer m.mu.Unlock()

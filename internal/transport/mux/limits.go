@@ -26,8 +26,8 @@ const (
 // The fractions of the process's file descriptor limit that incoming streams may use. The rest is
 // left for the application.
 const (
-	pendingShare = 1.0 / 16 // for handshakes
-	openShare    = 3.0 / 4  // for open streams, whose peers are members
+	pendingShare = 1.0 / 16 // for streams that are still handshaking
+	openShare    = 3.0 / 4  // for streams that have finished their handshake
 )
 
 // limitsFor returns the limits on handshakes and open streams, given the process's limit on open
@@ -67,10 +67,10 @@ func (l *load) isFull(host string) bool {
 	return l.total.pending >= l.limit.pending || l.hosts[host].pending >= l.limit.pending/2
 }
 
-// busiestHost chooses which host must give up a pending handshake when the total limit is reached
-// and the given host wants to start one. It returns the host with the most pending handshakes,
-// provided that this is at least two more than the requester has, or the requester has none. This
-// way an attacker with many addresses can't block another host's first handshake.
+// busiestHost chooses another host that must give up a pending handshake when the total limit is
+// reached, so that the given host can start one. It returns the host with the most pending
+// handshakes, provided that the given host has either none or at least two fewer. This way an
+// attacker with many addresses can't block another host's first handshake.
 func (l *load) busiestHost(host string) (string, bool) {
 	if l.total.pending < l.limit.pending || l.hosts[host].pending >= l.limit.pending/2 {
 		return "", false

@@ -23,17 +23,19 @@ var ErrMuted = errors.New("streams of this kind are muted here")
 // Secured is a stream whose peer has a trusted certificate.
 type Secured interface {
 	net.Conn
-	// VerifySubject returns an error unless the peer's certificate has these values.
+	// VerifySubject returns an error unless the peer's certificate matches the claimed identity.
 	VerifySubject(group, name string, server wire.UUID) error
 	// Trust lifts the limit on how many bytes may be read from the peer. That limit protects this
 	// process until the peer's identity has been verified.
 	Trust()
 }
 
-// Secure wraps a raw stream and authenticates the peer. On the accepting side (server is true), it
-// calls the step callback before each expensive stretch of CPU work, and fails if the callback
-// returns an error. After the work, it calls the function that the callback returned.
-// preauthenticated is true if the dialer's first message shows that it is a member.
+// Secure wraps a raw stream and authenticates the peer.
+//
+// On the accepting side (server is true), the step callback lets the Mux limit CPU use. Secure
+// calls step before each expensive computation, and calls the returned done function afterwards. If
+// step returns an error, the handshake fails. The preauthenticated argument is true if the dialer's
+// first message contains a valid proof of membership.
 type Secure func(raw net.Conn, server bool, step func(preauthenticated bool) (done func(), err error)) (Secured, error)
 
 // Config configures a Mux. Listener, Dial and Self are required.
@@ -43,14 +45,16 @@ type Config struct {
 	Hold     func() (io.Closer, error) // opens a file descriptor to keep in reserve; may be nil
 
 	// Self returns the Hello that describes this process, which the Mux sends when it dials. The Mux
-	// also uses that Hello to fill in a Welcome's Cluster, Server, Instance and Name if they are zero,
-	// but not HeldFor. The Mux sets Version, Kind and Target itself. Self is called concurrently and
-	// must not block.
+	// sets the Version, Kind and Target fields. Self is called concurrently and must not block.
+	//
+	// When the Mux replies to an incoming stream, this Hello also supplies defaults for the Welcome's
+	// Cluster, Server, Instance and Name fields, but not for HeldFor.
 	Self func(kind wire.Kind, target wire.UUID) wire.Hello
 
-	// Admit accepts an incoming stream, or refuses it with a nonzero Refusal. The Mux itself refuses
-	// other versions, muted kinds and Raft streams for other servers. A nil Admit accepts all other
-	// streams. Admit runs on the handshake's goroutine and must not block.
+	// Admit decides whether to accept an incoming stream. To refuse it, Admit returns a Welcome with a
+	// nonzero Refusal. Regardless of Admit, the Mux refuses streams that use another protocol version,
+	// are of a muted kind, or carry Raft traffic for another server. If Admit is nil, all other
+	// streams are accepted. Admit runs on the handshake's goroutine and must not block.
 	Admit func(h wire.Hello) wire.Welcome
 
 	// OnHandshake, if set, is called for every Hello and Welcome that has our group and protocol
@@ -267,10 +271,11 @@ const (
 	acceptBackoffMax = time.Second
 
 	// rejectionCharge is what each rejected connection costs in the token bucket that throttles the
-	// accept loop. It allows 1,250 rejections per second. Rejecting a handshake on its first message
-	// takes 100 to 140 µs, so that rate uses less than a fifth of one core. Any further connections
-	// wait in the kernel's backlog. The allowed burst (rejectionBurst) is small, because a Lock call
-	// may be waiting behind a burst of rejections.
+	// accept loop. The bucket refills at 100 ms per second, which allows 1,250 rejections per second.
+	// Further connections wait in the kernel's backlog. Rejecting a handshake on its first message
+	// takes 100 to 140 µs in practice, so that rate uses less than a fifth of one core.
+	//
+	// rejectionBurst is kept small, because a burst of rejections can delay a Lock call.
 	rejectionCharge = 80 * time.Microsecond
 	rejectionBurst  = 16 * rejectionCharge
 	acceptPause     = 2 * time.Millisecond
@@ -436,7 +441,8 @@ func (m *Mux) DialAsOutsider(ctx context.Context, addr string) (net.Conn, wire.W
 	return m.open(ctx, addr, wire.KindCall, wire.UUID{}, asOutsider)
 }
 
-// Values for the outsider argument, which controls how a dialer identifies itself.
+// Values for the outsider argument, which makes the dialer present itself as a new process that
+// belongs to no cluster (see DialAsOutsider).
 const (
 	asOutsider = true
 	asItself   = false
@@ -489,7 +495,7 @@ func (m *Mux) dial(ctx context.Context, addr string, kind wire.Kind, target wire
 	err = m.clientHandshake(c, addr, target, outsider)
 	stoppedInTime := stop()
 	if !stoppedInTime && err == nil {
-		err = ctx.Err() // the handshake succeeded, but ctx is already closing the stream
+		err = ctx.Err() // the handshake succeeded, but too late: ctx is done
 	}
 	if err != nil {
 		c.abort()
@@ -501,8 +507,9 @@ func (m *Mux) dial(ctx context.Context, addr string, kind wire.Kind, target wire
 	return c, nil
 }
 
-// dialError returns the error to report for a failed dial. If Close, Mute or ctx interrupted the
-// dial, that is the reason for the interruption, and otherwise it is err.
+// dialError returns the error to report for a dial that failed with err. If Close, Mute or ctx
+// interrupted the dial, the result says so. Refusals and authentication failures are always
+// returned unchanged.
 func (m *Mux) dialError(ctx context.Context, c *Conn, err error) error {
 	var refused *RefusedError
 	var rejected *RejectedPeerError

@@ -18,11 +18,12 @@ func (m *Mux) evictIfFull(host string) {
 	}
 }
 
-// chooseVictim returns the pending handshake to close so that the given host can start a new one,
-// or nil. If a different host has more than its share of the pending handshakes (see busiestHost),
-// the choice is left to Mux.unprovenFirst. Otherwise chooseVictim picks an idle or stalled
-// handshake from the given host itself, which keeps an attacker that shares a member's address from
-// locking that member out.
+// chooseVictim returns a pending handshake to close so that the given host can start a new one. It
+// returns nil if there is already room, or if no handshake qualifies.
+//
+// If another host has more than its share of the pending handshakes (see busiestHost),
+// unprovenFirst makes the choice. Otherwise the victim is an idle or stalled handshake from the
+// given host itself, so that an attacker can't lock out a member that has the same address.
 func (m *Mux) chooseVictim(host string) *Conn {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -41,10 +42,10 @@ func (m *Mux) chooseVictim(host string) *Conn {
 	return nil
 }
 
-// unprovenFirst picks a pending handshake to close, given the host that has the most of them. It
-// prefers a handshake whose dialer isn't known to be a member, ideally from that host. If every
-// handshake appears to be from a member, it still picks one from that host, because an attacker may
-// have replayed a member's first message. m.mu must be held.
+// unprovenFirst picks a pending handshake to close. It prefers one whose dialer hasn't proved
+// membership, ideally from the busiest host. If all dialers appear to be members, it picks any
+// handshake from the busiest host, because an attacker may have replayed a member's proof. m.mu
+// must be held.
 func (m *Mux) unprovenFirst(busiest string) (victim *Conn) {
 	for c := range m.pending {
 		switch {

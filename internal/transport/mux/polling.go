@@ -88,10 +88,9 @@ func (p *polledConn) mustWait() (blocks bool) {
 	return blocks
 }
 
-// isCritical reports whether c is important enough that its reader should poll the socket even when
-// maxPolling other readers already do. That applies to Raft's streams, on which every lock in the
-// cluster depends. It also applies to streams that this process dialed, since this process's locks
-// depend on one of them. There are few of either.
+// isCritical reports whether c is exempt from the maxPolling limit. Raft streams are exempt because
+// every lock in the cluster depends on them. Outgoing streams are exempt because this process's own
+// locks depend on one of them. Both groups are small.
 func (c *Conn) isCritical() bool {
 	c.mux.mu.Lock()
 	defer c.mux.mu.Unlock()

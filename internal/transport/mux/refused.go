@@ -71,7 +71,7 @@ func rejectionReason(err error) (reason string, ok bool) {
 	return "", false
 }
 
-// rejectionText describes a refusal from the point of view of the process that sent it.
+// rejectionText explains why this process refused an incoming stream with the given Welcome.
 func rejectionText(a wire.Welcome) string {
 	switch a.Refusal {
 	case wire.RefusedPlain:
@@ -82,8 +82,8 @@ func rejectionText(a wire.Welcome) string {
 	return a.Text
 }
 
-// refusalText describes a refusal as a statement about the peer that sent it, without the subject:
-// for example, "belongs to another group".
+// refusalText explains why a peer refused our stream. The result completes a sentence about that
+// peer, for example "belongs to another group".
 func refusalText(r wire.Refusal) string {
 	switch r {
 	case wire.RefusedVersion:

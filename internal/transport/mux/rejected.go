@@ -22,7 +22,8 @@ const (
 type RejectedPeer struct {
 	Addr string // host:port if this process dialed or got a packet, otherwise only the host
 	Name string // the name the peer claims; "" if unknown
-	// Reason is one of "group", "cluster", "secret", "version", "identity" and "noise".
+	// Reason is "group", "cluster", "secret", "version" or "identity" for a mismatch of that kind, or
+	// "noise" for malformed gossip.
 	Reason   string
 	Text     string // describes the problem
 	Incoming bool   // the peer dialed this process, or sent it a packet
@@ -54,8 +55,9 @@ func (s *rejectedPeers) record(x RejectedPeer) {
 	s.streams[key] = x
 }
 
-// RecordRejectedGossip records that the gossip layer dropped input from addr. reason is one word,
-// and text describes the problem. There is one entry per host and text, regardless of the port.
+// RecordRejectedGossip records that the gossip layer dropped input from addr. The reason and text
+// become the fields of a RejectedPeer. Rejections with the same host and text share one entry, even
+// if their ports differ.
 func (m *Mux) RecordRejectedGossip(addr, reason, text string) {
 	key := rejectedKey{addr, text}
 	if host, _, err := net.SplitHostPort(addr); err == nil {
@@ -111,9 +113,9 @@ func isPermanent(r wire.Refusal) bool {
 	return false
 }
 
-// Advice for the operator, appended to warnings about rejected peers. Both sides log a rejection,
-// and neither knows whose settings are correct. The advice points to the process that isn't ready,
-// because a ready process has already found its cluster.
+// Advice for the operator, appended to warnings about rejected peers. Neither side of a rejection
+// knows whose settings are wrong. We suggest fixing the process that isn't ready, because a ready
+// process has already found its cluster.
 const (
 	credentialsAdvice = "if both processes belong to one service, correct the Secret or certificate of the one that is not ready; " +
 		"otherwise separate them by correcting Peers or using a firewall"
@@ -146,8 +148,8 @@ func (m *Mux) refusedBy(addr string, a wire.Welcome, err error) {
 	}
 	reason := refusalName(a.Refusal)
 	m.rejectedPeers.record(RejectedPeer{Addr: addr, Name: a.Name, Reason: reason, Text: err.Error()})
-	// Incoming rejections ("peer rejected") use the same rate-limit key, so a mismatch that shows up
-	// in both directions isn't logged twice.
+	// Warnings about incoming streams share this rate limit, so that a mismatch isn't logged once for
+	// each direction.
 	if needsWarning(a.Refusal) && m.shouldLog(hostIn(addr), reason) {
 		m.log.Warn("peer rejected this process: "+refusalAdvice(a.Refusal), "addr", addr, "member", a.Name, "reason", reason, "error", err)
 	}

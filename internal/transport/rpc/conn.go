@@ -152,7 +152,8 @@ func (c *Conn) Err() error {
 	return c.err
 }
 
-// Stream returns the underlying stream, for its Hello and addresses. Do not read or write it.
+// Stream returns the underlying stream, so that callers can inspect its handshake and addresses.
+// They must not read from it or write to it.
 func (c *Conn) Stream() net.Conn { return c.nc }
 
 // Spawner returns the Spawner passed to New.

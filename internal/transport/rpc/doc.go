@@ -2,9 +2,9 @@
 // session and its leader exchange many small, ordered messages, and neither may block on a slow or
 // dead peer.
 //
-// Send only queues a frame. Frames queued during a write are batched into the next one to save
-// system calls. Messages arrive in order and without gaps until the connection breaks, which
-// happens if the peer is unresponsive for BrokenAfter despite pings, or its backlog reaches
+// Send only queues a frame. Frames queued during one write are batched into the next write to save
+// system calls. Messages arrive in order and without gaps until the connection breaks. It breaks if
+// the peer is unresponsive for BrokenAfter despite pings, or if the send queue would exceed
 // MaxQueued bytes. A Conn never reconnects or resends, so the outcome of pending calls is then
 // unknown.
 //

@@ -11,9 +11,10 @@ import (
 const MaxRelayQueue = 1 << 20
 
 // Splice takes ownership of nc and relays frames between nc and c, unchanged and in order. Only
-// pings are handled locally, so that each connection detects its own dead peer. c's handler still
-// replies to calls that are already running. Those replies share c's queue with the frames relayed
-// from nc, so a frame that arrives from nc before the handler returns is sent ahead of the reply.
+// pings are handled locally, so that each connection can detect whether its own peer is dead.
+//
+// Calls that are already running on c still get their replies. A reply shares a queue with the
+// relayed frames, so a frame that arrives from nc before the handler returns is sent first.
 //
 // When either connection breaks, the other does too and drops its queued frames. The caller must
 // still close both. Neither may be spliced again or make calls of its own, because call IDs would
@@ -26,9 +27,9 @@ func (c *Conn) Splice(nc net.Conn) *Conn {
 	return far
 }
 
-// forward relays a frame from c to the connection that Splice joined it to, waiting until there is
-// queue space or either connection breaks. c doesn't respond to pings during that wait, so c's peer
-// will break the connection after BrokenAfter.
+// forward relays a frame from c to the other spliced connection. It waits until that connection's
+// queue has room, or either connection breaks. Pings on c go unanswered in the meantime, so the
+// peer disconnects if the wait lasts for BrokenAfter.
 func (c *Conn) forward(f frame, to *Conn) error {
 	err := to.enqueueWait(f, c.done)
 	if errors.Is(err, errQueueFull) {

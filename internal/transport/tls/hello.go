@@ -16,9 +16,10 @@ const (
 
 // checkClientHello reads the first TLS record of an incoming stream, and reports whether it
 // contains a valid authenticator, the dialer's proof of membership. It returns an error if the
-// dialer can't be a member. It finds the authenticator with a plain byte search rather than by
-// parsing, because an attacker can make a ClientHello expensive to parse. crypto/tls validates the
-// message later.
+// dialer isn't a distlock process, or if an authenticator is required and there is no valid one.
+//
+// We use a plain byte search, because an attacker can make a ClientHello expensive to parse.
+// crypto/tls validates the message later.
 func (c *Credentials) checkClientHello(m *metered, self Subject) (member bool, err error) {
 	hello, err := readFirstRecord(m)
 	if err != nil {

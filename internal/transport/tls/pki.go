@@ -175,8 +175,7 @@ func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, now time.Time,
 
 // descendants returns the certificates in chain that descend from opts.Roots, or an error if
 // chain[0] isn't one of them. It works from the roots down, so it only verifies signatures with
-// keys of genuine CAs. Each certificate is checked at most once against each key of the issuer it
-// names.
+// keys of genuine CAs. No certificate is checked twice against the same issuer name and key.
 func descendants(chain []*x509.Certificate, opts x509.VerifyOptions) (genuine []*x509.Certificate, _ error) {
 	type authority struct{ name, key string }
 	of := func(c *x509.Certificate) authority {
@@ -195,8 +194,8 @@ func descendants(chain []*x509.Certificate, opts x509.VerifyOptions) (genuine []
 			continue
 		}
 		genuine = append(genuine, cert)
-		// Mark the root as tried, so that the loop below skips it: this loop already checks every
-		// certificate against the roots.
+		// The current loop checks every certificate against the roots, so the next loop need not try this
+		// root as an issuer again.
 		tried[of(paths[0][len(paths[0])-1])] = true
 	}
 	for i := 0; i < len(genuine); i++ { // the slice grows as more certificates are verified

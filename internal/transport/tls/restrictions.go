@@ -47,9 +47,9 @@ func (p *pki) restrictClient(c *tls.Config, wait func() (end func())) {
 }
 
 // checkConfigForClient checks the peer against the tls.Config that the user's GetConfigForClient
-// returns. That configuration can only reject more peers, never admit additional ones. A web server
-// that shares the callback may return its customers' CA, and their certificates must not make them
-// members.
+// returns. That configuration can only reject more peers, never admit additional ones. This matters
+// if the callback is shared with a web server: it may return a CA that issues certificates to
+// customers, who must not become members.
 func (p *pki) checkConfigForClient(hello *tls.ClientHelloInfo, s tls.ConnectionState) error {
 	if p.given.GetConfigForClient == nil {
 		return nil
@@ -87,9 +87,10 @@ func runCallbacks(conf *tls.Config, s tls.ConnectionState) error {
 	return nil
 }
 
-// DropUnfitServerName clears the ServerName in our copy of the user's tls.Config if it can't match
-// every member's certificate, and returns the reason. No cluster could form with such a name, so it
-// must be intended for some other use of the tls.Config. Call this before the first handshake.
+// DropUnfitServerName clears the ServerName in our copy of the user's tls.Config if some member's
+// certificate can't match that name. No cluster could form with such a name, so we assume that it
+// is meant for another use of the tls.Config. The result explains why the name was cleared, or is
+// "" if it was kept. Call this before the first handshake.
 func (c *Credentials) DropUnfitServerName(self Subject) (reason string) {
 	p, ok := c.provider.(*pki)
 	if !ok || p.given.ServerName == "" || p.given.InsecureSkipVerify {

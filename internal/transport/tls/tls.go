@@ -40,19 +40,19 @@ const (
 	maxAfterHello = 4 << 10
 
 	// minRead is the minimum number of bytes that one read counts against a handshake's byte limit,
-	// since even a tiny read costs a system call. It is less than a full TCP segment.
+	// since even a tiny read costs a system call. A full TCP segment is larger than this minimum.
 	minRead = 512
 )
 
 // provider supplies and verifies certificates. It is implemented by secrets and pki.
 type provider interface {
-	// The dialing and accepting methods return the base configuration for each side of a handshake.
-	// User code may fetch a certificate or signature from another machine. To let other handshakes run
-	// in the meantime, the accepting configuration calls the wait callback before it runs user code,
-	// and afterwards calls the function that the callback returned. The configuration's
-	// VerifyConnection, if any, runs after provider.verify, and receives the resulting paths as
-	// VerifiedChains.
+	// dialing returns the base configuration for an outgoing handshake. If the configuration sets
+	// VerifyConnection, that callback runs after provider.verify, and receives the verified paths in
+	// VerifiedChains. The same goes for incoming handshakes.
 	dialing() *tls.Config
+	// accepting returns the base configuration for an incoming handshake. The configuration calls wait
+	// before running any user code, and calls the returned end function afterwards. This lets other
+	// handshakes run while user code fetches a certificate or signature from another machine.
 	accepting(wait func() (end func())) *tls.Config
 	// authenticatorKeys returns the HMAC keys that are accepted for an authenticator, the proof of
 	// membership in a dialer's ClientHello. Dialers use the first key. The boolean result is true if
@@ -92,7 +92,7 @@ type Conn struct {
 	provider   provider
 }
 
-// VerifySubject returns an error unless the peer's certificate has these values.
+// VerifySubject returns an error unless the peer's certificate matches the claimed identity.
 func (c *Conn) VerifySubject(group, name string, server wire.UUID) error {
 	return c.provider.verifySubject(c.leaf, Subject{Group: group, Name: name, Server: server})
 }
@@ -125,11 +125,15 @@ func (c *Credentials) Dial(raw net.Conn, self Subject) (*Conn, error) {
 	return c.handshake(m, conf, asClient)
 }
 
-// Accept runs the accepting side of a handshake. The CPU work is done in steps, separated by waits
-// for the peer or for user code. Before each step, Accept calls the given callback, and fails if it
-// returns an error. After the step, it calls the function that the callback returned. The
-// callback's argument is true if the dialer's first message had a valid authenticator (a proof of
-// membership). When using a secret, Accept rejects dialers without one before the first step.
+// Accept runs the accepting side of a handshake.
+//
+// The step callback lets the caller limit CPU use. A step is the computation between two waits for
+// the peer or for user code. Accept calls the callback before each step, and calls the returned
+// done function afterwards. If the callback returns an error, the handshake fails.
+//
+// The preauthenticated argument is true if the dialer's first message had a valid authenticator (a
+// proof of membership). When using a secret, Accept rejects dialers without one before the first
+// step.
 func (c *Credentials) Accept(raw net.Conn, self Subject, step func(preauthenticated bool) (done func(), err error)) (*Conn, error) {
 	m := &metered{Conn: raw, left: maxClientHello}
 	preauthenticated, err := c.checkClientHello(m, self)
@@ -157,7 +161,7 @@ func (c *Credentials) Accept(raw net.Conn, self Subject, step func(preauthentica
 	return conn, cmp.Or(m.stopped, err)
 }
 
-// Values for the server argument of handshake and related functions.
+// Values for the server argument, which is true on the accepting side of a handshake.
 const (
 	asServer = true
 	asClient = false
@@ -265,7 +269,7 @@ func (e *certificateError) Unwrap() error { return e.err }
 // RejectedPeerError means that the peer's credentials or protocol do not match this process's.
 type RejectedPeerError struct {
 	Text string // describes the mismatch; printed after the peer's address
-	Err  error  // may be nil
+	Err  error  // the underlying error; may be nil
 }
 
 func (e *RejectedPeerError) Error() string {
@@ -337,7 +341,9 @@ func refused(err error) error {
 		"use the same one in all processes; if this process's certificate has expired or is excluded, the peer's log says so", Err: err}
 }
 
-// metered limits the number of bytes read from an unauthenticated peer.
+// metered wraps a stream to limit the bytes read from an unauthenticated peer. During an incoming
+// handshake it also limits CPU use, by treating the work between two waits as one step that needs
+// permission to run (see Credentials.Accept).
 type metered struct {
 	net.Conn
 	unread []byte // consumed by checkClientHello; Read returns these first
@@ -349,8 +355,8 @@ type metered struct {
 	cpu      *sync.Mutex // serializes handshakes' CPU work; released during I/O and user code
 	holdsCPU bool
 	step     func() (done func(), err error)
-	done     func() // reports the end of a stretch of CPU work; nil outside of one
-	stopped  error  // why the step callback refused more CPU time, or nil
+	done     func() // call when the current step ends; nil between steps
+	stopped  error  // set once the handshake is denied more CPU time
 }
 
 const unmetered = -1
@@ -387,7 +393,8 @@ func (m *metered) Write(p []byte) (int, error) {
 	return m.Conn.Write(p)
 }
 
-// wait releases m.cpu so that other handshakes can run, and returns a function that reacquires it.
+// wait ends the current step and unlocks m.cpu, so that other handshakes can run while this one
+// blocks. It returns a function that begins the next step.
 func (m *metered) wait() (end func()) {
 	if m.cpu == nil {
 		return func() {}
@@ -396,9 +403,9 @@ func (m *metered) wait() (end func()) {
 	return m.beginStep
 }
 
-// beginStep locks m.cpu and starts the handshake's next stretch of CPU work. If the m.step callback
-// refuses to allow more work, beginStep closes the stream. It sends no TLS alert, because the
-// dialer would mistake one for a rejection of its certificate.
+// beginStep locks m.cpu and asks for permission to do more CPU work. If permission is denied, it
+// closes the stream. It sends no TLS alert, because the dialer would conclude that its certificate
+// was rejected.
 func (m *metered) beginStep() {
 	m.takeCPU()
 	if m.stopped != nil {

@@ -73,8 +73,8 @@ func (l *Log) scan() (durable Position, err error) {
 		case taken:
 			return 0, corrupt("segment %d exists twice", use.segment)
 		default:
-			// This part of the file stays assigned to its segment even if it holds only a torn record.
-			// Otherwise a later append could store the same segment in a second place, which Open reports as
+			// Keep this slot assigned to its segment, even if the slot holds only a torn record. Otherwise a
+			// later append could store the same segment in a second slot, and the next Open would report
 			// corruption.
 			l.offsets[use.segment] = offset
 		}
