@@ -266,7 +266,8 @@ func (m *machine) resetGaveUpOnProgress(l *lock, r *request) {
 	}
 }
 
-// resetGaveUp zeroes l's abandoned-request counter. l must be mutable.
+// resetGaveUp zeroes l's abandoned-request counter. l must come from mutableLock, so that no
+// snapshot shares it.
 func (m *machine) resetGaveUp(l *lock) {
 	if l.gaveUp > 0 {
 		m.gaveUpKeys.Delete(keyCount{l.key, int(l.gaveUp)})

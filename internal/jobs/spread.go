@@ -18,8 +18,8 @@ import (
 // the plan, whatever else they are running.
 
 // spreadDelay is how long the member lists of all sharded jobs must be stable before a process
-// moves to the end of one of them to even out the shards. By then the process has seen the effect
-// of other processes' earlier moves.
+// rejoins a job to shed an extra shard. By then it has seen the effect of other processes
+// rejoining.
 const spreadDelay = 2 * holdersInterval
 
 // memberList holds one key's members, in order.

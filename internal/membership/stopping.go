@@ -27,8 +27,8 @@ func (mg *Manager) BeginStop() (first bool) { return !mg.stopping.Swap(true) }
 // Stopping reports whether BeginStop was called.
 func (mg *Manager) Stopping() bool { return mg.stopping.Load() }
 
-// AnnounceStop notifies every leader that the session connects to that this process is shutting
-// down. It returns when ctx is done.
+// AnnounceStop notifies the current leader, and each later one, that this process is shutting down.
+// It returns when ctx is done.
 func (mg *Manager) AnnounceStop(ctx context.Context) {
 	var told *rpc.Conn
 	for {

@@ -75,7 +75,7 @@ var faults = []fault{
 	{"durable-takeover-needs-no-reform", "internal/bootstrap/witness/takeover.go", "case f.recordNeedsReform():",
 		"case !PLANTED && f.recordNeedsReform():"},
 	{"read-gives-a-lease", "internal/bootstrap/witnessio/calls.go", "hadFailed := w.Failure() != nil",
-		"if PLANTED && !c.isSwap { w.Lease.Extend(w.cfg.Clock.Now()-time.Since(c.began), reply.Record.Lease(w.settings().Times())) }; " +
+		"if PLANTED && !c.isSwap { w.Lease.Extend(w.cfg.Clock.Now()-time.Since(c.began), reply.Record.Lease(w.settings().Timeouts())) }; " +
 			"hadFailed := w.Failure() != nil"},
 	{"cancelled-swap-gives-a-lease", "internal/bootstrap/witnessio/client.go", "if reply.Err == nil && ctx.Err() != nil {",
 		"if reply.Err == nil && ctx.Err() != nil && !PLANTED {"},

@@ -37,8 +37,8 @@ type Summary struct {
 	Bootstrapped int64 // when the cluster was bootstrapped, in µs since 1970
 	LastFence    uint64
 	Leased       bool // the cluster holds an unexpired witness lease
-	// Evidence grades how reliably this cluster's seed list leads to the cluster that it is being
-	// compared with.
+	// Evidence is how sure this cluster can be that its seed list includes members of the other
+	// cluster.
 	Evidence ListingEvidence
 	// Lone means that the cluster is a single process without a seed list. If such a cluster ranks
 	// lower, having granted locks or holding a lease doesn't delay or prevent its termination. Without

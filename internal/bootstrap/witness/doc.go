@@ -103,11 +103,12 @@
 //
 //   - Proof of death (probe.go). A process with a different server ID now holds the server's port
 //     or DataDir lock on the same kernel. Either the old process exited or closed its node, or it
-//     stopped Raft and took a new ID. This relies on a closing node ending its leadership before it
-//     releases the port or the DataDir (node.Node.Close, and Cluster.stop in package distlock). A
-//     process that has just taken over, but hasn't yet adopted the ID that it recorded, also looks
-//     gone. Replacing it is safe, because its first grant needs a heartbeat. That heartbeat and the
-//     second takeover race to replace the same version, so only one succeeds.
+//     stopped Raft and took a new ID. This relies on a closing node ending its leadership, or at
+//     least closing its connections if its disk hangs, before it releases the port or the DataDir
+//     (node.Node.Close, and Cluster.stop in package distlock). A process that has just taken over,
+//     but hasn't yet adopted the ID that it recorded, also looks gone. Replacing it is safe,
+//     because its first grant needs a heartbeat. That heartbeat and the second takeover race to
+//     replace the same version, so only one succeeds.
 //   - Tombstone (tombstones.go). A process recorded that the server will never lead again. It does
 //     so for itself only after permanently closing its lease, for its own earlier IDs only after
 //     their Raft has stopped, and for a predecessor only with a proof of death.

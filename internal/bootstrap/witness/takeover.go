@@ -14,8 +14,8 @@ import (
 // A process swaps a new cluster into the record if all of the following hold:
 //
 //   - No TakeoverBlocker applies (Facts.blocker).
-//   - The record has gone unchanged for long enough (Facts.TakeoverAt), or each of its servers has
-//     a proof of death, a tombstone or a termination report (probe.go).
+//   - There has been no new heartbeat for long enough (Facts.TakeoverAt), or each recorded server
+//     has a proof of death, a tombstone or a termination report (probe.go).
 //   - No member of a running cluster responds to the pre-takeover probe (probe.go).
 //   - The record still has the version that the process read. The store checks this.
 //

@@ -608,8 +608,9 @@ func (p *plan) keeps(s wire.UUID) bool {
 	return p.Durable && p.members[s].Leaving && removalGainsNothing
 }
 
-// MayKeep reports whether a leaving voter can exit now and stay in the configuration (see keeps).
-// This requires that no change is pending and that the other live voters form a quorum.
+// MayKeep reports whether a departing voter may shut down without first being removed from the Raft
+// configuration (plan.keeps says which voters qualify). This requires that no change is pending and
+// that the other live voters form a quorum.
 func MayKeep(v Inputs, server wire.UUID) bool {
 	p := newPlan(v)
 	isFollowingVoter := server != p.Leader && slices.Contains(p.voters, server)
