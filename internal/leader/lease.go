@@ -48,6 +48,14 @@ func (t *Term) hasLostLease() bool {
 	}
 }
 
+// coveredTTL returns the SessionTTL to report to a session, and whether the lease covers it. The
+// check at the session's own commit isn't enough, because a later entry may have raised the TTL
+// since, and a successor cluster only waits for the TTL that the lease covers.
+func (t *Term) coveredTTL() (ttl time.Duration, isCovered bool) {
+	ttl, _ = t.Replica.FSM.SessionTTL()
+	return ttl, !t.hasLostLease()
+}
+
 // awaitLease blocks until the witness has granted the term a lease, or the cluster has no witness.
 func (t *Term) awaitLease() error {
 	for !t.covers(0) {

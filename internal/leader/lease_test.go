@@ -90,3 +90,40 @@ func TestATermWaitsForItsLease(t *testing.T) {
 		}
 	})
 }
+
+// ttlLease covers a SessionTTL up to its value.
+type ttlLease time.Duration
+
+func (l ttlLease) Covers(_ wire.UUID, _ uint64, ttl time.Duration) bool {
+	return ttl <= time.Duration(l)
+}
+
+// A later entry can raise the SessionTTL after the renewal's own entry has passed the lease check.
+// A successor cluster wouldn't wait that long, so the holder must not learn the new value.
+func TestNoRenewalCarriesATTLBeyondTheLease(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		var sink fakelog.Sink
+		f, term, _, id := witnessedTerm(t, &sink)
+		const ttl = 10 * time.Second
+		for range 2 { // the second entry drops the previous, longer value
+			if _, err := term.Propose(t.Context(), raftfsm.SetTTL{Term: term.Number, TTL: ttl.Milliseconds()}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		awaitEmptyEntry(t, term)
+		term.Lease = ttlLease(ttl)
+		raise := raftfsm.Entry{
+			Version: term.batch.format.Load(), Term: term.Number, Wall: 1,
+			Commands: []raftfsm.Command{raftfsm.SetTTL{Term: term.Number, TTL: 2 * ttl.Milliseconds()}},
+		}
+		term.batch.add(item{canWait: true, done: func(raftfsm.Reply, error) { f.Propose(raise.Encode()) }})
+		term.renew(id, 1, &sink)
+		time.Sleep(2 * maxRenewalDelay)
+		if got, _ := f.FSM.SessionTTL(); got != 2*ttl {
+			t.Fatalf("SessionTTL() = %v, want %v", got, 2*ttl)
+		}
+		if renewed, _ := sink.Got(); len(renewed) > 0 {
+			t.Errorf("got %d acknowledgements, want none", len(renewed))
+		}
+	})
+}

@@ -126,7 +126,10 @@ func (t *Term) renew(id, attempt uint64, sink wire.Sink) {
 		if err != nil {
 			return // we may no longer be the leader, so don't acknowledge
 		}
-		ttl, _ := t.Replica.FSM.SessionTTL()
+		ttl, isCovered := t.coveredTTL()
+		if !isCovered {
+			return
+		}
 		if _, exists := t.Replica.FSM.Session(id); !exists {
 			ttl = 0
 		}
@@ -149,8 +152,11 @@ func (t *Term) Create(ctx context.Context, c wire.CreateSession) (wire.SessionRe
 	if err != nil {
 		return wire.SessionReply{}, err
 	}
-	reply := wire.SessionReply{Code: r.Code, Session: r.Session, Term: t.Number, Text: r.Text}
-	reply.TTL, _ = t.Replica.FSM.SessionTTL()
+	ttl, isCovered := t.coveredTTL()
+	if !isCovered {
+		return wire.SessionReply{}, ErrNotLeader
+	}
+	reply := wire.SessionReply{Code: r.Code, Session: r.Session, Term: t.Number, Text: r.Text, TTL: ttl}
 	if r.Code == wire.CodeNameTaken {
 		t.mu.Lock()
 		if s := t.sessions[r.Session]; s != nil {
