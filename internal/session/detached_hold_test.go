@@ -197,6 +197,7 @@ func TestLeaveWhileUnlockWaitsForALostDetached(t *testing.T) {
 		g := mustRequest(t, a, detach(100*ttl, of("k")))
 		<-g.Done()
 		c.depose(false)
+		synctest.Wait() // until the link is gone, so that the release can't be sent yet
 		unlocked := make(chan error, 1)
 		go func() { unlocked <- g.Release(bg) }()
 		synctest.Wait()

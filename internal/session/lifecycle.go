@@ -240,10 +240,10 @@ func (m *Manager) closeForCallers(reason error, mode closeMode) {
 // release g at the leader, or nil if closing the session is enough.
 func (g *Grant) withdrawal() *Grant {
 	switch {
+	case g.kind == kindReturn: // even if unsent, because a detached grant outlives the session
+		return &Grant{m: g.m, seq: g.seq, kind: kindReturn, release: true, extras: g.extras}
 	case g.state == held, g.kind == kindForce, g.kind == kindRelease, g.state == waiting && !g.sent:
 		return nil
-	case g.kind == kindReturn:
-		return &Grant{m: g.m, seq: g.seq, kind: kindReturn, release: true, extras: g.extras}
 	}
 	return &Grant{
 		m: g.m, seq: g.seq, state: finishing, release: true,
