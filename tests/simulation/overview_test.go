@@ -184,7 +184,7 @@ func TestVirtualOverviewOfALostMajority(t *testing.T) {
 			}
 		}
 		wantConflict(gone...) // too early
-		awaitOverview(client, 35*time.Second, "gone: .* still running: "+strings.Join(gone, ", ")+`\.`)
+		awaitOverview(client, 35*time.Second, "gone: .* Reform would treat "+strings.Join(gone, ", ")+` as stopped\.`)
 		if reason := survivor.Cluster().Status().Reason; !durable && strings.Contains(reason, servers[1].Config.Name) {
 			w.Errorf("a restarted voter is listed as missing: %s", reason)
 		}
@@ -344,10 +344,8 @@ func TestVirtualOverviewAfterARestartShowsLocksAsUnknown(t *testing.T) {
 				}
 				_, err := all[0].Cluster().Lock(w.Until(time.Minute), "payouts", distlock.Detached(time.Hour))
 				w.Succeeds(err)
-				w.LeaveInTurn(all...)
-
+				restartSecondOfThree(w)
 				all[0].Start()
-				all[1].Start()
 				o := awaitOverview(all[0], 2*advice.GoneAfter,
 					"no-majority: .*last had only 1 voter", "gone: .*including detached ones.*doesn't know which locks are held")
 				if o.Proven || !o.Stale.IsZero() {

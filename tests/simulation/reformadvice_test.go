@@ -15,9 +15,8 @@ import (
 
 // These tests check that an operator can call Reform wherever it is advised.
 
-// restartWithoutTheLast shuts three durable voters down in turn, and restarts those with the given
-// indexes. The first voter's log still has three voters, and the second's has only m2.
-func restartWithoutTheLast(w *world.World, hasWitness bool, indexes ...int) {
+// restartWithoutTheLast starts three durable voters, and calls restartSecondOfThree.
+func restartWithoutTheLast(w *world.World, hasWitness bool) {
 	store := distlocktest.NewWitness()
 	w.Add(3, world.OnDisk, func(m *world.Member) {
 		if hasWitness {
@@ -27,13 +26,29 @@ func restartWithoutTheLast(w *world.World, hasWitness bool, indexes ...int) {
 	})
 	w.StartVoters(3)
 	w.Recovers(20 * time.Second)
-	for _, m := range w.Members {
-		time.Sleep(3 * time.Second)
-		w.LeaveInTurn(m)
+	restartSecondOfThree(w)
+}
+
+// restartSecondOfThree shuts three durable voters down in turn, and restarts only m1. The log of m0
+// still has three voters, and that of m1 has only m2.
+//
+// Raft doesn't send a server its own removal if an earlier entry was in flight to it, so this may
+// take several attempts.
+func restartSecondOfThree(w *world.World) {
+	for range 30 {
+		for _, m := range w.Members {
+			time.Sleep(3 * time.Second)
+			w.LeaveInTurn(m)
+		}
+		w.Members[1].Start()
+		time.Sleep(time.Second)
+		if voters, _ := w.Members[1].Node().LocalRaft.VoterSet(); len(voters) == 1 {
+			return
+		}
+		w.JoinAll(w.Members[0], w.Members[2])
+		w.Within(time.Minute, "three voters", func() bool { return w.VoterCount() == 3 })
 	}
-	for _, i := range indexes {
-		w.Members[i].Start()
-	}
+	w.Fatalf("m1 never received its own removal")
 }
 
 // reformByFile writes the file with which an operator confirms that the named processes are gone.
@@ -46,7 +61,8 @@ func TestVirtualEverySurvivorOfAShutdownOffersReform(t *testing.T) {
 		for asked := range 2 {
 			t.Run(fmt.Sprintf("m%d,witness=%t", asked, hasWitness), func(t *testing.T) {
 				world.Run(t, 3, func(w *world.World) {
-					restartWithoutTheLast(w, hasWitness, 0, 1)
+					restartWithoutTheLast(w, hasWitness)
+					w.Members[0].Start()
 					confirmsGone(w.Members[asked], "m2")
 					w.Recovers(30 * time.Second)
 				})
@@ -59,7 +75,7 @@ func TestVirtualEverySurvivorOfAShutdownOffersReform(t *testing.T) {
 // likely partitioned. But it may be the only survivor.
 func TestVirtualALoneStandbySaysHowToReform(t *testing.T) {
 	world.Run(t, 3, func(w *world.World) {
-		restartWithoutTheLast(w, false, 1)
+		restartWithoutTheLast(w, false)
 		standby := w.Members[1]
 		time.Sleep(advice.GoneAfter)
 		if o := awaitOverview(standby, 5*time.Second, "does not offer Reform.*file named reform"); o.Gone != nil {

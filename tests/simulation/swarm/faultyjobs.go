@@ -93,6 +93,7 @@ func (s *Swarm) checkCrashesSlowDown(step swarmStep) {
 	// Backoffs of 1, 4, 16 and 60 s put the fifth crash beyond this window.
 	const window, most = 80 * time.Second, 4
 	s.awaitJobs()
+	s.awaitCalm() // a takeover forgets a job that no heartbeat has saved yet, along with its crashes
 	crashes := s.poisonJob(step.rng, window)
 	s.Wait(window)
 	if *crashes == 0 || *crashes > most {
