@@ -65,7 +65,8 @@ func run(order func(distlock.Locker) http.Handler) {
 		log.Fatalf("%q is not a flag", flag.Arg(0))
 	}
 	if *check != "" {
-		for url := range strings.SplitSeq(*check, ",") {
+		// Split only before a scheme, because a URL may itself contain commas.
+		for url := range strings.SplitSeq(strings.ReplaceAll(*check, ",http", "\nhttp"), "\n") {
 			if err := get(url); err != nil {
 				log.Fatal(err)
 			}

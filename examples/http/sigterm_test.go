@@ -69,6 +69,8 @@ func TestCheck(t *testing.T) {
 		shop.web + "/readyz": true, shop.web + "/livez": true,
 		shop.status + "/startupz,http://" + shop.status + "/readyz": true,
 		shop.status + "/startupz,http://" + shop.web + "/status":    false,
+		// A comma can also be part of a single URL.
+		shop.status + "/readyz?tags=a,b": true,
 		// Customers do not see the cluster.
 		shop.web + "/status": false, shop.web + "/keys": false, shop.web + "/": false,
 	} {
