@@ -49,6 +49,9 @@ type Host interface {
 
 // Record provides the witness record operations that membership changes depend on.
 type Record interface {
+	// NoteDescription keeps what the record must say about server, taken from that server's response
+	// to a wire.CallStartRaft.
+	NoteDescription(server wire.UUID, response []byte) error
 	// NameServers blocks until the record lists every server in Manager.ServersToRecord.
 	NameServers(ctx context.Context, term *leader.Term) error
 	// CheckRelease returns the reason Release would currently fail, or nil.

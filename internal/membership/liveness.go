@@ -62,7 +62,7 @@ func (ts *termState) noteAdded(server wire.UUID) {
 }
 
 // addedWithin reports whether server was added to the Raft configuration within the last d. If so,
-// it responded to an RPC just before that.
+// it responded to an RPC shortly before that.
 func (ts *termState) addedWithin(server wire.UUID, d time.Duration) bool {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()

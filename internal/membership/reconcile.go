@@ -208,9 +208,9 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 // startCandidate asks a new server to start Raft. That can hang for seconds, so it aborts if a more
 // urgent change to the voters becomes due.
 //
-// It must succeed before the server appears in ServersToRecord, because gossip may still show a
-// dead process as alive. Nothing can show that such a process is gone, since it never reported its
-// platform ID, so listing it would make a takeover wait for the whole witness timeout.
+// It must succeed before the server appears in ServersToRecord, because the response carries the
+// server's platform ID. Gossip may still show a dead process as alive, and if the record listed one
+// without its ID, a takeover would have to wait for the whole witness timeout.
 func (mg *Manager) startCandidate(ctx context.Context, term *leader.Term, server wire.UUID) error {
 	ctx, stop := mg.cancelWhen(ctx, term, isVoteChangeDue)
 	defer stop()
@@ -292,8 +292,11 @@ func (mg *Manager) askToRunRaft(ctx context.Context, server wire.UUID) error {
 		return fmt.Errorf("%w of server %s", peers.ErrNoAddress, server)
 	}
 	call := wire.StartRaftCall{Cluster: mg.host.Facts().Cluster, Voters: mg.host.VoterPeers()}
-	_, err := mg.peers.CallAddr(ctx, addr, server, wire.CallStartRaft, call.Encode())
-	return err
+	response, err := mg.peers.CallAddr(ctx, addr, server, wire.CallStartRaft, call.Encode())
+	if err != nil {
+		return err
+	}
+	return mg.host.Record().NoteDescription(server, response)
 }
 
 // askInTime is askToRunRaft with a short timeout, for a server that should already be running Raft.

@@ -56,7 +56,10 @@ func (n *Node) handleCall(ctx context.Context, from wire.Hello, revision, kind u
 			return nil, err
 		}
 		n.Peers.LearnPeers(call.Voters)
-		return nil, n.Driver.HandleStartRaft(ctx, call.Cluster)
+		if err := n.Driver.HandleStartRaft(ctx, call.Cluster); err != nil {
+			return nil, err
+		}
+		return n.Witness.Describe(), nil
 	}
 	term := n.AwaitTerm(ctx)
 	if term == nil {

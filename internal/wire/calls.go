@@ -17,7 +17,7 @@ const (
 	CallQuery        uint8 = 4 // a linearizable read
 	CallBootstrap    uint8 = 5 // carries a Bootstrap message while a cluster is forming
 	CallConfirm      uint8 = 6 // tells a forming cluster's leader that the sender joined
-	CallStartRaft    uint8 = 7 // the leader instructs the receiver to start Raft
+	CallStartRaft    uint8 = 7 // instructs the receiver to start Raft, and returns its description
 	CallLeave        uint8 = 8 // a departing voter asks the leader to remove it
 	CallFindLeader   uint8 = 9 // asks which server the receiver believes is the leader
 	// CallWatch dedicates the connection to watching a prefix, and returns the leader's term.

@@ -10,7 +10,7 @@ package wire
 //	4  handles CallLease, CallTakeoverProbe and CallTryWitness
 //	5  handles CallExtend, CallSubscribe, CallRoster, CallJobs, CallListKey and CallFollowGrant
 //	6  reads a grant's remaining time in lock listings, and RequestOptions.Detaches
-//	7  reads RoleCall.DialBack
+//	7  reads RoleCall.DialBack, and the response to CallStartRaft, which earlier revisions discard
 const Revision = 7
 
 // DialBackRevision is the first Revision that reads membership.RoleCall.DialBack.

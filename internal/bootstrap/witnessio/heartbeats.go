@@ -1,7 +1,6 @@
 package witnessio
 
 import (
-	"maps"
 	"sync"
 	"time"
 
@@ -98,43 +97,4 @@ func (b *heartbeatState) setAboutToGrant(term wire.Leadership) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.aboutToGrant = term
-}
-
-// describedFor is how long a leader caches the details that a takeover needs to establish that a
-// member is dead: its Proof and PlatformIdentity. The time can be short, because a server resends
-// both with every lease request, and the record retains them once the server is listed.
-const describedFor = time.Minute
-
-// descriptions caches the Proof and PlatformIdentity recently reported by each member, so that the
-// first heartbeat to list a new server already carries what a takeover needs to prove it dead.
-type descriptions struct {
-	mu       sync.Mutex // guards byServer
-	byServer map[wire.UUID]description
-}
-
-type description struct {
-	witness.Server
-	at time.Time
-}
-
-func (d *descriptions) add(s witness.Server) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.byServer == nil {
-		d.byServer = make(map[wire.UUID]description)
-	}
-	d.byServer[s.ID] = description{Server: s, at: time.Now()}
-}
-
-// of returns the Proof and PlatformIdentity that the server recently reported, or the zero value.
-func (d *descriptions) of(server wire.UUID) witness.Server {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.byServer[server].Server
-}
-
-func (d *descriptions) dropOld() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	maps.DeleteFunc(d.byServer, func(_ wire.UUID, e description) bool { return time.Since(e.at) > describedFor })
 }

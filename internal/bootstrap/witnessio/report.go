@@ -13,9 +13,7 @@ import (
 func encodeLeaseRequest(wantsBeat bool, caller witness.Server) []byte {
 	w := wire.NewWriter()
 	w.Bool(wantsBeat)
-	caller.Proof.Encode(w)
-	w.String(caller.Platform.ID)
-	w.String(caller.Platform.Machine)
+	encodeDescription(w, caller)
 	return w.Bytes()
 }
 
@@ -25,8 +23,7 @@ func decodeLeaseRequest(body []byte) (wantsBeat bool, caller witness.Server, _ e
 	r := wire.NewReader(body)
 	wantsBeat = r.Bool()
 	if r.More() {
-		caller.Proof = wire.DecodeProof(r)
-		caller.Platform = witness.PlatformIdentity{ID: r.String(witness.MaxPlatformID), Machine: r.String(witness.MaxMachine)}
+		caller = decodeDescription(r)
 	}
 	return wantsBeat, caller, r.End()
 }

@@ -1,0 +1,32 @@
+package witnessio
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+func TestAnEmptyOrMalformedResponseKeepsTheCachedDescription(t *testing.T) {
+	server, platform := wire.UUID{1}, witness.PlatformIdentity{ID: "pod-1", Machine: "node-1"}
+	full := wire.NewWriter()
+	encodeDescription(full, witness.Server{Platform: platform})
+	w := &Witness{client: &Client{}}
+	for _, step := range []struct {
+		name     string
+		response []byte
+		want     error
+	}{
+		{"complete", full.Bytes(), nil},
+		{"empty, from an older release", nil, nil},
+		{"truncated", full.Bytes()[:len(full.Bytes())-1], wire.ErrMalformed},
+	} {
+		if err := w.NoteDescription(server, step.response); !errors.Is(err, step.want) {
+			t.Errorf("%s: NoteDescription() = %v, want %v", step.name, err, step.want)
+		}
+		if got := w.descriptions.of(server).Platform; got != platform {
+			t.Errorf("%s: the cache has %+v, want %+v", step.name, got, platform)
+		}
+	}
+}
