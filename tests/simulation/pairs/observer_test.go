@@ -38,6 +38,16 @@ type pairProcess struct {
 	cutOffAt  time.Time // the latest moment at which it could not reach the leader
 }
 
+// isStopping reports whether the orchestrator has begun to stop the process.
+func (p *pairProcess) isStopping() bool {
+	select {
+	case <-p.stopped:
+		return true
+	default:
+		return false
+	}
+}
+
 // troubledAt returns when the process has started, or was last cut off.
 func (p *pairProcess) troubledAt() time.Time { return swarm.Latest(p.startedAt, p.cutOffAt) }
 

@@ -88,7 +88,11 @@ func (ch *voteChecker) isFree(p *pairProcess) bool {
 // checkStops checks that a graceful stop hands its vote over first, if a free process has had the
 // time to take it.
 func (ch *voteChecker) checkStops(clusterWorks bool) {
-	couldTakeIt := func(p *pairProcess) bool { return time.Since(p.startedAt) > voteMovesWithin && ch.isFree(p) }
+	// A whole stop can fit between the last refresh and this check, so the voter that stopped may
+	// still be listed as a running process.
+	couldTakeIt := func(p *pairProcess) bool {
+		return time.Since(p.startedAt) > voteMovesWithin && ch.isFree(p) && !p.isStopping()
+	}
 	for _, v := range ch.voters {
 		hasStopped := v.hasEnded() && !v.wasKilled()
 		if hasStopped && !ch.hasStopped[v] && clusterWorks && ch.leader != nil && slices.ContainsFunc(ch.reachable(), couldTakeIt) {
