@@ -108,19 +108,16 @@ func (s *Swarm) checkHangIsReported(swarmStep) {
 	s.awaitJobs()
 	s.work.hangs.Add(1)
 	defer s.work.hangs.Add(-1)
-	// PauseJob can miss a short cron run, so try several times.
-	for attempts := 0; ; attempts++ {
-		if attempts == 10 || !s.eventually(longestJobPause, func() bool { return s.faultyRunner() != nil }) {
-			s.World.Fatalf("got no run of %s to cancel, want one", job.name)
-		}
-		s.World.Succeeds(c.PauseJob(s.World.Until(world.ServedWithin), job.name))
-		s.Wait(job.lasts + time.Second)
-		hangs := s.faultyRunner() != nil
-		s.World.Succeeds(c.ResumeJob(s.World.Until(world.ServedWithin), job.name))
-		if hangs {
-			break
-		}
+	// On a slow network, a cron run is over before PauseJob reaches it, so make the next run last.
+	s.work.prolongs.Store(true)
+	s.Wait(job.lasts)
+	if !s.eventually(longestJobPause, func() bool { return s.faultyRunner() != nil }) {
+		s.World.Fatalf("got no run of %s to cancel, want one", job.name)
 	}
+	s.work.prolongs.Store(false)
+	s.World.Succeeds(c.PauseJob(s.World.Until(world.ServedWithin), job.name))
+	s.Wait(job.lasts + time.Second)
+	s.World.Succeeds(c.ResumeJob(s.World.Until(world.ServedWithin), job.name))
 	s.Wait(reportedWithin)
 	if seen := s.lookAt(job); !seen.allShowFault() || !strings.Contains(seen.listed.Last.Err, "force-unlock") {
 		s.World.Errorf("a job hangs unseen: got %v, want a failure with the key to force-unlock", seen)

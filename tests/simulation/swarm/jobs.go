@@ -123,6 +123,9 @@ func (p *Process) work(ctx context.Context, job swarmJob, d time.Duration) error
 	if p.isFaulty(ctx) {
 		p.faultyRuns.Add(1)
 		defer p.faultyRuns.Add(-1)
+		if p.prolongs.Load() {
+			d = longerThanAnyRun
+		}
 	}
 	if world.SleepWithin(ctx, d) {
 		return nil
