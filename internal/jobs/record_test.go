@@ -25,6 +25,29 @@ func TestPauseGrowsAfterShortRunsThatEndInADeath(t *testing.T) {
 	}
 }
 
+// A cron job may save its state between the end of the backoff and the start of the run. A witness
+// heartbeat that reads this state must still find the crash, or a takeover would reset the backoff.
+func TestACrashStaysRecentAfterItsBackoffUntilARunFinishes(t *testing.T) {
+	now := midnight.Add(2 * time.Second)
+	runner := new(Runner)
+	runner.Now = func() time.Time { return now }
+	crashed := entry{state: state{Current: Run{Process: "a", Started: midnight}}}
+	u := unit{store: runner.store("job", Cron, 0)}
+	u.state, _ = crashed.stateForNextHolder(midnight, false)
+
+	if err := u.awaitCrashBackoff(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if got := u.recentDeaths(now); got != 1 {
+		t.Errorf("after the backoff, recentDeaths() = %d, want 1", got)
+	}
+	u.Current = Run{Process: "b", Started: now}
+	u.finish(nil)
+	if got := u.recentDeaths(now); got != 0 || !u.NotBefore.IsZero() {
+		t.Errorf("after a run, recentDeaths() = %d and NotBefore = %v, want neither", got, u.NotBefore)
+	}
+}
+
 func TestLargestEntryFitsALockAndKeepsItsKey(t *testing.T) {
 	now := midnight.Add(time.Nanosecond)
 	run := Run{Process: strings.Repeat("n", wire.MaxName), Tick: now, Started: now}

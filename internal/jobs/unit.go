@@ -123,7 +123,6 @@ func (u *unit) awaitCrashBackoff(ctx context.Context) error {
 		base.Wake(u.HeartbeatWanted)
 		sleep(ctx, left)
 	}
-	u.NotBefore = time.Time{}
 	return ctx.Err()
 }
 
@@ -287,7 +286,7 @@ func (u *unit) finish(failure error) {
 		// Use Sprint, which recovers if the Error method panics, as it may on a nil pointer.
 		text = cmp.Or(fmt.Sprint(failure), "an error without a text")
 	}
-	u.Deaths = 0
+	u.Deaths, u.NotBefore = 0, time.Time{}
 	u.endRun(u.header.Kind, now, text)
 	u.count(u.header.Kind, failure != nil)
 }
