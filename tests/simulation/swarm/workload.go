@@ -77,7 +77,7 @@ type Workload struct {
 	ticks       atomic.Int32                    // runs of the frequent cron job
 	freshKeys   atomic.Int32                    // keys returned by FreshKey
 	hangs       atomic.Int32                    // while positive, cancelled jobs hang
-	prolongs    atomic.Bool                     // if set, a new run of the faulty job lasts until it is cancelled
+	prolongs    atomic.Bool                     // makes the faulty job run until it is cancelled
 
 	errorsAreFatal atomic.Bool // see exitOnErrors
 }
