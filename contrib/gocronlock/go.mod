@@ -6,7 +6,7 @@ toolchain go1.25.14
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
-	github.com/godistlock/distlock v0.0.0-20270101102421-0a01d3242a65
+	github.com/godistlock/distlock v0.0.0-20270101112600-88ddbc55d540
 	github.com/robfig/cron/v3 v3.0.1
 )
 
