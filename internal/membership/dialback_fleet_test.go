@@ -21,7 +21,10 @@ func TestLeaderDialsBackOnlyOnRequest(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			nodetest.Virtual(t, func(t *testing.T) {
-				f := nodetest.StartFleetWith(t, 4, func(i int, cfg *node.Config) { cfg.Expect, cfg.Voters, cfg.MayVote = 3, 3, i < 3 || c.mayVote })
+				f := nodetest.StartFleetWith(t, 4, func(i int, cfg *node.Config) {
+					cfg.Expect, cfg.Voters, cfg.MayVote = 3, 3, i < 3 || c.mayVote
+					cfg.SessionTTL = 5 * time.Second // so that the grace period ends before Await gives up
+				})
 				leader, term := f.Leader(t)
 				caller := f.Others(leader)[2]
 				call := membership.RoleCall{Server: caller.Identity.ServerID(), Instance: caller.Config.Instance, First: true}
