@@ -11,7 +11,8 @@ package wire
 //	5  handles CallExtend, CallSubscribe, CallRoster, CallJobs, CallListKey and CallFollowGrant
 //	6  reads a grant's remaining time in lock listings, and RequestOptions.Detaches
 //	7  reads RoleCall.DialBack, and the response to CallStartRaft, which earlier revisions discard
-const Revision = 7
+//	8  reads the caller's server ID in CallLease
+const Revision = 8
 
 // DialBackRevision is the first Revision that reads membership.RoleCall.DialBack.
 const DialBackRevision = 7

@@ -28,3 +28,5 @@ func (w *Witness) WriteRecord(c witness.Change) error {
 }
 
 func (w *Witness) FollowOnce() error { return w.followOnce() }
+
+func LeaseRequestOf(caller witness.Server) []byte { return encodeLeaseRequest(true, caller) }

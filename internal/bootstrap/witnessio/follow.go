@@ -1,6 +1,7 @@
 package witnessio
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -204,13 +205,14 @@ func (w *Witness) guessReport(ctx context.Context) (witness.Report, error) {
 	return witness.Report{Lease: witness.Lease{Cluster: own}, Witnessed: w.LastSeen().Cluster == own, OldLeader: true}, nil
 }
 
-// HandleLease handles a wire.CallLease request from the given server.
+// HandleLease handles a wire.CallLease request that arrived on a connection from the given server.
+// That server may only be relaying the request, so the ID in the request takes precedence.
 func (w *Witness) HandleLease(ctx context.Context, term *leader.Term, from wire.UUID, body []byte) ([]byte, error) {
 	wantsBeat, caller, err := decodeLeaseRequest(body)
 	if err != nil {
 		return nil, err
 	}
-	caller.ID = from
+	caller.ID = cmp.Or(caller.ID, from)
 	if w.IsConfigured() {
 		w.descriptions.add(caller)
 	}
