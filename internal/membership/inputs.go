@@ -52,11 +52,14 @@ type observation struct {
 	members   []gossip.Member
 	zones     nodeZones
 	connected map[wire.UUID]bool // the instances that have a connection to the leader
+
+	witnessFails bool // the leader's own witness calls are failing
 }
 
 func (mg *Manager) observe(term *leader.Term, conf raft.Configuration, index uint64) *observation {
 	o := &observation{mg: mg, term: term, ts: mg.stateOf(term), state: term.View()}
 	self := mg.host.Facts()
+	o.witnessFails = self.WitnessFails
 	o.cluster = planner.Inputs{
 		Index: index, Voters: o.state.Voters(), Standbys: standbys, Leader: self.Server,
 		Durable: o.state.Durable(), Witnessed: o.state.Witnessed(), CannotAdd: o.state.Witnessed() && self.WitnessFails,
@@ -156,8 +159,11 @@ func (o *observation) candidateLocked(m gossip.Member, heard responsiveness) pla
 	postponed := role == 0 && backoff
 	// A server can only be added once it has verified that its witness is the cluster's, and the
 	// leader is able to list the server in the witness record.
-	hasNoRole := witnessed && m.Witness && role == 0
-	awaitsWitness := hasNoRole && (m.Unverified || o.cluster.CannotAdd)
+	cannotBeListed := witnessed && (m.Unverified || o.cluster.CannotAdd)
+	// A new cluster has no record to verify yet, but its leader needs the witness for the first grant.
+	// Don't give votes to processes that would block that grant if they led.
+	blocksFirstGrant := !witnessed && o.state.InGracePeriod() && m.WitnessDown && !o.witnessFails
+	awaitsWitness := m.Witness && role == 0 && (cannotBeListed || blocksFirstGrant)
 	// An open connection isn't enough if the server was recently unresponsive, because a connection
 	// to a machine that vanished stays open.
 	livenessUnknown := role == 0 && (!o.connected[m.Instance] || ts.wasUnresponsive.within(m.Server, base.GossipDelay))

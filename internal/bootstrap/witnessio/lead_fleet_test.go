@@ -1,6 +1,7 @@
 package witnessio_test
 
 import (
+	"errors"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -133,6 +134,36 @@ func TestATakeoverDoesNotYieldToASurvivorOfTheReplacedCluster(t *testing.T) {
 		nodetest.Await(t, n, "the process is in an open cluster", n.Identity.Open)
 		if n.Identity.ClusterID() != founded {
 			t.Error("the process has given up the cluster with which it took over")
+		}
+	})
+}
+
+// If they took all the votes, no leader could add the witness, and the cluster would never grant a
+// lock. The rollout that is meant to replace them would then stall.
+func TestANewClusterGivesNoVoteToProcessesWhoseWitnessFails(t *testing.T) {
+	t.Parallel()
+	nodetest.Virtual(t, func(t *testing.T) {
+		working, forbidden := newRecordStore(), newRecordStore()
+		forbidden.beforeLoad = func(int) error { return errors.New("forbidden") }
+		start := func(name string, s *recordStore, seeds ...string) *nodetest.Node {
+			c := nodetest.Config(t, name, func() []string { return seeds })
+			c.Voters = 3
+			c.SessionTTL = recordedTTL
+			s.configure(&c)
+			return nodetest.Start(t, c)
+		}
+		n := start("a", working, "10.0.0.1:9") // a closed port, so that it forms the cluster alone
+		_, term := nodetest.Fleet{n}.Leader(t)
+		for _, name := range []string{"b", "c"} {
+			other := start(name, forbidden, n.Config.Addr)
+			nodetest.Await(t, other, "the cluster is open", other.Identity.Open)
+		}
+		if !term.View().InGracePeriod() {
+			t.Fatal("wrong setup: the grace period ended before the others joined")
+		}
+		awaitTermGrants(t, n, term)
+		if voters, _ := n.LocalRaft.VoterSet(); len(voters) != 1 {
+			t.Errorf("got %d voters, want only the leader", len(voters))
 		}
 	})
 }
