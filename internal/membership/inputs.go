@@ -218,11 +218,11 @@ func keepsUp(term *leader.Term, server wire.UUID, now time.Time) bool {
 }
 
 // isLeavingLocked reports whether m is the instance that asked for removal. A later instance of the
-// same server is not leaving. If gossip listed no live instance at the time of the request, a live
-// one may be a restart, so it only counts as leaving once it gossips that itself.
+// same server is not leaving. An instance that gossip didn't know at the time of the request can't
+// be told from a later one, so it only counts as leaving once it gossips that itself.
 func (ts *termState) isLeavingLocked(m gossip.Member) bool {
-	meta, ok := ts.leaving[m.Server]
-	return ok && (meta.Instance == m.Instance || meta.Instance.IsZero() && !gossip.IsLive(m))
+	instance, ok := ts.leaving[m.Server]
+	return ok && instance == m.Instance
 }
 
 func hasCandidate(members []planner.Candidate, server wire.UUID) bool {

@@ -15,16 +15,16 @@ func TestARequestToLeaveDoesNotOutliveARestart(t *testing.T) {
 	next := gossip.Meta{Server: server, Instance: wire.UUID{3}}
 	for _, c := range []struct {
 		name           string
-		knownAtRequest gossip.Meta
+		knownAtRequest wire.UUID
 		member         gossip.Member
 		want           bool
 	}{
-		{"the known instance", first, gossip.Member{Meta: first, State: gossip.Alive}, true},
-		{"a restart after a known instance", first, gossip.Member{Meta: next, State: gossip.Alive}, false},
-		{"an instance that isn't live", gossip.Meta{}, gossip.Member{Meta: first, State: gossip.Failed}, true},
-		{"a restart after an unknown instance", gossip.Meta{}, gossip.Member{Meta: next, State: gossip.Alive}, false},
+		{"the known instance", first.Instance, gossip.Member{Meta: first, State: gossip.Alive}, true},
+		{"a restart after a known instance", first.Instance, gossip.Member{Meta: next, State: gossip.Alive}, false},
+		{"a restart that has failed since", wire.UUID{}, gossip.Member{Meta: next, State: gossip.Failed}, false},
+		{"a restart after an unknown instance", wire.UUID{}, gossip.Member{Meta: next, State: gossip.Alive}, false},
 	} {
-		ts := termState{leaving: map[wire.UUID]gossip.Meta{server: c.knownAtRequest}}
+		ts := termState{leaving: map[wire.UUID]wire.UUID{server: c.knownAtRequest}}
 		if got := ts.isLeavingLocked(c.member); got != c.want {
 			t.Errorf("%s: isLeavingLocked() = %t, want %t", c.name, got, c.want)
 		}

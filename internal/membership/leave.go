@@ -284,12 +284,9 @@ func (mg *Manager) awaitReasonToGiveUp(ctx context.Context) error {
 // committed, or server can safely exit while remaining in the Raft configuration.
 func (mg *Manager) AwaitRemoval(ctx context.Context, term *leader.Term, server wire.UUID) error {
 	ts := mg.stateOf(term)
-	var meta gossip.Meta
-	if m, ok := gossip.LatestInstance(server, mg.peers.Gossip.Members()); ok && gossip.IsLive(m) {
-		meta = m.Meta
-	}
+	m, _ := gossip.LatestInstance(server, mg.peers.Gossip.Members())
 	ts.mu.Lock()
-	ts.leaving[server] = meta
+	ts.leaving[server] = m.Instance
 	ts.mu.Unlock()
 	tick := time.NewTicker(reconcileInterval)
 	defer tick.Stop()

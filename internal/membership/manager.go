@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
-	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership/planner"
 	"github.com/godistlock/distlock/internal/peers"
@@ -91,8 +90,8 @@ type termState struct {
 	mu sync.Mutex // guards the fields below
 	// The server whose role is being changed; zero if there is none.
 	changing wire.UUID
-	// leaving maps each server that asked to leave to its gossip metadata, which is zero if unknown.
-	leaving   map[wire.UUID]gossip.Meta
+	// leaving maps each server that asked to leave to its instance, which is zero if unknown.
+	leaving   map[wire.UUID]wire.UUID
 	backoff   map[wire.UUID]backoffState // candidates for a role that didn't respond
 	dialBacks map[wire.UUID]dialBack     // the leader's attempts to dial each instance back
 	listed    events                     // when the roll call last found each server in the seed list
@@ -159,7 +158,7 @@ func (mg *Manager) stateOf(term *leader.Term) *termState {
 		maps.DeleteFunc(mg.terms, func(old *leader.Term, _ *termState) bool { return old.HasEnded() })
 		mg.terms[term] = &termState{
 			ttlSince: term.Began,
-			leaving:  make(map[wire.UUID]gossip.Meta), backoff: make(map[wire.UUID]backoffState), dialBacks: make(map[wire.UUID]dialBack),
+			leaving:  make(map[wire.UUID]wire.UUID), backoff: make(map[wire.UUID]backoffState), dialBacks: make(map[wire.UUID]dialBack),
 			listed: make(events), stopping: make(events), added: make(events), wasUnresponsive: make(events),
 		}
 	}
