@@ -26,7 +26,7 @@ import (
 // Grants resume within W + SessionTTL + 5 s, where W is the witness timeout. If every server has a
 // proof of death, they resume after SessionTTL plus about 2 s. With termination reports, that
 // shorter time counts from the second missed heartbeat. A candidate that restarts has to wait all
-// over again.
+// over again, and one that couldn't join the running cluster adds Facts.foreignRecordDelay.
 //
 // A healthy leader may have missed its heartbeats only because the witness wasn't accepting writes.
 // The candidate therefore challenges it first, by rewriting the same heartbeat with Challenged set.

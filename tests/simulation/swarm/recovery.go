@@ -105,7 +105,22 @@ func (s *Swarm) recoveryLimit() time.Duration {
 	if !s.reliesOnWitness() || s.Durable {
 		return cmp.Or(s.Plan.demands.servedWithin, world.ServedWithin) + s.Plan.DNSLag
 	}
-	return s.longest.witnessTimeout + s.longest.TTL + world.TakeoverSlack + s.Plan.DNSLag
+	limit := s.longest.witnessTimeout + s.longest.TTL + world.TakeoverSlack + s.Plan.DNSLag
+	if s.otherServiceOwnsRecord() {
+		limit += s.longest.TTL // the time that docs/guarantees.md gives that service to restart
+	}
+	return limit
+}
+
+// otherServiceOwnsRecord reports whether the witness record lists a process of another service.
+func (s *Swarm) otherServiceOwnsRecord() bool {
+	for _, server := range s.StoredRecord().Servers {
+		isOutsider := func(h *Host) bool { return h.service == otherService && h.Config.Bind == server.Addr }
+		if slices.ContainsFunc(s.AllHosts(), isOutsider) {
+			return true
+		}
+	}
+	return false
 }
 
 // needForOperator returns the reason why docs/guarantees.md allows the fleet to wait for an
