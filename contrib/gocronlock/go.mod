@@ -6,7 +6,7 @@ toolchain go1.25.14
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
-	github.com/godistlock/distlock v0.0.0-20270101131600-f169849dbac7
+	github.com/godistlock/distlock v0.0.0-20270101133157-d710ef973fff
 	github.com/robfig/cron/v3 v3.0.1
 )
 

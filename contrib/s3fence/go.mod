@@ -4,7 +4,7 @@ go 1.25.0
 
 toolchain go1.25.14
 
-require github.com/godistlock/distlock v0.0.0-20270101131600-f169849dbac7
+require github.com/godistlock/distlock v0.0.0-20270101133157-d710ef973fff
 
 require (
 	github.com/armon/go-metrics v0.4.1 // indirect
