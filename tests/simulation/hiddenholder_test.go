@@ -3,6 +3,7 @@ package simulation_test
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -173,6 +174,11 @@ func TestVirtualReformCountsTheSilentAddresses(t *testing.T) {
 			m.Crash()
 		}
 		time.Sleep(15 * time.Second)
+		// While gossip lists a member as live, Reform asks for its name before it counts the addresses.
+		isStillListed := func(m distlock.Member) bool { return m.Name != survivor.Config.Name && m.State != distlock.Failed }
+		w.Within(time.Minute, "gossip has given up on the restarted processes", func() bool {
+			return !slices.ContainsFunc(survivor.Cluster().Status().Members, isStillListed)
+		})
 		w.Net.Isolate(survivor.IP)
 		w.JoinAll(w.Members[2:]...)
 		if err := survivor.Cluster().Reform(w.Until(10*time.Second), "m1"); err == nil || !strings.Contains(err.Error(), "unreachable addresses") {
