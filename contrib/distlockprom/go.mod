@@ -4,7 +4,7 @@ go 1.25.0
 
 toolchain go1.25.14
 
-require github.com/godistlock/distlock v0.0.0-20270101133157-d710ef973fff
+require github.com/godistlock/distlock v0.0.0-20270101134249-e5a11982bf4d
 
 require (
 	github.com/armon/go-metrics v0.4.1 // indirect

@@ -5,7 +5,7 @@ go 1.26.0
 toolchain go1.26.8
 
 require (
-	github.com/godistlock/distlock v0.0.0-20270101133157-d710ef973fff
+	github.com/godistlock/distlock v0.0.0-20270101134249-e5a11982bf4d
 	k8s.io/api v0.35.12
 	k8s.io/apimachinery v0.35.12
 	k8s.io/client-go v0.35.12
