@@ -160,8 +160,10 @@ func (o *observation) candidateLocked(m gossip.Member, heard responsiveness) pla
 	// A server can only be added once it has verified that its witness is the cluster's, and the
 	// leader is able to list the server in the witness record.
 	cannotBeListed := witnessed && (m.Unverified || o.cluster.CannotAdd)
-	// A new cluster has no record to verify yet, but its leader needs the witness for the first grant.
-	// Don't give votes to processes that would block that grant if they led.
+	// Until the cluster has added its witness, there's no record to verify, but the leader needs the
+	// witness for the first grant. Don't give votes to processes that would block that grant if they
+	// led, unless the leader is no better off. This is best effort, because the leader may add a
+	// process before it learns of the failure. Safety doesn't depend on it.
 	blocksFirstGrant := !witnessed && o.state.InGracePeriod() && m.WitnessDown && !o.witnessFails
 	awaitsWitness := m.Witness && role == 0 && (cannotBeListed || blocksFirstGrant)
 	// An open connection isn't enough if the server was recently unresponsive, because a connection

@@ -145,17 +145,10 @@ func TestANewClusterGivesNoVoteToProcessesWhoseWitnessFails(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
 		working, forbidden := newRecordStore(), newRecordStore()
 		forbidden.beforeLoad = func(int) error { return errors.New("forbidden") }
-		start := func(name string, s *recordStore, seeds ...string) *nodetest.Node {
-			c := nodetest.Config(t, name, func() []string { return seeds })
-			c.Voters = 3
-			c.SessionTTL = recordedTTL
-			s.configure(&c)
-			return nodetest.Start(t, c)
-		}
-		n := start("a", working, "10.0.0.1:9") // a closed port, so that it forms the cluster alone
+		n := startOneOfThreeVoters(t, "a", working, closedPort)
 		_, term := nodetest.Fleet{n}.Leader(t)
 		for _, name := range []string{"b", "c"} {
-			other := start(name, forbidden, n.Config.Addr)
+			other := startOneOfThreeVoters(t, name, forbidden, n.Config.Addr)
 			nodetest.Await(t, other, "the cluster is open", other.Identity.Open)
 		}
 		if !term.View().InGracePeriod() {
@@ -166,4 +159,46 @@ func TestANewClusterGivesNoVoteToProcessesWhoseWitnessFails(t *testing.T) {
 			t.Errorf("got %d voters, want only the leader", len(voters))
 		}
 	})
+}
+
+// If the leader's witness fails too, withholding votes would only leave the cluster with one voter.
+func TestANewClusterStillAddsVotersWhileItsLeadersWitnessFails(t *testing.T) {
+	t.Parallel()
+	nodetest.Virtual(t, func(t *testing.T) {
+		var down atomic.Bool
+		s := newRecordStore()
+		s.beforeLoad = func(int) error {
+			if down.Load() {
+				return errors.New("unavailable")
+			}
+			return nil
+		}
+		n := startOneOfThreeVoters(t, "a", s, closedPort)
+		_, term := nodetest.Fleet{n}.Leader(t)
+		down.Store(true)
+		nodetest.Await(t, n, "the leader's witness fails", func() bool { return n.Witness.Failure() != nil })
+		for _, name := range []string{"b", "c"} {
+			startOneOfThreeVoters(t, name, s, n.Config.Addr)
+		}
+		nodetest.Await(t, n, "the cluster has three voters", func() bool {
+			voters, _ := n.LocalRaft.VoterSet()
+			return len(voters) == 3
+		})
+		if view := term.View(); view.Witnessed() || !view.InGracePeriod() {
+			t.Error("the voters were not added while the cluster was waiting for its first grant")
+		}
+	})
+}
+
+// closedPort is a seed that refuses connections, so a process that lists it forms a cluster alone.
+const closedPort = "10.0.0.1:9"
+
+// startOneOfThreeVoters starts a process that uses s as its witness and wants three voters.
+func startOneOfThreeVoters(t *testing.T, name string, s *recordStore, seeds ...string) *nodetest.Node {
+	t.Helper()
+	c := nodetest.Config(t, name, func() []string { return seeds })
+	c.Voters = 3
+	c.SessionTTL = recordedTTL
+	s.configure(&c)
+	return nodetest.Start(t, c)
 }

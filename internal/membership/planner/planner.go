@@ -85,8 +85,9 @@ type Candidate struct {
 	// little memory (see memory.go), or while the leader is backing off from adding it.
 	MayVote bool
 	// AwaitsWitness means that the process cannot be added yet: it has not verified that its witness
-	// is the cluster's, or the leader cannot list the process in the witness record. In a new cluster,
-	// it means that the process's witness calls are failing while the leader's are not.
+	// is the cluster's, or the leader cannot list the process in the witness record. In a cluster that
+	// has yet to add its witness, it means that the process's witness calls are failing while the
+	// leader's are not.
 	AwaitsWitness bool
 	// LacksWitness means that the process could vote, except that the cluster uses a witness and the
 	// process has none.
