@@ -4,7 +4,7 @@ go 1.25.0
 
 toolchain go1.25.14
 
-require github.com/godistlock/distlock v0.0.0-20270101134249-e5a11982bf4d
+require github.com/godistlock/distlock v0.0.0-20270101144429-6bf3dee15111
 
 require (
 	github.com/armon/go-metrics v0.4.1 // indirect
