@@ -132,14 +132,19 @@ func (l *faultLedger) isTroubledLocked(r *world.Replica) bool {
 // follow samples the processes periodically until the run is over.
 func (l *faultLedger) follow() {
 	for world.SleepWithin(l.swarm.Ctx, observeEvery) {
-		for _, h := range l.swarm.AllHosts() {
-			l.observeRoles(h)
-		}
+		l.observeAllRoles()
 		for _, h := range l.swarm.AllHosts() {
 			if c := h.Cluster(); c != nil {
 				l.observeCause(h, world.ClusterOf(c))
 			}
 		}
+	}
+}
+
+// observeAllRoles records the leader and voters of every cluster that a process has joined.
+func (l *faultLedger) observeAllRoles() {
+	for _, h := range l.swarm.AllHosts() {
+		l.observeRoles(h)
 	}
 }
 

@@ -203,6 +203,7 @@ func (s *Swarm) StopForGood(r *world.Replica, graceful bool, next func()) {
 	h := s.Host(r)
 	began := time.Now() // the relevant leave notice may come from a restart still in progress
 	s.Background(r, func() {
+		s.ledger.observeAllRoles() // r may lead a cluster that is too new to have been sampled
 		s.Stop(r, graceful, 0)
 		h.vanished.Store(!keepsDisk && s.ledger.calmSince().After(began))
 		h.goneAt = time.Now()
