@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
@@ -175,5 +176,38 @@ func TestVirtualAJobOutlivesAPauseAndATakeover(t *testing.T) {
 		w.Within(witnessedTTL, "the job stops", runs(0))
 		w.Within(witnessedTakeover, "the job runs after the takeover", runs(1))
 		w.wantTakeovers(1)
+	})
+}
+
+// The leader withholds votes from processes whose witness fails. If that outlasted a brief failure,
+// the new cluster would have a single voter, and on disk it couldn't survive that voter's loss.
+func TestVirtualJoinersGetTheirVotesOnceTheirWitnessRecovers(t *testing.T) {
+	world.Run(t, 3, func(w *world.World) {
+		store := distlocktest.NewWitness()
+		w.Add(3, world.DefaultSessionTTL, world.OnDisk, func(m *world.Member) {
+			m.Config.Expect = 0 // the default, which lets a process with a witness start alone
+			m.Config.Witness = &world.WitnessLine{Witness: store}
+		})
+		founder, joiners := w.Members[0], w.Members[1:]
+		founder.Start()
+		time.Sleep(3 * time.Second)
+		for _, m := range joiners {
+			m.WitnessLine().Cut.Store(true)
+			m.Start()
+		}
+		time.Sleep(500 * time.Millisecond)
+		if voters, _ := founder.Node().LocalRaft.VoterSet(); len(voters) != 1 {
+			w.Fatalf("wrong setup: got %d voters during the failure, want only the founder", len(voters))
+		}
+		for _, m := range joiners {
+			m.WitnessLine().Cut.Store(false)
+		}
+		time.Sleep(5 * time.Second)
+		if !founder.Node().Term().View().InGracePeriod() {
+			w.Fatalf("wrong setup: the grace period has ended")
+		}
+
+		founder.DieWithMachine()
+		joiners[0].Lock("k")
 	})
 }

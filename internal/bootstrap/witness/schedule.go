@@ -132,6 +132,13 @@ func (l Limits) Single(expired int) Limits {
 // do standbys, because they can be promoted and elected during a witness outage.
 func (f Facts) Watches() bool { return f.MayLead || !f.hasLeader() }
 
+// failureDelaysVote reports whether the leader may be withholding this process's vote because its
+// witness calls failed. Only a successful call lifts that, and until the cluster uses the witness,
+// a process without a Raft role has no other reason to make one.
+func (f Facts) failureDelaysVote() bool {
+	return f.Failing && f.Settings.MayVote && !f.Report.Witnessed
+}
+
 // Attempt describes the most recent iteration of a non-leader's loop that reads the record or
 // requests the lease.
 type Attempt struct {
@@ -154,7 +161,7 @@ func (f Facts) pollDelay(last Attempt) time.Duration {
 func (f Facts) NextRead(last Attempt) (next time.Time, ok bool) {
 	w := f.Settings.Timeout
 	switch {
-	case f.Leads || !f.Watches():
+	case f.Leads, !f.Watches() && !f.failureDelaysVote():
 		return next, false
 	// Raft stopped hearing from the leader after our last read. Read again soon, because the countdown
 	// to a takeover only starts once we have read the leader's final heartbeat.

@@ -140,7 +140,7 @@ func TestATakeoverDoesNotYieldToASurvivorOfTheReplacedCluster(t *testing.T) {
 
 // If they took all the votes, no leader could add the witness, and the cluster would never grant a
 // lock. The rollout that is meant to replace them would then stall.
-func TestANewClusterGivesNoVoteToProcessesWhoseWitnessFails(t *testing.T) {
+func TestProcessesWhoseWitnessFailsGetNoVoteBeforeTheFirstGrant(t *testing.T) {
 	t.Parallel()
 	nodetest.Virtual(t, func(t *testing.T) {
 		working, forbidden := newRecordStore(), newRecordStore()
