@@ -217,8 +217,19 @@ func (l *leadership) reportListed(roll rules.Roll) {
 	}
 	l.membership.NoteListed(l.term, servers) // report now, without waiting for slow dials
 	if !roll.IsPending() {
-		l.membership.NoteRollCallEnded(l.term, roll.Assumed)
+		l.membership.NoteRollCallEnded(l.term, roll.Assumed || l.isAboutToAddWitness())
 	}
+}
+
+// isAboutToAddWitness reports whether this new cluster will add the witness before its first grant.
+// It then doesn't matter whether the leader is in the seed list, so it shouldn't give way to a
+// process that is. That process's own roll call might never pass.
+func (l *leadership) isAboutToAddWitness() bool {
+	if !l.witness.IsConfigured() || !l.term.View().InGracePeriod() {
+		return false
+	}
+	someLack, _ := l.membership.WithoutWitness()
+	return !someLack
 }
 
 // gather collects the inputs for deciding whether this leader may start granting locks.

@@ -31,8 +31,8 @@ func (mg *Manager) NoteListed(term *leader.Term, servers []wire.UUID) {
 // NoteRollCallEnded records that the leader's roll call has a result for every seed address, so any
 // server that wasn't found is outside the seed list.
 //
-// Set assumed if this process is missing from its own seed list but is presumably in the other
-// processes' lists. The process then counts as listed until the next roll call finishes.
+// Set assumed if this process should count as listed until the next roll call finishes, even if it
+// is missing from its own seed list, for example because it is presumably in the others' lists.
 func (mg *Manager) NoteRollCallEnded(term *leader.Term, assumed bool) {
 	ts := mg.stateOf(term)
 	self := mg.host.Facts().Server

@@ -96,8 +96,8 @@ type termState struct {
 	dialBacks map[wire.UUID]dialBack     // the leader's attempts to dial each instance back
 	listed    events                     // when the roll call last found each server in the seed list
 	listKnown bool                       // a roll call has finished, so the listed map is complete
-	// assumed is this leader's server ID if it isn't in its own seed list but is presumed to be in the
-	// other processes' lists. Otherwise it is zero.
+	// assumed is this leader's server ID if it counts as listed regardless of its own seed list, or
+	// zero (see NoteRollCallEnded).
 	assumed wire.UUID
 	// shrunkAt is when an unresponsive voter was last dropped without a replacement. It is reset to
 	// zero once the cluster has its full number of voters again.

@@ -211,3 +211,27 @@ func TestVirtualJoinersGetTheirVotesOnceTheirWitnessRecovers(t *testing.T) {
 		joiners[0].Lock("k")
 	})
 }
+
+// DNS can take a moment to list a new pod. If that cost the pod its leadership, a misconfigured
+// successor could block the first grant for good, and stall the rollout that replaces it.
+func TestVirtualAnUnlistedLeaderStaysUntilItHasAddedTheWitness(t *testing.T) {
+	world.Run(t, 3, func(w *world.World) {
+		store := distlocktest.NewWitness()
+		w.Add(4, world.DefaultSessionTTL, func(m *world.Member) {
+			m.Config.Expect, m.Config.Voters = 0, 3
+			m.Config.Witness = store
+		})
+		misconfigured, corrected := w.Members[:3], w.Members[3]
+		corrected.Config.Peers = nil
+		for _, m := range misconfigured {
+			m.Config.Peers = nil
+			m.Config.Discover = func(context.Context) ([]string, error) { return nil, nil }
+			m.Start()
+			corrected.Config.Peers = append(corrected.Config.Peers, m.Config.Bind)
+		}
+		time.Sleep(5 * time.Second)
+
+		corrected.Start()
+		corrected.Lock("k")
+	})
+}
