@@ -222,8 +222,10 @@ func (l *leadership) reportListed(roll rules.Roll) {
 }
 
 // isAboutToAddWitness reports whether this new cluster will add the witness before its first grant.
-// It then doesn't matter whether the leader is in the seed list, so it shouldn't give way to a
-// process that is. That process's own roll call might never pass.
+// It must agree with GraceInputs.preparation in package rules.
+//
+// Other processes then find the cluster through the record, so a leader outside the seed list
+// shouldn't give way to a process that is in it. That process's own roll call might never pass.
 func (l *leadership) isAboutToAddWitness() bool {
 	if !l.witness.IsConfigured() || !l.term.View().InGracePeriod() {
 		return false

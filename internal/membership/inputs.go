@@ -163,7 +163,8 @@ func (o *observation) candidateLocked(m gossip.Member, heard responsiveness) pla
 	// Until the cluster has added its witness, there's no record to verify, but the leader needs the
 	// witness for the first grant. Don't give votes to processes that would block that grant if they
 	// led, unless the leader is no better off. This is best effort, because the leader may add a
-	// process before it learns of the failure. Safety doesn't depend on it.
+	// process before it learns of the failure. That is safe, because a leader that can't add the
+	// witness grants nothing.
 	blocksFirstGrant := !witnessed && o.state.InGracePeriod() && m.WitnessDown && !o.witnessFails
 	awaitsWitness := m.Witness && role == 0 && (cannotBeListed || blocksFirstGrant)
 	// An open connection isn't enough if the server was recently unresponsive, because a connection

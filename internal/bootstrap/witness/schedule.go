@@ -133,8 +133,8 @@ func (l Limits) Single(expired int) Limits {
 func (f Facts) Watches() bool { return f.MayLead || !f.hasLeader() }
 
 // failureDelaysVote reports whether the leader may be withholding this process's vote because its
-// witness calls failed. Only a successful call lifts that, and until the cluster uses the witness,
-// a process without a Raft role has no other reason to make one.
+// witness calls failed. Only a successful call clears the failure, and until the cluster uses the
+// witness, a process that has a leader but no Raft role has no other reason to make one.
 func (f Facts) failureDelaysVote() bool {
 	return f.Failing && f.Settings.MayVote && !f.Report.Witnessed
 }
