@@ -4,7 +4,7 @@ go 1.25.0
 
 toolchain go1.25.14
 
-require github.com/godistlock/distlock v0.0.0-20270101161429-c4571b6f12c3
+require github.com/godistlock/distlock v0.0.0-20270101175909-c467508a7cb9
 
 require (
 	github.com/armon/go-metrics v0.4.1 // indirect
