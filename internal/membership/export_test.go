@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -13,4 +14,11 @@ func (mg *Manager) SetChanging(l *leader.Term, server wire.UUID) { mg.stateOf(l)
 
 func (mg *Manager) TransferLeadership(l *leader.Term, successor wire.UUID) {
 	mg.transferLeadership(l, successor)
+}
+
+func (mg *Manager) AskedToLeave(l *leader.Term, m gossip.Member) bool {
+	ts := mg.stateOf(l)
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
+	return ts.isLeavingLocked(m)
 }
