@@ -217,21 +217,12 @@ func (l *leadership) reportListed(roll rules.Roll) {
 	}
 	l.membership.NoteListed(l.term, servers) // report now, without waiting for slow dials
 	if !roll.IsPending() {
-		l.membership.NoteRollCallEnded(l.term, roll.Assumed || l.isAboutToAddWitness())
+		// Once the cluster has added the witness, other processes find it through the record. A leader
+		// outside the seed list then shouldn't give way to a process that is in it, whose own roll call
+		// might never pass.
+		addsWitness := l.gather(roll, l.witness.LastSeen()).Preparation() == rules.AddWitness
+		l.membership.NoteRollCallEnded(l.term, roll.Assumed || addsWitness)
 	}
-}
-
-// isAboutToAddWitness reports whether this new cluster will add the witness before its first grant.
-// It must agree with GraceInputs.preparation in package rules.
-//
-// Other processes then find the cluster through the record, so a leader outside the seed list
-// shouldn't give way to a process that is in it. That process's own roll call might never pass.
-func (l *leadership) isAboutToAddWitness() bool {
-	if !l.witness.IsConfigured() || !l.term.View().InGracePeriod() {
-		return false
-	}
-	someLack, _ := l.membership.WithoutWitness()
-	return !someLack
 }
 
 // gather collects the inputs for deciding whether this leader may start granting locks.

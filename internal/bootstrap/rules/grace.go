@@ -158,13 +158,14 @@ func (w GraceState) Next(l GraceInputs) (GraceState, GraceDecision) {
 	// witness record yet. Wait until it has been read, because the grace period depends on the
 	// record's SessionTTL, and the first fencing token must exceed the upper bound on earlier tokens
 	// that is stored there.
-	if l.preparation() == CoverFences && !l.RecordIsOwn {
+	if l.Preparation() == CoverFences && !l.RecordIsOwn {
 		return w, GraceDecision{State: AwaitingRecord}
 	}
-	return w, GraceDecision{State: Granting, Preparation: l.preparation()}
+	return w, GraceDecision{State: Granting, Preparation: l.Preparation()}
 }
 
-func (l GraceInputs) preparation() WitnessAction {
+// Preparation returns what the leader must write to the witness before its first grant.
+func (l GraceInputs) Preparation() WitnessAction {
 	switch {
 	case !l.IsNew, !l.HasWitness:
 		return NoPreparation
