@@ -1,7 +1,7 @@
 /* Checks the window between a takeover and the founder's bootstrap. The record that a takeover
    writes is complete, and names the server ID that the founder is about to adopt. Until the founder
    bootstraps, it responds to probes with its old ID, which makes the named server look gone. A
-   competitor may then take over, but only if no heartbeat has replaced the version that it read.
+   competitor may then take over, but only if no heartbeat has replaced the one that it read.
 
    There are two places with one process each. A process is the only server in any cluster that it
    bootstraps.
@@ -19,7 +19,7 @@
 
 byte phase[2], grace[2], lease[2];
 bit opened[2];    /* a heartbeat completed the grace period */
-bit disproved[2]; /* since reading this version, the process got a response with a different ID */
+bit disproved[2]; /* since reading this heartbeat, the process got a response with a different ID */
 bit marked;
 byte quiet;
 
@@ -29,20 +29,20 @@ byte quiet;
 #define showsOtherID (cluster[record] != other || phase[other] == CLAIMED)
 #endif
 
-inline written() { disproved[0] = false; disproved[1] = false }
+inline discardResponses() { disproved[0] = false; disproved[1] = false }
 
 active [2] proctype place() {
 end:
   do
   :: d_step { phase[me] == FREE && showsOtherID -> disproved[me] = true }
-  :: d_step { cluster[record] == EARLIER -> marked = true; written() }
+  :: d_step { cluster[record] == EARLIER -> marked = true }
 #ifdef MARKS_BY_ANSWER
-  :: d_step { disproved[me] -> marked = true; written() }
+  :: d_step { disproved[me] -> marked = true }
 #endif
 #ifdef MARKS_NEXT_ID
   /* The record has the founder's process identity but a different server ID, just as a
      predecessor's entry would. */
-  :: d_step { phase[me] == CLAIMED && cluster[record] == me -> marked = true; written() }
+  :: d_step { phase[me] == CLAIMED && cluster[record] == me -> marked = true }
 #endif
   :: atomic {
        phase[me] == FREE && (marked || disproved[me] || quiet >= wait[record]) ->
@@ -54,13 +54,13 @@ end:
 #ifdef GRANTS_BEFORE_BEAT
        lease[me] = leaseOf(own); opened[me] = true;
 #endif
-       phase[me] = CLAIMED; grace[me] = ttl[record]; marked = false; quiet = 0; written()
+       phase[me] = CLAIMED; grace[me] = ttl[record]; marked = false; quiet = 0; discardResponses()
      }
   :: d_step { phase[me] == CLAIMED -> phase[me] = FOUNDED }
   :: d_step { /* A heartbeat, which preserves the tombstone. */
        phase[me] == FOUNDED && cluster[record] == me ->
 #ifndef ANSWER_OUTLASTS_BEAT
-       written();
+       discardResponses();
 #endif
        quiet = 0; lease[me] = leaseOf(own); opened[me] = (grace[me] == 0)
      }

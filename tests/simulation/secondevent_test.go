@@ -1,11 +1,13 @@
 package simulation_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
@@ -42,6 +44,27 @@ func TestVirtualAStopBesideADeadMachine(t *testing.T) {
 				w.run(time.Second, all[c.stays])
 			})
 		})
+	}
+}
+
+// Every pre-takeover probe has to time out on the dead machine, so the recovery can't afford to
+// repeat one. The time of the restart decides how the two processes' probes and writes interleave.
+func TestVirtualARestartBesideADeadMachine(t *testing.T) {
+	for name, restarts := range map[string]int{"the leader": 0, "a follower": 1} {
+		for down := time.Duration(0); down <= time.Second; down += time.Second / 5 {
+			t.Run(fmt.Sprint(name, " restarts after ", down), func(t *testing.T) {
+				withWitness(t, func(w witnessed) {
+					all := w.threeOnOwnMachines()
+					listByName(w.World, all...) // DNS keeps listing the dead pod
+					all[2].DieWithMachine()
+					time.Sleep(world.DeadVoterGoesWithin)
+					all[restarts].Crash()
+					time.Sleep(down)
+					all[restarts].Begin()
+					w.Recovers(fixture.DefaultSessionTTL + 2*time.Second)
+				})
+			})
+		}
 	}
 }
 

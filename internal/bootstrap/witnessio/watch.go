@@ -3,6 +3,7 @@ package witnessio
 import (
 	"errors"
 
+	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/wire"
 )
@@ -37,7 +38,10 @@ func (w *Witness) watchOnce() error {
 			return err
 		}
 	}
-	err := w.update(w.ctx, heartbeatAttempts, func(was witness.ObservedRecord) (write, error) { return write{Change: w.planTakeover(was)}, nil })
+	probe := &takeoverProbe{host: w.host}
+	err := w.update(w.ctx, heartbeatAttempts, func(was witness.ObservedRecord) (write, error) {
+		return write{Change: w.planTakeover(was, probe)}, nil
+	})
 	if err != nil && !errors.Is(err, errRecordChanged) {
 		return err
 	}
@@ -52,21 +56,41 @@ func (w *Witness) watchOnce() error {
 	return nil
 }
 
+// takeoverProbe keeps the responses to a pre-takeover probe while a rejected swap is retried. Swaps
+// often lose to another process's tombstone, and a new probe would have to time out on every dead
+// address again.
+type takeoverProbe struct {
+	host    Host
+	beat    *witness.Record // the heartbeat that the responses belong to; nil before the first probe
+	answers []rules.TakeoverStatus
+}
+
+// answersFor returns the responses to a probe that ran after r's heartbeat was read.
+//
+// Invariant: responses never outlive their heartbeat. Proofs of death must be obtained after the
+// servers were read from the record, and only a heartbeat can change that list. See
+// ANSWER_OUTLASTS_BEAT in tests/model/founder.pml.
+func (p *takeoverProbe) answersFor(r witness.Record) []rules.TakeoverStatus {
+	if p.beat == nil || !p.beat.SameHeartbeat(r) {
+		p.beat, p.answers = &r, p.host.Inquire(r)
+	}
+	return p.answers
+}
+
 // planTakeover returns the change to write over the given observed record. In order of preference,
 // it takes over, marks servers as gone, or announces a takeover. It returns the zero Change if none
 // of these is due.
-func (w *Witness) planTakeover(was witness.ObservedRecord) witness.Change {
+func (w *Witness) planTakeover(was witness.ObservedRecord, probe *takeoverProbe) witness.Change {
 	// Invariant: the decision is based on the very version that the swap replaces, even if a late
 	// result updates the observed record in the meantime. The swap then fails if any heartbeat was
-	// written that we didn't take into account. The probe also runs after that version was read, as
-	// proofs of death require.
+	// written that we didn't take into account.
 	facts := func() witness.Facts {
 		f := w.Facts()
 		f.Seen = was
 		return f
 	}
 	if facts().MustProbe() {
-		answers := w.host.Inquire(was.Record)
+		answers := probe.answersFor(was.Record)
 		if facts().MayTakeOver(answers) {
 			w.awaitLocation()
 			return witness.Change{Transition: witness.TakingOver, Record: w.claimOver(was).Record(was.Record, w.settings())}
