@@ -217,8 +217,8 @@ func (l *leadership) reportListed(roll rules.Roll) {
 	}
 	l.membership.NoteListed(l.term, servers) // report now, without waiting for slow dials
 	if !roll.IsPending() {
-		// Once the cluster has added the witness, other processes find it through the record. A leader
-		// outside the seed list then shouldn't give way to a process that is in it, whose own roll call
+		// If the cluster is about to add the witness, other processes will find it through the record. A
+		// leader outside the seed list then shouldn't give way to a listed process, whose own roll call
 		// might never pass.
 		addsWitness := l.gather(roll, l.witness.LastSeen()).Preparation() == rules.AddWitness
 		l.membership.NoteRollCallEnded(l.term, roll.Assumed || addsWitness)

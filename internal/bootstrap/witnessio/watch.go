@@ -56,9 +56,9 @@ func (w *Witness) watchOnce() error {
 	return nil
 }
 
-// takeoverProbe keeps the responses to a pre-takeover probe while a rejected swap is retried. Swaps
-// often lose to another process's tombstone, and a new probe would have to time out on every dead
-// address again.
+// takeoverProbe keeps the responses to a pre-takeover probe while a rejected swap is retried.
+// Another process's tombstone can make the swap fail, and a new probe would have to time out on
+// every dead address again.
 type takeoverProbe struct {
 	host    Host
 	beat    *witness.Record // the heartbeat that the responses belong to; nil before the first probe
@@ -68,7 +68,7 @@ type takeoverProbe struct {
 // answersFor returns the responses to a probe that ran after r's heartbeat was read.
 //
 // Invariant: responses never outlive their heartbeat. Proofs of death must be obtained after the
-// servers were read from the record, and only a heartbeat can change that list. See
+// servers were read from the record, and only a new heartbeat can add a server. See
 // ANSWER_OUTLASTS_BEAT in tests/model/founder.pml.
 func (p *takeoverProbe) answersFor(r witness.Record) []rules.TakeoverStatus {
 	if p.beat == nil || !p.beat.SameHeartbeat(r) {
