@@ -6,7 +6,7 @@ toolchain go1.25.14
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
-	github.com/godistlock/distlock v0.0.0-20270101190906-37be2f7379ed
+	github.com/godistlock/distlock v0.0.0-20270101191755-571c43635740
 	github.com/robfig/cron/v3 v3.0.1
 )
 
