@@ -33,6 +33,7 @@ func TestLongPointInTimeRestore(t *testing.T) {
 		"latest record lost, on disk":      {sqlWitness: true, losesOldServer: true, onDisk: true},
 		"witness elsewhere, like a Lease":  {otherWitness: distlocktest.NewWitness()},
 		"no witness, on disk":              {onDisk: true},
+		"token table from a migration":     {sqlWitness: true, skipsCreateTable: true},
 	} {
 		cases.Go(func() { t.Run(name, setup.followRunbook) })
 	}
@@ -86,10 +87,11 @@ func (a archivedDatabase) restore(t *testing.T, target string) (dsn string, db *
 
 // restoreSetup describes a deployment whose database is restored.
 type restoreSetup struct {
-	sqlWitness     bool
-	otherWitness   distlock.Witness
-	onDisk         bool
-	losesOldServer bool
+	sqlWitness       bool
+	otherWitness     distlock.Witness
+	onDisk           bool
+	losesOldServer   bool
+	skipsCreateTable bool // the token table then has no floor row
 }
 
 // service is three processes that run the cron jobs "report" and "cleanup".
@@ -187,7 +189,13 @@ func (setup restoreSetup) followRunbook(t *testing.T) {
 		s.addrs = testport.SQLTest.Pick(t, 3)
 	}
 	guard := distlock.SQLGuard{Dialect: distlock.Postgres}
-	wants(t, "CreateTable", guard.CreateTable(t.Context(), old.db), nil)
+	if s.skipsCreateTable {
+		migration, err := guard.TableSQL()
+		wants(t, "TableSQL", err, nil)
+		exec(t, old.db, migration)
+	} else {
+		wants(t, "CreateTable", guard.CreateTable(t.Context(), old.db), nil)
+	}
 	exec(t, old.db, "CREATE TABLE orders (note TEXT)")
 	order := func(db *sql.DB, key, note string) *distlock.Lock {
 		lock := acquire(t, s.processes[0], key)
