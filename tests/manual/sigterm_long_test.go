@@ -70,9 +70,9 @@ func TestLongReadmeProgramRuns(t *testing.T) {
 }
 
 // Readers paste the README's cron line into its main, so that main's context must last until a
-// signal arrives, and Leave must still work afterwards.
+// signal arrives, and Leave needs a timeout of its own.
 func TestLongReadmeProgramRunsItsCronJobUntilSIGTERM(t *testing.T) {
-	const firstCall = "if err := placeOrder("
+	const firstCall, leaveCall = "if err := placeOrder(", "cluster.Leave(ctx)"
 	blocks := blocksOf(t, "go", "README.md")
 	program := blocks[0]
 	program.code = strings.Replace(program.code, firstCall, `
@@ -83,9 +83,13 @@ func TestLongReadmeProgramRunsItsCronJobUntilSIGTERM(t *testing.T) {
 		time.AfterFunc(time.Second, func() { syscall.Kill(os.Getpid(), syscall.SIGTERM) })
 		`+blocks[1].code+`log.Print("RunCron returned after the signal: ", ctx.Err() != nil)
 		`+firstCall, 1)
+	program.code = strings.Replace(program.code, leaveCall, `
+		_, hasDeadline := ctx.Deadline()
+		log.Print("Leave has its own timeout: ", hasDeadline && ctx.Err() == nil)
+		`+leaveCall, 1)
 	code := strings.Replace(program.complete(), "package p", "package main", 1)
 	out, err := exec.CommandContext(t.Context(), buildProgram(t, withFreePorts(t, code))).CombinedOutput()
-	for _, want := range []string{"INFO joined", "RunCron returned after the signal: true", "INFO left"} {
+	for _, want := range []string{"INFO joined", "RunCron returned after the signal: true", "Leave has its own timeout: true", "INFO left"} {
 		if err != nil || !strings.Contains(string(out), want) {
 			t.Errorf("got output %q and error %v, want %q and no error", out, err, want)
 		}
