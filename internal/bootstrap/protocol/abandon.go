@@ -25,6 +25,7 @@ func (m *Machine) forgetEnded(ev ClusterEnded) {
 		// If this process is a member, the call to abandon below persists this cap on Expect along with
 		// the new server ID. A process without a cluster only persists it with its next Save.
 		m.expect(ev.Expect)
+		m.ranReform = m.ranReform || ev.Reason == giveup.Reformed
 	}
 	if m.s.Cluster == ev.Cluster {
 		m.act(EndSession{})

@@ -41,6 +41,7 @@
 //     cluster unless it has previously belonged to a formed one.
 //   - An inviter does not bootstrap if two founders have the same name.
 //   - If the lowest name does not invite, the next name takes over after Timeouts.NextInviter.
+//   - The process that ran Reform invites without waiting for lower names, if it may vote.
 //   - An unjoined process joins a formed cluster if it sees one. Otherwise it joins and confirms a
 //     forming cluster that has a leader, even if it once refused that cluster's invitation.
 //   - A process abandons a forming cluster if it sees a formed one or its own is dead. A cluster is

@@ -63,3 +63,51 @@ func TestCleanEndThatDoesNotLowerExpect(t *testing.T) {
 		}
 	}
 }
+
+// A process that was down during Reform still proposes the configured Expect. Accepting that would
+// undo the Reform, but the two Configs don't differ.
+func TestInvitationsAfterReformLoweredExpect(t *testing.T) {
+	for expect, want := range map[int]struct {
+		verdict wire.Verdict
+		text    string
+	}{
+		1: {wire.VerdictRefused, `"b" has Expect 3, the inviting "a" has 1: set the same value on all processes`},
+		2: {wire.VerdictAccepted, ""},
+		3: {wire.VerdictRefused, ""},
+		4: {wire.VerdictRefused, `"b" has Expect 3, the inviting "a" has 4: set the same value on all processes`},
+	} {
+		m := machine("b")
+		m.Step(0, ClusterEnded{Cluster: wire.UUID{7}, Reason: giveup.EndReported, Expect: 2})
+		x := newSpec(8, "a", "a", "b")
+		x.Expect = expect
+		got := find[Send](t, m.Step(0, invitedTo(x))).Message
+		if got.Verdict != want.verdict || got.Text != want.text {
+			t.Errorf("Expect %d: got verdict %d with %q, want %d with %q", expect, got.Verdict, got.Text, want.verdict, want.text)
+		}
+	}
+}
+
+func TestTheProcessThatRanReformInvitesFirst(t *testing.T) {
+	old, next := wire.UUID{7}, newSpec(8, "a", "a", "b", "c")
+	next.Expect = 2
+	reform := ClusterEnded{Cluster: old, Reason: giveup.Reformed, Expect: 2}
+	report := ClusterEnded{Cluster: old, Reason: giveup.EndReported, Expect: 2}
+	formed := RaftStatus{Cluster: next.Cluster, Leader: true, Open: true}
+	ended := ClusterEnded{Cluster: next.Cluster, Reason: giveup.MajorityGone}
+	for name, c := range map[string]struct {
+		inputs []Input
+		want   bool
+	}{
+		"it ran Reform":                   {[]Input{reform}, true},
+		"another process ran Reform":      {[]Input{report}, false},
+		"both ran Reform":                 {[]Input{reform, report}, true},
+		"a cluster has formed since then": {[]Input{reform, invitedTo(next), announced(next), formed, ended}, false},
+	} {
+		m := machine("b")
+		play(m, 0, c.inputs...)
+		m.Step(time.Second, View{Members: []Member{peer("a"), peer("c")}})
+		if got := m.Wait().Cause == Acceptances; got != c.want {
+			t.Errorf("%s: got inviting = %t, want %t", name, got, c.want)
+		}
+	}
+}

@@ -55,6 +55,7 @@ func (m *Machine) onRaftStatus(ev RaftStatus) {
 			m.memory = ev.Cluster
 		}
 		m.expect(0)
+		m.ranReform = false
 		m.survivor = true
 		m.s.Open = true
 		m.s.Confirmed = true

@@ -47,6 +47,10 @@ func (m *Machine) onInvite(from Process, msg wire.Bootstrap) {
 		answer.Verdict, answer.Known = wire.VerdictKnown, m.s.Cluster
 	case refused:
 		answer.Verdict = wire.VerdictRefused
+	case m.cfg.Expect < c.Expect && c.Expect <= m.configured:
+		// The inviter doesn't know that Expect was lowered, so this isn't a Config mismatch. We still
+		// refuse, because its cluster could wait forever for more founders than are left.
+		answer.Verdict = wire.VerdictRefused
 	case !m.expects(c) || m.refusesKind(c):
 		answer.Verdict = wire.VerdictRefused
 		answer.Text = m.describeDifference(from, c)
@@ -79,7 +83,7 @@ func (m *Machine) onInvite(from Process, msg wire.Bootstrap) {
 // message is also sent to the inviter, so both sides log it.
 func (m *Machine) describeDifference(from Process, c wire.ClusterSpec) string {
 	if !m.expects(c) {
-		return fmt.Sprintf("%q has Expect %d, the inviting %q has %d: set the same value on all processes", m.cfg.Self.Name, m.cfg.Expect, from.Name, c.Expect)
+		return fmt.Sprintf("%q has Expect %d, the inviting %q has %d: set the same value on all processes", m.cfg.Self.Name, m.configured, from.Name, c.Expect)
 	}
 	with, without := m.cfg.Self.Name, from.Name
 	if c.Durable {

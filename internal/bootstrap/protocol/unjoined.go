@@ -337,8 +337,8 @@ func (m *Machine) joinOpen(cluster wire.UUID) {
 type peerCounts struct {
 	free, bound []string // names of the processes without and with a cluster
 	candidates  int      // number of unjoined processes that may vote
-	// lower counts the potential inviters whose names sort before ours. If we may not vote, it counts
-	// all potential inviters.
+	// lower counts the potential inviters that are ahead of us in line, which normally means that
+	// their names sort before ours. If we may not vote, it counts all potential inviters.
 	lower int
 	// lowest is the name of the first potential inviter that is ahead of us in line.
 	lowest string
@@ -359,7 +359,7 @@ func (m *Machine) countPeers() peerCounts {
 			continue
 		}
 		c.candidates++
-		if !m.mayVote || p.before(m.self()) {
+		if !m.mayVote || !m.ranReform && p.before(m.self()) {
 			c.lower++
 			if c.lower == 1 {
 				c.lowest = p.Name

@@ -1,9 +1,11 @@
 package swarm
 
 import (
+	"math/rand/v2"
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
@@ -62,4 +64,30 @@ func TestVirtualPromisedEvents(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Voters that lost their disks restart whenever Join times out, so they may be down during Reform.
+// Their return must not delay the new cluster.
+func TestVirtualVotersMissReform(t *testing.T) {
+	reformWhileTheyRestart := func(s *Swarm, step swarmStep) {
+		voters := s.beginEvent(step)
+		survivor, lost := voters[0], voters[1:]
+		for _, r := range lost {
+			s.restartEmpty(r)
+		}
+		s.Wait(fixture.DefaultJoinTimeout + world.RandomDuration(step.rng, time.Second))
+		if !s.Reform(survivor) {
+			s.World.Fatalf("Reform failed")
+		}
+		s.keepsPromise(s.Replicas, world.AfterReform)
+	}
+	focus := onFixedMachines
+	focus.steps = func(p *Plan, rng *rand.Rand) {
+		p.addStep(rng, stepKind{name: "two voters miss Reform", do: reformWhileTheyRestart})
+	}
+	world.Run(t, 8, func(w *world.World) {
+		p := drawPlanWith(focus, w.Seed)
+		p.Settings.Secret = false // TLS is expensive
+		playSwarm(w, p)
+	})
 }
