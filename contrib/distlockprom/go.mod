@@ -4,7 +4,7 @@ go 1.25.0
 
 toolchain go1.25.14
 
-require github.com/godistlock/distlock v0.0.0-20270101211809-69001788e2a8
+require github.com/godistlock/distlock v0.0.0-20270102042157-ccccaefffa0a
 
 require (
 	github.com/armon/go-metrics v0.4.1 // indirect
