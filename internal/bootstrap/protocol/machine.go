@@ -111,7 +111,7 @@ type Machine struct {
 	// asked is when we last asked a forming cluster's leader for the cluster's parameters, in order to
 	// join it.
 	asked time.Duration
-	// ranReform puts this process first in line to invite, until the next cluster has formed. A process
+	// ranReform puts this process first in line to invite, until the next cluster has formed. A peer
 	// with a lower name may have been down during Reform, and be waiting for a successor to appear.
 	ranReform bool
 
