@@ -5,9 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/fixture"
-	"github.com/godistlock/distlock/internal/harness/testhook"
+	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
@@ -32,17 +31,16 @@ type faultLedger struct {
 // observedServer is the most recent process seen using a given server ID.
 type observedServer struct {
 	host *Host
-	c    *distlock.Cluster
+	node *node.Node
 }
 
 // runs reports whether the server can still respond. A server that is leaving can't: it stops its
 // Raft traffic before sending its leave notices, which can take most of a short SessionTTL.
 func (o observedServer) runs() bool {
-	if o.host == nil || o.host.Cluster() != o.c || o.host.Present.Load().Stopped() {
+	if o.host == nil || o.host.RunningNode() != o.node || o.host.Present.Load().Stopped() {
 		return false
 	}
-	n := testhook.Inspect(o.c).Node
-	return !n.Goodbyes.Has(n.Identity.ServerID())
+	return !o.node.Goodbyes.Has(o.node.Identity.ServerID())
 }
 
 // observedCluster is a cluster as seen by its most recent leader.
@@ -141,7 +139,8 @@ func (l *faultLedger) follow() {
 	}
 }
 
-// observeAllRoles records the leader and voters of every cluster that a process has joined.
+// observeAllRoles records the leader and voters of every cluster. It includes processes that are
+// still in Join, because they can already vote and lead.
 func (l *faultLedger) observeAllRoles() {
 	for _, h := range l.swarm.AllHosts() {
 		l.observeRoles(h)
@@ -149,23 +148,22 @@ func (l *faultLedger) observeAllRoles() {
 }
 
 func (l *faultLedger) observeRoles(h *Host) {
-	c := h.Cluster()
-	if c == nil {
+	n := h.RunningNode()
+	if n == nil {
 		return
 	}
-	n := testhook.Inspect(c).Node
 	id, term := n.Identity.IDs(), n.Term()
 	voters, _ := n.LocalRaft.VoterSet()
 	isMissed := l.swarm.Plan.listsWhatRuns() && !h.isListed(l.swarm.Plan.DNSLag)
 	// Require an earlier grant, so that a new cluster of undiscoverable processes can't excuse its own
 	// first one.
 	isBeyondSeeds := h.unlisted && l.swarm.Checker.hasGranted(id.Cluster)
-	if voters[id.Server] && (isMissed || isBeyondSeeds) {
+	if voters[id.Server] && h.Cluster() != nil && (isMissed || isBeyondSeeds) {
 		l.swarm.Checker.breaks(votersAreListed)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.servers[id.Server] = observedServer{h, c}
+	l.servers[id.Server] = observedServer{h, n}
 	if term != nil && len(voters) > 0 && term.Number >= l.clusters[id.Cluster].term {
 		l.clusters[id.Cluster] = observedCluster{term.Number, id.Server, voters}
 	}
@@ -200,10 +198,11 @@ func (l *faultLedger) causeLocked(h *Host, cluster wire.UUID) allowance {
 	return ""
 }
 
-// servesLocked reports whether server's process is healthy and has working links to and from h.
+// servesLocked reports whether server's process has joined, is healthy, and has working links to
+// and from h. A restarted voter that is still in Join may not have found its peers yet.
 func (l *faultLedger) servesLocked(server wire.UUID, h *Host) bool {
 	o := l.servers[server]
-	if !o.runs() || l.isTroubledLocked(o.host.Replica) {
+	if !o.runs() || o.host.Cluster() == nil || l.isTroubledLocked(o.host.Replica) {
 		return false
 	}
 	return !l.badLinks[[2]*world.Replica{h.Replica, o.host.Replica}] && !l.badLinks[[2]*world.Replica{o.host.Replica, h.Replica}]
@@ -233,9 +232,7 @@ func (l *faultLedger) explainLoss(h *Host, cluster wire.UUID) allowance {
 	return cause.allowance
 }
 
-// hasLostMajority reports whether any cluster has permanently lost its majority. We can't observe a
-// cluster whose processes are all still in Join, so if none has been observed, we assume that one
-// has.
+// hasLostMajority reports whether any cluster has permanently lost its majority.
 func (l *faultLedger) hasLostMajority(durable bool) bool {
 	// Track disks by name: a disk is inherited by the next pod with the same name, which may vanish
 	// before we ever observe it.
@@ -255,5 +252,5 @@ func (l *faultLedger) hasLostMajority(durable bool) bool {
 			return true
 		}
 	}
-	return len(l.clusters) == 0
+	return false
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/sim/simhost"
-	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -29,6 +28,8 @@ type Member struct {
 	Hooks    node.Hooks
 	Lag      atomic.Int64 // scheduling lag, as a time.Duration; see Overload
 	Instance *Instance    // the current or last run of the process
+
+	latestNode atomic.Pointer[node.Node]
 
 	mu      sync.Mutex        // guards c
 	c       *distlock.Cluster // nil while no process has joined
@@ -71,6 +72,21 @@ func (m *Member) Cluster() *distlock.Cluster {
 	return m.c
 }
 
+// RunningNode returns the node of the member's process, even during Join. It returns nil if no
+// process is running.
+func (m *Member) RunningNode() *node.Node {
+	n := m.latestNode.Load()
+	if n == nil {
+		return nil
+	}
+	select {
+	case <-n.Done():
+		return nil
+	default:
+		return n
+	}
+}
+
 // SetCluster records that c is the member's running process, or that none is running if c is nil.
 func (m *Member) SetCluster(c *distlock.Cluster) {
 	m.mu.Lock()
@@ -100,7 +116,7 @@ func (m *Member) Start() *distlock.Cluster {
 	m.World.T.Helper()
 	cfg, l, began := m.Config, m.NewInstance(), time.Now()
 	cfg.Logger = l.Logger(cfg.Logger)
-	c, err := testhook.Start(cfg, testhook.Environment{Network: l, Clock: m.Clock, Proof: m.proofAt(cfg.DataDir), Names: m.World.Names, Hooks: m.Hooks})
+	c, err := testhook.Start(cfg, m.environment(l, cfg.DataDir))
 	if err != nil {
 		m.World.Fatalf("%s: start: %v", m.Config.Name, err)
 	}
@@ -121,16 +137,24 @@ func (m *Member) NewInstance() *Instance {
 func (m *Member) JoinAs(ctx context.Context, process *Instance) error {
 	cfg := m.Config
 	cfg.Logger = process.Logger(cfg.Logger)
-	hooks := m.Hooks
+	env := m.environment(process, cfg.DataDir)
 	if cfg.DataDir != "" {
-		hooks.Store = mortalIn(process, hooks.Store)
+		env.Hooks.Store = mortalIn(process, env.Hooks.Store)
 	}
-	c, err := testhook.Join(ctx, cfg, testhook.Environment{Network: process, Clock: m.Clock, Proof: m.proofAt(cfg.DataDir), Machine: discovery.Machine{}, Names: m.World.Names, Hooks: hooks})
+	c, err := testhook.Join(ctx, cfg, env)
 	if err != nil {
 		return err
 	}
 	m.SetCluster(c)
 	return nil
+}
+
+// environment returns the simulated machine for a process whose DataDir is dir.
+func (m *Member) environment(process *Instance, dir string) testhook.Environment {
+	return testhook.Environment{
+		Network: process, Clock: m.Clock, Proof: m.proofAt(dir), Names: m.World.Names,
+		Hooks: m.Hooks, Started: m.latestNode.Store,
+	}
 }
 
 // proofAt returns the process identity of an instance whose DataDir is dir. It identifies the
