@@ -35,7 +35,8 @@ const (
 	// that result when the leader dies, and they would all ask for relays at the same time.
 	goneRelayAfter = base.ProbeTimeout
 
-	maxRelayTries = 3 // relays that Reach tries for one server
+	// minRelayTries is how many relays Reach tries for one server, unless there are more voters.
+	minRelayTries = 3
 	// maxRelayRoutes bounds the number of remembered relay routes. There are normally only a few.
 	maxRelayRoutes = 256
 
@@ -84,7 +85,8 @@ func (ps *Peers) Reach(ctx context.Context, server wire.UUID, h rpc.Handler) (*r
 // trying a relay.
 func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, goneAfter time.Duration) (*rpc.Conn, wire.UUID, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	routes := make(chan route, 1+maxRelayTries)
+	relays, known := ps.relaysTo(server)
+	routes := make(chan route, 1+len(relays))
 	pending := 0
 	try := func(open func() route) {
 		started := ps.host.Go(func() { // exits when ctx is done
@@ -104,7 +106,6 @@ func (ps *Peers) reach(ctx context.Context, server wire.UUID, h rpc.Handler, gon
 	// merely busy, and a relay wouldn't help.
 	direct := attemptOf(ctx)
 	try(func() route { return ps.dialServer(withAttempt(ctx, direct), server) })
-	relays, known := ps.relaysTo(server)
 	began := time.Now()
 	pause := relayAfter + ps.askInterval()
 	after := pause
@@ -260,6 +261,9 @@ func isGone(err error) bool {
 // relaysTo returns the relays to try for server: first the relay that last worked, then voters,
 // then other members. The second result reports whether the server was recently reached through a
 // relay.
+//
+// The list includes every voter. The leader can reach a majority of them, so if this process can
+// too, at least one voter can reach both. That may be the only working relay.
 func (ps *Peers) relaysTo(server wire.UUID) (via []wire.UUID, known bool) {
 	cluster := ps.host.ClusterID()
 	self := ps.host.ServerID()
@@ -286,11 +290,12 @@ func (ps *Peers) relaysTo(server wire.UUID) (via []wire.UUID, known bool) {
 			others = append(others, m.Server)
 		}
 	}
+	tries := max(len(via)+len(voters), minRelayTries)
 	for _, some := range [][]wire.UUID{voters, others} {
 		rand.Shuffle(len(some), func(i, j int) { some[i], some[j] = some[j], some[i] })
 		via = append(via, some...)
 	}
-	return via[:min(len(via), maxRelayTries)], known
+	return via[:min(len(via), tries)], known
 }
 
 // noteRoute records the relay through which server was reached. A zero relay ID means that it was

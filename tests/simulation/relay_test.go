@@ -11,6 +11,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/testhook"
+	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/godistlock/distlock/tests/simulation/world"
@@ -145,6 +146,44 @@ func TestVirtualLeaderReachedThroughAnother(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Several processes can reach only one of five voters. Each of them must find that relay on its
+// first attempt, because a session may not last long enough for another.
+func TestVirtualOnlyOneOfFiveVotersCanRelay(t *testing.T) {
+	world.Run(t, 3, func(w *world.World) {
+		fiveVoters := func(m *world.Member) { m.Config.Voters = 5 }
+		noVote := func(m *world.Member) { m.Config.NoVote = true }
+		w.Add(5, fiveVoters, world.DefaultSessionTTL)
+		w.StartVoters(5)
+		w.Add(6, fiveVoters, world.DefaultSessionTTL, noVote)
+		w.Start()
+		time.Sleep(10 * time.Second) // lets gossip spread the roles
+		voters, clients := w.Members[:5], w.Members[5:]
+		leader := w.Leader()
+		relay := w.Others(leader)[0]
+
+		for _, client := range clients {
+			for _, voter := range voters {
+				if voter != relay {
+					w.Net.Cut(client.IP, voter.IP)
+				}
+			}
+		}
+		var wg sync.WaitGroup
+		for _, client := range clients {
+			ctx := w.Until(time.Second)
+			wg.Go(func() {
+				conn, _, err := client.Node().Peers.Reach(ctx, leader.Node().Identity.ServerID(), peers.NoHandler{})
+				if err != nil {
+					w.Errorf("%s cannot reach the leader: %v", client.Config.Name, err)
+					return
+				}
+				conn.Close()
+			})
+		}
+		wg.Wait()
+	})
 }
 
 // See docs/contributing/hazards.md, 1 and 2. A leader that reaches all standbys and clients but no
