@@ -262,8 +262,8 @@ func isGone(err error) bool {
 // then other members. The second result reports whether the server was recently reached through a
 // relay.
 //
-// The list includes every voter. The leader can reach a majority of them, so if this process can
-// too, at least one voter can reach both. That may be the only working relay.
+// The list includes every live voter that gossip knows of. If this process and the leader can each
+// reach a majority, then at least one voter can reach both, but it may be the only one.
 func (ps *Peers) relaysTo(server wire.UUID) (via []wire.UUID, known bool) {
 	cluster := ps.host.ClusterID()
 	self := ps.host.ServerID()
