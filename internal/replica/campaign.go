@@ -50,7 +50,7 @@ type suspicion struct {
 	// The next three fields record signs that the leader has failed. Each stores the value that
 	// lastContact returned when the sign was seen, and counts only while that value is still current.
 	// A new heartbeat therefore invalidates all three.
-	timedOut  contactID // the leader's heartbeats timed out
+	timedOut  contactID // the leader's heartbeats timed out, possibly early (deniedvote.go)
 	gone      contactID // the leader's process is gone
 	confirmed contactID // another voter also suspects the leader: it requested a pre-vote
 

@@ -47,7 +47,8 @@
 // every 250 to 500 ms. After losing contact, a follower suspects the leader in 500 ms
 // (campaign.go), and a leader steps down in 1 s. Both timeouts grow with the process's scheduling
 // lag. Founders and sole voters skip the wait ([Replica.CampaignNow]), as do followers whose leader
-// has exited ([Replica.SuspectGone]).
+// has exited ([Replica.SuspectGone]). A vote request from an outdated candidate shortens it
+// (deniedvote.go).
 //
 // Three files are purely optimizations: rank.go staggers campaigns, warmstreams.go opens their
 // streams in advance, and standbys.go paces requests to standbys so that entries are batched.

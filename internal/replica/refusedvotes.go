@@ -23,7 +23,7 @@ import (
 // while they have a leader.
 
 // editVoteRequest rewrites a vote request so that Raft decides it based only on the candidate's
-// log.
+// log. What the request reveals about the election is passed on to this server's own campaign.
 //
 // It also rejects TimeoutNow, the request to start an election, unless this server is a follower. A
 // leader that acted on TimeoutNow would depose itself, and a candidate would no longer become a
@@ -40,6 +40,7 @@ func (r *Replica) editVoteRequest(command any) error {
 	}
 	switch c := command.(type) {
 	case *raft.RequestVoteRequest:
+		r.followUpOnVote(running, c)
 		c.ID = nil // without an ID, Raft doesn't check that the candidate is a voter
 		// This flag makes Raft consider the candidate even though it knows of a leader.
 		c.LeadershipTransfer = c.LeadershipTransfer || r.suspectedLeader(running) != ""
@@ -48,7 +49,11 @@ func (r *Replica) editVoteRequest(command any) error {
 		c.ID = acceptedID(running.GetConfiguration().Configuration(), candidate)
 		isVoter := bytes.Equal(c.ID, candidate)
 		if isVoter {
-			r.candidates.record(r.lastContact(), raft.ServerID(candidate), logEnd{c.LastLogTerm, c.LastLogIndex})
+			// A request for a term that has already begun belongs to an earlier election, and the
+			// sender's log may have grown since.
+			if last := r.lastContact(); c.Term > last.term {
+				r.candidates.record(last, raft.ServerID(candidate), logEnd{c.LastLogTerm, c.LastLogIndex})
+			}
 			r.confirmSuspicion()
 		}
 		if leader := r.suspectedLeader(running); leader != "" {
