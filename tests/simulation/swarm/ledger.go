@@ -158,6 +158,7 @@ func (l *faultLedger) observeRoles(h *Host) {
 	// Require an earlier grant, so that a new cluster of undiscoverable processes can't excuse its own
 	// first one.
 	isBeyondSeeds := h.unlisted && l.swarm.Checker.hasGranted(id.Cluster)
+	// A process that is still in Join holds no locks, so being undiscoverable excuses nothing yet.
 	if voters[id.Server] && h.Cluster() != nil && (isMissed || isBeyondSeeds) {
 		l.swarm.Checker.breaks(votersAreListed)
 	}
