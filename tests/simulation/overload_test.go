@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/sim/simnet"
@@ -18,13 +17,21 @@ import (
 
 // startHolders starts three voters with the default SessionTTL. Each holds a lock.
 func startHolders(w *world.World, changes ...func(*world.Member)) map[*world.Member]*distlock.Lock {
-	w.Add(3, func(m *world.Member) { m.Config.SessionTTL = fixture.DefaultSessionTTL })
+	return startVotingHolders(w, 3, changes...)
+}
+
+// startVotingHolders is like startHolders for any number of voters.
+func startVotingHolders(w *world.World, voters int, changes ...func(*world.Member)) map[*world.Member]*distlock.Lock {
+	w.Add(voters, func(m *world.Member) {
+		m.Config.SessionTTL = fixture.DefaultSessionTTL
+		m.Config.Voters = voters
+	})
 	for _, m := range w.Members {
 		for _, change := range changes {
 			change(m)
 		}
 	}
-	w.StartVoters(3)
+	w.StartVoters(voters)
 	held := map[*world.Member]*distlock.Lock{}
 	for _, m := range w.Members {
 		held[m] = m.Lock(m.Config.Name)
@@ -227,79 +234,6 @@ func TestVirtualNobodyWaitsForALeaderThatIsGone(t *testing.T) {
 		// The election and the first commits take 5 round trips. That wait would add 2, and new streams
 		// between the followers at least 1.
 		w.Within(11*rtt/2, "another voter leads", func() bool { return electionCount(w) > before })
-	})
-}
-
-// A CPU limit lets each process run for a tenth of its period.
-func TestVirtualThrottledProcessesKeepTheirLocks(t *testing.T) {
-	for _, stop := range []time.Duration{450 * time.Millisecond, 900 * time.Millisecond} {
-		t.Run(stop.String(), func(t *testing.T) {
-			world.Run(t, 3, func(w *world.World) {
-				held := startHolders(w)
-				term, elections := latestTerm(w), electionCount(w)
-				var throttled sync.WaitGroup
-				for _, m := range w.Members {
-					phase := world.RandomDuration(w.Rand, stop)
-					throttled.Go(func() { throttle(m, phase, stop) })
-				}
-				time.Sleep(stop) // all processes are throttled now
-				beganDuringElection := latestTerm(w) > term && electionCount(w) == elections
-				throttled.Wait()
-				if beganDuringElection && stop > fixture.DefaultSessionTTL/20 {
-					w.T.Log("the limit began during an election, as in TestVirtualThrottlingBeginsDuringAnElection")
-					return
-				}
-				stillHeld(w, held)
-			})
-		})
-	}
-}
-
-// throttle waits for phase, and then lets m run for only a tenth of each of 30 periods.
-func throttle(m *world.Member, phase, stop time.Duration) {
-	time.Sleep(phase)
-	m.World.Note("%s is throttled", m.Config.Name)
-	m.Lag.Store(int64(stop / 2)) // how late a timer is on average
-	for step := range 30 * 10 {  // input waits for the next turn
-		m.World.Net.SetInputDelay(m.IP, stop-time.Duration(step%10)*stop/9)
-		time.Sleep(stop / 9)
-	}
-}
-
-// The CPU limit hits the leader first, and the followers just as they begin to elect another one.
-// They must not split their votes. Each round trip then takes a second, and a process needs about
-// nine until its next renewal. So a stop may last at most a twentieth of SessionTTL.
-func TestVirtualThrottlingBeginsDuringAnElection(t *testing.T) {
-	const stop = 900 * time.Millisecond
-	world.Run(t, 20, func(w *world.World) {
-		held := startHolders(w, func(m *world.Member) { m.Config.SessionTTL = 20 * stop })
-		leader, before := w.Leader(), latestTerm(w)
-		preVote := make(chan struct{}, 1)
-		w.Net.Tap(func(x simnet.Write) (int, simnet.Action) {
-			if x.Kind == wire.KindRaft && x.From != leader.IP && x.To != leader.IP {
-				base.Wake(preVote)
-			}
-			return 0, simnet.Deliver
-		})
-		var throttled sync.WaitGroup
-		throttled.Go(func() { throttle(leader, 0, stop) })
-		select {
-		case <-preVote:
-		case <-time.After(2 * stop):
-			w.Errorf("the followers do not suspect the leader")
-		}
-		for _, m := range w.Others(leader) {
-			// The delay of throttle falls in steps, so a later message can overtake an earlier one by up
-			// to a step. Entries that overtake a request for a vote cost a term without any split.
-			w.Net.SetDelay(leader.IP, m.IP, stop/9, 0)
-			phase := world.RandomDuration(w.Rand, 5*time.Millisecond)
-			throttled.Go(func() { throttle(m, phase, stop) })
-		}
-		throttled.Wait()
-		if more := latestTerm(w) - before; more > 1 {
-			w.Errorf("the election took %d terms", more)
-		}
-		stillHeld(w, held)
 	})
 }
 

@@ -18,12 +18,12 @@ func (n *Net) SetDelay(from, to string, base, jitter time.Duration) {
 	l.delay, l.jitter = base, jitter
 }
 
-// SetInputDelay delays everything that arrives at a host by d, as if its process were briefly
+// HoldInput holds everything that is sent to a host until d has passed, as if its process were
 // stalled. Connections are still established immediately, because the kernel handles that.
-func (n *Net) SetInputDelay(ip string, d time.Duration) {
+func (n *Net) HoldInput(ip string, d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.host(ip).inputDelay = d
+	n.host(ip).heldUntil = time.Now().Add(d)
 }
 
 // SetAcceptTime makes each Accept on host ip take d, even if the dialer has already timed out.

@@ -117,13 +117,13 @@ func (l *link) sample() time.Duration {
 	return l.delay + time.Duration(l.rng.Int64N(int64(l.jitter)))
 }
 
-// sampleInput returns the delay until the receiving process sees a transmission, including its
-// host's input delay. to is nil if there is no host at the address.
+// sampleInput returns the delay until the receiving process sees a transmission, including any time
+// for which its input is held. to is nil if there is no host at the address.
 func (l *link) sampleInput(to *host) time.Duration {
 	if to == nil {
 		return l.sample()
 	}
-	return l.sample() + to.inputDelay
+	return max(l.sample(), time.Until(to.heldUntil))
 }
 
 // passable reports whether data can travel from one host to the other.
@@ -164,7 +164,7 @@ type host struct {
 	lastPort  int
 	lastLocal int
 
-	inputDelay time.Duration // see SetInputDelay
+	heldUntil  time.Time     // see HoldInput
 	acceptTime time.Duration // see SetAcceptTime
 	dialTime   time.Duration // see SetDialTime
 }

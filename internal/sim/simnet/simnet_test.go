@@ -138,20 +138,19 @@ func TestStreamTakesItsTime(t *testing.T) {
 	})
 }
 
-func TestInputDelaySparesTheHandshakeOfTCP(t *testing.T) {
+func TestHoldInputDelaysDataButNotTheTCPHandshake(t *testing.T) {
 	virtual(t, func(t *testing.T, n *Net) {
-		n.SetInputDelay(ipB, time.Second)
+		n.HoldInput(ipB, time.Second)
 		began := time.Now()
 		_, near, far := streams(t, n)
 		if took := time.Since(began); took != 20*time.Millisecond {
 			t.Errorf("the dial took %s, want one round trip", took)
 		}
-		began = time.Now()
 		if _, err := near.Write([]byte{1}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := far.Read(make([]byte, 1)); err != nil || time.Since(began) != 1010*time.Millisecond {
-			t.Errorf("the byte took %s, want 1.01s; error: %v", time.Since(began), err)
+		if _, err := far.Read(make([]byte, 1)); err != nil || time.Since(began) != time.Second {
+			t.Errorf("the byte arrived after %s, want 1s; error: %v", time.Since(began), err)
 		}
 	})
 }
