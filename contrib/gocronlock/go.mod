@@ -6,7 +6,7 @@ toolchain go1.25.14
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
-	github.com/godistlock/distlock v0.0.0-20270102070920-d6e1445c6515
+	github.com/godistlock/distlock v0.0.0-20270102100706-b3946b31e256
 	github.com/robfig/cron/v3 v3.0.1
 )
 

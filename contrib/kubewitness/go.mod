@@ -5,7 +5,7 @@ go 1.26.0
 toolchain go1.26.8
 
 require (
-	github.com/godistlock/distlock v0.0.0-20270102070920-d6e1445c6515
+	github.com/godistlock/distlock v0.0.0-20270102100706-b3946b31e256
 	k8s.io/api v0.35.12
 	k8s.io/apimachinery v0.35.12
 	k8s.io/client-go v0.35.12

@@ -4,7 +4,7 @@ go 1.25.0
 
 toolchain go1.25.14
 
-require github.com/godistlock/distlock v0.0.0-20270102070920-d6e1445c6515
+require github.com/godistlock/distlock v0.0.0-20270102100706-b3946b31e256
 
 require (
 	github.com/armon/go-metrics v0.4.1 // indirect
