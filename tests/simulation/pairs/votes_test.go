@@ -86,7 +86,8 @@ func (ch *voteChecker) isFree(p *pairProcess) bool {
 }
 
 // checkStops checks that a graceful stop hands its vote over first, if a free process has had the
-// time to take it.
+// time to take it. A stop on a dead or partitioned node isn't graceful, because the process can't
+// reach anyone. It is a failure, which checkVacancy covers.
 func (ch *voteChecker) checkStops(clusterWorks bool) {
 	// A whole stop can fit between the last refresh and this check, so the voter that stopped may
 	// still be listed as a running process.
@@ -95,7 +96,8 @@ func (ch *voteChecker) checkStops(clusterWorks bool) {
 	}
 	for _, v := range ch.voters {
 		hasStopped := v.hasEnded() && !v.wasKilled()
-		if hasStopped && !ch.hasStopped[v] && clusterWorks && ch.leader != nil && slices.ContainsFunc(ch.reachable(), couldTakeIt) {
+		isGracefulStop := hasStopped && !ch.hasStopped[v] && !slices.Contains(ch.run.DeadNodes, v.host.Machine)
+		if isGracefulStop && clusterWorks && ch.leader != nil && slices.ContainsFunc(ch.reachable(), couldTakeIt) {
 			ch.run.breaksRule("m%d has stopped with its vote, beside a free process", v.host.Index)
 		}
 		ch.hasStopped[v] = hasStopped
