@@ -53,7 +53,7 @@ type pod struct {
 	terminate context.CancelFunc
 
 	readySince atomic.Pointer[time.Time] // nil while the pod isn't ready
-	lastGrant  atomic.Pointer[time.Time] // nil before the first
+	lastGrant  atomic.Pointer[grant]     // nil before the first
 	problem    atomic.Pointer[string]    // why the startup probe last failed or the program exited
 	isGone     atomic.Bool               // the pod has terminated
 }

@@ -67,9 +67,9 @@ func (p *pod) takeOrder(serving context.Context, cluster *distlock.Cluster) {
 		p.site.meter.disrupt("%v is ready, but got no lock: %v", p, err)
 		return
 	}
-	now := time.Now()
-	p.lastGrant.Store(&now)
-	p.site.meter.granted(p, world.ClusterOf(cluster))
+	granted := grant{at: time.Now(), to: cluster, by: world.ClusterOf(cluster)}
+	p.lastGrant.Store(&granted)
+	p.site.meter.granted(p, granted.by)
 	p.unlock(p.history.Granted(p.Index, call, lock))
 }
 
@@ -80,10 +80,18 @@ func (p *pod) unlock(hold *world.Hold) {
 	p.history.Released(hold, hold.Lock.Unlock(ctx))
 }
 
-// isLocking reports whether p has recently acquired a lock for an order.
+// grant describes a lock that was acquired for an order.
+type grant struct {
+	at time.Time
+	to *distlock.Cluster
+	by wire.UUID // the cluster's ID
+}
+
+// isLocking reports whether p has recently acquired a lock for an order, from a cluster that it
+// hasn't abandoned since.
 func (p *pod) isLocking() bool {
 	last := p.lastGrant.Load()
-	return last != nil && time.Since(*last) <= orderEvery+anElection
+	return last != nil && time.Since(last.at) <= orderEvery+anElection && world.ClusterOf(last.to) == last.by
 }
 
 // meter records the first disruption of locking: a lost lock, a failed order, or a new cluster,
