@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/wire"
@@ -148,42 +149,62 @@ func TestVirtualLeaderReachedThroughAnother(t *testing.T) {
 	}
 }
 
-// Several processes can reach only one of five voters. Each of them must find that relay on its
-// first attempt, because a session may not last long enough for another.
-func TestVirtualOnlyOneOfFiveVotersCanRelay(t *testing.T) {
-	world.Run(t, 3, func(w *world.World) {
-		fiveVoters := func(m *world.Member) { m.Config.Voters = 5 }
-		noVote := func(m *world.Member) { m.Config.NoVote = true }
-		w.Add(5, fiveVoters, world.DefaultSessionTTL)
-		w.StartVoters(5)
-		w.Add(6, fiveVoters, world.DefaultSessionTTL, noVote)
-		w.Start()
-		time.Sleep(10 * time.Second) // lets gossip spread the roles
-		voters, clients := w.Members[:5], w.Members[5:]
-		leader := w.Leader()
-		relay := w.Others(leader)[0]
+// Several processes can reach only one voter. Each of them must find that relay on its first
+// attempt, because a session may not last long enough for another. None of them loses its lock.
+func TestVirtualOnlyOneVoterCanRelay(t *testing.T) {
+	t.Parallel()
+	for _, voters := range []int{5, 7} {
+		t.Run(fmt.Sprintf("%d voters", voters), func(t *testing.T) {
+			world.Run(t, 3, func(w *world.World) { onlyOneVoterCanRelay(w, voters) })
+		})
+	}
+}
 
-		for _, client := range clients {
-			for _, voter := range voters {
-				if voter != relay {
-					w.Net.Cut(client.IP, voter.IP)
-				}
+func onlyOneVoterCanRelay(w *world.World, voterCount int) {
+	setVoters := func(m *world.Member) { m.Config.Voters = voterCount }
+	noVote := func(m *world.Member) { m.Config.NoVote = true }
+	w.Add(voterCount, setVoters, world.DefaultSessionTTL)
+	w.StartVoters(voterCount)
+	w.Add(6, setVoters, world.DefaultSessionTTL, noVote)
+	w.Start()
+	time.Sleep(10 * time.Second) // lets gossip spread the roles
+	voters, clients := w.Members[:voterCount], w.Members[voterCount:]
+	leader := w.Leader()
+	relay := w.Others(leader)[0]
+	var held []*distlock.Lock
+	for _, client := range clients {
+		held = append(held, client.Lock("held by "+client.Config.Name))
+	}
+
+	for _, client := range clients {
+		for _, voter := range voters {
+			if voter != relay {
+				w.Net.Cut(client.IP, voter.IP)
 			}
 		}
-		var wg sync.WaitGroup
-		for _, client := range clients {
-			ctx := w.Until(time.Second)
-			wg.Go(func() {
-				conn, _, err := client.Node().Peers.Reach(ctx, leader.Node().Identity.ServerID(), peers.NoHandler{})
-				if err != nil {
-					w.Errorf("%s cannot reach the leader: %v", client.Config.Name, err)
-					return
-				}
-				conn.Close()
-			})
+	}
+	var wg sync.WaitGroup
+	for _, client := range clients {
+		ctx := w.Until(time.Second)
+		wg.Go(func() {
+			conn, _, err := client.Node().Peers.Reach(ctx, leader.Node().Identity.ServerID(), peers.NoHandler{})
+			if err != nil {
+				w.Errorf("%s cannot reach the leader: %v", client.Config.Name, err)
+				return
+			}
+			conn.Close()
+		})
+	}
+	wg.Wait()
+
+	time.Sleep(2 * fixture.DefaultSessionTTL) // outlasts any session that isn't being renewed
+	for i, client := range clients {
+		if err := held[i].Err(); err != nil {
+			w.Errorf("%s lost its lock: %v", client.Config.Name, err)
+			continue
 		}
-		wg.Wait()
-	})
+		w.Unlock(held[i])
+	}
 }
 
 // See docs/contributing/hazards.md, 1 and 2. A leader that reaches all standbys and clients but no
