@@ -57,7 +57,7 @@ func TestStoredData(t *testing.T) {
 		writeStoredData(t, *storeRelease)
 	}
 	dirs := slices.DeleteFunc(must(filepath.Glob("testdata/*")), func(dir string) bool { return dir == recordsDir })
-	for _, name := range []string{"4798e0a", "e7b3aaa7", "dcdfb27b", "5c2c4a1c", "dc2db6e0", "bdf663bf", "05b1761d"} {
+	for _, name := range []string{"4798e0a", "e7b3aaa7", "dcdfb27b", "5c2c4a1c", "dc2db6e0", "bdf663bf", "05b1761d", "20803dec"} {
 		if !slices.Contains(dirs, filepath.Join("testdata", name)) {
 			t.Fatalf("the data of %s is not among %q", name, dirs)
 		}
