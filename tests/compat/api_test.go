@@ -2,6 +2,9 @@ package compat
 
 import (
 	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
 	"go/types"
 	"os"
 	"path"
@@ -28,8 +31,9 @@ func TestAPI(t *testing.T) {
 			}
 			for _, change := range apidiff.Changes(pkg, today[name]).Changes {
 				switch {
-				case change.Compatible && release.newest && name == library+"/raftfsm":
+				case change.Compatible && release.newest && name == library+"/raftfsm" && !addsField(today[name], change.Message):
 					// The package is public only because of its path, but each export is a permanent promise.
+					// Fields are exempt, because a new format needs them and the changelog allows them.
 					t.Errorf("raftfsm: %s; want no new exports, so move it to an internal package", change.Message)
 				case change.Compatible, name == library+"/raftfsm" && raisesVersion(change.Message):
 				case !release.newest && addsOnlyVariadic(change.Message):
@@ -54,6 +58,51 @@ func addsOnlyVariadic(message string) bool {
 	return m != nil && m[1] == variadic.ReplaceAllString(m[2], ")")
 }
 
+var addedMember = regexp.MustCompile(`^(\w+)\.(\w+): added$`)
+
+// addsField reports whether a message of apidiff describes a new field in one of pkg's structs. A
+// new method with a value receiver gets the same message, so we look the name up.
+func addsField(pkg *types.Package, message string) bool {
+	m := addedMember.FindStringSubmatch(message)
+	if m == nil {
+		return false
+	}
+	owner := pkg.Scope().Lookup(m[1])
+	if owner == nil {
+		return false
+	}
+	member, _, _ := types.LookupFieldOrMethod(owner.Type(), true, pkg, m[2])
+	_, isField := member.(*types.Var)
+	return isField
+}
+
+func TestAPIAcceptsOnlyFieldsAsAdditions(t *testing.T) {
+	compile := func(declarations string) *types.Package {
+		files := token.NewFileSet()
+		file := must(parser.ParseFile(files, "p.go", "package p\n"+declarations, 0))
+		return must(new(types.Config).Check("p", files, []*ast.File{file}, nil))
+	}
+	const old = "type T struct{ A int }\n"
+	for declarations, want := range map[string]bool{
+		"type T struct{ A, B int }":          true,
+		"type T struct{ A int; B func() }":   true,
+		old + "func (T) B() {}":              false,
+		old + "func (*T) B() {}":             false,
+		old + "func B() {}":                  false,
+		old + "type B struct{ Field int }\n": false,
+	} {
+		today := compile(declarations)
+		changes := apidiff.Changes(compile(old), today).Changes
+		i := slices.IndexFunc(changes, func(c apidiff.Change) bool { return c.Compatible })
+		if i < 0 {
+			t.Fatalf("%s: got the changes %v, want an addition", declarations, changes)
+		}
+		if got := addsField(today, changes[i].Message); got != want {
+			t.Errorf("%s: addsField(%q) = %t, want %t", declarations, changes[i].Message, got, want)
+		}
+	}
+}
+
 // raisesVersion reports whether a message of apidiff says that the constant Version has grown. It
 // is the greatest format that raftfsm reads, so each new format raises it.
 func raisesVersion(message string) bool {
@@ -62,7 +111,8 @@ func raisesVersion(message string) bool {
 	return err == nil && to > from
 }
 
-// Adapters import internal packages of the library, and users can update the library alone.
+// Adapters import internal packages of the library, and users can update the library alone. The
+// comment of each name that they use says "Frozen".
 func TestAdaptersOfTheReleaseCompile(t *testing.T) {
 	eachRelease(t, func(t *testing.T, release *tree) {
 		dirs, patterns := release.adapterPackages()
