@@ -29,7 +29,7 @@ var (
 // guard rejects a token for being below the floor, which is the minimum token for all keys whose
 // own token is no longer stored.
 //
-// Released versions of redisfence and s3fence construct this type, so keep its name and fields.
+// Frozen: published versions of redisfence and s3fence construct it, so keep its fields too.
 type OvertakenError struct {
 	// Key is the lock's key. It is "" for a store that only knows its own identifiers, such as object
 	// names, in which case the fencing token alone identifies the lock.

@@ -24,6 +24,8 @@ var RunnerOf func(l Lock) *Runner
 //
 // Call it after the rollback: the transaction may use the job's context, and drivers close a
 // connection whose rollback is cancelled.
+//
+// Frozen: published versions of pgxfence use it.
 func CancelIfRejected(l Lock, err error) {
 	// If the lock was lost, that is already the reason for cancelling the job.
 	if !errors.Is(err, base.ErrStaleFence) || l.Err() != nil {

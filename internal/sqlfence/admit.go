@@ -12,6 +12,8 @@ import (
 )
 
 // Tx is an open transaction, independent of the driver.
+//
+// Frozen: published versions of pgxfence implement it, so it can't gain methods either.
 type Tx interface {
 	Exec(ctx context.Context, query string, args ...any) error
 	// Scan runs a query that returns one row, and copies its columns to dest.
@@ -22,6 +24,8 @@ type Tx interface {
 var ErrNotStored = errors.New("the table did not store the fence: remove your own triggers, and create it with CreateTable")
 
 // CheckArguments returns an error if ctx is done, or if keys or fence aren't valid for Admit.
+//
+// Frozen: published versions of pgxfence use it.
 func CheckArguments(ctx context.Context, keys []string, fence uint64) error {
 	switch {
 	case len(keys) == 0:
@@ -52,6 +56,8 @@ func CheckArguments(ctx context.Context, keys []string, fence uint64) error {
 // token for that key. The upsert never lowers a stored token, and its row lock is held until tx
 // finishes, so a newer holder can't be admitted between our check and our commit. Without that
 // lock, a paused holder could pass the check and then overwrite its successor's writes.
+//
+// Frozen: published versions of pgxfence use it.
 func (t Table) Admit(ctx context.Context, tx Tx, keys []string, fence int64) error {
 	return admission{Table: t, tx: tx, fence: fence}.admit(ctx, keys)
 }
@@ -60,6 +66,8 @@ func (t Table) Admit(ctx context.Context, tx Tx, keys []string, fence int64) err
 // anything else locks a row. In PostgreSQL, the statement that locks the rows also sets the idle
 // timeout, which saves a round trip. If that statement fails, the server releases the locks, so a
 // client is never idle with a row lock and no timeout.
+//
+// Frozen: published versions of pgxfence use it.
 func (t Table) AdmitManaged(ctx context.Context, tx Tx, keys []string, fence int64) error {
 	if err := CheckArguments(ctx, keys, uint64(fence)); err != nil {
 		return err

@@ -1,6 +1,5 @@
 // Package sqlfence lets a SQL database reject writes from a process that has lost its lock. It
-// contains the statements shared by distlock.SQLGuard and contrib/pgxfence. Released versions of
-// pgxfence import it, so keep its path and API compatible.
+// contains the statements shared by distlock.SQLGuard and contrib/pgxfence.
 //
 // The table has one row per key:
 //

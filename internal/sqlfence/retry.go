@@ -18,6 +18,8 @@ const (
 
 // RetryTx is Retry for a lock holder's transaction. If a long-running attempt fails, the error
 // mentions the idle timeout, because drivers only report a broken connection.
+//
+// Frozen: published versions of pgxfence use it.
 func (t Table) RetryTx(ctx context.Context, attempt func() error) error {
 	return t.Retry(ctx, func() error {
 		began := time.Now()

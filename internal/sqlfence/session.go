@@ -10,8 +10,9 @@ const idleLimit = 10 * time.Second
 // holders can proceed. One setting covers an idle client, and the other a client that stops in the
 // middle of reading a large result.
 const (
-	// LimitPostgres sets the timeouts for the current PostgreSQL transaction. It is exported for
-	// pgxfence up to v1.0.0-rc.2, which runs it before Admit.
+	// LimitPostgres sets the timeouts for the current PostgreSQL transaction.
+	//
+	// Frozen: pgxfence up to v1.0.0-rc.2 runs it before Admit.
 	LimitPostgres = "SELECT " + limitPostgresColumns
 
 	// limitPostgresColumns are two SELECT columns that set the timeouts for the current transaction.

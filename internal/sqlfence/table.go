@@ -13,7 +13,7 @@ import (
 
 // The supported dialects. The values match distlock.Dialect.
 const (
-	Postgres = "postgres"
+	Postgres = "postgres" // Frozen: published versions of pgxfence use it.
 	MySQL    = "mysql"
 	SQLite   = "sqlite"
 )
@@ -28,6 +28,8 @@ type Table struct {
 var tableName = regexp.MustCompile(`^([A-Za-z_]\w{0,62}\.)?[A-Za-z_]\w{0,62}$`)
 
 // NewTable validates a dialect and a table name. An empty name selects the default.
+//
+// Frozen: published versions of pgxfence use it.
 func NewTable(dialect, name string) (Table, error) {
 	return newTable("SQLGuard", dialect, cmp.Or(name, "distlock_fences"))
 }

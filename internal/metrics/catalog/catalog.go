@@ -1,16 +1,19 @@
 // Package catalog lists every metric that a process can export in any role, because OpenTelemetry
-// needs that list up front. The contrib/distlockotel module imports this package, so keep its API
-// backward compatible.
+// needs that list up front.
 package catalog
 
 import "github.com/godistlock/distlock/internal/metrics"
 
 // Entry describes a metric. Its fields are the same as in distlock.Metric.
+//
+// Frozen: published versions of distlockotel use it.
 type Entry struct{ Name, Help, Type string }
 
 // OwnShares maps the name of each cluster-wide counter to the name of the counter for a single
 // process's contribution to it. The two differ because the cluster-wide value exported by a new
 // leader includes everything its predecessors counted.
+//
+// Frozen: published versions of distlockotel use it.
 func OwnShares() map[string]string {
 	return map[string]string{
 		"distlock_cluster_grants_total":      "distlock_leader_grants_total",
@@ -20,6 +23,8 @@ func OwnShares() map[string]string {
 }
 
 // All returns one entry per metric name.
+//
+// Frozen: published versions of distlockotel use it.
 func All() []Entry {
 	oneReason := []metrics.Count{{}}
 	leader := metrics.Process{
