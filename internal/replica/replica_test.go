@@ -37,9 +37,12 @@ func TestRaftConfig(t *testing.T) {
 	if string(conf.LocalID) != (wire.UUID{1}).String() {
 		t.Errorf("LocalID is %q", conf.LocalID)
 	}
-	// An election, even one that fails once, fits into half of the shortest session.
-	if d := 2 * (SuspectAfter + electionStagger); d > 3*time.Second/2 {
-		t.Errorf("two elections may take %s", d)
+	// An election, even one that fails once, ends before a holder with the shortest session gives up.
+	// The holder does so 4/5 of the TTL after its last renewal, which can be 1/6 of the TTL old.
+	const minSessionTTL = 2 * time.Second
+	const left = minSessionTTL*4/5 - minSessionTTL/6
+	if d := 2 * (SuspectAfter + electionStagger); d > left {
+		t.Errorf("two elections may take %s, want at most %s", d, left)
 	}
 	tr := transportConfig(Config{Logger: base.NewRaftLog(nil)}, nil)
 	if tr.MaxRPCsInFlight != 1 {
