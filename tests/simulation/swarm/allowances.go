@@ -20,10 +20,11 @@ const (
 	reformWasCalled allowance = "operator: an earlier Reform has left processes behind"
 )
 
-// Reasons to extend the recovery deadline. See Swarm.awaitService.
+// Reasons to extend the recovery deadline. See Swarm.awaitService and Swarm.awaitRecoveryLimit.
 const (
 	reformMustWait   allowance = "more time: Reform wants names, or all processes are still in Join"
 	founderMayBeDead allowance = "more time: a first start with a witness waits for a dead founder"
+	recordIsForeign  allowance = "more time: another service owns the record, and may be restarting"
 )
 
 // Cases in which a new cluster may lose a cron job's tick history. See tickChecker.

@@ -105,11 +105,23 @@ func (s *Swarm) recoveryLimit() time.Duration {
 	if !s.reliesOnWitness() || s.Durable {
 		return cmp.Or(s.Plan.demands.servedWithin, world.ServedWithin) + s.Plan.DNSLag
 	}
-	limit := s.longest.witnessTimeout + s.longest.TTL + world.TakeoverSlack + s.Plan.DNSLag
-	if s.otherServiceOwnsRecord() {
-		limit += s.longest.TTL // the time that docs/guarantees.md gives that service to restart
+	return s.longest.witnessTimeout + s.longest.TTL + world.TakeoverSlack + s.Plan.DNSLag
+}
+
+// awaitRecoveryLimit waits until all processes can lock, and returns those that miss recoveryLimit.
+// If they must take over another service's record, they also get the time that docs/guarantees.md
+// gives that service to restart.
+func (s *Swarm) awaitRecoveryLimit() (unserved []*world.Replica) {
+	limit := s.recoveryLimit()
+	var extra time.Duration
+	if s.reliesOnWitness() && !s.Durable && s.otherServiceOwnsRecord() {
+		extra = s.longest.TTL
 	}
-	return limit
+	took, unserved := s.Served(limit + extra)
+	if extra > 0 && took > limit {
+		s.allow(recordIsForeign)
+	}
+	return unserved
 }
 
 // otherServiceOwnsRecord reports whether the witness record lists a process of another service.
@@ -146,7 +158,7 @@ func (s *Swarm) needForOperator() allowance {
 // for it.
 func (s *Swarm) awaitService() (unserved []*world.Replica) {
 	record := s.StoredRecord()
-	_, unserved = s.Served(s.recoveryLimit())
+	unserved = s.awaitRecoveryLimit()
 	for attempt := 0; len(unserved) > 0 && attempt < 4; attempt++ {
 		need := s.needForOperator()
 		if need == "" {
@@ -161,7 +173,7 @@ func (s *Swarm) awaitService() (unserved []*world.Replica) {
 		} else if !s.tryRepair(unserved, attempt > 1) {
 			s.allow(reformMustWait)
 		}
-		_, unserved = s.Served(s.recoveryLimit())
+		unserved = s.awaitRecoveryLimit()
 	}
 	switch {
 	case len(unserved) == 0, !s.reliesOnWitness(), s.Durable:
