@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"hash/fnv"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -24,10 +25,21 @@ func TestVirtualPairs(t *testing.T) {
 	if scale != "" && scale != "all" {
 		t.Fatalf(`DISTLOCK_PAIRS is %q; set it to "all", or leave it unset for the sample`, scale)
 	}
+	// Each row is a subtest, because a sweep starts one process per cell, and matching every cell's
+	// name against -run would add a tenth to its time.
+	rows := map[string][]pairCell{}
 	for _, c := range allPairs() {
 		if scale == "all" || slices.Contains(sampleOfPairs, c.String()) {
-			t.Run(c.String(), func(t *testing.T) { world.Run(t, 1, c.play) })
+			rows[c.row()] = append(rows[c.row()], c)
 		}
+	}
+	for _, row := range slices.Sorted(maps.Keys(rows)) {
+		t.Run(row, func(t *testing.T) {
+			t.Parallel()
+			for _, c := range rows[row] {
+				t.Run(c.second.name, func(t *testing.T) { world.Run(t, 1, c.play) })
+			}
+		})
 	}
 }
 
@@ -89,8 +101,11 @@ type pairCell struct {
 	first, second ordinaryEvent
 }
 
-func (c pairCell) String() string {
-	return fmt.Sprintf("%s/%d/%s/%s/%s", c.setup.name, c.size, c.apart, c.first.name, c.second.name)
+func (c pairCell) String() string { return c.row() + "/" + c.second.name }
+
+// row names the cells that differ only in their second event.
+func (c pairCell) row() string {
+	return fmt.Sprintf("%s/%d/%s/%s", c.setup.name, c.size, c.apart, c.first.name)
 }
 
 // pairDistances are the times between two events. The first event has just begun; a silent voter is
