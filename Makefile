@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted mutants chaos kube flood faults fleet recipes bench bench-costs bench-fleet bench-scale bench-overload bench-peers bench-size bench-binlog fencing-cost screenshots tidy release
+.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted mutants chaos kube flood faults fleet recipes bench bench-costs bench-fleet bench-scale bench-overload bench-peers bench-size bench-binlog fencing-cost screenshots tidy pin release
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -173,10 +173,14 @@ screenshots:
 	cd tests/browser && npm ci --ignore-scripts && node pictures.js
 	pngquant --force --strip --nofs --speed 1 --ext .png docs/dashboard-healthy.png docs/dashboard-stuck.png
 
-## Pin the published modules to the library at the latest commit and run go mod tidy
-## in them.
+## Run go mod tidy in the published modules.
 tidy:
 	.ci/release tidy
+
+## Pin the published modules to the library at the latest commit. Only use it when
+## one of them needs a library change.
+pin:
+	.ci/release pin
 
 ## Pin the modules to VERSION, run .ci/run all (or just STEPS), and tag the modules
 ## with that version. Never pushes.

@@ -30,7 +30,7 @@ func TestModulesInstall(t *testing.T) {
 		for _, dir := range dependents {
 			p := project{t, filepath.Join(o.dir, dir), overGit}
 			if problems := p.typeErrors("."); problems != nil {
-				t.Errorf("%s does not compile with the library %s. Commit the library, and run make tidy:\n%s",
+				t.Errorf("%s does not compile with the library %s. Commit the library, and run make pin:\n%s",
 					dir, pin(), strings.Join(problems, "\n"))
 			}
 		}

@@ -14,7 +14,7 @@ func TestCommandsWithoutAVersionGetTheNewestCode(t *testing.T) {
 	r := newSmallRepository(t)
 	table := "| v0.4.1 | `" + r.shell("git rev-parse --short HEAD") + "` |\n"
 	write(t, table+"## "+candidate+"\n## v0.4.1\n", r.dir, "CHANGELOG.md")
-	r.shell("git commit -am changelog; .ci/release tidy; git commit -am pin")
+	r.shell("git commit -am changelog; .ci/release pin; git commit -am pin")
 
 	// check compares the version that a new user gets with a regular expression. The library is
 	// installed alone, because the pin of an adapter would raise a version that is too old.

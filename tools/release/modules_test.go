@@ -21,7 +21,7 @@ func TestPublishedModulesPinOneLibraryWithoutReplace(t *testing.T) {
 	}
 	for _, dir := range dependents {
 		if got := requirements(root, dir)[library]; got != pin() {
-			t.Errorf("%s requires the library at %q, and %s at %q: run make tidy", dir, got, dependents[0], pin())
+			t.Errorf("%s requires the library at %q, and %s at %q: run make pin", dir, got, dependents[0], pin())
 		}
 	}
 }

@@ -52,10 +52,10 @@ func newOrigin(t *testing.T) origin {
 			git(t, o.dir, "tag", path.Join(dir, tag))
 		}
 	default:
-		t.Fatalf("the pin %s needs the tag %s: fetch the tags, or run make tidy", pin(), tag)
+		t.Fatalf("the pin %s needs the tag %s: fetch the tags, or run make pin", pin(), tag)
 	}
 	if git(t, o.dir, "rev-list", "--ignore-missing", "--max-count=1", revision, "--") == "" {
-		t.Fatalf("the pin %s is not in the history of HEAD: fetch the whole history, or run make tidy", pin())
+		t.Fatalf("the pin %s is not in the history of HEAD: fetch the whole history, or run make pin", pin())
 	}
 	git(t, o.pinned, "clone", "--no-checkout", o.dir, ".")
 	git(t, o.pinned, "checkout", "--detach", revision)

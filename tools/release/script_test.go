@@ -65,6 +65,7 @@ func TestFailedReleaseChangesNothing(t *testing.T) {
 	for name, c := range map[string]struct{ before, version, want string }{
 		"no version":       {"", "", `CHANGELOG.md is v0.2.0`},
 		"old version":      {"", "v0.1.0", `CHANGELOG.md is v0.2.0`},
+		"unreleased work":  {`sed -i '1i ## Unreleased' CHANGELOG.md; git commit -am x`, "v0.2.0", `replace the Unreleased heading.*`},
 		"untracked file":   {"touch new", "v0.2.0", `new`},
 		"edited go.mod":    {"echo // mine >>go.mod", "v0.2.0", `go.mod`},
 		"tag exists":       {"git tag contrib/a/v0.2.0", "v0.2.0", `exists; choose a new version`},
@@ -90,7 +91,19 @@ func TestFailedReleaseChangesNothing(t *testing.T) {
 	}
 }
 
-func TestTidyPinsTheLibrary(t *testing.T) {
+func TestTidyLeavesThePinAlone(t *testing.T) {
+	r := newSmallRepository(t)
+	r.shell(".ci/release pin; git commit -am pin")
+	pinned := r.shell("git rev-parse HEAD")
+	r.shell("echo // newer >>library.go; : >contrib/a/go.sum; git commit -am untidy")
+
+	r.shell(".ci/release tidy")
+	if diff := r.shell("git diff " + pinned + " -- contrib cmd tests"); diff != "" {
+		t.Errorf("got these changes since the pin, want none:\n%s", diff)
+	}
+}
+
+func TestPinRequiresTheLibrary(t *testing.T) {
 	for name, c := range map[string]struct{ before, version, want, wantInTests string }{
 		"no tags":          {"", "", `^v0.0.0-\d{14}-COMMIT$`, `^v0.1.0$`},
 		"detached":         {"git checkout --detach", "", `^v0.0.0-\d{14}-COMMIT$`, `^v0.1.0$`},
@@ -103,7 +116,7 @@ func TestTidyPinsTheLibrary(t *testing.T) {
 			r.shell(c.before)
 
 			tags := r.shell("git tag")
-			r.shell(".ci/release tidy " + c.version)
+			r.shell(".ci/release pin " + c.version)
 			want := strings.Replace(c.want, "COMMIT", r.shell("git rev-parse HEAD")[:12], 1)
 			for module, want := range map[string]string{"contrib/a": want, "cmd/b": want, "tests/c": c.wantInTests} {
 				if got := requirements(r.dir, module)[library]; !regexp.MustCompile(want).MatchString(got) {
