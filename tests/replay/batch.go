@@ -108,7 +108,7 @@ func (b *batch) carryOut(ctx context.Context, j job) {
 // recordLocked counts a run, and reports its failure. again is nil if the run was not repeated.
 func (b *batch) recordLocked(r run, outcome result, again *result) error {
 	b.seeds++
-	b.allowances.add(r.seed, outcome.allowances)
+	b.allowances.add(r.seed, outcome)
 	b.processor += outcome.processor
 	if outcome.end != nil {
 		b.simulated += outcome.end.Simulated

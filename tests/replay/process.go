@@ -25,6 +25,7 @@ type result struct {
 	tests      []string
 	faults     []replay.Fault
 	allowances []string
+	offers     []string            // the allowances that the run could have used
 	end        *replay.Fingerprint // nil if the process has crashed or the test was skipped
 	processor  time.Duration
 }
@@ -89,6 +90,8 @@ func parseOutput(text string) (r result) {
 			r.faults = append(r.faults, *event.Fault)
 		case event.Allowance != "":
 			r.allowances = append(r.allowances, event.Allowance)
+		case event.Offer != "":
+			r.offers = append(r.offers, event.Offer)
 		case event.End != nil && r.end == nil:
 			r.end = event.End
 		case event.End != nil:

@@ -15,6 +15,7 @@ type Event struct {
 	Test      string       `json:",omitempty"` // the name of a simulation test
 	Fault     *Fault       `json:",omitempty"`
 	Allowance string       `json:",omitempty"` // see Run.Allow
+	Offer     string       `json:",omitempty"` // see Run.Offer
 	End       *Fingerprint `json:",omitempty"`
 }
 

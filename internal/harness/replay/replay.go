@@ -69,6 +69,14 @@ func (r *Run) Allow(reason string) {
 	}
 }
 
+// Offer reports that a check would tolerate something for the given reason. A sweep lists the
+// reasons that no run passed to Allow, so that an exemption doesn't outlive its cause.
+func (r *Run) Offer(reason string) {
+	if Exact {
+		send(Event{Offer: reason})
+	}
+}
+
 // End reports the run's virtual time, and a hash of all its messages. Call it after the bubble.
 func (r *Run) End(simulated time.Duration, messages uint64) {
 	r.end()

@@ -28,6 +28,7 @@ type release struct {
 // rollout of the earlier release, whose remaining pods count as updated and keep running.
 type deployment struct {
 	*site
+	cell     string // the name under which excuses are reported
 	replicas int
 	release  *release
 	active   []*pod // terminating pods don't count, not even toward the surge

@@ -100,7 +100,7 @@ func (m mistake) releases() (correct, broken *release) {
 }
 
 func (c cell) play(w *world.World) {
-	d := &deployment{site: newSite(w), replicas: c.replicas}
+	d := &deployment{site: newSite(w), cell: c.String(), replicas: c.replicas}
 	defer d.close()
 	if c.except.cause != "" {
 		w.Note("this mistake has an exception: %s", c.except.cause)

@@ -1,6 +1,7 @@
 package mistakes_test
 
 import (
+	"fmt"
 	"strings"
 	"time"
 
@@ -118,25 +119,35 @@ func (d *deployment) deployMistake(broken *release, allowed excuse) {
 // deployFix rolls out the correct release, which must finish. If it doesn't, the operator follows
 // the manual and stops all pods.
 func (d *deployment) deployFix(correct *release, allowed excuse) {
-	limit := finishesWithin
-	if allowed.stalls {
-		limit = stalledAfter
-	}
-	o := d.observe(correct, limit)
+	o := d.observe(correct, finishesWithin)
 	d.checkDisruption(o, allowed)
+	if d.breaksRule(!o.finished, allowed.stalls, "stalls") {
+		d.Errorf("%s has stalled, want it to finish unaided%s", correct.name, d.describePods())
+	}
 	if !o.finished {
-		if !allowed.stalls {
-			d.Errorf("%s has stalled, want it to finish unaided%s", correct.name, d.describePods())
-		}
 		d.scaleToZero()
 	}
 	d.wantRecovery()
 }
 
 func (d *deployment) checkDisruption(o outcome, allowed excuse) {
-	if o.disruption != "" && !allowed.disrupts {
+	if d.breaksRule(o.disruption != "", allowed.disrupts, "disrupts") {
 		d.Errorf("%s has disrupted locking, want it to stall or keep locking: %s%s", d.release.name, o.disruption, d.describePods())
 	}
+}
+
+// breaksRule reports whether the current rollout caused harm without an excuse. It tells the sweep
+// whether an excuse was needed, so that the sweep can list those that can be deleted.
+func (d *deployment) breaksRule(happened, isExcused bool, harm string) bool {
+	if !isExcused {
+		return happened
+	}
+	reason := fmt.Sprintf("%s: %s %s", d.cell, d.release.name, harm)
+	d.Replay.Offer(reason)
+	if happened {
+		d.Replay.Allow(reason)
+	}
+	return false
 }
 
 // wantRecovery checks that the Deployment is rolled out, and that every pod can lock.
