@@ -9,6 +9,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
@@ -233,5 +234,27 @@ func TestVirtualAnUnlistedLeaderStaysUntilItHasAddedTheWitness(t *testing.T) {
 
 		corrected.Start()
 		corrected.Lock("k")
+	})
+}
+
+// An unlisted leader only stays so that it can add the witness. If it can't, it has to give way.
+func TestVirtualAnUnlistedLeaderThatCannotWriteTheWitnessGivesWay(t *testing.T) {
+	world.Run(t, 3, func(w *world.World) {
+		store := distlocktest.NewWitness()
+		w.Add(4, world.DefaultSessionTTL, func(m *world.Member) {
+			m.Config.Expect = 4
+			m.Config.Witness = &world.WitnessLine{Witness: store}
+		})
+		founder, correct := w.Members[0], w.Members[1:] // the lowest name leads a new cluster
+		founder.WitnessLine().ReadOnly.Store(true)
+		for _, m := range w.Members {
+			m.Config.Peers = w.Peers[1:]
+			m.Start()
+		}
+
+		// The founder's first write ends its grace period, and its successor then has one of its own.
+		const handover = 2 * time.Second
+		_, err := correct[0].Cluster().Lock(w.Until(2*fixture.DefaultSessionTTL+handover), "k")
+		w.Succeeds(err)
 	})
 }
