@@ -88,8 +88,9 @@ func TTL(d time.Duration) LockOption {
 // key locked for d. The duration must be positive and at most 30 days.
 //
 // The expiry counts from a moment during Lock, after the key is granted. If the cluster is slow to
-// confirm the timer, Lock restarts it up to twice within its deadline, so that a brief stall
-// doesn't use up d. However slow the network is, Lock.Done closes before the lock expires.
+// confirm the timer, Lock restarts it up to twice, so that a brief stall doesn't use up d. The call
+// can time out during a restart. Close to its deadline, it skips the restart if 80% of d remains.
+// However slow the network is, Lock.Done closes before the lock expires.
 //
 // Done closes after 80% of d, which counts as expiry (see TTL), or when the process loses its
 // session. In both cases the key stays locked; Unlock still releases it, but returns an error

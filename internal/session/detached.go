@@ -39,7 +39,6 @@ type detached struct {
 	sent     time.Duration // when the last OpSetTimeLimit was first sent, on cfg.Clock
 	revision uint64        // the Revision of the last OpSetTimeLimit; starts at 1
 	acked    uint64        // the highest Revision that the leader acknowledged
-	reliable time.Duration // when Done closes under the last confirmed limit; 0 if none yet
 	returned *Grant        // the request that releases the grant by its handle; nil if none
 }
 
@@ -77,19 +76,18 @@ func (m *Manager) sendTimeLimitLocked(g *Grant, ttl time.Duration) uint64 {
 	return d.revision
 }
 
-// timeLimitAckedLocked handles the confirmation of the last OpSetTimeLimit, which lets Lock return.
-// The caller expects to get nearly the whole time limit, but the leader's timer may have been
-// running since the operation was sent. If Lock is still waiting, and the confirmation took longer
-// than both a tenth of the limit and minSlowConfirmation, the Manager first restarts the timer by
-// sending the limit again. It does so at most maxRestarts times.
+// timeLimitAckedLocked handles the confirmation of the last OpSetTimeLimit. If Lock is still
+// waiting, the Manager either lets it return, or restarts the timer by sending the limit again.
+//
+// Invariant: Lock never returns during a restart, even if the call times out as a result. The
+// previous timer runs down while Lock waits, so the caller would get far less time than it asked
+// for. The restart could also commit after another process's Extend, and undo it.
 func (m *Manager) timeLimitAckedLocked(g *Grant) {
 	d := g.extras.detached
 	d.acked = d.revision
-	d.reliable = d.deadline()
 	switch g.state {
 	case detaching:
-		isSlow := m.cfg.Clock.Now()-d.sent > max(d.limit/10, minSlowConfirmation)
-		if isSlow && g.extras.restarts < maxRestarts {
+		if m.needsRestartLocked(g) {
 			g.extras.restarts++
 			m.sendTimeLimitLocked(g, d.limit)
 			return
@@ -97,22 +95,24 @@ func (m *Manager) timeLimitAckedLocked(g *Grant) {
 		g.state = granted
 		m.wakeLocked(g)
 	case held:
-		m.setDeadlineLocked(g, d.reliable)
+		m.setDeadlineLocked(g, d.deadline())
 	}
 }
 
-// stopAwaitingRestart keeps the restart of a detached lock's timer from turning a successful call
-// into a timeout. It is called when the caller's deadline passes. If g is only waiting for the
-// restart, and is still valid under the previously confirmed time limit, it lets the caller take g
-// with that limit and returns true.
-func (m *Manager) stopAwaitingRestart(g *Grant) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if g.state != detaching || m.cfg.Clock.Now() >= g.extras.detached.reliable {
-		return false
-	}
-	g.state = granted
-	return true
+// needsRestartLocked reports whether Lock should restart g's timer, which has just been confirmed.
+// The caller expects to get nearly the whole time limit, but the leader's timer may have been
+// running since the operation was sent, so a slow confirmation calls for a restart.
+//
+// On a network that is always slow, a restart close to the caller's deadline would only turn the
+// grant into a timeout. It is skipped then, but only if four fifths of the limit remain, because a
+// timeout is safer than a lock that expires during the caller's work.
+func (m *Manager) needsRestartLocked(g *Grant) bool {
+	d := g.extras.detached
+	took := m.cfg.Clock.Now() - d.sent
+	isSlow := took > max(d.limit/10, minSlowConfirmation)
+	isDeadlineNear := g.callerDeadline != 0 && g.callerDeadline-time.Since(m.started) <= 2*took
+	maySkip := isDeadlineNear && took <= d.limit/5
+	return isSlow && !maySkip && g.extras.restarts < maxRestarts
 }
 
 // newReturnLocked creates a request that releases the detached grant g by its handle. The Manager

@@ -2,6 +2,8 @@ package session
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -65,33 +67,53 @@ func TestSlowConfirmationRestartsTheTimer(t *testing.T) {
 	}
 }
 
-// The first timer is confirmed after a second, and the call times out while it awaits the restart.
-func TestTimeoutDuringARestart(t *testing.T) {
-	const limit, reliableFor = 5 * time.Second, 4 * time.Second
-	for name, timeout := range map[string]time.Duration{"the first timer is still reliable": 2 * time.Second, "it isn't": reliableFor} {
-		t.Run(name, func(t *testing.T) {
+// The leader confirms the first timers after the given delays, and then stops responding.
+func TestRestartBeforeADeadline(t *testing.T) {
+	const limit = 8 * time.Second
+	for _, c := range []struct {
+		name    string
+		timeout time.Duration
+		delays  []time.Duration
+		want    error
+	}{
+		{"near deadline", 3 * time.Second, []time.Duration{time.Second}, nil},
+		{"near deadline after a restart", 3500 * time.Millisecond, []time.Duration{time.Second, time.Second}, nil},
+		{"four fifths remain", 2 * time.Second, []time.Duration{limit / 5}, nil},
+		{"just under four fifths remain", 2 * time.Second, []time.Duration{limit/5 + time.Millisecond}, context.DeadlineExceeded},
+		{"stall, then a fast restart", 5500 * time.Millisecond, []time.Duration{5 * time.Second, 0}, nil},
+		{"stall, then no reply", 5500 * time.Millisecond, []time.Duration{5 * time.Second}, context.DeadlineExceeded},
+		{"distant deadline, then no reply", 3*time.Second + time.Millisecond, []time.Duration{time.Second}, context.DeadlineExceeded},
+	} {
+		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m, link := openManualInVirtualTime(t)
-				go func() {
-					seq := link.wait(t, wire.OpRequest, 0).Seq
-					link.sink.Outcomes(1, []wire.Outcome{{Kind: wire.OutGranted, Seq: seq, Fence: 7}})
-					time.Sleep(time.Second)
-					link.sink.Outcomes(1, []wire.Outcome{{Kind: wire.OutUpdated, Seq: seq, Fence: 1}})
-				}()
-				ctx, cancel := context.WithTimeout(bg, timeout)
+				ctx, cancel := context.WithTimeout(bg, c.timeout)
 				defer cancel()
-				began := time.Now()
-				g, err := m.Lock(ctx, detach(limit, of("k")))
-				if timeout >= reliableFor {
-					wantErr(t, err, context.DeadlineExceeded)
-					return
+				result := make(chan error, 1)
+				go func() {
+					_, err := m.Lock(ctx, detach(limit, of("k")))
+					result <- err
+				}()
+				seq := link.wait(t, wire.OpRequest, 0).Seq
+				link.sink.Outcomes(1, []wire.Outcome{{Kind: wire.OutGranted, Seq: seq, Fence: 7}})
+				for _, delay := range c.delays {
+					op := link.wait(t, wire.OpSetTimeLimit, seq)
+					time.Sleep(delay)
+					link.sink.Outcomes(1, []wire.Outcome{{Kind: wire.OutUpdated, Seq: seq, Fence: op.Options.Revision}})
 				}
-				if err != nil {
-					t.Fatalf("Lock() = %v, want the lock", err)
+				if err := <-result; !errors.Is(err, c.want) {
+					t.Fatalf("Lock() = %v, want %v", err, c.want)
 				}
-				<-g.Done()
-				if got := time.Since(began); got != reliableFor {
-					t.Errorf("Done closed after %v, want %v", got, reliableFor)
+				synctest.Wait()
+				var unanswered, want []wire.OpKind
+				for len(link.sent) > 0 {
+					unanswered = append(unanswered, (<-link.sent).Kind)
+				}
+				if c.want != nil {
+					want = []wire.OpKind{wire.OpSetTimeLimit, wire.OpFinish}
+				}
+				if !slices.Equal(unanswered, want) {
+					t.Errorf("got operations %v in flight after Lock, want %v", unanswered, want)
 				}
 			})
 		})

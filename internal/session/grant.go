@@ -35,8 +35,7 @@ import (
 //	waiting    OutSettled for a force or release     finished   OpForget
 //	waiting    OutEnded for a return                 finished   -
 //	detaching  OutUpdated                            granted    -
-//	detaching  OutUpdated, slow (see maxRestarts)    detaching  OpSetTimeLimit
-//	detaching  caller times out during a restart     granted    -
+//	detaching  OutUpdated, and needsRestartLocked    detaching  OpSetTimeLimit
 //	detaching  OutEnded                              waiting    retry
 //	granted    OutEnded                              waiting    retry
 //	granted    the caller takes the grant            held       -

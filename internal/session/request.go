@@ -3,7 +3,6 @@ package session
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -50,11 +49,6 @@ func (m *Manager) await(ctx context.Context, g *Grant) (err error) {
 				return err
 			}
 		case <-ctx.Done():
-			if errors.Is(ctx.Err(), context.DeadlineExceeded) && m.stopAwaitingRestart(g) {
-				if taken, err := m.take(g, time.Since(m.started)-began); taken {
-					return err
-				}
-			}
 			return m.withdraw(g, ctx.Err())
 		}
 	}
@@ -183,7 +177,7 @@ func (m *Manager) takenLocked(g *Grant) {
 		g.extras = nil
 	case x.detached != nil:
 		m.detached++
-		m.setDeadlineLocked(g, x.detached.reliable)
+		m.setDeadlineLocked(g, x.detached.deadline())
 	case x.ttl > 0:
 		// m.now may be an estimate that runs ahead of the clock, so use the earlier of the two.
 		m.setDeadlineLocked(g, min(m.now, m.cfg.Clock.Now())+x.ttl)

@@ -23,7 +23,8 @@ var faults = []fault{
 		"if PLANTED { return d.sent + d.limit/5*6 }; return d.sent + d.limit/5*4"},
 	{"late-renewal-releases-the-lock", "internal/session/expiry.go", "if g.isDetached() {",
 		"if g.isDetached() && !(PLANTED && g.extras.detached.acked < g.extras.detached.revision) {"},
-	{"stall-uses-up-the-expiry", "internal/session/detached.go", "if isSlow && ", "if isSlow && !PLANTED && "},
+	{"stall-uses-up-the-expiry", "internal/session/detached.go", "return isSlow && ", "return isSlow && !PLANTED && "},
+	{"near-deadline-excuses-a-stall", "internal/session/detached.go", "took <= d.limit/5", "(took <= d.limit/5 || PLANTED)"},
 
 	// The table of locks
 	{"force-does-not-wait-for-the-holder", "raftfsm/revoke.go", "if r.session == noSession {", "if r.session == noSession || PLANTED {"},
