@@ -90,7 +90,7 @@ func TestOverrunIsLoggedAndCountedOnce(t *testing.T) {
 					if got := failedCalls(t, c.Member(0)); got != test.want {
 						t.Errorf("got %d failed calls, want %d", got, test.want)
 					}
-					if got := strings.Count(log.String(), `key="\"k\""`); got != test.want {
+					if got := strings.Count(log.String(), " key=k "); got != test.want {
 						t.Errorf("got %d warnings that name the key, want %d:\n%s", got, test.want, log)
 					}
 				})

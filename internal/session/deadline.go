@@ -167,7 +167,7 @@ func (m *Manager) loseLocked(why string) {
 	}
 	m.cfg.Logger.Log(context.Background(), level, "session lost: this process was paused or could not reach the leader, so it can no longer rely on its locks; "+
 		"it reconnects automatically; look for overload or a partition, and check any data written without a fencing token",
-		"locks", len(locks), "key", listKeysLocked(locks, maxLoggedKeys), "reason", why)
+		"locks", len(locks), "key", loggedKeysLocked(locks), "reason", why)
 }
 
 // dropSessionLocked forgets the session and its link.

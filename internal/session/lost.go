@@ -51,7 +51,7 @@ func (m *Manager) reportOverrunLocked(g *Grant) {
 	if m.overrunLog.Allow(time.Now(), g.key) {
 		m.cfg.Logger.Warn("lock expired: its holder was still working and may overlap with the next one; "+
 			"check any data written without a fencing token, and raise the TTL or Detached expiry",
-			"key", listKeysLocked([]*Grant{g}, maxLoggedKeys), "fence", g.fence)
+			"key", loggedKeysLocked([]*Grant{g}), "fence", g.fence)
 	}
 }
 
@@ -68,8 +68,17 @@ func (m *Manager) reportDetachedLocked() {
 	if len(locks) > 0 {
 		m.cfg.Logger.Warn("detached locks left behind: their keys stay locked until they expire; "+
 			"if that isn't intended, wait for their work to finish before Leave, for example in a LeaveWhenDone function",
-			"locks", len(locks), "key", listKeysLocked(locks, maxLoggedKeys))
+			"locks", len(locks), "key", loggedKeysLocked(locks))
 	}
+}
+
+// loggedKeysLocked returns the value of a warning's "key" attribute. A single key isn't quoted, so
+// that a log search for that key finds this warning along with all others.
+func loggedKeysLocked(grants []*Grant) string {
+	if len(grants) == 1 && len(grants[0].keysLocked()) == 1 {
+		return grants[0].key
+	}
+	return listKeysLocked(grants, maxLoggedKeys)
 }
 
 // listKeysLocked formats the grants' keys for a message, quoting at most limit keys and counting

@@ -43,6 +43,21 @@ func TestSessionLostListsTheApplicationsKeysFirst(t *testing.T) {
 	})
 }
 
+func TestSessionLostQuotesKeysOnlyInAList(t *testing.T) {
+	for want, keys := range map[string][]string{` key=a `: {"a"}, ` key="\"a\", \"b\"" `: {"a", "b"}} {
+		inVirtualTime(t, func(t *testing.T, c *cluster) {
+			m, log := c.loggingMember("a")
+			mustRequest(t, m, of(keys...))
+			defer c.partition(m)()
+			time.Sleep(ttl)
+			m.Close()
+			if !strings.Contains(log.String(), want) {
+				t.Errorf("got log %s, want %s", log, want)
+			}
+		})
+	}
+}
+
 func TestLeaveLogsTheDetachedKeysLeftBehind(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, c *cluster) {
 		m, log := c.loggingMember("a")
@@ -56,7 +71,7 @@ func TestLeaveLogsTheDetachedKeysLeftBehind(t *testing.T) {
 			t.Error(err)
 		}
 		m.Close()
-		for _, want := range []string{"detached locks left behind", `locks=1 key="\"invoices\""` + "\n"} {
+		for _, want := range []string{"detached locks left behind", "locks=1 key=invoices\n"} {
 			if strings.Count(log.String(), want) != 1 {
 				t.Errorf("got log %s, want %s once", log, want)
 			}
