@@ -39,12 +39,48 @@ func TestVirtualThrottledProcessesKeepTheirLocks(t *testing.T) {
 	}
 }
 
-// throttle waits for phase, and then lets m run for only a tenth of each of 30 periods.
-func throttle(m *world.Member, phase, stop time.Duration) {
+// An election takes many messages in sequence, and a stall delays each of them. The length of the
+// stalls is the one that docs/deploying.md calls safe.
+func TestVirtualThrottledProcessesSurviveALeaderFailure(t *testing.T) {
+	const stop = 300 * time.Millisecond
+	failures := map[string]func(*world.Member){"crash": (*world.Member).Crash, "machine": (*world.Member).DieWithMachine}
+	for _, voters := range []int{3, 5} {
+		for name, fail := range failures {
+			t.Run(fmt.Sprintf("%d/%s", voters, name), func(t *testing.T) {
+				world.Run(t, 8, func(w *world.World) { failThrottledLeader(w, voters, stop, fail) })
+			})
+		}
+	}
+}
+
+func failThrottledLeader(w *world.World, voters int, stop time.Duration, fail func(*world.Member)) {
+	const ttl = fixture.DefaultSessionTTL
+	held := startVotingHolders(w, voters)
+	failAfter := ttl/2 + world.RandomDuration(w.Rand, ttl/2)
+	// Keep throttling until every session has either been renewed by the next leader or been lost.
+	periods := int((failAfter + ttl) / stop)
+	var throttled sync.WaitGroup
+	for _, m := range w.Members {
+		phase := world.RandomDuration(w.Rand, stop)
+		throttled.Go(func() { throttleFor(m, periods, phase, stop) })
+	}
+	time.Sleep(failAfter)
+	leader := w.Leader()
+	fail(leader)
+	delete(held, leader)
+	throttled.Wait()
+	stillHeld(w, held)
+}
+
+// throttle is throttleFor with 30 periods.
+func throttle(m *world.Member, phase, stop time.Duration) { throttleFor(m, 30, phase, stop) }
+
+// throttleFor waits for phase, and then lets m run for only a tenth of each period.
+func throttleFor(m *world.Member, periods int, phase, stop time.Duration) {
 	time.Sleep(phase)
 	m.World.Note("%s is throttled", m.Config.Name)
 	m.Lag.Store(int64(stop / 2)) // how late a timer is on average
-	for range 30 {
+	for range periods {
 		m.World.Net.HoldInput(m.IP, stop)
 		time.Sleep(stop + stop/9)
 	}
