@@ -77,7 +77,7 @@ func (c *Cluster) Stats(ctx context.Context) (Stats, error) {
 
 // CheckFence returns nil if key is currently held with the given fencing token, and an error
 // matching ErrStaleFence if not. The check is linearizable, and blocks until the leader responds or
-// ctx is done. A zero token returns ErrInvalid.
+// ctx is done. It can reject a valid token during an Adopt. A zero token returns ErrInvalid.
 func (c *Cluster) CheckFence(ctx context.Context, key string, fence Fence) error {
 	if err := c.usable(); err != nil {
 		return err

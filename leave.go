@@ -67,8 +67,8 @@ func (c *Cluster) LeaveWhenDone(ctx context.Context, timeout time.Duration, befo
 // that names those whose Done channel was still open.
 //
 // Use Leave in programs that run to completion or have their own shutdown sequence. Others should
-// use [Cluster.LeaveWhenDone], which documents the timeline. The Cluster is stopped when Leave
-// returns, even on error.
+// use [Cluster.LeaveWhenDone], which documents the timeline. Unless another shutdown is already in
+// progress, the Cluster is stopped when Leave returns, even on error.
 //
 // ctx bounds the wait for locks. Shortly before its deadline, contexts from Do and Lock.Context are
 // cancelled with cause ErrLeaving. Once ctx is done, Leave releases the remaining locks and returns

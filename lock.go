@@ -162,10 +162,11 @@ func (h Handle) parse() (wire.Handle, error) {
 // A lock can be lost while held. Run the work under [Lock.Context] or protect it with [Lock.Fence];
 // if it can use neither, pass [Detached].
 //
-// If ctx is done or Wait times out, Lock withdraws the request and returns immediately. The error
-// matches the context's error, plus ErrNoQuorum if no leader was known, or else ErrBusy if the key
-// was in use. It names the holder as of just before the deadline or, on cancellation, as of the
-// start of the wait. A call yields at most one grant, even if a reply is lost.
+// If ctx is done or Wait times out, Lock returns immediately and withdraws the request in the
+// background, so others may see the key as busy until that is committed. The error matches the
+// context's error, plus ErrNoQuorum if no leader was known, or else ErrBusy if the key was in use.
+// It names the holder as of just before the deadline or, on cancellation, as of the start of the
+// wait. A call yields at most one grant, even if a reply is lost.
 //
 // A request is requeued if the process loses its session, or if the leader has seen it disconnected
 // for 250 ms when its turn comes. A dead machine closes no connections, so its request can still be

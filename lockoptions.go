@@ -160,9 +160,9 @@ func Caller() LockOption { return func(o *lockOptions) { o.caller = true } }
 // AsyncUnlock makes Unlock and Do return as soon as Done is closed and the release is queued, so
 // the caller waits for one commit instead of two.
 //
-// Later calls from this process observe the release, but other processes may see the key as held
-// for one more commit. Avoid it for keys that are acquired with TryLock: a client's next request
-// could reach another process first and get ErrBusy.
+// Later calls from this process observe the release unless the lock or its session is lost first,
+// but other processes may see the key as held for one more commit. Avoid it for keys that are
+// acquired with TryLock: a client's next request could reach another process first and get ErrBusy.
 //
 // Leave waits for pending releases. Unlock still reports a lock that was already lost, but not a
 // session loss or exit before the release commits. In that case the key may stay locked until the

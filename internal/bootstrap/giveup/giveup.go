@@ -107,8 +107,8 @@ type rule struct {
 	// without this flag are based on missing responses or second-hand reports, and a live leader
 	// refutes both.
 	despiteLeader bool
-	// hasSuccessor means that the next cluster already exists, so the process looks for that cluster
-	// before it considers bootstrapping a new one.
+	// hasSuccessor means that the next cluster may already exist, so the process looks for that
+	// cluster before it considers bootstrapping a new one.
 	hasSuccessor bool
 	// notifiesMembers means that after abandoning the cluster, the process reports the termination to
 	// the members that gossip still knows about.
@@ -137,7 +137,7 @@ var table = [numReasons]rule{
 	NothingStored:      {text: "it has no leader, and the local log is empty"},
 }
 
-// HasSuccessor reports whether r implies that the next cluster already exists.
+// HasSuccessor reports whether r suggests that the next cluster already exists.
 func (r Reason) HasSuccessor() bool { return table[r].hasSuccessor }
 
 // NotifiesMembers reports whether a process that acted on r should notify the other members.
