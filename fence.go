@@ -11,10 +11,11 @@ import (
 // Fence is a fencing token. Tokens increase monotonically with every grant in a cluster. They are
 // below 2^53, so they fit in a signed 64-bit column or a JSON number. Zero is never a valid token.
 //
-// Tokens keep increasing even if a cluster loses all its state, because a new cluster starts from
-// the current Unix time in microseconds. This requires that clocks at bootstrap not be behind
-// earlier tokens, so a cluster must average fewer than a million grants per second. With a Witness,
-// the record guarantees the order instead.
+// Tokens keep increasing even if a cluster loses all its state and a new one replaces it. With a
+// Witness, the record guarantees this. Otherwise the new cluster starts from the current Unix time
+// in microseconds, which must not be behind earlier tokens. Wall clocks must therefore have been
+// less than SessionTTL apart for ten minutes, a clock that jumps ahead must be corrected within
+// that time, and a cluster must average fewer than a million grants per second.
 //
 // A process trusts its clock at startup. If that clock is ahead and the process becomes leader,
 // tokens jump ahead by the same amount, and correcting the clock does not bring them back.

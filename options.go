@@ -94,6 +94,12 @@ type Config struct {
 	// list every process if you can. If you can't, list the same ones everywhere, at least Voters of
 	// them.
 	//
+	// Without a Witness, only that check prevents a second cluster. The list must then include the
+	// voters of every running or resuming cluster, even if they are unready or unreachable, and on
+	// loopback every process. A refused connection counts as proof that nothing is running at an
+	// address, so firewalls must drop packets rather than reject them, and the port must bypass any
+	// service mesh sidecar.
+	//
 	// An entry is either host:port, where host may resolve to multiple addresses, or an SRV name
 	// without a port. For example, _distlock._tcp.shop.default.svc.cluster.local refers to the
 	// "distlock" port of a headless Kubernetes Service. Names are re-resolved periodically and
@@ -108,6 +114,8 @@ type Config struct {
 	//
 	// Peers returned along with an error count as the complete list, so return only the error if
 	// running processes may be missing. Only the first 4,096 entries and 8,192 addresses are used.
+	// Without a Witness, an incomplete list risks a second cluster, so set one if your registry drops
+	// unreachable hosts.
 	Discover func(context.Context) ([]string, error)
 	// Group is the cluster's name, 1 to 64 bytes of printable UTF-8. It must be the same on all
 	// processes, because different groups reject each other. The default is "distlock".
@@ -118,12 +126,18 @@ type Config struct {
 	//
 	// Leave it unset if you use a Witness, or if a DNS name or Discover lists every process. With no
 	// Witness and a static list of n processes in Peers, use at least n - 1, or n if n is 2 or Voters
-	// is 1. Never set it higher than the number of processes you start.
+	// is 1. Otherwise both sides of a partition can start a cluster. Never set it higher than the
+	// number of processes you start.
 	Expect int
 	// Voters is the number of Raft voters: 1, 3, 5 or 7. The default is 3, and all processes must use
 	// the same value. Additional processes acquire locks without voting. A cluster keeps the value it
 	// was created with, and a voter or standby with a different one logs a warning. To change it, see
 	// https://github.com/godistlock/distlock/blob/main/docs/upgrading.md#changing-the-number-of-voters
+	//
+	// Without a Witness, keep at least two voters running unless Voters is 1. A new cluster tolerates
+	// one unresponsive address, so that a dead machine doesn't block startup, and could miss a single
+	// voter. A cluster can be down to one with an Expect of 1, after Reform, or while all other
+	// processes are stopped or have NoVote.
 	Voters int
 	// NoVote prevents this process from ever becoming a voter or standby, so startupz doesn't require
 	// that the leader can dial it. It may differ between processes.
@@ -142,10 +156,14 @@ type Config struct {
 	// Peers are optional. Set Peers anyway if a DNS name lists every process; otherwise one with the
 	// wrong record may start a second cluster.
 	//
-	// You can add or remove a witness in a rolling update as long as you keep Peers. To switch stores,
-	// stop all processes. Never delete or restore the record while any are running. A voter that
-	// restarts from its DataDir votes without verifying its record, so check its Witness before
-	// calling Reform.
+	// You can add or remove a witness in a rolling update as long as you keep Peers. If you remove it
+	// in a full restart instead, never run a process with the old configuration alongside the new
+	// ones, even in a rollback, because it can start a second cluster.
+	//
+	// To switch stores, stop all processes. Never delete, edit or restore the record while any are
+	// running, or start from one that was copied from another environment or left over from a witness
+	// that you removed in a full restart. A voter that restarts from its DataDir votes without
+	// verifying its record, so check its Witness before calling Reform.
 	Witness Witness
 	// WitnessTimeout is how long the record must go unchanged before a new cluster can take over. It
 	// requires a Witness, and must be the same on all processes except during a rolling update that
@@ -183,7 +201,12 @@ type Config struct {
 	//
 	// Never copy a DataDir or restore one from a backup or VM snapshot: the cluster could forget
 	// grants and give a key two holders. A leader that detects this stops its Cluster, and Err says
-	// what to do. Move the directory instead, or start with an empty one.
+	// what to do. Move the directory instead, or start with an empty one. The disk must honor fsync.
+	//
+	// Without a Witness, a cluster resumes from its directories as soon as it has a quorum, without
+	// waiting for unresponsive addresses. If another cluster started while it was down, empty them
+	// first. To keep them, stop the other cluster one SessionTTL before the old one resumes, unless
+	// every leader of the old one lists and can reach all of the other's processes.
 	DataDir string
 	// Secret is a random string of at least 32 characters, shared by all processes. It enables mutual
 	// TLS 1.3 on every stream and encrypts every gossip packet, with no PKI or files to manage.
@@ -224,6 +247,9 @@ type Config struct {
 	// one SessionTTL before granting locks, though it usually skips this on loopback, where any holder
 	// would have responded. Use at least 5s on machines that may be paused, so that locks survive a
 	// brief pause.
+	//
+	// The other 20% is the margin for clocks that run at different rates. They don't have to be
+	// synchronized, but see [Fence].
 	//
 	// The cluster keeps the value it was bootstrapped with, and a process that disagrees logs a
 	// warning. Change it with a rolling update. Never shorten it by restarting all processes
@@ -327,7 +353,8 @@ func (c Config) internal() settings.Config {
 //
 // The file is reread on every call, so it can change at runtime. Replace it with an atomic rename
 // to avoid partial reads. The function returns an error naming the file if it is unreadable,
-// exceeds 1 MiB or 4,096 peers, or contains invalid lines. Valid lines are still used.
+// exceeds 1 MiB or 4,096 peers, or contains invalid lines. Valid lines are still used as the
+// complete list, which risks a second cluster if there is no Witness.
 func PeersFile(path string) func(context.Context) ([]string, error) {
 	return func(context.Context) ([]string, error) { return discovery.ReadPeersFile(path) }
 }

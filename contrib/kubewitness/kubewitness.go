@@ -11,9 +11,11 @@
 // This package pulls in client-go, a large dependency. Unless you need [New], use the equivalent
 // Configure in [github.com/godistlock/distlock/contrib/kubewitness/incluster], which avoids it.
 //
-// The Lease is named after the Group, so each application in a namespace needs its own Group. The
-// first process creates the Lease; don't add it to your manifests or delete it while any process is
-// running. The ServiceAccount needs these RBAC rules:
+// The Lease is named after the Group, so each application in a namespace needs its own Group. All
+// of an application's pods must share the namespace, and one headless Service, which lets a pod
+// detect that it has the wrong Lease. The first process creates the Lease; don't add it to your
+// manifests, and don't delete, edit or restore it while any process is running. The ServiceAccount
+// needs these RBAC rules:
 //
 //	rules:
 //	- apiGroups: [coordination.k8s.io]
