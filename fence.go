@@ -85,9 +85,10 @@ func FenceFrom(ctx context.Context) (Fence, bool) {
 //     guard would allow it.
 //   - Adopt keeps the token, even for a Detached lock, so a guard admits both the old and the new
 //     holder. If the old holder might be paused, call Release or ForceUnlock and reacquire the key.
-//   - Tokens from different clusters or Groups are not comparable, so each cluster needs its own
-//     guards. When moving a key to another cluster, wait for its old holders to finish, then switch
-//     to a fresh guard, because the new tokens may be lower.
+//   - Tokens from separate deployments or Groups are not comparable, so each needs its own guards.
+//     When moving a key to another one, wait for its old holders to finish, then switch to a fresh
+//     guard, because the new tokens may be lower. A cluster that replaces a failed one in the same
+//     deployment can keep its guards.
 type Guard interface {
 	// Admit returns an error matching ErrStaleFence if a higher token has been admitted for key. Equal
 	// tokens are admitted, so a holder can write more than once.

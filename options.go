@@ -18,8 +18,9 @@ import (
 // Check for these errors with errors.Is. Returned errors wrap them with more detail.
 var (
 	// ErrBusy means that a key could not be acquired because of other holders, other waiters or a
-	// Cooldown. It never indicates a problem with the cluster. Check for it after any lock call. If
-	// the call waited, the error also matches the context's error.
+	// Cooldown. A cancelled call can keep a key busy briefly after it returns. ErrBusy never indicates
+	// a problem with the cluster. Check for it after any lock call. If the call waited, the error also
+	// matches the context's error.
 	ErrBusy = base.ErrBusy
 	// ErrHeld is the form of ErrBusy returned by TryLock and TryLockAll. Prefer checking for ErrBusy.
 	ErrHeld = base.ErrHeld
@@ -41,6 +42,7 @@ var (
 	// is waiting for a key its own context already holds.
 	ErrDeadlock = base.ErrDeadlock
 	// ErrStaleFence means that a guard has seen a newer token, or that the lock is no longer held.
+	// CheckFence can also return it while the lock is being adopted.
 	ErrStaleFence = base.ErrStaleFence
 	// ErrLeaving means that this process is shutting down and cannot acquire new locks.
 	ErrLeaving = base.ErrLeaving
@@ -149,7 +151,8 @@ type Config struct {
 	Zone string
 	// Witness stores a small record outside the cluster that shows whether the previous cluster has
 	// stopped. It lets a cluster without a DataDir recover automatically: however many processes are
-	// lost, a new cluster grants locks after WitnessTimeout plus SessionTTL. Lock calls never use it.
+	// lost, a new cluster takes over. That takes WitnessTimeout, SessionTTL and a few seconds more, or
+	// up to 35s by default. Lock calls never use the witness.
 	//
 	// All processes must use the same record. A process that finds its cluster using a different
 	// record stops with ErrInvalid. Processes discover each other through the record, so Expect and
@@ -170,11 +173,11 @@ type Config struct {
 	// changes it. It must be between 2s and 1h. The default is twice SessionTTL, but see Platform.
 	//
 	// Locks survive a witness outage of about 8s by default, or two minutes with a timeout of 3m.
-	// Beyond that, the cluster pauses and holders lose their locks. The trade-off is that no locks are
-	// granted for this long when a majority of voters disappears, for example because their machines
-	// fail. Voters that crash and restart in place skip the wait. Keep the default unless witness
-	// outages are the more common failure. They usually are with a managed database, whose failover
-	// takes a minute or two, so use 3m there.
+	// Beyond that, the cluster pauses and holders lose their locks. The trade-off is that a takeover
+	// waits this long when a majority of voters disappears, for example because their machines fail.
+	// Voters that crash and restart in place skip the wait. Keep the default unless witness outages
+	// are the more common failure. They usually are with a managed database, whose failover takes a
+	// minute or two, so use 3m there.
 	WitnessTimeout time.Duration
 	// Platform distinguishes processes that have exited from those that are merely unreachable, so a
 	// takeover can skip WitnessTimeout. Set it on every process that may vote. It requires a Witness.
@@ -241,15 +244,15 @@ type Config struct {
 	// differ between processes. Anything that can reach the port can then acquire any lock or stop the
 	// cluster. Loopback doesn't require Insecure, even though any local user can do the same there.
 	Insecure bool
-	// SessionTTL bounds how long a crashed or partitioned process keeps its locks. It must be between
-	// 2s and 60s, and the same on all processes. The default is 10s. A process that cannot reach the
-	// cluster gives up its locks after 80% of SessionTTL. A new cluster waits out a grace period of
-	// one SessionTTL before granting locks, though it usually skips this on loopback, where any holder
-	// would have responded. Use at least 5s on machines that may be paused, so that locks survive a
-	// brief pause.
+	// SessionTTL is how long the leader waits before it frees the keys of a crashed or partitioned
+	// process. An election restarts that wait. It must be between 2s and 60s, and the same on all
+	// processes. The default is 10s. Use at least 5s on machines that may be paused, so that locks
+	// survive a brief pause.
 	//
-	// The other 20% is the margin for clocks that run at different rates. They don't have to be
-	// synchronized, but see [Fence].
+	// A process that cannot reach the cluster gives up its locks after 80% of SessionTTL. The rest is
+	// the margin for clocks that run at different rates. They don't have to be synchronized, except as
+	// [Fence] describes. A new cluster waits out a grace period of one SessionTTL before granting
+	// locks, though it usually skips this on loopback, where any holder would have responded.
 	//
 	// The cluster keeps the value it was bootstrapped with, and a process that disagrees logs a
 	// warning. Change it with a rolling update. Never shorten it by restarting all processes

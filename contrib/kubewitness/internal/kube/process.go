@@ -17,8 +17,12 @@ const idFormat = "pod"
 // A container can restart many times within one pod, and the ID must distinguish those runs. We
 // can't use the container ID or restart count from the pod's status, because the status lags and a
 // new process may read its predecessor's values. Instead, the ID includes a start time. Runs of a
-// container never overlap, so a run that finished after that time is either the process's own or a
-// later one. Either way, the process is dead.
+// container normally don't overlap, so a run that finished after that time is either the process's
+// own or a later one. Either way, the process is dead.
+//
+// A kubelet bug can start a second run beside the first (kubernetes/kubernetes#139670), whose exit
+// then makes a running process look terminated. The cluster only acts on that if the process is
+// also unresponsive and the leader has missed two heartbeats; see distlock.Platform.
 type process struct {
 	// lease is the witness Lease's UID, which identifies the Kubernetes cluster and namespace. A copy
 	// of the record lives in a Lease with a different UID, somewhere the running pods don't exist and
@@ -53,11 +57,11 @@ func parseProcess(id string) (p process, ok bool) {
 
 // hasTerminated reports whether p is dead, given the pod that currently has the name podName.
 //
-// Invariant: a running process must never be reported as terminated, because that could let a
-// takeover skip its wait while the old cluster is still granting locks. Kubernetes truncates
-// timestamps to whole seconds, so an exit in the same second as began may be a predecessor's, and
-// the comparison has to be strict. We also ignore the pod's conditions and deletionTimestamp,
-// because controllers set them even when the node is merely unreachable.
+// Reporting a running process as terminated could let a takeover skip its wait while the old
+// cluster is still granting locks. Kubernetes truncates timestamps to whole seconds, so an exit in
+// the same second as began may be a predecessor's, and the comparison has to be strict. We also
+// ignore the pod's conditions and deletionTimestamp, because controllers set them even when the
+// node is merely unreachable.
 func (p process) hasTerminated(pod *podObject) bool {
 	return pod.UID != p.pod || pod.Status.isTerminal() || p.containerFinished(pod) > p.began
 }
