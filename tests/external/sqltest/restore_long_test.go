@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	osexec "os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -39,11 +40,19 @@ func TestLongPointInTimeRestore(t *testing.T) {
 	}
 	cases.Go(func() { t.Run("a rolling update starts a second cluster", rollOverToRestoredServer) })
 	cases.Go(func() { t.Run("tokens are ahead of the clock after a takeover", raiseTokensTooEarly) })
+	cases.Go(func() { t.Run("the record is copied exactly or not at all", copyExactlyOrNotAtAll) })
 }
 
 // runbookBlock returns the procedure's code block in the given language.
 func runbookBlock(t *testing.T, language string) string {
 	return fromManual(t, "runbook.md", "## Restoring the database", "(?s)```"+language+"\n(.*?)```")
+}
+
+// copyRecord returns step 3 as an operator would paste it, into a shell with default options.
+func copyRecord(t *testing.T, servers *ownPostgres, oldDSN, newDSN string) *osexec.Cmd {
+	cmd := servers.command("sh", "-c", runbookBlock(t, "sh"))
+	cmd.Env = append(cmd.Env, "PATH="+servers.bin+":"+os.Getenv("PATH"), "OLD_DSN="+oldDSN, "NEW_DSN="+newDSN)
+	return cmd
 }
 
 // archivedDatabase is a server with a base backup and a WAL archive.
@@ -237,9 +246,7 @@ func (setup restoreSetup) followRunbook(t *testing.T) {
 
 	// Step 3.
 	if s.sqlWitness && !s.losesOldServer {
-		copyRecord := old.servers.command("bash", "-o", "pipefail", "-c", runbookBlock(t, "sh"))
-		copyRecord.Env = append(copyRecord.Env, "PATH="+old.servers.bin+":"+os.Getenv("PATH"), "OLD_DSN="+old.dsn, "NEW_DSN="+restoredDSN)
-		old.servers.run(copyRecord)
+		old.servers.run(copyRecord(t, old.servers, old.dsn, restoredDSN))
 		if got, want := witnessVersion(t, restored), witnessVersion(t, old.db); got != want {
 			t.Errorf("the copied record has version %s, want %s", got, want)
 		}
@@ -357,4 +364,51 @@ func raiseTokensTooEarly(t *testing.T) {
 	time.Sleep(time.Until(stopped.Add(timeout + outageTTL)))
 	exec(t, db, runbookBlock(t, "sql"))
 	wants(t, "the old token after step 4", admitted(db, guard, sql.LevelDefault, forgotten, "k"), distlock.ErrStaleFence)
+}
+
+// copyExactlyOrNotAtAll checks that step 3 either copies the record, or reports a failure and keeps
+// the restored one. The cases share a directory, so each finds the files of the one before it.
+func copyExactlyOrNotAtAll(t *testing.T) {
+	const latest, rewound = "{\"job\":\"müller\\t\\\"\"}\t\n\\.\n", "rewound"
+	servers := newOwnPostgres(t)
+	dsn, admin := servers.primary()
+	for i, c := range []struct {
+		name               string
+		breakOld, breakNew string // SQL statements
+		oldOptions         string // override those in the DSN
+		want               string
+	}{
+		{name: "nothing fails", want: latest},
+		{name: "the old server rejects the login", oldOptions: " password=wrong", want: rewound},
+		{name: "the old table is missing", breakOld: "DROP TABLE distlock_witness", want: rewound},
+		{name: "the old table is empty", breakOld: "DELETE FROM distlock_witness", want: rewound},
+		{name: "the import fails", breakNew: "ALTER TABLE distlock_witness ADD CHECK (record = 'rewound')", want: rewound},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			create := func(name, record, breakIt string) (string, distlock.SQLWitness) {
+				exec(t, admin, "CREATE DATABASE "+name)
+				ownDSN := dsn + " dbname=" + name
+				witness := distlock.SQLWitness{DB: openLazily(t, "pgx", ownDSN), Dialect: distlock.Postgres}
+				_, _, err := witness.Swap(t.Context(), "shop", "", []byte(record))
+				wants(t, "Swap", err, nil)
+				if breakIt != "" {
+					exec(t, witness.DB, breakIt)
+				}
+				return ownDSN, witness
+			}
+			oldDSN, _ := create(fmt.Sprint("old", i), latest, c.breakOld)
+			newDSN, restored := create(fmt.Sprint("new", i), rewound, c.breakNew)
+
+			out, err := copyRecord(t, servers, oldDSN+c.oldOptions, newDSN).CombinedOutput()
+			succeeds := c.want == latest
+			if (err == nil) != succeeds || strings.HasSuffix(string(out), "copied\n") != succeeds {
+				t.Errorf("step 3 ended with error %v, want success = %t in both its status and its output:\n%s", err, succeeds, out)
+			}
+			got, _, err := restored.Load(t.Context(), "shop")
+			wants(t, "Load", err, nil)
+			if string(got) != c.want {
+				t.Errorf("the restored server has the record %q, want %q", got, c.want)
+			}
+		})
+	}
 }
