@@ -12,13 +12,14 @@ import (
 // below 2^53, so they fit in a signed 64-bit column or a JSON number. Zero is never a valid token.
 //
 // Tokens keep increasing even if a cluster loses all its state and a new one replaces it. With a
-// Witness, the record guarantees this. Otherwise the new cluster starts from the current Unix time
-// in microseconds, which must not be behind earlier tokens. Wall clocks must therefore have been
-// less than SessionTTL apart for ten minutes, a clock that jumps ahead must be corrected within
-// that time, and a cluster must average fewer than a million grants per second.
+// Witness, the record guarantees this unless you delete or restore it. Otherwise the new cluster
+// starts from the current Unix time in microseconds, which must not be behind earlier tokens. Wall
+// clocks must therefore have been less than SessionTTL apart for ten minutes, and a cluster must
+// average fewer than a million grants per second.
 //
-// A process trusts its clock at startup. If that clock is ahead and the process becomes leader,
-// tokens jump ahead by the same amount, and correcting the clock does not bring them back.
+// A process trusts its clock at startup, and trusts a later jump forward once it has lasted ten
+// minutes. If that clock is ahead and the process becomes leader, tokens jump ahead by the same
+// amount, and correcting the clock does not bring them back.
 type Fence uint64
 
 // grantKey is the context key under which Lock.Context and Do store a contextGrant.
