@@ -116,8 +116,8 @@ type Config struct {
 	//
 	// Peers returned along with an error count as the complete list, so return only the error if
 	// running processes may be missing. Only the first 4,096 entries and 8,192 addresses are used.
-	// Without a Witness, an incomplete list risks a second cluster, so set one if your registry drops
-	// unreachable hosts.
+	// Without a Witness, an incomplete list risks a second cluster. Use a witness if your registry
+	// drops unreachable hosts.
 	Discover func(context.Context) ([]string, error)
 	// Group is the cluster's name, 1 to 64 bytes of printable UTF-8. It must be the same on all
 	// processes, because different groups reject each other. The default is "distlock".
@@ -151,8 +151,8 @@ type Config struct {
 	Zone string
 	// Witness stores a small record outside the cluster that shows whether the previous cluster has
 	// stopped. It lets a cluster without a DataDir recover automatically: however many processes are
-	// lost, a new cluster takes over. That takes WitnessTimeout, SessionTTL and a few seconds more, or
-	// up to 35s by default. Lock calls never use the witness.
+	// lost, a new cluster takes over. That takes up to WitnessTimeout plus SessionTTL plus 5s, which
+	// is 35s by default, but see Platform. Lock calls never use the witness.
 	//
 	// All processes must use the same record. A process that finds its cluster using a different
 	// record stops with ErrInvalid. Processes discover each other through the record, so Expect and
@@ -207,9 +207,10 @@ type Config struct {
 	// what to do. Move the directory instead, or start with an empty one. The disk must honor fsync.
 	//
 	// Without a Witness, a cluster resumes from its directories as soon as it has a quorum, without
-	// waiting for unresponsive addresses. If another cluster started while it was down, empty them
-	// first. To keep them, stop the other cluster one SessionTTL before the old one resumes, unless
-	// every leader of the old one lists and can reach all of the other's processes.
+	// waiting for unresponsive addresses. If a new cluster started while it was down, either empty the
+	// old directories, or stop the new cluster at least one SessionTTL before the old one resumes.
+	// Neither is needed if every leader of the old cluster lists and can reach all of the new one's
+	// processes.
 	DataDir string
 	// Secret is a random string of at least 32 characters, shared by all processes. It enables mutual
 	// TLS 1.3 on every stream and encrypts every gossip packet, with no PKI or files to manage.

@@ -38,8 +38,10 @@ import (
 // same locks.
 //
 // The Platform considers a process terminated if its pod does not exist or is in phase Failed or
-// Succeeded, or if its container has exited since it started. That is wrong in the rare case that
-// the kubelet runs a container twice at once. If a pod might still be running, operators and
-// controllers must not force-delete it or delete its Node until the node has been unreachable for
-// three minutes. See [distlock.Platform] for what to check, and for what a wrong answer costs.
+// Succeeded, or if its container has exited since the process started. A rare kubelet bug can run
+// two copies of a container at once, and the exit of one then makes the other look terminated.
+//
+// If a pod might still be running, operators and controllers must not force-delete it or delete its
+// Node until the node has been unreachable for three minutes. See [distlock.Platform] for what to
+// check, and for what a wrong answer costs.
 func Configure(cfg *distlock.Config) error { return kube.Configure(cfg, kube.OwnEnvironment()) }
