@@ -48,7 +48,7 @@
 // # Guarantees
 //
 // Lock returns only after a quorum has committed the grant, and [Lock.Done] closes before the next
-// holder acquires the key. Each kind of deployment has [conditions] for this guarantee.
+// holder acquires the key. This depends on a few [rules] for your deployment.
 //
 // Most importantly, the holder must be running. If the operating system or garbage collector pauses
 // it, its lock can expire and pass to another process, and it may still write when it resumes. Only
@@ -87,6 +87,6 @@
 // process to pass /startupz before stopping the next one.
 //
 // [How it works]: https://github.com/godistlock/distlock/blob/main/docs/how-it-works.md
-// [conditions]: https://github.com/godistlock/distlock/blob/main/docs/guarantees.md
+// [rules]: https://github.com/godistlock/distlock/blob/main/docs/guarantees.md
 // [examples/service]: https://github.com/godistlock/distlock/tree/main/examples/service
 package distlock

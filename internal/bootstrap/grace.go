@@ -29,7 +29,7 @@ import (
 const (
 	// maxFenceLag is how far fencing tokens, which are derived from the time, may fall behind the
 	// leader's clock. Even with the interval between checks added, it stays below the one minute that
-	// docs/guarantees.md promises.
+	// docs/runbook.md promises.
 	maxFenceLag = time.Minute - 5*callEvery
 	// logObstacleAfter is how long the first grant must be blocked before we log the cause.
 	logObstacleAfter = 2 * callEvery

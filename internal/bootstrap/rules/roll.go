@@ -95,9 +95,9 @@ func (r Roll) mayHideCluster() bool {
 	}
 	// A fixed seed list may include machines that are powered off or don't resolve. If at least
 	// Config.Expect of the listed processes responded, we assume that the rest are too few to form
-	// another cluster. That only holds if Expect is nearly the length of the list, as
-	// docs/guarantees.md asks. Without a witness nothing enforces this, and a lower Expect lets both
-	// sides of a partition pass.
+	// another cluster. That only holds if Expect is nearly the length of the list, as its doc
+	// comment asks. Without a witness nothing enforces this, and a lower Expect lets both sides of a
+	// partition pass.
 	present := len(r.filter(func(e Entry) bool { return e.Fixed && e.State == Present }))
 	if r.AtFixed || r.Expect == 1 && !hasFailedLookup {
 		present++ // this process

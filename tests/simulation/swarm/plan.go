@@ -12,8 +12,8 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// A condition is one of the rules under "What you must ensure" in docs/guarantees.md that a run can
-// violate. Runs always obey the remaining rules.
+// A condition is a part of the rules under "What you must ensure" in docs/guarantees.md that a run
+// can violate. Runs always obey the rest.
 //
 // All checks apply unless the run started without a witness, a step violated a condition, and
 // another cluster granted a lock after that step. No broader exemption is needed, because these
@@ -227,8 +227,8 @@ func (s *Settings) drawTimeouts(rng *rand.Rand) {
 	s.timeoutIsUnset = false
 }
 
-// drawDiscovery chooses a discovery method and Expect. All but a few plans follow the advice on
-// Expect in docs/guarantees.md.
+// drawDiscovery chooses a discovery method and Expect. All but a few plans follow the advice in
+// the doc comment of Config.Expect.
 func (p *Plan) drawDiscovery(rng *rand.Rand) {
 	p.discovery, p.Expect = world.OneOf(rng, ByName, ByDiscover), min(p.Size, world.OneOf(rng, 2, 3, 3))
 	if p.platform == world.Machines && world.OneIn(rng, 2) {
