@@ -191,8 +191,8 @@ func (c *Cluster) Leader() int {
 }
 
 // Kill simulates sending SIGKILL to process i, whose locks then report ErrClosed. Its keys are
-// freed within SessionTTL, or as soon as it restarts, provided the cluster has a quorum (two of
-// three voters).
+// freed within SessionTTL plus any election, or as soon as it restarts, provided the cluster has a
+// quorum (two of three voters).
 func (c *Cluster) Kill(i int) {
 	c.t.Helper()
 	c.note("Kill(%d)", i)
@@ -216,8 +216,8 @@ func (c *Cluster) Start(i int) *distlock.Cluster {
 }
 
 // Pause freezes the network and clock of process i, but not its goroutines, and returns
-// immediately. Within SessionTTL, other processes can acquire its locks while it still believes it
-// holds them, provided they have a quorum (two of three voters).
+// immediately. Within SessionTTL plus any election, other processes can acquire its locks while it
+// still believes it holds them, provided they have a quorum (two of three voters).
 //
 // Unlock and Do cannot return while the process is paused, so call Resume first.
 func (c *Cluster) Pause(i int) {

@@ -17,7 +17,7 @@ func Run(ctx context.Context, cluster *distlock.Cluster, myURL string, job func(
 // Follow calls setURL with the URL of the process running the job, and again whenever it changes.
 // It blocks until ctx is cancelled or the cluster stops. Any process may call it.
 //
-// The URL can be stale: a crashed holder stays listed for up to 10 seconds, and no updates arrive
+// The URL can be stale: a crashed holder stays listed for about 10 seconds, and no updates arrive
 // while the cluster has no quorum.
 func Follow(ctx context.Context, cluster *distlock.Cluster, setURL func(string)) error {
 	updates, err := cluster.WatchHolders(ctx, "mailer")
