@@ -62,9 +62,10 @@ type call struct {
 	began  time.Time
 	// results is the value of callState.results when the call started. If that counter has changed
 	// since, another call has delivered a record that may be newer.
-	results uint64
-	before  witness.Membership
-	limits  witness.Limits
+	results   uint64
+	ackedBeat uint64 // the value of lostWrites.ackedBeat when the call started
+	before    witness.Membership
+	limits    witness.Limits
 	// mayOverlap means that other calls may start while this one is running. Such a call may run for
 	// longer before it is cancelled, because it doesn't block the other calls if it hangs.
 	mayOverlap bool
@@ -121,6 +122,7 @@ func (w *Witness) newCall(kind callKind) (_ *call, nextResult <-chan struct{}) {
 	c := &call{
 		isSwap: isSwap, began: time.Now(), results: w.calls.results, before: f.Membership, ended: make(chan error, 1),
 		limits: witness.CallLimits(w.cfg.WitnessTimeout, took, leaseLeft), mayOverlap: f.MayOverlap(), pending: true,
+		ackedBeat: w.lostWrites.ackedBeat,
 	}
 	if !c.mayOverlap {
 		c.limits = c.limits.Single(w.calls.expired)
@@ -240,6 +242,7 @@ func (w *Witness) recordReply(c *call, reply Reply) error {
 	if isRefused {
 		w.storeRefusal()
 	} else {
+		w.checkForLostWrite(c, reply.Record.Beat)
 		w.storeSuccess(c, reply)
 	}
 	hadWarned := w.clearFailure()

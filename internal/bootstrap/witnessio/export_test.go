@@ -23,6 +23,13 @@ func (w *Witness) ReadRecord() error {
 	return w.withCallLock(w.ctx, func() error { return w.readAndReconcile(w.ctx) })
 }
 
+// StartLoad starts a load without waiting for it. The channel receives its result.
+func (w *Witness) StartLoad() <-chan error {
+	c, _ := w.newCall(loadCall)
+	w.client.load(c, w.replyHandler(c))
+	return c.ended
+}
+
 func (w *Witness) WriteRecord(c witness.Change) error {
 	return w.update(w.ctx, 1, func(witness.ObservedRecord) (write, error) { return write{Change: c}, nil })
 }

@@ -23,6 +23,7 @@ import (
 type recordStore struct {
 	*distlocktest.Witness
 	beforeLoad func(number int) error // may be nil; the first Load has the number 1
+	afterLoad  func()                 // may be nil; delays the reply
 	loads      atomic.Int32
 }
 
@@ -35,6 +36,9 @@ func (s *recordStore) Load(ctx context.Context, group string) ([]byte, string, e
 		if err := s.beforeLoad(int(s.loads.Add(1))); err != nil {
 			return nil, "", err
 		}
+	}
+	if s.afterLoad != nil {
+		defer s.afterLoad()
 	}
 	return s.Witness.Load(ctx, group)
 }

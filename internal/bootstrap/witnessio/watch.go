@@ -125,7 +125,8 @@ func (w *Witness) useClaim() witness.Claim {
 	w.mu.Unlock()
 	if !claim.Clean {
 		w.cfg.Logger.Warn("takeover: the cluster recorded in the witness has stopped, and this process is bootstrapping a new one; " +
-			"all earlier locks are lost, and grants resume automatically; find out why most voters stopped at the same time")
+			"all earlier locks are lost, and grants resume automatically; " +
+			"unless a process has logged an error about the witness, find out why most voters stopped at the same time")
 	}
 	return claim
 }

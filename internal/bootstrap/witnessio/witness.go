@@ -48,6 +48,7 @@ type Witness struct {
 	location     Location       // zero until the platform has responded
 	terminations witness.TerminationReports
 	unused       unusedLog
+	lostWrites   lostWrites
 }
 
 // New returns a Witness. It starts no goroutines: the node runs Watch, Follow and Lead. Background

@@ -84,6 +84,12 @@ func (a bootstrapParts) witness() diagnose.Witness {
 	}
 }
 
+// sawLostWrite reports whether this process has recently noticed that the witness lost a write.
+func (a bootstrapParts) sawLostWrite() bool {
+	at := a.Witness.LostWriteAt()
+	return !at.IsZero() && time.Since(at) < diagnose.LostWriteFor
+}
+
 // omittedJobs returns how many jobs didn't fit in the last witness heartbeat. Only the leader knows
 // this.
 func (a bootstrapParts) omittedJobs() int { return a.Witness.LastSeen().OmittedJobs }

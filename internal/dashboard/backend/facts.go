@@ -172,12 +172,25 @@ type serverFacts struct {
 	Certificate string `json:"Certificate,omitempty"`
 
 	Undialable []diagnose.Undialable `json:"Undialable,omitempty"`
+
+	SawLostWrite bool `json:"SawLostWrite,omitempty"` // see diagnose.Facts.SawLostWrite
 }
 
 func (b *Backend) ownFacts() serverFacts {
 	return serverFacts{
 		Member: b.cfg.Name, Zone: b.cfg.Zone, Slowest: b.bootstrap.slowestLogWrite(), Mistakes: b.cfg.Setup.Mistakes,
 		Certificate: b.host.CertificateWarning(), Undialable: b.undialableVoters(),
+		SawLostWrite: b.bootstrap.sawLostWrite(),
+	}
+}
+
+// addProblemsTo adds the problems that f's process reports to v.
+func (f serverFacts) addProblemsTo(v *diagnose.Facts) {
+	addMistakes(v, f.Member, f.Mistakes)
+	v.AddCertificate(f.Member, f.Certificate)
+	v.Undialable = append(v.Undialable, f.Undialable...)
+	if f.SawLostWrite {
+		v.SawLostWrite = append(v.SawLostWrite, f.Member)
 	}
 }
 
@@ -215,9 +228,7 @@ func addServerFacts(v *diagnose.Facts, servers []serverFacts, members []membersh
 	names := make(map[gossip.FailureDomain]string)
 	for _, f := range servers {
 		v.Disks = append(v.Disks, diagnose.Disk{Member: f.Member, Slowest: f.Slowest})
-		addMistakes(v, f.Member, f.Mistakes)
-		v.AddCertificate(f.Member, f.Certificate)
-		v.Undialable = append(v.Undialable, f.Undialable...)
+		f.addProblemsTo(v)
 		names[gossip.FailureDomainOf(f.Zone)] = f.Zone
 	}
 	zones := make(map[string]string)

@@ -107,9 +107,7 @@ func (b *Backend) diagnose(v diagnose.Facts) diagnose.Overview {
 	}
 	v.SessionTTL = cmp.Or(v.SessionTTL, b.bootstrap.clusterTTL().Seconds())
 	b.addRejected(&v)
-	addMistakes(&v, b.cfg.Name, b.cfg.Setup.Mistakes)
-	v.AddCertificate(b.cfg.Name, b.host.CertificateWarning())
-	v.Undialable = append(v.Undialable, b.undialableVoters()...)
+	b.ownFacts().addProblemsTo(&v)
 	v.Waiting = notNull(v.Waiting)
 	v.Jobs = notNull(v.Jobs)
 	v.Members = notNull(v.Members)

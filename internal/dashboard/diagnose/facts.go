@@ -41,6 +41,9 @@ type Facts struct {
 
 	// WitnessOutage is the last witness outage that kept the cluster from granting locks.
 	WitnessOutage *WitnessOutage `json:"WitnessOutage,omitempty"`
+	// SawLostWrite lists the processes that noticed within LostWriteFor that the witness had lost a
+	// write. It covers the voters, standbys and the serving process, and may contain duplicates.
+	SawLostWrite []string `json:"SawLostWrite,omitempty"`
 	// OmittedJobs is the number of jobs that didn't fit in the witness record.
 	OmittedJobs int `json:"OmittedJobs,omitempty"`
 

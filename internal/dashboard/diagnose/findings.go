@@ -21,6 +21,8 @@ const (
 	// lostFor is how long lost locks or a past outage stay on the dashboard. It is long enough for a
 	// paged operator to see the finding.
 	lostFor = 10 * time.Minute
+	// LostWriteFor is how long a process reports that the witness has lost a write.
+	LostWriteFor = lostFor
 	// slowWrite is the log write time above which we report a disk as slow. A healthy disk is far
 	// faster.
 	slowWrite = 100 * time.Millisecond
@@ -228,13 +230,17 @@ func (v *Facts) noSpareVoter() {
 }
 
 func (v *Facts) replaced() {
-	if !v.Replaced.IsZero() && v.At.Sub(v.Replaced) < lostFor {
-		v.warn("all earlier locks were lost", Finding{
-			ID: "lost", Since: v.Replaced, Text: "A new cluster took over at " + v.clock(v.Replaced) + ", so all locks were lost.",
-			Help: "Find out why most voters failed at the same time, and check any work that was running. " +
-				"This finding clears after ten minutes.",
-		})
+	if v.Replaced.IsZero() || v.At.Sub(v.Replaced) >= lostFor {
+		return
 	}
+	help := "Find out why most voters failed at the same time, and check any work that was running."
+	if len(v.SawLostWrite) > 0 {
+		help = "The write that the witness lost may have caused this. Check any work that was running."
+	}
+	v.warn("all earlier locks were lost", Finding{
+		ID: "lost", Since: v.Replaced, Text: "A new cluster took over at " + v.clock(v.Replaced) + ", so all locks were lost.",
+		Help: help + " This finding clears after ten minutes.",
+	})
 }
 
 func (v *Facts) lost() {

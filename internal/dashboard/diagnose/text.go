@@ -2,10 +2,13 @@ package diagnose
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 )
 
 const (
@@ -65,4 +68,9 @@ func sentence(text string) string {
 		return ""
 	}
 	return strings.ToUpper(text[:1]) + text[1:] + "."
+}
+
+// distinctNames is like advice.Names, but sorts the names and omits duplicates.
+func distinctNames(names []string) string {
+	return advice.Names(slices.Compact(slices.Sorted(slices.Values(names))))
 }

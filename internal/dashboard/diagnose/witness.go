@@ -74,6 +74,7 @@ func (v *Facts) reformRisk() string {
 // witness adds the findings about a configured witness.
 func (v *Facts) witness() {
 	v.witnessFails()
+	v.witnessLostWrite()
 	v.takeover()
 	v.witnessShared()
 	v.unverified()
@@ -127,6 +128,20 @@ func (v *Facts) witnessFails() {
 		f.Help += " Fix the witness. Do not delete or restore its record, because that risks split brain."
 		v.warn("the witness is failing", f)
 	}
+}
+
+func (v *Facts) witnessLostWrite() {
+	if len(v.SawLostWrite) == 0 {
+		return
+	}
+	v.warn("the witness has lost a write", Finding{
+		ID: "witness-lost-write",
+		Text: distinctNames(v.SawLostWrite) + " found that the witness has lost a write. " +
+			"Its record was deleted or restored, or a failover lost commits or left the old primary in use.",
+		Help: "A lock can have two holders when this happens, so check any data written without a fencing token. " +
+			"Stop all processes before you delete or restore the record, and fail over only to synchronous replicas. " +
+			"This finding clears after ten minutes.",
+	})
 }
 
 func (v *Facts) takeover() {
