@@ -249,12 +249,16 @@ func (s *Swarm) failATakeover(step swarmStep) {
 		Timeout: s.Settings.configuredTimeout(), SessionTTL: s.Settings.TTL,
 		Server: witness.Server{Name: "candidate", Addr: survivors[0].Config.Bind},
 	}
-	claim, err := witness.Claim{Cluster: wire.NewUUID(), Server: wire.NewUUID()}.Record(s.StoredRecord(), candidate).Encode()
-	s.World.Succeeds(err)
+	claim := witness.Claim{Cluster: wire.NewUUID(), Server: wire.NewUUID()}
 	for swapped := false; !swapped; {
 		_, version, err := s.Witness.store.Load(s.Ctx, fixture.DefaultGroup)
 		s.World.Succeeds(err)
-		_, swapped, err = s.Witness.store.Swap(s.Ctx, fixture.DefaultGroup, version, claim)
+		was := s.StoredRecord()
+		next := claim.Record(was, candidate)
+		next.Beat = was.Beat + 1 // as in a real takeover
+		data, err := next.Encode()
+		s.World.Succeeds(err)
+		_, swapped, err = s.Witness.store.Swap(s.Ctx, fixture.DefaultGroup, version, data)
 		s.World.Succeeds(err)
 	}
 	s.keepsPromise(s.Replicas, candidate.Timeout+s.Settings.TTL+world.TakeoverSlack)

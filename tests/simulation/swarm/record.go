@@ -46,6 +46,7 @@ func (ch *recordChecker) check(c recordChange) {
 	ch.swarm.ticks.noteSwap(c)
 	for _, h := range ch.swarm.AllHosts() {
 		ch.checkLease(h)
+		ch.checkBlame(h)
 	}
 	if !c.now.SameHeartbeat(c.was) {
 		ch.noteBeat(c.now)
@@ -127,6 +128,18 @@ func (ch *recordChecker) checkLease(h *Host) {
 	end, ok := ch.waitEnd(cluster)
 	if excess := time.Now().Add(left).Sub(end); ok && left > 0 && excess > 0 {
 		ch.swarm.World.Errorf("a lease outlasts the wait of a takeover: that of m%d, by %s", h.Index, excess)
+	}
+}
+
+// checkBlame checks that h doesn't accuse the witness of losing a write. The swarm's store never
+// loses one, but a host that was routed to an old primary may really miss its writes there.
+func (ch *recordChecker) checkBlame(h *Host) {
+	c := h.Cluster()
+	if c == nil || ch.swarm.Witness.wasLeftBehind(h.Replica) {
+		return
+	}
+	if n := ch.nodeOf(h, world.ClusterOf(c)); n != nil && !n.Witness.LostWriteAt().IsZero() {
+		ch.swarm.World.Errorf("m%d blames an intact witness for a lost write", h.Index)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -60,6 +61,7 @@ type FaultyWitness struct {
 
 	deadCalls  map[*world.Replica]int // calls per replica since the last Set
 	oldPrimary *oldPrimary            // a copy of the store as of the last Set
+	leftBehind []*world.Replica       // the replicas that have ever called an old primary
 }
 
 // recordChange is a swap that has taken effect.
@@ -118,7 +120,17 @@ func (fw *FaultyWitness) oldPrimaryOf(r *world.Replica, group string) *oldPrimar
 	if !isLeftBehind || group != fixture.DefaultGroup || r.Clock.Stopped() {
 		return nil
 	}
+	if !slices.Contains(fw.leftBehind, r) {
+		fw.leftBehind = append(fw.leftBehind, r)
+	}
 	return fw.oldPrimary
+}
+
+// wasLeftBehind reports whether any of r's calls has been routed to an old primary.
+func (fw *FaultyWitness) wasLeftBehind(r *world.Replica) bool {
+	fw.mu.Lock()
+	defer fw.mu.Unlock()
+	return slices.Contains(fw.leftBehind, r)
 }
 
 // heal clears the fault, and blocks until all delayed calls have completed.
