@@ -238,10 +238,7 @@ func (g *Gossip) lookUpSeeds() {
 	}
 	stopping := g.ctx.Err() != nil || g.cfg.Spawner.Err() != nil
 	if err != nil && !stopping {
-		if g.members.repeats.Allow(time.Now(), "seeds") {
-			g.log.Warn("some names in Peers cannot be resolved: a running cluster is unaffected, but a new one may be delayed; "+
-				"if this persists, correct the name or fix DNS", "error", err)
-		}
+		g.logLookupError(err)
 	}
 	var old []string
 	if g.cfg.Remembered != nil {
@@ -249,6 +246,20 @@ func (g *Gossip) lookUpSeeds() {
 		old, _ = discovery.Resolve(ctx, g.cfg.Spawner, g.cfg.Remembered(), g.cfg.Resolver)
 	}
 	g.seeds.learn(seeds, old)
+}
+
+// logLookupError warns about an error from Config.Seeds. Without a witness, only the seed list
+// keeps a second cluster from forming, so a partial list is worse than none.
+func (g *Gossip) logLookupError(err error) {
+	risksSplit := errors.As(err, new(discovery.PartialError)) && !g.cfg.Self.Witness
+	switch {
+	case risksSplit && g.members.repeats.Allow(time.Now(), "partial seeds"):
+		g.log.Warn("Discover returned a partial list, which counts as complete: new processes may miss the running ones and start a second cluster; "+
+			"fix the error, and have Discover return either every process (at most 4,096) or only an error", "error", err)
+	case !risksSplit && g.members.repeats.Allow(time.Now(), "seeds"):
+		g.log.Warn("some names in Peers cannot be resolved: a running cluster is unaffected, but a new one may be delayed; "+
+			"if this persists, correct the name or fix DNS", "error", err)
+	}
 }
 
 // attempt exchanges member lists with ap. If that fails and peers are still missing, it moves on to

@@ -34,9 +34,17 @@ type Listing struct {
 	FromFailedLookup map[string]bool
 	// Unknown contains the error message of each failed lookup that has no cached result. An empty
 	// Unknown doesn't prove that Addrs is complete: the limits in resolve.go may have truncated the
-	// list, or Discover may have returned some peers along with an error.
+	// list, or it may be Partial.
 	Unknown []string
+	// Partial means that Discover returned peers along with an error, or more than MaxPeers. The list
+	// still counts as complete, so this only serves to warn the operator.
+	Partial bool
 }
+
+// PartialError wraps the error that comes with a Partial listing.
+type PartialError struct{ error }
+
+func (e PartialError) Unwrap() error { return e.error }
 
 // Seeds returns a function that looks up the addresses where other processes may be running. That
 // function resolves the configured peers and calls the discover callback, concurrently. A name that
@@ -75,7 +83,7 @@ func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string,
 			l, err = peers(ctx)
 		})
 		given, age, derr := d.latest(ctx)
-		r, rerr := dynamic.resolve(ctx, given)
+		r, rerr := dynamic.resolve(ctx, given.peers)
 		switch age {
 		case noResult:
 			r.unknown = []string{"Config.Discover: " + derr.Error()}
@@ -93,6 +101,10 @@ func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string,
 		kept := setOf(r.cached)
 		maps.Copy(kept, l.FromFailedLookup)
 		l.FromFailedLookup = kept
+		l.Partial = given.isPartial()
+		if l.Partial {
+			derr = PartialError{derr}
+		}
 		return l, errors.Join(err, derr)
 	}
 }
@@ -184,9 +196,21 @@ type discoverer struct {
 
 	mu      sync.Mutex  // guards the fields below
 	pending *discovered // nil if no call is pending
-	last    []string    // the peers from the latest Discover call that produced a result
+	last    answer      // from the latest Discover call that produced a result
 	known   bool        // true once any Discover call has produced a result
 }
+
+// answer is what one Discover call returned.
+type answer struct {
+	peers []string
+	err   error
+}
+
+// isResult reports whether the call produced a list, even an empty one.
+func (a answer) isResult() bool { return a.err == nil || len(a.peers) > 0 || isAbsent(a.err) }
+
+// isPartial reports whether the call produced a list that may omit running processes.
+func (a answer) isPartial() bool { return len(a.peers) > MaxPeers || len(a.peers) > 0 && a.err != nil }
 
 // resultAge indicates which Discover call a list came from.
 type resultAge uint8
@@ -197,40 +221,36 @@ const (
 	newResult
 )
 
-// latest calls Discover and returns its peers. If the call fails without returning any, latest
-// returns the peers from an earlier call along with the error.
-func (d *discoverer) latest(ctx context.Context) ([]string, resultAge, error) {
-	peers, err := d.await(ctx)
+// latest calls Discover and returns its answer. If the call fails without returning any peers,
+// latest returns the answer of an earlier call along with the error.
+func (d *discoverer) latest(ctx context.Context) (answer, resultAge, error) {
+	a := d.await(ctx)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch {
-	case isResult(peers, err):
-		return peers, newResult, err
+	case a.isResult():
+		return a, newResult, a.err
 	case d.known:
-		return d.last, cachedResult, err
+		return d.last, cachedResult, a.err
 	}
-	return nil, noResult, err
+	return answer{}, noResult, a.err
 }
-
-// isResult reports whether a Discover call produced a list, even an empty one.
-func isResult(peers []string, err error) bool { return err == nil || len(peers) > 0 || isAbsent(err) }
 
 // discovered is the result of one Discover call, shared by all callers waiting for it.
 type discovered struct {
-	done  chan struct{} // closed when the other fields are set
-	peers []string
-	err   error
+	done chan struct{} // closed when the answer is set
+	answer
 }
 
 // await waits for Discover's result or for ctx to be done. It joins a call that is still running,
 // but never returns the result of one that had already finished, which could be arbitrarily old.
-func (d *discoverer) await(ctx context.Context) ([]string, error) {
+func (d *discoverer) await(ctx context.Context) answer {
 	a := d.call()
 	select {
 	case <-a.done:
-		return a.peers, a.err
+		return a.answer
 	case <-ctx.Done():
-		return nil, fmt.Errorf("it has not returned: %w", ctx.Err())
+		return answer{err: fmt.Errorf("it has not returned: %w", ctx.Err())}
 	}
 }
 
@@ -262,7 +282,7 @@ func (d *discoverer) finish(a *discovered) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.pending = nil
-	if isResult(a.peers, a.err) {
-		d.last, d.known = a.peers, true
+	if a.isResult() {
+		d.last, d.known = a.answer, true
 	}
 }

@@ -160,6 +160,34 @@ func TestSeedsWhileDiscoverFails(t *testing.T) {
 	}
 }
 
+func TestPartialListings(t *testing.T) {
+	errRegistry := errors.New("the registry is down")
+	var peers int
+	var failure error
+	seeds := Seeds(t.Context(), nil, nil, func(context.Context) ([]string, error) {
+		return slices.Repeat([]string{"10.0.0.1:1"}, peers), failure
+	}, nil)
+	for i, c := range []struct {
+		peers int
+		err   error
+		want  bool
+	}{
+		{0, errRegistry, false},
+		{1, errRegistry, true},
+		{0, errRegistry, true}, // the previous list is still in use
+		{MaxPeers, nil, false},
+		{0, errRegistry, false},
+		{MaxPeers + 1, nil, true},
+		{0, errAbsent, false},
+	} {
+		peers, failure = c.peers, c.err
+		l, err := seeds(t.Context())
+		if l.Partial != c.want || errors.As(err, new(PartialError)) != c.want {
+			t.Errorf("call %d: got Partial = %t and error %#v, want %t for both", i, l.Partial, err, c.want)
+		}
+	}
+}
+
 // A slow Discover is unknown until it returns. Its callers share one call.
 func TestSeedsWhileDiscoverIsSlow(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
