@@ -44,7 +44,7 @@ var (
 	admins             interface{ Verify(name, password string) bool }
 	work, sendMail     func(context.Context) error
 	report             func(context.Context, time.Time) error
-	sell               func(*sql.Tx, string) error
+	sell               func(context.Context, *sql.Tx, string) error
 )
 `
 
