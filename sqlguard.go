@@ -14,7 +14,7 @@ import (
 // key's highest fencing token in a table. Call CreateTable once, then Tx for each transaction:
 //
 //	err := guard.Tx(ctx, db, lock, func(tx *sql.Tx) error {
-//		… // read and write with tx
+//		… // read and write with tx, and pass ctx to every statement
 //	})
 //
 // All code that writes a key's data must use a guard with the same Table, and each Group needs its
@@ -191,9 +191,18 @@ func StaleIfNone(res sql.Result, err error) error {
 }
 
 // Tx starts a transaction, admits the lock's fencing token for all of its keys, runs fn, and
-// commits. From then on, earlier holders cannot write, even if they were paused. Tx blocks until
-// the transaction finishes or ctx is done. The lock must be exclusive, or the error matches
-// ErrInvalid. Inside Do, get it from [LockFrom].
+// commits. From then on, earlier holders cannot write, even if they were paused. The lock must be
+// exclusive, or the error matches ErrInvalid. Inside Do, get it from [LockFrom].
+//
+// Tx blocks until the transaction finishes or ctx is done. It calls fn on the caller's goroutine
+// and waits for it, so fn must pass ctx to every statement, as in tx.ExecContext(ctx, …). Nothing
+// interrupts a statement without it, so an unresponsive database would block Tx and keep the key
+// locked. With lib/pq, even ctx can't interrupt such a statement; prefer pgx.
+//
+// If the commit or rollback still hangs one second after ctx is done, Tx returns an error and lets
+// it finish in the background. On MySQL and MariaDB, set readTimeout in the DSN, or that connection
+// stays in use until TCP gives up. Choose a value above your slowest statement, and above the 10
+// seconds for which Tx may wait for a paused holder.
 //
 // On a serialization failure, a deadlock or a busy database, Tx retries the whole transaction with
 // the same token, so fn may run more than once and should use only tx. If fn returns any other

@@ -3,7 +3,7 @@
 //	var guard = pgxfence.Guard{Table: "public.distlock_fences"} // call CreateTable once
 //
 //	err := guard.Tx(ctx, pool, lock, func(tx pgx.Tx) error {
-//		… // read and write with tx; for sqlc use queries.WithTx(tx)
+//		… // pass ctx to every statement on tx; for sqlc use queries.WithTx(tx)
 //	})
 //
 // The two guards use the same table and statements, so a service can mix them.
@@ -43,6 +43,9 @@ type DB interface {
 // Tx starts a transaction, admits the lock's fencing token for all of its keys, runs fn, and
 // commits. It blocks until the transaction finishes or ctx is done. The lock must be exclusive, or
 // the error matches distlock.ErrInvalid.
+//
+// fn must pass ctx to every statement. Tx cannot interrupt one that has another context, so an
+// unresponsive database would block Tx and keep the key locked.
 //
 // Tx retries the whole transaction on a serialization failure or a deadlock, so fn may run more
 // than once. If fn returns any other error or panics, Tx rolls back. A 10-second idle timeout keeps

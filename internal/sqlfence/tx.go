@@ -1,7 +1,6 @@
 package sqlfence
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"database/sql/driver"
@@ -22,13 +21,22 @@ func (t Table) RunTx(ctx context.Context, db *sql.DB, fn func(tx *sql.Tx) error)
 		if err != nil {
 			return err
 		}
-		return t.attempt(ctx, tx, fn)
+		return t.attempt(ctx, tx, fn, func(bool) {})
 	})
 }
 
-// attempt prepares tx, runs fn, and then commits or rolls back.
-func (t Table) attempt(ctx context.Context, tx *sql.Tx, fn func(tx *sql.Tx) error) error {
-	defer func() { _ = tx.Rollback() }() // no-op after a commit
+// errAborted stands in for the result of a function that panicked or called runtime.Goexit.
+var errAborted = errors.New("SQLGuard: the function did not return")
+
+// attempt runs fn in tx, and then passes tx and release to finish, even if fn panics.
+func (t Table) attempt(ctx context.Context, tx *sql.Tx, fn func(tx *sql.Tx) error, release func(committed bool)) (err error) {
+	err = errAborted
+	defer func() { err = finish(ctx, tx, err, release) }()
+	return t.run(ctx, tx, fn)
+}
+
+// run prepares tx and runs fn. It returns nil if tx may be committed.
+func (t Table) run(ctx context.Context, tx *sql.Tx, fn func(tx *sql.Tx) error) error {
 	if t.dialect == MySQL {
 		if _, err := tx.ExecContext(ctx, savepoint); err != nil {
 			return fmt.Errorf("SQLGuard: preparing a transaction for Dialect %q: %w", t.dialect, err)
@@ -46,11 +54,7 @@ func (t Table) attempt(ctx context.Context, tx *sql.Tx, fn func(tx *sql.Tx) erro
 				"(see \"Transactions that end early\" in docs/fencing.md): %w", err)
 		}
 	}
-	err := tx.Commit()
-	if errors.Is(err, sql.ErrTxDone) {
-		return cmp.Or(ctx.Err(), fmt.Errorf("SQLGuard: the function must not commit or roll back: %w", err))
-	}
-	return err
+	return nil
 }
 
 // savepoint lets us detect a transaction that finished early, because MySQL drops savepoints on
@@ -63,23 +67,29 @@ func (t Table) attemptMySQL(ctx context.Context, db *sql.DB, fn func(tx *sql.Tx)
 	if err != nil {
 		return err
 	}
-	defer conn.Close()
 	if _, err := conn.ExecContext(ctx, limitMySQL); err != nil {
+		_ = conn.Close()
 		return fmt.Errorf("SQLGuard: preparing a connection for Dialect %q: %w", t.dialect, err)
 	}
+	release := func(committed bool) { releaseMySQL(ctx, conn, committed) }
+	tx, err := conn.BeginTx(ctx, nil)
+	if err != nil {
+		release(false)
+		return err
+	}
+	return t.attempt(ctx, tx, fn, release)
+}
+
+// releaseMySQL restores conn's settings and returns it to its pool.
+func releaseMySQL(ctx context.Context, conn *sql.Conn, committed bool) {
+	defer conn.Close()
 	// When ctx is cancelled, database/sql rolls back in the background. Roll back explicitly, or
 	// restoreMySQL could run first and commit the transaction.
 	cleanup := []string{"ROLLBACK", restoreMySQL}
-	defer func() { cleanUp(ctx, conn, cleanup) }()
-	tx, err := conn.BeginTx(ctx, nil)
-	if err != nil {
-		return err
+	if committed {
+		cleanup = cleanup[1:]
 	}
-	err = t.attempt(ctx, tx, fn)
-	if err == nil {
-		cleanup = cleanup[1:] // a committed transaction needs no ROLLBACK
-	}
-	return err
+	cleanUp(ctx, conn, cleanup)
 }
 
 // cleanupTimeout bounds cleanUp. It is short, because the caller's context may already be done, and

@@ -4,6 +4,9 @@
 // Each function sets the idle timeout, admits the token, and only then calls your code. If a newer
 // holder has already been admitted, the error matches distlock.ErrStaleFence and nothing is
 // written.
+//
+// Pass ctx to every statement in your code, or an unresponsive database blocks it and keeps the key
+// locked.
 package transactions
 
 import (
