@@ -115,9 +115,9 @@ type Config struct {
 	// done. A panic in Discover stops the Cluster. See PeersFile for an example.
 	//
 	// Peers returned along with an error count as the complete list, so return only the error if
-	// running processes may be missing. Only the first 4,096 entries and 8,192 addresses are used.
-	// Without a Witness, an incomplete list risks a second cluster. Use a witness if your registry
-	// drops unreachable hosts.
+	// running processes may be missing. An error that wraps a DNS "not found" counts as an empty list.
+	// Only the first 4,096 entries and 8,192 addresses are used. Without a Witness, an incomplete list
+	// risks a second cluster. Use a witness if your registry drops unreachable hosts.
 	Discover func(context.Context) ([]string, error)
 	// Group is the cluster's name, 1 to 64 bytes of printable UTF-8. It must be the same on all
 	// processes, because different groups reject each other. The default is "distlock".
