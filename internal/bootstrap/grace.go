@@ -219,9 +219,10 @@ func (l *leadership) reportListed(roll rules.Roll) {
 	if !roll.IsPending() {
 		// If the cluster is about to add the witness, other processes will find it through the record. A
 		// leader outside the seed list then shouldn't give way to a listed process, whose own roll call
-		// might never pass. It must give way if its witness calls fail, though, or nobody would grant.
+		// might never pass. It must give way if it can't write the record, though, or nobody would
+		// grant. A failed read is no reason, because an outage affects the successor too.
 		mustAddWitness := l.gather(roll, l.witness.LastSeen()).Preparation() == rules.AddWitness
-		addsWitness := mustAddWitness && l.witness.Failure() == nil
+		addsWitness := mustAddWitness && !l.witness.SwapsFail()
 		l.membership.NoteRollCallEnded(l.term, roll.Assumed || addsWitness)
 	}
 }

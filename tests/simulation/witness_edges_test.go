@@ -215,12 +215,16 @@ func TestVirtualJoinersGetTheirVotesOnceTheirWitnessRecovers(t *testing.T) {
 
 // DNS can take a moment to list a new pod. If that cost the pod its leadership, a misconfigured
 // successor could block the first grant for good, and stall the rollout that replaces it.
+// A witness outage is no reason to give way either, because it hits the successor too.
 func TestVirtualAnUnlistedLeaderStaysUntilItHasAddedTheWitness(t *testing.T) {
-	world.Run(t, 3, func(w *world.World) {
-		store := distlocktest.NewWitness()
+	// The leader is elected 9 s after its start, and tries to add the witness 10 s later.
+	const outageLasts = 3 * time.Second
+	outages := []time.Duration{9 * time.Second, 12 * time.Second, 18 * time.Second, 30 * time.Second}
+	world.Run(t, len(outages), func(w *world.World) {
+		line := &world.WitnessLine{Witness: distlocktest.NewWitness()}
 		w.Add(4, world.DefaultSessionTTL, func(m *world.Member) {
 			m.Config.Expect, m.Config.Voters = 0, 3
-			m.Config.Witness = store
+			m.Config.Witness = line
 		})
 		misconfigured, corrected := w.Members[:3], w.Members[3]
 		corrected.Config.Peers = nil
@@ -233,6 +237,10 @@ func TestVirtualAnUnlistedLeaderStaysUntilItHasAddedTheWitness(t *testing.T) {
 		time.Sleep(5 * time.Second)
 
 		corrected.Start()
+		time.Sleep(outages[w.Seed%uint64(len(outages))])
+		line.Cut.Store(true)
+		time.Sleep(outageLasts)
+		line.Cut.Store(false)
 		corrected.Lock("k")
 	})
 }

@@ -150,6 +150,14 @@ func (w *Witness) Failure() error {
 	return w.calls.failure()
 }
 
+// SwapsFail reports whether this process's last attempt to write the record failed, and nothing has
+// shown since that writes work.
+func (w *Witness) SwapsFail() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.calls.swapErr != nil
+}
+
 // Decides reports whether the witness alone determines if this process may bootstrap a cluster.
 func (w *Witness) Decides() bool { return w.IsConfigured() && w.Facts().Decides() }
 
