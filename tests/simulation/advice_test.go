@@ -236,6 +236,25 @@ func TestVirtualAdviceForTooFewProcesses(t *testing.T) {
 	}
 }
 
+// The list may hide a running cluster, so lowering Expect or calling Reform could start a second.
+func TestVirtualAdviceForAPartialList(t *testing.T) {
+	world.Run(t, 1, func(w *world.World) {
+		w.Add(1, func(m *world.Member) {
+			m.Config.Peers = nil
+			m.Config.Discover = func(context.Context) ([]string, error) {
+				return []string{m.Config.Bind}, errors.New("the registry is down")
+			}
+		})
+		callStartOn(w.Members...)
+		time.Sleep(2 * advice.GoneAfter)
+		explains(w.Members[0], "the registry is down", "fix Discover")
+		wantNoReformAdvised(w)
+		if logged := w.Logs.String(); strings.Contains(logged, "lower Expect") {
+			w.Errorf("got the advice to lower Expect, want none:\n%s", logged)
+		}
+	})
+}
+
 // Only the process whose turn it is to found the cluster dials all addresses at once.
 func TestVirtualAdviceNamesAddressesOfALongListSoon(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
