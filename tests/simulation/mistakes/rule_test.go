@@ -57,11 +57,11 @@ var (
 	}
 	unlistedLeader = exception{
 		cause:      "without Peers, an undialable leader looks the same as a fault in the new pod's own network",
-		correction: excuse{disrupts: true, stalls: true},
+		correction: excuse{stalls: true},
 	}
 	hiddenLeader = exception{
 		cause:      "a leader on loopback doesn't answer at its listed address either, as if a firewall blocked the new pod",
-		correction: excuse{disrupts: true, stalls: true},
+		correction: excuse{stalls: true},
 	}
 	blockedLeader = exception{
 		cause:      "the corrected pods join a leader whose own mistake keeps its new cluster from ever granting locks",

@@ -112,7 +112,6 @@ var mistakes = []mistake{
 			c.Peers = nil
 			c.Discover = func(context.Context) ([]string, error) { return nil, errForbidden }
 		},
-		except: blockedLeader,
 	},
 	{
 		setting: "Discover", name: "empty", // its label selector matches nothing
