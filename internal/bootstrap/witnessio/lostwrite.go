@@ -29,7 +29,7 @@ func (w *Witness) checkForLostWrite(c *call, beat uint64) {
 	if errorDue := w.storeBeat(c, beat); errorDue {
 		w.cfg.Logger.Error("the witness has lost a write: its record was deleted or restored, " +
 			"or a failover lost commits or left the old primary in use; a lock can have two holders, so check any data written without a fencing token; " +
-			"stop all processes before you delete or restore the record, and fail over only to synchronous replicas")
+			"never delete or restore the record while processes are running, and fail over only to synchronous replicas")
 	}
 }
 

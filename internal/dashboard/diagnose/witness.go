@@ -139,8 +139,8 @@ func (v *Facts) witnessLostWrite() {
 		Text: distinctNames(v.SawLostWrite) + " found that the witness has lost a write. " +
 			"Its record was deleted or restored, or a failover lost commits or left the old primary in use.",
 		Help: "A lock can have two holders when this happens, so check any data written without a fencing token. " +
-			"Stop all processes before you delete or restore the record, and fail over only to synchronous replicas. " +
-			"This finding clears after ten minutes.",
+			"Never delete or restore the record while processes are running, and fail over only to synchronous replicas. " +
+			"This finding clears after ten minutes, or when the reporting process restarts.",
 	})
 }
 
