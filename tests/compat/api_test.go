@@ -19,9 +19,9 @@ import (
 )
 
 func TestAPI(t *testing.T) {
+	today := working.api(t)
 	eachRelease(t, func(t *testing.T, release *tree) {
-		old, today := release.api(t), working.api(t)
-		for name, pkg := range old {
+		for name, pkg := range release.api(t) {
 			if release.convert && name == library+"/raftfsm" {
 				continue // this package is the log format, which the converter replaces
 			}

@@ -14,8 +14,9 @@ import (
 // The fields come from the types, because an answer of a healthy cluster omits many of them.
 // TestRoutes checks that each endpoint keeps its outermost fields.
 func TestJSONFields(t *testing.T) {
+	today := working.jsonFields(t)
 	eachRelease(t, func(t *testing.T, release *tree) {
-		release.jsonFields(t).keptBy(t, working.jsonFields(t), "JSON of Status.Members[].Name is a string")
+		release.jsonFields(t).keptBy(t, today, "JSON of Status.Members[].Name is a string")
 	})
 }
 
