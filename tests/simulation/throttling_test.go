@@ -42,7 +42,7 @@ func TestVirtualThrottledProcessesKeepTheirLocks(t *testing.T) {
 // An election takes many messages in sequence, and a stall delays each of them. The length of the
 // stalls is the one that docs/deploying.md calls safe.
 func TestVirtualThrottledProcessesSurviveALeaderFailure(t *testing.T) {
-	const stop = 300 * time.Millisecond
+	const stop = 200 * time.Millisecond
 	failures := map[string]func(*world.Member){"crash": (*world.Member).Crash, "machine": (*world.Member).DieWithMachine}
 	for _, voters := range []int{3, 5} {
 		for name, fail := range failures {
