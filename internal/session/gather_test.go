@@ -70,7 +70,7 @@ func beginOnly(t *testing.T, m *Manager, key string) *Grant {
 func TestABatchWaitsForTheCallersThatWereWoken(t *testing.T) {
 	for name, resume := range map[string]func(*Grant){
 		"the caller takes its grant": func(g *Grant) { _, _ = g.m.take(g, 0) },
-		"the caller's context ends":  func(g *Grant) { _ = g.m.withdraw(g, context.Canceled) },
+		"the caller's context ends":  func(g *Grant) { _ = g.m.withdraw(g, context.Canceled, 0) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -543,9 +543,9 @@ func (g *Grant) name() string {
 	return strconv.Quote(g.key)
 }
 
-// isOrderlyCancel reports whether g was cancelled because the background job that requested it is
-// stopping, or because the process is leaving. The cluster's statistics mustn't count that as a
-// timeout, because they are meant to show the keys that callers wait too long for.
+// isOrderlyCancel reports whether g was cancelled because the background job or standby that
+// requested it is stopping, or because the process is leaving. The cluster's statistics mustn't
+// count that as a timeout, because they are meant to show the keys that callers wait too long for.
 func (g *Grant) isOrderlyCancel() bool {
 	return g.fence == 0 && g.extras != nil && g.extras.orderlyCancel
 }

@@ -3,6 +3,7 @@ package session
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -49,7 +50,7 @@ func (m *Manager) await(ctx context.Context, g *Grant) (err error) {
 				return err
 			}
 		case <-ctx.Done():
-			return m.withdraw(g, ctx.Err())
+			return m.withdraw(g, ctx.Err(), time.Since(m.started)-began)
 		}
 	}
 }
@@ -186,7 +187,7 @@ func (m *Manager) takenLocked(g *Grant) {
 }
 
 // withdraw cancels g because the caller's context is done.
-func (m *Manager) withdraw(g *Grant, ended error) error {
+func (m *Manager) withdraw(g *Grant, ended error, waited time.Duration) error {
 	now := m.cfg.Clock.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -202,8 +203,12 @@ func (m *Manager) withdraw(g *Grant, ended error) error {
 		m.removeLocked(g)
 		return err
 	}
-	g.state = finishing   // a cancel and a release are the same operation
-	if m.refused != nil { // the process is leaving the cluster
+	g.state = finishing // a cancel and a release are the same operation
+	// A signal cancels a standby's context before its process starts to leave the cluster, so only
+	// the length of the wait shows that the standby hasn't given up on the key.
+	isLeaving := m.refused != nil
+	isStandby := errors.Is(ended, context.Canceled) && waited > standbyWait
+	if isLeaving || isStandby {
 		g.extrasLocked().orderlyCancel = true
 	}
 	// Expire an adopted grant instead of releasing it. Its previous holder never unlocked it, so the

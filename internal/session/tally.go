@@ -19,8 +19,8 @@ const (
 	// saves a busy process from searching the list of keys after each one.
 	minWait = 10 * time.Millisecond
 	// standbyWait is longer than any ordinary request would wait for a key. A caller that waits longer
-	// is assumed to be a standby in an application's leader election, and its grant is left out of the
-	// statistics.
+	// is assumed to be a standby in an application's leader election, and its grant or cancellation
+	// is left out of the statistics.
 	standbyWait = time.Minute
 	// minFailedWait is how long a cancelled call must have waited to be counted as a failure.
 	// Cancellation alone proves little: an HTTP server cancels a request's context when the client
