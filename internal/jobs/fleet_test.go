@@ -143,10 +143,13 @@ func (f *fleet) wantNoWarning(phrase string) {
 }
 
 // get returns a page of the last process, when the dashboard's cache has expired.
-func (f *fleet) get(path string) string {
+func (f *fleet) get(path string) string { return f.getFrom(f.size-1, path) }
+
+// getFrom is like get, for process i.
+func (f *fleet) getFrom(i int, path string) string {
 	time.Sleep(2 * time.Second)
 	answer := httptest.NewRecorder()
-	f.Member(f.size-1).Handler().ServeHTTP(answer, httptest.NewRequest(http.MethodGet, path, nil))
+	f.Member(i).Handler().ServeHTTP(answer, httptest.NewRequest(http.MethodGet, path, nil))
 	return answer.Body.String()
 }
 

@@ -57,6 +57,9 @@ type Info struct {
 	// Blocked reports whether processes have been waiting for two minutes to run a singleton or
 	// sharded job that nobody is running.
 	Blocked bool `json:"Blocked"`
+	// Expiring reports whether the job has neither a process nor a pause, and its record is about to
+	// expire. Such a job raises no alerts.
+	Expiring bool `json:"Expiring,omitempty"`
 }
 
 // List returns the jobs whose records appear in grants, sorted by key. It is pure.
@@ -86,6 +89,7 @@ func (r record) info(key string, now time.Time) Info {
 	seen := map[string]bool{}
 	liveOwners := r.liveOwners()
 	info.HasProcess = len(liveOwners) > 0
+	info.Expiring = !info.HasProcess && !info.Paused && now.Sub(newest.written()) > expiringAfter
 	for _, e := range slices.Backward(r) {
 		unit, _, _ := strings.Cut(strings.TrimPrefix(e.part, statePart), "/")
 		switch {

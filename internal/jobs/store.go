@@ -25,6 +25,11 @@ const (
 	// entryRefresh is the age at which a job's process rewrites an entry. This ensures that the entry
 	// lasts for almost entryLifetime after the last process stops.
 	entryRefresh = entryLifetime / 30
+	// expiringAfter is how long after its last write a record is about to expire. A pause is only
+	// rewritten once it is older than entryRefresh, so it can expire a little more than that before
+	// the job's state does. This value must cover that gap, or a job that was paused and then removed
+	// would raise alerts in it.
+	expiringAfter = entryLifetime - 2*entryRefresh
 	// cancelledLifetime replaces entryLifetime if the caller cancelled the job and no other process
 	// runs it. It is short because a program may have a singleton per chat room or task, and their
 	// records would pile up. distlock.Cluster.Jobs documents this value.

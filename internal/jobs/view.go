@@ -251,14 +251,18 @@ func ListView(v *raftfsm.View, now time.Time) (all []Info) {
 
 func byKey(a, b Info) int { return strings.Compare(a.Key, b.Key) }
 
-// Metrics returns the metrics for the jobs in v, sorted by key. The cost doesn't grow with the
-// number of processes that participate in a job, except for a singleton job that isn't running.
+// Metrics returns the metrics for the jobs in v, sorted by key. It omits jobs that are about to
+// expire (see Info.Expiring). The cost doesn't grow with the number of processes that participate
+// in a job, except for a singleton job that isn't running.
 func Metrics(v *raftfsm.View, now time.Time) (all []metrics.Job) {
 	x := excerpt{view: v}
 	for prefix := range recordPrefixes(v, "") {
 		x.readOutline(prefix)
-		if x.entries.exists() {
-			all = append(all, x.info(now).metrics())
+		if !x.entries.exists() {
+			continue
+		}
+		if info := x.info(now); !info.Expiring {
+			all = append(all, info.metrics())
 		}
 	}
 	slices.SortFunc(all, func(a, b metrics.Job) int { return strings.Compare(a.Key, b.Key) })

@@ -81,7 +81,7 @@ func jobsOf(all []jobs.Info) []diagnose.Job {
 		list[i] = diagnose.Job{
 			Kind: string(j.Kind), Shards: j.Shards, Running: notNull(j.Running), Runs: j.Runs, Since: j.Since, Unattended: !j.HasProcess,
 			Paused: j.Paused, Triggered: j.Triggered, Next: j.Next, LastOK: j.LastOK, Failures: j.Failures, Missed: j.Missed, NeverDue: j.NeverDue,
-			Blocked: j.Blocked, FailedOver: j.Failures > 0 && !j.Failing, Retry: j.Retry, Manual: j.Manual,
+			Blocked: j.Blocked, FailedOver: j.Failures > 0 && !j.Failing, Retry: j.Retry, Manual: j.Manual, Expiring: j.Expiring,
 			Last: diagnose.JobRun{Process: j.Last.Process, Tick: j.Last.Tick, Started: j.Last.Started, Ended: j.Last.Ended, Error: j.Last.Err},
 		}
 		for _, g := range j.Schedules {

@@ -46,6 +46,8 @@ type Job struct {
 	Runs       int       `json:"runs,omitempty"`
 	Since      time.Time `json:"since,omitzero"`       // when the oldest run started
 	Unattended bool      `json:"unattended,omitempty"` // no process is running or awaiting the job
+	// Expiring is set if the job has had no process for so long that it is about to be forgotten.
+	Expiring bool `json:"expiring,omitempty"`
 	// Blocked is set if processes have been waiting for two minutes to run the job, and none is
 	// running it.
 	Blocked   bool      `json:"blocked,omitempty"`
@@ -104,11 +106,11 @@ func (j Job) Result() string {
 // excludes hung runs.
 func (j Job) hasOpenRun() bool { return j.Runs > 0 || len(j.Running) > 0 }
 
-// obeysPause reports whether the job is paused, and has either stopped or still has time to stop. A
-// hung job doesn't count.
-func (j Job) obeysPause() bool {
+// isExempt reports whether the job gets no findings, because it is paused or about to expire. A
+// paused job that hangs isn't exempt.
+func (j Job) isExempt() bool {
 	hangs := j.Runs == 0 && len(j.Running) > 0
-	return j.Paused && !hangs
+	return j.Paused && !hangs || j.Expiring
 }
 
 // hasRunSince reports whether a run of j is in progress, or has started after t.
@@ -136,7 +138,7 @@ type jobCheck struct {
 	describe  func(*Facts, Job) Finding
 }
 
-// jobChecks is ordered by severity, worst first. The checks skip paused jobs, unless they are hung.
+// jobChecks is ordered by severity, worst first. The checks skip exempt jobs (see isExempt).
 var jobChecks = []jobCheck{
 	{JobFailing, "one job is failing", "jobs are failing", Job.IsFailing, (*Facts).failingJob},
 	{JobSchedules, "one job has conflicting schedules", "jobs have conflicting schedules", func(j Job) bool { return len(j.Schedules) > 0 }, (*Facts).schedulesDiffer},
@@ -149,7 +151,7 @@ var jobChecks = []jobCheck{
 
 // worst returns the index of the first check that applies to j, or len(jobChecks).
 func (j *Job) worst() int {
-	if i := slices.IndexFunc(jobChecks, func(c jobCheck) bool { return c.applies(*j) }); i >= 0 && !j.obeysPause() {
+	if i := slices.IndexFunc(jobChecks, func(c jobCheck) bool { return c.applies(*j) }); i >= 0 && !j.isExempt() {
 		return i
 	}
 	return len(jobChecks)
@@ -181,7 +183,7 @@ func (v *Facts) jobs() {
 		return
 	}
 	for _, c := range jobChecks {
-		found := slices.DeleteFunc(slices.Clone(v.Jobs), func(j Job) bool { return j.obeysPause() || !c.applies(j) })
+		found := slices.DeleteFunc(slices.Clone(v.Jobs), func(j Job) bool { return j.isExempt() || !c.applies(j) })
 		short := plural(len(found), c.one, Number(len(found))+" "+c.many)
 		if v.MoreJobs > 0 && len(found) > 0 && v.Jobs[len(v.Jobs)-1].Problem != "" {
 			short = "at least " + short
