@@ -57,6 +57,8 @@ type reporter struct {
 	next  report
 	began time.Time // when the unsent report (r.next) started accumulating calls
 
+	hasStarted bool // this process was able to acquire locks at an earlier report
+
 	route        route
 	sentHoldings wire.Holdings // the held locks last reported to the current leader
 
@@ -94,6 +96,13 @@ func (r *reporter) gather(s Session) {
 		r.began = time.Now()
 	}
 	calls := s.TakeCalls()
+	// A process that is starting has to wait for a leader and for the grace period, so timeouts are
+	// expected and aren't the leader's fault. Other findings report a start that is held up.
+	if !r.hasStarted {
+		calls.All -= calls.NoResponse
+		calls.NoResponse = 0
+		r.hasStarted = r.host.HasSession() && r.bootstrap.Grace.Status().Grants
+	}
 	r.next.Calls.Add(&calls)
 	if h, known := s.Holdings(); known {
 		r.next.Holdings = h
