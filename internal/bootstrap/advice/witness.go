@@ -3,6 +3,7 @@ package advice
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
 	"strings"
 
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
@@ -67,6 +68,9 @@ func (p Process) witnessText() string {
 		}
 		return p.recordedCluster() + ", which seems to have stopped; a process that can vote will take over"
 	case witness.ForContact:
+		if seen := p.Witness.Seen; seen.WriterSharesAddress(p.Witness.Settings.Server) {
+			return SharedAddress(seen.Servers[0])
+		}
 		return p.recordedCluster() + "; this process will join it, or take over if it has stopped; " +
 			"if this persists, check that no other service has this Group, then check Bind, Advertise and Secret, " +
 			"and that the port is open for TCP and UDP"
@@ -79,6 +83,19 @@ func (p Process) recordedCluster() string {
 		return "the witness names this cluster"
 	}
 	return RecordedCluster(p.Witness.Seen.Record)
+}
+
+// SharedAddress explains that this process can't reach the leader in the witness record, because
+// both advertise the same address. Separate groups would hide the problem by creating a cluster for
+// each process, so the message must not suggest them.
+func SharedAddress(leader witness.Server) string {
+	settings := "Advertise"
+	if addr, err := netip.ParseAddrPort(leader.Addr); err == nil && addr.Addr().IsLoopback() {
+		settings = "Bind and Advertise"
+	}
+	return fmt.Sprintf("the witness shows that %q is running and also advertises %s, this process's address, so they cannot reach each other; "+
+		"set %s on every process to an address that the other machines can reach, such as a container's host and published port",
+		leader.Name, leader.Addr, settings)
 }
 
 // AwaitsVerification explains that a process is waiting to see one of its cluster's heartbeats in

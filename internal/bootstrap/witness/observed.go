@@ -81,6 +81,19 @@ func (s ObservedRecord) namesCluster() bool { return !s.Vacant() || s.ShowsClean
 // its cluster.
 func (s ObservedRecord) namesAllServers() bool { return s.Complete && s.Version != "" }
 
+// WriterSharesAddress reports whether the given process has seen a heartbeat from another process
+// that advertises the same address, as containers on different machines may.
+//
+// Only the writer counts, because a heartbeat doesn't prove that the other servers are running. One
+// of them may have died, and the process may have inherited its address.
+func (s ObservedRecord) WriterSharesAddress(own Server) bool {
+	if s.Vacant() || s.Advanced != s.Cluster || len(s.Servers) == 0 {
+		return false
+	}
+	writer := s.Servers[0]
+	return writer.Addr == own.Addr && writer.Name != own.Name
+}
+
 // UnchangedFor returns how long the process has seen the current heartbeat: the time between the
 // first and the latest witness call that returned it.
 func (s ObservedRecord) UnchangedFor() time.Duration { return s.At.Sub(s.UnchangedSince) }

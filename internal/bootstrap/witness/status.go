@@ -28,6 +28,9 @@ type Status struct {
 	// OtherCluster lists the servers of a cluster that is writing heartbeats to the record, but that
 	// this process hasn't joined. It may belong to another service with the same Group.
 	OtherCluster []Server
+	// SharesAddress means that the first server in OtherCluster is running, and advertises the same
+	// address as this process.
+	SharesAddress bool
 }
 
 // Status summarizes f for an operator. failure is the error from the process's own witness calls,
@@ -40,6 +43,7 @@ func (f Facts) Status(failure string, leaseLeft time.Duration) Status {
 	}
 	if f.sharesRecord() {
 		s.OtherCluster = f.Seen.Servers
+		s.SharesAddress = f.Seen.WriterSharesAddress(f.Settings.Server)
 	}
 	follows := f.hasLeader() && !f.Leads
 	switch r := f.Report; {

@@ -28,9 +28,12 @@ func (w *Witness) addIfReady(ctx context.Context, term *leader.Term, clashLog *b
 	c := clusterOf(term.View())
 	seen := w.LastSeen()
 	if c.Clashes(seen) && !seen.HasEnded() && !c.InGracePeriod {
+		remedy := "give each service its own Group, and do not delete the record, which the other cluster needs"
+		if seen.WriterSharesAddress(w.settings().Server) {
+			remedy = advice.SharedAddress(seen.Servers[0])
+		}
 		if clashLog.Allow(time.Now()) {
-			w.cfg.Logger.Warn("another cluster uses the record of the witness, so this one goes on without it; give each service its own Group, "+
-				"and do not delete the record, which the other cluster needs",
+			w.cfg.Logger.Warn("another cluster uses the record of the witness, so this one goes on without it; "+remedy,
 				"reason", advice.RecordedCluster(seen.Record))
 		}
 	}

@@ -75,11 +75,15 @@ func (a bootstrapParts) witness() diagnose.Witness {
 	for _, s := range w.OtherCluster {
 		others = append(others, fmt.Sprintf("%s (%s)", s.Name, s.Addr))
 	}
+	var sharedAddress string
+	if w.SharesAddress {
+		sharedAddress = advice.SharedAddress(w.OtherCluster[0])
+	}
 	return diagnose.Witness{
 		InUse: w.InUse, Timeout: w.Timeout.Seconds(), LastSuccess: w.LastSuccess,
 		LeaseLeft: w.LeaseLeft.Truncate(time.Millisecond).Seconds(), Takeovers: w.Takeovers,
 		Error: fmt.Sprintf("%.*s", maxWitnessError, w.Error),
-		Lease: w.LeaseLength.Seconds(), TakeoverAt: w.TakeoverAt, OtherCluster: others,
+		Lease: w.LeaseLength.Seconds(), TakeoverAt: w.TakeoverAt, OtherCluster: others, SharedAddress: sharedAddress,
 		Risk: a.Witness.Risk(),
 	}
 }

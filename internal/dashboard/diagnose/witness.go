@@ -25,6 +25,9 @@ type Witness struct {
 	TakeoverAt time.Time `json:"takeover_at,omitzero"`
 	// OtherCluster names the servers of another cluster that is using the same witness record.
 	OtherCluster []string `json:"other_cluster,omitempty"`
+	// SharedAddress is set if that cluster's leader advertises the same address as the process whose
+	// view this is. It describes the problem, and how to fix it.
+	SharedAddress string `json:"shared_address,omitempty"`
 	// Risk describes a database setting that can lose writes, and how to fix it.
 	Risk string `json:"risk,omitempty"`
 }
@@ -190,16 +193,27 @@ func (v *Facts) witnessShared() {
 		return
 	}
 	names := " The record names " + advice.Names(v.Witness.OtherCluster) + "."
-	f := Finding{ID: "witness-shared", Help: "Give each service its own Group, and do not delete the record, which the other cluster needs."}
+	short := "another service is using the witness"
+	f := Finding{
+		ID: "witness-shared",
+		Help: "If these processes belong to this service, check Advertise, the secret and the network. " +
+			"Otherwise, give each service its own Group. Do not delete the record, which the other cluster needs.",
+	}
+	if shared := v.Witness.SharedAddress; shared != "" {
+		short = "another cluster has the same address"
+		f.Help = sentence(shared)
+		if strings.Contains(v.Advice, shared) { // the "no-majority" finding already shows it
+			f.Help = ""
+		}
+	}
 	switch {
 	case v.Proven:
 		f.Text = "Another cluster is using the witness record, so this one is running without it." + names
-		v.warn("another service is using the witness", f)
+		v.warn(short, f)
 	// A new process sees its own cluster's witness heartbeats shortly before it joins, so only raise
 	// the alarm once the process has been without a leader for a while.
 	case v.lacksLeaderFor(advice.GoneAfter):
 		f.Text = "A cluster is using the witness record, and " + v.From + " cannot join it." + names
-		f.Help += " If these processes belong to this service, check the secret and the network."
 		v.alarm(noLocks, f)
 	}
 }
