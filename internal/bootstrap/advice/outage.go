@@ -145,6 +145,10 @@ func (p Process) nextStep(o Outage) string {
 		return "the missing voters are running again, but with empty data directories; restart them with the old ones; if those are lost for good, " + reform
 	case slices.ContainsFunc(missing, func(m Missing) bool { return m.Mapped }):
 		return "ports are mapped, so a restart does not prove that the old process has stopped; if the missing voters have stopped, " + reform
+	case all(func(m Missing) bool { return m.Restarted && !m.Dead }):
+		return join("the missing voters are running again at new addresses, which does not prove that their old processes have stopped",
+			lastResort(p.WaitedFor, "if they have, stop all processes and start them again, or "+reform+
+				"; to recover automatically in the future, set Witness or DataDir"))
 	case p.witnessDecides() && p.NoSeeds:
 		// Without a seed list, the only known addresses are the old ones in the witness record.
 		return join("start or reconnect the missing voters, with their data directories; if they all have new addresses, set Peers or Discover", ifGone)

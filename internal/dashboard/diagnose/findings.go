@@ -125,11 +125,36 @@ func (v *Facts) offerReform(since time.Time, gone []string) {
 		return
 	}
 	v.Gone = slices.Compact(slices.Sorted(slices.Values(gone)))
+	doubt, check := v.doubtAboutGone(since)
 	v.alarm(noLocks, Finding{
 		ID: "gone", Since: since,
-		Text: fmt.Sprintf("Processes missing since %s may still be running. Reform would treat %s as stopped.", v.clock(since), strings.Join(v.Gone, ", ")),
-		Help: "They may only be disconnected from " + v.From + ", so check their dashboards first. " + v.reformRisk(),
+		Text: doubt + " Reform would treat " + strings.Join(v.Gone, ", ") + " as stopped.",
+		Help: check + " " + v.reformRisk(),
 	})
+}
+
+// doubtAboutGone explains why the processes in v.Gone may not have stopped, and what to check. A
+// process that has restarted is reachable, so the doubt is only about the voter that it replaced.
+func (v *Facts) doubtAboutGone(since time.Time) (doubt, check string) {
+	var restarted, unreachable []string
+	for _, name := range v.Gone {
+		if slices.ContainsFunc(v.Missing, func(m advice.Missing) bool { return m.Name == name && m.Restarted }) {
+			restarted = append(restarted, name)
+		} else {
+			unreachable = append(unreachable, name)
+		}
+	}
+	if len(restarted) == 0 {
+		return "Processes missing since " + v.clock(since) + " may still be running.",
+			"They may only be disconnected from " + v.From + ", so check their dashboards first."
+	}
+	n := len(restarted)
+	doubt = advice.Names(restarted) + " restarted, but the old " + plural(n, "voter of that name", "voters of those names") + " may still exist."
+	check = "Make sure that the old voters are gone for good."
+	if len(unreachable) > 0 {
+		check = advice.Names(unreachable) + " may only be disconnected from " + v.From + ", so check there first. " + check
+	}
+	return doubt, check
 }
 
 func (v *Facts) twoClusters() {

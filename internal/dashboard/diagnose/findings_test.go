@@ -77,6 +77,11 @@ func TestFindings(t *testing.T) {
 				"list every missing process in a file named reform in the DataDir of shop-1, one per line, or pass their names to Cluster.Reform." + risk},
 		"a voter has restarted": {func(v *Facts) { outage(v, 29); v.Missing[0].Restarted = true },
 			none + "14:01:42: shop-3 (10.0.0.3:7950). shop-2 is running again, but without the old data. Held locks expired by 14:01:50, unless they are detached." + nextStep},
+		"one voter has restarted, and one is unreachable": {func(v *Facts) { outage(v, 30); v.Missing[0].Restarted = true },
+			none + "14:01:41: shop-3 (10.0.0.3:7950). shop-2 is running again, but without the old data. " +
+				"Held locks expired by 14:01:49, unless they are detached." + nextStep +
+				"\ngone bad shop-2 restarted, but the old voter of that name may still exist. Reform would treat shop-2, shop-3 as stopped. | " +
+				"shop-3 may only be disconnected from shop-1, so check there first. Make sure that the old voters are gone for good." + risk},
 		"no cluster yet": {func(v *Facts) {
 			v.Proven = false
 			v.LeaderLost = ago(30)
