@@ -11,7 +11,11 @@
 //	if err != nil {
 //		return err
 //	}
-//	defer cluster.Leave(ctx)
+//	defer func() {
+//		ctx, cancel := context.WithTimeout(context.Background(), 25*time.Second)
+//		defer cancel()
+//		cluster.Leave(ctx)
+//	}()
 //	return cluster.Do(ctx, "sku-42", func(ctx context.Context, fence distlock.Fence) error {
 //		return sell(ctx, fence) // ctx is cancelled if the lock is lost
 //	}, distlock.Wait(5*time.Second))

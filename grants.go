@@ -95,8 +95,6 @@ func (c *Cluster) Release(ctx context.Context, h Handle) error {
 //
 // The error matches ErrNotHeld if the lock is no longer held or its holder is being asked to give
 // it up, even by an Adopt that has since failed. It matches ErrInvalid if the lock is not detached.
-// If a voter or standby may be running a version without Extend, the error names it and matches
-// errors.ErrUnsupported.
 //
 // If ctx is done first, the outcome is unknown and you should retry. Use the same d every time you
 // extend a given lock: a timed-out call may still take effect, even after a newer one, and would

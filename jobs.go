@@ -14,43 +14,58 @@ import (
 
 // RunSingleton runs job in one process at a time, and fails over when that process leaves or
 // crashes. This is also known as leader election. Call it with the same key in every process that
-// may run job. A running job stays where it is. It fails over to the newest process, so a rolling
-// update moves it at most twice.
+// may run job.
+//
+// The job runs on the caller's goroutine and should run until its context is cancelled. If it
+// returns early, it is restarted, so use Do for one-off work. If the lock is lost, the next process
+// does not wait for job. To reject late writes, pass job's fencing token (see FenceFrom) to your
+// storage.
 //
 // RunSingleton blocks until ctx is done or Leave is called, waits for job to return, and returns
 // nil. It returns an error only if retrying cannot help: ErrInvalid, ErrLimit, ErrDeadlock or
-// ErrClosed. Each job uses about 2.7 kB of Config.MaxState per process that registers it, so use
-// RunShards for per-tenant work. Beyond 50,000 jobs of all kinds in one process, calls immediately
-// return ErrLimit.
+// ErrClosed.
 //
-// The job runs on the caller's goroutine and should run until its context is cancelled.
-// context.Cause reports why: ErrLeaving, the cause of ctx, Lock.Err if the lock was lost,
-// ErrStaleFence, or an error saying that the job is paused.
+// # Cancellation and failover
 //
-// The next process starts job as soon as this one returns. During Leave, job has until Leave's
-// deadline, and can use context.WithoutCancel(ctx) to finish its work or acquire locks. A job that
-// has not returned two minutes after cancellation shows as failed. No second copy starts while it
-// holds its lock, so restart its process or force-unlock the key.
+// context.Cause reports why the job was cancelled: ErrLeaving, the cause of ctx, Lock.Err if the
+// lock was lost, ErrStaleFence, or an error saying that the job is paused.
 //
-// If the lock is lost, the next process does not wait for job. To reject late writes, pass job's
-// fencing token (see FenceFrom) to your storage. If SQLGuard.Tx or pgxfence's Tx rejects that
-// token, for example after Prune, the run is cancelled and fails, and job restarts with a new
-// token.
+// A running job stays where it is. It fails over to the newest process, so a rolling update moves
+// it at most twice. The next process starts job as soon as this one returns. During Leave, job has
+// until Leave's deadline, and can use context.WithoutCancel(ctx) to finish its work or acquire
+// locks.
+//
+// A job that has not returned two minutes after cancellation shows as failed, until another process
+// starts it. No second copy starts while it holds its lock, so restart its process or force-unlock
+// the key.
+//
+// # Restarts
 //
 // If job returns early, with or without an error, the processes take turns restarting it. The
 // backoff starts at one second and doubles with each early return in the same process, up to one
 // minute. A run that lasts a minute resets it. Errors are logged, and Jobs shows the latest. When
-// job returns, its context is cancelled, to stop any goroutines it started. For one-off work, use
-// Do.
+// job returns, its context is cancelled, to stop any goroutines it started.
+//
+// If SQLGuard.Tx or pgxfence's Tx rejects the job's fencing token, for example after Prune, the run
+// is cancelled and fails, and job restarts with a new token.
+//
+// # Panics and crashes
 //
 // A panic in job propagates to the caller. The key stays locked for ten seconds or, if the process
-// crashes, until its session expires. If a session is lost during a run, the next process waits one
-// second. If further runs die within a minute of starting, it waits 4, 16 and then 60 seconds, so
-// that a faulty job cannot crash every process simultaneously. With a Witness, this backoff
-// survives takeovers. It only begins with a crash that the cluster survives, which requires three
-// voters for an in-memory cluster.
+// crashes, until its session expires.
+//
+// If a session is lost during a run, the next process waits one second. If further runs die within
+// a minute of starting, it waits 4, 16 and then 60 seconds, so that a faulty job cannot crash every
+// process simultaneously. With a Witness, this backoff survives takeovers. It only begins with a
+// crash that the cluster survives, which requires three voters for an in-memory cluster.
+//
+// # Options and limits
 //
 // Options other than Value, Caller and Cooldown return ErrInvalid.
+//
+// Each job uses about 2.7 kB of Config.MaxState per process that registers it, so use RunShards for
+// per-tenant work. Beyond 50,000 jobs of all kinds in one process, calls immediately return
+// ErrLimit.
 func (c *Cluster) RunSingleton(ctx context.Context, key string, job func(ctx context.Context) error, opts ...LockOption) error {
 	request, err := c.jobRequest(nil, key, 0, job != nil, opts)
 	if err != nil {
@@ -60,41 +75,58 @@ func (c *Cluster) RunSingleton(ctx context.Context, key string, job func(ctx con
 }
 
 // RunCron runs job in one process each time s is due. All processes call it with the same key and
-// schedule, and take turns. Blocking, errors, panics and options are as in RunSingleton. RunCron
-// also returns nil when s has no next time, unless s is Manual. The key is locked only during a
-// run, so Do on the same key never overlaps one. If the process that is next in turn crashes while
-// idle, a tick can be delayed by SessionTTL.
+// schedule, and take turns. tick is the scheduled time of the run, in UTC.
+//
+// An interrupted tick can run again, so make job idempotent. A tick can also fail or be missed, so
+// each run should process everything since the last success. Errors are logged and shown by Jobs,
+// and retried only with RetryAfter.
+//
+// RunCron blocks until ctx is done or Leave is called. Its errors, panics and options are as in
+// [Cluster.RunSingleton].
+//
+// # Schedules
 //
 // Call RunCron once per key, and use AnyOf to combine schedules. If the schedules differ, for
 // example because of time.Local, ticks can run twice or not at all. The log and the dashboard name
 // the processes that disagree.
 //
-// tick is the scheduled time of the run, in UTC. No matter how quickly job returns, a finished tick
-// does not run again, provided that clock skew is under ten minutes and the cluster keeps its
-// state. An interrupted tick can, so make job idempotent. Runs overlap only if a lock is lost; see
-// RunSingleton.
+// If s adds a fixed interval to its argument, the first tick is a multiple of that interval, as
+// with Every. RunCron returns nil when s has no next time, unless s is Manual.
+//
+// # Repeated and overlapping runs
+//
+// No matter how quickly job returns, a finished tick does not run again, provided that clock skew
+// is under ten minutes and the cluster keeps its state.
+//
+// Runs overlap only if a lock is lost; see RunSingleton. The key is locked only during a run, so Do
+// on the same key never overlaps one. If a run hangs, force-unlock key so that other processes can
+// run later ticks.
+//
+// # Interrupted runs
+//
+// The job is cancelled as in RunSingleton. If a shutdown or ctx interrupts it, and it returns an
+// error while still holding its lock, the newest process immediately reruns the tick. A rolling
+// update therefore restarts a run at most twice. Otherwise the tick is finished, even if its
+// fencing token was rejected, and only RetryAfter repeats it. A run that crashed is not repeated,
+// because the job may have caused the crash.
+//
+// # Late and missed ticks
+//
+// If the process that is next in turn crashes while idle, a tick can be delayed by SessionTTL.
 //
 // Ticks are missed if a run takes too long, a process crashes, a clock lags by more than the
 // interval, or the cluster loses quorum. RunCron then runs job once, for the latest missed tick, so
-// a job that must not run late should compare tick with the clock. It does not catch up on ticks
-// from before the job was first registered, which can take seconds if thousands start together. Nor
-// does it catch up on ticks that were due while the job was paused or before the cluster lost its
-// state (see PauseJob), or after 30 days without a RunCron call. If s has changed, ticks from
-// before the call are skipped. If s adds a fixed interval to its argument, the first tick is a
-// multiple of that interval, as with Every.
+// a job that must not run late should compare tick with the clock.
+//
+// It does not catch up on ticks from before the job was first registered, which can take seconds if
+// thousands start together. Nor does it catch up on ticks that were due while the job was paused or
+// before the cluster lost its state (see PauseJob), or after 30 days without a RunCron call. If s
+// has changed, ticks from before the call are skipped.
 //
 // If the cluster cannot tell whether a tick ran, it skips the tick and Jobs shows an error. After a
 // takeover, this applies to every tick, retry and trigger that was running at the last Witness
 // heartbeat or has come due since. This requires clock skew to be less than the duration of the
 // takeover, which is at least SessionTTL.
-//
-// The job is cancelled as in RunSingleton. If a shutdown or ctx interrupts it, and it returns an
-// error while still holding its lock, the newest process immediately reruns the tick. A rolling
-// update therefore restarts a run at most twice. Otherwise the tick is finished. Errors, including
-// a rejected fencing token, are logged and shown by Jobs, and retried only with RetryAfter. A run
-// that crashed is not repeated, because the job may have caused the crash. Each run should
-// therefore process everything since the last success. If a run hangs, force-unlock key so that
-// other processes can run later ticks.
 func (c *Cluster) RunCron(ctx context.Context, key string, s Schedule, job func(ctx context.Context, tick time.Time) error, opts ...LockOption) error {
 	request, err := c.jobRequest(checkSchedule(s), key, jobs.MarkerSuffix, job != nil, opts)
 	if err != nil {

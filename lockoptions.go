@@ -48,9 +48,6 @@ func Shared() LockOption { return func(o *lockOptions) { o.shared = true } }
 //
 // Each request is checked against its own n, in FIFO order, so n can change in a rolling update. A
 // lower n is only enforced once every process using the old value has stopped.
-//
-// If a voter or standby runs a release that predates this rule, a different n also returns
-// ErrInvalid.
 func Limit(n int) LockOption {
 	return func(o *lockOptions) {
 		o.limit = n

@@ -140,10 +140,6 @@ func (g SQLGuard) AdmitAll(ctx context.Context, tx SQLTx, keys []string, fence F
 //
 // MySQL must be at least 8.0, and MariaDB 10.6. On both, Prune waits for open transactions that
 // have used a new key, and other transactions with new keys queue behind it.
-//
-// If the table was created without the admitted_at column, or has rows where it is unset, some
-// writers might ignore the floor. In that case Prune first adds a trigger to enforce it. See
-// https://github.com/godistlock/distlock/blob/main/cmd/distlock-convert/README.md#sql-fences.
 func (g SQLGuard) Prune(ctx context.Context, db *sql.DB, olderThan time.Duration) (int64, error) {
 	table, err := g.table()
 	switch {

@@ -15,38 +15,50 @@ import (
 //		config.Witness = distlock.SQLWitness{DB: pool, Dialect: distlock.Postgres}
 //	}
 //
-// An invalid field shuts the Cluster down right after Start. With other mistakes, such as a Dialect
-// that does not match the driver, the process waits and logs the reason.
+// All processes must connect to the same writable database, and a database failover must not lose
+// commits. Otherwise two clusters can grant the same lock (split brain).
 //
 // The table is created on first use. If the database user lacks that privilege, add TableSQL to a
 // migration and grant SELECT, INSERT and UPDATE.
 //
-// All processes must connect to the same writable database, and a database failover must not lose
-// commits. Otherwise two clusters can grant the same lock (split brain). SQLWitness rejects
-// PostgreSQL standbys, MySQL or MariaDB servers with read_only or innodb_read_only (Aurora
-// readers), connections without autocommit, Galera without wsrep_sync_wait=7, and in-memory SQLite.
-// It cannot detect a writable replica, so connect as a user that cannot override read_only. With
-// SQLite, all processes must open the same file on one host, and a process paused mid-write blocks
-// the witness until it resumes or exits.
+// A SQLWitness is safe for concurrent use.
 //
-// With PostgreSQL's synchronous replication, a former primary that keeps running is harmless,
-// because its commits wait for the standby. The witness raises synchronous_commit to "on" for its
-// own writes, and warns if it needs to but cannot call set_config. statement_timeout and
-// pg_terminate_backend are safe too. However, pg_cancel_backend makes a waiting commit report
-// success, and MariaDB's KILL QUERY may do the same. A tool that cancels slow queries must
-// therefore skip the witness's, or terminate them instead.
+// # Configuration errors
 //
-// A semisynchronous MySQL or MariaDB primary falls back to asynchronous commits after
-// rpl_semi_sync_source_timeout (rpl_semi_sync_master_timeout in MariaDB). Swap fails on a primary
-// that has lost its replicas this way, but it cannot tell a restarted former primary from a new
-// one. The log and the dashboard therefore warn if the timeout is under a day or
-// rpl_semi_sync_source_wait_no_replica is off. Set the timeout to 4294967295, which makes every
-// commit wait for a replica, including your application's. Asynchronous replicas trigger no
-// warning, because no server reports whether they might be promoted.
+// An invalid field shuts the Cluster down right after Start. With other mistakes, such as a Dialect
+// that does not match the driver, the process waits and logs the reason.
+//
+// SQLWitness rejects PostgreSQL standbys, MySQL or MariaDB servers with read_only or
+// innodb_read_only (Aurora readers), connections without autocommit, Galera without
+// wsrep_sync_wait=7, and in-memory SQLite. It cannot detect a writable replica, so connect as a
+// user that cannot override read_only.
+//
+// # PostgreSQL replication
+//
+// With synchronous replication, a former primary that keeps running is harmless, because its
+// commits wait for the standby. The witness raises synchronous_commit to "on" for its own writes,
+// and warns if it needs to but cannot call set_config. statement_timeout and pg_terminate_backend
+// are safe too. However, pg_cancel_backend makes a waiting commit report success. A tool that
+// cancels slow queries must therefore skip the witness's, or terminate them instead.
+//
+// # MySQL and MariaDB replication
+//
+// A semisynchronous primary falls back to asynchronous commits after rpl_semi_sync_source_timeout
+// (rpl_semi_sync_master_timeout in MariaDB). Swap fails on a primary that has lost its replicas
+// this way, but it cannot tell a restarted former primary from a new one. The log and the dashboard
+// therefore warn if the timeout is under a day or rpl_semi_sync_source_wait_no_replica is off. Set
+// the timeout to 4294967295, which makes every commit wait for a replica, including your
+// application's. Asynchronous replicas trigger no warning, because no server reports whether they
+// might be promoted.
+//
+// MariaDB's KILL QUERY may make a waiting commit report success, so the rule for pg_cancel_backend
+// applies to it too.
 //
 // A server that is promoted twice without a restart looks like a primary that has lost its
 // replicas, so Swap fails until a replica attaches or you run FLUSH LOCAL STATUS (FLUSH LOCAL
 // GLOBAL STATUS on MariaDB 11.5 and later). Add that statement to your promotion script.
+//
+// # Proxies and multiple hosts
 //
 // A proxy with read/write splitting must route the witness's reads to the primary and must not
 // cache them. They end in FOR UPDATE for ProxySQL and MaxScale, and start with /*NO LOAD BALANCE*/
@@ -54,12 +66,16 @@ import (
 // RDS Proxy may pin the witness's connection, which is harmless.
 //
 // Behind PgBouncer in transaction mode, set binary_parameters=yes for lib/pq. For pgx, set
-// default_query_exec_mode=exec unless PgBouncer tracks prepared statements. If the DSN lists
-// several hosts, set connect_timeout, which is how long the driver waits before trying the next
-// one. The total wait for unreachable hosts must not exceed half of WitnessTimeout or 25 seconds,
-// whichever is less.
+// default_query_exec_mode=exec unless PgBouncer tracks prepared statements.
 //
-// A SQLWitness is safe for concurrent use.
+// If the DSN lists several hosts, set connect_timeout, which is how long the driver waits before
+// trying the next one. The total wait for unreachable hosts must not exceed half of WitnessTimeout
+// or 25 seconds, whichever is less.
+//
+// # SQLite
+//
+// All processes must open the same file on one host. A process that is paused mid-write blocks the
+// witness until it resumes or exits.
 type SQLWitness struct {
 	// DB must be a pool dedicated to the witness. If the application exhausts a shared pool, the
 	// witness fails and logs why, and the cluster stops granting locks until a connection is free.

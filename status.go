@@ -181,8 +181,7 @@ type Holder struct {
 	Caller   string // file and line of the lock call, if it used the Caller option
 
 	// ExpiresIn is the approximate time left on a TTL or Detached lock, excluding any Cooldown. Use it
-	// for display or a Retry-After header. It is zero if unknown: for other locks, or if the leader's
-	// version does not report it.
+	// for display or a Retry-After header. It is zero for other locks.
 	//
 	// For a Detached lock, it reflects every Extend. A TTL is measured from Since, because only the
 	// holder knows when Lock.Extend or Adopt resets it, so ExpiresIn is zero once the initial TTL has
