@@ -41,7 +41,6 @@ var (
 	tx *sql.Tx
 	dsn                string
 	order func(distlock.Locker) http.Handler
-	admins             interface{ Verify(name, password string) bool }
 	work, sendMail     func(context.Context) error
 	report             func(context.Context, time.Time) error
 	sell               func(context.Context, *sql.Tx, string) error
