@@ -51,6 +51,5 @@
 // memberlist main loops never wait for it.
 //
 // Anything above debug level is meant for the on-call engineer. NewRaftLog decides which Raft
-// messages qualify. LogLimiter and KeyedLogLimiter keep persistent conditions from flooding the
-// log.
+// messages qualify. LogLimiter keeps persistent conditions from flooding the log.
 package base

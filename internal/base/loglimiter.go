@@ -2,6 +2,7 @@ package base
 
 import (
 	"maps"
+	"strings"
 	"sync"
 	"time"
 )
@@ -12,58 +13,76 @@ const (
 	lastRepeat  = 10 * time.Minute // at this interval, a long outage logs six lines per hour
 )
 
-// LogLimiter rate-limits the log message for a persistent condition. It allows a repeat after 30
-// seconds, and doubles the interval each time, up to ten minutes. The zero value allows the first
-// message immediately. It is not safe for concurrent use.
+const (
+	maxConditions = 64 // how many conditions a LogLimiter tracks
+	// activeFor is how long after its last occurrence a condition keeps its place in a full
+	// LogLimiter. It is short, so that a burst of conditions doesn't suppress later ones for long.
+	activeFor = 2 * time.Minute
+)
+
+// LogLimiter rate-limits the log messages for persistent conditions. For each condition, it allows
+// the first message immediately and a repeat after 30 seconds, and then doubles the interval each
+// time, up to ten minutes.
+//
+// While 64 conditions are active, it suppresses any others, because a key may contain an address
+// and an unauthenticated peer can have many. Use a separate limiter for such keys, so that they
+// can't crowd out important messages.
+//
+// The zero value is ready to use and safe for concurrent use.
 type LogLimiter struct {
-	last time.Time
-	wait time.Duration // how long after the last message the next one is allowed
+	mu         sync.Mutex // guards conditions
+	conditions map[string]*condition
 }
 
-// Allow reports whether the message should be logged now. If so, it counts the message as logged.
-func (r *LogLimiter) Allow(now time.Time) bool {
-	since := now.Sub(r.last)
-	if since < r.wait {
-		return false
-	}
-	conditionIsNew := r.wait == 0 || since > 2*lastRepeat
-	if conditionIsNew {
-		r.wait = firstRepeat
-	} else {
-		r.wait = min(2*r.wait, lastRepeat)
-	}
-	r.last = now
-	return true
-}
-
-const maxRepeatKeys = 64
-
-// KeyedLogLimiter rate-limits the log messages for many conditions, allowing one per key every
-// ReminderInterval. At most 64 keys are logged per minute, because a key may contain an address and
-// an unauthenticated peer can have many. Use a separate limiter for such keys, so that they can't
-// crowd out important messages. The zero value is ready to use and safe for concurrent use.
-type KeyedLogLimiter struct {
-	mu   sync.Mutex // guards last
-	last map[string]time.Time
-}
-
-// Allow reports whether the message for the given key should be logged now. If so, it counts the
-// message as logged.
-func (r *KeyedLogLimiter) Allow(now time.Time, key string) bool {
+// Allow reports whether the message for a condition should be logged now. If so, it counts the
+// message as logged. The key identifies the condition, for example by a host and a reason. A
+// limiter for a single condition needs none.
+func (r *LogLimiter) Allow(now time.Time, key ...string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if at, ok := r.last[key]; ok && now.Sub(at) < ReminderInterval {
+	c := r.trackLocked(now, strings.Join(key, " "))
+	return c != nil && c.allow(now)
+}
+
+// trackLocked returns the condition with the given key, or nil if there is no room for it.
+func (r *LogLimiter) trackLocked(now time.Time, key string) *condition {
+	if c, known := r.conditions[key]; known {
+		return c
+	}
+	if len(r.conditions) == maxConditions {
+		maps.DeleteFunc(r.conditions, func(_ string, c *condition) bool { return now.Sub(c.occurred) >= activeFor })
+	}
+	if len(r.conditions) == maxConditions {
+		return nil
+	}
+	if r.conditions == nil {
+		r.conditions = map[string]*condition{}
+	}
+	c := new(condition)
+	r.conditions[key] = c
+	return c
+}
+
+// condition is the backoff state of one message.
+type condition struct {
+	occurred time.Time // when the condition last occurred, whether or not that was logged
+	logged   time.Time
+	wait     time.Duration // how long after the last message the next one is allowed
+}
+
+// allow records an occurrence, and reports whether it should be logged.
+func (c *condition) allow(now time.Time) bool {
+	c.occurred = now
+	since := now.Sub(c.logged)
+	if since < c.wait {
 		return false
 	}
-	// Keep each key for two intervals, so that it is still in the map when its next message is due.
-	// Otherwise new keys could fill the map and suppress the messages for a persistent condition.
-	maps.DeleteFunc(r.last, func(_ string, at time.Time) bool { return now.Sub(at) >= 2*ReminderInterval })
-	if _, known := r.last[key]; !known && len(r.last) >= maxRepeatKeys {
-		return false
+	isNew := c.wait == 0 || since > 2*lastRepeat
+	if isNew {
+		c.wait = firstRepeat
+	} else {
+		c.wait = min(2*c.wait, lastRepeat)
 	}
-	if r.last == nil {
-		r.last = map[string]time.Time{}
-	}
-	r.last[key] = now
+	c.logged = now
 	return true
 }

@@ -2,6 +2,7 @@ package base
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 )
@@ -29,27 +30,46 @@ func TestRepeats(t *testing.T) {
 	}
 }
 
-func TestEachKeyIsDueOnceAMinute(t *testing.T) {
-	var r KeyedLogLimiter
+func TestEachKeyBacksOffOnItsOwn(t *testing.T) {
+	var r LogLimiter
 	start := time.Unix(1e9, 0)
-	for _, c := range []struct {
-		after time.Duration
-		key   string
-		want  bool
-	}{
-		{0, "a", true}, {0, "a", false}, {time.Second, "b", true}, {time.Minute - 1, "a", false},
-		{time.Minute, "a", true}, {time.Minute, "b", false}, {time.Minute + time.Second, "b", true},
-		{2*time.Minute - 1, "a", false}, {2 * time.Minute, "a", true},
-	} {
-		if got := r.Allow(start.Add(c.after), c.key); got != c.want {
-			t.Errorf("%q after %s: due is %v", c.key, c.after, got)
+	got := map[string][]int{}
+	for second := range 3000 {
+		for key, begins := range map[string]int{"early": 0, "late": 1000} {
+			if second >= begins && r.Allow(start.Add(time.Duration(second)*time.Second), key) {
+				got[key] = append(got[key], second)
+			}
 		}
+	}
+	for key, want := range map[string][]int{
+		"early": {0, 30, 90, 210, 450, 930, 1530, 2130, 2730},
+		"late":  {1000, 1030, 1090, 1210, 1450, 1930, 2530},
+	} {
+		if !slices.Equal(got[key], want) {
+			t.Errorf("%q is logged at the seconds %v, want %v", key, got[key], want)
+		}
+	}
+}
+
+// A condition that recurs only every few minutes, such as a slow scrape, backs off too.
+func TestRareConditionBacksOff(t *testing.T) {
+	var r LogLimiter
+	start := time.Unix(1e9, 0)
+	lines := 0
+	for d := time.Duration(0); d < 2*time.Hour; d += 5 * time.Minute {
+		r.Allow(start.Add(d), fmt.Sprint("other ", d))
+		if r.Allow(start.Add(d), "scrape") && d >= time.Hour {
+			lines++
+		}
+	}
+	if lines != 6 {
+		t.Errorf("got %d lines in the second hour, want 6", lines)
 	}
 }
 
 // A peer with many addresses, such as those of an IPv6 network, fills neither log nor memory.
 func TestManyKeysDoNotFloodTheLog(t *testing.T) {
-	var r KeyedLogLimiter
+	var r LogLimiter
 	now := time.Unix(1e9, 0)
 	lines := 0
 	for i := range 5000 {
@@ -57,10 +77,10 @@ func TestManyKeysDoNotFloodTheLog(t *testing.T) {
 			lines++
 		}
 	}
-	if lines != maxRepeatKeys || len(r.last) != maxRepeatKeys {
-		t.Errorf("%d lines and %d keys, want %d of both", lines, len(r.last), maxRepeatKeys)
+	if lines != maxConditions || len(r.conditions) != maxConditions {
+		t.Errorf("%d lines and %d keys, want %d of both", lines, len(r.conditions), maxConditions)
 	}
-	if !r.Allow(now.Add(2*time.Minute), "new") || len(r.last) != 1 {
-		t.Errorf("two minutes later: %d keys, want only the new one", len(r.last))
+	if !r.Allow(now.Add(2*time.Minute), "new") || len(r.conditions) != 1 {
+		t.Errorf("two minutes later: %d keys, want only the new one", len(r.conditions))
 	}
 }

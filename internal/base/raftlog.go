@@ -14,8 +14,8 @@ import (
 )
 
 // NewRaftLog returns the logger for Raft. Raft warns about routine events such as elections, so we
-// log its messages at debug level. Its errors become warnings, each at most once a minute, except
-// for two kinds that stay at debug level:
+// log its messages at debug level. Its errors become rate-limited warnings, except for two kinds
+// that stay at debug level:
 //
 //   - Routine errors, such as a failed call to another server. This library reports missing servers
 //     itself.
@@ -43,7 +43,7 @@ const raftAdvice = "; if this persists, check the DataDir disk promptly, since i
 type raftSink struct {
 	to      slog.Handler
 	known   []error
-	repeats KeyedLogLimiter // keyed by message text, which is constant in Raft's log calls
+	repeats LogLimiter // keyed by message text, which is constant in Raft's log calls
 }
 
 // Accept implements hclog.SinkAdapter. It formats nothing at a disabled level.

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// TestRaftLevels: Raft's own warnings are for debugging. An error is one warning a minute, unless
+// TestRaftLevels: Raft's own warnings are for debugging. An error is a rate-limited warning, unless
 // it is about a call to another server.
 func TestRaftLevels(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -29,11 +29,11 @@ func TestRaftLevels(t *testing.T) {
 		if got := out(); got != "" {
 			t.Errorf("logged: %s", got)
 		}
-		for range 120 { // two minutes
+		for range 200 { // logged after 0, 30 and 90 s
 			l.With("a", 1).Error("failed to take snapshot", "error", "no space")
 			time.Sleep(time.Second)
 		}
-		if got, want := out(), strings.Repeat("level=WARN msg=\"raft: failed to take snapshot"+raftAdvice+"\" a=1 error=\"no space\"\n", 2); got != want {
+		if got, want := out(), strings.Repeat("level=WARN msg=\"raft: failed to take snapshot"+raftAdvice+"\" a=1 error=\"no space\"\n", 3); got != want {
 			t.Errorf("logged %q, want %q", got, want)
 		}
 		sl, out = capture(slog.LevelDebug)

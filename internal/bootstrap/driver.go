@@ -62,6 +62,8 @@ type Driver struct {
 	events  chan protocol.Input                 // events waiting for the loop
 	calls   chan func()                         // functions passed to onLoop
 
+	warnings base.LogLimiter // rate-limits the warnings about persistent conditions, by cause
+
 	machine      *protocol.Machine
 	clock        base.Clock
 	sender       sender // who sent the last bootstrap message
@@ -83,19 +85,19 @@ type Driver struct {
 	votersComparedIn  wire.UUID // the last cluster whose voter count we compared with ours
 
 	// State for running the local Raft replica (driver_raft.go).
-	replica            *replica.Replica     // nil while this process runs no Raft
-	memory             *replica.Memory      // in-memory Raft storage; unused with a DataDir
-	wroteConfiguration bool                 // we bootstrapped the replica's first Raft configuration
-	ledAt              time.Time            // when the replica started or last had a leader
-	startRequests      uint64               // number of requests from the leader to start Raft
-	checkingRole       bool                 // a checkRole request is in flight
-	roleReplies        chan roleReply       // delivers the leader's response to checkRole
-	startFailureLog    base.KeyedLogLimiter // rate-limits the warning that Raft failed to start
+	replica            *replica.Replica // nil while this process runs no Raft
+	memory             *replica.Memory  // in-memory Raft storage; unused with a DataDir
+	wroteConfiguration bool             // we bootstrapped the replica's first Raft configuration
+	ledAt              time.Time        // when the replica started or last had a leader
+	startRequests      uint64           // number of requests from the leader to start Raft
+	checkingRole       bool             // a checkRole request is in flight
+	roleReplies        chan roleReply   // delivers the leader's response to checkRole
+	startFailureLog    base.LogLimiter  // rate-limits the warning that Raft failed to start
 
 	// State for recovering from a loss of quorum (recovery.go and reform.go).
 	recovery      recoveryState
-	staleJoiners  *staleJoiners        // processes to notify of a termination; may be nil
-	reformFileLog base.KeyedLogLimiter // rate-limits the unreadable "reform" file warning
+	staleJoiners  *staleJoiners   // processes to notify of a termination; may be nil
+	reformFileLog base.LogLimiter // rate-limits the unreadable "reform" file warning
 }
 
 func newDriver(e env, n Node, p Parts) *Driver {
@@ -410,13 +412,15 @@ func (dr *Driver) do(a protocol.Action) error {
 	case protocol.Join:
 		return dr.join(a)
 	case protocol.Log:
-		if a.Warn {
+		if a.Warn && dr.warnings.Allow(time.Now(), "protocol") {
 			dr.cfg.Logger.Warn(a.Text)
 		} else {
 			dr.cfg.Logger.Debug(a.Text)
 		}
 	case protocol.WarnOfWait:
-		dr.cfg.Logger.Warn(advice.NotOpen(a.Wait))
+		if dr.warnings.Allow(time.Now(), "wait") {
+			dr.cfg.Logger.Warn(advice.NotOpen(a.Wait))
+		}
 	}
 	return nil
 }

@@ -161,9 +161,11 @@ func (dr *Driver) checkDuplicate() {
 			dr.host.Fail(duplicateError(dr.cfg.Dir, m))
 			return
 		}
-		dr.cfg.Logger.Error("another process uses a copy of DataDir: it should stop automatically; if it does not, stop it; "+
-			"restart that process only with an empty directory",
-			"member", m.Name, "addr", m.Addr)
+		if dr.warnings.Allow(time.Now(), "duplicate", m.Addr) {
+			dr.cfg.Logger.Error("another process uses a copy of DataDir: it should stop automatically; if it does not, stop it; "+
+				"restart that process only with an empty directory",
+				"member", m.Name, "addr", m.Addr)
+		}
 	})
 }
 

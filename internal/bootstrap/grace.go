@@ -52,8 +52,8 @@ type Grace struct {
 	witness      *witnessio.Witness
 	grants       *grantsReport
 
-	resolving     atomic.Bool          // a split-brain resolution is in progress
-	splitBrainLog base.KeyedLogLimiter // rate-limits split-brain messages per foreign cluster
+	resolving     atomic.Bool     // a split-brain resolution is in progress
+	splitBrainLog base.LogLimiter // rate-limits split-brain messages per foreign cluster
 }
 
 // leadership holds the state of one call to Lead.

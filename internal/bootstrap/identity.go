@@ -4,7 +4,6 @@ import (
 	"maps"
 	"time"
 
-	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/internal/wire"
@@ -13,6 +12,9 @@ import (
 // storeEvery is the minimum interval between writes of the peers' addresses to the identity file.
 // Each write blocks the driver loop, and a rollout changes many addresses.
 const storeEvery = 5 * time.Second
+
+// storeBackoff is the extra delay after a failed write, because a failing disk is often slow too.
+const storeBackoff = time.Minute
 
 // restoreIdentity loads the stored identity or creates a new server ID.
 //
@@ -79,9 +81,11 @@ func (dr *Driver) storeAddresses() {
 	ident.Peers = known
 	dr.storedAt = time.Now()
 	if err := dr.store(ident); err != nil { // not fatal: the previous file is still there
-		dr.cfg.Logger.Warn("the addresses of the other servers cannot be stored; this process will retry; "+
-			"if this persists, check that DataDir is writable and has free space", "error", err)
-		dr.storedAt = time.Now().Add(base.ReminderInterval)
+		if dr.warnings.Allow(time.Now(), "addresses") {
+			dr.cfg.Logger.Warn("the addresses of the other servers cannot be stored; this process will retry; "+
+				"if this persists, check that DataDir is writable and has free space", "error", err)
+		}
+		dr.storedAt = time.Now().Add(storeBackoff)
 	}
 }
 

@@ -59,8 +59,8 @@ func TestVirtualKeysAreRolledOver(t *testing.T) {
 	}
 }
 
-// Processes without a common key do not list each other. Both log the reason, once a minute at any
-// packet rate.
+// Processes without a common key do not list each other. Both log the reason, but not for every
+// packet.
 func TestVirtualPeersWithOtherSecretsAreRejected(t *testing.T) {
 	for name, c := range map[string]struct {
 		keys [2][][]byte

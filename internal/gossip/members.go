@@ -75,7 +75,7 @@ var (
 // own lock, so table must never call memberlist.
 type table struct {
 	log     *slog.Logger
-	repeats base.KeyedLogLimiter
+	repeats base.LogLimiter
 	stored  wire.UUID // saved server ID that this process may reuse; see Config.Stored
 	probes  probeCounts
 

@@ -12,11 +12,11 @@ import (
 	"github.com/godistlock/distlock/internal/gossip/filter"
 )
 
-// A process with a wrong setting is logged once a minute. Anyone can forge the source address of a
+// A process with a wrong setting is logged with backoff. Anyone can forge the source address of a
 // packet, so noise that begins later must not take the place of that line.
 func TestLaterNoiseDoesNotSilenceARejectedPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const minutes = 5
+		const minutes, want = 20, 6 // lines after 0, 0.5, 1.5, 3.5, 7.5 and 15.5 minutes
 		var log bytes.Buffer
 		tr := &transport{log: slog.New(slog.NewTextHandler(&log, nil))}
 		peer := &net.UDPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 7950}
@@ -28,8 +28,8 @@ func TestLaterNoiseDoesNotSilenceARejectedPeer(t *testing.T) {
 				tr.reject("packet", forged, &filter.Rejection{Reason: filter.Malformed})
 			}
 		}
-		if got := strings.Count(log.String(), "addr="+peer.String()); got != minutes {
-			t.Errorf("the peer has %d lines in %d minutes, want one a minute", got, minutes)
+		if got := strings.Count(log.String(), "addr="+peer.String()); got != want {
+			t.Errorf("the peer has %d lines in %d minutes, want %d", got, minutes, want)
 		}
 	})
 }

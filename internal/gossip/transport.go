@@ -53,7 +53,7 @@ type transport struct {
 	streams    chan net.Conn
 	pings      pings
 	cachedList atomic.Pointer[cachedMemberList] // nil except in a large cluster
-	repeats    base.KeyedLogLimiter             // rate-limits warnings, by host and reason
+	repeats    base.LogLimiter                  // rate-limits warnings, by host and reason
 	wg         base.WaitGroup                   // tracks the packet reader and acceptLoop
 	once       sync.Once
 

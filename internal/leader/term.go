@@ -65,7 +65,7 @@ type Term struct {
 	IsJobRequest   func(*raftfsm.View, *wire.Op) bool
 	limitCache     limitCache
 	jobShare       jobShare
-	memoryWarnings base.KeyedLogLimiter // rate-limits the warnings in memory.go
+	memoryWarnings base.LogLimiter // rate-limits the warnings in memory.go
 
 	Began    time.Time
 	once     sync.Once

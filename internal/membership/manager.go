@@ -40,7 +40,7 @@ type Manager struct {
 
 	delayMeter delayMeter
 
-	blockerLog base.KeyedLogLimiter // rate-limits the warning in ServersCanRead
+	blockerLog base.LogLimiter // rate-limits the warning in ServersCanRead
 
 	stopping atomic.Bool // BeginStop was called
 	leaving  atomic.Bool // BeginLeave was called

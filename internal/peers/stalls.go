@@ -7,13 +7,15 @@ import (
 	"os"
 	"time"
 
-	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
 // A network with a misconfigured MTU passes the small packets that open a connection, but drops the
 // large ones that follow. Gossip is the best place to detect this, because a process exchanges
 // member lists no matter what state it is in.
+
+// stallMemory is how long a stall is reported. It spans several exchanges of member lists.
+const stallMemory = time.Minute
 
 // DialGossip opens a gossip stream to whichever server is at addr, and records whether it stalls.
 func (ps *Peers) DialGossip(ctx context.Context, addr string) (net.Conn, wire.Welcome, error) {
@@ -31,7 +33,7 @@ func (ps *Peers) DialGossip(ctx context.Context, addr string) (net.Conn, wire.We
 // StreamsStall reports whether a machine recently accepted a connection and then didn't respond.
 func (ps *Peers) StreamsStall() bool {
 	at := ps.stalledAt.Load()
-	return at != nil && time.Since(*at) < base.ReminderInterval
+	return at != nil && time.Since(*at) < stallMemory
 }
 
 func (ps *Peers) noteIfStalled(err error) {

@@ -116,8 +116,8 @@ type Manager struct {
 	lostLocks lossCounts
 	tally     tally
 
-	overtakenLog base.LogLimiter      // rate-limits warnings about rejected fencing tokens
-	overrunLog   base.KeyedLogLimiter // rate-limits warnings about work that outlasted its lock
+	overtakenLog base.LogLimiter // rate-limits warnings about rejected fencing tokens
+	overrunLog   base.LogLimiter // rate-limits warnings about work that outlasted its lock
 
 	refused error // why new requests are refused; nil while they are accepted
 	gone    bool  // the Manager is closed, and the leader has removed its session

@@ -182,10 +182,11 @@ type (
 	// Log is a message for the application's logger.
 	Log struct {
 		Text string
-		Warn bool
+		Warn bool // a warning recurs while its cause lasts, so the driver rate-limits it
 	}
 
-	// WarnOfWait requests a log warning that the cluster has been leaderless for a long time.
+	// WarnOfWait requests a log warning that the cluster has been leaderless for a long time. It
+	// recurs while that lasts, so the driver rate-limits it.
 	WarnOfWait struct{ Wait JoinStatus }
 )
 

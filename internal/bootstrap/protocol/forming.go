@@ -192,7 +192,7 @@ func (m *Machine) announce() {
 		m.send(p.Instance, wire.Bootstrap{Kind: wire.BootstrapBegun, Cluster: m.s.Cluster, Spec: m.s.Spec})
 	}
 	if leaderless && m.now-b.at >= 2*m.t.GiveUp {
-		m.remind(&m.warnedOfWait, WarnOfWait{Wait: m.waitForming()})
+		m.act(WarnOfWait{Wait: m.waitForming()})
 	}
 }
 

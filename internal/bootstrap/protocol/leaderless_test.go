@@ -10,7 +10,6 @@ import (
 func TestWarnsOnlyOfALongWaitForALeader(t *testing.T) {
 	m, _ := bound3(t)
 	dueAt[WarnOfWait](t, m, 2*m.t.GiveUp)
-	dueAt[WarnOfWait](t, m, 2*m.t.GiveUp+remindEvery)
 
 	m, x := bound3(t)
 	m.Step(0, RaftStatus{Cluster: x.Cluster, Leader: true, Leading: true})

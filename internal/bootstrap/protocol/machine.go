@@ -94,8 +94,6 @@ type Machine struct {
 	survivor  bool                        // this process once belonged to a formed cluster
 	backoff   map[wire.UUID]time.Duration // when each instance's invitation backoff ends
 
-	warnedOfWait, warnedOfConfig reminder
-
 	differs   string // describes the last Config mismatch with a peer
 	differsAt time.Duration
 
@@ -279,24 +277,13 @@ func (m *Machine) send(to wire.UUID, msg wire.Bootstrap) { m.act(Send{To: to, Me
 
 func (m *Machine) log(format string, args ...any) { m.act(Log{Text: fmt.Sprintf(format, args...)}) }
 
-// remindEvery is the minimum interval between warnings with the same cause.
-const remindEvery = time.Minute
-
-// reminder rate-limits the warnings for one cause.
-type reminder struct{ next time.Duration }
-
-// remind emits a warning, at most once per remindEvery for each reminder.
-func (m *Machine) remind(r *reminder, warning Action) {
-	if m.now >= r.next {
-		r.next = m.now + remindEvery
-		m.act(warning)
-	}
-}
+// mismatchReportedFor is how long Wait reports a Config mismatch after its last occurrence.
+const mismatchReportedFor = time.Minute
 
 // recordMismatch records and logs that a peer's Config differs from ours, as described by text.
 func (m *Machine) recordMismatch(text string) {
 	m.differs, m.differsAt = text, m.now
-	m.remind(&m.warnedOfConfig, Log{Text: "Config differs: " + text, Warn: true})
+	m.act(Log{Text: "Config differs: " + text, Warn: true})
 }
 
 // onView stores the other live processes in v, sorted by name and deduplicated by instance.

@@ -56,11 +56,11 @@ func TestInviterReportsTheReasonOfARefusalForAWhile(t *testing.T) {
 	if l := find[Log](t, m.Step(ms, Received{process("c"), refusal})); !l.Warn || !strings.Contains(l.Text, refusal.Text) {
 		t.Errorf("logged %+v", l)
 	}
-	m.Step(ms+remindEvery-1, Tick{})
+	m.Step(ms+mismatchReportedFor-1, Tick{})
 	if got := m.Wait().Difference; got != refusal.Text {
 		t.Errorf("a recent difference is reported as %q", got)
 	}
-	m.Step(ms+remindEvery, Tick{})
+	m.Step(ms+mismatchReportedFor, Tick{})
 	if got := m.Wait().Difference; got != "" {
 		t.Errorf("an old difference is reported as %q", got)
 	}

@@ -102,7 +102,7 @@ func (m *Machine) Wait() (w JoinStatus) {
 	default:
 		w = m.waitForming()
 	}
-	if m.now-m.differsAt < remindEvery {
+	if m.now-m.differsAt < mismatchReportedFor {
 		w.Difference = m.differs
 	}
 	return w

@@ -14,7 +14,7 @@
 //   - Config.Admit checks the group and the cluster, and the Mux compares the Hello with the
 //     certificate.
 //
-// If an operator can fix the cause of a refusal, both sides log it once a minute and list it in
+// If an operator can fix the cause of a refusal, both sides log it with backoff and list it in
 // RejectedPeers along with the senders of rejected gossip. If only one side uses TLS, the refusal
 // is sent in plaintext.
 //

@@ -77,8 +77,8 @@ type Config struct {
 type Mux struct {
 	cfg     Config
 	log     *slog.Logger
-	repeats base.KeyedLogLimiter // rate-limits log messages per host and reason
-	ctx     context.Context      // cancelled by Close, which aborts dials in progress
+	repeats base.LogLimiter // rate-limits log messages per host and reason
+	ctx     context.Context // cancelled by Close, which aborts dials in progress
 	cancel  context.CancelFunc
 	// wg tracks the accept loop and incoming handshakes. Close waits for them.
 	wg base.WaitGroup
@@ -342,7 +342,7 @@ func (m *Mux) mustPause() bool {
 // shouldLog rate-limits log messages. It reports whether one about host and reason may be logged
 // now.
 func (m *Mux) shouldLog(host, reason string) bool {
-	return m.repeats.Allow(time.Now(), host+" "+reason)
+	return m.repeats.Allow(time.Now(), host, reason)
 }
 
 // pause waits for d, or until Close.

@@ -1,0 +1,41 @@
+package bootstrap
+
+import (
+	"log/slog"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/godistlock/distlock/internal/bootstrap/protocol"
+	"github.com/godistlock/distlock/internal/wire"
+)
+
+func TestWarningsAboutLastingConditionsBackOff(t *testing.T) {
+	for name, occur := range map[string]func(*Driver){
+		"a peer's Config differs": func(dr *Driver) { dr.do(protocol.Log{Text: "Config differs", Warn: true}) },
+		"the cluster cannot form": func(dr *Driver) { dr.do(protocol.WarnOfWait{}) },
+		"DataDir is not writable": (*Driver).storeAddresses,
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var log strings.Builder
+				dr := bareDriver(Config{Name: "m", Dir: filepath.Join(t.TempDir(), "gone")})
+				dr.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+				dr.stored.Server = wire.NewUUID()
+				const hour = int(time.Hour / time.Second)
+				for second := range 2 * hour {
+					if second == hour {
+						log.Reset()
+					}
+					occur(dr)
+					time.Sleep(time.Second)
+				}
+				if got := strings.Count(log.String(), "level=WARN"); got < 5 || got > 6 {
+					t.Errorf("got %d warnings in the second hour, want 5 or 6", got)
+				}
+			})
+		})
+	}
+}
