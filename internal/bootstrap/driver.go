@@ -3,6 +3,7 @@ package bootstrap
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -228,6 +229,7 @@ func (dr *Driver) tick() time.Duration {
 	dr.checkDuplicate()
 	dr.ttl.warnOfDifference()
 	dr.compareVoters()
+	dr.ageAddresses()
 	dr.peers.NoteAddresses()
 	dr.ttl.updateLongest()
 	dr.storeAddresses()
@@ -239,6 +241,22 @@ func (dr *Driver) tick() time.Duration {
 		interval = recoverEvery
 	}
 	return time.Until(base.NextTick(interval))
+}
+
+// ageAddresses counts one tick toward forgetting the addresses of departed servers, provided that
+// this process has a leader and its cluster uses the witness. The record then rules out a second
+// cluster, and names the servers if the leader is lost again. Without a witness, an old address may
+// be the only link to the other half of a split brain.
+//
+// A process that runs no Raft doesn't know the configuration, so it may forget a voter that is
+// down. It then knows as much as a process that started after that voter failed.
+func (dr *Driver) ageAddresses() {
+	if !dr.witness.IsConfigured() {
+		return
+	}
+	if f := dr.witness.Facts(); f.Witnessed && f.LeaderLost.IsZero() {
+		dr.peers.AgeAddresses(idleTick, func(server wire.UUID) bool { return slices.Contains(f.Configuration, server) })
+	}
 }
 
 // Resumed returns a channel that is closed once the driver has restored its state and opened the

@@ -3,10 +3,17 @@ package peers
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/wire"
 )
+
+// forgetAfter is how long a healthy cluster keeps the address of a server that has departed. It
+// outlasts a restart, after which the server may need to be found there. Beyond that, the address
+// is more likely to belong to another service, and both sides would report each dial as a rejected
+// peer.
+const forgetAfter = 10 * time.Minute
 
 // addressBook remembers each server's last known address, for use after a restart or whenever
 // gossip doesn't know the server. When it is full, it evicts the least recently updated entry.
@@ -21,6 +28,8 @@ type addressEntry struct {
 	// the lowest value is evicted first.
 	at         uint64
 	reassigned bool // another service now has the address; see MarkReassigned
+	// absentFor is how long no live member has had the address; see AgeAddresses.
+	absentFor time.Duration
 }
 
 // learn records a server's address and name. An empty name doesn't overwrite a known one.
@@ -51,6 +60,21 @@ func (b *addressBook) setName(server wire.UUID, name string) {
 	if p, ok := b.entries[server]; ok {
 		p.Name = name
 		b.entries[server] = p
+	}
+}
+
+// age adds the elapsed time to each entry whose address no live member has. It deletes those that
+// have reached forgetAfter, unless keep returns true for their server.
+func (b *addressBook) age(elapsed time.Duration, members []gossip.Member, keep func(server wire.UUID) bool) {
+	for server, e := range b.entries {
+		e.absentFor += elapsed
+		if slices.ContainsFunc(members, func(m gossip.Member) bool { return m.Addr == e.Addr && gossip.IsLive(m) }) {
+			e.absentFor = 0
+		}
+		b.entries[server] = e
+		if e.absentFor >= forgetAfter && !keep(server) {
+			delete(b.entries, server)
+		}
 	}
 }
 
@@ -183,6 +207,20 @@ func (ps *Peers) NoteAddresses() {
 		latest, _ := gossip.LatestInstance(m.Server, members)
 		ps.addrs.learn(m.Server, wire.Peer{Name: latest.Name, Addr: latest.Addr})
 	}
+}
+
+// AgeAddresses counts the elapsed time against the servers that gossip doesn't list as live, and
+// forgets those that have been absent for forgetAfter in total. It never forgets the leader, or a
+// server for which inConfiguration returns true.
+//
+// The caller reports only the time during which absence is evidence of departure. A process that
+// was partitioned or paused for an hour thus still knows where to look for the others.
+func (ps *Peers) AgeAddresses(elapsed time.Duration, inConfiguration func(server wire.UUID) bool) {
+	members := ps.Gossip.Members()
+	leader := ps.ConnectedLeader()
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	ps.addrs.age(elapsed, members, func(server wire.UUID) bool { return server == leader || inConfiguration(server) })
 }
 
 // NameOf returns the name of a server's process, for messages. It falls back to the address, and

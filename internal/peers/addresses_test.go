@@ -103,3 +103,37 @@ func TestAddressesAreBounded(t *testing.T) {
 		t.Errorf("%d addresses would be stored; want a full book with the latest server", len(stored))
 	}
 }
+
+func TestOnlyDepartedServersAreForgotten(t *testing.T) {
+	server := wire.NewUUID()
+	for name, c := range map[string]struct {
+		members         []gossip.Member
+		inConfiguration bool
+		wantKept        bool
+	}{
+		"unknown to gossip":           {},
+		"left":                        {members: []gossip.Member{run(server, "a", gossip.Left, 1)}},
+		"failed":                      {members: []gossip.Member{run(server, "a", gossip.Failed, 1)}},
+		"a client at another address": {members: []gossip.Member{run(server, "b", gossip.Alive, 1)}},
+		"a client":                    {members: []gossip.Member{run(server, "a", gossip.Alive, 1)}, wantKept: true},
+		"suspected":                   {members: []gossip.Member{run(server, "a", gossip.Suspect, 1)}, wantKept: true},
+		"a missing voter":             {inConfiguration: true, wantKept: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var b addressBook
+			keptAfter := func(elapsed time.Duration) bool {
+				b.age(elapsed, c.members, func(wire.UUID) bool { return c.inConfiguration })
+				return len(b.entries) == 1
+			}
+			for range 2 { // learning the address again restarts the ten minutes
+				b.learn(server, wire.Peer{Addr: "a"})
+				if !keptAfter(10*time.Minute - time.Second) {
+					t.Fatal("the address is forgotten within ten minutes, want it kept")
+				}
+			}
+			if got := keptAfter(time.Second); got != c.wantKept {
+				t.Errorf("kept after ten minutes = %t, want %t", got, c.wantKept)
+			}
+		})
+	}
+}
