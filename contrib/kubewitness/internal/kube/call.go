@@ -87,7 +87,8 @@ func (c *call) explain(err error) error {
 	case statusOf(err).Code == http.StatusForbidden:
 		hint = "; check RBAC: the ServiceAccount needs a RoleBinding to a Role that allows " + c.rights
 	case statusOf(err).Code == http.StatusUnauthorized:
-		hint = "; the API server rejected the token"
+		hint = "; the API server rejected the token: if the ServiceAccount was recreated, as some Helm charts do on every upgrade, " +
+			"restart this pod, and keep the ServiceAccount across upgrades"
 	case errors.Is(err, context.DeadlineExceeded) && c.answered.Load() > 0:
 		hint = "; the API server is slow or asked to try again later (status 429 or 5xx)"
 	case errors.Is(err, context.DeadlineExceeded) && c.sent.Load() == 0:
