@@ -74,6 +74,10 @@ func (dr *Driver) logAbandonment(ev protocol.ClusterEnded) {
 		}
 		dr.cfg.Logger.Warn(advice.LogGivenUp(ev), "reason", reason)
 	case dr.session.HasSession() && !dr.membership.Leaving() && dr.grace.Status().Grants:
+		if err := dr.witness.RecentFailure(); err != nil && ev.Expect == 0 { // not a Reform
+			dr.cfg.Logger.Warn(advice.LocksGivenUpAfterWitnessFailure, "error", err)
+			return
+		}
 		dr.cfg.Logger.Warn(advice.LocksGivenUp(ev))
 	}
 }

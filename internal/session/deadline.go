@@ -1,9 +1,7 @@
 package session
 
 import (
-	"context"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -161,13 +159,7 @@ func (m *Manager) loseLocked(why string) {
 	m.previous = lost
 	m.nonce = wire.NewUUID()
 	m.renumberLocked(again)
-	level := slog.LevelWarn
-	if len(locks) == 0 {
-		level = slog.LevelDebug
-	}
-	m.cfg.Logger.Log(context.Background(), level, "session lost: this process was paused or could not reach the leader, so it can no longer rely on its locks; "+
-		"it reconnects automatically; look for overload or a partition, and check any data written without a fencing token",
-		"locks", len(locks), "key", loggedKeysLocked(locks), "reason", why)
+	m.reportLossLocked(locks, why)
 }
 
 // dropSessionLocked forgets the session and its link.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strconv"
 	"strings"
@@ -53,6 +54,32 @@ func (m *Manager) reportOverrunLocked(g *Grant) {
 			"check any data written without a fencing token, and raise the TTL or Detached expiry",
 			"key", loggedKeysLocked([]*Grant{g}), "fence", g.fence)
 	}
+}
+
+// reportLossLocked logs that the session was lost, along with the given locks. It only warns if
+// there were any.
+func (m *Manager) reportLossLocked(locks []*Grant, why string) {
+	level := slog.LevelWarn
+	if len(locks) == 0 {
+		level = slog.LevelDebug
+	}
+	text := "session lost: this process was paused or could not reach the leader, so it can no longer rely on its locks; " +
+		"it reconnects automatically; look for overload or a partition, and check any data written without a fencing token"
+	attrs := []any{"locks", len(locks), "key", loggedKeysLocked(locks), "reason", why}
+	if err := m.witnessFailure(); err != nil {
+		text = "session lost: this process could not renew it after a witness failure, so it can no longer rely on its locks; " +
+			"it reconnects automatically; fix the error, or if it was brief, look for overload or a partition; " +
+			"check any data written without a fencing token"
+		attrs = append(attrs, "error", err)
+	}
+	m.cfg.Logger.Log(context.Background(), level, text, attrs...)
+}
+
+func (m *Manager) witnessFailure() error {
+	if m.cfg.WitnessFailure == nil {
+		return nil
+	}
+	return m.cfg.WitnessFailure()
 }
 
 // reportDetachedLocked logs the application's detached locks, which a closing session leaves

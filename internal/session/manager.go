@@ -42,6 +42,9 @@ type Config struct {
 	// session. The Manager is then unusable and must be closed. Before the first session,
 	// AwaitFirstSession returns the error instead.
 	Failed func(error)
+	// WitnessFailure, if not nil, returns a recent witness failure that could explain a lost session,
+	// or nil. The Manager holds its mutex during the call.
+	WitnessFailure func() error
 	// SendAfter, if not nil, holds back all requests until it is closed, as if there were no leader.
 	// The session is created and renewed regardless.
 	SendAfter <-chan struct{}

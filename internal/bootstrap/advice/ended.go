@@ -14,6 +14,10 @@ func LogGivenUp(ev protocol.ClusterEnded) string {
 const locksAreLost = ": all locks are lost, including detached locks and cooldowns; " +
 	"this process recovers automatically, but check any work that lost its lock"
 
+// LocksGivenUpAfterWitnessFailure replaces LocksGivenUp if the process has recently seen the
+// witness fail.
+const LocksGivenUpAfterWitnessFailure = "the cluster has ended after a witness failure" + locksAreLost
+
 // LocksGivenUp returns the warning for a process with no on-disk log that abandons a cluster that
 // has granted locks.
 func LocksGivenUp(ev protocol.ClusterEnded) string {

@@ -383,6 +383,7 @@ func (w *Witness) storeFailure(c *call, err error, hasEnded bool) (warningDue bo
 		s.cause = err
 	}
 	*field = cmp.Or(s.cause, err)
+	w.lastFailure = seenFailure{err: *field, at: time.Now()}
 	s.seen = s.seen.AfterFailure()
 	s.upToDate = s.upToDate && isOutdated
 	isRepeatDue := s.repeats.Allow(time.Now())

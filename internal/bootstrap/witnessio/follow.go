@@ -157,14 +157,22 @@ func (w *Witness) requestLease(when replyTime) (witness.Report, error) {
 	}
 	w.Lease.Extend(asked, report.Lease)
 	wasUnverified := w.Unverified()
-	w.mu.Lock()
-	w.report = report
-	w.mu.Unlock()
+	w.storeReport(report)
 	if wasUnverified != w.Unverified() {
 		w.node.Announce()
 		w.node.Notify()
 	}
 	return report, nil
+}
+
+// storeReport saves the leader's latest report, and any witness failure that it mentions.
+func (w *Witness) storeReport(report witness.Report) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.report = report
+	if report.Error != "" {
+		w.lastFailure = seenFailure{err: errors.New("the leader reported: " + report.Error), at: time.Now()}
+	}
 }
 
 func (w *Witness) callForReport(when replyTime) (witness.Report, error) {

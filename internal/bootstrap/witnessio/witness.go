@@ -49,6 +49,7 @@ type Witness struct {
 	terminations witness.TerminationReports
 	unused       unusedLog
 	lostWrites   lostWrites
+	lastFailure  seenFailure
 }
 
 // New returns a Witness. It starts no goroutines: the node runs Watch, Follow and Lead. Background
