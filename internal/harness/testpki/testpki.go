@@ -37,6 +37,16 @@ func New(t testing.TB) *Authority {
 	return a
 }
 
+// Renew returns a root Authority with the name and key of the root a, and a new certificate.
+func (a *Authority) Renew(t testing.TB, until time.Time) *Authority {
+	t.Helper()
+	template := *a.cert
+	template.NotAfter = until
+	renewed := &Authority{Pool: x509.NewCertPool(), cert: parse(t, a.sign(t, &template, a.key)), key: a.key}
+	renewed.Pool.AddCert(renewed.cert)
+	return renewed
+}
+
 // Intermediate returns a new authority signed by a. Its Pool is empty.
 func (a *Authority) Intermediate(t testing.TB) *Authority {
 	t.Helper()

@@ -24,6 +24,10 @@ type Expiry struct {
 	Due *x509.Certificate
 
 	Expired bool
+
+	// Uncovered holds the chains that this process presents but its own CAs don't cover. It is empty
+	// unless those CAs are stale; see stale.go.
+	Uncovered []*x509.Certificate
 }
 
 // CanExpire reports whether the certificates come from the user's PKI. Certificates derived from a
@@ -41,7 +45,10 @@ func (c *Credentials) OwnExpiry() Expiry {
 		return Expiry{}
 	}
 	client, _ := p.own() // ignore the error, since every dial already reports it
-	return expiryOf(slices.Concat(p.ownPath(client, asServer), p.ownPath(p.serverCertificate(), asClient)), p.now())
+	server := p.serverCertificate()
+	e := expiryOf(slices.Concat(p.ownPath(client, asServer), p.ownPath(server, asClient)), p.now())
+	e.Uncovered = slices.Concat(p.ownUncovered(client, asServer), p.ownUncovered(server, asClient))
+	return e
 }
 
 func expiryOf(certs []*x509.Certificate, now time.Time) (e Expiry) {

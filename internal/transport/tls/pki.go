@@ -149,7 +149,12 @@ func (p *pki) now() time.Time {
 }
 
 func (p *pki) verify(chain []*x509.Certificate, server bool) ([][]*x509.Certificate, error) {
-	return verifyChain(chain, p.roots(server), p.now(), server)
+	now := p.now()
+	paths, err := verifyChain(chain, p.roots(server), now, server)
+	if err != nil && blamesCAs(err, chain, now) {
+		return nil, &uncoveredError{err, chain}
+	}
+	return paths, err
 }
 
 // verifyChain returns the paths from the leaf, chain[0], to one of the trusted roots. The remaining
