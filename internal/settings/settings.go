@@ -35,6 +35,8 @@ type Settings struct {
 	hostname string     // the host part of the default Name
 	ip       netip.Addr // IP to advertise by default; AwaitAddress replaces a wildcard
 	warnings []string   // warnings about values that work but look mistyped
+
+	givenBind, givenAdvertise string // before their hosts were replaced by IP addresses
 }
 
 // Resolve applies the defaults and validates the result, which is usable only if there are no
@@ -49,6 +51,7 @@ func Resolve(ctx context.Context, c Config, m discovery.Machine) (*Settings, inp
 	s.check(&errs, field)
 	c.checkPeers(&errs, field) // use the original list, so errors cite the right positions
 	s.resolveName(&errs)
+	s.givenBind, s.givenAdvertise = s.Bind, s.Advertise
 	s.resolveBind(ctx, &errs, m)
 	s.resolveAdvertise(&errs, m)
 	s.resolveSecrets(&errs)
