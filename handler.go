@@ -23,7 +23,10 @@ import (
 //   - overview, keys and jobs return the dashboard's data.
 //   - metrics returns metrics in the Prometheus text format.
 //   - status returns Status as JSON.
-//   - livez returns 200 until the Cluster has stopped.
+//   - livez returns 200 unless the process needs a restart: its Cluster has stopped, or its CAs or
+//     its address are out of date (see Config.TLS and Config.Advertise). In those two cases the
+//     Cluster keeps running, and livez passes again if the cause goes away. They don't apply to a
+//     process that has never had a peer.
 //   - readyz returns 200 if this process can acquire locks and its role is not about to change, and
 //     otherwise explains why not. It fails as soon as LeaveWhenDone starts shutting down.
 //   - startupz returns 200 once this process is ready and, if it may vote, the leader has dialed
@@ -56,7 +59,7 @@ func (c *Cluster) newHandler() http.Handler {
 		LastJobs: c.node.Dashboard.LastJobs,
 		Metrics:  func(w io.Writer) error { return metrics.WriteText(w, c.listMetrics()) },
 		Status:   func() any { return c.Status() },
-		Live:     c.stopped,
+		Live:     c.checkLive,
 		Ready:    c.checkReady,
 		Started:  c.awaitStarted,
 		Operator: c.settings.Operator,
@@ -66,6 +69,17 @@ func (c *Cluster) newHandler() http.Handler {
 		Reform:     c.node.Dashboard.ConfirmGone,
 		ControlJob: c.node.Dashboard.ControlJob,
 	}
+}
+
+// checkLive implements livez.
+func (c *Cluster) checkLive() error {
+	if err := c.stopped(); err != nil {
+		return err
+	}
+	if err := c.node.RestartReason(); err != nil {
+		return fmt.Errorf("distlock: %w; restart this process", err)
+	}
+	return nil
 }
 
 // checkReady implements readyz.

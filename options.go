@@ -89,6 +89,10 @@ type Config struct {
 	//
 	// Specify the private network explicitly if a public one can come up first. Otherwise the route to
 	// the peers uses the public network, and the process advertises its public address.
+	//
+	// An address is chosen only once, whether for a wildcard, a CIDR block or a name in Bind. If it
+	// disappears from the machine and a restart would choose another, the process warns. Once the
+	// address has been missing for a minute, /livez fails.
 	Advertise string
 	// Peers lists the seed addresses used to find the other processes. The list may differ between
 	// processes, and may include this process and ones that aren't running. Processes listed by Peers
@@ -240,6 +244,12 @@ type Config struct {
 	// A process warns before its certificate expires, and is disconnected within a minute of expiry.
 	// To renew without a restart, set GetCertificate and GetClientCertificate instead of Certificates.
 	// They are called for every stream, and the latter is also polled every 15 seconds.
+	//
+	// RootCAs and ClientCAs are read only once, so a renewed CA needs a restart, even if it keeps its
+	// key. A process warns when they stop covering its own certificate, even if its CA has merely
+	// expired, and fails /livez once that has kept its peers out for a minute. Processes that share a
+	// certificate do so together, and may lose their locks in the restart. To avoid that, roll out
+	// both CAs before the new certificates.
 	TLS *tls.Config
 	// Insecure allows this process to bind to a non-loopback address without Secret or TLS. It may
 	// differ between processes. Anything that can reach the port can then acquire any lock or stop the

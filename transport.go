@@ -160,7 +160,7 @@ func (c *Cluster) nodeConfig(env environment, seeds func(context.Context) (disco
 		},
 		Zone: s.Zone, Setup: s.Setup, Failed: failed, MaxState: s.MaxState, Memory: env.Memory, Heap: env.Heap,
 		Listener: t.listener, Packets: t.packets, Dial: env.Network.Dial, Hold: env.Network.Hold, Credentials: s.Credentials,
-		Seeds: seeds, Resolver: env.Names, PacketAddr: s.PacketAddr(),
+		Seeds: seeds, Resolver: env.Names, PacketAddr: s.PacketAddr(), ChosenAddrs: s.ChosenAddrs(env.Machine),
 	}
 }
 

@@ -225,4 +225,12 @@ groups:
           severity: warning
         annotations:
           summary: 'A certificate on {{ $labels.member }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} expires soon, or has expired.'
-          description: Renew it, and restart the process unless it reloads certificates. The log says which one it is. A process with an expired certificate loses its locks and its vote.
+          description: Renew it, and restart the process unless it reloads that certificate. CAs are never reloaded. The log says which one it is. A process with an expired certificate loses its locks and its vote.
+
+      - alert: DistlockNeedsRestart
+        expr: distlock_needs_restart == 1 and present_over_time(distlock_needs_restart[90s])
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.member }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} needs a restart, because its CAs or its address are out of date.'
+          description: The log says which. Restart the process, unless a supervisor does so when /livez fails.

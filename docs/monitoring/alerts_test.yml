@@ -643,7 +643,24 @@ tests:
           - exp_labels: {severity: warning, group: shop, member: shop-1}
             exp_annotations:
               summary: A certificate on shop-1 in shop expires soon, or has expired.
-              description: Renew it, and restart the process unless it reloads certificates. The log says which one it is. A process with an expired certificate loses its locks and its vote.
+              description: Renew it, and restart the process unless it reloads that certificate. CAs are never reloaded. The log says which one it is. A process with an expired certificate loses its locks and its vote.
+
+  - name: A process that needs a restart causes an alert immediately, and only while it runs.
+    interval: 30s
+    input_series:
+      - series: distlock_needs_restart{group="shop", member="shop-1"}
+        values: 0 0 1 1
+      - series: distlock_needs_restart{group="shop", member="shop-2"}
+        values: 0x8
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: DistlockNeedsRestart
+        exp_alerts:
+          - exp_labels: {severity: warning, group: shop, member: shop-1}
+            exp_annotations:
+              summary: shop-1 in shop needs a restart, because its CAs or its address are out of date.
+              description: The log says which. Restart the process, unless a supervisor does so when /livez fails.
+      - {eval_time: 4m, alertname: DistlockNeedsRestart, exp_alerts: []}
 
   - name: With pushed metrics, leaders that exit in turn are no split brain, and a dead leader does not count.
     interval: 1m

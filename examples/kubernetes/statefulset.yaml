@@ -163,7 +163,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3
-          livenessProbe: # only fails once stopped for good; restarts don't restore quorum
+          livenessProbe: # only fails if a restart helps; restarts don't restore quorum
             httpGet:
               path: /livez
               port: status

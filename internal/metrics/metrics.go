@@ -21,6 +21,7 @@ type Metric struct {
 type Process struct {
 	Group, Member, Role string
 	Ready               bool
+	NeedsRestart        bool
 	LeaderChanges       uint64
 	RejectedPeers       int
 	Failures            []Count
@@ -91,6 +92,7 @@ func (p *Process) List() []Metric {
 	info.Labels["version"] = version()
 	info.Labels["role"] = p.Role
 	l.flag("ready", "1 if this process can acquire locks now.", p.Ready)
+	l.flag("needs_restart", "1 if this process's CAs or its automatically chosen address are out of date.", p.NeedsRestart)
 	l.flag("leader", "1 if this process is the leader.", p.Cluster != nil)
 	l.counter("leader_changes_total", "Leader changes seen by this process.", p.LeaderChanges)
 	l.gauge("locks_held", "Locks held by this process.", p.Locks.Held)

@@ -9,7 +9,7 @@ import (
 // Metrics returns the node's current metrics. It makes no RPCs.
 func (n *Node) Metrics() metrics.Process {
 	p := metrics.Process{
-		Group: n.Config.Group, Member: n.Config.Name, Role: "client",
+		Group: n.Config.Group, Member: n.Config.Name, Role: "client", NeedsRestart: n.needsRestart(),
 		LeaderChanges: n.leaderChanges.Load(), RejectedPeers: len(n.mux.RejectedPeers()), AsLeader: n.led.read(),
 	}
 	rep := n.LocalRaft.Replica()

@@ -44,6 +44,8 @@ type Config struct {
 	Hold        func() (io.Closer, error) // occupies a file descriptor until the result is closed
 	Credentials *tls.Credentials          // nil: streams are not encrypted
 
+	ChosenAddrs []discovery.ChosenAddr // addresses that the machine may lose; see restart.go
+
 	MaxState int64 // memory budget for locks, in bytes; if 0, derived from Memory and Heap
 	Memory   hostmemory.Limits
 	Heap     hostmemory.Heap
@@ -102,6 +104,7 @@ type Node struct {
 
 	expiry   atomic.Pointer[tls.Expiry] // when our certificates expire; nil without Config.TLS
 	maxState atomic.Int64               // current memory budget for locks, in bytes; 0: no limit
+	restart  restartCauses
 
 	termPauses atomic.Int32  // no leadership term may start while this is positive
 	commits    metrics.Timer // commit latency across all of this process's terms
@@ -171,8 +174,15 @@ func Start(cfg Config) (_ *Node, err error) {
 	if cfg.hasMemoryLimit() {
 		n.Go(n.watchMemory)
 	}
-	if cfg.Credentials != nil && cfg.Credentials.CanExpire() {
+	hasCertificate := cfg.Credentials != nil && cfg.Credentials.CanExpire()
+	if hasCertificate {
 		n.Go(n.watchCertificate)
+	}
+	if len(cfg.ChosenAddrs) > 0 {
+		n.Go(n.watchAddresses)
+	}
+	if hasCertificate || len(cfg.ChosenAddrs) > 0 {
+		n.Go(n.awaitPeer)
 	}
 	return n, nil
 }

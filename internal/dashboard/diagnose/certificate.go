@@ -7,8 +7,8 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
 )
 
-// AddCertificate records a warning that member's certificate has expired or will soon. It ignores
-// an empty warning.
+// AddCertificate records a warning that member's certificate has expired, will soon, or isn't
+// covered by its CAs. It ignores an empty warning.
 func (v *Facts) AddCertificate(member, warning string) {
 	if warning == "" {
 		return
@@ -28,9 +28,10 @@ func (v *Facts) certificates() {
 	}
 	for _, warning := range slices.Sorted(maps.Keys(members)) {
 		slices.Sort(members[warning])
-		v.warn("a certificate must be renewed", Finding{
+		v.warn("a certificate must be renewed or reloaded", Finding{
 			ID: "certificate", Text: "On " + advice.Names(members[warning]) + ", " + warning + ".",
-			Help: "Renew it, and restart each process that does not reload it. A process with an expired certificate loses its locks and its vote.",
+			Help: "Renew a certificate that expires, and restart each process that does not reload it. A renewed CA always needs a restart, " +
+				"because CAs are read only once. A process with an expired certificate loses its locks and its vote.",
 		})
 	}
 }
