@@ -181,7 +181,8 @@ type Config struct {
 	// waits this long when a majority of voters disappears, for example because their machines fail.
 	// Voters that crash and restart in place skip the wait. Keep the default unless witness outages
 	// are the more common failure. They usually are with a managed database, whose failover takes a
-	// minute or two, so use 3m there.
+	// minute or two, so use 3m there. To survive a Kubernetes control plane upgrade that takes the API
+	// server down for five minutes, use 10m.
 	WitnessTimeout time.Duration
 	// Platform distinguishes processes that have exited from those that are merely unreachable, so a
 	// takeover can skip WitnessTimeout. Set it on every process that may vote. It requires a Witness.
@@ -289,7 +290,7 @@ type Config struct {
 	// The default tracks the headroom between the application's live heap and either the cgroup memory
 	// limit (the lower of memory.max and memory.high) or GOMEMLIMIT, up to about half of that limit.
 	// If neither is set, the default is unlimited. Both are read once, when the Cluster starts, so
-	// lowering them later goes unnoticed.
+	// a raised or lowered limit takes effect only after a restart.
 	//
 	// Garbage adds to the live heap, so set GOMEMLIMIT to 90% of the cgroup limit. Otherwise the
 	// library forces garbage collections when locks use a lot of memory, which costs CPU, can delay
