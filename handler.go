@@ -35,6 +35,7 @@ import (
 //     only on shutdown. Gate rolling updates on it: a process that cannot join or replace a voter
 //     stalls the update, but a lock outage does not keep the application down. A wrong port in
 //     Peers looks like such an outage, so also check readyz when you change the port.
+//     It passes under overload too, so that you can scale out, but an update may then cost locks.
 //   - unlock, reform, trigger, pause and resume require Config.Operator. The dashboard uses login
 //     to prompt for credentials.
 //
@@ -84,80 +85,17 @@ func (c *Cluster) checkLive() error {
 
 // checkReady implements readyz.
 func (c *Cluster) checkReady(ctx context.Context) error {
-	if err := c.checkReadyWith(ctx, c.roleStable); err != nil {
-		return err
-	}
-	if !c.node.Membership.NeedsDialBack() { // then startupz requires nothing beyond readyz
-		c.node.Startup.Pass()
-	}
-	return nil
-}
-
-// checkReadyWith returns nil if this process can acquire locks, is not shutting down, and passes
-// roleCheck.
-func (c *Cluster) checkReadyWith(ctx context.Context, roleCheck func(context.Context) error) error {
 	if err := c.unready(); err != nil {
 		return err
 	}
 	if c.draining.Load() { // locks still work, but load balancers should stop sending requests
 		return ErrLeaving
 	}
-	return roleCheck(ctx)
-}
-
-const (
-	// startupWait is how long startupz waits before it fails. Probes come at most once a second, so
-	// failing early would slow down every step of a rolling update. The kubelet's default timeout is
-	// one second.
-	startupWait = 900 * time.Millisecond
-	// startupRetry is the interval between startupz's checks. Each may cost the leader a commit.
-	startupRetry = 50 * time.Millisecond
-)
-
-// awaitStarted implements startupz.
-func (c *Cluster) awaitStarted(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, startupWait)
-	defer cancel()
-	var reason error
-	for {
-		err := c.checkStarted(ctx)
-		if err == nil || c.draining.Load() {
-			return err
-		}
-		if reason == nil || ctx.Err() == nil { // a check that was cut short has no useful reason
-			reason = err
-		}
-		select {
-		case <-time.After(startupRetry):
-		case <-c.leaving.Done():
-			return reason
-		case <-ctx.Done():
-			return reason
-		}
+	if err := c.roleStable(ctx); err != nil {
+		return err
 	}
-}
-
-// checkStarted returns nil if the application may serve now.
-func (c *Cluster) checkStarted(ctx context.Context) error {
-	switch {
-	case c.stopped() != nil:
-		return c.stopped()
-	case c.isLeaving(), c.draining.Load():
-		return ErrLeaving
-	case c.node.Startup.HasPassed():
-		return nil
-	}
-	roleCheck := c.roleStable
-	if c.node.Membership.NeedsDialBack() {
-		roleCheck = c.dialedBack
-	}
-	unready := c.checkReadyWith(ctx, roleCheck)
-	if unready == nil {
+	if !c.node.Membership.NeedsDialBack() { // then startupz requires nothing beyond readyz
 		c.node.Startup.Pass()
-		return nil
-	}
-	if err := c.node.Startup.Check(); err != nil {
-		return fmt.Errorf("%w; %w", unready, err)
 	}
 	return nil
 }

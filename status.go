@@ -65,21 +65,12 @@ func (c *Cluster) unready() error {
 // out after one second.
 const roleStableTimeout = 700 * time.Millisecond
 
-// roleStable returns an error if this process's role is about to change.
+// roleStable returns an error if this process's role is about to change. It may call the leader,
+// and adds a suspected network fault to its error.
 func (c *Cluster) roleStable(ctx context.Context) error {
-	return c.checkRole(ctx, c.node.Membership.RoleStable)
-}
-
-// dialedBack is like roleStable, but also requires that the leader has dialed this process.
-func (c *Cluster) dialedBack(ctx context.Context) error {
-	return c.checkRole(ctx, c.node.Membership.DialedBack)
-}
-
-// checkRole runs a check that may call the leader, and adds a suspected network fault to its error.
-func (c *Cluster) checkRole(ctx context.Context, check func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, roleStableTimeout)
 	defer cancel()
-	if err := check(ctx); err != nil {
+	if err := c.node.Membership.RoleStable(ctx); err != nil {
 		return c.node.Dashboard.WithNetworkFault(err)
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -231,5 +232,48 @@ func TestVirtualStartupWaitsForTheGracePeriodOfALonePod(t *testing.T) {
 	withWitness(t, func(w witnessed) {
 		pod := w.deploy(0, withPeers, withStore(w.store)).startPod()
 		wantStartup(w.World, pod, 2*defaultTTL, http.StatusOK)
+	})
+}
+
+// The leader's response takes longer than a probe may wait. An autoscaler's new pod must start all
+// the same, or it could not relieve the others.
+func TestVirtualStartupUnderOverload(t *testing.T) {
+	const lag = 400 * time.Millisecond // a scheduling latency of 0.8 s
+	addPod := func(w witnessed, pods int, template ...func(*podSet, *world.Member)) *world.Member {
+		s := w.deploy(pods, withPeers, withStore(w.store))
+		overload := func(s *podSet, _ *world.Member) {
+			for _, m := range s.all() {
+				m.Overload(lag)
+			}
+			time.Sleep(3 * time.Second)
+		}
+		s.change(append(template, withPeers, withStore(w.store), overload)...)
+		return s.startPod()
+	}
+	for _, pods := range []int{3, 5} {
+		t.Run("healthy/pods="+strconv.Itoa(pods), func(t *testing.T) {
+			withWitnessSeeds(t, 3, func(w witnessed) {
+				pod := addPod(w, pods)
+				if passed, reason := probeStartup(pod, time.Minute); !passed {
+					w.Fatalf("/startupz fails for a minute, want it to pass: %s", reason)
+				}
+				w.run(10*time.Second, pod)
+			})
+		})
+		t.Run("undialable/pods="+strconv.Itoa(pods), func(t *testing.T) {
+			withWitnessSeeds(t, 3, func(w witnessed) {
+				wantHeldBack(w.World, addPod(w, pods, advertisingAClosedPort), time.Minute, "the leader cannot dial it")
+			})
+		})
+	}
+	t.Run("the check goes on between probes", func(t *testing.T) {
+		withWitness(t, func(w witnessed) {
+			pod := addPod(w, 3)
+			wantHeldBack(w.World, pod, 0, "no quorum")
+			time.Sleep(time.Minute)
+			if passed, reason := probeStartup(pod, 0); !passed {
+				w.Errorf("the second probe fails, want it to pass: %s", reason)
+			}
+		})
 	})
 }

@@ -1,0 +1,111 @@
+package distlock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+)
+
+// This file implements startupz. An overloaded leader needs longer to respond than a probe may
+// wait, and that is just when an autoscaler's new processes must start. So a probe never calls the
+// leader itself: it waits for a check that runs in the background. The first probe starts that
+// check, so a process without a startup probe never asks the leader to dial it back.
+
+const (
+	// startupWait is how long startupz waits before it fails. Probes come at most once a second, so
+	// failing early would slow down every step of a rolling update. The kubelet's default timeout is
+	// one second.
+	startupWait = 900 * time.Millisecond
+	// startupRetry is the interval between checks while a probe is waiting, and startupIdleRetry
+	// while none is. Each check may cost the leader a commit.
+	startupRetry     = 50 * time.Millisecond
+	startupIdleRetry = time.Second
+)
+
+// startupCheck connects the probes to followStartup.
+type startupCheck struct {
+	begin   sync.Once             // starts followStartup
+	wake    chan struct{}         // asks for the next check
+	done    chan struct{}         // closed when followStartup returns
+	failure atomic.Pointer[error] // confirmRole's last error; nil before the first
+}
+
+var errAwaitingLeader = errors.New("the leader has not yet reported whether this process's role is stable")
+
+// awaitStarted returns nil once the application may serve, or the reason after startupWait.
+func (c *Cluster) awaitStarted(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, startupWait)
+	defer cancel()
+	c.startup.begin.Do(func() { c.watch(c.followStartup) })
+	for {
+		err := c.checkStarted()
+		if err == nil || c.isLeaving() || c.draining.Load() || ctx.Err() != nil {
+			return err
+		}
+		base.Wake(c.startup.wake)
+		_ = base.Sleep(ctx, startupRetry, c.startup.done) // even at the deadline, look once more
+	}
+}
+
+// checkStarted returns nil if the application may serve now. It does not block.
+func (c *Cluster) checkStarted() error {
+	switch {
+	case c.stopped() != nil:
+		return c.stopped()
+	case c.isLeaving(), c.draining.Load():
+		return ErrLeaving
+	case c.node.Startup.HasPassed():
+		return nil
+	}
+	noException := c.node.Startup.Check()
+	if noException == nil {
+		return nil
+	}
+	return fmt.Errorf("%w; %w", c.startupObstacle(), noException)
+}
+
+// startupObstacle returns why followStartup hasn't succeeded yet.
+func (c *Cluster) startupObstacle() error {
+	if err := c.unready(); err != nil {
+		return err
+	}
+	if err := c.startup.failure.Load(); err != nil {
+		return c.node.Dashboard.WithNetworkFault(*err)
+	}
+	return c.node.Dashboard.WithNetworkFault(errAwaitingLeader)
+}
+
+// followStartup repeats the check until the application may serve, or the process leaves.
+func (c *Cluster) followStartup() {
+	defer close(c.startup.done)
+	for !c.node.Startup.HasPassed() {
+		if c.unready() == nil {
+			err := c.confirmRole()
+			if err == nil {
+				c.node.Startup.Pass()
+				return
+			}
+			c.startup.failure.Store(&err)
+		}
+		if base.Sleep(c.leaving, startupIdleRetry, c.startup.wake) != nil {
+			return
+		}
+	}
+}
+
+// confirmRole asks the leader whether this process's role is stable and, if necessary, whether the
+// leader has dialed it. It waits for up to a SessionTTL, because a leader that is slower than that
+// can't keep a session alive either.
+func (c *Cluster) confirmRole() error {
+	ctx, cancel := context.WithTimeout(c.leaving, c.settings.SessionTTL)
+	defer cancel()
+	if c.node.Membership.NeedsDialBack() {
+		return c.node.Membership.DialedBack(ctx)
+	}
+	return c.node.Membership.RoleStable(ctx)
+}
