@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"sync/atomic"
 
+	"github.com/godistlock/distlock/internal/sim/simdns"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/transport/mux"
@@ -23,19 +24,23 @@ func IP(i int) string { return fmt.Sprintf("10.0.%d.%d", i/250, i%250+1) }
 type Host struct {
 	Net   *simnet.Net
 	IP    string
-	Clock *Clock // survives restarts of the process
+	Clock *Clock             // survives restarts of the process
+	Names discovery.Resolver // nil if the host has no DNS
 }
 
 // Proof identifies the machine, so that a restarted process can prove that its previous instance is
 // dead.
 func (h Host) Proof() wire.Proof { return wire.Proof{Boot: "boot of " + h.IP, NetNS: "net:[1]"} }
 
-// Machine returns the host's network configuration: a single address, and no DNS.
+// Machine returns the host's network configuration: a single address, and its DNS.
 func (h Host) Machine() discovery.Machine {
 	ip := netip.MustParseAddr(h.IP)
 	return discovery.Machine{
-		Lookup: func(_ context.Context, host string) ([]netip.Addr, error) {
-			return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
+		Lookup: func(ctx context.Context, host string) ([]netip.Addr, error) {
+			if h.Names == nil {
+				return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
+			}
+			return h.Names.LookupNetIP(ctx, "ip", host)
 		},
 		Outgoing:   func() (netip.Addr, error) { return ip, nil },
 		Route:      func(netip.Addr) (netip.Addr, error) { return ip, nil },
@@ -56,7 +61,13 @@ func (h Host) Resume() {
 }
 
 // NewInstance returns the network for the next run of the process.
-func (h Host) NewInstance() *Instance { return &Instance{Network: h.Net.Host(h.IP)} }
+func (h Host) NewInstance() *Instance {
+	network := h.Net.Host(h.IP)
+	if h.Names != nil {
+		network = simdns.Network{Network: network, Names: h.Names}
+	}
+	return &Instance{Network: network}
+}
 
 // Kill simulates the part of a crash that peers can observe. The caller must then close the
 // process's Cluster.

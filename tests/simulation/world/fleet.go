@@ -221,7 +221,7 @@ func (r *Replica) Run() {
 	go func() { // exits when r.stop is called
 		defer close(r.ended)
 		for ctx.Err() == nil {
-			process := &Instance{Network: r.World.Net.Host(r.IP)}
+			process := r.host().NewInstance()
 			r.Present.Store(process)
 			if err := r.JoinAs(ctx, process); err != nil {
 				r.noteProblem("join", err)

@@ -63,7 +63,9 @@ func WhenApplied(f func(m *Member, r *raftfsm.Result)) func(*Member) {
 	return func(m *Member) { m.Hooks.Applied = func(r *raftfsm.Result) { f(m, r) } }
 }
 
-func (m *Member) host() simhost.Host { return simhost.Host{Net: m.World.Net, IP: m.IP, Clock: m.Clock} }
+func (m *Member) host() simhost.Host {
+	return simhost.Host{Net: m.World.Net, IP: m.IP, Clock: m.Clock, Names: m.World.Names}
+}
 
 // Cluster returns the member's Cluster, or nil if it isn't running or is still in Join.
 func (m *Member) Cluster() *distlock.Cluster {
@@ -152,7 +154,7 @@ func (m *Member) JoinAs(ctx context.Context, process *Instance) error {
 // environment returns the simulated machine for a process whose DataDir is dir.
 func (m *Member) environment(process *Instance, dir string) testhook.Environment {
 	return testhook.Environment{
-		Network: process, Clock: m.Clock, Proof: m.proofAt(dir), Names: m.World.Names,
+		Network: process, Clock: m.Clock, Proof: m.proofAt(dir), Machine: m.host().Machine(), Names: m.World.Names,
 		Hooks: m.Hooks, Started: m.latestNode.Store,
 	}
 }
