@@ -90,6 +90,9 @@ type Config struct {
 	// Specify the private network explicitly if a public one can come up first. Otherwise the route to
 	// the peers uses the public network, and the process advertises its public address.
 	//
+	// A host name must resolve on this machine too. Start and Join wait for it as they do for a route.
+	// While lookups are slow or failing, peers dial the IP address that it resolved to then.
+	//
 	// An address is chosen only once, whether for a wildcard, a CIDR block or a name in Bind. If it
 	// disappears from the machine and a restart would choose another, the process warns. Once the
 	// address has been missing for a minute, /livez fails.

@@ -52,7 +52,7 @@ func (in syncLimiter) begin(e *env, addr string) {
 	select {
 	case in <- struct{}{}:
 		e.host.Go(func() { // exits when the sync times out
-			_ = e.peers.Gossip.SyncWith(addr)
+			_ = e.peers.Gossip.SyncWith(e.ctx, addr)
 			<-in
 		})
 	default:

@@ -52,10 +52,10 @@ type Config struct {
 	// Remembered returns addresses where other processes ran earlier. It may be nil. Attempts to reach
 	// these addresses have their own concurrency limit, so that stale ones don't crowd out the seeds.
 	Remembered func() []string
-	// Resolver resolves the names from Remembered. Nil means the system's resolver.
+	// Resolver resolves the names from Remembered and SyncWith. Nil means the system's resolver.
 	Resolver discovery.Resolver
 
-	// Advertise is the IP:port that peers send packets to. If it is empty, Start resolves Self.Addr.
+	// Advertise is the IP:port that peers send packets to. If it is empty, Self.Addr must be one.
 	Advertise string
 
 	// Lag measures scheduling lag. A CPU-starved process probes and searches for peers less often. Lag
@@ -86,7 +86,9 @@ type Gossip struct {
 
 	mlLog *logWriter // receives memberlist's log output
 
-	slowLookups bool // true if the next seed lookup gets the long timeout; owned by lookUpSeeds
+	// lookUpSeeds owns these two fields.
+	slowLookups bool // true if the next seed lookup gets the long timeout
+	lookupLog   lookupLog
 
 	changed          chan struct{} // cap 1: signals that Members may have changed
 	update           chan struct{} // cap 1: signals that this process's metadata changed
@@ -106,8 +108,7 @@ type Gossip struct {
 	closed bool
 }
 
-// Start starts gossiping and searching for peers. It blocks only to resolve Self.Addr, for at most
-// lookupTimeout.
+// Start starts gossiping and searching for peers. It doesn't block.
 func Start(cfg Config) (*Gossip, error) {
 	if err := cfg.Self.check(); err != nil {
 		return nil, err
@@ -139,6 +140,7 @@ func Start(cfg Config) (*Gossip, error) {
 		changed: make(chan struct{}, 1), update: make(chan struct{}, 1), recheck: make(chan struct{}, 1), rediscover: make(chan struct{}, 1),
 		share: make(chan struct{}, 1), abandonedCluster: make(chan struct{}, 1),
 		mlMu: make(chanMutex, 1), idle: idleSleep{wake: make(chan struct{}, 1)},
+		lookupLog: lookupLog{to: cfg.Logger, hasWitness: cfg.Self.Witness},
 	}
 	g.members.init(cfg.Self, cfg.Logger)
 	g.members.stored = cfg.Stored

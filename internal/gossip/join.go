@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,7 +9,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -237,29 +237,15 @@ func (g *Gossip) lookUpSeeds() {
 		g.slowLookups = !g.slowLookups
 	}
 	stopping := g.ctx.Err() != nil || g.cfg.Spawner.Err() != nil
-	if err != nil && !stopping {
-		g.logLookupError(err)
+	if !stopping {
+		g.lookupLog.note(err)
 	}
 	var old []string
 	if g.cfg.Remembered != nil {
 		// Don't log the error, because these are addresses of earlier peers, which often no longer exist.
-		old, _ = discovery.Resolve(ctx, g.cfg.Spawner, g.cfg.Remembered(), g.cfg.Resolver)
+		old, _ = g.resolve(ctx, g.cfg.Remembered())
 	}
 	g.seeds.learn(seeds, old)
-}
-
-// logLookupError warns about an error from Config.Seeds. Without a witness, only the seed list
-// keeps a second cluster from forming, so a partial list is worse than none.
-func (g *Gossip) logLookupError(err error) {
-	risksSplit := errors.As(err, new(discovery.PartialError)) && !g.cfg.Self.Witness
-	switch {
-	case risksSplit && g.members.repeats.Allow(time.Now(), "partial seeds"):
-		g.log.Warn("Discover returned a partial list, which counts as complete: new processes may miss the running ones and start a second cluster; "+
-			"fix the error, and have Discover return either every process (at most 4,096) or only an error", "error", err)
-	case !risksSplit && g.members.repeats.Allow(time.Now(), "seeds"):
-		g.log.Warn("some names in Peers cannot be resolved: a running cluster is unaffected, but a new one may be delayed; "+
-			"if this persists, correct the name or fix DNS", "error", err)
-	}
 }
 
 // attempt exchanges member lists with ap. If that fails and peers are still missing, it moves on to
@@ -283,9 +269,16 @@ func (g *Gossip) attempt(ap netip.AddrPort) {
 	}
 }
 
-// SyncWith exchanges member lists with the process at addr. It blocks for a few seconds at most.
-func (g *Gossip) SyncWith(addr string) error {
-	_, err := g.ml.Join([]string{addr})
+// SyncWith exchanges member lists with the process at addr, which may have a host name. It blocks
+// for a few seconds at most. ctx only bounds the lookup.
+func (g *Gossip) SyncWith(ctx context.Context, addr string) error {
+	ctx, cancel := context.WithTimeout(ctx, discovery.MaxLookup)
+	defer cancel()
+	found, err := g.resolve(ctx, []string{addr})
+	if len(found) == 0 {
+		return err
+	}
+	_, err = g.ml.Join(found)
 	return err
 }
 
@@ -335,47 +328,15 @@ func (g *Gossip) Advertised() netip.AddrPort { return g.seeds.own[0] }
 
 // advertised returns the address to which peers send packets.
 func advertised(cfg Config) (netip.AddrPort, error) {
-	addr := cfg.Advertise
-	if addr == "" {
-		addr = cfg.Self.Addr
-	}
-	if ap, err := netip.ParseAddrPort(addr); err == nil {
-		if ap.Port() == 0 || ap.Addr().IsUnspecified() {
-			return netip.AddrPort{}, fmt.Errorf("gossip: no peer can reach %s: advertise an address with a host and a port", addr)
-		}
-		return unmap(ap), nil
-	}
-	host, port, err := net.SplitHostPort(addr)
+	addr := cmp.Or(cfg.Advertise, cfg.Self.Addr)
+	ap, err := netip.ParseAddrPort(addr)
 	if err != nil {
-		return netip.AddrPort{}, fmt.Errorf("gossip: address %q: %w", addr, err)
+		return netip.AddrPort{}, fmt.Errorf("gossip: %q is not an IP:port: %w", addr, err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
-	defer cancel()
-	n, err := net.DefaultResolver.LookupPort(ctx, "udp", port)
-	if err != nil || n == 0 {
-		return netip.AddrPort{}, fmt.Errorf("gossip: address %q has no usable port", addr)
+	if ap.Port() == 0 || ap.Addr().IsUnspecified() {
+		return netip.AddrPort{}, fmt.Errorf("gossip: no peer can reach %s: advertise an address with a host and a port", addr)
 	}
-	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-	if err != nil || len(ips) == 0 {
-		return netip.AddrPort{}, fmt.Errorf("gossip: looking up the advertised %q: %w", strings.TrimSpace(host), err)
-	}
-	// The hosts file often maps a machine's own name to a loopback address, which other machines
-	// cannot reach.
-	slices.SortStableFunc(ips, func(a, b netip.Addr) int { return rank(a) - rank(b) })
-	return unmap(netip.AddrPortFrom(ips[0], uint16(n))), nil
-}
-
-// rank orders a host's addresses by how likely they are to be reachable from other machines. Lower
-// is better.
-func rank(a netip.Addr) int {
-	a = a.Unmap()
-	switch {
-	case a.IsLoopback():
-		return 2
-	case a.Is6():
-		return 1
-	}
-	return 0
+	return unmap(ap), nil
 }
 
 func unmap(ap netip.AddrPort) netip.AddrPort {

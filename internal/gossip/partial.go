@@ -427,7 +427,7 @@ func (g *Gossip) syncWithVoter() {
 		if len(addrs) == 0 {
 			continue
 		}
-		if err := g.SyncWith(addrs[rand.IntN(len(addrs))]); err == nil {
+		if err := g.SyncWith(g.ctx, addrs[rand.IntN(len(addrs))]); err == nil {
 			synced = self.Cluster
 		}
 	}
@@ -441,7 +441,7 @@ func (g *Gossip) syncWithVoter() {
 func (g *Gossip) syncWithFounders() {
 	for _, addr := range g.members.founderAddresses() {
 		// The goroutine exits on memberlist's stream timeout or Shutdown.
-		g.cfg.Spawner.GoIn(&g.wg, func() { _ = g.SyncWith(addr) })
+		g.cfg.Spawner.GoIn(&g.wg, func() { _ = g.SyncWith(g.ctx, addr) })
 	}
 }
 

@@ -258,8 +258,7 @@ func TestStartSaysWhatIsWrong(t *testing.T) {
 	for want, spoil := range map[string]func(*Config){
 		"no peer can reach": func(c *Config) { c.Advertise = "0.0.0.0:80" },
 		"127.0.0.1:0":       func(c *Config) { c.Advertise = "127.0.0.1:0" },
-		"missing port":      func(c *Config) { c.Self.Addr = "shop" },
-		"no usable port":    func(c *Config) { c.Self.Addr = "shop:nonsense" },
+		"not an IP:port":    func(c *Config) { c.Self.Addr = "shop:7950" },
 		"group":             func(c *Config) { c.Group = strings.Repeat("g", wire.MaxGroup+1) },
 		"must be set":       func(c *Config) { c.Dial = nil },
 	} {

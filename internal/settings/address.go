@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/netip"
@@ -105,10 +106,11 @@ func (s *Settings) isLoopbackHere(ctx context.Context, m discovery.Machine) bool
 // Advertise.
 func (s *Settings) PacketAddr() string {
 	_, port, err := discovery.SplitAddr(s.Advertise)
-	if err != nil || !s.ip.IsValid() {
+	ip := cmp.Or(s.ip, s.ipOfName)
+	if err != nil || !ip.IsValid() {
 		return ""
 	}
-	return netip.AddrPortFrom(s.ip, uint16(port)).String()
+	return netip.AddrPortFrom(ip, uint16(port)).String()
 }
 
 // OnlyLocal reports whether Peers names other machines even though this process advertises a

@@ -34,6 +34,7 @@ type Settings struct {
 
 	hostname string     // the host part of the default Name
 	ip       netip.Addr // IP to advertise by default; AwaitAddress replaces a wildcard
+	ipOfName netip.Addr // what a host name in Advertise resolved to; only set if ip is not
 	warnings []string   // warnings about values that work but look mistyped
 
 	givenBind, givenAdvertise string // before their hosts were replaced by IP addresses

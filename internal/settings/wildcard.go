@@ -34,9 +34,11 @@ type Search struct {
 
 // AwaitAddress replaces a wildcard in s.ip with the address at which peers can reach this machine.
 // It waits until the machine has such an address or ctx is done. The wait is limited to JoinTimeout
-// if the process is joining the cluster, and to maxAddressWait otherwise.
+// if the process is joining the cluster, and to maxAddressWait otherwise. It waits in the same way
+// for a host name in Advertise to resolve.
 func (s *Settings) AwaitAddress(ctx context.Context, search Search, joining bool) error {
-	if !s.ip.IsUnspecified() {
+	name, hasName := s.unresolvedName()
+	if !hasName && !s.ip.IsUnspecified() {
 		return nil
 	}
 	limit := maxAddressWait
@@ -45,6 +47,9 @@ func (s *Settings) AwaitAddress(ctx context.Context, search Search, joining bool
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+	if hasName {
+		return s.awaitName(ctx, search.Machine, name)
+	}
 	deadline, _ := ctx.Deadline() // the caller's deadline may be earlier
 	guessAt := time.Now().Add(min(guessAddressAfter, time.Until(deadline)/3))
 	var repeats base.LogLimiter

@@ -125,7 +125,7 @@ func TestATakeoverDoesNotYieldToASurvivorOfTheReplacedCluster(t *testing.T) {
 		founded := n.Identity.ClusterID()
 		listed.Store(&[]string{survivor.Config.Addr})
 		n.Peers.RefreshSeeds(t.Context(), time.Second)
-		if err := n.Gossip.SyncWith(survivor.Config.Addr); err != nil {
+		if err := n.Gossip.SyncWith(t.Context(), survivor.Config.Addr); err != nil {
 			t.Fatal(err)
 		}
 		if n.Identity.Open() {
