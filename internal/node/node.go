@@ -38,7 +38,7 @@ type Config struct {
 	Setup    backend.OwnSetup
 	Listener net.Listener
 	Packets  net.PacketConn // if nil, gossip packets are sent over streams
-	// PacketAddr is the IP:port that peers send gossip packets to. If empty, it is resolved from Addr.
+	// PacketAddr is the IP:port that peers send gossip packets to. It may be empty if Addr is one.
 	PacketAddr  string
 	Dial        func(ctx context.Context, addr string) (net.Conn, error)
 	Hold        func() (io.Closer, error) // occupies a file descriptor until the result is closed
@@ -51,7 +51,7 @@ type Config struct {
 	Heap     hostmemory.Heap
 
 	Seeds    func(context.Context) (discovery.Listing, error)
-	Resolver discovery.Resolver // resolves remembered host names; nil: the system's resolver
+	Resolver discovery.Resolver // resolves host names for gossip; nil: the system's resolver
 
 	// Failed reports a fatal error, such as a failed store. It is called at most once, and must
 	// not block.
@@ -141,8 +141,13 @@ func Start(cfg Config) (_ *Node, err error) {
 	if err := n.Driver.Restore(); err != nil {
 		return nil, err
 	}
+	raw := dialer{
+		connect: cfg.Dial, slowAfter: slowLookupAfter, spawner: cfg.Spawner,
+		// Use a closure, because n.Gossip isn't set yet. Nothing dials a name until it is.
+		gossipAddr: func(addr string) (string, bool) { return n.Gossip.PacketAddrOf(addr) },
+	}
 	n.mux = mux.New(mux.Config{
-		Listener: cfg.Listener, Dial: peers.TrackConnects(cfg.Dial), Self: n.hello, Admit: n.admit, OnHandshake: n.HeldLocks.Note,
+		Listener: cfg.Listener, Dial: peers.TrackConnects(raw.dial), Self: n.hello, Admit: n.admit, OnHandshake: n.HeldLocks.Note,
 		Hold: cfg.Hold, Secure: n.securing(), Lag: &n.Peers.Lag, Spawner: cfg.Spawner, Logger: cfg.Logger,
 	})
 	gossipStarted := make(chan struct{})
