@@ -27,7 +27,6 @@ var notInTheSwarm = map[string]string{
 	"Cluster.WatchHolders":  "it combines Watch and Holders, which the swarm draws",
 	"Lock.Keys":             "it returns a local value, which the history reads for each grant",
 	"Lock.Mode":             "it returns a local value",
-	"Config.Advertise":      "each simulated host has one address, which is in Bind",
 	"Config.Logger":         "each process has the logger of the simulation",
 	"Config.MaxPending":     "it refuses a request inside the process, before the cluster sees it",
 	"Config.Operator":       "it authorizes the actions of Handler, whose calls the swarm makes directly",
@@ -90,7 +89,7 @@ func TestASweepDrawsEachFocusAndStep(t *testing.T) {
 		onKubernetes, onALongTimeout, onADatabase, onFixedMachines,
 		onOutages, onRestartsInPlace, onCopies, onAddingTheWitness, onClockSteps, onRemovingDirectories,
 		onBursts, onTimers, onMovingVotes, onALowerTimeout, onOneVoter, onTicks, onRetries, onMovingJobs, onFaultyJobs,
-		onPortedCode,
+		onPortedCode, onDNS,
 	} {
 		if !focuses[focus.name] {
 			t.Errorf("no plan has the focus on %s", focus.name)
@@ -99,7 +98,7 @@ func TestASweepDrawsEachFocusAndStep(t *testing.T) {
 	for _, kind := range slices.Concat(
 		partitionFaults, otherFaults, diskFaults, witnessFaults, operatorActions, operatorMistakes, fleetOperations,
 		scalingInIncidents, harmlessOutages, waysToAddTheWitness, shortWitnessEvents, longWitnessEvents, machineEvents,
-		jobActions, []stepKind{approachingATick, enteringARun},
+		jobActions, []stepKind{approachingATick, enteringARun, troublingDNS},
 	) {
 		if !kinds[kind.name] {
 			t.Errorf("no plan has the step %q", kind.name)

@@ -14,7 +14,8 @@
 // # The fleet
 //
 //	fleet.go        processes and their settings
-//	site.go         machines, addresses and DNS
+//	site.go         machines, addresses and discovery
+//	dns.go          names in Advertise, and slow or failing DNS
 //	platform.go     a Platform that knows which processes have exited
 //	witness.go      a witness with injectable faults
 //

@@ -89,6 +89,9 @@ func (s *Swarm) createIn(service swarmService, rng *rand.Rand, name, dir string,
 	s.reuseAddress(r, service)
 	r.Config.NoVote, r.Config.JoinTimeout = noVote, p.joinTimeout
 	r.Config.MaxState, r.Config.Defaults = p.maxState, p.defaults.options()
+	if p.advertisesNames {
+		r.Config.Advertise = name + hostDomain + ":7950"
+	}
 	if p.zones {
 		r.Config.Zone = world.OneOf(rng, "east", "west", "north")
 	}

@@ -247,7 +247,7 @@ func (s *Swarm) failATakeover(step swarmStep) {
 	s.deletePods(survivors, false)
 	candidate := witness.Settings{
 		Timeout: s.Settings.configuredTimeout(), SessionTTL: s.Settings.TTL,
-		Server: witness.Server{Name: "candidate", Addr: survivors[0].Config.Bind},
+		Server: witness.Server{Name: "candidate", Addr: s.Host(survivors[0]).addr()},
 	}
 	claim := witness.Claim{Cluster: wire.NewUUID(), Server: wire.NewUUID()}
 	for swapped := false; !swapped; {

@@ -169,7 +169,9 @@ func drawSwarmPlan(seed uint64) Plan {
 	// extra is a separate stream, so changing what we draw from it doesn't affect the rest of each
 	// plan.
 	extra := rand.New(rand.NewPCG(seed, 2))
-	return drawPlan(drawFocus(seed, rng, extra), rng, extra)
+	p := drawPlan(drawFocus(seed, rng, extra), rng, extra)
+	p.drawDNS(rand.New(rand.NewPCG(seed, 14)))
+	return p
 }
 
 // drawPlanWith is like drawSwarmPlan, but uses the given focus.

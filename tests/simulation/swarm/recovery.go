@@ -127,7 +127,7 @@ func (s *Swarm) awaitRecoveryLimit() (unserved []*world.Replica) {
 // otherServiceOwnsRecord reports whether the witness record lists a process of another service.
 func (s *Swarm) otherServiceOwnsRecord() bool {
 	for _, server := range s.StoredRecord().Servers {
-		isOutsider := func(h *Host) bool { return h.service == otherService && h.Config.Bind == server.Addr }
+		isOutsider := func(h *Host) bool { return h.service == otherService && h.addr() == server.Addr }
 		if slices.ContainsFunc(s.AllHosts(), isOutsider) {
 			return true
 		}
@@ -210,7 +210,7 @@ func (s *Swarm) namesLostVoter(r *world.Replica) bool {
 		}
 	}
 	return slices.ContainsFunc(s.AllHosts(), func(h *Host) bool {
-		return h.vanished.Load() && strings.Contains(strings.Join(said, " "), h.Config.Bind)
+		return h.vanished.Load() && strings.Contains(strings.Join(said, " "), h.addr())
 	})
 }
 

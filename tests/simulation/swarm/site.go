@@ -9,11 +9,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// This file simulates a fleet's environment: its machines, addresses and DNS.
+// This file simulates a fleet's environment: its machines, addresses and discovery.
 
 var wrongPeers = []string{"10.9.9.9:7950"}
 
@@ -24,6 +23,7 @@ type Site struct {
 	DNSLag          time.Duration // how far discovery lags behind reality
 	SilencesPods    bool          // dials to a deleted pod time out instead of being refused
 	reusesAddresses bool          // new pods get the addresses of deleted ones
+	advertisesNames bool          // each process has its host's DNS name in Advertise
 
 	hidesClients      bool // discovery does not list processes with NoVote
 	unreliableLookups bool // see discoverFor
@@ -190,17 +190,4 @@ func (s *Swarm) discoverFor(r *world.Replica) func(context.Context) ([]string, e
 		}
 		return peers, nil
 	}
-}
-
-// swarmResolver resolves every name to the fleet.
-type swarmResolver struct {
-	*fixture.Resolver
-	swarm *Swarm
-}
-
-func (z swarmResolver) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
-	if ips := z.swarm.listed(); len(ips) > 0 {
-		return ips, nil
-	}
-	return z.Resolver.LookupNetIP(ctx, network, host) // no such host
 }

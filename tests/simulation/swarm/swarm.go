@@ -10,6 +10,7 @@ import (
 
 	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/sim/simdns"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
@@ -27,6 +28,7 @@ type Swarm struct {
 	ticks    *tickChecker
 	ledger   *faultLedger
 	work     *Workload
+	dns      *simdns.Server
 
 	schedule  []timedAction    // pending actions, sorted by time
 	Affected  []*world.Replica // the targets of the latest fault
@@ -95,7 +97,8 @@ func New(ctx context.Context, w *world.World, p Plan) *Swarm {
 		Fleet: &world.Fleet{World: w, Names: &fixture.Resolver{}, Load: &world.Load{}, Platform: p.platform, Voters: p.Voters, Expect: p.Expect},
 		Plan:  p, Ctx: ctx, links: swarmLinks{state: map[[2]string]linkState{}},
 	}
-	w.Names = swarmResolver{s.Names, s}
+	s.dns = &simdns.Server{Zone: swarmZone{s.Names, s}}
+	w.Names = s.dns
 	w.Net.SetDelays(p.Latency, 0)
 	s.records, s.ledger = newRecordChecker(s), newFaultLedger(s)
 	s.Witness = &FaultyWitness{ctx: ctx, store: distlocktest.NewWitness(), swapped: s.noteSwap, replaced: s.records.check, rng: w.RandFor(0, -2)}

@@ -24,3 +24,8 @@ func TestVirtualJobsUnderFaults(t *testing.T) {
 func TestVirtualPortedCode(t *testing.T) {
 	world.Run(t, 8, func(w *world.World) { playSwarm(w, drawPlanWith(onPortedCode, w.Seed)) })
 }
+
+// Nor do many have this one.
+func TestVirtualTroubledDNS(t *testing.T) {
+	world.Run(t, 8, func(w *world.World) { playSwarm(w, drawPlanWith(onDNS, w.Seed)) })
+}
