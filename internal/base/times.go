@@ -33,9 +33,6 @@ const (
 	// GossipDelay is how long gossip takes to inform all members that a process joined or failed.
 	GossipDelay = 10 * time.Second
 
-	// ReminderInterval is how often a warning about a persistent condition is logged again.
-	ReminderInterval = time.Minute
-
 	// IncidentMemory is how long a process remembers a resolved problem, so that an operator
 	// responding to an alert can still find it.
 	IncidentMemory = 10 * time.Minute

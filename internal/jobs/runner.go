@@ -344,11 +344,14 @@ func (r *Runner) call(ctx context.Context, key string, job func(context.Context)
 // logSlowStop logs periodic warnings about a cancelled job that is still running, until the given
 // channel is closed.
 func (r *Runner) logSlowStop(key string, cause error, returned <-chan struct{}) {
-	for wait := slowStop; ; wait = base.ReminderInterval {
+	var repeats base.LogLimiter
+	for {
 		select {
 		case <-returned:
 			return
-		case <-time.After(wait):
+		case <-time.After(slowStop):
+		}
+		if repeats.Allow(time.Now()) {
 			r.Logger.Warn("job still running after cancellation: the next process waits for it, or runs concurrently if the lock was lost; "+
 				"restart this process if the job hangs, and pass the job's context to every blocking call",
 				"key", key, "cause", cause)

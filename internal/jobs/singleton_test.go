@@ -57,7 +57,7 @@ func TestSingletonEndsJobContextBeforePause(t *testing.T) {
 }
 
 func TestSingletonWarnsAboutSlowStop(t *testing.T) {
-	for seconds, want := range map[int]int{9: 0, 11: 1, 69: 1, 71: 2, 131: 3} {
+	for seconds, want := range map[int]int{9: 0, 11: 1, 39: 1, 41: 2, 99: 2, 101: 3} {
 		virtualtime.Test(t, func(t *testing.T) {
 			r, log := stubRunner()
 			ctx, cancel := context.WithTimeoutCause(t.Context(), time.Hour, io.EOF)
