@@ -15,7 +15,7 @@ import (
 )
 
 // This file simulates DNS. Slow or failing DNS may delay a new process, but must cost no lock, so
-// faultLedger never hears of it.
+// faultLedger never accepts it as the cause of a lost one.
 
 // hostDomain is the suffix of the names that processes advertise.
 const hostDomain = ".hosts.test"
@@ -57,7 +57,21 @@ func (s *Swarm) troubleDNS(rng *rand.Rand, d time.Duration) {
 	trouble := world.OneOf(rng, simdns.Slow, simdns.Silent, simdns.Failing)
 	s.Record("for %s, DNS %s", d, trouble)
 	s.dns.Disturb(trouble, d)
-	s.postponeRecovery(d + 2*simdns.SlowLookup) // until the last lookup has ended
+	d += 2 * simdns.SlowLookup // until the last lookup has ended
+	s.postponeRecovery(d)
+	s.prolongRestarts(time.Now().Add(d))
+}
+
+// prolongRestarts keeps an earlier fault from counting as over while a process is still waiting to
+// start, until DNS heals. It blames no process, so it explains no lost lock.
+func (s *Swarm) prolongRestarts(heals time.Time) {
+	isStarting := func(r *world.Replica) bool { return r.Cluster() == nil }
+	if !s.ledger.calmSince().IsZero() && slices.ContainsFunc(s.Replicas, isStarting) {
+		s.ledger.noteFault(swarmPollEvery)
+	}
+	if time.Now().Before(heals) {
+		s.Later(swarmPollEvery, func() { s.prolongRestarts(heals) })
+	}
 }
 
 // stopLeaderWithoutDNS checks that the leader's shutdown or crash costs no more than it does with
@@ -71,7 +85,9 @@ func (s *Swarm) stopLeaderWithoutDNS(step swarmStep) {
 	survivors := world.Without(s.Replicas, leader)
 	s.renew(step.rng, leader, world.OneIn(step.rng, 2), step.lasts)
 	s.keepsPromise(survivors, anElection)
-	s.keepServing(survivors, time.Now().Add(lasts))
+	for end := time.Now().Add(lasts); time.Now().Before(end); s.Wait(time.Second) {
+		s.mustServe(survivors, time.Second, "running processes don't need DNS")
+	}
 }
 
 // addr returns the address that h advertises.
