@@ -80,16 +80,12 @@ func TestWaitingIsExplained(t *testing.T) {
 	m, x := bound3(t)
 	m.Step(0, RaftStatus{Cluster: x.Cluster, Leader: true, Initialized: true})
 	m.Step(ms, RaftStatus{Cluster: x.Cluster})
-	said := 0
-	for at := time.Second; at <= 2*time.Minute; at += time.Second {
-		for _, a := range m.Step(at, Tick{}) {
-			if l, ok := a.(WarnOfWait); ok && strings.Contains(Describe(l.Wait), "restart this process") {
-				said++
-			}
+	// The warning must recur, because the driver decides how often to log it.
+	for _, at := range []time.Duration{time.Minute, 2 * time.Minute} {
+		warning := find[WarnOfWait](t, pass(m, at-time.Minute, at))
+		if got := Describe(warning.Wait); !strings.Contains(got, "restart this process") {
+			t.Errorf("after %v: got %q, want advice to restart this process", at, got)
 		}
-	}
-	if said != 2 {
-		t.Fatalf("the message was logged %d times in two minutes", said)
 	}
 }
 
