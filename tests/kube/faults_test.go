@@ -92,7 +92,7 @@ func (s *shop) boot(node string) {
 	log, err := os.OpenFile(filepath.Join(*lab, "logs", node+".log"), os.O_WRONLY|os.O_APPEND, 0)
 	s.must(err)
 	defer log.Close()
-	machine := exec.Command("lab/machine", strings.TrimPrefix(node, "node"))
+	machine := exec.Command("../lab/machine", strings.TrimPrefix(node, "node"))
 	machine.Stdout = log
 	machine.Stderr = log
 	s.must(machine.Start())
