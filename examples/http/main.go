@@ -22,6 +22,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"log"
 	"net"
 	"net/http"
@@ -58,7 +59,7 @@ func run(order func(distlock.Locker) http.Handler) {
 	web := flag.String("http", "127.0.0.1:8081", "listen address for the shop; also serves /startupz, /livez and /readyz")
 	status := flag.String("status", "127.0.0.1:0", "private listen address for /startupz, /livez, /readyz and /status; port 0 picks a free port")
 	grace := flag.Duration("grace", 20*time.Second, "time to drain in-flight requests on SIGTERM; shutdown takes up to 15s longer")
-	check := flag.String("check", "", "fetch these comma-separated URLs and exit, failing unless all return 200 (a health check for images without curl)")
+	check := flag.String("check", "", "print the responses of these comma-separated URLs and exit, failing unless all return 200 (a health check for images without curl)")
 	flag.Parse()
 	if flag.NArg() > 0 {
 		// Parsing stopped at this argument. A shop that missed -peers would form a separate cluster.
@@ -183,12 +184,16 @@ func order(locker distlock.Locker) http.Handler {
 // docs/fencing.md). ctx is cancelled if the lock is lost.
 func sell(ctx context.Context) error { return context.Cause(ctx) }
 
+// get prints the response, because Docker's health log then says why a check has failed.
 func get(url string) error {
 	resp, err := http.Get(url)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
+	if _, err := io.Copy(log.Writer(), resp.Body); err != nil {
+		return fmt.Errorf("%s: %s: %w", url, resp.Status, err)
+	}
 	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("%s: %s", url, resp.Status)
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os/exec"
 	"strings"
 	"syscall"
@@ -88,5 +89,20 @@ func TestCheck(t *testing.T) {
 	output, err := start(t, "main", "", "-insecure", "true", "-peers", "shop-2:7950").exit()
 	if err == nil || !strings.Contains(output, `"true" is not a flag`) {
 		t.Errorf("-insecure true: %v: %s", err, output)
+	}
+}
+
+// Docker saves a health check's output, which is where an operator looks for the cause.
+func TestCheckPrintsTheResponse(t *testing.T) {
+	t.Parallel()
+	for _, code := range []int{http.StatusOK, http.StatusServiceUnavailable} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, "the reason", code)
+		}))
+		output, _ := start(t, "main", "", "-check", server.URL).exit()
+		server.Close()
+		if !strings.Contains(output, "the reason") {
+			t.Errorf("status %d: got output %q, want the response's body", code, output)
+		}
 	}
 }
