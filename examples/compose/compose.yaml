@@ -1,8 +1,10 @@
-# Three shops on one machine, with on-disk locks:
+# Three shops on one machine, with on-disk locks. The first command saves a secret in .env, where
+# Compose finds it from then on:
 #
-#   export DISTLOCK_SECRET="$(openssl rand -base64 32)" # save it and reuse it on every start
+#   [ -e .env ] || (umask 077 && echo "DISTLOCK_SECRET=$(openssl rand -base64 32)" >.env)
 #   docker compose up --build --detach --wait
 #   curl -X POST 127.0.0.1:8081/order
+#   curl 127.0.0.1:8091/ # the dashboard, which also works in a browser
 #
 # Update the shops one at a time, or Compose will stop all three simultaneously:
 #
@@ -10,6 +12,10 @@
 #   for shop in shop-1 shop-2 shop-3; do
 #     docker compose up --detach --no-deps --wait $shop || break
 #   done
+#
+# Stop them, but keep their volumes:
+#
+#   docker compose down
 name: shop
 
 x-shop: &shop
@@ -23,10 +29,10 @@ x-shop: &shop
     - -data=/data/locks
     - -join=10m
     - -http=:8080
-    - -status=127.0.0.1:8090 # only reachable from this container
+    - -status=:8090 # the dashboard shows keys and addresses, so publish it only on loopback
     - -grace=20s
   environment:
-    DISTLOCK_SECRET: "${DISTLOCK_SECRET:?make one with openssl rand -base64 32}"
+    DISTLOCK_SECRET: "${DISTLOCK_SECRET:?save one in .env, as shown at the top of compose.yaml}"
   healthcheck:
     test: [CMD, /shop, "-check=http://127.0.0.1:8090/startupz,http://127.0.0.1:8090/readyz"] # the image has no curl
     interval: 5s
@@ -44,17 +50,17 @@ services: # each shop's member name is its hostname and port
   shop-1:
     <<: *shop
     hostname: shop-1
-    ports: ["127.0.0.1:8081:8080"]
+    ports: ["127.0.0.1:8081:8080", "127.0.0.1:8091:8090"]
     volumes: ["shop-1:/data"]
   shop-2:
     <<: *shop
     hostname: shop-2
-    ports: ["127.0.0.1:8082:8080"]
+    ports: ["127.0.0.1:8082:8080", "127.0.0.1:8092:8090"]
     volumes: ["shop-2:/data"]
   shop-3:
     <<: *shop
     hostname: shop-3
-    ports: ["127.0.0.1:8083:8080"]
+    ports: ["127.0.0.1:8083:8080", "127.0.0.1:8093:8090"]
     volumes: ["shop-3:/data"]
 
 volumes: # one per shop: processes must not share a data directory

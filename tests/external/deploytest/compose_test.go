@@ -35,11 +35,11 @@ func TestCompose(t *testing.T) {
 		{"  healthcheck:", "  healthchecks:", "healthchecks"},
 		{"  read_only: true", "  read_only: true\n  read_only: true", "already defined"},
 		{"    start_period: 11m", "    start_period: soon", "start_period"},
-		{"DISTLOCK_SECRET: \"${DISTLOCK_SECRET:?make one with openssl rand -base64 32}\"", "OTHER: $DISTLOCK_SECRET", "DISTLOCK_SECRET"},
-		{"${DISTLOCK_SECRET:?make", "${SECRET:?make", "DISTLOCK_SECRET"},
+		{"    DISTLOCK_SECRET: ", "    OTHER: ", "DISTLOCK_SECRET"},
+		{"${DISTLOCK_SECRET:?", "${SECRET:?", "DISTLOCK_SECRET"},
 		{"    - -join=10m", "    - -insecure\n    - -join=10m", "-insecure"},
 		{
-			"  shop-3:\n    <<: *shop\n    hostname: shop-3\n    ports: [\"127.0.0.1:8083:8080\"]\n    volumes: [\"shop-3:/data\"]\n",
+			"  shop-3:\n    <<: *shop\n    hostname: shop-3\n    ports: [\"127.0.0.1:8083:8080\", \"127.0.0.1:8093:8090\"]\n    volumes: [\"shop-3:/data\"]\n",
 			"", "no service",
 		},
 		{"-peers=shop-1:7950,", "-peers=", "no peer"},
@@ -49,7 +49,7 @@ func TestCompose(t *testing.T) {
 		{"stop_grace_period: 40s", "stop_grace_period: 10s", "killed"},
 		{"start_period: 11m", "start_period: 1m", "health"},
 		{"127.0.0.1:8090/readyz", "127.0.0.1:8080/readyz", "health"},
-		{"-status=127.0.0.1:8090", "-status=:8090", "other containers"},
+		{"-status=:8090", "-status=127.0.0.1:8090", "cannot reach"},
 		{"/readyz", "/livez", "health"},
 		{"http://127.0.0.1:8090/startupz,", "", "health"},
 		{"CMD, /shop", "CMD, /bin/shop", "health"},
@@ -58,6 +58,7 @@ func TestCompose(t *testing.T) {
 		{"\"127.0.0.1:8081:8080\"", "\"127.0.0.1:8081:80\"", "published"},
 		{"\"127.0.0.1:8081:8080\"", "\"127.0.0.1:7950:7950\"", "published"},
 		{"\"127.0.0.1:8081:8080\"", "\"8081:8080\"", "published"},
+		{"\"127.0.0.1:8091:8090\"", "\"8091:8090\"", "published"},
 		{"    volumes: [\"shop-2:/data\"]", "    volumes: [\"shop-1:/data\"]", "share"},
 		{"    volumes: [\"shop-2:/data\"]", "    volumes: [\"shop-4:/data\"]", "shop-4"},
 		{"    volumes: [\"shop-2:/data\"]", "    volumes: [\"shop-2:/date\"]", "not below"},
@@ -126,11 +127,13 @@ func checkService(s types.ServiceConfig, c command, img *image) (faults []string
 	if s.StopGracePeriod == nil || time.Duration(*s.StopGracePeriod) < c.stopping()+margin {
 		fault("it is killed after %v; stopping takes up to %s, and a margin", s.StopGracePeriod, c.stopping())
 	}
-	if len(s.Ports) != 1 || int(s.Ports[0].Target) != c.port("http") || s.Ports[0].HostIP != "127.0.0.1" {
-		fault("published are %v; want the port of -http=%s, on this machine only", s.Ports, c["http"])
+	if !slices.EqualFunc(s.Ports, []string{"http", "status"}, func(p types.ServicePortConfig, flag string) bool {
+		return int(p.Target) == c.port(flag) && p.HostIP == "127.0.0.1"
+	}) {
+		fault("published are %v; want the ports of -http=%s and -status=%s, on this machine only", s.Ports, c["http"], c["status"])
 	}
-	if host, _, err := net.SplitHostPort(c["status"]); err != nil || host != "127.0.0.1" {
-		fault("-status=%s: other containers reach it, or the health check does not", c["status"])
+	if host, _, err := net.SplitHostPort(c["status"]); err != nil || host != "" {
+		fault("-status=%s: the host or the health check cannot reach it", c["status"])
 	}
 	if !slices.ContainsFunc(s.Volumes, func(v types.ServiceVolumeConfig) bool {
 		return v.Type == types.VolumeTypeVolume && below(c["data"], v.Target)
