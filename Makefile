@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted mutants chaos kube flood faults fleet recipes bench bench-costs bench-fleet bench-scale bench-overload bench-peers bench-size bench-binlog fencing-cost screenshots tidy pin release
+.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted mutants chaos kube containers flood faults fleet recipes bench bench-costs bench-fleet bench-scale bench-overload bench-peers bench-size bench-binlog fencing-cost screenshots tidy pin release
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -84,6 +84,11 @@ chaos:
 ## regexp that selects scenarios. LOGS names a directory to save the logs in.
 kube:
 	DISTLOCK_KUBE_LOGS='$(LOGS)' tests/kube/run '$(value RUN)'
+
+## Test the Compose and Nomad examples on real Docker engines. It has the same
+## requirements and variables as kube.
+containers:
+	DISTLOCK_CONTAINERS_LOGS='$(LOGS)' tests/containers/run '$(value RUN)'
 
 ## Send malformed payloads to a cluster under load, then measure the impact of
 ## connection floods on three real members (Linux). Needs an idle machine.
