@@ -102,11 +102,11 @@ func (s *Settings) isLoopbackHere(ctx context.Context, m discovery.Machine) bool
 	return err == nil && !slices.ContainsFunc(ips, func(ip netip.Addr) bool { return !discovery.Loopback(ip) })
 }
 
-// PacketAddr returns the IP:port to which peers should send gossip, or "" if they should use
-// Advertise.
+// PacketAddr returns the IP:port to which peers should send gossip, or "" if it isn't known yet.
 func (s *Settings) PacketAddr() string {
-	_, port, err := discovery.SplitAddr(s.Advertise)
-	ip := cmp.Or(s.ip, s.ipOfName)
+	host, port, err := discovery.SplitAddr(s.Advertise)
+	given, _ := netip.ParseAddr(host) // unlike gossip, Advertise accepts an IPv4 address in brackets
+	ip := cmp.Or(s.ip, s.ipOfName, given)
 	if err != nil || !ip.IsValid() {
 		return ""
 	}
