@@ -9,6 +9,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/leader"
+	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -81,8 +82,9 @@ func (mg *Manager) beginDialBack(term *leader.Term, call RoleCall) {
 			return
 		}
 		// Any RPC would show that the process is reachable. CallFindLeader takes as many round trips as
-		// the request to start Raft, but has no side effects.
-		_, err := mg.peers.CallAddr(ctx, call.DialBack, call.Server, wire.CallFindLeader, nil)
+		// the request to start Raft, but has no side effects. The advertised address itself must work,
+		// because a new process that reads it in the witness record has no gossip to fall back on.
+		_, err := mg.peers.CallAddr(peers.WithoutFallback(ctx), call.DialBack, call.Server, wire.CallFindLeader, nil)
 		ts.endDialBack(call, err)
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/transport/mux"
 )
 
@@ -37,7 +38,8 @@ type dialer struct {
 // gossip's address refused the connection: callers take a refusal to mean that no process is
 // running at addr.
 func (d dialer) dial(ctx context.Context, addr string) (net.Conn, error) {
-	if _, err := netip.ParseAddrPort(addr); err == nil {
+	host, _, _ := net.SplitHostPort(addr) // connect reports a malformed address
+	if _, err := netip.ParseAddr(host); err == nil || !peers.AllowsFallback(ctx) {
 		return d.connect(ctx, addr)
 	}
 	ctx, cancel := context.WithCancel(ctx)
