@@ -52,6 +52,7 @@ func (c *Cluster) LeaveWhenDone(ctx context.Context, timeout time.Duration, befo
 	if err := errs.Err(); err != nil {
 		return fmt.Errorf("distlock: leave when done: %w", err)
 	}
+	c.sessions.ExpectLeave(ctx.Done())
 	select {
 	case <-ctx.Done():
 	case <-c.done:

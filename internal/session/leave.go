@@ -9,6 +9,24 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 )
 
+// ExpectLeave tells the Manager that the process will shut down once signal is closed. The same
+// signal usually cancels the waiting requests, which then don't count as having given up.
+func (m *Manager) ExpectLeave(signal <-chan struct{}) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.leaveSignal = signal
+}
+
+// isLeavingLocked reports whether the process is leaving the cluster, or has been told to.
+func (m *Manager) isLeavingLocked() bool {
+	select {
+	case <-m.leaveSignal:
+		return true
+	default:
+		return m.refused != nil
+	}
+}
+
 // Refuse makes new lock requests fail with ErrLeaving, unless they are nested in a lock that is
 // still held. It doesn't affect requests that are already waiting, or those that release locks.
 func (m *Manager) Refuse() {

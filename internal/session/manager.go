@@ -122,6 +122,8 @@ type Manager struct {
 	overtakenLog base.LogLimiter // rate-limits warnings about rejected fencing tokens
 	overrunLog   base.LogLimiter // rate-limits warnings about work that outlasted its lock
 
+	leaveSignal <-chan struct{} // nil until ExpectLeave
+
 	refused error // why new requests are refused; nil while they are accepted
 	gone    bool  // the Manager is closed, and the leader has removed its session
 	closed  error // why the Manager closed, matching ErrClosed; nil while it is open

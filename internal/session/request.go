@@ -204,11 +204,10 @@ func (m *Manager) withdraw(g *Grant, ended error, waited time.Duration) error {
 		return err
 	}
 	g.state = finishing // a cancel and a release are the same operation
-	// A signal cancels a standby's context before its process starts to leave the cluster, so only
-	// the length of the wait shows that the standby hasn't given up on the key.
-	isLeaving := m.refused != nil
+	// A program that calls Leave itself cancels its standbys first, so only the length of the wait
+	// shows that they haven't given up on the key.
 	isStandby := errors.Is(ended, context.Canceled) && waited > standbyWait
-	if isLeaving || isStandby {
+	if m.isLeavingLocked() || isStandby {
 		g.extrasLocked().orderlyCancel = true
 	}
 	// Expire an adopted grant instead of releasing it. Its previous holder never unlocked it, so the
