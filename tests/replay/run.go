@@ -45,7 +45,7 @@ func (b *binaries) play(ctx context.Context, r run, log string) (result, error) 
 }
 
 // scenarioVariables change what some simulations do. A run inherits them from the caller's shell.
-var scenarioVariables = []string{"DISTLOCK_FLEET", "DISTLOCK_MISTAKES", "DISTLOCK_PAIRS"}
+var scenarioVariables = []string{"DISTLOCK_FLEET", "DISTLOCK_LIFE", "DISTLOCK_MISTAKES", "DISTLOCK_PAIRS"}
 
 // commandLine returns the shell command that applies a command of this program to a run.
 func (o buildOptions) commandLine(command string, r run) string {

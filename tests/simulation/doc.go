@@ -9,4 +9,5 @@
 //   - pairs runs every pair of routine events, and checks what each pair costs.
 //   - midcall starts a fault at each step of every lock call, and checks the call's doc comment.
 //   - mistakes rolls out a wrong value for each setting, and then rolls it back.
+//   - life takes one fleet through a hundred rollouts while the world around it changes.
 package simulation
