@@ -21,8 +21,7 @@ import (
 
 // expectedWarnings have their cause in the lab.
 var expectedWarnings = []string{
-	"some names in Peers cannot be resolved", // the first pods start before the DNS lists them
-	"share a machine",                        // the nodes have one kernel
+	"share a machine", // the nodes have one kernel
 }
 
 func TestSetupRunsAsShipped(t *testing.T) {
