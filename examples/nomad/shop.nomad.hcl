@@ -40,6 +40,17 @@ job "shop" {
         interval = "5s"
         timeout  = "3s"
       }
+      check { # only fails if a restart helps
+        type     = "http"
+        port     = "admin"
+        path     = "/livez"
+        interval = "5s"
+        timeout  = "3s"
+        check_restart {
+          limit = 6
+          grace = "1m"
+        }
+      }
     }
 
     task "shop" {
