@@ -29,7 +29,7 @@ func (v *Facts) undialable() {
 			ID:   "undialable",
 			Text: fmt.Sprintf("%s is running, but %s cannot dial it at %s. If another voter fails, locks may be lost.", name, from, addrs[name]),
 			Help: "Set Advertise on " + name + " to an address or network that the others can reach, and restart it. " +
-				"If it is the leader, the restart can cost all locks. " +
+				"If its machine has a new address, the restart may be enough. If it is the leader, the restart can cost all locks. " +
 				"If the address is right, check the network and the firewall.",
 		})
 	}
