@@ -251,9 +251,9 @@ type Config struct {
 	//
 	// RootCAs and ClientCAs are read only once, so a renewed CA needs a restart, even if it keeps its
 	// key. A process warns when they stop covering its own certificate, even if its CA has merely
-	// expired, and fails /livez once that has kept its peers out for a minute. Processes that share a
-	// certificate do so together, and may lose their locks in the restart. To avoid that, roll out
-	// both CAs before the new certificates.
+	// expired, and fails /livez once that has kept its peers out for a minute. Processes whose
+	// certificates change together also restart together, and may lose their locks. To avoid that,
+	// roll out both CAs before the new certificates.
 	TLS *tls.Config
 	// Insecure allows this process to bind to a non-loopback address without Secret or TLS. It may
 	// differ between processes. Anything that can reach the port can then acquire any lock or stop the

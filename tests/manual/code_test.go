@@ -39,7 +39,6 @@ var (
 	err                error
 	db                 *sql.DB
 	tx *sql.Tx
-	dsn                string
 	order func(distlock.Locker) http.Handler
 	work, sendMail     func(context.Context) error
 	report             func(context.Context, time.Time) error
