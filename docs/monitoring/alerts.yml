@@ -233,4 +233,4 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.member }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} needs a restart, because its CAs or its address are out of date.'
-          description: The log says which. Restart the process, unless a supervisor does so when /livez fails.
+          description: The log says which. Restart the process, unless a supervisor does so when /livez fails. If the CA has a new key, a rolling restart stalls, so see "Changing the CA" in the upgrade guide first.

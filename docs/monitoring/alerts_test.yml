@@ -659,7 +659,7 @@ tests:
           - exp_labels: {severity: warning, group: shop, member: shop-1}
             exp_annotations:
               summary: shop-1 in shop needs a restart, because its CAs or its address are out of date.
-              description: The log says which. Restart the process, unless a supervisor does so when /livez fails.
+              description: The log says which. Restart the process, unless a supervisor does so when /livez fails. If the CA has a new key, a rolling restart stalls, so see "Changing the CA" in the upgrade guide first.
       - {eval_time: 4m, alertname: DistlockNeedsRestart, exp_alerts: []}
 
   - name: With pushed metrics, leaders that exit in turn are no split brain, and a dead leader does not count.
