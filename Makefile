@@ -147,7 +147,8 @@ bench-costs:
 	$(LONG) -p 1 -v -run '^TestVirtualCostOf|^TestLeaderWithoutDescriptors' ./distlocktest ./tests/simulation ./tests/process
 
 ## Compare this library with etcd, Redis and PostgreSQL (Linux; root for the delayed
-## links). REF adds other commits to compare. BENCH passes flags: see BENCH=-help.
+## links). REF adds other commits to the loopback and network parts. BENCH passes
+## flags: see BENCH=-help.
 bench-peers:
 	bench/peers/run $(BENCH)
 
