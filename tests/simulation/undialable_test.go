@@ -100,16 +100,17 @@ func TestVirtualAnUndialableProcessIsNamedIfItsVoteIsMissing(t *testing.T) {
 	})
 }
 
-// The last voter cannot dial the other one, so only that can win the election.
+// The follower misses the last grant, so only the undialable voter can win the election.
 func TestVirtualAnUndialableLeaderIsNamedByItsFollower(t *testing.T) {
 	world.Run(t, 2, func(w *world.World) {
 		w.Add(3, world.OnDisk, world.DefaultSessionTTL)
 		w.StartVoters(3)
 		all := w.LeaderFirst()
-		late := all[2]
+		late, follower := all[0], all[1]
+		w.Net.Cut(late.IP, follower.IP)
+		late.Lock("sku-42")
+		all[2].Crash()
 		restartWithPublicAddress(late)
-		awaitOverview(all[0], undialableWithin, undialableFinding(late))
-		all[0].Crash()
 		if leader := w.Leader(); leader != late {
 			w.Fatalf("%s leads", leader.Config.Name)
 		}
