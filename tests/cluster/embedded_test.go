@@ -70,7 +70,7 @@ func TestStoreThatFailsAtItsKthWrite(t *testing.T) {
 				leavesNothing(t, func(scope *leakScope) {
 					scope.ports = []string{bind}
 					d := &fixture.Disk{FailAt: k, Late: late}
-					c, err := join(ctx, distlock.Config{Bind: bind, Logger: testLogger(t)}, d.Under(testhook.Machine()))
+					c, err := testhook.Join(ctx, distlock.Config{Bind: bind, Logger: testLogger(t)}, d.Under(testhook.Machine()))
 					if err != nil {
 						fixture.WantError(t, "Join", err, fixture.ErrDisk, "check", "start")
 						return
@@ -195,7 +195,7 @@ func TestPanicWhileApplying(t *testing.T) {
 				cfg := distlock.Config{Bind: freePorts(t, 1)[0], Logger: testLogger(t)}
 				scope.add(cfg)
 				applied := 0 // used only by the applying goroutine
-				c, err := join(ctx, cfg, hooked(node.Hooks{Applied: func(*raftfsm.Result) {
+				c, err := testhook.Join(ctx, cfg, hooked(node.Hooks{Applied: func(*raftfsm.Result) {
 					if applied++; applied == k {
 						panic(fatalpanics.Planted("a bug"))
 					}

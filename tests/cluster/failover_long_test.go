@@ -57,7 +57,6 @@ func BenchmarkFleetFailover(b *testing.B) {
 
 // The benchmark's fleet works, and no member loses its lock.
 func TestLongFleetOfProcessesOutlivesItsLeader(t *testing.T) {
-	t.Parallel()
 	all := killLeader(t, minFleet, 2)
 	if len(all) != minFleet-1 {
 		t.Errorf("%d members report, want %d", len(all), minFleet-1)

@@ -13,7 +13,6 @@ import (
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/harness/testport"
 	"github.com/godistlock/distlock/internal/node"
-	"github.com/godistlock/distlock/internal/transport/mux"
 )
 
 // freePorts returns n addresses for members.
@@ -216,24 +215,12 @@ func mustUnlock(t testing.TB, ctx context.Context, l *distlock.Lock) {
 	}
 }
 
-// join is distlock.JoinContext in env.
-func join(ctx context.Context, cfg distlock.Config, env testhook.Environment) (*distlock.Cluster, error) {
-	c, err := testhook.Join(ctx, cfg, env)
-	// A child that another test starts has a copy of each socket until its exec. So the port of a
-	// member that has just stopped may be in use for a moment.
-	for began := time.Now(); mux.AddressInUse(err) && time.Since(began) < time.Second; {
-		time.Sleep(10 * time.Millisecond)
-		c, err = testhook.Join(ctx, cfg, env)
-	}
-	return c, err
-}
-
 // joinIn is distlock.Join in env. In virtual time, the process runs on its simulated host.
 func joinIn(t testing.TB, cfg distlock.Config, env testhook.Environment) (*distlock.Cluster, error) {
 	if network := virtualNetworkOf(t); network != nil {
 		env = network.place(cfg, env)
 	}
-	return join(context.Background(), cfg, env)
+	return testhook.Join(context.Background(), cfg, env)
 }
 
 // tryJoin is distlock.Join that also works in virtual time.

@@ -39,10 +39,8 @@ func jobPanicChild() error {
 }
 
 func TestJobPanicEndsOneProcessAndKeepsKeyLocked(t *testing.T) {
-	t.Parallel()
 	for _, method := range []string{"RunSingleton", "RunShards"} {
 		t.Run(method, func(t *testing.T) {
-			t.Parallel()
 			ms := newMembers(t, 1, func(_ int, c *distlock.Config) { c.SessionTTL = jobSessionTTL })
 			ctx := testContext(t, time.Minute)
 			cmd := child(t, "job panic", jobMethodEnv+"="+method, jobPeerEnv+"="+ms.configs[0].Bind, jobBindEnv+"="+freePorts(t, 1)[0])

@@ -58,7 +58,7 @@ func tree(t *testing.T, dir string) string {
 func usedDir(t *testing.T, group string, env testhook.Environment) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "used")
-	c, err := join(t.Context(), distlock.Config{Bind: "127.0.0.1:0", DataDir: dir, Group: group, Name: "m"}, env)
+	c, err := testhook.Join(t.Context(), distlock.Config{Bind: "127.0.0.1:0", DataDir: dir, Group: group, Name: "m"}, env)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -332,7 +332,7 @@ func TestFailedJoin(t *testing.T) {
 				if cfg.JoinTimeout == time.Minute {
 					time.AfterFunc(giveUpAfter, cancel)
 				}
-				joined, err := join(ctx, cfg, env)
+				joined, err := testhook.Join(ctx, cfg, env)
 				if joined != nil {
 					t.Error("Join returned both a Cluster and an error")
 					joined.Close()

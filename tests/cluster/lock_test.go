@@ -553,7 +553,7 @@ func testJoinContextBoundsTheJoiningOnly(t *testing.T) {
 	const ttl = fixture.MinSessionTTL
 	joining, cancel := context.WithCancel(t.Context())
 	cfg := distlock.Config{Bind: freePorts(t, 1)[0], SessionTTL: ttl}
-	c, err := join(joining, cfg, virtualNetworkOf(t).place(cfg, testhook.Machine()))
+	c, err := testhook.Join(joining, cfg, virtualNetworkOf(t).place(cfg, testhook.Machine()))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -41,13 +41,17 @@ func TestMain(m *testing.M) {
 }
 
 // child returns a command that runs children[what] with additional environment variables.
+//
+// The calling test must not be parallel, which Setenv enforces. Until its exec, a child has a copy
+// of every socket, so another test could find the port of a stopped member still in use.
 func child(t testing.TB, what string, env ...string) *exec.Cmd {
 	t.Helper()
+	t.Setenv(childEnv, what)
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), exe)
-	cmd.Env = append(append(os.Environ(), childEnv+"="+what), env...)
+	cmd.Env = append(os.Environ(), env...)
 	return cmd
 }

@@ -130,7 +130,6 @@ func (*quietTB) Fatalf(f string, a ...any) { panic(fmt.Sprintf(f, a...)) }
 func (*quietTB) Errorf(f string, a ...any) { panic(fmt.Sprintf(f, a...)) }
 
 func TestNothingIsPrintedAndOnePort(t *testing.T) {
-	t.Parallel()
 	file := filepath.Join(t.TempDir(), "report")
 	cmd := child(t, "quiet", quietFile+"="+file)
 	var out, errs bytes.Buffer

@@ -110,13 +110,11 @@ func listening(ctx context.Context, want bool) error {
 }
 
 func TestLeaveOnSignal(t *testing.T) {
-	t.Parallel()
 	for what, dies := range map[string]syscall.Signal{
 		"nobody listens": syscall.SIGTERM, "SIGTERM": syscall.SIGTERM, "twice": syscall.SIGTERM,
 		"SIGINT": 0, "SIGUSR1": 0, "held too long": 0,
 	} {
 		t.Run(what, func(t *testing.T) {
-			t.Parallel()
 			cmd := child(t, "signal", signalCase+"="+what)
 			out, err := cmd.CombinedOutput()
 			status, _ := cmd.ProcessState.Sys().(syscall.WaitStatus)
