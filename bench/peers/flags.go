@@ -81,6 +81,8 @@ func checkFlags() error {
 		return fmt.Errorf("a measurement needs %d requests: raise -requests", minArrivals)
 	case len(*refNames) != len(*refBinaries):
 		return fmt.Errorf("-ref names %d builds, but -ref-binary %d", len(*refNames), len(*refBinaries))
+	case *part == "sale" && len(*refNames) > 0:
+		return errors.New("the sale measures only this build: remove -ref or REF, or choose another -part")
 	}
 	return nil
 }
