@@ -42,6 +42,9 @@ func readLayers(t *testing.T) (rows layers) {
 // testOnly packages may import any package. Of the library, only distlocktest may import them.
 var testOnly = regexp.MustCompile(`^(internal/sim|internal/harness|tests)(/|$)`)
 
+// example packages use the library only through its root package.
+var example = regexp.MustCompile(`^examples(/|$)`)
+
 // pure packages always give the same output for the same input. They use no clock, I/O, goroutine
 // or randomness. Of this module they import only wire and each other.
 var pure = []string{
@@ -65,7 +68,7 @@ var importers = map[string][]string{
 	"github.com/vmihailenco/msgpack/v5":          {"internal/wire", "internal/gossip/filter"},
 	"github.com/vmihailenco/msgpack/v5/msgpcode": {"internal/replica", "internal/replica/store"},
 	"github.com/google/btree":                    {"raftfsm"},
-	"golang.org/x/sys/unix":                      {"internal/base", "internal/transport/mux", "internal/replica/store", "cmd/distlock", "examples/demo"},
+	"golang.org/x/sys/unix":                      {"internal/base", "internal/transport/mux", "internal/replica/store", "cmd/distlock", "examples/internal/demo"},
 	"golang.org/x/sys/windows":                   {"internal/replica/store", "cmd/distlock"},
 	"github.com/anishathalye/porcupine":          {},
 	"pgregory.net/rapid":                         {},
@@ -116,6 +119,8 @@ func TestWrongImportsAreFound(t *testing.T) {
 		{"internal/bootstrap/rules", "sync", "pure"},
 		{"internal/bootstrap/advice", module + "/internal/bootstrap/witnessio", "pure"},
 		{"examples/http", module + "/internal/transport/discovery", "public"},
+		{"examples", module + "/internal/node", "public"},
+		{"examples/internal/demo", module + "/internal/node", "public"},
 		{"internal/node", "github.com/hashicorp/memberlist", "may import"},
 		{"internal/node", "pgregory.net/rapid", "may import"},
 		{"internal/metrics", "github.com/hashicorp/go-metrics/compat", "may import"},
@@ -129,7 +134,8 @@ func TestWrongImportsAreFound(t *testing.T) {
 	}
 	for pkg, use := range map[string]string{
 		"internal/transport/mux": module + "/internal/wire", ".": module + "/internal/node", "raftfsm": module + "/internal/wire", "internal/gossip": "time.Now",
-		"examples/demo": module, "internal/sim/simnet": module + "/internal/transport/mux", "internal/membership/planner": "time",
+		"examples/internal/demo": module, "internal/sim/simnet": module + "/internal/transport/mux", "internal/membership/planner": "time",
+		"examples": module + "/examples/internal/demo",
 	} {
 		if faults := table.checkImports(map[string]map[string]string{pkg: {use: "x.go:1"}}); len(faults) > 0 {
 			t.Errorf("%s uses %s: got %q; want no fault", pkg, use, faults)
@@ -181,7 +187,7 @@ func (l layers) checkUse(pkg, use string) string {
 	case isTest, pkg == "distlocktest" && strings.HasPrefix(target, "internal/sim/"):
 		return ""
 	// A demo starts its own processes.
-	case strings.HasPrefix(pkg, "examples/") && target == "internal/sim/subprocess":
+	case example.MatchString(pkg) && target == "internal/sim/subprocess":
 		return ""
 	case testOnly.MatchString(target):
 		return "only tests may"
@@ -189,7 +195,7 @@ func (l layers) checkUse(pkg, use string) string {
 		return "the package used has no level: add it to " + architecture
 	case isPure && target != "internal/wire" && !slices.Contains(pure, target):
 		return "the package is pure, and imports only wire and other pure packages"
-	case strings.HasPrefix(pkg, "examples/") && target != ".":
+	case example.MatchString(pkg) && target != "." && !example.MatchString(target):
 		return "an example shows the public surface only"
 	case to >= from:
 		return "the import points upward or sideways"

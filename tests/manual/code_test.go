@@ -169,7 +169,7 @@ func TestReadmeCommands(t *testing.T) {
 	for _, b := range blocksOf(t, "sh", "README.md") {
 		commands += b.code
 	}
-	if want := "go run ./examples/demo\n" + testCommand; commands != want {
+	if want := "go run ./examples\n" + testCommand; commands != want {
 		t.Errorf("the commands are\n%swant\n%s", commands, want)
 	}
 	if !strings.Contains(read(t, ".ci/run"), "\t"+testCommand) {

@@ -14,8 +14,8 @@ import (
 
 // withoutScenario has the reasons for which some pages and examples need no scenario.
 var withoutScenario = map[string]string{
-	"docs/testing.md":        "it shows tests, which distlocktest runs",
-	"examples/demo/locks.go": "it is a show with faults of its own, and no code to copy",
+	"docs/testing.md":                 "it shows tests, which distlocktest runs",
+	"examples/internal/demo/locks.go": "it is a show with faults of its own, and no code to copy",
 
 	"examples/recipes/internal/recipetest/paused.go":     "it is a test helper",
 	"examples/recipes/internal/recipetest/recipetest.go": "it is a test helper",

@@ -1,4 +1,4 @@
-package main
+package demo
 
 import (
 	"os"
@@ -11,7 +11,7 @@ const playDemo = "DISTLOCK_TEST_PLAY_DEMO"
 
 func TestMain(m *testing.M) {
 	if os.Getenv(playDemo) != "" {
-		main()
+		os.Exit(Main())
 	}
 	os.Exit(m.Run())
 }
