@@ -28,8 +28,10 @@ func TestDoneClosesBeforeTheNextGrant(t *testing.T) {
 			defer b.Close()
 			g := mustLock(t, a, "k")
 			session := a.Session()
+			var regranted time.Time // guarded by c.mu
 			c.mu.Lock()
 			c.granting = func(string, uint64, uint64) {
+				regranted = time.Now()
 				if rawErr(g) == nil {
 					t.Error("the next waiter got the key before Done was closed")
 				}
@@ -43,16 +45,15 @@ func TestDoneClosesBeforeTheNextGrant(t *testing.T) {
 			next := make(chan *Grant)
 			go func() { next <- mustLock(t, b, "k") }()
 			synctest.Wait()
+			// a never reconnects, so only the leader's expiry can free the key. Creating a's next
+			// session would free it sooner, which is safe because Done is closed by then.
+			c.blockReconnect(a)
 			if hang {
 				c.depose(true)
 			} else { // a is partitioned, and the leader keeps running
-				session := a.Session()
 				c.mu.Lock()
 				c.linkOf(session).hung = true
 				c.mu.Unlock()
-				a.mu.Lock()
-				a.cfg.Connect = func(ctx context.Context, _ wire.Sink) (wire.Link, error) { <-ctx.Done(); return nil, ctx.Err() }
-				a.mu.Unlock()
 			}
 			sent := last.Last
 			<-g.Done()
@@ -66,8 +67,8 @@ func TestDoneClosesBeforeTheNextGrant(t *testing.T) {
 				c.elect()
 			}
 			h := <-next
-			if d := time.Since(sent); d < ttl {
-				t.Errorf("the leader expired the session %s after it was renewed", d)
+			if d := regranted.Sub(sent); d < ttl {
+				t.Errorf("the key was granted again %s after the last renewal, want at least %s", d, ttl)
 			}
 			h.Release(bg)
 		})
