@@ -1,12 +1,17 @@
 package simulation_test
 
 import (
+	"context"
+	"net"
 	"net/http"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/godistlock/distlock/internal/harness/verdict"
+	"github.com/godistlock/distlock/internal/transport/mux"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
@@ -17,6 +22,8 @@ const (
 	publicIP = "203.0.113.3"
 	// undialableWithin covers the spread of an address, two checks and the age of a cached page.
 	undialableWithin = 30 * time.Second
+	// blockedWithin adds the minute for which the check trusts a successful dial.
+	blockedWithin = time.Minute + undialableWithin
 )
 
 // restartWithPublicAddress restarts m while its private network is down, for five seconds.
@@ -35,8 +42,42 @@ func restartWithPublicAddress(m *world.Member) {
 	}
 }
 
-func undialableFinding(m *world.Member) string {
-	return "\nundialable: " + m.Config.Name + " is running, but .* cannot dial it at " + publicIP + ".* Set Advertise on " + m.Config.Name
+// firewall drops new connections to one host, and leaves open streams intact.
+type firewall struct {
+	mux.Network
+	blocked *atomic.Pointer[world.Member] // holds nil while all hosts can be dialed
+}
+
+func (f firewall) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	if m := f.blocked.Load(); m != nil && strings.HasPrefix(addr, m.IP+":") {
+		<-ctx.Done()
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: ctx.Err()}
+	}
+	return f.Network.Dial(ctx, addr)
+}
+
+// startBehindFirewall starts all members as voters, and returns the firewall's rule.
+func startBehindFirewall(w *world.World) (blocked *atomic.Pointer[world.Member]) {
+	blocked = new(atomic.Pointer[world.Member])
+	var joins sync.WaitGroup
+	for _, m := range w.Members {
+		process := m.NewInstance()
+		process.Network = firewall{process.Network, blocked}
+		joins.Go(func() {
+			if err := m.JoinAs(w.Until(time.Minute), process); err != nil {
+				w.Errorf("%s: got join error %v, want nil", m.Config.Name, err)
+			}
+		})
+	}
+	joins.Wait()
+	w.StartVoters(len(w.Members))
+	return blocked
+}
+
+func undialableFinding(m *world.Member) string { return undialableAt(m, publicIP) }
+
+func undialableAt(m *world.Member, ip string) string {
+	return "\nundialable: " + m.Config.Name + " is running, but .* cannot dial it at " + ip + ".* Set Advertise on " + m.Config.Name
 }
 
 // The leader usually reaches the voter at its old address first, and then keeps those streams.
@@ -116,6 +157,35 @@ func TestVirtualAnUndialableLeaderIsNamedByItsFollower(t *testing.T) {
 		}
 		for _, m := range w.Running() {
 			awaitOverview(m, undialableWithin, undialableFinding(late))
+		}
+	})
+}
+
+// The firewall spares the leader's streams, so the undialable voter's log stays complete. The
+// follower misses the last grant, so it can't win the election even if it has an open stream.
+func TestVirtualAnUndialableVoterSucceedsACrashedLeader(t *testing.T) {
+	world.Run(t, 2, func(w *world.World) {
+		w.Add(3, world.OnDisk, world.DefaultSessionTTL)
+		blocked := startBehindFirewall(w)
+		all := w.LeaderFirst()
+		leader, follower, undialable := all[0], all[1], all[2]
+		blocked.Store(undialable)
+		finding := undialableAt(undialable, undialable.IP)
+		awaitOverview(leader, blockedWithin, finding)
+
+		w.Net.Cut(leader.IP, follower.IP)
+		before := leader.Lock("sku-42").Fence()
+		leader.Crash()
+		if got := w.Leader(); got != undialable {
+			w.Fatalf("got the leader %s, want %s", got.Config.Name, undialable.Config.Name)
+		}
+		for _, m := range w.Running() {
+			awaitOverview(m, blockedWithin, finding)
+		}
+
+		blocked.Store(nil)
+		if after := follower.Lock("sku-42").Fence(); after <= before {
+			w.Errorf("got token %v after the firewall was opened, want more than %v", after, before)
 		}
 	})
 }
