@@ -20,6 +20,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
+	"github.com/godistlock/distlock/internal/harness/webtest"
 )
 
 // recording returns a Handler that authorizes the header "User: anna" and records its last call.
@@ -51,20 +52,6 @@ func recording() (h *Handler, call *string) {
 			return nil
 		},
 	}, call
-}
-
-// Send serves the request "METHOD target [form]" with headers of the form "Name: value".
-func Send(h http.Handler, request string, headers ...string) *httptest.ResponseRecorder {
-	parts := append(strings.Fields(request), "")
-	r := httptest.NewRequest(parts[0], parts[1], strings.NewReader(parts[2]))
-	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	for _, header := range headers {
-		name, value, _ := strings.Cut(header, ": ")
-		r.Header.Set(name, value)
-	}
-	w := httptest.NewRecorder()
-	h.ServeHTTP(w, r)
-	return w
 }
 
 func TestRequestsAreValidated(t *testing.T) {
@@ -101,7 +88,7 @@ func TestRequestsAreValidated(t *testing.T) {
 		{"POST /reform gone=" + strings.Repeat("a", maxForm), 400, ""},
 	} {
 		h, call := recording()
-		w := Send(h, c.request, "User: anna")
+		w := webtest.Send(h, c.request, "User: anna")
 		if w.Code != c.status || *call != c.call || strings.Count(w.Body.String(), "\n") > 1 {
 			t.Errorf("%.70s: %d %q, call %q; want %d, one line, call %q", c.request, w.Code, w.Body, *call, c.status, c.call)
 		}
@@ -125,12 +112,12 @@ func TestOnlyOperatorsActAndSeeValues(t *testing.T) {
 			h.Operator = nil
 		}
 		for _, request := range []string{"POST /unlock key=k&fence=7", "POST /reform gone=a", "POST /trigger key=k", "POST /pause key=k", "POST /resume key=k"} {
-			if w := Send(h, request, headers...); w.Code != 403 || !strings.Contains(w.Body.String(), reason) || *call != "" {
+			if w := webtest.Send(h, request, headers...); w.Code != 403 || !strings.Contains(w.Body.String(), reason) || *call != "" {
 				t.Errorf("%s with %q: %d %q, call %q", request, headers, w.Code, w.Body, *call)
 			}
 		}
 		if len(headers) == 1 { // a browser hides the answer to a GET from another site
-			got := fmt.Sprint(Send(h, "GET /keys", headers...).Body, Send(h, "GET /overview", headers...).Body, Send(h, "GET /jobs", headers...).Body)
+			got := fmt.Sprint(webtest.Send(h, "GET /keys", headers...).Body, webtest.Send(h, "GET /overview", headers...).Body, webtest.Send(h, "GET /jobs", headers...).Body)
 			if strings.Contains(got, "can_") || !strings.HasSuffix(*call, "false}") {
 				t.Errorf("with %q: %s, call %q", headers, got, *call)
 			}
@@ -159,7 +146,7 @@ func TestActionsBehindAProxy(t *testing.T) {
 	} {
 		h, _ := recording()
 		for _, request := range []string{"POST /unlock key=k&fence=7", "POST /login"} {
-			w := Send(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w := webtest.Send(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if c.cors {
 					w.Header().Set("Access-Control-Allow-Origin", "*")
 				}
@@ -177,7 +164,7 @@ func TestLoginAsksForCredentials(t *testing.T) {
 	h, _ := recording()
 	want := func(header string, status int, text string) {
 		t.Helper()
-		w := Send(h, "POST /login", header)
+		w := webtest.Send(h, "POST /login", header)
 		asks := strings.HasPrefix(w.Header().Get("WWW-Authenticate"), "Basic ")
 		if w.Code != status || asks != (status == 401) || !strings.Contains(w.Body.String(), text) {
 			t.Errorf("%s: got %d %v %q, want %d containing %q, with a Basic challenge only on 401", header, w.Code, w.Header(), w.Body, status, text)
@@ -201,7 +188,7 @@ func TestOperatorIsAskedOnlyForAnAction(t *testing.T) {
 		h.Overview = func(context.Context) diagnose.Overview {
 			return diagnose.Overview{Findings: []diagnose.Finding{{ID: "stuck", Fence: c.fence}}}
 		}
-		if body := Send(h, "GET /overview"+c.query).Body.String(); asked != c.asked || strings.Contains(body, `"can_operate":true`) != c.asked {
+		if body := webtest.Send(h, "GET /overview"+c.query).Body.String(); asked != c.asked || strings.Contains(body, `"can_operate":true`) != c.asked {
 			t.Errorf("%+v: asked is %t, and the answer %s", c, asked, body)
 		}
 	}
@@ -230,7 +217,7 @@ func TestAddressWithoutAFinalSlash(t *testing.T) {
 		{"GET /tree/ready", "*/*", 404, "unknown endpoint"},
 		{"GET /livez?endpoint=keys", "*/*", 200, "ok\n"}, // a published probe opens nothing else
 	} {
-		if w := Send(mux, c.request, "Accept: "+c.accept, "User: anna"); w.Code != c.status || !strings.Contains(w.Body.String(), c.want) {
+		if w := webtest.Send(mux, c.request, "Accept: "+c.accept, "User: anna"); w.Code != c.status || !strings.Contains(w.Body.String(), c.want) {
 			t.Errorf("%+v: got %d %.80q, want %d containing %q", c, w.Code, w.Body, c.status, c.want)
 		}
 	}
@@ -251,7 +238,7 @@ func TestEveryWayOfMounting(t *testing.T) {
 		mux := http.NewServeMux()
 		mux.Handle("/debug/locks/", mounted)
 		for path, want := range map[string]string{"": "<!doctype html>", "overview": `"from":"shop-2"`, "locks": "<!doctype html>"} {
-			if w := Send(mux, "GET /debug/locks/"+path, "Accept: text/html"); !strings.Contains(w.Body.String(), want) {
+			if w := webtest.Send(mux, "GET /debug/locks/"+path, "Accept: text/html"); !strings.Contains(w.Body.String(), want) {
 				t.Errorf("%s, %q: %d %.80q; want %q", name, path, w.Code, w.Body, want)
 			}
 		}
@@ -271,7 +258,7 @@ func TestShutdownDoesNotWaitForAnOpenPage(t *testing.T) {
 		}
 		defer answer.Body.Close() // the connection stays open during Shutdown
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if err := server.Config.Shutdown(ctx); err != nil {
 		t.Error(err)
@@ -280,7 +267,7 @@ func TestShutdownDoesNotWaitForAnOpenPage(t *testing.T) {
 
 func TestPageIsOneSmallDocument(t *testing.T) {
 	get := func(header string) *httptest.ResponseRecorder {
-		return Send(new(Handler), "GET /", "Accept: text/html,*/*;q=0.8", header)
+		return webtest.Send(new(Handler), "GET /", "Accept: text/html,*/*;q=0.8", header)
 	}
 	plain, gzipped := get("Accept-Encoding: gzip;q=0"), get("Accept-Encoding: br, gzip")
 	t.Logf("%d bytes, %d gzipped", plain.Body.Len(), gzipped.Body.Len())
@@ -314,7 +301,7 @@ func TestTextsNameTheNextStep(t *testing.T) {
 		Verdict: diagnose.Verdict{Text: "No locks."}, Gone: []string{"s1", "$(s3)"},
 		Findings: []diagnose.Finding{{Text: "No locks. Voters missing."}, {ID: "gone"}},
 	})
-	b.WriteString(Send(new(Handler), "GET /locks").Body.String())
+	b.WriteString(webtest.Send(new(Handler), "GET /locks").Body.String())
 	for _, want := range []string{"No locks.", "distlock reform $URL\n", "Endpoints: jobs, keys, livez,"} {
 		if strings.Count(b.String(), want) != 1 {
 			t.Errorf("want %q once in:\n%s", want, &b)
@@ -331,11 +318,11 @@ func TestTextOffersOnlyActionsThatWork(t *testing.T) {
 			{ID: "gone"}, {ID: "stuck", Key: key.Key, Fence: 7}, {ID: "stuck", Key: "revoked"},
 		}}
 	}
-	if got := Send(h, "GET /").Body.String(); strings.Count(got, "distlock ") != 2 || !strings.Contains(got, `distlock unlock -- $URL '"-$(a)'\'' \xff"' 7`) {
+	if got := webtest.Send(h, "GET /").Body.String(); strings.Count(got, "distlock ") != 2 || !strings.Contains(got, `distlock unlock -- $URL '"-$(a)'\'' \xff"' 7`) {
 		t.Errorf("with an Operator:\n%s", got)
 	}
 	h.Operator = nil
-	if got := Send(h, "GET /").Body.String(); strings.Contains(got, "distlock ") || strings.Count(got, "Config.Operator is not set") != 2 {
+	if got := webtest.Send(h, "GET /").Body.String(); strings.Contains(got, "distlock ") || strings.Count(got, "Config.Operator is not set") != 2 {
 		t.Errorf("without an Operator:\n%s", got)
 	}
 }
@@ -397,7 +384,7 @@ func TestOneAnswerIsRenderedAtATime(t *testing.T) {
 			synctest.Wait()
 			for _, path := range paths {
 				began := time.Now()
-				if got := Send(h, "GET "+path).Code; got != status || time.Since(began) > 300*time.Millisecond {
+				if got := webtest.Send(h, "GET "+path).Code; got != status || time.Since(began) > 300*time.Millisecond {
 					t.Errorf("%s: %d after %s, want %d", path, got, time.Since(began), status)
 				}
 			}

@@ -23,6 +23,14 @@ func Test(t *testing.T, f func(*testing.T)) {
 	synctest.Test(t, f)
 }
 
+// Main runs the tests of a package that simulates long periods, in which clusters are mostly idle.
+// It sets GOMAXPROCS to 1, because additional Ps would mostly spin.
+func Main(m *testing.M) {
+	defer lessGC.hold()()
+	defer oneProcessor.hold()()
+	m.Run()
+}
+
 // LimitProcessors sets GOMAXPROCS to 1 under the race detector, until restore is called.
 func LimitProcessors() (restore func()) {
 	if !race {

@@ -17,7 +17,7 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/bootstrap/advice"
-	"github.com/godistlock/distlock/internal/dashboard"
+	"github.com/godistlock/distlock/internal/harness/webtest"
 )
 
 // The test runs each example of http.md against a cluster. Before the examples of reform, the
@@ -112,7 +112,7 @@ func curl(t *testing.T, h http.Handler, command string) string {
 		}
 	}
 	began := time.Now()
-	w := dashboard.Send(h, method+" http://"+strings.Trim(args[len(args)-1], "'")+" "+form, headers...)
+	w := webtest.Send(h, method+" http://"+strings.Trim(args[len(args)-1], "'")+" "+form, headers...)
 	if took := time.Since(began); took > time.Second {
 		t.Errorf("curl %s took %s", command, took)
 	}

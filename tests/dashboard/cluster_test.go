@@ -13,7 +13,7 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
-	"github.com/godistlock/distlock/internal/dashboard"
+	"github.com/godistlock/distlock/internal/harness/webtest"
 )
 
 // Nobody has asked the survivors before the death.
@@ -25,7 +25,7 @@ func TestSurvivorsAreReadyAtTheFirstRequest(t *testing.T) {
 		c.Kill(victim)
 		time.Sleep(5 * time.Second)
 		for _, i := range []int{(victim + 1) % 3, (victim + 2) % 3} {
-			if w := dashboard.Send(c.Member(i).Handler(), "GET /readyz"); w.Code != 200 {
+			if w := webtest.Send(c.Member(i).Handler(), "GET /readyz"); w.Code != 200 {
 				t.Errorf("process %d: %d %s", i, w.Code, w.Body)
 			}
 		}
@@ -70,7 +70,7 @@ func TestKeysShowWhenTheyExpire(t *testing.T) {
 		}
 		time.Sleep(10500 * time.Millisecond)
 		for key, want := range map[string]string{"plain": "-", "ttl": "50s", "detached": "59m50s", "extended": "-"} {
-			got := dashboard.Send(m.Handler(), "GET /keys?prefix="+key, "Accept: text/plain").Body.String()
+			got := webtest.Send(m.Handler(), "GET /keys?prefix="+key, "Accept: text/plain").Body.String()
 			if !strings.HasSuffix(got, " "+want+"\n") {
 				t.Errorf("want %s in the last column:\n%s", want, got)
 			}
@@ -126,7 +126,7 @@ func TestJobsAreShownAndDoNotWait(t *testing.T) {
 		for _, survivor := range []*distlock.Cluster{c.Member(0), client} {
 			wantAnswer(t, survivor, "", `(?s)Last known state.*\ninvoices +cron`, `!Job invoices`)
 			for _, request := range []string{"GET /jobs", "POST /pause key=mailer"} {
-				if w := dashboard.Send(survivor.Handler(), request); w.Code != 503 {
+				if w := webtest.Send(survivor.Handler(), request); w.Code != 503 {
 					t.Errorf("%s without a leader: %d %s", request, w.Code, w.Body)
 				}
 			}

@@ -11,6 +11,9 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/testhook"
+	"github.com/godistlock/distlock/internal/sim/simhost"
+	"github.com/godistlock/distlock/internal/sim/simnet"
 )
 
 func TestMistypedSettingsAreFindings(t *testing.T) {
@@ -29,7 +32,7 @@ func TestMistypedSettingsAreFindings(t *testing.T) {
 	})
 }
 
-// The processes of distlocktest have no findings about their setup, so these are real ones.
+// The processes of distlocktest have no findings about their setup, so this test starts its own.
 func TestProcessThatRunsAloneSaysSo(t *testing.T) {
 	for name, c := range map[string]struct {
 		expect  int
@@ -42,28 +45,29 @@ func TestProcessThatRunsAloneSaysSo(t *testing.T) {
 		"on purpose, with a witness": {1, distlocktest.NewWitness(), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			alone := c.help != ""
-			var log fixture.Log
-			m, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", Expect: c.expect, Witness: c.witness, Logger: log.Logger()})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer m.Close()
-			logged := func() bool { return strings.Contains(log.String(), "cause=no-peers") }
-			for began := time.Now(); alone && !logged() && time.Since(began) < 10*time.Second; {
-				time.Sleep(10 * time.Millisecond)
-			}
-			if alone {
-				wantAnswer(t, m, "", "▲ Locks are granted, but this process .*running alone", c.help, "set Expect to 1", "!If one fails")
-				wantAnswer(t, m, "metrics", `(?m)^distlock_cluster_alone\{.*\} 1$`)
-			} else {
-				wantAnswer(t, m, "", `● Locks are granted\.`)
-				wantAnswer(t, m, "metrics", `(?m)^distlock_cluster_alone\{.*\} 0$`)
-			}
-			if logged() != alone {
-				t.Errorf("the log is:\n%s", &log)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				alone := c.help != ""
+				var log fixture.Log
+				env := testhook.Machine()
+				env.Network, env.Clock = simnet.New(1).Host("127.0.0.1"), simhost.NewClock()
+				cfg := distlock.Config{Bind: "127.0.0.1:7950", Expect: c.expect, Witness: c.witness, Logger: log.Logger()}
+				m, err := testhook.Join(t.Context(), cfg, env)
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer m.Close()
+				time.Sleep(10 * time.Second)
+				if alone {
+					wantAnswer(t, m, "", "▲ Locks are granted, but this process .*running alone", c.help, "set Expect to 1", "!If one fails")
+					wantAnswer(t, m, "metrics", `(?m)^distlock_cluster_alone\{.*\} 1$`)
+				} else {
+					wantAnswer(t, m, "", `● Locks are granted\.`)
+					wantAnswer(t, m, "metrics", `(?m)^distlock_cluster_alone\{.*\} 0$`)
+				}
+				if strings.Contains(log.String(), "cause=no-peers") != alone {
+					t.Errorf("the log is:\n%s", &log)
+				}
+			})
 		})
 	}
 }
