@@ -73,19 +73,21 @@ func TestAPanicOfAProcessFailsTheTest(t *testing.T) {
 }
 
 func TestOnlyAFailedTestGetsAllLevels(t *testing.T) {
-	for _, fails := range []bool{false, true} {
-		output := record(t, func(t testing.TB) {
-			l := distlocktest.NewLocker(t)
-			lock(t, l, "k")
-			l.Lose()
-			if fails {
-				t.Fatalf("failed")
+	synctest.Test(t, func(t *testing.T) {
+		for _, fails := range []bool{false, true} {
+			output := record(t, func(t testing.TB) {
+				l := distlocktest.NewLocker(t)
+				lock(t, l, "k")
+				l.Lose()
+				if fails {
+					t.Fatalf("failed")
+				}
+			}).output.String()
+			if !strings.Contains(output, "WARN session lost") || strings.Contains(output, "DEBUG") != fails {
+				t.Errorf("fails=%v:\n%s", fails, output)
 			}
-		}).output.String()
-		if !strings.Contains(output, "WARN session lost") || strings.Contains(output, "DEBUG") != fails {
-			t.Errorf("fails=%v:\n%s", fails, output)
 		}
-	}
+	})
 }
 
 func TestMistakesFailTheTest(t *testing.T) {

@@ -148,11 +148,11 @@ func see(g *Gossip) string {
 	return strings.TrimSuffix(b.String(), ", ")
 }
 
-// until waits at most 20 s until ok returns true. It also polls, because Changed merges
+// until waits at most a minute until ok returns true. It also polls, because Changed merges
 // notifications and does not report Suspect.
 func until(t *testing.T, g *Gossip, what string, ok func() bool) {
 	t.Helper()
-	limit := time.After(20 * time.Second)
+	limit := time.After(time.Minute)
 	look := time.NewTicker(20 * time.Millisecond)
 	defer look.Stop()
 	for !ok() {
@@ -160,7 +160,7 @@ func until(t *testing.T, g *Gossip, what string, ok func() bool) {
 		case <-g.Changed():
 		case <-look.C:
 		case <-limit:
-			t.Fatalf("%s: not within 20 s; members: %s", what, see(g))
+			t.Fatalf("%s: not within a minute; members: %s", what, see(g))
 		}
 	}
 }

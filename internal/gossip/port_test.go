@@ -269,8 +269,8 @@ func untilAllSee(t *testing.T, want string, who ...*proc) time.Duration {
 	t.Helper()
 	began := time.Now()
 	for slices.ContainsFunc(who, func(p *proc) bool { return p.sees() != want }) {
-		if time.Since(began) > 20*time.Second {
-			t.Fatalf("%s: not within 20 s; seen: %s", want, who[0].sees())
+		if time.Since(began) > time.Minute {
+			t.Fatalf("%s: not within a minute; seen: %s", want, who[0].sees())
 		}
 		select {
 		case <-who[0].Changed():

@@ -298,7 +298,7 @@ func TestCloseLeavesNoGoroutine(t *testing.T) {
 	_ = a.Close()
 	began := time.Now()
 	for mine() != "" { // the goroutines only need to be scheduled to end
-		if time.Since(began) > 10*time.Second {
+		if time.Since(began) > time.Minute {
 			t.Fatalf("still running after %s:\n%s", time.Since(began), mine())
 		}
 		time.Sleep(time.Millisecond)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/gossip/filter"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/hashicorp/memberlist"
 	"github.com/vmihailenco/msgpack/v5"
 )
@@ -70,41 +71,43 @@ func finishes(t *testing.T, what string, f func()) {
 
 // Hazard 25: WriteTo must never block, and no method may block after Shutdown.
 func TestTransportNeverBlocks(t *testing.T) {
-	tr := bareTransport(newBlockedSocket(), func(ctx context.Context, _ string) (net.Conn, error) { return blockUntilDone(ctx) }, blockUntilDone)
-	write := func() error {
-		_, err := tr.WriteToAddress([]byte("packet"), memberlist.Address{Addr: "127.0.0.1:1"})
-		return err
-	}
-	finishes(t, "WriteTo on a socket that takes nothing", func() {
-		for range 10 * packetsWaiting {
-			if err := write(); err != nil {
-				t.Errorf("a full queue is an error: %v", err)
-				return
+	virtualtime.Test(t, func(t *testing.T) {
+		tr := bareTransport(newBlockedSocket(), func(ctx context.Context, _ string) (net.Conn, error) { return blockUntilDone(ctx) }, blockUntilDone)
+		write := func() error {
+			_, err := tr.WriteToAddress([]byte("packet"), memberlist.Address{Addr: "127.0.0.1:1"})
+			return err
+		}
+		finishes(t, "WriteTo on a socket that takes nothing", func() {
+			for range 10 * packetsWaiting {
+				if err := write(); err != nil {
+					t.Errorf("a full queue is an error: %v", err)
+					return
+				}
 			}
-		}
+		})
+		dialed := make(chan error, 1)
+		go func() { // ends with Shutdown
+			_, err := tr.DialAddressTimeout(memberlist.Address{Addr: "127.0.0.1:1"}, time.Hour)
+			dialed <- err
+		}()
+		finishes(t, "Shutdown", func() { _ = tr.Shutdown() })
+		finishes(t, "a dial under way", func() {
+			if err := <-dialed; err == nil {
+				t.Error("a dial under way succeeds")
+			}
+		})
+		finishes(t, "WriteTo after Shutdown", func() {
+			if write() == nil {
+				t.Error("a packet is taken after Shutdown")
+			}
+		})
+		finishes(t, "Dial after Shutdown", func() {
+			if _, err := tr.DialTimeout("127.0.0.1:1", time.Hour); err == nil {
+				t.Error("a stream is dialed after Shutdown")
+			}
+		})
+		finishes(t, "Shutdown again", func() { _ = tr.Shutdown() })
 	})
-	dialed := make(chan error, 1)
-	go func() { // ends with Shutdown
-		_, err := tr.DialAddressTimeout(memberlist.Address{Addr: "127.0.0.1:1"}, time.Hour)
-		dialed <- err
-	}()
-	finishes(t, "Shutdown", func() { _ = tr.Shutdown() })
-	finishes(t, "a dial under way", func() {
-		if err := <-dialed; err == nil {
-			t.Error("a dial under way succeeds")
-		}
-	})
-	finishes(t, "WriteTo after Shutdown", func() {
-		if write() == nil {
-			t.Error("a packet is taken after Shutdown")
-		}
-	})
-	finishes(t, "Dial after Shutdown", func() {
-		if _, err := tr.DialTimeout("127.0.0.1:1", time.Hour); err == nil {
-			t.Error("a stream is dialed after Shutdown")
-		}
-	})
-	finishes(t, "Shutdown again", func() { _ = tr.Shutdown() })
 }
 
 func TestPacketsGoToAddressesOnly(t *testing.T) {
@@ -121,44 +124,46 @@ func TestPacketsGoToAddressesOnly(t *testing.T) {
 }
 
 func TestStreamsAreBoundedAndClosed(t *testing.T) {
-	var far []net.Conn
-	incoming := make(chan net.Conn)
-	tr := bareTransport(newBlockedSocket(), nil, func(ctx context.Context) (net.Conn, error) {
-		select {
-		case c := <-incoming:
-			return c, nil
-		case <-ctx.Done():
-			return nil, ctx.Err()
+	virtualtime.Test(t, func(t *testing.T) {
+		var far []net.Conn
+		incoming := make(chan net.Conn)
+		tr := bareTransport(newBlockedSocket(), nil, func(ctx context.Context) (net.Conn, error) {
+			select {
+			case c := <-incoming:
+				return c, nil
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		})
+		closed := func(c net.Conn) bool { // c is the remote end
+			_ = c.SetReadDeadline(time.Now().Add(10 * time.Second))
+			_, err := c.Read(make([]byte, 1))
+			return err != nil && !errors.Is(err, context.DeadlineExceeded) && !isTimeout(err)
+		}
+		var near []net.Conn
+		for i := range maxStreams + 1 {
+			a, b := net.Pipe()
+			far = append(far, b)
+			incoming <- a
+			if i < maxStreams {
+				near = append(near, <-tr.StreamCh())
+			}
+		}
+		if !closed(far[maxStreams]) {
+			t.Error("one stream more than the bound is kept")
+		}
+		_ = near[0].Close()
+		a, b := net.Pipe()
+		incoming <- a
+		<-tr.StreamCh() // a slot is free again
+		far[0] = b
+		_ = tr.Shutdown()
+		for i, c := range far {
+			if !closed(c) {
+				t.Errorf("stream %d survives Shutdown", i)
+			}
 		}
 	})
-	closed := func(c net.Conn) bool { // c is the remote end
-		_ = c.SetReadDeadline(time.Now().Add(10 * time.Second))
-		_, err := c.Read(make([]byte, 1))
-		return err != nil && !errors.Is(err, context.DeadlineExceeded) && !isTimeout(err)
-	}
-	var near []net.Conn
-	for i := range maxStreams + 1 {
-		a, b := net.Pipe()
-		far = append(far, b)
-		incoming <- a
-		if i < maxStreams {
-			near = append(near, <-tr.StreamCh())
-		}
-	}
-	if !closed(far[maxStreams]) {
-		t.Error("one stream more than the bound is kept")
-	}
-	_ = near[0].Close()
-	a, b := net.Pipe()
-	incoming <- a
-	<-tr.StreamCh() // a slot is free again
-	far[0] = b
-	_ = tr.Shutdown()
-	for i, c := range far {
-		if !closed(c) {
-			t.Errorf("stream %d survives Shutdown", i)
-		}
-	}
 }
 
 func isTimeout(err error) bool {

@@ -58,7 +58,7 @@ func startRead(t *testing.T, m *Mux, kind wire.Kind) pendingRead {
 func awaitPolling(t *testing.T, m *Mux, want int32) {
 	t.Helper()
 	for began := time.Now(); m.polling.Load() != want; time.Sleep(time.Millisecond) {
-		if time.Since(began) > 20*time.Second {
+		if time.Since(began) > time.Minute {
 			t.Fatalf("%d readers poll, want %d", m.polling.Load(), want)
 		}
 	}

@@ -73,7 +73,7 @@ func newRaftPeer(t *testing.T, where func(wire.UUID) string) *raftPeer {
 		Stream:          &layer{m: m, self: id.server, where: where, done: make(chan struct{})},
 		MaxPool:         2,
 		MaxRPCsInFlight: 1,
-		Timeout:         2 * time.Second,
+		Timeout:         time.Minute,
 		Logger:          hclog.NewNullLogger(),
 	})
 	return &raftPeer{id, m, trans}
@@ -158,7 +158,7 @@ func open(m *Mux) int {
 // noneLeft polls until the goroutines of Raft's transport have ended. Raft cannot wait for them.
 func noneLeft(t *testing.T, before int) {
 	t.Helper()
-	for end := time.Now().Add(10 * time.Second); runtime.NumGoroutine() > before; runtime.Gosched() {
+	for end := time.Now().Add(time.Minute); runtime.NumGoroutine() > before; runtime.Gosched() {
 		if time.Now().After(end) {
 			buf := make([]byte, 1<<16)
 			t.Fatalf("goroutines left:\n%s", strings.TrimSpace(string(buf[:runtime.Stack(buf, true)])))

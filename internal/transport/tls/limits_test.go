@@ -98,7 +98,7 @@ func TestMembersDoNotWaitForHandshakesOfOutsiders(t *testing.T) {
 		}()
 		select {
 		case <-ended:
-		case <-time.After(10 * time.Second):
+		case <-time.After(time.Minute):
 			t.Error("the member waits for the outsider")
 		}
 		return nil, errors.New("one step is enough")

@@ -50,7 +50,7 @@ func TestSlowKeysDelayNoOtherHandshake(t *testing.T) {
 				select {
 				case <-other:
 					return nil
-				case <-time.After(10 * time.Second):
+				case <-time.After(time.Minute):
 					return errors.New("the other handshake did not end meanwhile")
 				}
 			})

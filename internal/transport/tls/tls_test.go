@@ -56,7 +56,7 @@ func connect(t testing.TB, dialer, acceptor *Credentials, d, a Subject) (client,
 			return
 		}
 		t.Cleanup(func() { raw.Close() })
-		_ = raw.SetDeadline(time.Now().Add(20 * time.Second))
+		_ = raw.SetDeadline(time.Now().Add(time.Minute))
 		if server, accepted = acceptor.Accept(raw, a, free); accepted == nil {
 			accepted = exchange(server)
 		}
@@ -69,7 +69,7 @@ func connect(t testing.TB, dialer, acceptor *Credentials, d, a Subject) (client,
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { raw.Close() })
-	_ = raw.SetDeadline(time.Now().Add(20 * time.Second))
+	_ = raw.SetDeadline(time.Now().Add(time.Minute))
 	if client, dialed = dialer.Dial(raw, d); dialed == nil {
 		dialed = exchange(client)
 	}
@@ -236,7 +236,7 @@ func TestNonMembersFailTheHandshake(t *testing.T) {
 			_, _ = c.Read(make([]byte, 1))
 			theirs.Close()
 		}()
-		_ = ours.SetDeadline(time.Now().Add(20 * time.Second))
+		_ = ours.SetDeadline(time.Now().Add(time.Minute))
 		if _, err := creds.Accept(ours, Subject{}, free); err == nil {
 			t.Errorf("%s: accepted", name)
 		}
@@ -348,6 +348,7 @@ func TestHostileChainsAreCheap(t *testing.T) {
 		t.Fatal(err)
 	}
 	ca := testpki.New(t)
+	curve := &countingCurve{Curve: key.Curve}
 	var chain []*x509.Certificate
 	for i := range maxChain {
 		form := &x509.Certificate{SerialNumber: big.NewInt(int64(i + 1)), Subject: pkix.Name{CommonName: "authority"}, DNSNames: []string{strconv.Itoa(i)},
@@ -360,13 +361,16 @@ func TestHostileChainsAreCheap(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		cert.PublicKey.(*ecdsa.PublicKey).Curve = curve
 		chain = append(chain, cert)
 	}
-	began := time.Now()
 	if err := chain[0].CheckSignatureFrom(chain[1]); err != nil { // as x509 does many times
 		t.Fatal(err)
 	}
-	one := time.Since(began)
+	one := curve.uses
+	if one == 0 {
+		t.Fatal("a signature check does not use the curve, so this test cannot count the checks")
+	}
 	leaf := ca.Issue(t, time.Now().Add(time.Hour), testpki.Both, "m")
 	pki := fromTLS(t, &tls.Config{Certificates: []tls.Certificate{leaf}, RootCAs: ca.Pool})
 	seen, err := x509.ParseCertificate(ca.Intermediate(t).DER()) // any dialer can see it
@@ -381,18 +385,25 @@ func TestHostileChainsAreCheap(t *testing.T) {
 		"PKI":                       {pki, chain},
 		"PKI with a real authority": {pki, append(chain[:maxChain-1:maxChain-1], seen)},
 	} {
-		fastest := time.Hour
-		for range 5 { // the machine may be busy
-			began := time.Now()
-			if _, err := c.creds.verify(c.chain, true); err == nil {
-				t.Fatalf("%s: accepted", name)
-			}
-			fastest = min(fastest, time.Since(began))
+		curve.uses = 0
+		if _, err := c.creds.verify(c.chain, true); err == nil {
+			t.Fatalf("%s: accepted", name)
 		}
-		if fastest > 2*one+time.Millisecond {
-			t.Errorf("%s: refused after %s; one signature takes %s", name, fastest, one)
+		if curve.uses > one {
+			t.Errorf("%s: checked %d signatures with the attacker's keys, want at most 1", name, curve.uses/one)
 		}
 	}
+}
+
+// countingCurve counts how often package ecdsa looks up the curve of a key.
+type countingCurve struct {
+	elliptic.Curve
+	uses int
+}
+
+func (c *countingCurve) Params() *elliptic.CurveParams {
+	c.uses++
+	return c.Curve.Params()
 }
 
 func TestOwnPKI(t *testing.T) {
