@@ -1,12 +1,15 @@
 package manual
 
 import (
-	"encoding/json"
+	"errors"
 	"fmt"
 	"go/ast"
 	"go/format"
+	"go/importer"
 	"go/parser"
 	"go/token"
+	"go/types"
+	"io"
 	"os"
 	"os/exec"
 	"path"
@@ -107,30 +110,54 @@ func goBlocks(t *testing.T) map[string][]block {
 	return modules
 }
 
-// compile compiles each block as a package of the module in dir, without linking. It uses an
-// overlay, and writes nothing into the source tree.
+// compile type-checks each block as a package of the module in dir. That finds the same mistakes as
+// the compiler, which would spend seconds on each block to instantiate the library's generic types.
 func compile(t *testing.T, dir string, blocks ...block) error {
 	t.Helper()
-	dir, err := filepath.Abs(filepath.Join(root, dir))
-	must(t, err)
-	temp := t.TempDir()
-	overlay := filepath.Join(temp, "overlay.json")
-	args, replaced := []string{"list", "-export", "-overlay", overlay}, map[string]string{}
-	for i, b := range blocks {
-		name := fmt.Sprint("block", i)
-		file := filepath.Join(temp, name+".go")
-		must(t, os.WriteFile(file, []byte(b.complete()), 0o600))
-		args, replaced[filepath.Join(dir, name, "block.go")] = append(args, "./"+name), file
+	positions := token.NewFileSet()
+	var parsed []*ast.File
+	var imports []string
+	for _, b := range blocks {
+		file, err := parser.ParseFile(positions, b.page, b.complete(), parser.SkipObjectResolution)
+		if err != nil {
+			return err
+		}
+		parsed = append(parsed, file)
+		for _, spec := range file.Imports {
+			imports = append(imports, strings.Trim(spec.Path.Value, `"`))
+		}
 	}
-	encoded, err := json.Marshal(map[string]any{"Replace": replaced})
-	must(t, err)
-	must(t, os.WriteFile(overlay, encoded, 0o600))
+	exports, err := exportFiles(t, dir, imports)
+	if err != nil {
+		return err
+	}
+	open := func(path string) (io.ReadCloser, error) { return os.Open(exports[path]) }
+	checker := types.Config{Importer: importer.ForCompiler(positions, "gc", open)}
+	var errs []error
+	for _, file := range parsed {
+		_, err := checker.Check("block", positions, []*ast.File{file}, nil)
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+// exportFiles builds packages in the module in dir, and returns the file that has each one's types.
+func exportFiles(t *testing.T, dir string, packages []string) (map[string]string, error) {
+	t.Helper()
+	args := append([]string{"list", "-export", "-f", "{{.ImportPath}} {{.Export}}"}, packages...)
+	var stderr strings.Builder
 	command := exec.CommandContext(t.Context(), "go", args...)
-	command.Dir = dir
-	if out, err := command.CombinedOutput(); err != nil {
-		return fmt.Errorf("%w\n%s", err, out)
+	command.Dir, command.Stderr = filepath.Join(root, dir), &stderr
+	out, err := command.Output()
+	if err != nil {
+		return nil, fmt.Errorf("%w\n%s", err, &stderr)
 	}
-	return nil
+	exports := map[string]string{}
+	for line := range strings.Lines(string(out)) {
+		path, file, _ := strings.Cut(strings.TrimSpace(line), " ")
+		exports[path] = file
+	}
+	return exports, nil
 }
 
 func must(t *testing.T, err error) {
