@@ -1,6 +1,6 @@
 # Commands for contributors. The CI steps are defined in .ci/run.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race long lint external compat model ci fuzz sweep sweep-packages planted mutants chaos kube containers flood faults fleet recipes bench bench-costs bench-fleet bench-scale bench-overload bench-peers bench-size bench-binlog fencing-cost screenshots tidy pin release
+.PHONY: help test race long lint external compat model ci fuzz repeat sweep sweep-packages planted mutants chaos kube containers flood faults fleet recipes bench bench-costs bench-fleet bench-scale bench-overload bench-peers bench-size bench-binlog fencing-cost screenshots tidy pin release
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
@@ -52,6 +52,11 @@ ci:
 ## Run each fuzz target for FUZZTIME, a duration or a number of inputs (4000x).
 fuzz:
 	STEP_LIMIT=0 FUZZTIME=$${FUZZTIME:-10m} .ci/run fuzz
+
+## Search for flaky tests: repeat each short-tier test 10 times, and the quick ones
+## 300 times. PACKAGES selects packages.
+repeat:
+	.ci/repeat $(PACKAGES)
 
 ## Run the simulations with successive seeds on all cores for TIME (10m). RUN is a
 ## regexp that selects them, SEED is the first seed, and SEEDS caps the seeds for each.
