@@ -3,7 +3,7 @@ version: "2"
 
 run:
   timeout: 40m
-  build-tags: [long]
+  build-tags: [long, nodetest]
   modules-download-mode: readonly
 
 formatters:

@@ -1,3 +1,5 @@
+//go:build nodetest
+
 package bootstrap_test
 
 import (

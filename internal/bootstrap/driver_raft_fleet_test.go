@@ -1,3 +1,5 @@
+//go:build nodetest
+
 package bootstrap_test
 
 import (
@@ -37,113 +39,116 @@ func idleNode(t *testing.T) *nodetest.Node {
 // same log, also in memory. Without its log, the server could vote twice in a term, or vote for a
 // candidate that lacks committed entries.
 func TestRaftThatIsStoppedAndStartedKeepsItsLog(t *testing.T) {
-	t.Parallel()
-	n := idleNode(t)
-	driver, err := bootstrap.NewIdle(n.Parts)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cluster := wire.NewUUID()
-	alone := []wire.UUID{n.Identity.ServerID()}
-	if err := driver.StartRaft(cluster, true, alone); err != nil {
-		t.Fatal(err)
-	}
-	// Wait until the replica leads and has committed an entry.
-	for limit := time.After(30 * time.Second); driver.Replica().Raft.Barrier(0).Error() != nil; {
-		select {
-		case <-driver.Replica().Changes:
-		case <-time.After(time.Millisecond): // the node may have consumed the signal
-		case <-limit:
-			t.Fatal("the replica does not become the leader")
+	nodetest.Virtual(t, func(t *testing.T) {
+		n := idleNode(t)
+		driver, err := bootstrap.NewIdle(n.Parts)
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	last, term := driver.Replica().Raft.LastIndex(), driver.Replica().Raft.CurrentTerm()
+		cluster := wire.NewUUID()
+		alone := []wire.UUID{n.Identity.ServerID()}
+		if err := driver.StartRaft(cluster, true, alone); err != nil {
+			t.Fatal(err)
+		}
+		// Wait until the replica leads and has committed an entry.
+		for limit := time.After(30 * time.Second); driver.Replica().Raft.Barrier(0).Error() != nil; {
+			select {
+			case <-driver.Replica().Changes:
+			case <-time.After(time.Millisecond): // the node may have consumed the signal
+			case <-limit:
+				t.Fatal("the replica does not become the leader")
+			}
+		}
+		last, term := driver.Replica().Raft.LastIndex(), driver.Replica().Raft.CurrentTerm()
 
-	if err := driver.StopRaft(protocol.StopRaft{Cluster: cluster}); err != nil {
-		t.Fatal(err)
-	}
-	if ev, ok := (<-driver.Events()).(protocol.Stopped); !ok || ev.Empty || ev.Cluster != cluster {
-		t.Fatalf("got event %+v for a log with %d entries", ev, last)
-	}
-	if err := driver.StartRaft(cluster, true, alone); err != nil {
-		t.Fatal(err)
-	}
-	if l, c := driver.Replica().Raft.LastIndex(), driver.Replica().Raft.CurrentTerm(); l < last || c < term {
-		t.Errorf("Raft restarts with %d entries in term %d; it had %d in term %d", l, c, last, term)
-	}
+		if err := driver.StopRaft(protocol.StopRaft{Cluster: cluster}); err != nil {
+			t.Fatal(err)
+		}
+		if ev, ok := (<-driver.Events()).(protocol.Stopped); !ok || ev.Empty || ev.Cluster != cluster {
+			t.Fatalf("got event %+v for a log with %d entries", ev, last)
+		}
+		if err := driver.StartRaft(cluster, true, alone); err != nil {
+			t.Fatal(err)
+		}
+		if l, c := driver.Replica().Raft.LastIndex(), driver.Replica().Raft.CurrentTerm(); l < last || c < term {
+			t.Errorf("Raft restarts with %d entries in term %d; it had %d in term %d", l, c, last, term)
+		}
 
-	if err := driver.StopRaft(protocol.StopRaft{Cluster: cluster, Wipe: true}); err != nil {
-		t.Fatal(err)
-	}
-	if err := driver.StartRaft(wire.NewUUID(), false, nil); err != nil {
-		t.Fatal(err)
-	}
-	if l := driver.Replica().Raft.LastIndex(); l != 0 {
-		t.Errorf("after a wipe there are %d entries", l)
-	}
+		if err := driver.StopRaft(protocol.StopRaft{Cluster: cluster, Wipe: true}); err != nil {
+			t.Fatal(err)
+		}
+		if err := driver.StartRaft(wire.NewUUID(), false, nil); err != nil {
+			t.Fatal(err)
+		}
+		if l := driver.Replica().Raft.LastIndex(); l != 0 {
+			t.Errorf("after a wipe there are %d entries", l)
+		}
+	})
 }
 
 // A process that cannot start Raft logs one warning and continues as a client. It refuses Raft
 // streams, so that their senders do not wait. After the fault is repaired, it starts Raft.
 func TestFailedRaftStartLeavesAClient(t *testing.T) {
-	t.Parallel()
-	c := nodetest.Config(t, "a", nil)
-	c.Voters = 3
-	leader := nodetest.Start(t, c)
-	nodetest.Await(t, leader, "the cluster is open", leader.Identity.Open)
+	nodetest.Virtual(t, func(t *testing.T) {
+		c := nodetest.Config(t, "a", nil)
+		c.Voters = 3
+		leader := nodetest.Start(t, c)
+		nodetest.Await(t, leader, "the cluster is open", leader.Identity.Open)
 
-	c = nodetest.Config(t, "b", nodetest.Fleet{leader}.Addrs)
-	c.Voters = 3
-	c.Dir = t.TempDir()
-	obstacle := filepath.Join(c.Dir, "raft.db.new") // the temporary name of a new log
-	if err := os.MkdirAll(filepath.Join(obstacle, "full"), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	var logged lines
-	c.Logger = slog.New(slog.NewTextHandler(&logged, nil))
-	n := nodetest.Start(t, c)
-	nodetest.Await(t, n, "the process has joined", n.Identity.Open)
-	for i := range 3 { // the leader sends its own requests too
-		if err := n.Driver.HandleStartRaft(t.Context(), leader.Identity.ClusterID()); err == nil {
-			t.Fatal("Raft starts without a log")
+		c = nodetest.Config(t, "b", nodetest.Fleet{leader}.Addrs)
+		c.Voters = 3
+		c.Dir = t.TempDir()
+		obstacle := filepath.Join(c.Dir, "raft.db.new") // the temporary name of a new log
+		if err := os.MkdirAll(filepath.Join(obstacle, "full"), 0o700); err != nil {
+			t.Fatal(err)
 		}
-		if id := n.Identity.RaftClusterID(); !id.IsZero() {
-			t.Errorf("after request %d the process accepts Raft streams without running Raft", i+1)
+		var logged lines
+		c.Logger = slog.New(slog.NewTextHandler(&logged, nil))
+		n := nodetest.Start(t, c)
+		nodetest.Await(t, n, "the process has joined", n.Identity.Open)
+		for i := range 3 { // the leader sends its own requests too
+			if err := n.Driver.HandleStartRaft(t.Context(), leader.Identity.ClusterID()); err == nil {
+				t.Fatal("Raft starts without a log")
+			}
+			if id := n.Identity.RaftClusterID(); !id.IsZero() {
+				t.Errorf("after request %d the process accepts Raft streams without running Raft", i+1)
+			}
 		}
-	}
-	if got := logged.with("level=WARN", "Raft", filepath.Base(obstacle)); len(got) != 1 {
-		t.Errorf("got warnings %q; want one", got)
-	}
-	if err := os.RemoveAll(obstacle); err != nil {
-		t.Fatal(err)
-	}
-	if err := n.Driver.HandleStartRaft(t.Context(), leader.Identity.ClusterID()); err != nil {
-		t.Fatal("after the repair:", err)
-	}
-	if id := n.Identity.RaftClusterID(); id != leader.Identity.ClusterID() || n.LocalRaft.Replica() == nil {
-		t.Error("after the repair, the process accepts Raft streams of", id)
-	}
+		if got := logged.with("level=WARN", "Raft", filepath.Base(obstacle)); len(got) != 1 {
+			t.Errorf("got warnings %q; want one", got)
+		}
+		if err := os.RemoveAll(obstacle); err != nil {
+			t.Fatal(err)
+		}
+		if err := n.Driver.HandleStartRaft(t.Context(), leader.Identity.ClusterID()); err != nil {
+			t.Fatal("after the repair:", err)
+		}
+		if id := n.Identity.RaftClusterID(); id != leader.Identity.ClusterID() || n.LocalRaft.Replica() == nil {
+			t.Error("after the repair, the process accepts Raft streams of", id)
+		}
+	})
 }
 
 // Raft reports an error when it meets a store that was released for an orderly stop. That must not
 // become a warning, while an unknown error does.
 func TestReleasedStoreCausesNoWarning(t *testing.T) {
-	t.Parallel()
-	for _, c := range []struct {
-		err      error
-		warnings int
-	}{{replica.ErrReleased, 0}, {replica.ErrPoisoned, 0}, {errors.New("unknown"), 1}} {
-		var logged lines
-		cfg := nodetest.Config(t, "m", nil)
-		cfg.Expect = 2
-		cfg.MayVote = false
-		cfg.Logger = slog.New(slog.NewTextHandler(&logged, nil))
-		log := nodetest.Start(t, cfg).Driver.ReplicaConfig().Logger
-		log.Error("failed to commit logs", "error", fmt.Errorf("store logs: %w", c.err))
-		if got := logged.with("level=WARN", "failed to commit logs"); len(got) != c.warnings {
-			t.Errorf("%v: got the warnings %q, want %d", c.err, got, c.warnings)
+	nodetest.Virtual(t, func(t *testing.T) {
+		for _, c := range []struct {
+			err      error
+			warnings int
+		}{{replica.ErrReleased, 0}, {replica.ErrPoisoned, 0}, {errors.New("unknown"), 1}} {
+			var logged lines
+			cfg := nodetest.Config(t, "m", nil)
+			cfg.Expect = 2
+			cfg.MayVote = false
+			cfg.Logger = slog.New(slog.NewTextHandler(&logged, nil))
+			log := nodetest.Start(t, cfg).Driver.ReplicaConfig().Logger
+			log.Error("failed to commit logs", "error", fmt.Errorf("store logs: %w", c.err))
+			if got := logged.with("level=WARN", "failed to commit logs"); len(got) != c.warnings {
+				t.Errorf("%v: got the warnings %q, want %d", c.err, got, c.warnings)
+			}
 		}
-	}
+	})
 }
 
 // lines collects the output of a logger.

@@ -1,7 +1,8 @@
+//go:build nodetest
+
 package bootstrap_test
 
 import (
-	"net"
 	"testing"
 	"time"
 
@@ -13,58 +14,58 @@ import (
 )
 
 func TestGossipOfAnotherClusterNeedsAConfirmation(t *testing.T) {
-	t.Parallel()
-	alone := func(_ int, c *node.Config) { c.NoSeeds = true }
-	n, other := nodetest.StartFleetWith(t, 1, alone)[0], nodetest.StartFleetWith(t, 1, alone)[0]
-	counts := func(m gossip.Member) (open bool) {
-		err := n.Driver.OnLoop(t.Context(), func() error {
-			open = n.Driver.ConfirmedOnly([]gossip.Member{m}, n.Identity.ClusterID())[0].Open
-			return nil
-		})
-		if err != nil {
-			t.Fatal(err)
+	nodetest.Virtual(t, func(t *testing.T) {
+		alone := func(_ int, c *node.Config) { c.NoSeeds = true }
+		n, other := nodetest.StartFleetWith(t, 1, alone)[0], nodetest.StartFleetWith(t, 1, alone)[0]
+		counts := func(m gossip.Member) (open bool) {
+			err := n.Driver.OnLoop(t.Context(), func() error {
+				open = n.Driver.ConfirmedOnly([]gossip.Member{m}, n.Identity.ClusterID())[0].Open
+				return nil
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return open
 		}
-		return open
-	}
-	present := gossip.Member{Meta: other.Meta(), State: gossip.Alive}
-	earlierRun, earlierCluster := present, present
-	earlierRun.Instance, earlierCluster.Cluster = wire.NewUUID(), wire.NewUUID()
-	for name, m := range map[string]gossip.Member{"run": earlierRun, "cluster": earlierCluster} {
-		n.Driver.ConfirmRumor(m)
-		if counts(m) {
-			t.Errorf("the rumor of an earlier %s counts", name)
+		present := gossip.Member{Meta: other.Meta(), State: gossip.Alive}
+		earlierRun, earlierCluster := present, present
+		earlierRun.Instance, earlierCluster.Cluster = wire.NewUUID(), wire.NewUUID()
+		for name, m := range map[string]gossip.Member{"run": earlierRun, "cluster": earlierCluster} {
+			n.Driver.ConfirmRumor(m)
+			if counts(m) {
+				t.Errorf("the rumor of an earlier %s counts", name)
+			}
 		}
-	}
-	if counts(present) {
-		t.Error("a rumor counts before its confirmation")
-	}
-	nodetest.Await(t, n, "a true rumor counts", func() bool { return counts(present) })
+		if counts(present) {
+			t.Error("a rumor counts before its confirmation")
+		}
+		nodetest.Await(t, n, "a true rumor counts", func() bool { return counts(present) })
+	})
 }
 
 // A process answers a bootstrap invitation even if its gossip does not list the inviter.
 func TestAnswerToAnUnlistedInviter(t *testing.T) {
-	t.Parallel()
-	n, _ := nodetest.StartAlone(t, replica.Hooks{})
-	nodetest.Await(t, n, "the cluster is open", n.Identity.Open)
-	inviter, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer inviter.Close()
-	server, cluster := wire.NewUUID(), wire.NewUUID()
-	spec := wire.ClusterSpec{Cluster: cluster, Inviter: server, Name: "inviter", Expect: 1, Size: 1, Voters: []wire.UUID{server}}
-	w := wire.NewWriter()
-	w.String(inviter.Addr().String())
-	wire.Bootstrap{Kind: wire.BootstrapInvite, Cluster: cluster, Spec: spec, Target: n.Identity.ServerID(), Round: 1}.Encode(w)
-	if err := n.Driver.HandleMessage(t.Context(), wire.Hello{Server: server, Instance: wire.NewUUID(), Name: "inviter"}, w.Bytes()); err != nil {
-		t.Fatal(err)
-	}
-	if err := inviter.(*net.TCPListener).SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
-		t.Fatal(err)
-	}
-	conn, err := inviter.Accept()
-	if err != nil {
-		t.Fatalf("the inviting process gets no answer: %v", err)
-	}
-	conn.Close()
+	nodetest.Virtual(t, func(t *testing.T) {
+		n, _ := nodetest.StartAlone(t, replica.Hooks{})
+		nodetest.Await(t, n, "the cluster is open", n.Identity.Open)
+		inviter, _, err := nodetest.Net(t).Host("10.0.1.1").Listen("10.0.1.1:7950")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer inviter.Close()
+		server, cluster := wire.NewUUID(), wire.NewUUID()
+		spec := wire.ClusterSpec{Cluster: cluster, Inviter: server, Name: "inviter", Expect: 1, Size: 1, Voters: []wire.UUID{server}}
+		w := wire.NewWriter()
+		w.String(inviter.Addr().String())
+		wire.Bootstrap{Kind: wire.BootstrapInvite, Cluster: cluster, Spec: spec, Target: n.Identity.ServerID(), Round: 1}.Encode(w)
+		if err := n.Driver.HandleMessage(t.Context(), wire.Hello{Server: server, Instance: wire.NewUUID(), Name: "inviter"}, w.Bytes()); err != nil {
+			t.Fatal(err)
+		}
+		defer time.AfterFunc(10*time.Second, func() { inviter.Close() }).Stop()
+		conn, err := inviter.Accept()
+		if err != nil {
+			t.Fatalf("the inviting process gets no answer: %v", err)
+		}
+		conn.Close()
+	})
 }

@@ -1,3 +1,5 @@
+//go:build nodetest
+
 package bootstrap_test
 
 import (
@@ -43,56 +45,58 @@ func TestOneProcessCannotEndACluster(t *testing.T) {
 
 // A client rejects such a report too, although it knows the voters only from gossip.
 func TestOneProcessCannotEndAClustersClient(t *testing.T) {
-	t.Parallel()
-	f := nodetest.StartFleetWith(t, 4, func(i int, c *node.Config) { c.Expect, c.Voters, c.MayVote = 3, 3, i != 3 })
-	client, liar := f[3], f[0]
-	nodetest.Await(t, client, "the client has joined", client.Identity.Open)
-	nodetest.Await(t, client, "gossip names the voters", func() bool {
-		voters := 0
-		for _, m := range client.Gossip.Members() {
-			if m.Voter {
-				voters++
+	nodetest.Virtual(t, func(t *testing.T) {
+		f := nodetest.StartFleetWith(t, 4, func(i int, c *node.Config) { c.Expect, c.Voters, c.MayVote = 3, 3, i != 3 })
+		client, liar := f[3], f[0]
+		nodetest.Await(t, client, "the client has joined", client.Identity.Open)
+		nodetest.Await(t, client, "gossip names the voters", func() bool {
+			voters := 0
+			for _, m := range client.Gossip.Members() {
+				if m.Voter {
+					voters++
+				}
 			}
+			return voters == 3
+		})
+		client.Contact.SetLeaderLost(time.Now()) // as a session does when it reconnects
+		for _, n := range f[:3] {
+			n.Mux().Mute(wire.KindRaft, true) // prevents an election
 		}
-		return voters == 3
+		nodetest.Await(t, client, "no leader", client.Contact.Leaderless)
+		ended := protocol.ClusterEnded{Cluster: client.Identity.ClusterID()}
+		_, err := liar.Peers.CallAddr(t.Context(), client.Config.Addr, client.Identity.ServerID(), wire.CallClusterEnded, bootstrap.EncodeClusterEnded(ended))
+		if err == nil || !strings.Contains(err.Error(), "voters answer") {
+			t.Errorf("the answer to a false report: %v", err)
+		}
 	})
-	client.Contact.SetLeaderLost(time.Now()) // as a session does when it reconnects
-	for _, n := range f[:3] {
-		n.Mux().Mute(wire.KindRaft, true) // prevents an election
-	}
-	nodetest.Await(t, client, "no leader", client.Contact.Leaderless)
-	ended := protocol.ClusterEnded{Cluster: client.Identity.ClusterID()}
-	_, err := liar.Peers.CallAddr(t.Context(), client.Config.Addr, client.Identity.ServerID(), wire.CallClusterEnded, bootstrap.EncodeClusterEnded(ended))
-	if err == nil || !strings.Contains(err.Error(), "voters answer") {
-		t.Errorf("the answer to a false report: %v", err)
-	}
 }
 
 // Two of three durable voters have stopped, and a client still holds a lock. The third voter gives
 // up the cluster only if a member calls Reform. A process of another cluster cannot end it.
 func TestOnlyAMemberEndsADurableClusterInUse(t *testing.T) {
-	t.Parallel()
-	f := nodetest.StartFleetWith(t, 3, func(_ int, c *node.Config) { c.Dir = t.TempDir() })
-	n := f[0]
-	for _, other := range f[1:] {
-		if err := other.Close(); err != nil {
+	nodetest.Virtual(t, func(t *testing.T) {
+		f := nodetest.StartFleetWith(t, 3, func(_ int, c *node.Config) { c.Dir = t.TempDir() })
+		n := f[0]
+		for _, other := range f[1:] {
+			if err := other.Close(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		n.Contact.SetLeaderLost(time.Now()) // as its session does
+		nodetest.Await(t, n, "no leader", n.Contact.Leaderless)
+		cluster := n.Identity.ClusterID()
+		n.HeldLocks.Note(cluster, time.Minute) // as a handshake with the client does
+		err := n.Driver.HandleClusterEnded(t.Context(), protocol.ClusterEnded{Cluster: cluster}, wire.Hello{Cluster: wire.NewUUID()})
+		if err == nil || n.Identity.ClusterID() != cluster {
+			t.Fatalf("a process of another cluster has ended this one: %v", err)
+		}
+		if err := n.Driver.HandleClusterEnded(t.Context(), protocol.ClusterEnded{Cluster: cluster}, wire.Hello{Cluster: cluster}); err != nil {
 			t.Fatal(err)
 		}
-	}
-	n.Contact.SetLeaderLost(time.Now()) // as its session does
-	nodetest.Await(t, n, "no leader", n.Contact.Leaderless)
-	cluster := n.Identity.ClusterID()
-	n.HeldLocks.Note(cluster, time.Minute) // as a handshake with the client does
-	err := n.Driver.HandleClusterEnded(t.Context(), protocol.ClusterEnded{Cluster: cluster}, wire.Hello{Cluster: wire.NewUUID()})
-	if err == nil || n.Identity.ClusterID() != cluster {
-		t.Fatalf("a process of another cluster has ended this one: %v", err)
-	}
-	if err := n.Driver.HandleClusterEnded(t.Context(), protocol.ClusterEnded{Cluster: cluster}, wire.Hello{Cluster: cluster}); err != nil {
-		t.Fatal(err)
-	}
-	if n.Identity.ClusterID() == cluster {
-		t.Error("the cluster is not given up")
-	}
+		if n.Identity.ClusterID() == cluster {
+			t.Error("the cluster is not given up")
+		}
+	})
 }
 
 // The leader gets a false goodbye for a running voter. The voter stays in the Raft configuration

@@ -74,9 +74,9 @@ func TestLateWakeUpExtendsTheLeases(t *testing.T) {
 	}
 	await := func(what string, cond func() bool) {
 		t.Helper()
-		for deadline := time.Now().Add(10 * time.Second); !cond(); time.Sleep(time.Millisecond) {
+		for deadline := time.Now().Add(time.Minute); !cond(); time.Sleep(time.Millisecond) {
 			if time.Now().After(deadline) {
-				t.Fatalf("%s: not within 10 s", what)
+				t.Fatalf("%s: not within a minute", what)
 			}
 		}
 	}

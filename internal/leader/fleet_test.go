@@ -1,3 +1,5 @@
+//go:build nodetest
+
 package leader_test
 
 import (
@@ -26,25 +28,27 @@ import (
 // high. The leader must not refuse small requests because of that estimate (MaxState), even if they
 // arrive before the next snapshot is complete.
 func TestSmallRequestsAfterALargeOneAreNotRefused(t *testing.T) {
-	n, _ := nodetest.StartAlone(t, replica.Hooks{})
-	l := nodetest.AwaitTerm(t, n)
-	var sink fakelog.Sink
-	ask := n.OpenSession(t, &sink)
-	ask(nodetest.Request(1, wire.RequestOptions{Keys: []string{"large"}, Value: []byte(strings.Repeat("v", wire.MaxValue))}))
-	nodetest.Await(t, n, "the large lock is granted", func() bool { return l.Replica.FSM.Size().Requests == 1 })
-	if err := l.Replica.Raft.Snapshot().Error(); err != nil {
-		t.Fatal(err)
-	}
-	l.SetMaxState(4 << 20)
-	const batch, batches = 1000, 40
-	for i := range uint64(batches) {
-		ask(leader.Acquires("small", 2+i*batch, 1+(i+1)*batch)...)
-	}
-	nodetest.Await(t, n, "all requests have an outcome", func() bool { _, outs := sink.Got(); return len(outs) == 1+batch*batches })
-	_, outs := sink.Got()
-	if i := slices.IndexFunc(outs, func(o wire.Outcome) bool { return o.Code == wire.CodeLimit }); i >= 0 {
-		t.Errorf("answer %d is %+v; the state has %+v", i, outs[i], l.Replica.FSM.Size())
-	}
+	nodetest.Virtual(t, func(t *testing.T) {
+		n, _ := nodetest.StartAlone(t, replica.Hooks{})
+		l := nodetest.AwaitTerm(t, n)
+		var sink fakelog.Sink
+		ask := n.OpenSession(t, &sink)
+		ask(nodetest.Request(1, wire.RequestOptions{Keys: []string{"large"}, Value: []byte(strings.Repeat("v", wire.MaxValue))}))
+		nodetest.Await(t, n, "the large lock is granted", func() bool { return l.Replica.FSM.Size().Requests == 1 })
+		if err := l.Replica.Raft.Snapshot().Error(); err != nil {
+			t.Fatal(err)
+		}
+		l.SetMaxState(4 << 20)
+		const batch, batches = 1000, 40
+		for i := range uint64(batches) {
+			ask(leader.Acquires("small", 2+i*batch, 1+(i+1)*batch)...)
+		}
+		nodetest.Await(t, n, "all requests have an outcome", func() bool { _, outs := sink.Got(); return len(outs) == 1+batch*batches })
+		_, outs := sink.Got()
+		if i := slices.IndexFunc(outs, func(o wire.Outcome) bool { return o.Code == wire.CodeLimit }); i >= 0 {
+			t.Errorf("answer %d is %+v; the state has %+v", i, outs[i], l.Replica.FSM.Size())
+		}
+	})
 }
 
 // A leader that was deposed lacks the fences of its successor. That is no reason to stop.

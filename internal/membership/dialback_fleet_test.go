@@ -1,3 +1,5 @@
+//go:build nodetest
+
 package membership_test
 
 import (

@@ -1,3 +1,5 @@
+//go:build nodetest
+
 package membership_test
 
 import (
@@ -141,24 +143,25 @@ func setTTL(t *testing.T, l *leader.Term, ttl time.Duration) {
 
 // The leader commits another SessionTTL once all members have it, and then writes nothing more.
 func TestSessionTTLIsCommittedOnce(t *testing.T) {
-	t.Parallel()
-	c := nodetest.Config(t, "a", nil)
-	c.NoSeeds = true
-	c.SessionTTL = 2*time.Second + time.Microsecond
-	n := nodetest.Start(t, c)
-	l := nodetest.AwaitTerm(t, n)
-	nodetest.Await(t, n, "the cluster is open", n.Identity.Open)
-	if ttl, expiry := l.Replica.FSM.SessionTTL(); ttl != 2*time.Second || expiry != ttl {
-		t.Fatalf("SessionTTL %s, expiry after %s", ttl, expiry)
-	}
-	setTTL(t, l, wire.MaxHeldFor)
-	nodetest.Await(t, n, "the leader has committed its own value", func() bool {
-		ttl, expiry := l.Replica.FSM.SessionTTL()
-		return ttl == 2*time.Second && expiry == wire.MaxHeldFor
+	nodetest.Virtual(t, func(t *testing.T) {
+		c := nodetest.Config(t, "a", nil)
+		c.NoSeeds = true
+		c.SessionTTL = 2*time.Second + time.Microsecond
+		n := nodetest.Start(t, c)
+		l := nodetest.AwaitTerm(t, n)
+		nodetest.Await(t, n, "the cluster is open", n.Identity.Open)
+		if ttl, expiry := l.Replica.FSM.SessionTTL(); ttl != 2*time.Second || expiry != ttl {
+			t.Fatalf("SessionTTL %s, expiry after %s", ttl, expiry)
+		}
+		setTTL(t, l, wire.MaxHeldFor)
+		nodetest.Await(t, n, "the leader has committed its own value", func() bool {
+			ttl, expiry := l.Replica.FSM.SessionTTL()
+			return ttl == 2*time.Second && expiry == wire.MaxHeldFor
+		})
+		last := l.Replica.Raft.LastIndex()
+		time.Sleep(4 * membership.ReconcileInterval)
+		if now := l.Replica.Raft.LastIndex(); now > last+1 { // one empty entry follows the command
+			t.Errorf("an idle cluster has written %d entries", now-last)
+		}
 	})
-	last := l.Replica.Raft.LastIndex()
-	time.Sleep(4 * membership.ReconcileInterval)
-	if now := l.Replica.Raft.LastIndex(); now > last+1 { // one empty entry follows the command
-		t.Errorf("an idle cluster has written %d entries", now-last)
-	}
 }

@@ -1,3 +1,5 @@
+//go:build nodetest
+
 package node_test
 
 import (
@@ -17,66 +19,69 @@ import (
 // A process was told that a cluster has ended, but joins it later. It must accept its members'
 // calls.
 func TestJoiningClearsAReportThatTheClusterEnded(t *testing.T) {
-	t.Parallel()
-	n, _ := nodetest.StartAlone(t, replica.Hooks{})
-	nodetest.Await(t, n, "the cluster is open", n.Identity.Open)
-	n.EndedClusters.Add(n.Identity.ClusterID())
-	n.Identity.SetCluster(n.Identity.ClusterID(), true)
-	if w := n.Admit(n.Hello(wire.KindCall, n.Identity.ServerID())); w.Refusal != wire.Welcomed {
-		t.Errorf("a call of a member is refused: %d %s", w.Refusal, w.Text)
-	}
+	nodetest.Virtual(t, func(t *testing.T) {
+		n, _ := nodetest.StartAlone(t, replica.Hooks{})
+		nodetest.Await(t, n, "the cluster is open", n.Identity.Open)
+		n.EndedClusters.Add(n.Identity.ClusterID())
+		n.Identity.SetCluster(n.Identity.ClusterID(), true)
+		if w := n.Admit(n.Hello(wire.KindCall, n.Identity.ServerID())); w.Refusal != wire.Welcomed {
+			t.Errorf("a call of a member is refused: %d %s", w.Refusal, w.Text)
+		}
+	})
 }
 
 // A process that is closed while it starts Raft has not failed: its log must show no error.
 func TestCloseWhileRaftStarts(t *testing.T) {
-	t.Parallel()
-	started, closing := make(chan struct{}), make(chan (<-chan struct{}), 1)
-	n, failed := nodetest.StartAlone(t, replica.Hooks{Store: func(s store.Store) store.Store {
-		close(started)
-		<-<-closing
-		return s
-	}})
-	<-started
-	closing <- n.Done()
-	if err := n.Close(); err != nil {
-		t.Error(err)
-	}
-	select {
-	case err := <-failed:
-		t.Errorf("got failure %v after Close, want none", err)
-	default:
-	}
+	nodetest.Virtual(t, func(t *testing.T) {
+		started, closing := make(chan struct{}), make(chan (<-chan struct{}), 1)
+		n, failed := nodetest.StartAlone(t, replica.Hooks{Store: func(s store.Store) store.Store {
+			close(started)
+			<-<-closing
+			return s
+		}})
+		<-started
+		closing <- n.Done()
+		if err := n.Close(); err != nil {
+			t.Error(err)
+		}
+		select {
+		case err := <-failed:
+			t.Errorf("got failure %v after Close, want none", err)
+		default:
+		}
+	})
 }
 
 // Raft's channels merge and drop signals. The node must derive its leadership terms from Raft's
 // state, even if it gets no signal.
 func TestLeadershipFollowsRaftWithoutSignals(t *testing.T) {
-	t.Parallel()
-	n, _ := nodetest.StartAlone(t, replica.Hooks{})
-	first := nodetest.AwaitTerm(t, n)
-	g := n.LocalRaft.Replica()
-	hints := make(chan struct{})
-	go func() { // consumes the signals whenever it is faster than the node
-		for {
-			select {
-			case <-g.Changes:
-			case <-hints:
-				return
+	nodetest.Virtual(t, func(t *testing.T) {
+		n, _ := nodetest.StartAlone(t, replica.Hooks{})
+		first := nodetest.AwaitTerm(t, n)
+		g := n.LocalRaft.Replica()
+		hints := make(chan struct{})
+		go func() { // consumes the signals whenever it is faster than the node
+			for {
+				select {
+				case <-g.Changes:
+				case <-hints:
+					return
+				}
 			}
+		}()
+		defer close(hints)
+		first.EndAsync() // as when a proposal failed
+		second := nodetest.AwaitTerm(t, n)
+		if second == first {
+			t.Fatal("the node still uses a leadership term that has ended")
 		}
-	}()
-	defer close(hints)
-	first.EndAsync() // as when a proposal failed
-	second := nodetest.AwaitTerm(t, n)
-	if second == first {
-		t.Fatal("the node still uses a leadership term that has ended")
-	}
-	if err := second.Barrier(t.Context()); err != nil {
-		t.Error(err)
-	}
-	if _, err := first.Propose(t.Context(), raftfsm.Noop{}); !errors.Is(err, leader.ErrNotLeader) {
-		t.Errorf("the first leadership term returns %v", err)
-	}
+		if err := second.Barrier(t.Context()); err != nil {
+			t.Error(err)
+		}
+		if _, err := first.Propose(t.Context(), raftfsm.Noop{}); !errors.Is(err, leader.ErrNotLeader) {
+			t.Errorf("the first leadership term returns %v", err)
+		}
+	})
 }
 
 // After the leader has died, a member delays its reply until it knows the next leader or a timeout

@@ -1,3 +1,5 @@
+//go:build nodetest
+
 package node_test
 
 import (

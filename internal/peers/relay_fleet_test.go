@@ -1,3 +1,5 @@
+//go:build nodetest
+
 package peers_test
 
 import (

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/hashicorp/raft"
 )
 
@@ -50,28 +51,30 @@ func emptyLocalLog() localLog {
 }
 
 func TestValidatorPassesOnlyValidRequests(t *testing.T) {
-	addr, inner := raft.NewInmemTransport("server")
-	v := newValidator(nil, inner, emptyLocalLog(), func(command any) error {
-		if a, ok := command.(*raft.AppendEntriesRequest); ok {
-			a.Term += 10
+	virtualtime.Test(t, func(t *testing.T) {
+		addr, inner := raft.NewInmemTransport("server")
+		v := newValidator(nil, inner, emptyLocalLog(), func(command any) error {
+			if a, ok := command.(*raft.AppendEntriesRequest); ok {
+				a.Term += 10
+			}
+			return nil
+		}, nil)
+		_, client := raft.NewInmemTransportWithTimeout("client", 5*time.Second)
+		client.Connect(addr, inner)
+		go func() {
+			rpc := <-v.Consumer()
+			rpc.Respond(&raft.AppendEntriesResponse{Term: rpc.Command.(*raft.AppendEntriesRequest).Term, Success: true}, nil)
+		}()
+		var resp raft.AppendEntriesResponse
+		bad := &raft.AppendEntriesRequest{Term: 3, Entries: []*raft.Log{{Index: 9}}}
+		if err := client.AppendEntries("server", addr, bad, &resp); err == nil {
+			t.Fatal("a bad request was answered")
 		}
-		return nil
-	}, nil)
-	_, client := raft.NewInmemTransportWithTimeout("client", 5*time.Second)
-	client.Connect(addr, inner)
-	go func() {
-		rpc := <-v.Consumer()
-		rpc.Respond(&raft.AppendEntriesResponse{Term: rpc.Command.(*raft.AppendEntriesRequest).Term, Success: true}, nil)
-	}()
-	var resp raft.AppendEntriesResponse
-	bad := &raft.AppendEntriesRequest{Term: 3, Entries: []*raft.Log{{Index: 9}}}
-	if err := client.AppendEntries("server", addr, bad, &resp); err == nil {
-		t.Fatal("a bad request was answered")
-	}
-	mustDo(t, client.AppendEntries("server", addr, &raft.AppendEntriesRequest{Term: 4, Entries: []*raft.Log{{Index: 1}}}, &resp))
-	if resp.Term != 14 {
-		t.Fatalf("got response %+v, want term 14", resp)
-	}
-	mustDo(t, v.Close())
-	mustDo(t, v.Close())
+		mustDo(t, client.AppendEntries("server", addr, &raft.AppendEntriesRequest{Term: 4, Entries: []*raft.Log{{Index: 1}}}, &resp))
+		if resp.Term != 14 {
+			t.Fatalf("got response %+v, want term 14", resp)
+		}
+		mustDo(t, v.Close())
+		mustDo(t, v.Close())
+	})
 }

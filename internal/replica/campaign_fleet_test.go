@@ -1,3 +1,5 @@
+//go:build nodetest
+
 package replica_test
 
 import (
@@ -7,17 +9,15 @@ import (
 
 	"github.com/godistlock/distlock/internal/harness/nodetest"
 	"github.com/godistlock/distlock/internal/replica"
-	"github.com/godistlock/distlock/internal/sim/simnet"
-	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/hashicorp/raft"
 )
 
 // Under load, the voter that campaigns first may lack the last entry. The other voter refuses its
 // vote, and must not wait for the turn of the first.
 func TestVirtualSecondVoterCampaignsIfTheFirstIsBehind(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		network := simnet.New(1)
-		f := startVirtualFleet(t, network)
+	nodetest.Virtual(t, func(t *testing.T) {
+		network := nodetest.Net(t)
+		f := startThreeVoters(t)
 		lead, term := f.Leader(t)
 		time.Sleep(5 * time.Second) // the first start has ended
 		first, second := f.Others(lead)[0], f.Others(lead)[1]

@@ -1,7 +1,8 @@
+//go:build nodetest
+
 package replica_test
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -42,10 +43,10 @@ func logSize(t *testing.T, g *replica.Replica) (size int) {
 // The log is bounded in bytes for entries of any size. MinLog bytes stay for followers that are
 // behind.
 func TestKeptLogIsBoundedInBytes(t *testing.T) {
-	n, _ := nodetest.StartAlone(t, replica.Hooks{})
-	g := nodetest.AwaitTerm(t, n).Replica
-	for _, size := range []int{1 << 20, 64 << 10} {
-		t.Run(fmt.Sprint(size), func(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
+		n, _ := nodetest.StartAlone(t, replica.Hooks{})
+		g := nodetest.AwaitTerm(t, n).Replica
+		for _, size := range []int{1 << 20, 64 << 10} {
 			entry := largeEntry(size)
 			const total = 12 * replica.MinLog
 			for range total / size {
@@ -57,16 +58,16 @@ func TestKeptLogIsBoundedInBytes(t *testing.T) {
 			const least = replica.MinLog * 15 / 16 // the rest is entryCost
 			// The third MinLog allows for entries that arrived while the snapshot was written.
 			if got := logSize(t, g); got > 3*replica.MinLog || got < least {
-				t.Errorf("%d KiB are left of %d; want %d to %d", got>>10, total>>10, least>>10, 2*replica.MinLog>>10)
+				t.Errorf("entries of %d bytes: %d KiB are left of %d; want %d to %d", size, got>>10, total>>10, least>>10, 2*replica.MinLog>>10)
 			}
 			if err := g.Compact(); err != nil { // soon after the last snapshot, as when the state has shrunk
 				t.Fatal(err)
 			}
 			if got := logSize(t, g); got > replica.MinLog+len(entry) || got < least {
-				t.Errorf("after another snapshot %d KiB are left; want %d", got>>10, replica.MinLog>>10)
+				t.Errorf("entries of %d bytes: after another snapshot %d KiB are left; want %d", size, got>>10, replica.MinLog>>10)
 			}
-		})
-	}
+		}
+	})
 }
 
 // noSnapshots is a store with which no snapshot can be completed.
@@ -81,24 +82,26 @@ func (s noSnapshots) Set(key, val []byte) error {
 
 // A member that can write no snapshots must not fill the disk, or the memory, with its log.
 func TestAMemberThatCanWriteNoSnapshotsStops(t *testing.T) {
-	n, failed := nodetest.StartAlone(t, replica.Hooks{Store: func(s store.Store) store.Store { return noSnapshots{s} }})
-	g := nodetest.AwaitTerm(t, n).Replica
-	g.SetMaxLog(2 * replica.MinLog)
-	entry := largeEntry(1 << 20)
-	for range 6 * replica.MinLog / len(entry) {
-		if err := g.Raft.Apply(entry, time.Second).Error(); err != nil {
-			break
+	nodetest.Virtual(t, func(t *testing.T) {
+		n, failed := nodetest.StartAlone(t, replica.Hooks{Store: func(s store.Store) store.Store { return noSnapshots{s} }})
+		g := nodetest.AwaitTerm(t, n).Replica
+		g.SetMaxLog(2 * replica.MinLog)
+		entry := largeEntry(1 << 20)
+		for range 6 * replica.MinLog / len(entry) {
+			if err := g.Raft.Apply(entry, time.Second).Error(); err != nil {
+				break
+			}
+			g.AwaitSnapshot()
 		}
-		g.AwaitSnapshot()
-	}
-	select {
-	case err := <-failed:
-		if !strings.Contains(err.Error(), "no snapshots") {
-			t.Errorf("got error %v, want it to report the snapshot failure", err)
+		select {
+		case err := <-failed:
+			if !strings.Contains(err.Error(), "no snapshots") {
+				t.Errorf("got error %v, want it to report the snapshot failure", err)
+			}
+		case <-time.After(5 * time.Second):
+			t.Errorf("the log has %d MiB", logSize(t, g)>>20)
 		}
-	case <-time.After(5 * time.Second):
-		t.Errorf("the log has %d MiB", logSize(t, g)>>20)
-	}
+	})
 }
 
 // A follower that is a little behind gets the entries that it misses, a few MiB at a time, and not

@@ -1,3 +1,5 @@
+//go:build nodetest
+
 package replica_test
 
 import (
@@ -9,16 +11,14 @@ import (
 	"github.com/godistlock/distlock/internal/harness/nodetest"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica/store"
-	"github.com/godistlock/distlock/internal/sim/simnet"
-	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/hashicorp/raft"
 )
 
 // Hazard 41.
 func TestStreamsToRemovedServersAreClosed(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		network := simnet.New(1)
-		f := startVirtualFleet(t, network)
+	nodetest.Virtual(t, func(t *testing.T) {
+		network := nodetest.Net(t)
+		f := startThreeVoters(t)
 		n, _ := f.Leader(t)
 		hasServers := func(count int) func() bool {
 			return func() bool { return len(raftOf(n).GetConfiguration().Configuration().Servers) == count }
@@ -27,7 +27,7 @@ func TestStreamsToRemovedServersAreClosed(t *testing.T) {
 		before := network.Open(ipOf(n))
 		for i := range standbys {
 			c := nodetest.Config(t, fmt.Sprint("standby", i), f.Addrs)
-			moveToHost(t, network, len(f)+i, &c)
+			c.Loopback = false
 			c.Expect, c.Voters = 3, 3
 			standby := nodetest.Start(t, c)
 			nodetest.Await(t, n, "the standby is added", hasServers(4))
@@ -45,9 +45,9 @@ func TestStreamsToRemovedServersAreClosed(t *testing.T) {
 
 // Hazard 41. A follower's machine vanishes during a snapshot, and its process restarts elsewhere.
 func TestSnapshotEndsWhenItsReceiverRestarts(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		network := simnet.New(1)
-		f := nodetest.StartFleetWith(t, 3, func(i int, c *node.Config) { moveToHost(t, network, i, c); c.Dir = t.TempDir() })
+	nodetest.Virtual(t, func(t *testing.T) {
+		network := nodetest.Net(t)
+		f := nodetest.StartFleetWith(t, 3, func(_ int, c *node.Config) { c.Loopback = false; c.Dir = t.TempDir() })
 		n, l := f.Leader(t)
 		time.Sleep(5 * time.Second) // the pool has streams
 		gone := f.Others(n)[0]
@@ -67,7 +67,7 @@ func TestSnapshotEndsWhenItsReceiverRestarts(t *testing.T) {
 		}
 
 		c := nodetest.Config(t, gone.Config.Name, f.Addrs)
-		moveToHost(t, network, len(f), &c)
+		c.Loopback = false
 		c.Expect = 3
 		c.Voters = 3
 		c.Dir = gone.Config.Dir

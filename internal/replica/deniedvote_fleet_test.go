@@ -1,3 +1,5 @@
+//go:build nodetest
+
 package replica_test
 
 import (
@@ -11,7 +13,6 @@ import (
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/sim/simnet"
-	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/hashicorp/raft"
 )
 
@@ -20,9 +21,9 @@ import (
 func TestVirtualVoterCampaignsAfterDenyingAVote(t *testing.T) {
 	for position := range 2 {
 		t.Run(strconv.Itoa(position), func(t *testing.T) {
-			virtualtime.Test(t, func(t *testing.T) {
-				network := simnet.New(1)
-				lead, followers := startSettledVoters(t, network, 3)
+			nodetest.Virtual(t, func(t *testing.T) {
+				network := nodetest.Net(t)
+				lead, followers := startSettledVoters(t, 3)
 				ahead, candidate := followers[position], followers[1-position]
 				campaignWithOutdatedLog(t, network, lead, candidate, ahead)
 
@@ -38,9 +39,9 @@ func TestVirtualVoterCampaignsAfterDenyingAVote(t *testing.T) {
 // With five voters, a candidate can win although one voter denies its vote. That voter must not
 // depose it, even if it is much closer to the other voters than the winner is.
 func TestVirtualDeniedVoteDeposesNoWinner(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		network := simnet.New(1)
-		lead, followers := startSettledVoters(t, network, 5)
+	nodetest.Virtual(t, func(t *testing.T) {
+		network := nodetest.Net(t)
+		lead, followers := startSettledVoters(t, 5)
 		ahead, candidate := followers[0], followers[1]
 		network.SetDelays(time.Millisecond, 0)
 		for _, n := range followers {
@@ -61,9 +62,9 @@ func TestVirtualDeniedVoteDeposesNoWinner(t *testing.T) {
 // Two voters deny the vote, and each then receives a pre-vote request that the other sent before
 // its log grew. If they ranked each other by those requests, both would campaign first.
 func TestVirtualLatePreVotesCauseNoSplitVote(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		network := simnet.New(1)
-		lead, followers := startSettledVoters(t, network, 5)
+	nodetest.Virtual(t, func(t *testing.T) {
+		network := nodetest.Net(t)
+		lead, followers := startSettledVoters(t, 5)
 		network.SetDelays(time.Millisecond, 0)
 		first, second, candidate := followers[0], followers[1], followers[2]
 		term, index := lead.LocalRaft.Replica().Raft.CurrentTerm(), lead.LocalRaft.Replica().Raft.LastIndex()
@@ -92,9 +93,9 @@ func TestVirtualLatePreVotesCauseNoSplitVote(t *testing.T) {
 }
 
 // startSettledVoters starts an idle cluster. It returns the followers sorted by server ID.
-func startSettledVoters(t *testing.T, network *simnet.Net, voters int) (lead *nodetest.Node, followers []*nodetest.Node) {
+func startSettledVoters(t *testing.T, voters int) (lead *nodetest.Node, followers []*nodetest.Node) {
 	t.Helper()
-	f := nodetest.StartFleetWith(t, voters, func(i int, c *node.Config) { moveToHost(t, network, i, c) })
+	f := nodetest.StartFleetWith(t, voters, func(_ int, c *node.Config) { c.Loopback = false })
 	lead, _ = f.Leader(t)
 	time.Sleep(5 * time.Second)
 	followers = f.Others(lead)

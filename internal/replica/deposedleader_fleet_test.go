@@ -1,9 +1,10 @@
+//go:build nodetest
+
 package replica_test
 
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -13,35 +14,16 @@ import (
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica"
 	"github.com/godistlock/distlock/internal/sim/simnet"
-	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/hashicorp/raft"
 )
 
-// startVirtualFleet starts three voters, each on its own host of network, and waits until their
-// cluster is open. It must be called in virtual time.
-func startVirtualFleet(t *testing.T, network *simnet.Net) nodetest.Fleet {
+// startThreeVoters starts three voters that count as separate machines, and waits until their
+// cluster is open.
+func startThreeVoters(t *testing.T) nodetest.Fleet {
 	t.Helper()
-	return nodetest.StartFleetWith(t, 3, func(i int, c *node.Config) { moveToHost(t, network, i, c) })
-}
-
-// moveToHost makes c the configuration of a node on host i of network.
-func moveToHost(t *testing.T, network *simnet.Net, i int, c *node.Config) {
-	t.Helper()
-	c.Listener.Close()
-	c.Packets.Close()
-	host := network.Host(fmt.Sprintf("10.0.0.%d", i+1))
-	l, p, err := host.Listen(":7950")
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.Listener = l
-	c.Packets = p
-	c.Dial = host.Dial
-	c.Addr = l.Addr().String()
-	c.SelfAddr = l.Addr().String()
-	c.Loopback = false
+	return nodetest.StartFleetWith(t, 3, func(_ int, c *node.Config) { c.Loopback = false })
 }
 
 // onlyHeartbeatsTo loses all requests that Raft sends to or from the server at ip, except other
@@ -104,9 +86,9 @@ func sameLogs(t *testing.T, f nodetest.Fleet) {
 // Hazard 31. The old leader learns of its successor from a heartbeat, after it has already proposed
 // its next entry. Raft must not write that entry under the successor's term.
 func TestVirtualLogsAgreeAfterAHeartbeatDeposesTheLeader(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		network := simnet.New(1)
-		f := startVirtualFleet(t, network)
+	nodetest.Virtual(t, func(t *testing.T) {
+		network := nodetest.Net(t)
+		f := startThreeVoters(t)
 		old, l := f.Leader(t)
 		if err := l.Barrier(t.Context()); err != nil {
 			t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 // loopback returns a raft.NetworkTransport, which has a separate path for heartbeats.
 func loopback(t *testing.T) *raft.NetworkTransport {
 	t.Helper()
-	trans, err := raft.NewTCPTransportWithLogger("127.0.0.1:0", nil, 1, 5*time.Second, hclog.NewNullLogger())
+	trans, err := raft.NewTCPTransportWithLogger("127.0.0.1:0", nil, 1, time.Minute, hclog.NewNullLogger())
 	mustDo(t, err)
 	t.Cleanup(func() { trans.Close() })
 	return trans

@@ -1,3 +1,5 @@
+//go:build nodetest
+
 package replica_test
 
 import (
@@ -5,18 +7,18 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/harness/nodetest"
 	"github.com/godistlock/distlock/internal/sim/simnet"
-	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
 
 // Each request wakes two processes, and these wake-ups are most of the cost of an idle cluster.
 func TestVirtualIdleLeaderSendsLittle(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
+	nodetest.Virtual(t, func(t *testing.T) {
 		const seconds, followers, most = 20, 2, 9
-		network := simnet.New(1)
-		startVirtualFleet(t, network).Leader(t)
+		network := nodetest.Net(t)
+		startThreeVoters(t).Leader(t)
 		time.Sleep(5 * time.Second) // the first start has ended
 		var requests atomic.Int64
 		network.Tap(func(x simnet.Write) (int, simnet.Action) {
@@ -33,8 +35,8 @@ func TestVirtualIdleLeaderSendsLittle(t *testing.T) {
 }
 
 func TestVirtualFollowersApplyACommandAtOnce(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		f := startVirtualFleet(t, simnet.New(1))
+	nodetest.Virtual(t, func(t *testing.T) {
+		f := startThreeVoters(t)
 		lead, term := f.Leader(t)
 		time.Sleep(5 * time.Second) // the first start has ended
 		index := term.Replica.Raft.LastIndex() + 1

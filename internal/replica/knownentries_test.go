@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/replica/store"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )
@@ -64,7 +65,7 @@ func (f *follower) start() {
 	mustDo(f.t, err)
 	f.raft.Store(r)
 	f.trans = trans
-	_, f.peer = raft.NewInmemTransportWithTimeout("b", 10*time.Second)
+	_, f.peer = raft.NewInmemTransportWithTimeout("b", time.Minute)
 	f.peer.Connect("a", inner)
 	f.stop = func() {
 		f.raft.Store(nil)
@@ -181,21 +182,23 @@ func TestSnapshotWithinTheLog(t *testing.T) {
 		"all entries":                    {10, 10},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFollower(t, store.Memory())
-			f.start()
-			defer f.stop()
-			if !f.append(2, 1, 1, c.committed, numbered(2, 10, 2)) {
-				t.Fatal("entries 2 to 10 were refused")
-			}
-			f.applied(c.committed)
-			mustDo(t, f.install(2, c.snapshot, 2))
-			if last, err := f.store.LastIndex(); err != nil || last != 10 {
-				t.Fatalf("the log ends at %d, %v: acknowledged entries are lost", last, err)
-			}
-			if !f.append(2, 10, 2, 11, numbered(11, 11, 2)) {
-				t.Fatal("entry 11 was refused")
-			}
-			f.applied(11)
+			virtualtime.Test(t, func(t *testing.T) {
+				f := newFollower(t, store.Memory())
+				f.start()
+				defer f.stop()
+				if !f.append(2, 1, 1, c.committed, numbered(2, 10, 2)) {
+					t.Fatal("entries 2 to 10 were refused")
+				}
+				f.applied(c.committed)
+				mustDo(t, f.install(2, c.snapshot, 2))
+				if last, err := f.store.LastIndex(); err != nil || last != 10 {
+					t.Fatalf("the log ends at %d, %v: acknowledged entries are lost", last, err)
+				}
+				if !f.append(2, 10, 2, 11, numbered(11, 11, 2)) {
+					t.Fatal("entry 11 was refused")
+				}
+				f.applied(11)
+			})
 		})
 	}
 }
@@ -203,36 +206,40 @@ func TestSnapshotWithinTheLog(t *testing.T) {
 // Hazard 34. A snapshot that comes late may end before the log begins. The leader continues from
 // its end.
 func TestSnapshotBeforeTheLog(t *testing.T) {
-	f := newFollower(t, store.Memory())
-	f.start()
-	defer f.stop()
-	mustDo(t, f.install(2, 20, 2))
-	if !f.append(2, 20, 2, 21, numbered(21, 21, 2)) {
-		t.Fatal("entry 21 was refused")
-	}
-	f.applied(21)
-	mustDo(t, f.install(2, 5, 2))
-	if !f.append(2, 5, 2, 22, numbered(6, 22, 2)) {
-		t.Fatal("entries 6 to 22 were refused")
-	}
-	f.applied(22)
+	virtualtime.Test(t, func(t *testing.T) {
+		f := newFollower(t, store.Memory())
+		f.start()
+		defer f.stop()
+		mustDo(t, f.install(2, 20, 2))
+		if !f.append(2, 20, 2, 21, numbered(21, 21, 2)) {
+			t.Fatal("entry 21 was refused")
+		}
+		f.applied(21)
+		mustDo(t, f.install(2, 5, 2))
+		if !f.append(2, 5, 2, 22, numbered(6, 22, 2)) {
+			t.Fatal("entries 6 to 22 were refused")
+		}
+		f.applied(22)
+	})
 }
 
 // Hazard 34. A configuration takes effect as soon as it is in the log, so an earlier snapshot must
 // not undo it.
 func TestSnapshotKeepsALaterConfiguration(t *testing.T) {
-	f := newFollower(t, store.Memory())
-	f.start()
-	defer f.stop()
-	larger := &raft.Log{Index: 6, Term: 2, Type: raft.LogConfiguration}
-	larger.Data = raft.EncodeConfiguration(serversOf("a", "b", "c", "d"))
-	if !f.append(2, 1, 1, 2, append(numbered(2, 5, 2), larger)) {
-		t.Fatal("entries 2 to 6 were refused")
-	}
-	mustDo(t, f.install(2, 5, 2))
-	if servers := f.raft.Load().GetConfiguration().Configuration().Servers; len(servers) != 4 {
-		t.Fatalf("the configuration is %v, want the four servers of entry 6", servers)
-	}
+	virtualtime.Test(t, func(t *testing.T) {
+		f := newFollower(t, store.Memory())
+		f.start()
+		defer f.stop()
+		larger := &raft.Log{Index: 6, Term: 2, Type: raft.LogConfiguration}
+		larger.Data = raft.EncodeConfiguration(serversOf("a", "b", "c", "d"))
+		if !f.append(2, 1, 1, 2, append(numbered(2, 5, 2), larger)) {
+			t.Fatal("entries 2 to 6 were refused")
+		}
+		mustDo(t, f.install(2, 5, 2))
+		if servers := f.raft.Load().GetConfiguration().Configuration().Servers; len(servers) != 4 {
+			t.Fatalf("the configuration is %v, want the four servers of entry 6", servers)
+		}
+	})
 }
 
 // Hazard 34. The log of a deposed leader reaches the end of its successor's snapshot, or goes
@@ -248,43 +255,47 @@ func TestSnapshotOverALongerLog(t *testing.T) {
 		"dead in the midst of the change": {last: 10, restart: true, dies: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFollower(t, store.Memory())
-			f.start()
-			if !f.append(2, 1, 1, 1, numbered(2, c.last, 2)) {
-				t.Fatal("the deposed leader's entries were refused")
-			}
-			mustDo(t, f.install(3, 5, 3))
-			if c.restart {
-				f.stop()
-				if c.dies { // the snapshot is there, but no entry is deleted yet
-					mustDo(t, f.store.DeleteRange(1, c.last))
-					mustDo(t, f.store.StoreLogs(numbered(2, c.last, 2)))
-				}
+			virtualtime.Test(t, func(t *testing.T) {
+				f := newFollower(t, store.Memory())
 				f.start()
-			}
-			defer f.stop()
-			if !f.append(3, 5, 3, 7, numbered(6, 7, 3)) {
-				t.Fatal("the entries that follow the snapshot were refused")
-			}
-			f.applied(7)
-			first, _ := f.store.FirstIndex()
-			if last, err := f.store.LastIndex(); err != nil || first != 6 || last != 7 {
-				t.Fatalf("the log has entries %d to %d, %v, want 6 and 7", first, last, err)
-			}
+				if !f.append(2, 1, 1, 1, numbered(2, c.last, 2)) {
+					t.Fatal("the deposed leader's entries were refused")
+				}
+				mustDo(t, f.install(3, 5, 3))
+				if c.restart {
+					f.stop()
+					if c.dies { // the snapshot is there, but no entry is deleted yet
+						mustDo(t, f.store.DeleteRange(1, c.last))
+						mustDo(t, f.store.StoreLogs(numbered(2, c.last, 2)))
+					}
+					f.start()
+				}
+				defer f.stop()
+				if !f.append(3, 5, 3, 7, numbered(6, 7, 3)) {
+					t.Fatal("the entries that follow the snapshot were refused")
+				}
+				f.applied(7)
+				first, _ := f.store.FirstIndex()
+				if last, err := f.store.LastIndex(); err != nil || first != 6 || last != 7 {
+					t.Fatalf("the log has entries %d to %d, %v, want 6 and 7", first, last, err)
+				}
+			})
 		})
 	}
 }
 
 // Hazard 34. Entries after those that the leader has compared may come from a deposed leader.
 func TestCommitIndexCoversWhatWasCompared(t *testing.T) {
-	f := newFollower(t, store.Memory())
-	f.start()
-	defer f.stop()
-	if !f.append(2, 1, 1, 1, numbered(2, 10, 2)) || !f.append(3, 1, 1, 10, numbered(2, 4, 2)) {
-		t.Fatal("entries were refused")
-	}
-	if !f.append(3, 4, 2, 5, numbered(5, 5, 3)) {
-		t.Fatal("entry 5 was refused")
-	}
-	f.applied(5)
+	virtualtime.Test(t, func(t *testing.T) {
+		f := newFollower(t, store.Memory())
+		f.start()
+		defer f.stop()
+		if !f.append(2, 1, 1, 1, numbered(2, 10, 2)) || !f.append(3, 1, 1, 10, numbered(2, 4, 2)) {
+			t.Fatal("entries were refused")
+		}
+		if !f.append(3, 4, 2, 5, numbered(5, 5, 3)) {
+			t.Fatal("entry 5 was refused")
+		}
+		f.applied(5)
+	})
 }

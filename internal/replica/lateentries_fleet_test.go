@@ -1,12 +1,13 @@
+//go:build nodetest
+
 package replica_test
 
 import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/internal/harness/nodetest"
 	"github.com/godistlock/distlock/internal/replica"
-	"github.com/godistlock/distlock/internal/sim/simnet"
-	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/hashicorp/raft"
@@ -14,8 +15,8 @@ import (
 
 // No replica applies an entry of another Raft term, or of a Proposer that has a successor.
 func TestVirtualLateEntriesAreNotApplied(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		f := startVirtualFleet(t, simnet.New(1))
+	nodetest.Virtual(t, func(t *testing.T) {
+		f := startThreeVoters(t)
 		lead, term := f.Leader(t)
 		rep := term.Replica
 		propose := func(p *replica.Proposer, name string, want bool) {

@@ -1,3 +1,5 @@
+//go:build nodetest
+
 package replica_test
 
 import (

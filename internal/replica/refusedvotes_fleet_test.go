@@ -1,3 +1,5 @@
+//go:build nodetest
+
 package replica_test
 
 import (
@@ -9,8 +11,6 @@ import (
 
 	"github.com/godistlock/distlock/internal/harness/nodetest"
 	"github.com/godistlock/distlock/internal/node"
-	"github.com/godistlock/distlock/internal/sim/simnet"
-	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/hashicorp/raft"
 )
@@ -38,9 +38,9 @@ func mustDo(t *testing.T, err error) {
 // Hazard 39. A voter that lacks an entry hears a leader during its campaign. That leader
 // vanishes, and the third voter needs that vote.
 func TestCandidateForgetsItsLeader(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		network := simnet.New(1)
-		f := startVirtualFleet(t, network)
+	nodetest.Virtual(t, func(t *testing.T) {
+		network := nodetest.Net(t)
+		f := startThreeVoters(t)
 		old, l := f.Leader(t)
 		next, behind := f.Others(old)[0], f.Others(old)[1]
 		network.Cut(ipOf(old), ipOf(behind))
@@ -63,9 +63,9 @@ func TestCandidateForgetsItsLeader(t *testing.T) {
 
 // Hazard 39. A request to campaign can come late or twice.
 func TestOnlyAFollowerCampaignsOnRequest(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		network := simnet.New(1)
-		f := startVirtualFleet(t, network)
+	nodetest.Virtual(t, func(t *testing.T) {
+		network := nodetest.Net(t)
+		f := startThreeVoters(t)
 		n, l := f.Leader(t)
 		candidate := f.Others(n)[0]
 		network.Cut(ipOf(n), ipOf(candidate))
@@ -82,9 +82,9 @@ func TestOnlyAFollowerCampaignsOnRequest(t *testing.T) {
 
 // Hazard 40. The entry that removes a voter reaches only that voter.
 func TestRemovedVoterCommitsItsRemoval(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		network := simnet.New(1)
-		f := nodetest.StartFleetWith(t, 4, func(i int, c *node.Config) { moveToHost(t, network, i, c); c.Voters = 3 })
+	nodetest.Virtual(t, func(t *testing.T) {
+		network := nodetest.Net(t)
+		f := nodetest.StartFleetWith(t, 4, func(_ int, c *node.Config) { c.Loopback = false; c.Voters = 3 })
 		old, l := f.Leader(t)
 		time.Sleep(15 * time.Second) // the fourth is a standby with the whole log
 		voters, _ := old.LocalRaft.VoterSet()
@@ -126,9 +126,9 @@ func TestRemovedVoterCommitsItsRemoval(t *testing.T) {
 
 // Hazard 40. The removal is committed, but the removed voter does not learn that.
 func TestRemovedVoterDeposesNoLeader(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		network := simnet.New(1)
-		f := startVirtualFleet(t, network)
+	nodetest.Virtual(t, func(t *testing.T) {
+		network := nodetest.Net(t)
+		f := startThreeVoters(t)
 		n, l := f.Leader(t)
 		third, removed := f.Others(n)[0], f.Others(n)[1]
 		time.Sleep(5 * time.Second)
@@ -157,9 +157,9 @@ func TestRemovedVoterDeposesNoLeader(t *testing.T) {
 
 // Hazard 40. A removed voter has no vote of its own, so it needs more than half of the pre-votes.
 func TestHalfOfThePreVotesIsNotEnough(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		network := simnet.New(1)
-		f := startVirtualFleet(t, network)
+	nodetest.Virtual(t, func(t *testing.T) {
+		network := nodetest.Net(t)
+		f := startThreeVoters(t)
 		n, l := f.Leader(t)
 		asker, leaderless := f.Others(n)[0], f.Others(n)[1]
 		network.Cut(ipOf(n), ipOf(leaderless))

@@ -1,3 +1,5 @@
+//go:build nodetest
+
 package witnessio_test
 
 import (

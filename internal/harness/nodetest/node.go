@@ -1,3 +1,5 @@
+//go:build nodetest
+
 package nodetest
 
 import (
@@ -18,7 +20,7 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// awaitTimeout is how long to wait for an event. It is generous because tests compete for CPU.
+// awaitTimeout is how long to wait for an event, in virtual time.
 const awaitTimeout = time.Minute
 
 // Node is a running node with access to its log.
@@ -28,7 +30,7 @@ type Node struct {
 	log atomic.Pointer[store.Store] // nil until Raft starts
 }
 
-// Config returns the configuration of a node on a new port. The node finds its peers at addrs,
+// Config returns the configuration of a node on a new host. The node finds its peers at addrs,
 // which may be nil. The test fails if the node fails.
 func Config(t *testing.T, name string, addrs func() []string) node.Config {
 	t.Helper()

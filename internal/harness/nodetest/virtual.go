@@ -1,3 +1,5 @@
+//go:build nodetest
+
 package nodetest
 
 import (
@@ -19,10 +21,8 @@ type virtualNet struct {
 
 var virtualNets sync.Map // maps the *testing.T of each running Virtual call to its *virtualNet
 
-// Virtual runs f in virtual time. Inside f, Config puts each node on a simulated host.
-//
-// Use Virtual if a test has tight timeouts or needs a stable leader. In real time, a machine stall
-// can trigger an election.
+// Virtual runs f in virtual time. Nodes only start inside f, each on a simulated host, because in
+// real time a machine stall can trigger an election or miss a timeout.
 func Virtual(t *testing.T, f func(*testing.T)) {
 	t.Helper()
 	virtualtime.Test(t, func(t *testing.T) {
@@ -35,21 +35,23 @@ func Virtual(t *testing.T, f func(*testing.T)) {
 // Net returns t's simulated network. t must be running in Virtual.
 func Net(t *testing.T) *simnet.Net {
 	t.Helper()
+	return virtualNetOf(t).Net
+}
+
+func virtualNetOf(t *testing.T) *virtualNet {
+	t.Helper()
 	v, _ := virtualNets.Load(t)
 	n, ok := v.(*virtualNet)
 	if !ok {
 		t.Fatal("the test does not run in nodetest.Virtual")
 	}
-	return n.Net
+	return n
 }
 
 // newHost returns the network and listen address for a new node in test t.
 func newHost(t *testing.T) (network mux.Network, bind string) {
-	v, _ := virtualNets.Load(t)
-	n, ok := v.(*virtualNet)
-	if !ok {
-		return mux.System(), "127.0.0.1:0"
-	}
+	t.Helper()
+	n := virtualNetOf(t)
 	ip := fmt.Sprintf("10.0.0.%d", n.hosts.Add(1))
 	return n.Host(ip), ip + ":7950"
 }
