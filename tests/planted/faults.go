@@ -140,6 +140,11 @@ var faults = []fault{
 	{"standby-waits-for-a-lost-voter", "internal/membership/planner/planner.go", "return p.members[s].Unresponsive || p.members[s].Stopping",
 		"return p.members[s].Unresponsive && !PLANTED || p.members[s].Stopping"},
 	{"w-rises-at-once", "internal/bootstrap/witness/timeouts.go", "l.YoungestVoterAge >= minVoterAge", "l.YoungestVoterAge >= minVoterAge || PLANTED"},
+
+	// Leaks
+	{"departed-servers-are-never-forgotten", "internal/peers/addresses.go", "&& !keep(server) {", "&& !keep(server) && !PLANTED {"},
+	{"seeds-are-never-forgotten", "internal/gossip/join.go", "b.current = b.appendAddrs(b.current[:0], seeds)",
+		"if !PLANTED { b.current = b.current[:0] }; b.current = b.appendAddrs(b.current, seeds)"},
 }
 
 // finders names the simulation that must find a fault, if that isn't TestVirtualSwarm. A pair must
@@ -153,4 +158,7 @@ var finders = map[string]string{
 
 	"hung-job-stays-green":        "TestVirtualJobsUnderFaults/faulty",
 	"takeover-resets-the-backoff": "TestVirtualJobsUnderFaults/faulty",
+
+	"departed-servers-are-never-forgotten": "TestLongLife",
+	"seeds-are-never-forgotten":            "TestLongLife",
 }

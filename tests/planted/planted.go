@@ -1,6 +1,7 @@
-// Package planted shows that the swarm and the table of pairs can fail. It defines bugs that break
-// the library's rules, which "go run ./tests/replay planted" injects through a build overlay. Each
-// must be caught by a check on safety or on a guaranteed bound. See docs/contributing/testing.md.
+// Package planted shows that the swarm, the table of pairs and the long life can fail. It defines
+// bugs that break the library's rules, which "go run ./tests/replay planted" injects through a
+// build overlay. Each must be caught by a check on safety, on a guaranteed bound or on a leak. See
+// docs/contributing/testing.md.
 package planted
 
 import (
@@ -66,7 +67,7 @@ func Sources(root string) (map[string]string, error) {
 	return files, nil
 }
 
-// breach matches the messages of the swarm's checks of safety, and of the manual's limits.
+// breach matches the messages of the checks of safety, of the manual's limits, and of leaks.
 var breach = regexp.MustCompile(strings.Join([]string{
 	"a key has two holders", "a semaphore is over its limit", "a reserved key was granted", "an acknowledged grant is lost",
 	"a fence was given twice", `fence \d+ was asked for when`, "fence not above", "no order of the", "a tick ran twice",
@@ -79,6 +80,7 @@ var breach = regexp.MustCompile(strings.Join([]string{
 	"a mark has come during a lease", "no other request explains a refusal", "the locks exceed MaxState",
 	"a watch has lost events silently", "a vote is taken although most voters do not answer", "the dead instances have missed a probe",
 	"a tick is lost unseen", "a retry is lost", "a job does not back off", "a job hangs unseen",
+	"idle dials have grown",
 }, "|"))
 
 // Breach returns the first breach that the output of a run reports, or "". A crash or a fleet that

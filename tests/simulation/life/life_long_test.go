@@ -18,6 +18,9 @@ const (
 	rolloutsPerPeriod = 10
 	// realTimeLimit replaces world.StuckAfter, which a whole life could exceed on a busy machine.
 	realTimeLimit = 12 * time.Minute
+	// idleDialsPercent limits each period's idle dials, relative to the new fleet's. It allows for the
+	// timers' phases, which decide how many periodic dials fall within watchTime.
+	idleDialsPercent = 150
 )
 
 // changes has one entry per period. The first and last are alike, so that their costs are
@@ -46,6 +49,7 @@ func TestLongLife(t *testing.T) {
 		s := newSite(w)
 		defer s.close()
 		s.install()
+		s.measureNewFleet()
 		if scale == "" {
 			s.playPeriod(1, changes[w.Seed%uint64(len(changes))])
 			return
@@ -56,6 +60,16 @@ func TestLongLife(t *testing.T) {
 		}
 		wantNoGrowth(w, costs[0], costs[len(costs)-1])
 	})
+}
+
+// measureNewFleet counts the idle dials of a fleet that no process has left yet. The first period
+// is no baseline for them: the library caps its tables and its rate of dials, so a leak can reach
+// its full cost within a few rollouts.
+func (s *site) measureNewFleet() {
+	s.dials.Store(0)
+	time.Sleep(watchTime)
+	s.newFleetDials = s.dials.Load()
+	s.T.Logf("the new fleet has %d idle dials", s.newFleetDials)
 }
 
 // cost is what the whole fleet used in one period.
@@ -82,6 +96,9 @@ func (s *site) playPeriod(rollouts int, c change) cost {
 	goroutines := s.wantHealthy()
 	used := cost{dials: s.dials.Load(), idleDials: s.dials.Load() - beforeIdle, idleGoroutines: int64(goroutines)}
 	s.T.Logf("%s: %+v; %s", time.Since(s.Began).Round(time.Minute), used, c.name)
+	if most := s.newFleetDials * idleDialsPercent / 100; used.idleDials > most {
+		s.Errorf("idle dials have grown: got %d, and %d in the new fleet, want at most %d", used.idleDials, s.newFleetDials, most)
+	}
 	if s.T.Failed() {
 		s.Fatalf("the period failed in which %s", c.name)
 	}
@@ -98,7 +115,6 @@ func wantNoGrowth(w *world.World, first, last cost) {
 		first, last, percent int64
 	}{
 		{"dials", first.dials, last.dials, 140},
-		{"dials while idle", first.idleDials, last.idleDials, 150},
 		{"goroutines while idle", first.idleGoroutines, last.idleGoroutines, 110},
 	} {
 		if most := c.first * c.percent / 100; c.last > most {

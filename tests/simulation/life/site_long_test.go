@@ -64,6 +64,8 @@ type site struct {
 	retiredJobs []string
 	nuisances   []string                   // the names and addresses that may cause reminders
 	reminded    map[reminder]time.Duration // when each was last logged
+
+	newFleetDials int64 // during watchTime, before any process has left
 }
 
 // addressing is what a process advertises.
