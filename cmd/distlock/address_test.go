@@ -3,37 +3,18 @@ package main
 import (
 	"context"
 	"fmt"
-	"net"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 )
 
-// serveOnly starts a server with h, and returns its address. A request for another host fails the
-// test, and is not sent.
-func serveOnly(t *testing.T, h http.Handler) string {
-	server := httptest.NewServer(h)
-	host := server.Listener.Addr().String()
-	before := http.DefaultTransport
-	http.DefaultTransport = &http.Transport{DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
-		if addr != host {
-			t.Errorf("the command dials %s", addr)
-			return nil, net.ErrClosed
-		}
-		return new(net.Dialer).DialContext(ctx, network, addr)
-	}}
-	t.Cleanup(func() {
-		http.DefaultTransport = before
-		server.Close()
-	})
-	return host
-}
+func TestURLFromTheEnvironment(t *testing.T) { synctest.Test(t, testURLFromTheEnvironment) }
 
-func TestURLFromTheEnvironment(t *testing.T) {
+func testURLFromTheEnvironment(t *testing.T) {
 	var asked string
 	h := fakeDashboard(proven, nil)
 	host := serveOnly(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -67,6 +48,10 @@ func TestURLFromTheEnvironment(t *testing.T) {
 }
 
 func TestPasswordIsNeverShownOrDialed(t *testing.T) {
+	synctest.Test(t, testPasswordIsNeverShownOrDialed)
+}
+
+func testPasswordIsNeverShownOrDialed(t *testing.T) {
 	host := serveOnly(t, http.HandlerFunc(func(_ http.ResponseWriter, _ *http.Request) { panic(http.ErrAbortHandler) }))
 	for _, args := range []string{
 		"top anna:hush@HOST", "top hush@HOST", "top HOST/?token=hush", "top anna:12/hush@HOST", "top anna:/hush@HOST", "top anna:12?hush@HOST",
@@ -82,7 +67,9 @@ func TestPasswordIsNeverShownOrDialed(t *testing.T) {
 	}
 }
 
-func TestPasswordArrivesWhole(t *testing.T) {
+func TestPasswordArrivesWhole(t *testing.T) { synctest.Test(t, testPasswordArrivesWhole) }
+
+func testPasswordArrivesWhole(t *testing.T) {
 	var got string
 	h := fakeDashboard(proven, nil)
 	host := serveOnly(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -98,7 +85,9 @@ func TestPasswordArrivesWhole(t *testing.T) {
 	}
 }
 
-func TestTopAdvisesCommandsThatWork(t *testing.T) {
+func TestTopAdvisesCommandsThatWork(t *testing.T) { synctest.Test(t, testTopAdvisesCommandsThatWork) }
+
+func testTopAdvisesCommandsThatWork(t *testing.T) {
 	now := time.Now()
 	stuck := diagnose.Key{Key: "k", GaveUp: 9, Holders: []diagnose.Holder{{Member: "shop-1", Fence: 7, Since: now.Add(-time.Hour)}}}
 	h := fakeDashboard(proven, nil)

@@ -6,15 +6,18 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/dashboard"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
+	"github.com/godistlock/distlock/internal/sim/simnet"
 )
 
 // try runs the command with args, in which HOST stands for host.
@@ -24,6 +27,33 @@ func try(args, host string) (out string, err error) {
 	var b strings.Builder
 	err = run(strings.Fields(strings.ReplaceAll(args, "HOST", host)), strings.NewReader(""), &b)
 	return b.String(), err
+}
+
+// serveOnly starts a server with h, and returns its address. The network is simulated, so that the
+// command's timeout runs in virtual time. A request for another host fails the test, and is not
+// sent.
+func serveOnly(t *testing.T, h http.Handler) string {
+	network := simnet.New(1).Host("127.0.0.1")
+	listener, _, err := network.Listen("127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &http.Server{Handler: h}
+	go server.Serve(listener) // returns on Close
+	host := listener.Addr().String()
+	before := http.DefaultTransport
+	http.DefaultTransport = &http.Transport{DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
+		if addr != host {
+			t.Errorf("the command dials %s", addr)
+			return nil, net.ErrClosed
+		}
+		return network.Dial(ctx, addr)
+	}}
+	t.Cleanup(func() {
+		http.DefaultTransport = before
+		server.Close()
+	})
+	return host
 }
 
 // fakeDashboard has one key, k, with the fence 7. Forcing it returns forced.
@@ -55,7 +85,9 @@ func fakeDashboard(facts diagnose.Facts, forced error) *dashboard.Handler {
 
 var proven = diagnose.Facts{Overview: diagnose.Overview{Proven: true}}
 
-func TestExitCodes(t *testing.T) {
+func TestExitCodes(t *testing.T) { synctest.Test(t, testExitCodes) }
+
+func testExitCodes(t *testing.T) {
 	mux := http.NewServeMux()
 	good := fakeDashboard(proven, nil)
 	mux.Handle("/good/", good)
@@ -75,8 +107,7 @@ func TestExitCodes(t *testing.T) {
 	for path, status := range map[string]int{"/shop/": 200, "/login/": 401, "/proxy/": 503} {
 		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "<html>\x1b[2J", status) })
 	}
-	server := httptest.NewServer(mux)
-	defer server.Close()
+	host := serveOnly(t, mux)
 	for args, want := range map[string]int{
 		"top HOST/good": 0, "top HOST/exact": 0, "top HOST/minority": exitNoMajority, "top HOST/grace": exitFailure,
 		"top HOST/reserve": 0, "top HOST/full": exitFailure,
@@ -100,7 +131,7 @@ func TestExitCodes(t *testing.T) {
 			if option == "" && (name == "top" || name == "ls" || name == "unlock") {
 				want = min(want, 1)
 			}
-			out, err := try(name+" "+option+" "+rest, server.Listener.Addr().String())
+			out, err := try(name+" "+option+" "+rest, host)
 			if exitCode(err) != want || strings.Contains(fmt.Sprint(err), "hush") || strings.Contains(fmt.Sprint(err), "\x1b") {
 				t.Errorf("%s %s: exit code %d, want %d: %v", args, option, exitCode(err), want, err)
 			}
@@ -111,27 +142,30 @@ func TestExitCodes(t *testing.T) {
 	}
 }
 
-func TestTextIsThatOfTheEndpoints(t *testing.T) {
+func TestTextIsThatOfTheEndpoints(t *testing.T) { synctest.Test(t, testTextIsThatOfTheEndpoints) }
+
+func testTextIsThatOfTheEndpoints(t *testing.T) {
 	h := fakeDashboard(proven, nil)
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	host := serveOnly(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Accept") != "application/json" {
 			t.Errorf("the command asks %s for %s", r.URL, r.Header.Get("Accept"))
 		}
 		h.ServeHTTP(w, r)
 	}))
-	defer server.Close()
 	for args, path := range map[string]string{"top HOST": "/", "ls HOST": "/keys"} {
 		r := httptest.NewRequest(http.MethodGet, path, nil)
 		want := httptest.NewRecorder()
 		r.Header.Set("Accept", "text/plain")
 		h.ServeHTTP(want, r)
-		if got, err := try(args, server.URL); err != nil || got != want.Body.String() {
+		if got, err := try(args, "http://"+host); err != nil || got != want.Body.String() {
 			t.Errorf("%s: %v\n%s\nwant\n%s", args, err, got, want.Body)
 		}
 	}
 }
 
-func TestMembersBeyondTheOverview(t *testing.T) {
+func TestMembersBeyondTheOverview(t *testing.T) { synctest.Test(t, testMembersBeyondTheOverview) }
+
+func testMembersBeyondTheOverview(t *testing.T) {
 	facts := proven
 	facts.Leader.Name = "a"
 	facts.Clients.All = 2
@@ -142,9 +176,8 @@ func TestMembersBeyondTheOverview(t *testing.T) {
 	h.Status = func() any {
 		return distlock.Status{Members: []distlock.Member{{Name: "b"}, {Name: "c\x1b", Role: distlock.Client}, {Name: "d", State: distlock.Left}}}
 	}
-	server := httptest.NewServer(h)
-	defer server.Close()
-	out, err := try("members HOST", server.URL)
+	host := serveOnly(t, h)
+	out, err := try("members HOST", "http://"+host)
 	const want = "NAME ADDRESS ROLE STATE BEHIND a - leader - 0 paused - voter - - b - client - 0 c? - client - 0"
 	if err != nil || strings.Join(strings.Fields(out), " ") != want {
 		t.Errorf("got error %v and output:\n%s\nwant nil and the fields %q", err, out, want)

@@ -5,19 +5,21 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/godistlock/distlock/internal/dashboard"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 )
 
-func TestCommands(t *testing.T) {
+func TestCommands(t *testing.T) { synctest.Test(t, testCommands) }
+
+func testCommands(t *testing.T) {
 	t.Setenv("DISTLOCK_AUTHORIZATION", "anna")
 	var forced atomic.Bool
-	server := httptest.NewServer(&dashboard.Handler{
+	host := serveOnly(t, &dashboard.Handler{
 		Overview: func(context.Context) diagnose.Overview { return diagnose.Overview{From: "shop-2"} },
 		Keys: func(_ context.Context, q diagnose.KeyQuery) (diagnose.KeyPage, error) {
 			if q.Limit == 1 {
@@ -39,7 +41,6 @@ func TestCommands(t *testing.T) {
 			return nil
 		},
 	})
-	defer server.Close()
 	for _, c := range []struct{ args, input, want string }{
 		{"top", "", "usage"},
 		{"top URL", "", "answered by shop-2"},
@@ -66,7 +67,7 @@ func TestCommands(t *testing.T) {
 		{"unlock URL a&b 7", "y\r\n", "Force-unlocked."},
 	} {
 		var out strings.Builder
-		args := strings.Fields(strings.ReplaceAll(c.args, "URL", server.Listener.Addr().String()+"/debug/locks"))
+		args := strings.Fields(strings.ReplaceAll(c.args, "URL", host+"/debug/locks"))
 		err := run(args, strings.NewReader(c.input), &out)
 		if got := fmt.Sprint(&out, err); !strings.Contains(got, c.want) || forced.Load() != (c.want == "Force-unlocked.") {
 			t.Errorf("%s with input %q: %s, forced %v; want %q", c.args, c.input, got, forced.Load(), c.want)
@@ -75,6 +76,10 @@ func TestCommands(t *testing.T) {
 }
 
 func TestTopFailsUnlessLocksAreGranted(t *testing.T) {
+	synctest.Test(t, testTopFailsUnlessLocksAreGranted)
+}
+
+func testTopFailsUnlessLocksAreGranted(t *testing.T) {
 	proven := diagnose.Overview{Proven: true}
 	for name, v := range map[string]diagnose.Facts{
 		"granted":                 {Overview: proven},
@@ -84,15 +89,16 @@ func TestTopFailsUnlessLocksAreGranted(t *testing.T) {
 		"no session":              {Overview: proven, NoSession: true},
 		"two clusters":            {Overview: proven, Conflicts: []string{"a"}},
 	} {
-		server := httptest.NewServer(&dashboard.Handler{Overview: func(context.Context) diagnose.Overview { return diagnose.Diagnose(v) }})
-		if err := run([]string{"top", server.URL}, nil, io.Discard); (err == nil) != strings.HasPrefix(name, "granted") {
+		host := serveOnly(t, &dashboard.Handler{Overview: func(context.Context) diagnose.Overview { return diagnose.Diagnose(v) }})
+		if err := run([]string{"top", "http://" + host}, nil, io.Discard); (err == nil) != strings.HasPrefix(name, "granted") {
 			t.Errorf("%s: got error %v, want nil if and only if locks are granted", name, err)
 		}
-		server.Close()
 	}
 }
 
-func TestReform(t *testing.T) {
+func TestReform(t *testing.T) { synctest.Test(t, testReform) }
+
+func testReform(t *testing.T) {
 	gone := diagnose.Overview{From: "shop-2", Verdict: diagnose.Verdict{Text: "No locks can be granted."}, Gone: []string{"10.0.0.3:7950", "a&b"}}
 	healthy := diagnose.Diagnose(diagnose.Facts{Overview: diagnose.Overview{From: "shop-2", Proven: true}})
 	const all = "10.0.0.3:7950 a&b"
@@ -144,11 +150,10 @@ func TestReform(t *testing.T) {
 		for path, page := range map[string]string{"/login/": "<html>", "/api/": "{}", "/proxy/reform": "<html>"} {
 			mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, page) })
 		}
-		server := httptest.NewServer(mux)
+		host := serveOnly(t, mux)
 		var out strings.Builder
-		args := strings.NewReplacer("URL", server.URL+"/locks", "HOST", server.URL).Replace(c.args)
+		args := strings.NewReplacer("URL", "http://"+host+"/locks", "HOST", "http://"+host).Replace(c.args)
 		err := run(strings.Fields(args), strings.NewReader(c.input), &out)
-		server.Close()
 		close(sent)
 		if got := <-sent; got != c.sent || (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%+v: sent %q, error %v", c, got, err)
