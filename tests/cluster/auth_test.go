@@ -164,7 +164,7 @@ func TestOwnPKICluster(t *testing.T) {
 		return &tls.Config{Certificates: []tls.Certificate{ca.Issue(t, soon, testpki.Both, name)}, RootCAs: ca.Pool}
 	}
 	ms := newMembers(t, 3, func(_ int, c *distlock.Config) { c.TLS = config(c.Name) })
-	ctx := testContext(t, 60*time.Second)
+	ctx := testContext(t, hangLimit)
 	held := mustLock(t, ctx, ms.all[0], "held")
 	for i, m := range ms.all {
 		mustUnlock(t, ctx, mustLock(t, ctx, m, "key"))
@@ -228,7 +228,7 @@ func TestOwnPKIWithSecret(t *testing.T) {
 	ms := newMembers(t, 3, withSecrets(newSecret), func(_ int, c *distlock.Config) {
 		c.TLS = &tls.Config{Certificates: []tls.Certificate{ca.Issue(t, time.Now().Add(time.Hour), testpki.Both, c.Name)}, ClientCAs: ca.Pool}
 	})
-	ctx := testContext(t, 60*time.Second)
+	ctx := testContext(t, hangLimit)
 	mustUnlock(t, ctx, mustLock(t, ctx, ms.all[2], "key"))
 	if udp, err := net.ListenPacket("udp", ms.configs[0].Bind); err == nil {
 		_ = udp.Close()

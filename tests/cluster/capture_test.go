@@ -2,123 +2,77 @@ package cluster_test
 
 import (
 	"bytes"
-	"context"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/internal/harness/testhook"
-	"github.com/godistlock/distlock/internal/transport/mux"
+	"github.com/godistlock/distlock/internal/sim/simnet"
 )
 
-// wiretap is a network that records all packets and streams.
+// wiretap records all packets and streams of a simulated network.
 type wiretap struct {
-	mux.Network
-
 	mu      sync.Mutex // guards the fields below
-	streams []*bytes.Buffer
-	packets bytes.Buffer
+	streams map[streamEnd][]byte
+	packets [][]byte
 }
 
-func (w *wiretap) Listen(bind string) (net.Listener, net.PacketConn, error) {
-	l, p, err := w.Network.Listen(bind)
-	if err != nil {
-		return nil, nil, err
-	}
-	return tappedListener{l, w}, tappedPackets{p, w}, nil
+// streamEnd identifies the end of a stream that sends.
+type streamEnd struct {
+	stream uint64
+	dialer bool
 }
 
-func (w *wiretap) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	nc, err := w.Network.Dial(ctx, addr)
-	if err != nil {
-		return nil, err
-	}
-	return w.tap(nc), nil
+func newWiretap(network *simnet.Net) *wiretap {
+	w := &wiretap{streams: map[streamEnd][]byte{}}
+	network.Tap(func(write simnet.Write) (int, simnet.Action) {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		end := streamEnd{write.Stream, write.Dialer}
+		w.streams[end] = append(w.streams[end], write.Data...)
+		return 0, simnet.Deliver
+	})
+	network.TapPackets(func(_, _ *net.UDPAddr, data []byte) {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.packets = append(w.packets, bytes.Clone(data))
+	})
+	return w
 }
 
-func (w *wiretap) tap(nc net.Conn) net.Conn {
+func (w *wiretap) packetCount() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	s := new(bytes.Buffer)
-	w.streams = append(w.streams, s)
-	return tappedStream{nc, w, s}
+	return len(w.packets)
 }
 
 // carried returns the keys of the texts that were sent unencrypted.
 func (w *wiretap) carried(texts map[string]string) (found []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	sent := slices.Concat(w.packets, slices.Collect(maps.Values(w.streams)))
 	for what, text := range texts {
-		hit := bytes.Contains(w.packets.Bytes(), []byte(text))
-		for _, s := range w.streams {
-			hit = hit || bytes.Contains(s.Bytes(), []byte(text))
-		}
-		if hit {
+		if slices.ContainsFunc(sent, func(p []byte) bool { return bytes.Contains(p, []byte(text)) }) {
 			found = append(found, what)
 		}
 	}
 	return found
 }
 
-type tappedListener struct {
-	net.Listener
-	w *wiretap
-}
-
-func (l tappedListener) Accept() (net.Conn, error) {
-	nc, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
-	}
-	return l.w.tap(nc), nil
-}
-
-type tappedStream struct { // tappedStream records the bytes that one end of a stream sends.
-	net.Conn
-	w    *wiretap
-	sent *bytes.Buffer
-}
-
-func (s tappedStream) Write(p []byte) (int, error) {
-	s.w.mu.Lock()
-	s.sent.Write(p)
-	s.w.mu.Unlock()
-	return s.Conn.Write(p)
-}
-
-type tappedPackets struct {
-	net.PacketConn
-	w *wiretap
-}
-
-func (p tappedPackets) WriteTo(b []byte, to net.Addr) (int, error) {
-	p.w.mu.Lock()
-	p.w.packets.Write(b)
-	p.w.packets.WriteString("\n---\n")
-	p.w.mu.Unlock()
-	return p.PacketConn.WriteTo(b, to)
-}
-
 // With a Secret, keys, values, member names and the group never appear on the wire in plain text.
 // Without a Secret all of them appear, which shows that the test can find them.
 func TestNothingIsReadOnTheWire(t *testing.T) {
-	t.Parallel()
 	for _, secret := range []string{"", newSecret} {
 		name := "open"
 		if secret != "" {
 			name = "secret"
 		}
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			w := &wiretap{Network: mux.System()}
-			tapped := func(int) testhook.Environment {
-				env := testhook.Machine()
-				env.Network = w
-				return env
-			}
-			ms := newMembersIn(t, 3, tapped, func(i int, c *distlock.Config) {
+		runVirtual(t, name, func(t *testing.T) {
+			w := newWiretap(virtualNetworkOf(t).net)
+			ms := newMembers(t, 3, func(i int, c *distlock.Config) {
 				c.Secret, c.Group, c.Name = secret, "wire-group-of-test", []string{"wire-member-a", "wire-member-b", "wire-member-c"}[i]
 			})
 			ctx := testContext(t, 60*time.Second)
@@ -135,11 +89,7 @@ func TestNothingIsReadOnTheWire(t *testing.T) {
 				return
 			}
 			texts["secret"] = secret
-			eventually(t, ctx, "gossip has exchanged packets", func() bool {
-				w.mu.Lock()
-				defer w.mu.Unlock()
-				return bytes.Count(w.packets.Bytes(), []byte("\n---\n")) > 20
-			})
+			eventually(t, ctx, "gossip has exchanged packets", func() bool { return w.packetCount() > 20 })
 			if found := w.carried(texts); len(found) > 0 {
 				t.Errorf("seen on the wire: %q", found)
 			}

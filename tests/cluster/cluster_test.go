@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,12 +15,14 @@ import (
 	"github.com/godistlock/distlock/internal/harness/testhook"
 )
 
-func TestOneProcessIsQuick(t *testing.T) {
+func TestOneProcessIsQuick(t *testing.T) { virtual(t, testOneProcessIsQuick) }
+
+func testOneProcessIsQuick(t *testing.T) {
 	const runs = 9
 	var took []time.Duration
 	for range runs {
 		began := time.Now()
-		c, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0"})
+		c, err := tryJoin(t, distlock.Config{Bind: freePorts(t, 1)[0]})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -39,7 +40,9 @@ func TestOneProcessIsQuick(t *testing.T) {
 	}
 }
 
-func TestStatusTellsTheRealAddress(t *testing.T) {
+func TestStatusTellsTheRealAddress(t *testing.T) { virtual(t, testStatusTellsTheRealAddress) }
+
+func testStatusTellsTheRealAddress(t *testing.T) {
 	ms := newMembers(t, 1, func(_ int, c *distlock.Config) { c.Bind, c.Peers, c.Name = "127.0.0.1:0", nil, "" })
 	s := ms.all[0].Status()
 	if s.Addr == "" || s.Addr == "127.0.0.1:0" || s.Name == "" || s.Leader != s.Name || !s.Ready || s.Role != distlock.Voter || len(s.Members) != 1 {
@@ -50,7 +53,7 @@ func TestStatusTellsTheRealAddress(t *testing.T) {
 func TestThreeProcessesExcludeEachOther(t *testing.T) {
 	t.Parallel()
 	inBothModes(t, func(t *testing.T, ms *members) {
-		ctx := testContext(t, 60*time.Second)
+		ctx := testContext(t, hangLimit)
 		const perMember, callers = 40, 4
 		inside := 0 // guarded by the lock under test, so -race detects two holders
 		var last distlock.Fence
@@ -275,38 +278,34 @@ func testLateProcessBecomesVoter(t *testing.T) {
 
 // A process that restarts in place gets its name back at once, and the locks of its previous
 // instance are released.
-func TestRestartProvesDeath(t *testing.T) {
-	if runtime.GOOS != "linux" {
-		t.Skip("this system has no boot ID, so nothing proves that a predecessor has ended")
-	}
-	t.Parallel()
-	inBothModes(t, func(t *testing.T, ms *members) {
-		ctx := testContext(t, 30*time.Second)
-		for round := range 4 {
-			i := round % 3
-			old := mustLock(t, ctx, ms.all[i], "k")
-			ms.crash(i)
-			began := time.Now()
-			if ms.join(i) == nil {
-				t.FailNow()
-			}
-			l := mustLock(t, ctx, ms.all[(i+1)%3], "k")
-			if took := time.Since(began); took > 5*time.Second {
-				t.Errorf("round %d: the key was free only after %s; the session would have run out after 10s", round, took)
-			}
-			if l.Fence() <= old.Fence() {
-				t.Errorf("fence %d after %d", l.Fence(), old.Fence())
-			}
-			mustUnlock(t, ctx, l)
-			// In memory the old server must be gone too. The next crash would leave two of four voters.
-			eventually(t, ctx, "it votes in place of its predecessor", func() bool {
-				return !slices.ContainsFunc(ms.all, func(c *distlock.Cluster) bool {
-					voters, _ := testhook.Inspect(c).Node.LocalRaft.VoterSet()
-					return len(voters) != 3 || c.Status().Role != distlock.Voter
-				})
-			})
+func TestRestartProvesDeath(t *testing.T) { virtualInBothModes(t, testRestartProvesDeath) }
+
+func testRestartProvesDeath(t *testing.T, ms *members) {
+	ctx := testContext(t, 30*time.Second)
+	for round := range 4 {
+		i := round % 3
+		old := mustLock(t, ctx, ms.all[i], "k")
+		ms.crash(i)
+		began := time.Now()
+		if ms.join(i) == nil {
+			t.FailNow()
 		}
-	})
+		l := mustLock(t, ctx, ms.all[(i+1)%3], "k")
+		if took := time.Since(began); took > 5*time.Second {
+			t.Errorf("round %d: the key was free only after %s; the session would have run out after 10s", round, took)
+		}
+		if l.Fence() <= old.Fence() {
+			t.Errorf("fence %d after %d", l.Fence(), old.Fence())
+		}
+		mustUnlock(t, ctx, l)
+		// In memory the old server must be gone too. The next crash would leave two of four voters.
+		eventually(t, ctx, "it votes in place of its predecessor", func() bool {
+			return !slices.ContainsFunc(ms.all, func(c *distlock.Cluster) bool {
+				voters, _ := testhook.Inspect(c).Node.LocalRaft.VoterSet()
+				return len(voters) != 3 || c.Status().Role != distlock.Voter
+			})
+		})
+	}
 }
 
 func TestNameOfLivingProcessIsTaken(t *testing.T) { virtual(t, testNameOfLivingProcessIsTaken) }
@@ -328,7 +327,7 @@ func testNameOfLivingProcessIsTaken(t *testing.T) {
 func TestAllRestartedOnTheirDirectories(t *testing.T) {
 	t.Parallel()
 	ms := newMembers(t, 3, durable(t))
-	ctx := testContext(t, 60*time.Second)
+	ctx := testContext(t, hangLimit)
 	var last distlock.Fence
 	for round := range 3 {
 		l := mustLock(t, ctx, ms.all[round], fmt.Sprintf("k%d", round))

@@ -14,7 +14,9 @@ import (
 
 // Join rejects a world-writable DataDir and says how to fix it. It accepts a group-writable one and
 // logs a warning.
-func TestAccessToTheDataDir(t *testing.T) {
+func TestAccessToTheDataDir(t *testing.T) { virtual(t, testAccessToTheDataDir) }
+
+func testAccessToTheDataDir(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	var log fixture.Log
 	join := func(mode os.FileMode) error {
@@ -22,7 +24,7 @@ func TestAccessToTheDataDir(t *testing.T) {
 		if err := os.Chmod(dir, mode); err != nil {
 			t.Fatal(err)
 		}
-		c, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", DataDir: dir, Logger: log.Logger()})
+		c, err := tryJoin(t, distlock.Config{Bind: freePorts(t, 1)[0], DataDir: dir, Logger: log.Logger()})
 		if err == nil {
 			c.Close()
 		}

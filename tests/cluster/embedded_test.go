@@ -63,24 +63,18 @@ func lockUntilItStops(ctx context.Context, c *distlock.Cluster) {
 func TestStoreThatFailsAtItsKthWrite(t *testing.T) {
 	for _, late := range []bool{false, true} {
 		for k := 1; k <= 12; k++ {
-			t.Run(fmt.Sprintf("write %d late %v", k, late), func(t *testing.T) {
-				t.Parallel()
+			runVirtual(t, fmt.Sprintf("write %d late %v", k, late), func(t *testing.T) {
 				ctx := testContext(t, 30*time.Second)
-				bind := freePorts(t, 1)[0]
-				leavesNothing(t, func(scope *leakScope) {
-					scope.ports = []string{bind}
-					d := &fixture.Disk{FailAt: k, Late: late}
-					c, err := testhook.Join(ctx, distlock.Config{Bind: bind, Logger: testLogger(t)}, d.Under(testhook.Machine()))
-					if err != nil {
-						fixture.WantError(t, "Join", err, fixture.ErrDisk, "check", "start")
-						return
-					}
-					held := mustLockOrStopped(ctx, c, "held")
-					lockUntilItStops(ctx, c)
-					wantStopped(t, c, held, fixture.ErrDisk.Error(), "check", "start")
-					closesQuickly(t, c)
-				})
-				wantFree(t, bind)
+				d := &fixture.Disk{FailAt: k, Late: late}
+				c, err := joinIn(t, distlock.Config{Bind: freePorts(t, 1)[0], Logger: testLogger(t)}, d.Under(testhook.Machine()))
+				if err != nil {
+					fixture.WantError(t, "Join", err, fixture.ErrDisk, "check", "start")
+					return
+				}
+				held := mustLockOrStopped(ctx, c, "held")
+				lockUntilItStops(ctx, c)
+				wantStopped(t, c, held, fixture.ErrDisk.Error(), "check", "start")
+				closesQuickly(t, c)
 			})
 		}
 	}
@@ -135,52 +129,47 @@ func TestStoreThatFailsOnOneOfThree(t *testing.T) {
 // The leader's disk hangs. The others elect a new leader, all sessions move there, and no lock is
 // lost. Then the disk recovers, or its Cluster is closed while it still hangs.
 func TestDiskThatHangs(t *testing.T) {
-	t.Parallel()
 	for _, end := range []string{"comes back", "is closed"} {
-		t.Run(end, func(t *testing.T) {
-			t.Parallel()
+		runVirtual(t, end, func(t *testing.T) {
 			disks := make([]*fixture.Disk, 3)
-			leavesNothing(t, func(scope *leakScope) {
-				ms := newMembersIn(t, 3, func(i int) testhook.Environment {
-					disks[i] = &fixture.Disk{}
-					return disks[i].Under(testhook.Machine())
-				}, func(_ int, c *distlock.Config) { scope.add(*c) })
-				ctx := testContext(t, 60*time.Second)
-				i := ms.leader(ctx)
-				victim, other := ms.all[i], ms.all[(i+1)%3]
-				held := []*distlock.Lock{mustLock(t, ctx, victim, "its own"), mustLock(t, ctx, other, "another's")}
-				resume := disks[i].Hang(t)
-				began := time.Now()
-				next := mustLock(t, ctx, other, "k")
-				t.Logf("next grant after %s", time.Since(began))
-				mustUnlock(t, ctx, next)
-				mustUnlock(t, ctx, mustLock(t, ctx, victim, "k"))
-				t.Logf("and to the process whose disk hangs after %s", time.Since(began))
-				eventually(t, ctx, "the old leader knows the new one", func() bool {
-					s := victim.Status()
-					return s.Ready && s.Leader != "" && s.Leader != s.Name
-				})
-				for _, l := range held {
-					if err := l.Err(); err != nil {
-						t.Errorf("lock %q: %v", l.Key(), err)
-					}
-				}
-				if end == "comes back" {
-					resume()
-					mustUnlock(t, ctx, mustLock(t, ctx, victim, "k"))
-					ms.crash((i + 1) % 3) // the quorum now needs the old leader
-					mustUnlock(t, ctx, mustLock(t, ctx, ms.all[(i+2)%3], "k"))
-				}
-				closesQuickly(t, victim)
-				if err := held[0].Err(); !errors.Is(err, distlock.ErrClosed) {
-					t.Errorf("a lock of the closed Cluster: %v", err)
-				}
-				if end == "is closed" {
-					mustUnlock(t, ctx, mustLock(t, ctx, other, "k"))
-				}
-				resume() // the blocked system calls return
-				ms.closeAll()
+			ms := newMembersIn(t, 3, func(i int) testhook.Environment {
+				disks[i] = &fixture.Disk{}
+				return disks[i].Under(testhook.Machine())
 			})
+			ctx := testContext(t, 60*time.Second)
+			i := ms.leader(ctx)
+			victim, other := ms.all[i], ms.all[(i+1)%3]
+			held := []*distlock.Lock{mustLock(t, ctx, victim, "its own"), mustLock(t, ctx, other, "another's")}
+			resume := disks[i].Hang(t)
+			began := time.Now()
+			next := mustLock(t, ctx, other, "k")
+			t.Logf("next grant after %s", time.Since(began))
+			mustUnlock(t, ctx, next)
+			mustUnlock(t, ctx, mustLock(t, ctx, victim, "k"))
+			t.Logf("and to the process whose disk hangs after %s", time.Since(began))
+			eventually(t, ctx, "the old leader knows the new one", func() bool {
+				s := victim.Status()
+				return s.Ready && s.Leader != "" && s.Leader != s.Name
+			})
+			for _, l := range held {
+				if err := l.Err(); err != nil {
+					t.Errorf("lock %q: %v", l.Key(), err)
+				}
+			}
+			if end == "comes back" {
+				resume()
+				mustUnlock(t, ctx, mustLock(t, ctx, victim, "k"))
+				ms.crash((i + 1) % 3) // the quorum now needs the old leader
+				mustUnlock(t, ctx, mustLock(t, ctx, ms.all[(i+2)%3], "k"))
+			}
+			closesQuickly(t, victim)
+			if err := held[0].Err(); !errors.Is(err, distlock.ErrClosed) {
+				t.Errorf("a lock of the closed Cluster: %v", err)
+			}
+			if end == "is closed" {
+				mustUnlock(t, ctx, mustLock(t, ctx, other, "k"))
+			}
+			resume() // the blocked system calls return
 		})
 	}
 }
@@ -188,27 +177,23 @@ func TestDiskThatHangs(t *testing.T) {
 // A panic while applying any entry stops the member, but not the process.
 func TestPanicWhileApplying(t *testing.T) {
 	for k := 1; k <= 8; k++ {
-		t.Run(fmt.Sprintf("entry %d", k), func(t *testing.T) {
-			t.Parallel()
+		runVirtual(t, fmt.Sprintf("entry %d", k), func(t *testing.T) {
 			ctx := testContext(t, 30*time.Second)
-			leavesNothing(t, func(scope *leakScope) {
-				cfg := distlock.Config{Bind: freePorts(t, 1)[0], Logger: testLogger(t)}
-				scope.add(cfg)
-				applied := 0 // used only by the applying goroutine
-				c, err := testhook.Join(ctx, cfg, hooked(node.Hooks{Applied: func(*raftfsm.Result) {
-					if applied++; applied == k {
-						panic(fatalpanics.Planted("a bug"))
-					}
-				}}))
-				if err != nil {
-					fixture.WantError(t, "Join", err, replica.ErrStateMachine, "a bug", "restart this process", "report")
-					return
+			cfg := distlock.Config{Bind: freePorts(t, 1)[0], Logger: testLogger(t)}
+			applied := 0 // used only by the applying goroutine
+			c, err := joinIn(t, cfg, hooked(node.Hooks{Applied: func(*raftfsm.Result) {
+				if applied++; applied == k {
+					panic(fatalpanics.Planted("a bug"))
 				}
-				held := mustLockOrStopped(ctx, c, "held")
-				lockUntilItStops(ctx, c)
-				wantStopped(t, c, held, "a bug", "restart this process", "report")
-				closesQuickly(t, c)
-			})
+			}}))
+			if err != nil {
+				fixture.WantError(t, "Join", err, replica.ErrStateMachine, "a bug", "restart this process", "report")
+				return
+			}
+			held := mustLockOrStopped(ctx, c, "held")
+			lockUntilItStops(ctx, c)
+			wantStopped(t, c, held, "a bug", "restart this process", "report")
+			closesQuickly(t, c)
 		})
 	}
 }
@@ -243,9 +228,12 @@ func TestPanicOfOneOfThree(t *testing.T) {
 // and nothing leaks.
 func TestCloseLeavesNothing(t *testing.T) {
 	t.Parallel()
+	testCloseLeavesNothing(t)
+}
+
+func testCloseLeavesNothing(t *testing.T) {
 	for _, mode := range []string{"memory", "durable"} {
 		t.Run(mode, func(t *testing.T) {
-			t.Parallel()
 			nets := make([]*countingNetwork, 3)
 			leavesNothing(t, func(scope *leakScope) {
 				ms := newMembersIn(t, 3, func(i int) testhook.Environment {
@@ -259,7 +247,7 @@ func TestCloseLeavesNothing(t *testing.T) {
 					}
 					scope.add(*c)
 				})
-				ctx := testContext(t, 60*time.Second)
+				ctx := testContext(t, hangLimit)
 				held := make([]*distlock.Lock, 3)
 				var work sync.WaitGroup
 				for i, c := range ms.all {
@@ -334,7 +322,7 @@ func TestJoinCutShortLeavesNothing(t *testing.T) {
 			cfg := distlock.Config{Bind: freePorts(t, 1)[0], DataDir: filepath.Join(t.TempDir(), "d")}
 			scope.add(cfg)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i)*2*time.Millisecond)
-			c, err := distlock.JoinContext(ctx, cfg)
+			c, err := distlock.JoinContext(ctx, patient(cfg))
 			cancel()
 			if err != nil {
 				if !errors.Is(err, context.DeadlineExceeded) {
@@ -349,41 +337,39 @@ func TestJoinCutShortLeavesNothing(t *testing.T) {
 }
 
 // Clusters in one process have independent keys and stop independently.
-func TestSeveralClustersInOneProcess(t *testing.T) {
-	t.Parallel()
-	leavesNothing(t, func(scope *leakScope) {
-		ctx := testContext(t, 60*time.Second)
-		var all []*distlock.Cluster
-		for i := range 4 {
-			cfg := distlock.Config{Bind: freePorts(t, 1)[0], Group: fmt.Sprintf("g%d", i), Name: "same"}
-			scope.add(cfg)
-			c, err := distlock.Join(cfg)
-			if err != nil {
-				t.Fatal(err)
-			}
-			all = append(all, c)
+func TestSeveralClustersInOneProcess(t *testing.T) { virtual(t, testSeveralClustersInOneProcess) }
+
+func testSeveralClustersInOneProcess(t *testing.T) {
+	ctx := testContext(t, 60*time.Second)
+	var all []*distlock.Cluster
+	for i := range 4 {
+		cfg := distlock.Config{Bind: freePorts(t, 1)[0], Group: fmt.Sprintf("g%d", i), Name: "same"}
+		c, err := tryJoin(t, cfg)
+		if err != nil {
+			t.Fatal(err)
 		}
-		under := ctx
-		var locks []*distlock.Lock
-		for _, c := range all {
-			l := mustLock(t, under, c, "k") // one owner holds this key in four clusters
-			locks, under = append(locks, l), l.Context(under)
+		all = append(all, c)
+	}
+	under := ctx
+	var locks []*distlock.Lock
+	for _, c := range all {
+		l := mustLock(t, under, c, "k") // one owner holds this key in four clusters
+		locks, under = append(locks, l), l.Context(under)
+	}
+	all[1].Close()
+	if !errors.Is(locks[1].Err(), distlock.ErrClosed) {
+		t.Errorf("a lock of the closed one: %v", locks[1].Err())
+	}
+	for _, i := range []int{0, 2, 3} {
+		if err := locks[i].Err(); err != nil {
+			t.Errorf("another member's lock: %v", err)
 		}
-		all[1].Close()
-		if !errors.Is(locks[1].Err(), distlock.ErrClosed) {
-			t.Errorf("a lock of the closed one: %v", locks[1].Err())
+		if _, err := all[i].Lock(under, "k"); under.Err() == nil && !errors.Is(err, distlock.ErrDeadlock) {
+			t.Errorf("asked for again: %v", err)
 		}
-		for _, i := range []int{0, 2, 3} {
-			if err := locks[i].Err(); err != nil {
-				t.Errorf("another member's lock: %v", err)
-			}
-			if _, err := all[i].Lock(under, "k"); under.Err() == nil && !errors.Is(err, distlock.ErrDeadlock) {
-				t.Errorf("asked for again: %v", err)
-			}
-			mustUnlock(t, ctx, locks[i])
-			closesQuickly(t, all[i])
-		}
-	})
+		mustUnlock(t, ctx, locks[i])
+		closesQuickly(t, all[i])
+	}
 }
 
 // Goroutines of a Cluster have its group as a label in profiles. The caller's goroutine keeps its
@@ -399,7 +385,7 @@ func TestGoroutinesAreLabelled(t *testing.T) {
 	var c *distlock.Cluster
 	pprof.Do(t.Context(), pprof.Labels("caller", "mine"), func(context.Context) {
 		var err error
-		if c, err = distlock.Join(distlock.Config{Group: "labelled", Bind: "127.0.0.1:0"}); err != nil {
+		if c, err = tryJoin(t, distlock.Config{Group: "labelled", Bind: "127.0.0.1:0"}); err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()

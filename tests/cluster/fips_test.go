@@ -21,7 +21,7 @@ func TestOnlyApprovedCryptography(t *testing.T) {
 		return
 	}
 	check := func(t *testing.T, configure func(int, *distlock.Config)) {
-		ctx := testContext(t, time.Minute)
+		ctx := testContext(t, hangLimit)
 		for _, m := range newMembers(t, 3, durable(t), configure).all {
 			mustUnlock(t, ctx, mustLock(t, ctx, m, "key"))
 		}

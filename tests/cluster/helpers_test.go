@@ -45,7 +45,7 @@ func newMembersIn(t testing.TB, n int, env func(i int) testhook.Environment, opt
 	ms := &members{t: t, all: make([]*distlock.Cluster, n)}
 	for i := range n {
 		c := distlock.Config{
-			Name: fmt.Sprintf("m%d", i), Bind: ports[i], Peers: ports, Expect: min(n, 3), JoinTimeout: 30 * time.Second,
+			Name: fmt.Sprintf("m%d", i), Bind: ports[i], Peers: ports, Expect: min(n, 3),
 			Logger: testLogger(t).With("m", i),
 		}
 		for _, o := range opts {
@@ -75,8 +75,7 @@ func durable(t testing.TB) func(int, *distlock.Config) {
 	return func(_ int, c *distlock.Config) { c.DataDir = t.TempDir() }
 }
 
-// oneVoter is for tests that a change of the leader would fail. A stall of the machine can cause an
-// election among several voters, but a single voter stays the leader.
+// oneVoter is for tests that a change of the leader would fail. A single voter stays the leader.
 func oneVoter(_ int, c *distlock.Config) { c.Voters = 1 }
 
 func (ms *members) joinAll() {
@@ -215,12 +214,21 @@ func mustUnlock(t testing.TB, ctx context.Context, l *distlock.Lock) {
 	}
 }
 
-// joinIn is distlock.Join in env. In virtual time, the process runs on its simulated host.
+// joinIn is distlock.Join in env.
 func joinIn(t testing.TB, cfg distlock.Config, env testhook.Environment) (*distlock.Cluster, error) {
+	return joinUntil(t, context.Background(), cfg, env)
+}
+
+// joinUntil is distlock.JoinContext in env. In virtual time, the process runs on its simulated
+// host. If it may stall, it is patient.
+func joinUntil(t testing.TB, ctx context.Context, cfg distlock.Config, env testhook.Environment) (*distlock.Cluster, error) {
 	if network := virtualNetworkOf(t); network != nil {
 		env = network.place(cfg, env)
 	}
-	return testhook.Join(context.Background(), cfg, env)
+	if mayStall(t) {
+		cfg = patient(cfg)
+	}
+	return testhook.Join(ctx, cfg, env)
 }
 
 // tryJoin is distlock.Join that also works in virtual time.

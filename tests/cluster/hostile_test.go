@@ -37,7 +37,7 @@ var securityModes = []struct {
 
 const (
 	attackerCount = 16
-	maxWait       = 10 * time.Second // for a lock with at most two other waiters, on a busy machine
+	maxWait       = 10 * time.Second // for a lock with at most two other waiters
 	maxHeap       = 64 << 20
 )
 
@@ -96,8 +96,8 @@ func attackCluster(t *testing.T, scope *leakScope, n int, change func(int, *dist
 	for _, fault := range load.faults {
 		t.Error(fault)
 	}
-	if load.worst > maxWait {
-		t.Errorf("a lock took %s, limit %s", load.worst, maxWait)
+	if load.worst > load.limit {
+		t.Errorf("a lock took %s, limit %s", load.worst, load.limit)
 	}
 	after, left := ms.nothingLeft(t, before)
 	t.Logf("%v\n%d locks, worst wait %s; heap %d KiB before, %d after; resident %d MiB before, %d at most; goroutines %d, %d; %d lines of log; %s for sending",
@@ -115,7 +115,7 @@ func attackCluster(t *testing.T, scope *leakScope, n int, change func(int, *dist
 // until no member reports a conflicting cluster.
 func (ms *members) settle(t *testing.T, ctx context.Context, sealed bool) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, hangLimit)
 	defer cancel()
 	for {
 		missing := ""
@@ -199,7 +199,7 @@ func attackerIP(i uint64) string {
 // sendOnStream opens a stream and sends p. Depending on leave, it then closes the stream (0),
 // resets it (1), or first waits briefly for a reply (2).
 func sendOnStream(t *testing.T, from string, p attack, leave int) {
-	d := net.Dialer{Timeout: 10 * time.Second, LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
+	d := net.Dialer{Timeout: timeLimit(t, 10*time.Second), LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 	c, err := d.Dial("tcp", p.to)
 	if err != nil {
 		t.Errorf("a member does not listen: %v", err)
@@ -221,6 +221,7 @@ func sendOnStream(t *testing.T, from string, p attack, leave int) {
 
 // lockLoad locks and unlocks a few keys on all members, and records violations.
 type lockLoad struct {
+	limit  time.Duration // of the wait for a lock
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
@@ -235,7 +236,7 @@ type lockLoad struct {
 
 func startLoad(t *testing.T, ms *members) *lockLoad {
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &lockLoad{cancel: cancel, holder: map[string]string{}, last: map[string]distlock.Fence{}}
+	l := &lockLoad{limit: timeLimit(t, maxWait), cancel: cancel, holder: map[string]string{}, last: map[string]distlock.Fence{}}
 	for i, c := range ms.all {
 		for j := range 2 {
 			l.wg.Go(func() { // ends with ctx
@@ -253,7 +254,7 @@ func startLoad(t *testing.T, ms *members) *lockLoad {
 // once takes and releases one lock.
 func (l *lockLoad) once(ctx context.Context, c *distlock.Cluster, who, key string) {
 	began := time.Now()
-	limited, cancel := context.WithTimeout(ctx, 2*maxWait)
+	limited, cancel := context.WithTimeout(ctx, 2*l.limit)
 	defer cancel()
 	lock, err := c.Lock(limited, key)
 	if err != nil {
@@ -335,7 +336,7 @@ func (ms *members) measure(t *testing.T) resourceUsage {
 // excess.
 func (ms *members) nothingLeft(t *testing.T, before resourceUsage) (after resourceUsage, left string) {
 	t.Helper()
-	for ctx := testContext(t, time.Minute); ; waitABit(ctx) {
+	for ctx := testContext(t, timeLimit(t, time.Minute)); ; waitABit(ctx) {
 		after = ms.measure(t)
 		switch {
 		case after.streams > 0:

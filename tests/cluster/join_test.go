@@ -28,8 +28,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// giveUpAfter ends a Join that cannot succeed. Even on a busy machine, the process has found the
-// reason by then.
+// giveUpAfter ends a Join that cannot succeed. The process has found the reason by then.
 const giveUpAfter = 4 * time.Second
 
 // tree lists all paths below dir, with a hash of each file.
@@ -58,7 +57,7 @@ func tree(t *testing.T, dir string) string {
 func usedDir(t *testing.T, group string, env testhook.Environment) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "used")
-	c, err := testhook.Join(t.Context(), distlock.Config{Bind: "127.0.0.1:0", DataDir: dir, Group: group, Name: "m"}, env)
+	c, err := joinIn(t, distlock.Config{Bind: freePorts(t, 1)[0], DataDir: dir, Group: group, Name: "m"}, env)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +82,6 @@ func raiseIdentityVersion(t *testing.T, identity string) {
 
 // Each Join error names the problem, its object and the remedy. A failed Join changes nothing.
 func TestFailedJoin(t *testing.T) {
-	t.Parallel()
 	for _, c := range []struct {
 		name    string
 		setup   func(t *testing.T, cfg *distlock.Config, env *testhook.Environment)
@@ -91,6 +89,7 @@ func TestFailedJoin(t *testing.T) {
 		phrases []string // $bind, $dir and $peer are expanded
 		grows   bool     // the directory may change
 		held    bool     // the test occupies the port
+		real    bool     // the error comes from the system's sockets
 	}{
 		{
 			name: "TCP port in use",
@@ -103,6 +102,7 @@ func TestFailedJoin(t *testing.T) {
 			},
 			phrases: []string{"Config.Bind", "$bind", "another process", "port 0", "Peers"},
 			held:    true,
+			real:    true,
 		},
 		{
 			name: "UDP port in use",
@@ -115,14 +115,16 @@ func TestFailedJoin(t *testing.T) {
 			},
 			phrases: []string{"Config.Bind", "$bind", "another process", "port 0", "Peers"},
 			held:    true,
+			real:    true,
 		},
 		{
 			name: "another machine's address",
 			setup: func(_ *testing.T, cfg *distlock.Config, _ *testhook.Environment) {
-				// With port 0, the leak check would match the listeners of all parallel tests.
+				// With port 0, the leak check would match every listener.
 				cfg.Bind, cfg.Insecure = strings.Replace(cfg.Bind, "127.0.0.1", "203.0.113.77", 1), true
 			},
 			phrases: []string{"Config.Bind", "$bind", "no interface", "Advertise"},
+			real:    true,
 		},
 		{
 			name: "Expect never met",
@@ -135,7 +137,7 @@ func TestFailedJoin(t *testing.T) {
 		{
 			name: "a name that is taken",
 			setup: func(t *testing.T, cfg *distlock.Config, _ *testhook.Environment) {
-				other, err := distlock.Join(distlock.Config{Name: cfg.Name, Bind: "127.0.0.1:0", SessionTTL: 2 * fixture.MinSessionTTL})
+				other, err := tryJoin(t, distlock.Config{Name: cfg.Name, Bind: freePorts(t, 1)[0], SessionTTL: 2 * fixture.MinSessionTTL})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -223,7 +225,7 @@ func TestFailedJoin(t *testing.T) {
 			name: "DataDir in use",
 			setup: func(t *testing.T, cfg *distlock.Config, _ *testhook.Environment) {
 				cfg.DataDir = t.TempDir()
-				other, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0", DataDir: cfg.DataDir})
+				other, err := tryJoin(t, distlock.Config{Bind: freePorts(t, 1)[0], DataDir: cfg.DataDir})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -300,11 +302,10 @@ func TestFailedJoin(t *testing.T) {
 			grows:   true, // the bootstrap promise is stored by then
 		},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			t.Parallel()
+		test := func(t *testing.T) {
 			ports := freePorts(t, 2)
 			top := t.TempDir()
-			cfg := distlock.Config{Name: "m", Bind: ports[0], DataDir: filepath.Join(top, "new", "data"), JoinTimeout: 20 * time.Second, Logger: testLogger(t)}
+			cfg := distlock.Config{Name: "m", Bind: ports[0], DataDir: filepath.Join(top, "new", "data"), Logger: testLogger(t)}
 			env := testhook.Machine()
 			cfg.Expect = 1
 			c.setup(t, &cfg, &env)
@@ -332,7 +333,7 @@ func TestFailedJoin(t *testing.T) {
 				if cfg.JoinTimeout == time.Minute {
 					time.AfterFunc(giveUpAfter, cancel)
 				}
-				joined, err := testhook.Join(ctx, cfg, env)
+				joined, err := joinUntil(t, ctx, cfg, env)
 				if joined != nil {
 					t.Error("Join returned both a Cluster and an error")
 					joined.Close()
@@ -354,7 +355,12 @@ func TestFailedJoin(t *testing.T) {
 			if after := tree(t, about); after != before && !c.grows {
 				t.Errorf("before:\n%sleft behind:\n%s", before, after)
 			}
-		})
+		}
+		if c.real {
+			t.Run(c.name, test)
+		} else {
+			runVirtual(t, c.name, test)
+		}
 	}
 }
 
@@ -444,8 +450,9 @@ func testWallClockThatSteps(t *testing.T) {
 }
 
 // When Join times out, its error names the processes that it saw and the missing ones.
-func TestExpectNeverMet(t *testing.T) {
-	t.Parallel()
+func TestExpectNeverMet(t *testing.T) { virtual(t, testExpectNeverMet) }
+
+func testExpectNeverMet(t *testing.T) {
 	ports := freePorts(t, 3)
 	config := func(i int, timeout time.Duration) distlock.Config {
 		return distlock.Config{Name: fmt.Sprintf("m%d", i), Bind: ports[i], Peers: ports[:3], Expect: 3, JoinTimeout: timeout}
@@ -457,7 +464,7 @@ func TestExpectNeverMet(t *testing.T) {
 			cfg.DataDir = filepath.Join(t.TempDir(), "d")
 			scope.add(cfg)
 			joins.Go(func() {
-				_, err := distlock.Join(cfg)
+				_, err := tryJoin(t, cfg)
 				fixture.WantError(t, cfg.Name, err, distlock.ErrNoQuorum, "sees 2 of the 3", `"m0", "m1"`, "missing: "+ports[2])
 				fixture.WantError(t, cfg.Name, err, context.DeadlineExceeded)
 				if strings.Contains(err.Error(), ports[0]) || strings.Contains(err.Error(), ports[1]) {
@@ -469,15 +476,13 @@ func TestExpectNeverMet(t *testing.T) {
 			})
 		}
 		joins.Wait()
-		for i := range 2 {
-			wantFree(t, ports[i])
-		}
 	})
 }
 
 // Three processes find each other through a file that is filled only after they have started.
-func TestPeersFile(t *testing.T) {
-	t.Parallel()
+func TestPeersFile(t *testing.T) { virtual(t, testPeersFile) }
+
+func testPeersFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "peers")
 	read := distlock.PeersFile(file)
 	if _, err := read(t.Context()); !errors.Is(err, os.ErrNotExist) || !strings.Contains(err.Error(), strconv.Quote(file)) {

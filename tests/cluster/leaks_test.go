@@ -41,9 +41,12 @@ func leavesNothing(t *testing.T, use func(scope *leakScope)) {
 	if len(scope.ports) == 0 && !t.Failed() {
 		t.Fatal("this test names no port: it would see nothing")
 	}
-	deadline := time.Now().Add(10 * time.Second)
+	deadline := time.Now().Add(timeLimit(t, 10*time.Second))
 	for {
-		left := append(labelled(t), openSockets(t, scope.ports)...)
+		left := labelled(t)
+		if virtualNetworkOf(t) == nil { // virtual checks the simulated sockets
+			left = append(left, openSockets(t, scope.ports)...)
+		}
 		for _, dir := range scope.dirs {
 			left = append(left, openFiles(t, dir)...)
 		}
@@ -173,10 +176,10 @@ func (c *countedListener) Close() error { c.once.Do(c.n); return c.Listener.Clos
 func (c *countedPackets) Close() error  { c.once.Do(c.n); return c.PacketConn.Close() }
 func (c *countedConn) Close() error     { c.once.Do(c.n); return c.Conn.Close() }
 
-// closesQuickly closes c and checks that this takes at most a few seconds.
+// closesQuickly closes c and checks that this takes at most a few seconds, if t can measure time.
 func closesQuickly(t *testing.T, c *distlock.Cluster) {
 	t.Helper()
-	const limit = 10 * time.Second // allows for a busy machine
+	limit := timeLimit(t, 10*time.Second)
 	closed := make(chan struct{})
 	began := time.Now()
 	go func() {

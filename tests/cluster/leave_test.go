@@ -12,8 +12,9 @@ import (
 )
 
 // LeaveOnSignal also returns when its context ends or the Cluster stops.
-func TestLeaveOnContext(t *testing.T) {
-	t.Parallel()
+func TestLeaveOnContext(t *testing.T) { virtualWithSignals(t, testLeaveOnContext) }
+
+func testLeaveOnContext(t *testing.T) {
 	ctx, c := alone(t, testhook.Machine())
 	l := mustLock(t, ctx, c, "k")
 	mustUnlock(t, ctx, l)
@@ -74,7 +75,10 @@ func testDurableVotersLeaveInTurn(t *testing.T) {
 
 // Unlike LeaveWhenDone, LeaveOnSignal accepts a timeout that leaves no time for any wait.
 func TestLeaveOnSignalWithoutTimeStopsTheCluster(t *testing.T) {
-	t.Parallel()
+	virtualWithSignals(t, testLeaveOnSignalWithoutTimeStopsTheCluster)
+}
+
+func testLeaveOnSignalWithoutTimeStopsTheCluster(t *testing.T) {
 	ctx, c := alone(t, testhook.Machine())
 	err := distlock.LeaveOnSignal(ended(ctx), c, 0)
 	if !errors.Is(c.Err(), distlock.ErrClosed) {
@@ -84,7 +88,10 @@ func TestLeaveOnSignalWithoutTimeStopsTheCluster(t *testing.T) {
 
 // LeaveOnSignal keeps its timeout even if it holds a lock and all other members are dead.
 func TestLeaveOnSignalKeepsItsTime(t *testing.T) {
-	t.Parallel()
+	virtualWithSignals(t, testLeaveOnSignalKeepsItsTime)
+}
+
+func testLeaveOnSignalKeepsItsTime(t *testing.T) {
 	// The session must not expire during the test.
 	ms := newMembers(t, 3, func(_ int, c *distlock.Config) { c.SessionTTL = fixture.MaxSessionTTL })
 	ctx := testContext(t, 60*time.Second)
@@ -99,7 +106,7 @@ func TestLeaveOnSignalKeepsItsTime(t *testing.T) {
 	if !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("LeaveOnSignal: %v", err)
 	}
-	if took > timeout+atOnce {
+	if took > timeout {
 		t.Errorf("left after %s, with a timeout of %s", took, timeout)
 	}
 	wantDone(t, l, distlock.ErrClosed)

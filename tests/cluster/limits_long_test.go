@@ -10,7 +10,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/godistlock/distlock"
 )
@@ -61,4 +60,4 @@ func heapInUse() int64 {
 	return int64(m.HeapAlloc)
 }
 
-func TestLongMixtureLosesNoOtherLock(t *testing.T) { testMixture(t, 3000, 4*time.Second) }
+func TestLongMixtureLosesNoOtherLock(t *testing.T) { testMixture(t, 3000, 20_000) }

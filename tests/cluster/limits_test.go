@@ -7,10 +7,13 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/testseed"
 )
 
 // The process enforces MaxPending locally. One request too many fails at once with ErrLimit, and
@@ -53,22 +56,29 @@ func testMaxPending(t *testing.T) {
 
 // Many goroutines in two processes take all kinds of locks on a few keys. A third process
 // keeps its unrelated lock and can take more locks throughout. No key stays in use afterwards.
-func TestMixtureLosesNoOtherLock(t *testing.T) { testMixture(t, 300, 300*time.Millisecond) }
+func TestMixtureLosesNoOtherLock(t *testing.T) { testMixture(t, 300, 2000) }
 
-func testMixture(t *testing.T, n int, duration time.Duration) {
-	ms := newMembers(t, 3, func(_ int, c *distlock.Config) { c.SessionTTL = 4 * time.Second })
-	ctx := testContext(t, 60*time.Second)
+// testMixture runs n callers, and cancels them when they have finished the given number of calls.
+func testMixture(t *testing.T, n int, calls int64) {
+	ms := newMembers(t, 3, func(_ int, c *distlock.Config) {
+		c.SessionTTL = testseed.ByTier(t, fixture.MaxSessionTTL, 4*time.Second)
+	})
+	ctx := testContext(t, timeLimit(t, time.Minute))
 	bystander := ms.all[2]
 	unrelated := mustLock(t, ctx, bystander, "unrelated")
-	busy, stop := context.WithTimeout(ctx, duration)
+	busy, stop := context.WithCancel(ctx)
 	defer stop()
+	var finished atomic.Int64
 	var callers sync.WaitGroup
 	for i := range n {
 		callers.Go(func() { // ends soon after busy
 			for busy.Err() == nil {
 				if err := lockInSomeWay(busy, ms.all[i%2]); !isExpected(err) {
 					t.Errorf("caller %d: %v", i, err)
-					return
+					stop()
+				}
+				if finished.Add(1) == calls {
+					stop()
 				}
 			}
 		})
@@ -86,6 +96,7 @@ func testMixture(t *testing.T, n int, duration time.Duration) {
 	mustUnlock(t, ctx, unrelated)
 	s, err := bystander.Stats(ctx)
 	for ; err == nil && s.Keys > 0; s, err = bystander.Stats(ctx) { // wait for pending cancels
+		waitABit(ctx)
 	}
 	if err != nil {
 		t.Errorf("%d keys are still in use: %v", s.Keys, err)

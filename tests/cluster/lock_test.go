@@ -37,10 +37,6 @@ func alone(t *testing.T, env testhook.Environment) (context.Context, *distlock.C
 	return testContext(t, 60*time.Second), c
 }
 
-// atOnce bounds a call that must not block. It allows for a busy machine, but is shorter than the
-// waits that the tests rule out.
-const atOnce = 5 * time.Second
-
 func ended(ctx context.Context) context.Context {
 	ctx, cancel := context.WithCancel(ctx)
 	cancel()
@@ -351,7 +347,7 @@ func testContextThatHasEnded(t *testing.T) {
 			if !errors.Is(err, want) || errors.Is(err, distlock.ErrNoQuorum) {
 				t.Errorf("%s: %v; want an error that matches only %v", name, err, want)
 			}
-			if took := time.Since(began); took > atOnce {
+			if took := time.Since(began); took > 0 {
 				t.Errorf("%s took %s", name, took)
 			}
 		}
@@ -475,7 +471,7 @@ func TestStoppedClusterSaysSo(t *testing.T) {
 			} {
 				began := time.Now()
 				fixture.WantError(t, name, call(), distlock.ErrClosed)
-				if took := time.Since(began); took > atOnce {
+				if took := time.Since(began); took > 0 {
 					t.Errorf("%s took %s", name, took)
 				}
 			}
@@ -553,7 +549,7 @@ func testJoinContextBoundsTheJoiningOnly(t *testing.T) {
 	const ttl = fixture.MinSessionTTL
 	joining, cancel := context.WithCancel(t.Context())
 	cfg := distlock.Config{Bind: freePorts(t, 1)[0], SessionTTL: ttl}
-	c, err := testhook.Join(joining, cfg, virtualNetworkOf(t).place(cfg, testhook.Machine()))
+	c, err := joinUntil(t, joining, cfg, testhook.Machine())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -663,7 +659,7 @@ func testReadsSeeWhatWasAnswered(t *testing.T) {
 func TestFenceTravels(t *testing.T) {
 	t.Parallel()
 	ms := newMembers(t, 1)
-	ctx := testContext(t, 30*time.Second)
+	ctx := testContext(t, hangLimit)
 	warehouse := httptest.NewServer(distlock.RequireFence(distlock.NewGuard(), nil, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(204) })))
 	defer warehouse.Close()
 	client := &http.Client{Transport: distlock.FenceTransport{}}

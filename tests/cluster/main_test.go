@@ -1,15 +1,10 @@
 package cluster_test
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
-	"runtime"
-	"strconv"
 	"testing"
-
-	"github.com/godistlock/distlock/internal/harness/fixture"
 )
 
 // children maps each value of childEnv to the function that a child process runs.
@@ -19,19 +14,9 @@ var children = map[string]func() error{
 
 const childEnv = "DISTLOCK_TEST_CHILD"
 
-func minParallel() int {
-	if fixture.Race { // eight clusters would starve each other on two processors
-		return 4
-	}
-	return 24
-}
-
 func TestMain(m *testing.M) {
 	what := os.Getenv(childEnv)
 	if what == "" {
-		// Most parallel tests here wait for timers, so more of them can run than there are processors.
-		// Tests that measure time or memory are not parallel. A -parallel flag overrides this default.
-		flag.Set("test.parallel", strconv.Itoa(max(minParallel(), runtime.GOMAXPROCS(0))))
 		os.Exit(m.Run())
 	}
 	if err := children[what](); err != nil {

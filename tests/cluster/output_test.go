@@ -33,10 +33,10 @@ type quietReport struct {
 
 const quietFile = "DISTLOCK_TEST_REPORT"
 
-// quietChild runs three members through a lost lock, a store failure, a failover, failed joins and
-// shutdown.
+// quietChild loses a lock. It then runs three members through a store failure, a failover, an
+// expired session, failed joins and shutdown.
 func quietChild() error {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
 	defer cancel()
 	dir, err := os.MkdirTemp("", "distlock-quiet-")
 	if err != nil {
@@ -44,6 +44,9 @@ func quietChild() error {
 	}
 	defer os.RemoveAll(dir)
 	var t quietTB
+	if err := loseLock(&t, ctx); err != nil {
+		return err
+	}
 	disks := make([]*fixture.Disk, 3)
 	ms := newMembersIn(&t, 3, func(i int) testhook.Environment {
 		disks[i] = &fixture.Disk{}
@@ -56,10 +59,6 @@ func quietChild() error {
 		report.Ports = append(report.Ports, portOf(&t, c.Bind))
 	}
 	leader := ms.leader(ctx)
-	held := mustLock(&t, ctx, ms.all[leader], "k")
-	if err := ms.all[(leader+1)%3].ForceUnlock(ctx, "k"); err != nil || held.Err() == nil {
-		return fmt.Errorf("force: %w, the lock says %w", err, held.Err())
-	}
 	mustLock(&t, ctx, ms.all[leader], "k")
 	report.Sockets = ownSockets(&t)
 	disks[leader].FailFrom(1)
@@ -70,7 +69,7 @@ func quietChild() error {
 	}
 	short, stop := context.WithTimeout(ctx, 200*time.Millisecond)
 	defer stop()
-	if _, err := distlock.JoinContext(short, distlock.Config{Bind: "127.0.0.1:0", Expect: 2, Peers: []string{"127.0.0.1:9"}}); !errors.Is(err, distlock.ErrNoQuorum) {
+	if _, err := distlock.JoinContext(short, distlock.Config{Bind: "127.0.0.1:0", Expect: 2, Peers: freePorts(&t, 1)}); !errors.Is(err, distlock.ErrNoQuorum) {
 		return err
 	}
 	if err := garbage(ctx, ms.configs[(leader+1)%3].Bind); err != nil {
@@ -87,7 +86,7 @@ func quietChild() error {
 	}
 	report.Left, report.Files = ownSockets(&t), openFiles(&t, dir)
 	// A goroutine still exists for a moment after it has signalled its end.
-	for began := time.Now(); runtime.NumGoroutine() > 3 && time.Since(began) < atOnce; {
+	for runtime.NumGoroutine() > 3 && ctx.Err() == nil {
 		waitABit(ctx)
 	}
 	if n := pprof.Lookup("goroutine").Count(); n > 3 { // this goroutine and the runtime's
@@ -100,6 +99,18 @@ func quietChild() error {
 		return err
 	}
 	return os.WriteFile(os.Getenv(quietFile), out, 0o600)
+}
+
+// loseLock force-unlocks a lock. It uses a cluster of its own, because with a short SessionTTL, a
+// stall could take the lock first.
+func loseLock(t testing.TB, ctx context.Context) error {
+	ms := newMembers(t, 2, func(_ int, c *distlock.Config) { c.Logger = nil })
+	defer ms.closeAll()
+	held := mustLock(t, ctx, ms.all[0], "k")
+	if err := ms.all[1].ForceUnlock(ctx, "k"); err != nil || held.Err() == nil {
+		return fmt.Errorf("force: %w, the lock says %w", err, held.Err())
+	}
+	return nil
 }
 
 // garbage sends invalid data to both sockets of a member.
@@ -121,6 +132,7 @@ func garbage(ctx context.Context, addr string) error {
 // quietTB is a testing.TB for use outside tests. It panics on failure.
 type quietTB struct{ testing.TB }
 
+func (*quietTB) Name() string              { return "" }
 func (*quietTB) Helper()                   {}
 func (*quietTB) Failed() bool              { return false }
 func (*quietTB) Cleanup(func())            {}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http/httptest"
 	"path/filepath"
@@ -33,7 +34,7 @@ func TestFailedJoinsHideTheSecret(t *testing.T) {
 		"all at once":         {Secret: fixture.Secret, Secrets: []string{""}, Expect: -1, Voters: 2, SessionTTL: 1, Group: "\x00", Name: "\n", Peers: []string{":"}},
 		"a taken port":        {Secret: fixture.Secret, Bind: taken.Addr().String()},
 		"no such address":     {Secret: fixture.Secret, Bind: "203.0.113.77:0"},
-		"nobody there":        {Secret: fixture.Secret, Expect: 3, JoinTimeout: 300 * time.Millisecond, Peers: []string{"127.0.0.1:1"}},
+		"nobody there":        {Secret: fixture.Secret, Expect: 3, JoinTimeout: 300 * time.Millisecond, Peers: freePorts(t, 1)},
 		"a directory of none": {Secret: fixture.Secret, DataDir: filepath.Join(t.TempDir(), "\x00")},
 	} {
 		var log fixture.Log
@@ -58,19 +59,25 @@ func TestFailedJoinsHideTheSecret(t *testing.T) {
 
 // A cluster never reveals the secret while it works, fails or stops.
 func TestNothingSaysTheSecret(t *testing.T) {
-	t.Parallel()
 	for _, g := range securityModes {
-		t.Run(g.name, func(t *testing.T) {
-			t.Parallel()
+		runVirtual(t, g.name, func(t *testing.T) {
 			var log fixture.Log
 			ms := newMembers(t, 3, g.change, func(_ int, c *distlock.Config) { c.Logger = log.Logger() })
 			ctx := testContext(t, time.Minute)
 			mustUnlock(t, ctx, mustLock(t, ctx, ms.all[0], "k"))
 			// Provoke messages about a rejected peer and a name conflict.
-			sendOnStream(t, attackerIP(0), attack{to: ms.configs[0].Bind, payload: []byte("GET / HTTP/1.1\r\n\r\n")}, 2)
+			stranger, err := virtualNetworkOf(t).net.Host(hostOf(freePorts(t, 1)[0])).Dial(ctx, ms.configs[0].Bind)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer stranger.Close()
+			if _, err := io.WriteString(stranger, "GET / HTTP/1.1\r\n\r\n"); err != nil {
+				t.Fatal(err)
+			}
+			_, _ = io.Copy(io.Discard, stranger) // until the member closes or resets the stream
 			duplicate := ms.configs[1]
-			duplicate.Bind, duplicate.JoinTimeout, duplicate.SessionTTL = "127.0.0.1:0", 30*time.Second, fixture.MinSessionTTL
-			_, duplicateErr := distlock.Join(duplicate)
+			duplicate.Bind, duplicate.SessionTTL = freePorts(t, 1)[0], fixture.MinSessionTTL
+			_, duplicateErr := tryJoin(t, duplicate)
 			if !errors.Is(duplicateErr, distlock.ErrNameTaken) {
 				t.Errorf("a second %s: %v", duplicate.Name, duplicateErr)
 			}

@@ -24,9 +24,9 @@ const signalCase = "DISTLOCK_TEST_CASE"
 
 // signalChild sends signals to its own process. TestLeaveOnSignal checks how the process ends.
 func signalChild() error {
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
 	defer cancel()
-	c, err := distlock.Join(distlock.Config{Bind: "127.0.0.1:0"})
+	c, err := distlock.Join(patient(distlock.Config{Bind: "127.0.0.1:0"}))
 	if err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func signalChild() error {
 	if err != nil {
 		return err
 	}
-	timeout, holds := 20*time.Second, false
+	timeout, holds := hangLimit, false
 	var sigs []os.Signal
 	send := syscall.SIGTERM
 	switch what {
@@ -77,6 +77,9 @@ func signalChild() error {
 	}
 	if err := <-left; holds != (err != nil) || holds && !errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("LeaveOnSignal: %w", err)
+	}
+	if holds { // LeaveOnSignal keeps its timeout, even if a stall has delayed the shutdown
+		<-c.Done()
 	}
 	if !errors.Is(c.Err(), distlock.ErrClosed) || l.Err() == nil {
 		return fmt.Errorf("the Cluster says %w, its lock %w", c.Err(), l.Err())

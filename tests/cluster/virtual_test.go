@@ -3,11 +3,14 @@ package cluster_test
 import (
 	"fmt"
 	"net"
+	"os"
+	"os/signal"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/hostmemory"
 	"github.com/godistlock/distlock/internal/replica/store"
@@ -20,7 +23,8 @@ import (
 // virtual runs test in virtual time. The helpers then put each member on a simulated host of its
 // own. test must not call t.Run or distlock.Join.
 //
-// Such a test is not parallel. It never waits, so it would starve the tests in real time.
+// Such a test is not parallel. It never waits, so it would starve the tests in real time. It
+// fails if it leaves a goroutine or a socket behind.
 func virtual(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
 	virtualtime.Test(t, func(t *testing.T) {
@@ -43,6 +47,16 @@ func virtual(t *testing.T, test func(t *testing.T)) {
 func runVirtual(t *testing.T, name string, test func(t *testing.T)) {
 	t.Helper()
 	t.Run(name, func(t *testing.T) { virtual(t, test) })
+}
+
+// virtualWithSignals is virtual for a test that installs a signal handler. The first handler of a
+// process creates channels in the runtime, which must not belong to a synctest bubble.
+func virtualWithSignals(t *testing.T, test func(t *testing.T)) {
+	t.Helper()
+	first := make(chan os.Signal, 1)
+	signal.Notify(first, os.Interrupt)
+	signal.Stop(first)
+	virtual(t, test)
 }
 
 var virtualNetworks sync.Map // the *virtualNetwork of each test that runs in virtual time
@@ -80,6 +94,7 @@ func (n *virtualNetwork) place(cfg distlock.Config, env testhook.Environment) te
 	defer n.mu.Unlock()
 	h := n.hosts[hostOf(cfg.Bind)]
 	env.Network, env.Clock, env.Proof, env.Machine = h.NewInstance(), h.Clock, h.Proof(), discovery.Machine{}
+	env.Names = &fixture.Resolver{}             // knows no names
 	if env.Heap == (hostmemory.RuntimeHeap{}) { // it would differ in each run
 		env.Memory = hostmemory.Limits{}
 	}
