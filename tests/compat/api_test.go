@@ -16,6 +16,8 @@ import (
 
 	"golang.org/x/exp/apidiff"
 	"golang.org/x/tools/go/packages"
+
+	"github.com/godistlock/distlock/internal/sqlfence"
 )
 
 func TestAPI(t *testing.T) {
@@ -121,6 +123,9 @@ func TestAdaptersOfTheReleaseCompile(t *testing.T) {
 		}
 	})
 }
+
+// Only the adapters of earlier releases use this frozen name, and -latest does not compile those.
+const _ string = sqlfence.LimitPostgres
 
 // adapterPackages returns the adapters' absolute directories, and patterns for their packages.
 func (tr *tree) adapterPackages() (dirs, patterns []string) {

@@ -3,78 +3,113 @@ package compat
 import (
 	"crypto/rand"
 	"fmt"
-	"net/http/httptest"
-	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
-
-	"github.com/johannesboyne/gofakes3"
-	"github.com/johannesboyne/gofakes3/backend/s3mem"
 )
 
-// stores returns the address of each store of programs/fences.
-var stores = map[string]func(t *testing.T) string{
-	"postgres":    server("DISTLOCK_TEST_POSTGRES"),
-	"mysql":       server("DISTLOCK_TEST_MYSQL"),
-	"redis":       server("DISTLOCK_TEST_REDIS"),
-	"redis-guard": server("DISTLOCK_TEST_REDIS"),
-	"sqlite":      func(t *testing.T) string { return filepath.Join(t.TempDir(), "fences.db") },
-	"s3": func(t *testing.T) string {
-		s := httptest.NewServer(gofakes3.New(s3mem.New(), gofakes3.WithAutoBucket(true)).Server())
-		t.Cleanup(s.Close)
-		return s.URL + "/shop"
-	},
+// fencedKeys are the keys that a release stores fences for. Redis places a key by its braces.
+var fencedKeys = []string{"stock:sku-42", "{sku-42}:sold", "größe 'a' \"b\""}
+
+// fenceSpace is a table or a key prefix in a store. Its methods run programs/fences on it.
+type fenceSpace struct {
+	t          *testing.T
+	store      store
+	kind, name string
 }
 
-func server(variable string) func(*testing.T) string {
-	return func(t *testing.T) string {
-		if os.Getenv(variable) == "" {
-			t.Fatalf("%s is not set: make compat starts the server, and prints why it could not", variable)
-		}
-		return os.Getenv(variable)
+func newFenceSpace(t *testing.T, kind, name string) fenceSpace {
+	return fenceSpace{t: t, store: stores[kind](t), kind: kind, name: name}
+}
+
+// do runs an action with the build of tr, and returns its result.
+func (s fenceSpace) do(tr *tree, action ...string) string {
+	s.t.Helper()
+	command := []string{tr.program(s.t, "programs/fences"), s.kind, s.store.address(), s.name}
+	return run(s.t, append(command, action...)...)
+}
+
+func (s fenceSpace) want(tr *tree, want string, action ...string) {
+	s.t.Helper()
+	if got := s.do(tr, action...); got != want {
+		s.t.Errorf("%s: %q gives %q, want %q", tr.name, action, got, want)
 	}
 }
 
-// The release stores fences first. Then both builds take turns, as in a rolling update, and each
-// must reject the fences that are older than the other's.
+// isPrunedBy reports whether fill leaves a pruned key.
+func (s fenceSpace) isPrunedBy(release *tree) bool {
+	_, isSQL := s.store.(sqlStore)
+	return isSQL && release.prunes()
+}
+
+// fill lets the release store the fence 100 for each key.
+func (s fenceSpace) fill(release *tree) {
+	s.t.Helper()
+	s.want(release, "ok", "create")
+	if s.isPrunedBy(release) {
+		s.want(release, "ok", "write", "pruned", "50")
+		s.want(release, "ok", "prune")
+	}
+	for _, key := range fencedKeys {
+		s.want(release, "ok", "write", key, "100")
+	}
+}
+
+// takeTurns lets the builds write, one after the other, to the keys that the release has filled.
+// Each must reject the fences that are older than those of the one before.
+func (s fenceSpace) takeTurns(release *tree, builds ...*tree) {
+	s.t.Helper()
+	s.want(working, "ok", "create")
+	for _, key := range fencedKeys {
+		for i, tr := range builds {
+			stored := 100 * (i + 1)
+			s.want(tr, "stale", "write", key, fmt.Sprint(stored-1))
+			if s.kind == "s3" || s.kind == "redis" {
+				s.want(tr, fmt.Sprint("written under ", stored), "read", key)
+			}
+			s.want(tr, "ok", "write", key, fmt.Sprint(stored))
+			s.want(tr, "ok", "write", key, fmt.Sprint(stored+100))
+		}
+	}
+	if s.isPrunedBy(release) {
+		s.want(working, "stale", "write", "pruned", "49")
+	}
+}
+
+// The release stores fences first. Then both builds take turns, as in a rolling update.
 func TestStoredFences(t *testing.T) {
 	eachRelease(t, func(t *testing.T, release *tree) {
-		for store, address := range stores {
-			t.Run(store, func(t *testing.T) {
-				addr, space := address(t), "compat_"+strings.ToLower(rand.Text())
-				exes := map[*tree]string{release: release.program(t, "programs/fences"), working: working.program(t, "programs/fences")}
-				want := func(tr *tree, want string, action ...string) {
-					t.Helper()
-					if got := run(t, append([]string{exes[tr], store, addr, space}, action...)...); got != want {
-						t.Errorf("%s: %q gives %q, want %q", tr.name, action, got, want)
-					}
-				}
-				// Redis places a key by its braces.
-				keys := []string{"stock:sku-42", "{sku-42}:sold", "größe 'a' \"b\""}
-				want(release, "ok", "create")
-				if slices.Contains([]string{"postgres", "mysql", "sqlite"}, store) && release.isAtLeast("0dc3aab") {
-					want(release, "ok", "write", "pruned", "50")
-					want(release, "ok", "prune")
-					defer want(working, "stale", "write", "pruned", "49")
-				}
-				for _, key := range keys {
-					want(release, "ok", "write", key, "100")
-				}
-				want(working, "ok", "create")
-				for _, key := range keys {
-					for i, tr := range []*tree{working, release, working} {
-						stored := 100 * (i + 1)
-						want(tr, "stale", "write", key, fmt.Sprint(stored-1))
-						if store == "s3" || store == "redis" {
-							want(tr, fmt.Sprint("written under ", stored), "read", key)
-						}
-						want(tr, "ok", "write", key, fmt.Sprint(stored))
-						want(tr, "ok", "write", key, fmt.Sprint(stored+100))
-					}
-				}
+		for kind := range stores {
+			t.Run(kind, func(t *testing.T) {
+				s := newFenceSpace(t, kind, "compat_"+strings.ToLower(rand.Text()))
+				s.fill(release)
+				s.takeTurns(release, working, release, working)
 			})
 		}
 	})
+}
+
+// recordedSpace is the table or key prefix in fences.json. It cannot vary, because Redis derives
+// the place of a fence from the whole key.
+const recordedSpace = "recorded_fences"
+
+// writeFences records what the release leaves in each kind of store.
+func writeFences(t *testing.T, release *tree, dir string) {
+	all := map[string]contents{}
+	for kind := range stores {
+		s := newFenceSpace(t, kind, recordedSpace)
+		s.store.restore(nil)
+		s.fill(release)
+		all[kind] = s.store.dump(func() string { return s.do(release, "schema") })
+	}
+	writeJSON(t, filepath.Join(dir, "fences.json"), all)
+}
+
+// restoreFences lets the working tree continue with the recorded contents of a store.
+func restoreFences(t *testing.T, release *tree, kind string) {
+	var all map[string]contents
+	decode(t, read(release.stored("fences.json")), &all)
+	s := newFenceSpace(t, kind, recordedSpace)
+	s.store.restore(all[kind])
+	s.takeTurns(release, working)
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// The directory testdata/RELEASE has data that a release with a witness has written:
+// The directory testdata/RELEASE has data that the release has written:
 //
 //	datadirs.tar.gz      the DataDirs of three killed voters, each with a snapshot and a log tail
 //	record-durable.json  the witness's record of that cluster
@@ -26,10 +26,10 @@ import (
 //	record-crashed.json  the last heartbeat of a killed cluster, with a failed job and crash counts;
 //	                     from v1.0.0-rc.3 on
 //	told.json            what the release has told its callers
+//	fences.json          the contents of each store after the release has stored fences in it
 //
-// Never change these files. Only a new release adds a directory:
-//
-//	go -C tests/compat test -run TestStoredData -store RELEASE .
+// Releases without a witness have no records. Never change these files. releasing.md has the
+// command with which a new release adds its directory.
 var storeRelease = flag.String("store", "", "a release that writes its directory in testdata")
 
 // The stored data names these addresses, and the processes dial them. So they are outside of ports.
@@ -50,54 +50,52 @@ type told struct {
 	Ended []string // keys whose locks Extend has ended; from v0.4.0 on
 }
 
-// The subtests of one kind run one at a time, because they have the same addresses.
+// TestStoredData builds no release. The subtests of one kind run one at a time, because they have
+// the same addresses or the same table.
 func TestStoredData(t *testing.T) {
 	t.Parallel()
 	if *storeRelease != "" {
 		writeStoredData(t, *storeRelease)
 	}
-	dirs := slices.DeleteFunc(must(filepath.Glob("testdata/*")), func(dir string) bool { return dir == recordsDir })
-	for _, name := range []string{"4798e0a", "e7b3aaa7", "dcdfb27b", "5c2c4a1c", "dc2db6e0", "bdf663bf", "05b1761d", "20803dec"} {
-		if !slices.Contains(dirs, filepath.Join("testdata", name)) {
-			t.Fatalf("the data of %s is not among %q", name, dirs)
+	for _, dir := range must(filepath.Glob("testdata/*")) {
+		if dir != recordsDir && !slices.ContainsFunc(releases, func(release *tree) bool { return release.stored() == dir }) {
+			t.Errorf("releases.txt does not list the release that wrote %s", dir)
 		}
 	}
-	check := func(kind string, dirs []string, open func(*testing.T, string)) {
+	check := func(kind string, open func(*testing.T, *tree), conditions ...condition) {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			for _, dir := range dirs {
-				t.Run(filepath.Base(dir), func(t *testing.T) { open(t, dir) })
+			for _, release := range releasesThat(t, conditions...) {
+				t.Run(release.name, func(t *testing.T) { open(t, release) })
 			}
 		})
 	}
-	savesNoJobs := func(dir string) bool { return filepath.Base(dir) == "4798e0a" }
-	savesNoCrashes := func(dir string) bool {
-		return slices.Contains([]string{"4798e0a", "e7b3aaa7", "dcdfb27b", "5c2c4a1c", "dc2db6e0", "bdf663bf"}, filepath.Base(dir))
+	check("DataDirs", openDataDirs)
+	check("takeover", takeRecordOver, (*tree).hasWitness)
+	check("saved jobs", restoreSavedJobs, since("e7b3aaa7"))
+	check("crash counts", restoreCrashCounts, since("05b1761d"))
+	check("records", decodeRecords, (*tree).hasWitness)
+	for kind := range stores {
+		check("fences in "+kind, func(t *testing.T, release *tree) { restoreFences(t, release, kind) })
 	}
-	check("DataDirs", dirs, openDataDirs)
-	check("takeover", dirs, takeRecordOver)
-	check("saved jobs", slices.DeleteFunc(slices.Clone(dirs), savesNoJobs), restoreSavedJobs)
-	check("crash counts", slices.DeleteFunc(slices.Clone(dirs), savesNoCrashes), restoreCrashCounts)
-	check("records", dirs, decodeRecords)
 }
 
-// openDataDirs resumes the durable cluster, which must keep its record.
-func openDataDirs(t *testing.T, dir string) {
-	var want told
-	decode(t, read(dir, "told.json"), &want)
-	w, unpacked := serveWitness(t), t.TempDir()
-	was := w.put(read(dir, "record-durable.json"))
-	members := durableMembersIn(t, unpacked, w)
-	run(t, "tar", "-xzf", filepath.Join(dir, "datadirs.tar.gz"), "-C", unpacked, "--no-same-owner")
-	wantSnapshotAndTail(t, members)
+// stored returns the path of the release's directory in testdata, or of a file in it.
+func (tr *tree) stored(file ...string) string {
+	return filepath.Join("testdata", tr.name, filepath.Join(file...))
+}
 
-	start(t, working, members...)
-	m := leaderFirst(members)[1]
-	if first := m.lock("key=last"); first.Fence <= want.LastFence {
-		t.Errorf("the fence %d follows %d", first.Fence, want.LastFence)
+// openDataDirs resumes the durable cluster, which must keep its record if it has a witness.
+func openDataDirs(t *testing.T, release *tree) {
+	var want told
+	decode(t, read(release.stored("told.json")), &want)
+	if !release.hasWitness() {
+		resumeDurableCluster(t, release, nil, want)
+		return
 	}
-	want.InSnapshot.use(m)
-	want.InTail.use(m)
+	w := serveWitness(t)
+	was := w.put(read(release.stored("record-durable.json")))
+	m := resumeDurableCluster(t, release, w, want)
 	want.JobsInSnapshot.use(m)
 	want.JobsInTail.use(m)
 	for _, retry := range want.Retries {
@@ -112,10 +110,31 @@ func openDataDirs(t *testing.T, dir string) {
 	}
 }
 
+// resumeDurableCluster starts the working tree on the release's DataDirs, checks the locks and the
+// counter, and returns a follower.
+func resumeDurableCluster(t *testing.T, release *tree, w *witness, want told) *member {
+	unpacked := t.TempDir()
+	members := durableMembersIn(t, unpacked, w)
+	run(t, "tar", "-xzf", release.stored("datadirs.tar.gz"), "-C", unpacked, "--no-same-owner")
+	wantSnapshotAndTail(t, release, members)
+	if release.convert {
+		convert(t, members)
+	}
+
+	start(t, working, members...)
+	m := leaderFirst(members)[1]
+	if first := m.lock("key=last"); first.Fence <= want.LastFence {
+		t.Errorf("the fence %d follows %d", first.Fence, want.LastFence)
+	}
+	want.InSnapshot.use(m)
+	want.InTail.use(m)
+	return m
+}
+
 // takeRecordOver starts a new cluster under the record of the cluster in memory.
-func takeRecordOver(t *testing.T, dir string) {
+func takeRecordOver(t *testing.T, release *tree) {
 	w := serveWitness(t)
-	was := w.put(read(dir, "record-memory.json"))
+	was := w.put(read(release.stored("record-memory.json")))
 	m := startCluster(t, working, 1, setup{ttl: updateTTL, witness: w})[0]
 	if first := m.lock("key=first"); first.Fence <= fence(was.Ceiling) {
 		t.Errorf("the fence %d follows the ceiling %d", first.Fence, was.Ceiling)
@@ -126,14 +145,14 @@ func takeRecordOver(t *testing.T, dir string) {
 }
 
 // restoreSavedJobs starts a new cluster under the record of a clean end.
-func restoreSavedJobs(t *testing.T, dir string) {
+func restoreSavedJobs(t *testing.T, release *tree) {
 	var want told
-	decode(t, read(dir, "told.json"), &want)
+	decode(t, read(release.stored("told.json")), &want)
 	if want.SavedJobs == nil {
 		t.Fatal("told.json has no saved jobs")
 	}
 	w := serveWitness(t)
-	w.put(withYoungJobs(read(dir, "record-ended.json")))
+	w.put(withYoungJobs(read(release.stored("record-ended.json"))))
 	m := startCluster(t, working, 1, setup{ttl: updateTTL, witness: w})[0]
 	want.SavedRetry.use(m)
 	for _, job := range want.SavedJobs.Listed { // the results of their runs are not saved
@@ -144,9 +163,9 @@ func restoreSavedJobs(t *testing.T, dir string) {
 }
 
 // restoreCrashCounts takes over from the last heartbeat of a cluster whose jobs were failing.
-func restoreCrashCounts(t *testing.T, dir string) {
+func restoreCrashCounts(t *testing.T, release *tree) {
 	w := serveWitness(t)
-	w.put(withYoungJobs(read(dir, "record-crashed.json")))
+	w.put(withYoungJobs(read(release.stored("record-crashed.json"))))
 	m := startCluster(t, working, 1, setup{ttl: shortTTL, witness: w})[0]
 	if got := m.jobs("crashing"); len(got) != 1 || !strings.Contains(got[0].Last.Err, "died") {
 		t.Errorf("got %+v, want a job whose process died", got)
@@ -162,8 +181,8 @@ func withYoungJobs(record string) string {
 }
 
 // decodeRecords checks that the decoder, which skips unknown fields, loses no field of a record.
-func decodeRecords(t *testing.T, dir string) {
-	for _, file := range must(filepath.Glob(filepath.Join(dir, "record-*.json"))) {
+func decodeRecords(t *testing.T, release *tree) {
+	for _, file := range must(filepath.Glob(release.stored("record-*.json"))) {
 		r, err := witnessrecord.Decode([]byte(read(file)))
 		if err != nil {
 			t.Fatalf("decoding %s: got error %v, want nil", file, err)
@@ -189,13 +208,20 @@ func durableMembersIn(t *testing.T, parent string, w *witness) []*member {
 }
 
 // wantSnapshotAndTail checks that the directories have what the stored data is meant to cover.
-func wantSnapshotAndTail(t *testing.T, members []*member) {
+func wantSnapshotAndTail(t *testing.T, release *tree, members []*member) {
 	t.Helper()
+	keys := []string{"/plain"}
+	if release.hasJobRecords() {
+		keys = append(keys, "-singleton")
+	}
 	for _, m := range members {
-		for _, key := range []string{"/plain", "-singleton"} {
+		for _, key := range keys {
 			if !inSnapshots(m, "snapshot"+key) || inSnapshots(m, "tail"+key) {
 				t.Fatalf("%s does not have snapshot%[2]s in a snapshot and tail%[2]s only in the log", m.name, key)
 			}
+		}
+		if !release.hasWitness() {
+			continue
 		}
 		for _, file := range must(filepath.Glob(m.data + "/snapshots/*[0-9]/state.bin")) {
 			fsm := raftfsm.New()
@@ -206,33 +232,55 @@ func wantSnapshotAndTail(t *testing.T, members []*member) {
 	}
 }
 
+// writeStoredData lets a release write the files that its directory lacks. It changes no file.
 func writeStoredData(t *testing.T, name string) {
 	index := slices.IndexFunc(releases, func(release *tree) bool { return release.name == name })
-	if index < 0 || !releases[index].hasExtend() {
-		t.Fatalf("%s is not a release with Extend in releases.txt", name)
+	if index < 0 {
+		t.Fatalf("releases.txt does not list %s", name)
 	}
-	dir := filepath.Join("testdata", name)
-	if exists(dir) {
-		t.Fatalf("%s exists, and stored data must not change", dir)
+	release, dir := releases[index], t.TempDir()
+	if !exists(release.stored("told.json")) {
+		writeClusters(t, release, dir)
 	}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if !exists(release.stored("fences.json")) {
+		writeFences(t, release, dir)
+	}
+	if t.Failed() {
+		t.FailNow()
+	}
+	if err := os.CopyFS(release.stored(), os.DirFS(dir)); err != nil { // it refuses to overwrite
 		t.Fatal(err)
 	}
-	defer func() {
-		if t.Failed() {
-			os.RemoveAll(dir)
-		}
-	}()
-	all := writeDurableCluster(t, releases[index], dir)
-	writeMemoryCluster(t, releases[index], dir)
-	writeCrashedCluster(t, releases[index], dir)
-	all.SavedJobs, all.SavedRetry = writeCleanEnd(t, releases[index], dir)
-	write(t, filepath.Join(dir, "told.json"), fmt.Sprintf("%s\n", must(json.MarshalIndent(all, "", "\t"))))
+}
+
+func writeClusters(t *testing.T, release *tree, dir string) {
+	if !release.hasWitness() {
+		writeJSON(t, filepath.Join(dir, "told.json"), writeClusterWithoutWitness(t, release, dir))
+		return
+	}
+	all := writeDurableCluster(t, release, dir)
+	writeMemoryCluster(t, release, dir)
+	writeCrashedCluster(t, release, dir)
+	all.SavedJobs, all.SavedRetry = writeCleanEnd(t, release, dir)
+	writeJSON(t, filepath.Join(dir, "told.json"), all)
+}
+
+// writeClusterWithoutWitness is writeDurableCluster for a release that stores only locks.
+func writeClusterWithoutWitness(t *testing.T, release *tree, dir string) told {
+	members := durableMembersIn(t, t.TempDir(), nil)
+	start(t, release, members...)
+	m := leaderFirst(members)[0]
+	all := told{InSnapshot: newStock(m, "snapshot/")}
+	fillUntilSnapshots(members)
+	all.InTail = newStock(m, "tail/")
+	all.LastFence = spendFence(m)
+	killAndPack(t, release, members, dir)
+	return all
 }
 
 func writeDurableCluster(t *testing.T, release *tree, dir string) told {
-	w, parent := serveWitness(t), t.TempDir()
-	members := durableMembersIn(t, parent, w)
+	w := serveWitness(t)
+	members := durableMembersIn(t, t.TempDir(), w)
 	start(t, release, members...)
 	m := leaderFirst(members)[0]
 	all := told{InSnapshot: newStock(m, "snapshot/"), JobsInSnapshot: newPausedJobs(m, "snapshot-")}
@@ -242,19 +290,28 @@ func writeDurableCluster(t *testing.T, release *tree, dir string) told {
 	all.Ended = append(all.Ended, endByExtend(m, "extended-in-tail"))
 	all.Retries = append(all.Retries, newPendingRetry(m, "retry-in-tail"))
 	all.InTail, all.JobsInTail = newStock(m, "tail/"), newPausedJobs(m, "tail-")
-	last := m.lock("key=last")
-	m.call("unlock", last.query(), nil)
-	all.LastFence = last.Fence
-
-	pack := []string{"tar", "-czf", filepath.Join(dir, "datadirs.tar.gz"), "-C", parent}
-	for _, each := range members {
-		each.kill()
-		pack = append(pack, each.name)
-	}
-	wantSnapshotAndTail(t, members)
-	run(t, pack...)
+	all.LastFence = spendFence(m)
+	killAndPack(t, release, members, dir)
 	write(t, filepath.Join(dir, "record-durable.json"), string(w.load()))
 	return all
+}
+
+// spendFence acquires and releases a lock, so that only the counter remembers its fence.
+func spendFence(m *member) fence {
+	last := m.lock("key=last")
+	m.call("unlock", last.query(), nil)
+	return last.Fence
+}
+
+// killAndPack kills the members of durableMembersIn, and archives their DataDirs in dir.
+func killAndPack(t *testing.T, release *tree, members []*member, dir string) {
+	pack := []string{"tar", "-czf", filepath.Join(dir, "datadirs.tar.gz"), "-C", filepath.Dir(members[0].data)}
+	for _, m := range members {
+		m.kill()
+		pack = append(pack, m.name)
+	}
+	wantSnapshotAndTail(t, release, members)
+	run(t, pack...)
 }
 
 // endByExtend takes a long lock on key, and lets it end in a millisecond. That raises the format of
@@ -306,6 +363,11 @@ func writeCleanEnd(t *testing.T, release *tree, dir string) (*pausedJobs, pendin
 	m.awaitEnd()
 	write(t, filepath.Join(dir, "record-ended.json"), string(w.load()))
 	return paused, retry
+}
+
+func writeJSON(t *testing.T, file string, value any) {
+	t.Helper()
+	write(t, file, fmt.Sprintf("%s\n", must(json.MarshalIndent(value, "", "\t"))))
 }
 
 func decode(t *testing.T, text string, value any) {

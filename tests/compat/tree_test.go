@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -28,6 +29,8 @@ var (
 	working  = &tree{name: "working-tree", dir: must(filepath.Abs("../.."))}
 	releases []*tree
 )
+
+var onlyLatest = flag.Bool("latest", false, "each test builds only the latest release that it applies to")
 
 func TestMain(m *testing.M) {
 	if err := readReleases(); err != nil {
@@ -101,16 +104,26 @@ func extract(commit string) (string, error) {
 // releases, because CI reads a skip as a check that should have run.
 type condition func(*tree) bool
 
-// eachRelease runs check in parallel for all releases that meet the conditions. Each subtest has
-// the name of its release, by which .ci/run divides the releases among its steps.
-func eachRelease(t *testing.T, check func(t *testing.T, release *tree), conditions ...condition) {
-	t.Parallel()
+// releasesThat returns the releases that meet the conditions, oldest first.
+func releasesThat(t *testing.T, conditions ...condition) []*tree {
 	chosen := slices.Clone(releases)
 	for _, applies := range conditions {
 		chosen = slices.DeleteFunc(chosen, func(release *tree) bool { return !applies(release) })
 	}
 	if len(chosen) == 0 {
 		t.Fatal("no release meets the conditions of this test")
+	}
+	return chosen
+}
+
+// eachRelease runs check in parallel for all releases that meet the conditions, or with -latest for
+// the last of them. Each subtest has the name of its release, by which .ci/run divides the releases
+// among its steps.
+func eachRelease(t *testing.T, check func(t *testing.T, release *tree), conditions ...condition) {
+	t.Parallel()
+	chosen := releasesThat(t, conditions...)
+	if *onlyLatest {
+		chosen = chosen[len(chosen)-1:]
 	}
 	for _, release := range chosen {
 		t.Run(release.name, func(t *testing.T) {
@@ -158,6 +171,9 @@ func (tr *tree) hasJobRecords() bool { return tr.isAtLeast("4798e0a") }
 
 // hasRetries reports whether the tree has RetryAfter.
 func (tr *tree) hasRetries() bool { return tr.isAtLeast("e7b3aaa7") }
+
+// prunes reports whether the tree has SQLGuard.Prune.
+func (tr *tree) prunes() bool { return tr.isAtLeast("0dc3aab") }
 
 // hasExtend reports whether the tree has Cluster.Extend, and so reads format 3 of the log.
 func (tr *tree) hasExtend() bool { return tr.isAtLeast("dcdfb27b") }

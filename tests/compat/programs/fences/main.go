@@ -1,7 +1,7 @@
 // Fences runs one action on a store's fencing tokens and prints the result. It must compile with
 // every release.
 //
-//	fences STORE ADDRESS SPACE {create | prune | write KEY FENCE | read KEY}
+//	fences STORE ADDRESS SPACE {schema | create | prune | write KEY FENCE | read KEY}
 //
 // SPACE is the SQL table name or the key prefix.
 //
@@ -56,6 +56,9 @@ func run(ctx context.Context, args []string) (result string, err error) {
 			return "", err
 		}
 	}
+	if a.verb == "schema" {
+		return a.guard().TableSQL()
+	}
 	switch a.store {
 	case "postgres":
 		return "ok", a.inSQL(ctx, "pgx")
@@ -74,13 +77,17 @@ type pruner interface {
 	Prune(context.Context, *sql.DB, time.Duration) (int64, error)
 }
 
+func (a action) guard() distlock.SQLGuard {
+	return distlock.SQLGuard{Dialect: distlock.Dialect(a.store), Table: a.space}
+}
+
 func (a action) inSQL(ctx context.Context, driver string) error {
 	db, err := sql.Open(driver, a.address)
 	if err != nil {
 		return err
 	}
 	defer db.Close()
-	guard := distlock.SQLGuard{Dialect: distlock.Dialect(a.store), Table: a.space}
+	guard := a.guard()
 	switch a.verb {
 	case "create":
 		return guard.CreateTable(ctx, db)
