@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
@@ -25,13 +26,15 @@ func TestCustomersSeeNoReasonOfAFailedCheck(t *testing.T) {
 }
 
 func TestCustomersSeeNoReasonOfAFailedOrder(t *testing.T) {
-	ended, cancel := context.WithCancel(t.Context())
-	cancel()
-	w := httptest.NewRecorder()
-	order(distlocktest.NewLocker(t)).ServeHTTP(w, httptest.NewRequestWithContext(ended, http.MethodPost, "/order", nil))
-	if w.Code != http.StatusServiceUnavailable || w.Body.String() != "try again later\n" {
-		t.Errorf("got %d %q, want 503 with a generic message", w.Code, w.Body)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		w := httptest.NewRecorder()
+		order(distlocktest.NewLocker(t)).ServeHTTP(w, httptest.NewRequestWithContext(ended, http.MethodPost, "/order", nil))
+		if w.Code != http.StatusServiceUnavailable || w.Body.String() != "try again later\n" {
+			t.Errorf("got %d %q, want 503 with a generic message", w.Code, w.Body)
+		}
+	})
 }
 
 // losingLocker loses each lock before the handler can use it.
@@ -43,9 +46,11 @@ func (l losingLocker) Lock(ctx context.Context, key string, opts ...distlock.Loc
 }
 
 func TestOrderFailsIfTheLockIsLost(t *testing.T) {
-	w := httptest.NewRecorder()
-	order(losingLocker{distlocktest.NewLocker(t)}).ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/order", nil))
-	if w.Code != http.StatusInternalServerError {
-		t.Errorf("got status %d, want %d", w.Code, http.StatusInternalServerError)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := httptest.NewRecorder()
+		order(losingLocker{distlocktest.NewLocker(t)}).ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/order", nil))
+		if w.Code != http.StatusInternalServerError {
+			t.Errorf("got status %d, want %d", w.Code, http.StatusInternalServerError)
+		}
+	})
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/harness/testport"
+	"github.com/godistlock/distlock/internal/harness/testseed"
 )
 
 // playShop is the environment variable that makes the test binary run the example, so tests can
@@ -34,6 +35,12 @@ func TestMain(m *testing.M) {
 	}
 }
 
+// timeLimit returns d in the long tier. The short tier must pass on an overloaded machine, so its
+// limit only ends a wait whose event never comes.
+func timeLimit(t *testing.T, d time.Duration) time.Duration {
+	return testseed.ByTier(t, 3*time.Minute, d)
+}
+
 func freeAddrs(t *testing.T, n int) []string { t.Helper(); return testport.HTTPExample.Pick(t, n) }
 
 // shop is one process of the example.
@@ -44,7 +51,8 @@ type shop struct {
 	out    *bufio.Reader // its standard error
 }
 
-// start starts a shop and does not wait for it.
+// start starts a shop and does not wait for it. A shop that hangs is killed, which ends every wait
+// for its output or its exit.
 func start(t *testing.T, play, web string, args ...string) *shop {
 	t.Helper()
 	exe, err := os.Executable()
@@ -55,6 +63,9 @@ func start(t *testing.T, play, web string, args ...string) *shop {
 	// The shop would warn that it does not know the variables of package testseed.
 	isSeed := func(variable string) bool { return strings.HasPrefix(variable, "DISTLOCK_SEED") }
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), isSeed), playShop+"="+play)
+	if !testseed.Long(t) { // a stall must neither expire a session nor end the wait for the others
+		cmd.Env = append(cmd.Env, "DISTLOCK_SESSION_TTL=1m", "DISTLOCK_JOIN_TIMEOUT=1h")
+	}
 	out, err := cmd.StderrPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -62,24 +73,34 @@ func start(t *testing.T, play, web string, args ...string) *shop {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { cmd.Process.Kill() })
+	hung := time.AfterFunc(timeLimit(t, 30*time.Second), func() { cmd.Process.Kill() })
+	t.Cleanup(func() {
+		hung.Stop()
+		cmd.Process.Kill()
+		cmd.Wait()
+	})
 	return &shop{cmd: cmd, web: web, out: bufio.NewReader(out)}
+}
+
+// waitForLine returns the next line of the shop's output that contains text.
+func (s *shop) waitForLine(t *testing.T, text string) string {
+	t.Helper()
+	for said := ""; ; {
+		line, err := s.out.ReadString('\n')
+		if said += line; err != nil {
+			t.Fatalf("%s ended without saying %q, and had said:\n%s", s.web, text, said)
+		}
+		if strings.Contains(line, text) {
+			return line
+		}
+	}
 }
 
 // waitUntilServing waits until the shop listens. The shop logs its address when it has joined.
 func (s *shop) waitUntilServing(t *testing.T) {
 	t.Helper()
-	for said := ""; ; {
-		line, err := s.out.ReadString('\n')
-		if said += line; err != nil {
-			t.Fatalf("%s ended and had said:\n%s", s.web, said)
-		}
-		if strings.Contains(line, "on http://"+s.web) {
-			_, status, _ := strings.Cut(line, "status on http://")
-			s.status, _, _ = strings.Cut(status, "/")
-			break
-		}
-	}
+	_, status, _ := strings.Cut(s.waitForLine(t, "on http://"+s.web), "status on http://")
+	s.status, _, _ = strings.Cut(status, "/")
 	within(t, 5*time.Second, "listens on "+s.web, func() bool { return listens(s.web) })
 }
 
@@ -91,18 +112,16 @@ func listens(addr string) bool {
 	return err == nil
 }
 
-// exit waits until the process exits and returns its remaining output. After 30 seconds it kills
-// the process and returns an error.
+// exit waits until the process exits and returns its remaining output.
 func (s *shop) exit() (output string, err error) {
-	late := time.AfterFunc(30*time.Second, func() { s.cmd.Process.Kill() })
-	defer late.Stop()
 	all, _ := io.ReadAll(s.out)
 	return string(all), s.cmd.Wait()
 }
 
-// within fails the test unless done returns true within limit.
+// within fails the test unless done returns true within timeLimit(t, limit).
 func within(t *testing.T, limit time.Duration, what string, done func() bool) {
 	t.Helper()
+	limit = timeLimit(t, limit)
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for late := time.After(limit); !done(); {
@@ -116,7 +135,7 @@ func within(t *testing.T, limit time.Duration, what string, done func() bool) {
 
 func (s *shop) order(t *testing.T) (fence uint64) {
 	t.Helper()
-	client := http.Client{Timeout: 20 * time.Second}
+	client := http.Client{Timeout: timeLimit(t, 20*time.Second)}
 	resp, err := client.Post("http://"+s.web+"/order", "", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -167,14 +186,17 @@ func TestThreeTerminals(t *testing.T) {
 	}
 }
 
-func TestAWaitingShopIsAliveAndNamesTheMissing(t *testing.T) {
+func TestAWaitingShopIsAliveAndNamesTheMissing(t *testing.T) { testWaitingShop(t) }
+
+func testWaitingShop(t *testing.T) {
 	t.Parallel()
 	addrs := freeAddrs(t, 4)
 	web, bind, status, missing := addrs[0], addrs[1], addrs[2], addrs[3]
-	s := start(t, "main", web, "-bind", bind, "-status", status, "-peers", missing, "-join", "8s")
-	line, err := s.out.ReadString('\n')
+	s := start(t, "main", web, "-bind", bind, "-status", status, "-peers", missing, "-join", timeLimit(t, 8*time.Second).String())
+	// The long tier takes the first line. A shop that stalls may log before it has tried its peers.
+	line := s.waitForLine(t, testseed.ByTier(t, missing, ""))
 	if !strings.Contains(line, "still joining") || !strings.Contains(line, missing) {
-		t.Fatalf("the first line is %q, %v", line, err)
+		t.Fatalf("got the line %q, want it to say that the shop is still joining and misses %s", line, missing)
 	}
 	if err := get("http://" + status + "/livez"); err != nil {
 		t.Error(err)

@@ -173,6 +173,8 @@ func TestLongSIGTERMWaitsNoLongerThanGrace(t *testing.T) {
 	}
 }
 
+func TestLongAWaitingShopNamesTheMissingAndServesInTime(t *testing.T) { testWaitingShop(t) }
+
 // shopAndOther starts a slow shop and returns it with an in-process member that observes it. A
 // third member preserves the quorum when the shop remains a voter after its exit.
 func shopAndOther(t *testing.T, dir string, args ...string) (*shop, *distlock.Cluster) {

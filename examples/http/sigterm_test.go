@@ -59,30 +59,43 @@ func TestSIGTERMWhileJoining(t *testing.T) {
 	}
 }
 
-// -check is the health check of a container that has no other program.
-func TestCheck(t *testing.T) {
+func TestOnlyProbesArePublic(t *testing.T) {
 	t.Parallel()
 	addrs := freeAddrs(t, 2)
 	shop := start(t, "main", addrs[0], "-bind", addrs[1])
 	shop.waitUntilServing(t)
-	for url, good := range map[string]bool{
-		shop.status + "/readyz": true, shop.status + "/livez": true, shop.status + "/status": true, shop.status + "/nowhere": false,
-		shop.web + "/readyz": true, shop.web + "/livez": true,
-		shop.status + "/startupz,http://" + shop.status + "/readyz": true,
-		shop.status + "/startupz,http://" + shop.web + "/status":    false,
-		// A comma can also be part of a single URL.
-		shop.status + "/readyz?tags=a,b": true,
-		// Customers do not see the cluster.
-		shop.web + "/status": false, shop.web + "/keys": false, shop.web + "/": false,
+	for _, url := range []string{
+		shop.status + "/startupz", shop.status + "/readyz", shop.status + "/livez", shop.status + "/status",
+		shop.web + "/readyz", shop.web + "/livez",
 	} {
-		output, err := start(t, "main", "", "-check", "http://"+url).exit()
-		if (err == nil) != good {
-			t.Errorf("-check %s: %v: %s", url, err, output)
+		within(t, 5*time.Second, url+" responds with 200", func() bool { return get("http://"+url) == nil })
+	}
+	for _, url := range []string{shop.status + "/nowhere", shop.web + "/status", shop.web + "/keys", shop.web + "/"} {
+		if err := get("http://" + url); err == nil || !strings.Contains(err.Error(), "404 Not Found") {
+			t.Errorf("%s: got %v, want 404", url, err)
 		}
 	}
-	shop.cmd.Process.Kill()
-	shop.cmd.Wait()
-	if output, err := start(t, "main", "", "-check", "http://"+shop.status+"/livez").exit(); err == nil {
+}
+
+// -check is the health check of a container that has no other program.
+func TestCheck(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if uri := r.URL.RequestURI(); uri != "/good" && uri != "/good?tags=a,b" {
+			http.NotFound(w, r)
+		}
+	}))
+	defer server.Close()
+	good, bad := server.URL+"/good", server.URL+"/bad"
+	for urls, passes := range map[string]bool{
+		good: true, bad: false, good + "," + good: true, good + "," + bad: false,
+		good + "?tags=a,b": true, // a comma can also be part of a single URL
+	} {
+		if output, err := start(t, "main", "", "-check", urls).exit(); (err == nil) != passes {
+			t.Errorf("-check %s: %v: %s", urls, err, output)
+		}
+	}
+	if output, err := start(t, "main", "", "-check", "http://"+freeAddrs(t, 1)[0]).exit(); err == nil {
 		t.Errorf("-check where nobody listens: %s", output)
 	}
 	// An argument that is not a flag would hide the flags after it, for example -peers.

@@ -2,16 +2,19 @@ package main
 
 import (
 	"bufio"
+	"context"
+	"net"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/sim/simnet"
 )
 
 func check(t *testing.T, err error) {
@@ -38,16 +41,24 @@ func awaitLine(t *testing.T, lines *bufio.Scanner, skip, word string) string {
 	return ""
 }
 
-// serve starts a server. call sends it a request, and returns the lines of the response.
+// serve starts a server on a simulated network, so that virtual time works. call sends it a
+// request, and returns the lines of the response.
 func serve(t *testing.T, locks distlock.Locker) (call func(method, query string, status int) *bufio.Scanner) {
-	web := httptest.NewServer((&server{locks: locks, delay: time.Minute}).routes(http.NotFoundHandler()))
-	t.Cleanup(web.Close)
-	web.Client().Timeout = 30 * time.Second // less than the delay, which a release must skip
+	host := simnet.New(1).Host("127.0.0.1")
+	listener, _, err := host.Listen("127.0.0.1:0")
+	check(t, err)
+	web := &http.Server{Handler: (&server{locks: locks, delay: time.Minute}).routes(http.NotFoundHandler())}
+	go web.Serve(listener) // returns on Close
+	t.Cleanup(func() { web.Close() })
+	client := &http.Client{
+		Transport: &http.Transport{DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) { return host.Dial(ctx, addr) }},
+		Timeout:   30 * time.Second, // less than the delay, which a release must skip
+	}
 	return func(method, query string, status int) *bufio.Scanner {
 		t.Helper()
-		request, err := http.NewRequestWithContext(t.Context(), method, web.URL+"/lock?"+query, nil)
+		request, err := http.NewRequestWithContext(t.Context(), method, "http://"+listener.Addr().String()+"/lock?"+query, nil)
 		check(t, err)
-		response, err := web.Client().Do(request)
+		response, err := client.Do(request)
 		check(t, err)
 		t.Cleanup(func() { response.Body.Close() })
 		if response.StatusCode != status {
@@ -57,7 +68,9 @@ func serve(t *testing.T, locks distlock.Locker) (call func(method, query string,
 	}
 }
 
-func TestProtocol(t *testing.T) {
+func TestProtocol(t *testing.T) { synctest.Test(t, testProtocol) }
+
+func testProtocol(t *testing.T) {
 	locks := distlocktest.NewLocker(t)
 	call := serve(t, locks)
 	call("POST", "", http.StatusBadRequest)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/harness/testport"
+	"github.com/godistlock/distlock/internal/harness/testseed"
 )
 
 // playService is the environment variable that makes the test binary run the example.
@@ -40,6 +41,10 @@ func TestMainHasAtMost25Lines(t *testing.T) {
 	}
 }
 
+// waitLimit limits a wait for an event. The short tier must pass on an overloaded machine, so its
+// limit only ends a wait whose event never comes.
+func waitLimit(t *testing.T) time.Duration { return testseed.ByTier(t, 3*time.Minute, 30*time.Second) }
+
 // service is one process of the example.
 type service struct {
 	cmd         *exec.Cmd
@@ -47,7 +52,7 @@ type service struct {
 	log         fixture.Log
 }
 
-// start starts a service. The system kills it when the test ends, or after a minute.
+// start starts a service. The system kills it when the test ends, or if it hangs.
 func start(t *testing.T, bind string, env ...string) *service {
 	t.Helper()
 	exe, err := os.Executable()
@@ -61,7 +66,7 @@ func start(t *testing.T, bind string, env ...string) *service {
 	if err := s.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	late := time.AfterFunc(time.Minute, func() { _ = s.cmd.Process.Kill() })
+	late := time.AfterFunc(2*waitLimit(t), func() { _ = s.cmd.Process.Kill() })
 	t.Cleanup(func() { late.Stop(); _ = s.cmd.Wait() })
 	return s
 }
@@ -70,7 +75,7 @@ func (s *service) await(t *testing.T, what string, done func() bool) {
 	t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for late := time.After(30 * time.Second); !done(); {
+	for late := time.After(waitLimit(t)); !done(); {
 		select {
 		case <-tick.C:
 		case <-late:
@@ -108,7 +113,7 @@ func (s *service) terminate(t *testing.T) {
 
 func TestServesAndStops(t *testing.T) {
 	t.Parallel()
-	s := start(t, "127.0.0.1:0", "SHOP_ADMIN_PASSWORD=pw")
+	s := start(t, "127.0.0.1:0", "SHOP_ADMIN_PASSWORD=pw", "DISTLOCK_SESSION_TTL=1m") // outlasts a stall
 	s.awaitAnswer(t, "GET", s.admin+"/readyz", 200, "")
 	s.awaitAnswer(t, "POST", s.shop+"/order", 200, "sold under fence")
 	s.awaitAnswer(t, "GET", s.shop+"/status", 404, "")
