@@ -37,7 +37,7 @@ external:
 ## Check that programs and data from every release work with this code.
 ## For mixed clusters with v0.1.0 to v0.3.0, use ".ci/run compat-old".
 compat:
-	.ci/run api compat
+	.ci/run api-all compat
 
 ## Verify the rules that prevent split brain with the Spin model checker.
 model:
