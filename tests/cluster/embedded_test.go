@@ -65,15 +65,15 @@ func TestStoreThatFailsAtItsKthWrite(t *testing.T) {
 		for k := 1; k <= 12; k++ {
 			runVirtual(t, fmt.Sprintf("write %d late %v", k, late), func(t *testing.T) {
 				ctx := testContext(t, 30*time.Second)
-				d := &fixture.Disk{FailAt: k, Late: late}
+				d := &testhook.Disk{FailAt: k, Late: late}
 				c, err := joinIn(t, distlock.Config{Bind: freePorts(t, 1)[0], Logger: testLogger(t)}, d.Under(testhook.Machine()))
 				if err != nil {
-					fixture.WantError(t, "Join", err, fixture.ErrDisk, "check", "start")
+					fixture.WantError(t, "Join", err, testhook.ErrDisk, "check", "start")
 					return
 				}
 				held := mustLockOrStopped(ctx, c, "held")
 				lockUntilItStops(ctx, c)
-				wantStopped(t, c, held, fixture.ErrDisk.Error(), "check", "start")
+				wantStopped(t, c, held, testhook.ErrDisk.Error(), "check", "start")
 				closesQuickly(t, c)
 			})
 		}
@@ -93,9 +93,9 @@ func mustLockOrStopped(ctx context.Context, c *distlock.Cluster, key string) []*
 func TestStoreThatFailsOnOneOfThree(t *testing.T) {
 	for _, who := range []string{"leader", "follower"} {
 		runVirtual(t, who, func(t *testing.T) {
-			disks := make([]*fixture.Disk, 3)
+			disks := make([]*testhook.Disk, 3)
 			ms := newMembersIn(t, 3, func(i int) testhook.Environment {
-				disks[i] = &fixture.Disk{}
+				disks[i] = &testhook.Disk{}
 				return disks[i].Under(testhook.Machine())
 			}, durable(t), func(_ int, c *distlock.Config) { c.SessionTTL = fixture.MinSessionTTL })
 			ctx := testContext(t, 60*time.Second)
@@ -107,7 +107,7 @@ func TestStoreThatFailsOnOneOfThree(t *testing.T) {
 			held := mustLock(t, ctx, victim, "k")
 			disks[i].FailFrom(1)
 			go lockUntilItStops(ctx, other) // causes writes
-			wantStopped(t, victim, []*distlock.Lock{held}, fixture.ErrDisk.Error(), ms.configs[i].DataDir, "check", "start")
+			wantStopped(t, victim, []*distlock.Lock{held}, testhook.ErrDisk.Error(), ms.configs[i].DataDir, "check", "start")
 			next := mustLock(t, ctx, other, "k")
 			if next.Fence() <= held.Fence() {
 				t.Errorf("fence %d after %d", next.Fence(), held.Fence())
@@ -131,9 +131,9 @@ func TestStoreThatFailsOnOneOfThree(t *testing.T) {
 func TestDiskThatHangs(t *testing.T) {
 	for _, end := range []string{"comes back", "is closed"} {
 		runVirtual(t, end, func(t *testing.T) {
-			disks := make([]*fixture.Disk, 3)
+			disks := make([]*testhook.Disk, 3)
 			ms := newMembersIn(t, 3, func(i int) testhook.Environment {
-				disks[i] = &fixture.Disk{}
+				disks[i] = &testhook.Disk{}
 				return disks[i].Under(testhook.Machine())
 			})
 			ctx := testContext(t, 60*time.Second)

@@ -276,7 +276,7 @@ func TestFailedJoin(t *testing.T) {
 		{
 			name: "an entry of a version from the future",
 			setup: func(t *testing.T, cfg *distlock.Config, _ *testhook.Environment) {
-				d := &fixture.Disk{Alter: func(logs []*raft.Log) []*raft.Log {
+				d := &testhook.Disk{Alter: func(logs []*raft.Log) []*raft.Log {
 					for i, l := range logs {
 						if l.Type == raft.LogCommand && l.Index > 4 {
 							later := *l
@@ -295,9 +295,9 @@ func TestFailedJoin(t *testing.T) {
 		{
 			name: "a store that fails",
 			setup: func(_ *testing.T, _ *distlock.Config, env *testhook.Environment) {
-				*env = (&fixture.Disk{FailAt: 2}).Under(*env)
+				*env = (&testhook.Disk{FailAt: 2}).Under(*env)
 			},
-			is:      []error{fixture.ErrDisk},
+			is:      []error{testhook.ErrDisk},
 			phrases: []string{`"m"`, "$dir", "check the disk", "restart this process"},
 			grows:   true, // the bootstrap promise is stored by then
 		},

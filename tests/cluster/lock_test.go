@@ -421,17 +421,17 @@ func testReformIsRejectedWithALeader(t *testing.T) {
 // After Close, Leave or a failure, all methods except Status, Done, Err and Close return ErrClosed
 // at once.
 func TestStoppedClusterSaysSo(t *testing.T) {
-	for how, stop := range map[string]func(context.Context, *distlock.Cluster, *fixture.Disk) error{
-		"Close": func(_ context.Context, c *distlock.Cluster, _ *fixture.Disk) error { return c.Close() },
-		"Leave": func(ctx context.Context, c *distlock.Cluster, _ *fixture.Disk) error { return c.Leave(ctx) },
-		"failure": func(ctx context.Context, c *distlock.Cluster, d *fixture.Disk) error {
+	for how, stop := range map[string]func(context.Context, *distlock.Cluster, *testhook.Disk) error{
+		"Close": func(_ context.Context, c *distlock.Cluster, _ *testhook.Disk) error { return c.Close() },
+		"Leave": func(ctx context.Context, c *distlock.Cluster, _ *testhook.Disk) error { return c.Leave(ctx) },
+		"failure": func(ctx context.Context, c *distlock.Cluster, d *testhook.Disk) error {
 			d.FailFrom(1)
 			lockUntilItStops(ctx, c)
 			return nil
 		},
 	} {
 		runVirtual(t, how, func(t *testing.T) {
-			d := &fixture.Disk{}
+			d := &testhook.Disk{}
 			ctx, c := alone(t, d.Under(testhook.Machine()))
 			l := mustLock(t, ctx, c, "k")
 			under := l.Context(ctx)

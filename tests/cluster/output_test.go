@@ -47,9 +47,9 @@ func quietChild() error {
 	if err := loseLock(&t, ctx); err != nil {
 		return err
 	}
-	disks := make([]*fixture.Disk, 3)
+	disks := make([]*testhook.Disk, 3)
 	ms := newMembersIn(&t, 3, func(i int) testhook.Environment {
-		disks[i] = &fixture.Disk{}
+		disks[i] = &testhook.Disk{}
 		return disks[i].Under(testhook.Machine())
 	}, func(i int, c *distlock.Config) {
 		c.Logger, c.SessionTTL, c.DataDir = nil, 2*fixture.MinSessionTTL, filepath.Join(dir, fmt.Sprint(i))

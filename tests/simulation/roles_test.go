@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
@@ -286,9 +285,9 @@ func TestVirtualALeaderThatMayNotVoteStepsAside(t *testing.T) {
 // can name the cause.
 func TestVirtualReadyzNamesAHangingDisk(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
-		disks := map[*world.Member]*fixture.Disk{}
+		disks := map[*world.Member]*testhook.Disk{}
 		w.Add(3, func(m *world.Member) {
-			disks[m] = &fixture.Disk{}
+			disks[m] = &testhook.Disk{}
 			m.Hooks = disks[m].Under(testhook.Environment{}).Hooks
 		})
 		w.StartVoters(3)

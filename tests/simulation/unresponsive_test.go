@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
-	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/wire"
@@ -34,22 +33,22 @@ func answersNoCalls(w *world.World, silent ...*world.Member) {
 func TestLongAnUnresponsiveStandbyIsPassedOver(t *testing.T) {
 	world.OnlyInLongTier(t)
 	t.Parallel()
-	for name, fault := range map[string]func(*world.Member, *fixture.Disk) (end func()){
-		"answers no calls": func(m *world.Member, _ *fixture.Disk) func() {
+	for name, fault := range map[string]func(*world.Member, *testhook.Disk) (end func()){
+		"answers no calls": func(m *world.Member, _ *testhook.Disk) func() {
 			answersNoCalls(m.World, m)
 			return func() { m.World.Net.Tap(nil) }
 		},
-		"is paused": func(m *world.Member, _ *fixture.Disk) func() {
+		"is paused": func(m *world.Member, _ *testhook.Disk) func() {
 			m.Pause()
 			return m.Thaw
 		},
-		"has a disk that hangs": func(m *world.Member, d *fixture.Disk) func() { return d.Hang(m.World.T) },
+		"has a disk that hangs": func(m *world.Member, d *testhook.Disk) func() { return d.Hang(m.World.T) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			world.Run(t, 1, func(w *world.World) {
-				disks := map[*world.Member]*fixture.Disk{}
+				disks := map[*world.Member]*testhook.Disk{}
 				w.Add(5, func(m *world.Member) {
-					disks[m] = &fixture.Disk{}
+					disks[m] = &testhook.Disk{}
 					m.Hooks = disks[m].Under(testhook.Environment{}).Hooks
 				})
 				w.Start()

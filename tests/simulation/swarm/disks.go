@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/replica/store"
 	"github.com/godistlock/distlock/raftfsm"
 	"github.com/godistlock/distlock/tests/simulation/world"
@@ -124,7 +124,7 @@ func (l *swarmLog) write(op func() error) error {
 	}
 	switch {
 	case l.process.Stopped():
-		return fixture.ErrDisk
+		return testhook.ErrDisk
 	case d.fails.Load() == 0:
 		return op()
 	}
@@ -132,7 +132,7 @@ func (l *swarmLog) write(op func() error) error {
 	if rand.N(2) == 0 { // the write succeeds, but the sync fails
 		_ = op()
 	}
-	return fixture.ErrDisk
+	return testhook.ErrDisk
 }
 
 func (l *swarmLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }

@@ -3,7 +3,7 @@ package world
 import (
 	"github.com/hashicorp/raft"
 
-	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/replica/store"
 )
 
@@ -18,7 +18,7 @@ func (l mortalLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.
 
 func (l mortalLog) StoreLogs(entries []*raft.Log) error {
 	if l.process.Stopped() {
-		return fixture.ErrDisk
+		return testhook.ErrDisk
 	}
 	return l.Store.StoreLogs(entries)
 }
