@@ -113,7 +113,8 @@ func (s *service) terminate(t *testing.T) {
 
 func TestServesAndStops(t *testing.T) {
 	t.Parallel()
-	s := start(t, "127.0.0.1:0", "SHOP_ADMIN_PASSWORD=pw", "DISTLOCK_SESSION_TTL=1m") // outlasts a stall
+	const ttl = "DISTLOCK_SESSION_TTL=1m" // outlasts a stall
+	s := start(t, "127.0.0.1:0", "SHOP_ADMIN_PASSWORD=pw", ttl)
 	s.awaitAnswer(t, "GET", s.admin+"/readyz", 200, "")
 	s.awaitAnswer(t, "POST", s.shop+"/order", 200, "sold under fence")
 	s.awaitAnswer(t, "GET", s.shop+"/status", 404, "")
