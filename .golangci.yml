@@ -3,7 +3,7 @@ version: "2"
 
 run:
   timeout: 40m
-  build-tags: [long, nodetest]
+  build-tags: [long, slowbuild]
   modules-download-mode: readonly
 
 formatters:

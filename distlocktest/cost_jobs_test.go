@@ -10,11 +10,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/sim/virtualtime"
 )
 
 // jobFleet is a cluster in which each process runs the same jobs. It has a witness, because each
@@ -135,7 +135,7 @@ func (f *jobFleet) get(process int, path string) {
 }
 
 func TestIdleJobsCostLessThanTheirCluster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		f := newJobFleet(t, 5)
 		without := f.idleMinute()
 		f.startDaily(200)
@@ -148,7 +148,7 @@ func TestIdleJobsCostLessThanTheirCluster(t *testing.T) {
 
 // The ten minutes include the updates of the jobs' timers, and a renewal of each subscription.
 func TestIdleJobsThatStartedApartShareTheirUpkeep(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		f := newJobFleet(t, 2)
 		without := f.idleMinute()
 		f.startDailyWithin(200, 20*time.Second)
@@ -161,7 +161,7 @@ func TestIdleJobsThatStartedApartShareTheirUpkeep(t *testing.T) {
 
 func TestScrapeAllocatesTheSameInALargerFleet(t *testing.T) {
 	scrape := func(processes int) (cost float64) {
-		synctest.Test(t, func(t *testing.T) {
+		virtualtime.Test(t, func(t *testing.T) {
 			f := newJobFleet(t, processes)
 			f.startDaily(50)
 			leader := f.Leader()
@@ -176,7 +176,7 @@ func TestScrapeAllocatesTheSameInALargerFleet(t *testing.T) {
 
 // The calls exceed the bounds of Watch, both in a process and in the cluster.
 func TestManyShardedJobsRun(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
 		const jobs = 260
 		f := newJobFleet(t, 4)
 		f.startShards(jobs, 1)

@@ -1,4 +1,4 @@
-//go:build nodetest
+//go:build slowbuild
 
 package peers_test
 

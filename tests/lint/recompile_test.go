@@ -34,7 +34,7 @@ func TestShortTierRecompilesFewPackages(t *testing.T) {
 	slices.Sort(allowed)
 	slices.Sort(found)
 	if !slices.Equal(found, allowed) {
-		t.Errorf("Go recompiles\n%s\nwant only\n%s\nMove the tests that cause this to a directory under tests, or see package nodetest.",
+		t.Errorf("Go recompiles\n%s\nwant only\n%s\nMove the tests that cause this to a directory under tests, or give them the slowbuild tag.",
 			strings.Join(found, "\n"), strings.Join(allowed, "\n"))
 	}
 }

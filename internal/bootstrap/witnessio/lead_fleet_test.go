@@ -1,4 +1,4 @@
-//go:build nodetest
+//go:build slowbuild
 
 package witnessio_test
 

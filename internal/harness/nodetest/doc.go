@@ -3,9 +3,7 @@
 //
 // Such a test uses its component's internals, so Go recompiles every package between that component
 // and package node for it. That takes much longer than the tests do. Their files, which are named
-// *fleet_test.go, therefore need a build tag, as does this package:
+// *fleet_test.go, therefore need the slowbuild tag, as does this package:
 //
-//	go test -tags nodetest ./internal/replica
-//
-// ".ci/run nodetest" runs them all, and is one of the steps that every change must pass.
+//	go test -tags slowbuild ./internal/replica
 package nodetest

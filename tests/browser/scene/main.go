@@ -1,3 +1,5 @@
+//go:build long || slowbuild
+
 // Scene serves the dashboard for the browser tests, at /healthy/, /stuck/ and so on. It prints its
 // address once all scenes are running, and exits when its standard input closes. With the argument
 // "readme" it serves the README's scenes instead.

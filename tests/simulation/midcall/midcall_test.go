@@ -1,3 +1,5 @@
+//go:build long || slowbuild
+
 package midcall_test
 
 import (

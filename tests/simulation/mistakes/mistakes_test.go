@@ -1,3 +1,5 @@
+//go:build long || slowbuild
+
 package mistakes_test
 
 import (

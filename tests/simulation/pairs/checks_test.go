@@ -1,3 +1,5 @@
+//go:build long || slowbuild
+
 package pairs_test
 
 import (

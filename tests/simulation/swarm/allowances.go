@@ -1,3 +1,5 @@
+//go:build long || slowbuild
+
 package swarm
 
 // An allowance is a reason for a checker to tolerate something that would otherwise fail the run. A

@@ -1,3 +1,5 @@
+//go:build long || slowbuild
+
 package swarm
 
 import (

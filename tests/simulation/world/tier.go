@@ -57,8 +57,12 @@ func seedsOfTier(t *testing.T, n int) []uint64 {
 // commandFor returns the shell command that runs only t, in this tier and with this seed.
 func commandFor(t testing.TB, seed uint64) string {
 	command := testseed.Command(t, seed, packageDir())
-	if longTier && !testseed.Long(t) { // TestLong commands already include the tag
+	switch {
+	case testseed.Long(t): // the command already includes the tag
+	case longTier:
 		command += " -tags long"
+	default:
+		command += " -tags slowbuild" // the packages below tests/simulation need it
 	}
 	return command
 }
