@@ -47,7 +47,9 @@ func TestAPartialListFromDiscoverIsReported(t *testing.T) {
 					}
 				})
 				broken.Store(true)
-				time.Sleep(2 * time.Minute)
+				// An ordinary failure is logged by the first lookup that comes a minute after a failed one.
+				const lookupGap = 45 * time.Second // at most
+				time.Sleep(lookupGap + time.Minute + lookupGap)
 				for text, want := range map[string]bool{"start a second cluster": c.risky, "unaffected": !c.risky} {
 					if got := strings.Contains(log.String(), text); got != want {
 						t.Errorf("the log contains %q: got %t, want %t", text, got, want)
