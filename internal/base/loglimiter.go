@@ -13,6 +13,9 @@ const (
 	lastRepeat  = 10 * time.Minute // at this interval, a long outage logs six lines per hour
 )
 
+// eventRepeat is the interval at which a LogLimiter lets the message for an event repeat.
+const eventRepeat = time.Minute
+
 const (
 	maxConditions = 64 // how many conditions a LogLimiter tracks
 	// activeFor is how long after its last occurrence a condition keeps its place in a full
@@ -42,6 +45,16 @@ func (r *LogLimiter) Allow(now time.Time, key ...string) bool {
 	defer r.mu.Unlock()
 	c := r.trackLocked(now, strings.Join(key, " "))
 	return c != nil && c.allow(now)
+}
+
+// AllowEvent is like Allow, for a message that reports a separate event each time, such as a
+// possible overlap of two holders. An earlier message doesn't describe it, so the interval doesn't
+// grow: each key can be logged once a minute.
+func (r *LogLimiter) AllowEvent(now time.Time, key ...string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	c := r.trackLocked(now, strings.Join(key, " "))
+	return c != nil && c.allowEvent(now)
 }
 
 // trackLocked returns the condition with the given key, or nil if there is no room for it.
@@ -82,6 +95,16 @@ func (c *condition) allow(now time.Time) bool {
 		c.wait = firstRepeat
 	} else {
 		c.wait = min(2*c.wait, lastRepeat)
+	}
+	c.logged = now
+	return true
+}
+
+// allowEvent is like allow, with a fixed interval.
+func (c *condition) allowEvent(now time.Time) bool {
+	c.occurred = now
+	if now.Sub(c.logged) < eventRepeat {
+		return false
 	}
 	c.logged = now
 	return true

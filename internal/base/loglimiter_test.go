@@ -84,3 +84,17 @@ func TestManyKeysDoNotFloodTheLog(t *testing.T) {
 		t.Errorf("two minutes later: %d keys, want only the new one", len(r.conditions))
 	}
 }
+
+func TestEventsDoNotBackOff(t *testing.T) {
+	var r LogLimiter
+	start := time.Unix(1e9, 0)
+	for minute := range 60 {
+		now := start.Add(time.Duration(minute) * time.Minute)
+		if !r.AllowEvent(now, "report") {
+			t.Errorf("the event of minute %d is dropped, want it logged", minute)
+		}
+		if r.AllowEvent(now.Add(59*time.Second), "report") {
+			t.Errorf("a second event in minute %d is logged, want it dropped", minute)
+		}
+	}
+}

@@ -49,7 +49,7 @@ func (m *Manager) reportOverrunLocked(g *Grant) {
 	if g.isTallied() && !g.extras.overtaken { // NoteError already counted overtaken grants as failed
 		m.tally.calls.Expired++
 	}
-	if m.overrunLog.Allow(time.Now(), g.key) {
+	if m.overrunLog.AllowEvent(time.Now(), g.key) {
 		m.cfg.Logger.Warn("lock expired: its holder was still working and may overlap with the next one; "+
 			"check any data written without a fencing token, and raise the TTL or Detached expiry",
 			"key", loggedKeysLocked([]*Grant{g}), "fence", g.fence)

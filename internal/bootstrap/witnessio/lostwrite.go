@@ -46,7 +46,7 @@ func (w *Witness) storeBeat(c *call, beat uint64) (errorDue bool) {
 		// like another loss until they had caught up.
 		l.ackedBeat = 0
 		l.noticedAt = time.Now()
-		return l.repeats.Allow(l.noticedAt)
+		return l.repeats.AllowEvent(l.noticedAt)
 	}
 	return false
 }
