@@ -26,19 +26,16 @@ type Fence uint64
 type grantKey struct{}
 
 type contextGrant struct {
-	fence Fence
-	lock  *Lock
-	ctx   context.Context // cancelled when lock is released or lost
+	fence  Fence
+	lock   *Lock
+	ctx    context.Context // cancelled when lock is released or lost
+	parent context.Context // the context from which ctx was derived
 }
 
-// withLock returns a context that carries l and its fencing token. It doesn't arrange for the
-// context to be cancelled when l is released.
-func withLock(parent context.Context, l *Lock) context.Context {
-	return withGrant(parent, l.Fence(), l)
-}
-
-func withGrant(parent context.Context, fence Fence, lock *Lock) context.Context {
-	return context.WithValue(parent, grantKey{}, contextGrant{fence, lock, parent})
+// withLock returns a context that carries l and its fencing token. held must be a child of parent
+// that is cancelled when l is released.
+func withLock(parent, held context.Context, l *Lock) context.Context {
+	return context.WithValue(held, grantKey{}, contextGrant{fence: l.Fence(), lock: l, ctx: held, parent: parent})
 }
 
 // LockFrom returns the innermost lock attached to ctx by Do or Lock.Context, or nil if there is

@@ -117,7 +117,7 @@ func TestFenceTravelsByHTTP2(t *testing.T) {
 		given []string // in the header
 		code  int
 	}{{8, nil, 204}, {7, nil, 412}, {0, nil, 428}, {9, []string{"8"}, 204}, {9, []string{"8", "9"}, 400}, {9, []string{}, 428}} {
-		r, err := http.NewRequestWithContext(withGrant(t.Context(), c.fence, nil), http.MethodPost, s.URL+"/a", nil)
+		r, err := http.NewRequestWithContext(withGrant(t.Context(), c.fence), http.MethodPost, s.URL+"/a", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -154,7 +154,7 @@ func TestFenceFollowsARedirect(t *testing.T) {
 	defer here.Close()
 	client := &http.Client{Transport: FenceTransport{Base: &http.Transport{}}}
 	defer client.CloseIdleConnections()
-	r, err := http.NewRequestWithContext(withGrant(t.Context(), 33, nil), http.MethodPost, here.URL, strings.NewReader("one"))
+	r, err := http.NewRequestWithContext(withGrant(t.Context(), 33), http.MethodPost, here.URL, strings.NewReader("one"))
 	if err != nil {
 		t.Fatal(err)
 	}

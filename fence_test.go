@@ -17,8 +17,8 @@ func TestFenceFrom(t *testing.T) {
 	if LockFrom(t.Context()) != nil {
 		t.Error("a context without a lock has an owner")
 	}
-	outer := withGrant(t.Context(), 7, nil)
-	inner, cancel := context.WithCancel(withGrant(outer, 8, nil))
+	outer := withGrant(t.Context(), 7)
+	inner, cancel := context.WithCancel(withGrant(outer, 8))
 	defer cancel()
 	if f, ok := FenceFrom(outer); !ok || f != 7 {
 		t.Errorf("fence %d, %v; want 7", f, ok)
@@ -26,9 +26,14 @@ func TestFenceFrom(t *testing.T) {
 	if f, ok := FenceFrom(inner); !ok || f != 8 {
 		t.Errorf("fence %d, %v; want the innermost, 8", f, ok)
 	}
-	if f, ok := FenceFrom(withGrant(outer, 0, nil)); ok {
+	if f, ok := FenceFrom(withGrant(outer, 0)); ok {
 		t.Errorf("fence %d of a lock that has none", f)
 	}
+}
+
+// withGrant returns a context that carries a fencing token.
+func withGrant(parent context.Context, fence Fence) context.Context {
+	return context.WithValue(parent, grantKey{}, contextGrant{fence: fence})
 }
 
 // mapStore stores fences in a map. Raise fails if broken is set, and stores nothing if lies is set.
@@ -152,7 +157,7 @@ func TestFenceTransport(t *testing.T) {
 		}
 		return sent.Header[FenceHeader]
 	}
-	in := withGrant(t.Context(), 1795400835142333, nil)
+	in := withGrant(t.Context(), 1795400835142333)
 	for name, c := range map[string]struct {
 		ctx    context.Context
 		header http.Header

@@ -91,10 +91,14 @@ func (l *Lock) Err() error { return l.granted().Err() }
 // holder acquires the key. The cause is l.Err(), or ErrLeaving if Leave is about to release l.
 // Locks acquired with this context are nested (see Cluster.Lock), and FenceFrom returns l's token.
 //
+// A call that ends l, such as Unlock, Release, Revoke, ForceUnlock or Adopt, accepts this context
+// or one derived from it, and ignores the cancellation that it causes. Deadlines and the
+// cancellation of parent still apply.
+//
 // Context starts no goroutine, but retains memory until cancellation. The methods of parent must
 // not call into this package.
 func (l *Lock) Context(parent context.Context) context.Context {
-	return withLock(l.granted().Context(parent), l)
+	return withLock(parent, l.granted().Context(parent), l)
 }
 
 // Unlock closes Done, releases the lock, and blocks until the release is committed, unless
@@ -109,7 +113,12 @@ func (l *Lock) Context(parent context.Context) context.Context {
 // case Unlock releases it unless another process has adopted it. While the process is connected,
 // Unlock waits up to two seconds for that release, so that the program can exit on the error
 // without leaving the key locked. Otherwise the release continues in the background.
-func (l *Lock) Unlock(ctx context.Context) error { return l.granted().Release(ctx) }
+func (l *Lock) Unlock(ctx context.Context) error {
+	grant := l.granted()
+	ctx, stop := l.cluster.outlastLock(ctx, func(held *Lock) bool { return held == l })
+	defer stop()
+	return grant.Release(ctx)
+}
 
 // Extend resets the lock's expiry to ttl from now, even if it had no TTL. ttl must be positive and
 // at most 30 days. If the lock was lost, the error matches both ErrNotHeld and the result of Err.
@@ -419,5 +428,5 @@ func (c *Cluster) Do(ctx context.Context, key string, fn func(ctx context.Contex
 			err = errors.Join(err, lost)
 		}
 	}()
-	return fn(withLock(l.grant.WorkContext(ctx), l), l.Fence())
+	return fn(withLock(ctx, l.grant.WorkContext(ctx), l), l.Fence())
 }

@@ -1,0 +1,157 @@
+package distlock_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/distlocktest"
+)
+
+// endingCalls has the calls that cancel the context of the lock that they are given.
+var endingCalls = map[string]func(context.Context, *distlock.Cluster, *distlock.Lock) error{
+	"Unlock": func(ctx context.Context, _ *distlock.Cluster, l *distlock.Lock) error { return l.Unlock(ctx) },
+	"Release": func(ctx context.Context, c *distlock.Cluster, l *distlock.Lock) error {
+		return c.Release(ctx, l.Handle())
+	},
+	"Revoke": func(ctx context.Context, c *distlock.Cluster, l *distlock.Lock) error {
+		return c.Revoke(ctx, l.Key(), l.Fence())
+	},
+	"ForceUnlock": func(ctx context.Context, c *distlock.Cluster, l *distlock.Lock) error {
+		return c.ForceUnlock(ctx, l.Key())
+	},
+	"Adopt": func(ctx context.Context, c *distlock.Cluster, l *distlock.Lock) error {
+		adopted, err := c.Adopt(ctx, l.Handle())
+		if err != nil {
+			return err
+		}
+		return adopted.Unlock(context.WithoutCancel(ctx))
+	},
+}
+
+func acquire(t *testing.T, ctx context.Context, c distlock.Locker, key string) *distlock.Lock {
+	t.Helper()
+	l, err := c.TryLock(ctx, key)
+	if err != nil {
+		t.Fatalf("TryLock(%q) = %v, want nil", key, err)
+	}
+	return l
+}
+
+func TestACallAcceptsTheContextOfTheLockThatItEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := distlocktest.New(t, 3)
+		c, other := all.Member((all.Leader()+1)%3), all.Member(all.Leader())
+		for name, call := range endingCalls {
+			for shape, derive := range map[string]func(*distlock.Lock) context.Context{
+				"its context":       func(l *distlock.Lock) context.Context { return l.Context(t.Context()) },
+				"its context twice": func(l *distlock.Lock) context.Context { return l.Context(l.Context(t.Context())) },
+				"a derived context": func(l *distlock.Lock) context.Context {
+					ctx, cancel := context.WithTimeout(l.Context(t.Context()), time.Minute)
+					t.Cleanup(cancel)
+					return ctx
+				},
+				"a nested lock's context": func(l *distlock.Lock) context.Context {
+					ctx := l.Context(t.Context())
+					return acquire(t, ctx, c, "inner of "+l.Key()).Context(ctx)
+				},
+			} {
+				key := name + " with " + shape
+				l := acquire(t, t.Context(), c, key)
+				if err := call(derive(l), c, l); err != nil {
+					t.Errorf("%s: got %v, want nil", key, err)
+				}
+				acquire(t, t.Context(), other, key) // the call has waited for the release
+			}
+		}
+	})
+}
+
+func TestNestedLocksUnlockWithTheInnermostContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locker := distlocktest.NewLocker(t)
+		outer := acquire(t, t.Context(), locker, "outer")
+		ctx := outer.Context(t.Context())
+		inner := acquire(t, ctx, locker, "inner")
+		ctx = inner.Context(ctx)
+		if err := errors.Join(inner.Unlock(ctx), outer.Unlock(ctx), outer.Unlock(ctx)); err != nil {
+			t.Errorf("got %v, want nil", err)
+		}
+	})
+}
+
+// The caller is partitioned, so only its context can end the call within a second.
+func TestACallWithItsLocksContextStillGivesUp(t *testing.T) {
+	type shape struct {
+		derive func(l *distlock.Lock) (context.Context, context.CancelFunc)
+		want   error
+	}
+	background := context.Background()
+	shapes := map[string]shape{
+		"the parent is cancelled": {func(l *distlock.Lock) (context.Context, context.CancelFunc) {
+			parent, cancel := context.WithCancel(background)
+			time.AfterFunc(time.Second, cancel)
+			return l.Context(parent), cancel
+		}, context.Canceled},
+		"the parent times out": {func(l *distlock.Lock) (context.Context, context.CancelFunc) {
+			parent, cancel := context.WithTimeout(background, time.Second)
+			return l.Context(parent), cancel
+		}, context.DeadlineExceeded},
+		"a derived context times out": {func(l *distlock.Lock) (context.Context, context.CancelFunc) {
+			return context.WithTimeout(l.Context(background), time.Second)
+		}, context.DeadlineExceeded},
+		"the context outlives a cancelled parent": {func(l *distlock.Lock) (context.Context, context.CancelFunc) {
+			parent, cancel := context.WithCancel(background)
+			cancel()
+			return context.WithTimeout(context.WithoutCancel(l.Context(parent)), time.Second)
+		}, context.DeadlineExceeded},
+	}
+	synctest.Test(t, func(t *testing.T) {
+		all := distlocktest.New(t, 2, func(i int, cfg *distlock.Config) { cfg.NoVote, cfg.Expect = i == 1, 1 })
+		c := all.Member(1)
+		try := func(name, what string, s shape) {
+			l := acquire(t, t.Context(), c, name+" when "+what)
+			ctx, cancel := s.derive(l)
+			defer cancel()
+			all.Cut(1)
+			began := time.Now()
+			err := endingCalls[name](ctx, c, l)
+			if took := time.Since(began); !errors.Is(err, s.want) || took != time.Second {
+				t.Errorf("%s: got %v after %v, want %v after 1s", l.Key(), err, took, s.want)
+			}
+			all.Heal()
+			time.Sleep(2 * time.Second)
+		}
+		for name := range endingCalls {
+			for what, s := range shapes {
+				try(name, what, s)
+			}
+		}
+		// Until the leader responds, this call hasn't cancelled anything.
+		try("Revoke", "a derived context is cancelled", shape{func(l *distlock.Lock) (context.Context, context.CancelFunc) {
+			ctx, cancel := context.WithCancel(l.Context(background))
+			time.AfterFunc(time.Second, cancel)
+			return ctx, cancel
+		}, context.Canceled})
+	})
+}
+
+func TestForceUnlockWithAnOldLocksContextSparesTheNextHolder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := distlocktest.New(t, 1).Member(0)
+		old := acquire(t, t.Context(), c, "sku-42")
+		ctx := old.Context(t.Context())
+		if err := old.Unlock(ctx); err != nil {
+			t.Fatal(err)
+		}
+		next := acquire(t, t.Context(), c, "sku-42")
+		err := c.ForceUnlock(ctx, "sku-42")
+		time.Sleep(time.Second)
+		if !errors.Is(err, context.Canceled) || next.Err() != nil {
+			t.Errorf("ForceUnlock() = %v, and the next lock has the error %v; want Canceled and nil", err, next.Err())
+		}
+	})
+}
