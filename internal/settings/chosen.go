@@ -2,7 +2,9 @@ package settings
 
 import (
 	"context"
+	"errors"
 	"net/netip"
+	"slices"
 
 	"github.com/godistlock/distlock/internal/transport/discovery"
 )
@@ -11,6 +13,10 @@ import (
 // because of DHCP. This file lists those addresses, and how a restart would choose each again. An
 // IP address that the user gave isn't among them: a restart would use it again, and behind NAT it
 // isn't on the machine anyway. Nor is a name in Advertise, which the peers resolve.
+
+// errPassedOver means that the peers' network, such as a VPN, is down, and the default route has
+// taken its place. A restart would advertise the wrong network, even after the right one is back.
+var errPassedOver = errors.New("the machine already had this address when another one was chosen")
 
 // ChosenAddrs returns the non-loopback addresses that were chosen on m. Call it after AwaitAddress.
 func (s *Settings) ChosenAddrs(m discovery.Machine) (all []discovery.ChosenAddr) {
@@ -32,10 +38,18 @@ func (s *Settings) ChosenAddrs(m discovery.Machine) (all []discovery.ChosenAddr)
 	case network.IsValid():
 		add(bound, func(context.Context, discovery.Listing) (netip.Addr, error) { return m.AddrIn(network) })
 	case bound.IsUnspecified():
+		if !s.ip.IsValid() { // Advertise names the address
+			break
+		}
 		// Without PeerHints.NetworkUp, only the source of a route to the peers or of the default route
 		// counts. Otherwise a network outage would look like a move to a container bridge's address.
+		passedOver, _ := m.Interfaces() // after an error, any address counts as new
 		add(s.ip, func(_ context.Context, peers discovery.Listing) (netip.Addr, error) {
-			return m.AddrToward(bound, discovery.PeerHints{Listing: peers})
+			ip, err := m.AddrToward(bound, discovery.PeerHints{Listing: peers})
+			if slices.ContainsFunc(passedOver, func(old netip.Addr) bool { return old.Unmap() == ip.WithZone("") }) {
+				return netip.Addr{}, errPassedOver
+			}
+			return ip, err
 		})
 	case notIP != nil:
 		add(bound, func(ctx context.Context, _ discovery.Listing) (netip.Addr, error) { return m.BindAddr(ctx, host) })

@@ -55,6 +55,7 @@ func TestOnlyAMissingChosenAddressHasAReplacement(t *testing.T) {
 		"a block in Advertise":       {":7950", "10.0.0.0/8:7950", "", before, after, "10.0.0.8"},
 		"a block in Bind behind NAT": {"10.0.0.0/8:7950", "192.0.2.9:7950", "", before, after, "10.0.0.8"},
 		"a name in Bind":             {"vm.internal:7950", "", "", before, after, "10.0.0.8"},
+		"a VPN with a new address":   {":7950", "", "10.0.0.2:7950", "10.0.0.7/24 192.168.0.7/0", "10.0.0.8/24 192.168.0.7/0", "10.0.0.8"},
 		"an expired IPv6 address":    {":7950", "", "[fd77::2]:7950", "fd77::7/64", "fd77::8/64", "fd77::8"},
 
 		"no change":                   {":7950", "", "", before, before, ""},
@@ -70,6 +71,7 @@ func TestOnlyAMissingChosenAddressHasAReplacement(t *testing.T) {
 		"only a bridge without Peers": {":7950", "", "", before, bridge, ""},
 		"only a link-local address":   {":7950", "", "10.0.0.2:7950", before, "169.254.3.4/0", ""},
 		"only another network":        {"10.0.0.0/8:7950", "", "", before, "192.168.0.7/0", ""},
+		"a VPN is down":               {":7950", "", "10.0.0.2:7950", "10.0.0.7/24 192.168.0.7/0", "192.168.0.7/0", ""},
 		"unknown interfaces":          {":7950", "", "", before, "unknown", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -86,9 +88,11 @@ func TestOnlyAMissingChosenAddressHasAReplacement(t *testing.T) {
 			}
 			s.SetPort(7950)
 
+			all := s.ChosenAddrs(m)
+
 			networks = c.after
 			got := ""
-			for _, chosen := range s.ChosenAddrs(m) {
+			for _, chosen := range all {
 				if _, replacement := chosen.Check(t.Context(), peers); replacement.IsValid() {
 					got += replacement.String()
 				}

@@ -50,7 +50,7 @@ func TestOwnNameIsAwaited(t *testing.T) {
 }
 
 func TestTheWaitForAMistypedOwnNameEnds(t *testing.T) {
-	for timeout, want := range map[time.Duration]time.Duration{time.Hour: maxAddressWait, 2 * time.Second: 2 * time.Second} {
+	for timeout, want := range map[time.Duration]time.Duration{time.Hour: 45 * time.Second, 2 * time.Second: 2 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()

@@ -17,6 +17,9 @@ import (
 const (
 	// maxAddressWait is how long Start waits for an address. Config.Advertise documents this value.
 	maxAddressWait = 30 * time.Second
+	// maxNameWait is how long Start waits for the name in Advertise. It outlasts the 30 s for which
+	// CoreDNS caches a miss. Config.Advertise documents this value.
+	maxNameWait = 45 * time.Second
 	// guessAddressAfter is how long a process waits for the network to come up before it advertises
 	// its best guess. It allows for one DHCP retry.
 	guessAddressAfter = 10 * time.Second
@@ -35,15 +38,18 @@ type Search struct {
 // AwaitAddress replaces a wildcard in s.ip with the address at which peers can reach this machine.
 // It waits until the machine has such an address or ctx is done. The wait is limited to JoinTimeout
 // if the process is joining the cluster, and to maxAddressWait otherwise. It waits in the same way
-// for a host name in Advertise to resolve.
+// for a host name in Advertise to resolve, with maxNameWait as the limit.
 func (s *Settings) AwaitAddress(ctx context.Context, search Search, joining bool) error {
 	name, hasName := s.unresolvedName()
 	if !hasName && !s.ip.IsUnspecified() {
 		return nil
 	}
 	limit := maxAddressWait
-	if joining {
+	switch {
+	case joining:
 		limit = s.JoinTimeout
+	case hasName:
+		limit = maxNameWait
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
