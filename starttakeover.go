@@ -1,0 +1,86 @@
+package distlock
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
+)
+
+// A process only takes over from a cluster whose witness record it has watched for a whole timeout.
+// If its start deadline is shorter, it exits first, and so does every replacement. This file keeps
+// Join out of that crash loop, and explains the loop to callers that have to wait.
+
+// pendingTakeover returns when this process will take over, and when it will then grant locks. ok
+// is false unless the recorded cluster's heartbeats have stopped and this process has seen none. A
+// process that has seen one can't reach a running cluster, perhaps because of a wrong secret or a
+// blocked port, and must fail to start.
+func (c *Cluster) pendingTakeover() (at, grantsAt time.Time, ok bool) {
+	if !c.node.Witness.IsConfigured() {
+		return at, grantsAt, false
+	}
+	facts := c.node.Witness.Facts()
+	if facts.WaitReason() != witness.ForOwnTakeover || facts.SeesForeignCluster() {
+		return at, grantsAt, false
+	}
+	at, _ = facts.TakeoverAt()
+	return at, at.Add(facts.Seen.SessionTTL), true
+}
+
+// takeoverOutlastsJoin waits for the first session, and reports whether Join should return without
+// one. ctx is Join's context, and limited adds the current JoinTimeout to it.
+//
+// It decides late, so that a leader that can be reached has been reached, but leaves a fifth of the
+// time, because the caller may enforce the same deadline and have more to start.
+func (c *Cluster) takeoverOutlastsJoin(ctx, limited context.Context) bool {
+	deadline, _ := limited.Deadline()
+	most, cancel := context.WithTimeout(limited, time.Until(deadline)/5*4)
+	defer cancel()
+	defer c.spawner.AfterDone(c.leaving, cancel)()
+	if err := c.sessions.AwaitFirstSession(most); !errors.Is(err, context.DeadlineExceeded) {
+		return false
+	}
+	deadline = c.opened.Add(c.joinTimeout()) // the default may have grown
+	if own, ok := ctx.Deadline(); ok && own.Before(deadline) {
+		deadline = own
+	}
+	at, grantsAt, ok := c.pendingTakeover()
+	if !ok || !at.After(deadline) {
+		return false
+	}
+	c.settings.Logger.Warn("Join returns before this process has joined: the previous cluster has stopped, and the takeover comes after the deadline; "+
+		"lock calls will wait for it, so keep this process running", "wait", time.Until(grantsAt).Round(time.Second))
+	return true
+}
+
+// joinFails reports whether Join returns a permanent error to its caller, in which case there is no
+// need to log it. It blocks until Join has either returned early or begun to stop the Cluster.
+func (c *Cluster) joinFails() bool {
+	select {
+	case <-c.returnedEarly:
+		return false
+	case <-c.leaving.Done():
+		return true
+	}
+}
+
+// explainTakeover returns err, the result of waiting for the first session. If the wait timed out
+// before a takeover, it warns, and adds how long to allow.
+func (c *Cluster) explainTakeover(err error) error {
+	if !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	_, grantsAt, ok := c.pendingTakeover()
+	if !ok {
+		return err
+	}
+	// Forming the cluster and opening a session take a moment, so round up generously.
+	allow := (grantsAt.Sub(c.opened) + 10*time.Second).Truncate(5 * time.Second)
+	if c.shortWaitLog.Allow(time.Now()) {
+		c.settings.Logger.Warn("the start deadline is too short for a takeover: exiting restarts the wait, so keep this process running or allow more time",
+			"allow", allow)
+	}
+	return fmt.Errorf("%w; exiting restarts this wait, so allow %s for starting", err, allow)
+}
