@@ -90,12 +90,13 @@ type Config struct {
 	// Specify the private network explicitly if a public one can come up first. Otherwise the route to
 	// the peers uses the public network, and the process advertises its public address.
 	//
-	// A host name must resolve on this machine too. Start and Join wait for it as they do for a route.
-	// While lookups are slow or failing, peers dial the IP address that it resolved to then.
+	// A host name must resolve on this machine too. Start waits up to 45s for that, and Join up to
+	// JoinTimeout. While lookups are slow or failing, peers dial the IP address it resolved to then.
 	//
 	// An address is chosen only once, whether for a wildcard, a CIDR block or a name in Bind. If it
 	// disappears from the machine and a restart would choose another, the process warns. Once the
-	// address has been missing for a minute, /livez fails.
+	// address has been missing for a minute, /livez fails. For a wildcard, that takes an address that
+	// the machine didn't have at startup, so that a VPN outage doesn't move it to the wrong network.
 	Advertise string
 	// Peers lists the seed addresses used to find the other processes. The list may differ between
 	// processes, and may include this process and ones that aren't running. Processes listed by Peers
@@ -249,11 +250,15 @@ type Config struct {
 	// To renew without a restart, set GetCertificate and GetClientCertificate instead of Certificates.
 	// They are called for every stream, and the latter is also polled every 15 seconds.
 	//
-	// RootCAs and ClientCAs are read only once, so a renewed CA needs a restart, even if it keeps its
-	// key. A process warns when they stop covering its own certificate, even if its CA has merely
-	// expired, and fails /livez once that has kept its peers out for a minute. Processes whose
-	// certificates change together also restart together, and may lose their locks. To avoid that,
-	// roll out both CAs before the new certificates.
+	// To change CAs without a restart, leave RootCAs and ClientCAs nil, and return them from
+	// GetConfigForClient, as examples/recipes/mountedtls does. It is then called for every stream in
+	// both directions, and polled every 15 seconds. Its ClientHelloInfo is empty outside incoming
+	// handshakes. If it fails or returns no CAs, the peer is rejected.
+	//
+	// Otherwise the CAs are read only once, so a renewed CA needs a restart, even if it keeps its key.
+	// A process warns when they stop covering its own certificate. It fails /livez once it has rejected
+	// peers with such certificates for a minute, if they accept its certificate, or if it can't lock
+	// although its Witness works. To avoid that, roll out both CAs before the new certificates.
 	TLS *tls.Config
 	// Insecure allows this process to bind to a non-loopback address without Secret or TLS. It may
 	// differ between processes. Anything that can reach the port can then acquire any lock or stop the

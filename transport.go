@@ -68,6 +68,10 @@ func (t *transport) open(s *settings.Settings, env environment) (err error) {
 		if err := s.Credentials.CheckOwn(self); err != nil {
 			return fmt.Errorf("%w Config.TLS: %w", ErrInvalid, err)
 		}
+		if s.Credentials.HidesGetCertificate() {
+			s.Logger.Warn("Config.TLS.GetCertificate is never called, because Certificates is set: " +
+				"this process will be rejected once that certificate expires; remove Certificates, and also set GetClientCertificate")
+		}
 		if reason := s.Credentials.DropUnfitServerName(self); reason != "" {
 			s.Logger.Warn("Config.TLS.ServerName is ignored: it must appear in every process's certificate; "+
 				"remove it or add a shared name to all certificates; it is not currently keeping other services out",

@@ -225,7 +225,7 @@ groups:
           severity: warning
         annotations:
           summary: 'A certificate on {{ $labels.member }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} expires soon, or has expired.'
-          description: Renew it, and restart the process unless it reloads that certificate. CAs are never reloaded. The log says which one it is. A process with an expired certificate loses its locks and its vote.
+          description: Renew it, and restart the process unless it reloads that certificate. The log says which one it is. A process with an expired certificate loses its locks and its vote.
 
       - alert: DistlockNeedsRestart
         expr: distlock_needs_restart == 1 and present_over_time(distlock_needs_restart[90s])
@@ -233,4 +233,4 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.member }} in {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.group }} needs a restart, because its CAs or its address are out of date.'
-          description: The log says which. Restart the process, unless a supervisor does so when /livez fails. If the CA has a new key, a rolling restart stalls, so see "Changing the CA" in the upgrade guide first.
+          description: The log says which. For an address, restart the process, unless a supervisor does so when /livez fails. For CAs, first see "Changing the CA" in the upgrade guide, because a restart fails with a bad certificate, and a rolling one stalls if the CA has a new key.

@@ -643,7 +643,7 @@ tests:
           - exp_labels: {severity: warning, group: shop, member: shop-1}
             exp_annotations:
               summary: A certificate on shop-1 in shop expires soon, or has expired.
-              description: Renew it, and restart the process unless it reloads that certificate. CAs are never reloaded. The log says which one it is. A process with an expired certificate loses its locks and its vote.
+              description: Renew it, and restart the process unless it reloads that certificate. The log says which one it is. A process with an expired certificate loses its locks and its vote.
 
   - name: A process that needs a restart causes an alert immediately, and only while it runs.
     interval: 30s
@@ -659,7 +659,7 @@ tests:
           - exp_labels: {severity: warning, group: shop, member: shop-1}
             exp_annotations:
               summary: shop-1 in shop needs a restart, because its CAs or its address are out of date.
-              description: The log says which. Restart the process, unless a supervisor does so when /livez fails. If the CA has a new key, a rolling restart stalls, so see "Changing the CA" in the upgrade guide first.
+              description: The log says which. For an address, restart the process, unless a supervisor does so when /livez fails. For CAs, first see "Changing the CA" in the upgrade guide, because a restart fails with a bad certificate, and a rolling one stalls if the CA has a new key.
       - {eval_time: 4m, alertname: DistlockNeedsRestart, exp_alerts: []}
 
   - name: With pushed metrics, leaders that exit in turn are no split brain, and a dead leader does not count.

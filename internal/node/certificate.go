@@ -18,26 +18,27 @@ const certificateCheck = 15 * time.Second
 // watchCertificate keeps n.expiry up to date, and warns before the user's certificates expire, and
 // when its CAs are stale. It returns when the node stops.
 func (n *Node) watchCertificate() {
-	var soon, expired, stale base.LogLimiter
+	var soon, expired, stale, missing base.LogLimiter
 	for {
 		e := n.Config.Credentials.OwnExpiry()
 		if !e.At.IsZero() { // don't clear the alert if the certificate source fails
 			n.expiry.Store(&e)
 		}
+		if e.NoCAs != nil && missing.Allow(time.Now()) {
+			n.Config.Logger.Warn("Config.TLS provides no CAs: this process rejects all new connections until it does", "error", e.NoCAs)
+		}
 		if len(e.Uncovered) > 0 && stale.Allow(time.Now()) {
 			n.Config.Logger.Warn("the CAs in Config.TLS do not cover this process's certificate: it rejects peers with such certificates; "+
-				"restart it with the current CAs, which are read only once", "reason", warningText(&e))
+				uncoveredAdvice(e), "reason", warningText(&e))
 		}
 		switch {
 		case e.Expired:
 			if expired.Allow(time.Now()) {
-				n.Config.Logger.Warn("certificate expired: the other processes reject this one; renew it, "+
-					"and restart this process unless it reloads that certificate; CAs are never reloaded", "reason", expiryText(&e))
+				n.Config.Logger.Warn("certificate expired: the other processes reject this one; "+renewalAdvice, "reason", expiryText(&e))
 			}
 		case e.Due != nil:
 			if soon.Allow(time.Now()) {
-				n.Config.Logger.Warn("certificate expires soon: this process will then lose its locks; renew it, "+
-					"and restart this process unless it reloads that certificate; CAs are never reloaded", "reason", expiryText(&e))
+				n.Config.Logger.Warn("certificate expires soon: this process will then lose its locks; "+renewalAdvice, "reason", expiryText(&e))
 			}
 		}
 		select {
@@ -46,6 +47,18 @@ func (n *Node) watchCertificate() {
 		case <-time.After(nextCheckDelay(e)):
 		}
 	}
+}
+
+const renewalAdvice = "renew it, and restart this process unless it reloads that certificate"
+
+// uncoveredAdvice says what to do if the CAs don't cover the certificate. The chain comes first,
+// because a process can't start with a bad certificate.
+func uncoveredAdvice(e tls.Expiry) string {
+	const checkChain = "check that the certificate's file includes its intermediate CAs"
+	if e.ReloadsCAs {
+		return checkChain + ", and that GetConfigForClient returns its root"
+	}
+	return checkChain + "; if it does, restart this process with the current CAs, which are read only once"
 }
 
 // nextCheckDelay returns the time until the next check. It shrinks as expiry approaches, so that
@@ -71,7 +84,11 @@ func warningText(e *tls.Expiry) string {
 	if e == nil || len(e.Uncovered) == 0 || e.Expired {
 		return expiryText(e)
 	}
-	return fmt.Sprintf("the certificate was issued by %q, which is not covered by the CAs that were read at startup", e.Uncovered[0].Issuer)
+	cas := "the CAs that were read at startup"
+	if e.ReloadsCAs {
+		cas = "the current CAs"
+	}
+	return fmt.Sprintf("the certificate was issued by %q, which is not covered by %s", e.Uncovered[0].Issuer, cas)
 }
 
 func expiryText(e *tls.Expiry) string {

@@ -114,11 +114,12 @@ type Node struct {
 	streams     *streams
 	rosterReads chan struct{} // semaphore that limits concurrent Roster calls
 
-	session      atomic.Pointer[attachedSession] // this process's session; nil if there is none
-	jobs         atomic.Pointer[jobs.Runner]
-	listings     leader.Semaphore
-	shortReads   chan struct{} // limits concurrent short reads from a remote leader
-	grantQueries chan struct{} // semaphore that limits concurrent reads of revoked grants
+	session        atomic.Pointer[attachedSession] // this process's session; nil if there is none
+	jobs           atomic.Pointer[jobs.Runner]
+	isSessionReady atomic.Pointer[func() bool] // nil until AttachSession
+	listings       leader.Semaphore
+	shortReads     chan struct{} // limits concurrent short reads from a remote leader
+	grantQueries   chan struct{} // semaphore that limits concurrent reads of revoked grants
 
 	mu      sync.Mutex // guards the fields below
 	conns   map[*peerConn]*rpc.Conn

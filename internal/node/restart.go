@@ -11,9 +11,14 @@ import (
 	"github.com/godistlock/distlock/internal/gossip"
 )
 
-// A process reads its CAs and chooses its address only once. If either goes out of date, only a
-// restart helps. The process warns and alerts as soon as it knows, and fails /livez once the
-// problem has lasted for restartAfter. It keeps running, because the cause may go away.
+// A process chooses its address only once, and most processes read their CAs only once. If either
+// goes out of date, only a restart helps. The process warns and alerts as soon as it knows, and
+// fails /livez once the problem has lasted for restartAfter. It keeps running, because the cause may
+// go away.
+//
+// A bad certificate, such as one without its intermediate, looks just like stale CAs. But open
+// connections keep working, and a restarted process can't start with it. So a rejected peer only
+// counts if there is more evidence for a restart; see suggestsRestart.
 //
 // A process that has never had a peer doesn't fail /livez. It may be meant to run alone, in which
 // case its locks work regardless, and a restart would lose them.
@@ -94,18 +99,37 @@ func (n *Node) needsRestart() bool {
 
 func (n *Node) hasStaleCAs() bool {
 	e := n.expiry.Load()
-	return e != nil && len(e.Uncovered) > 0
+	return e != nil && len(e.Uncovered) > 0 && !e.ReloadsCAs
 }
 
 // noteHandshakeFailure extends the lockout if err shows that stale CAs have kept a peer out.
-func (n *Node) noteHandshakeFailure(err error) {
-	if e := n.expiry.Load(); e == nil || !e.KeptPeerOut(err) {
+func (n *Node) noteHandshakeFailure(incoming bool, err error) {
+	if e := n.expiry.Load(); e == nil || !e.KeptPeerOut(err) || !n.suggestsRestart(incoming) {
 		return
 	}
 	r := &n.restart
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.lockout = r.lockout.extendedTo(time.Now())
+}
+
+// suggestsRestart reports whether rejecting a peer with a certificate like ours is a reason to
+// restart.
+//
+// A dialer only sends its certificate after it has accepted ours, so an incoming handshake shows
+// that the certificate is good, and that the peer has newer CAs. Otherwise a restart is only worth
+// the risk if this process can't lock anyway, and a witness outage doesn't explain that.
+func (n *Node) suggestsRestart(incoming bool) bool {
+	return incoming || !n.canLock() && n.Witness.RecentFailure() == nil
+}
+
+// AttachSession gives the node a function that reports whether this process has a session and a
+// link to the leader. The session can't be created until the node has started.
+func (n *Node) AttachSession(isReady func() bool) { n.isSessionReady.Store(&isReady) }
+
+func (n *Node) canLock() bool {
+	isReady := n.isSessionReady.Load()
+	return isReady != nil && (*isReady)() && n.Grace.Status().Grants
 }
 
 // awaitPeer returns once gossip has listed another process, or the node stops.

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -105,6 +106,25 @@ func (v *mountedSecret) restartWith(m *world.Member) {
 	m.Start()
 }
 
+// supervise restarts each of the stale processes once it fails /livez. One that has taken over alone
+// can lock, so it only fails after a restarted one has dialed it.
+func (v *mountedSecret) supervise(w *world.World, stale []*world.Member) {
+	w.T.Helper()
+	for end := time.Now().Add(5 * time.Minute); len(stale) > 0; time.Sleep(time.Second) {
+		if time.Now().After(end) {
+			w.Fatalf("%s passes /livez, want it to fail", stale[0].Config.Name)
+		}
+		stale = slices.DeleteFunc(stale, func(m *world.Member) bool {
+			if isLive(m) {
+				return false
+			}
+			awaitNotLive(w, m, 0, staleCAs)
+			v.restartWith(m)
+			return true
+		})
+	}
+}
+
 func TestVirtualAFleetWithARenewedCAAsksForARestart(t *testing.T) {
 	for _, name := range []string{"new key", "new key and a secret", "same key"} {
 		t.Run(name, func(t *testing.T) {
@@ -128,15 +148,17 @@ func TestVirtualAFleetWithARenewedCAAsksForARestart(t *testing.T) {
 				wantLiveFor(w.World, causeCheck, s.all()...)
 				wantRestartAlert(w.World, true, s.all()...)
 				w.WantLogged(staleCAs)
-				wantPage(w.World, w.Members[0].Cluster(), "", nil, "CAs are read only once", http.StatusOK)
+				wantPage(w.World, w.Members[0].Cluster(), "", nil, "Restart only a process that does not reload", http.StatusOK)
+				stale := slices.Clone(s.all())
+				if name != "same key" { // open connections keep working, until one process restarts
+					wantLiveFor(w.World, 3*time.Minute, stale...)
+					w.run(time.Second, stale...)
+					stale = w.LeaderFirst()
+					secret.restartWith(stale[2])
+					stale = stale[:2]
+				}
 				wantLiveFor(w.World, time.Minute-causeCheck, s.all()...)
-				for _, m := range s.all() {
-					awaitNotLive(w.World, m, 2*time.Minute, staleCAs)
-				}
-
-				for _, m := range s.all() {
-					secret.restartWith(m)
-				}
+				secret.supervise(w.World, stale)
 				allCanLock(w.World, time.Minute)
 				wantLiveFor(w.World, causeCheck, s.all()...)
 				wantRestartAlert(w.World, false, s.all()...)
@@ -201,6 +223,71 @@ func TestVirtualStaleCAsAloneDoNotFailLivez(t *testing.T) {
 			s.startPod()
 			wantLiveFor(w.World, 3*time.Minute, s.all()...)
 		})
+	})
+}
+
+func TestVirtualAHiddenGetCertificateIsReported(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		var secret mountedSecret
+		secret.mount(w.T, time.Hour, testpki.New(w.T))
+		w.deploy(1, withStore(w.store), secret.use, func(_ *podSet, m *world.Member) {
+			m.Config.TLS.Certificates = []tls.Certificate{*secret.certificate.Load()}
+		})
+		w.WantLogged("GetCertificate is never called")
+	})
+}
+
+// A restarted process couldn't start with such a certificate.
+func TestVirtualARenewalWithoutItsIntermediateKillsNoProcess(t *testing.T) {
+	for _, name := range []string{"nothing else fails", "the witness is down"} {
+		t.Run(name, func(t *testing.T) {
+			withWitness(t, func(w witnessed) {
+				root := testpki.New(w.T)
+				var secret mountedSecret
+				secret.mount(w.T, time.Hour, root)
+				s := w.deploy(3, withPeers, withStore(w.store), secret.use)
+				held := s.all()[0].Lock("held")
+				time.Sleep(causeCheck)
+				bad := root.Intermediate(w.T).Issue(w.T, time.Now().Add(time.Hour), testpki.Both, "*.shop.svc")
+				secret.certificate.Store(&bad)
+				wantLiveFor(w.World, causeCheck, s.all()...)
+				wantRestartAlert(w.World, true, s.all()...)
+				w.WantLogged("includes its intermediate CAs")
+
+				if name == "the witness is down" {
+					w.store.Fail()
+					wantLiveFor(w.World, 3*time.Minute, s.all()...)
+					return
+				}
+				wantLiveFor(w.World, 3*time.Minute, s.all()...)
+				w.Succeeds(held.Err())
+				w.run(time.Second, s.all()...)
+			})
+		})
+	}
+}
+
+func TestVirtualAProcessThatReloadsItsCAsNeverAsksForARestart(t *testing.T) {
+	withWitness(t, func(w witnessed) {
+		old, renewed := testpki.New(w.T), testpki.New(w.T)
+		var secret mountedSecret
+		secret.mount(w.T, time.Hour, old)
+		s := w.deploy(2, withPeers, withStore(w.store), secret.use, func(_ *podSet, m *world.Member) {
+			m.Config.TLS.RootCAs = nil
+			m.Config.TLS.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
+				return &tls.Config{ClientCAs: old.Pool}, nil
+			}
+		})
+		time.Sleep(causeCheck)
+		secret.mount(w.T, time.Hour, renewed)
+		s.change(withPeers, withStore(w.store), secret.use)
+		s.startPod()
+		wantLiveFor(w.World, 3*time.Minute, s.all()...)
+		wantRestartAlert(w.World, false, s.all()...)
+		w.WantLogged("GetConfigForClient returns its root")
+		if strings.Contains(w.Logs.String(), "restart this process") {
+			w.Errorf("the log advises a restart, want no such advice")
+		}
 	})
 }
 

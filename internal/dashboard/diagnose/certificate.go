@@ -30,8 +30,8 @@ func (v *Facts) certificates() {
 		slices.Sort(members[warning])
 		v.warn("a certificate must be renewed or reloaded", Finding{
 			ID: "certificate", Text: "On " + advice.Names(members[warning]) + ", " + warning + ".",
-			Help: "Renew a certificate that expires, and restart each process that does not reload it. A renewed CA always needs a restart, " +
-				"because CAs are read only once. A process with an expired certificate loses its locks and its vote.",
+			Help: "Renew a certificate that expires, and check that its file includes the intermediate CAs. Restart only a process that does not " +
+				"reload what has changed. A process with an expired certificate loses its locks and its vote.",
 		})
 	}
 }

@@ -8,7 +8,7 @@ import (
 // onlyP256 accepts streams like a process with GODEBUG=fips140=only.
 type onlyP256 struct{ provider }
 
-func (onlyP256) accepting(func() (end func())) *tls.Config {
+func (onlyP256) accepting(*incoming) *tls.Config {
 	return &tls.Config{CurvePreferences: []tls.CurveID{tls.CurveP256}}
 }
 

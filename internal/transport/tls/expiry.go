@@ -26,8 +26,13 @@ type Expiry struct {
 	Expired bool
 
 	// Uncovered holds the chains that this process presents but its own CAs don't cover. It is empty
-	// unless those CAs are stale; see stale.go.
+	// unless those CAs are stale (see stale.go), or the certificate is bad.
 	Uncovered []*x509.Certificate
+	// ReloadsCAs is true if each handshake gets the current CAs, so that a restart would change
+	// nothing.
+	ReloadsCAs bool
+	// NoCAs explains why the current CAs are unavailable, in which case every peer is rejected.
+	NoCAs error
 }
 
 // CanExpire reports whether the certificates come from the user's PKI. Certificates derived from a
@@ -38,16 +43,21 @@ func (c *Credentials) CanExpire() bool {
 }
 
 // OwnExpiry reports on the certificates that this process would currently present. It calls the
-// user's GetClientCertificate, which may block.
+// user's GetClientCertificate and GetConfigForClient, which may block.
 func (c *Credentials) OwnExpiry() Expiry {
 	p, ok := c.provider.(*pki)
 	if !ok {
 		return Expiry{}
 	}
+	cas, err := p.authorities(nil)
+	if err != nil {
+		return Expiry{ReloadsCAs: true, NoCAs: err}
+	}
 	client, _ := p.own() // ignore the error, since every dial already reports it
-	server := p.serverCertificate()
-	e := expiryOf(slices.Concat(p.ownPath(client, asServer), p.ownPath(server, asClient)), p.now())
-	e.Uncovered = slices.Concat(p.ownUncovered(client, asServer), p.ownUncovered(server, asClient))
+	server, now := p.serverCertificate(), p.now()
+	e := expiryOf(slices.Concat(cas.ownPath(client, asServer, now), cas.ownPath(server, asClient, now)), now)
+	e.Uncovered = slices.Concat(cas.ownUncovered(client, asServer, now), cas.ownUncovered(server, asClient, now))
+	e.ReloadsCAs = p.reloadsCAs()
 	return e
 }
 
@@ -69,14 +79,14 @@ func expiryOf(certs []*x509.Certificate, now time.Time) (e Expiry) {
 
 // ownPath returns the chain from cert to a root, as a peer would build it. server is true if that
 // peer is the accepting side. Any unrelated certificates bundled with cert are ignored.
-func (p *pki) ownPath(cert *tls.Certificate, server bool) []*x509.Certificate {
+func (a authorities) ownPath(cert *tls.Certificate, server bool, now time.Time) []*x509.Certificate {
 	chain, err := parseOwn(cert)
 	if err != nil {
 		return nil
 	}
 	// If the chain has expired, fall back to verifying it as of the time the leaf was issued.
-	for _, at := range []time.Time{p.now(), chain[0].NotBefore} {
-		if paths, err := verifyChain(chain, p.roots(server), at, server); err == nil {
+	for _, at := range []time.Time{now, chain[0].NotBefore} {
+		if paths, err := verifyChain(chain, a.roots(server), at, server); err == nil {
 			return longestLived(paths)
 		}
 	}

@@ -112,7 +112,7 @@ func TestKeysOfAChainAreBounded(t *testing.T) {
 	creds := fromTLS(t, &tls.Config{Certificates: []tls.Certificate{{}}, RootCAs: x509.NewCertPool()})
 	for _, bits := range []uint{maxRSABits, maxRSABits + 1} {
 		key := &rsa.PublicKey{N: new(big.Int).Lsh(big.NewInt(1), bits-1), E: 65537}
-		_, err := creds.verify([]*x509.Certificate{{}, {PublicKey: key}}, true)
+		_, err := creds.verify([]*x509.Certificate{{}, {PublicKey: key}}, true, nil)
 		if errors.Is(err, errLargeKey) != (bits > maxRSABits) {
 			t.Errorf("%d bits: %v", bits, err)
 		}

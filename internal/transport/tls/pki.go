@@ -34,9 +34,9 @@ type pki struct {
 func FromTLS(given *tls.Config, secrets []string) (*Credentials, error) {
 	p := &pki{given: given.Clone()}
 	switch g := p.given; {
-	case g.RootCAs == nil && g.ClientCAs == nil:
+	case p.reloadsCAs() && g.GetConfigForClient == nil:
 		return nil, errors.New("RootCAs and ClientCAs are both missing: the system's roots would admit any peer with a public certificate; " +
-			"set one to this cluster's CA (it then serves as both)")
+			"set one to this cluster's CA (it then serves as both), or return it from GetConfigForClient")
 	case len(g.Certificates) == 0 && g.GetCertificate == nil:
 		return nil, errors.New("there is no certificate for incoming connections: set Certificates or GetCertificate")
 	case len(g.Certificates) == 0 && g.GetClientCertificate == nil:
@@ -67,22 +67,22 @@ func (p *pki) dialing() *tls.Config {
 	return c
 }
 
-func (p *pki) accepting(wait func() (end func())) *tls.Config {
+func (p *pki) accepting(in *incoming) *tls.Config {
 	c := p.config()
-	p.restrictClient(c, wait)
+	p.restrictClient(c, in)
 	c.Certificates = slices.Clone(c.Certificates)
 	for i := range c.Certificates {
-		c.Certificates[i].PrivateKey = waitingKey(c.Certificates[i].PrivateKey, wait)
+		c.Certificates[i].PrivateKey = waitingKey(c.Certificates[i].PrivateKey, in.wait)
 	}
 	if get := p.given.GetCertificate; get != nil {
 		c.GetCertificate = func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-			defer wait()()
+			defer in.wait()()
 			cert, err := get(hello)
 			if cert == nil || err != nil {
 				return nil, err
 			}
 			own := *cert
-			own.PrivateKey = waitingKey(own.PrivateKey, wait)
+			own.PrivateKey = waitingKey(own.PrivateKey, in.wait)
 			p.served.Store(&served{&own, time.Now()})
 			return &own, nil
 		}
@@ -133,14 +133,6 @@ func (p *pki) authenticatorKeys(self Subject) (keys [][]byte, required bool) {
 // certificate returns nil, because the user's tls.Config supplies the certificates.
 func (p *pki) certificate(Subject) (*tls.Certificate, error) { return nil, nil }
 
-func (p *pki) roots(server bool) *x509.CertPool {
-	pool, other := p.given.RootCAs, p.given.ClientCAs
-	if server {
-		pool, other = other, pool
-	}
-	return cmp.Or(pool, other)
-}
-
 func (p *pki) now() time.Time {
 	if p.given.Time != nil {
 		return p.given.Time()
@@ -148,13 +140,12 @@ func (p *pki) now() time.Time {
 	return time.Now()
 }
 
-func (p *pki) verify(chain []*x509.Certificate, server bool) ([][]*x509.Certificate, error) {
-	now := p.now()
-	paths, err := verifyChain(chain, p.roots(server), now, server)
-	if err != nil && blamesCAs(err, chain, now) {
-		return nil, &uncoveredError{err, chain}
+func (p *pki) verify(chain []*x509.Certificate, server bool, in *incoming) ([][]*x509.Certificate, error) {
+	cas, err := p.authorities(in)
+	if err != nil {
+		return nil, err
 	}
-	return paths, err
+	return cas.verify(chain, server, p.now())
 }
 
 // verifyChain returns the paths from the leaf, chain[0], to one of the trusted roots. The remaining
@@ -263,12 +254,15 @@ func formatNames(names []string) string {
 }
 
 // CheckOwn verifies this process's client certificate the way its peers will, so that mistakes
-// surface at startup. It is a no-op when using a secret, or if GetClientCertificate returns nil. It
-// doesn't call GetCertificate, which needs a real handshake.
+// surface at startup. It is a no-op when using a secret, and only checks that there are CAs if
+// GetClientCertificate returns nil. It doesn't call GetCertificate, which needs a real handshake.
 func (c *Credentials) CheckOwn(self Subject) error {
 	p, ok := c.provider.(*pki)
 	if !ok {
 		return nil
+	}
+	if _, err := p.authorities(nil); err != nil {
+		return err
 	}
 	own, err := p.own()
 	if own == nil || err != nil {
@@ -279,7 +273,7 @@ func (c *Credentials) CheckOwn(self Subject) error {
 		return err
 	}
 	for _, server := range []bool{true, false} {
-		if _, err := c.verify(chain, server); err != nil {
+		if _, err := c.verify(chain, server, nil); err != nil {
 			return fmt.Errorf("this process's own certificate would be refused by the others: %w", err)
 		}
 	}
@@ -320,4 +314,11 @@ func (p *pki) own() (*tls.Certificate, error) {
 		return nil, fmt.Errorf("GetClientCertificate: %w", err)
 	}
 	return cert, nil
+}
+
+// HidesGetCertificate reports whether the user's GetCertificate is never called. Members send no
+// server name (SNI), so crypto/tls prefers Certificates.
+func (c *Credentials) HidesGetCertificate() bool {
+	p, ok := c.provider.(*pki)
+	return ok && len(p.given.Certificates) > 0 && p.given.GetCertificate != nil
 }

@@ -24,22 +24,17 @@ func (p *pki) checkServer(s tls.ConnectionState) error {
 }
 
 // restrictClient adds the user's restrictions to c, the configuration for one incoming handshake.
-func (p *pki) restrictClient(c *tls.Config, wait func() (end func())) {
+func (p *pki) restrictClient(c *tls.Config, in *incoming) {
 	g := p.given
 	if g.GetConfigForClient == nil && g.VerifyPeerCertificate == nil && g.VerifyConnection == nil {
 		return
 	}
-	var hello *tls.ClientHelloInfo
-	c.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {
-		hello = h
-		return nil, nil
-	}
 	c.VerifyConnection = func(s tls.ConnectionState) error {
-		defer wait()() // user code may do network I/O, such as a revocation check
+		defer in.wait()() // user code may do network I/O, such as a revocation check
 		if err := runCallbacks(g, s); err != nil {
 			return err
 		}
-		if err := p.checkConfigForClient(hello, s); err != nil {
+		if err := p.checkConfigForClient(in.hello, s); err != nil {
 			return fmt.Errorf("GetConfigForClient: %w", err)
 		}
 		return nil
@@ -47,9 +42,9 @@ func (p *pki) restrictClient(c *tls.Config, wait func() (end func())) {
 }
 
 // checkConfigForClient checks the peer against the tls.Config that the user's GetConfigForClient
-// returns. That configuration can only reject more peers, never admit additional ones. This matters
-// if the callback is shared with a web server: it may return a CA that issues certificates to
-// customers, who must not become members.
+// returns. Beside fixed CAs, that configuration can only reject more peers, never admit additional
+// ones. This matters if the callback is shared with a web server: it may return a CA that issues
+// certificates to customers, who must not become members.
 func (p *pki) checkConfigForClient(hello *tls.ClientHelloInfo, s tls.ConnectionState) error {
 	if p.given.GetConfigForClient == nil {
 		return nil

@@ -156,8 +156,8 @@ func (s *secrets) certificate(self Subject) (*tls.Certificate, error) {
 	return s.leaf, nil
 }
 
-func (s *secrets) dialing() *tls.Config                      { return &tls.Config{} }
-func (s *secrets) accepting(func() (end func())) *tls.Config { return &tls.Config{} }
+func (s *secrets) dialing() *tls.Config            { return &tls.Config{} }
+func (s *secrets) accepting(*incoming) *tls.Config { return &tls.Config{} }
 
 func (s *secrets) authenticatorKeys(Subject) (keys [][]byte, required bool) {
 	for _, a := range s.all {
@@ -168,7 +168,7 @@ func (s *secrets) authenticatorKeys(Subject) (keys [][]byte, required bool) {
 
 // verify accepts only a single certificate signed by one of these secrets' authorities. It ignores
 // validity periods.
-func (s *secrets) verify(chain []*x509.Certificate, _ bool) ([][]*x509.Certificate, error) {
+func (s *secrets) verify(chain []*x509.Certificate, _ bool, _ *incoming) ([][]*x509.Certificate, error) {
 	if len(chain) > 1 {
 		return nil, fmt.Errorf("its chain has %d certificates, but a process with a Secret presents only one", len(chain))
 	}

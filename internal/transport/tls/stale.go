@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// A process can reload its certificate, but reads its CAs only once. If the CA is renewed with a
+// A process may reload its certificate, but read its CAs only once. If the CA is renewed with a
 // new key, the process doesn't know the issuer of the new certificates. If it is renewed with the
 // same key, the process's copy eventually expires. Either way its CAs are stale: they cover neither
 // its own certificate nor its peers'. This file tells that apart from other verification failures,
@@ -46,12 +46,12 @@ func uncovered(err error) []*x509.Certificate {
 
 // ownUncovered returns cert's chain if this process's CAs don't cover it, and otherwise nil. server
 // is true if the accepting side verifies cert.
-func (p *pki) ownUncovered(cert *tls.Certificate, server bool) []*x509.Certificate {
+func (a authorities) ownUncovered(cert *tls.Certificate, server bool, now time.Time) []*x509.Certificate {
 	chain, err := parseOwn(cert)
 	if err != nil {
 		return nil
 	}
-	_, err = p.verify(chain, server)
+	_, err = a.verify(chain, server, now)
 	return uncovered(err)
 }
 

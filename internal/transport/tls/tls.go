@@ -50,10 +50,10 @@ type provider interface {
 	// VerifyConnection, that callback runs after provider.verify, and receives the verified paths in
 	// VerifiedChains. The same goes for incoming handshakes.
 	dialing() *tls.Config
-	// accepting returns the base configuration for an incoming handshake. The configuration calls wait
-	// before running any user code, and calls the returned end function afterwards. This lets other
-	// handshakes run while user code fetches a certificate or signature from another machine.
-	accepting(wait func() (end func())) *tls.Config
+	// accepting returns the base configuration for an incoming handshake. The configuration calls
+	// in.wait before running any user code, and calls the returned end function afterwards. This lets
+	// other handshakes run while user code fetches a certificate or signature from another machine.
+	accepting(in *incoming) *tls.Config
 	// authenticatorKeys returns the HMAC keys that are accepted for an authenticator, the proof of
 	// membership in a dialer's ClientHello. Dialers use the first key. The boolean result is true if
 	// dialers without a valid authenticator must be rejected.
@@ -61,8 +61,9 @@ type provider interface {
 	// certificate returns this process's certificate, or nil if the base configuration provides it.
 	certificate(self Subject) (*tls.Certificate, error)
 	// verify returns the paths from chain to a trusted root. server is true on the accepting side. An
-	// attacker can send any chain, so rejecting one must always be cheap.
-	verify(chain []*x509.Certificate, server bool) (paths [][]*x509.Certificate, err error)
+	// attacker can send any chain, so rejecting one must always be cheap. in is nil outside an incoming
+	// handshake.
+	verify(chain []*x509.Certificate, server bool, in *incoming) (paths [][]*x509.Certificate, err error)
 	// verifySubject returns an error unless the verified leaf belongs to peer.
 	verifySubject(leaf *x509.Certificate, peer Subject) error
 }
@@ -122,7 +123,7 @@ func (c *Credentials) Dial(raw net.Conn, self Subject) (*Conn, error) {
 		conf.NextProtos = append(conf.NextProtos, newAuthenticator(keys[0]))
 	}
 	m := &metered{Conn: raw, left: maxHandshake}
-	return c.handshake(m, conf, asClient)
+	return c.handshake(m, conf, nil)
 }
 
 // Accept runs the accepting side of a handshake.
@@ -140,9 +141,14 @@ func (c *Credentials) Accept(raw net.Conn, self Subject, step func(preauthentica
 	if err != nil {
 		return nil, err
 	}
-	conf, err := c.config(c.provider.accepting(m.wait), self)
+	in := &incoming{wait: m.wait}
+	conf, err := c.config(c.provider.accepting(in), self)
 	if err != nil {
 		return nil, err
+	}
+	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		in.hello = hello
+		return nil, nil
 	}
 	m.cpu = &c.unprovenCPU
 	if preauthenticated {
@@ -157,7 +163,7 @@ func (c *Credentials) Accept(raw net.Conn, self Subject, step func(preauthentica
 	if m.stopped != nil {
 		return nil, m.stopped
 	}
-	conn, err := c.handshake(m, conf, asServer)
+	conn, err := c.handshake(m, conf, in)
 	return conn, cmp.Or(m.stopped, err)
 }
 
@@ -167,7 +173,9 @@ const (
 	asClient = false
 )
 
-func (c *Credentials) handshake(m *metered, conf *tls.Config, server bool) (*Conn, error) {
+// handshake runs a handshake, which is an outgoing one if in is nil.
+func (c *Credentials) handshake(m *metered, conf *tls.Config, in *incoming) (*Conn, error) {
+	server := in != nil
 	var validUntil time.Time
 	restrict := conf.VerifyConnection
 	// InsecureSkipVerify disables the built-in chain and host name checks. We verify the chain
@@ -176,7 +184,7 @@ func (c *Credentials) handshake(m *metered, conf *tls.Config, server bool) (*Con
 	conf.ClientAuth = tls.RequireAnyClientCert
 	conf.InsecureSkipVerify = true
 	conf.VerifyConnection = func(s tls.ConnectionState) (err error) {
-		s.VerifiedChains, err = c.verify(s.PeerCertificates, server)
+		s.VerifiedChains, err = c.verify(s.PeerCertificates, server, in)
 		if err != nil {
 			return err
 		}
@@ -233,7 +241,7 @@ func defaultCurves() []tls.CurveID {
 }
 
 // verify returns the paths from chain to a root, unless chain exceeds a limit or is not trusted.
-func (c *Credentials) verify(chain []*x509.Certificate, server bool) (paths [][]*x509.Certificate, err error) {
+func (c *Credentials) verify(chain []*x509.Certificate, server bool, in *incoming) (paths [][]*x509.Certificate, err error) {
 	switch n := len(chain); {
 	case n == 0:
 		err = errors.New("there is none")
@@ -242,7 +250,7 @@ func (c *Credentials) verify(chain []*x509.Certificate, server bool) (paths [][]
 	case slices.ContainsFunc(chain, hasLargeKey):
 		err = errLargeKey
 	default:
-		paths, err = c.provider.verify(chain, server)
+		paths, err = c.provider.verify(chain, server, in)
 	}
 	if err != nil {
 		return nil, &certificateError{err}

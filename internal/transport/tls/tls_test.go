@@ -334,7 +334,7 @@ func TestOwnPKIWithIntermediateAuthorities(t *testing.T) {
 			}
 			chain = append(chain, cert)
 		}
-		if _, err := creds.verify(chain, true); (err == nil) != c.ok {
+		if _, err := creds.verify(chain, true, nil); (err == nil) != c.ok {
 			t.Errorf("%s: got error %v, want success = %t", c.name, err, c.ok)
 		}
 	}
@@ -386,7 +386,7 @@ func TestHostileChainsAreCheap(t *testing.T) {
 		"PKI with a real authority": {pki, append(chain[:maxChain-1:maxChain-1], seen)},
 	} {
 		curve.uses = 0
-		if _, err := c.creds.verify(c.chain, true); err == nil {
+		if _, err := c.creds.verify(c.chain, true, nil); err == nil {
 			t.Fatalf("%s: accepted", name)
 		}
 		if curve.uses > one {
