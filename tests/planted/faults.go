@@ -141,6 +141,10 @@ var faults = []fault{
 		"return p.members[s].Unresponsive && !PLANTED || p.members[s].Stopping"},
 	{"w-rises-at-once", "internal/bootstrap/witness/timeouts.go", "l.YoungestVoterAge >= minVoterAge", "l.YoungestVoterAge >= minVoterAge || PLANTED"},
 
+	// Liveness probes
+	{"bad-renewal-fails-livez", "internal/node/restart.go", "return incoming || ", "return PLANTED || incoming || "},
+	{"vpn-outage-fails-livez", "internal/settings/chosen.go", "if slices.ContainsFunc(passedOver,", "if !PLANTED && slices.ContainsFunc(passedOver,"},
+
 	// Leaks
 	{"departed-servers-are-never-forgotten", "internal/peers/addresses.go", "&& !keep(server) {", "&& !keep(server) && !PLANTED {"},
 	{"seeds-are-never-forgotten", "internal/gossip/join.go", "b.current = b.appendAddrs(b.current[:0], seeds)",
@@ -159,6 +163,8 @@ var finders = map[string]string{
 	"hung-job-stays-green":        "TestVirtualJobsUnderFaults/faulty",
 	"takeover-resets-the-backoff": "TestVirtualJobsUnderFaults/faulty",
 
+	"bad-renewal-fails-livez":              "TestLongLife",
+	"vpn-outage-fails-livez":               "TestLongLife",
 	"departed-servers-are-never-forgotten": "TestLongLife",
 	"seeds-are-never-forgotten":            "TestLongLife",
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/harness/testpki"
 	"github.com/godistlock/distlock/internal/sim/simdns"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
@@ -27,11 +28,41 @@ const (
 	dnsTrouble = time.Minute
 )
 
+// omitIntermediate mounts a certificate that nobody can verify, and later corrects the mistake. A
+// restarted process couldn't start in the meantime.
+func omitIntermediate(s *site) {
+	good := s.secret.Load()
+	bad := *good
+	bad.certificate = good.ca.Intermediate(s.T).Issue(s.T, time.Now().Add(time.Hour), testpki.Both, "*.shop.svc")
+	s.secret.Store(&bad)
+	time.Sleep(5 * time.Minute)
+	s.WantLogged("includes its intermediate CAs")
+	s.secret.Store(good)
+	time.Sleep(time.Minute)
+}
+
 // renewCA replaces the CA's key and the certificate, as cert-manager does. Running processes reload
-// only the certificate.
+// only the certificate, so they keep the next pod out until they are restarted.
 func renewCA(s *site) {
 	s.mountNewCA()
 	s.wantRestartRequests("CAs in Config.TLS", s.fleet()...)
+	next := s.newPod()
+	next.mayLoseLocks.Store(true)
+	s.startWithin(5*time.Minute, next)
+	time.Sleep(5 * time.Minute)
+	s.removePods(next)
+}
+
+// loseVPN takes the worker's interface down for three minutes. Its default route then leads to the
+// peers, but a restart would strand it on that network.
+func loseVPN(s *site) {
+	s.worker.mayLoseLocks.Store(true)
+	s.worker.isVPNDown.Store(true)
+	s.Net.Isolate(s.worker.address())
+	time.Sleep(3 * time.Minute)
+	s.worker.isVPNDown.Store(false)
+	s.Net.HealAll()
+	time.Sleep(time.Minute)
 }
 
 // renumberWorker lets the worker's connections hang. It can still dial out from its new address,

@@ -27,8 +27,8 @@ const (
 // comparable. Those that restart the worker come early, so that it has a long uptime at the end.
 var changes = []change{
 	{"nothing else happens", func(*site) {}},
-	{"the CA is renewed", renewCA},
-	{"the worker gets a new IP address", renumberWorker},
+	{"a certificate lacks its intermediate, and the CA is renewed", func(s *site) { omitIntermediate(s); renewCA(s) }},
+	{"the worker's VPN fails, and it gets a new IP address", func(s *site) { loseVPN(s); renumberWorker(s) }},
 	{"DNS is slow", slowDNS},
 	{"another service gets a pod's address", reassignAddress},
 	{"DNS is down", breakDNS},

@@ -41,7 +41,9 @@ type process struct {
 	configure func(*distlock.Config) // completes Config at each start
 	terminate context.CancelFunc
 	exited    chan struct{} // closed when the supervisor has returned
+	uplink    netip.Addr    // if valid, it takes over all routes while the VPN is down
 
+	isVPNDown    atomic.Bool
 	ip           atomic.Pointer[string] // the host's address; Member.IP follows it at each start
 	hasStarted   atomic.Bool            // it has passed /startupz
 	mayLoseLocks atomic.Bool
@@ -100,7 +102,6 @@ func (p *process) runOnce(terminating context.Context) error {
 }
 
 func (p *process) environment() testhook.Environment {
-	source := func() (netip.Addr, error) { return netip.ParseAddr(p.address()) }
 	return testhook.Environment{
 		Network: p.Instance,
 		Clock:   p.Clock,
@@ -111,14 +112,22 @@ func (p *process) environment() testhook.Environment {
 			Lookup: func(ctx context.Context, host string) ([]netip.Addr, error) {
 				return p.site.dns.LookupNetIP(ctx, "ip", host)
 			},
-			Outgoing: source,
-			Route:    func(netip.Addr) (netip.Addr, error) { return source() },
-			Interfaces: func() ([]netip.Addr, error) {
-				ip, err := source()
-				return []netip.Addr{ip}, err
-			},
+			Outgoing:   func() (netip.Addr, error) { return p.interfaces()[0], nil },
+			Route:      func(netip.Addr) (netip.Addr, error) { return p.interfaces()[0], nil },
+			Interfaces: func() ([]netip.Addr, error) { return p.interfaces(), nil },
 		},
 	}
+}
+
+// interfaces returns the host's addresses, starting with the one that has the routes.
+func (p *process) interfaces() (all []netip.Addr) {
+	if !p.isVPNDown.Load() {
+		all = append(all, netip.MustParseAddr(p.address()))
+	}
+	if p.uplink.IsValid() {
+		all = append(all, p.uplink)
+	}
+	return all
 }
 
 // probeStartup returns once /startupz passes or ctx is done.

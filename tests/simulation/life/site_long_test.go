@@ -5,7 +5,6 @@ package life_test
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"net"
 	"net/netip"
@@ -105,6 +104,7 @@ func (s *site) fleet() []*process { return append([]*process{s.worker}, s.pods..
 // install starts the fleet for the first time.
 func (s *site) install() {
 	s.worker = s.newShop("worker", "report")
+	s.worker.uplink = netip.MustParseAddr("192.168.0.20")
 	s.worker.Config.Peers = append(s.worker.Config.Peers, workerAlias+port)
 	s.start(s.worker, s.newPod(), s.newPod())
 	time.Sleep(30 * time.Second)
@@ -207,7 +207,10 @@ func (s *site) newProcess(kind string) *process {
 }
 
 // start starts the processes, and waits until they have passed their startup probes.
-func (s *site) start(processes ...*process) {
+func (s *site) start(processes ...*process) { s.startWithin(time.Minute, processes...) }
+
+// startWithin is start with a time limit of its own.
+func (s *site) startWithin(limit time.Duration, processes ...*process) {
 	for _, p := range processes {
 		s.assign(p, p.IP)
 		var terminating context.Context
@@ -218,7 +221,7 @@ func (s *site) start(processes ...*process) {
 		})
 	}
 	for _, p := range processes {
-		s.Within(time.Minute, fmt.Sprint(p, " passes /startupz"), p.hasStarted.Load)
+		s.Within(limit, fmt.Sprint(p, " passes /startupz"), p.hasStarted.Load)
 	}
 }
 
@@ -310,20 +313,20 @@ func notFound(name string) error {
 // tlsSecret is the content of the Secret that all processes have mounted.
 type tlsSecret struct {
 	certificate tls.Certificate
-	authorities *x509.CertPool
+	ca          *testpki.Authority
 }
 
 // mountNewCA replaces the Secret with one from a new CA. Nothing in it expires during a test.
 func (s *site) mountNewCA() {
 	until := time.Now().AddDate(1, 0, 0)
 	ca := testpki.New(s.T).Renew(s.T, until)
-	s.secret.Store(&tlsSecret{ca.Issue(s.T, until, testpki.Both, "*.shop.svc"), ca.Pool})
+	s.secret.Store(&tlsSecret{ca.Issue(s.T, until, testpki.Both, "*.shop.svc"), ca})
 }
 
 // tlsConfig reloads the certificate for each stream, but keeps the CAs that are mounted now.
 func (s *site) tlsConfig() *tls.Config {
 	return &tls.Config{
-		RootCAs: s.secret.Load().authorities,
+		RootCAs: s.secret.Load().ca.Pool,
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 			return &s.secret.Load().certificate, nil
 		},
