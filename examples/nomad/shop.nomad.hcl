@@ -29,6 +29,10 @@ job "shop" {
       port "admin" { static = 8090 } # the dashboard and metrics, so keep it private
     }
 
+    # Nomad unregisters a shop first, so give your proxy time to notice before the signal.
+    shutdown_delay = "5s"
+
+    # Nomad lists a shop even while its checks fail, so a proxy must check the shops itself.
     service {
       name     = "shop"
       provider = "nomad"
