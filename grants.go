@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/godistlock/distlock/internal/input"
@@ -23,8 +22,7 @@ func (c *Cluster) ForceUnlock(ctx context.Context, key string) error {
 	if err := checkKey(key); err != nil {
 		return err
 	}
-	// If the lock has already ended, the call would hit the next holder, so ctx must stop it.
-	ctx, stop := c.outlastLock(ctx, func(l *Lock) bool { return l.Err() == nil && slices.Contains(l.Keys(), key) })
+	ctx, stop := c.outlastLock(ctx, heldOnKey(key))
 	defer stop()
 	return c.explainJoin(c.sessions.Force(ctx, key))
 }
@@ -47,7 +45,7 @@ func (c *Cluster) Revoke(ctx context.Context, key string, fence Fence) error {
 	if fence == 0 {
 		return fmt.Errorf("%w fence 0 of %q: fencing tokens are never zero", ErrInvalid, key)
 	}
-	ctx, stop := c.outlastLock(ctx, lockWith(fence))
+	ctx, stop := c.outlastLock(ctx, heldWithFence(fence))
 	defer stop()
 	_, err := read(ctx, c, fmt.Sprintf("revoke fence %d", fence), func() (struct{}, error) {
 		return struct{}{}, c.revoke(ctx, key, uint64(fence))
@@ -87,7 +85,7 @@ func (c *Cluster) Release(ctx context.Context, h Handle) error {
 	if err != nil {
 		return fmt.Errorf("release: %w", err)
 	}
-	ctx, stop := c.outlastLock(ctx, lockWith(Fence(w.Fence)))
+	ctx, stop := c.outlastLock(ctx, heldWithFence(Fence(w.Fence)))
 	defer stop()
 	return c.explainJoin(c.sessions.Release(ctx, w))
 }
@@ -138,7 +136,7 @@ func (c *Cluster) Adopt(ctx context.Context, h Handle) (_ *Lock, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("adopt: %w", err)
 	}
-	moving, stop := c.outlastLock(ctx, lockWith(Fence(w.Fence)))
+	moving, stop := c.outlastLock(ctx, heldWithFence(Fence(w.Fence)))
 	defer stop()
 	grant, err := c.sessions.Adopt(moving, w, call)
 	if err != nil {

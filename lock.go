@@ -92,8 +92,8 @@ func (l *Lock) Err() error { return l.granted().Err() }
 // Locks acquired with this context are nested (see Cluster.Lock), and FenceFrom returns l's token.
 //
 // A call that ends l, such as Unlock, Release, Revoke, ForceUnlock or Adopt, accepts this context
-// or one derived from it, and ignores the cancellation that it causes. Deadlines and the
-// cancellation of parent still apply.
+// or one derived from it, and ignores the cancellation that it causes. From then on, only a
+// deadline or the cancellation of parent stops its wait.
 //
 // Context starts no goroutine, but retains memory until cancellation. The methods of parent must
 // not call into this package.

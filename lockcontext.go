@@ -3,8 +3,7 @@ package distlock
 import (
 	"context"
 	"errors"
-
-	"github.com/godistlock/distlock/internal/session"
+	"slices"
 )
 
 // Go code often replaces its context with a derived one, so a call that ends a lock may be given
@@ -14,23 +13,31 @@ import (
 // outlastLock returns the context for a call that ends the locks for which ends returns true. That
 // is ctx itself, unless ending one of them cancels ctx. The caller must call stop afterwards.
 //
-// Otherwise the result is derived from the parent of that lock's context. It keeps ctx's deadline,
-// and is cancelled along with ctx, unless the cause is that a lock was deliberately ended. That
-// also covers the locks that are nested in it, which their holder unlocks first.
+// Otherwise the result has ctx's values and deadline, and is cancelled along with ctx. But if the
+// cause is that a lock was deliberately ended, it follows the parent of that lock's context instead.
+// That also covers the locks that are nested in it, which their holder unlocks first.
 func (c *Cluster) outlastLock(ctx context.Context, ends func(*Lock) bool) (_ context.Context, stop func()) {
 	parent := aboveLock(ctx, ends)
-	if parent == nil || ctx.Err() != nil && !wasEnded(ctx) {
+	if parent == nil || parent.Err() != nil || ctx.Done() == nil || ctx.Err() != nil && !wasEnded(ctx) {
 		return ctx, func() {}
 	}
-	cancelTimer := func() {}
+	limited, cancelTimer := context.WithoutCancel(ctx), func() {}
 	if deadline, ok := ctx.Deadline(); ok {
-		parent, cancelTimer = context.WithDeadline(parent, deadline)
+		limited, cancelTimer = context.WithDeadline(limited, deadline)
 	}
-	call, cancel := context.WithCancelCause(parent)
-	stopWatching := c.spawner.AfterDone(ctx, func() {
+	call, cancel := context.WithCancelCause(limited)
+	stopWatching := c.spawner.AfterDone(ctx, func() { // returns when the call does, at the latest
+		source := ctx
+		if wasEnded(ctx) {
+			source = parent
+		}
+		select {
+		case <-source.Done():
+		case <-call.Done():
+		}
 		// The call's own timer reports a deadline, so that its error matches DeadlineExceeded.
-		if errors.Is(ctx.Err(), context.Canceled) && !wasEnded(ctx) {
-			cancel(context.Cause(ctx))
+		if errors.Is(source.Err(), context.Canceled) {
+			cancel(context.Cause(source))
 		}
 	})
 	return call, func() {
@@ -40,12 +47,12 @@ func (c *Cluster) outlastLock(ctx context.Context, ends func(*Lock) bool) (_ con
 	}
 }
 
-// aboveLock finds the outermost lock that cancels ctx and for which ends returns true. It returns
-// the parent of that lock's context, or nil if there is no such lock.
+// aboveLock finds the outermost lock in ctx for which ends returns true. It returns the parent of
+// that lock's context, or nil if there is no such lock.
 func aboveLock(ctx context.Context, ends func(*Lock) bool) (parent context.Context) {
 	for {
 		g, _ := ctx.Value(grantKey{}).(contextGrant)
-		if g.lock == nil || session.Outlives(ctx, g.ctx) {
+		if g.lock == nil {
 			return parent
 		}
 		if ends(g.lock) {
@@ -61,7 +68,13 @@ func wasEnded(ctx context.Context) bool {
 	return errors.Is(cause, ErrUnlocked) || errors.Is(cause, ErrForced) || errors.Is(cause, ErrMoved)
 }
 
-// lockWith returns a function that recognizes the lock with the given fencing token.
-func lockWith(fence Fence) func(*Lock) bool {
-	return func(l *Lock) bool { return l.Fence() == fence }
+// heldWithFence and heldOnKey recognize the lock that a call names. It must still be held. Otherwise
+// the call would hit the next holder or an adopter, and the cancelled context has to stop it.
+
+func heldWithFence(fence Fence) func(*Lock) bool {
+	return func(l *Lock) bool { return l.Err() == nil && l.Fence() == fence }
+}
+
+func heldOnKey(key string) func(*Lock) bool {
+	return func(l *Lock) bool { return l.Err() == nil && slices.Contains(l.Keys(), key) }
 }

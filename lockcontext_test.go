@@ -139,19 +139,39 @@ func TestACallWithItsLocksContextStillGivesUp(t *testing.T) {
 	})
 }
 
-func TestForceUnlockWithAnOldLocksContextSparesTheNextHolder(t *testing.T) {
+// Adopt keeps the fencing token and the handle, so all of these calls could hit the next holder.
+func TestACallWithAFormerHoldersContextSparesTheNextHolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := distlocktest.New(t, 1).Member(0)
-		old := acquire(t, t.Context(), c, "sku-42")
-		ctx := old.Context(t.Context())
-		if err := old.Unlock(ctx); err != nil {
-			t.Fatal(err)
+		for name, call := range endingCalls {
+			old := acquire(t, t.Context(), c, name)
+			ctx := old.Context(t.Context())
+			next, err := c.Adopt(t.Context(), old.Handle())
+			if err != nil {
+				t.Fatal(err)
+			}
+			err = call(ctx, c, old)
+			time.Sleep(time.Second)
+			if err == nil || next.Err() != nil {
+				t.Errorf("%s returns %v, and the next lock has the error %v; want an error and nil", name, err, next.Err())
+			}
 		}
-		next := acquire(t, t.Context(), c, "sku-42")
-		err := c.ForceUnlock(ctx, "sku-42")
-		time.Sleep(time.Second)
-		if !errors.Is(err, context.Canceled) || next.Err() != nil {
-			t.Errorf("ForceUnlock() = %v, and the next lock has the error %v; want Canceled and nil", err, next.Err())
+	})
+}
+
+func TestACleanupContextOutlivesTheParentOfItsLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := distlocktest.New(t, 3)
+		c := all.Member((all.Leader() + 1) % 3)
+		for name, call := range endingCalls {
+			request, cancelRequest := context.WithCancel(t.Context())
+			l := acquire(t, request, c, name)
+			cleanup, cancel := context.WithTimeout(context.WithoutCancel(l.Context(request)), time.Minute)
+			time.AfterFunc(time.Nanosecond, cancelRequest) // during the call
+			if err := call(cleanup, c, l); err != nil {
+				t.Errorf("%s: got %v, want nil", name, err)
+			}
+			cancel()
 		}
 	})
 }
