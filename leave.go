@@ -71,8 +71,8 @@ func (c *Cluster) LeaveWhenDone(ctx context.Context, timeout time.Duration, befo
 // use [Cluster.LeaveWhenDone], which documents the timeline. Unless another shutdown is already in
 // progress, the Cluster is stopped when Leave returns, even on error.
 //
-// Don't call Leave inside a job. It cancels the job's context, and with that context it would
-// release other goroutines' locks immediately. Cancel the context of LeaveWhenDone instead.
+// Don't call Leave inside a job. It cancels the job's context, so given that context, it would
+// release other goroutines' locks without waiting. Cancel the context of LeaveWhenDone instead.
 //
 // ctx bounds the wait for locks. Shortly before its deadline, contexts from Do and Lock.Context are
 // cancelled with cause ErrLeaving. Once ctx is done, Leave releases the remaining locks and returns

@@ -273,7 +273,11 @@ func (c *Credentials) CheckOwn(self Subject) error {
 		return err
 	}
 	for _, server := range []bool{true, false} {
-		if _, err := c.verify(chain, server, nil); err != nil {
+		switch _, err := c.verify(chain, server, nil); {
+		case uncovered(err) != nil:
+			return fmt.Errorf("this process's own certificate would be refused by the others: %w; "+
+				"check the CAs, and that the certificate's file includes its intermediate CAs", err)
+		case err != nil:
 			return fmt.Errorf("this process's own certificate would be refused by the others: %w", err)
 		}
 	}
