@@ -14,8 +14,8 @@ import (
 // is ctx itself, unless ending one of them cancels ctx. The caller must call stop afterwards.
 //
 // Otherwise the result has ctx's values and deadline, and is cancelled along with ctx. But if the
-// cause is that a lock was deliberately ended, it follows the parent of that lock's context instead.
-// That also covers the locks that are nested in it, which their holder unlocks first.
+// cause is that a lock was deliberately ended, it follows the parent of that lock's context
+// instead. That also covers the locks that are nested in it, which their holder unlocks first.
 func (c *Cluster) outlastLock(ctx context.Context, ends func(*Lock) bool) (_ context.Context, stop func()) {
 	parent := aboveLock(ctx, ends)
 	if parent == nil || parent.Err() != nil || ctx.Done() == nil || ctx.Err() != nil && !wasEnded(ctx) {
@@ -68,8 +68,9 @@ func wasEnded(ctx context.Context) bool {
 	return errors.Is(cause, ErrUnlocked) || errors.Is(cause, ErrForced) || errors.Is(cause, ErrMoved)
 }
 
-// heldWithFence and heldOnKey recognize the lock that a call names. It must still be held. Otherwise
-// the call would hit the next holder or an adopter, and the cancelled context has to stop it.
+// heldWithFence and heldOnKey recognize the lock that a call names. It must still be held.
+// Otherwise the call would hit the next holder or an adopter, and the cancelled context has to stop
+// it.
 
 func heldWithFence(fence Fence) func(*Lock) bool {
 	return func(l *Lock) bool { return l.Err() == nil && l.Fence() == fence }

@@ -256,9 +256,10 @@ type Config struct {
 	// handshakes. If it fails or returns no CAs, the peer is rejected.
 	//
 	// Otherwise the CAs are read only once, so a renewed CA needs a restart, even if it keeps its key.
-	// A process warns when they stop covering its own certificate. It fails /livez once it has rejected
-	// peers with such certificates for a minute, if they accept its certificate, or if it can't lock
-	// although its Witness works. To avoid that, roll out both CAs before the new certificates.
+	// A process warns when they stop covering its own certificate. It fails /livez once it has
+	// rejected peers with such certificates for a minute, if they accept its certificate, or if it
+	// can't lock although its Witness works. To avoid that, roll out both CAs before the new
+	// certificates.
 	TLS *tls.Config
 	// Insecure allows this process to bind to a non-loopback address without Secret or TLS. It may
 	// differ between processes. Anything that can reach the port can then acquire any lock or stop the

@@ -51,7 +51,8 @@ func (c *Cluster) takeoverOutlastsJoin(ctx, limited context.Context) bool {
 		return false
 	}
 	c.settings.Logger.Warn("Join returns before this process has joined: the previous cluster has stopped, and the takeover comes after the deadline; "+
-		"lock calls will wait for it, so keep this process running", "wait", time.Until(grantsAt).Round(time.Second))
+		"lock calls will wait for it, so keep this process running",
+		"reason", fmt.Sprintf("locks will be granted in about %s", time.Until(grantsAt).Round(time.Second)))
 	return true
 }
 
@@ -80,7 +81,7 @@ func (c *Cluster) explainTakeover(err error) error {
 	allow := (grantsAt.Sub(c.opened) + 10*time.Second).Truncate(5 * time.Second)
 	if c.shortWaitLog.Allow(time.Now()) {
 		c.settings.Logger.Warn("the start deadline is too short for a takeover: exiting restarts the wait, so keep this process running or allow more time",
-			"allow", allow)
+			"reason", fmt.Sprintf("this start needs up to %s", allow))
 	}
 	return fmt.Errorf("%w; exiting restarts this wait, so allow %s for starting", err, allow)
 }

@@ -13,8 +13,8 @@ import (
 
 // A process chooses its address only once, and most processes read their CAs only once. If either
 // goes out of date, only a restart helps. The process warns and alerts as soon as it knows, and
-// fails /livez once the problem has lasted for restartAfter. It keeps running, because the cause may
-// go away.
+// fails /livez once the problem has lasted for restartAfter. It keeps running, because the cause
+// may go away.
 //
 // A bad certificate, such as one without its intermediate, looks just like stale CAs. But open
 // connections keep working, and a restarted process can't start with it. So a rejected peer only

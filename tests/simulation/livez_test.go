@@ -106,8 +106,8 @@ func (v *mountedSecret) restartWith(m *world.Member) {
 	m.Start()
 }
 
-// supervise restarts each of the stale processes once it fails /livez. One that has taken over alone
-// can lock, so it only fails after a restarted one has dialed it.
+// supervise restarts each of the stale processes once it fails /livez. One that has taken over
+// alone can lock, so it only fails after a restarted one has dialed it.
 func (v *mountedSecret) supervise(w *world.World, stale []*world.Member) {
 	w.T.Helper()
 	for end := time.Now().Add(5 * time.Minute); len(stale) > 0; time.Sleep(time.Second) {

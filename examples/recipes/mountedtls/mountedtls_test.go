@@ -13,6 +13,7 @@ import (
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/examples/recipes/internal/recipetest"
+	_ "github.com/godistlock/distlock/internal/harness/fatalpanics"
 	"github.com/godistlock/distlock/internal/harness/testpki"
 )
 

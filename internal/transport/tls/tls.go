@@ -61,8 +61,8 @@ type provider interface {
 	// certificate returns this process's certificate, or nil if the base configuration provides it.
 	certificate(self Subject) (*tls.Certificate, error)
 	// verify returns the paths from chain to a trusted root. server is true on the accepting side. An
-	// attacker can send any chain, so rejecting one must always be cheap. in is nil outside an incoming
-	// handshake.
+	// attacker can send any chain, so rejecting one must always be cheap. in is nil outside an
+	// incoming handshake.
 	verify(chain []*x509.Certificate, server bool, in *incoming) (paths [][]*x509.Certificate, err error)
 	// verifySubject returns an error unless the verified leaf belongs to peer.
 	verifySubject(leaf *x509.Certificate, peer Subject) error
