@@ -208,14 +208,17 @@ func StaleIfNone(res sql.Result, err error) error {
 // If a newer holder of any of the keys has used the guard, nothing is written and the error matches
 // ErrStaleFence. If that happens while the lock is still held, it shows in the log and on the
 // dashboard, as with [Cluster.Do]. If the connection breaks or ctx is done during the commit, the
-// outcome is unknown.
+// outcome is unknown, and the commit can still land while the next Shared holder reads.
+//
+// lib/pq, and pgx with its CancelRequest handler, cancel a commit's wait for the standby when ctx
+// is done. Tx then returns nil for a write that a failover loses.
 //
 // If the lock belongs to a job, a rejected token also cancels and fails that run, so that the next
 // run gets a new token; see [Cluster.RunSingleton].
 //
 // Tx sets a 10-second idle timeout so that a paused holder cannot block its successors; fn must not
-// wait that long on another service. The timeout requires PostgreSQL, MariaDB 10.3 or MySQL 8.0.
-// SQLite has none, so a paused writer blocks all others.
+// wait that long on another service. It replaces a stricter timeout, and requires PostgreSQL,
+// MariaDB 10.3 or MySQL 8.0. SQLite has none, so a paused writer blocks all others.
 //
 // PostgreSQL times out a client that pauses while reading a large result only on version 12 or
 // later, over TCP, on Linux. It does not time out one that pauses while sending (COPY FROM, a

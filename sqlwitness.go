@@ -58,6 +58,9 @@ import (
 // replicas, so Swap fails until a replica attaches or you run FLUSH LOCAL STATUS (FLUSH LOCAL
 // GLOBAL STATUS on MariaDB 11.5 and later). Add that statement to your promotion script.
 //
+// Run mariadb-dump with --single-transaction. Otherwise it locks the witness's table, and a dump of
+// over 8 seconds costs all locks.
+//
 // # Proxies and multiple hosts
 //
 // A proxy with read/write splitting must route the witness's reads to the primary and must not
@@ -83,7 +86,8 @@ type SQLWitness struct {
 	//
 	// Do not limit the pool's open connections. The witness needs one, and opens another only while a
 	// call is overdue. A limit delays that retry by up to 30 seconds, or by minutes with lib/pq, which
-	// ignores the context while the server is unresponsive.
+	// ignores the context while the server is unresponsive. Don't set ConnMaxLifetime either, because
+	// a full server would refuse the replacement, and locks would be lost.
 	DB *sql.DB
 
 	Dialect Dialect
