@@ -1,4 +1,4 @@
-# Linter settings. `make lint` builds and runs the version that tools/go.mod pins.
+# Linter settings. `.ci/run lint` builds and runs the version that tools/go.mod pins.
 version: "2"
 
 run:

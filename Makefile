@@ -1,57 +1,16 @@
-# Commands for contributors. The CI steps are defined in .ci/run.
+# Commands that CI does not run. The CI steps are in .ci/run, and no target shares a name with one.
 # "make help" prints the comments that start with "##".
-.PHONY: help test race long lint external compat model ci fuzz repeat sweep sweep-packages planted mutants chaos kube containers flood faults fleet recipes bench bench-costs bench-fleet bench-scale bench-overload bench-peers bench-size bench-binlog fencing-cost screenshots tidy pin release
+.PHONY: help repeat sweep sweep-packages planted mutants chaos flood faults fleet recipes-all bench bench-costs bench-fleet bench-scale bench-overload bench-peers bench-size bench-binlog fencing-cost screenshots tidy pin tag
 .DEFAULT_GOAL := help
 
 LONG = go test -count=1 -timeout 12h -tags long
 
-## List the targets.
+## List the targets. ".ci/run --list all" lists the CI steps.
 help:
 	@awk -F : '/^## / { text[n++] = substr($$0, 4) } /^### / { print "\n" substr($$0, 5) } \
 		/^[a-z-]+:/ { for (i = 0; i < n; i++) printf "  %-14s %s\n", (i ? "" : $$1), text[i]; n = 0 }' $(MAKEFILE_LIST)
 
-### CI tiers (".ci/run --list all" lists the individual steps)
-
-## Run the short tier: go test ./...
-test:
-	.ci/run tests
-
-## Run the short tier and the simulations with the race detector.
-race:
-	.ci/run race race-simulation
-
-## Run the long tier: more seeds, large sizes, real processes, network namespaces.
-long:
-	.ci/run long simulations process
-
-## Run gofmt, the linter, and go vet for Linux, macOS and Windows.
-lint:
-	.ci/run format vet-all lint
-
-## Test the adapters, alert rules, manifests and fencing guards on real servers.
-## Then run what is too slow for CI: MySQL, S3, systemd (root), 386 and arm64.
-external:
-	.ci/run apiserver external
-	.ci/external mysql s3 systemd 386 arm64
-
-## Check that programs and data from every release work with this code.
-## For mixed clusters with v0.1.0 to v0.3.0, use ".ci/run compat-old".
-compat:
-	.ci/run api-all compat
-
-## Verify the rules that prevent split brain with the Spin model checker.
-model:
-	.ci/run model
-
-## Run the steps that each change must pass. ".ci/run all" adds the slow ones.
-ci:
-	.ci/run
-
 ### Larger runs than CI's (minutes to hours)
-
-## Run each fuzz target for FUZZTIME, a duration or a number of inputs (4000x).
-fuzz:
-	STEP_LIMIT=0 FUZZTIME=$${FUZZTIME:-10m} .ci/run fuzz
 
 ## Search for flaky tests: repeat each short-tier test 10 times, and the quick ones
 ## 300 times. PACKAGES selects packages.
@@ -84,16 +43,6 @@ mutants:
 ## failover and recovery times. Needs an idle machine.
 chaos:
 	DISTLOCK_CHAOS=1 DISTLOCK_NO_ELECTIONS=$${DISTLOCK_NO_ELECTIONS:-10m} $(LONG) -v ./tests/process
-
-## Test rollouts and failures under real kubelets (Debian, root, cgroup v1). RUN is a
-## regexp that selects scenarios. LOGS names a directory to save the logs in.
-kube:
-	DISTLOCK_KUBE_LOGS='$(LOGS)' tests/kube/run '$(value RUN)'
-
-## Test the Compose and Nomad examples on real Docker engines. It has the same
-## requirements and variables as kube.
-containers:
-	DISTLOCK_CONTAINERS_LOGS='$(LOGS)' tests/containers/run '$(value RUN)'
 
 ## Send malformed payloads to a cluster under load, then measure the impact of
 ## connection floods on three real members (Linux). Needs an idle machine.
@@ -133,7 +82,7 @@ bench-scale:
 
 ## Test examples/recipes, including MongoDB, DynamoDB, Spanner and Kafka, whose SDKs
 ## are too large for CI.
-recipes:
+recipes-all:
 	.ci/run recipes sql-recipes
 	go -C examples/recipes/clientgo test -count=1 .
 	examples/recipes/internal/servers go -C examples/recipes test -v -count=1 -p 1 ./dynamodb ./kafka ./mongodb ./spanner
@@ -195,5 +144,5 @@ pin:
 
 ## Pin the modules to VERSION, run .ci/run all (or just STEPS), and tag the modules
 ## with that version. Never pushes.
-release:
+tag:
 	@.ci/release tag "$(VERSION)" $(STEPS)

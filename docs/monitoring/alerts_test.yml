@@ -1,4 +1,4 @@
-# Run with "promtool test rules alerts_test.yml", or with "make external".
+# Run with "promtool test rules alerts_test.yml", or with ".ci/run external".
 rule_files: [alerts.yml]
 evaluation_interval: 15s
 tests:

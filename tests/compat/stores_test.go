@@ -54,7 +54,7 @@ var stores = map[string]func(*testing.T) store{
 
 func server(t *testing.T, variable string) string {
 	if os.Getenv(variable) == "" {
-		t.Fatalf("%s is not set: make compat starts the server, and prints why it could not", variable)
+		t.Fatalf("%s is not set: \".ci/run compat\" starts the server, and prints why it could not", variable)
 	}
 	return os.Getenv(variable)
 }

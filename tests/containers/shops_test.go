@@ -47,7 +47,7 @@ type example struct {
 
 func newExample(t *testing.T, name string) *example {
 	if *lab == "" {
-		t.Skip("the scenarios need the lab of make containers")
+		t.Skip("the scenarios need the lab of tests/containers/run")
 	}
 	return &example{t: t, dir: filepath.Join(*lab, "source", "examples", name)}
 }

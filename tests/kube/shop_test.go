@@ -45,7 +45,7 @@ type shop struct {
 // holders, and that the fences have risen.
 func newShop(t *testing.T) *shop {
 	if *lab == "" {
-		t.Skip("the scenarios need the cluster of make kube")
+		t.Skip("the scenarios need the cluster of tests/kube/run")
 	}
 	s := &shop{t: t, ctx: context.Background()}
 	s.namespace = strings.ToLower(strings.TrimPrefix(t.Name(), "Test") + "-" + rand.Text()[:4])

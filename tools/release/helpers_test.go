@@ -17,7 +17,7 @@ const library = "github.com/godistlock/distlock"
 
 var (
 	root      = must(filepath.Abs("../.."))
-	releasing = os.Getenv("DISTLOCK_RELEASE") != "" // set by "make release"
+	releasing = os.Getenv("DISTLOCK_RELEASE") != "" // set by "make tag"
 
 	adapters = modulesIn("contrib")
 	commands = modulesIn("cmd")
