@@ -33,8 +33,9 @@ import (
 //     it. It also passes if locks are down for all processes, or if Peers and the Witness show that
 //     the cluster's only voter advertises an address that does not work. From then on, it fails
 //     only on shutdown. Gate rolling updates on it: a process that cannot join or replace a voter
-//     stalls the update, but a lock outage does not keep the application down. A wrong port in
-//     Peers looks like such an outage, so also check readyz when you change the port.
+//     stalls the update. A lock outage keeps the application down only if neither the Witness nor
+//     the addresses in Peers can confirm it, as in a witness outage without Peers. A wrong port in
+//     Peers looks like a lock outage, so also check readyz when you change the port.
 //     It passes under overload too, so that you can scale out, but an update may then cost locks.
 //   - unlock, reform, trigger, pause and resume require Config.Operator. The dashboard uses login
 //     to prompt for credentials.

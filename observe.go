@@ -73,7 +73,16 @@ func (o observer) Held(ctx context.Context, c *session.Call) {
 
 // Metrics returns this process's metrics, plus cluster-wide ones on the leader. It reads only local
 // state, never blocks, and works even after the Cluster has stopped. The caller owns the result.
-// See the [metrics reference] for the full list.
+// See the [metrics reference] for the full list. These rules cover the special cases:
+//   - Releasing a lock by its handle with Release doesn't count as losing it. A LockAll counts as
+//     one lock.
+//   - A running job's lock counts as held, but a job waiting for its turn doesn't count as a
+//     waiting request. Job records are stored as locks too, and appear only in the cluster's
+//     totals.
+//   - Leader changes exclude the first leader that a process sees, and re-elections of the same
+//     leader.
+//   - In a label, a job's key appears as a quoted Go string if it isn't valid UTF-8, contains a
+//     control character, or starts with a double quote.
 //
 // [metrics reference]: https://github.com/godistlock/distlock/blob/main/docs/monitoring/metrics.md
 func (c *Cluster) Metrics() []Metric {

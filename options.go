@@ -77,6 +77,11 @@ type Config struct {
 	// The host may be a CIDR block, as in 10.0.0.0/8:7950 or [fd00::/8]:7950. This selects the
 	// machine's address in that network, so all machines can share one value. The machine must have
 	// exactly one such address.
+	//
+	// Tools such as tableflip start the new process before the old one exits, and the two can't share
+	// a port, Name or DataDir. Use a Witness and ":0", and open the ephemeral port range between your
+	// machines. Stop the old process once the new one passes /startupz, which you must check on a port
+	// that they don't share.
 	Bind string
 	// Advertise is the host:port that other processes dial to reach this one. The default is Bind. If
 	// Bind is a wildcard such as 0.0.0.0, the default is the source address of the route to the
@@ -194,6 +199,11 @@ type Config struct {
 	// If Platform is set and WitnessTimeout is not, the leader picks the timeout: 3m as long as the
 	// quorum would survive the loss of any one machine, and the default otherwise. It only raises the
 	// timeout once every voter has been up for a minute.
+	//
+	// If a drain or node failure leaves the voters on too few machines, the leader reverts to the
+	// default. Don't count on the shorter wait right away: after a node failure, the switch can take
+	// ten minutes. An earlier lease then stays valid for about three more, and each new leader
+	// restarts that period.
 	Platform Platform
 	// DataDir is the directory for the Raft log and snapshots. Only one process may use a directory at
 	// a time, so each needs its own.
@@ -260,6 +270,10 @@ type Config struct {
 	// rejected peers with such certificates for a minute, if they accept its certificate, or if it
 	// can't lock although its Witness works. To avoid that, roll out both CAs before the new
 	// certificates.
+	//
+	// A renewed certificate that lacks its intermediate causes the same warning. Open connections keep
+	// working, but a partition or a witness outage on top of it can still make processes fail /livez.
+	// They then stay down, because no process can start with that certificate.
 	TLS *tls.Config
 	// Insecure allows this process to bind to a non-loopback address without Secret or TLS. It may
 	// differ between processes. Anything that can reach the port can then acquire any lock or stop the
@@ -292,9 +306,9 @@ type Config struct {
 	// MaxState limits the live heap, in bytes, that this process uses for the whole cluster's locks
 	// while it is a voter or standby. It must be at least 1 MiB, and may differ between processes. The
 	// log and the dashboard warn when any such process reaches 80% of its limit. At 90%, new Detached
-	// locks fail with ErrLimit cluster-wide, and at 100% so do other new locks. Held locks, queued
-	// requests and jobs are unaffected. A process that runs out of room hands its role over to one
-	// with more capacity, if any.
+	// locks fail with ErrLimit cluster-wide, because they can last for days and must leave room for
+	// other locks. At 100%, other new locks fail too. Held locks, queued requests and jobs are
+	// unaffected. At 75%, a process hands its role over to one with more capacity, if any.
 	//
 	// The default tracks the headroom between the application's live heap and either the cgroup memory
 	// limit (the lower of memory.max and memory.high) or GOMEMLIMIT, up to about half of that limit.

@@ -205,6 +205,17 @@ func StaleIfNone(res sql.Result, err error) error {
 // error or panics, Tx rolls back. fn must close its rows and return every statement's error. It
 // must not commit, roll back, or call Tx for the same key.
 //
+// The guard protects writes only while the transaction is open, and the database can end it early:
+//   - MySQL and MariaDB commit on DDL such as TRUNCATE and CREATE TABLE. Earlier writes persist,
+//     and a retry repeats them. Use DELETE instead.
+//   - MySQL and MariaDB roll back on a deadlock, and SQLite on an interrupted statement.
+//   - Galera with MariaDB 10.11 can silently roll back prepared statements. Set
+//     interpolateParams=true in all writers, after checking any non-ASCII keys (see [SQLGuard]).
+//
+// On MySQL and MariaDB, Tx detects this, rolls back any later writes and returns an error. A broken
+// connection or unclosed rows cause the same error. With SQLite, or with Admit, the later writes
+// are committed unchecked.
+//
 // If a newer holder of any of the keys has used the guard, nothing is written and the error matches
 // ErrStaleFence. If that happens while the lock is still held, it shows in the log and on the
 // dashboard, as with [Cluster.Do]. If the connection breaks or ctx is done during the commit, the

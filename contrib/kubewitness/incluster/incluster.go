@@ -8,6 +8,22 @@
 //
 // See [github.com/godistlock/distlock/contrib/kubewitness] for the Lease and the required RBAC
 // rules. Both packages write the same Lease, so you can switch between them in a rolling update.
+//
+// # Reaching the API server and other pods
+//
+// If the cluster doesn't form, check these settings:
+//
+//   - An egress policy must allow the API server. Cilium needs a toEntities rule, which
+//     examples/kubernetes/networkpolicy.yaml shows.
+//   - If HTTPS_PROXY is set, NO_PROXY must cover KUBERNETES_SERVICE_HOST.
+//   - Pods with hostNetwork need the dnsPolicy ClusterFirstWithHostNet, and one node per pod, even
+//     during a rollout.
+//
+// # Moving to another Kubernetes cluster
+//
+// Stop all old pods before you start any new ones, and don't copy the Lease. Detached locks and job
+// state are lost. Fencing tokens continue from the clock, so after a recent takeover they can fall
+// unless you wait 3m10s in between.
 package incluster
 
 import (
