@@ -94,7 +94,9 @@ type SQLWitness struct {
 
 	// Table is the table's name, following the same rules as SQLGuard.Table. The default is
 	// "distlock_witness". In PostgreSQL, include the schema if search paths may differ between
-	// processes.
+	// processes or change in a migration. If the table already exists, name the schema that it is in,
+	// because another table would start a second cluster. The process that inserts a group's row logs
+	// a warning if it can read a row for that group in another schema's table of the same name.
 	Table string
 }
 

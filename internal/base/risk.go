@@ -18,3 +18,17 @@ func ReportRisk(ctx context.Context, risk string) {
 		report(risk)
 	}
 }
+
+type namesakeKey struct{}
+
+// WithNamesakeReport is like WithRiskReport, for a store that creates a group's record and finds
+// another one for that group. The text says where, and what to do about it.
+func WithNamesakeReport(ctx context.Context, report func(text string)) context.Context {
+	return context.WithValue(ctx, namesakeKey{}, report)
+}
+
+// NamesakeReport returns the function that was passed to WithNamesakeReport, or nil.
+func NamesakeReport(ctx context.Context) func(text string) {
+	report, _ := ctx.Value(namesakeKey{}).(func(string))
+	return report
+}

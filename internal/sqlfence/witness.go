@@ -73,7 +73,13 @@ func (w Witness) Swap(ctx context.Context, db *sql.DB, group, version string, re
 		query += " ON CONFLICT DO NOTHING"
 	}
 	change := write{table: t, query: query, args: args}
-	err = w.call(ctx, db, group, func(s server) error { return change.run(ctx, s) })
+	err = w.call(ctx, db, group, func(s server) error {
+		err := change.run(ctx, s)
+		if err == nil && change.stored && version == "" {
+			w.reportNamesake(ctx, s.conn, group, next)
+		}
+		return err
+	})
 	if err != nil || !change.stored {
 		return "", false, err
 	}

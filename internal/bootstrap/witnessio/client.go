@@ -75,6 +75,7 @@ func (c *Client) swap(cl *call, version string, r witness.Record, done func(Repl
 		if err != nil {
 			return Reply{Err: err}
 		}
+		ctx = base.WithNamesakeReport(ctx, c.warnOfNamesake)
 		risk := c.Risk()
 		next, swapped, err := c.Store.Swap(base.WithRiskReport(ctx, func(text string) { risk = text }), c.Group, version, data)
 		isRefused := err == nil && !swapped

@@ -19,3 +19,10 @@ func (c *Client) recordRisk(risk string) {
 		c.Logger.Warn("a failover of the witness's database can give a lock two holders", "reason", risk)
 	}
 }
+
+// warnOfNamesake logs the store's report that the record it has just created isn't the only one.
+func (c *Client) warnOfNamesake(text string) {
+	if c.Logger != nil {
+		c.Logger.Warn("this process has created a second witness record for its group, so two clusters may grant the same locks", "reason", text)
+	}
+}

@@ -1,0 +1,99 @@
+package sqlfence
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+)
+
+// PostgreSQL finds an unqualified table through search_path. If a migration changes that setting,
+// the next process creates an empty table in another schema, and starts a second cluster. This file
+// looks for the earlier table, the namesake, when a group's row is inserted. It only warns, because
+// tests and tenants use one schema each on purpose. MySQL and SQLite have no search path.
+
+// namesakeWait limits the search, which waits if another schema's table is locked. The row is
+// already stored by then, but the cluster can't start until Swap returns.
+const namesakeWait = 500 * time.Millisecond
+
+// listNamesakes selects the other schemas that have a table named like $1, as plain and as quoted
+// names. It skips tables that we may not read, to keep errors out of the server's log. It also
+// skips views and tables with row security, because reading those runs their owners' code.
+const listNamesakes = "/*NO LOAD BALANCE*/ SELECT n.nspname, quote_ident(n.nspname), own.relname" +
+	" FROM pg_catalog.pg_class own JOIN pg_catalog.pg_class c ON c.relname = own.relname AND c.oid <> own.oid" +
+	" JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace" +
+	" WHERE own.oid = to_regclass($1) AND c.relkind IN ('r', 'p') AND c.relpersistence <> 't'" +
+	" AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT') AND NOT row_security_active(c.oid)" +
+	" ORDER BY c.oid"
+
+// namesake is a table in another schema that has the same name as the witness's.
+type namesake struct{ schema, quotedSchema, table string }
+
+// reportNamesake tells the caller of Swap if a namesake has a row for group too. version is that of
+// the row that Swap has just inserted. Errors are ignored, and most of ctx's time is left unused,
+// because the cluster treats a Swap that returns late as failed.
+func (w Witness) reportNamesake(ctx context.Context, conn *sql.Conn, group, version string) {
+	report := base.NamesakeReport(ctx)
+	if report == nil || w.table.dialect != Postgres {
+		return
+	}
+	wait := namesakeWait
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	for _, n := range w.namesakes(ctx, conn) {
+		if n.hasOtherRow(ctx, conn, group, version) {
+			report(n.warning())
+			break
+		}
+	}
+	// The driver may still be cancelling a query, which must not hit a later commit instead.
+	if ctx.Err() != nil {
+		discard(conn)
+	}
+}
+
+// namesakes returns the readable namesakes, oldest first, or nil after an error.
+func (w Witness) namesakes(ctx context.Context, conn *sql.Conn) (all []namesake) {
+	rows, err := conn.QueryContext(ctx, listNamesakes, w.table.name)
+	if err != nil {
+		return nil
+	}
+	defer rows.Close()
+	for rows.Next() {
+		var n namesake
+		if rows.Scan(&n.schema, &n.quotedSchema, &n.table) != nil {
+			return nil
+		}
+		all = append(all, n)
+	}
+	if rows.Err() != nil {
+		return nil
+	}
+	return all
+}
+
+// hasOtherRow reports whether n has a row for group with another version than ours. It has the same
+// version if the witness's table is a view of n.
+func (n namesake) hasOtherRow(ctx context.Context, conn *sql.Conn, group, version string) bool {
+	// The table's name needs no escaping, because it is the one that newTable has validated.
+	query := "/*NO LOAD BALANCE*/ SELECT 1 FROM " + n.quotedSchema + `."` + n.table + `" WHERE group_name = $1 AND version <> $2`
+	return conn.QueryRowContext(ctx, query, group, version).Scan(new(int)) == nil
+}
+
+// warning says where the other row is, and how to return to it.
+func (n namesake) warning() string {
+	name := n.schema + "." + n.table
+	remedy := fmt.Sprintf("set SQLWitness.Table to %q", name)
+	if !tableName.MatchString(name) || name != strings.ToLower(name) { // Table can't express this name
+		remedy = "restore the search_path"
+	}
+	return fmt.Sprintf("the table %s in schema %q has a row for this group too, as happens after a change of search_path; "+
+		"unless it belongs to another deployment, such as a test or a tenant, stop the processes that use the new table, and %s",
+		n.table, n.schema, remedy)
+}
