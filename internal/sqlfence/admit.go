@@ -80,11 +80,15 @@ func (a admission) admit(ctx context.Context, keys []string) error {
 		a.keys = append(a.keys, []byte(key))
 	}
 	err := a.run(ctx)
-	if err != nil && !errors.Is(err, base.ErrStaleFence) {
-		return fmt.Errorf("%s: fence %d could not be checked in %s (Dialect %q; CreateTable creates that table): %w",
-			a.names(), a.fence, a.name, a.dialect, a.withMigration(ctx, a.tx, err))
+	if err == nil || errors.Is(err, base.ErrStaleFence) {
+		return err
 	}
-	return err
+	var hint string
+	if a.mayNeedCreateTable(err) {
+		hint = "; CreateTable creates that table"
+	}
+	return fmt.Errorf("%s: fence %d could not be checked in %s (Dialect %q%s): %w",
+		a.names(), a.fence, a.name, a.dialect, hint, a.withMigration(ctx, a.tx, err))
 }
 
 // admission holds the state of one Admit call. Its statements always pass keys as parameters, never

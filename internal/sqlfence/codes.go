@@ -1,7 +1,12 @@
 package sqlfence
 
 import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
 	"errors"
+	"io"
+	"net"
 	"reflect"
 	"slices"
 	"strconv"
@@ -30,6 +35,21 @@ func (t Table) mayLackColumn(err error) bool {
 // mayLackTable reports whether err could be caused by a missing table.
 func (t Table) mayLackTable(err error) bool {
 	return t.hasCode(err, map[string]string{Postgres: "42P01", MySQL: "1146", SQLite: "1"}[t.dialect])
+}
+
+// mayNeedCreateTable is like mayLackTable, but is also true for an error that we can't classify,
+// such as one from an unknown driver. It is only good for advice.
+func (t Table) mayNeedCreateTable(err error) bool {
+	const noTableRight = "1142" // MySQL doesn't reveal whether the table exists
+	if t.mayLackTable(err) || t.hasCode(err, noTableRight) {
+		return true
+	}
+	otherCauses := []error{
+		context.Canceled, context.DeadlineExceeded, ErrNotStored,
+		driver.ErrBadConn, sql.ErrConnDone, sql.ErrTxDone, io.EOF, io.ErrUnexpectedEOF,
+	}
+	hasOtherCause := slices.ContainsFunc(otherCauses, func(cause error) bool { return errors.Is(err, cause) })
+	return !hasOtherCause && !errors.As(err, new(net.Error)) && len(t.codes(err)) == 0
 }
 
 // isDenied reports whether err means that the user lacks a privilege or the server lacks a feature.
@@ -62,13 +82,24 @@ func (t Table) isReadOnly(err error) bool {
 // hasCode reports whether err, or any error that it wraps, has one of the given database error
 // codes.
 func (t Table) hasCode(err error, codes ...string) bool {
+	return slices.ContainsFunc(t.codes(err), func(code string) bool { return slices.Contains(codes, code) })
+}
+
+// codes returns the database error codes of err and of all the errors that it wraps.
+func (t Table) codes(err error) (all []string) {
 	if err == nil {
-		return false
+		return nil
 	}
 	if list, ok := err.(interface{ Unwrap() []error }); ok {
-		return slices.ContainsFunc(list.Unwrap(), func(err error) bool { return t.hasCode(err, codes...) })
+		for _, err := range list.Unwrap() {
+			all = append(all, t.codes(err)...)
+		}
+		return all
 	}
-	return slices.Contains(codes, t.code(err)) || t.hasCode(errors.Unwrap(err), codes...)
+	if code := t.code(err); code != "" {
+		all = append(all, code)
+	}
+	return append(all, t.codes(errors.Unwrap(err))...)
 }
 
 // code returns the database error code in a driver's error, or "". It inspects the error's methods
