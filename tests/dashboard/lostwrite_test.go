@@ -56,7 +56,7 @@ func (w *restorableWitness) restore(row witnessRow) {
 
 // restorable returns three voters and a client that use w. The log counts errors about lost writes.
 func restorable(t *testing.T, w *restorableWitness) (*distlocktest.Cluster, *mentions) {
-	log := &mentions{text: "deleted or restored"}
+	log := &mentions{text: "deleted or restored, a schema tool dropped its table"}
 	c := distlocktest.New(t, 4, func(i int, cfg *distlock.Config) {
 		cfg.Witness = w
 		cfg.NoVote = i == 3
@@ -91,7 +91,7 @@ func TestALostWitnessWriteIsReported(t *testing.T) {
 				if n := log.count.Load(); n != 1 {
 					t.Errorf("got %d errors in the log within 24 s, want 1", n)
 				}
-				wantAnswer(t, client, "overview", "witness-lost-write", "deleted or restored", "but the witness has lost a write")
+				wantAnswer(t, client, "overview", "witness-lost-write", "deleted or restored", "schema tool", "but the witness has lost a write")
 				if err := held.Err(); err != nil {
 					t.Errorf("Err() = %v, want nil", err)
 				}

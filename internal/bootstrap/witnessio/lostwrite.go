@@ -27,9 +27,10 @@ type lostWrites struct {
 // and logs an error if the store has lost one. A missing record has a Beat of 0.
 func (w *Witness) checkForLostWrite(c *call, beat uint64) {
 	if errorDue := w.storeBeat(c, beat); errorDue {
-		w.cfg.Logger.Error("the witness has lost a write: its record was deleted or restored, " +
+		w.cfg.Logger.Error("the witness has lost a write: its record was deleted or restored, a schema tool dropped its table, " +
 			"or a failover lost commits or left the old primary in use; a lock can have two holders, so check any data written without a fencing token; " +
-			"never delete or restore the record while processes are running, and fail over only to synchronous replicas")
+			"never delete or restore the record while processes are running, declare the table to tools such as Atlas, " +
+			"and fail over only to synchronous replicas")
 	}
 }
 

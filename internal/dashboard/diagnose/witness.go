@@ -140,9 +140,10 @@ func (v *Facts) witnessLostWrite() {
 	v.warn("the witness has lost a write", Finding{
 		ID: "witness-lost-write",
 		Text: distinctNames(v.SawLostWrite) + " found that the witness has lost a write. " +
-			"Its record was deleted or restored, or a failover lost commits or left the old primary in use.",
+			"Its record was deleted or restored, a schema tool dropped its table, or a failover lost commits or left the old primary in use.",
 		Help: "A lock can have two holders when this happens, so check any data written without a fencing token. " +
 			"Never delete or restore the record while processes are running, and fail over only to synchronous replicas. " +
+			"Declare the table to schema tools such as Atlas, which drop undeclared tables. " +
 			"This finding clears after ten minutes, or when the reporting process restarts.",
 	})
 }
