@@ -63,9 +63,9 @@ import (
 //
 // Options other than Value, Caller and Cooldown return ErrInvalid.
 //
-// Each job uses about 2.7 kB of Config.MaxState per process that registers it, so use RunShards for
-// per-tenant work. Beyond 50,000 jobs of all kinds in one process, calls immediately return
-// ErrLimit.
+// Each job uses about 2.7 kB of Config.MaxState for its record, and as much again per process that
+// registers it, so use RunShards for per-tenant work. Beyond 50,000 jobs of all kinds in one
+// process, calls immediately return ErrLimit.
 func (c *Cluster) RunSingleton(ctx context.Context, key string, job func(ctx context.Context) error, opts ...LockOption) error {
 	request, err := c.jobRequest(nil, key, 0, job != nil, opts)
 	if err != nil {
@@ -248,8 +248,9 @@ func (c *Cluster) Jobs(ctx context.Context) ([]JobInfo, error) {
 //
 // The error matches ErrInvalid if Jobs does not list key, the job is paused or is not a cron job,
 // or no process can run it. TriggerJob, PauseJob and ResumeJob wait for a job that this process is
-// starting, so you can call them right after "go c.RunCron(…)". If ctx is done first, the outcome
-// is unknown.
+// starting, so you can call them right after "go c.RunCron(…)". If ctx is done first or the error
+// matches ErrSessionLost, the outcome is unknown, and calling TriggerJob again may run the job
+// twice.
 func (c *Cluster) TriggerJob(ctx context.Context, key string) error {
 	return c.controlJob(ctx, key, (*jobs.Runner).Trigger)
 }
@@ -268,8 +269,8 @@ func (c *Cluster) TriggerJob(ctx context.Context, key string) error {
 // shutdown, stop Config.NoVote processes first if they run jobs or hold locks. Otherwise the
 // shutdown counts as a crash.
 //
-// The error matches ErrInvalid if Jobs does not list key. If ctx is done first, the outcome is
-// unknown; call PauseJob again.
+// The error matches ErrInvalid if Jobs does not list key. If ctx is done first or the error matches
+// ErrSessionLost, the outcome is unknown; call PauseJob again.
 func (c *Cluster) PauseJob(ctx context.Context, key string) error {
 	return c.controlJob(ctx, key, (*jobs.Runner).Pause)
 }

@@ -98,12 +98,18 @@ func writePause(ctx context.Context, s store, rec record) error {
 // writeResume resumes the job if it is paused. Deleting the pause entry isn't enough: a cron job
 // needs to know when it was resumed, so that it doesn't catch up on ticks that fell within the
 // pause.
+//
+// A resume that has lifted a pause may be unconfirmed, so we don't rely on it as long as the pause
+// is still in the record.
 func writeResume(ctx context.Context, s store, rec record) error {
-	if !rec.paused() {
-		return nil
+	pauses := rec.all(pausedPart)
+	isLifted := !rec.paused() && rec.latest(resumedPart).grant.Detached
+	if len(pauses) == 0 || isLifted {
+		// Only finish the earlier resume's work. A new entry would cancel a run that has started since,
+		// because the job would assume that it had missed a brief pause.
+		return s.remove(ctx, pauses...)
 	}
-	superseded := append(rec.all(pausedPart), rec.all(resumedPart)...)
-	return s.replace(ctx, resumedPart, superseded)
+	return s.replace(ctx, resumedPart, append(pauses, rec.all(resumedPart)...))
 }
 
 // execute runs cmd on the job with the given key. It returns once each of the job's processes has

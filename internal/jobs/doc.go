@@ -23,6 +23,20 @@
 // crash backoffs (crashloop.go). They may be stale after a failure, so the next cluster reports
 // runs with an unknown outcome (takeover.go).
 //
+// Invariant: what others may have acted on is never taken back or written twice, and what may still
+// vanish is not relied on. A write takes two commits. The first makes the entry visible, and the
+// second detaches it from the writer's session. Until the writer hears of both, the entry is
+// unconfirmed.
+//
+//   - Commands and restored entries are written once (store.putOnce), and a lost session doesn't
+//     take them back. The next leader finishes an interrupted restore (FinishRestore).
+//   - Any other unconfirmed entry may vanish, as may a command whose caller has given up. So an
+//     entry is only deleted once its replacement is confirmed, and a process that needs an
+//     unconfirmed entry makes up for it (unit.load, writeResume, cron.firstDueAfter).
+//
+// There is one exception. If a new cluster's first leader calls Leave just as its grace period
+// ends, it can close its session between the two commits, which drops the restored entries.
+//
 // Sharded processes discover each other through their key's roster (roster.go). view.go reads
 // records for the dashboard and metrics. FollowHolders (holders.go) implements
 // distlock.Cluster.WatchHolders.

@@ -95,7 +95,7 @@ type header struct {
 	// hash.
 	Key    []byte `json:"key,omitempty"`
 	Shards int    `json:"shards,omitempty"`
-	Owner  string `json:"owner"` // random ID of the call that wrote the entry
+	Owner  string `json:"owner"` // random ID of the call that wrote the entry, or restoreOwner
 }
 
 // state describes the runs of a singleton, a cron job or one shard.

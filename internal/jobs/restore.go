@@ -4,19 +4,28 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"net/url"
 	"slices"
 	"time"
 
-	"github.com/godistlock/distlock/internal/session"
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
 )
 
 // A new cluster's first leader requests the entries saved by the previous cluster before it starts
 // granting locks. The entries are then granted together with the jobs' first locks, so jobs start
 // with their restored state. The leader only waits a limited time for those requests (see
 // node.Node.RestoreJobs), and a job may start before an entry that is late.
+
+// restoreOwner is the header.Owner of an entry that a later leader may finish (see FinishRestore).
+// Releases up to v1.0.0-rc.5 use a random ID instead. Their entries must be left alone, because
+// they request the same key again after losing their session, and would get it as soon as the entry
+// was superseded.
+const restoreOwner = "restore"
 
 // The values of Run.Err in a restored state.
 const (
@@ -50,11 +59,12 @@ func (r *Runner) restoreAll(
 	now := r.wall()
 	for _, j := range all {
 		key, err := url.PathUnescape(j.Key)
-		lifetime := min(entryLifetime-now.Sub(j.written()), entryLifetime)
+		lifetime := lifetimeLeft(j.written(), now)
 		if err != nil || key == "" || lifetime <= 0 {
 			continue
 		}
 		s := r.store(key, j.Kind, j.Shards)
+		s.header.Owner = restoreOwner
 		s.failOpenRun(&j, now)
 		adjust(s, &j, now)
 		entries := j.entries()
@@ -63,7 +73,7 @@ func (r *Runner) restoreAll(
 			e.part = part + randomID()
 			keys = append(keys, s.prefix+e.part)
 			r.restoring.Add(1)
-			spawn(func() { s.restore(ctx, &j, e, lifetime) })
+			spawn(func() { s.restore(ctx, &j, part, e, lifetime) })
 		}
 	}
 	return keys, nil
@@ -123,9 +133,18 @@ func (j *savedJob) state() state {
 	return s
 }
 
-// restore writes e, a piece of the saved job j, to the job's record in the new cluster.
-func (s store) restore(ctx context.Context, j *savedJob, e entry, lifetime time.Duration) {
-	_, err := s.take(ctx, e.part, e, session.Request{Detached: lifetime})
+// restore writes e, a piece of the saved job j, to the job's record in the new cluster. part is the
+// prefix of e's key within the record.
+func (s store) restore(ctx context.Context, j *savedJob, part string, e entry, lifetime time.Duration) {
+	err := s.putOnce(ctx, e.part, e, lifetime)
+	// After a lost session, the record shows whether e is still needed. Usually it isn't, because the
+	// next leader has repeated or finished the restore.
+	for errors.Is(err, base.ErrSessionLost) {
+		var rec record
+		if rec, err = s.read(ctx, ""); err == nil && rec.lacks(part) {
+			err = s.putOnce(ctx, part+randomID(), e, lifetime)
+		}
+	}
 	// If Leave interrupted the write, keep counting the entry as pending, so that the witness retains
 	// the saved state.
 	if err == nil || s.Leaving.Err() == nil {
@@ -139,6 +158,52 @@ func (s store) restore(ctx context.Context, j *savedJob, e entry, lifetime time.
 	case ctx.Err() == nil:
 		lossOf(j).Log(s.Logger, "it could not be restored: "+err.Error())
 	}
+}
+
+// lacks reports whether r has neither a restored entry with the key prefix part, nor anything that
+// would supersede one. A restored entry doesn't count until it is detached, since it may vanish.
+func (r record) lacks(part string) bool {
+	r = slices.DeleteFunc(slices.Clone(r), entry.isUnfinishedRestore)
+	wasPaused := len(r.all(pausedPart)) > 0 || r.resumed() > 0
+	switch part {
+	case pausedPart:
+		return !wasPaused
+	case triggerPart:
+		return !wasPaused && len(r.all(triggerPart)) == 0 && r.latest(statePart).Triggered == 0
+	default:
+		return len(r.all(part)) == 0
+	}
+}
+
+func (e entry) isUnfinishedRestore() bool { return e.Owner == restoreOwner && !e.grant.Detached }
+
+// FinishRestore returns the commands that detach the restored entries in v, where their writer
+// hasn't done so. The writer was an earlier leader, and the entries would vanish with its session.
+// The witness's copy is no help, because the next heartbeat overwrites it.
+func FinishRestore(v *raftfsm.View, now time.Time) (commands []raftfsm.Ops) {
+	finish := func(g raftfsm.GrantInfo) bool {
+		if g.Detached { // saves decoding nearly all entries
+			return true
+		}
+		var e entry
+		if _, isEntry := e.parse(g); isEntry && e.isUnfinishedRestore() {
+			// This is the operation that the writer sends, so whichever comes second has no effect.
+			limit := &wire.RequestOptions{Time: max(lifetimeLeft(e.Written, now), time.Second).Milliseconds(), Revision: 1}
+			commands = append(commands, raftfsm.Ops{Session: g.Session, Ops: []wire.Op{{Kind: wire.OpSetTimeLimit, Seq: g.Seq, Options: limit}}})
+		}
+		return true
+	}
+	for prefix := range recordPrefixes(v, "") {
+		for _, part := range coreParts {
+			v.EachHolder(prefix+part, true, finish)
+		}
+	}
+	return commands
+}
+
+// lifetimeLeft returns how long a restored entry lasts, given when its original was written.
+func lifetimeLeft(written, now time.Time) time.Duration {
+	return min(entryLifetime-now.Sub(written), entryLifetime)
 }
 
 // IsRestoring reports whether this process has started restoring saved job state that the cluster

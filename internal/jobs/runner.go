@@ -70,6 +70,8 @@ type Runner struct {
 	Reader  Reader
 	Acquire func(context.Context, session.Request) (Lock, error)
 	Force   func(ctx context.Context, key string) error
+	// ClusterID returns the ID of the cluster that this process currently belongs to.
+	ClusterID func() wire.UUID
 	// HeartbeatWanted is signalled to request an early witness heartbeat. It is nil if there is no
 	// witness.
 	HeartbeatWanted chan struct{}

@@ -11,6 +11,7 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // stubLock is a Lock that is never lost.
@@ -36,7 +37,8 @@ func stubRunner() (*Runner, *strings.Builder) {
 	return &Runner{
 		Logger: slog.New(slog.NewTextHandler(log, nil)), Leaving: context.Background(),
 		Now: time.Now, Reader: new(countingReader), Force: func(context.Context, string) error { return nil },
-		Acquire: func(context.Context, session.Request) (Lock, error) { return new(stubLock), nil },
+		Acquire:   func(context.Context, session.Request) (Lock, error) { return new(stubLock), nil },
+		ClusterID: func() wire.UUID { return wire.UUID{} },
 	}, log
 }
 

@@ -114,6 +114,9 @@ type registration struct {
 	lock     Lock
 	value    entry
 	outdated bool // value has changed since the lock was acquired, and must be republished
+
+	cluster wire.UUID // the cluster that granted the lock
+	since   time.Time // when the call first registered in that cluster, on the wall clock
 }
 
 // describe sets the registration lock's value, which the next ensureHeld call publishes.
@@ -132,6 +135,9 @@ func (p *registration) ensureHeld(ctx context.Context, s store) error {
 		return err
 	}
 	p.release(ctx) // release the old lock last, so that we never appear to be unregistered
+	if cluster := s.ClusterID(); cluster != p.cluster {
+		p.cluster, p.since = cluster, s.wall()
+	}
 	p.lock = l
 	p.outdated = false
 	return nil
@@ -153,6 +159,18 @@ func (s store) put(ctx context.Context, part string, e entry) (entry, error) {
 	}
 	_, err := s.take(ctx, e.part, e, session.Request{Detached: lifetime})
 	return e, err
+}
+
+// putOnce writes e under the given key within the job's record. Unlike put, it doesn't write e
+// again after losing the session, because the second copy would override whatever others have
+// written in response to the first. The error then matches base.ErrSessionLost, and e may or may
+// not be stored.
+func (s store) putOnce(ctx context.Context, part string, e entry, lifetime time.Duration) error {
+	_, err := s.take(ctx, part, e, session.Request{Detached: lifetime, Final: true})
+	if errors.Is(err, base.ErrForced) { // another process has already handled or superseded e
+		return nil
+	}
+	return err
 }
 
 func randomID() string { return rand.Text()[:16] }
@@ -181,7 +199,7 @@ func (s store) discard(ctx context.Context, entries ...entry) {
 // replace stores a new, empty entry under the key prefix part. If that succeeds, it removes the
 // given older entries from the job's record in the background.
 func (s store) replace(ctx context.Context, part string, older record) error {
-	_, err := s.put(ctx, part, entry{})
+	err := s.putOnce(ctx, part+randomID(), entry{}, entryLifetime)
 	if err == nil {
 		s.discard(ctx, older...)
 	}

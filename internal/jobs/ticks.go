@@ -69,7 +69,7 @@ func (c *cron) findLast(now, latestValid time.Time) (isNewSchedule bool) {
 	switch {
 	case c.last.IsZero():
 		isNewSchedule = true
-		c.last = firstBase(c.next, now)
+		c.last = firstBase(c.next, c.firstDueAfter(now))
 		c.From = c.last
 		c.Next = time.Time{}
 	// The job's record has no history, so only the tick markers show which ticks have started. The
@@ -90,6 +90,18 @@ func (c *cron) findLast(now, latestValid time.Time) (isNewSchedule bool) {
 		c.From = c.last
 	}
 	return isNewSchedule
+}
+
+// firstDueAfter returns the time after which the ticks of a job without history are due.
+//
+// If the job has no state at all, an earlier holder may have been cut off while it stored the first
+// plan, so we count from when this call registered. None of those ticks has started, or it would
+// have a marker. That only holds within one cluster, because markers end with their cluster.
+func (c *cron) firstDueAfter(now time.Time) time.Time {
+	if len(c.entries) == 0 && c.registration.since.Before(now) {
+		return c.registration.since
+	}
+	return now
 }
 
 // keepsPlan reports whether the schedule appears unchanged, meaning that our schedule could have

@@ -59,6 +59,10 @@ type Term struct {
 	formatMu    sync.Mutex // serializes decisions to upgrade the format
 	proposed    proposedLimits
 
+	// FinishRestore returns the commands that complete an earlier leader's restore of job state. It is
+	// set before Begin, and may be nil.
+	FinishRestore func(*raftfsm.View) []raftfsm.Ops
+
 	// MemoryLimits returns the voters' and standbys' limits, and IsJobRequest reports whether a
 	// request came from a job. Both are set before Begin, and must not block. MemoryLimits may be nil.
 	MemoryLimits   func() []MemoryLimit
@@ -164,6 +168,13 @@ func (t *Term) Begin() error {
 	t.inherited = view.Counters().LastFence
 	t.RaiseFormat(view.Format())
 	t.resumeTimers(view)
+	if t.FinishRestore != nil && view.Witnessed() {
+		// No session ends before the term is ready, so these commands come first in the log. If they
+		// fail, so does the term, and the next leader repeats them.
+		for _, c := range t.FinishRestore(view) {
+			t.batch.add(opsItem(c.Session, c.Ops, func(raftfsm.Reply, error) {}))
+		}
+	}
 	if err := t.awaitLease(); err != nil {
 		return err
 	}

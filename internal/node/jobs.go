@@ -65,7 +65,8 @@ func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, r witness.Rec
 		n.warnOfAllJobs("this process did not start in time")
 		return
 	}
-	keys, err := restore(n.Jobs(), n.restoreContext(term), saved, n.Go)
+	queued := make(chan struct{})
+	keys, err := restore(n.Jobs(), n.restoreContext(term, queued), saved, n.Go)
 	if err != nil {
 		n.warnOfAllJobs(err.Error())
 		return
@@ -78,7 +79,9 @@ func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, r witness.Rec
 	if !pollUntil(ctx, areRequested) {
 		n.Config.Logger.Warn("job state delayed: paused jobs may run until it is restored; "+
 			"the restore continues automatically, but check whether any of them ran", "took", restoreTimeout)
+		return
 	}
+	close(queued)
 }
 
 // IsRestoringJobs reports whether any lock requests made by RestoreJobs are still outstanding.
@@ -92,7 +95,11 @@ func (n *Node) IsRestoringJobs() bool {
 // that already ran. The context is therefore cancelled when this process leaves the cluster, or
 // steps down as the leader during the grace period. The next leader then finds the state in the
 // witness record and restores it again.
-func (n *Node) restoreContext(term *leader.Term) context.Context {
+//
+// Once the requests are in the log, which the queued channel signals, stepping down no longer
+// cancels them. A deposed leader can't know whether the end of the grace period has committed, and
+// if it has, nobody restores the state again.
+func (n *Node) restoreContext(term *leader.Term, queued <-chan struct{}) context.Context {
 	ctx, cancel := context.WithCancel(n.ctx)
 	cluster, termEnded := term.View().Cluster(), term.Done()
 	n.Go(func() { // exits when we leave the cluster or the node stops
@@ -100,6 +107,8 @@ func (n *Node) restoreContext(term *leader.Term) context.Context {
 		for changed := n.Changed(); n.Identity.ClusterID() == cluster; changed = n.Changed() {
 			select {
 			case <-changed:
+			case <-queued:
+				queued, termEnded = nil, nil
 			case <-termEnded:
 				if term.View().InGracePeriod() {
 					return

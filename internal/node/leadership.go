@@ -150,6 +150,7 @@ func (n *Node) beginTerm(rep *replica.Replica) {
 	term.ServersRead = func(format uint64) bool { return n.Membership.ServersCanRead(term, format) }
 	term.MemoryLimits = func() []leader.MemoryLimit { return n.Membership.MemoryLimits(term) }
 	term.IsJobRequest = jobs.IsOwnRequest
+	term.FinishRestore = func(v *raftfsm.View) []raftfsm.Ops { return jobs.FinishRestore(v, n.Config.Hooks.WallClock()) }
 	if n.Config.Witness != nil {
 		term.Lease = n.Witness.Lease
 	}

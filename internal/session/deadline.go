@@ -123,7 +123,7 @@ func (m *Manager) sessionEndedLocked() {
 //
 // Detached grants are the exception, since they outlive their session. If Lock hasn't returned one
 // yet, or the caller has already unlocked it, the next session starts by releasing it through its
-// handle.
+// handle. A Request.Final that was sent is neither released nor carried over.
 func (m *Manager) loseLocked(why string) {
 	if m.closed != nil {
 		m.removeAllLocked()
@@ -142,13 +142,13 @@ func (m *Manager) loseLocked(why string) {
 	again := make([]*Grant, 0, len(m.reqs))
 	for _, g := range m.inOrderLocked() {
 		noCallerHoldsIt := g.err == nil || g.release // Lock has not returned, or Unlock was called
-		if g.isDetached() && noCallerHoldsIt {
+		if g.isDetached() && noCallerHoldsIt && !g.isFinal() {
 			again = append(again, m.newReturnLocked(g))
 		}
 		switch {
 		case g.state == finishing:
 			m.failLocked(g, fmt.Errorf("%s: %w", g.describe(), base.ErrSessionLost))
-		case g.kind != kindLock && g.kind != kindReturn && g.sent:
+		case g.kind != kindLock && g.kind != kindReturn && g.sent, g.isFinal():
 			m.finishLocked(g, fmt.Errorf("%s: %w before the answer came: the outcome is unknown", g.describe(), base.ErrSessionLost))
 		default:
 			again = append(again, g)

@@ -50,6 +50,9 @@ func (g *Grant) lifetime() time.Duration {
 	return g.extras.req.Detached
 }
 
+// isFinal reports whether g is a pending Request.Final that the leader may have granted.
+func (g *Grant) isFinal() bool { return g.sent && g.lifetime() > 0 && g.extras.req.Final }
+
 // deadline returns when Done closes.
 //
 // Invariant: Done closes before the leader's timer frees the key. That timer can't start until the

@@ -39,11 +39,11 @@ import (
 //	detaching  OutEnded                              waiting    retry
 //	granted    OutEnded                              waiting    retry
 //	granted    the caller takes the grant            held       -
-//	pending    OutRevoked for a lock or return       waiting    OpConfirm, OpFinish [1]; retry
+//	pending    OutRevoked for a lock or return       waiting    OpConfirm, OpFinish [1]; retry [7]
 //	pending    OutRevoked for an adoption            finished   OpConfirm, OpFinish [1]
 //	pending    ctx is done                           finishing  OpFinish [2] [4]
 //	pending    ctx is done, and there is no session  finished   -
-//	pending    session lost: lock, return or unsent  waiting    retry [5]
+//	pending    session lost: lock, return or unsent  waiting    retry [5] [7]
 //	pending    session lost: any other request       finished   -
 //	held       Downgrade                             held       OpDowngrade
 //	held       Extend of a detached grant            held       OpSetTimeLimit
@@ -66,6 +66,7 @@ import (
 //	[4] Preceded by OpForget if isOrderlyCancel.
 //	[5] A detached grant also gets an OpReturn, if it was unlocked or no caller ever took it.
 //	[6] If the grant is detached, a later Release sends an OpReturn.
+//	[7] A Request.Final that was sent finishes instead, without a retry or an OpReturn.
 //
 // An OpReturn is a request of its own, which starts in waiting. An outcome that isn't listed leaves
 // the state unchanged.

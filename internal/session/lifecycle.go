@@ -183,8 +183,8 @@ type closeMode int
 const (
 	sendNothing closeMode = iota
 	// withdrawUnheld tells the leader to cancel the outstanding requests, except for locks that
-	// callers currently hold, force-unlocks and releases by handle (see Grant.withdrawal). Drain waits
-	// for the acknowledgements.
+	// callers currently hold, final requests, force-unlocks and releases by handle (see
+	// Grant.withdrawal). Drain waits for the acknowledgements.
 	withdrawUnheld
 )
 
@@ -243,7 +243,7 @@ func (g *Grant) withdrawal() *Grant {
 	switch {
 	case g.kind == kindReturn: // even if unsent, because a detached grant outlives the session
 		return &Grant{m: g.m, seq: g.seq, kind: kindReturn, release: true, extras: g.extras}
-	case g.state == held, g.kind == kindForce, g.kind == kindRelease, g.state == waiting && !g.sent:
+	case g.state == held, g.kind == kindForce, g.kind == kindRelease, g.state == waiting && !g.sent, g.isFinal():
 		return nil
 	}
 	return &Grant{

@@ -32,6 +32,10 @@ type Request struct {
 	// Background marks a request made by a background job, such as a cron job. The request's wait time
 	// is left out of the metrics, and cancelling the request doesn't count as a timeout.
 	Background bool
+	// Final marks a Detached request that stores data, which others may act on as soon as it is
+	// granted. Once it is sent, the Manager never repeats it, and only withdraws it if ctx is done. A
+	// lost session fails it with ErrSessionLost, and a revocation with ErrForced.
+	Final bool
 
 	usesReserve bool // a detached request may use the leader's reserved memory (see WithReserve)
 }

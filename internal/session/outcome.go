@@ -168,10 +168,13 @@ func (m *Manager) revokedLocked(g *Grant, why error) {
 		g.confirm = true
 		m.enqueueLocked(g)
 	case waiting, detaching, granted:
-		switch g.kind {
-		case kindForce, kindRelease:
-		case kindAdopt:
+		switch {
+		case g.kind == kindForce, g.kind == kindRelease:
+		case g.kind == kindAdopt:
 			m.finishLocked(g, g.notHeld("adopt", why)) // adopted, but revoked before the caller took it
+			m.confirmLocked(g.seq)
+		case g.isFinal():
+			m.finishLocked(g, g.notHeld("lock", why))
 			m.confirmLocked(g.seq)
 		default:
 			// The grant was revoked before the caller accepted it, so the caller can simply keep waiting.

@@ -39,7 +39,7 @@ func startTogether(t *testing.T, n int) (each int) {
 		for _, age := range rand.New(rand.NewPCG(testseed.First(t), 0)).Perm(n) {
 			r := &jobs.Runner{
 				Name: shared.Name, Started: time.Now().Add(-time.Duration(age) * time.Second), Logger: shared.Logger, Now: shared.Now,
-				Leaving: shared.Leaving, Reader: reads, Acquire: shared.Acquire, Force: shared.Force,
+				Leaving: shared.Leaving, Reader: reads, Acquire: shared.Acquire, Force: shared.Force, ClusterID: shared.ClusterID,
 			}
 			ctx, cancel := context.WithCancel(t.Context())
 			stop[age] = cancel

@@ -1,0 +1,86 @@
+package jobs
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/session"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+// fixedReader always returns the same record.
+type fixedReader struct {
+	Reader
+	grants []raftfsm.GrantInfo
+}
+
+func (r fixedReader) Grants(context.Context, string) ([]raftfsm.GrantInfo, error) {
+	return r.grants, nil
+}
+
+// A leader of an earlier release doesn't finish a restore, so the writer may have to repeat it.
+func TestRestoreRepeatsOnlyWhatTheRecordLacks(t *testing.T) {
+	const (
+		paused    = `[{"key":"report","kind":"cron","written":1797552000,"paused":true}]`
+		triggered = `[{"key":"report","kind":"cron","written":1797552000,"trigger":true}]`
+	)
+	grant := func(part string, e entry, isDetached bool) []raftfsm.GrantInfo {
+		e.Kind = Cron
+		value, err := json.Marshal(e)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return []raftfsm.GrantInfo{{Key: Prefix + "report/" + part + "x", Value: value, Detached: isDetached, Fence: 7}}
+	}
+	restored := entry{header: header{Owner: restoreOwner}}
+	for _, c := range []struct {
+		name, saved, part string
+		record            []raftfsm.GrantInfo
+		writes            int
+	}{
+		{"the pause has vanished", paused, pausedPart, nil, 2},
+		{"the pause may still vanish", paused, pausedPart, grant(pausedPart, restored, false), 2},
+		{"the pause is stored", paused, pausedPart, grant(pausedPart, restored, true), 1},
+		{"the pause was lifted", paused, pausedPart, grant(resumedPart, entry{}, true), 1},
+		{"the state has vanished", triggered, statePart, nil, 2},
+		{"a newer state is being written", triggered, statePart, grant(unitPart(0), entry{}, false), 1},
+		{"the trigger has vanished", triggered, triggerPart, grant(unitPart(0), entry{}, true), 2},
+		{"the trigger is stored", triggered, triggerPart, grant(triggerPart, restored, true), 1},
+		{"the trigger was handled", triggered, triggerPart, grant(unitPart(0), entry{state: state{Triggered: 3}}, true), 1},
+		{"a pause has deleted the trigger", triggered, triggerPart, grant(pausedPart, entry{}, true), 1},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			r, log := stubRunner()
+			r.Now = func() time.Time { return midnight }
+			r.Reader = fixedReader{grants: c.record}
+			writes := 0
+			r.Acquire = func(_ context.Context, request session.Request) (Lock, error) {
+				if !strings.Contains(request.Keys[0], c.part) {
+					return new(stubLock), nil
+				}
+				if writes++; writes == 1 {
+					return nil, base.ErrSessionLost
+				}
+				return new(stubLock), nil
+			}
+			if _, err := r.Restore(t.Context(), []byte(c.saved), func(f func()) bool { f(); return true }); err != nil {
+				t.Fatal(err)
+			}
+			if writes != c.writes || r.IsRestoring() || log.Len() > 0 {
+				t.Errorf("got %d writes, IsRestoring %t and the log %q; want %d writes, and a quiet end", writes, r.IsRestoring(), log, c.writes)
+			}
+		})
+	}
+}
+
+func TestRestoreOfAnEarlierReleaseIsNotFinished(t *testing.T) {
+	const ofRC5 = `{"kind":"cron","owner":"Q7TCMWJ3XK2PZ4VB","written":"2026-12-18T00:00:00Z"}`
+	var e entry
+	if _, isEntry := e.parse(raftfsm.GrantInfo{Key: Prefix + "report/" + pausedPart + "x", Value: []byte(ofRC5)}); !isEntry || e.isUnfinishedRestore() {
+		t.Errorf("got %+v, want an entry that is left to its writer", e)
+	}
+}
