@@ -8,6 +8,7 @@
 //   - swarm generates a random fleet, workload and fault schedule from each seed.
 //   - pairs runs every pair of routine events, and checks what each pair costs.
 //   - midcall starts a fault at each step of every lock call, and checks the call's doc comment.
+//   - jobcuts starts a fault at each commit of every write of a job's state.
 //   - mistakes rolls out a wrong value for each setting, and then rolls it back.
 //   - life takes one fleet through a hundred rollouts while the world around it changes.
 package simulation
