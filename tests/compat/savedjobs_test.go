@@ -1,7 +1,9 @@
 package compat
 
 import (
+	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 )
@@ -55,4 +57,50 @@ func TestReleaseIgnoresSavedDeaths(t *testing.T) {
 			t.Errorf("got %+v, want a failed cron job and two jobs that can run", got)
 		}
 	}, (*tree).savesFailures)
+}
+
+// During an update or a rollback, one build has saved the jobs, and the other takes over and
+// restores them. The first build then reads and changes what was restored.
+func TestJobsSurviveATakeoverDuringUpdate(t *testing.T) {
+	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
+		var cases sync.WaitGroup // they mostly wait, so together they count as one parallel test
+		defer cases.Wait()
+		cases.Go(func() { t.Run("update", func(t *testing.T) { takeOverJobs(t, release, working) }) })
+		cases.Go(func() { t.Run("rollback", func(t *testing.T) { takeOverJobs(t, working, release) }) })
+	}, since("34816c66"))
+}
+
+func takeOverJobs(t *testing.T, from, to *tree) {
+	w := serveWitness(t)
+	members := startCluster(t, from, 3, setup{ttl: updateTTL, witness: w})
+	order := leaderFirst(members)
+	lost, updated := order[:2], order[2]
+	updated.cmd.Process.Signal(syscall.SIGTERM)
+	updated.awaitEnd()
+	start(t, to, updated)
+	paused := newPausedJobs(lost[0], "paused/")
+	updated.await("both pauses in the witness", func() bool { return strings.Count(string(w.load()), `"paused":true`) == 2 })
+	was := w.record()
+	for _, m := range lost {
+		m.kill()
+	}
+	updated.await("the takeover", func() bool { return w.record().Cluster != was.Cluster })
+	awaitReady(updated)
+	start(t, from, lost...)
+
+	wantPaused := func(want bool) {
+		t.Helper()
+		for _, m := range members {
+			if got := m.jobs(paused.Prefix); slices.ContainsFunc(got, func(j jobInfo) bool { return j.Paused != want }) || len(got) != 2 {
+				t.Errorf("%s lists %+v, want two jobs with Paused %t", m.name, got, want)
+			}
+		}
+	}
+	wantPaused(true)
+	lost[0].call("runjobs", "prefix="+paused.Prefix, nil)
+	for i, m := range []*member{lost[1], updated} {
+		m.call("resume", "key="+paused.Listed[i].Key, nil)
+	}
+	lost[0].await("a run of the resumed cron job", func() bool { return !lost[0].jobs(paused.Prefix)[0].LastOK.IsZero() })
+	wantPaused(false)
 }
