@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/godistlock/distlock"
@@ -25,7 +26,7 @@ import (
 
 // shownRecord is what one cluster reports about a job.
 type shownRecord struct {
-	fences    []uint64 // tokens of the locks that info was decoded from
+	grants    []raftfsm.GrantInfo // the locks that info was decoded from
 	info      jobs.Info
 	lastRun   time.Time // start of the last reported run, by the runner's clock
 	lastStart time.Time // when that run was first reported
@@ -52,13 +53,13 @@ func (ch *tickChecker) observe(h *Host) {
 
 func (ch *tickChecker) observeJobLocked(l *cronLedger, view *raftfsm.View) {
 	var grants []raftfsm.GrantInfo
-	var fences []uint64
 	view.EachHolder(jobs.Prefix+l.name+"/", true, func(g raftfsm.GrantInfo) bool {
-		grants, fences = append(grants, g), append(fences, g.Fence)
+		grants = append(grants, g)
 		return true
 	})
 	record := l.records[view.Cluster()]
-	if record != nil && slices.Equal(fences, record.fences) { // decoding is expensive
+	isSame := func(a, b raftfsm.GrantInfo) bool { return a.Fence == b.Fence && a.Detached == b.Detached }
+	if record != nil && slices.EqualFunc(grants, record.grants, isSame) { // decoding is expensive
 		return
 	}
 	now := time.Now()
@@ -70,7 +71,7 @@ func (ch *tickChecker) observeJobLocked(l *cronLedger, view *raftfsm.View) {
 		record = ch.beginClusterLocked(l, view.Cluster())
 	}
 	was, is := record.info, listed[0]
-	record.info, record.fences = is, fences
+	record.info, record.grants = is, grants
 	if l.since.IsZero() && view.Cluster() == l.newest && !is.Next.IsZero() {
 		l.since = now
 	}
@@ -84,7 +85,9 @@ func (ch *tickChecker) observeJobLocked(l *cronLedger, view *raftfsm.View) {
 	if is.Runs > 0 && !is.Since.Equal(record.lastRun) {
 		record.lastRun, record.lastStart = is.Since, now
 	}
-	if !is.Retry.IsZero() {
+	// A state entry is only stored once it is detached. Until then, it vanishes with its writer.
+	isHalfWritten := func(g raftfsm.GrantInfo) bool { return !g.Detached && strings.Contains(g.Key, "/state/") }
+	if !is.Retry.IsZero() && !slices.ContainsFunc(grants, isHalfWritten) {
 		record.lastRetry = now
 	}
 }
