@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"regexp"
 	"runtime"
 	"slices"
@@ -52,11 +53,13 @@ type faultSearch struct {
 	binaries     *binaries
 	first, seeds uint64
 
-	mu  sync.Mutex // guards out
-	out io.Writer
+	mu     sync.Mutex // guards the fields below
+	out    io.Writer
+	broken map[string]string // the headline of each run that fails without a fault, by its command
 }
 
 func (s *faultSearch) findAll(ctx context.Context, faults []string) error {
+	s.broken = map[string]string{}
 	slots, errs := make(chan struct{}, runtime.GOMAXPROCS(0)), make([]error, len(faults))
 	var running sync.WaitGroup
 	for i, fault := range faults {
@@ -70,6 +73,9 @@ func (s *faultSearch) findAll(ctx context.Context, faults []string) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
+	for _, command := range slices.Sorted(maps.Keys(s.broken)) {
+		errs = append(errs, fmt.Errorf("a seed fails without a planted fault: %s\n  repeat: %s", s.broken[command], command))
+	}
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
@@ -77,8 +83,8 @@ func (s *faultSearch) findAll(ctx context.Context, faults []string) error {
 	return nil
 }
 
-// find runs seeds until one shows a breach of safety. That seed must pass without the fault,
-// because its failure could otherwise have another cause.
+// find runs seeds until one shows a breach of safety. A seed that also fails without the
+// fault proves nothing about it, so find notes that seed in s.broken and goes on.
 func (s *faultSearch) find(ctx context.Context, fault string) error {
 	finder, err := s.binaries.named(ctx, planted.Finder(fault))
 	if err != nil {
@@ -101,7 +107,10 @@ func (s *faultSearch) find(ctx context.Context, fault string) error {
 			return err
 		}
 		if outcome.failed {
-			return fmt.Errorf("seed %d fails without a planted fault: %s", seed, outcome.headline())
+			s.mu.Lock()
+			s.broken[faultless.commandLine("run", r)] = outcome.headline()
+			s.mu.Unlock()
+			continue
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()

@@ -139,3 +139,13 @@ func TestLongToolchainInTheModuleCache(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestLongSearchSkipsASeedThatFailsWithoutItsFault(t *testing.T) {
+	output, err := onTiny(t, "planted", "-run", "^lease-(outlasts-the-session|counts-from-the-answer)$", "-seeds", "3")
+	wantFailure(t, output, err, "lease-outlasts-the-session is found after 3 seeds", "lease-counts-from-the-answer is found after 3 seeds")
+	if n := strings.Count(err.Error(), "fails without a planted fault"); n != 1 {
+		t.Errorf("the seed is reported %d times, want once: %v", n, err)
+	}
+	output, err = follow(t, err.Error(), "repeat")
+	wantFailure(t, output, err, "a key has two holders")
+}

@@ -165,3 +165,14 @@ func TestStuck(t *testing.T) {
 		mu.Lock()
 	})
 }
+
+// TestVirtualSwarm stands in for the swarm in a search for planted faults. Seed 1 always fails, and
+// seed 3 fails with any fault.
+func TestVirtualSwarm(t *testing.T) {
+	simulate(t, func(t *testing.T, _ *replay.Run, _ io.Writer) {
+		seed := os.Getenv("DISTLOCK_SEED")
+		if seed == "1" || seed == "3" && os.Getenv("DISTLOCK_PLANTED") != "" {
+			t.Error("a key has two holders")
+		}
+	})
+}
