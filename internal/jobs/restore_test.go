@@ -77,10 +77,16 @@ func TestRestoreRepeatsOnlyWhatTheRecordLacks(t *testing.T) {
 	}
 }
 
-func TestRestoreOfAnEarlierReleaseIsNotFinished(t *testing.T) {
-	const ofRC5 = `{"kind":"cron","owner":"Q7TCMWJ3XK2PZ4VB","written":"2026-12-18T00:00:00Z"}`
-	var e entry
-	if _, isEntry := e.parse(raftfsm.GrantInfo{Key: Prefix + "report/" + pausedPart + "x", Value: []byte(ofRC5)}); !isEntry || e.isUnfinishedRestore() {
-		t.Errorf("got %+v, want an entry that is left to its writer", e)
+// The values are those of v1.0.0-rc.6 and v1.0.0-rc.5. Every later release must tell them apart.
+func TestOnlyARestoreThatIsNotRepeatedIsFinished(t *testing.T) {
+	for value, want := range map[string]bool{
+		`{"kind":"cron","owner":"restore","written":"2026-12-18T00:00:00Z"}`:          true,
+		`{"kind":"cron","owner":"Q7TCMWJ3XK2PZ4VB","written":"2026-12-18T00:00:00Z"}`: false,
+	} {
+		var e entry
+		_, isEntry := e.parse(raftfsm.GrantInfo{Key: Prefix + "report/" + pausedPart + "x", Value: []byte(value)})
+		if !isEntry || e.isUnfinishedRestore() != want {
+			t.Errorf("%s: got an entry %t that is unfinished %t, want true and %t", value, isEntry, e.isUnfinishedRestore(), want)
+		}
 	}
 }
