@@ -77,6 +77,8 @@ func (s *nameserver) answer(q []byte) []byte {
 	flags := uint16(0x8580) // an authoritative answer
 	if !known {
 		flags |= 3 // no such name
+	} else if slices.Equal(found, down) && kind == typeA {
+		flags |= 2 // SERVFAIL
 	}
 	a := binary.BigEndian.AppendUint16(slices.Clone(q[:2]), flags)
 	for _, count := range []int{1, len(records), 0, 0} {

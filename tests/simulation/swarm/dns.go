@@ -56,7 +56,7 @@ func (p *Plan) drawDNS(rng *rand.Rand) {
 }
 
 func (s *Swarm) troubleDNS(rng *rand.Rand, d time.Duration) {
-	trouble := world.OneOf(rng, simdns.Slow, simdns.Silent, simdns.Failing)
+	trouble := world.OneOf(rng, simdns.Slow, simdns.Silent, simdns.Failing, simdns.FailingDomain)
 	s.Record("for %s, DNS %s", d, trouble)
 	s.dns.Disturb(trouble, d)
 	d += 2 * simdns.SlowLookup // until the last lookup has ended
