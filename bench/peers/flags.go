@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	part          = flag.String("part", "", "loopback, network or sale (default all; network and sale need root)")
+	part          = flag.String("part", "", "loopback, network, sale or failover (default all; only loopback runs without root)")
 	systemNames   = flag.String("systems", "", "measure only the systems whose names match this regular `expression`")
 	rounds        = flag.Int("rounds", 4, "number of rounds")
 	warmUp        = flag.Duration("warm", 300*time.Millisecond, "duration of the load before each measurement")
@@ -67,8 +67,8 @@ func checkFlags() error {
 	switch {
 	case flag.NArg() > 0:
 		return fmt.Errorf("this build does not know the argument %q: see -help", flag.Arg(0))
-	case !slices.Contains([]string{"", "loopback", "network", "sale"}, *part):
-		return fmt.Errorf("-part is %q, but must be loopback, network or sale", *part)
+	case !slices.Contains([]string{"", "loopback", "network", "sale", "failover"}, *part):
+		return fmt.Errorf("-part is %q, but must be loopback, network, sale or failover", *part)
 	case !slices.Contains([]string{"", "new", "hot"}, *keys):
 		return fmt.Errorf("-keys is %q, but must be new or hot", *keys)
 	case min(*rounds, *leastRequests) < 1 || min(*measured, *busyFor, *arriveFor) <= 0:
@@ -81,8 +81,8 @@ func checkFlags() error {
 		return fmt.Errorf("a measurement needs %d requests: raise -requests", minArrivals)
 	case len(*refNames) != len(*refBinaries):
 		return fmt.Errorf("-ref names %d builds, but -ref-binary %d", len(*refNames), len(*refBinaries))
-	case *part == "sale" && len(*refNames) > 0:
-		return errors.New("the sale measures only this build: remove -ref or REF, or choose another -part")
+	case (*part == "sale" || *part == "failover") && len(*refNames) > 0:
+		return fmt.Errorf("the %s measures only this build: remove -ref or REF, or choose another -part", *part)
 	}
 	return nil
 }

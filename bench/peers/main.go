@@ -6,12 +6,14 @@
 //
 // The loopback part measures the throughput of callers that never pause. The network part measures
 // the latency of requests that arrive at a fixed rate, over delayed links. The sale part measures
-// a complete database transaction under each kind of lock, over the same links. Both need root.
+// a complete database transaction under each kind of lock, over the same links. The failover part
+// measures how soon a client gets a lock after the leader or its machine has died. All but the
+// loopback part need root.
 //
 // The systems take turns in each round. A turn starts new servers and one load process, measures
 // them, and kills them. No other system runs meanwhile, because idle servers also use CPU time
-// (playNetworkRound makes one exception). Except for Redis and PostgreSQL, the processes are copies
-// of this program.
+// (the callers of startTogether make exceptions). Except for Redis and PostgreSQL, the processes
+// are copies of this program.
 //
 // The program uses only the library's public API, so that it also builds with an earlier commit
 // (see the run script). For that reason, and because Redis does not exit when stdin closes,
@@ -48,6 +50,9 @@ var roles = map[string]func(args []string) error{
 	"raft-arrivals":     serveArrivals(bareRaftHandler),
 
 	"buyers": serveBuyers,
+
+	"etcd-survivor":     serveSurvivor(etcdSurvivor),
+	"distlock-survivor": serveSurvivor(distlockSurvivor),
 }
 
 func main() {
@@ -77,10 +82,10 @@ func compare(ctx context.Context) error {
 		return fmt.Errorf("-systems: %w", err)
 	}
 	if *part == "" && os.Geteuid() != 0 {
-		fmt.Fprintln(os.Stderr, "SKIPPED: the network and sale parts need root")
+		fmt.Fprintln(os.Stderr, "SKIPPED: the network, sale and failover parts need root")
 		*part = "loopback"
 	}
-	var onLoopback, onNetwork, sales plan
+	var onLoopback, onNetwork, sales, failovers plan
 	if *part == "" || *part == "loopback" {
 		onLoopback = loopbackPlan().only(names)
 	}
@@ -90,7 +95,10 @@ func compare(ctx context.Context) error {
 	if *part == "" || *part == "sale" {
 		sales = salePlan().only(names)
 	}
-	if len(onLoopback.systems)+len(onNetwork.systems)+len(sales.systems) == 0 {
+	if *part == "" || *part == "failover" {
+		failovers = failoverPlan().only(names)
+	}
+	if len(onLoopback.systems)+len(onNetwork.systems)+len(sales.systems)+len(failovers.systems) == 0 {
 		return fmt.Errorf("-systems %q matches no system", names)
 	}
 	setup, err := describeSetup()
@@ -103,7 +111,10 @@ func compare(ctx context.Context) error {
 	if err := compareOnNetwork(ctx, setup, onNetwork, playNetworkRound, printNetworkReport); err != nil {
 		return err
 	}
-	return compareOnNetwork(ctx, setup, sales, playSaleRound, printSaleReport)
+	if err := compareOnNetwork(ctx, setup, sales, playSaleRound, printSaleReport); err != nil {
+		return err
+	}
+	return compareOnNetwork(ctx, setup, failovers, playFailoverRound, printFailoverReport)
 }
 
 func compareOnLoopback(ctx context.Context, setup string, p plan) error {

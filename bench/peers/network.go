@@ -45,8 +45,8 @@ func (ns namespace) run(f func() error) error {
 	return <-result
 }
 
-// open creates the hosts, with no delay between them. Call close even if it fails.
-func (n *network) open() error {
+// open creates the hosts. Call close even if it fails.
+func (n *network) open(roundTrip time.Duration) error {
 	var devices []*os.File
 	for host := range hostCount {
 		err := n.addNamespace(func() error {
@@ -62,7 +62,10 @@ func (n *network) open() error {
 			return err
 		}
 	}
-	return n.addNamespace(func() error { return n.startLine(devices) })
+	if err := n.addNamespace(func() error { return n.startLine(devices) }); err != nil {
+		return err
+	}
+	return n.setRoundTrip(roundTrip)
 }
 
 // addNamespace creates a namespace, and calls setUp in it.
@@ -101,9 +104,20 @@ func createDevice() (*os.File, error) {
 }
 
 func configureHost(host int) error {
-	ip := exec.Command("ip", "-batch", "-")
-	ip.Stdin = strings.NewReader(fmt.Sprintf(
+	return runIP(fmt.Sprintf(
 		"link set lo up\naddress add %s/24 dev tun0\nlink set tun0 txqueuelen 10000 up\n", hostIP(host)))
+}
+
+// disconnect makes a host drop all packets, in and out. Without an address it has no route, so it
+// cannot even send a reset. The device stays up, because the delay line keeps writing to it.
+func (n *network) disconnect(host int) error {
+	return n.namespaces[host].run(func() error { return runIP("address flush dev tun0\n") })
+}
+
+// runIP runs commands of ip in the namespace of the calling thread.
+func runIP(commands string) error {
+	ip := exec.Command("ip", "-batch", "-")
+	ip.Stdin = strings.NewReader(commands)
 	if out, err := ip.CombinedOutput(); err != nil {
 		return fmt.Errorf("configure a host with ip, of iproute2: %w: %s", err, out)
 	}

@@ -71,23 +71,28 @@ type sample struct {
 // grace period. To wait for that only once, these clusters start together, and idle until their
 // turn. The other systems run alone.
 func playNetworkRound(ctx context.Context, systems []*system) error {
+	var perSystem time.Duration
+	for _, sc := range scenarios() {
+		perSystem += *warmUp + sc.measured().duration() + 2*drainTime
+	}
 	var ours []*system
 	for _, s := range systems {
 		if s.hasGrace {
 			ours = append(ours, s)
-		} else if err := startTogether(ctx, s); err != nil {
+		} else if err := s.takeNetworkTurn(ctx, perSystem, func() {}); err != nil {
 			return err
 		}
 	}
-	return startTogether(ctx, ours...)
+	return startTogether(ctx, ours, func(ctx context.Context, s *system, awaitTurn func()) error {
+		return s.takeNetworkTurn(ctx, time.Duration(len(ours))*perSystem, awaitTurn)
+	})
 }
 
-// startTogether starts the systems. When all are ready, it puts load on one after the other.
-func startTogether(ctx context.Context, systems ...*system) error {
-	var planned time.Duration
-	for _, sc := range scenarios() {
-		planned += time.Duration(len(systems)) * (*warmUp + sc.measured().duration() + 2*drainTime)
-	}
+// turnFunc starts a cluster of s, calls awaitTurn, measures the cluster, and removes it.
+type turnFunc func(ctx context.Context, s *system, awaitTurn func()) error
+
+// startTogether starts the systems. When all are ready, it measures one after the other.
+func startTogether(ctx context.Context, systems []*system, takeTurn turnFunc) error {
 	turns, ctx := errgroup.WithContext(ctx)
 	var starting sync.WaitGroup
 	starting.Add(len(systems))
@@ -100,7 +105,7 @@ func startTogether(ctx context.Context, systems ...*system) error {
 		turns.Go(func() error {
 			defer close(ended)
 			defer started() // also after a failure
-			return s.takeNetworkTurn(ctx, planned, func() {
+			return takeTurn(ctx, s, func() {
 				started()
 				awaitPrevious()
 			})
@@ -114,10 +119,7 @@ func startTogether(ctx context.Context, systems ...*system) error {
 func (s *system) takeNetworkTurn(ctx context.Context, planned time.Duration, awaitTurn func()) error {
 	var n network
 	defer n.close()
-	if err := n.open(); err != nil {
-		return err
-	}
-	if err := n.setRoundTrip(scenarios()[0].roundTrip); err != nil {
+	if err := n.open(scenarios()[0].roundTrip); err != nil {
 		return err
 	}
 	return s.takeTurn(ctx, &n, planned, func(ctx context.Context, c *cluster, t *turn) error {

@@ -95,7 +95,7 @@ func playSaleRound(ctx context.Context, systems []*system) error {
 func (s *system) takeSaleTurn(ctx context.Context) error {
 	var n network
 	defer n.close()
-	if err := n.open(); err != nil {
+	if err := n.open(0); err != nil {
 		return err
 	}
 	const slowOrder = 50 * time.Millisecond // twice what the slowest system needs on one key

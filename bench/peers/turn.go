@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -27,9 +28,10 @@ type system struct {
 	name       string
 	color      string
 	dashed     bool
-	servers    int  // without the load process
-	lacksLocks bool // its requests do not exclude each other, so a hot key means nothing
-	hasGrace   bool // a new cluster waits before its first grant
+	servers    int   // without the load process
+	lacksLocks bool  // its requests do not exclude each other, so a hot key means nothing
+	hasGrace   bool  // a new cluster waits before its first grant
+	fault      fault // in the failover part
 	// server returns the command of server i. addrs are those of site.addresses.
 	server func(i int, addrs []string, dir string) []string
 	// prepare, if not nil, adapts server i and its directory before the start.
@@ -47,8 +49,9 @@ type turn struct {
 	results [len(workloads)]result
 	busy    result // of one caller in a busy process
 
-	samples map[scenario]sample     // in the network part, in place of results and busy
-	sales   [len(rushes)]saleResult // in the sale part
+	samples  map[scenario]sample     // in the network part, in place of results and busy
+	sales    [len(rushes)]saleResult // in the sale part
+	failover float64                 // in the failover part: ms from the fault to the next grant
 }
 
 // site is where the processes of a turn run.
@@ -191,6 +194,16 @@ func (c *cluster) command(ctx context.Context, args []string) *exec.Cmd {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	c.processes = append(c.processes, cmd)
 	return cmd
+}
+
+// killServer kills server i, waits for its exit, and removes it from the cluster's processes.
+func (c *cluster) killServer(i int) error {
+	if err := c.processes[i].Process.Kill(); err != nil {
+		return err
+	}
+	_ = c.processes[i].Wait() // reports the signal
+	c.processes = slices.Delete(c.processes, i, i+1)
+	return nil
 }
 
 func (c *cluster) kill() {
