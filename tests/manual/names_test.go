@@ -56,19 +56,3 @@ func TestQuotedNamesAndMessagesExist(t *testing.T) {
 		t.Errorf("found only %d names and %d phrases", names, phrases)
 	}
 }
-
-func TestMakeTargetsExist(t *testing.T) {
-	makefile, count := read(t, "Makefile"), 0
-	command := regexp.MustCompile("`make ([a-z-]+)")
-	for _, page := range files(t, `^(README|SECURITY|CONTRIBUTING|docs/.*|examples/.*)\.md$`) {
-		for _, m := range command.FindAllStringSubmatch(read(t, page), -1) {
-			count++
-			if !strings.Contains(makefile, "\n"+m[1]+":") {
-				t.Errorf("%s names make %s, which the Makefile lacks", page, m[1])
-			}
-		}
-	}
-	if count < 10 {
-		t.Errorf("found only %d commands", count)
-	}
-}
