@@ -128,7 +128,8 @@ type Config struct {
 	// done. A panic in Discover stops the Cluster. See PeersFile for an example.
 	//
 	// Peers returned along with an error count as the complete list, so return only the error if
-	// running processes may be missing. An error that wraps a DNS "not found" counts as an empty list.
+	// running processes may be missing. An error that wraps a DNS "not found" counts as an empty list,
+	// so format a failure to reach your registry with %v, and use StrictErrors for your own lookups.
 	// Only the first 4,096 entries and 8,192 addresses are used. Without a Witness, an incomplete list
 	// risks a second cluster. Use a witness if your registry drops unreachable hosts.
 	Discover func(context.Context) ([]string, error)
