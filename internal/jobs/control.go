@@ -1,11 +1,14 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/session"
 )
 
 // An operator can pause, resume or trigger a job from any process, even one that doesn't run the
@@ -85,14 +88,22 @@ func writeTrigger(ctx context.Context, s store, rec record) error {
 		return fmt.Errorf("%w request: no process can run the job; start one that calls RunCron, "+
 			"with a Manual schedule if the job has no ticks", base.ErrInvalid)
 	}
-	return s.replace(ctx, triggerPart, rec.all(triggerPart))
+	err := s.replace(ctx, triggerPart, entry{}, rec.all(triggerPart))
+	if errors.Is(err, session.ErrReclaimed) {
+		// The command is about to be repeated, unless the job has seen the entry and started its run.
+		current, err := s.read(ctx, statePart)
+		if err != nil || current.latest(statePart).Triggered > rec.latest(statePart).Triggered {
+			return err
+		}
+	}
+	return err
 }
 
 // writePause pauses the job. It also deletes any pending trigger, which would otherwise run once
 // the job is resumed.
 func writePause(ctx context.Context, s store, rec record) error {
 	superseded := append(rec.all(pausedPart), rec.all(triggerPart)...)
-	return s.replace(ctx, pausedPart, superseded)
+	return s.replace(ctx, pausedPart, entry{}, superseded)
 }
 
 // writeResume resumes the job if it is paused. Deleting the pause entry isn't enough: a cron job
@@ -102,14 +113,16 @@ func writePause(ctx context.Context, s store, rec record) error {
 // A resume that has lifted a pause may be unconfirmed, so we don't rely on it as long as the pause
 // is still in the record.
 func writeResume(ctx context.Context, s store, rec record) error {
-	pauses := rec.all(pausedPart)
-	isLifted := !rec.paused() && rec.latest(resumedPart).grant.Detached
-	if len(pauses) == 0 || isLifted {
-		// Only finish the earlier resume's work. A new entry would cancel a run that has started since,
-		// because the job would assume that it had missed a brief pause.
-		return s.remove(ctx, pauses...)
+	pauses, earlier := rec.all(pausedPart), rec.latest(resumedPart)
+	superseded := append(rec.all(resumedPart), pauses...)
+	switch {
+	case rec.paused():
+		return s.replace(ctx, resumedPart, entry{}, superseded)
+	case len(pauses) > 0 && !earlier.grant.Detached: // that resume would vanish with its writer
+		return s.replace(ctx, resumedPart, entry{Origin: earlier.origin()}, superseded)
 	}
-	return s.replace(ctx, resumedPart, append(pauses, rec.all(resumedPart)...))
+	s.discard(ctx, pauses...)
+	return nil
 }
 
 // execute runs cmd on the job with the given key. It returns once each of the job's processes has
@@ -118,7 +131,11 @@ func writeResume(ctx context.Context, s store, rec record) error {
 func (r *Runner) execute(ctx context.Context, key string, cmd command) error {
 	s := r.store(key, "", 0) // the job's kind and shard count are read from its record later
 	defer s.cleanups.Wait()
-	if err := s.apply(ctx, cmd); err != nil {
+	err := s.apply(ctx, cmd)
+	for errors.Is(err, session.ErrReclaimed) { // the entry is gone, so start over
+		err = s.apply(ctx, cmd)
+	}
+	if err != nil {
 		return fmt.Errorf("%s job %q: %w", cmd.verb, key, err)
 	}
 	return nil
@@ -136,10 +153,12 @@ func (s store) apply(ctx context.Context, cmd command) error {
 	// Every entry in a record must carry a header that describes the job (kind, shard count and so
 	// on), so copy the header from the latest entry.
 	s.header = rec[len(rec)-1].header
-	if err := cmd.write(ctx, s, rec); err != nil {
+	// After a lost session, the entry may be stored, so the job must hear of it too.
+	err = cmd.write(ctx, s, rec)
+	if err != nil && !errors.Is(err, base.ErrSessionLost) {
 		return err
 	}
-	return s.notifyListeners(ctx)
+	return cmp.Or(err, s.notifyListeners(ctx))
 }
 
 // pollRecord rereads the job's record until condition returns true, and returns the last version

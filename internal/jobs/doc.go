@@ -28,13 +28,14 @@
 // second detaches it from the writer's session. Until the writer hears of both, the entry is
 // unconfirmed.
 //
-//   - Commands and restored entries are written once (store.putOnce), and a lost session doesn't
-//     take them back. The next leader finishes an interrupted restore (FinishRestore).
-//   - Any other unconfirmed entry may vanish, as may a command whose caller has given up. So an
-//     entry is only deleted once its replacement is confirmed, and a process that needs an
-//     unconfirmed entry makes up for it (unit.load, writeResume, cron.firstDueAfter).
+//   - The writer of a command or a restored entry (store.putOnce) only takes it back if its caller
+//     gives up. It only writes it again after reading that the record still needs it.
+//   - An unconfirmed entry may still vanish, with its writer's session or because the leader
+//     reclaims it. So an entry is only deleted once its replacement is confirmed, and a process
+//     that needs an unconfirmed entry makes up for it (unit.load, writeResume, cron.firstDueAfter,
+//     FinishRestore).
 //
-// There is one exception. If a new cluster's first leader calls Leave just as its grace period
+// Leave can break the invariant. If a new cluster's first leader calls it just as the grace period
 // ends, it can close its session between the two commits, which drops the restored entries.
 //
 // Sharded processes discover each other through their key's roster (roster.go). view.go reads

@@ -74,7 +74,7 @@ func (c *cron) acceptLateRetries() {
 // the requesting process hadn't been partitioned.
 func (s *state) allowsLateRetry(request state, control record) bool {
 	isLastRun := s.Last.Process == request.Last.Process && s.Last.Started.Equal(request.Last.Started)
-	wasPaused := control.paused() || control.resumed() > request.Resumed
+	wasPaused := control.paused() || control.wasResumedSince(request.Resumed)
 	return isLastRun && s.TakenOver && !wasPaused
 }
 

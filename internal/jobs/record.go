@@ -152,6 +152,7 @@ type entry struct {
 	Rank int64 `json:"rank,omitempty"`
 	// Origin is set when a pause entry is rewritten to keep it from expiring. It holds the original
 	// entry's fencing token, so that the rewrite can't override a resume that followed the original.
+	// A resume that repeats an unconfirmed one has it too (see wasResumedSince).
 	Origin uint64 `json:"origin,omitempty"`
 
 	// Schedule is a fingerprint of a RunCron call's schedule. It is only set in the entry that shows
@@ -283,6 +284,10 @@ func (e entry) origin() uint64 { return cmp.Or(e.Origin, e.grant.Fence) }
 
 // resumed returns the fencing token of the latest resume, or 0 if there is none.
 func (r record) resumed() uint64 { return r.latest(resumedPart).grant.Fence }
+
+// wasResumedSince reports whether a pause has been lifted since the resume with the given fencing
+// token. A repeat of that resume doesn't count.
+func (r record) wasResumedSince(fence uint64) bool { return r.latest(resumedPart).origin() > fence }
 
 // pause returns the latest pause entry that hasn't been followed by a resume.
 func (r record) pause() (_ entry, paused bool) {

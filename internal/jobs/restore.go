@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/session"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -137,9 +138,9 @@ func (j *savedJob) state() state {
 // prefix of e's key within the record.
 func (s store) restore(ctx context.Context, j *savedJob, part string, e entry, lifetime time.Duration) {
 	err := s.putOnce(ctx, e.part, e, lifetime)
-	// After a lost session, the record shows whether e is still needed. Usually it isn't, because the
-	// next leader has repeated or finished the restore.
-	for errors.Is(err, base.ErrSessionLost) {
+	// If the write was cut short, the record shows whether e is still needed. Usually it isn't,
+	// because the next leader has repeated or finished the restore.
+	for errors.Is(err, base.ErrSessionLost) || errors.Is(err, session.ErrReclaimed) {
 		var rec record
 		if rec, err = s.read(ctx, ""); err == nil && rec.lacks(part) {
 			err = s.putOnce(ctx, part+randomID(), e, lifetime)
@@ -175,7 +176,11 @@ func (r record) lacks(part string) bool {
 	}
 }
 
-func (e entry) isUnfinishedRestore() bool { return e.Owner == restoreOwner && !e.grant.Detached }
+// isUnfinishedRestore reports whether e is a restored entry that isn't detached yet. Its Owner
+// isn't enough to tell, because a command copies its header from the record's latest entry.
+func (e entry) isUnfinishedRestore() bool {
+	return e.Owner == restoreOwner && !e.Written.IsZero() && !e.grant.Detached
+}
 
 // FinishRestore returns the commands that detach the restored entries in v, where their writer
 // hasn't done so. The writer was an earlier leader, and the entries would vanish with its session.

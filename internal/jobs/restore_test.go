@@ -36,7 +36,7 @@ func TestRestoreRepeatsOnlyWhatTheRecordLacks(t *testing.T) {
 		}
 		return []raftfsm.GrantInfo{{Key: Prefix + "report/" + part + "x", Value: value, Detached: isDetached, Fence: 7}}
 	}
-	restored := entry{header: header{Owner: restoreOwner}}
+	restored := entry{header: header{Owner: restoreOwner}, Written: midnight}
 	for _, c := range []struct {
 		name, saved, part string
 		record            []raftfsm.GrantInfo
@@ -82,6 +82,7 @@ func TestOnlyARestoreThatIsNotRepeatedIsFinished(t *testing.T) {
 	for value, want := range map[string]bool{
 		`{"kind":"cron","owner":"restore","written":"2026-12-18T00:00:00Z"}`:          true,
 		`{"kind":"cron","owner":"Q7TCMWJ3XK2PZ4VB","written":"2026-12-18T00:00:00Z"}`: false,
+		`{"kind":"cron","owner":"restore"}`:                                           false, // a command
 	} {
 		var e entry
 		_, isEntry := e.parse(raftfsm.GrantInfo{Key: Prefix + "report/" + pausedPart + "x", Value: []byte(value)})

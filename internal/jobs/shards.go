@@ -188,7 +188,7 @@ func (b *balancer) cancelIfPaused(ctx context.Context) error {
 	b.paused = rec.paused()
 	// A resume that we haven't seen before means that the job was paused and resumed since our last
 	// read.
-	if b.paused || rec.resumed() > b.resumed {
+	if b.paused || rec.wasResumedSince(b.resumed) {
 		for _, w := range b.workers {
 			w.cancel(errPaused)
 		}

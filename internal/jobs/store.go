@@ -161,10 +161,10 @@ func (s store) put(ctx context.Context, part string, e entry) (entry, error) {
 	return e, err
 }
 
-// putOnce writes e under the given key within the job's record. Unlike put, it doesn't write e
-// again after losing the session, because the second copy would override whatever others have
-// written in response to the first. The error then matches base.ErrSessionLost, and e may or may
-// not be stored.
+// putOnce writes e under the given key within the job's record. Unlike put, it never writes e
+// again, because a second copy would override whatever others have written in response to the
+// first. After base.ErrSessionLost, e may or may not be stored. After session.ErrReclaimed it
+// isn't, but others may have seen it.
 func (s store) putOnce(ctx context.Context, part string, e entry, lifetime time.Duration) error {
 	_, err := s.take(ctx, part, e, session.Request{Detached: lifetime, Final: true})
 	if errors.Is(err, base.ErrForced) { // another process has already handled or superseded e
@@ -196,10 +196,10 @@ func (s store) discard(ctx context.Context, entries ...entry) {
 	}
 }
 
-// replace stores a new, empty entry under the key prefix part. If that succeeds, it removes the
+// replace stores the command e under the key prefix part. If that succeeds, it removes the
 // given older entries from the job's record in the background.
-func (s store) replace(ctx context.Context, part string, older record) error {
-	err := s.putOnce(ctx, part+randomID(), entry{}, entryLifetime)
+func (s store) replace(ctx context.Context, part string, e entry, older record) error {
+	err := s.putOnce(ctx, part+randomID(), e, entryLifetime)
 	if err == nil {
 		s.discard(ctx, older...)
 	}

@@ -271,7 +271,7 @@ func (u *unit) cancelIfPaused(ctx context.Context, cancel context.CancelCauseFun
 		return
 	}
 	u.triggerWaits = rec.latest(triggerPart).grant.Fence > u.Triggered
-	if rec.paused() || rec.resumed() > u.resumed {
+	if rec.paused() || rec.wasResumedSince(u.resumed) {
 		cancel(errPaused)
 	}
 }

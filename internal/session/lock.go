@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -33,12 +34,16 @@ type Request struct {
 	// is left out of the metrics, and cancelling the request doesn't count as a timeout.
 	Background bool
 	// Final marks a Detached request that stores data, which others may act on as soon as it is
-	// granted. Once it is sent, the Manager never repeats it, and only withdraws it if ctx is done. A
-	// lost session fails it with ErrSessionLost, and a revocation with ErrForced.
+	// granted. Once it is sent, the Manager never repeats it, and only withdraws it if ctx is done. It
+	// fails with ErrSessionLost, with ErrForced if it is revoked, or with ErrReclaimed.
 	Final bool
 
 	usesReserve bool // a detached request may use the leader's reserved memory (see WithReserve)
 }
+
+// ErrReclaimed means that the leader granted a Request.Final while this process was disconnected,
+// and then released it again. Other processes may have seen the grant in the meantime.
+var ErrReclaimed = errors.New("the leader has reclaimed the grant")
 
 type reserveKey struct{}
 

@@ -174,6 +174,9 @@ func (m *Manager) revokedLocked(g *Grant, why error) {
 			m.finishLocked(g, g.notHeld("adopt", why)) // adopted, but revoked before the caller took it
 			m.confirmLocked(g.seq)
 		case g.isFinal():
+			if g.state == waiting { // a real revocation follows an OutGranted, even after a resend
+				why = ErrReclaimed
+			}
 			m.finishLocked(g, g.notHeld("lock", why))
 			m.confirmLocked(g.seq)
 		default:

@@ -6,7 +6,8 @@
 // cut by a fault at the story's first commit, the next run at its second, and so on, until a run
 // ends before its cut.
 //
-//	cut_test.go      the faults, and how a run is cut at a commit
-//	job_test.go      a job that records its runs
-//	stories_test.go  the stories, and what each must end with
+//	cut_test.go        the faults, and how a run is cut at a commit
+//	job_test.go        a job that records its runs
+//	stories_test.go    the stories, and what each must end with
+//	reclaimed_test.go  commands whose connection is reset before their first commit
 package jobcuts

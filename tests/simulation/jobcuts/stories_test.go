@@ -20,6 +20,8 @@ var stories = []story{
 	{"first-tick-of-a-lone-process", firstTickOfALoneProcess},
 	{"retry", retry},
 	{"trigger", oneTrigger},
+	{"pause", onePause},
+	{"pause-after-a-restore", pauseAfterARestore},
 	{"pause-twice", pauseTwice},
 	{"pause-then-resume", pauseThenResume},
 	{"resume-then-pause", resumeThenPause},
@@ -91,6 +93,36 @@ func oneTrigger(r *run) {
 	}
 }
 
+// onePause checks that the job obeys whatever is stored, even if the command's outcome is unknown.
+func onePause(r *run) {
+	j, members := r.newJob("worker"), r.LeaderFirst()
+	j.runAsSingleton(members[2], members[0])
+	r.countFrom(controlKey)
+	result := j.begin(members[1], pause)
+	r.awaitCut(time.Second)
+	r.recover()
+	// A writer that has crashed can't notify the job, which then notices at its next periodic read.
+	if err := <-result; err == nil || !r.crashes {
+		j.wantPaused(err == nil || j.info().Paused)
+	}
+}
+
+// pauseAfterARestore writes to a record that only has restored entries.
+func pauseAfterARestore(r *run) {
+	j := r.newJob("worker")
+	j.runAsSingleton(r.Leader())
+	j.confirm(pause)
+	r.LeaveInTurn(r.Running()...)
+	r.StartVoters(3)
+	r.Unlock(r.Leader().Lock("restored"))
+	time.Sleep(time.Second)
+	r.countFrom(controlKey)
+	j.begin(r.Leader(), pause)
+	r.awaitCut(time.Second)
+	r.recover()
+	j.wantPaused(true)
+}
+
 func pauseTwice(r *run)      { twoCommands(r, false, pause, pause).wantPaused(true) }
 func pauseThenResume(r *run) { twoCommands(r, false, pause, resume).wantPaused(false) }
 func resumeThenPause(r *run) { twoCommands(r, true, resume, pause).wantPaused(true) }
@@ -112,7 +144,8 @@ func twoCommands(r *run, isPaused bool, first, second command) *job {
 	return j
 }
 
-// needlessResume repeats a resume that may have taken effect. That must not cancel the run.
+// needlessResume repeats a resume that the job may already have acted on. That must not cancel the
+// run.
 func needlessResume(r *run) {
 	j := r.newJob("worker")
 	stop := j.runAsSingleton(r.Leader())
@@ -121,10 +154,9 @@ func needlessResume(r *run) {
 	r.countFrom(controlKey)
 	j.begin(r.LeaderFirst()[1], resume)
 	r.awaitCut(time.Second)
-	r.recover()
 	j.runAsSingleton(r.unharmed()[0])
 	j.confirm(resume)
-	time.Sleep(time.Second)
+	r.recover()
 	j.wantPaused(false)
 	if got := j.runs(); got != 2 {
 		r.Errorf("got %d runs, want one before the pause and one after it", got)
