@@ -48,6 +48,7 @@ func strictCopy(r *net.Resolver) *net.Resolver {
 	if r == nil { // equivalent to a zero Resolver
 		return &net.Resolver{StrictErrors: true}
 	}
+	//nolint:forbidigo // only passes on how the application reaches DNS
 	return &net.Resolver{StrictErrors: true, PreferGo: r.PreferGo, Dial: r.Dial}
 }
 
@@ -80,10 +81,11 @@ func (c confirming) LookupSRV(ctx context.Context, service, proto, name string) 
 func confirm[T any](ctx context.Context, c confirming, name string, lookUp func(context.Context, Resolver) (T, error)) (T, error) {
 	ordinary, strict := c.resolvers()
 	ctx, cancel := context.WithCancel(ctx)
-	var wg base.WaitGroup
-	defer wg.Wait()
 	defer cancel()
 
+	// An answer doesn't wait for the strict lookup to end, because LookupSRV ignores a cancellation
+	// until its query times out.
+	var wg base.WaitGroup
 	var confirmed T
 	var strictErr error
 	missed := make(chan struct{})

@@ -102,6 +102,28 @@ func TestOnlyAConfirmedAbsenceIsAnEmptyList(t *testing.T) {
 	}
 }
 
+// deafSRV ignores cancellation, as Go's resolver does while it waits for an SRV record.
+type deafSRV struct{ *searchList }
+
+func (d deafSRV) Strict() Resolver { return deafSRV{d.strict} }
+
+func (d deafSRV) LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error) {
+	return d.searchList.LookupSRV(context.WithoutCancel(ctx), service, proto, name)
+}
+
+func TestAnAnswerDoesNotWaitForTheStrictLookup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const service = "_locks._tcp.shop"
+		r := deafSRV{&searchList{zone: zone{names{service: {"a:1"}}}, takes: time.Second, strict: &searchList{takes: MaxLookup}}}
+		began := time.Now()
+		_, targets, err := ConfirmAbsence(nil, r).LookupSRV(t.Context(), "", "", service)
+		if took := time.Since(began); len(targets) != 1 || err != nil || took != time.Second {
+			t.Errorf("got %v, %v after %v, want one target after 1s", targets, err, took)
+		}
+		time.Sleep(MaxLookup) // lets the strict lookup end
+	})
+}
+
 func TestAHiddenFailureSuggestsAFullName(t *testing.T) {
 	for host, wantsDot := range map[string]bool{"shop": true, "shop.test.": false} {
 		l := confirmedListing(t, host+":1", &searchList{strict: &searchList{zone: zone{names{host: down}}}})
