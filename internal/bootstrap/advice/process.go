@@ -2,7 +2,6 @@ package advice
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
@@ -105,8 +104,8 @@ func (p Process) missingAddresses(rejected bool) string {
 	if len(missing) > 0 {
 		named = "missing: " + entries(missing)
 	}
-	if tooFew && roll.LookupError != nil && !slices.ContainsFunc(roll.Entries, rules.Entry.IsFailedLookup) {
-		lookup, _, _ = strings.Cut(roll.LookupError.Error(), "\n")
+	if tooFew && obstacle != rules.UnaccountedAddresses { // Obstacle includes it
+		lookup = unlistedLookupError(roll)
 	}
 	hasOtherRemedy := blocked || rejected
 	switch {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"strconv"
+	"slices"
 	"strings"
 	"time"
 
@@ -71,7 +72,8 @@ func Obstacle(o rules.RollCallBlocker, r rules.Roll, waited time.Duration) strin
 		case waited < suggestReformAfter:
 			remedy = "make them reachable, or remove them from Peers or Discover"
 		}
-		return "another cluster may be running at addresses that are unaccounted for; " + remedy + ": " + entries(r.Failed())
+		// A name whose lookup fails keeps its earlier addresses, so those may be the obstacle.
+		return join("another cluster may be running at addresses that are unaccounted for; "+remedy+": "+entries(r.Failed()), unlistedLookupError(r))
 	case rules.NothingListed:
 		if waited < suggestReformAfter {
 			return nothingListed + "; DNS can take a few seconds to list a new process"
@@ -79,6 +81,16 @@ func Obstacle(o rules.RollCallBlocker, r rules.Roll, waited time.Duration) strin
 		return nothingListed + "; correct them, remove them if no cluster runs without the witness, or confirm with Reform that none does"
 	}
 	return ""
+}
+
+// unlistedLookupError returns the first line of r's lookup error, or "" if r has an entry that
+// shows it.
+func unlistedLookupError(r rules.Roll) string {
+	if r.LookupError == nil || slices.ContainsFunc(r.Entries, rules.Entry.IsFailedLookup) {
+		return ""
+	}
+	line, _, _ := strings.Cut(r.LookupError.Error(), "\n")
+	return line
 }
 
 // Gone returns the addresses that an operator must confirm as stopped, using Reform, before a
