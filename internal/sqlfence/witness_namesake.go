@@ -15,8 +15,8 @@ import (
 // looks for the earlier table, the namesake, when a group's row is inserted. It only warns, because
 // tests and tenants use one schema each on purpose. MySQL and SQLite have no search path.
 
-// namesakeWait limits the search, which waits if another schema's table is locked. The row is
-// already stored by then, but the cluster can't start until Swap returns.
+// namesakeWait is how long the search goes on to further tables. The row is already stored by then,
+// but the cluster can't start until Swap returns.
 const namesakeWait = 500 * time.Millisecond
 
 // listNamesakes selects the other schemas that have a table named like $1, as plain and as quoted
@@ -33,20 +33,23 @@ const listNamesakes = "/*NO LOAD BALANCE*/ SELECT n.nspname, quote_ident(n.nspna
 type namesake struct{ schema, quotedSchema, table string }
 
 // reportNamesake tells the caller of Swap if a namesake has a row for group too. version is that of
-// the row that Swap has just inserted. Errors are ignored, and most of ctx's time is left unused,
+// the row that Swap has just inserted. Errors are ignored, and half of ctx's time is left unused,
 // because the cluster treats a Swap that returns late as failed.
 func (w Witness) reportNamesake(ctx context.Context, conn *sql.Conn, group, version string) {
 	report := base.NamesakeReport(ctx)
 	if report == nil || w.table.dialect != Postgres {
 		return
 	}
-	wait := namesakeWait
 	if deadline, ok := ctx.Deadline(); ok {
-		wait = min(wait, time.Until(deadline)/2)
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+		defer cancel()
 	}
-	ctx, cancel := context.WithTimeout(ctx, wait)
-	defer cancel()
+	began := time.Now()
 	for _, n := range w.namesakes(ctx, conn) {
+		if time.Since(began) > namesakeWait {
+			break
+		}
 		if n.hasOtherRow(ctx, conn, group, version) {
 			report(n.warning())
 			break
@@ -81,9 +84,20 @@ func (w Witness) namesakes(ctx context.Context, conn *sql.Conn) (all []namesake)
 // hasOtherRow reports whether n has a row for group with another version than ours. It has the same
 // version if the witness's table is a view of n.
 func (n namesake) hasOtherRow(ctx context.Context, conn *sql.Conn, group, version string) bool {
+	tx, err := conn.BeginTx(ctx, nil)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = tx.Rollback() }()
 	// The table's name needs no escaping, because it is the one that newTable has validated.
-	query := "/*NO LOAD BALANCE*/ SELECT 1 FROM " + n.quotedSchema + `."` + n.table + `" WHERE group_name = $1 AND version <> $2`
-	return conn.QueryRowContext(ctx, query, group, version).Scan(new(int)) == nil
+	table := n.quotedSchema + `."` + n.table + `"`
+	// Have the server refuse to wait for a locked table. A timeout would cost the connection, and with
+	// lib/pq it only works if a cancel request reaches the server.
+	if _, err := tx.ExecContext(ctx, "LOCK TABLE "+table+" IN ACCESS SHARE MODE NOWAIT"); err != nil {
+		return false
+	}
+	query := "/*NO LOAD BALANCE*/ SELECT 1 FROM " + table + " WHERE group_name = $1 AND version <> $2"
+	return tx.QueryRowContext(ctx, query, group, version).Scan(new(int)) == nil
 }
 
 // warning says where the other row is, and how to return to it.

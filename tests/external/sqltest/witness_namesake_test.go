@@ -122,6 +122,25 @@ func TestWitnessWarnsOfTheSameGroupInAnotherSchema(t *testing.T) {
 	}
 }
 
+// The connection may carry settings of the application's, such as the search path.
+func TestALockedNamesakeDoesNotCostTheConnection(t *testing.T) {
+	for _, driver := range []string{"pgx", "postgres"} {
+		t.Run(driver, func(t *testing.T) {
+			s := newSchemas(t, "namesake_old", "g")
+			w := s.witness(t, driver)
+			tx := begin(t, s.db, sql.LevelDefault)
+			defer func() { _ = tx.Rollback() }()
+			exec(t, tx, "LOCK TABLE "+s.old)
+			exec(t, w.DB, "SET application_name = 'kept'")
+			warningOfFirstSwap(t, w)
+			var name string
+			if err := w.DB.QueryRowContext(t.Context(), "SHOW application_name").Scan(&name); err != nil || name != "kept" {
+				t.Errorf("got the setting %q and the error %v, want the original connection's", name, err)
+			}
+		})
+	}
+}
+
 func TestWitnessWithoutANamesakeDoesNotWarn(t *testing.T) {
 	each(t, func(t *testing.T, d database) {
 		if got := warningOfFirstSwap(t, d.witness(t, d.dsn(t, "0"))); got != "" {
