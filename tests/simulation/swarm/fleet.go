@@ -41,6 +41,7 @@ type Host struct {
 	Gone        atomic.Bool  // permanently stopped
 	CreatedAt   time.Time
 	goneAt      time.Time    // valid once Gone is set
+	diskIsGone  atomic.Bool  // Gone with its DataDir; set after goneAt
 	vanished    atomic.Bool  // Gone with its DataDir, and its leave notice may be lost
 	StaysListed atomic.Bool  // discovery keeps returning it after it is Gone
 	unready     atomic.Int32 // the number of faults that keep it out of discovery

@@ -235,6 +235,16 @@ func (l *faultLedger) explainLoss(h *Host, cluster wire.UUID) allowance {
 	return cause.allowance
 }
 
+// lastLossLocked returns when the last of c's voters vanished, or the zero time if none has.
+func (l *faultLedger) lastLossLocked(c observedCluster) (last time.Time) {
+	for server := range c.voters {
+		if h := l.servers[server].host; h != nil && h.vanished.Load() {
+			last = Latest(last, h.goneAt)
+		}
+	}
+	return last
+}
+
 // hasLostMajority reports whether any cluster has permanently lost its majority.
 func (l *faultLedger) hasLostMajority(durable bool) bool {
 	// Track disks by name: a disk is inherited by the next pod with the same name, which may vanish
@@ -245,12 +255,21 @@ func (l *faultLedger) hasLostMajority(durable bool) bool {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	remains := func(server wire.UUID) bool {
-		o := l.servers[server]
-		canReturn := durable && o.host != nil && !lostDisks[o.host.Name]
-		return o.runs() || canReturn
-	}
 	for _, c := range l.clusters {
+		// A voter on disk may leave with its vote, which the others reassign if one of them leaves too.
+		// If one of them vanishes instead, the vote is lost with the disk.
+		lastLoss := l.lastLossLocked(c)
+		remains := func(server wire.UUID) bool {
+			o := l.servers[server]
+			if o.runs() {
+				return true
+			}
+			if !durable || o.host == nil || lostDisks[o.host.Name] {
+				return false
+			}
+			leftEarlier := o.host.diskIsGone.Load() && o.host.goneAt.Before(lastLoss)
+			return !leftEarlier
+		}
 		if !c.mostVoters(remains) {
 			return true
 		}

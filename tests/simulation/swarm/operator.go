@@ -207,8 +207,9 @@ func (s *Swarm) StopForGood(r *world.Replica, graceful bool, next func()) {
 	s.Background(r, func() {
 		s.ledger.observeAllRoles() // r may lead a cluster that is too new to have been sampled
 		s.Stop(r, graceful, 0)
-		h.vanished.Store(!keepsDisk && s.ledger.calmSince().After(began))
 		h.goneAt = time.Now()
+		h.diskIsGone.Store(!keepsDisk)
+		h.vanished.Store(!keepsDisk && s.ledger.calmSince().After(began))
 		h.Gone.Store(true)
 		next()
 	})
