@@ -6,7 +6,7 @@ toolchain go1.25.14
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
-	github.com/godistlock/distlock v0.0.0-20270103164444-3259d8b7f40e
+	github.com/godistlock/distlock v0.0.0-20270104145941-5ac745300425
 	github.com/robfig/cron/v3 v3.0.1
 )
 
