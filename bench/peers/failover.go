@@ -18,6 +18,10 @@ import (
 
 const failoverRoundTrip = 500 * time.Microsecond
 
+// failoverRounds replaces the default of -rounds in this part. A round yields only one sample of
+// each system, and election timeouts are random, so the median of a few rounds is mostly noise.
+const failoverRounds = 16
+
 // fault is what happens to the leader.
 type fault string
 
@@ -26,8 +30,9 @@ const (
 	deadMachine  fault = "dead machine"  // its peers only notice the silence
 )
 
-const failoverConditions = `Each system has three idle servers with default timeouts, and a client that knows all three and
-does not vote. The round trip between any two is %v. From the fault on, the client starts
+const failoverConditions = `Each system has three idle servers, and a client that knows all three and does not vote.
+Timeouts are the defaults unless the name says otherwise.
+The round trip between any two is %v. From the fault on, the client starts
 to acquire a new key every %v, and gives each attempt %v. The first grant counts.
 A killed leader gets SIGKILL. A dead machine also sends and receives no more packets.
 `
@@ -39,13 +44,26 @@ func failoverPlan() (p plan) {
 		durable, memory := distlockSystems("distlock", self)
 		durable.load = []string{self, "distlock-survivor"}
 		memory.load = durable.load
-		for _, s := range []*system{memory, durable, etcdSystem(self, "etcd-survivor")} {
+		for _, s := range []*system{memory, durable, etcdSystem(self, "etcd-survivor"), tunedEtcd(self)} {
 			s.name += ", " + string(f)
 			s.fault = f
 			p.systems = append(p.systems, s)
 		}
 	}
 	return p
+}
+
+// tunedEtcd returns etcd with half its default election timeout. The library suspects an
+// unresponsive leader sooner than etcd does by default, so this system shows how much of the
+// difference is only a setting.
+func tunedEtcd(binary string) *system {
+	s := etcdSystem(binary, "etcd-survivor")
+	s.name = "etcd --election-timeout 500"
+	defaults := s.server
+	s.server = func(i int, addrs []string, dir string) []string {
+		return append(defaults(i, addrs, dir), "--election-timeout", "500")
+	}
+	return s
 }
 
 // playFailoverRound starts all clusters together, because they take much longer to start than to

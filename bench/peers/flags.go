@@ -16,7 +16,7 @@ import (
 var (
 	part          = flag.String("part", "", "loopback, network, sale or failover (default all; only loopback runs without root)")
 	systemNames   = flag.String("systems", "", "measure only the systems whose names match this regular `expression`")
-	rounds        = flag.Int("rounds", 4, "number of rounds")
+	rounds        = flag.Int("rounds", 4, fmt.Sprintf("number of rounds; unless you set it, failover has %d", failoverRounds))
 	warmUp        = flag.Duration("warm", 300*time.Millisecond, "duration of the load before each measurement")
 	leastRequests = flag.Int("requests", requestsForP99, "network and sale: least number of requests for a p99, in all rounds together")
 	dataDir       = flag.String("dir", "/var/tmp", "directory for the servers' data; it should be on a disk")
@@ -35,6 +35,12 @@ var (
 
 	saleRoundTrip = flag.Duration("sale-round-trip", time.Millisecond, "sale: round trip between any two hosts")
 )
+
+// isSet reports whether the command line has the flag with this name.
+func isSet(name string) (found bool) {
+	flag.Visit(func(f *flag.Flag) { found = found || f.Name == name })
+	return found
+}
 
 // requestsPerRound returns one round's share of -requests.
 func requestsPerRound() int { return (*leastRequests + *rounds - 1) / *rounds }

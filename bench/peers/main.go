@@ -114,6 +114,9 @@ func compare(ctx context.Context) error {
 	if err := compareOnNetwork(ctx, setup, sales, playSaleRound, printSaleReport); err != nil {
 		return err
 	}
+	if !isSet("rounds") {
+		*rounds = failoverRounds
+	}
 	return compareOnNetwork(ctx, setup, failovers, playFailoverRound, printFailoverReport)
 }
 
