@@ -57,7 +57,9 @@ import (
 // Succeeded, or if its container has exited since the process started. A rare kubelet bug can run
 // two copies of a container at once, and the exit of one then makes the other look terminated.
 //
-// If a pod might still be running, operators and controllers must not force-delete it or delete its
-// Node until the node has been unreachable for three minutes. See [distlock.Platform] for what to
+// Power off a machine before you force-delete its pods, delete its Node or mark it out of service.
+// This applies to controllers too. Otherwise a pod that looks terminated may still be granting
+// locks. The only alternative is to wait until the machine has been partitioned from the API server
+// for three minutes, or for WitnessTimeout if that is longer. See [distlock.Platform] for what to
 // check, and for what a wrong answer costs.
 func Configure(cfg *distlock.Config) error { return kube.Configure(cfg, kube.OwnEnvironment()) }
