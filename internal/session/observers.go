@@ -181,6 +181,7 @@ type Call struct {
 	Err    error
 	Behind string // the process that blocked the request, or ""
 	Mode   wire.Mode
+	IsJob  bool // the request is a job's (see Request.Background)
 
 	state atomic.Int32
 
