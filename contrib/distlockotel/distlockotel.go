@@ -10,14 +10,18 @@
 //
 // Every lock call produces a "distlock wait" span and every grant a "distlock hold" span, both
 // children of the span in the call's context. Spans are recorded on completion, so a lock that is
-// still held has no hold span yet. A failed call or a lost lock sets the error status. The
-// attributes are:
+// still held has no hold span yet. The attributes are:
 //
 //   - distlock.group: the cluster's group.
 //   - distlock.key: the key, or for LockAll the first 16 keys, comma-separated.
 //   - distlock.mode: the lock's [distlock.Mode].
 //   - distlock.fence: the fencing token, if the lock was granted.
 //   - distlock.behind: the process that blocked the call, if any.
+//   - distlock.busy: true if TryLock or TryLockAll found a key busy.
+//
+// A failed call or a lost lock sets the error status, with two exceptions that are routine in a
+// healthy service: a TryLock or TryLockAll that finds a key busy, and a job that is cancelled while
+// it waits for its turn. Timeouts and outages are always errors.
 //
 // # Metrics
 //
@@ -29,6 +33,8 @@
 // is the leader, and keep their values afterwards. You can therefore sum them across processes with
 // either delta or cumulative temporality. Don't sum the deltas of distlock.witness.takeovers,
 // because every voter reports every takeover in the witness record.
+//
+// As in [distlock.Cluster.Metrics], the wait histogram leaves out jobs that wait for their turn.
 //
 // The wait and hold histograms appear after their first observation. The library aggregates the
 // other histograms itself, and since OpenTelemetry has no observable histogram, each is exported as

@@ -1,6 +1,7 @@
 package distlockotel_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -49,20 +50,10 @@ func TestPrometheusExporterAgreesWithTheHandler(t *testing.T) {
 		compare := func() {
 			synctest.Wait()
 			for i := range exported {
-				got, want := scrape(exported[i]), scrape(c.Member(i).Handler())
-				if name := fmt.Sprintf(`distlock_witness_timeout_seconds[group="distlock" member="m%d"]`, i); got[name] == 0 {
+				if name := fmt.Sprintf(`distlock_witness_timeout_seconds[group="distlock" member="m%d"]`, i); scrape(exported[i])[name] == 0 {
 					t.Errorf("%s is missing", name)
 				}
-				useOwnShares(want)
-				for series, value := range want {
-					if v, ok := got[series]; !ok || math.Abs(v-value) > 1e-9 {
-						t.Errorf("%s = %v (exported: %v), want %v", series, v, ok, value)
-					}
-					delete(got, series)
-				}
-				if len(got) > 0 {
-					t.Errorf("unexpected series: %v", got)
-				}
+				wantSameSeries(t, exported[i], c.Member(i))
 			}
 		}
 		compare()
@@ -72,6 +63,22 @@ func TestPrometheusExporterAgreesWithTheHandler(t *testing.T) {
 		time.Sleep(time.Second)
 		compare()
 	})
+}
+
+// wantSameSeries compares what OpenTelemetry exports with c's own /metrics.
+func wantSameSeries(t *testing.T, exported http.Handler, c *distlock.Cluster) {
+	t.Helper()
+	got, want := scrape(exported), scrape(c.Handler())
+	useOwnShares(want)
+	for series, value := range want {
+		if v, ok := got[series]; !ok || math.Abs(v-value) > 1e-9 {
+			t.Errorf("%s = %v (exported: %v), want %v", series, v, ok, value)
+		}
+		delete(got, series)
+	}
+	if len(got) > 0 {
+		t.Errorf("unexpected series: %v", got)
+	}
 }
 
 // useOwnShares gives each counter of the cluster the value of the process's share in it.
@@ -174,7 +181,7 @@ func TestSpansDescribeWaitsAndHolds(t *testing.T) {
 func TestFailedCallsAndLostLocksAreErrors(t *testing.T) {
 	withSpans(t, func(t *testing.T, c *distlock.Cluster, spans *tracetest.SpanRecorder) {
 		lock := must(c.Lock(t.Context(), "key", distlock.TTL(time.Second)))
-		_, failure := c.TryLock(t.Context(), "key")
+		_, failure := c.Lock(t.Context(), "key", distlock.Wait(100*time.Millisecond))
 		<-lock.Done()
 		synctest.Wait()
 		for i, want := range []error{failure, lock.Err()} {
@@ -182,6 +189,42 @@ func TestFailedCallsAndLostLocksAreErrors(t *testing.T) {
 				t.Errorf("the status is %v, want the error %v", got, want)
 			}
 		}
+	})
+}
+
+func TestOnlyABusyTryLockIsNoError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := distlocktest.New(t, 3)
+		c := cluster.Member(0)
+		defer must(cluster.Member(1).Lock(t.Context(), "key")).Unlock(t.Context())
+		tracers, spans := newRecorder()
+		defer must(distlockotel.Instrument(c, distlockotel.WithTracerProvider(tracers)))()
+		check := func(call string, wantStatus codes.Code, wantBusy bool) {
+			t.Helper()
+			span := spans.Ended()[0]
+			busy := slices.Contains(span.Attributes(), attribute.Bool("distlock.busy", true))
+			if span.Status().Code != wantStatus || busy != wantBusy {
+				t.Errorf("%s: got the status %v and busy %t, want %v and %t", call, span.Status(), busy, wantStatus, wantBusy)
+			}
+			spans.Reset()
+		}
+		c.TryLock(t.Context(), "key")
+		check("TryLock", codes.Unset, true)
+		c.TryLockAll(t.Context(), []string{"free", "key"})
+		check("TryLockAll", codes.Unset, true)
+		c.Lock(t.Context(), "key", distlock.Wait(time.Second))
+		check("Lock with a timeout", codes.Error, false)
+
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(time.Second, cancel)
+		c.Lock(ctx, "key")
+		check("a cancelled Lock", codes.Error, false)
+
+		cluster.Cut(0)
+		ctx, cancel = context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		c.TryLock(ctx, "key")
+		check("TryLock in an outage", codes.Error, false)
 	})
 }
 

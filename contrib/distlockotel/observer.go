@@ -51,15 +51,31 @@ func newHistogram(meter metric.Meter, m distlock.Metric) (metric.Float64Histogra
 }
 
 func (o *observer) waited(ctx context.Context, w distlock.WaitInfo) {
-	if w.Err == nil {
+	if w.Err == nil && !w.IsJob {
 		o.waits.Record(ctx, w.Took.Seconds(), o.process)
 	}
 	_, span := o.tracer.Start(ctx, "distlock wait", trace.WithTimestamp(w.Began))
-	o.describe(span, w.Keys, w.Mode, w.Fence, w.Err)
+	o.describe(span, w.Keys, w.Mode, w.Fence, waitFailure(w))
+	if errors.Is(w.Err, distlock.ErrHeld) {
+		span.SetAttributes(attribute.Bool("distlock.busy", true))
+	}
 	if w.Behind != "" {
 		span.SetAttributes(attribute.String("distlock.behind", validText(w.Behind)))
 	}
 	span.End(trace.WithTimestamp(w.Began.Add(w.Took)))
+}
+
+// waitFailure returns w's error, or nil if a healthy service has such errors too.
+func waitFailure(w distlock.WaitInfo) error {
+	switch {
+	case errors.Is(w.Err, distlock.ErrNoQuorum): // also matches the context's error
+		return w.Err
+	case errors.Is(w.Err, distlock.ErrHeld): // not ErrBusy, which a timeout matches too
+		return nil
+	case w.IsJob && (errors.Is(w.Err, context.Canceled) || errors.Is(w.Err, distlock.ErrLeaving)):
+		return nil // the job no longer needs its turn, as in every graceful shutdown
+	}
+	return w.Err
 }
 
 func (o *observer) held(ctx context.Context, h distlock.Hold) {
