@@ -29,14 +29,21 @@
 // unconfirmed.
 //
 //   - The writer of a command or a restored entry (store.putOnce) only takes it back if its caller
-//     gives up. It only writes it again after reading that the record still needs it.
+//     gives up. It only writes it again after reading that the record still needs it. For a
+//     restored entry, that read follows the grace period, which hides the next leader's copy.
 //   - An unconfirmed entry may still vanish, with its writer's session or because the leader
 //     reclaims it. So an entry is only deleted once its replacement is confirmed, and a process
 //     that needs an unconfirmed entry makes up for it (unit.load, writeResume, cron.firstDueAfter,
 //     FinishRestore).
 //
-// Leave can break the invariant. If a new cluster's first leader calls it just as the grace period
-// ends, it can close its session between the two commits, which drops the restored entries.
+// Two windows remain in which a restore can break the invariant:
+//
+//   - If a new cluster's first leader calls Leave just as the grace period ends, it can close its
+//     session between the two commits, which drops the restored entries.
+//   - A deposed leader's read and its repeated write aren't atomic (store.restoreAgain). If the read
+//     finds the entry missing or still unconfirmed, the write overrides whatever others do before it
+//     commits. That is normally one round trip, but a second partition can prolong it. A pause that
+//     was lifted in that time comes back, and a retry or a trigger that ran in it runs again.
 //
 // Sharded processes discover each other through their key's roster (roster.go). view.go reads
 // records for the dashboard and metrics. FollowHolders (holders.go) implements

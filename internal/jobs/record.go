@@ -28,6 +28,7 @@ import (
 //	alive/OWNER             a call's registration, released when its session expires
 //	turn                    the scheduler lock, whose holder waits for the next cron tick
 //	candidate/RANDOM        a process waiting to run a singleton
+//	probe/RANDOM            a restore waiting for the grace period to end; has no value
 
 // Prefix is the common prefix of all keys in job records.
 const Prefix = wire.RecordPrefix
@@ -51,6 +52,7 @@ const (
 	alivePart         = "alive/"
 	schedulerLockPart = "turn"
 	candidatePart     = "candidate/"
+	probePart         = "probe/"
 
 	hashMark = "#" // starts a hashed ID; never occurs in an escaped key
 	maxID    = 256 // bytes; a longer key is hashed

@@ -138,13 +138,8 @@ func (j *savedJob) state() state {
 // prefix of e's key within the record.
 func (s store) restore(ctx context.Context, j *savedJob, part string, e entry, lifetime time.Duration) {
 	err := s.putOnce(ctx, e.part, e, lifetime)
-	// If the write was cut short, the record shows whether e is still needed. Usually it isn't,
-	// because the next leader has repeated or finished the restore.
 	for errors.Is(err, base.ErrSessionLost) || errors.Is(err, session.ErrReclaimed) {
-		var rec record
-		if rec, err = s.read(ctx, ""); err == nil && rec.lacks(part) {
-			err = s.putOnce(ctx, part+randomID(), e, lifetime)
-		}
+		err = s.restoreAgain(ctx, part, e, lifetime)
 	}
 	// If Leave interrupted the write, keep counting the entry as pending, so that the witness retains
 	// the saved state.
@@ -159,6 +154,36 @@ func (s store) restore(ctx context.Context, j *savedJob, part string, e entry, l
 	case ctx.Err() == nil:
 		lossOf(j).Log(s.Logger, "it could not be restored: "+err.Error())
 	}
+}
+
+// restoreAgain repeats a write of e that was cut short, if the record still needs it. Usually it
+// doesn't, because the next leader has repeated or finished the restore.
+//
+// That leader's entries are only granted when its grace period ends. An earlier read may prove that
+// e isn't needed, but never that it is.
+func (s store) restoreAgain(ctx context.Context, part string, e entry, lifetime time.Duration) error {
+	waitErr := s.awaitGracePeriod(ctx)
+	rec, err := s.read(ctx, "")
+	if err != nil || !rec.lacks(part) {
+		return err
+	}
+	if waitErr != nil {
+		return waitErr
+	}
+	return s.putOnce(ctx, part+randomID(), e, lifetime)
+}
+
+// awaitGracePeriod blocks until the cluster grants locks, by acquiring one that nobody else wants.
+// The request outlasts lost sessions and leader changes, but fails once Leave begins.
+func (s store) awaitGracePeriod(ctx context.Context) error {
+	l, err := s.lock(ctx, s.prefix+probePart+randomID(), session.Request{Unmeasured: true})
+	if err != nil {
+		return err
+	}
+	// Waiting for the release gives the leader one commit's time to detach its entries. After an
+	// error, the release continues in the background.
+	_ = l.Unlock(ctx)
+	return nil
 }
 
 // lacks reports whether r has neither a restored entry with the key prefix part, nor anything that

@@ -93,6 +93,9 @@ type run struct {
 	from    string     // see countFrom; "" if the run isn't counting
 	counted int
 	writers map[entryID]*world.Member // the leader that stored each entry first; nil once counted
+
+	// onStore, if set, sees each command that a member stores. The leader stores it first.
+	onStore atomic.Pointer[func(raftfsm.Command, *world.Member)]
 }
 
 type entryID struct{ term, index uint64 }
@@ -155,8 +158,24 @@ type watchedLog struct {
 func (l watchedLog) StoreLogs(logs []*raft.Log) error {
 	for _, log := range logs {
 		l.run.stored(log, l.member, l.state.Load())
+		l.run.callOnStore(log, l.member)
 	}
 	return l.Store.StoreLogs(logs)
+}
+
+func (r *run) callOnStore(log *raft.Log, by *world.Member) {
+	onStore := r.onStore.Load()
+	if onStore == nil || log.Type != raft.LogCommand {
+		return
+	}
+	entry, err := raftfsm.DecodeEntry(log.Data)
+	if err != nil {
+		r.Errorf("entry %d: %v", log.Index, err)
+		return
+	}
+	for _, command := range entry.Commands {
+		(*onStore)(command, by)
+	}
 }
 
 // stored counts log when the first follower stores it, and cuts the run if that is its commit.

@@ -10,4 +10,5 @@
 //	job_test.go        a job that records its runs
 //	stories_test.go    the stories, and what each must end with
 //	reclaimed_test.go  commands whose connection is reset before their first commit
+//	deposed_test.go    restores whose leader is deposed, and returns in the next one's grace period
 package jobcuts
