@@ -120,6 +120,9 @@ type Config struct {
 	// "distlock" port of a headless Kubernetes Service. Names are re-resolved periodically and
 	// whenever processes are missing.
 	//
+	// While a lookup fails, its last result is used, even if that was "not found". The same goes for
+	// Discover. Without a Witness, that result can hide newer processes and allow a second cluster.
+	//
 	// An entry may itself be a comma- or space-separated list. Empty entries are ignored, but if all
 	// are empty (from an unset variable, say), Discover, Witness or Expect must be set.
 	Peers []string
@@ -140,10 +143,27 @@ type Config struct {
 	// same on all processes. The default is 3 if Peers or Discover is set and Witness is not, and 1
 	// otherwise.
 	//
-	// Leave it unset if you use a Witness, or if a DNS name or Discover lists every process. With no
-	// Witness and a static list of n processes in Peers, use at least n - 1, or n if n is 2 or Voters
-	// is 1. Otherwise both sides of a partition can start a cluster. Never set it higher than the
-	// number of processes you start.
+	// Leave it unset if you use a Witness, or if one DNS name or Discover lists every process and
+	// there are no other entries. Never set it higher than the number of processes you start, or no
+	// cluster forms.
+	//
+	// Without a Witness, a value that is too low allows a second cluster. The minimum depends on how
+	// you list the processes:
+	//
+	//   - With a static list of n processes in Peers, use at least n - 1. Otherwise both sides of a
+	//     partition can start a cluster.
+	//   - If that list has two processes, or if Voters is 1, use n. A single unreachable process
+	//     could then be a cluster of its own.
+	//   - With DNS or Discover, never use 1 unless only one process may vote. A process that finds
+	//     no others would start its own cluster.
+	//   - If you combine a pool with other entries in Peers, use more than the number of those
+	//     entries. A pool is Discover, an SRV name, or a name that lists several processes. Otherwise
+	//     the other entries can start a cluster while the pool's lookup fails. For example, three
+	//     addresses and Discover need 4. If each process omits itself from Peers, add one.
+	//
+	// The leader logs a warning with the value to set if it finds one of these rules broken, and the
+	// dashboard shows it too. It can't recognize a plain name as a pool until more processes respond
+	// than Peers has entries. You can raise Expect in a rolling update.
 	Expect int
 	// Voters is the number of Raft voters: 1, 3, 5 or 7. The default is 3, and all processes must use
 	// the same value. Additional processes acquire locks without voting. A cluster keeps the value it

@@ -28,6 +28,7 @@ type Config struct {
 	Dir         string // the data directory, or "" if there is none
 	Zone        string // "" if it is not known
 	Expect      int
+	Voters      int
 	NoSeeds     bool // the process has no Peers and no Discover
 	Loopback    bool // the process is bound to loopback
 	// OnlyLocal is set if Peers names other machines, but Addr is a loopback address that they can't

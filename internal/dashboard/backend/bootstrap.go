@@ -61,11 +61,19 @@ func (a bootstrapParts) addRollCallBlocker(v *diagnose.Facts) {
 	}
 }
 
-// listedAddresses returns the number of fixed seed addresses, and the addresses where some other
-// program responded to the roll call.
-func (a bootstrapParts) listedAddresses() (fixed int, misdirected []string) {
+// addSeedList records in s how the seed list is configured, and what the roll call found there.
+func (a bootstrapParts) addSeedList(s *diagnose.Setup, configured diagnose.SeedList) {
 	roll := a.RollCalls.Latest()
-	return roll.Fixed(), roll.Misdirected()
+	s.Fixed, s.Misdirected = roll.Fixed(), roll.Misdirected()
+	s.Seeds = configured
+	s.Seeds.Processes = roll.Answering()
+	switch {
+	case roll.Listed:
+		s.Seeds.Processes++
+	case roll.AtFixed: // each process lists only the others, so the roll call assumes an entry for us
+		s.Seeds.Processes++
+		s.Seeds.Entries++
+	}
 }
 
 // witness returns this process's view of the witness.

@@ -7,16 +7,18 @@ import (
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/dashboard/diagnose"
+	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/membership"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// OwnSetup holds information that is only available from the user's Config before defaults are
-// applied.
+// OwnSetup holds information that is only available from the user's Config.
 type OwnSetup struct {
 	MeantAlone bool     // the user explicitly set Expect to 1
 	Mistakes   []string // descriptions of settings that are probably mistyped
+	// Seeds describes Peers and Discover. Only a roll call can fill in Processes.
+	Seeds diagnose.SeedList
 }
 
 // unlistedAfter is how long a voter must be missing from the seed list before we report it, since
@@ -69,6 +71,16 @@ func (r *recorder) isOnLoopback() bool {
 
 func (r *recorder) hasNoPeers() bool { return r.cfg.NoSeeds && r.peers.Gossip.Size() <= 1 }
 
+// countMayVote returns the number of live processes that may vote, including this one.
+func (r *recorder) countMayVote() (n int) {
+	for _, m := range r.peers.Gossip.Members() {
+		if m.MayVote && gossip.IsLive(m) {
+			n++
+		}
+	}
+	return n
+}
+
 // RunsAlone reports whether this process is a cluster of one with no way to find others, which the
 // dashboard shows as the "no-peers" finding. It does not block.
 func (b *Backend) RunsAlone() bool { return b.setup.Load().RunsAlone() }
@@ -91,12 +103,13 @@ func (r *recorder) setupOf(term *leader.Term, now time.Time) diagnose.Setup {
 	w := r.bootstrap.witness()
 	s := diagnose.Setup{
 		Voters: len(voters), Expect: r.cfg.Expect, NoPeers: r.hasNoPeers(), Durable: state.Durable(),
+		MayVote: r.countMayVote(), OneVoter: r.cfg.Voters == 1, HasWitness: r.cfg.HasWitness,
 		// Treat the witness as in use during the grace period too, because a new cluster only grants
 		// locks after writing the witness record.
 		Witness: w.InUse || w.Timeout > 0 && state.InGracePeriod(),
 	}
 	s.UDPBlocked = r.peers.Gossip.UDPBlocked()
-	s.Fixed, s.Misdirected = r.bootstrap.listedAddresses()
+	r.bootstrap.addSeedList(&s, r.cfg.Setup.Seeds)
 	unlisted := make(map[wire.UUID]time.Time)
 	machines := make(map[string][]string)
 	for server := range voters {

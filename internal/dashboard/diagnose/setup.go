@@ -1,10 +1,6 @@
 package diagnose
 
-import (
-	"fmt"
-
-	"github.com/godistlock/distlock/internal/bootstrap/advice"
-)
+import "github.com/godistlock/distlock/internal/bootstrap/advice"
 
 // Setup is the leader's view of the deployment. The problems that it reveals are latent: they do no
 // harm until a process or the network fails.
@@ -14,6 +10,11 @@ type Setup struct {
 	Unlisted []string `json:"Unlisted"`
 	Expect   int      `json:"Expect"`
 	Fixed    int      `json:"Fixed"` // the number of fixed addresses in Peers
+	Seeds    SeedList `json:"Seeds"`
+	MayVote  int      `json:"MayVote"`  // the number of live processes that may vote
+	OneVoter bool     `json:"OneVoter"` // Config.Voters is 1
+	// HasWitness is set if the leader has a Witness, even if the cluster doesn't use it yet.
+	HasWitness bool `json:"HasWitness"`
 	// NoPeers is set if the cluster is a single process with neither Peers nor Discover configured.
 	NoPeers     bool     `json:"NoPeers"`
 	Together    []string `json:"Together"`    // the largest group of voters on one machine
@@ -54,9 +55,8 @@ func (s *Setup) Risks() (all []Finding) {
 	case n > 0:
 		add("unlisted", plural(n, "A voter is", "Voters are")+" not listed: "+advice.Names(s.Unlisted)+". The cluster could split in a partition.", list)
 	}
-	if least := max(s.Fixed-1, min(s.Fixed, 2)); s.Expect < least && !s.Witness {
-		add("expect", fmt.Sprintf("Expect is %d, but Peers has %d fixed addresses. The cluster could split in a partition.", s.Expect, s.Fixed),
-			fmt.Sprintf("Set Expect to at least %d, or remove addresses from Peers.", least))
+	if f, isRisky := s.expectRisk(); isRisky {
+		all = append(all, f)
 	}
 	const ownCluster = " Each such process is a cluster of its own, so two of them can hold the same key."
 	switch {

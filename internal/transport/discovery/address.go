@@ -142,7 +142,7 @@ func CheckPeer(peer string) error {
 	if IsNetwork(peer) {
 		return errors.New("it is a network, which only Bind and Advertise accept")
 	}
-	if isService(peer) {
+	if IsService(peer) {
 		return checkService(peer)
 	}
 	if !strings.Contains(peer, ":") {
@@ -151,9 +151,9 @@ func CheckPeer(peer string) error {
 	return Dialable(peer)
 }
 
-// isService reports whether peer is an SRV name, whose ports come from DNS. A host name may also
+// IsService reports whether peer is an SRV name, whose ports come from DNS. A host name may also
 // begin with an underscore, but it is followed by a port.
-func isService(peer string) bool {
+func IsService(peer string) bool {
 	if !strings.HasPrefix(peer, "_") {
 		return false
 	}

@@ -148,7 +148,7 @@ func (s *search) peer(ctx context.Context, peer string) ([]netip.AddrPort, error
 	if err := CheckPeer(peer); err != nil {
 		return nil, err
 	}
-	if isService(peer) {
+	if IsService(peer) {
 		return s.service(ctx, peer)
 	}
 	host, port, err := SplitAddr(peer)

@@ -62,13 +62,13 @@ func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string,
 		l = Listing{Addrs: flatten(r.found), Fixed: fixedAmong(configured, r.found), FromFailedLookup: setOf(r.cached), Unknown: r.unknown}
 		l.Literal = make(map[string]bool)
 		for i, addrs := range r.found {
-			if !isName(configured[i]) && len(addrs) > 0 {
+			if !IsName(configured[i]) && len(addrs) > 0 {
 				l.Literal[addrs[0].String()] = true
 			}
 		}
 		return l, err
 	}
-	if !slices.ContainsFunc(configured, isName) { // IP addresses never change, so resolve them once
+	if !slices.ContainsFunc(configured, IsName) { // IP addresses never change, so resolve them once
 		l, err := peers(lifetime)
 		peers = func(context.Context) (Listing, error) { return l, err }
 	}
@@ -117,7 +117,8 @@ func setOf(found [][]netip.AddrPort) map[string]bool {
 	return set
 }
 
-func isName(peer string) bool {
+// IsName reports whether peer needs a DNS lookup.
+func IsName(peer string) bool {
 	_, err := netip.ParseAddrPort(peer)
 	return err != nil
 }
@@ -132,7 +133,7 @@ func fixedAmong(peers []string, found [][]netip.AddrPort) map[string]bool {
 			perFamily[ap.Addr().Is4()]++
 		}
 		for _, ap := range addrs {
-			if perFamily[ap.Addr().Is4()] == 1 && !isService(peers[i]) {
+			if perFamily[ap.Addr().Is4()] == 1 && !IsService(peers[i]) {
 				fixed[ap.String()] = true
 			}
 		}
@@ -169,7 +170,7 @@ func (s *source) resolve(ctx context.Context, peers []string) (resolved, error) 
 	defer s.mu.Unlock()
 	last := make(map[string][]netip.AddrPort)
 	for i, peer := range peers[:len(found)] {
-		if !isName(peer) || CheckPeer(peer) != nil {
+		if !IsName(peer) || CheckPeer(peer) != nil {
 			continue
 		}
 		hasAllAddrs := len(found[i]) > 0 && !errors.As(failed[i], new(incompleteError))
