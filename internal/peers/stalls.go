@@ -30,10 +30,11 @@ func (ps *Peers) DialGossip(ctx context.Context, addr string) (net.Conn, wire.We
 	return nil, w, err
 }
 
-// StreamsStall reports whether a machine recently accepted a connection and then didn't respond.
-func (ps *Peers) StreamsStall() bool {
+// StreamsStall reports whether a machine recently accepted a connection and then didn't respond. It
+// ignores stalls before since, which may be zero.
+func (ps *Peers) StreamsStall(since time.Time) bool {
 	at := ps.stalledAt.Load()
-	return at != nil && time.Since(*at) < stallMemory
+	return at != nil && !at.Before(since) && time.Since(*at) < stallMemory
 }
 
 func (ps *Peers) noteIfStalled(err error) {

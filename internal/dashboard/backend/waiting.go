@@ -59,13 +59,14 @@ func (b *Backend) gatherProcess() advice.Process {
 		Listed: listing.Addrs, PartialList: listing.Partial, ListsOwnAddr: parts.RollCalls.ListsSelf(), Rejections: b.recentRejections(),
 		Unreached: b.peers.Gossip.Unreached(), NoFiles: b.host.LacksDescriptors(),
 	}
-	if lost := parts.Contact.LeaderLostAt(); !lost.IsZero() {
+	lost := parts.Contact.LeaderLostAt()
+	if !lost.IsZero() {
 		p.WaitedFor = time.Since(lost)
 		p.OnlyNoVote = !slices.ContainsFunc(b.peers.Gossip.Members(), func(m gossip.Member) bool { return m.MayVote && gossip.IsLive(m) })
 	}
 	// Streams also stall briefly when the leader is paused, until another is elected. To avoid blaming
-	// the network for that, wait before reporting a stall.
-	p.Stalls = b.peers.StreamsStall() && (!b.peers.EverConnected() || p.WaitedFor >= base.GossipDelay)
+	// the network for that, wait before reporting a stall, and ignore those from before this outage.
+	p.Stalls = b.peers.StreamsStall(lost) && (!b.peers.EverConnected() || p.WaitedFor >= base.GossipDelay)
 	if !b.peers.EverConnected() {
 		_, p.LeaderAddr = b.peers.LeaderHint()
 	}
