@@ -93,7 +93,7 @@ func useResults(body *ast.BlockStmt) (uses string) {
 // them. It omits those that are a part of a recipe or of the example service.
 func goBlocks(t *testing.T) map[string][]block {
 	var recipes string
-	for _, file := range files(t, `^(tests/external|contrib/internal)/.*/recipes?_test\.go$|^examples/service/main\.go$`) {
+	for _, file := range files(t, `^(tests/external|contrib/internal)/.*/recipes?_test\.go$|^examples/(service/main|recipes/\w+/[a-z]+)\.go$`) {
 		recipes += strings.ReplaceAll(read(t, file), "\t", "")
 	}
 	modules := map[string][]block{}
