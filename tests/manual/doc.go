@@ -5,7 +5,8 @@
 // A Go code block can be a program, declarations or statements. It doesn't need to import the
 // packages in knownPackages, and statements may use the names in ambient (code_test.go). Code for
 // other libraries must appear in a recipe_test.go or recipes_test.go file under tests/external
-// or contrib/internal.
+// or contrib/internal. A block may also be an excerpt from a package in examples/recipes.
 //
 // Any snippet or example that acquires a lock must also run in internal/harness/scenario.
+// faq_test.go tries the techniques that the FAQ describes without code.
 package manual
