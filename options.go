@@ -116,9 +116,13 @@ type Config struct {
 	// service mesh sidecar.
 	//
 	// An entry is either host:port, where host may resolve to multiple addresses, or an SRV name
-	// without a port. For example, _distlock._tcp.shop.default.svc.cluster.local refers to the
+	// without a port. For example, "_distlock._tcp.shop.default.svc.cluster.local." refers to the
 	// "distlock" port of a headless Kubernetes Service. Names are re-resolved periodically and
 	// whenever processes are missing.
+	//
+	// Without a Witness, write DNS names in full, with a final dot. A failing search domain can
+	// otherwise make a name look like an empty list. Names from /etc/hosts take no dot, because it
+	// would keep them from matching.
 	//
 	// While a lookup fails, its last result is used, even if that was "not found". The same goes for
 	// Discover. Without a Witness, that result can hide newer processes and allow a second cluster.
@@ -130,11 +134,20 @@ type Config struct {
 	// It is called while joining and periodically afterwards, and should return when its context is
 	// done. A panic in Discover stops the Cluster. See PeersFile for an example.
 	//
-	// Peers returned along with an error count as the complete list, so return only the error if
-	// running processes may be missing. An error that wraps a DNS "not found" counts as an empty list,
-	// so format a failure to reach your registry with %v, and use StrictErrors for your own lookups.
-	// Only the first 4,096 entries and 8,192 addresses are used. Without a Witness, an incomplete list
-	// risks a second cluster. Use a witness if your registry drops unreachable hosts.
+	// Without a Witness, an incomplete list risks a second cluster, because a new cluster looks
+	// nowhere else for a running one. To keep the list complete:
+	//
+	//   - Return only the error if running processes may be missing. Peers returned along with an
+	//     error count as the complete list.
+	//   - Return only valid entries, because an invalid one is skipped.
+	//   - Return at most 4,096 entries. Only the first 4,096 entries and 8,192 addresses are used.
+	//   - Never report a registry outage as a DNS "not found", because an error that wraps one counts
+	//     as an empty list. Format a failure to reach your registry with %v, which doesn't wrap it.
+	//   - Use StrictErrors for your own lookups. Go's resolver can otherwise report a DNS failure as
+	//     "not found".
+	//   - Use a witness if your registry drops unreachable hosts, because they may still be running.
+	//
+	// If you also set Peers, see Expect for the value that such a list needs.
 	Discover func(context.Context) ([]string, error)
 	// Group is the cluster's name, 1 to 64 bytes of printable UTF-8. It must be the same on all
 	// processes, because different groups reject each other. The default is "distlock".
@@ -152,8 +165,8 @@ type Config struct {
 	//
 	//   - With a static list of n processes in Peers, use at least n - 1. Otherwise both sides of a
 	//     partition can start a cluster.
-	//   - If that list has two processes, or if Voters is 1, use n. A single unreachable process
-	//     could then be a cluster of its own.
+	//   - If that list has two processes, or if Voters is 1, use n. Otherwise a single unreachable
+	//     process could be running a cluster of its own.
 	//   - With DNS or Discover, never use 1 unless only one process may vote. A process that finds
 	//     no others would start its own cluster.
 	//   - If you combine a pool with other entries in Peers, use more than the number of those
@@ -169,6 +182,10 @@ type Config struct {
 	// the same value. Additional processes acquire locks without voting. A cluster keeps the value it
 	// was created with, and a voter or standby with a different one logs a warning. To change it, see
 	// https://github.com/godistlock/distlock/blob/main/docs/upgrading.md#changing-the-number-of-voters
+	//
+	// Without a Witness, set Voters to 1 on all processes or on none. A process with a higher value
+	// assumes that a running cluster has at least two voters, so it could overlook a single one and
+	// start a second cluster. A value of 1 can also require a higher Expect.
 	//
 	// Without a Witness, keep at least two voters running unless Voters is 1. A new cluster tolerates
 	// one unresponsive address, so that a dead machine doesn't block startup, and could miss a single
@@ -199,8 +216,11 @@ type Config struct {
 	//
 	// To switch stores, stop all processes. Never delete, edit or restore the record while any are
 	// running, or start from one that was copied from another environment or left over from a witness
-	// that you removed in a full restart. A voter that restarts from its DataDir votes without
-	// verifying its record, so check its Witness before calling Reform.
+	// that you removed in a full restart.
+	//
+	// With a DataDir, check a voter's Witness before calling Reform on it. A voter that restarts from
+	// its DataDir votes without verifying its record, so a wrong Witness can go unnoticed. Reform
+	// would then consult the wrong record, and could start a second cluster.
 	Witness Witness
 	// WitnessTimeout is how long the record must go unchanged before a new cluster can take over. It
 	// requires a Witness, and must be the same on all processes except during a rolling update that
@@ -311,8 +331,11 @@ type Config struct {
 	// locks, though it usually skips this on loopback, where any holder would have responded.
 	//
 	// The cluster keeps the value it was bootstrapped with, and a process that disagrees logs a
-	// warning. Change it with a rolling update. Never shorten it by restarting all processes
-	// simultaneously: a lock could be granted again while a partitioned process still holds it.
+	// warning. Change it with a rolling update.
+	//
+	// Never shorten it by restarting all processes simultaneously. The new cluster would wait only the
+	// shorter time for old locks to expire. It could then grant a lock that a partitioned process
+	// still holds.
 	SessionTTL time.Duration
 	// JoinTimeout limits how long Join blocks; Start ignores it. It may differ between processes. The
 	// default is 30s, plus time for a takeover if there is a Witness: WitnessTimeout and SessionTTL,
@@ -412,8 +435,11 @@ func (c Config) internal() settings.Config {
 //
 // The file is reread on every call, so it can change at runtime. Replace it with an atomic rename
 // to avoid partial reads. The function returns an error naming the file if it is unreadable,
-// exceeds 1 MiB or 4,096 peers, or contains invalid lines. Valid lines are still used as the
-// complete list, which risks a second cluster if there is no Witness.
+// exceeds 1 MiB or 4,096 peers, or contains invalid lines.
+//
+// Without a Witness, list every process, keep every line valid, and stay within 4,096 peers. Valid
+// lines are still used as the complete list despite an error, so a process on any other line could
+// be overlooked. That risks a second cluster.
 func PeersFile(path string) func(context.Context) ([]string, error) {
 	return func(context.Context) ([]string, error) { return discovery.ReadPeersFile(path) }
 }
