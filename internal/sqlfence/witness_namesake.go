@@ -20,14 +20,34 @@ import (
 const namesakeWait = 500 * time.Millisecond
 
 // listNamesakes selects the other schemas that have a table named like $1, as plain and as quoted
-// names. It skips tables that we may not read, to keep errors out of the server's log. It also
-// skips views and tables with row security, because reading those runs their owners' code.
-const listNamesakes = "/*NO LOAD BALANCE*/ SELECT n.nspname, quote_ident(n.nspname), own.relname" +
-	" FROM pg_catalog.pg_class own JOIN pg_catalog.pg_class c ON c.relname = own.relname AND c.oid <> own.oid" +
-	" JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace" +
-	" WHERE own.oid = to_regclass($1) AND c.relkind IN ('r', 'p') AND c.relpersistence <> 't'" +
-	" AND has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT') AND NOT row_security_active(c.oid)" +
-	" ORDER BY c.oid"
+// names. It skips tables that we may not read, to keep errors out of the server's log.
+//
+// Reading a table lets its owner run code as the application. Planning the query is enough, because
+// that evaluates the functions in index predicates. So the owner must have that power already, by
+// having the privileges of one of these roles, or the right to grant them:
+//
+//   - The role that logged in. It isn't current_user, because a function can undo SET ROLE.
+//   - The owner of the witness's table, who can add a trigger to it.
+//   - The owner of that table's schema, who can replace the table.
+//   - The owner of the database, who can set its search_path.
+//
+// A superuser has the privileges of every role. Only plain tables qualify, because a view, a row
+// security policy, or the parent or partitions of a table can bring in the code of further roles.
+// Functions are qualified and operands have exact types, so that no overload in search_path is a
+// better match.
+const listNamesakes = `/*NO LOAD BALANCE*/ SELECT n.nspname, pg_catalog.quote_ident(n.nspname), own.relname
+	FROM pg_catalog.pg_class own
+	JOIN pg_catalog.pg_namespace own_schema ON own_schema.oid = own.relnamespace
+	JOIN pg_catalog.pg_database db ON db.datname = pg_catalog.current_database()
+	JOIN pg_catalog.pg_roles login ON login.rolname = session_user
+	JOIN pg_catalog.pg_class c ON c.relname = own.relname AND c.oid <> own.oid
+	JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+	WHERE own.oid = pg_catalog.to_regclass($1)::pg_catalog.oid
+	AND c.relkind = 'r' AND c.relpersistence <> 't' AND NOT c.relispartition AND NOT pg_catalog.row_security_active(c.oid)
+	AND pg_catalog.has_schema_privilege(n.oid, 'USAGE') AND pg_catalog.has_table_privilege(c.oid, 'SELECT')
+	AND EXISTS (SELECT 1 FROM (VALUES (login.oid), (own.relowner), (own_schema.nspowner), (db.datdba)) trusted (oid)
+		WHERE pg_catalog.pg_has_role(c.relowner, trusted.oid, 'USAGE, MEMBER WITH ADMIN OPTION'))
+	ORDER BY c.oid`
 
 // namesake is a table in another schema that has the same name as the witness's.
 type namesake struct{ schema, quotedSchema, table string }
@@ -61,7 +81,7 @@ func (w Witness) reportNamesake(ctx context.Context, conn *sql.Conn, group, vers
 	}
 }
 
-// namesakes returns the readable namesakes, oldest first, or nil after an error.
+// namesakes returns the namesakes that are safe to read, oldest first, or nil after an error.
 func (w Witness) namesakes(ctx context.Context, conn *sql.Conn) (all []namesake) {
 	rows, err := conn.QueryContext(ctx, listNamesakes, w.table.name)
 	if err != nil {
@@ -90,7 +110,8 @@ func (n namesake) hasOtherRow(ctx context.Context, conn *sql.Conn, group, versio
 	}
 	defer func() { _ = tx.Rollback() }()
 	// The table's name needs no escaping, because it is the one that newTable has validated.
-	table := n.quotedSchema + `."` + n.table + `"`
+	// ONLY leaves out inheritance children, which may have other owners.
+	table := "ONLY " + n.quotedSchema + `."` + n.table + `"`
 	// Have the server refuse to wait for a locked table. A timeout would cost the connection, and with
 	// lib/pq it only works if a cancel request reaches the server.
 	if _, err := tx.ExecContext(ctx, "LOCK TABLE "+table+" IN ACCESS SHARE MODE NOWAIT"); err != nil {
