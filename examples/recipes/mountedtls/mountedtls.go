@@ -1,14 +1,34 @@
-// Package mountedtls reads the certificate, key and CAs of a mounted Kubernetes Secret for each
-// handshake, so that all three can change without a restart:
+// Package mountedtls rereads the certificate, key and CAs of a mounted Kubernetes Secret, so that
+// all three can change without a restart:
 //
 //	cfg.TLS = mountedtls.Config("/etc/distlock/tls")
 //
-// Mount the whole Secret, because Kubernetes never updates a subPath.
+// Mount the whole volume, because Kubernetes never updates a subPath.
 //
 // To change the root, put both roots into ca.crt, then issue the new certificates, then remove the
-// old root. If the Secret changes in one step instead, as it does with cert-manager, processes
-// can't open connections to each other until all have the new files. Open connections keep working,
-// so locks survive unless a process restarts or the leader changes in the meantime.
+// old root. Let each step reach every pod before the next. If the Secret changes in one step
+// instead, processes can't open connections to each other until all have the new files. Open
+// connections keep working, so locks survive unless a process restarts or the leader changes in the
+// meantime.
+//
+// # With cert-manager
+//
+// cert-manager replaces ca.crt together with the certificate, so it never holds both roots. Take
+// ca.crt from a [trust-manager] Bundle instead, and combine the two in a projected volume:
+//
+//	projected:
+//	  sources:
+//	    - secret:
+//	        name: shop-tls
+//	        items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
+//	    - configMap:
+//	        name: shop-roots # the Bundle's name; set its target.configMap.key to ca.crt
+//
+// Use copies of your roots as the Bundle's sources. If it reads the issuer's own Secret, it drops
+// the old root as soon as that Secret changes. Don't set useDefaultCAs, or your cluster would trust
+// the certificates of every public CA.
+//
+// [trust-manager]: https://cert-manager.io/docs/trust/trust-manager/
 package mountedtls
 
 import (
@@ -17,20 +37,55 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
+	"time"
 )
 
 // Config returns a configuration that reads tls.crt, tls.key and ca.crt in dir. tls.crt must
-// include any intermediate CAs. Handshakes are rare, so there is no cache to go stale.
+// include any intermediate CAs. Changed files take effect within a second.
 func Config(dir string) *tls.Config {
+	c := &cache{dir: dir}
+	certificate := func() (*tls.Certificate, error) {
+		f := c.get()
+		return f.certificate, f.certificateErr
+	}
 	return &tls.Config{
 		// RootCAs and ClientCAs must stay nil, or they would be the only CAs that are ever trusted.
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-			cas, err := loadCAs(dir)
-			return &tls.Config{RootCAs: cas}, err
+			f := c.get()
+			return &tls.Config{RootCAs: f.cas}, f.casErr
 		},
-		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return loadCertificate(dir) },
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return loadCertificate(dir) },
+		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return certificate() },
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificate() },
 	}
+}
+
+// files is the result of reading the directory once.
+type files struct {
+	certificate            *tls.Certificate
+	cas                    *x509.CertPool
+	certificateErr, casErr error
+}
+
+// cache reads dir at most once a second, even if that fails. Anyone who can connect can start a
+// handshake, and parsing an RSA key for each would let them use up much of a core.
+type cache struct {
+	dir string
+
+	mu     sync.Mutex // guards the fields below
+	files  files
+	readAt time.Time
+}
+
+func (c *cache) get() files {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.readAt) >= time.Second {
+		c.files.certificate, c.files.certificateErr = loadCertificate(c.dir)
+		c.files.cas, c.files.casErr = loadCAs(c.dir)
+		c.readAt = time.Now()
+	}
+	return c.files
 }
 
 // loadCertificate fails if the Secret changes between the two files. The library then dials again.

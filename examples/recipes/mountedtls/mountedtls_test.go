@@ -1,6 +1,7 @@
 package mountedtls
 
 import (
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"os"
@@ -79,6 +80,52 @@ func TestAHeldLockSurvivesANewRoot(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Anyone who can connect can start a handshake, and parsing an RSA key is expensive.
+func TestFilesAreReadOnceASecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, ca := t.TempDir(), testpki.New(t)
+		mount(t, dir, ca, ca)
+		config := Config(dir)
+		handshake := func() (server, client *tls.Certificate, cas *x509.CertPool) {
+			server, err := config.GetCertificate(nil)
+			recipetest.Must(t, err)
+			client, err = config.GetClientCertificate(nil)
+			recipetest.Must(t, err)
+			forClient, err := config.GetConfigForClient(nil)
+			recipetest.Must(t, err)
+			return server, client, forClient.RootCAs
+		}
+		first, _, firstCAs := handshake()
+		ca = testpki.New(t)
+		mount(t, dir, ca, ca)
+
+		time.Sleep(time.Second - 1)
+		if server, client, cas := handshake(); server != first || client != first || cas != firstCAs {
+			t.Error("got newly parsed files within a second, want the cached ones")
+		}
+		time.Sleep(1)
+		if server, client, cas := handshake(); server.Leaf.Equal(first.Leaf) || client != server || cas.Equal(firstCAs) {
+			t.Error("got the old files after a second, want the new ones")
+		}
+	})
+}
+
+// A key that doesn't match its certificate is as expensive to parse as one that does.
+func TestAFailureIsCachedForOnlyASecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, ca := t.TempDir(), testpki.New(t)
+		config := Config(dir)
+		_, err := config.GetCertificate(nil)
+		recipetest.WantErr(t, err, os.ErrNotExist)
+		mount(t, dir, ca, ca)
+		_, err = config.GetCertificate(nil)
+		recipetest.WantErr(t, err, os.ErrNotExist)
+		time.Sleep(time.Second)
+		_, err = config.GetCertificate(nil)
+		recipetest.Must(t, err)
+	})
 }
 
 func TestMissingFilesAreNamedAtStart(t *testing.T) {
