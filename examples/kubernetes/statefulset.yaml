@@ -1,8 +1,8 @@
 # Three shops with on-disk locks. Use deployment.yaml unless locks must survive losing every pod.
 # README.md explains the unusual settings. Create the Secret first.
 #
-# These shops have no witness, which is unsafe with network policies on k3s and k0s. See "Without a
-# witness" in docs/guarantees.md.
+# These shops have no witness, which is unsafe with network policies on k3s and k0s. See
+# "Checklist without a witness" in docs/deploying.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -107,7 +107,9 @@ spec:
             - -name=$(POD_NAME) # stable across rescheduling
             - -zone=$(POD_ZONE)
             - -bind=:7950
-            - -peers=shop-locks.$(POD_NAMESPACE).svc:7950
+            # Replace cluster.local if your cluster has another domain, and keep the final dot.
+            # Behind a search domain, a DNS failure can look like a Service without pods.
+            - -peers=shop-locks.$(POD_NAMESPACE).svc.cluster.local.:7950
             - -expect=3 # the default, because -peers lists all pods: see Config.Expect
             - -data=/data/locks
             # The shop exits if it hasn't joined by then. Keep this long: a process in restart

@@ -5,10 +5,11 @@
 //	curl -X POST 127.0.0.1:8080/order
 //	curl 127.0.0.1:8090/
 //
-// By default it runs standalone. For a cluster, set these on each of three machines:
+// By default it runs standalone. For a cluster, set these on each of three machines, and list their
+// IP addresses or full DNS names with a final dot:
 //
 //	DISTLOCK_BIND=:7950
-//	DISTLOCK_PEERS=shop-1:7950,shop-2:7950,shop-3:7950
+//	DISTLOCK_PEERS=10.9.0.1:7950,10.9.0.2:7950,10.9.0.3:7950
 //	DISTLOCK_SECRET_FILE=/run/secrets/distlock
 //	SHOP_HTTP=:8080
 //	SHOP_ADMIN=:8090

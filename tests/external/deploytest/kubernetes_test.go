@@ -127,7 +127,9 @@ var breakagesOfStatefulSet = []breakage{
 	{"      targetPort: locks\n", "      targetPort: lock\n", "no container port"},
 	{"      targetPort: locks-udp\n      protocol: UDP", "      targetPort: locks-udp", "no container port"},
 	{"      port: 7950\n      targetPort: locks\n", "      port: 7951\n      targetPort: locks\n", "not 7950"},
-	{"svc:7950", "svc", "port of -bind"},
+	{"local.:7950", "local.", "port of -bind"},
+	{"svc.cluster.local.:7950", "svc:7950", "search domain"},
+	{"svc.cluster.local.:7950", "svc.cluster.local:7950", "search domain"},
 	{"shop-locks.$(POD_NAMESPACE)", "shop.$(POD_NAMESPACE)", "not headless"},
 	{"shop-locks.$(POD_NAMESPACE)", "shop-locks.$(NAMESPACE)", "not set"},
 	{"shop-locks.$(POD_NAMESPACE)", "shop-lock.$(POD_NAMESPACE)", "no Service"},
@@ -359,7 +361,10 @@ func (j *checker) locksService() {
 	if port != strconv.Itoa(j.command.port("bind")) {
 		j.fault("-peers=%s is not on the port of -bind=%s", j.command["peers"], j.command["bind"])
 	}
-	name, in, _ := strings.Cut(host, ".")
+	if j.deployed == nil && !strings.HasSuffix(host, ".") {
+		j.fault("-peers=%s depends on a search domain, which is unsafe without a witness", j.command["peers"])
+	}
+	name, in, _ := strings.Cut(strings.TrimSuffix(host, ".cluster.local."), ".")
 	at := slices.IndexFunc(j.services, func(s *corev1.Service) bool { return s.Name == name })
 	if at < 0 || in != namespace+".svc" {
 		j.fault("-peers=%s: no Service of this namespace has that name", j.command["peers"])
