@@ -40,10 +40,11 @@
 //
 //   - If a new cluster's first leader calls Leave just as the grace period ends, it can close its
 //     session between the two commits, which drops the restored entries.
-//   - A deposed leader's read and its repeated write aren't atomic (store.restoreAgain). If the read
-//     finds the entry missing or still unconfirmed, the write overrides whatever others do before it
-//     commits. That is normally one round trip, but a second partition can prolong it. A pause that
-//     was lifted in that time comes back, and a retry or a trigger that ran in it runs again.
+//   - A deposed leader's read and its repeated write aren't atomic (store.restoreAgain). If the
+//     read finds the entry missing or still unconfirmed, the write overrides whatever others do
+//     before it commits. That normally takes one round trip, but a second partition can prolong
+//     it. A pause that was lifted in that time comes back, and a retry or a trigger that ran in it
+//     may run again.
 //
 // Sharded processes discover each other through their key's roster (roster.go). view.go reads
 // records for the dashboard and metrics. FollowHolders (holders.go) implements

@@ -41,7 +41,8 @@ func TestDeposedLeaderRestoresNothingTwice(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 			began := time.Now()
 			d.LeaveInTurn(d.victim.Load())
-			d.WantBetween("Leave", time.Since(began), 0, 1500*time.Millisecond) // the grace period lasts longer
+			// Waiting for the grace period to end would take longer.
+			d.WantBetween("Leave", time.Since(began), 0, 1500*time.Millisecond)
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
