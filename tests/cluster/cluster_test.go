@@ -326,6 +326,18 @@ func testNameOfLivingProcessIsTaken(t *testing.T) {
 // keep increasing.
 func TestAllRestartedOnTheirDirectories(t *testing.T) {
 	t.Parallel()
+	testAllRestartedOnTheirDirectories(t)
+}
+
+// Where a restart can't be detected, the old sessions expire instead.
+func TestAllRestartedWithoutProof(t *testing.T) {
+	virtual(t, func(t *testing.T) {
+		virtualNetworkOf(t).lacksProof = true
+		testAllRestartedOnTheirDirectories(t)
+	})
+}
+
+func testAllRestartedOnTheirDirectories(t *testing.T) {
 	ms := newMembers(t, 3, durable(t))
 	ctx := testContext(t, hangLimit)
 	var last distlock.Fence

@@ -220,13 +220,13 @@ func joinIn(t testing.TB, cfg distlock.Config, env testhook.Environment) (*distl
 }
 
 // joinUntil is distlock.JoinContext in env. In virtual time, the process runs on its simulated
-// host. If it may stall, it is patient.
+// host. If it may stall, it is patient, and its restart is detected on every system.
 func joinUntil(t testing.TB, ctx context.Context, cfg distlock.Config, env testhook.Environment) (*distlock.Cluster, error) {
 	if network := virtualNetworkOf(t); network != nil {
 		env = network.place(cfg, env)
 	}
 	if mayStall(t) {
-		cfg = patient(cfg)
+		cfg, env = patient(cfg), withProof(env)
 	}
 	return testhook.Join(ctx, cfg, env)
 }

@@ -7,7 +7,9 @@ import (
 
 	"github.com/godistlock/distlock"
 	"github.com/godistlock/distlock/internal/harness/fixture"
+	"github.com/godistlock/distlock/internal/harness/testhook"
 	"github.com/godistlock/distlock/internal/harness/testseed"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // hangLimit ends a wait in real time whose event never comes. It says nothing about speed.
@@ -26,6 +28,14 @@ func timeLimit(t testing.TB, d time.Duration) time.Duration {
 		return hangLimit
 	}
 	return d
+}
+
+// withProof returns env with a Proof on every system. Only Linux has a real one, and without it a
+// restarted member waits for its predecessor's session to expire, which patient makes slow. Any
+// value will do, because all members run in this process.
+func withProof(env testhook.Environment) testhook.Environment {
+	env.Proof = cmp.Or(env.Proof, wire.Proof{Boot: "this boot", NetNS: "net:[1]"})
+	return env
 }
 
 // patient returns cfg with defaults under which a stall neither expires a session nor fails Join.

@@ -18,6 +18,7 @@ import (
 	"github.com/godistlock/distlock/internal/sim/simnet"
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
 	"github.com/godistlock/distlock/internal/transport/discovery"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // virtual runs test in virtual time. The helpers then put each member on a simulated host of its
@@ -70,6 +71,9 @@ func virtualNetworkOf(t testing.TB) *virtualNetwork {
 
 type virtualNetwork struct {
 	net *simnet.Net
+	// lacksProof makes the hosts unable to detect a restart, like systems other than Linux. Set it
+	// before the first member starts.
+	lacksProof bool
 
 	mu    sync.Mutex // guards hosts
 	hosts map[string]simhost.Host
@@ -94,6 +98,9 @@ func (n *virtualNetwork) place(cfg distlock.Config, env testhook.Environment) te
 	defer n.mu.Unlock()
 	h := n.hosts[hostOf(cfg.Bind)]
 	env.Network, env.Clock, env.Proof, env.Machine = h.NewInstance(), h.Clock, h.Proof(), discovery.Machine{}
+	if n.lacksProof {
+		env.Proof = wire.Proof{}
+	}
 	env.Names = &fixture.Resolver{}             // knows no names
 	if env.Heap == (hostmemory.RuntimeHeap{}) { // it would differ in each run
 		env.Memory = hostmemory.Limits{}
