@@ -54,6 +54,9 @@ jobs:
         uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
+      - name: Allow user namespaces, which the simulated Mac needs and Ubuntu restricts
+        if: matrix.step == 'mac'
+        run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run ${{ matrix.step }}
         env:
           # Nobody reads the log of a job that passes. But kube and containers need cgroup v1, which this runner lacks.
