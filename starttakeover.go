@@ -29,6 +29,10 @@ func (c *Cluster) pendingTakeover() (at, grantsAt time.Time, ok bool) {
 	return at, at.Add(facts.Seen.SessionTTL), true
 }
 
+// takeoverMargin is the time that a process needs after a takeover to elect a leader and open its
+// session.
+const takeoverMargin = 2 * time.Second
+
 // takeoverOutlastsJoin waits for the first session, and reports whether Join should return without
 // one. ctx is Join's context, and limited adds the current JoinTimeout to it.
 //
@@ -47,10 +51,10 @@ func (c *Cluster) takeoverOutlastsJoin(ctx, limited context.Context) bool {
 		deadline = own
 	}
 	at, grantsAt, ok := c.pendingTakeover()
-	if !ok || !at.After(deadline) {
+	if !ok || !at.Add(takeoverMargin).After(deadline) {
 		return false
 	}
-	c.settings.Logger.Warn("Join returns before this process has joined: the previous cluster has stopped, and the takeover comes after the deadline; "+
+	c.settings.Logger.Warn("Join returns before this process has joined: the previous cluster has stopped, and the takeover won't finish before the deadline; "+
 		"lock calls will wait for it, so keep this process running",
 		"reason", fmt.Sprintf("locks will be granted in about %s", time.Until(grantsAt).Round(time.Second)))
 	return true

@@ -38,6 +38,21 @@ func TestVirtualJoinReturnsBeforeALateTakeover(t *testing.T) {
 	})
 }
 
+// The default takeover comes after 20 s, and the session a moment later.
+func TestVirtualJoinSucceedsWithADeadlineCloseToTheTakeover(t *testing.T) {
+	for _, ms := range []time.Duration{20_000, 20_100, 21_000, 22_500} {
+		deadline := ms * time.Millisecond
+		t.Run(deadline.String(), func(t *testing.T) {
+			withWitness(t, func(w witnessed) {
+				old, fresh := replacements(w, 1)
+				old.DieWithMachine()
+				w.Succeeds(fresh[0].Join(w.Until(deadline)))
+				w.run(time.Minute, fresh[0])
+			})
+		})
+	}
+}
+
 func TestVirtualJoinWaitsForATakeoverWithinItsDeadline(t *testing.T) {
 	for name, timeout := range map[string]time.Duration{"the default timeout": 0, "a longer timeout in the record": 2 * time.Minute} {
 		t.Run(name, func(t *testing.T) {
