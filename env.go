@@ -28,7 +28,7 @@ import (
 //	DISTLOCK_NAME             Name            shop-1
 //	DISTLOCK_BIND             Bind            :7950
 //	DISTLOCK_ADVERTISE        Advertise       10.0.0.0/8:7950
-//	DISTLOCK_PEERS            Peers           shop-1:7950,shop-2:7950,shop-3:7950
+//	DISTLOCK_PEERS            Peers           10.0.0.1:7950,10.0.0.2:7950,10.0.0.3:7950
 //	DISTLOCK_GROUP            Group           shop
 //	DISTLOCK_EXPECT           Expect          3
 //	DISTLOCK_VOTERS           Voters          5

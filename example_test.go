@@ -56,7 +56,8 @@ func ExampleStart() {
 }
 
 func ExampleConfigFromEnv() {
-	os.Setenv("DISTLOCK_PEERS", "shop-1:7950, shop-2:7950, shop-3:7950") // set by your deployment
+	// Your deployment sets these variables.
+	os.Setenv("DISTLOCK_PEERS", "10.0.0.1:7950, 10.0.0.2:7950, 10.0.0.3:7950")
 	defer os.Unsetenv("DISTLOCK_PEERS")
 
 	cfg, err := distlock.ConfigFromEnv()
@@ -64,7 +65,7 @@ func ExampleConfigFromEnv() {
 		panic(err)
 	}
 	fmt.Printf("%q\n", cfg.Peers)
-	// Output: ["shop-1:7950" "shop-2:7950" "shop-3:7950"]
+	// Output: ["10.0.0.1:7950" "10.0.0.2:7950" "10.0.0.3:7950"]
 }
 
 func ExampleCluster_Leave() {
