@@ -4,21 +4,28 @@ import (
 	"context"
 	"errors"
 	"slices"
+
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // Go code often replaces its context with a derived one, so a call that ends a lock may be given
 // that lock's context. Ending the lock cancels it first, and the call would always give up before
 // the commit. This file lets such a call ignore the cancellation that it causes.
 
+// deliberate has the causes with which a call ends a lock.
+var deliberate = []error{ErrUnlocked, ErrForced, ErrMoved}
+
 // outlastLock returns the context for a call that ends the locks for which ends returns true. That
-// is ctx itself, unless ending one of them cancels ctx. The caller must call stop afterwards.
+// is ctx itself, unless ctx comes from one of them. The caller must call stop before it returns.
 //
-// Otherwise the result has ctx's values and deadline, and is cancelled along with ctx. But if the
-// cause is that a lock was deliberately ended, it follows the parent of that lock's context
-// instead. That also covers the locks that are nested in it, which their holder unlocks first.
-func (c *Cluster) outlastLock(ctx context.Context, ends func(*Lock) bool) (_ context.Context, stop func()) {
-	parent := aboveLock(ctx, ends)
-	if parent == nil || parent.Err() != nil || ctx.Done() == nil || ctx.Err() != nil && !wasEnded(ctx) {
+// Otherwise the result has ctx's values and deadline, and is cancelled when followed says so.
+// expected has the causes with which the lock may end without stopping the call.
+func (c *Cluster) outlastLock(ctx context.Context, ends func(*Lock) bool, expected ...error) (_ context.Context, stop func()) {
+	g := outermost(ctx, ends)
+	if g.lock == nil {
+		return ctx, func() {}
+	}
+	if _, err := followed(ctx, g, expected); err != nil {
 		return ctx, func() {}
 	}
 	limited, cancelTimer := context.WithoutCancel(ctx), func() {}
@@ -26,46 +33,58 @@ func (c *Cluster) outlastLock(ctx context.Context, ends func(*Lock) bool) (_ con
 		limited, cancelTimer = context.WithDeadline(limited, deadline)
 	}
 	call, cancel := context.WithCancelCause(limited)
-	stopWatching := c.spawner.AfterDone(ctx, func() { // returns when the call does, at the latest
-		source := ctx
-		if wasEnded(ctx) {
-			source = parent
-		}
-		select {
-		case <-source.Done():
-		case <-call.Done():
+	var follower base.WaitGroup
+	c.spawner.GoIn(&follower, func() {
+		source, err := followed(ctx, g, expected)
+		for ; err == nil; source, err = followed(ctx, g, expected) {
+			select {
+			case <-source.Done():
+			case <-call.Done():
+				return
+			}
 		}
 		// The call's own timer reports a deadline, so that its error matches DeadlineExceeded.
-		if errors.Is(source.Err(), context.Canceled) {
+		if errors.Is(err, context.Canceled) {
 			cancel(context.Cause(source))
 		}
 	})
 	return call, func() {
-		stopWatching()
 		cancel(nil)
 		cancelTimer()
+		follower.Wait() // a framework such as gin recycles ctx when its handler returns
 	}
 }
 
-// aboveLock finds the outermost lock in ctx for which ends returns true. It returns the parent of
-// that lock's context, or nil if there is no such lock.
-func aboveLock(ctx context.Context, ends func(*Lock) bool) (parent context.Context) {
+// followed returns the context that a call which ends g's lock has to follow now, and its error.
+// That is ctx, until a lock is deliberately ended, which may be one that is nested in g's. It is
+// then the context of g's lock and, once that has ended with an expected cause, its parent.
+func followed(ctx context.Context, g contextGrant, expected []error) (context.Context, error) {
+	if err := ctx.Err(); err == nil || !hasCause(ctx, deliberate) {
+		return ctx, err
+	}
+	if err := g.ctx.Err(); err == nil || !hasCause(g.ctx, expected) {
+		return g.ctx, err
+	}
+	return g.parent, g.parent.Err()
+}
+
+func hasCause(ctx context.Context, causes []error) bool {
+	cause := context.Cause(ctx)
+	return slices.ContainsFunc(causes, func(target error) bool { return errors.Is(cause, target) })
+}
+
+// outermost returns the outermost lock in ctx for which ends returns true, or the zero value.
+func outermost(ctx context.Context, ends func(*Lock) bool) (found contextGrant) {
 	for {
 		g, _ := ctx.Value(grantKey{}).(contextGrant)
 		if g.lock == nil {
-			return parent
+			return found
 		}
 		if ends(g.lock) {
-			parent = g.parent
+			found = g
 		}
 		ctx = g.parent
 	}
-}
-
-// wasEnded reports whether ctx was cancelled because a call ended a lock.
-func wasEnded(ctx context.Context) bool {
-	cause := context.Cause(ctx)
-	return errors.Is(cause, ErrUnlocked) || errors.Is(cause, ErrForced) || errors.Is(cause, ErrMoved)
 }
 
 // heldWithFence and heldOnKey recognize the lock that a call names. It must still be held.

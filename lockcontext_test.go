@@ -175,3 +175,64 @@ func TestACleanupContextOutlivesTheParentOfItsLock(t *testing.T) {
 		}
 	})
 }
+
+// ForceUnlock names only a key, so a call that outlived its lock would revoke the next holder.
+func TestForceUnlockGivesUpWhenItsLockEndsOtherwise(t *testing.T) {
+	type story func(t *testing.T, c *distlock.Cluster, l *distlock.Lock) (ctx context.Context, finish func())
+	nested := func(t *testing.T, c *distlock.Cluster, l *distlock.Lock) (context.Context, func()) {
+		ctx := l.Context(t.Context())
+		inner := acquire(t, ctx, c, "inner")
+		return inner.Context(ctx), func() { _ = inner.Unlock(t.Context()) }
+	}
+	for name, begin := range map[string]story{
+		"the lock is unlocked": func(t *testing.T, _ *distlock.Cluster, l *distlock.Lock) (context.Context, func()) {
+			return l.Context(t.Context()), func() { _ = l.Unlock(t.Context()) }
+		},
+		"a nested lock is unlocked, and the session is lost": nested,
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				all := distlocktest.New(t, 2, func(i int, cfg *distlock.Config) { cfg.NoVote, cfg.Expect = i == 1, 1 })
+				c := all.Member(1)
+				l := acquire(t, t.Context(), c, "key")
+				ctx, finish := begin(t, c, l)
+				all.Cut(1)
+				for c.Status().Ready { // otherwise the call would be sent, and would fail with the session
+					time.Sleep(10 * time.Millisecond)
+				}
+				if err := l.Err(); err != nil {
+					t.Fatalf("the lock was lost before the call: %v", err)
+				}
+				result := make(chan error, 1)
+				go func() { result <- c.ForceUnlock(ctx, "key") }()
+				synctest.Wait()
+				finish()
+				next, err := all.Member(0).Lock(t.Context(), "key")
+				if err != nil {
+					t.Fatal(err)
+				}
+				all.Heal()
+				time.Sleep(time.Minute)
+				if err := <-result; !errors.Is(err, context.Canceled) || next.Err() != nil {
+					t.Errorf("ForceUnlock = %v, and the next lock has the error %v; want context.Canceled and nil", err, next.Err())
+				}
+			})
+		})
+	}
+}
+
+func TestACallAcceptsTheContextOfAnUnlockedNestedLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := distlocktest.New(t, 3)
+		c := all.Member((all.Leader() + 1) % 3)
+		for name, call := range endingCalls {
+			outer := acquire(t, t.Context(), c, name)
+			ctx := outer.Context(t.Context())
+			inner := acquire(t, ctx, c, "inner")
+			ctx = inner.Context(ctx)
+			if err := errors.Join(inner.Unlock(ctx), call(ctx, c, outer)); err != nil {
+				t.Errorf("%s: got %v, want nil", name, err)
+			}
+		}
+	})
+}

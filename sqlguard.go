@@ -23,6 +23,9 @@ import (
 // https://github.com/godistlock/distlock/blob/main/docs/upgrading.md.
 //
 // A SQLGuard is stateless and safe for concurrent use.
+//
+// The methods pass their context to database/sql. As with your own queries, that package and the
+// driver may still use it after the call has returned.
 type SQLGuard struct {
 	Dialect Dialect
 
