@@ -71,13 +71,24 @@ type Config struct {
 	Logger  *slog.Logger // nil: nothing is logged
 }
 
+// protocol is a *memberlist.Memberlist. It is an interface so that Gossip doesn't lead the compiler
+// to memberlist's B-tree, which each importer would compile again (golang/go issue 56718).
+type protocol interface {
+	Join(addrs []string) (int, error)
+	NumMembers() int
+	Ping(node string, addr net.Addr) (time.Duration, error)
+	UpdateNode(timeout time.Duration) error
+	Leave(timeout time.Duration) error
+	Shutdown() error
+}
+
 // Gossip runs the gossip protocol for one process. Its methods are safe for concurrent use. Only
 // Leave, Close and SyncWith block.
 type Gossip struct {
 	cfg  Config
 	log  *slog.Logger
 	node string // this process's name in memberlist
-	ml   *memberlist.Memberlist
+	ml   protocol
 	tr   *transport
 
 	members table

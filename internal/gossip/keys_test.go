@@ -77,7 +77,7 @@ func TestVirtualPeersWithOtherSecretsAreRejected(t *testing.T) {
 				for range 200 { // ten packets a second, as if they listed each other
 					for i := range 2 {
 						p := w.procs[i]
-						if err := p.ml.SendBestEffort(&memberlist.Node{Name: "other", Addr: net.ParseIP(w.ip(1 - i)), Port: 7950}, []byte("x")); err != nil {
+						if err := p.ml.(*memberlist.Memberlist).SendBestEffort(&memberlist.Node{Name: "other", Addr: net.ParseIP(w.ip(1 - i)), Port: 7950}, []byte("x")); err != nil {
 							t.Fatal(err)
 						}
 					}
