@@ -13,12 +13,17 @@ import (
 // each costs a Raft commit.
 const holdersInterval = 100 * time.Millisecond
 
+// HolderReader is the part of Reader that FollowHolders uses.
+type HolderReader interface {
+	Holders(ctx context.Context, key string) ([]raftfsm.GrantInfo, error)
+}
+
 // FollowHolders sends convert(holders of key) to out, first immediately and then after each change.
 // A slow receiver only gets the latest state. out is closed on return.
 //
 // events must be a watch on key that is closed when ctx is done. The caller opens it beforehand, so
 // that no change is missed.
-func FollowHolders[T any](ctx context.Context, reader Reader, key string, events <-chan wire.Event, out chan<- T, convert func([]raftfsm.GrantInfo) T) {
+func FollowHolders[T any](ctx context.Context, reader HolderReader, key string, events <-chan wire.Event, out chan<- T, convert func([]raftfsm.GrantInfo) T) {
 	defer close(out)
 	var (
 		sent, latest []raftfsm.GrantInfo

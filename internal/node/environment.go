@@ -25,6 +25,12 @@ type Environment struct {
 	Started func(*Node)
 }
 
+// OpaqueEnvironment is an Environment behind an interface. A public type may refer to it without
+// leading the compiler to the Node.
+type OpaqueEnvironment interface{ isEnvironment() }
+
+func (Environment) isEnvironment() {}
+
 // Hidden stores a value inside a public struct, where only other packages in this module can get at
 // it. The struct embeds Hidden under an unexported alias. Hidden exports nothing, so the struct's
 // public API doesn't change.
