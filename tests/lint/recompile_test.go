@@ -12,7 +12,7 @@ import (
 func TestShortTierRecompilesFewPackages(t *testing.T) {
 	allowed := []string{
 		"distlocktest for .", // the examples use it
-		// These are small, and don't import raftfsm, whose generic types are slow to compile.
+		// These are small.
 		"internal/gossip for internal/gossip/filter",
 		"internal/bootstrap/advice for internal/bootstrap/protocol",
 		"internal/bootstrap/advice for internal/bootstrap/rules",
