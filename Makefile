@@ -110,9 +110,11 @@ bench-peers:
 bench-overload:
 	go -C bench run . -parts overload $(BENCH)
 
-## Measure how much the library and its Kubernetes setup add to a binary.
+## Measure how much the library and its Kubernetes setup add to a binary, and how
+## much the library adds to a build.
 bench-size:
 	bench/size/run
+	bench/size/compile
 
 ## Measure what a SQL witness adds to MySQL's binary log. Needs micromamba or MySQL.
 bench-binlog:
