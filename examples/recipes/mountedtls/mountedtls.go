@@ -28,7 +28,7 @@
 // the old root as soon as that Secret changes. Don't set useDefaultCAs, or your cluster would trust
 // the certificates of every public CA.
 //
-// [trust-manager]: https://cert-manager.io/docs/trust/trust-manager/
+// [trust-manager]: https://github.com/cert-manager/trust-manager
 package mountedtls
 
 import (
