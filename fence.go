@@ -79,8 +79,8 @@ func FenceFrom(ctx context.Context) (Fence, bool) {
 //     Give each slot its own exclusively locked key instead. Alternatively, use Cooldown and call
 //     Cluster.CheckFence before writing, which confirms that the lock was held a moment ago.
 //   - LockAll issues one token for all its keys. Call Admit for each key you access.
-//   - Extend and Downgrade keep the token. The holder must not write after Downgrade, even though a
-//     guard would allow it.
+//   - Extend and Downgrade keep the token. Never write after Downgrade: a guard would allow it,
+//     but other shared holders may already be reading.
 //   - Adopt keeps the token, even for a Detached lock, so a guard admits both the old and the new
 //     holder. If the old holder might be paused, call Release or ForceUnlock and reacquire the key.
 //   - Tokens from separate deployments or Groups are not comparable, so each needs its own guards.

@@ -46,7 +46,8 @@ func Shared() LockOption { return func(o *lockOptions) { o.shared = true } }
 // Limit treats the key as a semaphore with n units, from 1 to 2^31-1. While the key is in use,
 // requests for any other kind of lock return ErrInvalid.
 //
-// Each request is checked against its own n, in FIFO order, so n can change in a rolling update. A
+// Use the same n for a key everywhere. Each request is checked against its own n, in FIFO order, so
+// a caller with a higher n can exceed the others' limit. You can change n in a rolling update. A
 // lower n is only enforced once every process using the old value has stopped.
 func Limit(n int) LockOption {
 	return func(o *lockOptions) {
@@ -88,6 +89,9 @@ func TTL(d time.Duration) LockOption {
 // confirm the timer, Lock restarts it up to twice, so that a brief stall doesn't use up d. The call
 // can time out during a restart. Close to its deadline, it skips the restart if 80% of d remains.
 // However slow the network is, Lock.Done closes before the lock expires.
+//
+// Choose d so that your slowest work finishes within 80% of it. The rest is a margin for clock
+// drift, during which another holder may already have the key.
 //
 // Done closes after 80% of d, which counts as expiry (see TTL), or when the process loses its
 // session. In both cases the key stays locked; Unlock still releases it, but returns an error

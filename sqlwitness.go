@@ -58,8 +58,8 @@ import (
 // replicas, so Swap fails until a replica attaches or you run FLUSH LOCAL STATUS (FLUSH LOCAL
 // GLOBAL STATUS on MariaDB 11.5 and later). Add that statement to your promotion script.
 //
-// Run mariadb-dump with --single-transaction. Otherwise it locks the witness's table, and a dump of
-// over 8 seconds costs all locks.
+// Run mysqldump and mariadb-dump with --single-transaction. Otherwise they lock the witness's
+// table, and a dump of over 8 seconds costs all locks.
 //
 // # Proxies and multiple hosts
 //
