@@ -12,20 +12,13 @@ import (
 // that lock's context. Ending the lock cancels it first, and the call would always give up before
 // the commit. This file lets such a call ignore the cancellation that it causes.
 
-// deliberate has the causes with which a call ends a lock.
-var deliberate = []error{ErrUnlocked, ErrForced, ErrMoved}
-
 // outlastLock returns the context for a call that ends the locks for which ends returns true. That
-// is ctx itself, unless ctx comes from one of them. The caller must call stop before it returns.
+// is ctx itself, unless ending one of them cancels ctx. The caller must defer stop.
 //
-// Otherwise the result has ctx's values and deadline, and is cancelled when followed says so.
-// expected has the causes with which the lock may end without stopping the call.
-func (c *Cluster) outlastLock(ctx context.Context, ends func(*Lock) bool, expected ...error) (_ context.Context, stop func()) {
+// Otherwise the result has ctx's values and deadline, and is cancelled as awaitInterruption says.
+func (c *Cluster) outlastLock(ctx context.Context, ends func(*Lock) bool, only error) (_ context.Context, stop func()) {
 	g := outermost(ctx, ends)
-	if g.lock == nil {
-		return ctx, func() {}
-	}
-	if _, err := followed(ctx, g, expected); err != nil {
+	if g.lock == nil || g.parent.Err() != nil || ctx.Done() == nil || ctx.Err() != nil && !wasEnded(ctx) {
 		return ctx, func() {}
 	}
 	limited, cancelTimer := context.WithoutCancel(ctx), func() {}
@@ -33,44 +26,57 @@ func (c *Cluster) outlastLock(ctx context.Context, ends func(*Lock) bool, expect
 		limited, cancelTimer = context.WithDeadline(limited, deadline)
 	}
 	call, cancel := context.WithCancelCause(limited)
-	var follower base.WaitGroup
-	c.spawner.GoIn(&follower, func() {
-		source, err := followed(ctx, g, expected)
-		for ; err == nil; source, err = followed(ctx, g, expected) {
-			select {
-			case <-source.Done():
-			case <-call.Done():
-				return
-			}
-		}
+	var watcher base.WaitGroup
+	c.spawner.GoIn(&watcher, func() {
 		// The call's own timer reports a deadline, so that its error matches DeadlineExceeded.
-		if errors.Is(err, context.Canceled) {
+		if source := awaitInterruption(call, ctx, g, only); errors.Is(source.Err(), context.Canceled) {
 			cancel(context.Cause(source))
 		}
 	})
 	return call, func() {
 		cancel(nil)
 		cancelTimer()
-		follower.Wait() // a framework such as gin recycles ctx when its handler returns
+		watcher.Wait() // a framework such as gin recycles ctx when its handler returns
 	}
 }
 
-// followed returns the context that a call which ends g's lock has to follow now, and its error.
-// That is ctx, until a lock is deliberately ended, which may be one that is nested in g's. It is
-// then the context of g's lock and, once that has ended with an expected cause, its parent.
-func followed(ctx context.Context, g contextGrant, expected []error) (context.Context, error) {
-	if err := ctx.Err(); err == nil || !hasCause(ctx, deliberate) {
-		return ctx, err
+// awaitInterruption blocks until call is done or has to give up, and returns the context that says
+// why. The call follows ctx. If the cause is that a lock was deliberately ended, it follows the
+// parent of g's context instead. That also covers nested locks, which their holder unlocks first.
+//
+// If only is not nil, the call also gives up when g's lock ends with any other error.
+func awaitInterruption(call, ctx context.Context, g contextGrant, only error) context.Context {
+	select {
+	case <-call.Done():
+		return call
+	case <-ctx.Done():
 	}
-	if err := g.ctx.Err(); err == nil || !hasCause(g.ctx, expected) {
-		return g.ctx, err
+	if !wasEnded(ctx) {
+		return ctx
 	}
-	return g.parent, g.parent.Err()
+	var lockEnded <-chan struct{}
+	if only != nil {
+		lockEnded = g.lock.Done()
+	}
+	for {
+		select {
+		case <-call.Done():
+			return call
+		case <-g.parent.Done():
+			return g.parent
+		case <-lockEnded:
+			if !errors.Is(g.lock.Err(), only) {
+				return ctx
+			}
+			lockEnded = nil
+		}
+	}
 }
 
-func hasCause(ctx context.Context, causes []error) bool {
+// wasEnded reports whether ctx was cancelled because a call ended a lock.
+func wasEnded(ctx context.Context) bool {
 	cause := context.Cause(ctx)
-	return slices.ContainsFunc(causes, func(target error) bool { return errors.Is(cause, target) })
+	return errors.Is(cause, ErrUnlocked) || errors.Is(cause, ErrForced) || errors.Is(cause, ErrMoved)
 }
 
 // outermost returns the outermost lock in ctx for which ends returns true, or the zero value.

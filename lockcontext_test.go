@@ -227,12 +227,64 @@ func TestACallAcceptsTheContextOfAnUnlockedNestedLock(t *testing.T) {
 		c := all.Member((all.Leader() + 1) % 3)
 		for name, call := range endingCalls {
 			outer := acquire(t, t.Context(), c, name)
-			ctx := outer.Context(t.Context())
-			inner := acquire(t, ctx, c, "inner")
-			ctx = inner.Context(ctx)
-			if err := errors.Join(inner.Unlock(ctx), call(ctx, c, outer)); err != nil {
+			ctx := unlockedNestedContext(t, outer.Context(t.Context()), c)
+			if err := call(ctx, c, outer); err != nil {
 				t.Errorf("%s: got %v, want nil", name, err)
 			}
 		}
+	})
+}
+
+// unlockedNestedContext returns the context of a lock that was nested in ctx's, and is unlocked.
+func unlockedNestedContext(t *testing.T, ctx context.Context, c distlock.Locker) context.Context {
+	t.Helper()
+	inner := acquire(t, ctx, c, "inner")
+	ctx = inner.Context(ctx)
+	if err := inner.Unlock(ctx); err != nil {
+		t.Fatal(err)
+	}
+	return ctx
+}
+
+// Shortly before its deadline, Leave cancels the context of a lock that is still held.
+func TestACallWithAnUnlockedNestedContextWorksDuringLeave(t *testing.T) {
+	for _, name := range []string{"Unlock", "Release", "Revoke", "ForceUnlock"} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				all := distlocktest.New(t, 3)
+				c := all.Member((all.Leader() + 1) % 3)
+				l := acquire(t, t.Context(), c, "key")
+				held := l.Context(t.Context())
+				ctx := unlockedNestedContext(t, held, c)
+				limit, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+				defer cancel()
+				go c.Leave(limit)
+				<-held.Done()
+				if err := endingCalls[name](ctx, c, l); err != nil {
+					t.Errorf("got %v, want nil", err)
+				}
+				<-c.Done()
+			})
+		})
+	}
+}
+
+func TestUnlockWithAnUnlockedNestedContextReleasesALostDetachedLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := distlocktest.New(t, 2, func(i int, cfg *distlock.Config) { cfg.NoVote, cfg.Expect = i == 1, 1 })
+		l, err := all.Member(1).Lock(t.Context(), "key", distlock.Detached(time.Hour))
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx := unlockedNestedContext(t, l.Context(t.Context()), all.Member(1))
+		all.Cut(1)
+		<-l.Done()
+		all.Heal()
+		time.Sleep(time.Minute)
+		if err := l.Unlock(ctx); !errors.Is(err, distlock.ErrSessionLost) {
+			t.Errorf("Unlock = %v, want ErrSessionLost", err)
+		}
+		all.Kill(1) // the program exits on that error
+		acquire(t, t.Context(), all.Member(0), "key")
 	})
 }
