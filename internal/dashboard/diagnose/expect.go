@@ -66,6 +66,9 @@ func (s *Setup) expectRisk() (_ Finding, isRisky bool) {
 		least = s.Seeds.Entries
 		reason = fmt.Sprintf("Voters is 1 and Peers has %d entries. %s", least, inAPartition)
 		alternative = shortenList
+		if s.Seeds.HasNames { // several entries may lead to the same process
+			alternative = ifEnough + "list each process only once."
+		}
 	case s.Fixed > 1:
 		least = max(s.Fixed-1, 2)
 		reason = fmt.Sprintf("Peers has %d fixed addresses. %s", s.Fixed, inAPartition)
