@@ -32,6 +32,7 @@ func (s *State) begin() (leave context.CancelCauseFunc) {
 }
 
 // AwaitJoined blocks until the process has joined. It fails if ctx is done or the process stops.
+// Joiner.ExplainJoin adds the cause to that error.
 func (s *State) AwaitJoined(ctx context.Context) error {
 	if s.hasJoined() {
 		return nil

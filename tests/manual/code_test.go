@@ -111,7 +111,7 @@ func goBlocks(t *testing.T) map[string][]block {
 }
 
 // compile type-checks each block as a package of the module in dir. That finds the same mistakes as
-// the compiler, which would spend seconds on each block to instantiate the library's generic types.
+// the compiler, without starting it for each block.
 func compile(t *testing.T, dir string, blocks ...block) error {
 	t.Helper()
 	positions := token.NewFileSet()

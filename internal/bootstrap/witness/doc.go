@@ -105,7 +105,7 @@
 //     or DataDir lock on the same kernel. Either the old process exited or closed its node, or it
 //     stopped Raft and took a new ID. This relies on a closing node ending its leadership, or at
 //     least closing its connections if its disk hangs, before it releases the port or the DataDir
-//     (node.Node.Close, and Cluster.stop in package distlock). A process that has just taken over,
+//     (node.Node.Close, and lifecycle.Stopper.stop). A process that has just taken over,
 //     but hasn't yet adopted the ID that it recorded, also looks gone. Replacing it is safe,
 //     because its first grant needs a heartbeat. That heartbeat and the second takeover race to
 //     replace the same version, so only one succeeds.
@@ -163,7 +163,7 @@
 //   - A boot ID identifies one running kernel, because proofs of death rely on that. Machines
 //     cloned from one VM memory snapshot share a boot ID, so a running process must never be
 //     cloned. As a safeguard, proofs only match if they are for the same advertised address,
-//     except on loopback (provenAt in package distlock).
+//     except on loopback (provenAt in package lifecycle).
 //
 // The argument covers ordinary locks, which expire with their session. Detached locks are lost with
 // their cluster, and the grace period doesn't wait for them.
