@@ -105,7 +105,7 @@ func TestFilesAreReadOnceASecond(t *testing.T) {
 		if server, client, cas := handshake(); server != first || client != first || cas != firstCAs {
 			t.Error("got newly parsed files within a second, want the cached ones")
 		}
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		if server, client, cas := handshake(); server.Leaf.Equal(first.Leaf) || client != server || cas.Equal(firstCAs) {
 			t.Error("got the old files after a second, want the new ones")
 		}
