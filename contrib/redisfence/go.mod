@@ -4,7 +4,7 @@ go 1.25.0
 
 toolchain go1.25.14
 
-require github.com/godistlock/distlock v0.0.0-20270104145941-5ac745300425
+require github.com/godistlock/distlock v0.0.0-20270104191027-c7892aa82b20
 
 require (
 	github.com/armon/go-metrics v0.4.1 // indirect
