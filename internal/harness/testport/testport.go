@@ -9,6 +9,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/godistlock/distlock/internal/transport/mux"
 )
@@ -55,6 +56,19 @@ func (r Range) Pick(t testing.TB, n int) []string {
 		out = append(out, addr)
 	}
 	return out
+}
+
+// AwaitFree blocks until addr is free, for a test that reopens a port that it has just closed. If
+// another test in the process has forked at that moment, the child holds the port until it execs.
+func AwaitFree(t testing.TB, addr string) {
+	t.Helper()
+	retry := time.NewTicker(10 * time.Millisecond)
+	defer retry.Stop()
+	for limit := time.Now().Add(time.Minute); !isFree(addr); <-retry.C {
+		if time.Now().After(limit) {
+			t.Fatalf("%s is still in use after a minute", addr)
+		}
+	}
 }
 
 // isFree checks addr by briefly binding it. A child forked at that moment would hold the port until

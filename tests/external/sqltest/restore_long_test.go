@@ -345,6 +345,7 @@ func raiseTokensTooEarly(t *testing.T) {
 		SessionTTL: outageTTL, WitnessTimeout: timeout,
 	}
 	lockAndCrash := func() distlock.Fence {
+		testport.AwaitFree(t, config.Bind)
 		c, err := distlock.Start(config)
 		if err != nil {
 			t.Fatal(err)
