@@ -58,3 +58,13 @@ func TestExpectRisk(t *testing.T) {
 		}
 	}
 }
+
+// Three addresses and a name for the same three machines are four entries, but Expect 4 would block
+// the start.
+func TestExpectAdviceIsQualifiedIfANameMayRepeatAProcess(t *testing.T) {
+	s := Setup{Expect: 3, Fixed: 3, MayVote: 3, OneVoter: true, Seeds: SeedList{Entries: 4, Processes: 3, HasNames: true}}
+	const want = "provided that you always start that many processes"
+	if got, _ := s.expectRisk(); !strings.Contains(got.Help, want) {
+		t.Errorf("got the advice %q, want it to contain %q", got.Help, want)
+	}
+}
