@@ -30,7 +30,7 @@
 //
 //   - The writer of a command or a restored entry (store.putOnce) only takes it back if its caller
 //     gives up. It only writes it again after reading that the record still needs it. For a
-//     restored entry, that read follows the grace period, which hides the next leader's copy.
+//     deposed leader, that read follows the grace period, which hides its successor's copy.
 //   - An unconfirmed entry may still vanish, with its writer's session or because the leader
 //     reclaims it. So an entry is only deleted once its replacement is confirmed, and a process
 //     that needs an unconfirmed entry makes up for it (unit.load, writeResume, cron.firstDueAfter,
@@ -40,11 +40,10 @@
 //
 //   - If a new cluster's first leader calls Leave just as the grace period ends, it can close its
 //     session between the two commits, which drops the restored entries.
-//   - A deposed leader's read and its repeated write aren't atomic (store.restoreAgain). If the
-//     read finds the entry missing or still unconfirmed, the write overrides whatever others do
-//     before it commits. That normally takes one round trip, but a second partition can prolong
-//     it. A pause that was lifted in that time comes back, and a retry or a trigger that ran in it
-//     may run again.
+//   - The read and the repeated write aren't atomic (store.restoreAgain). If the read finds the
+//     entry missing or still unconfirmed, the write overrides whatever others do before it commits.
+//     That normally takes one round trip, but a further partition can prolong it. A pause that was
+//     lifted in that time comes back, and a retry or a trigger that ran in it may run again.
 //
 // Sharded processes discover each other through their key's roster (roster.go). view.go reads
 // records for the dashboard and metrics. FollowHolders (holders.go) implements

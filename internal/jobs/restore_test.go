@@ -24,6 +24,10 @@ func (r fixedReader) Grants(context.Context, string) ([]raftfsm.GrantInfo, error
 	return r.grants, nil
 }
 
+type stubTerm struct{ hasEnded bool }
+
+func (s *stubTerm) HasEnded() bool { return s.hasEnded }
+
 // A leader of an earlier release doesn't finish a restore, so the writer may have to repeat it.
 func TestRestoreRepeatsOnlyWhatTheRecordLacks(t *testing.T) {
 	const (
@@ -69,7 +73,7 @@ func TestRestoreRepeatsOnlyWhatTheRecordLacks(t *testing.T) {
 				}
 				return new(stubLock), nil
 			}
-			if _, err := r.Restore(t.Context(), []byte(c.saved), func(f func()) bool { f(); return true }); err != nil {
+			if _, err := r.Restore(t.Context(), &stubTerm{hasEnded: true}, []byte(c.saved), func(f func()) bool { f(); return true }); err != nil {
 				t.Fatal(err)
 			}
 			if writes != c.writes || r.IsRestoring() || log.Len() > 0 {
@@ -79,20 +83,23 @@ func TestRestoreRepeatsOnlyWhatTheRecordLacks(t *testing.T) {
 	}
 }
 
-// graceReader shows an empty record during the grace period, and fixed grants after it.
+// graceReader shows an empty record during the grace period, and fixed grants after it. A deposed
+// leader only learns of its successor when it reads.
 type graceReader struct {
 	fixedReader
-	isOver bool
+	isOver, isDeposed bool
+	term              stubTerm
 }
 
 func (r *graceReader) Grants(context.Context, string) ([]raftfsm.GrantInfo, error) {
+	r.term.hasEnded = r.isDeposed
 	if !r.isOver {
 		return nil, nil
 	}
 	return r.grants, nil
 }
 
-func TestRestoreIsOnlyRepeatedAfterTheGracePeriod(t *testing.T) {
+func TestOnlyADeposedLeaderWaitsBeforeItRestoresAgain(t *testing.T) {
 	const saved = `[{"key":"report","kind":"cron","written":1797552000,"paused":true}]`
 	restoredBy := func(owner string, isDetached bool) []raftfsm.GrantInfo {
 		value := `{"kind":"cron","owner":"` + owner + `","written":"2026-12-18T00:00:00Z"}`
@@ -106,6 +113,7 @@ func TestRestoreIsOnlyRepeatedAfterTheGracePeriod(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name        string
+		staysLeader bool
 		writeErrors []error // later writes succeed
 		waitError   error
 		isOver      bool // the grace period is over before the wait
@@ -117,6 +125,8 @@ func TestRestoreIsOnlyRepeatedAfterTheGracePeriod(t *testing.T) {
 		{name: "reclaimed, and restored", writeErrors: []error{reclaimed}, record: restored, want: outcome{writes: 1}},
 		{name: "reclaimed, and missing", writeErrors: []error{reclaimed}, want: outcome{writes: 2}},
 		{name: "the repeats are cut short too", writeErrors: []error{lost, reclaimed, lost}, want: outcome{writes: 4}},
+		{name: "a leader doesn't wait", staysLeader: true, writeErrors: []error{lost}, waitError: io.EOF, want: outcome{writes: 2}},
+		{name: "a leader still reads", staysLeader: true, writeErrors: []error{lost}, isOver: true, record: restored, want: outcome{writes: 1}},
 		{name: "the wait fails", writeErrors: []error{lost}, waitError: io.EOF, record: restored, want: outcome{writes: 1, warns: true}},
 		{
 			name: "Leave in the grace period", writeErrors: []error{lost}, waitError: base.ErrLeaving, record: restored,
@@ -129,7 +139,7 @@ func TestRestoreIsOnlyRepeatedAfterTheGracePeriod(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r, log := stubRunner()
-			reader := &graceReader{fixedReader{grants: c.record}, c.isOver}
+			reader := &graceReader{fixedReader: fixedReader{grants: c.record}, isOver: c.isOver, isDeposed: !c.staysLeader}
 			leaving, leave := context.WithCancel(t.Context())
 			defer leave()
 			r.Now, r.Reader, r.Leaving = func() time.Time { return midnight }, reader, leaving
@@ -152,7 +162,7 @@ func TestRestoreIsOnlyRepeatedAfterTheGracePeriod(t *testing.T) {
 				probes = append(probes, new(stubLock))
 				return probes[len(probes)-1], nil
 			}
-			if _, err := r.Restore(t.Context(), []byte(saved), func(f func()) bool { f(); return true }); err != nil {
+			if _, err := r.Restore(t.Context(), &reader.term, []byte(saved), func(f func()) bool { f(); return true }); err != nil {
 				t.Fatal(err)
 			}
 			got.warns, got.isRestoring = strings.Contains(log.String(), "job state lost"), r.IsRestoring()
