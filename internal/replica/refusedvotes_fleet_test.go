@@ -132,6 +132,10 @@ func TestRemovedVoterDeposesNoLeader(t *testing.T) {
 		n, l := f.Leader(t)
 		third, removed := f.Others(n)[0], f.Others(n)[1]
 		time.Sleep(5 * time.Second)
+		// Raft doesn't send a server its removal if another request to it is in flight. A commit resets
+		// the timer of the idle leader's requests, so none is due for a while afterwards.
+		mustDo(t, l.Barrier(t.Context()))
+		time.Sleep(50 * time.Millisecond)
 		network.SetDelay(ipOf(n), ipOf(third), 20*time.Millisecond, 0)
 		id, addr := idOf(removed)
 		_, index, err := l.Replica.Configuration()
@@ -143,7 +147,8 @@ func TestRemovedVoterDeposesNoLeader(t *testing.T) {
 		mustDo(t, removal.Error())
 		nodetest.Await(t, removed, "it misses the leader", func() bool { return removed.LocalRaft.Replica().Leader().IsZero() })
 		if r := raftOf(removed); r.LastIndex() != removal.Index() || r.CommitIndex() >= removal.Index() {
-			t.Fatal("the test needs a removal that is stored, but not known to be committed")
+			t.Fatalf("the test needs removal %d to be stored but not known to be committed; got the last index %d and the commit index %d",
+				removal.Index(), r.LastIndex(), r.CommitIndex())
 		}
 
 		request := &raft.RequestPreVoteRequest{RPCHeader: headerOf(third), Term: l.Number + 1}
