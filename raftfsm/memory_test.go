@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"math/bits"
 	"runtime"
 	"testing"
 
@@ -101,10 +102,15 @@ func TestMemoryPerKeyIsBoundedInEveryMode(t *testing.T) {
 	}
 }
 
-// The estimate is within a fifth of the heap that each kind of lock really takes.
+// The estimate is within a fifth of the heap that each kind of lock really takes. It uses the sizes
+// of a 64-bit machine. On a 32-bit one, where pointers are half as large, it errs on the safe side.
 func TestMemoryEstimateMatchesTheHeap(t *testing.T) {
 	oneGoroutine(t)
 	const locks = 5000
+	low, high := 0.8, 1.2
+	if bits.UintSize == 32 {
+		low, high = 1, 2
+	}
 	for name, c := range map[string]struct {
 		keys, value int
 		mode        wire.Mode
@@ -135,8 +141,8 @@ func TestMemoryEstimateMatchesTheHeap(t *testing.T) {
 		heap := float64(heapInUse()-before) / locks
 		estimate := float64(f.MemoryIn("no holder")-f.m.tally.timers*timerBytes) / locks
 		t.Logf("%s: %.0f bytes, estimated as %.0f", name, heap, estimate)
-		if heap > c.most || estimate < 0.8*heap || estimate > 1.2*heap {
-			t.Errorf("%s: want at most %.0f bytes, and an estimate within a fifth", name, c.most)
+		if heap > c.most || estimate < low*heap || estimate > high*heap {
+			t.Errorf("%s: want at most %.0f bytes, and an estimate of %v to %v times the heap", name, c.most, low, high)
 		}
 	}
 }
