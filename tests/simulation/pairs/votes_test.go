@@ -27,15 +27,15 @@ type voteChecker struct {
 	hasStopped map[*pairServer]bool
 
 	lastVoters []*pairServer             // of the last check at which the cluster worked
-	heardAt    map[*pairServer]time.Time // the latest moment at which a voter answered the others
-	lostAt     map[*pairServer]time.Time // and at which it had been silent for keepsItsVoteFor
+	heardAt    map[*swarm.Host]time.Time // the latest moment at which a process answered the others
+	lostAt     map[*pairServer]time.Time // and at which a voter had been silent for keepsItsVoteFor
 	someStopAt time.Time                 // and at which any process was stopping gracefully
 }
 
 func newVoteChecker(o *pairObserver) *voteChecker {
 	return &voteChecker{
 		pairObserver: o, since: map[string]time.Time{}, wasLong: true, hasStopped: map[*pairServer]bool{},
-		heardAt: map[*pairServer]time.Time{}, lostAt: map[*pairServer]time.Time{},
+		heardAt: map[*swarm.Host]time.Time{}, lostAt: map[*pairServer]time.Time{},
 	}
 }
 
@@ -126,19 +126,21 @@ func (ch *voteChecker) checkDrops(clusterWorks bool) {
 	}
 }
 
+// noteSilenceAndStops times the silence of every process, not only of the known voters. A voter may
+// fall silent before the observer sees its vote, because a leader is invisible until Join returns.
 func (ch *voteChecker) noteSilenceAndStops() {
-	for _, v := range ch.voters {
-		p := ch.processes[v.host]
-		if ch.heardAt[v].IsZero() || v.answers() && p != nil && p.cutOffAt.Before(time.Now()) {
-			ch.heardAt[v] = time.Now()
+	for _, h := range ch.run.AllHosts() {
+		p := ch.processes[h]
+		if ch.heardAt[h].IsZero() || h.Answers() && p != nil && p.cutOffAt.Before(time.Now()) {
+			ch.heardAt[h] = time.Now()
 		}
-		if time.Since(ch.heardAt[v]) >= keepsItsVoteFor-2*checkEvery {
-			ch.lostAt[v] = time.Now()
+		if h.Cluster() != nil && p == nil && !h.Present.Load().Stopped() {
+			ch.someStopAt = time.Now()
 		}
 	}
-	for _, h := range ch.run.AllHosts() {
-		if h.Cluster() != nil && ch.processes[h] == nil && !h.Present.Load().Stopped() {
-			ch.someStopAt = time.Now()
+	for _, v := range ch.voters {
+		if time.Since(ch.heardAt[v.host]) >= keepsItsVoteFor-2*checkEvery {
+			ch.lostAt[v] = time.Now()
 		}
 	}
 }
