@@ -2,7 +2,6 @@ package distlock_test
 
 import (
 	"context"
-	"io"
 	"reflect"
 	"runtime"
 	"runtime/debug"
@@ -110,8 +109,6 @@ var contextCalls = map[string]func(context.Context, contextScene) error{
 
 	"Cluster.WaitReady": func(ctx context.Context, s contextScene) error { return s.c.WaitReady(ctx) },
 	"Cluster.Reform":    func(ctx context.Context, s contextScene) error { return s.c.Reform(ctx, "nobody") },
-	"Cluster.Backup":    func(ctx context.Context, s contextScene) error { return s.c.Backup(ctx, io.Discard) },
-	"Cluster.Restore":   func(ctx context.Context, s contextScene) error { return s.c.Restore(ctx, nil) },
 	"Cluster.Leave":     func(ctx context.Context, s contextScene) error { return s.c.Leave(ctx) },
 	"Cluster.LeaveWhenDone": func(ctx context.Context, s contextScene) error {
 		return s.c.LeaveWhenDone(ctx, time.Second, untilCancelled)

@@ -14,9 +14,6 @@ func TestZeroCluster(t *testing.T) {
 	if done, err := c.Done(), c.Err(); done != nil || err != nil {
 		t.Errorf("Done() = %v and Err() = %v, want nil and nil", done, err)
 	}
-	if err := c.Backup(t.Context(), nil); !errors.Is(err, errors.ErrUnsupported) {
-		t.Errorf("Backup() = %v, want ErrUnsupported", err)
-	}
 	if err := c.ForceUnlock(t.Context(), ""); !errors.Is(err, distlock.ErrInvalid) {
 		t.Errorf(`ForceUnlock("") = %v, want ErrInvalid`, err)
 	}

@@ -7,9 +7,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Version is the newest log format that this package can read and write. A leader switches to a
-// newer format only when it needs that format and all voters and standbys support it. From then on,
-// snapshots use the newer format too.
+// Version is the log format that leaders write. This package reads every format up to it. The first
+// entry in a format also switches snapshots to that format.
 const Version = wire.Format
 
 // WitnessVersion is the version that introduced SetWitness. It adds one field to snapshots.
@@ -205,11 +204,6 @@ type Timer struct {
 
 // MaxLinks is the number of edges in the longest detectable deadlock cycle.
 const MaxLinks = 512
-
-// Link is an alias for Edge.
-//
-// Deprecated: Use Edge.
-type Link = Edge
 
 // Edge is one step in a deadlock cycle: a waiting request and the grant blocking it on Key. The
 // next edge's request was made while holding that grant.

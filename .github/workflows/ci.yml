@@ -36,7 +36,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with:
-          fetch-depth: 0 # the steps api, api-all, compat, compat-old and release need earlier commits
+          fetch-depth: 0 # the steps api, compat and release need earlier commits
       - uses: actions/setup-go@v7
         with:
           # This selects its toolchain line. Another patch release could change what the fixed seeds do.

@@ -11,7 +11,6 @@ import (
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
-	"github.com/godistlock/distlock/raftfsm"
 )
 
 // A member isn't ready while its new cluster is waiting for old locks to expire. Only the leader
@@ -69,13 +68,12 @@ func (gr *Grace) Status() GraceStatus { return gr.grants.status() }
 // locks, or when the given channel is closed because the session's link to the leader has ended.
 func (gr *Grace) Follow(cluster wire.UUID, ended <-chan struct{}) {
 	conn := gr.peers.LeaderConn()
-	leaderCanHold := conn == nil || conn.PeerRevision() >= wire.SplitBrainRevision
 	for hold := false; gr.identity.ClusterID() == cluster && !gr.Status().Grants; {
 		status, err := gr.askForStatus(conn, hold)
 		if err == nil {
 			gr.grants.record(clusterStatus{status, cluster})
 		}
-		hold = err == nil && leaderCanHold
+		hold = err == nil
 		pause := base.PollInterval
 		if hold { // no need to sleep: the leader blocks the next request until there is news
 			pause = 0
@@ -97,14 +95,8 @@ func (gr *Grace) askForStatus(conn *rpc.Conn, hold bool) (GraceStatus, error) {
 	if term := gr.host.Term(); term != nil && term.IsReady() {
 		return gr.awaitStatus(ctx, term, hold), nil
 	}
-	switch {
-	case conn == nil:
+	if conn == nil {
 		return GraceStatus{}, errors.New("the leadership term has ended")
-	case conn.PeerRevision() < wire.SplitBrainRevision: // older leader: rely on the local replica
-		if fsm := gr.raft.fsm.Load(); fsm != nil && (!fsm.View().Open() || fsm.View().InGracePeriod()) {
-			return GraceStatus{Reason: raftfsm.GracePeriodText, End: time.Now().Add(gr.ttl.longest())}, nil
-		}
-		return GraceStatus{Grants: true}, nil
 	}
 	w := wire.NewWriter()
 	w.Bool(hold)

@@ -87,7 +87,6 @@ func (p Parts) Describe(m *gossip.Meta, hasSession bool) {
 	m.DiskHangs = p.LocalRaft.DiskHangs()
 	m.Witness = p.Witness.IsConfigured()
 	m.WitnessDown = p.Witness.Failure() != nil
-	m.SharesLease = m.Witness
 	m.Unverified = p.Witness.Unverified()
 	m.PlatformZone = p.Witness.PlatformZone(m.Zone)
 	m.OmitsSelf = p.RollCalls.omitsSelf()

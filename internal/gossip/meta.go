@@ -49,9 +49,6 @@ type Meta struct {
 
 	Witness     bool // the process has a Config.Witness
 	WitnessDown bool // the process's calls to the witness are failing
-	// SharesLease is true if the process has a Config.Witness, and runs a library version that can
-	// obtain the witness lease through the leader.
-	SharesLease bool
 	// Unverified is true if the process has a Config.Witness, but hasn't yet proved that it can use
 	// the record that its cluster keeps in the witness. One such proof is seeing the leader's
 	// heartbeat advance.
@@ -110,13 +107,11 @@ const (
 	flagLeaving
 	flagExhausted
 	flagDiskHangs
-	// flagDashboard is always set. Without it, a peer running v0.1.0 shows this process as outdated,
-	// and that peer's dashboard refuses to force-unlock.
-	flagDashboard
+	_ // retired
 	flagOmitsSelf
 	flagWitness
 	flagWitnessDown
-	flagSharesLease
+	flagSharesLease // repeats flagWitness, because v1.0.0-rc.7 reads it
 	flagUnverified
 	flagOverdue // the last flag that fits; higher bits hold Zone and Machine
 )
@@ -213,7 +208,7 @@ func (m Meta) encodeWith(filler int) []byte {
 }
 
 func (m Meta) flags() uint64 {
-	f := flagDashboard | uint64(m.Zone&maxFailureDomain)<<zoneShift | uint64(m.Machine&maxFailureDomain)<<machineShift
+	f := uint64(m.Zone&maxFailureDomain)<<zoneShift | uint64(m.Machine&maxFailureDomain)<<machineShift
 	for _, b := range []struct {
 		on  bool
 		bit uint64
@@ -221,7 +216,7 @@ func (m Meta) flags() uint64 {
 		{m.MayVote, flagMayVote}, {m.Durable, flagDurable}, {m.Open, flagOpen}, {m.Voter, flagVoter},
 		{m.Leader, flagLeader}, {m.Standby, flagStandby}, {m.Leaving, flagLeaving}, {m.Exhausted, flagExhausted}, {m.DiskHangs, flagDiskHangs},
 		{m.OmitsSelf, flagOmitsSelf}, {m.Witness, flagWitness}, {m.WitnessDown, flagWitnessDown},
-		{m.SharesLease, flagSharesLease}, {m.Unverified, flagUnverified}, {m.Overdue, flagOverdue},
+		{m.Witness, flagSharesLease}, {m.Unverified, flagUnverified}, {m.Overdue, flagOverdue},
 	} {
 		if b.on {
 			f |= b.bit
@@ -257,7 +252,6 @@ func decodeMeta(p []byte) (Meta, error) {
 	m.OmitsSelf = f&flagOmitsSelf != 0
 	m.Witness = f&flagWitness != 0
 	m.WitnessDown = f&flagWitnessDown != 0
-	m.SharesLease = f&flagSharesLease != 0
 	m.Unverified = f&flagUnverified != 0
 	m.DiskHangs = f&flagDiskHangs != 0
 	m.Zone = FailureDomain(f >> zoneShift & maxFailureDomain)

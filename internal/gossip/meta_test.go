@@ -56,7 +56,6 @@ func TestMetaFitsWhateverIsInIt(t *testing.T) {
 	})
 }
 
-// Release v0.1.0 uses the ten lowest bits, and its processes must read them unchanged.
 func TestOmitsSelfHasItsOwnFlag(t *testing.T) {
 	if got := (Meta{OmitsSelf: true}).flags() ^ (Meta{}).flags(); got != 1<<10 {
 		t.Errorf("OmitsSelf changes the bits %b", got)
@@ -129,9 +128,9 @@ func FuzzDecodeMeta(f *testing.F) {
 	})
 }
 
-// Release v0.1.0 reads bit 9 of the flags.
-func TestMetaAlwaysAnnouncesTheDashboard(t *testing.T) {
-	if got := (Meta{}).flags(); got != 1<<9 {
-		t.Errorf("the flags of an empty Meta are %b", got)
+// Without the second flag, v1.0.0-rc.7 takes a process for one that can't share the lease.
+func TestWitnessSetsTwoFlags(t *testing.T) {
+	if got, want := (Meta{Witness: true}).flags(), uint64(1<<11|1<<13); got != want {
+		t.Errorf("flags() = %b, want %b", got, want)
 	}
 }

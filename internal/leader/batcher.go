@@ -81,10 +81,8 @@ type batcher struct {
 	term      uint64
 	propose   func([]byte) proposal
 	wall      func() time.Time
-	endTerm   func()        // called when a proposal fails
-	leaseLost func() bool   // true if the witness lease is lost, so no commit may be acknowledged
-	prepare   func(*item)   // called for each item before it is encoded, in log order
-	format    atomic.Uint64 // the entries' format version; never decreases
+	endTerm   func()      // called when a proposal fails
+	leaseLost func() bool // true if the witness lease is lost, so no commit may be acknowledged
 	stopwatch stopwatch
 	incoming  atomic.Int64 // estimated bytes of requests submitted but not yet applied
 
@@ -111,8 +109,6 @@ type proposal = interface {
 func newBatcher(term uint64, propose func([]byte) proposal, wall func() time.Time, endTerm func()) *batcher {
 	b := &batcher{term: term, propose: propose, wall: wall, endTerm: endTerm, leaseLost: func() bool { return false }, wake: make(chan struct{}, 1)}
 	b.activity.began = time.Now()
-	b.prepare = func(*item) {}
-	b.format.Store(1)
 	return b
 }
 
@@ -203,9 +199,6 @@ func (b *batcher) proposeNext(inOrder chan struct{}) ([]item, proposal) {
 	if len(items) == 0 {
 		return nil, nil
 	}
-	for i := range items {
-		b.prepare(&items[i])
-	}
 	b.recordProposed(items)
 	return items, b.propose(b.encode(items))
 }
@@ -271,7 +264,7 @@ func (b *batcher) take() []item {
 }
 
 func (b *batcher) encode(items []item) []byte {
-	e := raftfsm.Entry{Version: b.format.Load(), Term: b.term}
+	e := raftfsm.Entry{Version: raftfsm.Version, Term: b.term}
 	// Put the time since the previous entry (PassTime) first, so that this time isn't deducted from
 	// timers that the entry's other commands start.
 	if elapsed := b.stopwatch.beginEntry(); elapsed > 0 {

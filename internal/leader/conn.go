@@ -3,7 +3,6 @@ package leader
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -181,12 +180,6 @@ func (p *Conn) Outcomes(id uint64, outs []wire.Outcome) {
 	p.mu.Unlock()
 	if c == nil {
 		return
-	}
-	if c.PeerRevision() < wire.HolderRevision {
-		outs = slices.Clone(outs)
-		for i := range outs {
-			outs[i].Holder = ""
-		}
 	}
 	for part := range wire.SplitOutcomes(outs) {
 		w := wire.NewWriter()

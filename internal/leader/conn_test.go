@@ -90,7 +90,9 @@ func TestAHostileFloodIsReadNoFurther(t *testing.T) {
 		for from := uint64(1); from < 20*wire.MaxQueue; from += wire.MaxOps {
 			w := wire.NewWriter()
 			w.Uint(id)
-			wire.EncodeOps(w, partOf(id, from, wire.MaxOps).cmd.(raftfsm.Ops).Ops)
+			ops := partOf(id, from, wire.MaxOps).cmd.(raftfsm.Ops).Ops
+			wire.EncodeOps(w, ops)
+			wire.EncodeDetaches(w, ops)
 			if err := hostile.Send(wire.MsgOps, w.Bytes()); err != nil {
 				t.Fatal(err)
 			}

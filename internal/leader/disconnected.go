@@ -46,11 +46,6 @@ const (
 // each request may have as many as wire.MaxKeys keys.
 const maxWithdrawals = 64
 
-// KeepUnsentGrants sets whether disconnected sessions keep their grants instead of having them
-// reclaimed. It must be on while a v0.1.0 server could become the leader, because that release
-// wouldn't respond when the process resends a reclaimed request.
-func (t *Term) KeepUnsentGrants(keep bool) { t.keepsUnsent.Store(keep) }
-
 // recordUnsentLocked records new grants to disconnected sessions. Tokens increase in outcome order,
 // so a grant whose token isn't above lastFence is a duplicate, and may already have been sent.
 func (t *Term) recordUnsentLocked(outs []raftfsm.Routed) {
@@ -110,9 +105,6 @@ func (t *Term) withdraw(id uint64) map[uint64][]wire.Op {
 	}
 	unsent := t.sessions[id].unsent
 	t.sessions[id].unsent = nil
-	if t.keepsUnsent.Load() {
-		return nil
-	}
 	ops := make(map[uint64][]wire.Op)
 	end := func(r wire.Origin, keys int) bool {
 		if t.withdrawn[r] || !t.isGoneLocked(r.Session) {

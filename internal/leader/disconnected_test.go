@@ -156,11 +156,3 @@ func TestNextTermGivesSessionsTimeToConnect(t *testing.T) {
 		l.wantHolderAfter(time.Millisecond, "next")
 	})
 }
-
-func TestUnsentGrantStaysBesideAnOldServer(t *testing.T) {
-	inLine(t, 1, func(l *line) {
-		l.term.KeepUnsentGrants(true)
-		l.unlock(l.holder)
-		l.wantHolderAfter(time.Second, "absent")
-	})
-}

@@ -82,7 +82,7 @@ func FuzzMessages(f *testing.F) {
 // every decoded value survives a round trip.
 func FuzzCalls(f *testing.F) {
 	f.Add(QueryResult{Found: true, Fence: 5, Stats: raftfsm.Counters{Keys: 1, Grants: 7, LastFence: 9}}.Encode())
-	f.Add(encodeNewestPage([]raftfsm.LockInfo{
+	f.Add(EncodePage([]raftfsm.LockInfo{
 		{Key: "a", Holders: []raftfsm.GrantInfo{{Key: "k", Member: "web-1", Fence: 5, Since: 1}}, Waiters: []raftfsm.WaiterInfo{{Member: "web-2", Since: 2}}},
 		{Key: "b", Mode: wire.Units, Limit: 5, Holders: []raftfsm.GrantInfo{{Fence: 5, Since: 1, Weight: 2, Detached: true, Value: []byte{7}, Where: "a.go:1"}}},
 	}))
@@ -96,6 +96,6 @@ func FuzzCalls(f *testing.F) {
 			_, _ = DecodePage(body)
 		})
 		alloctest.CheckRoundTrip(t, body, DecodeQueryResult, QueryResult.Encode)
-		alloctest.CheckRoundTrip(t, body, DecodePage, encodeNewestPage)
+		alloctest.CheckRoundTrip(t, body, DecodePage, EncodePage)
 	})
 }

@@ -14,25 +14,13 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-func encodeNewestPage(page []raftfsm.LockInfo) []byte { return EncodePage(page, wire.Revision) }
-
 func TestRepliesCanGrow(t *testing.T) {
 	answer := QueryResult{Found: true, Fence: 5, Stats: raftfsm.Counters{Keys: 1, LastFence: 9}}
 	wiretest.CheckGrows(t, answer.Encode(), "rr", DecodeQueryResult)
 	lock := raftfsm.LockInfo{
 		Key: "a", Holders: []raftfsm.GrantInfo{{Member: "web-1", Fence: 5, Where: "a.go:1"}}, Waiters: []raftfsm.WaiterInfo{{Member: "web-2", Since: 2}},
 	}
-	wiretest.CheckGrows(t, encodeNewestPage([]raftfsm.LockInfo{lock, lock}), "l"+"rlrlr"+"rlrlr", DecodePage)
-}
-
-// A process of revision 0 rejects a page with a field that it does not know.
-func TestOnlyANewReaderGetsTheTimeLeft(t *testing.T) {
-	page := []raftfsm.LockInfo{{Key: "a", Holders: []raftfsm.GrantInfo{{Fence: 5, Left: wire.MaxTime}}}}
-	for revision, want := range map[uint8]int64{0: 0, wire.TimeLeftRevision: wire.MaxTime} {
-		if got, err := DecodePage(EncodePage(page, revision)); err != nil || got[0].Holders[0].Left != want {
-			t.Errorf("revision %d: got %+v, %v", revision, got, err)
-		}
-	}
+	wiretest.CheckGrows(t, EncodePage([]raftfsm.LockInfo{lock, lock}), "l"+"rlrlr"+"rlrlr", DecodePage)
 }
 
 func TestLeaderServesLongerMessages(t *testing.T) {

@@ -29,7 +29,6 @@ func witnessedTerm(t *testing.T, sink *fakelog.Sink) (*fakelog.Log, *Term, *ceil
 	synctest.Wait()
 	lease.Store(term.View().Counters().LastFence + 2)
 	term.Lease = lease
-	term.RaiseFormat(raftfsm.WitnessVersion)
 	if _, err := term.Propose(t.Context(), raftfsm.SetWitness{Term: term.Number, On: true}); err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +112,7 @@ func TestNoRenewalCarriesATTLBeyondTheLease(t *testing.T) {
 		awaitEmptyEntry(t, term)
 		term.Lease = ttlLease(ttl)
 		raise := raftfsm.Entry{
-			Version: term.batch.format.Load(), Term: term.Number, Wall: 1,
+			Version: raftfsm.Version, Term: term.Number, Wall: 1,
 			Commands: []raftfsm.Command{raftfsm.SetTTL{Term: term.Number, TTL: 2 * ttl.Milliseconds()}},
 		}
 		term.batch.add(item{canWait: true, done: func(raftfsm.Reply, error) { f.Propose(raise.Encode()) }})

@@ -106,12 +106,12 @@ func (p *pager) flush() error {
 	return p.take(page)
 }
 
-// EncodePage encodes the body of a MsgLocks. revision is the reader's wire.Revision.
-func EncodePage(page []raftfsm.LockInfo, revision uint8) []byte {
+// EncodePage encodes the body of a MsgLocks.
+func EncodePage(page []raftfsm.LockInfo) []byte {
 	w := wire.NewWriter()
 	w.Array(len(page))
 	for _, k := range page {
-		encodeLock(w, k, revision)
+		encodeLock(w, k)
 	}
 	return w.Bytes()
 }
@@ -131,19 +131,14 @@ func DecodePage(body []byte) (page []raftfsm.LockInfo, err error) {
 	return page, r.End()
 }
 
-func encodeLock(w *wire.Writer, k raftfsm.LockInfo, revision uint8) {
+func encodeLock(w *wire.Writer, k raftfsm.LockInfo) {
 	w.Array(5)
 	w.String(k.Key)
 	w.Uint(uint64(k.Mode))
 	w.Uint(uint64(k.Limit))
 	w.Array(len(k.Holders))
 	for _, h := range k.Holders {
-		withTimeLeft := revision >= wire.TimeLeftRevision
-		if withTimeLeft {
-			w.Array(8)
-		} else {
-			w.Array(7)
-		}
+		w.Array(8)
 		w.String(h.Member)
 		w.Uint(h.Fence)
 		w.Int(h.Since)
@@ -151,9 +146,7 @@ func encodeLock(w *wire.Writer, k raftfsm.LockInfo, revision uint8) {
 		w.Bool(h.Detached)
 		w.Blob(h.Value)
 		w.String(h.Where)
-		if withTimeLeft {
-			w.Uint(uint64(h.Left))
-		}
+		w.Uint(uint64(h.Left))
 	}
 	encodeWaiters(w, k.Waiters)
 }
@@ -162,13 +155,10 @@ func decodeLock(r *wire.Reader) raftfsm.LockInfo {
 	f := r.Fields("lock", 5)
 	k := raftfsm.LockInfo{Key: r.String(wire.MaxKey), Mode: wire.Mode(wire.DecodeAtMost(r, uint64(wire.Units))), Limit: uint32(wire.DecodeAtMost(r, wire.MaxUnits))}
 	for range r.Array(wire.MaxFrame) {
-		holder := r.Fields("holder", 7)
+		holder := r.Fields("holder", 8)
 		h := raftfsm.GrantInfo{
 			Key: k.Key, Mode: k.Mode, Member: r.Text(wire.MaxName), Fence: r.Uint(), Since: r.Int(), Weight: uint32(wire.DecodeAtMost(r, wire.MaxUnits)),
-			Detached: r.Bool(), Value: r.Blob(wire.MaxValue), Where: r.Text(wire.MaxWhere),
-		}
-		if holder.More() {
-			h.Left = int64(wire.DecodeAtMost(r, wire.MaxTime))
+			Detached: r.Bool(), Value: r.Blob(wire.MaxValue), Where: r.Text(wire.MaxWhere), Left: int64(wire.DecodeAtMost(r, wire.MaxTime)),
 		}
 		holder.End()
 		if r.Err() != nil {
@@ -222,8 +212,8 @@ const maxShortReply = 64 << 10
 
 // Holders handles a CallHolders. The reply is a page with one element per grant, or empty if that
 // page would exceed maxShortReply.
-func (t *Term) Holders(ctx context.Context, revision uint8, body []byte) ([]byte, error) {
-	return t.shortReply(ctx, revision, body, func(s wire.Selection, add func(raftfsm.LockInfo) bool) {
+func (t *Term) Holders(ctx context.Context, body []byte) ([]byte, error) {
+	return t.shortReply(ctx, body, func(s wire.Selection, add func(raftfsm.LockInfo) bool) {
 		t.View().EachHolder(s.Key, s.Prefix, func(h raftfsm.GrantInfo) bool {
 			return add(raftfsm.LockInfo{Key: h.Key, Mode: h.Mode, Holders: []raftfsm.GrantInfo{h}})
 		})
@@ -232,22 +222,21 @@ func (t *Term) Holders(ctx context.Context, revision uint8, body []byte) ([]byte
 
 // Inspect handles a CallInspect. The reply is a page with one element per key, or empty if that
 // page would exceed maxShortReply.
-func (t *Term) Inspect(ctx context.Context, revision uint8, body []byte) ([]byte, error) {
+func (t *Term) Inspect(ctx context.Context, body []byte) ([]byte, error) {
 	// We let EachLock truncate a key's holders and waiters to tooMany elements. A list of that length
 	// always exceeds maxShortReply, so a truncated list is never sent.
 	const tooMany = maxShortReply/waiterOverhead + 1
-	return t.shortReply(ctx, revision, body, func(s wire.Selection, add func(raftfsm.LockInfo) bool) {
+	return t.shortReply(ctx, body, func(s wire.Selection, add func(raftfsm.LockInfo) bool) {
 		t.View().EachLock(s.Key, s.Prefix, tooMany, add)
 	})
 }
 
 // shortReply serves a read whose result should fit on a single page. It decodes a Selection from
-// the request body, waits for a Barrier, and calls the collect function to fill the page. The page
-// is encoded for the peer's wire.Revision.
+// the request body, waits for a Barrier, and calls the collect function to fill the page.
 //
 // If the page exceeds maxShortReply, the reply is empty, which tells the peer to request a listing
 // instead.
-func (t *Term) shortReply(ctx context.Context, revision uint8, body []byte, collect func(s wire.Selection, add func(raftfsm.LockInfo) bool)) ([]byte, error) {
+func (t *Term) shortReply(ctx context.Context, body []byte, collect func(s wire.Selection, add func(raftfsm.LockInfo) bool)) ([]byte, error) {
 	selection, err := wire.DecodeSelection(body)
 	if err != nil {
 		return nil, err
@@ -267,7 +256,7 @@ func (t *Term) shortReply(ctx context.Context, revision uint8, body []byte, coll
 	if size > maxShortReply {
 		return nil, nil
 	}
-	return EncodePage(page, revision), nil
+	return EncodePage(page), nil
 }
 
 // These constants estimate the encoded size of a page element, excluding its strings and value.

@@ -79,7 +79,7 @@ func TestAListingEndsInTime(t *testing.T) {
 func pagesOf(t *testing.T, term *Term, prefix string) (all []raftfsm.LockInfo, sizes []int) {
 	t.Helper()
 	err := term.List(t.Context(), wire.Selection{Key: prefix, Prefix: true}, func(_ context.Context, page []raftfsm.LockInfo) error {
-		body := encodeNewestPage(page)
+		body := EncodePage(page)
 		sizes = append(sizes, len(body))
 		page, err := DecodePage(body)
 		all = AppendPage(all, page)

@@ -14,11 +14,10 @@ import (
 // applies the log only has to queue events. Each watch has its own queue, and the queues are served
 // round-robin, so a busy watch can't make the others miss events.
 type stream struct {
-	conn   *rpc.Conn
-	term   *Term
-	single bool          // opened by an older release with CallWatch, for a single watch
-	wake   chan struct{} // wakes the send goroutine when a watch has events; cap 1
-	acks   chan struct{} // acknowledgements from the peer; cap maxUnacked
+	conn *rpc.Conn
+	term *Term
+	wake chan struct{} // wakes the send goroutine when a watch has events; cap 1
+	acks chan struct{} // acknowledgements from the peer; cap maxUnacked
 
 	// mu guards the fields below. Don't call Term methods while holding it: the Term holds its own
 	// mutex when it pushes events, so that could deadlock.
@@ -49,26 +48,22 @@ func (w *peerWatch) Push(all []wire.Event) {
 	}
 }
 
-// Watch handles CallSubscribe and CallWatch: it adds a watch and returns the encoded term number.
+// Watch handles CallSubscribe: it adds a watch and returns the encoded term number.
 // From then on, the connection only serves watches.
 //
 // The caller passes a nil term if this process is not the leader. Watch uses the spawn function to
 // start the goroutine that sends the events.
-func (p *Conn) Watch(ctx context.Context, c *rpc.Conn, term *Term, kind uint8, body []byte, spawn func(func()) bool) ([]byte, error) {
-	call, err := decodeWatch(kind, body)
+func (p *Conn) Watch(ctx context.Context, c *rpc.Conn, term *Term, body []byte, spawn func(func()) bool) ([]byte, error) {
+	call, err := wire.DecodeSubscribeCall(body)
 	if err != nil {
 		return nil, err
 	}
 	if term == nil {
 		return nil, ErrNotLeader
 	}
-	s, isNew := p.openStream(c, term, kind == wire.CallWatch)
-	if isNew {
-		if !spawn(s.send) { // exits when the connection closes or the term ends
-			return nil, ErrNotLeader
-		}
-	} else if s.single || kind == wire.CallWatch {
-		return nil, ErrUnknownMessage
+	s, isNew := p.openStream(c, term)
+	if isNew && !spawn(s.send) { // exits when the connection closes or the term ends
+		return nil, ErrNotLeader
 	}
 	if err := s.subscribe(ctx, call); err != nil {
 		return nil, watchError(err)
@@ -76,15 +71,6 @@ func (p *Conn) Watch(ctx context.Context, c *rpc.Conn, term *Term, kind uint8, b
 	w := wire.NewWriter()
 	w.Uint(s.term.Number)
 	return w.Bytes(), nil
-}
-
-func decodeWatch(kind uint8, body []byte) (wire.SubscribeCall, error) {
-	if kind == wire.CallSubscribe {
-		return wire.DecodeSubscribeCall(body)
-	}
-	r := wire.NewReader(body)
-	keys := wire.Selection{Key: r.String(wire.MaxKey), Prefix: true}
-	return wire.SubscribeCall{Keys: keys}, r.End()
 }
 
 // watchError turns a rejection for too many watches into an error with the code CallErrLimit, so
@@ -98,14 +84,14 @@ func watchError(err error) error {
 
 // openStream returns the connection's stream, creating it if necessary. A stream is tied to one
 // term, so a later term needs a new connection.
-func (p *Conn) openStream(c *rpc.Conn, term *Term, single bool) (_ *stream, isNew bool) {
+func (p *Conn) openStream(c *rpc.Conn, term *Term) (_ *stream, isNew bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.watching != nil {
 		return p.watching, false
 	}
 	p.watching = &stream{
-		conn: c, term: term, single: single,
+		conn: c, term: term,
 		wake: make(chan struct{}, 1), acks: make(chan struct{}, maxUnacked), watches: make(map[uint64]*peerWatch),
 	}
 	return p.watching, true
@@ -208,20 +194,13 @@ func (s *stream) take() (all []wire.Delivery) {
 	return all
 }
 
-func (s *stream) encode(all []wire.Delivery) []byte {
-	if s.single {
-		return wire.EncodeEvents(all[0].Events)
-	}
-	return wire.EncodeDeliveries(all)
-}
-
 // send sends the queued events, with at most maxUnacked unacknowledged messages.
 func (s *stream) send() {
 	for free := maxUnacked; ; {
 		var wake <-chan struct{}
 		if free > 0 {
 			if batch := s.take(); batch != nil {
-				if s.conn.Send(wire.MsgEvents, s.encode(batch)) != nil {
+				if s.conn.Send(wire.MsgEvents, wire.EncodeDeliveries(batch)) != nil {
 					return // the connection is gone
 				}
 				free--

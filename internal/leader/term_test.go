@@ -15,27 +15,8 @@ import (
 	"github.com/godistlock/distlock/raftfsm"
 )
 
-// nextFormat is a version of the log's format that does not exist yet.
-const nextFormat = wire.Format + 1
-
 func request(seq uint64, a wire.RequestOptions) wire.Op {
 	return wire.Op{Kind: wire.OpRequest, Seq: seq, Options: &a}
-}
-
-// A new leader writes the format that the log has already.
-func TestNextLeaderKeepsTheFormat(t *testing.T) {
-	virtualtime.Test(t, func(t *testing.T) {
-		f, term := newFakeCluster(t)
-		f.FSM.SetMaxFormat(nextFormat)
-		term.RaiseFormat(nextFormat)
-		if err := term.Barrier(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		synctest.Wait()
-		if next := succeed(t, f, term); next.Format() != nextFormat {
-			t.Errorf("the next leader writes format %d", next.Format())
-		}
-	})
 }
 
 // setTTL commits a SessionTTL twice. The second commit says that no session relies on the old TTL.

@@ -282,13 +282,6 @@ func (t *Term) proposeTimers() {
 
 // Extend commits the extension of a detached lock, and returns the result code.
 func (t *Term) Extend(ctx context.Context, call wire.ExtendCall) (wire.Code, error) {
-	t.raiseFormatIf(raftfsm.ExtendVersion, t.ServersRead)
-	if t.Format() < raftfsm.ExtendVersion {
-		// Some server can't read the log format that Extend needs. A deposed leader could be wrong about
-		// that, so confirm our leadership with a barrier before we refuse. If the barrier fails, the
-		// caller retries with the next leader.
-		return wire.CodeOldServer, t.Barrier(ctx)
-	}
 	reply, err := t.Propose(ctx, raftfsm.Extend(call))
 	return reply.Code, err
 }

@@ -36,15 +36,8 @@ type dialBack struct {
 func (d dialBack) hasSucceeded() bool { return !d.ended.IsZero() && d.err == nil }
 
 // NeedsDialBack reports whether the startup probe must call DialedBack instead of RoleStable. It
-// returns false if this process has NoVote or is the leader, or if the leader's release doesn't
-// support dialing back.
-func (mg *Manager) NeedsDialBack() bool {
-	if !mg.cfg.MayVote || mg.peers.LeaderState().Leads {
-		return false
-	}
-	conn := mg.peers.LeaderConn()
-	return conn == nil || conn.PeerRevision() >= wire.DialBackRevision
-}
+// returns false if this process has NoVote or is the leader.
+func (mg *Manager) NeedsDialBack() bool { return mg.cfg.MayVote && !mg.peers.LeaderState().Leads }
 
 // DialedBack returns nil if the leader has successfully dialed this process, this process's role is
 // stable, and the cluster can afford to lose another process (see RoleStable). It queries the
@@ -54,11 +47,10 @@ func (mg *Manager) DialedBack(ctx context.Context) error {
 	return mg.checkRole(ctx, first, mg.askForDialBack)
 }
 
-// askForDialBack is like AskRole, but also asks the leader to dial this process. It uses only the
-// session's connection, whose protocol revision tells us whether the leader supports the request.
+// askForDialBack is like AskRole, but also asks the leader to dial this process.
 func (mg *Manager) askForDialBack(ctx context.Context, first bool) (RaftRole, error) {
 	conn := mg.peers.LeaderConn()
-	if conn == nil || conn.PeerRevision() < wire.DialBackRevision {
+	if conn == nil {
 		return RaftRole{}, errors.New("the leader has changed")
 	}
 	call := RoleCall{Server: mg.host.Facts().Server, Instance: mg.cfg.Instance, First: first, DialBack: mg.cfg.Addr}

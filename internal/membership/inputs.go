@@ -1,7 +1,6 @@
 package membership
 
 import (
-	"slices"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -22,12 +21,10 @@ func (mg *Manager) plannerInputs(term *leader.Term, conf raft.Configuration, ind
 	return o.inputsLocked()
 }
 
-// beginRound returns the planner's input for one iteration of Run. Unlike plannerInputs, it has
-// side effects: it records which servers are unresponsive, and tells the term whether it may
-// reclaim grants that were never sent to their sessions.
+// beginRound returns the planner's input for one iteration of Run. Unlike plannerInputs, it
+// records which servers are unresponsive.
 func (mg *Manager) beginRound(term *leader.Term, conf raft.Configuration, index uint64) planner.Inputs {
 	o := mg.observe(term, conf, index)
-	term.KeepUnsentGrants(o.hasLegacyServer())
 	o.ts.mu.Lock()
 	defer o.ts.mu.Unlock()
 	v := o.inputsLocked()
@@ -70,7 +67,7 @@ func (mg *Manager) observe(term *leader.Term, conf raft.Configuration, index uin
 	o.members = mg.peers.Gossip.Members()
 	o.zones = zonesOfNodes(o.members)
 	o.connected = mg.host.ConnectedTo(term)
-	o.cluster.Format = term.Format()
+	o.cluster.Format = raftfsm.Version
 	return o
 }
 
@@ -103,13 +100,6 @@ func (o *observation) deadServers() map[wire.UUID]bool {
 		dead[id] = true
 	}
 	return dead
-}
-
-// hasLegacyServer reports whether a voter or standby runs v0.1.0.
-func (o *observation) hasLegacyServer() bool {
-	return slices.ContainsFunc(o.members, func(m gossip.Member) bool {
-		return o.roles[m.Server] != 0 && m.Format < raftfsm.WitnessVersion
-	})
 }
 
 // inputsLocked combines the observation with the term's state to build the planner's input. The

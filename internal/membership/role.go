@@ -59,8 +59,7 @@ type RoleCall struct {
 	Server, Instance wire.UUID
 	First            bool // the caller has never been ready, and needs RaftRole.Risk
 	// DialBack is the address at which the leader should dial the caller, or "". If it is set and the
-	// caller may vote, the role is reported as pending until the dial succeeds. The leader must
-	// support wire.DialBackRevision.
+	// caller may vote, the role is reported as pending until the dial succeeds.
 	DialBack string
 }
 
@@ -100,7 +99,7 @@ func (mg *Manager) RoleOf(ctx context.Context, term *leader.Term, call RoleCall)
 	case s.Suffrage != 0 && server != mg.host.Facts().Server && !keepsUp(term, server, time.Now()):
 		s.Pending = "its log is behind the leader's"
 	case call.First:
-		s.Risk = cmp.Or(p.formatRisk(server), mg.releaseRisk(term, p.lacksWitness[server]), mg.riskSince(ctx, term, p, began))
+		s.Risk = cmp.Or(mg.releaseRisk(term, p.lacksWitness[server]), mg.riskSince(ctx, term, p, began))
 	}
 	return s, nil
 }
@@ -121,18 +120,6 @@ func (mg *Manager) NextVoter(term *leader.Term) string {
 
 func (p plannedRoles) promotes(server wire.UUID) bool {
 	return p.planned[server] == planner.Voter && p.now[server] != planner.Voter
-}
-
-// formatRisk returns the RaftRole.Risk message for a process that can't read the log and so can
-// never replace a voter. It returns "" for other processes, or if the cluster has a voter to spare.
-// Without this check, a rollback would continue until it had stopped every process that can read
-// the log.
-func (p plannedRoles) formatRisk(server wire.UUID) string {
-	if !p.cannotRead[server] || p.hasSpare {
-		return ""
-	}
-	return "this release cannot read the log because the cluster has used a newer feature, such as Extend or a second Limit, " +
-		"and the other processes have no voter to spare; upgrade this process or set NoVote, or stop all processes to roll back"
 }
 
 // releaseRisk returns RaftRole.Risk for a process that can't replace a voter yet because it has no
@@ -185,14 +172,13 @@ func (mg *Manager) plannedRoles(term *leader.Term) (plannedRoles, error) {
 		at: at, of: conf.Servers, now: make(map[wire.UUID]planner.Suffrage), planned: make(map[wire.UUID]planner.Suffrage),
 		servers:       instancesOf(mg.host.Facts().Cluster, mg.peers.Gossip.Members()),
 		awaitsWitness: make(map[wire.UUID]bool), lacksWitness: make(map[wire.UUID]bool),
-		cannotRead: make(map[wire.UUID]bool), cannotVote: make(map[wire.UUID]bool), hasSpare: planner.HasSpare(v),
+		cannotVote: make(map[wire.UUID]bool),
 	}
 	for _, c := range v.Members {
 		if c.Alive {
 			p.awaitsWitness[c.Server] = c.AwaitsWitness
 			p.lacksWitness[c.Server] = c.LacksWitness
 			mayVote := c.MayVote || c.LacksWitness && mg.cfg.HasPeers // the cluster could drop its witness
-			p.cannotRead[c.Server] = mayVote && c.Format < v.Format
 			p.cannotVote[c.Server] = !mayVote
 		}
 	}

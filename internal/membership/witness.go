@@ -132,14 +132,7 @@ func (mg *Manager) voterWithWitness(ctx context.Context, term *leader.Term) wire
 	defer cancel()
 	var first atomic.Pointer[wire.UUID]
 	mg.peers.ForEach(mg.successorCandidates(term, func(m gossip.Member) bool { return m.Witness }), func(m gossip.Member) {
-		// Release v0.2.0 doesn't support CallTryWitness. It calls its witness continuously, though, so
-		// for such a voter we can rely on the WitnessDown flag that it gossips.
-		works := !m.WitnessDown
-		if m.SharesLease {
-			_, err := mg.peers.Call(ctx, m.Server, wire.CallTryWitness, nil)
-			works = err == nil
-		}
-		if works {
+		if _, err := mg.peers.Call(ctx, m.Server, wire.CallTryWitness, nil); err == nil {
 			first.CompareAndSwap(nil, &m.Server)
 			cancel()
 		}

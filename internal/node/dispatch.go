@@ -12,9 +12,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// handleCall serves the calls that concern the cluster rather than a session. revision is the
-// caller's wire.Revision.
-func (n *Node) handleCall(ctx context.Context, from wire.Hello, revision, kind uint8, body []byte) ([]byte, error) {
+// handleCall serves the calls that concern the cluster rather than a session.
+func (n *Node) handleCall(ctx context.Context, from wire.Hello, kind uint8, body []byte) ([]byte, error) {
 	switch kind {
 	case wire.CallFindLeader:
 		return wire.EncodeLeaderReply(n.leaderReply(ctx)), nil
@@ -75,13 +74,13 @@ func (n *Node) handleCall(ctx context.Context, from wire.Hello, revision, kind u
 	case wire.CallForeignPeer:
 		return nil, n.ForeignPeers.HandleForeignPeer(body)
 	case wire.CallLease:
-		return n.Witness.HandleLease(ctx, term, from.Server, body)
+		return n.Witness.HandleLease(ctx, term, body)
 	case wire.CallEnd:
 		return nil, n.Witness.HandleEnd(ctx, term)
 	case wire.CallHolders:
-		return term.Holders(ctx, revision, body)
+		return term.Holders(ctx, body)
 	case wire.CallInspect:
-		return term.Inspect(ctx, revision, body)
+		return term.Inspect(ctx, body)
 	case wire.CallRoster:
 		return term.Roster(ctx, body)
 	case wire.CallJobs:
@@ -164,7 +163,7 @@ func (n *Node) leaderReply(ctx context.Context) wire.LeaderReply {
 func (n *Node) AskLeader(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
 	if n.IsLeader() {
 		// The handlers for leader calls don't need the caller's Hello.
-		return n.handleCall(ctx, wire.Hello{}, wire.Revision, kind, body)
+		return n.handleCall(ctx, wire.Hello{}, kind, body)
 	}
 	return n.Peers.CallLeader(ctx, kind, body)
 }

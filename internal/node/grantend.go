@@ -3,9 +3,7 @@ package node
 import (
 	"context"
 	"errors"
-	"time"
 
-	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/peers"
 	"github.com/godistlock/distlock/internal/transport/rpc"
@@ -13,17 +11,9 @@ import (
 )
 
 // Revoke has to wait until a revoked grant is gone. The log has no operation that waits for the
-// grant with a given fencing token, and voters running an earlier release couldn't apply a new kind
-// of operation. Instead, Revoke reads the grant, and the leader notifies this process once the
-// grant is gone. The notification only triggers another read, so safety doesn't depend on it.
-
-// A leader older than wire.FollowRevision doesn't notify us when a revoked grant is gone, so we
-// poll with exponential backoff between these bounds. A running holder confirms a revocation within
-// one commit, while a dead holder's grant lasts a full SessionTTL.
-const (
-	minGrantPoll = time.Millisecond
-	maxGrantPoll = 200 * time.Millisecond
-)
+// grant with a given fencing token. Instead, Revoke reads the grant, and the leader notifies this
+// process once the grant is gone. The notification only triggers another read, so safety doesn't
+// depend on it.
 
 // maxGrantQueries bounds the concurrent grant reads on the session's connection. Thousands of calls
 // may be waiting for a dead holder, and other reads must not queue behind them. Additional queries
@@ -38,18 +28,13 @@ func (n *Node) AwaitGrantEnd(ctx context.Context, key string, fence uint64) erro
 	told, stop := n.Peers.GrantEnds.Listen(fence)
 	defer stop()
 	q := wire.Query{Kind: wire.QueryGrant, Key: key, Fence: fence}
-	for pause := minGrantPoll; ; pause = min(2*pause, maxGrantPoll) {
+	for {
 		grant, err := peers.RetryRead(ctx, n.Peers, func() (followedGrant, error) { return n.followGrant(ctx, q) })
 		if err != nil || grant.Fence != fence {
 			return err
 		}
-		var again <-chan time.Time
-		if !grant.leaderNotifies {
-			again = time.After(pause + base.Jitter(pause))
-		}
 		select {
 		case <-told:
-		case <-again:
 		case <-grant.leaderLost:
 		case <-ctx.Done():
 			return ctx.Err()
@@ -62,29 +47,24 @@ func (n *Node) AwaitGrantEnd(ctx context.Context, key string, fence uint64) erro
 // followedGrant is the leader's response to a query about a revoked grant.
 type followedGrant struct {
 	leader.QueryResult
-	leaderNotifies bool            // the leader will notify us when the grant is gone
-	leaderLost     <-chan struct{} // closed when the leader's term ends or its connection closes
+	leaderLost <-chan struct{} // closed when the leader's term ends or its connection closes
 }
 
-// followGrant makes one attempt to read a grant from the leader. If the leader supports it, the
-// read also requests a notification when the grant is gone.
+// followGrant makes one attempt to read a grant from the leader. The read also requests a
+// notification when the grant is gone.
 func (n *Node) followGrant(ctx context.Context, q wire.Query) (followedGrant, error) {
 	if term := n.term.Load(); term != nil && term.IsReady() {
 		a, err := term.FollowGrant(ctx, q, &n.Peers.GrantEnds)
-		return followedGrant{QueryResult: a, leaderNotifies: true, leaderLost: term.Done()}, err
+		return followedGrant{QueryResult: a, leaderLost: term.Done()}, err
 	}
 	conn := n.Peers.LeaderConn()
 	if conn == nil {
 		return followedGrant{}, errNoLink
 	}
-	kind := wire.CallFollowGrant
-	if conn.PeerRevision() < wire.FollowRevision {
-		kind = wire.CallQuery
-	}
-	body, err := inSlot(ctx, n.grantQueries, func() ([]byte, error) { return conn.Call(ctx, kind, q.Encode()) })
+	body, err := inSlot(ctx, n.grantQueries, func() ([]byte, error) { return conn.Call(ctx, wire.CallFollowGrant, q.Encode()) })
 	if err != nil {
 		return followedGrant{}, err
 	}
 	a, err := leader.DecodeQueryResult(body)
-	return followedGrant{QueryResult: a, leaderNotifies: kind == wire.CallFollowGrant, leaderLost: conn.Done()}, err
+	return followedGrant{QueryResult: a, leaderLost: conn.Done()}, err
 }

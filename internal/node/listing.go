@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/leader"
@@ -67,23 +66,18 @@ func (n *Node) listOnce(ctx context.Context, s wire.Selection) (all []raftfsm.Lo
 	if err := requestPages(ctx, c, s); err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(h.all, func(l raftfsm.LockInfo) bool { return !s.Prefix && l.Key != s.Key }), nil
+	return h.all, nil
 }
 
-// requestPages requests the listing for s, and returns once the leader has sent the last page. A
-// leader older than wire.FollowRevision can't list a single key, so we fall back to using the key
-// as a prefix. We can't choose the right call up front, because we only learn the leader's revision
-// from its first response.
+// requestPages requests the listing for s, and returns once the leader has sent the last page.
 func requestPages(ctx context.Context, c *rpc.Conn, s wire.Selection) error {
+	kind := wire.CallListKey
+	if s.Prefix {
+		kind = wire.CallLocks
+	}
 	w := wire.NewWriter()
 	w.String(s.Key)
-	if !s.Prefix {
-		_, err := c.Call(ctx, wire.CallListKey, w.Bytes())
-		if !errors.As(err, new(*rpc.RemoteError)) || c.PeerRevision() >= wire.FollowRevision {
-			return err
-		}
-	}
-	_, err := c.Call(ctx, wire.CallLocks, w.Bytes())
+	_, err := c.Call(ctx, kind, w.Bytes())
 	return err
 }
 

@@ -17,7 +17,7 @@ func TestListingIsBounded(t *testing.T) {
 	defer far.Close()
 	c := rpc.New(near, nil, nil)
 	defer c.Close()
-	page := leader.EncodePage([]raftfsm.LockInfo{{Key: "k"}}, wire.Revision)
+	page := leader.EncodePage([]raftfsm.LockInfo{{Key: "k"}})
 	h := &listing{size: maxListing - len(page)}
 	h.Message(c, wire.MsgLocks, page)
 	if c.Err() != nil || len(h.all) != 1 {

@@ -8,7 +8,6 @@ import (
 	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/peers"
-	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -58,22 +57,15 @@ func (n *Node) readGrants(ctx context.Context, s wire.Selection) (grants []raftf
 	return grants, err
 }
 
-// readKeys reads the keys selected by s, using CallHolders or CallInspect. If the leader can't
-// serve that call, it falls back to a listing, which needs its own connection. The read is
+// readKeys reads the keys selected by s, using CallHolders or CallInspect. If the reply would be
+// too large, it falls back to a listing, which needs its own connection. The read is
 // linearizable, and is retried until ctx is done.
 func (n *Node) readKeys(ctx context.Context, kind uint8, s wire.Selection) ([]raftfsm.LockInfo, error) {
 	needsListing := false
 	locks, err := peers.RetryRead(ctx, n.Peers, func() ([]raftfsm.LockInfo, error) {
 		reply, err := n.askShort(ctx, kind, s.Encode())
-		tooLarge := err == nil && len(reply) == 0
-		// Earlier releases reject CallInspect, with no specific error code. We treat every rejection
-		// alike, since falling back to a listing is always correct.
-		refused := kind == wire.CallInspect && errors.As(err, new(*rpc.RemoteError))
-		needsListing = tooLarge || refused
-		switch {
-		case needsListing:
-			return nil, nil
-		case err != nil:
+		needsListing = err == nil && len(reply) == 0
+		if needsListing || err != nil {
 			return nil, err
 		}
 		return leader.DecodePage(reply)

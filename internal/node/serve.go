@@ -43,6 +43,9 @@ var _ rpc.Handler = (*peerConn)(nil)
 
 // Call handles one RPC.
 func (p *peerConn) Call(ctx context.Context, c *rpc.Conn, kind uint8, body []byte) ([]byte, error) {
+	if err := c.CheckPeer(kind); err != nil {
+		return nil, err
+	}
 	r := wire.NewReader(body)
 	switch kind {
 	case wire.CallLeader:
@@ -73,14 +76,14 @@ func (p *peerConn) Call(ctx context.Context, c *rpc.Conn, kind uint8, body []byt
 		return w.Bytes(), nil
 	case wire.CallCloseSession, wire.CallWindow, wire.CallFollowGrant:
 		return p.Conn.Call(ctx, c, kind, body)
-	case wire.CallSubscribe, wire.CallWatch:
-		return p.Watch(ctx, c, p.node.AwaitTerm(ctx), kind, body, p.node.Go)
+	case wire.CallSubscribe:
+		return p.Watch(ctx, c, p.node.AwaitTerm(ctx), body, p.node.Go)
 	case wire.CallLocks, wire.CallListKey:
 		return nil, p.node.sendLocks(ctx, c, kind, body)
 	case wire.CallRelay:
 		return p.relay(ctx, c, body)
 	default:
-		return p.node.handleCall(ctx, p.hello, c.PeerRevision(), kind, body)
+		return p.node.handleCall(ctx, p.hello, kind, body)
 	}
 }
 
@@ -166,7 +169,7 @@ func (n *Node) sendLocks(ctx context.Context, c *rpc.Conn, kind uint8, body []by
 		return leader.ErrNotLeader
 	}
 	return term.List(ctx, selection, func(ctx context.Context, page []raftfsm.LockInfo) error {
-		return c.SendWait(ctx, wire.MsgLocks, leader.EncodePage(page, c.PeerRevision()))
+		return c.SendWait(ctx, wire.MsgLocks, leader.EncodePage(page))
 	})
 }
 

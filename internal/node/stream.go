@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -16,8 +15,7 @@ import (
 
 // All of a process's watches share one connection to the leader, called the stream. The first watch
 // opens it and the last one closes it. It is separate from the session's connection, because a
-// flood of events must not delay renewals. A leader running an earlier release needs one stream per
-// watch.
+// flood of events must not delay renewals.
 
 // maxSubscribing bounds how many of a process's watches can be subscribing concurrently. This
 // limits the burst after an election, when every watch of every process resubscribes.
@@ -99,14 +97,10 @@ func (ss *streams) open(ctx context.Context, s *subscription) error {
 		return rpc.ErrBroken
 	}
 	term, err := st.subscribe(ctx, s)
-	if err == nil {
-		ss.shared = st
-	} else if errors.As(err, new(*rpc.RemoteError)) && conn.PeerRevision() < wire.StreamRevision {
-		term, err = st.watchLegacy(ctx, s)
-	}
 	if err != nil {
 		return err
 	}
+	ss.shared = st
 	// Both goroutines exit when the stream closes.
 	n.Go(func() {
 		n.Peers.AwaitSuccessor(n.ctx, server, term, st.done)
@@ -121,14 +115,10 @@ func (ss *streams) open(ctx context.Context, s *subscription) error {
 
 var errLeadsNow = errors.New("this process has just become the leader")
 
-// firstWatch is the ID of the watch that opened a stream.
-const firstWatch = 0
-
 // stream is a connection that carries watches during one leadership term.
 type stream struct {
-	conn   *rpc.Conn
-	done   chan struct{} // closed when the stream is finished
-	single atomic.Bool   // true if the leader is too old to share a connection between watches
+	conn *rpc.Conn
+	done chan struct{} // closed when the stream is finished
 
 	mu            sync.Mutex               // guards the fields below
 	subscriptions map[uint64]*subscription // by ID; nil once the stream is finished
@@ -154,20 +144,7 @@ func (st *stream) tryAdd(s *subscription) bool {
 // subscribe asks the leader to send the subscription's events, and returns the leader's term. The
 // call needs no timeout, because the stream closes if the leader is unresponsive or replaced.
 func (st *stream) subscribe(ctx context.Context, s *subscription) (term uint64, _ error) {
-	return st.call(ctx, wire.CallSubscribe, wire.SubscribeCall{ID: s.id, Keys: s.keys}.Encode())
-}
-
-// watchLegacy is like subscribe, but for a leader running an earlier release, which only supports
-// one prefix watch per connection.
-func (st *stream) watchLegacy(ctx context.Context, s *subscription) (term uint64, _ error) {
-	st.single.Store(true)
-	prefix := wire.NewWriter()
-	prefix.String(s.keys.Key)
-	return st.call(ctx, wire.CallWatch, prefix.Bytes())
-}
-
-func (st *stream) call(ctx context.Context, kind uint8, body []byte) (term uint64, _ error) {
-	reply, err := st.conn.Call(ctx, kind, body)
+	reply, err := st.conn.Call(ctx, wire.CallSubscribe, wire.SubscribeCall{ID: s.id, Keys: s.keys}.Encode())
 	if err != nil {
 		var remote *rpc.RemoteError
 		if errors.As(err, &remote) && remote.Code == wire.CallErrLimit {
@@ -236,7 +213,7 @@ func (st *stream) Message(c *rpc.Conn, kind uint8, body []byte) {
 }
 
 func (st *stream) deliver(body []byte) error {
-	all, err := st.decode(body)
+	all, err := wire.DecodeDeliveries(body)
 	if err != nil {
 		return err
 	}
@@ -248,14 +225,6 @@ func (st *stream) deliver(body []byte) error {
 		}
 	}
 	return nil
-}
-
-func (st *stream) decode(body []byte) ([]wire.Delivery, error) {
-	if !st.single.Load() {
-		return wire.DecodeDeliveries(body)
-	}
-	events, err := wire.DecodeEvents(body)
-	return []wire.Delivery{{ID: firstWatch, Events: events}}, err
 }
 
 // Closed finishes the stream when its connection closes.

@@ -125,9 +125,7 @@ func (k *RemoteLink) Submit(id uint64, ops []wire.Op) error {
 	w := wire.NewWriter()
 	w.Uint(id)
 	wire.EncodeOps(w, ops)
-	if k.conn.PeerRevision() >= wire.DetachesRevision {
-		wire.EncodeDetaches(w, ops)
-	}
+	wire.EncodeDetaches(w, ops)
 	return k.conn.Send(wire.MsgOps, w.Bytes())
 }
 

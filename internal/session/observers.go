@@ -253,11 +253,8 @@ func (c *Call) reportTo(o Observer, to func(Observer, context.Context, *Call)) {
 // blockingHolder returns the name of the process that an outcome reports as blocking the request,
 // or "". The result is only used for diagnostics.
 //
-// The name is normally in Outcome.Holder, but in two cases it has to be parsed from the message:
-//
-//   - The leader is older than wire.HolderRevision.
-//   - The leader is replaying a stored failure in response to a resent TryLock. All released
-//     snapshot formats store only the failure's message.
+// The name is normally in Outcome.Holder. It has to be parsed from the message if the leader is
+// replaying a stored failure in response to a resent TryLock, because snapshots store only that.
 func blockingHolder(o *wire.Outcome) string {
 	if o.Holder != "" {
 		return o.Holder

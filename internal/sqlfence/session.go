@@ -10,11 +10,6 @@ const idleLimit = 10 * time.Second
 // holders can proceed. One setting covers an idle client, and the other a client that stops in the
 // middle of reading a large result.
 const (
-	// LimitPostgres sets the timeouts for the current PostgreSQL transaction.
-	//
-	// Frozen: pgxfence up to v1.0.0-rc.2 runs it before Admit.
-	LimitPostgres = "SELECT " + limitPostgresColumns
-
 	// limitPostgresColumns are two SELECT columns that set the timeouts for the current transaction.
 	// The second is conditional, because tcp_user_timeout doesn't exist before PostgreSQL 12.
 	limitPostgresColumns = "set_config('idle_in_transaction_session_timeout', '10000', true), " +

@@ -7,28 +7,24 @@ const (
 )
 
 // Kinds of RPCs (Call) and one-way messages (Msg). The values are part of the protocol and must
-// never be renumbered.
+// never be renumbered. Kinds 22 and 29 are retired, and must not be reused.
 const (
 	// CallLeader checks whether the receiver is the leader and, if so, ties the connection to the
 	// current Raft term. The request is a LeaderCall, and the reply a LeaderReply.
 	CallLeader       uint8 = 1
-	CallCreate       uint8 = 2 // sends a CreateSession and returns a SessionReply
-	CallCloseSession uint8 = 3 // closes the session with the given ID
-	CallQuery        uint8 = 4 // a linearizable read
-	CallBootstrap    uint8 = 5 // carries a Bootstrap message while a cluster is forming
-	CallConfirm      uint8 = 6 // tells a forming cluster's leader that the sender joined
-	CallStartRaft    uint8 = 7 // instructs the receiver to start Raft, and returns its description
-	CallLeave        uint8 = 8 // a departing voter asks the leader to remove it
-	CallFindLeader   uint8 = 9 // asks which server the receiver believes is the leader
-	// CallWatch dedicates the connection to watching a prefix, and returns the leader's term.
-	CallWatch uint8 = 22
-	CallRelay uint8 = 25 // turns the connection into a relay to the given server
-	CallRole  uint8 = 26 // returns a server's Raft role and any planned role change
+	CallCreate       uint8 = 2  // sends a CreateSession and returns a SessionReply
+	CallCloseSession uint8 = 3  // closes the session with the given ID
+	CallQuery        uint8 = 4  // a linearizable read
+	CallBootstrap    uint8 = 5  // carries a Bootstrap message while a cluster is forming
+	CallConfirm      uint8 = 6  // tells a forming cluster's leader that the sender joined
+	CallStartRaft    uint8 = 7  // instructs the receiver to start Raft, and returns its description
+	CallLeave        uint8 = 8  // a departing voter asks the leader to remove it
+	CallFindLeader   uint8 = 9  // asks which server the receiver believes is the leader
+	CallRelay        uint8 = 25 // turns the connection into a relay to the given server
+	CallRole         uint8 = 26 // returns a server's Raft role and any planned role change
 	// CallWindow implements flow control. The caller reports how many operations it has sent. Once the
 	// leader has proposed those operations, it replies with a new send window.
-	CallWindow uint8 = 28
-	// Kind 29 is retired and must not be reused. A newly elected v0.1.0 leader still sends it, gets an
-	// error, and falls back to waiting a full SessionTTL.
+	CallWindow  uint8 = 28
 	CallLocks   uint8 = 30 // streams all locks under a prefix, as MsgLocks
 	CallHolders uint8 = 36 // returns a page of the grants for a Selection
 	CallInspect uint8 = 37 // returns a page of holders and waiters for a Selection
@@ -40,10 +36,8 @@ const (
 	CallLog          uint8 = 35 // returns the position and voters of the receiver's Raft log
 	CallOverview     uint8 = 40 // returns the leader's cluster overview for the dashboard
 	CallKeys         uint8 = 41 // returns one page of keys for the dashboard
-	// CallLogWrite returns the receiver's diagnostics for the dashboard. If the body is empty, as in
-	// v0.1.0, it returns only the duration of the slowest recent log write.
-	CallLogWrite uint8 = 42
-	CallGrace    uint8 = 43 // returns why the leader isn't granting locks yet
+	CallLogWrite     uint8 = 42 // returns the receiver's diagnostics for the dashboard
+	CallGrace        uint8 = 43 // returns why the leader isn't granting locks yet
 	// CallConfirmReform tells the leader of a new cluster that an operator has confirmed that nothing
 	// is running at the addresses it can't account for. Those addresses then no longer keep the
 	// cluster from granting locks.
@@ -84,7 +78,7 @@ const (
 	MsgOutcomes    uint8 = 19 // carries the outcomes of a session's requests
 	MsgRenewed     uint8 = 20 // responds to MsgRenew; see Sink.Renewed
 	MsgTermEnded   uint8 = 21 // the leader stepped down; the body is empty or a Successor
-	MsgEvents      uint8 = 23 // carries events for one watch, or for several (see Delivery)
+	MsgEvents      uint8 = 23 // carries events for a stream's watches (see Delivery)
 	MsgEventsAck   uint8 = 24 // acknowledges one MsgEvents
 	MsgLocks       uint8 = 31 // carries one page of a lock listing
 	MsgUnsubscribe uint8 = 59 // cancels the watch with the given ID

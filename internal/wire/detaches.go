@@ -20,17 +20,7 @@ func EncodeDetaches(w *Writer, ops []Op) {
 }
 
 // DecodeDetaches reads the list written by EncodeDetaches and sets RequestOptions.Detaches in ops.
-// Senders older than DetachesRevision omit the list. For them, we set the flag on every request
-// that could be for a detached lock.
 func DecodeDetaches(r *Reader, ops []Op) {
-	if !r.More() {
-		for _, o := range ops {
-			if o.Kind == OpRequest {
-				o.Options.Detaches = o.Options.TTL == 0
-			}
-		}
-		return
-	}
 	for range r.Array(len(ops)) {
 		i := r.Uint()
 		if i >= uint64(len(ops)) || ops[i].Kind != OpRequest {

@@ -30,9 +30,6 @@ func TestDetachesTravelsBesideTheOps(t *testing.T) {
 	if got, err := receive(func(w *Writer) { EncodeDetaches(w, sent) }); err != nil || !slices.Equal(got, []uint64{2}) {
 		t.Errorf("with the hint: %v, %v", got, err)
 	}
-	if got, err := receive(func(*Writer) {}); err != nil || !slices.Equal(got, []uint64{2, 3}) {
-		t.Errorf("from an earlier release: %v, %v", got, err)
-	}
 	for _, position := range []uint64{0, 4} {
 		_, err := receive(func(w *Writer) {
 			w.Array(1)

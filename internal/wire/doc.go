@@ -19,16 +19,16 @@
 //
 // # Adding a field to a message
 //
-//  1. Increment Revision and mention the field in its comment.
-//  2. Write the field last, and only if rpc.Conn.PeerRevision is at least that revision. Revision 0
-//     rejects longer messages. Later revisions drop unknown fields, so if the field changes a
-//     request's meaning, fail the request instead of sending it. Do the same check before sending a
-//     new message kind: an unknown kind closes the connection, and so would every resend.
+//  1. Mention the field in the comment of Revision.
+//  2. Write the field last. Earlier revisions drop unknown fields, so if the field changes a
+//     request's meaning, check rpc.Conn.PeerRevision and fail the request instead of sending it. Do
+//     the same check before sending a new message kind: an unknown kind closes the connection, and
+//     so would every resend.
 //  3. Read the field only if More is true, and keep the old behavior when it is absent. Write nil
 //     for an absent field that is followed by another.
 //  4. If the type is also stored, write the field there only under a new version number.
 //
-// Hello, Welcome and gossip messages cannot grow: the receiver's revision is unknown, and every
-// release must interoperate with revision 0. The filler in gossip.Meta has spare bytes that all
-// revisions ignore. Changing the frame layout requires a new ProtocolVersion.
+// Hello, Welcome and the probes (see CheckRevision) cannot grow, because revision 0 rejects a
+// longer message, and every release must still recognize a running cluster. Changing the frame
+// layout requires a new ProtocolVersion.
 package wire

@@ -48,13 +48,6 @@ func (e Event) ChangesHolders(key string) bool {
 	return e.Type == EventMissed || e.Key == key && !concernsWaiter
 }
 
-// EncodeEvents encodes the body of a MsgEvents.
-func EncodeEvents(all []Event) []byte {
-	w := NewWriter()
-	writeEvents(w, all)
-	return w.Bytes()
-}
-
 func writeEvents(w *Writer, all []Event) {
 	w.Array(len(all))
 	for _, e := range all {
@@ -66,13 +59,6 @@ func writeEvents(w *Writer, all []Event) {
 		w.Uint(e.Fence)
 		w.Int(e.Time.UnixMicro())
 	}
-}
-
-// DecodeEvents decodes the body of a MsgEvents.
-func DecodeEvents(body []byte) ([]Event, error) {
-	r := NewReader(body)
-	all := readEvents(r)
-	return all, r.End()
 }
 
 func readEvents(r *Reader) []Event {

@@ -14,10 +14,10 @@ func numbered(from, to int) []Event {
 }
 
 func TestMessagesOfEventsAreBounded(t *testing.T) {
-	if _, err := DecodeEvents(EncodeEvents(numbered(1, MaxEventBatch+1))); err == nil {
+	if _, err := DecodeDeliveries(EncodeDeliveries([]Delivery{{Events: numbered(1, MaxEventBatch+1)}})); err == nil {
 		t.Error("a message of too many events is read")
 	}
-	if got, err := DecodeEvents(EncodeEvents(numbered(1, MaxEventBatch))); err != nil || len(got) != MaxEventBatch {
-		t.Errorf("%d events, %v", len(got), err)
+	if got, err := DecodeDeliveries(EncodeDeliveries([]Delivery{{Events: numbered(1, MaxEventBatch)}})); err != nil || len(got[0].Events) != MaxEventBatch {
+		t.Errorf("DecodeDeliveries() = %v, %v, want %d events", got, err, MaxEventBatch)
 	}
 }

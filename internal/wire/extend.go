@@ -28,7 +28,7 @@ func DecodeExtendCall(body []byte) (ExtendCall, error) {
 // ExtendReply is the response to an ExtendCall.
 type ExtendReply struct {
 	Code Code
-	// Reason identifies the outdated server if Code is CodeOldServer. Older releases don't send it.
+	// Reason identifies the outdated server if Code is CodeOldServer. Only v1.0.0-rc.7 sends it.
 	Reason string
 }
 
@@ -43,9 +43,6 @@ func (e ExtendReply) Encode() []byte {
 // DecodeExtendReply is the inverse of Encode.
 func DecodeExtendReply(body []byte) (ExtendReply, error) {
 	r := NewReader(body)
-	e := ExtendReply{Code: Code(small(r))}
-	if r.More() {
-		e.Reason = r.Text(MaxReason)
-	}
+	e := ExtendReply{Code: Code(small(r)), Reason: r.Text(MaxReason)}
 	return e, r.End()
 }

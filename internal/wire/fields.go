@@ -1,45 +1,35 @@
 package wire
 
-// Revision is incremented for each backward-compatible addition to the messages of ProtocolVersion.
-// All revisions interoperate, and rpc.Conn announces its revision to the peer.
+import "fmt"
+
+// Revision is incremented in each release, and rpc.Conn announces it to the peer.
 //
-//	0  doesn't announce a revision, and rejects unknown fields
-//	1  skips unknown fields
-//	2  reads Outcome.Holder
-//	3  handles CallGrace, CallConfirmReform and CallSplitBrain
-//	4  handles CallLease, CallTakeoverProbe and CallTryWitness
-//	5  handles CallExtend, CallSubscribe, CallRoster, CallJobs, CallListKey and CallFollowGrant
-//	6  reads a grant's remaining time in lock listings, and RequestOptions.Detaches
-//	7  reads RoleCall.DialBack, and the response to CallStartRaft, which earlier revisions discard
-//	8  reads the caller's server ID in CallLease
-const Revision = 8
+//	8  v1.0.0-rc.4 to v1.0.0-rc.7
+//	9  refuses revisions below MinRevision
+const Revision = 9
 
-// DialBackRevision is the first Revision that reads membership.RoleCall.DialBack.
-const DialBackRevision = 7
+// MinRevision is the oldest Revision that may share a cluster with this release.
+const MinRevision = 8
 
-// TimeLeftRevision is the first Revision that reads a grant's remaining time.
-const TimeLeftRevision = 6
+// CheckRevision returns an error if a call of the given kind must not be exchanged with a peer of
+// the given Revision.
+//
+// Probes are exempt. They find a running cluster, prevent a takeover from it and resolve a split
+// brain, so refusing them could give a key two holders. A relay announces no revision in its reply.
+func CheckRevision(revision, kind uint8) error {
+	switch kind {
+	case CallFindLeader, CallTakeoverProbe, CallSplitBrain, CallRelay:
+		return nil
+	}
+	if revision < MinRevision {
+		return fmt.Errorf("a process is too old to share a cluster with this release (protocol revision %d, want %d): "+
+			"update all processes to v1.0.0-rc.7 first, or stop them all", revision, MinRevision)
+	}
+	return nil
+}
 
-// DetachesRevision is the first Revision that reads RequestOptions.Detaches.
-const DetachesRevision = 6
-
-// ExtendRevision is the first Revision that handles CallExtend.
-const ExtendRevision = 5
-
-// FollowRevision is the first Revision that handles CallListKey and CallFollowGrant.
-const FollowRevision = 5
-
-// StreamRevision is the first Revision that handles CallSubscribe.
-const StreamRevision = 5
-
-// LeaseRevision is the first Revision that handles CallLease.
-const LeaseRevision = 4
-
-// SplitBrainRevision is the first Revision that handles CallGrace and CallSplitBrain.
+// SplitBrainRevision is the first Revision that handles CallSplitBrain.
 const SplitBrainRevision = 3
-
-// HolderRevision is the first Revision that reads Outcome.Holder.
-const HolderRevision = 2
 
 // Fields tracks a record's unread fields. A decoder reads the required fields directly from the
 // Reader, then each optional field for which More returns true, and finally calls End.

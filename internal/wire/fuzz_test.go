@@ -136,18 +136,17 @@ func FuzzCalls(f *testing.F) {
 	f.Add(StartRaftCall{Cluster: UUID{1}, Voters: map[UUID]Peer{{2}: {Name: "web-1", Addr: "10.0.0.1:7950"}}}.Encode())
 	f.Add(Selection{Key: "a", Prefix: true}.Encode())
 	f.Add(Query{Kind: QueryGrant, Key: "a", Fence: 2}.Encode())
-	f.Add(EncodeEvents([]Event{{Type: "granted", Index: 3, Key: "k", Member: "web-1", Fence: 7, Time: time.UnixMicro(1)}, {Type: EventMissed}}))
+	f.Add(EncodeDeliveries([]Delivery{{Events: []Event{{Type: "granted", Index: 3, Key: "k", Member: "web-1", Fence: 7, Time: time.UnixMicro(1)}, {Type: EventMissed}}}}))
 	f.Add([]byte{0xdd, 0x00, 0x7f, 0xff, 0xff})                              // a huge array
 	f.Add(append([]byte{0xdc, 1, 0}, bytes.Repeat([]byte{0xdc, 1}, 300)...)) // arrays in arrays
 	f.Fuzz(func(t *testing.T, body []byte) {
-		const decoders = 8
+		const decoders = 7
 		// Measure all decoders together, because measuring takes longer than decoding.
 		alloctest.CheckBoundedWith(t, decoders*len(body), decoders*alloctest.Constant, func() {
 			_, _ = DecodeLeaderCall(body)
 			_, _ = DecodeLeaderReply(body)
 			_, _ = DecodeConfirmCall(body)
 			_, _ = DecodeQuery(body)
-			_, _ = DecodeEvents(body)
 			_, _ = DecodeDeliveries(body)
 			_, _ = DecodeRoster(body)
 			_, _ = DecodeStartRaftCall(body)
@@ -160,7 +159,6 @@ func FuzzCalls(f *testing.F) {
 		alloctest.CheckRoundTrip(t, body, DecodeSelection, Selection.Encode)
 		alloctest.CheckRoundTrip(t, body, DecodeExtendCall, ExtendCall.Encode)
 		alloctest.CheckRoundTrip(t, body, DecodeExtendReply, ExtendReply.Encode)
-		alloctest.CheckRoundTrip(t, body, DecodeEvents, EncodeEvents)
 		alloctest.CheckRoundTrip(t, body, DecodeDeliveries, EncodeDeliveries)
 		alloctest.CheckRoundTrip(t, body, DecodeSubscribeCall, SubscribeCall.Encode)
 		alloctest.CheckRoundTrip(t, body, DecodeRosterCall, RosterCall.Encode)

@@ -89,7 +89,6 @@ func TestMessagesCanGrow(t *testing.T) {
 	wiretest.CheckGrows(t, Selection{Key: "k", Prefix: true}.Encode(), "", DecodeSelection)
 	wiretest.CheckGrows(t, ExtendCall{Handle: NewHandle(UUID{1}, Origin{1, 2}, 3), Time: 4}.Encode(), "r", DecodeExtendCall)
 	wiretest.CheckGrows(t, ExtendReply{Code: CodeOldServer, Reason: "why"}.Encode(), "", DecodeExtendReply)
-	wiretest.CheckGrows(t, EncodeEvents([]Event{{Type: "granted", Key: "k"}, {Type: EventMissed}}), "lrr", DecodeEvents)
 	wiretest.CheckGrows(t, EncodeDeliveries([]Delivery{{ID: 1, Events: []Event{{Type: EventMissed}}}}), "lrlr", DecodeDeliveries)
 	wiretest.CheckGrows(t, SubscribeCall{ID: 1, Keys: Selection{Key: "k"}}.Encode(), "", DecodeSubscribeCall)
 	wiretest.CheckGrows(t, RosterCall{Key: "k", Known: RosterDigest(nil)}.Encode(), "", DecodeRosterCall)

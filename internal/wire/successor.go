@@ -1,8 +1,7 @@
 package wire
 
 // Successor identifies the server that is expected to lead next. It is the body of MsgTermEnded
-// during a leadership transfer. Releases up to v0.3.0 send that message without a body, and ignore
-// any body that they receive.
+// during a leadership transfer.
 type Successor struct {
 	Server UUID
 	Addr   string

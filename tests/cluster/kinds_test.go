@@ -177,7 +177,7 @@ func testKindsDoNotMix(t *testing.T) {
 	s := mustLockAs(t, ctx, a, "k", distlock.Limit(2))
 	for name, opts := range map[string][]distlock.LockOption{"exclusive": nil, "shared": {distlock.Shared()}} {
 		_, err := b.Lock(ctx, "k", opts...)
-		fixture.WantError(t, name, err, distlock.ErrInvalid, `"k"`, "semaphore of 2")
+		fixture.WantError(t, name, err, distlock.ErrInvalid, `"k"`, "in use as a semaphore")
 		_, err = b.TryLock(ctx, "k", opts...)
 		fixture.WantError(t, name, err, distlock.ErrInvalid)
 	}

@@ -16,31 +16,24 @@ import (
 
 	"golang.org/x/exp/apidiff"
 	"golang.org/x/tools/go/packages"
-
-	"github.com/godistlock/distlock/internal/sqlfence"
 )
 
 func TestAPI(t *testing.T) {
 	today := working.api(t)
-	eachRelease(t, func(t *testing.T, release *tree) {
+	withLatest(t, func(t *testing.T, release *tree) {
 		for name, pkg := range release.api(t) {
-			if release.convert && name == library+"/raftfsm" {
-				continue // this package is the log format, which the converter replaces
-			}
 			if today[name] == nil {
 				t.Errorf("the package %s is gone", name)
 				continue
 			}
 			for _, change := range apidiff.Changes(pkg, today[name]).Changes {
 				switch {
-				case change.Compatible && release.newest && name == library+"/raftfsm" && !addsField(today[name], change.Message):
+				case change.Compatible && name == library+"/raftfsm" && !addsField(today[name], change.Message):
 					// The package is public only because of its path, but each export is a permanent promise.
 					// Fields are exempt, because a new format needs them and the changelog allows them.
 					t.Errorf("raftfsm: %s; want no new exports, so move it to an internal package", change.Message)
 				case change.Compatible, name == library+"/raftfsm" && raisesVersion(change.Message):
-				case !release.newest && addsOnlyVariadic(change.Message):
-					// The newest release fixes the exact type, and no function can have both types.
-					t.Logf("calls still compile, function values do not: %s: %s", pkg.Name(), change.Message)
+				case isAnnounced(change.Message):
 				default:
 					t.Errorf("%s: %s", pkg.Name(), change.Message)
 				}
@@ -49,16 +42,8 @@ func TestAPI(t *testing.T) {
 	})
 }
 
-var (
-	changedFunc = regexp.MustCompile(`: changed from (func.*) to (func.*)$`)
-	variadic    = regexp.MustCompile(`(, )?\.\.\.[\w.]+\)`)
-)
-
-// addsOnlyVariadic reports whether a message of apidiff describes a new variadic parameter.
-func addsOnlyVariadic(message string) bool {
-	m := changedFunc.FindStringSubmatch(message)
-	return m != nil && m[1] == variadic.ReplaceAllString(m[2], ")")
-}
+// isAnnounced reports whether a message of apidiff is about a removal that the changelog announces.
+var isAnnounced = regexp.MustCompile(`^(\(\*Cluster\)\.(Backup|Restore)|Status\.Strangers|Stranger|Link|\(\*FSM\)\.NeedsLimitsVersion): removed$`).MatchString
 
 var addedMember = regexp.MustCompile(`^(\w+)\.(\w+): added$`)
 
@@ -116,16 +101,13 @@ func raisesVersion(message string) bool {
 // Adapters import internal packages of the library, and users can update the library alone. The
 // comment of each name that they use says "Frozen".
 func TestAdaptersOfTheReleaseCompile(t *testing.T) {
-	eachRelease(t, func(t *testing.T, release *tree) {
+	withLatest(t, func(t *testing.T, release *tree) {
 		dirs, patterns := release.adapterPackages()
 		if _, err := output(dirs[0], working.workspace(t, dirs...), append([]string{"go", "build"}, patterns...)...); err != nil {
 			t.Error(err)
 		}
 	})
 }
-
-// Only the adapters of earlier releases use this frozen name, and -latest does not compile those.
-const _ string = sqlfence.LimitPostgres
 
 // adapterPackages returns the adapters' absolute directories, and patterns for their packages.
 func (tr *tree) adapterPackages() (dirs, patterns []string) {

@@ -10,12 +10,12 @@ import (
 )
 
 func TestCronRunsNoTickTwiceDuringAnUpdate(t *testing.T) {
-	eachReleaseThatMixes(t, func(t *testing.T, release *tree) { updateCronAndBack(t, release, setup{}) })
+	mixedWithLatest(t, func(t *testing.T, release *tree) { updateCronAndBack(t, release, setup{}) })
 }
 
 // Today's beats carry the state of the jobs, and those of the release drop it.
 func TestCronRunsNoTickTwiceDuringAnUpdateWithAWitness(t *testing.T) {
-	eachReleaseWithWitness(t, func(t *testing.T, release *tree) {
+	mixedWithLatest(t, func(t *testing.T, release *tree) {
 		updateCronAndBack(t, release, setup{witness: serveWitness(t)})
 	})
 }
@@ -55,7 +55,7 @@ func updateCronAndBack(t *testing.T, release *tree, s setup) {
 // The cluster fails in the middle of an update or a rollback, so the release meets a state that is
 // out of date: in the record, or in the entries that today's leader has restored from it.
 func TestCronRepeatsNoTickThatRanAfterTheLastBeat(t *testing.T) {
-	eachReleaseWithWitness(t, func(t *testing.T, release *tree) {
+	mixedWithLatest(t, func(t *testing.T, release *tree) {
 		stale, query := runTickAfterLastBeat(t)
 		for _, builds := range [][2]*tree{{release, release}, {release, working}, {working, release}} {
 			t.Run(builds[0].name+" takes over, and "+builds[1].name+" has the job", func(t *testing.T) {

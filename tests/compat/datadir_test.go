@@ -11,7 +11,7 @@ import (
 
 // Three processes of the release write a snapshot and more entries, and are killed.
 func TestDataDirsOpen(t *testing.T) {
-	eachRelease(t, func(t *testing.T, release *tree) {
+	withLatest(t, func(t *testing.T, release *tree) {
 		members := leaderFirst(startCluster(t, release, 3, setup{durable: true}))
 		m := members[0]
 		inSnapshot, ended := newStock(m, "snapshot/"), m.lock("key=ended&detached=1h")
@@ -35,9 +35,6 @@ func TestDataDirsOpen(t *testing.T) {
 			}
 		}
 
-		if release.convert {
-			convert(t, members)
-		}
 		start(t, working, members...)
 		m = leaderFirst(members)[1]
 		var first grant

@@ -1,7 +1,6 @@
-// Package compat checks that programs and data from every release in releases.txt work with
-// the working tree. Each release from v0.1.0 on must also run alongside it in the same cluster. Run
-// the tests with ".ci/run api-all compat compat-old". docs/contributing/releasing.md lists the
-// checks.
+// Package compat checks that the latest release's programs and processes, and the data of every
+// release in releases.txt, work with the working tree. Run the tests with ".ci/run api compat".
+// docs/contributing/releasing.md lists the checks.
 //
 // The tests extract each release with git and build it with the current versions of Raft and
 // memberlist. The programs directory contains small applications that use only the public API. The

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -22,7 +23,7 @@ func (f facts) keptBy(t *testing.T, today facts, known string) {
 		t.Fatalf("the test does not find %q in the release, only %q", known, all)
 	}
 	for _, fact := range all {
-		if !today[fact] {
+		if !today[fact] && !strings.Contains(fact, "Stranger") { // v1.0.0-rc.7 had deprecated it
 			t.Errorf("the working tree has lost: %s", fact)
 		}
 	}

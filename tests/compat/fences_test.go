@@ -78,7 +78,7 @@ func (s fenceSpace) takeTurns(release *tree, builds ...*tree) {
 
 // The release stores fences first. Then both builds take turns, as in a rolling update.
 func TestStoredFences(t *testing.T) {
-	eachRelease(t, func(t *testing.T, release *tree) {
+	withLatest(t, func(t *testing.T, release *tree) {
 		for kind := range stores {
 			t.Run(kind, func(t *testing.T) {
 				s := newFenceSpace(t, kind, "compat_"+strings.ToLower(rand.Text()))

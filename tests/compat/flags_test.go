@@ -10,7 +10,7 @@ import (
 )
 
 func TestFlags(t *testing.T) {
-	eachRelease(t, func(t *testing.T, release *tree) {
+	withLatest(t, func(t *testing.T, release *tree) {
 		old, today := facts{}, facts{}
 		for _, dir := range slices.Concat(release.dirsWith("cmd/*/main.go"), release.dirsWith("examples/*/main.go")) {
 			if old.addUsage(t, dir, release) == 0 {
@@ -80,7 +80,7 @@ func (f facts) addUsage(t *testing.T, dir string, tr *tree) int {
 
 // Operators keep an installed command while the cluster is updated, or update the command first.
 func TestCommandWorksWithTheOtherVersion(t *testing.T) {
-	eachRelease(t, func(t *testing.T, release *tree) {
+	withLatest(t, func(t *testing.T, release *tree) {
 		for command, server := range map[*tree]*tree{release: working, working: release} {
 			exe, m := command.command(t, "cmd/distlock"), startCluster(t, server, 1, setup{})[0]
 			held := m.lock("key=stock&detached=1h")
@@ -91,5 +91,5 @@ func TestCommandWorksWithTheOtherVersion(t *testing.T) {
 			run(t, "sh", "-c", `echo y | "$@"`, "sh", exe, "unlock", m.url(), "stock", held.Fence.String())
 			m.lock("key=stock")
 		}
-	}, since("0dc3aab"))
+	})
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func TestRoutes(t *testing.T) {
-	eachRelease(t, func(t *testing.T, release *tree) {
+	withLatest(t, func(t *testing.T, release *tree) {
 		routes := func(tr *tree) facts {
 			m := startCluster(t, tr, 1, setup{})[0]
 			m.lock("key=stock&value=text")
@@ -28,7 +28,7 @@ func TestRoutes(t *testing.T) {
 
 func TestRoutesOfTheExample(t *testing.T) {
 	const example = "examples/http"
-	eachRelease(t, func(t *testing.T, release *tree) {
+	withLatest(t, func(t *testing.T, release *tree) {
 		listeners := []string{"-http"}
 		if strings.Contains(read(release.dir, example, "main.go"), `"status"`) {
 			listeners = append(listeners, "-status")

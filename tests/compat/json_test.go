@@ -15,7 +15,7 @@ import (
 // TestRoutes checks that each endpoint keeps its outermost fields.
 func TestJSONFields(t *testing.T) {
 	today := working.jsonFields(t)
-	eachRelease(t, func(t *testing.T, release *tree) {
+	withLatest(t, func(t *testing.T, release *tree) {
 		release.jsonFields(t).keptBy(t, today, "JSON of Status.Members[].Name is a string")
 	})
 }

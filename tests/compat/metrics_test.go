@@ -14,7 +14,7 @@ var (
 
 // The only process of a cluster is its leader, so it exports the metrics of all roles.
 func TestMetrics(t *testing.T) {
-	eachRelease(t, func(t *testing.T, release *tree) {
+	withLatest(t, func(t *testing.T, release *tree) {
 		metrics := func(tr *tree) facts {
 			m := startCluster(t, tr, 1, setup{})[0]
 			m.lock("key=stock")
@@ -35,11 +35,11 @@ func TestMetrics(t *testing.T) {
 			return f
 		}
 		metrics(release).keptBy(t, metrics(working), `metric distlock_cluster_commit_seconds_bucket{le="+Inf"}`)
-	}, since("0dc3aab"))
+	})
 }
 
 func TestOpenTelemetryNames(t *testing.T) {
-	eachRelease(t, func(t *testing.T, release *tree) {
+	withLatest(t, func(t *testing.T, release *tree) {
 		names := func(tr *tree) facts {
 			f := facts{}
 			for line := range strings.Lines(run(t, tr.program(t, "programs/telemetry"))) {
@@ -48,5 +48,5 @@ func TestOpenTelemetryNames(t *testing.T) {
 			return f
 		}
 		names(release).keptBy(t, names(working), `span "distlock wait" has distlock.behind`)
-	}, since("0dc3aab"))
+	})
 }

@@ -14,13 +14,10 @@ import (
 // shortTTL is the minimum of SessionTTL, for clusters that must wait out a grace period.
 const shortTTL = 2 * time.Second
 
-// firstThatMixes is the release whose leader cannot end its cluster, and asks founders for locks.
-const firstThatMixes = "0dc3aab"
-
 // A memory cluster loses its majority in the middle of an update. The voters return with one build,
 // while a process of the other build holds a lock.
 func TestRecoveryDuringUpdate(t *testing.T) {
-	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
+	mixedWithLatest(t, func(t *testing.T, release *tree) {
 		for _, builds := range [][2]*tree{{release, working}, {working, release}} {
 			// The lowest name bootstraps the next cluster, so each build does that in some case.
 			for role, index := range map[string]int{"first voter": 0, "last voter": 2, "client": 3} {
@@ -70,10 +67,8 @@ func recoverAround(t *testing.T, index int, ofHolder, ofOthers *tree) {
 	}
 }
 
-// The leader of 0dc3aab asks each founder for the locks of other clusters. Today's build does not
-// know them, so that leader must wait until they have expired. Later ones barely wait here.
 func TestFirstStartUnderLeaderOfRelease(t *testing.T) {
-	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
+	mixedWithLatest(t, func(t *testing.T, release *tree) {
 		const attempts = 5 // a stall of the machine can make today's build the leader
 		for range attempts {
 			if startUnderLeaderOf(t, release) {
@@ -87,14 +82,13 @@ func TestFirstStartUnderLeaderOfRelease(t *testing.T) {
 // startUnderLeaderOf checks a first start in which one founder has today's build. It checks
 // nothing, and returns false, if that founder becomes the leader.
 func startUnderLeaderOf(t *testing.T, release *tree) bool {
-	const ttl = 5 * time.Second // 0dc3aab creates sessions after 3 s, and grants later
-	members, began := newMembers(t, "member-", 3, setup{ttl: ttl}), time.Now()
+	const ttl = 5 * time.Second
+	members := newMembers(t, "member-", 3, setup{ttl: ttl})
 	founder := members[1]
 	launch(t, release, members[0], members[2])
 	launch(t, working, founder)
 	founder.awaitJoin()
 	founder.call("waitready", "", nil)
-	took := time.Since(began) // before the try, which would itself wait for the grace period
 	first := founder.try("trylock", "key=k")
 	if strings.Contains(read(founder.log), "entering leader state") {
 		for _, m := range members {
@@ -104,9 +98,6 @@ func startUnderLeaderOf(t *testing.T, release *tree) bool {
 	}
 	if first.status != http.StatusOK {
 		t.Fatalf("TryLock fails after WaitReady: %s", first.body)
-	}
-	if release.name == firstThatMixes && took < ttl {
-		t.Errorf("WaitReady returns %s after the start", took)
 	}
 
 	late := newMembers(t, "late-", 1, setup{ttl: ttl})[0]
@@ -119,14 +110,9 @@ func startUnderLeaderOf(t *testing.T, release *tree) bool {
 	return true
 }
 
-// Both clusters have granted a lock, so the older one wins. But the leader of 0dc3aab cannot end
-// its cluster, so today's ends although it is older.
+// Both clusters have granted a lock, so the older one wins.
 func TestClustersOfBothBuildsMeet(t *testing.T) {
-	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
-		if release.name == firstThatMixes {
-			meet(t, meeting{winner: release, loser: working, loserIsOlder: true})
-			return
-		}
+	mixedWithLatest(t, func(t *testing.T, release *tree) {
 		var cases sync.WaitGroup // they mostly wait, so together they count as one parallel test
 		defer cases.Wait()
 		for _, c := range []meeting{{winner: release, loser: working}, {winner: working, loser: release}} {
@@ -137,7 +123,6 @@ func TestClustersOfBothBuildsMeet(t *testing.T) {
 
 type meeting struct {
 	winner, loser *tree
-	loserIsOlder  bool
 }
 
 func meet(t *testing.T, c meeting) {
@@ -147,13 +132,8 @@ func meet(t *testing.T, c meeting) {
 	for _, m := range losers {
 		m.args = append(m.args, "-peers", strings.Join([]string{losers[0].bind, losers[1].bind, losers[2].bind, door}, ","))
 	}
-	if c.loserIsOlder {
-		start(t, c.loser, losers...)
-		start(t, c.winner, winners...)
-	} else {
-		start(t, c.winner, winners...)
-		start(t, c.loser, losers...)
-	}
+	start(t, c.winner, winners...)
+	start(t, c.loser, losers...)
 	losers[1].call("hold", "key=lost&history="+url.QueryEscape(history), nil)
 	kept := winners[1].lock("key=kept")
 

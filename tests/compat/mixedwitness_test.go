@@ -7,14 +7,9 @@ import (
 	"testing"
 )
 
-// eachReleaseWithWitness is eachReleaseThatMixes for the releases that have Config.Witness.
-func eachReleaseWithWitness(t *testing.T, check func(t *testing.T, release *tree)) {
-	eachReleaseThatMixes(t, check, (*tree).hasWitness)
-}
-
 // A memory cluster with a witness loses its majority in the middle of an update.
 func TestTakeoverDuringUpdate(t *testing.T) {
-	eachReleaseWithWitness(t, func(t *testing.T, release *tree) {
+	mixedWithLatest(t, func(t *testing.T, release *tree) {
 		var cases sync.WaitGroup // they mostly wait, so together they count as one parallel test
 		defer cases.Wait()
 		for _, builds := range [][2]*tree{{release, working}, {working, release}} {
@@ -70,7 +65,7 @@ func takeOverFrom(t *testing.T, ofCandidate, ofOthers *tree) {
 // An update has brought today's build together with a witness, and is undone. Then the release adds
 // the witness itself. The detached locks of the stock show that it is the same cluster throughout.
 func TestRollbackReleasesWitness(t *testing.T) {
-	eachReleaseWithWitness(t, func(t *testing.T, release *tree) {
+	mixedWithLatest(t, func(t *testing.T, release *tree) {
 		w := serveWitness(t)
 		u := &update{t: t, members: startCluster(t, working, 3, setup{ttl: updateTTL, witness: w}), history: newHistory(t)}
 		u.load(u.members...)

@@ -62,7 +62,7 @@ func pinModule(file string) error {
 }
 
 func TestReleasesGetThePinnedVersions(t *testing.T) {
-	eachRelease(t, func(t *testing.T, release *tree) {
+	withLatest(t, func(t *testing.T, release *tree) {
 		var linked []module.Version
 		for _, dep := range must(buildinfo.ReadFile(release.member(t))).Deps {
 			linked = append(linked, module.Version{Path: dep.Path, Version: dep.Version})

@@ -74,7 +74,7 @@ func TestRecentJobsOfAStoredRecordAreRestored(t *testing.T) {
 
 // After a rollback, a process of the release may be the first to find any record.
 func TestReleaseReadsTodaysRecords(t *testing.T) {
-	eachReleaseWithWitness(t, func(t *testing.T, release *tree) {
+	mixedWithLatest(t, func(t *testing.T, release *tree) {
 		var cases sync.WaitGroup // they mostly wait, so together they count as one parallel test
 		defer cases.Wait()
 		for kind, text := range storedRecords() {
@@ -90,11 +90,7 @@ func startUnder(t *testing.T, release *tree, text string) {
 	m := newMembers(t, "member-", 1, setup{ttl: shortTTL, witness: w})[0]
 	m.args = append(m.args, "-peers", "", "-expect", "0")
 	launch(t, release, m)
-	needsReform := was.Durable
-	if release.namesServers() { // it also knows these fields, and the process has no DataDir
-		needsReform = was.Durable && !was.Stopped || was.Released
-	}
-	if needsReform {
+	if needsReform := was.Durable && !was.Stopped || was.Released; needsReform {
 		m.await("the advice", func() bool { return strings.Contains(read(m.log), "Reform") })
 		if r := w.record(); r != was {
 			t.Errorf("the record was %+v, and is %+v", was, r)

@@ -8,7 +8,7 @@ import (
 
 // The leader, the other voters and the holder run a release. Only the caller runs today's build.
 func TestRevokeAndInspectUnderRelease(t *testing.T) {
-	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
+	mixedWithLatest(t, func(t *testing.T, release *tree) {
 		members := newMembers(t, "member-", 4, setup{})
 		caller := members[3]
 		caller.args = append(caller.args, "-novote")

@@ -12,11 +12,11 @@ import (
 	"testing"
 )
 
-// The way back also shows that a cluster keeps the release's format of the log, of snapshots and of
-// the witness's record: each process of the release must become a voter again.
+// The way back also shows that a cluster keeps to formats of the log, of snapshots and of the
+// witness's record that the release reads: each process of the release must become a voter again.
 func TestRollingUpdateAndBack(t *testing.T) {
-	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
-		// These four cases have each pair of choices. A release without witnesses runs all without one.
+	mixedWithLatest(t, func(t *testing.T, release *tree) {
+		// These four cases have each pair of choices.
 		for _, c := range []struct {
 			name                  string
 			durable, pki, witness bool
@@ -26,7 +26,6 @@ func TestRollingUpdateAndBack(t *testing.T) {
 			{name: "durable,secret", durable: true},
 			{name: "durable,PKI", durable: true, pki: true, witness: true},
 		} {
-			c.witness = c.witness && release.hasWitness()
 			if c.witness {
 				c.name += ",witness"
 			}
@@ -49,10 +48,7 @@ func rollThereAndBack(t *testing.T, release *tree, s setup) {
 		u.members[0].await("the cluster in the record", func() bool { return s.witness.record().Cluster != "" })
 	}
 	for _, to := range []*tree{working, release} {
-		var jobs *pausedJobs
-		if release.hasJobRecords() {
-			jobs = newPausedJobs(u.members[0], "jobs/"+to.name+"/")
-		}
+		jobs := newPausedJobs(u.members[0], "jobs/"+to.name+"/")
 		var was record
 		if s.witness != nil {
 			was = s.witness.record()
@@ -62,9 +58,7 @@ func rollThereAndBack(t *testing.T, release *tree, s setup) {
 				u.wantCompleteOnlyWithNames(s.witness)
 			}
 		})
-		if jobs != nil {
-			jobs.use(u.members[0])
-		}
+		jobs.use(u.members[0])
 		if s.witness != nil {
 			u.wantRecordKept(s.witness, was)
 		}
@@ -156,7 +150,7 @@ func (u *update) wantRecordKept(w *witness, was record) {
 // wantCompleteOnlyWithNames checks that the record allows a takeover without a wait only if every
 // possible leader names a server before it adds it. A durable cluster never allows that.
 func (u *update) wantCompleteOnlyWithNames(w *witness) {
-	want := !slices.ContainsFunc(u.members, func(m *member) bool { return !m.build.namesServers() || m.data != "" })
+	want := !slices.ContainsFunc(u.members, func(m *member) bool { return m.data != "" })
 	if want {
 		u.members[0].await("a complete record", func() bool { return w.record().Complete })
 	} else if w.record().Complete {

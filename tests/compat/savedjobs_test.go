@@ -8,11 +8,8 @@ import (
 	"testing"
 )
 
-// savesFailures reports whether the heartbeats and the clean end of tr save failed jobs.
-func (tr *tree) savesFailures() bool { return tr.isAtLeast("bdf663bf") }
-
 func TestFailureAndRetrySurviveARestartIntoTheOtherBuild(t *testing.T) {
-	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
+	mixedWithLatest(t, func(t *testing.T, release *tree) {
 		for _, builds := range [][2]*tree{{release, working}, {working, release}} {
 			from, to := builds[0], builds[1]
 			w := serveWitness(t)
@@ -30,7 +27,7 @@ func TestFailureAndRetrySurviveARestartIntoTheOtherBuild(t *testing.T) {
 			}
 			retry.use(m)
 		}
-	}, (*tree).savesFailures)
+	})
 }
 
 // takeOverCrashLoop returns the jobs that build restores from a record with deaths.
@@ -52,22 +49,22 @@ func TestDeathsOfAStoredRecordAreRestored(t *testing.T) {
 }
 
 func TestReleaseIgnoresSavedDeaths(t *testing.T) {
-	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
+	mixedWithLatest(t, func(t *testing.T, release *tree) {
 		if got := takeOverCrashLoop(t, release); len(got) != 3 || got[0].Last.Err == "" || got[1].Paused || got[2].Paused {
 			t.Errorf("got %+v, want a failed cron job and two jobs that can run", got)
 		}
-	}, (*tree).savesFailures)
+	})
 }
 
 // During an update or a rollback, one build has saved the jobs, and the other takes over and
 // restores them. The first build then reads and changes what was restored.
 func TestJobsSurviveATakeoverDuringUpdate(t *testing.T) {
-	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
+	mixedWithLatest(t, func(t *testing.T, release *tree) {
 		var cases sync.WaitGroup // they mostly wait, so together they count as one parallel test
 		defer cases.Wait()
 		cases.Go(func() { t.Run("update", func(t *testing.T) { takeOverJobs(t, release, working) }) })
 		cases.Go(func() { t.Run("rollback", func(t *testing.T) { takeOverJobs(t, working, release) }) })
-	}, since("34816c66"))
+	})
 }
 
 func takeOverJobs(t *testing.T, from, to *tree) {

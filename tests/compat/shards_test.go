@@ -4,7 +4,7 @@ import "testing"
 
 // The client sees the leader's process join and leave two jobs, whichever of them runs the release.
 func TestShardsMoveBetweenBuilds(t *testing.T) {
-	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
+	mixedWithLatest(t, func(t *testing.T, release *tree) {
 		for _, builds := range []struct{ voters, client *tree }{{release, working}, {working, release}} {
 			voters, client := startWithClient(t, builds.voters, builds.client)
 			client.call("shards", "key=a&key=b", nil)
@@ -15,23 +15,6 @@ func TestShardsMoveBetweenBuilds(t *testing.T) {
 			client.awaitShards(4)
 		}
 	})
-}
-
-// One release is enough: earlier ones refuse a watch in the same way, and later ones do not count
-// jobs.
-func TestShardsMoveUnderAReleaseThatHasNoRoomForWatches(t *testing.T) {
-	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
-		voters, client := startWithClient(t, release, working)
-		voters[0].call("shards", "key=a&key=b", nil)
-		voters[0].awaitShards(4)
-		for _, m := range append(voters, client) {
-			m.call("useupwatches", "", nil)
-		}
-		client.call("shards", "key=a&key=b", nil)
-		client.awaitShards(2)
-		voters[0].call("stopjobs", "", nil)
-		client.awaitShards(4)
-	}, func(release *tree) bool { return release.name == "e7b3aaa7" })
 }
 
 // startWithClient starts three voters, of which the first one leads, and a client.

@@ -5,9 +5,8 @@ import (
 	"testing"
 )
 
-// A leader that predates the dial back never makes one, and the oldest reject a longer call.
 func TestStartupPassesUnderAnOldLeader(t *testing.T) {
-	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
+	mixedWithLatest(t, func(t *testing.T, release *tree) {
 		members := newMembers(t, "member-", 4, setup{})
 		updated := members[3]
 		start(t, release, members[:3]...)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -22,15 +21,12 @@ const library = "github.com/godistlock/distlock"
 type tree struct {
 	name, dir string
 	convert   bool // see releases.txt
-	newest    bool // the last line of releases.txt
 }
 
 var (
 	working  = &tree{name: "working-tree", dir: must(filepath.Abs("../.."))}
 	releases []*tree
 )
-
-var onlyLatest = flag.Bool("latest", false, "each test builds only the latest release that it applies to")
 
 func TestMain(m *testing.M) {
 	if err := readReleases(); err != nil {
@@ -59,12 +55,11 @@ func readReleases() error {
 	if len(releases) == 0 {
 		return errors.New("no release is listed")
 	}
-	releases[len(releases)-1].newest = true
 	return nil
 }
 
-// extract returns a directory with the files of a commit, with the pinned versions and its
-// backports. The path changes only with those, because it is part of the keys of Go's build cache.
+// extract returns a directory with the files of a commit, with the pinned versions.
+// The path changes only with those, because it is part of the keys of Go's build cache.
 func extract(commit string) (string, error) {
 	hash, err := output(working.dir, nil, "git", "rev-parse", "--verify", "--end-of-options", commit+"^{commit}")
 	if err != nil {
@@ -72,9 +67,6 @@ func extract(commit string) (string, error) {
 	}
 	hash = strings.TrimSpace(hash)
 	changes := fmt.Append(nil, pinned)
-	for _, b := range backports[commit] {
-		changes = fmt.Append(changes, b)
-	}
 	dir := filepath.Join(must(os.UserCacheDir()), "distlock-compat", fmt.Sprintf("%s-%.4x", hash, sha256.Sum256(changes)))
 	if exists(dir) {
 		return dir, nil
@@ -89,9 +81,6 @@ func extract(commit string) (string, error) {
 		return "", err
 	}
 	if err := pinModules(filepath.Join(partial, "files")); err != nil {
-		return "", err
-	}
-	if err := applyBackports(commit, filepath.Join(partial, "files")); err != nil {
 		return "", err
 	}
 	if err := os.Rename(filepath.Join(partial, "files"), dir); !exists(dir) { // another run may win
@@ -116,40 +105,24 @@ func releasesThat(t *testing.T, conditions ...condition) []*tree {
 	return chosen
 }
 
-// eachRelease runs check in parallel for all releases that meet the conditions, or with -latest for
-// the last of them. Each subtest has the name of its release, by which .ci/run divides the releases
-// among its steps.
-func eachRelease(t *testing.T, check func(t *testing.T, release *tree), conditions ...condition) {
+// withLatest runs check for the latest release, the only one whose programs and processes must work
+// with the working tree.
+func withLatest(t *testing.T, check func(t *testing.T, release *tree)) {
 	t.Parallel()
-	chosen := releasesThat(t, conditions...)
-	if *onlyLatest {
-		chosen = chosen[len(chosen)-1:]
-	}
-	for _, release := range chosen {
-		t.Run(release.name, func(t *testing.T) {
-			t.Parallel()
-			check(t, release)
-		})
-	}
+	check(t, releases[len(releases)-1])
 }
 
-// eachReleaseThatMixes is eachRelease for a check whose cluster has processes of the release and of
-// the working tree.
-func eachReleaseThatMixes(t *testing.T, check func(t *testing.T, release *tree), conditions ...condition) {
-	eachRelease(t, func(t *testing.T, release *tree) {
+// mixedWithLatest is withLatest for a check whose cluster has processes of both builds.
+func mixedWithLatest(t *testing.T, check func(t *testing.T, release *tree)) {
+	withLatest(t, func(t *testing.T, release *tree) {
 		release.member(t) // a slow build must not run while the processes do
 		working.member(t)
 		check(t, release)
-	}, append(conditions, (*tree).mixes)...)
+	})
 }
 
 // since is the condition that a release is the given one or a later one.
 func since(release string) condition { return func(tr *tree) bool { return tr.isAtLeast(release) } }
-
-func not(c condition) condition { return func(tr *tree) bool { return !c(tr) } }
-
-// mixes reports whether the tree's processes can share a cluster with today's.
-func (tr *tree) mixes() bool { return !tr.convert }
 
 // isAtLeast reports whether the tree is the given release, a later one or the working tree. Tests
 // identify a feature by the release that introduced it, because its files may be renamed.
@@ -163,9 +136,6 @@ func (tr *tree) isAtLeast(release string) bool {
 
 func (tr *tree) hasWitness() bool { return tr.isAtLeast("4798e0a") }
 
-// namesServers reports whether the tree's records can have the flag "complete".
-func (tr *tree) namesServers() bool { return tr.isAtLeast("e7b3aaa7") }
-
 // hasJobRecords reports whether the tree has Cluster.Jobs and PauseJob.
 func (tr *tree) hasJobRecords() bool { return tr.isAtLeast("4798e0a") }
 
@@ -174,9 +144,6 @@ func (tr *tree) hasRetries() bool { return tr.isAtLeast("e7b3aaa7") }
 
 // prunes reports whether the tree has SQLGuard.Prune.
 func (tr *tree) prunes() bool { return tr.isAtLeast("0dc3aab") }
-
-// hasExtend reports whether the tree has Cluster.Extend, and so reads format 3 of the log.
-func (tr *tree) hasExtend() bool { return tr.isAtLeast("dcdfb27b") }
 
 // dirsWith returns the directories of the files that match pattern, relative to the tree.
 func (tr *tree) dirsWith(pattern string) (dirs []string) {

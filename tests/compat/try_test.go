@@ -9,7 +9,7 @@ import (
 // A try of a free key begins when the majority is lost, and so meets the grace period of the next
 // cluster.
 func TestTryInAGracePeriod(t *testing.T) {
-	eachReleaseThatMixes(t, func(t *testing.T, release *tree) {
+	mixedWithLatest(t, func(t *testing.T, release *tree) {
 		t.Run("today's caller waits under a leader of the release", func(t *testing.T) {
 			t.Parallel()
 			if _, a := tryDuringRecovery(t, working, release); a.status != http.StatusOK {

@@ -14,7 +14,7 @@ import (
 // upgrade steps.
 func TestPagesTellNoHistory(t *testing.T) {
 	history := historyPattern(t)
-	exempt := regexp.MustCompile(`(CHANGELOG|CONTRIBUTING|upgrading(-from-v0)?)\.md$|^(docs/contributing|tests|cmd/distlock-convert)/`)
+	exempt := regexp.MustCompile(`(CHANGELOG|CONTRIBUTING|upgrading)\.md$|^(docs/contributing|tests|cmd/distlock-convert)/`)
 	for _, page := range slices.DeleteFunc(files(t, `\.md$`), exempt.MatchString) {
 		for _, found := range history.FindAllString(read(t, page), -1) {
 			t.Errorf("%s says %q; move that to docs/upgrading.md", page, found)
@@ -63,12 +63,12 @@ func TestDocCommentsTellNoHistory(t *testing.T) {
 	}
 }
 
-// historyPattern matches the name of each earlier release in the changelog's headings and in the
+// historyPattern matches the name of each earlier release in the changelog and in the
 // list of the compatibility tests, and phrases that mean an old release.
 func historyPattern(t *testing.T) *regexp.Regexp {
 	current := currentVersion(t)
 	patterns := []string{`(earlier|older|old|previous|former|first)\s+(releases?|builds?)`, `formerly`}
-	for file, name := range map[string]string{"CHANGELOG.md": `(?m)^## (v\S+)`, "tests/compat/releases.txt": `(?m)^(\w\S*)`} {
+	for file, name := range map[string]string{"CHANGELOG.md": `(?m)^(?:##|\|) (v\S+)`, "tests/compat/releases.txt": `(?m)^(\w\S*)`} {
 		for _, m := range regexp.MustCompile(name).FindAllStringSubmatch(read(t, file), -1) {
 			if m[1] != current {
 				patterns = append(patterns, regexp.QuoteMeta(m[1]))

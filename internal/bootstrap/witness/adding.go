@@ -139,6 +139,6 @@ func (c Cluster) MayRemove(noVoterHasWitness bool) bool {
 // RunsWithout reports whether the process knows that its cluster is granting locks without using
 // the witness.
 func (f Facts) RunsWithout() bool {
-	isInformed := f.Leads || f.HasReport() && !f.Report.OldLeader
+	isInformed := f.Leads || f.HasReport()
 	return isInformed && f.HasGranted && !f.Witnessed
 }

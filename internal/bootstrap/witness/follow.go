@@ -27,10 +27,6 @@ type Report struct {
 	Takeovers   uint64
 	LastSuccess time.Time
 	Error       string // why the leader's witness calls fail, or ""
-
-	// OldLeader means that the leader runs a release that doesn't send reports. This process then
-	// builds the Report itself, and guesses Witnessed from the record.
-	OldLeader bool
 }
 
 // HasReport reports whether f.Report is about the process's current cluster.

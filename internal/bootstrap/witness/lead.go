@@ -115,10 +115,6 @@ type HeartbeatInputs struct {
 	// TimeoutsStableFor is how long the leader has been using unchanged Timeouts in its current term,
 	// measured from when the first heartbeat with those values was acknowledged.
 	TimeoutsStableFor time.Duration
-	// HasOldMember means that some member runs an old release that may keep using a lease's Timeouts
-	// after the leader has lowered them: v0.2.0 derives a lease from every read, and v0.3.0 never
-	// lowers its SessionTTL.
-	HasOldMember bool
 }
 
 // Jobs is the cluster's job state, as last read by the leader.
@@ -133,10 +129,9 @@ type Jobs struct {
 type Peer struct {
 	Server
 	Votes bool
-	// SharesLease means that the server runs a release in which the leader shares its lease with other
-	// servers. A leader that runs such a release also lists each new server in the record before
-	// adding it to Raft.
-	SharesLease bool
+	// HasWitness means that the server is known to have a witness. As the leader, it would list each
+	// new server in the record before adding it to Raft.
+	HasWitness bool
 }
 
 // NextHeartbeat returns the heartbeat that the leader should write over the current record.
@@ -211,24 +206,24 @@ func micros(d time.Duration) uint64 { return uint64(max(0, d.Microseconds())) }
 // previous record, because gossip and the session table may have forgotten a server that is still
 // in the Raft configuration.
 func (l HeartbeatInputs) peers(was Record) (all []Peer) {
-	for _, p := range append([]Peer{{Server: l.Settings.Server, Votes: true, SharesLease: true}}, l.OtherServers...) {
+	for _, p := range append([]Peer{{Server: l.Settings.Server, Votes: true, HasWitness: true}}, l.OtherServers...) {
 		earlier, wasNamed := was.server(p.ID)
 		p.Proof = cmp.Or(p.Proof, earlier.Proof)
 		p.Platform = cmp.Or(p.Platform, earlier.Platform)
 		p.Left = earlier.Left
-		p.SharesLease = p.SharesLease || wasNamed
+		p.HasWitness = p.HasWitness || wasNamed
 		all = append(all, p)
 	}
 	return all
 }
 
 // servers returns the server list for the next heartbeat, given the current record. The list counts
-// as complete unless one of the servers runs an old release that, as the next leader, could add a
+// as complete unless one of the servers may lack a witness, and so, as the next leader, could add a
 // server to Raft without listing it in the record first.
 func (l HeartbeatInputs) servers(was Record) (servers []Server, complete bool) {
 	complete = true
 	for _, p := range l.peers(was) {
-		if !p.SharesLease {
+		if !p.HasWitness {
 			p.Server = Server{Name: p.Name, Addr: p.Addr}
 			complete = false
 		}

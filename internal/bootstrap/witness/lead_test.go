@@ -111,11 +111,11 @@ func TestABeatNamesTheServers(t *testing.T) {
 		want     Server
 		complete bool
 	}{
-		{"with ID and proof", false, nil, Peer{Server: server(2), SharesLease: true}, server(2), true},
-		{"an earlier release", false, nil, Peer{Server: server(2)}, anonymous, false},
+		{"with ID and proof", false, nil, Peer{Server: server(2), HasWitness: true}, server(2), true},
+		{"no witness", false, nil, Peer{Server: server(2)}, anonymous, false},
 		{"it stays one", false, []Server{anonymous}, Peer{Server: server(2)}, anonymous, false},
 		{"gossip and the sessions have dropped it", false, []Server{gone}, Peer{Server: bare}, gone, true},
-		{"a durable cluster", true, nil, Peer{Server: server(2), SharesLease: true}, server(2), false},
+		{"a durable cluster", true, nil, Peer{Server: server(2), HasWitness: true}, server(2), false},
 	} {
 		cluster := granting(func(cluster *Cluster) { cluster.Durable = c.durable })
 		r := cluster.NextHeartbeat(Record{Cluster: own, Servers: c.was}, HeartbeatInputs{Settings: settings, OtherServers: []Peer{c.peer}})

@@ -47,7 +47,7 @@ func (f Facts) Status(failure string, leaseLeft time.Duration) Status {
 	}
 	follows := f.hasLeader() && !f.Leads
 	switch r := f.Report; {
-	case follows && (!f.HasReport() || r.OldLeader):
+	case follows && !f.HasReport():
 		s.Watching = false
 	// A follower rarely calls the witness itself, so show what its leader reported.
 	case follows && r.Witnessed:

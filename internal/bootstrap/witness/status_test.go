@@ -11,7 +11,6 @@ func TestStatusComesFromTheLeaderOrTheRecord(t *testing.T) {
 	reported := func(f *Facts) {
 		f.Report = Report{Lease: Lease{Cluster: own}, Witnessed: true, Timeout: time.Minute, Takeovers: 2, LastSuccess: start, Error: "remote"}
 	}
-	oldLeader := func(f *Facts) { f.Report.OldLeader = true }
 	notAdded := func(f *Facts) { f.Report.Witnessed = false }
 	read := start.Add(w)
 	fromRecord := Status{Timeout: w, InUse: true, Watching: true, LastSuccess: read, LeaseLeft: sec}
@@ -24,15 +23,14 @@ func TestStatusComesFromTheLeaderOrTheRecord(t *testing.T) {
 		failure string
 		want    Status
 	}{
-		"the leader":                     {voter(led, leads), "", fromRecord},
-		"a voter in an election":         {voter(fresh, reported), "", fromRecord},
-		"a client in an election":        {voter(fresh, client), "", fromRecord},
-		"a follower":                     {voter(led, reported), "", fromLeader("remote")},
-		"its own failure comes first":    {voter(led, reported), "local", fromLeader("local")},
-		"before the first report":        {voter(led), "local", outdated},
-		"a leader of an earlier release": {voter(led, reported, oldLeader), "", outdated},
-		"the witness is not committed":   {voter(led, reported, notAdded), "", Status{Timeout: w, Watching: true, LastSuccess: read, LeaseLeft: sec}},
-		"the first start":                {voter(free, noRecord), "", Status{Timeout: settings.Timeout, Watching: true, LastSuccess: read, LeaseLeft: sec}},
+		"the leader":                   {voter(led, leads), "", fromRecord},
+		"a voter in an election":       {voter(fresh, reported), "", fromRecord},
+		"a client in an election":      {voter(fresh, client), "", fromRecord},
+		"a follower":                   {voter(led, reported), "", fromLeader("remote")},
+		"its own failure comes first":  {voter(led, reported), "local", fromLeader("local")},
+		"before the first report":      {voter(led), "local", outdated},
+		"the witness is not committed": {voter(led, reported, notAdded), "", Status{Timeout: w, Watching: true, LastSuccess: read, LeaseLeft: sec}},
+		"the first start":              {voter(free, noRecord), "", Status{Timeout: settings.Timeout, Watching: true, LastSuccess: read, LeaseLeft: sec}},
 	} {
 		c.want.LeaseLength = 3200 * time.Millisecond // 0.8 of the own timeout
 		if got := c.facts.Status(c.failure, sec); !reflect.DeepEqual(got, c.want) {
@@ -87,7 +85,6 @@ func TestWhoKnowsThatItsClusterRunsWithoutTheWitness(t *testing.T) {
 		"the leader":               voter(adding, leads).RunsWithout(),
 		"a member with its report": voter(adding, reported).RunsWithout(),
 		"not without a report":     !voter(adding).RunsWithout(),
-		"or with a guess":          !voter(adding, reported, func(f *Facts) { f.Report.OldLeader = true }).RunsWithout(),
 		"not in the grace period":  !voter(adding, leads, inGrace).RunsWithout(),
 		"not after the commit":     !voter(leads).RunsWithout(),
 	} {

@@ -112,7 +112,7 @@ func (l HeartbeatInputs) voterMissingSince(was Record) time.Time {
 // membership/ttl.go).
 func (c Cluster) recordedTimeouts(was Record, l HeartbeatInputs) Timeouts {
 	t := l.Timeouts(was)
-	if l.TimeoutsStableFor >= was.Timeout && !c.InGracePeriod && !l.HasOldMember {
+	if l.TimeoutsStableFor >= was.Timeout && !c.InGracePeriod {
 		return t
 	}
 	return Timeouts{Timeout: max(t.Timeout, was.Timeout), SessionTTL: max(t.SessionTTL, was.SessionTTL)}

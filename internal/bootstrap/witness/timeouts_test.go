@@ -15,7 +15,6 @@ func TestTheTimesFallWhenNothingReliesOnThem(t *testing.T) {
 		"a longer lease may be left":          {HeartbeatInputs{TimeoutsStableFor: w - 1}, false, was},
 		"none is":                             {HeartbeatInputs{TimeoutsStableFor: w}, false, settings.Timeouts()},
 		"the cluster has a longer SessionTTL": {HeartbeatInputs{TimeoutsStableFor: w, SessionTTL: 5 * sec}, false, Timeouts{settings.Timeout, 5 * sec}},
-		"an earlier release keeps its lease":  {HeartbeatInputs{TimeoutsStableFor: w, HasOldMember: true}, false, was},
 		"earlier locks may be held":           {HeartbeatInputs{TimeoutsStableFor: w}, true, was},
 	} {
 		c.leader.Settings = settings

@@ -107,7 +107,6 @@ func (w *Witness) add(ctx context.Context, term *leader.Term, seen witness.Obser
 // SetWitness commits a Raft entry that turns the cluster's use of the witness on or off. While it
 // is on, the leader needs a witness lease.
 func SetWitness(ctx context.Context, term *leader.Term, on bool) error {
-	term.RaiseFormat(raftfsm.WitnessVersion)
 	_, err := term.Propose(ctx, raftfsm.SetWitness{Term: term.Number, On: on})
 	return err
 }
@@ -165,12 +164,7 @@ func (w *Witness) coverFences(ctx context.Context, term *leader.Term) error {
 
 // CheckRelease returns the reason why Release would fail right now, or nil.
 func (w *Witness) CheckRelease(term *leader.Term) error {
-	switch {
-	// A member that runs v0.2.0 and has just been deposed as leader could still write a heartbeat over
-	// the released record.
-	case w.hasOldMember():
-		return errors.New("a member with a witness runs an earlier release")
-	case !clusterOf(term.View()).MayRelease(w.fenceClock.Now()):
+	if !clusterOf(term.View()).MayRelease(w.fenceClock.Now()) {
 		return errors.New("the fencing tokens are ahead of the clock, which is normal for up to WitnessTimeout after a takeover")
 	}
 	return w.Failure()

@@ -21,10 +21,9 @@ func (w *Witness) Describe() []byte {
 	return response.Bytes()
 }
 
-// NoteDescription caches the description in server's response to a wire.CallStartRaft. Releases
-// before v1.0.0-rc.4 send an empty response.
+// NoteDescription caches the description in server's response to a wire.CallStartRaft.
 func (w *Witness) NoteDescription(server wire.UUID, response []byte) error {
-	if !w.IsConfigured() || len(response) == 0 {
+	if !w.IsConfigured() {
 		return nil
 	}
 	r := wire.NewReader(response)

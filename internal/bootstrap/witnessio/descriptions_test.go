@@ -19,7 +19,6 @@ func TestAnEmptyOrMalformedResponseKeepsTheCachedDescription(t *testing.T) {
 		want     error
 	}{
 		{"complete", full.Bytes(), nil},
-		{"empty, from an older release", nil, nil},
 		{"truncated", full.Bytes()[:len(full.Bytes())-1], wire.ErrMalformed},
 	} {
 		if err := w.NoteDescription(server, step.response); !errors.Is(err, step.want) {

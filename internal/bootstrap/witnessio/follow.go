@@ -1,7 +1,6 @@
 package witnessio
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -190,8 +189,6 @@ func (w *Witness) callForReport(when replyTime) (witness.Report, error) {
 		body, err = w.node.AskLeader(ctx, wire.CallLease, request)
 	case conn == nil:
 		err = errNoLink
-	case conn.PeerRevision() < wire.LeaseRevision:
-		return w.guessReport(ctx)
 	default:
 		body, err = conn.Call(ctx, wire.CallLease, request)
 	}
@@ -201,26 +198,12 @@ func (w *Witness) callForReport(when replyTime) (witness.Report, error) {
 	return decodeReport(body, time.Now())
 }
 
-// guessReport synthesizes the response to a lease request when the leader's release is too old to
-// send one. It assumes that the cluster uses the witness if the record names that cluster.
-func (w *Witness) guessReport(ctx context.Context) (witness.Report, error) {
-	if !w.LastSeen().IsRead() {
-		if err := w.withCallLock(ctx, func() error { return w.readAndReconcile(ctx) }); err != nil {
-			return witness.Report{}, err
-		}
-	}
-	own := w.host.Identity().Cluster
-	return witness.Report{Lease: witness.Lease{Cluster: own}, Witnessed: w.LastSeen().Cluster == own, OldLeader: true}, nil
-}
-
-// HandleLease handles a wire.CallLease request that arrived on a connection from the given server.
-// That server may only be relaying the request, so the ID in the request takes precedence.
-func (w *Witness) HandleLease(ctx context.Context, term *leader.Term, from wire.UUID, body []byte) ([]byte, error) {
+// HandleLease handles wire.CallLease.
+func (w *Witness) HandleLease(ctx context.Context, term *leader.Term, body []byte) ([]byte, error) {
 	wantsBeat, caller, err := decodeLeaseRequest(body)
 	if err != nil {
 		return nil, err
 	}
-	caller.ID = cmp.Or(caller.ID, from)
 	if w.IsConfigured() {
 		w.descriptions.add(caller)
 	}

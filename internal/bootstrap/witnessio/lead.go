@@ -221,7 +221,6 @@ func (w *Witness) gatherLeader(term *leader.Term) (witness.HeartbeatInputs, erro
 	}
 	members := w.peers.Gossip.Members()
 	view := term.View()
-	l.HasOldMember = slices.ContainsFunc(members, keepsLongerTimes)
 	roles, _ := w.raft.Roles()
 	l.WantedVoters = view.Voters()
 	l.YoungestVoterAge = youngestVoterAge(roles, members)
@@ -242,7 +241,7 @@ func (w *Witness) gatherLeader(term *leader.Term) (witness.HeartbeatInputs, erro
 		s.Addr = addr
 		s.ID = server
 		s.Proof = cmp.Or(view.Proof(server), s.Proof)
-		l.OtherServers = append(l.OtherServers, witness.Peer{Server: s, Votes: roles[server] == planner.Voter, SharesLease: m.SharesLease})
+		l.OtherServers = append(l.OtherServers, witness.Peer{Server: s, Votes: roles[server] == planner.Voter, HasWitness: m.Witness})
 	}
 	return l, nil
 }
@@ -266,19 +265,6 @@ func youngestVoterAge(roles map[wire.UUID]planner.Suffrage, members []gossip.Mem
 		return 0
 	}
 	return slices.Min(ages)
-}
-
-// keepsLongerTimes reports whether m could become leader and runs v0.3.0 or earlier, judging by its
-// log format. Those releases may keep using longer timeouts than the leader's, so the record's
-// timeouts must not be lowered while m is running.
-func keepsLongerTimes(m gossip.Member) bool {
-	couldLead := gossip.IsLive(m) && m.Witness && m.MayVote
-	return couldLead && m.Format < raftfsm.LimitsVersion
-}
-
-// hasOldMember reports whether any live process follows the witness protocol of release v0.2.0.
-func (w *Witness) hasOldMember() bool {
-	return slices.ContainsFunc(w.peers.Gossip.Members(), func(m gossip.Member) bool { return gossip.IsLive(m) && m.Witness && !m.SharesLease })
 }
 
 // HandleTryWitness handles wire.CallTryWitness. It rewrites the record unchanged, to prove that

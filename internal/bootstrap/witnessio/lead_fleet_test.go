@@ -11,7 +11,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
-	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/harness/nodetest"
 	"github.com/godistlock/distlock/internal/node"
 	"github.com/godistlock/distlock/internal/replica/store"
@@ -46,27 +45,6 @@ func TestTheWitnessIsNotAddedWhenGossipForgetsAVoterWithoutOne(t *testing.T) {
 		time.Sleep(2 * n.Config.WitnessTimeout) // several rounds of the leader
 		if term.View().Witnessed() {
 			t.Error("the cluster has added the witness")
-		}
-	})
-}
-
-// As a deposed leader, such a member would beat in the released record.
-func TestTheWitnessIsKeptWhileAMemberRunsAnEarlierRelease(t *testing.T) {
-	t.Parallel()
-	nodetest.Virtual(t, func(t *testing.T) {
-		s := newRecordStore()
-		n, member := startWithWitnesses(t, s, nil)
-		term := nodetest.AwaitTerm(t, n)
-		nodetest.Await(t, n, "the leader may release the witness", func() bool { return n.Witness.CheckRelease(term) == nil })
-		old := member.Meta()
-		old.Witness, old.SharesLease = true, false
-		nodetest.Await(t, n, "gossip shows the earlier release", func() bool {
-			member.Gossip.Update(old)
-			m, _ := gossip.LatestInstance(old.Server, n.Gossip.Members())
-			return m.Witness
-		})
-		if err := n.Witness.Release(t.Context(), term); err == nil {
-			t.Error("the leader has released the witness")
 		}
 	})
 }

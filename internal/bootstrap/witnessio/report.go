@@ -10,8 +10,7 @@ import (
 
 // This file encodes and decodes the request and response of wire.CallLease.
 
-// encodeLeaseRequest encodes a member's lease request. It needn't check the leader's revision,
-// because every revision that handles wire.CallLease skips unknown fields.
+// encodeLeaseRequest encodes a member's lease request.
 func encodeLeaseRequest(wantsBeat bool, caller witness.Server) []byte {
 	w := wire.NewWriter()
 	w.Bool(wantsBeat)
@@ -21,17 +20,12 @@ func encodeLeaseRequest(wantsBeat bool, caller witness.Server) []byte {
 }
 
 // decodeLeaseRequest decodes a member's lease request. In the returned description of that member,
-// only the Proof, the PlatformIdentity and the ID are set. Release v0.3.0 sends none of them, and
-// releases before v1.0.0-rc.4 send no ID.
+// only the Proof, the PlatformIdentity and the ID are set.
 func decodeLeaseRequest(body []byte) (wantsBeat bool, caller witness.Server, _ error) {
 	r := wire.NewReader(body)
 	wantsBeat = r.Bool()
-	if r.More() {
-		caller = decodeDescription(r)
-	}
-	if r.More() {
-		caller.ID = r.UUID()
-	}
+	caller = decodeDescription(r)
+	caller.ID = r.UUID()
 	return wantsBeat, caller, r.End()
 }
 

@@ -206,17 +206,13 @@ func (b *Backend) queryServers(ctx context.Context, followers []gossip.Member) [
 	var mu sync.Mutex // guards the slice below
 	all := []serverFacts{b.ownFacts()}
 	b.peers.ForEach(followers, func(m gossip.Member) {
-		// Any non-empty body requests serverFacts. v0.1.0 ignores the body and replies with a duration.
+		// v1.0.0-rc.7 only replies with serverFacts if the body isn't empty.
 		reply, err := b.peers.CallAddr(ctx, m.Addr, m.Server, wire.CallLogWrite, []byte{1})
 		// Skip a follower that doesn't respond. The dashboard reports that separately.
 		if err != nil {
 			return
 		}
-		f, err := decode[serverFacts](reply)
-		if err != nil {
-			f.Slowest, err = decode[time.Duration](reply)
-		}
-		if err == nil {
+		if f, err := decode[serverFacts](reply); err == nil {
 			f.Member = m.Name
 			mu.Lock()
 			defer mu.Unlock()

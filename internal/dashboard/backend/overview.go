@@ -166,11 +166,8 @@ func (b *Backend) leaderLost() time.Time {
 // HandleCall serves wire.CallOverview, wire.CallKeys and wire.CallLogWrite.
 func (b *Backend) HandleCall(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
 	b.Calls.Add(1)
-	if kind == wire.CallLogWrite && len(body) > 0 {
+	if kind == wire.CallLogWrite {
 		return json.Marshal(b.ownFacts())
-	}
-	if kind == wire.CallLogWrite { // release v0.1.0 sends no body, and expects only a duration
-		return json.Marshal(b.bootstrap.slowestLogWrite())
 	}
 	term := b.host.AwaitTerm(ctx)
 	switch {

@@ -328,11 +328,8 @@ const rejectedHelp = "If the peer belongs to this service, fix the settings of w
 
 func (v *Facts) rejectedPeers() {
 	if v.Rejected != "" {
-		f := Finding{ID: "rejected-peers", Text: v.Rejected, Help: rejectedHelp}
-		if !v.RejectedAt.IsZero() { // a v0.1.0 leader doesn't send RejectedAt
-			f.Help += " Last seen at " + v.clock(v.RejectedAt) + ". This finding clears five minutes later."
-		}
-		v.warn("a peer was rejected", f)
+		help := rejectedHelp + " Last seen at " + v.clock(v.RejectedAt) + ". This finding clears five minutes later."
+		v.warn("a peer was rejected", Finding{ID: "rejected-peers", Text: v.Rejected, Help: help})
 	}
 }
 

@@ -104,7 +104,7 @@ func TestFindings(t *testing.T) {
 				"two-clusters bad shop-8 and shop-9 form another cluster of the same group. | " +
 				"One cluster dissolves automatically once both have a leader and can reach each other. " +
 				"If that does not happen, stop one.\n" +
-				"rejected-peers warn Fix it. | " + rejectedHelp},
+				"rejected-peers warn Fix it. | " + rejectedHelp + " Last seen at 00:00:00. This finding clears five minutes later."},
 		"grace period": {func(v *Facts) { v.Grace, v.GraceEnd = true, ago(-9) }, "warn New cluster: no locks are granted yet.\n" +
 			"grace-period warn New cluster: locks are granted from 14:02:20, once any locks from a previous cluster have expired."},
 		"a blocked grace period": {func(v *Facts) {

@@ -5,9 +5,6 @@ import (
 	"strings"
 )
 
-// refusingPercent is the percentage of MaxState at which a v0.4 leader refuses all new locks.
-const refusingPercent = 99
-
 // Memory describes the memory use of whichever voter or standby is closest to its limit, MaxState.
 type Memory struct {
 	Member string `json:"Member"`
@@ -22,13 +19,6 @@ type Memory struct {
 
 // IsNearLimit reports whether memory use is high enough to produce a finding.
 func (m Memory) IsNearLimit() bool { return m.percent() >= fullPercent }
-
-// isFull reports whether the leader is refusing all new locks. Current leaders report their
-// refusals, which start with detached locks only. A v0.4 leader reports none, so if no refusals are
-// reported, we go by the percentage of memory in use.
-func (m Memory) isFull() bool {
-	return m.RefusesAll || !m.RefusesDetached && m.percent() >= refusingPercent
-}
 
 func (m Memory) percent() int64 {
 	if m.Limit == 0 {
@@ -58,13 +48,13 @@ func (m Memory) finding() Finding {
 }
 
 func (v *Facts) memoryFull() {
-	if v.Memory.IsNearLimit() && v.Memory.isFull() {
+	if v.Memory.IsNearLimit() && v.Memory.RefusesAll {
 		v.alarm("New locks are refused for lack of memory.", v.Memory.finding())
 	}
 }
 
 func (v *Facts) memoryNearlyFull() {
-	if v.Memory.IsNearLimit() && !v.Memory.isFull() {
+	if v.Memory.IsNearLimit() && !v.Memory.RefusesAll {
 		v.warn("the locks are near their memory limit", v.Memory.finding())
 	}
 }

@@ -14,7 +14,7 @@ type Witness struct {
 	Timeout     float64   `json:"timeout_s"`
 	LastSuccess time.Time `json:"last_success,omitzero"`
 	LeaseLeft   float64   `json:"lease_left_s"`
-	// Lease is the witness lease's full length in seconds. v0.2.0 doesn't send it.
+	// Lease is the witness lease's full length in seconds.
 	Lease     float64 `json:"lease_s,omitzero"`
 	Takeovers uint64  `json:"takeovers"`
 	// Error says why witness calls are failing. It may include text from the user's Witness
@@ -41,9 +41,6 @@ type WitnessOutage struct {
 // LeaseText formats the lease's remaining and total time. It always uses seconds, because rounding
 // to minutes would hide most of an outage.
 func (w Witness) LeaseText() string {
-	if w.Lease == 0 {
-		return fmt.Sprintf("%d s", int(w.LeaseLeft))
-	}
 	return fmt.Sprintf("%d s of %d s", int(w.LeaseLeft), int(w.Lease))
 }
 

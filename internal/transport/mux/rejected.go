@@ -166,6 +166,19 @@ func (m *Mux) recordRejection(err *RejectedPeerError) {
 	}
 }
 
+// RejectVersion records and logs that the peer runs an incompatible release. The handshake doesn't
+// show that, so package rpc reports it.
+func (c *Conn) RejectVersion(err error) {
+	x := RejectedPeer{Addr: c.RemoteAddr().String(), Name: c.welcome.Name, Reason: refusalName(wire.RefusedVersion), Text: err.Error()}
+	if c.incoming {
+		x.Addr, x.Name, x.Incoming = c.host, c.hello.Name, true
+	}
+	c.mux.rejectedPeers.record(x)
+	if c.mux.shouldLog(hostIn(x.Addr), x.Reason) {
+		c.mux.log.Warn("peer rejected: "+refusalAdvice(wire.RefusedVersion), "addr", x.Addr, "member", x.Name, "reason", x.Reason, "error", err)
+	}
+}
+
 // Describe returns x.Text, prefixed with the peer's address unless the text already starts with
 // that address.
 func (x RejectedPeer) Describe() string {

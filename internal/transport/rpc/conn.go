@@ -186,6 +186,8 @@ func (c *Conn) SendWait(ctx context.Context, kind uint8, body []byte) error {
 // error from the peer's handler is returned as a *RemoteError. After ErrBroken or a context error
 // the outcome is unknown, and the call may still run later. Cancelling ctx also cancels the peer
 // handler's context.
+//
+// If the reply shows that the peer is too old (CheckPeer), Call discards it and fails.
 func (c *Conn) Call(ctx context.Context, kind uint8, body []byte) ([]byte, error) {
 	if len(body) > MaxBody {
 		return nil, ErrTooLarge
@@ -200,12 +202,12 @@ func (c *Conn) Call(ctx context.Context, kind uint8, body []byte) ([]byte, error
 	}
 	select {
 	case r := <-ch:
-		return r.body, r.err
+		return c.unpack(r, kind)
 	case <-ctx.Done():
 		replyHasArrived := c.unregister(id) == nil
 		if replyHasArrived {
 			r := <-ch
-			return r.body, r.err
+			return c.unpack(r, kind)
 		}
 		// Ignore the error: if the connection is broken, that cancels the peer's handler too.
 		_ = c.enqueue(frame{typ: frameCancel, id: id})
@@ -213,11 +215,19 @@ func (c *Conn) Call(ctx context.Context, kind uint8, body []byte) ([]byte, error
 	case <-c.done:
 		select {
 		case r := <-ch: // the reply arrived before the connection broke
-			return r.body, r.err
+			return c.unpack(r, kind)
 		default:
 			return nil, c.Err()
 		}
 	}
+}
+
+// unpack returns the result of a call of the given kind.
+func (c *Conn) unpack(r result, kind uint8) ([]byte, error) {
+	if err := c.CheckPeer(kind); err != nil {
+		return nil, err
+	}
+	return r.body, r.err
 }
 
 // register allocates an ID for a new outgoing call, whose result will be sent to ch.

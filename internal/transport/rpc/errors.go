@@ -20,8 +20,7 @@ var (
 )
 
 // CodeBusy is the RemoteError code for a call that wasn't run because MaxCalls or MaxCallBytes was
-// reached. Handlers may use any code below 254. Code 254 is reserved, because older builds send it
-// after a panic.
+// reached. Handlers may use any other code.
 const CodeBusy uint8 = 255
 
 // RemoteError is an error from the peer's Handler.Call. A handler can return a *RemoteError to

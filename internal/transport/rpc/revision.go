@@ -26,6 +26,16 @@ const (
 // particular call, make any other call first, even one that fails with a *RemoteError.
 func (c *Conn) PeerRevision() uint8 { return uint8(c.peerRevision.Load()) }
 
+// CheckPeer returns an error if the peer is too old for a call of the given kind, and reports that
+// to a stream that records rejected peers, as a *mux.Conn does. The peer's revision must be known.
+func (c *Conn) CheckPeer(kind uint8) error {
+	err := wire.CheckRevision(c.PeerRevision(), kind)
+	if stream, ok := c.nc.(interface{ RejectVersion(error) }); ok && err != nil {
+		stream.RejectVersion(err)
+	}
+	return err
+}
+
 // callID returns the ID of an outgoing call.
 func callID(serial uint64) uint64 { return wire.Revision<<callerShift | serial&serialMask }
 

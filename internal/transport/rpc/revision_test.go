@@ -84,11 +84,28 @@ func TestRelayDoesNotAnnounceForATargetOfRevision0(t *testing.T) {
 		relay := &splicer{far: func() net.Conn { return onward }, joined: make(chan *Conn, 1)}
 		near, _ := pair(t, nil, relay, nil)
 		for _, from := range []string{"relay", "target"} {
-			if _, err := near.Call(t.Context(), 0, nil); err != nil {
+			if _, err := near.Call(t.Context(), wire.CallRelay, nil); err != nil {
 				t.Fatal(err)
 			}
 			checkRevision(t, "after the reply of the "+from, near, 0)
 		}
 		(<-relay.joined).Close()
+	})
+}
+
+func TestOnlyProbesAcceptAnOldPeersReply(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		near, old := net.Pipe()
+		go answerAsRevision0(old) // ends with the connection
+		c := New(near, nil, nil)
+		defer c.Close()
+		for kind, wantErr := range map[uint8]bool{
+			wire.CallLeader: true, wire.CallStartRaft: true, wire.CallBootstrap: true,
+			wire.CallFindLeader: false, wire.CallTakeoverProbe: false, wire.CallSplitBrain: false,
+		} {
+			if _, err := c.Call(t.Context(), kind, nil); (err != nil) != wantErr {
+				t.Errorf("Call(%d) = %v, want an error: %t", kind, err, wantErr)
+			}
+		}
 	})
 }

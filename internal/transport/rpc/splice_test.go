@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock/internal/sim/virtualtime"
+	"github.com/godistlock/distlock/internal/wire"
 )
 
 // splicer is the relay's handler. Its first call, of kind 0, splices the connection to far.
@@ -33,7 +34,7 @@ func spliced(t testing.TB, nearH, farH Handler) (near, middle, onward, far *Conn
 	near, middle = pair(t, nearH, s, nil)
 	far = New(d, farH, nil)
 	t.Cleanup(func() { far.Close() })
-	if got, err := near.Call(t.Context(), 0, nil); err != nil || string(got) != "joined" {
+	if got, err := near.Call(t.Context(), wire.CallRelay, nil); err != nil || string(got) != "joined" {
 		t.Fatalf("Call() = %q, %v, want \"joined\", nil", got, err)
 	}
 	onward = <-s.joined

@@ -41,35 +41,25 @@ func (w watchedTx) Scan(ctx context.Context, query string, args []any, dest ...a
 }
 
 func TestIdleTimeoutCoversEveryRowLock(t *testing.T) {
-	type admitFunc func(sqlfence.Table, context.Context, sqlfence.Tx, []string, int64) error
-	// These are the calls that pgxfence makes up to v1.0.0-rc.2.
-	released := func(table sqlfence.Table, ctx context.Context, tx sqlfence.Tx, keys []string, fence int64) error {
-		if err := tx.Exec(ctx, sqlfence.LimitPostgres); err != nil {
-			return err
-		}
-		return table.Admit(ctx, tx, keys, fence)
-	}
 	only(t, distlock.Postgres, func(t *testing.T, d database) {
 		ctx, db, pool := t.Context(), d.open(t), d.pgxPool(t)
-		for name, admit := range map[string]admitFunc{"current": sqlfence.Table.AdmitManaged, "released": released} {
-			g := d.guard(t, db)
-			table, err := sqlfence.NewTable(sqlfence.Postgres, g.Table)
-			if err != nil {
-				t.Fatal(err)
-			}
-			run := func(fence int64) error {
-				return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
-					wantIdleTimeout(t, "of a new transaction", tx, 0)
-					return admit(table, ctx, watchedTx{t, tx}, []string{"a", "b"}, fence)
-				})
-			}
-			wants(t, name+", new keys", run(7), nil)
-			wants(t, name+", known keys", run(8), nil)
-			wants(t, name+", a stale token", run(7), distlock.ErrStaleFence)
-			_, err = g.Prune(ctx, db, 0)
-			wants(t, "Prune", err, nil)
-			wants(t, name+", a token below the floor", run(7), distlock.ErrStaleFence)
+		g := d.guard(t, db)
+		table, err := sqlfence.NewTable(sqlfence.Postgres, g.Table)
+		if err != nil {
+			t.Fatal(err)
 		}
+		run := func(fence int64) error {
+			return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+				wantIdleTimeout(t, "of a new transaction", tx, 0)
+				return table.AdmitManaged(ctx, watchedTx{t, tx}, []string{"a", "b"}, fence)
+			})
+		}
+		wants(t, "new keys", run(7), nil)
+		wants(t, "known keys", run(8), nil)
+		wants(t, "a stale token", run(7), distlock.ErrStaleFence)
+		_, err = g.Prune(ctx, db, 0)
+		wants(t, "Prune", err, nil)
+		wants(t, "a token below the floor", run(7), distlock.ErrStaleFence)
 	})
 }
 

@@ -92,8 +92,6 @@ func (m *member) do(ctx context.Context, action string, q url.Values) (any, erro
 		return nil, m.cron(q.Get("history"))
 	case "shards":
 		return nil, m.runShards(q["key"])
-	case "useupwatches":
-		return nil, m.useUpWatches()
 	case "runjobs":
 		return nil, m.runJobs(q.Get("prefix"))
 	case "runtick":

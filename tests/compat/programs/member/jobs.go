@@ -7,8 +7,6 @@ import (
 	"os"
 	"reflect"
 	"time"
-
-	"github.com/godistlock/distlock"
 )
 
 // method returns a function that calls a method of the Cluster which not every release has. That
@@ -131,17 +129,4 @@ func (m *member) runShards(keys []string) error {
 		}
 	}
 	return nil
-}
-
-// useUpWatches opens watches until this process or the leader has no room for more.
-func (m *member) useUpWatches() error {
-	for {
-		_, err := m.cluster.Watch(m.stopping, "unused")
-		if errors.Is(err, distlock.ErrLimit) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-	}
 }
