@@ -7,8 +7,8 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// Version is the log format that leaders write. This package reads every format up to it. The first
-// entry in a format also switches snapshots to that format.
+// Version is the newest log format that this package can read and write. The first entry in a
+// format also switches snapshots to that format.
 const Version = wire.Format
 
 // WitnessVersion is the version that introduced SetWitness. It adds one field to snapshots.

@@ -81,8 +81,9 @@ type batcher struct {
 	term      uint64
 	propose   func([]byte) proposal
 	wall      func() time.Time
-	endTerm   func()      // called when a proposal fails
-	leaseLost func() bool // true if the witness lease is lost, so no commit may be acknowledged
+	endTerm   func()        // called when a proposal fails
+	leaseLost func() bool   // true if the witness lease is lost, so no commit may be acknowledged
+	format    atomic.Uint64 // the entries' format version; never decreases
 	stopwatch stopwatch
 	incoming  atomic.Int64 // estimated bytes of requests submitted but not yet applied
 
@@ -109,6 +110,7 @@ type proposal = interface {
 func newBatcher(term uint64, propose func([]byte) proposal, wall func() time.Time, endTerm func()) *batcher {
 	b := &batcher{term: term, propose: propose, wall: wall, endTerm: endTerm, leaseLost: func() bool { return false }, wake: make(chan struct{}, 1)}
 	b.activity.began = time.Now()
+	b.format.Store(wire.MinFormat)
 	return b
 }
 
@@ -264,7 +266,7 @@ func (b *batcher) take() []item {
 }
 
 func (b *batcher) encode(items []item) []byte {
-	e := raftfsm.Entry{Version: raftfsm.Version, Term: b.term}
+	e := raftfsm.Entry{Version: b.format.Load(), Term: b.term}
 	// Put the time since the previous entry (PassTime) first, so that this time isn't deducted from
 	// timers that the entry's other commands start.
 	if elapsed := b.stopwatch.beginEntry(); elapsed > 0 {

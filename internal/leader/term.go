@@ -53,6 +53,11 @@ type Term struct {
 
 	Predecessor wire.UUID // the previous leader's server ID, or zero; set before Begin
 
+	// ServersRead reports whether every voter and standby can read the given log format. It is set
+	// before Begin, and must not block.
+	ServersRead func(format uint64) bool
+	formatMu    sync.Mutex // serializes decisions to upgrade the format
+
 	// FinishRestore returns the commands that complete an earlier leader's restore of job state. It is
 	// set before Begin, and may be nil.
 	FinishRestore func(*raftfsm.View) []raftfsm.Ops
@@ -134,6 +139,7 @@ func startWith(rep *replica.Replica, spawner *base.Spawner, number uint64, propo
 	term.batch = newBatcher(number, propose, rep.Wall, term.EndAsync)
 	term.batch.leaseLost = term.hasLostLease
 	term.batch.spawner = spawner
+	term.ServersRead = func(uint64) bool { return false }
 	term.IsJobRequest = func(*raftfsm.View, *wire.Op) bool { return false }
 	term.Began = time.Now()
 	term.timers.began = term.Began
@@ -157,6 +163,7 @@ func (t *Term) Begin() error {
 	}
 	view := t.View()
 	t.inherited = view.Counters().LastFence
+	t.continueFormat(view.Format())
 	t.resumeTimers(view)
 	if t.FinishRestore != nil && view.Witnessed() {
 		// No session ends before the term is ready, so these commands come first in the log. If they

@@ -30,9 +30,8 @@ const (
 	saveInterval = 15 * time.Second
 
 	// timerUpdates is how many times the leader commits an individual timer's remaining time over the
-	// timer's life. A leader running an older release needs these updates: it ignores
-	// raftfsm.PassTime, and resumes each timer from its last update. They also account for any time
-	// during which the stopwatch was paused.
+	// timer's life. Unlike raftfsm.PassTime, these updates account for any time during which the
+	// stopwatch was paused.
 	timerUpdates = 8
 	// minUpdateGap is the minimum interval between a timer's updates. More frequent ones would gain
 	// nothing, because an election delays the timer by more than this anyway.

@@ -20,6 +20,9 @@ type Host interface {
 	MissingVoters() []gossip.Member
 	// VoterPeers returns the names and addresses of all voters.
 	VoterPeers() map[wire.UUID]wire.Peer
+	// LatestInstances returns the last known state of each of servers, excluding this process. It
+	// remembers voters for longer than gossip does.
+	LatestInstances(servers []wire.UUID) []gossip.Member
 	// SaidGoodbye reports whether server sent a leave notice, promising never to vote again.
 	SaidGoodbye(server wire.UUID) bool
 

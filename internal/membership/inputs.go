@@ -67,7 +67,7 @@ func (mg *Manager) observe(term *leader.Term, conf raft.Configuration, index uin
 	o.members = mg.peers.Gossip.Members()
 	o.zones = zonesOfNodes(o.members)
 	o.connected = mg.host.ConnectedTo(term)
-	o.cluster.Format = raftfsm.Version
+	o.cluster.Format = term.Format()
 	return o
 }
 

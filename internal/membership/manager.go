@@ -40,6 +40,8 @@ type Manager struct {
 
 	delayMeter delayMeter
 
+	blockerLog base.LogLimiter // rate-limits the warning in ServersCanRead
+
 	stopping atomic.Bool // BeginStop was called
 	leaving  atomic.Bool // BeginLeave was called
 	overdue  atomic.Bool // this departing voter has stopped waiting for a replacement
@@ -137,7 +139,9 @@ type plannedRoles struct {
 	// witness or the leader can't list them in the witness record.
 	awaitsWitness map[wire.UUID]bool
 	lacksWitness  map[wire.UUID]bool // servers with no witness, in a cluster that uses one
+	cannotRead    map[wire.UUID]bool // servers that may vote, but can't read the log format
 	cannotVote    map[wire.UUID]bool // servers that the planner won't consider as voters
+	hasSpare      bool               // more processes are eligible to vote than the cluster needs
 }
 
 // backoffState tracks the backoff for a candidate that didn't respond.

@@ -140,8 +140,12 @@ func (mg *Manager) reconcile(ctx context.Context, term *leader.Term) error {
 	}
 	ts.setChanging(change.Server)
 	defer ts.setChanging(wire.UUID{})
-	// setChanging must come before recordCandidate, because it adds the new server to ServersToRecord,
-	// which the witness heartbeat relies on.
+	// setChanging must come before StillWrites and recordCandidate, because it adds the new server to
+	// ServersToRecord. The check before a log format upgrade (ServersCanRead) and the witness
+	// heartbeat both rely on that list.
+	if !term.StillWrites(v.Format) {
+		return nil
+	}
 	if change.Kind == planner.AddNonvoter {
 		if err := mg.recordCandidate(ctx, term, change.Server); err != nil {
 			return err

@@ -47,11 +47,11 @@ type RaftRole struct {
 }
 
 // IsChanging reports whether the leader plans to change the role. It relies on the Pending text
-// because leaders running earlier releases send no other indication.
+// because v1.0.0-rc.7 sends no other indication.
 func (r RaftRole) IsChanging() bool { return r.Pending != "" }
 
 // HasRisk reports whether stopping another process could cost the cluster its quorum. It relies on
-// the Risk text because leaders running earlier releases send no other indication.
+// the Risk text because v1.0.0-rc.7 sends no other indication.
 func (r RaftRole) HasRisk() bool { return r.Risk != "" }
 
 // RoleCall asks the leader for an instance's role.
@@ -99,7 +99,7 @@ func (mg *Manager) RoleOf(ctx context.Context, term *leader.Term, call RoleCall)
 	case s.Suffrage != 0 && server != mg.host.Facts().Server && !keepsUp(term, server, time.Now()):
 		s.Pending = "its log is behind the leader's"
 	case call.First:
-		s.Risk = cmp.Or(mg.releaseRisk(term, p.lacksWitness[server]), mg.riskSince(ctx, term, p, began))
+		s.Risk = cmp.Or(p.formatRisk(server), mg.releaseRisk(term, p.lacksWitness[server]), mg.riskSince(ctx, term, p, began))
 	}
 	return s, nil
 }
@@ -120,6 +120,18 @@ func (mg *Manager) NextVoter(term *leader.Term) string {
 
 func (p plannedRoles) promotes(server wire.UUID) bool {
 	return p.planned[server] == planner.Voter && p.now[server] != planner.Voter
+}
+
+// formatRisk returns the RaftRole.Risk message for a process that can't read the log and so can
+// never replace a voter. It returns "" for other processes, or if the cluster has a voter to spare.
+// Without this check, a rollback would continue until it had stopped every process that can read
+// the log.
+func (p plannedRoles) formatRisk(server wire.UUID) string {
+	if !p.cannotRead[server] || p.hasSpare {
+		return ""
+	}
+	return "this release cannot read the log because the cluster has used a newer feature, " +
+		"and the other processes have no voter to spare; upgrade this process or set NoVote, or stop all processes to roll back"
 }
 
 // releaseRisk returns RaftRole.Risk for a process that can't replace a voter yet because it has no
@@ -172,13 +184,14 @@ func (mg *Manager) plannedRoles(term *leader.Term) (plannedRoles, error) {
 		at: at, of: conf.Servers, now: make(map[wire.UUID]planner.Suffrage), planned: make(map[wire.UUID]planner.Suffrage),
 		servers:       instancesOf(mg.host.Facts().Cluster, mg.peers.Gossip.Members()),
 		awaitsWitness: make(map[wire.UUID]bool), lacksWitness: make(map[wire.UUID]bool),
-		cannotVote: make(map[wire.UUID]bool),
+		cannotRead: make(map[wire.UUID]bool), cannotVote: make(map[wire.UUID]bool), hasSpare: planner.HasSpare(v),
 	}
 	for _, c := range v.Members {
 		if c.Alive {
 			p.awaitsWitness[c.Server] = c.AwaitsWitness
 			p.lacksWitness[c.Server] = c.LacksWitness
 			mayVote := c.MayVote || c.LacksWitness && mg.cfg.HasPeers // the cluster could drop its witness
+			p.cannotRead[c.Server] = mayVote && c.Format < v.Format
 			p.cannotVote[c.Server] = !mayVote
 		}
 	}

@@ -44,6 +44,10 @@ func (h membershipHost) VoterPeers() map[wire.UUID]wire.Peer { return h.Voters.P
 func (h membershipHost) SaidGoodbye(server wire.UUID) bool   { return h.Goodbyes.Has(server) }
 func (h membershipHost) CloseRaftStreams()                   { h.mux.CloseStreams(wire.KindRaft) }
 
+func (h membershipHost) LatestInstances(servers []wire.UUID) []gossip.Member {
+	return h.Voters.LatestInstances(servers)
+}
+
 func (h membershipHost) ConnectedTo(term *leader.Term) map[wire.UUID]bool { return h.connectedTo(term) }
 
 func (h membershipHost) Record() membership.Record { return h.Witness }

@@ -147,6 +147,7 @@ func (n *Node) beginTerm(rep *replica.Replica) {
 	term.Resumes = n.Config.Dir != "" && n.TTL.WasStalled()
 	term.Predecessor = rep.LastFollowed()
 	term.Clock = n.fenceClock.Now
+	term.ServersRead = func(format uint64) bool { return n.Membership.ServersCanRead(term, format) }
 	term.MemoryLimits = func() []leader.MemoryLimit { return n.Membership.MemoryLimits(term) }
 	term.IsJobRequest = jobs.IsOwnRequest
 	term.FinishRestore = func(v *raftfsm.View) []raftfsm.Ops { return jobs.FinishRestore(v, n.Config.Hooks.WallClock()) }

@@ -28,7 +28,7 @@ func DecodeExtendCall(body []byte) (ExtendCall, error) {
 // ExtendReply is the response to an ExtendCall.
 type ExtendReply struct {
 	Code Code
-	// Reason identifies the outdated server if Code is CodeOldServer. Only v1.0.0-rc.7 sends it.
+	// Reason identifies the outdated server if Code is CodeOldServer.
 	Reason string
 }
 

@@ -12,6 +12,9 @@ import (
 // Format is the newest log format version that this release can read and write.
 const Format = 3
 
+// MinFormat is the oldest log format that leaders write. Every supported release reads it.
+const MinFormat = 3
+
 // Limits on a single request.
 const (
 	MaxKeys    = 64                        // keys of one request

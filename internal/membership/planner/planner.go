@@ -245,6 +245,13 @@ func NeedsProcessWithoutWitness(v Inputs) bool {
 	return withoutWitness
 }
 
+// HasSpare reports whether more processes are eligible to vote than the cluster needs.
+func HasSpare(v Inputs) bool {
+	p := newPlan(v)
+	fit := filter(slices.Concat(p.voters, p.nonvoters, p.outside), func(s wire.UUID) bool { return p.eligible(s) && !p.members[s].LivenessUnknown })
+	return len(fit) > p.Voters
+}
+
 // IsSettled reports whether v requires no action from the leader.
 func IsSettled(v Inputs) bool {
 	_, changes := Next(v)

@@ -77,6 +77,14 @@ func TestNextInTheFirstFormat(t *testing.T) {
 	}
 }
 
+func TestHasSpare(t *testing.T) {
+	for fourth, want := range map[string]bool{"d": true, "d:N": true, "d:o": false, "d:x": false, "d:Ns": false, "d:l": false, "d:Nq": false, "d:f": false} {
+		if got := HasSpare(view(3, 2, "a:L b:V c:V "+fourth)); got != want {
+			t.Errorf("three voters and %s: got %t", fourth, got)
+		}
+	}
+}
+
 func TestIsShuttingDown(t *testing.T) {
 	for group, want := range map[string]bool{
 		"a:Ls b:N": false, "a:Ls b:Nq": false, "a:Ls b:Ns c": true, "a:Ls b:Nl c": true,
