@@ -409,8 +409,7 @@ async function request(endpoint, params, options) {
   const base = location.origin + location.pathname, below = base.endsWith('/');
   const url = new URL(below ? base + endpoint : base);
   url.search = new URLSearchParams(below ? params : { endpoint, ...params });
-  const answer = await fetch(url,
-    { headers: { Accept: 'application/json', ...options && { 'Distlock-Page': 1 } }, signal: AbortSignal.timeout(TIMEOUT_MS), ...options });
+  const answer = await fetch(url, { headers: { Accept: 'application/json' }, signal: AbortSignal.timeout(TIMEOUT_MS), ...options });
   if (answer.ok) return answer;
   throw new Error(`${(await answer.text()).trim().slice(0, 300)} (${answer.status})`, { cause: answer });
 }

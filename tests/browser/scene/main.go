@@ -187,7 +187,7 @@ func (s *scenes) pods() {
 	backend := httptest.NewServer(mux)
 	s.t.Cleanup(backend.Close)
 	target := &url.URL{Scheme: "http", Host: backend.Listener.Addr().String()}
-	s.mux.Handle("/pods", &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }})
+	s.mux.Handle("/pods", httputil.NewSingleHostReverseProxy(target)) // passes on the Host header
 }
 
 type never struct{}

@@ -51,8 +51,7 @@ func mounts(h http.Handler) []mount {
 	}
 }
 
-// The test sends the requests of the page's script, through a proxy that replaces Host and adds no
-// header.
+// The test sends the requests of the page's script, through a proxy that passes on Host.
 func TestPageWorksInEachRouter(t *testing.T) {
 	c := distlocktest.New(t, 1, func(_ int, cfg *distlock.Config) {
 		cfg.Operator = func(*http.Request) (string, error) { return "anna", nil }
@@ -81,7 +80,7 @@ func TestPageWorksInEachRouter(t *testing.T) {
 				}
 				form := url.Values{"key": {lock.Key()}, "fence": {fmt.Sprint(uint64(lock.Fence()))}}.Encode()
 				want(t, "POST", endpoint+"unlock", form, 403, "cross-origin", "Origin: http://other.test")
-				want(t, "POST", endpoint+"unlock", form, 204, "", "Origin: "+front, "Distlock-Page: 1")
+				want(t, "POST", endpoint+"unlock", form, 204, "", "Origin: "+front)
 				<-lock.Done()
 			}
 		})
@@ -93,7 +92,7 @@ func proxyFor(t *testing.T, h http.Handler) string {
 	backend := httptest.NewServer(h)
 	t.Cleanup(backend.Close)
 	target := &url.URL{Scheme: "http", Host: backend.Listener.Addr().String()}
-	front := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }})
+	front := httptest.NewServer(httputil.NewSingleHostReverseProxy(target))
 	t.Cleanup(front.Close)
 	return front.URL
 }
