@@ -189,8 +189,6 @@ type Holdings struct {
 	Leaked      int    `json:"Forgotten"`
 	OldestKey   []byte `json:"OldestKey"`
 	OldestFence uint64 `json:"OldestFence"`
-	// Unreachable is true if the Leaked count includes only locks that the program no longer
-	// references. Current releases set this flag whenever the count is nonzero. Older releases never
-	// set it, and count a lock as leaked merely because the program doesn't monitor it for loss.
+	// Unreachable is set if Leaked isn't zero. v1.0.0-rc.7 ignores the count without it.
 	Unreachable bool `json:"Unreachable,omitempty"`
 }

@@ -145,7 +145,7 @@ func (l *ledger) sum(state *raftfsm.View, now time.Time) *diagnose.Reports {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.expireLocked(now)
-	r := &diagnose.Reports{Minute: l.minuteLocked(), Latest: new(wire.CallStats)}
+	r := &diagnose.Reports{Minute: l.minuteLocked()}
 	for i := range l.minute {
 		if now.Sub(l.minute[i].began) < latestFor {
 			r.Latest.Add(&l.minute[i].calls)
@@ -164,7 +164,7 @@ func (l *ledger) sum(state *raftfsm.View, now time.Time) *diagnose.Reports {
 		r.Hour = append(r.Hour, diagnose.ReportedKey{KeyCalls: k, Holder: soleHolder(state, string(k.Key))})
 	}
 	for _, h := range l.holdings {
-		if !h.Unreachable {
+		if h.Leaked == 0 {
 			continue
 		}
 		// Ignore the process's report of leaked locks if the oldest one has since been released.

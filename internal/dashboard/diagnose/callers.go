@@ -84,19 +84,16 @@ type WorstKey struct {
 // Reports aggregates what the processes have reported to the leader.
 type Reports struct {
 	Minute wire.CallStats `json:"Minute"`
-	// Latest covers only the last 15 s of the calls counted in Minute. It is nil if the leader runs an
-	// older release.
-	Latest *wire.CallStats `json:"Latest,omitempty"`
-	Hour   []ReportedKey   `json:"Hour"` // the last hour's contended keys, worst first
+	// Latest covers only the last 15 s of the calls counted in Minute.
+	Latest wire.CallStats `json:"Latest"`
+	Hour   []ReportedKey  `json:"Hour"` // the last hour's contended keys, worst first
 	// Usual is the baseline cluster latency: the lowest one-minute median, or 0 if unknown.
 	Usual time.Duration `json:"Usual"`
 
 	Forgotten int `json:"Forgotten"`
 	// OldestForgotten holds the oldest leaked locks, at most one per process.
 	OldestForgotten []HeldKey `json:"OldestForgotten"`
-	// Unreachable is set if the leaked lock count (Forgotten) only includes locks that the program no
-	// longer references. Older releases count every lock that nobody watches for loss, and leave
-	// Unreachable unset.
+	// Unreachable is set if Forgotten isn't zero. v1.0.0-rc.7 ignores the count without it.
 	Unreachable bool `json:"Unreachable,omitempty"`
 }
 
@@ -242,7 +239,7 @@ func (v *Facts) failing(c *wire.CallStats) {
 		return
 	}
 	level := Warn
-	latest := v.Reports.withoutPolls(cmp.Or(v.Reports.Latest, &v.Reports.Minute))
+	latest := v.Reports.withoutPolls(&v.Reports.Latest)
 	if failedPercent(&latest) >= minPercent {
 		level = Bad
 	}

@@ -30,7 +30,7 @@ func TestFindingsAboutCallers(t *testing.T) {
 		"few failures":          {Reports{Minute: wire.CallStats{All: 4, GaveUp: 4}}, "ok"},
 		"rare failures":         {Reports{Minute: wire.CallStats{All: 501, GaveUp: 5}}, "ok"},
 		"some failures":         {Reports{Minute: wire.CallStats{All: 500, NoResponse: 5}}, "bad failing"},
-		"failures have ended":   {Reports{Minute: wire.CallStats{All: 500, NoResponse: 300}, Latest: &wire.CallStats{All: 101, GaveUp: 1}}, "warn failing"},
+		"failures have ended":   {Reports{Minute: wire.CallStats{All: 500, NoResponse: 300}, Latest: wire.CallStats{All: 101, GaveUp: 1}}, "warn failing"},
 		"many failures":         {Reports{Minute: wire.CallStats{All: 20, Rejected: 5}}, "bad failing"},
 		"between regions":       {timed(10, 140*ms, 150*ms, 0), "ok"},
 		"slower, but fast":      {timed(10, ms, 50*ms, 0), "ok"},
@@ -46,9 +46,11 @@ func TestFindingsAboutCallers(t *testing.T) {
 		"refused requests":      {at(wire.KeyCalls{Refused: 20, Concurrent: 3}, old), "ok refusing"},
 		"young holder":          {at(wire.KeyCalls{Refused: 20, Concurrent: 3}, Holder{Member: "a", Since: now}), "ok"},
 		"detached holder":       {at(wire.KeyCalls{Refused: 20, Concurrent: 3}, Holder{Since: old.Since}), "ok"},
-		"an old leader guesses": {Reports{Forgotten: 9, OldestForgotten: []HeldKey{{Holder: old}}}, "ok"},
-		"forgotten":             {Reports{Forgotten: 1, Unreachable: true, OldestForgotten: []HeldKey{{Holder: old}}}, "warn forgotten"},
+		"forgotten":             {Reports{Forgotten: 1, OldestForgotten: []HeldKey{{Holder: old}}}, "warn forgotten"},
 	} {
+		if c.reports.Latest.All == 0 { // the calls have just been made
+			c.reports.Latest = c.reports.Minute
+		}
 		o := Diagnose(Facts{Overview: Overview{At: now, Proven: true}, Reports: &c.reports})
 		got := string(o.Verdict.Level)
 		for _, f := range o.Findings {
@@ -65,7 +67,7 @@ func TestAnEarlierCrashDoesNotHideAHotKey(t *testing.T) {
 	calls := wire.CallStats{All: 20, GaveUp: 10}
 	o := Diagnose(Facts{
 		Overview: Overview{At: now, Proven: true},
-		Reports:  &Reports{Minute: calls, Latest: &calls},
+		Reports:  &Reports{Minute: calls, Latest: calls},
 		Expired:  []Note{{At: now.Add(-30 * time.Second), Member: "a"}},
 	})
 	if got := o.Findings[0].Help; got != hotKeyHelp {

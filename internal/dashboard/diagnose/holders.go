@@ -136,7 +136,7 @@ func (v *Facts) longHolders() {
 // block their keys indefinitely.
 func (v *Facts) leakedLocks() {
 	n := v.Reports.Forgotten
-	if !v.Reports.Unreachable {
+	if n == 0 {
 		return
 	}
 	var examples []string
