@@ -113,14 +113,6 @@ func withoutWitness(c *corev1.Container) {
 	c.Args = []string{"-bind=:7950", "-http=:8080", "-status=:8090"}
 }
 
-// withFlags makes the container of the release 4798e0a, which has flags and no Peers.
-func withFlags(c *corev1.Container) {
-	c.Args = []string{"-name=$(POD_NAME)", "-group=shop", "-zone=a", "-bind=:7950", "-http=:8080", "-status=:8090", "-grace=20s"}
-	c.Env = slices.DeleteFunc(c.Env, func(e corev1.EnvVar) bool { return e.Name != "DISTLOCK_SECRET" })
-	name := &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: "metadata.name"}}
-	c.Env = append(c.Env, corev1.EnvVar{Name: "POD_NAME", ValueFrom: name})
-}
-
 func TestAddingTheWitness(t *testing.T) {
 	s := newShop(t)
 	s.deploy(3, withoutWitness)
@@ -128,9 +120,7 @@ func TestAddingTheWitness(t *testing.T) {
 	s.update()
 	before := s.record()
 
-	t.Log("the Lease alone leads new pods to the cluster")
-	s.update(withFlags)
-	t.Log("such pods are updated to the shipped manifest")
+	t.Log("the next rollout keeps the record")
 	s.update()
 	s.wantRecord(before)
 	s.wantTakeovers(0)

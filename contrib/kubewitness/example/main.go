@@ -1,6 +1,5 @@
-// This program is the shop deployed by the Kubernetes manifests. It is [examples/service] plus
-// flags and a call to [incluster.Configure]. The recommended setup doesn't need the flags, so for
-// your own service, copy examples/service and add that call.
+// This program is the shop deployed by the Kubernetes manifests. It is [examples/service] plus a
+// call to [incluster.Configure].
 //
 // It reads these environment variables in addition to the ones in [distlock.ConfigFromEnv]:
 //
@@ -31,24 +30,29 @@ import (
 	"github.com/godistlock/distlock/contrib/kubewitness/incluster"
 )
 
-// leaveTime allows jobs to return and the process to hand off its vote.
-const leaveTime = 15 * time.Second
+// Together these fit in the 30 s that Kubernetes allows for a shutdown.
+const (
+	drainTime = 10 * time.Second // for in-flight orders to finish
+	leaveTime = 15 * time.Second // for jobs to return and the process to hand off its vote
+)
 
 func main() {
+	if len(os.Args) > 1 {
+		log.Fatalf("unexpected argument %q: configure this program with environment variables", os.Args[1])
+	}
 	cfg, err := distlock.ConfigFromEnv()
 	if err != nil {
 		log.Fatal(err)
 	}
 	shop := &http.Server{Addr: cmp.Or(os.Getenv("SHOP_HTTP"), "127.0.0.1:8081")}
 	admin := &http.Server{Addr: cmp.Or(os.Getenv("SHOP_ADMIN"), "127.0.0.1:8091")}
-	grace := 10 * time.Second // to drain orders; grace+leaveTime fits in Kubernetes' 30 s
-	applyFlags(&cfg, shop, admin, &grace)
 
+	// Keep a trailing newline, so that this shop can join those of examples/http.
+	cfg.Secret = cmp.Or(os.Getenv("DISTLOCK_SECRET"), cfg.Secret)
 	cfg.Operator = operator // authorizes dashboard actions
 	if err := incluster.Configure(&cfg); err != nil {
 		log.Fatal(err)
 	}
-	keepPeersOfFlags(&cfg)
 	signalled, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(signalled, stop)  // a second signal exits immediately
 	cluster, err := distlock.Start(cfg) // unlike Join, lets us answer probes while joining
@@ -65,7 +69,7 @@ func main() {
 	go func() { fail(cluster.RunCron(ctx, "report", distlock.Daily(3, 0, time.UTC), writeReport)) }()
 
 	// Drain in-flight orders, wait for the jobs, then leave the cluster.
-	err = cluster.LeaveWhenDone(ctx, grace+leaveTime, shop.Shutdown)
+	err = cluster.LeaveWhenDone(ctx, drainTime+leaveTime, shop.Shutdown)
 	partFailed := signalled.Err() == nil
 	if err != nil || partFailed {
 		log.Fatal(errors.Join(context.Cause(ctx), err))

@@ -175,7 +175,7 @@ var breakagesOfDeployment = []breakage{
 	{"resources: [pods]", "resources: [pods, nodes]", "Role"},
 	{"          env:\n", "          env:\n            - {name: DISTLOCK_DATA_DIR, value: /data/locks}\n", "no volume"},
 	{"          env:\n", "          env:\n            - {name: DISTLOCK_EXPECT, value: '3'}\n", "any number of replicas"},
-	{"env: # locks\n", "args: [-grace=20s]\n          env:\n", "has no flags"},
+	{"env: # locks\n", "args: [-grace=20s]\n          env:\n", "unexpected argument"},
 	{`value: ":8080"`, `value: ":8081"`, "no container port"},
 	{`value: ":8090"`, `value: ":8091"`, "readiness"},
 	{`value: ":8090"`, `value: "127.0.0.1:8090"`, "probes do not reach"},
@@ -394,9 +394,6 @@ func (j *checker) locksService() {
 func (j *checker) witness() {
 	if j.command["expect"] != "" {
 		j.fault("Expect is set: the witness does not need it, and works with any number of replicas")
-	}
-	if len(j.container.Args) > 0 {
-		j.fault("a copy of the example's main.go has no flags, and would ignore %q", j.container.Args)
 	}
 	if j.command["witness-timeout"] != "" {
 		j.fault("WitnessTimeout is set, so the leader cannot choose it")

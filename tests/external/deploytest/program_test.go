@@ -34,7 +34,7 @@ type image struct {
 	name    string   // the program's path in the image
 	files   []string // the paths that the last stage copies into the image
 	user    string
-	grace   string           // the default of the flag -grace
+	grace   string           // the time to drain requests, unless the flag -grace sets it
 	results map[string]error // cached results of accepts, by arguments
 }
 
@@ -87,16 +87,33 @@ func build(dockerfile, program string) (*image, error) {
 			return nil, fmt.Errorf("%s: the program is %s", line, img.name)
 		}
 	}
-	usage, _ := exec.Command(img.program, "-h").CombinedOutput()
-	grace := graceUsage.FindSubmatch(usage)
-	if grace == nil {
-		return nil, fmt.Errorf("no default of -grace in:\n%s", usage)
-	}
-	img.grace = string(grace[1])
-	return img, nil
+	img.grace, err = defaultGrace(dockerfile, img.program)
+	return img, err
 }
 
-var graceUsage = regexp.MustCompile(`-grace duration\n.*\(default (\w+)\)`)
+var (
+	graceUsage    = regexp.MustCompile(`-grace duration\n.*\(default (\d+)s\)`)
+	graceConstant = regexp.MustCompile(`drainTime = (\d+) \* time\.Second`)
+)
+
+// defaultGrace returns how long a program drains its requests. The program with a witness has no
+// flags, so its source is the only place that says.
+func defaultGrace(dockerfile, program string) (string, error) {
+	pattern, read := graceUsage, exec.Command(program, "-h").CombinedOutput
+	if dockerfile == witnessDockerfile {
+		pattern = graceConstant
+		read = func() ([]byte, error) { return os.ReadFile(filepath.Join(root, filepath.Dir(dockerfile), "main.go")) }
+	}
+	text, err := read()
+	if err != nil {
+		return "", err
+	}
+	seconds := pattern.FindSubmatch(text)
+	if seconds == nil {
+		return "", fmt.Errorf("nothing matches %s in:\n%s", pattern, text)
+	}
+	return string(seconds[1]) + "s", nil
+}
 
 var built string // the directory of the programs
 
@@ -150,9 +167,7 @@ func theImage(t *testing.T, dockerfile string) *image {
 
 func TestImage(t *testing.T) {
 	t.Run("plain", func(t *testing.T) { checkImage(t, theImage(t, plainDockerfile), "-bind=:7950", "-insecure") })
-	t.Run("witness", func(t *testing.T) {
-		checkImage(t, theImage(t, witnessDockerfile), "-peers=shop-locks:7950", "-expect=3")
-	})
+	t.Run("witness", func(t *testing.T) { checkImage(t, theImage(t, witnessDockerfile)) })
 }
 
 func checkImage(t *testing.T, img *image, known ...string) {
@@ -182,6 +197,9 @@ func (img *image) accepts(args []string) error {
 }
 
 func (img *image) ask(args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, img.program, append(slices.Clone(args), "-h")...).CombinedOutput()
