@@ -3,11 +3,9 @@
 
    Server 0 always chooses the long timeout, and server 1 may choose either. Servers share leases,
    so a single counter tracks the longest one. A swap earns its full lease at the moment it is
-   applied, which is the longest lease of any case in lease.pml. A process running an old build
-   derives a lease, using the record's timeout, from every heartbeat it reads, even while it isn't a
-   server.
+   applied, which is the longest lease of any case in lease.pml.
 
-   Search bounds: two servers and one old build; one takeover. */
+   Search bounds: two servers; one takeover. */
 #include "candidate.h"
 
 #define own(i) (i == 0 -> LONG : choice)
@@ -30,20 +28,6 @@ bit ofRun;    /* server 1's swap started during this run */
 bit replying; /* such a swap's acknowledgement is in flight; later heartbeats may overtake it */
 bit settled;  /* at least one such acknowledgement has arrived */
 byte since;   /* ticks since the first one arrived */
-
-#define ABSENT 0
-#define UNSEEN 1 /* the old build is running, but gossip hasn't reported it to the leader */
-#define CLIENT 2
-#define SERVER 3
-byte oldBuild, oldLease;
-
-#if defined(DESPITE_OLD_BUILD)
-#define oldBuildObjects false
-#elif defined(ONLY_SERVERS_COUNT)
-#define oldBuildObjects (oldBuild == SERVER)
-#else
-#define oldBuildObjects (oldBuild >= CLIENT)
-#endif
 
 #ifdef AT_ONCE
 #define longerLeasesEnded true
@@ -110,7 +94,7 @@ end:
 #ifdef RISES_LATE
        :: i == 1 && !longerLeasesEnded -> skip
 #endif
-       :: i == 1 && longerLeasesEnded && !oldBuildObjects -> stored[i] = own(i)
+       :: i == 1 && longerLeasesEnded -> stored[i] = own(i)
        :: else -> stored[i] = max(stored[i], own(i))
        fi;
        ofRun = (i == 1 -> choice == SHORT : ofRun); call[i] = SWAPPING
@@ -120,7 +104,6 @@ end:
        goal(stored[i] < wait[record], "reached: a lower timeout\n");
        wait[record] = stored[i];
        beaten(); current[0] = false; current[1] = false;
-       oldLease = (oldBuild == ABSENT -> 0 : max(oldLease, leaseOf(wait[record])));
        lease = max(lease, leaseFor(i));
        replying = (replying || i == 1 && ofRun);
        hangUp(i)
@@ -136,15 +119,9 @@ end:
   :: d_step { call[1] == READ -> chooseLong() }
   :: d_step { call[1] == READ -> choice = SHORT }
   :: d_step { replying -> replying = false; settled = true }
-  :: d_step { lease > 0 || oldBuild == SERVER && oldLease > 0 -> grantFor(OLD, SHORT) }
-#ifdef UNSEEN_OLD_BUILD
-  :: d_step { oldBuild == ABSENT -> oldBuild = UNSEEN }
-#endif
-  :: d_step { oldBuild != CLIENT -> oldBuild = CLIENT }
-  :: d_step { oldBuild == CLIENT -> oldBuild = SERVER }
-  :: d_step { oldBuild != ABSENT -> oldBuild = ABSENT; oldLease = 0 }
+  :: d_step { lease > 0 -> grantFor(OLD, SHORT) }
   :: d_step {
-       tickCandidate(); down(lease); down(oldLease);
+       tickCandidate(); down(lease);
        since = (settled -> min(since + 1, LONG) : 0)
      }
   od

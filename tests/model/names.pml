@@ -8,7 +8,7 @@
 
    The named servers die in the same step as the takeover, because a server that died earlier would
    only take fewer steps. Server 0 bootstrapped the cluster through a takeover whose record names
-   it, and it may leave. With OLD_BUILD, server 2 runs an old build.
+   it, and it may leave. With NO_WITNESS, server 2 has no witness, so it names nobody.
 
    Search bounds: three servers; one takeover.
 
@@ -24,10 +24,10 @@
 #define NEW 1
 #define ALL 7
 
-#ifdef OLD_BUILD
-#define OLD_BUILDS only(2)
+#ifdef NO_WITNESS
+#define WITHOUT_WITNESS only(2)
 #else
-#define OLD_BUILDS 0
+#define WITHOUT_WITNESS 0
 #endif
 
 byte committed = only(0), latest = only(0); /* the Raft configuration */
@@ -99,10 +99,10 @@ inline abandonBeat() {
   endBeat()
 }
 
-/* The record is incomplete if any of these servers runs an old build. */
-#if defined(DESPITE_OLD_BUILD)
+/* The record is incomplete if any of these servers has no witness. */
+#if defined(ONLY_LEADER_COUNTS)
 #define examined only(leader)
-#elif defined(PENDING_BUILD_IGNORED)
+#elif defined(PENDING_IS_IGNORED)
 #define examined (latest | only(leader))
 #else
 #define examined (latest | pending | only(leader))
@@ -113,14 +113,14 @@ inline snapshot() {
   unlisted = (stage == NAMED);
 #endif
   names[sent] = latest | (unlisted -> 0 : pending);
-  complete[sent] = ((examined & OLD_BUILDS) == 0);
+  complete[sent] = ((examined & WITHOUT_WITNESS) == 0);
   stage = (stage == WAITING -> LISTED : stage)
 }
 
 #if defined(ADDS_UNNAMED)
 #define needsNoBeat true
 #else
-#define needsNoBeat (!witnessed || has(OLD_BUILDS, leader) || acknowledged & pending)
+#define needsNoBeat (!witnessed || has(WITHOUT_WITNESS, leader) || acknowledged & pending)
 #endif
 
 proctype server(byte i) {
@@ -220,7 +220,7 @@ end:
   do
   :: atomic {
        complete[record] ->
-#ifndef OLD_BUILD
+#ifndef NO_WITNESS
        goal(names[record] == ALL, "reached: three servers are proved dead\n");
 #endif
        goal(names[record] == 0, "reached: the only server has struck its name\n");
