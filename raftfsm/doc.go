@@ -6,8 +6,8 @@
 // requests.go applies the lock operations, producing a [Result]. The data structures are in
 // state.go and records.go. Other goroutines read them through an immutable [View].
 //
-// Read this package to learn how locks are granted. Its API is stable, but to acquire locks you
-// should import package distlock.
+// Read this package to learn how locks are granted. Its API can change in any release, so
+// applications should import package distlock instead.
 //
 // # Requests and keys
 //

@@ -62,11 +62,6 @@ func New() *FSM {
 // later entries of the same batch. Call OnResult before raft starts.
 func (f *FSM) OnResult(observe func(*Result)) { f.observe = observe }
 
-// SetMaxFormat makes f accept log entries and snapshots up to the given format version, and decode
-// versions it doesn't know like the current one. Tests use it to simulate a future release. Call it
-// before raft starts.
-func (f *FSM) SetMaxFormat(version uint64) { f.maxVersion = version }
-
 // Watch enables or disables Result.Events, starting with the next entry.
 func (f *FSM) Watch(on bool) {
 	f.mu.Lock()

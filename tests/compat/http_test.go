@@ -3,7 +3,6 @@ package compat
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 	"mime"
 	"net/http"
 	"path/filepath"
@@ -29,10 +28,7 @@ func TestRoutes(t *testing.T) {
 func TestRoutesOfTheExample(t *testing.T) {
 	const example = "examples/http"
 	withLatest(t, func(t *testing.T, release *tree) {
-		listeners := []string{"-http"}
-		if strings.Contains(read(release.dir, example, "main.go"), `"status"`) {
-			listeners = append(listeners, "-status")
-		}
+		listeners := []string{"-http", "-status"}
 		routes := func(tr *tree) facts {
 			addrs := ports.Pick(t, len(listeners)+1)
 			args := []string{"-bind", addrs[len(listeners)]}
@@ -47,13 +43,7 @@ func TestRoutesOfTheExample(t *testing.T) {
 			}
 			return f
 		}
-		old := routes(release)
-		if len(listeners) == 1 {
-			// Release 0dc3aab keeps the list of members from customers, and no tree can satisfy both
-			// releases. The changelog names this change.
-			maps.DeleteFunc(old, func(fact string, _ bool) bool { return strings.Contains(fact, " /status ") })
-		}
-		old.keptBy(t, routes(working), example+" -http: POST /order answers 200 as text/plain")
+		routes(release).keptBy(t, routes(working), example+" -http: POST /order answers 200 as text/plain")
 	})
 }
 

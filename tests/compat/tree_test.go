@@ -58,16 +58,15 @@ func readReleases() error {
 	return nil
 }
 
-// extract returns a directory with the files of a commit, with the pinned versions.
-// The path changes only with those, because it is part of the keys of Go's build cache.
+// extract returns a directory with the files of a commit, with the pinned versions. The path
+// changes only with those, because it is part of the keys of Go's build cache.
 func extract(commit string) (string, error) {
 	hash, err := output(working.dir, nil, "git", "rev-parse", "--verify", "--end-of-options", commit+"^{commit}")
 	if err != nil {
 		return "", fmt.Errorf("%s is not in this clone; a shallow clone needs git fetch --unshallow: %w", commit, err)
 	}
 	hash = strings.TrimSpace(hash)
-	changes := fmt.Append(nil, pinned)
-	dir := filepath.Join(must(os.UserCacheDir()), "distlock-compat", fmt.Sprintf("%s-%.4x", hash, sha256.Sum256(changes)))
+	dir := filepath.Join(must(os.UserCacheDir()), "distlock-compat", fmt.Sprintf("%s-%.4x", hash, sha256.Sum256(fmt.Append(nil, pinned))))
 	if exists(dir) {
 		return dir, nil
 	}
