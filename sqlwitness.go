@@ -51,6 +51,9 @@ import (
 // application's. Asynchronous replicas trigger no warning, because no server reports whether they
 // might be promoted.
 //
+// Turn off semisynchronous replication before you deliberately stop the last replica. Otherwise
+// the witness's writes fail, and locking pauses when the lease expires.
+//
 // MariaDB's KILL QUERY may make a waiting commit report success, so the rule for pg_cancel_backend
 // applies to it too.
 //

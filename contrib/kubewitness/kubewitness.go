@@ -69,7 +69,14 @@ func New(leases typed.LeaseInterface) distlock.Witness { return kube.NewWitness(
 // calls, but fails outside a pod or if no ServiceAccount token is mounted. The witness rereads the
 // token and CA on every call, so it picks up rotations.
 //
-// [Configure] sets this witness along with the other recommended settings.
+// [incluster.Configure] sets this witness along with the other recommended settings. Its Platform
+// makes recovery faster, but a forced deletion then counts as proof that a pod has stopped. You can
+// switch to it in a rolling update, without losing locks:
+//
+//  1. Apply examples/kubernetes/locks.yaml with your own Group, ServiceAccount and Service
+//     selector. This adds get on pods to the Role.
+//  2. Roll out a build that calls Configure. Remove WitnessTimeout from your code and environment,
+//     so that the leader picks the timeout. Other settings can stay.
 func InCluster() (distlock.Witness, error) { return inCluster(kube.OwnEnvironment()) }
 
 // inCluster returns a witness that uses client-go, because callers may check for its errors. We

@@ -64,8 +64,13 @@
 //
 // A legacy key is a string holding a single token, named "fence:{"+key+"}", or key+":fence" if key
 // contains "}". Every call checks and advances an existing legacy key, but never creates or deletes
-// one. If your server has any, see
-// https://github.com/godistlock/distlock/blob/main/cmd/distlock-convert/README.md#redis-fences.
+// one. You can delete legacy keys once no process writes them any other way, and no such process
+// has a request in flight. Until then, each side rejects the other's stale tokens, unless:
+//
+//   - This package is the first to use a key, so there is no legacy key. Create it beforehand with
+//     SET name 100000000000000 NX.
+//   - An ACL hides the legacy key or makes it read-only.
+//   - The other process creates a legacy key in a migrating slot, so don't reshard.
 //
 // An application key that happens to have such a name is ignored if it is not a plain number from 1
 // to 2^53-1, has its own token, or is one of the call's keys. A number is never overwritten if it

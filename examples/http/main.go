@@ -46,7 +46,7 @@ func run(order func(distlock.Locker) http.Handler) {
 		log.Fatal(err)
 	}
 	// The secret isn't a flag because any user can see flags in the process list. A trailing newline
-	// is preserved for compatibility with shops running an earlier release.
+	// is preserved for compatibility with shops that are already running.
 	cfg.Secret = cmp.Or(os.Getenv("DISTLOCK_SECRET"), cfg.Secret)
 	flag.StringVar(&cfg.Name, "name", cfg.Name, "this shop's name in the cluster (default: hostname and port)")
 	flag.StringVar(&cfg.Zone, "zone", cfg.Zone, "this shop's zone; voters are spread across zones")

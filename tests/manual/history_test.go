@@ -10,11 +10,11 @@ import (
 	"testing"
 )
 
-// A new user needs only the present product. Old releases belong in the changelog and in the
-// upgrade steps.
+// A new user needs only the present product. Old releases belong in the changelog, the upgrade
+// steps and the security advisories.
 func TestPagesTellNoHistory(t *testing.T) {
 	history := historyPattern(t)
-	exempt := regexp.MustCompile(`(CHANGELOG|CONTRIBUTING|upgrading)\.md$|^(docs/contributing|tests|cmd/distlock-convert)/`)
+	exempt := regexp.MustCompile(`(CHANGELOG|CONTRIBUTING|SECURITY|upgrading)\.md$|^(docs/contributing|tests|cmd/distlock-convert)/`)
 	for _, page := range slices.DeleteFunc(files(t, `\.md$`), exempt.MatchString) {
 		for _, found := range history.FindAllString(read(t, page), -1) {
 			t.Errorf("%s says %q; move that to docs/upgrading.md", page, found)

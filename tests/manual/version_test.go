@@ -5,12 +5,12 @@ import (
 	"testing"
 )
 
-// currentVersion returns the newest version in the changelog.
+// currentVersion returns the newest version in the changelog's heading or table.
 func currentVersion(t *testing.T) string {
 	t.Helper()
-	m := regexp.MustCompile(`(?m)^## (v\S+)`).FindStringSubmatch(read(t, "CHANGELOG.md"))
+	m := regexp.MustCompile(`(?m)^(?:##|\|) (v\S+)`).FindStringSubmatch(read(t, "CHANGELOG.md"))
 	if m == nil {
-		t.Fatal("CHANGELOG.md has no heading with a version")
+		t.Fatal("CHANGELOG.md names no version")
 	}
 	return m[1]
 }

@@ -47,9 +47,9 @@ func goMod(elements ...string) *modfile.File {
 	return must(modfile.Parse(file, []byte(read(file)), nil))
 }
 
-// newestVersion returns the newest version in the changelog.
+// newestVersion returns the newest version in the changelog's heading or table.
 func newestVersion() string {
-	return regexp.MustCompile(`(?m)^## (v\S+)`).FindStringSubmatch(read(root, "CHANGELOG.md"))[1]
+	return regexp.MustCompile(`(?m)^(?:##|\|) (v\S+)`).FindStringSubmatch(read(root, "CHANGELOG.md"))[1]
 }
 
 // run runs a command with additional environment variables and returns its standard output,

@@ -13,7 +13,7 @@ func TestCommandsWithoutAVersionGetTheNewestCode(t *testing.T) {
 	const candidate = "v1.0.0-rc.2"
 	r := newSmallRepository(t)
 	table := "| v0.4.1 | `" + r.shell("git rev-parse --short HEAD") + "` |\n"
-	write(t, table+"## "+candidate+"\n## v0.4.1\n", r.dir, "CHANGELOG.md")
+	write(t, "## "+candidate+"\n"+table, r.dir, "CHANGELOG.md")
 	r.shell("git commit -am changelog; .ci/release pin; git commit -am pin")
 
 	// check compares the version that a new user gets with a regular expression. The library is

@@ -17,7 +17,7 @@ func newSmallRepository(t *testing.T) smallRepository {
 	r := smallRepository{t, t.TempDir(), t.TempDir()}
 	write(t, read(root, ".ci/release"), r.dir, ".ci/release")
 	write(t, "#!/bin/sh -e\ntest $DISTLOCK_RELEASE\necho CI runs $*\n", r.dir, ".ci/run")
-	write(t, "## v0.2.0\n## v0.1.0\n", r.dir, "CHANGELOG.md")
+	write(t, "## v0.2.0\n| v0.1.0 |\n", r.dir, "CHANGELOG.md")
 	write(t, "module "+library+"\ngo 1.25.0\n", r.dir, "go.mod")
 	write(t, "package distlock\n", r.dir, "library.go")
 	for _, module := range []string{"contrib/a", "cmd/b", "tests/c"} {
@@ -65,7 +65,7 @@ func TestFailedReleaseChangesNothing(t *testing.T) {
 	for name, c := range map[string]struct{ before, version, want string }{
 		"no version":       {"", "", `CHANGELOG.md is v0.2.0`},
 		"old version":      {"", "v0.1.0", `CHANGELOG.md is v0.2.0`},
-		"unreleased work":  {`sed -i '1i ## Unreleased' CHANGELOG.md; git commit -am x`, "v0.2.0", `replace the Unreleased heading.*`},
+		"unreleased work":  {`sed -i '1c ## Unreleased' CHANGELOG.md; git commit -am x`, "v0.2.0", `replace the Unreleased heading.*`},
 		"untracked file":   {"touch new", "v0.2.0", `new`},
 		"edited go.mod":    {"echo // mine >>go.mod", "v0.2.0", `go.mod`},
 		"tag exists":       {"git tag contrib/a/v0.2.0", "v0.2.0", `exists; choose a new version`},
