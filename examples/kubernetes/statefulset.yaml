@@ -107,10 +107,9 @@ spec:
             - -name=$(POD_NAME) # stable across rescheduling
             - -zone=$(POD_ZONE)
             - -bind=:7950
-            # Replace cluster.local if your cluster has another domain, and keep the final dot.
-            # Behind a search domain, a DNS failure can look like a Service without pods.
+            # Replace cluster.local if your cluster has another domain.
             - -peers=shop-locks.$(POD_NAMESPACE).svc.cluster.local.:7950
-            - -expect=3 # the default, because -peers lists all pods: see Config.Expect
+            - -expect=3 # the default
             - -data=/data/locks
             # The shop exits if it hasn't joined by then. Keep this long: a process in restart
             # backoff can neither serve requests nor find the other pods when they start.

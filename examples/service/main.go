@@ -6,7 +6,7 @@
 //	curl 127.0.0.1:8090/
 //
 // By default it runs standalone. For a cluster, set these on each of three machines, and list their
-// IP addresses or full DNS names with a final dot:
+// IP addresses or DNS names:
 //
 //	DISTLOCK_BIND=:7950
 //	DISTLOCK_PEERS=10.9.0.1:7950,10.9.0.2:7950,10.9.0.3:7950

@@ -93,9 +93,8 @@
 //  1. Roll call. An active cluster has two voters in the seed list, or one if Voters is 1. A roll
 //     call therefore passes if no member of another cluster responds and fewer than that many
 //     addresses are unaccounted for, meaning that they neither identify themselves nor refuse the
-//     connection. It fails if a lookup has never succeeded. If Expect processes from a fixed list
-//     respond, the other machines may be down and lookups may fail. The inviter runs a roll call
-//     before bootstrapping, and the leader repeats it every second.
+//     connection. It fails unless the latest lookup produced the complete list. The inviter runs a
+//     roll call before bootstrapping, and the leader repeats it every second.
 //  2. Grace period. A new cluster grants no locks until the leader's roll calls have passed for one
 //     SessionTTL. Only those started after it formed count, because two clusters may form
 //     simultaneously. The leader also waits out any locks reported by other clusters.

@@ -3,6 +3,7 @@
 package bootstrap_test
 
 import (
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,8 +19,10 @@ func TestCutOffVoterKeepsAClusterWhoseOtherVotersHaveRestartedInPlace(t *testing
 	nodetest.Virtual(t, func(t *testing.T) {
 		var addrs []string
 		var configs []node.Config
+		var listed atomic.Int32 // until d starts, its port hangs, which would block the first roll call
+		listed.Store(3)
 		for _, name := range []string{"a", "b", "c", "d"} {
-			c := nodetest.Config(t, name, func() []string { return addrs })
+			c := nodetest.Config(t, name, func() []string { return addrs[:listed.Load()] })
 			c.Expect, c.Voters = 3, 3
 			addrs, configs = append(addrs, c.Addr), append(configs, c)
 		}
@@ -33,6 +36,7 @@ func TestCutOffVoterKeepsAClusterWhoseOtherVotersHaveRestartedInPlace(t *testing
 		a, b, c := nodetest.Start(t, configs[0]), nodetest.Start(t, configs[1]), nodetest.Start(t, configs[2])
 		awaitVote(c)
 		time.Sleep(wire.MaxHeldFor) // no role is settled during the grace period
+		listed.Store(4)
 		cutOff(t, c.Config)
 		awaitVote(nodetest.Start(t, configs[3]))
 		awaitVote(restartInPlace(t, a))

@@ -3,6 +3,7 @@
 package bootstrap_test
 
 import (
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -67,12 +68,12 @@ func TestReformConfirmsNothingWhileAnotherClusterAnswers(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
 		other := nodetest.StartFleet(t, 3, 3)
 		crashAll(t, other[1:]...) // without a leader, no meeting ends either cluster
-		c := configListing(t, other[0].Config.Addr)
-		c.Name, c.Voters = "new", 3 // one silent address does not stop it
-		cutOff(t, c)
+		var listed atomic.Int32
+		c := nodetest.Config(t, "new", func() []string { return other.Addrs()[:listed.Load()] })
+		c.Voters, c.Loopback = 3, false // for a full grace period
 		n := nodetest.Start(t, c)
 		nodetest.AwaitTerm(t, n)
-		nodetest.Net(t).HealAll()
+		listed.Store(1)
 		nodetest.Await(t, n, "the other cluster answers", func() bool { return n.RollCalls.Latest().Blocker() == rules.OtherCluster })
 		wantRefusal(t, n.Driver.Reform(t.Context(), nil), "a process that answers has not stopped")
 		wantNoConfirmation(t, n)

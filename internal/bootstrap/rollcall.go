@@ -18,11 +18,6 @@ import (
 // A new cluster must not grant locks while another one does. A roll call looks for that other
 // cluster by probing the seed list, which is every address from Peers or Discover.
 //
-// A roll call can't tell whether the list is complete. Peers that Discover returns along with an
-// error count as its whole result, because otherwise one invalid line in a peers file would block
-// startup. Entries beyond the limits of package discovery, such as MaxPeers, aren't dialed. A
-// cluster whose voters are omitted in either way can go unnoticed, like any unlisted cluster.
-//
 // This file does the dialing. rules/rollcall.go and rules/roll.go evaluate the responses.
 
 // callEvery is how often a roll call redials each address.
@@ -151,7 +146,10 @@ func (rc *rollCall) gatherAddresses() (rules.RollCall, map[string]gossip.Member)
 		Cluster: rc.identity.ClusterID(), Instance: rc.cfg.Instance, Expect: rc.cfg.Expect, Voters: rc.cfg.Voters,
 		HasWitness: rc.cfg.Witness != nil, ReformConfirmed: rc.identity.isReformConfirmed(),
 		IsFirstStart: rc.cfg.Witness != nil && !rc.cfg.NoSeeds && !rc.witness.LastSeen().HasEnded(),
-		Fresh:        rc.cfg.NoSeeds || !listedAt.Before(rc.began), FixedAddrs: len(listing.Fixed), FailedLookups: listing.Unknown,
+		Fresh:        rc.cfg.NoSeeds || !listedAt.Before(rc.began), FailedLookups: listing.Gaps,
+	}
+	if facts.HasWitness { // the record shows a running cluster, so any result is good enough
+		facts.FailedLookups = listing.Unknown
 	}
 	members := gossip.LatestByAddr(rc.peers.Gossip.Members())
 	addrs := inFamily(listing.Addrs, rc.peers.Gossip.Advertised())
@@ -165,7 +163,7 @@ func (rc *rollCall) gatherAddresses() (rules.RollCall, map[string]gossip.Member)
 	for i, addr := range addrs {
 		announced := rc.announces(addr)
 		facts.Addresses[i] = rules.Address{
-			Addr: addr, Listed: i < listed, Fixed: listing.Fixed[addr], Own: announced || addr == rc.cfg.SelfAddr, Announced: announced,
+			Addr: addr, Listed: i < listed, Own: announced || addr == rc.cfg.SelfAddr, Announced: announced,
 		}
 	}
 	return facts, members

@@ -151,7 +151,7 @@ func Start(cfg Config) (*Gossip, error) {
 		changed: make(chan struct{}, 1), update: make(chan struct{}, 1), recheck: make(chan struct{}, 1), rediscover: make(chan struct{}, 1),
 		share: make(chan struct{}, 1), abandonedCluster: make(chan struct{}, 1),
 		mlMu: make(chanMutex, 1), idle: idleSleep{wake: make(chan struct{}, 1)},
-		lookupLog: lookupLog{to: cfg.Logger, hasWitness: cfg.Self.Witness},
+		lookupLog: lookupLog{to: cfg.Logger},
 	}
 	g.members.init(cfg.Self, cfg.Logger)
 	g.members.stored = cfg.Stored

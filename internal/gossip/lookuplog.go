@@ -1,12 +1,10 @@
 package gossip
 
 import (
-	"errors"
 	"log/slog"
 	"time"
 
 	"github.com/godistlock/distlock/internal/base"
-	"github.com/godistlock/distlock/internal/transport/discovery"
 )
 
 // lookupWarnAfter is how long lookups must keep failing before we warn. A name is normally missing
@@ -15,15 +13,13 @@ const lookupWarnAfter = time.Minute
 
 // lookupLog logs the errors from Config.Seeds. It is not safe for concurrent use.
 type lookupLog struct {
-	to         *slog.Logger
-	hasWitness bool
+	to *slog.Logger
 
-	failingSince            time.Time // zero if the latest lookup succeeded
-	partial, brief, lasting base.LogLimiter
+	failingSince   time.Time // zero if the latest lookup succeeded
+	brief, lasting base.LogLimiter
 }
 
-// note records the result of a lookup. Without a witness, only the seed list keeps a second cluster
-// from forming, so a partial list is worse than none, and we warn about it immediately.
+// note records the result of a lookup.
 func (l *lookupLog) note(err error) {
 	if err == nil {
 		l.failingSince = time.Time{}
@@ -35,11 +31,6 @@ func (l *lookupLog) note(err error) {
 		l.failingSince = now
 	}
 	switch {
-	case errors.As(err, new(discovery.PartialError)) && !l.hasWitness:
-		if l.partial.Allow(now) {
-			l.to.Warn("Discover returned a partial list, which counts as complete: new processes may miss the running ones and start a second cluster; "+
-				"fix the error, and have Discover return either every process (at most 4,096) or only an error", "error", err)
-		}
 	case isNew && l.brief.Allow(now): // Join may time out before the warning is due
 		l.to.Info("a lookup of the peers failed, and will be retried", "error", err)
 	case now.Sub(l.failingSince) >= lookupWarnAfter && l.lasting.Allow(now):

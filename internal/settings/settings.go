@@ -11,11 +11,9 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"slices"
 	"strconv"
 
 	"github.com/godistlock/distlock/internal/dashboard/backend"
-	"github.com/godistlock/distlock/internal/dashboard/diagnose"
 	"github.com/godistlock/distlock/internal/input"
 	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/transport/tls"
@@ -48,7 +46,6 @@ func Resolve(ctx context.Context, c Config, m discovery.Machine) (*Settings, inp
 	var errs input.Errors
 	s := &Settings{Config: c.tidy(&errs).withDefaults()}
 	s.Setup.MeantAlone = c.Expect == 1
-	s.Setup.Seeds = s.seedList()
 	s.HasDefaultWitnessTimeout = c.WitnessTimeout == 0
 	s.HasDefaultJoinTimeout = c.JoinTimeout == 0
 	field := func(name string) string { return "Config." + name }
@@ -60,20 +57,6 @@ func Resolve(ctx context.Context, c Config, m discovery.Machine) (*Settings, inp
 	s.resolveAdvertise(&errs, m)
 	s.resolveSecrets(&errs)
 	return s, errs
-}
-
-// seedList describes Peers and Discover, so that the dashboard can tell whether Expect is safe.
-func (s *Settings) seedList() diagnose.SeedList {
-	l := diagnose.SeedList{HasPool: s.Discover != nil}
-	for _, peer := range slices.Compact(slices.Sorted(slices.Values(s.Peers))) {
-		l.HasNames = l.HasNames || discovery.IsName(peer)
-		if discovery.IsService(peer) {
-			l.HasPool = true
-		} else {
-			l.Entries++
-		}
-	}
-	return l
 }
 
 func (s *Settings) resolveName(errs *input.Errors) {

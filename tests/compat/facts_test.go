@@ -3,8 +3,8 @@ package compat
 import (
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
-	"strings"
 	"testing"
 )
 
@@ -13,6 +13,10 @@ import (
 type facts map[string]bool
 
 func (f facts) add(format string, args ...any) { f[fmt.Sprintf(format, args...)] = true }
+
+// removed matches what is gone on purpose: a deprecated name, and the inputs of two findings that
+// processes sent each other. An older process that misses those inputs reports neither finding.
+var removed = regexp.MustCompile(`Stranger|^JSON of answer\.(Setup\.)?(Expect|Fixed|PartialList)\b`)
 
 // keptBy fails for each fact of the release that today lacks. known is a fact that every such
 // release has. Its absence shows that the test does not find the facts.
@@ -23,7 +27,7 @@ func (f facts) keptBy(t *testing.T, today facts, known string) {
 		t.Fatalf("the test does not find %q in the release, only %q", known, all)
 	}
 	for _, fact := range all {
-		if !today[fact] && !strings.Contains(fact, "Stranger") { // v1.0.0-rc.7 had deprecated it
+		if !today[fact] && !removed.MatchString(fact) {
 			t.Errorf("the working tree has lost: %s", fact)
 		}
 	}

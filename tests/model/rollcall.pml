@@ -32,14 +32,9 @@
 #define FEWEST 2
 #endif
 
-/* TOLERATED is how many addresses a roll call may leave unaccounted for. With a FIXED seed list, it
-   only has to account for Expect of them. */
-#if defined(LEFT_TO_EXPECT)
-#define TOLERATED N
-#elif defined(TWO_UNACCOUNTED)
+/* TOLERATED is how many addresses a roll call may leave unaccounted for. */
+#if defined(TWO_UNACCOUNTED)
 #define TOLERATED 2
-#elif defined(FIXED) && LISTED - EXPECT > (VOTERS > 1)
-#define TOLERATED (LISTED - EXPECT)
 #elif VOTERS > 1 || defined(ONE_UNACCOUNTED)
 #define TOLERATED 1
 #else

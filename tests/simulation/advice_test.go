@@ -355,14 +355,12 @@ func TestVirtualWarningsAboutASingleProcess(t *testing.T) {
 	})
 }
 
-func TestVirtualWarningsAboutExpectAndOneMachine(t *testing.T) {
+func TestVirtualWarningAboutOneMachine(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
 		w.Add(5, world.Restarts, func(m *world.Member) { m.Config.NoVote = m.Index > 2 })
 		w.Members[2].Proof.Boot = w.Members[0].Proof.Boot
 		w.StartVoters(3)
-		awaitOverview(w.Members[4], 5*time.Second, "verdict: .*could split", "expect: Expect is 3, but Peers has 5 .* at least 4",
-			"one-machine: The voters m0 and m2 share")
-		w.WantLogged("Set Expect to at least 4")
+		awaitOverview(w.Members[4], 5*time.Second, "one-machine: The voters m0 and m2 share")
 	})
 }
 
@@ -370,7 +368,7 @@ func TestVirtualWarningAboutTwoProcessesThatExpectOne(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
 		w.Add(2, func(m *world.Member) { m.Config.Expect = 1 })
 		w.StartVoters(2)
-		awaitOverview(w.Members[1], 5*time.Second, "expect: Expect is 1, but Peers has 2 .* at least 2")
+		awaitOverview(w.Members[1], 5*time.Second, "expect: Expect is 1, but .* at least 2")
 	})
 }
 

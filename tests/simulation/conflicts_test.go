@@ -10,8 +10,29 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
+// listOnly makes some members list only each other, so that their roll calls overlook the rest.
+func listOnly(some ...*world.Member) {
+	var peers []string
+	for _, m := range some {
+		peers = append(peers, m.Config.Bind)
+	}
+	for _, m := range some {
+		m.Config.Peers = peers
+	}
+}
+
+// joinApart lets some members bootstrap a cluster with an incomplete list. They get the complete
+// one when they restart.
+func joinApart(w *world.World, some ...*world.Member) {
+	listOnly(some...)
+	w.JoinAll(some...)
+	for _, m := range some {
+		m.Config.Peers = w.Peers
+	}
+}
+
 // A partition separates two voters from the other three processes. Those three restart in memory
-// and bootstrap a second cluster, because Expect is too small for the fixed list. The partition
+// and bootstrap a second cluster, because their list omits those voters. The partition
 // heals during its grace period. The second cluster has granted nothing yet, so it ends.
 func TestVirtualANewClusterEndsWhenItMeetsAnOlderOne(t *testing.T) {
 	world.Run(t, 2, func(w *world.World) {
@@ -32,6 +53,7 @@ func TestVirtualANewClusterEndsWhenItMeetsAnOlderOne(t *testing.T) {
 		for _, m := range rest {
 			m.Crash()
 		}
+		listOnly(rest...)
 		for _, m := range rest {
 			m.Begin()
 		}
@@ -145,6 +167,7 @@ func TestLongKilledWhileGivingUpACluster(t *testing.T) {
 		}
 		time.Sleep(12 * time.Second)
 		w.Net.Partition([]string{old[0].IP, old[1].IP, old[2].IP})
+		joinApart(w, rest...)
 		w.Start()
 		w.Net.HealAll()
 		second, _ := world.OpenCluster(testhook.Inspect(rest[0].Cluster()).Node)
@@ -215,8 +238,9 @@ func TestVirtualStatusListsAConflictOnlyWhileItsProcessRuns(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
 		w.Add(2, func(m *world.Member) { m.Config.Expect = 1 })
 		kept, other := w.Members[0], w.Members[1]
+		w.JoinAll(kept)
 		w.Net.Isolate(kept.IP)
-		w.Start()
+		joinApart(w, other)
 		kept.Lock("k")
 		other.Lock("k")
 		w.Net.HealAll()

@@ -110,12 +110,8 @@ func TestVirtualAnUnsafeExpectIsNamedWithItsRemedy(t *testing.T) {
 		fleet listedFleet
 		least int
 	}{
-		"addresses and Discover":      {listedFleet{singles: 3, pooled: 1, lookup: byDiscover}, 4},
-		"addresses and an SRV name":   {listedFleet{singles: 3, pooled: 1, lookup: bySRVName}, 4},
-		"addresses and a pool's name": {listedFleet{singles: 3, pooled: 2, lookup: byPoolName}, 4},
-		"Expect 1 with Discover":      {listedFleet{pooled: 3, lookup: byDiscover, expect: 1}, 2},
-		"Expect 1 with DNS":           {listedFleet{pooled: 3, lookup: byPoolName, expect: 1}, 2},
-		"one voter":                   {listedFleet{singles: 4, voters: 1}, 4},
+		"Expect 1 with Discover": {listedFleet{pooled: 3, lookup: byDiscover, expect: 1}, 2},
+		"Expect 1 with DNS":      {listedFleet{pooled: 3, lookup: byPoolName, expect: 1}, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			world.Run(t, 1, func(w *world.World) {
@@ -142,30 +138,27 @@ func TestVirtualAnUnsafeExpectIsNamedWithItsRemedy(t *testing.T) {
 }
 
 // The processes with their own entries restart behind a partition, and can't look up the pool,
-// which has the votes. Only the advised value keeps them from forming a second cluster.
-func TestVirtualTheAdvisedExpectKeepsAMixedListFromSplitting(t *testing.T) {
+// which has the votes.
+func TestVirtualAFailedLookupKeepsAMixedListFromSplitting(t *testing.T) {
 	for _, lookup := range []string{byDiscover, byPoolName, bySRVName} {
-		for expect, wantSplit := range map[int]bool{3: true, 4: false} {
-			t.Run(fmt.Sprint(lookup, "/", expect), func(t *testing.T) {
-				world.Run(t, 1, func(w *world.World) {
-					d := listedFleet{singles: 3, pooled: 3, lookup: lookup, expect: expect}.add(w)
-					w.StartVoters(3)
-					singles := w.Members[:3]
-					for _, m := range singles {
-						w.LeaveInTurn(m)
-						time.Sleep(5 * time.Second)
-					}
-					w.Unlock(w.Members[3].Lock("k"))
-					w.Net.Partition([]string{singles[0].IP, singles[1].IP, singles[2].IP})
-					d.down.Store(true)
-					callStartOn(singles...)
-					err := singles[0].Cluster().WaitReady(w.Until(time.Minute))
-					if split := err == nil; split != wantSplit {
-						w.Errorf("a second cluster formed: got %t, want %t", split, wantSplit)
-					}
-				})
+		t.Run(lookup, func(t *testing.T) {
+			world.Run(t, 1, func(w *world.World) {
+				d := listedFleet{singles: 3, pooled: 3, lookup: lookup}.add(w)
+				w.StartVoters(3)
+				singles := w.Members[:3]
+				for _, m := range singles {
+					w.LeaveInTurn(m)
+					time.Sleep(5 * time.Second)
+				}
+				w.Unlock(w.Members[3].Lock("k"))
+				w.Net.Partition([]string{singles[0].IP, singles[1].IP, singles[2].IP})
+				d.down.Store(true)
+				callStartOn(singles...)
+				if singles[0].Cluster().WaitReady(w.Until(time.Minute)) == nil {
+					w.Errorf("a second cluster formed")
+				}
 			})
-		}
+		})
 	}
 }
 

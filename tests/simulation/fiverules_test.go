@@ -177,7 +177,7 @@ func TestVirtualRollCallCountsUnaccountedAddresses(t *testing.T) {
 				m.Config.Voters = 1
 			}
 		}, false},
-		{"two fixed ones are off", 2, func(*world.World) {}, true},
+		{"two fixed ones are off", 2, func(*world.World) {}, false},
 		{"two fixed ones are off and Expect needs an unlisted process", 2, func(w *world.World) {
 			for _, m := range w.Members {
 				m.Config.Peers = slices.Delete(slices.Clone(w.Peers), 2, 3)
@@ -186,7 +186,7 @@ func TestVirtualRollCallCountsUnaccountedAddresses(t *testing.T) {
 		{"a name does not exist and one is silent", 1, func(w *world.World) {
 			listByName(w, w.Members...)
 			for _, m := range w.Members {
-				m.Config.Peers = append(m.Config.Peers, "gone.test:7950")
+				m.Config.Peers = append(m.Config.Peers, "gone.test.:7950")
 			}
 		}, true},
 	} {
@@ -218,8 +218,7 @@ func listByName(w *world.World, listed ...*world.Member) *slowNames {
 	return names
 }
 
-// A lookup that has never had a result may hide any number of voters. Later failures keep the last
-// result.
+// A failed lookup may hide any number of voters, even if an earlier one had a result.
 func TestVirtualFailedLookups(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
 		w.Add(5)
@@ -240,6 +239,8 @@ func TestVirtualFailedLookups(t *testing.T) {
 		failAfter(w.Members)
 		waitsFor(w, running[0], silent, "no answer")
 		failAfter(running)
+		waitsFor(w, running[0], nil, "")
+		listed.list(running...)
 		w.Recovers(running[0].Config.SessionTTL + 2*time.Second)
 	})
 }

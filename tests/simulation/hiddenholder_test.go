@@ -121,6 +121,7 @@ func TestLongFencesRiseAboveGrantsDuringTheGracePeriod(t *testing.T) {
 				w.Net.Cut(m.IP, other.IP)
 			}
 		}
+		listOnly(next...)
 		earlier := grantDuringGrace(w, old, next)
 		for _, m := range old {
 			m.Crash()
@@ -205,6 +206,7 @@ func TestVirtualFencesRiseAfterAnElectionInTheGracePeriod(t *testing.T) {
 				w.Net.Cut(m.IP, other.IP)
 			}
 		}
+		listOnly(next...)
 		earlier := grantDuringGrace(w, old, next)
 		for _, m := range old {
 			m.Crash()

@@ -257,8 +257,9 @@ func TestVirtualOverviewOfAnIncompleteCluster(t *testing.T) {
 func TestVirtualOverviewOfTwoClusters(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
 		w.Add(2, func(m *world.Member) { m.Config.Expect = 1 })
+		w.JoinAll(w.Members[0])
 		w.Net.Isolate(w.Members[0].IP)
-		w.Start()
+		joinApart(w, w.Members[1])
 		for _, m := range w.Members {
 			m.Lock("k")
 		}
@@ -271,8 +272,9 @@ func TestVirtualRepairedConflictDoesNotReturnWhenTheProcessLeaves(t *testing.T) 
 	world.Run(t, 1, func(w *world.World) {
 		w.Add(2, func(m *world.Member) { m.Config.Expect = 1 })
 		kept, other := w.Members[0], w.Members[1]
+		w.JoinAll(kept)
 		w.Net.Isolate(kept.IP)
-		w.Start()
+		joinApart(w, other)
 		kept.Lock("k")
 		other.Lock("k")
 		w.Net.HealAll()

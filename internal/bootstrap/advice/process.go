@@ -36,7 +36,6 @@ type Process struct {
 
 	Listed       []string // the seed list, from Peers and Discover
 	ListsOwnAddr bool     // the seed list includes an address that the process advertises
-	PartialList  bool     // Discover returned a list that may omit running processes
 	Rejections   Rejections
 
 	Witness      *witness.Facts // nil without a witness
@@ -110,15 +109,13 @@ func (p Process) missingAddresses(rejected bool) string {
 	hasOtherRemedy := blocked || rejected
 	switch {
 	case hasOtherRemedy || p.NoSeeds:
-	case tooFew && p.PartialList:
-		remedy = "fix Discover, whose partial list may omit running processes"
 	case len(missing) > 0:
 		remedy = "check that Peers is correct, that the missing processes are running, " +
 			"and that the port is open for TCP and UDP between all processes"
 	case tooFew && roll.AllPresent() && len(roll.Entries)+1 < p.Expect:
 		remedy = "Peers and Discover list no more processes: check them, start more, or lower Expect"
 	}
-	if !hasOtherRemedy && tooFew && !p.PartialList {
+	if !hasOtherRemedy && tooFew {
 		reform = lastResort(p.WaitedFor, "to start without the missing processes, confirm with Reform that they have stopped")
 	}
 	return join(named, lookup, Obstacle(obstacle, roll, p.WaitedFor), remedy, reform)

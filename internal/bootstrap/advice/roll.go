@@ -69,6 +69,9 @@ func Obstacle(o rules.RollCallBlocker, r rules.Roll, waited time.Duration) strin
 		switch {
 		case r.HasOtherSecret():
 			remedy = "give all processes the same Secret, or remove the addresses from Peers or Discover"
+		// Don't suggest Reform: the operator can't vouch for processes that nobody has listed.
+		case slices.ContainsFunc(r.Entries, rules.Entry.IsFailedLookup):
+			remedy = "fix Discover or DNS, so that the list is complete, or remove what fails from Peers or Discover"
 		case waited < suggestReformAfter:
 			remedy = "make them reachable, or remove them from Peers or Discover"
 		}

@@ -141,8 +141,8 @@ func (w GraceState) Next(l GraceInputs) (GraceState, GraceDecision) {
 		}
 	}
 	if !passed {
-		// A newly listed seed address holds up the first grant until its probe finishes, but doesn't
-		// restart the grace period.
+		// A newly listed seed address or a failed lookup holds up the first grant, but doesn't restart
+		// the grace period. A flaky name server could otherwise prolong it forever.
 		if !roll.withoutPending().Passed() {
 			w.PassedSince = time.Time{}
 		}

@@ -28,10 +28,7 @@ const (
 
 // Entry is a roll call's result for one address.
 type Entry struct {
-	Addr string // "" for a failed lookup
-	// Fixed means that this is the only IPv4 or the only IPv6 address of an entry in Config.Peers
-	// (other than an SRV name), so we assume that it belongs to one particular machine.
-	Fixed  bool
+	Addr   string // "" for a failed lookup
 	State  AddressState
 	Answer ProbeResult // the probe result that State was derived from
 }
@@ -40,7 +37,7 @@ type Entry struct {
 // responded.
 func (e Entry) Server() wire.UUID { return e.Answer.Process().Server }
 
-// IsFailedLookup reports whether e represents a lookup that has never succeeded.
+// IsFailedLookup reports whether e represents a lookup that may have omitted processes.
 func (e Entry) IsFailedLookup() bool { return e.Answer.Outcome == LookupFailed }
 
 // Roll is the result of a roll call. It determines whether another cluster could be granting locks.
@@ -52,10 +49,7 @@ type Roll struct {
 	Listed bool // this process is in its own seed list
 	// Assumed means that this process isn't in its own seed list, but is presumably in the other
 	// processes' lists. We assume so if some seed process is missing from its own list too.
-	Assumed bool
-	// AtFixed means that this process is itself at a fixed seed address, one that has its own entry in
-	// Config.Peers.
-	AtFixed         bool
+	Assumed         bool
 	Alias           string // our seed address, if it differs from the advertised one; or ""
 	ReformConfirmed bool   // an operator confirmed that nothing runs at unresponsive addresses
 	// EmptyList means that the seed list is empty, and that the process has a witness with no record
@@ -66,6 +60,7 @@ type Roll struct {
 	LookupError error // the last seed lookup's error, such as an unknown host name
 
 	Expect, Voters int
+	HasWitness     bool
 }
 
 // Passed reports whether the roll call shows that no other cluster can be granting locks.
@@ -73,7 +68,7 @@ type Roll struct {
 // Invariant: a cluster that can grant locks has a majority of its voters at seed addresses. A
 // majority is at least two unless Voters is 1, so either one of those voters responds, or two
 // addresses are unaccounted for. That is why a single unresponsive address can be tolerated. See
-// mayHideCluster for the exceptions, and tests/model/rollcall.pml.
+// tests/model/rollcall.pml.
 func (r Roll) Passed() bool {
 	asksSomebody := r.Fresh && !r.needsList()
 	return asksSomebody && len(r.Foreign()) == 0 && !r.mayHideCluster()
@@ -88,22 +83,14 @@ func (r Roll) mayHideCluster() bool {
 	if r.ReformConfirmed || len(unaccounted) == 0 {
 		return false
 	}
-	// A lookup that has never succeeded could stand for any number of addresses.
-	hasFailedLookup := unaccounted[0].IsFailedLookup()
-	if len(unaccounted) == 1 && r.Voters > 1 && !hasFailedLookup {
-		return false
+	// A failed lookup could stand for any number of addresses.
+	if len(unaccounted) > 1 || unaccounted[0].IsFailedLookup() || r.Voters == 1 {
+		return true
 	}
-	// A fixed seed list may include machines that are powered off or don't resolve. If at least
-	// Config.Expect of the listed processes responded, we assume that the rest are too few to form
-	// another cluster. That only holds if Expect is nearly the length of the list, as its doc
-	// comment asks. Without a witness nothing enforces this, and a lower Expect lets both sides of a
-	// partition pass.
-	present := len(r.filter(func(e Entry) bool { return e.Fixed && e.State == Present }))
-	if r.AtFixed || r.Expect == 1 && !hasFailedLookup {
-		present++ // this process
-	}
-	mayRun := func(e Entry) bool { return !e.IsFailedLookup() && (!e.Fixed || e.State != Off) }
-	return present < r.Expect || slices.ContainsFunc(unaccounted, mayRun)
+	// One dead machine must not block startup. But without a witness, don't overlook what may well be
+	// the only voter of its cluster. With an Expect of 1, every cluster starts that way. And whatever
+	// accepts the connection isn't dead: it may be the last process with the old secret.
+	return !r.HasWitness && (r.Expect == 1 || unaccounted[0].State == Unclear)
 }
 
 // RollCallBlocker is a reason why a roll call will keep failing until someone intervenes.
@@ -159,16 +146,6 @@ func (r Roll) Misdirected() (addrs []string) {
 	return addrs
 }
 
-// Fixed returns the number of seed addresses that each have their own entry in Peers. It counts
-// this process's own address only if all the other seed addresses are fixed too.
-func (r Roll) Fixed() int {
-	n := len(r.filter(func(e Entry) bool { return e.Fixed }))
-	if r.AtFixed && n == len(r.Entries) {
-		n++
-	}
-	return n
-}
-
 // HasOtherSecret reports whether some process responded with a different secret, or with none.
 // Reform won't help in that case, because the process is still running.
 func (r Roll) HasOtherSecret() bool {
@@ -197,8 +174,9 @@ func (r Roll) IsPending() bool {
 	return slices.ContainsFunc(r.Entries, func(e Entry) bool { return e.State == Pending })
 }
 
+// withoutPending omits what the next second may settle: first probes and failed lookups.
 func (r Roll) withoutPending() Roll {
-	r.Entries = r.filter(func(e Entry) bool { return e.State != Pending })
+	r.Entries = r.filter(func(e Entry) bool { return e.State != Pending && !e.IsFailedLookup() })
 	return r
 }
 

@@ -12,16 +12,14 @@ import (
 )
 
 // rollOf returns a fresh roll call of a listed process with Expect 3 and Voters 3. Each word of
-// text is the state at one address, and a star marks a fixed address. "unknown" is a lookup that
-// has never worked.
+// text is the state at one address. "unknown" is a failed lookup.
 func rollOf(text string) rules.Roll {
 	states := map[string]rules.AddressState{
 		"present": rules.Present, "foreign": rules.Foreign, "closed": rules.Closed, "pending": rules.Pending, "off": rules.Off, "unclear": rules.Unclear, "unknown": rules.Unclear,
 	}
-	r := rules.Roll{Fresh: true, Listed: true, AtFixed: true, Expect: 3, Voters: 3}
+	r := rules.Roll{Fresh: true, Listed: true, Expect: 3, Voters: 3}
 	for i, word := range strings.Fields(text) {
-		word, fixed := strings.CutSuffix(word, "*")
-		e := rules.Entry{Fixed: fixed, State: states[word], Answer: rules.ProbeResult{Outcome: rules.LookupFailed, Detail: word}}
+		e := rules.Entry{State: states[word], Answer: rules.ProbeResult{Outcome: rules.LookupFailed, Detail: word}}
 		if word != "unknown" {
 			e.Addr = fmt.Sprint("host", i)
 			e.Answer = answerWith(word)
@@ -56,7 +54,7 @@ func TestRollPassed(t *testing.T) {
 	stale := func(r *rules.Roll) { r.Fresh = false }
 	confirmed := func(r *rules.Roll) { r.ReformConfirmed = true }
 	oneVoter := func(r *rules.Roll) { r.Voters = 1 }
-	unlisted := func(r *rules.Roll) { r.Listed, r.AtFixed = false, false }
+	witness := func(r *rules.Roll) { r.HasWitness, r.Expect = true, 1 }
 	other := func(p rules.AddressState) func(*rules.Roll) {
 		return func(r *rules.Roll) {
 			r.Others = []rules.Entry{{Addr: "elsewhere", State: p, Answer: answerWith("web-1")}}
@@ -73,7 +71,9 @@ func TestRollPassed(t *testing.T) {
 		{"refusals are accounted for", "closed closed closed", nil, passes},
 
 		{"one silent address", "present off", nil, passes},
-		{"one unclear address", "present unclear", nil, passes},
+		{"one unclear address", "present unclear", nil, "host1 (unclear)"},
+		{"one unclear address, with a witness", "present unclear", witness, passes},
+		{"one silent address, with Expect 1", "off", func(r *rules.Roll) { r.Expect = 1 }, "host0 (off)"},
 		{"one dial under way", "present pending", nil, passes},
 		{"two dials under way", "pending pending", nil, waits},
 		{"a silent address and a dial under way", "off pending", nil, "host0 (off)"},
@@ -82,16 +82,7 @@ func TestRollPassed(t *testing.T) {
 		{"unless its port is closed", "present closed", oneVoter, passes},
 		{"an unknown lookup may list many", "present present unknown", nil, "unknown"},
 
-		{"machines of a fixed list are off", "present* present* off* off*", nil, passes},
-		{"also with a single voter", "present* present* off*", oneVoter, passes},
-		{"or their names are unknown", "present* present* off* unknown", nil, passes},
-		{"fewer than Expect answer", "present* closed* off* off*", nil, "host2 (off), host3 (off)"},
-		{"an unlisted process does not count itself", "present* present* off* off*", unlisted, "host2 (off), host3 (off)"},
-		{"unless it expects only itself", "off* off*", func(r *rules.Roll) { unlisted(r); r.Expect = 1 }, passes},
-		{"discovered processes do not count", "present* present off* off*", nil, "host2 (off), host3 (off)"},
-		{"a discovered address is off", "present* present* off* off", nil, "host2 (off), host3 (off)"},
-		{"a fixed address accepts connections (LEFT_TO_EXPECT)", "present* present* off* unclear*", nil, "host2 (off), host3 (unclear)"},
-		{"a fixed address is still dialed", "present* present* off* pending*", nil, "host2 (off)"},
+		{"Expect responses make up for nothing", "present present off off", nil, "host2 (off), host3 (off)"},
 
 		{"a process of another cluster (ANSWERS_PASS)", "present present foreign", nil, "host2 (\"foreign\")"},
 		{"also an unlisted one", "present present", other(rules.Foreign), "elsewhere (\"web-1\")"},
@@ -113,7 +104,7 @@ func TestRollPassed(t *testing.T) {
 			if none := c.want == passes || c.want == waits; none != (obstacle == "") || !none && !strings.HasSuffix(obstacle, ": "+c.want) {
 				t.Errorf("%s: the obstacle is %q; want %s", c.entries, obstacle, c.want)
 			}
-			if obstacle != "" && strings.Contains(obstacle, "Reform") != (len(r.Foreign()) == 0) {
+			if obstacle != "" && strings.Contains(obstacle, "Reform") != (len(r.Foreign()) == 0 && c.want != "unknown") {
 				t.Errorf("%s: %q must offer Reform exactly if it helps", c.entries, obstacle)
 			}
 			if early := advice.Obstacle(r.Blocker(), r, 0); strings.Contains(early, "Reform") {
@@ -164,24 +155,6 @@ func TestAnEmptyListBlocksTheFirstStart(t *testing.T) {
 	} {
 		if r := c.roll; r.Passed() != c.passes || r.Blocker() != c.obstacle {
 			t.Errorf("%s: passed %t, obstacle %d", name, r.Passed(), r.Blocker())
-		}
-	}
-}
-
-func TestRollFixed(t *testing.T) {
-	for name, c := range map[string]struct {
-		entries string
-		atFixed bool
-		want    int
-	}{
-		"a fixed list with this process": {"present* off*", true, 3},
-		"without it":                     {"present* off*", false, 2},
-		"with a discovered address":      {"present* off", true, 1},
-	} {
-		r := rollOf(c.entries)
-		r.AtFixed = c.atFixed
-		if got := r.Fixed(); got != c.want {
-			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
 	}
 }

@@ -6,9 +6,6 @@ import "github.com/godistlock/distlock/internal/wire"
 // second. This file combines probe results with gossip and the leader's existing connections, and
 // determines which addresses still need a probe. roll.go evaluates the result.
 
-// leastExpect is the default Config.Expect for a process that has Peers but no witness.
-const leastExpect = 3
-
 // RollCall holds everything that a process knows about its seed addresses.
 type RollCall struct {
 	Cluster, Instance wire.UUID // this process's IDs; Cluster may be zero
@@ -20,8 +17,7 @@ type RollCall struct {
 	ReformConfirmed bool
 
 	Fresh         bool     // the seed list was resolved after this roll call began
-	FixedAddrs    int      // how many addresses, IPv4 or IPv6, have their own entry in Peers
-	FailedLookups []string // one error for each lookup that has never succeeded
+	FailedLookups []string // one error for each lookup that may have omitted processes
 	LookupError   error    // the last seed lookup's error, or nil
 
 	Addresses []Address
@@ -31,12 +27,12 @@ type RollCall struct {
 
 // Address is a seed address, or the address of another cluster's member.
 type Address struct {
-	Addr          string
-	Listed, Fixed bool
-	Own           bool        // Addr leads to this process
-	Announced     bool        // Addr is this process's advertised address
-	Answer        ProbeResult // the result of the last finished probe
-	Gossip        Gossip
+	Addr      string
+	Listed    bool
+	Own       bool        // Addr leads to this process
+	Announced bool        // Addr is this process's advertised address
+	Answer    ProbeResult // the result of the last finished probe
+	Gossip    Gossip
 }
 
 // Gossip is what gossip knows about the process at an address. It is zero if gossip knows of none.
@@ -50,16 +46,7 @@ type Gossip struct {
 // Evaluate returns the roll call's result, and the addresses that must be probed because gossip and
 // existing connections don't show what runs there.
 func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
-	roll = Roll{Fresh: c.Fresh, ReformConfirmed: c.ReformConfirmed, LookupError: c.LookupError, Expect: c.Expect, Voters: c.Voters}
-	// With a witness, Expect defaults to 1. That is too low to rule out that another cluster is
-	// running on the unreachable machines of a fixed seed list. Raise Expect to one less than the
-	// number of fixed addresses.
-	if c.HasWitness {
-		roll.Expect = max(c.Expect, c.FixedAddrs-1)
-	}
-	if c.IsFirstStart {
-		roll.Expect = max(roll.Expect, leastExpect)
-	}
+	roll = Roll{Fresh: c.Fresh, ReformConfirmed: c.ReformConfirmed, LookupError: c.LookupError, Expect: c.Expect, Voters: c.Voters, HasWitness: c.HasWitness}
 	for _, text := range c.FailedLookups {
 		roll.Entries = append(roll.Entries, Entry{State: Unclear, Answer: ProbeResult{Outcome: LookupFailed, Detail: text}})
 	}
@@ -67,7 +54,6 @@ func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 	for _, a := range c.Addresses {
 		if a.Own || a.Answer.Process().Instance == c.Instance {
 			roll.Listed = true
-			roll.AtFixed = roll.AtFixed || a.Fixed
 			if !a.Announced {
 				roll.Alias = a.Addr
 			}
@@ -87,10 +73,7 @@ func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 	}
 	// If both this process and some seed are missing from their own seed lists, each process is
 	// probably configured to list only the others. Assume then that the others list us.
-	if !roll.Listed && listsOmitOwners {
-		roll.Assumed = true
-		roll.AtFixed = c.FixedAddrs > 0
-	}
+	roll.Assumed = !roll.Listed && listsOmitOwners
 	roll.EmptyList = c.IsFirstStart && !roll.Listed && len(roll.Entries) == 0
 	return roll, needProbe
 }
@@ -98,8 +81,8 @@ func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 // entryOf returns the roll call's result for another process's address, and whether that address
 // must be probed.
 func (c RollCall) entryOf(a Address) (e Entry, needsProbe bool) {
-	e = Entry{Addr: a.Addr, Fixed: a.Fixed, State: c.stateAt(a), Answer: a.Answer}
-	ownMember := Entry{Addr: a.Addr, Fixed: a.Fixed, State: Present, Answer: ProbeResult{Outcome: Accepted, Welcome: wire.Welcome{Server: a.Gossip.Server}}}
+	e = Entry{Addr: a.Addr, State: c.stateAt(a), Answer: a.Answer}
+	ownMember := Entry{Addr: a.Addr, State: Present, Answer: ProbeResult{Outcome: Accepted, Welcome: wire.Welcome{Server: a.Gossip.Server}}}
 	inOwnCluster := a.Gossip.Known && a.Gossip.Cluster == c.Cluster
 	switch {
 	case inOwnCluster && (c.Cluster.IsZero() || c.Connected[a.Gossip.Instance]):

@@ -58,51 +58,40 @@ func TestEvaluateAnAddress(t *testing.T) {
 
 func TestEvaluateFindsThisProcess(t *testing.T) {
 	type found struct {
-		listed, assumed, atFixed bool
-		alias                    string
-		entries                  int
+		listed, assumed bool
+		alias           string
+		entries         int
 	}
 	for name, c := range map[string]struct {
 		a    Address
 		want found
 	}{
-		"its own address":  {Address{Listed: true, Fixed: true, Own: true, Announced: true}, found{listed: true, atFixed: true}},
+		"its own address":  {Address{Listed: true, Own: true, Announced: true}, found{listed: true}},
 		"a mapped address": {Address{Listed: true, Answer: ProbeResult{Outcome: Accepted, Welcome: wire.Welcome{Instance: self}}}, found{listed: true, alias: "host"}},
-		"lists of others":  {Address{Listed: true, Gossip: Gossip{OmitsSelf: true}}, found{assumed: true, atFixed: true, entries: 1}},
+		"lists of others":  {Address{Listed: true, Gossip: Gossip{OmitsSelf: true}}, found{assumed: true, entries: 1}},
 		"an unlisted peer": {Address{Gossip: Gossip{OmitsSelf: true}}, found{}},
 	} {
 		c.a.Addr = "host"
-		r, _ := RollCall{Instance: self, FixedAddrs: 1, Addresses: []Address{c.a}}.Evaluate()
-		if got := (found{r.Listed, r.Assumed, r.AtFixed, r.Alias, len(r.Entries)}); got != c.want {
+		r, _ := RollCall{Instance: self, Addresses: []Address{c.a}}.Evaluate()
+		if got := (found{r.Listed, r.Assumed, r.Alias, len(r.Entries)}); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
 	}
 }
 
-func TestEvaluateRaisesExpectWithAWitness(t *testing.T) {
-	for hasWitness, want := range map[bool]int{false: 1, true: 4} {
-		r, _ := RollCall{Fresh: true, Expect: 1, Voters: 3, FixedAddrs: 5, HasWitness: hasWitness, FailedLookups: []string{"timeout"}}.Evaluate()
-		if r.Expect != want || r.Passed() {
-			t.Errorf("witness is %t: Expect is %d, and a failed lookup passes: %t", hasWitness, r.Expect, r.Passed())
-		}
-	}
-}
-
 func TestEvaluateCombinesTheAddresses(t *testing.T) {
-	ownFixed := Address{Listed: true, Own: true, Fixed: true}
 	alias := Address{Listed: true, Own: true}
 	omitsSelf := Address{Listed: true, Gossip: Gossip{OmitsSelf: true}}
 	silent := Address{Listed: true}
 	for name, c := range map[string]struct {
-		addresses        []Address
-		assumed, atFixed bool
+		addresses []Address
+		assumed   bool
 	}{
-		"one of two own addresses is fixed":   {[]Address{ownFixed, alias}, false, true},
-		"one discovered list omits its owner": {[]Address{omitsSelf, silent}, true, false},
-		"but the own list does not":           {[]Address{omitsSelf, alias}, false, false},
+		"one discovered list omits its owner": {[]Address{omitsSelf, silent}, true},
+		"but the own list does not":           {[]Address{omitsSelf, alias}, false},
 	} {
 		r, _ := RollCall{Instance: self, Addresses: c.addresses}.Evaluate()
-		if r.Assumed != c.assumed || r.AtFixed != c.atFixed {
+		if r.Assumed != c.assumed {
 			t.Errorf("%s: got %+v", name, r)
 		}
 	}
@@ -113,15 +102,14 @@ func TestEvaluateAFirstStart(t *testing.T) {
 		isFirst   bool
 		addresses []Address
 		empty     bool
-		expect    int
 	}{
-		"nothing is listed": {true, nil, true, 3},
-		"only this process": {true, []Address{{Listed: true, Own: true}}, false, 3},
-		"only another one":  {true, []Address{{Listed: true}}, false, 3},
-		"after a clean end": {false, nil, false, 1},
+		"nothing is listed": {true, nil, true},
+		"only this process": {true, []Address{{Listed: true, Own: true}}, false},
+		"only another one":  {true, []Address{{Listed: true}}, false},
+		"after a clean end": {false, nil, false},
 	} {
 		r, _ := RollCall{Instance: self, Expect: 1, HasWitness: true, IsFirstStart: c.isFirst, Addresses: c.addresses}.Evaluate()
-		if r.EmptyList != c.empty || r.Expect != c.expect {
+		if r.EmptyList != c.empty {
 			t.Errorf("%s: got %+v", name, r)
 		}
 	}

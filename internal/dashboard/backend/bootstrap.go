@@ -61,21 +61,6 @@ func (a bootstrapParts) addRollCallBlocker(v *diagnose.Facts) {
 	}
 }
 
-// addSeedList records in s how the seed list is configured, and what the roll call found there.
-func (a bootstrapParts) addSeedList(s *diagnose.Setup, configured diagnose.SeedList) {
-	roll := a.RollCalls.Latest()
-	s.Fixed, s.Misdirected = roll.Fixed(), roll.Misdirected()
-	s.Seeds = configured
-	s.Seeds.Processes = roll.Answering()
-	switch {
-	case roll.Listed:
-		s.Seeds.Processes++
-	case roll.AtFixed: // each process lists only the others, so the roll call assumes an entry for us
-		s.Seeds.Processes++
-		s.Seeds.Entries++
-	}
-}
-
 // witness returns this process's view of the witness.
 func (a bootstrapParts) witness() diagnose.Witness {
 	w := a.Witness.Status()

@@ -174,15 +174,13 @@ type serverFacts struct {
 	Undialable []diagnose.Undialable `json:"Undialable,omitempty"`
 
 	SawLostWrite bool `json:"SawLostWrite,omitempty"` // see diagnose.Facts.SawLostWrite
-	PartialList  bool `json:"PartialList,omitempty"`  // see diagnose.Facts.PartialList
 }
 
 func (b *Backend) ownFacts() serverFacts {
-	listing, _ := b.peers.Listing()
 	return serverFacts{
 		Member: b.cfg.Name, Zone: b.cfg.Zone, Slowest: b.bootstrap.slowestLogWrite(), Mistakes: b.cfg.Setup.Mistakes,
 		Certificate: b.host.CertificateWarning(), Undialable: b.undialableVoters(),
-		SawLostWrite: b.bootstrap.sawLostWrite(), PartialList: listing.Partial && !b.cfg.HasWitness,
+		SawLostWrite: b.bootstrap.sawLostWrite(),
 	}
 }
 
@@ -193,9 +191,6 @@ func (f serverFacts) addProblemsTo(v *diagnose.Facts) {
 	v.Undialable = append(v.Undialable, f.Undialable...)
 	if f.SawLostWrite {
 		v.SawLostWrite = append(v.SawLostWrite, f.Member)
-	}
-	if f.PartialList {
-		v.PartialList = append(v.PartialList, f.Member)
 	}
 }
 

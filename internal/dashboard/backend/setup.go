@@ -17,8 +17,6 @@ import (
 type OwnSetup struct {
 	MeantAlone bool     // the user explicitly set Expect to 1
 	Mistakes   []string // descriptions of settings that are probably mistyped
-	// Seeds describes Peers and Discover. Only a roll call can fill in Processes.
-	Seeds diagnose.SeedList
 }
 
 // unlistedAfter is how long a voter must be missing from the seed list before we report it, since
@@ -102,14 +100,14 @@ func (r *recorder) setupOf(term *leader.Term, now time.Time) diagnose.Setup {
 	state := term.View()
 	w := r.bootstrap.witness()
 	s := diagnose.Setup{
-		Voters: len(voters), Expect: r.cfg.Expect, NoPeers: r.hasNoPeers(), Durable: state.Durable(),
-		MayVote: r.countMayVote(), OneVoter: r.cfg.Voters == 1, HasWitness: r.cfg.HasWitness,
+		Voters: len(voters), NoPeers: r.hasNoPeers(), Durable: state.Durable(),
+		FoundsAlone: r.cfg.Expect == 1 && !r.cfg.NoSeeds && !r.cfg.HasWitness && r.countMayVote() > 1,
 		// Treat the witness as in use during the grace period too, because a new cluster only grants
 		// locks after writing the witness record.
 		Witness: w.InUse || w.Timeout > 0 && state.InGracePeriod(),
 	}
 	s.UDPBlocked = r.peers.Gossip.UDPBlocked()
-	r.bootstrap.addSeedList(&s, r.cfg.Setup.Seeds)
+	s.Misdirected = r.bootstrap.RollCalls.Latest().Misdirected()
 	unlisted := make(map[wire.UUID]time.Time)
 	machines := make(map[string][]string)
 	for server := range voters {

@@ -56,7 +56,7 @@ func (b *Backend) gatherProcess() advice.Process {
 		Clock: advice.Clock{Now: time.Now(), Wall: b.cfg.Hooks.WallClock()},
 		Addr:  b.cfg.Addr, Dir: b.cfg.Dir, Expect: b.cfg.Expect, NoSeeds: b.cfg.NoSeeds, OnlyLocal: b.cfg.OnlyLocal,
 		HasCluster: !id.Cluster.IsZero(), Open: id.Open, ExpectsLogs: parts.Durability.ExpectsLogs(), DiskHangs: parts.LocalRaft.DiskHangs(),
-		Listed: listing.Addrs, PartialList: listing.Partial, ListsOwnAddr: parts.RollCalls.ListsSelf(), Rejections: b.recentRejections(),
+		Listed: listing.Addrs, ListsOwnAddr: parts.RollCalls.ListsSelf(), Rejections: b.recentRejections(),
 		Unreached: b.peers.Gossip.Unreached(), NoFiles: b.host.LacksDescriptors(),
 	}
 	lost := parts.Contact.LeaderLostAt()

@@ -64,9 +64,6 @@ type Facts struct {
 	// Setup describes the deployment, for finding risky configurations. It is nil without a leader, in
 	// distlocktest, and on loopback unless the process is running alone.
 	Setup *Setup `json:"Setup"`
-	// PartialList lists the processes without a witness whose Discover returned a partial list. It
-	// covers the voters, standbys and the serving process, and may contain duplicates.
-	PartialList []string `json:"PartialList,omitempty"`
 	// Mistakes lists probably mistyped settings on the voters, standbys and the serving process.
 	Mistakes []Mistake `json:"Mistakes"`
 

@@ -355,18 +355,6 @@ func (v *Facts) setup() {
 	}
 }
 
-func (v *Facts) partialList() {
-	if len(v.PartialList) == 0 {
-		return
-	}
-	v.warn("the cluster could split", Finding{
-		ID: "partial-list",
-		Text: "On " + distinctNames(v.PartialList) + ", Discover returned peers along with an error, or more than 4,096. " +
-			"Such a list counts as complete, so new processes may miss the running ones and start a second cluster.",
-		Help: "See the log for the error. Have Discover return either every process or only an error, or use a witness.",
-	})
-}
-
 func (v *Facts) fewVoters() {
 	n := v.Voters.All
 	lasts := v.At.Sub(v.VotersSince) >= fewVotersAfter

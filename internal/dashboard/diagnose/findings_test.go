@@ -122,7 +122,7 @@ func TestFindings(t *testing.T) {
 			"no-session warn shop-1 has no session yet. | " +
 			"After a crash or reboot, wait one SessionTTL for the previous session with this name to expire. " +
 			"If it takes longer, readyz gives the reason."},
-		"a sound setup": {func(v *Facts) { v.Setup = &Setup{Voters: 5, Expect: 4, Fixed: 5, Together: []string{"a", "b"}} }, ok},
+		"a sound setup": {func(v *Facts) { v.Setup = &Setup{Voters: 5, Together: []string{"a", "b"}} }, ok},
 		"two of five voters are unlisted": {func(v *Facts) { v.Setup = &Setup{Voters: 5, Unlisted: []string{"a", "b"}} },
 			split + "unlisted warn Voters are not listed: a and b. The cluster could split in a partition." + list},
 		"most voters are unlisted": {func(v *Facts) { v.Setup = &Setup{Voters: 3, Unlisted: []string{"a", "b"}} },
@@ -225,7 +225,7 @@ func TestFindings(t *testing.T) {
 			alone + nextStep + "\ngone bad Processes missing since 14:01:41 may still be running. Reform would treat shop-2, shop-3 as stopped." + strings.TrimSuffix(gone, risk) +
 				" The witness allows Reform only if the missing processes have no leader." + drops},
 		"a witness prevents a split": {func(v *Facts) {
-			v.Setup = &Setup{Witness: true, Voters: 3, Unlisted: []string{"a"}, Expect: 1, Fixed: 3, NoPeers: true}
+			v.Setup = &Setup{Witness: true, Voters: 3, Unlisted: []string{"a"}, NoPeers: true}
 		}, ok},
 		"one voter and a witness": {func(v *Facts) {
 			witness(v, 15, "")

@@ -8,13 +8,8 @@ type Setup struct {
 	Voters int `json:"Voters"`
 	// Unlisted names the voters that have been missing from Peers and Discover for a while.
 	Unlisted []string `json:"Unlisted"`
-	Expect   int      `json:"Expect"`
-	Fixed    int      `json:"Fixed"` // the number of fixed addresses in Peers
-	Seeds    SeedList `json:"Seeds"`
-	MayVote  int      `json:"MayVote"`  // the number of live processes that may vote
-	OneVoter bool     `json:"OneVoter"` // Config.Voters is 1
-	// HasWitness is set if the leader has a Witness, even if the cluster doesn't use it yet.
-	HasWitness bool `json:"HasWitness"`
+	// FoundsAlone is set if several processes may vote, and an Expect of 1 lets each start a cluster.
+	FoundsAlone bool `json:"FoundsAlone"`
 	// NoPeers is set if the cluster is a single process with neither Peers nor Discover configured.
 	NoPeers     bool     `json:"NoPeers"`
 	Together    []string `json:"Together"`    // the largest group of voters on one machine
@@ -55,8 +50,9 @@ func (s *Setup) Risks() (all []Finding) {
 	case n > 0:
 		add("unlisted", plural(n, "A voter is", "Voters are")+" not listed: "+advice.Names(s.Unlisted)+". The cluster could split in a partition.", list)
 	}
-	if f, isRisky := s.expectRisk(); isRisky {
-		all = append(all, f)
+	if s.FoundsAlone {
+		add("expect", "Expect is 1, but several processes may vote. One that finds no others could start a second cluster.",
+			"Set Expect to at least 2, provided that you always start that many processes. Otherwise, use a witness.")
 	}
 	const ownCluster = " Each such process is a cluster of its own, so two of them can hold the same key."
 	switch {

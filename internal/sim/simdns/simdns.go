@@ -20,7 +20,7 @@ const (
 	Silent  Trouble = "does not respond" // lookups time out after twice that long
 	Failing Trouble = "returns SERVFAIL" // lookups fail immediately
 	// FailingDomain makes lookups report "no such host", as Go's resolver does if the search domain
-	// that a name needs fails. Only a strict lookup shows the failure.
+	// that a name needs fails.
 	FailingDomain Trouble = "returns SERVFAIL for the search domain"
 )
 
@@ -76,17 +76,6 @@ func (s *Server) query(ctx context.Context, name string) error {
 		return &net.DNSError{Err: "no such host", Name: name, IsNotFound: true}
 	}
 	return nil
-}
-
-// Strict returns a resolver for one lookup, which behaves like a *net.Resolver with StrictErrors.
-func (s *Server) Strict() discovery.Resolver {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	strict := &Server{Zone: s.Zone, trouble: s.trouble, until: s.until}
-	if strict.trouble == FailingDomain {
-		strict.trouble = Failing
-	}
-	return strict
 }
 
 // currentTrouble returns "" if the server is healthy.

@@ -23,8 +23,8 @@
 //
 // Before forming a cluster, processes without a witness dial every address in the Listing (a roll
 // call) to check that no other cluster is running, so a failed lookup must not look like an empty
-// one. A nonexistent name yields no addresses. Any other failure keeps the previous result or, if
-// there is none, marks the lookup as unknown.
+// one. A nonexistent name yields no addresses. Any other failure keeps the previous result, if
+// there is one, and marks the Listing as incomplete.
 //
 // One bad entry must not hide the rest, so functions return the valid entries along with the error.
 // Entries come from user code and DNS, so every list is bounded.

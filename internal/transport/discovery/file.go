@@ -22,6 +22,9 @@ const (
 // an error.
 func ReadPeersFile(path string) ([]string, error) {
 	text, err := readBounded(path)
+	if errors.Is(err, os.ErrNotExist) {
+		err = fmt.Errorf("%w; create it, even if it stays empty", err)
+	}
 	if text == nil && err != nil {
 		return nil, fmt.Errorf("peers file %q: %w", path, err)
 	}

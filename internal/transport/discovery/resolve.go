@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -242,6 +243,13 @@ func (s *search) addrs(ctx context.Context, host string, limit int) ([]netip.Add
 	}
 	defer s.release()
 	ips, err := s.resolver.LookupNetIP(ctx, "ip", host)
+	// Seeds believes that a name with a final dot doesn't exist. But the resolver reports only one IP
+	// version's error, so "no IPv6 address" can hide a failed query for IPv4. Ask for each separately.
+	for _, network := range []string{"ip4", "ip6"} {
+		if isAbsent(err) && strings.HasSuffix(host, ".") {
+			ips, err = s.resolver.LookupNetIP(ctx, network, host)
+		}
+	}
 	if err != nil {
 		return nil, err
 	}

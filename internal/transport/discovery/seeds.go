@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -32,19 +33,12 @@ type Listing struct {
 	// FromFailedLookup contains the addresses taken from a cached result because the latest lookup
 	// failed.
 	FromFailedLookup map[string]bool
-	// Unknown contains the error message of each failed lookup that has no cached result. An empty
-	// Unknown doesn't prove that Addrs is complete: the limits in resolve.go may have truncated the
-	// list, or it may be Partial.
+	// Unknown contains the error message of each failed lookup that has no cached result.
 	Unknown []string
-	// Partial means that Discover returned peers along with an error, or more than MaxPeers. The list
-	// still counts as complete, so this only serves to warn the operator.
-	Partial bool
+	// Gaps contains a message for each reason why Addrs may omit a running process. That is any error,
+	// except that a name with a final dot doesn't exist.
+	Gaps []string
 }
-
-// PartialError wraps the error that comes with a Partial listing.
-type PartialError struct{ error }
-
-func (e PartialError) Unwrap() error { return e.error }
 
 // Seeds returns a function that looks up the addresses where other processes may be running. That
 // function resolves the configured peers and calls the discover callback, concurrently. A name that
@@ -59,7 +53,7 @@ func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string,
 	dynamic := &source{spawner: spawner, names: names}
 	peers := func(ctx context.Context) (l Listing, err error) {
 		r, err := static.resolve(ctx, configured)
-		l = Listing{Addrs: flatten(r.found), Fixed: fixedAmong(configured, r.found), FromFailedLookup: setOf(r.cached), Unknown: r.unknown}
+		l = Listing{Addrs: flatten(r.found), Fixed: fixedAmong(configured, r.found), FromFailedLookup: setOf(r.cached), Unknown: r.unknown, Gaps: r.gaps}
 		l.Literal = make(map[string]bool)
 		for i, addrs := range r.found {
 			if !IsName(configured[i]) && len(addrs) > 0 {
@@ -90,6 +84,9 @@ func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string,
 		case cachedResult:
 			r.cached = r.found
 		}
+		if derr != nil {
+			r.gaps = append(r.gaps, "Config.Discover: "+derr.Error())
+		}
 		derr = errors.Join(derr, rerr)
 		if derr != nil {
 			derr = fmt.Errorf("Config.Discover: %w", derr)
@@ -97,14 +94,11 @@ func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string,
 		looked.Wait()
 		l.Addrs = slices.Concat(l.Addrs, flatten(r.found))
 		l.Unknown = slices.Concat(l.Unknown, r.unknown)
+		l.Gaps = slices.Concat(l.Gaps, r.gaps)
 		// Merge into a new map, because other calls may share l.FromFailedLookup.
 		kept := setOf(r.cached)
 		maps.Copy(kept, l.FromFailedLookup)
 		l.FromFailedLookup = kept
-		l.Partial = given.isPartial()
-		if l.Partial {
-			derr = PartialError{derr}
-		}
 		return l, errors.Join(err, derr)
 	}
 }
@@ -155,21 +149,27 @@ type resolved struct {
 	found   [][]netip.AddrPort // the addresses of each peer
 	cached  [][]netip.AddrPort // earlier results, reused because a lookup failed
 	unknown []string           // errors of failed lookups with no earlier result
+	gaps    []string           // see Listing.Gaps
 }
 
 // resolve looks up peers. A malformed peer contributes no addresses.
 //
-// Invariant: a failed lookup never looks like an empty one. It yields either the cached addresses
-// or an entry in resolved.unknown. Otherwise, during a DNS outage, a process that checks every seed
-// address (a roll call) could wrongly conclude that no other cluster is running. This doesn't cover
-// truncation: peers beyond MaxPeers aren't looked up, and aren't recorded as unknown either.
+// Invariant: an incomplete result never looks complete. It has an entry in resolved.gaps.
+// Otherwise a process that checks every seed address (a roll call) could wrongly conclude that no
+// other cluster is running.
 func (s *source) resolve(ctx context.Context, peers []string) (resolved, error) {
 	found, failed, err := resolveEach(ctx, s.spawner, peers, s.names)
 	r := resolved{found: found}
+	if len(peers) > MaxPeers || len(flatten(found)) == MaxAddrs {
+		r.gaps = []string{fmt.Sprintf("the list is too long: the limits are %d entries and %d addresses", MaxPeers, MaxAddrs-1)}
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	last := make(map[string][]netip.AddrPort)
 	for i, peer := range peers[:len(found)] {
+		if gap := gapIn(peer, found[i], failed[i]); gap != "" {
+			r.gaps = append(r.gaps, gap)
+		}
 		if !IsName(peer) || CheckPeer(peer) != nil {
 			continue
 		}
@@ -186,6 +186,22 @@ func (s *source) resolve(ctx context.Context, peers []string) (resolved, error) 
 	}
 	s.last = last
 	return r, err
+}
+
+// gapIn explains why the lookup of peer may have omitted a running process, or returns "".
+//
+// A resolver tries a name without a final dot in each search domain. If the right domain fails,
+// it reports the "not found" of another one, so that result proves nothing.
+func gapIn(peer string, found []netip.AddrPort, err error) string {
+	host, _, _ := strings.Cut(peer, ":")
+	switch {
+	case err == nil:
+	case !isAbsent(err):
+		return fmt.Sprintf("peer %q: %v", peer, err)
+	case len(found) == 0 && !strings.HasSuffix(host, "."):
+		return fmt.Sprintf("peer %q: %v (a search domain may be failing: remove the name if it is unused, or write it in full with a final dot)", peer, err)
+	}
+	return ""
 }
 
 // discoverer runs at most one Config.Discover call at a time, because the user's function may
@@ -209,9 +225,6 @@ type answer struct {
 
 // isResult reports whether the call produced a list, even an empty one.
 func (a answer) isResult() bool { return a.err == nil || len(a.peers) > 0 || isAbsent(a.err) }
-
-// isPartial reports whether the call produced a list that may omit running processes.
-func (a answer) isPartial() bool { return len(a.peers) > MaxPeers || len(a.peers) > 0 && a.err != nil }
 
 // resultAge indicates which Discover call a list came from.
 type resultAge uint8

@@ -160,30 +160,36 @@ func TestSeedsWhileDiscoverFails(t *testing.T) {
 	}
 }
 
-func TestPartialListings(t *testing.T) {
+func TestGaps(t *testing.T) {
 	errRegistry := errors.New("the registry is down")
-	var peers int
+	z := &zone{names{"up": {"10.0.0.1"}, "_locks._tcp.shop": {"up:1", "gone:1"}}}
+	var peers []string
 	var failure error
-	seeds := Seeds(t.Context(), nil, nil, func(context.Context) ([]string, error) {
-		return slices.Repeat([]string{"10.0.0.1:1"}, peers), failure
-	}, nil)
+	seeds := Seeds(t.Context(), nil, nil, func(context.Context) ([]string, error) { return peers, failure }, z)
 	for i, c := range []struct {
-		peers int
-		err   error
-		want  bool
+		peers  []string
+		err    error
+		isDown bool
+		want   bool
 	}{
-		{0, errRegistry, false},
-		{1, errRegistry, true},
-		{0, errRegistry, true}, // the previous list is still in use
-		{MaxPeers, nil, false},
-		{0, errRegistry, false},
-		{MaxPeers + 1, nil, true},
-		{0, errAbsent, false},
+		{peers: []string{"up:1", "gone.:1", "_gone._tcp.shop.", "_locks._tcp.shop"}},
+		{peers: []string{"up:1"}, isDown: true, want: true}, // despite the cached result
+		{peers: []string{"gone:1"}, want: true},
+		{peers: []string{"_gone._tcp.shop"}, want: true},
+		{peers: []string{"10.0.0.1"}, want: true},
+		{peers: []string{"up:1"}, err: errRegistry, want: true},
+		{peers: slices.Repeat([]string{"10.0.0.1:1"}, MaxPeers)},
+		{peers: slices.Repeat([]string{"10.0.0.1:1"}, MaxPeers+1), want: true},
+		{},
+		{err: errRegistry, want: true},
+		{err: errAbsent, want: true},
 	} {
-		peers, failure = c.peers, c.err
-		l, err := seeds(t.Context())
-		if l.Partial != c.want || errors.As(err, new(PartialError)) != c.want {
-			t.Errorf("call %d: got Partial = %t and error %#v, want %t for both", i, l.Partial, err, c.want)
+		peers, failure, z.names["up"] = c.peers, c.err, []string{"10.0.0.1"}
+		if c.isDown {
+			z.names["up"] = down
+		}
+		if l, _ := seeds(t.Context()); len(l.Gaps) > 0 != c.want {
+			t.Errorf("call %d: got the gaps %q, want some: %t", i, l.Gaps, c.want)
 		}
 	}
 }

@@ -236,10 +236,7 @@ func (s *Settings) drawTimeouts(rng *rand.Rand) {
 func (p *Plan) drawDiscovery(rng *rand.Rand) {
 	p.discovery, p.Expect = world.OneOf(rng, ByName, ByDiscover), min(p.Size, world.OneOf(rng, 2, 3, 3))
 	if p.platform == world.Machines && world.OneIn(rng, 2) {
-		p.discovery, p.Expect = ByList, p.Size
-		if p.Size > 2 && p.Voters > 1 {
-			p.Expect--
-		}
+		p.discovery = ByList
 	}
 	switch {
 	case p.Settings.witness:
