@@ -85,14 +85,18 @@ func TestEachProcessCanBeKilledAndStartedInTurn(t *testing.T) {
 // A later cluster has a grace period too.
 func TestALaterBootstrapWaitsForEarlierLocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := distlocktest.New(t, 3, shortTTL, func(_ int, c *distlock.Config) { c.Expect = 2 })
-		old := lock(t, c.Member(2), "k")
-		c.Cut(2)
-		c.Kill(0)
-		c.Kill(1)
+		c := distlocktest.New(t, 3, shortTTL)
+		unlisted, err := distlock.Join(c.Config("unlisted"))
+		wantErr(t, err, nil)
+		old := lock(t, unlisted, "k")
+		c.Cut(3)
+		for i := range 3 {
+			c.Kill(i)
+		}
 		var wg sync.WaitGroup
-		wg.Go(func() { c.Start(0) })
-		wg.Go(func() { c.Start(1) })
+		for i := range 3 {
+			wg.Go(func() { c.Start(i) })
+		}
 		wg.Wait()
 		lock(t, c.Member(0), "k")
 		wantErr(t, old.Err(), distlock.ErrSessionLost)

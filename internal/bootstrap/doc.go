@@ -51,8 +51,8 @@
 //
 //  1. No other cluster is granting. Without a witness, the evidence is a roll call, which probes
 //     the seed list (every address from Peers or Discover). A granting cluster needs a quorum, and
-//     keeps its voters in the seed list, so the roll call either reaches one of them or finds too
-//     many addresses unresponsive. It fails in both cases. With a witness, the evidence is the
+//     keeps its voters in the seed list, so the roll call either reaches one of them or finds an
+//     address unresponsive. It fails in both cases. With a witness, the evidence is the
 //     record. A leader only serves requests while it holds the witness lease, and a successor only
 //     replaces the record, by compare-and-swap, once that lease has expired, the old cluster has
 //     shut down cleanly, or every old server is gone. A server counts as gone if that is proven, or
@@ -90,11 +90,10 @@
 // None relies on timely delivery, so an unresponsive process can only delay a new cluster.
 // tests/model checks them under the assumptions in docs/guarantees.md.
 //
-//  1. Roll call. An active cluster has two voters in the seed list, or one if Voters is 1. A roll
-//     call therefore passes if no member of another cluster responds and fewer than that many
-//     addresses are unaccounted for, meaning that they neither identify themselves nor refuse the
-//     connection. It fails unless the latest lookup produced the complete list. The inviter runs a
-//     roll call before bootstrapping, and the leader repeats it every second.
+//  1. Roll call. An active cluster has a voter in the seed list. A roll call therefore passes if
+//     the latest lookup produced the complete list, no other cluster's member responds, and every
+//     address either identifies itself or refuses the connection. The inviter runs a roll call
+//     before bootstrapping, and the leader repeats it every second.
 //  2. Grace period. A new cluster grants no locks until the leader's roll calls have passed for one
 //     SessionTTL. Only those started after it formed count, because two clusters may form
 //     simultaneously. The leader also waits out any locks reported by other clusters.

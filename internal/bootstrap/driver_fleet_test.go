@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/bootstrap/protocol"
 	"github.com/godistlock/distlock/internal/bootstrap/rules"
 	"github.com/godistlock/distlock/internal/harness/nodetest"
@@ -39,11 +40,12 @@ func TestProcessDoesNotJoinAnEndedClusterThatGossipStillLists(t *testing.T) {
 	})
 }
 
-// One pending address lets the roll call pass, but leaves open which cluster the list leads to.
+// With a witness, one pending address lets the roll call pass, but leaves open which cluster the
+// list leads to.
 func TestNewcomerFoundsNothingBesideAClusterThatMayBeItsOwn(t *testing.T) {
 	nodetest.Virtual(t, func(t *testing.T) {
 		c := configListing(t, vacantAddrs(t)[0])
-		c.Voters = 3
+		c.Voters, c.Witness, c.WitnessTimeout = 3, distlocktest.NewWitness(), 20*time.Second
 		cutOff(t, c)
 		n := startFree(t, c)
 		nodetest.Await(t, n, "nothing blocks the process", func() bool { return !fromLoop(t, n, n.Driver.View).Blocked })

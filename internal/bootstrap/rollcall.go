@@ -143,7 +143,7 @@ func (rc *rollCall) collect(ctx context.Context, limit rateLimit, connected map[
 func (rc *rollCall) gatherAddresses() (rules.RollCall, map[string]gossip.Member) {
 	listing, listedAt := rc.peers.Listing()
 	facts := rules.RollCall{
-		Cluster: rc.identity.ClusterID(), Instance: rc.cfg.Instance, Expect: rc.cfg.Expect, Voters: rc.cfg.Voters,
+		Cluster: rc.identity.ClusterID(), Instance: rc.cfg.Instance, Voters: rc.cfg.Voters,
 		HasWitness: rc.cfg.Witness != nil, ReformConfirmed: rc.identity.isReformConfirmed(),
 		IsFirstStart: rc.cfg.Witness != nil && !rc.cfg.NoSeeds && !rc.witness.LastSeen().HasEnded(),
 		Fresh:        rc.cfg.NoSeeds || !listedAt.Before(rc.began), FailedLookups: listing.Gaps,

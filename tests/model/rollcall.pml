@@ -26,16 +26,10 @@
 #define EXPECT 2
 #endif
 
-#if VOTERS == 1 || defined(SINGLE_VOTER)
-#define FEWEST 1
-#else
-#define FEWEST 2
-#endif
+#define FEWEST 1 /* a cluster may shrink to a single voter */
 
 /* TOLERATED is how many addresses a roll call may leave unaccounted for. */
-#if defined(TWO_UNACCOUNTED)
-#define TOLERATED 2
-#elif VOTERS > 1 || defined(ONE_UNACCOUNTED)
+#ifdef ONE_UNACCOUNTED
 #define TOLERATED 1
 #else
 #define TOLERATED 0
@@ -281,10 +275,6 @@ end:
        fi;
 #endif
        if
-#if VOTERS > 1
-       :: phase[1 - c] == GRANTING && voters[1 - c] != 0 ->
-          printf("reached: a second cluster grants, while a voter of the first one runs\n")
-#endif
 #ifdef REFORM
        :: phase[1 - c] == GRANTING && reformed[c] -> printf("reached: a grant after a reform\n")
 #endif

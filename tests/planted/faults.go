@@ -65,7 +65,7 @@ var faults = []fault{
 		"if !PLANTED { length = max(w.LongestTTL, l.RecordTTL) }"},
 	{"roll-call-ignores-silence", "internal/bootstrap/rules/roll.go", "if r.ReformConfirmed || len(unaccounted) == 0 {",
 		"if PLANTED || r.ReformConfirmed || len(unaccounted) == 0 {"},
-	{"roll-call-overlooks-the-only-voter", "internal/bootstrap/rules/roll.go", "|| r.Voters == 1 {", "|| r.Voters == 1 && !PLANTED {"},
+	{"roll-call-overlooks-the-only-voter", "internal/bootstrap/rules/roll.go", "return !r.HasWitness || r.Voters == 1 ||", "return !PLANTED && (!r.HasWitness || r.Voters == 1) ||"},
 
 	// The witness
 	{"witness-lease-never-ends", "internal/bootstrap/witnessio/lease.go", "&& l.Clock.Now() < h.end", "&& (l.Clock.Now() < h.end || PLANTED)"},

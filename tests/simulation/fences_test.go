@@ -124,7 +124,7 @@ func TestLongASurvivingVoterWaitsForALivingCluster(t *testing.T) {
 			m.Config.DataDir = ""
 		}
 		time.Sleep(5 * time.Second)
-		w.Start()
+		joinApart(w, rest...)
 		awaitThreeVoters(w, rest)
 		held := voters[1].Lock("k")
 		w.Net.HealAll()

@@ -169,7 +169,7 @@ func TestVirtualRollCallCountsUnaccountedAddresses(t *testing.T) {
 		passes bool
 	}{
 		{"two refuse", 0, func(w *world.World) { discover(w.Members) }, true},
-		{"one is silent", 1, func(w *world.World) { discover(w.Members) }, true},
+		{"one is silent", 1, func(w *world.World) { discover(w.Members) }, false},
 		{"two are silent", 2, func(w *world.World) { listByName(w, w.Members...) }, false},
 		{"one is silent with Voters 1", 1, func(w *world.World) {
 			discover(w.Members)
@@ -183,7 +183,7 @@ func TestVirtualRollCallCountsUnaccountedAddresses(t *testing.T) {
 				m.Config.Peers = slices.Delete(slices.Clone(w.Peers), 2, 3)
 			}
 		}, false},
-		{"a name does not exist and one is silent", 1, func(w *world.World) {
+		{"a name with a final dot does not exist", 0, func(w *world.World) {
 			listByName(w, w.Members...)
 			for _, m := range w.Members {
 				m.Config.Peers = append(m.Config.Peers, "gone.test.:7950")

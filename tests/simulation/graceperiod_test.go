@@ -112,6 +112,7 @@ func TestVirtualNewDirectories(t *testing.T) {
 				for _, m := range voters[:c.before] {
 					world.OnDisk(m)
 				}
+				listOnly(voters...)
 				w.StartVoters(3)
 				held := client.Lock("k")
 				w.Net.Isolate(client.IP)
@@ -214,6 +215,7 @@ func TestVirtualShorterSessionTTL(t *testing.T) {
 		w.Add(4, func(m *world.Member) { m.Config.SessionTTL = 30 * time.Second })
 		voters, client := w.Members[:3], w.Members[3]
 		client.Config.NoVote = true
+		listOnly(voters...)
 		w.StartVoters(3)
 		for _, m := range voters {
 			m.Config.SessionTTL = 5 * time.Second

@@ -181,7 +181,7 @@ func TestVirtualReformCountsTheSilentAddresses(t *testing.T) {
 			return !slices.ContainsFunc(survivor.Cluster().Status().Members, isStillListed)
 		})
 		w.Net.Isolate(survivor.IP)
-		w.JoinAll(w.Members[2:]...)
+		joinApart(w, w.Members[2:]...)
 		if err := survivor.Cluster().Reform(w.Until(10*time.Second), "m1"); err == nil || !strings.Contains(err.Error(), "unreachable addresses") {
 			w.Fatalf("Reform with an incomplete list: %v", err)
 		}

@@ -323,7 +323,6 @@ func TestVirtualStartWaitsForItsName(t *testing.T) {
 func TestVirtualWaitReadyMeansLocks(t *testing.T) {
 	world.Run(t, 2, func(w *world.World) {
 		w.Add(3, func(m *world.Member) { m.Config.SessionTTL, m.Config.Expect = 10*time.Second, 2 })
-		w.Net.Isolate(w.Members[2].IP)
 		c := w.Members[0].Start()
 		w.Members[1].Start()
 		w.WantFailure("in the grace period", c.WaitReady(w.Until(8*time.Second)), "", context.DeadlineExceeded)

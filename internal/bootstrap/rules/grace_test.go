@@ -86,7 +86,7 @@ func TestWait(t *testing.T) {
 
 // newLeader returns the leader of a new cluster whose roll call passes.
 func newLeader() GraceInputs {
-	return GraceInputs{Now: start, TermBegan: start, IsNew: true, LongestTTL: 10 * sec, Roll: Roll{Fresh: true, Expect: 3, Voters: 3}}
+	return GraceInputs{Now: start, TermBegan: start, IsNew: true, LongestTTL: 10 * sec, Roll: Roll{Fresh: true, Voters: 3}}
 }
 
 func TestAPauseRestartsTheWait(t *testing.T) {
@@ -143,7 +143,7 @@ func TestFirstGrantWithAWitness(t *testing.T) {
 }
 
 func TestOnlyAnotherClusterIsAnObstacleToResuming(t *testing.T) {
-	l := GraceInputs{Now: start, TermBegan: start, Roll: Roll{Expect: 3, Voters: 3, Entries: []Entry{{State: Off}, {State: Off}}}}
+	l := GraceInputs{Now: start, TermBegan: start, Roll: Roll{Voters: 3, Entries: []Entry{{State: Off}, {State: Off}}}}
 	for isNew, want := range map[bool]RollCallBlocker{true: UnaccountedAddresses, false: NoBlocker} {
 		l.IsNew = isNew
 		if _, d := (GraceState{}).Next(l); d.State != CallingRoll || d.Blocker != want {

@@ -59,16 +59,14 @@ type Roll struct {
 	EmptyList   bool
 	LookupError error // the last seed lookup's error, such as an unknown host name
 
-	Expect, Voters int
-	HasWitness     bool
+	Voters     int
+	HasWitness bool
 }
 
 // Passed reports whether the roll call shows that no other cluster can be granting locks.
 //
-// Invariant: a cluster that can grant locks has a majority of its voters at seed addresses. A
-// majority is at least two unless Voters is 1, so either one of those voters responds, or two
-// addresses are unaccounted for. That is why a single unresponsive address can be tolerated. See
-// tests/model/rollcall.pml.
+// Invariant: a cluster that can grant locks has a running voter at a seed address. It may be the
+// only one, so no address may be unaccounted for. See tests/model/rollcall.pml.
 func (r Roll) Passed() bool {
 	asksSomebody := r.Fresh && !r.needsList()
 	return asksSomebody && len(r.Foreign()) == 0 && !r.mayHideCluster()
@@ -83,14 +81,9 @@ func (r Roll) mayHideCluster() bool {
 	if r.ReformConfirmed || len(unaccounted) == 0 {
 		return false
 	}
-	// A failed lookup could stand for any number of addresses.
-	if len(unaccounted) > 1 || unaccounted[0].IsFailedLookup() || r.Voters == 1 {
-		return true
-	}
-	// One dead machine must not block startup. But without a witness, don't overlook what may well be
-	// the only voter of its cluster. With an Expect of 1, every cluster starts that way. And whatever
-	// accepts the connection isn't dead: it may be the last process with the old secret.
-	return !r.HasWitness && (r.Expect == 1 || unaccounted[0].State == Unclear)
+	// With a witness, the roll call only matters while a cluster may still be running without it, so
+	// one dead machine doesn't block startup. A failed lookup could stand for any number of addresses.
+	return !r.HasWitness || r.Voters == 1 || len(unaccounted) > 1 || unaccounted[0].IsFailedLookup()
 }
 
 // RollCallBlocker is a reason why a roll call will keep failing until someone intervenes.

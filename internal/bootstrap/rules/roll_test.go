@@ -11,13 +11,13 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// rollOf returns a fresh roll call of a listed process with Expect 3 and Voters 3. Each word of
+// rollOf returns a fresh roll call of a listed process with Voters 3. Each word of
 // text is the state at one address. "unknown" is a failed lookup.
 func rollOf(text string) rules.Roll {
 	states := map[string]rules.AddressState{
 		"present": rules.Present, "foreign": rules.Foreign, "closed": rules.Closed, "pending": rules.Pending, "off": rules.Off, "unclear": rules.Unclear, "unknown": rules.Unclear,
 	}
-	r := rules.Roll{Fresh: true, Listed: true, Expect: 3, Voters: 3}
+	r := rules.Roll{Fresh: true, Listed: true, Voters: 3}
 	for i, word := range strings.Fields(text) {
 		e := rules.Entry{State: states[word], Answer: rules.ProbeResult{Outcome: rules.LookupFailed, Detail: word}}
 		if word != "unknown" {
@@ -53,8 +53,8 @@ func TestRollPassed(t *testing.T) {
 	const passes, waits = "passes", "waits" // all other results are the entries that Obstacle names
 	stale := func(r *rules.Roll) { r.Fresh = false }
 	confirmed := func(r *rules.Roll) { r.ReformConfirmed = true }
-	oneVoter := func(r *rules.Roll) { r.Voters = 1 }
-	witness := func(r *rules.Roll) { r.HasWitness, r.Expect = true, 1 }
+	oneVoter := func(r *rules.Roll) { r.Voters, r.HasWitness = 1, true }
+	witness := func(r *rules.Roll) { r.HasWitness = true }
 	other := func(p rules.AddressState) func(*rules.Roll) {
 		return func(r *rules.Roll) {
 			r.Others = []rules.Entry{{Addr: "elsewhere", State: p, Answer: answerWith("web-1")}}
@@ -70,15 +70,14 @@ func TestRollPassed(t *testing.T) {
 		{"before the lookup (NO_ROLL_CALL)", "present present", stale, waits},
 		{"refusals are accounted for", "closed closed closed", nil, passes},
 
-		{"one silent address", "present off", nil, passes},
+		{"one silent address (ONE_UNACCOUNTED)", "present off", nil, "host1 (off)"},
 		{"one unclear address", "present unclear", nil, "host1 (unclear)"},
 		{"one unclear address, with a witness", "present unclear", witness, passes},
-		{"one silent address, with Expect 1", "off", func(r *rules.Roll) { r.Expect = 1 }, "host0 (off)"},
-		{"one dial under way", "present pending", nil, passes},
+		{"one dial under way", "present pending", nil, waits},
 		{"two dials under way", "pending pending", nil, waits},
 		{"a silent address and a dial under way", "off pending", nil, "host0 (off)"},
-		{"two unaccounted addresses (TWO_UNACCOUNTED)", "present present off closed unclear", nil, "host2 (off), host4 (unclear)"},
-		{"a single voter is a cluster (ONE_UNACCOUNTED)", "present off", oneVoter, "host1 (off)"},
+		{"two unaccounted addresses", "present present off closed unclear", witness, "host2 (off), host4 (unclear)"},
+		{"a single voter is a cluster", "present off", oneVoter, "host1 (off)"},
 		{"unless its port is closed", "present closed", oneVoter, passes},
 		{"an unknown lookup may list many", "present present unknown", nil, "unknown"},
 

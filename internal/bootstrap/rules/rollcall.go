@@ -9,7 +9,7 @@ import "github.com/godistlock/distlock/internal/wire"
 // RollCall holds everything that a process knows about its seed addresses.
 type RollCall struct {
 	Cluster, Instance wire.UUID // this process's IDs; Cluster may be zero
-	Expect, Voters    int
+	Voters            int
 	HasWitness        bool
 	// IsFirstStart means that this process has a witness and a seed list, and hasn't seen a clean
 	// shutdown in the record.
@@ -46,7 +46,7 @@ type Gossip struct {
 // Evaluate returns the roll call's result, and the addresses that must be probed because gossip and
 // existing connections don't show what runs there.
 func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
-	roll = Roll{Fresh: c.Fresh, ReformConfirmed: c.ReformConfirmed, LookupError: c.LookupError, Expect: c.Expect, Voters: c.Voters, HasWitness: c.HasWitness}
+	roll = Roll{Fresh: c.Fresh, ReformConfirmed: c.ReformConfirmed, LookupError: c.LookupError, Voters: c.Voters, HasWitness: c.HasWitness}
 	for _, text := range c.FailedLookups {
 		roll.Entries = append(roll.Entries, Entry{State: Unclear, Answer: ProbeResult{Outcome: LookupFailed, Detail: text}})
 	}

@@ -161,9 +161,6 @@ func (ch *Checker) granted(p *Process, c world.Claim, asked world.CallStart, loc
 func (ch *Checker) beginClusterLocked(id wire.UUID) {
 	s, broken := ch.swarm, ch.broken
 	s.World.Note("cluster %v grants", id)
-	if ch.hasLoneVoterLocked() {
-		broken = append(slices.Clone(broken), twoVoters)
-	}
 	ch.granting = append(ch.granting, id)
 	if len(ch.granting) > 1 {
 		ch.excuseLocked(broken...)
@@ -195,19 +192,6 @@ func (ch *Checker) excuseLocked(broken ...condition) {
 			ch.endedBy = c
 		}
 	}
-}
-
-// hasLoneVoterLocked reports whether a cluster that has granted locks is running with a single
-// voter. The plan can't predict this, because clusters reassign votes on their own.
-func (ch *Checker) hasLoneVoterLocked() bool {
-	return ch.swarm.Plan.Voters > 1 && slices.ContainsFunc(ch.swarm.AllHosts(), func(h *Host) bool {
-		c := h.Cluster()
-		if c == nil || !slices.Contains(ch.granting, world.ClusterOf(c)) {
-			return false
-		}
-		voters, _ := testhook.Inspect(c).Node.LocalRaft.VoterSet()
-		return len(voters) == 1
-	})
 }
 
 // countsAnswer reports whether a response that p just received should be recorded in the history. A

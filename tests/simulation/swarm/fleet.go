@@ -223,6 +223,8 @@ func (s *Swarm) choose(step swarmStep) []*world.Replica {
 	case aRunner:
 		some, _ = Split(all, runsJob)
 		some = some[:min(len(some), 1)]
+	case theUnlisted:
+		some, _ = Split(all, func(r *world.Replica) bool { return s.Host(r).unlisted })
 	case anySome:
 		some = all[:count]
 	case allButOne:

@@ -26,7 +26,6 @@ type condition string
 const (
 	votersAreListed     condition = "discovery lists the voters"
 	expectIsLargeEnough condition = "Expect is large enough"
-	twoVoters           condition = "a running cluster has at least two voters"
 	resumerReachesAll   condition = "a leader that resumes can reach every process"
 	reformIsTrue        condition = "Reform is called only for processes that have stopped"
 	ttlIsNotShortened   condition = "SessionTTL is not shortened while all processes restart"
@@ -138,6 +137,7 @@ const (
 	theLeader    targets = "the leader"
 	aHolder      targets = "a holder"
 	aRunner      targets = "a process that runs a job"
+	theUnlisted  targets = "the processes that discovery omits"
 	anyOne       targets = "one process"
 	anySome      targets = "some processes"
 	allButOne    targets = "all processes but one"

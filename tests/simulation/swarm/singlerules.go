@@ -14,15 +14,17 @@ import (
 // The safety rules overlap, so a bug in one is usually masked by the others. Each of these focuses
 // leads to a state in which a guarantee depends on a single rule.
 var onSingleRules = []swarmFocus{
-	// The roll call passes despite one unresponsive address, and the lease held at that address
-	// outlasts the new cluster's startup.
+	// The roll call doesn't dial an unlisted holder, whose lease outlasts the new cluster's startup.
 	{
 		name: "the grace period",
 		fleet: func(p *Plan, rng *rand.Rand) {
 			p.useRollCallOfThree(rng)
-			p.Settings.TTL = fixture.DefaultSessionTTL
+			p.Settings.TTL, p.clients = fixture.DefaultSessionTTL, 1
 		},
-		steps: func(p *Plan, rng *rand.Rand) { p.addRestartWithout(rng, aHolder) },
+		steps: func(p *Plan, rng *rand.Rand) {
+			p.hidesClients = true
+			p.addRestartWithout(rng, theUnlisted)
+		},
 	},
 	// With a single voter, one unresponsive address can hide a cluster that is granting locks.
 	{

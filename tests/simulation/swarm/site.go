@@ -133,7 +133,11 @@ func (s *Swarm) killMachines(rng *rand.Rand, some []*world.Replica) {
 // cluster.
 func (s *Swarm) deadBlockTheRollCall() bool {
 	dead, _ := Split(s.Created, func(r *world.Replica) bool { return s.Host(r).StaysListed.Load() })
-	return s.Plan.listsWhatRuns() && len(dead) >= min(2, s.Plan.Voters)
+	tolerated := 0
+	if s.Settings.witness && s.Plan.Voters > 1 {
+		tolerated = 1
+	}
+	return s.Plan.listsWhatRuns() && len(dead) > tolerated
 }
 
 // unlistDead removes the dead machines from discovery, as the runbook instructs.
