@@ -54,6 +54,10 @@ func (s *Settings) resolveBind(ctx context.Context, errs *input.Errors, m discov
 			"set Secret or TLS, or set Insecure if you trust everything on the network with every lock; "+
 			"for a single-process test, set Bind to 127.0.0.1:0 and Expect to 1, but replicas would then each grant the same locks")
 	}
+	if !discovery.Loopback(ip) && s.isAloneByDefault() {
+		errs.Invalid("Config.Peers", "[]", "with no peers and no witness, every replica would grant the same locks; "+
+			"set Peers (DISTLOCK_PEERS), Discover or Witness, or set Expect to 1 (DISTLOCK_EXPECT=1) if only one process ever runs")
+	}
 	if s.Advertise != "" && (discovery.Loopback(ip) || !s.isLoopbackHere(ctx, m)) {
 		return
 	}
@@ -90,6 +94,11 @@ func (s *Settings) hasList() bool { return len(s.Peers) > 0 || s.Discover != nil
 
 // seeksOthers reports whether the process has a way to find peers: a seed list or a witness.
 func (s *Settings) seeksOthers() bool { return s.hasList() || s.Witness != nil }
+
+// isAloneByDefault reports whether the process would form its own cluster without being told to.
+func (s *Settings) isAloneByDefault() bool {
+	return !s.seeksOthers() && s.Expect == 1 && !s.Setup.MeantAlone
+}
 
 // isLoopbackHere reports whether the host in Advertise is a name that resolves only to loopback on
 // this machine. Debian and Ubuntu map a machine's own hostname to 127.0.1.1.

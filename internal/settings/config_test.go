@@ -118,7 +118,9 @@ func TestConfigBind(t *testing.T) {
 	} {
 		_, err := Config{Bind: c.bind}.resolve(t.Context(), office)
 		fixture.WantError(t, c.bind, err, base.ErrInvalid, "Config.Bind", c.bind, "Insecure")
-		s, err := Config{Bind: c.bind, Insecure: true}.resolve(t.Context(), office)
+		_, err = Config{Bind: c.bind, Insecure: true}.resolve(t.Context(), office)
+		fixture.WantError(t, c.bind, err, base.ErrInvalid, "Config.Peers", "DISTLOCK_EXPECT=1")
+		s, err := Config{Bind: c.bind, Insecure: true, Expect: 1}.resolve(t.Context(), office)
 		if err != nil {
 			t.Errorf("%s with Insecure: %v", c.bind, err)
 			continue
@@ -200,7 +202,7 @@ func TestSecretsAreValidated(t *testing.T) {
 			cfg  Config
 			keys int // number of gossip keys
 		}{{Config{}, 0}, {Config{Secret: one}, 1}, {Config{Secrets: []string{one, two}}, 2}, {Config{Secret: one, Secrets: []string{two}}, 2}} {
-			c.cfg.Bind, c.cfg.Insecure = bind, c.keys == 0
+			c.cfg.Bind, c.cfg.Insecure, c.cfg.Expect = bind, c.keys == 0, 1
 			s, err := c.cfg.resolve(t.Context(), office)
 			if err != nil {
 				t.Fatalf("%s, %d keys: %v", bind, c.keys, err)

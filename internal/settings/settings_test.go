@@ -62,7 +62,7 @@ func TestNetworkInPlaceOfAHost(t *testing.T) {
 		{"[fd00::/8]:7950", "", "[fd00::7]:7950", "[fd00::7]:7950"},
 		{":7950", "fd00::/8:7950", ":7950", "[fd00::7]:7950"},
 	} {
-		s, err := Config{Bind: c.bind, Advertise: c.advertise, Insecure: true}.resolve(t.Context(), m)
+		s, err := Config{Bind: c.bind, Advertise: c.advertise, Expect: 3, Insecure: true}.resolve(t.Context(), m)
 		if err != nil {
 			t.Errorf("%v: got error %v, want nil", c, err)
 			continue

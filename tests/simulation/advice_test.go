@@ -349,8 +349,9 @@ func TestVirtualAdviceForMappedPorts(t *testing.T) {
 func TestVirtualWarningsAboutASingleProcess(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
 		m := w.NewMember()
+		m.Config.Expect = 1
 		m.Start()
-		awaitOverview(m, 5*time.Second, "no-peers: Other machines can reach this process", "verdict: .*has no peers", "voters: .*If one fails")
+		awaitOverview(m, 5*time.Second, "no-peers: Other machines can reach this process", "verdict: .*has no peers")
 		w.WantLogged("cause=no-peers")
 	})
 }

@@ -95,7 +95,7 @@ func TestVirtualAWrongMTUIsNamedInARunningCluster(t *testing.T) {
 func TestVirtualAWrongAnnouncementOfTheLeaderIsNamed(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
 		first := w.NewMember()
-		first.Config.Advertise = "10.88.0.1:7950"
+		first.Config.Advertise, first.Config.Expect = "10.88.0.1:7950", 1
 		w.Net.Isolate("10.88.0.1")
 		w.Start()
 		second := w.NewMember()

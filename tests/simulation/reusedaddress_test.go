@@ -109,6 +109,8 @@ func TestVirtualAFollowersListEndsASecondCluster(t *testing.T) {
 			m := w.NewMember()
 			if i > 0 {
 				m.Config.Peers = []string{w.Members[i-1].Config.Bind}
+			} else {
+				m.Config.Expect = 1
 			}
 			w.Start()
 		}
