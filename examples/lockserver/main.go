@@ -1,7 +1,7 @@
 // This example provides locks to programs in other languages, holding each for as long as an HTTP
 // request stays open. See lockclient.py for a client and [Other languages] for the protocol.
 //
-//	go run ./examples/lockserver
+//	DISTLOCK_EXPECT=1 go run ./examples/lockserver
 //	curl -N -X POST '127.0.0.1:7960/lock?key=report'
 //
 // Run one server alongside each program, and keep it on loopback because it doesn't authenticate

@@ -1,12 +1,12 @@
 // This example is a complete production main, with an HTTP server, probes, the dashboard, two jobs
 // and graceful shutdown. Copy it and replace the functions below main.
 //
-//	go run ./examples/service
+//	DISTLOCK_EXPECT=1 go run ./examples/service
 //	curl -X POST 127.0.0.1:8080/order
 //	curl 127.0.0.1:8090/
 //
-// By default it runs standalone. For a cluster, set these on each of three machines, and list their
-// IP addresses or DNS names:
+// That runs a single process. For a cluster, set these instead on each of three machines, and list
+// their IP addresses or DNS names:
 //
 //	DISTLOCK_BIND=:7950
 //	DISTLOCK_PEERS=10.9.0.1:7950,10.9.0.2:7950,10.9.0.3:7950

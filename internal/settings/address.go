@@ -54,7 +54,7 @@ func (s *Settings) resolveBind(ctx context.Context, errs *input.Errors, m discov
 			"set Secret or TLS, or set Insecure if you trust everything on the network with every lock; "+
 			"for a single-process test, set Bind to 127.0.0.1:0 and Expect to 1, but replicas would then each grant the same locks")
 	}
-	if !discovery.Loopback(ip) && s.isAloneByDefault() {
+	if (s.hasDefaultBind || !discovery.Loopback(ip)) && s.isAloneByDefault() {
 		errs.Invalid("Config.Peers", "[]", "with no peers and no witness, every replica would grant the same locks; "+
 			"set Peers (DISTLOCK_PEERS), Discover or Witness, or set Expect to 1 (DISTLOCK_EXPECT=1) if only one process ever runs")
 	}

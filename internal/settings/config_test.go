@@ -48,7 +48,9 @@ func (c Config) resolve(ctx context.Context, m discovery.Machine) (*Settings, er
 }
 
 func TestConfigDefaults(t *testing.T) {
-	s, err := Config{}.resolve(t.Context(), office)
+	_, err := Config{}.resolve(t.Context(), office)
+	fixture.WantError(t, "the zero Config", err, base.ErrInvalid, "Config.Peers", "DISTLOCK_EXPECT=1")
+	s, err := Config{Expect: 1}.resolve(t.Context(), office)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -213,6 +215,7 @@ func TestSecretsAreValidated(t *testing.T) {
 		}
 	}
 	first := func(cfg Config) []byte {
+		cfg.Expect = 1
 		s, err := cfg.resolve(t.Context(), office)
 		if err != nil {
 			t.Fatal(err)
@@ -232,6 +235,7 @@ func TestSecretsAreValidated(t *testing.T) {
 		{Config{TLS: &tls.Config{}}, []string{"Config.TLS", "RootCAs", "ClientCAs"}},
 		{Config{TLS: &tls.Config{RootCAs: x509.NewCertPool()}}, []string{"Config.TLS", "GetCertificate"}},
 	} {
+		c.cfg.Expect = 1
 		_, err := c.cfg.resolve(t.Context(), office)
 		fixture.WantError(t, fmt.Sprint(c.phrases), err, base.ErrInvalid, c.phrases...)
 		if strings.Contains(err.Error(), "s3cr3t") || strings.Contains(err.Error(), "0ther") {

@@ -38,6 +38,7 @@ type Settings struct {
 	warnings []string   // warnings about values that work but look mistyped
 
 	givenBind, givenAdvertise string // before their hosts were replaced by IP addresses
+	hasDefaultBind            bool
 }
 
 // Resolve applies the defaults and validates the result, which is usable only if there are no
@@ -46,6 +47,7 @@ func Resolve(ctx context.Context, c Config, m discovery.Machine) (*Settings, inp
 	var errs input.Errors
 	s := &Settings{Config: c.tidy(&errs).withDefaults()}
 	s.Setup.MeantAlone = c.Expect == 1
+	s.hasDefaultBind = discovery.Trim(c.Bind) == ""
 	s.HasDefaultWitnessTimeout = c.WitnessTimeout == 0
 	s.HasDefaultJoinTimeout = c.JoinTimeout == 0
 	field := func(name string) string { return "Config." + name }

@@ -93,7 +93,7 @@ func TestNetworkInPlaceOfAHost(t *testing.T) {
 func warnings(t *testing.T, c Config) (*Settings, string) {
 	t.Helper()
 	var log fixture.Log
-	c.Logger = log.Logger()
+	c.Logger, c.Expect = log.Logger(), 1
 	s, err := c.resolve(t.Context(), office)
 	if err != nil {
 		t.Fatal(err)
