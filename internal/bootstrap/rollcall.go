@@ -145,7 +145,7 @@ func (rc *rollCall) gatherAddresses() (rules.RollCall, map[string]gossip.Member)
 	facts := rules.RollCall{
 		Cluster: rc.identity.ClusterID(), Instance: rc.cfg.Instance, Voters: rc.cfg.Voters,
 		HasWitness: rc.cfg.Witness != nil, ReformConfirmed: rc.identity.isReformConfirmed(),
-		IsFirstStart: rc.cfg.Witness != nil && !rc.cfg.NoSeeds && !rc.witness.LastSeen().HasEnded(),
+		IsFirstStart: !rc.cfg.NoSeeds && !rc.witness.LastSeen().HasEnded(),
 		Fresh:        rc.cfg.NoSeeds || !listedAt.Before(rc.began), FailedLookups: listing.Gaps,
 	}
 	if facts.HasWitness { // the record shows a running cluster, so any result is good enough

@@ -103,6 +103,34 @@ func wantNoExpectFinding(m *world.Member) {
 	}
 }
 
+// An empty list shows nothing about a running cluster, so even Expect 1 waits to be listed.
+func TestVirtualAnEmptyListStartsNoCluster(t *testing.T) {
+	for _, lookup := range []string{byDiscover, byPoolName} {
+		t.Run(lookup, func(t *testing.T) {
+			world.Run(t, 1, func(w *world.World) {
+				d := listedFleet{pooled: 1, lookup: lookup, expect: 1}.add(w)
+				m := w.Members[0]
+				if lookup == byDiscover {
+					m.Config.Discover = func(ctx context.Context) ([]string, error) {
+						if ips, _ := d.LookupNetIP(ctx, "ip", "pool.test."); len(ips) == 0 {
+							return nil, nil
+						}
+						return d.pool, nil
+					}
+				}
+				d.Set("pool.test.")
+				m.Start()
+				if _, err := m.Cluster().Lock(w.Until(time.Minute), "k"); err == nil || !strings.Contains(err.Error(), "list no processes") {
+					w.Fatalf("Lock with an empty list: got %v, want an error that names the list", err)
+				}
+				d.Set("pool.test.", m.IP)
+				_, err := m.Cluster().Lock(w.Until(20*time.Second), "k")
+				w.Succeeds(err)
+			})
+		})
+	}
+}
+
 // The operator follows the advice in a rolling update. The warning must disappear, and the fleet
 // must still be able to start from scratch.
 func TestVirtualAnUnsafeExpectIsNamedWithItsRemedy(t *testing.T) {

@@ -45,7 +45,9 @@ func TestVirtualTheListedLosersOfAMeetingGetTheVotes(t *testing.T) {
 		winners, losers := w.Members[:3], w.Members[3:]
 		listed := discover(winners)
 		discover(losers)
-		listed.list() // an address that the leader has seen would count as listed for 30 s
+		// An address that the leader has seen would count as listed for 30 s, and a process with an empty
+		// list founds no cluster. So list a closed port.
+		listed.addrs.Store(&[]string{winners[0].IP + ":1"})
 		for _, m := range winners[1:] {
 			m.Config.Discover = directoryOf(winners[0]).lookUp
 		}

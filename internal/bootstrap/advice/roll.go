@@ -81,6 +81,9 @@ func Obstacle(o rules.RollCallBlocker, r rules.Roll, waited time.Duration) strin
 		if waited < suggestReformAfter {
 			return nothingListed + "; DNS can take a few seconds to list a new process"
 		}
+		if !r.HasWitness {
+			return nothingListed + "; make them list this process even while it is unready, or confirm with Reform that no cluster runs"
+		}
 		return nothingListed + "; correct them, remove them if no cluster runs without the witness, or confirm with Reform that none does"
 	}
 	return ""

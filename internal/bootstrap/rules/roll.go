@@ -52,10 +52,8 @@ type Roll struct {
 	Assumed         bool
 	Alias           string // our seed address, if it differs from the advertised one; or ""
 	ReformConfirmed bool   // an operator confirmed that nothing runs at unresponsive addresses
-	// EmptyList means that the seed list is empty, and that the process has a witness with no record
-	// of an earlier cluster. The roll call then fails, because it has checked nothing. Without a
-	// witness this rule isn't needed, because Config.Expect keeps a process from bootstrapping a
-	// cluster alone.
+	// EmptyList means that the seed list is empty, and that no witness shows that the earlier cluster
+	// has shut down. The roll call then fails, because it has checked nothing.
 	EmptyList   bool
 	LookupError error // the last seed lookup's error, such as an unknown host name
 

@@ -11,8 +11,8 @@ type RollCall struct {
 	Cluster, Instance wire.UUID // this process's IDs; Cluster may be zero
 	Voters            int
 	HasWitness        bool
-	// IsFirstStart means that this process has a witness and a seed list, and hasn't seen a clean
-	// shutdown in the record.
+	// IsFirstStart means that this process has a seed list, and hasn't seen a clean shutdown in a
+	// witness record.
 	IsFirstStart    bool
 	ReformConfirmed bool
 

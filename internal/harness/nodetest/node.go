@@ -47,10 +47,14 @@ func Config(t *testing.T, name string, addrs func() []string) node.Config {
 		},
 		Listener: l, Packets: p, Dial: network.Dial,
 		Seeds: func(context.Context) (discovery.Listing, error) {
-			if addrs == nil {
-				return discovery.Listing{}, nil
+			var listed []string
+			if addrs != nil {
+				listed = slices.DeleteFunc(slices.Clone(addrs()), func(a string) bool { return a == addr })
 			}
-			return discovery.Listing{Addrs: slices.DeleteFunc(slices.Clone(addrs()), func(a string) bool { return a == addr })}, nil
+			if len(listed) == 0 { // a node with an empty list founds no cluster
+				listed = []string{addr}
+			}
+			return discovery.Listing{Addrs: listed}, nil
 		},
 		Failed: func(err error) { t.Errorf("%s failed: %v", name, err) },
 	}
