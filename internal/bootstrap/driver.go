@@ -454,7 +454,7 @@ func (dr *Driver) initCluster(ctx context.Context, term *leader.Term, spec wire.
 	}
 	_, err := term.Propose(ctx, raftfsm.InitCluster{
 		Cluster: spec.Cluster, Expect: spec.Expect, Voters: spec.Size, Durable: spec.Durable, TTL: dr.cfg.SessionTTL.Milliseconds(),
-		GracePeriod: rules.HasGracePeriod(dr.cfg.NoSeeds, dr.cfg.Loopback, dr.cfg.Witness != nil),
+		GracePeriod: true,
 	})
 	return err
 }

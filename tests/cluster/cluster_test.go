@@ -35,8 +35,8 @@ func testOneProcessIsQuick(t *testing.T) {
 	}
 	slices.Sort(took)
 	t.Logf("first lock after: median %s, worst %s", took[runs/2], took[runs-1])
-	if took[runs/2] > 300*time.Millisecond {
-		t.Errorf("median %s, more than 300ms", took[runs/2])
+	if took[runs/2] > time.Second+300*time.Millisecond { // the grace period on loopback is a second
+		t.Errorf("median %s, more than 1.3s", took[runs/2])
 	}
 }
 

@@ -314,7 +314,7 @@ func TestVirtualReformConfirmationEndsWithItsCluster(t *testing.T) {
 	})
 }
 
-// On loopback the grace period lasts 0.3 s, unless an address has no process or a handshake has
+// On loopback the grace period lasts a second, unless an address has no process or a handshake has
 // named an earlier cluster.
 func TestVirtualGracePeriodOnLoopback(t *testing.T) {
 	t.Parallel()
@@ -330,7 +330,7 @@ func TestVirtualGracePeriodOnLoopback(t *testing.T) {
 			addOnLoopback(w)
 			w.Start()
 			w.Members[0].Lock("k")
-			w.WantBetween("the first lock", time.Since(w.Began), 300*time.Millisecond, 800*time.Millisecond)
+			w.WantBetween("the first lock", time.Since(w.Began), time.Second, 1500*time.Millisecond)
 		})
 	})
 	t.Run("one address refuses", func(t *testing.T) {

@@ -16,9 +16,9 @@ import "time"
 
 const (
 	// LoopbackGrace replaces the SessionTTL as the grace period on loopback, if every seed address
-	// responds. On loopback every process is in the seed list, so any holder would have responded and
-	// reported its locks.
-	LoopbackGrace = 300 * time.Millisecond
+	// responds. A holder in the seed list has then reported its locks. One outside it, such as a
+	// command on a free port, reports them when it redials, which it does three times a second.
+	LoopbackGrace = time.Second
 
 	// lookupWait is how long a resuming durable cluster waits for its first seed lookup.
 	lookupWait = time.Second
@@ -27,14 +27,6 @@ const (
 	// assume that the leader's process was paused, and start the wait over.
 	pausedAfter = 5 * time.Second
 )
-
-// HasGracePeriod reports whether a new cluster starts with a grace period. A process on loopback
-// without a seed list doesn't need one, because no earlier cluster can have had other members. With
-// a witness there is always a grace period, because the witness writes that must precede the first
-// grant (WitnessAction) are made when the grace period ends.
-func HasGracePeriod(alone, loopback, hasWitness bool) bool {
-	return !alone || !loopback || hasWitness
-}
 
 // LeaderState is a leader's progress toward granting locks.
 type LeaderState uint8

@@ -152,15 +152,6 @@ func TestOnlyAnotherClusterIsAnObstacleToResuming(t *testing.T) {
 	}
 }
 
-func TestOnlyASingleLocalProcessHasNoGracePeriod(t *testing.T) {
-	for i := range 8 {
-		alone, loopback, witness := i&1 != 0, i&2 != 0, i&4 != 0
-		if got := HasGracePeriod(alone, loopback, witness); got != (i != 3) {
-			t.Errorf("alone %t, loopback %t, witness %t: got %t", alone, loopback, witness, got)
-		}
-	}
-}
-
 func TestFencesLag(t *testing.T) {
 	limit := uint64(start.Add(-time.Minute).UnixMicro())
 	for _, c := range []struct {
