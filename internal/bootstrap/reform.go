@@ -27,6 +27,9 @@ import (
 // Reform is written as a sequence of blocking calls, because an operator is waiting for the result.
 // Its checks are in rules/reform.go.
 
+// nobody matches no member. Unlike an empty list, it confirms none of the unresponsive ones.
+const nobody = "\x00"
+
 var errNothingToRepair = errors.New("the cluster has a leader, so there is nothing to fix")
 
 // Reform terminates this process's cluster without proof that its majority is lost. The operator
@@ -107,7 +110,7 @@ func (dr *Driver) reformLeaderless(ctx context.Context, cluster wire.UUID, befor
 	if s.EndReported() || dr.identity.ClusterID() != cluster { // the cluster has already terminated
 		return dr.reformAfterEnd(ctx, cluster, gone)
 	}
-	if s.Count().All == 0 && len(gone) == 0 {
+	if s.Count().All == 0 && (len(gone) == 0 || gone[0] == nobody) {
 		if err := dr.checkRememberedServers(); err != nil {
 			return err
 		}
@@ -182,7 +185,7 @@ func (dr *Driver) checkUnnamed(ctx context.Context, gone []string) error {
 // address.
 func (dr *Driver) splitByNames(gone []string) (unnamed []gossip.Member, unplaced []string) {
 	members := dr.peers.Gossip.Members()
-	unplaced = slices.Clone(gone)
+	unplaced = slices.DeleteFunc(slices.Clone(gone), func(name string) bool { return name == nobody })
 	for _, addr := range inFamily(dr.peers.ConfiguredAddresses(), dr.peers.Gossip.Advertised()) {
 		m := gossip.Member{Meta: gossip.Meta{Name: addr, Addr: addr, MayVote: true}}
 		if i := slices.IndexFunc(members, func(m gossip.Member) bool { return m.Addr == addr }); i >= 0 {
@@ -300,6 +303,9 @@ func (dr *Driver) reformByFile() {
 	}
 	if !ok {
 		return
+	}
+	if len(gone) == 0 { // "cat >reform" creates the file before the operator has typed any name
+		gone = []string{nobody}
 	}
 	dr.host.Go(func() { // exits when the calls time out
 		if err := dr.Reform(dr.ctx, gone); err != nil {

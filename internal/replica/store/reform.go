@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/godistlock/distlock/internal/transport/discovery"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -77,8 +78,12 @@ func ConsumeReformFile(dir string) (names []string, ok bool, err error) {
 	if err := errors.Join(err, os.RemoveAll(path), syncDir(dir)); err != nil {
 		return nil, false, err
 	}
-	for line := range strings.Lines(string(text)) {
-		if name := strings.TrimSpace(line); name != "" {
+	lines, err := discovery.Text(text)
+	if err != nil {
+		return nil, false, err
+	}
+	for line := range strings.Lines(lines) {
+		if name := discovery.Trim(line); name != "" && name[0] != '#' {
 			names = append(names, name)
 		}
 	}

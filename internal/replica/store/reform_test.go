@@ -15,7 +15,7 @@ func TestTakeReform(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, reformFile)
 	for text, want := range map[string][]string{
-		"": nil, "a\nb\n": {"a", "b"}, "\n shop 1 \r\n\n": {"shop 1"}, strings.Repeat("x", maxReform+1): nil,
+		"": nil, "a\nb\n": {"a", "b"}, "\ufeff# lost\ra\r": {"a"}, "\n shop 1 \r\n\n": {"shop 1"}, strings.Repeat("x", maxReform+1): nil,
 	} {
 		mustDo(t, os.WriteFile(path, []byte(text), 0o600))
 		names, ok, err := ConsumeReformFile(dir)
