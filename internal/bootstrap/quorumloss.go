@@ -50,7 +50,28 @@ func (pr *Prober) probeQuorum(cluster wire.UUID, before []gossip.Member) quorumP
 			return quorumProbe{QuorumProbe: first}
 		}
 	}
-	return pr.completeProbe(pr.probeVoters(cluster, before))
+	s, others := pr.probeVoters(cluster, before)
+	// The voters are only noted once per tick, so they may all have restarted between our join and the
+	// first note. Without voters to probe, we would stay in the cluster forever, and new processes
+	// would join it too. The address book at least has the leader that admitted us. With a DataDir, it
+	// may date from an earlier run instead.
+	if s.Count().All == 0 && pr.identity.Open() && pr.cfg.Dir == "" {
+		servers := pr.rememberedServers()
+		for _, m := range servers {
+			s.members[m.Server] = m
+		}
+		s.Voters = pr.probeMembers(servers)
+	}
+	return pr.completeProbe(s, others)
+}
+
+// rememberedServers returns the Raft servers in this process's address book, whatever their cluster
+// and role.
+func (pr *Prober) rememberedServers() (servers []gossip.Member) {
+	for server, p := range pr.peers.KnownServers() {
+		servers = append(servers, gossip.Member{Meta: gossip.Meta{Server: server, Name: p.Name, Addr: p.Addr}})
+	}
+	return servers
 }
 
 // probeQuorumForReform is like probeQuorum, but probes every member. It is used when an operator

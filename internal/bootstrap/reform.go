@@ -128,10 +128,7 @@ func (dr *Driver) reformLeaderless(ctx context.Context, cluster wire.UUID, befor
 // voters were, because it started after they stopped. It returns an error unless this process
 // remembers some Raft servers and each of them either responds or is provably gone.
 func (dr *Driver) checkRememberedServers() error {
-	var servers []gossip.Member
-	for server, p := range dr.peers.KnownServers() {
-		servers = append(servers, gossip.Member{Meta: gossip.Meta{Server: server, Name: p.Name, Addr: p.Addr}})
-	}
+	servers := dr.prober.rememberedServers()
 	silent := rules.NamesOf(rules.WithLiveness(rules.Unproven, dr.prober.probeMembers(servers)))
 	if len(servers) > 0 && len(silent) == 0 {
 		return nil
