@@ -23,8 +23,8 @@
 //
 // Before forming a cluster, processes without a witness dial every address in the Listing (a roll
 // call) to check that no other cluster is running, so a failed lookup must not look like an empty
-// one. A nonexistent name yields no addresses. Any other failure keeps the previous result, if
-// there is one, and marks the Listing as incomplete.
+// one. A Listing therefore has a Gap for each reason why it may be incomplete (gaps.go). A failed
+// lookup also keeps its previous result, if there is one, so that running processes stay in touch.
 //
 // One bad entry must not hide the rest, so functions return the valid entries along with the error.
 // Entries come from user code and DNS, so every list is bounded.

@@ -7,7 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/godistlock/distlock/internal/base"
@@ -15,7 +15,7 @@ import (
 
 // Limits for Resolve, which are needed because peers come from user code and a name may have any
 // number of records. Resolve ignores anything beyond them. It reports an error if MaxPeers or
-// maxTargets is exceeded, but applies MaxAddrs, maxPorts and maxPerHost silently.
+// maxTargets is exceeded. Exceeding another limit only shows in Listing.Gaps.
 const (
 	MaxPeers   = 4096 // peers in the input
 	MaxAddrs   = 8192 // addresses in the result
@@ -39,22 +39,20 @@ type Resolver interface {
 // Lookups run concurrently. A nil resolver means the system resolver. If a peer is invalid or
 // doesn't resolve before ctx is done, Resolve returns the other addresses along with an error.
 func Resolve(ctx context.Context, spawner *base.Spawner, peers []string, resolver Resolver) ([]string, error) {
-	found, _, err := resolveEach(ctx, spawner, peers, resolver)
+	found, _, err := newSearch(spawner, resolver).resolveEach(ctx, peers)
 	return flatten(found), err
 }
 
 // resolveEach resolves the first MaxPeers peers. found[i] and failed[i] hold the addresses and the
 // error for peers[i]. The last result combines all the errors.
-func resolveEach(ctx context.Context, spawner *base.Spawner, peers []string, resolver Resolver) (found [][]netip.AddrPort, failed []error, _ error) {
-	if resolver == nil {
-		resolver = net.DefaultResolver
-	}
+func (s *search) resolveEach(ctx context.Context, peers []string) (found [][]netip.AddrPort, failed []error, _ error) {
 	var f errorList
 	if len(peers) > MaxPeers {
-		f.add(fmt.Errorf("%d peers, only the first %d are used", len(peers), MaxPeers))
+		err := fmt.Errorf("%d peers, only the first %d are used", len(peers), MaxPeers)
+		f.add(err)
+		s.addGap(Gap{Reason: err.Error()})
 		peers = peers[:MaxPeers]
 	}
-	s := &search{spawner: spawner, resolver: resolver, slots: make(chan struct{}, maxLookups)}
 	found, failed = make([][]netip.AddrPort, len(peers)), make([]error, len(peers))
 	var wg base.WaitGroup
 	for i, peer := range peers {
@@ -65,7 +63,7 @@ func resolveEach(ctx context.Context, spawner *base.Spawner, peers []string, res
 			continue
 		}
 		s.spawner.GoIn(&wg, func() { // exits when its lookups return
-			defer spawner.Catch(&failed[i])
+			defer s.spawner.Catch(&failed[i])
 			found[i], failed[i] = s.peer(ctx, peer)
 		})
 	}
@@ -75,16 +73,25 @@ func resolveEach(ctx context.Context, spawner *base.Spawner, peers []string, res
 		if err != nil {
 			f.add(fmt.Errorf("peer %q: %w", peers[i], err))
 		}
+		if reason := gapIn(peers[i], found[i], err); reason != "" {
+			s.addGap(Gap{Reason: reason})
+		}
+	}
+	if len(distinct(found, MaxAddrs+1)) > MaxAddrs {
+		s.addGap(Gap{Reason: fmt.Sprintf("the peers have more than %d addresses", MaxAddrs)})
 	}
 	return found, failed, f.err("peers")
 }
 
 // flatten merges the address lists into one, in order and without duplicates, and keeps at most
 // MaxAddrs addresses.
-func flatten(found [][]netip.AddrPort) (addrs []string) {
+func flatten(found [][]netip.AddrPort) []string { return distinct(found, MaxAddrs) }
+
+// distinct is like flatten, with the given limit.
+func distinct(found [][]netip.AddrPort, limit int) (addrs []string) {
 	seen := make(map[netip.AddrPort]bool, len(found))
 	for _, ap := range slices.Concat(found...) {
-		if !seen[ap] && len(addrs) < MaxAddrs {
+		if !seen[ap] && len(addrs) < limit {
 			seen[ap] = true
 			addrs = append(addrs, ap.String())
 		}
@@ -143,6 +150,23 @@ type search struct {
 	resolver Resolver
 	slots    chan struct{} // semaphore that allows maxLookups concurrent lookups
 	targets  atomic.Int64  // SRV targets seen, including those beyond maxTargets
+
+	mu   sync.Mutex // guards gaps until resolveEach returns
+	gaps []Gap
+}
+
+// newSearch returns a search that asks resolver, or the system resolver if that is nil.
+func newSearch(spawner *base.Spawner, resolver Resolver) *search {
+	if resolver == nil {
+		resolver = net.DefaultResolver
+	}
+	return &search{spawner: spawner, resolver: resolver, slots: make(chan struct{}, maxLookups)}
+}
+
+func (s *search) addGap(gap Gap) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.gaps = append(s.gaps, gap)
 }
 
 func (s *search) peer(ctx context.Context, peer string) ([]netip.AddrPort, error) {
@@ -168,6 +192,7 @@ func (s *search) service(ctx context.Context, name string) ([]netip.AddrPort, er
 	f.add(err)
 	ports := map[string][]uint16{} // the ports of each SRV target host
 	var hosts []string
+	crowded := "" // a host with more than maxPorts ports
 	for _, r := range records {
 		switch known := ports[r.Target]; {
 		case r.Target == "." || r.Target == "": // RFC 2782: the service is not available
@@ -178,7 +203,12 @@ func (s *search) service(ctx context.Context, name string) ([]netip.AddrPort, er
 				hosts = append(hosts, r.Target)
 			}
 			ports[r.Target] = append(known, r.Port)
+		default:
+			crowded = r.Target
 		}
+	}
+	if crowded != "" {
+		s.addGap(Gap{Reason: fmt.Sprintf("peer %q: its target %q has more than %d ports", name, crowded, maxPorts)})
 	}
 	if len(hosts) == 0 && len(f.named) == 0 {
 		f.add(errNoProcesses)
@@ -242,19 +272,12 @@ func (s *search) addrs(ctx context.Context, host string, limit int) ([]netip.Add
 		return nil, err
 	}
 	defer s.release()
-	ips, err := s.resolver.LookupNetIP(ctx, "ip", host)
-	// Seeds believes that a name with a final dot doesn't exist. But the resolver reports only one IP
-	// version's error, so "no IPv6 address" can hide a failed query for IPv4. Ask for each separately.
-	for _, network := range []string{"ip4", "ip6"} {
-		if isAbsent(err) && strings.HasSuffix(host, ".") {
-			ips, err = s.resolver.LookupNetIP(ctx, network, host)
-		}
-	}
+	ips, err := s.lookUp(ctx, host)
 	if err != nil {
 		return nil, err
 	}
-	if len(ips) == 0 {
-		return nil, errNoAddresses
+	if len(ips) > limit {
+		s.addGap(Gap{Reason: fmt.Sprintf("%q has more than %d addresses", host, limit)})
 	}
 	slices.SortFunc(ips, netip.Addr.Compare) // resolvers return records in random order
 	return ips[:min(len(ips), limit)], nil

@@ -18,10 +18,7 @@ import (
 // ctx ends. A name that begins with _ is a service, whose targets are host:port.
 type names map[string][]string
 
-func (n names) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
-	if network != "ip" {
-		return nil, fmt.Errorf("network %q", network)
-	}
+func (n names) LookupNetIP(ctx context.Context, _, host string) ([]netip.Addr, error) {
 	found, err := n.lookup(ctx, host)
 	var all []netip.Addr
 	for _, ip := range found {
@@ -152,7 +149,7 @@ func TestResolveEndsWithItsContext(t *testing.T) {
 	}
 }
 
-// counting is a resolver that counts total and concurrent lookups.
+// counting is a resolver that counts total and concurrent lookups of IPv4 addresses.
 type counting struct {
 	names
 	mu             sync.Mutex // guards the rest
@@ -160,6 +157,9 @@ type counting struct {
 }
 
 func (c *counting) LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error) {
+	if network == "ip6" {
+		return nil, errAbsent
+	}
 	c.mu.Lock()
 	c.now++
 	c.all++

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -35,9 +34,9 @@ type Listing struct {
 	FromFailedLookup map[string]bool
 	// Unknown contains the error message of each failed lookup that has no cached result.
 	Unknown []string
-	// Gaps contains a message for each reason why Addrs may omit a running process. That is any error,
-	// except that a name with a final dot doesn't exist.
-	Gaps []string
+	// Gaps contains each reason why Addrs may omit a running process, even if a cached result stands
+	// in for the lookup. See GapsFor.
+	Gaps []Gap
 }
 
 // Seeds returns a function that looks up the addresses where other processes may be running. That
@@ -85,7 +84,7 @@ func Seeds(lifetime context.Context, spawner *base.Spawner, configured []string,
 			r.cached = r.found
 		}
 		if derr != nil {
-			r.gaps = append(r.gaps, "Config.Discover: "+derr.Error())
+			r.gaps = append(r.gaps, Gap{Reason: "Config.Discover: " + derr.Error()})
 		}
 		derr = errors.Join(derr, rerr)
 		if derr != nil {
@@ -149,7 +148,7 @@ type resolved struct {
 	found   [][]netip.AddrPort // the addresses of each peer
 	cached  [][]netip.AddrPort // earlier results, reused because a lookup failed
 	unknown []string           // errors of failed lookups with no earlier result
-	gaps    []string           // see Listing.Gaps
+	gaps    []Gap              // see Listing.Gaps
 }
 
 // resolve looks up peers. A malformed peer contributes no addresses.
@@ -158,18 +157,13 @@ type resolved struct {
 // Otherwise a process that checks every seed address (a roll call) could wrongly conclude that no
 // other cluster is running.
 func (s *source) resolve(ctx context.Context, peers []string) (resolved, error) {
-	found, failed, err := resolveEach(ctx, s.spawner, peers, s.names)
-	r := resolved{found: found}
-	if len(peers) > MaxPeers || len(flatten(found)) == MaxAddrs {
-		r.gaps = []string{fmt.Sprintf("the list is too long: the limits are %d entries and %d addresses", MaxPeers, MaxAddrs-1)}
-	}
+	search := newSearch(s.spawner, s.names)
+	found, failed, err := search.resolveEach(ctx, peers)
+	r := resolved{found: found, gaps: search.gaps}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	last := make(map[string][]netip.AddrPort)
 	for i, peer := range peers[:len(found)] {
-		if gap := gapIn(peer, found[i], failed[i]); gap != "" {
-			r.gaps = append(r.gaps, gap)
-		}
 		if !IsName(peer) || CheckPeer(peer) != nil {
 			continue
 		}
@@ -186,22 +180,6 @@ func (s *source) resolve(ctx context.Context, peers []string) (resolved, error) 
 	}
 	s.last = last
 	return r, err
-}
-
-// gapIn explains why the lookup of peer may have omitted a running process, or returns "".
-//
-// A resolver tries a name without a final dot in each search domain. If the right domain fails,
-// it reports the "not found" of another one, so that result proves nothing.
-func gapIn(peer string, found []netip.AddrPort, err error) string {
-	host, _, _ := strings.Cut(peer, ":")
-	switch {
-	case err == nil:
-	case !isAbsent(err):
-		return fmt.Sprintf("peer %q: %v", peer, err)
-	case len(found) == 0 && !strings.HasSuffix(host, "."):
-		return fmt.Sprintf("peer %q: %v (a search domain may be failing: remove the name if it is unused, or write it in full with a final dot)", peer, err)
-	}
-	return ""
 }
 
 // discoverer runs at most one Config.Discover call at a time, because the user's function may

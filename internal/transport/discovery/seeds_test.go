@@ -160,40 +160,6 @@ func TestSeedsWhileDiscoverFails(t *testing.T) {
 	}
 }
 
-func TestGaps(t *testing.T) {
-	errRegistry := errors.New("the registry is down")
-	z := &zone{names{"up": {"10.0.0.1"}, "_locks._tcp.shop": {"up:1", "gone:1"}}}
-	var peers []string
-	var failure error
-	seeds := Seeds(t.Context(), nil, nil, func(context.Context) ([]string, error) { return peers, failure }, z)
-	for i, c := range []struct {
-		peers  []string
-		err    error
-		isDown bool
-		want   bool
-	}{
-		{peers: []string{"up:1", "gone.:1", "_gone._tcp.shop.", "_locks._tcp.shop"}},
-		{peers: []string{"up:1"}, isDown: true, want: true}, // despite the cached result
-		{peers: []string{"gone:1"}, want: true},
-		{peers: []string{"_gone._tcp.shop"}, want: true},
-		{peers: []string{"10.0.0.1"}, want: true},
-		{peers: []string{"up:1"}, err: errRegistry, want: true},
-		{peers: slices.Repeat([]string{"10.0.0.1:1"}, MaxPeers)},
-		{peers: slices.Repeat([]string{"10.0.0.1:1"}, MaxPeers+1), want: true},
-		{},
-		{err: errRegistry, want: true},
-		{err: errAbsent, want: true},
-	} {
-		peers, failure, z.names["up"] = c.peers, c.err, []string{"10.0.0.1"}
-		if c.isDown {
-			z.names["up"] = down
-		}
-		if l, _ := seeds(t.Context()); len(l.Gaps) > 0 != c.want {
-			t.Errorf("call %d: got the gaps %q, want some: %t", i, l.Gaps, c.want)
-		}
-	}
-}
-
 // A slow Discover is unknown until it returns. Its callers share one call.
 func TestSeedsWhileDiscoverIsSlow(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
