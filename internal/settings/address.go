@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/godistlock/distlock/internal/input"
@@ -54,10 +55,6 @@ func (s *Settings) resolveBind(ctx context.Context, errs *input.Errors, m discov
 			"set Secret or TLS, or set Insecure if you trust everything on the network with every lock; "+
 			"for a single-process test, set Bind to 127.0.0.1:0 and Expect to 1, but replicas would then each grant the same locks")
 	}
-	if (s.hasDefaultBind || !discovery.Loopback(ip)) && s.isAloneByDefault() {
-		errs.Invalid("Config.Peers", "[]", "with no peers and no witness, every replica would grant the same locks; "+
-			"set Peers (DISTLOCK_PEERS), Discover or Witness, or set Expect to 1 (DISTLOCK_EXPECT=1) if only one process ever runs")
-	}
 	if s.Advertise != "" && (discovery.Loopback(ip) || !s.isLoopbackHere(ctx, m)) {
 		return
 	}
@@ -68,11 +65,6 @@ func (s *Settings) resolveBind(ctx context.Context, errs *input.Errors, m discov
 	s.ip, err = m.Advertised(ip)
 	if err != nil && s.Advertise == "" {
 		errs.Invalid("Config.Bind", given, "%w; set Advertise", err)
-	}
-	// Other machines may list this one in Peers, so don't settle for a loopback address. Keep the IP
-	// from Bind instead. If that IP is a wildcard, AwaitAddress replaces it once the network is up.
-	if discovery.Loopback(s.ip) && !s.Setup.MeantAlone {
-		s.ip = ip
 	}
 }
 
@@ -95,9 +87,30 @@ func (s *Settings) hasList() bool { return len(s.Peers) > 0 || s.Discover != nil
 // seeksOthers reports whether the process has a way to find peers: a seed list or a witness.
 func (s *Settings) seeksOthers() bool { return s.hasList() || s.Witness != nil }
 
-// isAloneByDefault reports whether the process would form its own cluster without being told to.
-func (s *Settings) isAloneByDefault() bool {
-	return !s.seeksOthers() && s.Expect == 1 && !s.Setup.MeantAlone
+// checkNotAlone rejects a process that has no way to find the others, unless it was meant to run
+// alone. Replicas that have lost their settings would each start a cluster. given is the Config
+// before tidying and defaults.
+func (s *Settings) checkNotAlone(errs *input.Errors, given Config) {
+	switch {
+	case s.seeksOthers(), s.Setup.MeantAlone:
+	case len(given.Peers) > 0 && given.Expect == 0:
+		errs.Invalid("Config.Peers[0]", strconv.Quote(given.Peers[0]), "all entries are empty, possibly from an unset variable, so each process "+
+			"would form its own cluster; list the peers, or set Expect to 1 to run alone")
+	case !namesLoopback(given.Bind):
+		errs.Invalid("Config.Peers", "[]", "with no peers and no witness, every replica could grant the same locks; "+
+			"set Peers (DISTLOCK_PEERS), Discover or Witness, or set Expect to 1 (DISTLOCK_EXPECT=1) if only one process ever runs")
+	}
+}
+
+// namesLoopback reports whether addr is explicitly on loopback. A host name that resolves to
+// loopback doesn't count, because Debian and Ubuntu map every machine's name to 127.0.1.1.
+func namesLoopback(addr string) bool {
+	host, network, _, err := splitOwn(discovery.Trim(addr))
+	if err != nil {
+		return false
+	}
+	ip, _ := netip.ParseAddr(host)
+	return strings.EqualFold(host, "localhost") || discovery.Loopback(cmp.Or(ip, network.Addr()))
 }
 
 // isLoopbackHere reports whether the host in Advertise is a name that resolves only to loopback on

@@ -78,7 +78,7 @@ func TestOnlyAMissingChosenAddressHasAReplacement(t *testing.T) {
 			networks := c.before
 			m := machineOn(&networks)
 			peers := discovery.Listing{Addrs: strings.Fields(c.peer)}
-			s, err := Config{Bind: c.bind, Advertise: c.advertise, Peers: peers.Addrs, Expect: 3, Insecure: true}.resolve(t.Context(), m)
+			s, err := Config{Bind: c.bind, Advertise: c.advertise, Discover: nobodyYet, Peers: peers.Addrs, Insecure: true}.resolve(t.Context(), m)
 			if err != nil {
 				t.Fatal(err)
 			}

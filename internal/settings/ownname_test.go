@@ -15,7 +15,7 @@ import (
 // awaitOwnName prepares a process that advertises shop-1.test, as Start does.
 func awaitOwnName(ctx context.Context, t *testing.T, names *simdns.Server) (*Settings, error) {
 	m := simhost.Host{IP: "10.0.0.1", Names: names}.Machine()
-	s, errs := Resolve(ctx, Config{Bind: ":7950", Advertise: "shop-1.test:8000", Expect: 3, Insecure: true}, m)
+	s, errs := Resolve(ctx, Config{Bind: ":7950", Advertise: "shop-1.test:8000", Expect: 1, Insecure: true}, m)
 	if err := errs.Err(); err != nil {
 		t.Fatal(err)
 	}

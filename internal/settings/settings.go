@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"strconv"
 
 	"github.com/godistlock/distlock/internal/dashboard/backend"
@@ -38,16 +39,15 @@ type Settings struct {
 	warnings []string   // warnings about values that work but look mistyped
 
 	givenBind, givenAdvertise string // before their hosts were replaced by IP addresses
-	hasDefaultBind            bool
 }
 
 // Resolve applies the defaults and validates the result, which is usable only if there are no
 // errors. Looking up the host in Bind takes at most lookupTimeout.
 func Resolve(ctx context.Context, c Config, m discovery.Machine) (*Settings, input.Errors) {
 	var errs input.Errors
-	s := &Settings{Config: c.tidy(&errs).withDefaults()}
+	s := &Settings{Config: c.tidy().withDefaults()}
 	s.Setup.MeantAlone = c.Expect == 1
-	s.hasDefaultBind = discovery.Trim(c.Bind) == ""
+	s.Setup.LooksUpPeers = s.Discover != nil || slices.ContainsFunc(s.Peers, discovery.IsName)
 	s.HasDefaultWitnessTimeout = c.WitnessTimeout == 0
 	s.HasDefaultJoinTimeout = c.JoinTimeout == 0
 	field := func(name string) string { return "Config." + name }
@@ -56,6 +56,7 @@ func Resolve(ctx context.Context, c Config, m discovery.Machine) (*Settings, inp
 	s.resolveName(&errs)
 	s.givenBind, s.givenAdvertise = s.Bind, s.Advertise
 	s.resolveBind(ctx, &errs, m)
+	s.checkNotAlone(&errs, c)
 	s.resolveAdvertise(&errs, m)
 	s.resolveSecrets(&errs)
 	return s, errs

@@ -38,10 +38,38 @@ func TestOnlyEmptyPeers(t *testing.T) {
 	unset := strings.Split("", ",")
 	_, err := Config{Peers: unset}.resolve(t.Context(), office)
 	fixture.WantError(t, "alone", err, base.ErrInvalid, "Config.Peers", "empty", "Expect")
-	discover := func(context.Context) ([]string, error) { return nil, nil }
-	for _, c := range []Config{{Peers: unset, Expect: 1}, {Peers: unset, Witness: anyWitness{}}, {Peers: unset, Discover: discover}} {
+	for _, c := range []Config{{Peers: unset, Expect: 1}, {Peers: unset, Witness: anyWitness{}}, {Peers: unset, Discover: nobodyYet}} {
 		if s, err := c.resolve(t.Context(), office); err != nil || len(s.Peers) > 0 {
 			t.Errorf("%v: got error %v, want nil and no peers", c, err)
+		}
+	}
+}
+
+func nobodyYet(context.Context) ([]string, error) { return nil, nil }
+
+// Replicas that have lost their settings must not each start a cluster.
+func TestRunningAloneMustBeExplicit(t *testing.T) {
+	for name, c := range map[string]struct {
+		cfg     Config
+		isValid bool
+	}{
+		"no settings":                      {Config{}, false},
+		"only a Bind":                      {Config{Bind: ":7950", Insecure: true}, false},
+		"a Bind and Expect 3":              {Config{Bind: ":7950", Insecure: true, Expect: 3}, false},
+		"empty Peers and Expect 3":         {Config{Peers: []string{""}, Expect: 3}, false},
+		"a name that resolves to loopback": {Config{Bind: "loop.internal:7950"}, false},
+		"Expect 1":                         {Config{Expect: 1}, true},
+		"a Bind and Expect 1":              {Config{Bind: ":7950", Insecure: true, Expect: 1}, true},
+		"a loopback address":               {Config{Bind: ` "127.0.0.1:0"`}, true},
+		"localhost and Expect 3":           {Config{Bind: "localhost:0", Expect: 3}, true},
+		"Discover":                         {Config{Discover: nobodyYet}, true},
+		"a witness":                        {Config{Witness: anyWitness{}}, true},
+	} {
+		_, err := c.cfg.resolve(t.Context(), office)
+		if !c.isValid {
+			fixture.WantError(t, name, err, base.ErrInvalid, "Config.Peers", "DISTLOCK_EXPECT=1")
+		} else if err != nil {
+			t.Errorf("%s: got error %v, want nil", name, err)
 		}
 	}
 }
@@ -62,7 +90,7 @@ func TestNetworkInPlaceOfAHost(t *testing.T) {
 		{"[fd00::/8]:7950", "", "[fd00::7]:7950", "[fd00::7]:7950"},
 		{":7950", "fd00::/8:7950", ":7950", "[fd00::7]:7950"},
 	} {
-		s, err := Config{Bind: c.bind, Advertise: c.advertise, Expect: 3, Insecure: true}.resolve(t.Context(), m)
+		s, err := Config{Bind: c.bind, Advertise: c.advertise, Expect: 1, Insecure: true}.resolve(t.Context(), m)
 		if err != nil {
 			t.Errorf("%v: got error %v, want nil", c, err)
 			continue

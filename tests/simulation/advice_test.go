@@ -365,14 +365,6 @@ func TestVirtualWarningAboutOneMachine(t *testing.T) {
 	})
 }
 
-func TestVirtualWarningAboutTwoProcessesThatExpectOne(t *testing.T) {
-	world.Run(t, 1, func(w *world.World) {
-		w.Add(2, func(m *world.Member) { m.Config.Expect = 1 })
-		w.StartVoters(2)
-		awaitOverview(w.Members[1], 5*time.Second, "expect: Expect is 1, but .* at least 2")
-	})
-}
-
 func TestVirtualWarningsAboutUnlistedVoters(t *testing.T) {
 	world.Run(t, 1, func(w *world.World) {
 		w.Add(3, world.Restarts)

@@ -197,6 +197,7 @@ func TestVirtualASafeExpectIsNotWarnedAbout(t *testing.T) {
 		"Discover for all":              {pooled: 5, lookup: byDiscover},
 		"two addresses and an SRV name": {singles: 2, pooled: 3, lookup: bySRVName},
 		"four addresses":                {singles: 4},
+		"two addresses and Expect 1":    {singles: 2, expect: 1},
 		"a cluster of one":              {pooled: 1, lookup: byDiscover, expect: 1},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -15,8 +15,10 @@ import (
 
 // OwnSetup holds information that is only available from the user's Config.
 type OwnSetup struct {
-	MeantAlone bool     // the user explicitly set Expect to 1
-	Mistakes   []string // descriptions of settings that are probably mistyped
+	MeantAlone bool // the user explicitly set Expect to 1
+	// LooksUpPeers means that the seed list comes from DNS or Discover, which may list a process late.
+	LooksUpPeers bool
+	Mistakes     []string // descriptions of settings that are probably mistyped
 }
 
 // unlistedAfter is how long a voter must be missing from the seed list before we report it, since
@@ -101,7 +103,7 @@ func (r *recorder) setupOf(term *leader.Term, now time.Time) diagnose.Setup {
 	w := r.bootstrap.witness()
 	s := diagnose.Setup{
 		Voters: len(voters), NoPeers: r.hasNoPeers(), Durable: state.Durable(),
-		FoundsAlone: r.cfg.Expect == 1 && !r.cfg.NoSeeds && !r.cfg.HasWitness && r.countMayVote() > 1,
+		FoundsAlone: r.cfg.Expect == 1 && r.cfg.Setup.LooksUpPeers && !r.cfg.HasWitness && r.countMayVote() > 1,
 		// Treat the witness as in use during the grace period too, because a new cluster only grants
 		// locks after writing the witness record.
 		Witness: w.InUse || w.Timeout > 0 && state.InGracePeriod(),

@@ -8,7 +8,8 @@ type Setup struct {
 	Voters int `json:"Voters"`
 	// Unlisted names the voters that have been missing from Peers and Discover for a while.
 	Unlisted []string `json:"Unlisted"`
-	// FoundsAlone is set if several processes may vote, and an Expect of 1 lets each start a cluster.
+	// FoundsAlone is set if several processes may vote, and an Expect of 1 lets each start a cluster as
+	// soon as DNS or Discover lists only itself.
 	FoundsAlone bool `json:"FoundsAlone"`
 	// NoPeers is set if the cluster is a single process with neither Peers nor Discover configured.
 	NoPeers     bool     `json:"NoPeers"`
@@ -51,7 +52,7 @@ func (s *Setup) Risks() (all []Finding) {
 		add("unlisted", plural(n, "A voter is", "Voters are")+" not listed: "+advice.Names(s.Unlisted)+". The cluster could split in a partition.", list)
 	}
 	if s.FoundsAlone {
-		add("expect", "Expect is 1, but several processes may vote. One that finds no others could start a second cluster.",
+		add("expect", "Expect is 1, but several processes may vote. One that DNS or Discover lists before the others could start a second cluster.",
 			"Set Expect to at least 2, provided that you always start that many processes. Otherwise, use a witness.")
 	}
 	const ownCluster = " Each such process is a cluster of its own, so two of them can hold the same key."
