@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/godistlock/distlock/internal/transport/discovery"
@@ -54,38 +55,58 @@ const reformFile = "reform"
 
 const maxReform = 64 << 10 // size limit for the reform file, in bytes
 
-// ConsumeReformFile removes the "reform" file from dir and returns the member names in it, one per
-// line. These are the members that the operator has confirmed as stopped. ok is false if the file
-// doesn't exist.
-func ConsumeReformFile(dir string) (names []string, ok bool, err error) {
+var errNoNames = errors.New("it names nobody; list the members that have stopped, or delete it")
+
+// ConsumeReformFile removes the "reform" file from dir and returns the names in it. These are the
+// members that the operator has confirmed as stopped. It returns nil if the file doesn't exist.
+//
+// Names are separated by line breaks, spaces or commas, and # starts a comment. A name may contain
+// those characters too, so a line for which isName returns true is not split.
+//
+// A file without names is an error. It stays in place, because "cat >reform" creates it before the
+// operator has typed any.
+func ConsumeReformFile(dir string, isName func(string) bool) ([]string, error) {
 	path := filepath.Join(dir, reformFile)
 	info, err := os.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, false, nil
+		return nil, nil
 	} else if err != nil {
-		return nil, false, err
+		return nil, err
 	}
-	var text []byte
+	var names []string
 	if info.Mode().IsRegular() && info.Size() <= maxReform {
-		text, err = os.ReadFile(path)
-		if err != nil {
-			return nil, false, err
+		var file []byte
+		if file, err = os.ReadFile(path); err != nil {
+			return nil, err
+		}
+		if names, err = parseReformFile(file, isName); err == nil && len(names) == 0 {
+			return nil, errNoNames
 		}
 	} else {
 		err = refuse("a file %q that is not regular, or has more than %d bytes", path, maxReform)
 	}
 	// The removal must be durable, or the file could reappear and make us abandon the new cluster too.
 	if err := errors.Join(err, os.RemoveAll(path), syncDir(dir)); err != nil {
-		return nil, false, err
+		return nil, err
 	}
-	lines, err := discovery.Text(text)
+	return names, nil
+}
+
+// parseReformFile returns the names in file, sorted. It omits duplicates, because each unknown name
+// accounts for one unresponsive address.
+func parseReformFile(file []byte, isName func(string) bool) (names []string, _ error) {
+	text, err := discovery.Text(file)
 	if err != nil {
-		return nil, false, err
+		return nil, err
 	}
-	for line := range strings.Lines(lines) {
-		if name := discovery.Trim(line); name != "" && name[0] != '#' {
+	for line := range strings.Lines(text) {
+		if name := discovery.Trim(line); name != "" && isName(name) {
 			names = append(names, name)
+			continue
 		}
+		line, _, _ = strings.Cut(line, "#")
+		names = append(names, discovery.SplitList(line)...)
 	}
-	return names, true, nil
+	slices.Sort(names)
+	return slices.Compact(names), nil
 }

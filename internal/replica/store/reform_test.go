@@ -10,26 +10,46 @@ import (
 	"github.com/godistlock/distlock/internal/wire"
 )
 
-// The file "reform" works once.
-func TestTakeReform(t *testing.T) {
-	dir := t.TempDir()
-	path := filepath.Join(dir, reformFile)
+func isShopOne(name string) bool { return name == "shop #1" }
+
+func TestReformFileWorksOnce(t *testing.T) {
 	for text, want := range map[string][]string{
-		"": nil, "a\nb\n": {"a", "b"}, "\ufeff# lost\ra\r": {"a"}, "\n shop 1 \r\n\n": {"shop 1"}, strings.Repeat("x", maxReform+1): nil,
+		"a\nb\n":                   {"a", "b"},
+		"a b":                      {"a", "b"},
+		`"b", "a",a`:               {"a", "b"},
+		"\ufeff# lost\ra # rack\r": {"a"},
+		"\n shop #1 \r\nb\n":       {"b", "shop #1"},
 	} {
-		mustDo(t, os.WriteFile(path, []byte(text), 0o600))
-		names, ok, err := ConsumeReformFile(dir)
-		if tooLong := len(text) > maxReform; ok == tooLong || (err != nil) != tooLong || !slices.Equal(names, want) {
-			t.Errorf("%.20q: got %q, %v, %v, want %q, %t and an error only if too long", text, names, ok, err, want, !tooLong)
+		dir := t.TempDir()
+		mustDo(t, os.WriteFile(filepath.Join(dir, reformFile), []byte(text), 0o600))
+		if names, err := ConsumeReformFile(dir, isShopOne); err != nil || !slices.Equal(names, want) {
+			t.Errorf("%q: got %q, %v, want %q", text, names, err, want)
 		}
-		if exists(path) {
-			if _, ok, _ := ConsumeReformFile(dir); ok {
-				t.Errorf("%.20q works twice", text)
-			}
+		if names, err := ConsumeReformFile(dir, isShopOne); names != nil || err != nil {
+			t.Errorf("%q: got %q, %v from the second call, want nothing", text, names, err)
 		}
 	}
-	if names, ok, err := ConsumeReformFile(dir); ok || err != nil {
-		t.Errorf("no file: %q, %v, %v", names, ok, err)
+}
+
+func TestBadReformFileConfirmsNobody(t *testing.T) {
+	for text, want := range map[string]struct {
+		err   string
+		stays bool
+	}{
+		"":                               {"names nobody", true},
+		"# lost\n , \n":                  {"names nobody", true},
+		"\xff\xfea\x00":                  {"UTF-16", false},
+		strings.Repeat("x", maxReform+1): {"more than", false},
+	} {
+		dir := t.TempDir()
+		path := filepath.Join(dir, reformFile)
+		mustDo(t, os.WriteFile(path, []byte(text), 0o600))
+		if names, err := ConsumeReformFile(dir, isShopOne); names != nil || err == nil || !strings.Contains(err.Error(), want.err) {
+			t.Errorf("%.20q: got %q, %v, want an error with %q", text, names, err, want.err)
+		}
+		if exists(path) != want.stays {
+			t.Errorf("%.20q: the file exists: got %t, want %t", text, exists(path), want.stays)
+		}
 	}
 }
 
