@@ -27,9 +27,6 @@ import (
 // Reform is written as a sequence of blocking calls, because an operator is waiting for the result.
 // Its checks are in rules/reform.go.
 
-// nobody matches no member. Unlike an empty list, it confirms none of the unresponsive ones.
-const nobody = "\x00"
-
 var errNothingToRepair = errors.New("the cluster has a leader, so there is nothing to fix")
 
 // Reform terminates this process's cluster without proof that its majority is lost. The operator
@@ -110,7 +107,7 @@ func (dr *Driver) reformLeaderless(ctx context.Context, cluster wire.UUID, befor
 	if s.EndReported() || dr.identity.ClusterID() != cluster { // the cluster has already terminated
 		return dr.reformAfterEnd(ctx, cluster, gone)
 	}
-	if s.Count().All == 0 && (len(gone) == 0 || gone[0] == nobody) {
+	if s.Count().All == 0 && len(gone) == 0 {
 		if err := dr.checkRememberedServers(); err != nil {
 			return err
 		}
@@ -161,15 +158,16 @@ func (dr *Driver) findSuccessor(ctx context.Context, ended wire.UUID) (name stri
 }
 
 // checkUnnamed probes the seed addresses that the operator didn't list as stopped. It returns an
-// error if the unresponsive addresses are numerous enough to host a majority of another cluster's
-// voters.
+// error if the unresponsive addresses could hide another cluster.
 func (dr *Driver) checkUnnamed(ctx context.Context, gone []string) error {
 	if len(gone) == 0 {
 		return nil
 	}
 	unnamed, unplaced := dr.splitByNames(gone)
 	answers := dr.prober.Ask(ctx, identityProbe(), anyoneAt(addrsOf(unnamed))...)
-	silent, mayHide := rules.UnnamedAddresses{Answers: answers, Unplaced: len(unplaced), Voters: dr.cfg.Voters}.MayHideCluster()
+	silent, mayHide := rules.UnnamedAddresses{
+		Answers: answers, Unplaced: len(unplaced), Voters: dr.cfg.Voters, HasWitness: dr.cfg.Witness != nil,
+	}.MayHideCluster()
 	if !mayHide {
 		return nil
 	}
@@ -182,7 +180,7 @@ func (dr *Driver) checkUnnamed(ctx context.Context, gone []string) error {
 // address.
 func (dr *Driver) splitByNames(gone []string) (unnamed []gossip.Member, unplaced []string) {
 	members := dr.peers.Gossip.Members()
-	unplaced = slices.DeleteFunc(slices.Clone(gone), func(name string) bool { return name == nobody })
+	unplaced = slices.Clone(gone)
 	for _, addr := range inFamily(dr.peers.ConfiguredAddresses(), dr.peers.Gossip.Advertised()) {
 		m := gossip.Member{Meta: gossip.Meta{Name: addr, Addr: addr, MayVote: true}}
 		if i := slices.IndexFunc(members, func(m gossip.Member) bool { return m.Addr == addr }); i >= 0 {
@@ -291,22 +289,26 @@ func (dr *Driver) reformByFile() {
 	if dr.cfg.Dir == "" {
 		return
 	}
-	gone, ok, err := store.ConsumeReformFile(dr.cfg.Dir)
+	gone, err := store.ConsumeReformFile(dr.cfg.Dir, dr.knowsName)
 	if err != nil {
 		if dr.reformFileLog.Allow(time.Now(), err.Error()) {
 			dr.cfg.Logger.Warn(`the file "reform" in DataDir is not read: fix the error, then write the file again`,
 				"error", err)
 		}
 	}
-	if !ok {
+	if len(gone) == 0 { // Reform would take this for all unresponsive members
 		return
-	}
-	if len(gone) == 0 { // "cat >reform" creates the file before the operator has typed any name
-		gone = []string{nobody}
 	}
 	dr.host.Go(func() { // exits when the calls time out
 		if err := dr.Reform(dr.ctx, gone); err != nil {
 			dr.cfg.Logger.Warn(`the file "reform" in DataDir has changed nothing; fix the error, then write the file again`, "error", err)
 		}
 	})
+}
+
+// knowsName reports whether this process knows of a member, running or not, with the given name.
+func (dr *Driver) knowsName(name string) bool {
+	voters, _ := dr.voters.Others()
+	known := slices.Concat(voters, dr.peers.Gossip.Members(), dr.prober.rememberedServers())
+	return slices.ContainsFunc(known, func(m gossip.Member) bool { return m.Name == name })
 }

@@ -145,11 +145,13 @@ func (rc *rollCall) gatherAddresses() (rules.RollCall, map[string]gossip.Member)
 	facts := rules.RollCall{
 		Cluster: rc.identity.ClusterID(), Instance: rc.cfg.Instance, Voters: rc.cfg.Voters,
 		HasWitness: rc.cfg.Witness != nil, ReformConfirmed: rc.identity.isReformConfirmed(),
-		IsFirstStart: !rc.cfg.NoSeeds && !rc.witness.LastSeen().HasEnded(),
-		Fresh:        rc.cfg.NoSeeds || !listedAt.Before(rc.began), FailedLookups: listing.Gaps,
+		HasList: !rc.cfg.NoSeeds, AfterShutdown: rc.witness.LastSeen().HasEnded(),
+		Fresh: rc.cfg.NoSeeds || !listedAt.Before(rc.began), FailedLookups: listing.Unknown,
 	}
-	if facts.HasWitness { // the record shows a running cluster, so any result is good enough
-		facts.FailedLookups = listing.Unknown
+	// With a witness, the record shows whether a cluster is running, so a cached or partial result is
+	// good enough. Without one, only the list does.
+	if !facts.HasWitness {
+		facts.FailedLookups = listing.GapsFor(rc.peers.Gossip.Advertised().Addr())
 	}
 	members := gossip.LatestByAddr(rc.peers.Gossip.Members())
 	addrs := inFamily(listing.Addrs, rc.peers.Gossip.Advertised())

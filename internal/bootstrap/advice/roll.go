@@ -65,28 +65,41 @@ func Obstacle(o rules.RollCallBlocker, r rules.Roll, waited time.Duration) strin
 	case rules.OtherCluster:
 		return "another cluster of this group is running; if it has no leader, start or reconnect its voters, or stop these processes: " + entries(r.Foreign())
 	case rules.UnaccountedAddresses:
-		remedy := "make them reachable, remove them from Peers or Discover, or confirm with Reform that their processes have stopped"
-		switch {
-		case r.HasOtherSecret():
-			remedy = "give all processes the same Secret, or remove the addresses from Peers or Discover"
-		// Don't suggest Reform: the operator can't vouch for processes that nobody has listed.
-		case slices.ContainsFunc(r.Entries, rules.Entry.IsFailedLookup):
-			remedy = "fix Discover or DNS, so that the list is complete, or remove what fails from Peers or Discover"
-		case waited < suggestReformAfter:
-			remedy = "make them reachable, or remove them from Peers or Discover"
-		}
 		// A name whose lookup fails keeps its earlier addresses, so those may be the obstacle.
-		return join("another cluster may be running at addresses that are unaccounted for; "+remedy+": "+entries(r.Failed()), unlistedLookupError(r))
+		return join("another cluster may be running at addresses that are unaccounted for; "+accountFor(r, waited)+": "+entries(r.Failed()),
+			unlistedLookupError(r))
 	case rules.NothingListed:
+		remedy := "make them list this process even while it is unready"
+		if r.HasWitness {
+			remedy = "correct them, or remove them if no cluster runs without the witness"
+		}
 		if waited < suggestReformAfter {
-			return nothingListed + "; DNS can take a few seconds to list a new process"
+			return nothingListed + "; DNS can take a few seconds to list a new process; otherwise " + remedy
 		}
-		if !r.HasWitness {
-			return nothingListed + "; make them list this process even while it is unready, or confirm with Reform that no cluster runs"
-		}
-		return nothingListed + "; correct them, remove them if no cluster runs without the witness, or confirm with Reform that none does"
+		return nothingListed + "; " + remedy + ", or confirm with Reform that no cluster runs"
 	}
 	return ""
+}
+
+// accountFor says what to do about the addresses and lookups that fail r. It always includes a
+// remedy other than Reform, because a process whose Join has given up can't be asked to call that.
+func accountFor(r rules.Roll, waited time.Duration) string {
+	const unlist = "remove them from Peers or Discover if their processes have stopped"
+	failed := r.Failed()
+	switch {
+	case r.HasOtherSecret():
+		return "give all processes the same Secret, or remove the addresses from Peers or Discover"
+	// Don't suggest Reform: the operator can't vouch for processes that nobody has listed.
+	case slices.ContainsFunc(failed, rules.Entry.IsFailedLookup):
+		remedy := "fix Discover or DNS so that the list is complete, or remove an unused name from Peers"
+		if slices.ContainsFunc(failed, func(e rules.Entry) bool { return !e.IsFailedLookup() }) {
+			remedy += "; also make the addresses reachable, or " + unlist
+		}
+		return remedy
+	case waited < suggestReformAfter:
+		return "make them reachable, or " + unlist
+	}
+	return "make them reachable, " + unlist + ", or confirm that with Reform"
 }
 
 // unlistedLookupError returns the first line of r's lookup error, or "" if r has an entry that

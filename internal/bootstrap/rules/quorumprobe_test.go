@@ -114,11 +114,14 @@ func TestUnnamedAddresses(t *testing.T) {
 		unnamed UnnamedAddresses
 		want    bool
 	}{
-		{UnnamedAddresses{Answers: []ProbeResult{silent, closed, present}, Voters: 3}, false},
-		{UnnamedAddresses{Answers: []ProbeResult{silent}, Voters: 1}, true},
-		{UnnamedAddresses{Answers: []ProbeResult{silent, silent}, Voters: 3}, true},
-		{UnnamedAddresses{Answers: []ProbeResult{silent, silent}, Unplaced: 1, Voters: 3}, false},
-		{UnnamedAddresses{Answers: []ProbeResult{silent, silent, closed}, Unplaced: 1, Voters: 3}, true},
+		{UnnamedAddresses{Answers: []ProbeResult{closed, present}, Voters: 3}, false},
+		{UnnamedAddresses{Answers: []ProbeResult{silent, closed, present}, Voters: 3}, true},
+		{UnnamedAddresses{Answers: []ProbeResult{silent}, Unplaced: 1, Voters: 3}, false},
+		{UnnamedAddresses{Answers: []ProbeResult{silent, closed}, Unplaced: 1, Voters: 3}, true},
+		{UnnamedAddresses{Answers: []ProbeResult{silent, closed, present}, Voters: 3, HasWitness: true}, false},
+		{UnnamedAddresses{Answers: []ProbeResult{silent}, Voters: 1, HasWitness: true}, true},
+		{UnnamedAddresses{Answers: []ProbeResult{silent, silent}, Voters: 3, HasWitness: true}, true},
+		{UnnamedAddresses{Answers: []ProbeResult{silent, silent}, Unplaced: 1, Voters: 3, HasWitness: true}, false},
 	} {
 		if _, got := c.unnamed.MayHideCluster(); got != c.want {
 			t.Errorf("%+v: got %t", c.unnamed, got)

@@ -93,15 +93,16 @@ func NamesOf(all ...[]Probed) (names []string) {
 // UnnamedAddresses holds the probe results for the seed addresses that the operator didn't name in
 // Reform.
 type UnnamedAddresses struct {
-	Answers  []ProbeResult
-	Unplaced int // how many processes the operator named whose address is unknown
-	Voters   int // Config.Voters
+	Answers    []ProbeResult
+	Unplaced   int // how many processes the operator named whose address is unknown
+	Voters     int // Config.Voters
+	HasWitness bool
 }
 
-// MayHideCluster reports whether the unresponsive addresses could hold a majority of another
-// cluster. Each process that the operator named but whose address is unknown is assumed to account
-// for one address. Addresses that refused the connection are accounted for first, because the
-// operator most likely meant those.
+// MayHideCluster reports whether the unresponsive addresses could hide another cluster. Each
+// process that the operator named but whose address is unknown is assumed to account for one
+// address. Addresses that refused the connection are accounted for first, because the operator most
+// likely meant those.
 func (u UnnamedAddresses) MayHideCluster() (silent []string, mayHide bool) {
 	closed := 0
 	for _, a := range u.Answers {
@@ -113,6 +114,5 @@ func (u UnnamedAddresses) MayHideCluster() (silent []string, mayHide bool) {
 		}
 	}
 	explained := max(0, u.Unplaced-closed)
-	smallestMajority := min(2, u.Voters)
-	return silent, len(silent)-explained >= smallestMajority
+	return silent, len(silent)-explained >= fewestToHide(u.Voters, u.HasWitness)
 }

@@ -8,7 +8,7 @@ import (
 
 // Before a new cluster grants locks, it must rule out that another cluster is doing so. A roll call
 // probes every seed address, that is, every address from Peers or Discover. Some may not respond,
-// and this file decides whether those could be hiding a quorum.
+// and this file decides whether those could be hiding a cluster.
 
 // AddressState is what a roll call found at an address.
 type AddressState uint8
@@ -57,14 +57,16 @@ type Roll struct {
 	EmptyList   bool
 	LookupError error // the last seed lookup's error, such as an unknown host name
 
-	Voters     int
-	HasWitness bool
+	Voters        int
+	HasWitness    bool
+	AfterShutdown bool // the witness record shows a clean shutdown
 }
 
 // Passed reports whether the roll call shows that no other cluster can be granting locks.
 //
 // Invariant: a cluster that can grant locks has a running voter at a seed address. It may be the
-// only one, so no address may be unaccounted for. See tests/model/rollcall.pml.
+// only one, so without a witness the list must be complete, and no address may be unaccounted for.
+// See tests/model/rollcall.pml.
 func (r Roll) Passed() bool {
 	asksSomebody := r.Fresh && !r.needsList()
 	return asksSomebody && len(r.Foreign()) == 0 && !r.mayHideCluster()
@@ -72,16 +74,42 @@ func (r Roll) Passed() bool {
 
 func (r Roll) needsList() bool { return r.EmptyList && !r.ReformConfirmed }
 
-// mayHideCluster reports whether the addresses that are unaccounted for could hold a majority of
-// another cluster.
+// mayHideCluster reports whether another cluster could be running at the addresses that are
+// unaccounted for, or at those that a failed lookup omitted.
 func (r Roll) mayHideCluster() bool {
 	unaccounted := r.Unaccounted()
 	if r.ReformConfirmed || len(unaccounted) == 0 {
 		return false
 	}
-	// With a witness, the roll call only matters while a cluster may still be running without it, so
-	// one dead machine doesn't block startup. A failed lookup could stand for any number of addresses.
-	return !r.HasWitness || r.Voters == 1 || len(unaccounted) > 1 || unaccounted[0].IsFailedLookup()
+	return !r.HasWitness || !r.witnessCovers(unaccounted)
+}
+
+// witnessCovers reports whether a process with a witness may disregard the given entries. Its roll
+// call only looks for a cluster that still runs without the witness.
+func (r Roll) witnessCovers(unaccounted []Entry) bool {
+	addresses := slices.DeleteFunc(slices.Clone(unaccounted), Entry.IsFailedLookup)
+	failedLookups := len(unaccounted) - len(addresses)
+	if !r.AfterShutdown {
+		return failedLookups == 0 && len(addresses) < fewestToHide(r.Voters, r.HasWitness)
+	}
+	// After a clean shutdown, the roll call can only delay the takeover (witness.Facts.NeedsRollCall).
+	// That helps if an answer may be about to arrive, but not if a machine is down or one source of
+	// addresses among several fails.
+	if listsNothing := !r.Listed && len(r.Entries) == failedLookups; listsNothing {
+		return false
+	}
+	isOneDead := len(addresses) == 1 && addresses[0].State == Off
+	return isOneDead || len(addresses) < fewestToHide(r.Voters, r.HasWitness)
+}
+
+// fewestToHide returns how many unresponsive addresses it takes to hide a cluster. Any cluster can
+// shrink to a single voter. But a process with a witness only has to find a cluster that is adding
+// the witness, which must keep two voters running. One dead machine then doesn't block startup.
+func fewestToHide(voters int, hasWitness bool) int {
+	if hasWitness {
+		return min(2, voters)
+	}
+	return 1
 }
 
 // RollCallBlocker is a reason why a roll call will keep failing until someone intervenes.

@@ -55,6 +55,9 @@ func TestRollPassed(t *testing.T) {
 	confirmed := func(r *rules.Roll) { r.ReformConfirmed = true }
 	oneVoter := func(r *rules.Roll) { r.Voters, r.HasWitness = 1, true }
 	witness := func(r *rules.Roll) { r.HasWitness = true }
+	shutDown := func(voters int, isListed bool) func(*rules.Roll) {
+		return func(r *rules.Roll) { r.HasWitness, r.AfterShutdown, r.Voters, r.Listed = true, true, voters, isListed }
+	}
 	other := func(p rules.AddressState) func(*rules.Roll) {
 		return func(r *rules.Roll) {
 			r.Others = []rules.Entry{{Addr: "elsewhere", State: p, Answer: answerWith("web-1")}}
@@ -80,6 +83,15 @@ func TestRollPassed(t *testing.T) {
 		{"a single voter is a cluster", "present off", oneVoter, "host1 (off)"},
 		{"unless its port is closed", "present closed", oneVoter, passes},
 		{"an unknown lookup may list many", "present present unknown", nil, "unknown"},
+		{"even with a witness", "unknown present present", witness, "unknown"},
+
+		{"after a shutdown, one failed lookup among others", "unknown present", shutDown(3, false), passes},
+		{"after a shutdown, a failed lookup beside our own entry", "unknown", shutDown(3, true), passes},
+		{"after a shutdown, nothing but a failed lookup", "unknown", shutDown(3, false), "unknown"},
+		{"after a shutdown, a dead machine", "off", shutDown(1, true), passes},
+		{"after a shutdown, a dial to a possible single voter", "pending", shutDown(1, true), waits},
+		{"after a shutdown, one dial under way", "pending", shutDown(3, true), passes},
+		{"after a shutdown, two dead machines", "off off", shutDown(3, true), "host0 (off), host1 (off)"},
 
 		{"Expect responses make up for nothing", "present present off off", nil, "host2 (off), host3 (off)"},
 

@@ -11,10 +11,9 @@ type RollCall struct {
 	Cluster, Instance wire.UUID // this process's IDs; Cluster may be zero
 	Voters            int
 	HasWitness        bool
-	// IsFirstStart means that this process has a seed list, and hasn't seen a clean shutdown in a
-	// witness record.
-	IsFirstStart    bool
-	ReformConfirmed bool
+	HasList           bool // Peers or Discover is set
+	AfterShutdown     bool // the witness record shows a clean shutdown
+	ReformConfirmed   bool
 
 	Fresh         bool     // the seed list was resolved after this roll call began
 	FailedLookups []string // one error for each lookup that may have omitted processes
@@ -46,7 +45,10 @@ type Gossip struct {
 // Evaluate returns the roll call's result, and the addresses that must be probed because gossip and
 // existing connections don't show what runs there.
 func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
-	roll = Roll{Fresh: c.Fresh, ReformConfirmed: c.ReformConfirmed, LookupError: c.LookupError, Voters: c.Voters, HasWitness: c.HasWitness}
+	roll = Roll{
+		Fresh: c.Fresh, ReformConfirmed: c.ReformConfirmed, LookupError: c.LookupError,
+		Voters: c.Voters, HasWitness: c.HasWitness, AfterShutdown: c.AfterShutdown,
+	}
 	for _, text := range c.FailedLookups {
 		roll.Entries = append(roll.Entries, Entry{State: Unclear, Answer: ProbeResult{Outcome: LookupFailed, Detail: text}})
 	}
@@ -74,7 +76,7 @@ func (c RollCall) Evaluate() (roll Roll, needProbe []string) {
 	// If both this process and some seed are missing from their own seed lists, each process is
 	// probably configured to list only the others. Assume then that the others list us.
 	roll.Assumed = !roll.Listed && listsOmitOwners
-	roll.EmptyList = c.IsFirstStart && !roll.Listed && len(roll.Entries) == 0
+	roll.EmptyList = c.HasList && !c.AfterShutdown && !roll.Listed && len(roll.Entries) == 0
 	return roll, needProbe
 }
 

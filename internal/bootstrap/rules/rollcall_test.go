@@ -108,7 +108,7 @@ func TestEvaluateAFirstStart(t *testing.T) {
 		"only another one":  {true, []Address{{Listed: true}}, false},
 		"after a clean end": {false, nil, false},
 	} {
-		r, _ := RollCall{Instance: self, HasWitness: true, IsFirstStart: c.isFirst, Addresses: c.addresses}.Evaluate()
+		r, _ := RollCall{Instance: self, HasWitness: true, HasList: true, AfterShutdown: !c.isFirst, Addresses: c.addresses}.Evaluate()
 		if r.EmptyList != c.empty {
 			t.Errorf("%s: got %+v", name, r)
 		}

@@ -217,7 +217,7 @@ type Newcomer struct {
 	Recorded wire.UUID         // the cluster that owns the witness record, or zero
 	Listed   int               // the number of seed addresses, excluding the process's own
 	Found    map[wire.UUID]int // the number of seed addresses that lead to each cluster
-	TriedAll bool              // all lookups succeeded, and every address was probed
+	TriedAll bool              // every lookup has a result, and every address was probed
 }
 
 // MayJoin reports whether the new process may join the given formed cluster now.
