@@ -116,12 +116,21 @@ inline reset(c, next) {
   phase[c] = next; asked[c] = 0; missing[c] = 0; grace[c] = 0
 }
 
+/* A lookup may fail at any time, and omit any address. The list then has a gap, which fails the roll
+   call. */
+#ifdef GAPS_PASS
+#define omitted(c, i) asked[c] = asked[c] | only(i)
+#else
+#define omitted(c, i) reset(c, OPEN)
+#endif
+
 /* Cluster c's roll call probes address i. Only the other cluster's processes are ever unresponsive,
    because additional unresponsive addresses could only make the roll call fail. */
 inline call(c, i) {
   if
   :: unlisted(i) || refuses(i) || !blocks(c, i) -> asked[c] = asked[c] | only(i)
   :: blocks(c, i) -> reset(c, OPEN)
+  :: !reformed[c] -> omitted(c, i)
   :: has(members(1 - c) | holder, i) && mayBeSilent(c, i) ->
      asked[c] = asked[c] | only(i);
      missing[c] = missing[c] + !reformed[c];

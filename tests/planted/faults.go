@@ -65,7 +65,19 @@ var faults = []fault{
 		"if !PLANTED { length = max(w.LongestTTL, l.RecordTTL) }"},
 	{"roll-call-ignores-silence", "internal/bootstrap/rules/roll.go", "if r.ReformConfirmed || len(unaccounted) == 0 {",
 		"if PLANTED || r.ReformConfirmed || len(unaccounted) == 0 {"},
-	{"roll-call-overlooks-the-only-voter", "internal/bootstrap/rules/roll.go", "return !r.HasWitness || r.Voters == 1 ||", "return !PLANTED && (!r.HasWitness || r.Voters == 1) ||"},
+	{"roll-call-overlooks-the-only-voter", "internal/bootstrap/rules/roll.go", "return !r.HasWitness || !r.witnessCovers(unaccounted)",
+		"if PLANTED && len(unaccounted) == 1 && !unaccounted[0].IsFailedLookup() { return false }; " +
+			"return !r.HasWitness || !r.witnessCovers(unaccounted)"},
+	{"incomplete-list-passes-the-roll-call", "internal/bootstrap/rollcall.go", "if !facts.HasWitness {", "if !facts.HasWitness && !PLANTED {"},
+	{"short-name-is-believed-absent", "internal/transport/discovery/gaps.go", "case len(found) == 0 && !isAbsolute(host):",
+		"case len(found) == 0 && !isAbsolute(host) && !PLANTED:"},
+	{"ipv6-hides-a-failed-lookup", "internal/transport/discovery/gaps.go", "case failed4:", "case failed4 && !PLANTED:"},
+	{"lone-process-needs-no-expect", "internal/settings/address.go", "case !namesLoopback(given.Bind):",
+		"case !namesLoopback(given.Bind) && !PLANTED:"},
+	{"loopback-has-no-grace-period", "internal/bootstrap/rules/grace.go", "length = LoopbackGrace", "if !PLANTED { length = LoopbackGrace }"},
+	{"reform-covers-an-unnamed-address", "internal/bootstrap/rules/roll.go", "if hasWitness {", "if hasWitness || PLANTED {"},
+	{"empty-reform-file-confirms-all", "internal/bootstrap/reform.go", "if len(gone) == 0 { // Reform would",
+		"if len(gone) == 0 && !(PLANTED && err != nil) { // Reform would"},
 
 	// The witness
 	{"witness-lease-never-ends", "internal/bootstrap/witnessio/lease.go", "&& l.Clock.Now() < h.end", "&& (l.Clock.Now() < h.end || PLANTED)"},
@@ -159,6 +171,13 @@ var finders = map[string]string{
 	"votes-never-spread-again":        "TestVirtualPairs/kubernetes/6/1m0s/cut-off/dead-node",
 	"standby-waits-for-a-lost-voter":  "TestVirtualPairs/database/6/2s/cut-off/scale-down",
 	"w-rises-at-once":                 "TestVirtualPairs/kubernetes/3/1m0s/stop-all/outage-5s",
+
+	"short-name-is-believed-absent":    "TestVirtualAnIncompleteListStartsNoCluster/short-name",
+	"ipv6-hides-a-failed-lookup":       "TestVirtualAnIncompleteListStartsNoCluster/only-IPv6",
+	"lone-process-needs-no-expect":     "TestVirtualReplicasWithoutPeersDoNotStart",
+	"loopback-has-no-grace-period":     "TestVirtualALocalHolderOutlivesTheOnlyVoter",
+	"reform-covers-an-unnamed-address": "TestVirtualReformOnlyCoversTheNamedAddresses",
+	"empty-reform-file-confirms-all":   "TestVirtualAnEmptyReformFileConfirmsNobody",
 
 	"hung-job-stays-green":        "TestVirtualJobsUnderFaults/faulty",
 	"takeover-resets-the-backoff": "TestVirtualJobsUnderFaults/faulty",

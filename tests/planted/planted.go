@@ -1,7 +1,6 @@
-// Package planted shows that the swarm, the table of pairs and the long life can fail. It defines
-// bugs that break the library's rules, which "go run ./tests/replay planted" injects through a
-// build overlay. Each must be caught by a check on safety, on a guaranteed bound or on a leak. See
-// docs/contributing/testing.md.
+// Package planted shows that the simulations can fail. It defines bugs that break the library's
+// rules, which "go run ./tests/replay planted" injects through a build overlay. Each must be caught
+// by a check on safety, on a guaranteed bound or on a leak. See docs/contributing/testing.md.
 package planted
 
 import (

@@ -59,7 +59,7 @@ func (h *Hold) releasing() {
 
 func newSwarmChecker(s *Swarm) *Checker {
 	ch := &Checker{swarm: s, reserved: map[keyOfCluster]reservation{}, servers: map[wire.UUID]*servers{}}
-	if s.Plan.Expect == 1 {
+	if s.Plan.Expect == 1 && s.Plan.discovery != ByList {
 		ch.breaks(expectIsLargeEnough)
 	}
 	if s.Plan.wallsDiffer {

@@ -45,6 +45,7 @@ type Host struct {
 	vanished    atomic.Bool  // Gone with its DataDir, and its leave notice may be lost
 	StaysListed atomic.Bool  // discovery keeps returning it after it is Gone
 	unready     atomic.Int32 // the number of faults that keep it out of discovery
+	omitted     atomic.Int32 // the number of faults that make Discover omit it, and return an error
 	holding     atomic.Bool  // currently holds keptKey
 	nameClashed atomic.Bool  // shared its name with another process at some point
 	// sawOtherRecord is set once the host has been pointed at a copy of the witness record, or at the

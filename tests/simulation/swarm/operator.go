@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/internal/bootstrap/advice"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
@@ -88,6 +89,7 @@ var operatorMistakes = []stepKind{
 		}
 		s.scaleUp(step)
 	}},
+	{name: "create an empty reform file during a partition", fits: Plan.isDurable, do: (*Swarm).createEmptyReformFile},
 	{name: "call Reform during a partition", do: func(s *Swarm, step swarmStep) {
 		r := s.beginIsland(step)[0]
 		if world.OneIn(step.rng, 2) {
@@ -359,10 +361,41 @@ func (s *Swarm) Reform(r *world.Replica, gone ...string) bool {
 	case r.Config.DataDir != "" && !r.Config.NoVote && r.Present.Load() != nil:
 		// A process whose DataDir has never been used would reject the file.
 		s.reformed = true
-		err = os.WriteFile(filepath.Join(r.Config.DataDir, "reform"), []byte(strings.Join(gone, "\n")), 0o600)
+		err = writeReformFile(r, slices.Concat(gone, reportedMissing(r)))
 	default:
 		return false
 	}
 	s.Record("Reform on %s: %v", r.Name, err)
 	return err == nil
+}
+
+func writeReformFile(r *world.Replica, gone []string) error {
+	return os.WriteFile(filepath.Join(r.Config.DataDir, "reform"), []byte(strings.Join(gone, "\n")), 0o600)
+}
+
+// reportedMissing returns the members and addresses that r's log reports as missing. An operator
+// copies them into the "reform" file, which only confirms those that it names.
+func reportedMissing(r *world.Replica) (names []string) {
+	n := r.RunningNode()
+	if n == nil {
+		return nil
+	}
+	for _, m := range slices.Concat(n.Voters.Missing(), n.Prober.NeededByReform()) {
+		names = append(names, m.Name)
+	}
+	const tooFew = true
+	return append(names, advice.Gone(n.RollCalls.Latest(), tooFew)...)
+}
+
+// createEmptyReformFile does what "cat >reform" does before the operator has typed a name. That
+// confirms nobody, so it violates no condition.
+func (s *Swarm) createEmptyReformFile(step swarmStep) {
+	r := s.beginIsland(step)[0]
+	s.Later(step.lasts/3, func() {
+		s.Background(r, func() {
+			if r.Cluster() != nil && r.Config.DataDir != "" {
+				s.Record("an empty reform file for %s: %v", r.Name, writeReformFile(r, nil))
+			}
+		})
+	})
 }

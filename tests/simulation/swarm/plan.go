@@ -25,7 +25,7 @@ type condition string
 
 const (
 	votersAreListed     condition = "discovery lists the voters"
-	expectIsLargeEnough condition = "Expect is large enough"
+	expectIsLargeEnough condition = "Expect is not 1 with DNS or Discover"
 	resumerReachesAll   condition = "a leader that resumes can reach every process"
 	reformIsTrue        condition = "Reform is called only for processes that have stopped"
 	ttlIsNotShortened   condition = "SessionTTL is not shortened while all processes restart"

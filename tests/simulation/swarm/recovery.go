@@ -256,7 +256,7 @@ func (s *Swarm) tryRepair(waiting []*world.Replica, namesGone bool) bool {
 	for _, r := range append(advised, others...) {
 		if s.Reform(r, gone...) {
 			s.reformAccepted = true
-			if len(gone) > 0 {
+			if len(gone) > 0 || r.Cluster() == nil {
 				s.repeatRefusedFile(r, gone)
 			}
 			return true
@@ -270,7 +270,7 @@ func (s *Swarm) tryRepair(waiting []*world.Replica, namesGone bool) bool {
 // failed Join is briefly unresponsive. The outcome of a file request only appears in the log.
 func (s *Swarm) repeatRefusedFile(r *world.Replica, gone []string) {
 	const repeats, answersWithin = 3, 3 * time.Second
-	isRefusal := func(l simhost.Line) bool { return strings.Contains(l.String(), "other members are also unreachable") }
+	isRefusal := func(l simhost.Line) bool { return strings.Contains(l.String(), "then write the file again") }
 	s.World.Logs.Take() // discard the responses to earlier files
 	for range repeats {
 		time.Sleep(answersWithin)

@@ -35,6 +35,19 @@ var onSingleRules = []swarmFocus{
 		},
 		steps: func(p *Plan, rng *rand.Rand) { p.addRestartWithout(rng, theLeader) },
 	},
+	// Every listed address responds, so only Discover's error shows that a cluster may be missing.
+	{
+		name: "an incomplete list of peers",
+		fleet: func(p *Plan, rng *rand.Rand) {
+			p.useRollCallOfThree(rng)
+			p.Voters, p.discovery = 1, ByDiscover
+		},
+		steps: func(p *Plan, rng *rand.Rand) {
+			p.DNSLag = 0 // DNS lag would violate a condition and disable the checks
+			kind := stepKind{name: "partition with a part of the registry, while the others restart", do: (*Swarm).omitAndRestartOthers}
+			p.addSteps(rng, []stepKind{kind}, []targets{theLeader}, oneAtATime(1, p.Settings.TTL+6*time.Second))
+		},
+	},
 	// The new pod can't discover the running cluster, and since it has a new address, the cluster
 	// can't find it either.
 	{

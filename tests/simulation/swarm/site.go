@@ -184,7 +184,7 @@ func (s *Swarm) discoverFor(r *world.Replica) func(context.Context) ([]string, e
 			s.postponeRecovery(time.Until(worksFrom))
 		}
 	}
-	return func(ctx context.Context) (peers []string, _ error) {
+	return func(ctx context.Context) (peers []string, err error) {
 		if takes > 0 && !world.SleepWithin(ctx, takes) {
 			return nil, ctx.Err()
 		}
@@ -192,8 +192,25 @@ func (s *Swarm) discoverFor(r *world.Replica) func(context.Context) ([]string, e
 			return nil, errors.New("the registry does not answer")
 		}
 		for _, ip := range s.listedWithLag(lag) {
+			if slices.ContainsFunc(s.AllHosts(), func(h *Host) bool { return h.IP == ip.String() && h.omitted.Load() > 0 }) {
+				err = errors.New("a part of the registry does not answer")
+				continue
+			}
 			peers = append(peers, ip.String()+":7950")
 		}
-		return peers, nil
+		return peers, err
 	}
+}
+
+// omitAndRestartOthers partitions step's targets together with their part of the registry, and
+// restarts the other processes. Discover admits that its list is partial, so no condition is
+// violated.
+func (s *Swarm) omitAndRestartOthers(step swarmStep) {
+	island := s.beginIsland(step)
+	for _, r := range island {
+		omitted := &s.Host(r).omitted
+		omitted.Add(1)
+		s.Later(step.lasts, func() { omitted.Add(-1) })
+	}
+	s.restartOthers(step, island)
 }
