@@ -8,7 +8,7 @@
 //		-peers 127.0.0.1:7951,127.0.0.1:7952
 //
 // Then order from any process: curl -X POST 127.0.0.1:8081/order. You can stop any one process with
-// Ctrl-C.
+// Ctrl-C. To run a single shop, pass -expect 1 instead of -peers.
 //
 // Flag defaults come from distlock.ConfigFromEnv. See examples/service for a shorter program
 // without flags.
@@ -35,7 +35,10 @@ import (
 	"github.com/godistlock/distlock"
 )
 
-const defaultJoin = 30 * time.Second
+const (
+	defaultBind = "127.0.0.1:7951"
+	defaultJoin = 30 * time.Second
+)
 
 func main() { run(order) }
 
@@ -50,12 +53,12 @@ func run(order func(distlock.Locker) http.Handler) {
 	cfg.Secret = cmp.Or(os.Getenv("DISTLOCK_SECRET"), cfg.Secret)
 	flag.StringVar(&cfg.Name, "name", cfg.Name, "this shop's name in the cluster (default: hostname and port)")
 	flag.StringVar(&cfg.Zone, "zone", cfg.Zone, "this shop's zone; voters are spread across zones")
-	flag.StringVar(&cfg.Bind, "bind", cmp.Or(cfg.Bind, "127.0.0.1:7951"), "TCP and UDP listen address for cluster traffic")
+	flag.StringVar(&cfg.Bind, "bind", cfg.Bind, "TCP and UDP listen address for cluster traffic (default: "+defaultBind+")")
 	flag.StringVar(&cfg.DataDir, "data", cfg.DataDir, "directory for the lock log (default: in memory)")
-	flag.IntVar(&cfg.Expect, "expect", cfg.Expect, "number of shops required to bootstrap the cluster; 0 means 3, or 1 without peers")
+	flag.IntVar(&cfg.Expect, "expect", cfg.Expect, "number of shops required to bootstrap the cluster; 0 means 3, and 1 lets a shop run without peers")
 	flag.BoolVar(&cfg.Insecure, "insecure", cfg.Insecure, "allow an externally reachable -bind without DISTLOCK_SECRET (no authentication)")
 	flag.DurationVar(&cfg.JoinTimeout, "join", cmp.Or(cfg.JoinTimeout, defaultJoin), "how long to wait for the other shops")
-	peers := flag.String("peers", "", "comma-separated -bind addresses or DNS names of the other shops (default: standalone)")
+	peers := flag.String("peers", "", "comma-separated -bind addresses or DNS names of the other shops")
 	web := flag.String("http", "127.0.0.1:8081", "listen address for the shop; also serves /startupz, /livez and /readyz")
 	status := flag.String("status", "127.0.0.1:0", "private listen address for /startupz, /livez, /readyz and /status; port 0 picks a free port")
 	grace := flag.Duration("grace", 20*time.Second, "time to drain in-flight requests on SIGTERM; shutdown takes up to 15s longer")
@@ -76,6 +79,10 @@ func run(order func(distlock.Locker) http.Handler) {
 	}
 	if *peers != "" {
 		cfg.Peers = []string{*peers}
+	}
+	// A loopback Bind lets a process run alone, so a shop that has lost its settings must not get one.
+	if len(cfg.Peers) > 0 || cfg.Expect == 1 {
+		cfg.Bind = cmp.Or(cfg.Bind, defaultBind)
 	}
 
 	signalled, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

@@ -119,3 +119,10 @@ func TestCheckPrintsTheResponse(t *testing.T) {
 		}
 	}
 }
+
+// Replicas that have lost their flags would each sell the same stock.
+func TestAShopWithoutSettingsDoesNotStart(t *testing.T) {
+	if output, err := start(t, "main", "127.0.0.1:0").exit(); err == nil || !strings.Contains(output, "DISTLOCK_EXPECT=1") {
+		t.Errorf("got %v and the output %q, want a failure that names DISTLOCK_EXPECT=1", err, output)
+	}
+}
