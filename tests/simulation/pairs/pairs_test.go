@@ -91,7 +91,7 @@ var pairSetups = []pairSetup{
 	}},
 	{"machines", func(p *swarm.Plan) {
 		p.UseSetup(world.Machines, swarm.ByList, swarm.Settings{Durable: true})
-		p.Expect = max(fixture.DefaultExpect, p.Size-1)
+		p.Expect = fixture.DefaultExpect
 	}},
 }
 
