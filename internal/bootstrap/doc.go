@@ -50,19 +50,19 @@
 // leader has to establish two things, in this order:
 //
 //  1. No other cluster is granting. Without a witness, the evidence is a roll call, which probes
-//     the seed list (every address from Peers or Discover). A granting cluster needs a quorum, and
-//     keeps its voters in the seed list, so the roll call either reaches one of them or finds an
-//     address unresponsive. It fails in both cases. With a witness, the evidence is the
-//     record. A leader only serves requests while it holds the witness lease, and a successor only
-//     replaces the record, by compare-and-swap, once that lease has expired, the old cluster has
-//     shut down cleanly, or every old server is gone. A server counts as gone if that is proven, or
-//     if the platform (such as Kubernetes) reports that it has terminated. That report is trusted
+//     the seed list (every address from Peers or Discover). A granting cluster keeps its voters
+//     in the seed list, so the roll call reaches one of them, finds an address unresponsive, or
+//     finds that the list may be incomplete. It fails in each case. With a witness, the evidence is
+//     the record. A leader only serves requests while it holds the witness lease, and a successor
+//     only replaces the record, by compare-and-swap, once that lease has expired, the old cluster
+//     has shut down cleanly, or every old server is gone. A server counts as gone if that is proven,
+//     or if the platform (such as Kubernetes) reports that it has terminated. That report is trusted
 //     rather than proven, so a wrong one can give a lock two holders. Package witness has the
 //     timeline.
 //  2. The old session-bound locks have expired. A cluster that has lost its quorum or lease can't
 //     renew sessions, so its holders drop their locks within one SessionTTL. The leader waits that
 //     long, counting from the moment step 1 first held, and starts over if it stops holding. The
-//     wait is only shortened when no old holder can exist, as on a first start on loopback
+//     wait is only shortened on loopback, where any old holder reports its locks within a second
 //     (rules/grace.go).
 //
 // Two new clusters can't slip past each other. Each only counts roll calls that started after it
