@@ -55,10 +55,10 @@
 //     finds that the list may be incomplete. It fails in each case. With a witness, the evidence is
 //     the record. A leader only serves requests while it holds the witness lease, and a successor
 //     only replaces the record, by compare-and-swap, once that lease has expired, the old cluster
-//     has shut down cleanly, or every old server is gone. A server counts as gone if that is proven,
-//     or if the platform (such as Kubernetes) reports that it has terminated. That report is trusted
-//     rather than proven, so a wrong one can give a lock two holders. Package witness has the
-//     timeline.
+//     has shut down cleanly, or every old server is gone. A server counts as gone if that is
+//     proven, or if the platform (such as Kubernetes) reports that it has terminated. That report
+//     is trusted rather than proven, so a wrong one can give a lock two holders. Package witness
+//     has the timeline.
 //  2. The old session-bound locks have expired. A cluster that has lost its quorum or lease can't
 //     renew sessions, so its holders drop their locks within one SessionTTL. The leader waits that
 //     long, counting from the moment step 1 first held, and starts over if it stops holding. The

@@ -10,9 +10,9 @@ import (
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
 
-// A process joins just before the last voter exits, and gossip shows the voter's successor before the
-// process has noted who votes. It must still notice that its cluster is gone, because the others
-// would otherwise join that cluster too.
+// A process joins just before the last voter exits, and gossip shows the voter's successor before
+// the process has noted who votes. It must still notice that its cluster is gone, because the
+// others would otherwise join that cluster too.
 func TestLongJoinJustBeforeTheLastVoterRestarts(t *testing.T) {
 	world.OnlyInLongTier(t)
 	// The voter takes about 300 ms to leave, and only the last few matter.
@@ -45,8 +45,8 @@ func joinDuringRestart(w *world.World, delay time.Duration) {
 	w.Unlock(late.Lock("k"))
 }
 
-// Processes leave and join at random moments, so one may join a cluster whose last voter has already
-// decided to leave.
+// Processes leave and join at random moments, so one may join a cluster whose last voter has
+// already decided to leave.
 func TestLongAllProcessesRestartWithinASecond(t *testing.T) {
 	world.OnlyInLongTier(t)
 	world.Run(t, 5, func(w *world.World) {

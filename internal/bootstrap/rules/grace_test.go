@@ -152,6 +152,24 @@ func TestOnlyAnotherClusterIsAnObstacleToResuming(t *testing.T) {
 	}
 }
 
+// A flaky name server would otherwise prolong the grace period forever.
+func TestAFailedLookupHoldsUpTheGrantButNotTheWait(t *testing.T) {
+	failed := []Entry{{State: Unclear, Answer: ProbeResult{Outcome: LookupFailed}}}
+	l := newLeader()
+	w, _ := GraceState{}.Next(l)
+	var d GraceDecision
+	for l.Roll.Entries = failed; l.Now.Sub(start) <= l.LongestTTL; {
+		l.Now = l.Now.Add(sec)
+		if w, d = w.Next(l); d.State != CallingRoll {
+			t.Fatalf("got state %d after %v of failed lookups, want CallingRoll", d.State, l.Now.Sub(start))
+		}
+	}
+	l.Roll.Entries = nil
+	if _, d = w.Next(l); d.State != Granting {
+		t.Errorf("got state %d once the lookup works, want Granting", d.State)
+	}
+}
+
 func TestFencesLag(t *testing.T) {
 	limit := uint64(start.Add(-time.Minute).UnixMicro())
 	for _, c := range []struct {

@@ -8,8 +8,8 @@ type Setup struct {
 	Voters int `json:"Voters"`
 	// Unlisted names the voters that have been missing from Peers and Discover for a while.
 	Unlisted []string `json:"Unlisted"`
-	// FoundsAlone is set if several processes may vote, and an Expect of 1 lets each start a cluster as
-	// soon as DNS or Discover lists only itself.
+	// FoundsAlone is set if several processes may vote, and an Expect of 1 lets each start a
+	// cluster as soon as DNS or Discover lists only itself.
 	FoundsAlone bool `json:"FoundsAlone"`
 	// NoPeers is set if the cluster is a single process with neither Peers nor Discover configured.
 	NoPeers     bool     `json:"NoPeers"`

@@ -17,9 +17,9 @@ import (
 // have omitted an address. A resolver can hide a failure in two ways:
 //
 //   - It tries a name without a final dot in each search domain. If the right domain fails, it
-//     reports the "not found" of another one. So only a name with a final dot is known not to exist.
-//   - It asks for IPv4 and IPv6 addresses at once, and reports at most one error. It reports none if
-//     either query found an address. So we ask for each separately.
+//     reports another one's "not found". So only a name with a final dot is known not to exist.
+//   - It asks for IPv4 and IPv6 addresses at once, and reports at most one error. It reports none
+//     if either query found an address. So we ask for each separately.
 
 // Gap is a reason why a Listing may omit a running process.
 type Gap struct {

@@ -146,7 +146,8 @@ func TestAListInTheOtherIPVersionHasNoGap(t *testing.T) {
 	}
 }
 
-// A resolver takes five seconds if its first name server is down, which only fits into MaxLookup once.
+// A resolver takes five seconds if its first name server is down, which only fits into MaxLookup
+// once.
 func TestBothIPVersionsAreLookedUpConcurrently(t *testing.T) {
 	virtualtime.Test(t, func(t *testing.T) {
 		resolver := dualStack{err4: errAbsent, err6: errAbsent, takes: 5 * time.Second}
