@@ -290,6 +290,9 @@ func (dr *Driver) reformByFile() {
 		return
 	}
 	gone, err := store.ConsumeReformFile(dr.cfg.Dir, dr.knowsName)
+	if errors.Is(err, store.ErrNoNames) && !dr.contact.Leaderless() && dr.grace.Status().Grants { // no names are to come
+		err = errors.Join(errNothingToRepair, store.RemoveReformFile(dr.cfg.Dir))
+	}
 	if err != nil {
 		if dr.reformFileLog.Allow(time.Now(), err.Error()) {
 			dr.cfg.Logger.Warn(`the file "reform" in DataDir is not read: fix the error, then write the file again`,

@@ -90,7 +90,7 @@ func actionText(o diagnose.Overview, f diagnose.Finding, address string) string 
 		return "Config.Operator is not set, so only the program can force-unlock it, with Cluster.ForceUnlock."
 	case o.NoOperator:
 		return "Config.Operator is not set, so only the program can reform the cluster, with Cluster.Reform. " +
-			"If you use a DataDir, a file named reform in it has the same effect. Otherwise, stop all processes and start them again."
+			"If you use a DataDir, you can instead list the missing processes in a file named reform in it. Otherwise, stop all processes and start them again."
 	// Suggest the reform command. It needs no process names, because the CLI lists the processes and
 	// prompts the user.
 	case !f.Forceable():

@@ -229,9 +229,7 @@ func TestLongLogsOfLostDirectories(t *testing.T) {
 			return w.Members
 		})
 		d.during("An operator creates the file reform in the DataDir of m0.", func() []*world.Member {
-			if err := os.WriteFile(filepath.Join(w.Members[0].Config.DataDir, "reform"), nil, 0o600); err != nil {
-				w.Fatalf("%v", err)
-			}
+			reformByFile(w.Members[0], "m1", "m2")
 			for _, m := range w.Members {
 				<-m.Joining.Done
 			}

@@ -357,8 +357,8 @@ func TestVirtualALatecomerAsksUnknownSuccessors(t *testing.T) {
 }
 
 // All voters and standbys of a durable cluster lose their directories, and all processes restart.
-// The client keeps its directory but does not know the voters. Its log gives the remedy. An empty
-// file "reform" repairs the cluster, because no process is missing.
+// The client keeps its directory but does not know the voters. Its log gives the remedy, which is
+// to list the lost members in the file "reform".
 func TestLongReformWithoutAnyVoter(t *testing.T) {
 	world.OnlyInLongTier(t)
 	world.Run(t, 3, func(w *world.World) {
@@ -370,9 +370,11 @@ func TestLongReformWithoutAnyVoter(t *testing.T) {
 		for _, m := range w.Members {
 			m.Crash()
 		}
+		var lost []string
 		for _, m := range w.Members {
 			if m != client {
 				world.OnDisk(m)
+				lost = append(lost, m.Config.Name)
 			}
 			m.Config.JoinTimeout = time.Hour
 			m.Begin()
@@ -382,9 +384,7 @@ func TestLongReformWithoutAnyVoter(t *testing.T) {
 		if wait > advice.GoneAfter+time.Second && !strings.Contains(w.Logs.String(), "file named reform") {
 			w.Errorf("the log does not say what to do")
 		}
-		if err := os.WriteFile(filepath.Join(client.Config.DataDir, "reform"), nil, 0o600); err != nil {
-			w.Fatalf("%v", err)
-		}
+		reformByFile(client, lost...)
 		for began := time.Now(); len(w.Running()) < 6 && time.Since(began) < time.Minute; {
 			time.Sleep(100 * time.Millisecond)
 		}

@@ -124,7 +124,7 @@ func (p Process) nextStep(o Outage) string {
 	}
 	reform := "confirm that with Reform"
 	if p.ExpectsLogs {
-		reform += ", or with a file named reform in this process's DataDir"
+		reform += ", or list them in a file named reform in this process's DataDir"
 	}
 	all := func(is func(Missing) bool) bool {
 		return !slices.ContainsFunc(missing, func(m Missing) bool { return !is(m) })

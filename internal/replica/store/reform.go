@@ -55,7 +55,8 @@ const reformFile = "reform"
 
 const maxReform = 64 << 10 // size limit for the reform file, in bytes
 
-var errNoNames = errors.New("it names nobody; list the members that have stopped, or delete it")
+// ErrNoNames is the error for a "reform" file without names.
+var ErrNoNames = errors.New("it names nobody; list the members that have stopped, or delete it")
 
 // ConsumeReformFile removes the "reform" file from dir and returns the names in it. These are the
 // members that the operator has confirmed as stopped. It returns nil if the file doesn't exist.
@@ -63,8 +64,8 @@ var errNoNames = errors.New("it names nobody; list the members that have stopped
 // Names are separated by line breaks, spaces or commas, and # starts a comment. A name may contain
 // those characters too, so a line for which isName returns true is not split.
 //
-// A file without names is an error. It stays in place, because "cat >reform" creates it before the
-// operator has typed any.
+// A file without names gives ErrNoNames. It stays in place, because "cat >reform" creates it before
+// the operator has typed any.
 func ConsumeReformFile(dir string, isName func(string) bool) ([]string, error) {
 	path := filepath.Join(dir, reformFile)
 	info, err := os.Lstat(path)
@@ -80,16 +81,21 @@ func ConsumeReformFile(dir string, isName func(string) bool) ([]string, error) {
 			return nil, err
 		}
 		if names, err = parseReformFile(file, isName); err == nil && len(names) == 0 {
-			return nil, errNoNames
+			return nil, ErrNoNames
 		}
 	} else {
 		err = refuse("a file %q that is not regular, or has more than %d bytes", path, maxReform)
 	}
-	// The removal must be durable, or the file could reappear and make us abandon the new cluster too.
-	if err := errors.Join(err, os.RemoveAll(path), syncDir(dir)); err != nil {
+	if err := errors.Join(err, RemoveReformFile(dir)); err != nil {
 		return nil, err
 	}
 	return names, nil
+}
+
+// RemoveReformFile removes the "reform" file from dir. The removal is durable, or the file could
+// reappear and make us abandon the new cluster too.
+func RemoveReformFile(dir string) error {
+	return errors.Join(os.RemoveAll(filepath.Join(dir, reformFile)), syncDir(dir))
 }
 
 // parseReformFile returns the names in file, sorted. It omits duplicates, because each unknown name
