@@ -107,8 +107,9 @@ func (dr *Driver) reformLeaderless(ctx context.Context, cluster wire.UUID, befor
 	if s.EndReported() || dr.identity.ClusterID() != cluster { // the cluster has already terminated
 		return dr.reformAfterEnd(ctx, cluster, gone)
 	}
-	if s.Count().All == 0 && len(gone) == 0 {
-		if err := dr.checkRememberedServers(); err != nil {
+	if s.Count().All == 0 {
+		s.Remembered = dr.prober.probeMembers(dr.prober.rememberedServers())
+		if err := checkRememberedServers(s.Remembered); err != nil && len(gone) == 0 {
 			return err
 		}
 	}
@@ -121,12 +122,11 @@ func (dr *Driver) reformLeaderless(ctx context.Context, cluster wire.UUID, befor
 	return dr.bootstrapWithReachable(ctx, cluster, s)
 }
 
-// checkRememberedServers decides whether Reform may proceed when this process doesn't know who the
-// voters were, because it started after they stopped. It returns an error unless this process
-// remembers some Raft servers and each of them either responds or is provably gone.
-func (dr *Driver) checkRememberedServers() error {
-	servers := dr.prober.rememberedServers()
-	silent := rules.NamesOf(rules.WithLiveness(rules.Unproven, dr.prober.probeMembers(servers)))
+// checkRememberedServers decides whether Reform may proceed without names when this process doesn't
+// know who the voters were, because it started after they stopped. It returns an error unless this
+// process remembers some Raft servers and each of them either responds or is provably gone.
+func checkRememberedServers(servers []rules.Probed) error {
+	silent := rules.NamesOf(rules.WithLiveness(rules.Unproven, servers))
 	if len(servers) > 0 && len(silent) == 0 {
 		return nil
 	}

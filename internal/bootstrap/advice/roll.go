@@ -99,7 +99,7 @@ func accountFor(r rules.Roll, waited time.Duration) string {
 	case waited < suggestReformAfter:
 		return "make them reachable, or " + unlist
 	}
-	return "make them reachable, " + unlist + ", or confirm that with Reform"
+	return "make them reachable, " + unlist + ", or confirm with Reform that they have"
 }
 
 // unlistedLookupError returns the first line of r's lookup error, or "" if r has an entry that

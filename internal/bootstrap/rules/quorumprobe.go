@@ -40,6 +40,8 @@ type QuorumProbe struct {
 	Voters  []Probed // the cluster's voters, excluding this process
 	Others  []Probed // the non-voting members; only probed if the voters' results are inconclusive
 	Foreign []Probed // members of other clusters, which may know that ours has terminated
+	// Remembered holds the servers in the address book. Reform probes them if no voter is known.
+	Remembered []Probed
 	// Replacements holds the probe results of new servers that responded at a voter's address under
 	// its name, and of the leaders that those servers pointed us to.
 	Replacements []ProbeResult

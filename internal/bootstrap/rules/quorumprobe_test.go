@@ -97,6 +97,10 @@ func TestCheckReform(t *testing.T) {
 			ReformRefusal{Kind: NamedButRunning, Running: wire.Peer{Name: "a", Addr: "host"}},
 		},
 		{"it has restarted empty", lastVoter(withOthers(runningServer("b"))), []string{"b"}, ReformRefusal{}},
+		{
+			"it has restarted empty, and no voter is known",
+			QuorumProbe{Others: []Probed{runningServer("b")}, Remembered: []Probed{replacedServer("b")}}, []string{"b"}, ReformRefusal{},
+		},
 		{"an unnamed member answers", lastVoter(bothSilent, withOthers(runningServer("a"))), []string{"b", "c"}, ReformRefusal{}},
 	} {
 		c.survey.ForReform = true

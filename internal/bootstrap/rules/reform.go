@@ -69,7 +69,7 @@ func (s QuorumProbe) CheckReform(gone []string) ReformRefusal {
 	}
 	// A responding process may share its name with a stopped voter, because a voter that lost its data
 	// can come back under its old name.
-	stopped := NamesOf(s.Unproven(), WithLiveness(Replaced, s.Voters))
+	stopped := NamesOf(s.Unproven(), WithLiveness(Replaced, s.Voters, s.Remembered))
 	for _, p := range s.Running() {
 		if slices.Contains(gone, p.Name) && !slices.Contains(stopped, p.Name) {
 			return ReformRefusal{Kind: NamedButRunning, Running: wire.Peer{Name: p.Name, Addr: p.Answer.Addr}}
