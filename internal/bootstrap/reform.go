@@ -290,7 +290,8 @@ func (dr *Driver) reformByFile() {
 		return
 	}
 	gone, err := store.ConsumeReformFile(dr.cfg.Dir, dr.knowsName)
-	if errors.Is(err, store.ErrNoNames) && !dr.contact.Leaderless() && dr.grace.Status().Grants { // no names are to come
+	// Don't leave an empty file behind for good, because an older release would act on it.
+	if errors.Is(err, store.ErrNoNames) && !dr.contact.Leaderless() && dr.grace.Status().Grants {
 		err = errors.Join(errNothingToRepair, store.RemoveReformFile(dr.cfg.Dir))
 	}
 	if err != nil {

@@ -257,7 +257,7 @@ func TestVirtualAnIncompleteListDelaysOnlyANewCluster(t *testing.T) {
 			for _, m := range w.Members {
 				m.Config.Discover = returning(nil, errLookupDown)
 			}
-			wantLockWithin(w, 3*time.Second, w.Members...)
+			wantLockWithin(w, fixture.DefaultSessionTTL+3*time.Second, w.Members...) // the grace period
 		})
 	})
 }

@@ -69,14 +69,15 @@ func Obstacle(o rules.RollCallBlocker, r rules.Roll, waited time.Duration) strin
 		return join("another cluster may be running at addresses that are unaccounted for; "+accountFor(r, waited)+": "+entries(r.Failed()),
 			unlistedLookupError(r))
 	case rules.NothingListed:
-		remedy := "make them list this process even while it is unready"
+		remedy, reform := "make them list this process even while it is unready", "confirm with Reform that no cluster runs"
 		if r.HasWitness {
+			reform = "confirm with Reform that none does"
 			remedy = "correct them, or remove them if no cluster runs without the witness"
 		}
 		if waited < suggestReformAfter {
 			return nothingListed + "; DNS can take a few seconds to list a new process; otherwise " + remedy
 		}
-		return nothingListed + "; " + remedy + ", or confirm with Reform that no cluster runs"
+		return nothingListed + "; " + remedy + ", or " + reform
 	}
 	return ""
 }
