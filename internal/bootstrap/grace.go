@@ -233,13 +233,17 @@ func (l *leadership) gather(roll rules.Roll, record witness.ObservedRecord) rule
 	view := l.term.View()
 	claim, isClaimed := l.witness.BootstrappedClaim(view.Cluster())
 	someLack, _ := l.membership.WithoutWitness()
+	var unknownLease time.Duration
+	if l.witness.IsConfigured() && record.MayHideCluster() {
+		unknownLease = l.cfg.WitnessTimeout
+	}
 	return rules.GraceInputs{
 		Now: now, TermBegan: l.term.Began, Roll: roll,
 		IsNew: view.InGracePeriod(), Resumes: l.term.Resumes, HasPredecessors: len(view.Predecessors()) > 0,
 		OnLoopback: l.cfg.Loopback && l.peers.Gossip.Advertised().Addr().IsLoopback(),
 		LongestTTL: l.ttl.longest(), HeldUntil: l.heldLocks.elsewhere(),
 		HasWitness: l.witness.IsConfigured(), SomeLackWitness: someLack, Witnessed: view.Witnessed(),
-		CleanStart: isClaimed && claim.Clean, NoSeeds: l.cfg.NoSeeds,
+		CleanStart: isClaimed && claim.Clean, NoSeeds: l.cfg.NoSeeds, UnknownLease: unknownLease,
 		RecordInUse: !record.Vacant(), RecordIsOwn: record.OwningCluster() == view.Cluster(), RecordTTL: record.SessionTTL,
 	}
 }

@@ -87,6 +87,7 @@ func (s *Startup) gather() (rules.Startup, witness.ObservedRecord) {
 	}
 	f := s.witness.Facts()
 	facts.Servers = len(f.Seen.Servers)
+	facts.AwaitsNotice = f.WaitReason() == witness.ForNotice
 	facts.HeartbeatInterval = f.Seen.WriterInterval(f.Timeout())
 	// No leader can write a heartbeat during a witness outage, so only count the time since the
 	// witness last recovered.

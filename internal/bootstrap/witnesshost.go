@@ -29,7 +29,7 @@ func witnessConfig(cfg Config) witnessio.Config {
 	return witnessio.Config{
 		Store: cfg.Witness, Platform: cfg.Platform, Group: cfg.Group, Name: cfg.Name, Addr: cfg.Addr, Proof: cfg.Proof,
 		WitnessTimeout: cfg.WitnessTimeout, SessionTTL: cfg.SessionTTL,
-		MayVote: cfg.MayVote, NoSeeds: cfg.NoSeeds, HasDataDir: cfg.Dir != "", ChoosesTimeout: cfg.ChoosesTimeout,
+		MayVote: cfg.MayVote, NoSeeds: cfg.NoSeeds, HasDataDir: cfg.Dir != "", ChoosesTimeout: cfg.ChoosesTimeout, OnLoopback: cfg.Loopback,
 		Instance: cfg.Instance, Clock: cfg.Clock, WallClock: cfg.Hooks.WallClock, Spawner: cfg.Spawner, Logger: cfg.Logger,
 	}
 }

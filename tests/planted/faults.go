@@ -61,8 +61,8 @@ var faults = []fault{
 	{"dead-instance-hides-its-successor", "internal/gossip/instances.go", "|| isReplaced(m, all) {", "|| isReplaced(m, all) && !PLANTED {"},
 
 	// The grace period and the roll call
-	{"no-grace-period", "internal/bootstrap/rules/grace.go", "length = max(w.LongestTTL, l.RecordTTL)",
-		"if !PLANTED { length = max(w.LongestTTL, l.RecordTTL) }"},
+	{"no-grace-period", "internal/bootstrap/rules/grace.go", "length = max(w.LongestTTL, l.RecordTTL) + w.hiddenLease(l)",
+		"if !PLANTED { length = max(w.LongestTTL, l.RecordTTL) + w.hiddenLease(l) }"},
 	{"roll-call-ignores-silence", "internal/bootstrap/rules/roll.go", "if r.ReformConfirmed || len(unaccounted) == 0 {",
 		"if PLANTED || r.ReformConfirmed || len(unaccounted) == 0 {"},
 	{"roll-call-overlooks-the-only-voter", "internal/bootstrap/rules/roll.go", "return !r.HasWitness || !r.witnessCovers(unaccounted)",

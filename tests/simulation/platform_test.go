@@ -169,7 +169,7 @@ func withBrokenCalls(t *testing.T, f func(w witnessed, call func() error, warnin
 func TestVirtualABrokenSelfDelaysNoStart(t *testing.T) {
 	withBrokenCalls(t, func(w witnessed, call func() error, warning string) {
 		all := w.three(onOwnMachine, func(m *world.Member) { platformOf(m).inSelf = call })
-		time.Sleep(25 * time.Second) // a reminder follows after 30 s
+		time.Sleep(18 * time.Second) // a reminder follows 30 s after the first start began
 		w.awaitRecordedTimeout(witnessedTimeout, 0)
 		if n := countWarnings(all[0], warning); n != 1 {
 			w.Errorf("%d warnings say %q, want 1", n, warning)

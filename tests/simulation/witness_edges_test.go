@@ -209,6 +209,7 @@ func TestVirtualJoinersGetTheirVotesOnceTheirWitnessRecovers(t *testing.T) {
 		}
 
 		founder.DieWithMachine()
+		time.Sleep(world.DefaultTimeout) // there is no record yet, so a silent address may hide a lease
 		joiners[0].Lock("k")
 	})
 }

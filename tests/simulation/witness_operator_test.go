@@ -264,7 +264,7 @@ func TestVirtualTwoClustersWithWitnessesMeet(t *testing.T) {
 		s.change(withStore(distlocktest.NewWitness()))
 		younger := s.startPod() // it has no Peers, but the name of the other one lists it
 		w.Net.Isolate(younger.IP)
-		w.run(time.Second, younger)
+		w.run(world.AfterLoss, younger)
 		w.Net.HealAll()
 		w.Within(15*time.Second, "the younger cluster ends", func() bool { return younger.Cluster().Err() != nil })
 		w.WantLogged("two clusters of one group have met")

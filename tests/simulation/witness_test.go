@@ -1,6 +1,7 @@
 package simulation_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,10 +59,15 @@ func (w witnessed) pods(n int, opts ...func(*world.Member)) (added []*world.Memb
 	return added
 }
 
-// run starts members, and fails the test unless each one has taken a lock within limit. It returns
-// the least and the greatest fence.
+// run starts members, and fails the test unless each one has taken a lock within limit. A first
+// start may also wait for the lease and the locks of a deleted record. run returns the least and
+// the greatest fence.
 func (w witnessed) run(limit time.Duration, members ...*world.Member) (least, greatest distlock.Fence) {
 	w.T.Helper()
+	if w.store.Calls() == 0 {
+		ttl := cmp.Or(members[0].Config.SessionTTL, world.DefaultTimeout/2)
+		limit += cmp.Or(members[0].Config.WitnessTimeout, 2*ttl) + ttl
+	}
 	ctx := w.Until(limit)
 	for _, m := range members {
 		if m.Cluster() == nil {

@@ -40,6 +40,10 @@ func (p Process) witnessText() string {
 		return "the witness names no cluster, and this process has NoVote: start one without NoVote"
 	case witness.ForFounder:
 		return "the witness names no cluster; this process or another one will form a new one"
+	case witness.ForNotice:
+		at, _ := p.Witness.TakeoverAt()
+		return "the witness had no record, as at a first start; no action is needed: in case it was deleted while locks were held, " +
+			"the first cluster starts at about " + p.Clock.text(at) + ", even if this process restarts"
 	case witness.ForRollCall:
 		at, _ := p.Witness.TakeoverAt()
 		return "the cluster recorded in the witness has shut down; no action is needed: " +

@@ -78,6 +78,9 @@ type Startup struct {
 	// AwaitsGraceEnd means that the leader has announced when its grace period ends, and that time is
 	// still in the future.
 	AwaitsGraceEnd bool
+	// AwaitsNotice means that the record was missing, and this process will soon start a cluster. That
+	// is a first start rather than an outage, so the processes that it replaces should keep running.
+	AwaitsNotice bool
 
 	Record            RecordState
 	HeartbeatInterval time.Duration // the interval at which a healthy leader writes the record
@@ -118,7 +121,7 @@ func (s Startup) Verdict() StartupVerdict {
 		return AwaitReadiness
 	case s.HasSoleServer() && s.UndialableFor >= UndialableAfter:
 		return LeaderIsUndialable
-	case s.Record == RecordAwaited, isReadable && !missesTwoBeats:
+	case s.Record == RecordAwaited, s.AwaitsNotice, isReadable && !missesTwoBeats:
 		return AwaitRecord
 	case s.Record == RecordInUse:
 		return LocksAreDown

@@ -126,10 +126,10 @@
 // A clean shutdown needs no wait for W either. The leader records it only after committing the
 // cluster's termination, and only if no session holds a lock (Cluster.hasEndedCleanly), so no lock
 // is held and none can be granted. A process without a seed list therefore skips the grace period
-// too, as it does if it has never seen a record. With a seed list, a cluster may have run without
-// the witness since. The process then waits for a roll call to pass, and the full grace period
-// applies. This roll call is only best effort: at Facts.rollCallDeadline the takeover proceeds even
-// if it hasn't passed, unless the pre-takeover probe reaches a running cluster.
+// too, as it does after waiting for a missing record (missing.go). With a seed list, a cluster may
+// have run without the witness since. The process then waits for a roll call to pass, and the full
+// grace period applies. This roll call is only best effort: at Facts.rollCallDeadline the takeover
+// proceeds even if it hasn't passed, unless the pre-takeover probe reaches a running cluster.
 //
 // A running cluster that adds the witness can also replace a record that names another in-memory
 // cluster. It doesn't take that cluster over, and has no grace period to follow, so it first waits
@@ -147,7 +147,7 @@
 //
 //   - The store compares versions atomically, never reuses a version and never loses an
 //     acknowledged write.
-//   - All processes use the same record, and nobody edits, restores or deletes it.
+//   - All processes use the same record, and nobody edits or restores it.
 //   - No cluster grants locks without the witness while the record allows a takeover. A cluster
 //     that releases the witness ensures this by marking the record Released. Processes that are
 //     restarted with no witness configured can't update the record, so if it shows an in-memory

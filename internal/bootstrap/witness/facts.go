@@ -12,6 +12,7 @@ type Settings struct {
 	Timeout, SessionTTL time.Duration
 	MayVote             bool
 	NoSeeds             bool // neither Peers nor Discover is set
+	OnLoopback          bool // only this machine can reach the process
 	HasDataDir          bool
 	HasPlatform         bool
 	// ChoosesTimeout means that the process has a platform and the user didn't configure the witness

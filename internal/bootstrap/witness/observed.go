@@ -21,6 +21,7 @@ type Result struct {
 	Record  Record
 	Version string     // "" if the witness has no record
 	At      time.Time  // when the call returned
+	Wall    time.Time  // the wall clock at that moment
 	Before  Membership // the process's cluster membership when the call started
 }
 
@@ -63,6 +64,12 @@ type ObservedRecord struct {
 	// and is never reset. When two consecutive witness calls show different heartbeats from one such
 	// cluster, it is set to when the first of the two calls returned.
 	ForeignRanAfter time.Time
+
+	// Restored means that the record shows a clean shutdown, but is older than one that the process
+	// has seen.
+	Restored bool
+	// noticeAge is the age of the current notice if the first read found it, and otherwise 0.
+	noticeAge time.Duration
 }
 
 // IsRead reports whether any witness call has succeeded yet.
@@ -115,6 +122,11 @@ func (s ObservedRecord) Observe(r Result) ObservedRecord {
 	if !s.IsRead() || createdOrDeleted || !r.Record.SameHeartbeat(s.Record) {
 		next.UnchangedSince = r.At
 		next.ChallengedSince = time.Time{}
+		next.Restored = r.Record.HasEnded() && r.Record.Beat < s.Beat
+		next.noticeAge = 0
+	}
+	if !s.IsRead() && r.Record.IsNotice() {
+		next.noticeAge = max(0, r.Wall.Sub(r.Record.MissedAt))
 	}
 	if r.Record.Challenged && next.ChallengedSince.IsZero() {
 		next.ChallengedSince = r.At

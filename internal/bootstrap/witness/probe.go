@@ -13,8 +13,7 @@ import (
 // A response from a running cluster blocks it, because the record may be a copy or a leftover from
 // an earlier use. This check only works if someone responds. A process with the wrong record can
 // still bootstrap a second cluster if it knows no address of the running one, or if that cluster is
-// partitioned or paused. A deleted record has the same risk: the leader recreates it, but a process
-// without a seed list that starts before then bootstraps a second cluster.
+// partitioned or paused. For a deleted record, see missing.go.
 //
 // The responses allow an early takeover if they help to show that every server is gone (see
 // Facts.allGone). Only a tombstone or a kernel-level proof of death establishes that (see

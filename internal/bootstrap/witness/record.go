@@ -54,6 +54,10 @@ type Record struct {
 	// seconds, and safety doesn't depend on it.
 	ShrunkAt time.Time
 
+	// MissedAt is when a process found the record missing, by its wall clock. It is only set in a
+	// notice; see missing.go.
+	MissedAt time.Time
+
 	Challenged bool // a candidate has announced a takeover since the last heartbeat
 
 	Takeovers uint64
@@ -108,6 +112,7 @@ type stored struct {
 	Challenged bool   `json:"challenged,omitzero"`
 	Complete   bool   `json:"complete,omitzero"`
 	ShrunkAt   int64  `json:"shrunkAt,omitzero"`
+	MissedAt   int64  `json:"missedAt,omitzero"` // in ms
 
 	Jobs        json.RawMessage `json:"jobs,omitzero"`
 	UnsavedJobs bool            `json:"unsavedJobs,omitzero"`
@@ -175,6 +180,9 @@ func (r Record) Encode() ([]byte, error) {
 	}
 	if !r.ShrunkAt.IsZero() {
 		s.ShrunkAt = r.ShrunkAt.Unix()
+	}
+	if !r.MissedAt.IsZero() {
+		s.MissedAt = max(1, r.MissedAt.UnixMilli())
 	}
 	for _, server := range r.Servers[:min(len(r.Servers), MaxServers)] {
 		s.Servers = append(s.Servers, storedServer{
@@ -280,6 +288,9 @@ func decode(data []byte) (r Record, err error) {
 	}
 	if s.ShrunkAt > 0 {
 		r.ShrunkAt = time.Unix(s.ShrunkAt, 0)
+	}
+	if s.MissedAt > 0 {
+		r.MissedAt = time.UnixMilli(s.MissedAt)
 	}
 	r.Cluster, err = parseID("cluster", s.Cluster)
 	if err != nil {

@@ -50,6 +50,7 @@ const (
 	Releasing  // a cluster stops using the witness (see Cluster.Released)
 	Ending     // a cluster records its clean shutdown (see Cluster.EndRecord)
 	TakingOver // a process replaces the recorded cluster with a new one (see Claim.Record)
+	Noticing   // a process notes that the record has gone missing (see Record.Notice)
 
 	Challenging   // a candidate announces a takeover; the next heartbeat cancels it
 	MarkingAsLeft // a process adds tombstones; see tombstones.go
@@ -94,6 +95,8 @@ func (c Change) IsLegal(was ObservedRecord) bool {
 		return isOwnEnd && from == InMemory && to == Ended
 	case TakingOver:
 		return c.Record.Cluster != was.OwningCluster() && to == InMemory
+	case Noticing:
+		return was.MayHideCluster() && c.Record.IsNotice()
 	case Challenging:
 		return isMark && !was.Vacant()
 	case MarkingAsLeft:

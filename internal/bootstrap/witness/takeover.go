@@ -114,7 +114,10 @@ func (f Facts) recordNeedsReform() bool {
 // tests/model/lease.pml.
 func (f Facts) leaseExpiry() time.Time {
 	s := f.Seen
-	if s.NeverExisted() || s.HasEnded() {
+	switch {
+	case s.IsNotice():
+		return s.noticeEnd()
+	case s.NeverExisted() || s.HasEnded():
 		return s.UnchangedSince
 	}
 	return f.waitingSince().Add(s.Timeout)
@@ -200,14 +203,14 @@ type Claim struct {
 	Cluster      wire.UUID // the new cluster's ID; zero before the first attempt
 	Server       wire.UUID // the server ID under which the process will bootstrap Cluster
 	BaseVersion  string    // the record version that the swap replaces
-	Clean        bool      // the record shows a clean shutdown, or we have never seen one
+	Clean        bool      // no earlier lock is held: the record shows a clean shutdown, or is new
 	Bootstrapped bool
 }
 
 // NewClaim returns an attempt to replace the observed record with a new cluster. The cluster ID and
 // the server ID must both be freshly generated.
 func NewClaim(cluster, server wire.UUID, s ObservedRecord) Claim {
-	return Claim{Cluster: cluster, Server: server, BaseVersion: s.Version, Clean: s.HasEnded() || s.NeverExisted()}
+	return Claim{Cluster: cluster, Server: server, BaseVersion: s.Version, Clean: s.HasEnded() || s.NeverExisted() || s.IsNotice()}
 }
 
 func (c Claim) isOpen() bool { return !c.Cluster.IsZero() && !c.Bootstrapped }

@@ -89,6 +89,7 @@ const (
 	ForOtherTakeover                   // heartbeats stopped, but this process can't take over
 	ForOwner                           // the record is vacant, but another service may reclaim it
 	ForContact                         // the recorded cluster may be up, but hasn't been reached
+	ForNotice                          // the record was missing; this process will start a cluster
 )
 
 // WaitReason returns what the process is waiting for.
@@ -106,6 +107,8 @@ func (f Facts) WaitReason() WaitReason {
 		return ForVoter
 	case f.Cluster.IsZero() && f.NeedsReform():
 		return ForReform
+	case s.IsNotice() && f.blocker() == NoBlocker:
+		return ForNotice
 	case s.Vacant() && f.Cluster.IsZero() && f.SeesForeignCluster():
 		return ForOwner
 	case f.NeedsRollCall() && f.blocker() == NoBlocker:

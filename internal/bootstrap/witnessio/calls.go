@@ -277,6 +277,7 @@ func (w *Witness) storeRefusal() {
 
 // storeSuccess saves the record that c returned.
 func (w *Witness) storeSuccess(c *call, reply Reply) {
+	wall := w.cfg.WallClock()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	s := &w.calls
@@ -300,7 +301,7 @@ func (w *Witness) storeSuccess(c *call, reply Reply) {
 	// If another call updated the observed record while this one was running, keep the other call's
 	// result, because it may be newer.
 	if c.results == s.results {
-		s.seen = s.seen.Observe(witness.Result{Record: reply.Record, Version: reply.Version, At: now, Before: c.before})
+		s.seen = s.seen.Observe(witness.Result{Record: reply.Record, Version: reply.Version, At: now, Wall: wall, Before: c.before})
 		s.results++
 		s.upToDate = true
 		s.loadErr = nil

@@ -89,6 +89,9 @@ func (w *Witness) planTakeover(was witness.ObservedRecord, probe *takeoverProbe)
 		f.Seen = was
 		return f
 	}
+	if facts().MustWriteNotice() {
+		return was.Notice(w.settings(), w.cfg.WallClock())
+	}
 	if facts().MustProbe() {
 		answers := probe.answersFor(was.Record)
 		if facts().MayTakeOver(answers) {

@@ -80,7 +80,7 @@ func (w *Witness) settings() witness.Settings {
 	w.mu.Unlock()
 	return witness.Settings{
 		Server: server, Timeout: w.cfg.WitnessTimeout, SessionTTL: w.cfg.SessionTTL,
-		MayVote: w.cfg.MayVote, NoSeeds: w.cfg.NoSeeds, HasDataDir: w.cfg.HasDataDir,
+		MayVote: w.cfg.MayVote, NoSeeds: w.cfg.NoSeeds, OnLoopback: w.cfg.OnLoopback, HasDataDir: w.cfg.HasDataDir,
 		HasPlatform: w.platform != nil, ChoosesTimeout: w.cfg.ChoosesTimeout,
 	}
 }
