@@ -32,3 +32,18 @@ func NamesakeReport(ctx context.Context) func(text string) {
 	report, _ := ctx.Value(namesakeKey{}).(func(string))
 	return report
 }
+
+type namesakeRecordsKey struct{}
+
+// WithNamesakeRecords returns a context for a read of the witness store. A store that has no record
+// for the group calls found for each record that it has for that group in another place. The remedy
+// says how to use that place instead.
+func WithNamesakeRecords(ctx context.Context, found func(record []byte, remedy string)) context.Context {
+	return context.WithValue(ctx, namesakeRecordsKey{}, found)
+}
+
+// NamesakeRecords returns the function that was passed to WithNamesakeRecords, or nil.
+func NamesakeRecords(ctx context.Context) func(record []byte, remedy string) {
+	found, _ := ctx.Value(namesakeRecordsKey{}).(func([]byte, string))
+	return found
+}

@@ -47,7 +47,11 @@ func (w Witness) Load(ctx context.Context, db *sql.DB, group string) (record []b
 	rest := ", MAX(version), MAX(record) FROM " + t.name + " WHERE group_name = " + t.placeholder(1)
 	var stored sql.NullString
 	err = w.call(ctx, db, group, func(s server) error {
-		return s.read(ctx, rest, []any{w.text(group)}, &stored, &record)
+		err := s.read(ctx, rest, []any{w.text(group)}, &stored, &record)
+		if err == nil && !stored.Valid {
+			w.reportOtherRows(ctx, s.conn, group)
+		}
+		return err
 	})
 	if err != nil {
 		return nil, "", err

@@ -12,8 +12,9 @@ import (
 
 // PostgreSQL finds an unqualified table through search_path. If a migration changes that setting,
 // the next process creates an empty table in another schema, and starts a second cluster. This file
-// looks for the earlier table, the namesake, when a group's row is inserted. It only warns, because
-// tests and tenants use one schema each on purpose. MySQL and SQLite have no search path.
+// looks for the earlier table, the namesake, when a group's row is missing or inserted. A namesake
+// is no error, because tests and tenants use one schema each on purpose. The caller of Load finds
+// out whether its cluster is the caller's own. MySQL and SQLite have no search path.
 
 // namesakeWait is how long the search goes on to further tables. The row is already stored by then,
 // but the cluster can't start until Swap returns.
@@ -53,11 +54,31 @@ const listNamesakes = `/*NO LOAD BALANCE*/ SELECT n.nspname, pg_catalog.quote_id
 type namesake struct{ schema, quotedSchema, table string }
 
 // reportNamesake tells the caller of Swap if a namesake has a row for group too. version is that of
-// the row that Swap has just inserted. Errors are ignored, and half of ctx's time is left unused,
-// because the cluster treats a Swap that returns late as failed.
+// the row that Swap has just inserted.
 func (w Witness) reportNamesake(ctx context.Context, conn *sql.Conn, group, version string) {
-	report := base.NamesakeReport(ctx)
-	if report == nil || w.table.dialect != Postgres {
+	if report := base.NamesakeReport(ctx); report != nil {
+		w.eachOtherRow(ctx, conn, group, version, func(n namesake, _ []byte) bool {
+			report(n.warning())
+			return false
+		})
+	}
+}
+
+// reportOtherRows passes the namesakes' rows for group to the caller of Load, if it asks for them.
+func (w Witness) reportOtherRows(ctx context.Context, conn *sql.Conn, group string) {
+	if found := base.NamesakeRecords(ctx); found != nil {
+		w.eachOtherRow(ctx, conn, group, "", func(n namesake, record []byte) bool {
+			found(record, n.remedy())
+			return true
+		})
+	}
+}
+
+// eachOtherRow calls f for each namesake that has a row for group with another version, until f
+// returns false. Errors are ignored, and half of ctx's time is left unused, because the cluster
+// treats a call that returns late as failed.
+func (w Witness) eachOtherRow(ctx context.Context, conn *sql.Conn, group, version string, f func(namesake, []byte) bool) {
+	if w.table.dialect != Postgres {
 		return
 	}
 	if deadline, ok := ctx.Deadline(); ok {
@@ -70,8 +91,7 @@ func (w Witness) reportNamesake(ctx context.Context, conn *sql.Conn, group, vers
 		if time.Since(began) > namesakeWait {
 			break
 		}
-		if n.hasOtherRow(ctx, conn, group, version) {
-			report(n.warning())
+		if record, ok := n.otherRow(ctx, conn, group, version); ok && !f(n, record) {
 			break
 		}
 	}
@@ -101,12 +121,12 @@ func (w Witness) namesakes(ctx context.Context, conn *sql.Conn) (all []namesake)
 	return all
 }
 
-// hasOtherRow reports whether n has a row for group with another version than ours. It has the same
-// version if the witness's table is a view of n.
-func (n namesake) hasOtherRow(ctx context.Context, conn *sql.Conn, group, version string) bool {
+// otherRow returns n's record for group if its version differs from ours. It has the same version
+// if the witness's table is a view of n.
+func (n namesake) otherRow(ctx context.Context, conn *sql.Conn, group, version string) (record []byte, ok bool) {
 	tx, err := conn.BeginTx(ctx, nil)
 	if err != nil {
-		return false
+		return nil, false
 	}
 	defer func() { _ = tx.Rollback() }()
 	// The table's name needs no escaping, because it is the one that newTable has validated.
@@ -115,20 +135,25 @@ func (n namesake) hasOtherRow(ctx context.Context, conn *sql.Conn, group, versio
 	// Have the server refuse to wait for a locked table. A timeout would cost the connection, and with
 	// lib/pq it only works if a cancel request reaches the server.
 	if _, err := tx.ExecContext(ctx, "LOCK TABLE "+table+" IN ACCESS SHARE MODE NOWAIT"); err != nil {
-		return false
+		return nil, false
 	}
-	query := "/*NO LOAD BALANCE*/ SELECT 1 FROM " + table + " WHERE group_name = $1 AND version <> $2"
-	return tx.QueryRowContext(ctx, query, group, version).Scan(new(int)) == nil
+	query := "/*NO LOAD BALANCE*/ SELECT record FROM " + table + " WHERE group_name = $1 AND version <> $2"
+	err = tx.QueryRowContext(ctx, query, group, version).Scan(&record)
+	return record, err == nil
+}
+
+// remedy says how to return to n.
+func (n namesake) remedy() string {
+	name := n.schema + "." + n.table
+	if !tableName.MatchString(name) || name != strings.ToLower(name) { // Table can't express this name
+		return "restore the search_path"
+	}
+	return fmt.Sprintf("set SQLWitness.Table to %q", name)
 }
 
 // warning says where the other row is, and how to return to it.
 func (n namesake) warning() string {
-	name := n.schema + "." + n.table
-	remedy := fmt.Sprintf("set SQLWitness.Table to %q", name)
-	if !tableName.MatchString(name) || name != strings.ToLower(name) { // Table can't express this name
-		remedy = "restore the search_path"
-	}
 	return fmt.Sprintf("the table %s in schema %q has a row for this group too, as happens after a change of search_path; "+
 		"unless it belongs to another deployment, such as a test or a tenant, stop the processes that use the new table, and %s",
-		n.table, n.schema, remedy)
+		n.table, n.schema, n.remedy())
 }

@@ -30,6 +30,9 @@ func (w *Witness) watchOnce() error {
 	if err := w.readAndReconcile(w.ctx); err != nil {
 		return err
 	}
+	if err := w.checkNamesakes(); err != nil {
+		return err
+	}
 	w.queryPlatform()
 	// Some servers appear to be gone. An early takeover needs every surviving server to abandon the
 	// old cluster, so probe the voters now to find out whether this server should abandon it.
