@@ -24,13 +24,15 @@ const namesakeWait = 500 * time.Millisecond
 // names. It skips tables that we may not read, to keep errors out of the server's log.
 //
 // Reading a table lets its owner run code as the application. Planning the query is enough, because
-// that evaluates the functions in index predicates. So the owner must have that power already, by
-// having the privileges of one of these roles, or the right to grant them:
+// that evaluates the functions in index predicates. The owner of its schema can replace the table
+// before we read it. So both must have that power already, by having the privileges of one of these
+// roles, or the right to grant them:
 //
 //   - The role that logged in. It isn't current_user, because a function can undo SET ROLE.
 //   - The owner of the witness's table, who can add a trigger to it.
 //   - The owner of that table's schema, who can replace the table.
-//   - The owner of the database, who can set its search_path.
+//   - The owner of the database, who can set its search_path. Since PostgreSQL 15, it owns public
+//     through pg_database_owner.
 //
 // A superuser has the privileges of every role. Only plain tables qualify, because a view, a row
 // security policy, or the parent or partitions of a table can bring in the code of further roles.
@@ -46,8 +48,10 @@ const listNamesakes = `/*NO LOAD BALANCE*/ SELECT n.nspname, pg_catalog.quote_id
 	WHERE own.oid = pg_catalog.to_regclass($1)::pg_catalog.oid
 	AND c.relkind = 'r' AND c.relpersistence <> 't' AND NOT c.relispartition AND NOT pg_catalog.row_security_active(c.oid)
 	AND pg_catalog.has_schema_privilege(n.oid, 'USAGE') AND pg_catalog.has_table_privilege(c.oid, 'SELECT')
-	AND EXISTS (SELECT 1 FROM (VALUES (login.oid), (own.relowner), (own_schema.nspowner), (db.datdba)) trusted (oid)
-		WHERE pg_catalog.pg_has_role(c.relowner, trusted.oid, 'USAGE, MEMBER WITH ADMIN OPTION'))
+	AND NOT EXISTS (SELECT 1 FROM (VALUES (c.relowner), (n.nspowner)) owners (oid) WHERE NOT EXISTS (
+		SELECT 1 FROM (VALUES (login.oid), (own.relowner), (own_schema.nspowner), (db.datdba),
+			(pg_catalog.to_regrole('pg_database_owner')::pg_catalog.oid)) trusted (oid)
+		WHERE pg_catalog.pg_has_role(owners.oid, trusted.oid, 'USAGE, MEMBER WITH ADMIN OPTION')))
 	ORDER BY c.oid`
 
 // namesake is a table in another schema that has the same name as the witness's.

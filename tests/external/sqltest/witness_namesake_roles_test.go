@@ -59,7 +59,8 @@ const (
 	createNewTable = "CREATE TABLE ns_app.distlock_witness (LIKE old.distlock_witness INCLUDING ALL);" +
 		"GRANT ALL ON ns_app.distlock_witness TO PUBLIC"
 	indexOldTable = "CREATE INDEX ON old.distlock_witness (version) WHERE old.spy()"
-	giveOldToApp  = "ALTER TABLE old.distlock_witness OWNER TO ns_app"
+	giveOldToApp  = "ALTER TABLE old.distlock_witness OWNER TO ns_app;" +
+		"ALTER SCHEMA old OWNER TO ns_app; GRANT ALL ON SCHEMA old TO ns_other"
 )
 
 func TestTheNamesakeSearchRunsNoOtherRolesCode(t *testing.T) {
@@ -126,10 +127,18 @@ func TestAMembershipWithoutRightsEarnsNoTrust(t *testing.T) {
 	}
 }
 
+// The schema's owner could replace the table between the search and the read.
+func TestANamesakeInAnotherRolesSchemaStaysUnread(t *testing.T) {
+	if got := newRoles(t, "ALTER TABLE old.distlock_witness OWNER TO ns_app").warning(t); got != "" {
+		t.Errorf("got the warning %q, want the table to stay unread", got)
+	}
+}
+
 func TestANamesakeOfATrustedOwnerWarns(t *testing.T) {
 	for name, statements := range map[string][]string{
 		"the same owner":                     {giveOldToApp},
 		"the application's earlier table":    {giveOldToApp, createNewTable, "ALTER SCHEMA ns_app OWNER TO CURRENT_USER", "GRANT USAGE ON SCHEMA ns_app TO ns_app"},
+		"the table is in public":             {giveOldToApp, createNewTable, "ALTER TABLE old.distlock_witness SET SCHEMA public"},
 		"a superuser":                        {"ALTER ROLE ns_other SUPERUSER"},
 		"a member of the application's role": {"GRANT ns_app TO ns_other"},
 		"an administrator of that role":      {"ALTER ROLE ns_other NOINHERIT", "GRANT ns_app TO ns_other WITH ADMIN OPTION"},
