@@ -11,6 +11,12 @@ import "context"
 // concurrent use. They should return when ctx is done, and must fail if it already is.
 // distlocktest.CheckWitness verifies these requirements.
 //
+// A missing record may have been deleted while locks were held. Without Peers or Discover, the
+// first cluster therefore starts only after WitnessTimeout plus SessionTTL, which is 30s by
+// default. If a Platform chooses the timeout, its longest choice applies. This wait happens only
+// once, and [Cluster.Reform] ends it early. A process on loopback skips it, so stop all such
+// processes before you delete their record.
+//
 // The record is at most 16 KiB of UTF-8. Failed calls are retried, except that an error matching
 // ErrInvalid from the initial calls stops the Cluster. A slow call may overlap with the next one.
 //

@@ -35,9 +35,9 @@ func NamesakeReport(ctx context.Context) func(text string) {
 
 type namesakeRecordsKey struct{}
 
-// WithNamesakeRecords returns a context for a read of the witness store. A store that has no record
-// for the group calls found for each record that it has for that group in another place. The remedy
-// says how to use that place instead.
+// WithNamesakeRecords returns a context for a read of the witness store. Before the store returns,
+// it calls found for each record that it has for the group in another place. The remedy says how to
+// use that place instead.
 func WithNamesakeRecords(ctx context.Context, found func(record []byte, remedy string)) context.Context {
 	return context.WithValue(ctx, namesakeRecordsKey{}, found)
 }

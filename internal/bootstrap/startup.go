@@ -59,6 +59,9 @@ func (s *Startup) Check() error {
 	if s.watching.CompareAndSwap(false, true) {
 		s.host.Go(s.watch)
 	}
+	if verdict == rules.AwaitFirstStart {
+		return errors.New(advice.HeldBackByFirstStart)
+	}
 	return errors.New(advice.HeldBack(verdict, s.lastObstacle(), seen))
 }
 

@@ -53,12 +53,9 @@ func (h *witnessHost) Inquire(r witness.Record) (answers []rules.TakeoverStatus)
 	return answers
 }
 
-// FindNamesake dials nobody on loopback, where tests with one schema each share a Group and have no
-// secret.
+// FindNamesake probes the servers of every namesake. A server only identifies its cluster to a
+// process that has its Group and secret.
 func (h *witnessHost) FindNamesake(all []witnessio.Namesake) (_ witnessio.Namesake, found bool) {
-	if h.cfg.Loopback {
-		return witnessio.Namesake{}, false
-	}
 	var addrs []string
 	for _, n := range all {
 		for _, s := range n.Servers {

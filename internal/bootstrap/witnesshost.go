@@ -29,7 +29,7 @@ func witnessConfig(cfg Config) witnessio.Config {
 	return witnessio.Config{
 		Store: cfg.Witness, Platform: cfg.Platform, Group: cfg.Group, Name: cfg.Name, Addr: cfg.Addr, Proof: cfg.Proof,
 		WitnessTimeout: cfg.WitnessTimeout, SessionTTL: cfg.SessionTTL,
-		MayVote: cfg.MayVote, NoSeeds: cfg.NoSeeds, HasDataDir: cfg.Dir != "", ChoosesTimeout: cfg.ChoosesTimeout, OnLoopback: cfg.Loopback,
+		MayVote: cfg.MayVote, NoSeeds: cfg.NoSeeds, HasDataDir: cfg.Dir != "", ChoosesTimeout: cfg.ChoosesTimeout,
 		Instance: cfg.Instance, Clock: cfg.Clock, WallClock: cfg.Hooks.WallClock, Spawner: cfg.Spawner, Logger: cfg.Logger,
 	}
 }
@@ -52,6 +52,7 @@ func (h *witnessHost) AddFacts(f *witness.Facts) {
 	f.Configuration = slices.Collect(maps.Keys(roles))
 	f.LeaderSilent = h.contact.leaderSilentSince()
 	f.LeaderLost = h.contact.LeaderLostAt()
+	f.OnLoopback = h.cfg.Loopback && h.peers.Gossip.Advertised().Addr().IsLoopback()
 	f.FleetSize = h.peers.Gossip.Size()
 }
 

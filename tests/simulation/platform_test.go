@@ -168,8 +168,11 @@ func withBrokenCalls(t *testing.T, f func(w witnessed, call func() error, warnin
 
 func TestVirtualABrokenSelfDelaysNoStart(t *testing.T) {
 	withBrokenCalls(t, func(w witnessed, call func() error, warning string) {
+		earlier := w.pods(1) // its clean shutdown spares the others the wait of a first start
+		w.run(time.Second, earlier...)
+		w.LeaveInTurn(earlier...)
 		all := w.three(onOwnMachine, func(m *world.Member) { platformOf(m).inSelf = call })
-		time.Sleep(18 * time.Second) // a reminder follows 30 s after the first start began
+		time.Sleep(25 * time.Second) // a reminder follows after 30 s
 		w.awaitRecordedTimeout(witnessedTimeout, 0)
 		if n := countWarnings(all[0], warning); n != 1 {
 			w.Errorf("%d warnings say %q, want 1", n, warning)

@@ -36,7 +36,7 @@ func (w witnessed) deploy(n int, template ...func(*podSet, *world.Member)) *podS
 		s.startPod()
 	}
 	for _, m := range s.all() {
-		if !s.becomesReady(m, time.Minute+m.Config.WitnessTimeout) { // a first start waits that long
+		if !s.becomesReady(m, time.Minute+firstStartWaitOf(m.Config)) {
 			w.Fatalf("%s is not ready", m.Config.Name)
 		}
 	}

@@ -65,8 +65,7 @@ func (w witnessed) pods(n int, opts ...func(*world.Member)) (added []*world.Memb
 func (w witnessed) run(limit time.Duration, members ...*world.Member) (least, greatest distlock.Fence) {
 	w.T.Helper()
 	if w.store.Calls() == 0 {
-		ttl := cmp.Or(members[0].Config.SessionTTL, world.DefaultTimeout/2)
-		limit += cmp.Or(members[0].Config.WitnessTimeout, 2*ttl) + ttl
+		limit += firstStartWaitOf(members[0].Config)
 	}
 	ctx := w.Until(limit)
 	for _, m := range members {
@@ -89,6 +88,18 @@ func (w witnessed) run(limit time.Duration, members ...*world.Member) (least, gr
 		w.Unlock(l)
 	}
 	return least, greatest
+}
+
+// firstStartWaitOf returns how long a process with cfg waits after finding no record.
+func firstStartWaitOf(cfg distlock.Config) time.Duration {
+	ttl := cmp.Or(cfg.SessionTTL, defaultTTL)
+	switch {
+	case len(cfg.Peers) > 0 || cfg.Discover != nil:
+		return 0
+	case cfg.Platform != nil:
+		return cmp.Or(cfg.WitnessTimeout, longTimeout) + ttl
+	}
+	return cmp.Or(cfg.WitnessTimeout, 2*ttl) + ttl
 }
 
 // three starts three voters, and returns them with the leader first.

@@ -41,9 +41,7 @@ func (p Process) witnessText() string {
 	case witness.ForFounder:
 		return "the witness names no cluster; this process or another one will form a new one"
 	case witness.ForNotice:
-		at, _ := p.Witness.TakeoverAt()
-		return "the witness had no record, as at a first start; no action is needed: in case it was deleted while locks were held, " +
-			"the first cluster starts at about " + p.Clock.text(at) + ", even if this process restarts"
+		return p.firstStart()
 	case witness.ForRollCall:
 		at, _ := p.Witness.TakeoverAt()
 		return "the cluster recorded in the witness has shut down; no action is needed: " +
@@ -82,6 +80,21 @@ func (p Process) witnessText() string {
 	return ""
 }
 
+// firstStart explains the wait that follows a missing record.
+func (p Process) firstStart() string {
+	reform := "Cluster.Reform"
+	if !p.Witness.Settings.MayVote {
+		reform += " in a process without NoVote"
+	}
+	return "the witness had no record, so this is a first start, unless the record was deleted while locks were held; " +
+		"no action is needed: the cluster starts at about " + p.Clock.text(p.Witness.NoticeEnd()) + ", when any such lock has expired; " +
+		"this wait happens only once, and a restart does not begin it again; " +
+		"if you are sure that no earlier process is running, " + reform + " ends it early"
+}
+
+// HeldBackByFirstStart explains why the startup probe fails during that wait.
+const HeldBackByFirstStart = "the application starts when that wait is over"
+
 func (p Process) recordedCluster() string {
 	if p.Witness.State() == witness.Holding {
 		return "the witness names this cluster"
@@ -117,7 +130,7 @@ func AwaitsVerification(failure error) string {
 func OtherWitness(s witness.ObservedRecord, cluster wire.UUID) string {
 	found := "its record belongs to another cluster"
 	switch {
-	case s.Version == "":
+	case s.IsMissing():
 		found = "it has no record for this Group"
 	case s.OwningCluster() == cluster:
 		found = "its record does not change when the leader writes, so it is a copy or a replica"

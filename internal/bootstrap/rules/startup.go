@@ -78,7 +78,7 @@ type Startup struct {
 	// AwaitsGraceEnd means that the leader has announced when its grace period ends, and that time is
 	// still in the future.
 	AwaitsGraceEnd bool
-	// AwaitsNotice means that the record was missing, and this process will soon start a cluster. That
+	// AwaitsNotice means that the record was missing, and a cluster will start after a wait. That
 	// is a first start rather than an outage, so the processes that it replaces should keep running.
 	AwaitsNotice bool
 
@@ -98,10 +98,11 @@ type StartupVerdict uint8
 
 // The possible results of Startup.Verdict.
 const (
-	AwaitReadiness StartupVerdict = iota // the process has a leader, so it will become ready
-	AwaitRecord                          // a cluster may be writing heartbeats
-	AwaitAddresses                       // a cluster may be running at the seed addresses
-	LocksAreDown                         // start the application without locks
+	AwaitReadiness  StartupVerdict = iota // the process has a leader, so it will become ready
+	AwaitRecord                           // a cluster may be writing heartbeats
+	AwaitFirstStart                       // the record was missing, and no cluster may start yet
+	AwaitAddresses                        // a cluster may be running at the seed addresses
+	LocksAreDown                          // start the application without locks
 	// LeaderIsUndialable means that the only server can't be reached at its advertised address. The
 	// application starts anyway, so that a rolling update can replace that server.
 	LeaderIsUndialable
@@ -121,7 +122,9 @@ func (s Startup) Verdict() StartupVerdict {
 		return AwaitReadiness
 	case s.HasSoleServer() && s.UndialableFor >= UndialableAfter:
 		return LeaderIsUndialable
-	case s.Record == RecordAwaited, s.AwaitsNotice, isReadable && !missesTwoBeats:
+	case s.AwaitsNotice:
+		return AwaitFirstStart
+	case s.Record == RecordAwaited, isReadable && !missesTwoBeats:
 		return AwaitRecord
 	case s.Record == RecordInUse:
 		return LocksAreDown

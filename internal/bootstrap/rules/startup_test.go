@@ -25,6 +25,7 @@ func TestStartupVerdict(t *testing.T) {
 		"another server reaches it":  {Startup{Record: RecordInUse, Servers: 2, UndialableFor: time.Hour}, AwaitRecord},
 		"this process reaches it":    {Startup{Record: RecordInUse, Servers: 1, UndialableFor: time.Hour, HasLeader: true}, AwaitReadiness},
 		"a first start":              {Startup{Record: RecordVacant, LeaderlessFor: time.Hour}, AwaitRecord},
+		"a notice is no outage":      {Startup{Record: RecordVacant, AwaitsNotice: true, NoHeartbeatFor: time.Hour, LeaderlessFor: time.Hour}, AwaitFirstStart},
 		"a cluster without a record": {Startup{Record: RecordVacant, NoHeartbeatFor: time.Hour}, AwaitAddresses},
 		"a first start that fails":   {Startup{Record: RecordVacant, NoHeartbeatFor: 2 * beat, LeaderlessFor: LeaderlessAfter}, LocksAreDown},
 		"the first read hangs":       {Startup{Record: RecordAwaited, NoHeartbeatFor: time.Hour, LeaderlessFor: time.Hour}, AwaitRecord},

@@ -18,6 +18,8 @@
 //     don't wait for the witness.
 //   - Takeover (takeover.go). A process that has seen no leader and no new heartbeat for W swaps in
 //     a new cluster and bootstraps it alone. See the timeline below.
+//   - Missing record (missing.go). A process that finds no record can't tell a first start from a
+//     deletion, so it writes a notice and waits until any earlier lease and lock has expired.
 //   - Timeouts (timeouts.go). With a platform, the leader chooses W. The record's W and TTL are
 //     only lowered when no lease depends on them.
 //   - Replacement (watch.go). A process abandons a cluster that needs a lease if the record belongs
@@ -139,7 +141,8 @@
 // nor the grace period. If the old cluster still needs a lease, a mistaken Reform therefore
 // discards its locks but doesn't create a second holder. A cluster that released or removed the
 // witness needs no lease, so waiting doesn't stop it. In that case safety rests on the operator's
-// word that the cluster has stopped.
+// word that the cluster has stopped. The same goes for the wait after a missing record, which Reform
+// ends.
 //
 // # Assumptions and models
 //
@@ -147,7 +150,8 @@
 //
 //   - The store compares versions atomically, never reuses a version and never loses an
 //     acknowledged write.
-//   - All processes use the same record, and nobody edits or restores it.
+//   - All processes use the same record, and nobody edits or restores it. It may be deleted, within
+//     the limits that missing.go describes.
 //   - No cluster grants locks without the witness while the record allows a takeover. A cluster
 //     that releases the witness ensures this by marking the record Released. Processes that are
 //     restarted with no witness configured can't update the record, so if it shows an in-memory
@@ -170,5 +174,6 @@
 //
 // The Spin models in tests/model check these rules, and cases.txt shows what breaks without each
 // one. See takeover.pml and lease.pml for the timeline, passing.pml for shared leases,
-// challenge.pml for the challenge, and names.pml, marks.pml and founder.pml for the fast paths.
+// challenge.pml for the challenge, missing.pml for a deleted record, and names.pml, marks.pml and
+// founder.pml for the fast paths.
 package witness

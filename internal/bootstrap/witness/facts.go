@@ -12,7 +12,6 @@ type Settings struct {
 	Timeout, SessionTTL time.Duration
 	MayVote             bool
 	NoSeeds             bool // neither Peers nor Discover is set
-	OnLoopback          bool // only this machine can reach the process
 	HasDataDir          bool
 	HasPlatform         bool
 	// ChoosesTimeout means that the process has a platform and the user didn't configure the witness
@@ -54,7 +53,8 @@ type Facts struct {
 	// LeaderSilent is when the local Raft server stopped hearing from a leader, or zero if it hasn't.
 	// If the leader's machine dies, this is several seconds earlier than LeaderLost.
 	LeaderSilent time.Time
-	FleetSize    int // number of processes known to gossip
+	FleetSize    int  // number of processes known to gossip
+	OnLoopback   bool // only this machine can reach the process
 }
 
 // State is a process's relationship to the record.

@@ -6,43 +6,89 @@ import "time"
 // clean shutdown. A first start looks exactly like a deletion, after which a cluster may still have
 // its lease and its holders their locks.
 //
-// The process therefore doesn't claim the record. It writes a notice, which is a blank record
-// without an owner. A running leader of any release replaces that with its next heartbeat, and
-// keeps its locks. If the notice stays for the witness timeout plus the SessionTTL, every earlier
-// lease and lock has expired, and the clock has passed every earlier token. A new cluster may then
-// start without a grace period.
+// The process therefore doesn't claim the record. It writes a notice, which is a blank record with
+// a date and no owner. A running leader of any release replaces the notice with its next heartbeat,
+// and keeps its locks. If the notice stays for W + TTL, every earlier lease and lock has expired,
+// and the clock has passed every earlier token. A new cluster may then start without a grace
+// period. No shorter wait is safe, because a leader that can't reach the witness leaves no trace.
+// Only Reform ends the wait early: the operator then guarantees that no earlier process is running.
+// See tests/model/missing.pml.
 //
-// The notice carries the time of day, so that a restart doesn't begin the wait again. Otherwise a
-// service with a short start deadline would never come up. That time only counts for a process that
-// finds the notice at its first read. If its clock is ahead of the writer's by more than a fifth of
-// the wait, it can miss a lock of a cluster whose leader can't reach the witness.
+// The deleted record took its W and TTL with it, so the wait assumes that they were no longer than
+// those of the notice's writer or its reader. The record also took the proof of any takeover, so a
+// replaced leader that never learned of it can recreate the record, if it writes before the
+// current leader does.
 //
-// With a seed list, a missing record needs no notice, because the roll call looks for the cluster.
-// See rules.GraceInputs.UnknownLease.
+// The date keeps a restart from beginning the wait again. Otherwise a service with a short start
+// deadline would never come up. Only a process that finds the notice at its first read uses the
+// date, and it still gives a running leader the time for one heartbeat. A wall clock that is ahead
+// of the writer's can therefore only hide a cluster that misses that heartbeat.
+//
+// Three kinds of process write no notice:
+//
+//   - One that has seen the record in use. It keeps what it saw, even if it then finds another
+//     process's notice, and follows the ordinary rules for a heartbeat or a takeover.
+//   - One with a seed list, because its roll call looks for the cluster. See
+//     rules.GraceInputs.UnknownLease.
+//   - One on loopback, where tests and demos begin with a missing record every time.
 
 // IsNotice reports whether r only says that the real record has gone missing.
 func (r Record) IsNotice() bool { return r.State == Blank && r.Owner.IsZero() && !r.MissedAt.IsZero() }
 
+// IsMissing reports whether the witness has no record, or only a notice.
+func (s ObservedRecord) IsMissing() bool { return s.Version == "" || s.IsNotice() || s.behindNotice }
+
 // MayHideCluster reports whether a cluster could have a lease that the record doesn't show.
-func (s ObservedRecord) MayHideCluster() bool {
-	return s.Version == "" && s.Vacant() || s.IsNotice() || s.Restored
+func (s ObservedRecord) MayHideCluster() bool { return s.IsMissing() && s.Vacant() || s.Restored }
+
+// needsNotice reports whether a notice must replace the record before a cluster can start.
+func (f Facts) needsNotice() bool {
+	isTrusted := f.OnLoopback && !f.Seen.Restored
+	return f.Seen.MayHideCluster() && !f.Seen.IsNotice() && !isTrusted
 }
 
-// MustWriteNotice reports whether the process has to write a notice instead of taking over. On
-// loopback it trusts a missing record, because tests and demos begin with one every time.
-func (f Facts) MustWriteNotice() bool {
-	isMissing := f.Seen.Version == "" && f.Seen.Vacant() && !f.Settings.OnLoopback
-	return f.blocker() == NoBlocker && (isMissing || f.Seen.Restored)
-}
+// MustWriteNotice reports whether the process should write a notice now.
+func (f Facts) MustWriteNotice() bool { return f.blocker() == NoBlocker && f.needsNotice() }
 
 // Notice returns the change that replaces r with a notice, written at the given time of day.
 func (r Record) Notice(own Settings, wall time.Time) Change {
 	next := r.successor(own)
+	next.Timeout = max(next.Timeout, own.longestTimeout())
 	next.Servers, next.MissedAt = nil, wall
 	return Change{Transition: Noticing, Record: next}
 }
 
-// noticeEnd returns when everything that the notice may hide has expired.
-func (s ObservedRecord) noticeEnd() time.Time {
-	return s.UnchangedSince.Add(max(0, s.Timeout+s.SessionTTL-s.noticeAge))
+// longestTimeout returns the longest witness timeout that a leader with these settings can choose.
+func (s Settings) longestTimeout() time.Duration {
+	if s.ChoosesTimeout {
+		return max(s.Timeout, LongTimeout)
+	}
+	return s.Timeout
+}
+
+// NoticeEnd returns when the observed notice allows a new cluster.
+func (f Facts) NoticeEnd() time.Time {
+	s := f.Seen
+	if f.ReformConfirmed {
+		return s.UnchangedSince
+	}
+	timeout := max(s.Timeout, f.Settings.longestTimeout())
+	expiry := timeout + max(s.SessionTTL, f.Settings.SessionTTL)
+	oneHeartbeat := HeartbeatInterval(timeout) + pollInterval // with time for the leader's calls
+	return s.UnchangedSince.Add(max(oneHeartbeat, expiry-s.noticeAge))
+}
+
+// awaitsNotice reports whether only the notice keeps the process from having a cluster. A process
+// with NoVote can count on the notice's writer, but only until the wait is over.
+func (f Facts) awaitsNotice() bool {
+	canStart := f.Settings.MayVote || f.Now.Before(f.NoticeEnd())
+	return f.Seen.IsNotice() && f.Settings.NoSeeds && f.Cluster.IsZero() && canStart
+}
+
+// MayHaveNamesake reports whether the process could only find its cluster through a namesake, which
+// is a record of its group that the store keeps in another place. With a seed list, it finds the
+// cluster anyway. On loopback, tests with one schema each share a Group and have no secret.
+func (f Facts) MayHaveNamesake() bool {
+	knowsNoCluster := f.Cluster.IsZero() && f.Seen.IsMissing() && f.Seen.Vacant()
+	return knowsNoCluster && f.Settings.NoSeeds && !f.OnLoopback
 }

@@ -28,7 +28,8 @@ type Result struct {
 // ObservedRecord is the record as a process last saw it, along with the timing of its observations.
 type ObservedRecord struct {
 	// Record is zero if the process has never seen one. If the record is deleted, its last value stays
-	// here, so that the process still honors its timeouts and ceiling.
+	// here, so that the process still honors its timeouts and ceiling. A notice only replaces that
+	// value if it gave no cluster a lease.
 	Record
 	Version string // "" if the witness has no record
 	// Outdated is an earlier version of the record, or "" if none is known. A compare-and-swap against
@@ -68,6 +69,8 @@ type ObservedRecord struct {
 	// Restored means that the record shows a clean shutdown, but is older than one that the process
 	// has seen.
 	Restored bool
+	// behindNotice means that Version belongs to a notice, and Record is what the process saw earlier.
+	behindNotice bool
 	// noticeAge is the age of the current notice if the first read found it, and otherwise 0.
 	noticeAge time.Duration
 }
@@ -86,7 +89,7 @@ func (s ObservedRecord) namesCluster() bool { return !s.Vacant() || s.ShowsClean
 
 // namesAllServers reports whether the record still exists and lists every server that could lead
 // its cluster.
-func (s ObservedRecord) namesAllServers() bool { return s.Complete && s.Version != "" }
+func (s ObservedRecord) namesAllServers() bool { return s.Complete && !s.IsMissing() }
 
 // WriterSharesAddress reports whether the given process has seen a heartbeat from another process
 // that advertises the same address, as containers on different machines may.
@@ -107,10 +110,11 @@ func (s ObservedRecord) UnchangedFor() time.Duration { return s.At.Sub(s.Unchang
 
 // Observe returns a copy of the observation, updated with the result of a successful witness call.
 func (s ObservedRecord) Observe(r Result) ObservedRecord {
-	if r.Version == "" {
+	next := s
+	next.behindNotice = r.Record.IsNotice() && !s.Vacant()
+	if r.Version == "" || next.behindNotice {
 		r.Record = s.Record
 	}
-	next := s
 	next.Record = r.Record
 	next.Version = r.Version
 	next.Before = r.Before
@@ -118,7 +122,8 @@ func (s ObservedRecord) Observe(r Result) ObservedRecord {
 	if s.Version != r.Version {
 		next.Outdated = cmp.Or(s.Version, s.Outdated)
 	}
-	createdOrDeleted := (r.Version == "") != (s.Version == "")
+	// Any write to or from a missing record may conceal a heartbeat.
+	createdOrDeleted := (s.IsMissing() || next.IsMissing()) && r.Version != s.Version
 	if !s.IsRead() || createdOrDeleted || !r.Record.SameHeartbeat(s.Record) {
 		next.UnchangedSince = r.At
 		next.ChallengedSince = time.Time{}
@@ -157,7 +162,7 @@ func (s ObservedRecord) AfterFailure() ObservedRecord {
 
 // showsHeartbeat reports whether a witness call returned a new heartbeat, which proves that the
 // recorded cluster is running. The first record that a process sees proves nothing, because it may
-// be old or come from a backup that is being restored.
+// be old or come from a backup that is being restored. Nor does the first one after a notice.
 func (s ObservedRecord) showsHeartbeat(r Result) bool {
-	return s.Version != "" && !r.Record.SameHeartbeat(s.Record) && !r.Record.Vacant()
+	return !s.IsMissing() && !r.Record.SameHeartbeat(s.Record) && !r.Record.Vacant()
 }

@@ -79,7 +79,7 @@ func (c Change) IsLegal(was ObservedRecord) bool {
 	from, to := was.State, c.Record.State
 	// A write that only announces a takeover, marks servers as gone or tests write access must keep
 	// the record's state, and must not recreate a deleted record.
-	isMark := was.Version != "" && to == from
+	isMark := !was.IsMissing() && to == from
 	switch c.Transition {
 	case Reserving:
 		staysReleased := from == Released && to == Released
@@ -96,7 +96,7 @@ func (c Change) IsLegal(was ObservedRecord) bool {
 	case TakingOver:
 		return c.Record.Cluster != was.OwningCluster() && to == InMemory
 	case Noticing:
-		return was.MayHideCluster() && c.Record.IsNotice()
+		return was.MayHideCluster() && !was.IsNotice() && c.Record.IsNotice()
 	case Challenging:
 		return isMark && !was.Vacant()
 	case MarkingAsLeft:

@@ -14,6 +14,7 @@ import (
 // A process swaps a new cluster into the record if all of the following hold:
 //
 //   - No TakeoverBlocker applies (Facts.blocker).
+//   - If the record is missing, a notice has taken its place (missing.go).
 //   - There has been no new heartbeat for long enough (Facts.TakeoverAt), or each recorded server
 //     has a proof of death, a tombstone or a termination report (probe.go).
 //   - No member of a running cluster responds to the pre-takeover probe (probe.go).
@@ -116,7 +117,7 @@ func (f Facts) leaseExpiry() time.Time {
 	s := f.Seen
 	switch {
 	case s.IsNotice():
-		return s.noticeEnd()
+		return f.NoticeEnd()
 	case s.NeverExisted() || s.HasEnded():
 		return s.UnchangedSince
 	}
@@ -143,7 +144,7 @@ func (f Facts) rollCallDeadline() time.Time {
 
 // needsChallenge reports whether the recorded cluster may have a healthy leader that is just
 // waiting for the witness to recover.
-func (f Facts) needsChallenge() bool { return !f.Seen.Vacant() && f.Seen.Version != "" }
+func (f Facts) needsChallenge() bool { return !f.Seen.Vacant() && !f.Seen.IsMissing() }
 
 func (f Facts) challengeWindow() time.Duration {
 	return challengeHeartbeats * HeartbeatInterval(f.Timeout())
@@ -177,11 +178,12 @@ func (f Facts) TakeoverAt() (time.Time, TakeoverBlocker) {
 	return at, NoBlocker
 }
 
-// isOverdue reports whether TakeoverAt has passed and any required challenge has been written.
+// isOverdue reports whether TakeoverAt has passed, and any required notice or challenge has been
+// written.
 func (f Facts) isOverdue() bool {
 	at, veto := f.TakeoverAt()
 	isChallenged := f.Seen.Challenged || !f.needsChallenge()
-	return veto == NoBlocker && isChallenged && !at.After(f.Now)
+	return veto == NoBlocker && !f.needsNotice() && isChallenged && !at.After(f.Now)
 }
 
 // MustChallenge reports whether the process should rewrite the record with Challenged set. The
@@ -203,7 +205,7 @@ type Claim struct {
 	Cluster      wire.UUID // the new cluster's ID; zero before the first attempt
 	Server       wire.UUID // the server ID under which the process will bootstrap Cluster
 	BaseVersion  string    // the record version that the swap replaces
-	Clean        bool      // no earlier lock is held: the record shows a clean shutdown, or is new
+	Clean        bool      // no earlier lock is held: the record shows a clean shutdown, or was missing
 	Bootstrapped bool
 }
 

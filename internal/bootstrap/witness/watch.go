@@ -89,7 +89,7 @@ const (
 	ForOtherTakeover                   // heartbeats stopped, but this process can't take over
 	ForOwner                           // the record is vacant, but another service may reclaim it
 	ForContact                         // the recorded cluster may be up, but hasn't been reached
-	ForNotice                          // the record was missing; this process will start a cluster
+	ForNotice                          // the record was missing; a cluster starts at NoticeEnd
 )
 
 // WaitReason returns what the process is waiting for.
@@ -103,12 +103,12 @@ func (f Facts) WaitReason() WaitReason {
 		return ForRepair
 	case f.State() == Unread:
 		return ForFirstRead
+	case f.awaitsNotice():
+		return ForNotice
 	case s.Vacant() && !f.Settings.MayVote:
 		return ForVoter
 	case f.Cluster.IsZero() && f.NeedsReform():
 		return ForReform
-	case s.IsNotice() && f.blocker() == NoBlocker:
-		return ForNotice
 	case s.Vacant() && f.Cluster.IsZero() && f.SeesForeignCluster():
 		return ForOwner
 	case f.NeedsRollCall() && f.blocker() == NoBlocker:

@@ -35,8 +35,6 @@ type callState struct {
 	late     chan struct{}
 	ownNonce uint32 // the nonce of the last heartbeat that we tried to write
 
-	namesakes []Namesake // what the last call found in place of a missing record
-
 	expired int // the number of calls that timed out since the witness last worked
 
 	mayWrite        bool          // write access is proven: a swap returned no error
@@ -71,8 +69,6 @@ type call struct {
 	// mayOverlap means that other calls may start while this one is running. Such a call may run for
 	// longer before it is cancelled, because it doesn't block the other calls if it hangs.
 	mayOverlap bool
-	// wantsNamesakes means that a Load that finds no record should look for one in other places.
-	wantsNamesakes bool
 
 	ctx    context.Context // passed to the store; also cancelled once the result is recorded
 	cancel context.CancelFunc
@@ -153,7 +149,6 @@ func (w *Witness) read(ctx context.Context) error {
 		return err
 	}
 	c, nextResult := w.newCall(loadCall)
-	c.wantsNamesakes = w.cfg.NoSeeds && !w.peers.EverConnected() // seeds would find the cluster
 	w.client.load(c, w.replyHandler(c))
 	return w.await(ctx, c, nextResult)
 }
@@ -314,7 +309,6 @@ func (w *Witness) storeSuccess(c *call, reply Reply) {
 			close(s.late)
 			s.late = nil
 		}
-		s.namesakes = reply.namesakes
 	}
 }
 

@@ -38,8 +38,6 @@ type Reply struct {
 	// Version is "" if a Load found no record, or if a Swap found a different version.
 	Version string
 	Err     error // if set, a Swap may or may not have been applied
-
-	namesakes []Namesake // only if a Load found no record
 }
 
 // Load starts reading the record. The context passed to the Store expires after the given lifetime.
@@ -50,10 +48,6 @@ func (c *Client) Load(ctx context.Context, lifetime time.Duration, done func(Rep
 
 func (c *Client) load(cl *call, done func(Reply)) {
 	c.begin(cl, "Load", done, func(ctx context.Context) Reply {
-		var namesakes []Namesake
-		if cl.wantsNamesakes {
-			ctx = withNamesakes(ctx, &namesakes)
-		}
 		data, version, err := c.Store.Load(ctx, c.Group)
 		switch {
 		case err != nil:
@@ -61,7 +55,7 @@ func (c *Client) load(cl *call, done func(Reply)) {
 		case version == "" && len(data) > 0:
 			return Reply{Err: errors.New("Load returned a record without a version")}
 		case version == "":
-			return Reply{namesakes: namesakes}
+			return Reply{}
 		}
 		r, err := witness.Decode(data)
 		return Reply{Record: r, Version: version, Err: err}

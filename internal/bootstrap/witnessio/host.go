@@ -28,7 +28,7 @@ type Config struct {
 	Proof                        wire.Proof
 	WitnessTimeout, SessionTTL   time.Duration
 	MayVote, NoSeeds, HasDataDir bool
-	ChoosesTimeout, OnLoopback   bool
+	ChoosesTimeout               bool
 
 	Instance  wire.UUID        // identifies this process in gossip
 	Clock     base.Clock       // measures the lease's remaining time

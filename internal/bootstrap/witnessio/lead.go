@@ -76,7 +76,7 @@ func (w *Witness) Lead(term *leader.Term) {
 			warned = true
 			w.cfg.Logger.Warn("the cluster pauses until its leader reaches the witness: "+
 				"no locks are granted, and held locks will be lost if this persists; fix the witness, and the cluster resumes automatically; "+
-				"do not delete or restore its record, because that risks split brain",
+				"do not restore its record, because that risks split brain",
 				"error", failure)
 		}
 		if next.HandOver && !handingOver.Load() {

@@ -7,8 +7,9 @@ import (
 )
 
 // This file notices a witness that has lost a write, because its record was deleted or restored, or
-// a failover lost commits. That is usually harmless, but gives a lock two holders if it coincides
-// with a partition, so the operator has to hear of the harmless cases. No decision depends on this.
+// a failover lost commits. That is usually harmless, but a restore or a failover gives a lock two
+// holders if it coincides with a partition, so the operator has to hear of the harmless cases. No
+// decision depends on this.
 //
 // No swap of any release lowers the record's Beat, not even a takeover. Once the store has
 // acknowledged a swap, a load that starts later must therefore return at least that Beat. Weaker
@@ -28,9 +29,9 @@ type lostWrites struct {
 func (w *Witness) checkForLostWrite(c *call, beat uint64) {
 	if errorDue := w.storeBeat(c, beat); errorDue {
 		w.cfg.Logger.Error("the witness has lost a write: its record was deleted or restored, a schema tool dropped its table, " +
-			"or a failover lost commits or left the old primary in use; a lock can have two holders, so check any data written without a fencing token; " +
-			"never delete or restore the record while processes are running, declare the table to tools such as Atlas, " +
-			"and fail over only to synchronous replicas")
+			"or a failover lost commits or left the old primary in use; unless the record was only deleted, a lock can have two holders, " +
+			"so check any data written without a fencing token; " +
+			"never restore the record while processes are running, and fail over only to synchronous replicas")
 	}
 }
 

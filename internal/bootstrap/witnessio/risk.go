@@ -20,9 +20,10 @@ func (c *Client) recordRisk(risk string) {
 	}
 }
 
-// warnOfNamesake logs the store's report that the record it has just created isn't the only one.
+// warnOfNamesake logs the store's report that the record it has just created may not be the only
+// one.
 func (c *Client) warnOfNamesake(text string) {
 	if c.Logger != nil {
-		c.Logger.Warn("this process has created a second witness record for its group, so two clusters may grant the same locks", "reason", text)
+		c.Logger.Warn("this process may have created a second witness record for its group, which would let two clusters grant the same locks", "reason", text)
 	}
 }

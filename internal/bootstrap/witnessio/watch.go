@@ -30,8 +30,10 @@ func (w *Witness) watchOnce() error {
 	if err := w.readAndReconcile(w.ctx); err != nil {
 		return err
 	}
-	if err := w.checkNamesakes(); err != nil {
-		return err
+	if !w.hasSoughtNamesakes {
+		if err := w.checkNamesakes(w.Facts()); err != nil {
+			return err
+		}
 	}
 	w.queryPlatform()
 	// Some servers appear to be gone. An early takeover needs every surviving server to abandon the
@@ -43,7 +45,8 @@ func (w *Witness) watchOnce() error {
 	}
 	probe := &takeoverProbe{host: w.host}
 	err := w.update(w.ctx, heartbeatAttempts, func(was witness.ObservedRecord) (write, error) {
-		return write{Change: w.planTakeover(was, probe)}, nil
+		change, err := w.planTakeover(was, probe)
+		return write{Change: change}, err
 	})
 	if err != nil && !errors.Is(err, errRecordChanged) {
 		return err
@@ -81,9 +84,9 @@ func (p *takeoverProbe) answersFor(r witness.Record) []rules.TakeoverStatus {
 }
 
 // planTakeover returns the change to write over the given observed record. In order of preference,
-// it takes over, marks servers as gone, or announces a takeover. It returns the zero Change if none
-// of these is due.
-func (w *Witness) planTakeover(was witness.ObservedRecord, probe *takeoverProbe) witness.Change {
+// it notes that the record is missing, takes over, marks servers as gone, or announces a takeover.
+// It returns the zero Change if none of these is due.
+func (w *Witness) planTakeover(was witness.ObservedRecord, probe *takeoverProbe) (witness.Change, error) {
 	// Invariant: the decision is based on the very version that the swap replaces, even if a late
 	// result updates the observed record in the meantime. The swap then fails if any heartbeat was
 	// written that we didn't take into account.
@@ -93,22 +96,25 @@ func (w *Witness) planTakeover(was witness.ObservedRecord, probe *takeoverProbe)
 		return f
 	}
 	if facts().MustWriteNotice() {
-		return was.Notice(w.settings(), w.cfg.WallClock())
+		return was.Notice(w.settings(), w.cfg.WallClock()), nil
 	}
 	if facts().MustProbe() {
 		answers := probe.answersFor(was.Record)
 		if facts().MayTakeOver(answers) {
+			if err := w.checkNamesakes(facts()); err != nil {
+				return witness.Change{}, err
+			}
 			w.awaitLocation()
-			return witness.Change{Transition: witness.TakingOver, Record: w.claimOver(was).Record(was.Record, w.settings())}
+			return witness.Change{Transition: witness.TakingOver, Record: w.claimOver(was).Record(was.Record, w.settings())}, nil
 		}
 		if marks := facts().Tombstones(answers); marks.Transition != witness.NoTransition {
-			return marks
+			return marks, nil
 		}
 	}
 	if facts().MustChallenge() {
-		return was.Challenge()
+		return was.Challenge(), nil
 	}
-	return witness.Change{}
+	return witness.Change{}, nil
 }
 
 // claimOver returns the Claim, or takeover attempt, with which to replace the given record. It

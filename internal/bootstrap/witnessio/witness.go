@@ -41,6 +41,8 @@ type Witness struct {
 	cleanEnd     atomic.Pointer[cleanEnd]  // nil until this process commits a termination
 	jobReader    atomic.Pointer[jobReader] // reads jobs for the latest term's heartbeats; or nil
 
+	hasSoughtNamesakes bool // checkNamesakes has found none of ours; guarded by callLock
+
 	mu           sync.Mutex     // guards the fields below
 	calls        callState      // the results and errors of calls to the store
 	claim        witness.Claim  // the latest takeover attempt
@@ -80,7 +82,7 @@ func (w *Witness) settings() witness.Settings {
 	w.mu.Unlock()
 	return witness.Settings{
 		Server: server, Timeout: w.cfg.WitnessTimeout, SessionTTL: w.cfg.SessionTTL,
-		MayVote: w.cfg.MayVote, NoSeeds: w.cfg.NoSeeds, OnLoopback: w.cfg.OnLoopback, HasDataDir: w.cfg.HasDataDir,
+		MayVote: w.cfg.MayVote, NoSeeds: w.cfg.NoSeeds, HasDataDir: w.cfg.HasDataDir,
 		HasPlatform: w.platform != nil, ChoosesTimeout: w.cfg.ChoosesTimeout,
 	}
 }

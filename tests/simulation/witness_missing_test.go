@@ -1,0 +1,333 @@
+package simulation_test
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/tests/simulation/world"
+)
+
+// These tests cover a missing record, which is either a first start or a deletion.
+
+// firstStartWait is how long a cluster with the default times waits after finding no record.
+const firstStartWait = world.DefaultTimeout + defaultTTL
+
+// database is a service with the default times and no Peers, whose witness is a table.
+type database struct {
+	*world.World
+	table *world.Table
+}
+
+func withDatabase(t *testing.T, f func(database)) {
+	t.Helper()
+	world.Run(t, 1, func(w *world.World) { f(database{w, world.NewTable()}) })
+}
+
+// process adds a process without starting it.
+func (d database) process(opts ...func(*world.Member)) *world.Member {
+	m := d.NewMember()
+	world.DefaultSessionTTL(m)
+	m.Config.Witness, m.Config.JoinTimeout = &world.WitnessLine{Witness: d.table}, 0
+	for _, o := range opts {
+		o(m)
+	}
+	return m
+}
+
+// start adds a process and starts it.
+func (d database) start(opts ...func(*world.Member)) *world.Member {
+	m := d.process(opts...)
+	m.Start()
+	return m
+}
+
+// lock waits for the key "k" for longer than any first start takes.
+func (d database) lock(m *world.Member) *distlock.Lock {
+	d.T.Helper()
+	l, err := m.Cluster().Lock(d.Until(4*time.Minute), "k")
+	d.Succeeds(err)
+	return l
+}
+
+// holder starts a cluster of one, and returns just after a heartbeat, with a lock on "k".
+func (d database) holder(opts ...func(*world.Member)) (*world.Member, *distlock.Lock) {
+	d.T.Helper()
+	m := d.start(opts...)
+	l := d.lock(m)
+	d.awaitHeartbeat()
+	return m, l
+}
+
+func (d database) awaitHeartbeat() {
+	d.T.Helper()
+	was := d.ReadRecord(d.table)
+	d.Within(10*time.Second, "a heartbeat", func() bool { return !d.ReadRecord(d.table).SameHeartbeat(was) })
+}
+
+func (d database) awaitNotice() {
+	d.T.Helper()
+	d.Within(2*time.Second, "a notice", func() bool { return d.ReadRecord(d.table).IsNotice() })
+}
+
+// wantSuccessor checks that m gets held's key only once held is lost, and with a higher token.
+func (d database) wantSuccessor(held *distlock.Lock, m *world.Member) {
+	d.T.Helper()
+	if next := d.lock(m); held.Err() == nil || next.Fence() <= held.Fence() {
+		d.Errorf("got token %d after %d, whose error is %v; want a higher token after the lock is lost", next.Fence(), held.Fence(), held.Err())
+	}
+}
+
+// wantJoined checks that each process finds the cluster in which held is still locked.
+func (d database) wantJoined(held *distlock.Lock, members ...*world.Member) {
+	d.T.Helper()
+	for _, m := range members {
+		d.Succeeds(m.Cluster().WaitReady(d.Until(10 * time.Second)))
+		d.Succeeds(m.Cluster().CheckFence(d.Until(time.Second), held.Key(), held.Fence()))
+	}
+	d.Succeeds(held.Err())
+}
+
+func managedTimeout(m *world.Member) { m.Config.WitnessTimeout = longTimeout }
+
+func healthOf(m *world.Member, path string) *httptest.ResponseRecorder {
+	reply := httptest.NewRecorder()
+	m.Cluster().Handler().ServeHTTP(reply, httptest.NewRequest(http.MethodGet, path, nil))
+	return reply
+}
+
+func TestVirtualALeaderRestoresADeletedRecord(t *testing.T) {
+	withDatabase(t, func(d database) {
+		_, held := d.holder()
+		was := d.ReadRecord(d.table)
+		d.table.Drop()
+		next := d.start()
+		d.awaitNotice()
+		d.wantJoined(held, next)
+		if now := d.ReadRecord(d.table); now.Beat <= was.Beat || now.Ceiling < was.Ceiling {
+			d.Errorf("got the record %+v, want it to continue from %+v", now, was)
+		}
+	})
+}
+
+func TestVirtualAFirstStartOutlastsTheLocksOfADeletedRecord(t *testing.T) {
+	for name, c := range map[string]struct{ old, next func(*world.Member) }{
+		"the default timeout":           {func(*world.Member) {}, func(*world.Member) {}},
+		"a long timeout":                {managedTimeout, managedTimeout},
+		"a timeout that a leader chose": {managedTimeout, onOwnMachine},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withDatabase(t, func(d database) {
+				old, held := d.holder(c.old)
+				old.WitnessLine().Cut.Store(true)
+				d.table.Drop()
+				d.wantSuccessor(held, d.start(c.next))
+			})
+		})
+	}
+}
+
+// With a witness, a roll call overlooks one unresponsive address, which may be the only voter.
+func TestVirtualARollCallOutlastsTheLeaseOfADeletedRecord(t *testing.T) {
+	withDatabase(t, func(d database) {
+		old, next := d.process(), d.process()
+		old.Config.Peers = []string{old.Config.Bind, next.Config.Bind}
+		next.Config.Peers = old.Config.Peers
+		old.Start()
+		held := d.lock(old)
+		d.WantBetween("a first start with Peers", time.Since(d.Began), defaultTTL, defaultTTL+5*time.Second)
+		time.Sleep(world.DefaultTimeout)
+		d.awaitHeartbeat()
+		old.WitnessLine().Cut.Store(true)
+		d.Net.Isolate(old.IP)
+		d.table.Drop()
+		next.Start()
+		d.wantSuccessor(held, next)
+	})
+}
+
+func TestVirtualAFastClockDoesNotOvertakeARunningLeader(t *testing.T) {
+	withDatabase(t, func(d database) {
+		_, held := d.holder()
+		d.table.Drop()
+		writer := d.start()
+		d.awaitNotice()
+		fast := d.start(func(m *world.Member) { m.Hooks.Wall = func() time.Time { return time.Now().Add(time.Hour) } })
+		d.wantJoined(held, fast, writer)
+	})
+}
+
+// The notice's writer dies, so only a survivor of the old cluster can start the next one.
+func TestVirtualASurvivorTakesOverDespiteANotice(t *testing.T) {
+	withDatabase(t, func(d database) {
+		leader, held := d.holder(dayBehind)
+		survivor := d.start(dayBehind)
+		d.wantJoined(held, survivor)
+		time.Sleep(5 * time.Second)
+		leader.DieWithMachine()
+		time.Sleep(3 * time.Second)
+		d.table.Drop()
+		writer := d.start()
+		d.awaitNotice()
+		writer.DieWithMachine()
+		began := time.Now()
+		d.Within(time.Minute, "a takeover", func() bool { return d.ReadRecord(d.table).Takeovers == 1 })
+		d.Succeeds(survivor.Cluster().WaitReady(d.Until(time.Minute)))
+		d.wantSuccessor(held, survivor)
+		d.WantBetween("the takeover", time.Since(began), 0, firstStartWait+5*time.Second)
+	})
+}
+
+func TestVirtualARestartDoesNotBeginTheFirstStartAgain(t *testing.T) {
+	withDatabase(t, func(d database) {
+		for d.start().Cluster().WaitReady(d.Until(defaultTTL-time.Second)) != nil {
+			d.Running()[0].Crash()
+			if time.Since(d.Began) > 2*firstStartWait {
+				d.Fatalf("no process has become ready")
+			}
+		}
+		d.WantBetween("the first start", time.Since(d.Began), firstStartWait, firstStartWait+5*time.Second)
+	})
+}
+
+func TestVirtualAFirstStartIsExplained(t *testing.T) {
+	withDatabase(t, func(d database) {
+		end := time.Now().Add(longTimeout + defaultTTL)
+		voter := d.start(managedTimeout)
+		worker := d.start(managedTimeout, func(m *world.Member) { m.Config.NoVote = true })
+		time.Sleep(time.Minute)
+		for _, m := range []*world.Member{voter, worker} {
+			startup := healthOf(m, "/startupz")
+			err := m.Cluster().WaitReady(d.Until(time.Second))
+			for _, text := range []string{"happens only once", "starts at about " + end.UTC().Format("15:04:05"), "Cluster.Reform", "ends it early"} {
+				d.WantLogged(text)
+				d.WantFailure("WaitReady", err, text, distlock.ErrNoQuorum)
+				if startup.Code == http.StatusOK || !strings.Contains(startup.Body.String(), text) {
+					d.Errorf("/startupz = %d %q, want a failure that says %q", startup.Code, startup.Body, text)
+				}
+			}
+			if live := healthOf(m, "/livez"); live.Code != http.StatusOK {
+				d.Errorf("/livez = %d %q, want 200, or a supervisor would restart the process", live.Code, live.Body)
+			}
+		}
+		time.Sleep(time.Until(end))
+		for _, m := range []*world.Member{voter, worker} {
+			d.Within(5*time.Second, "/startupz passes", func() bool { return healthOf(m, "/startupz").Code == http.StatusOK })
+			d.Unlock(m.Lock("k"))
+		}
+		if n := d.ReadRecord(d.table).Takeovers; n != 0 {
+			d.Errorf("got %d takeovers, want none", n)
+		}
+	})
+}
+
+func TestVirtualJoinSucceedsAtAFirstStart(t *testing.T) {
+	t.Run("the default timeout covers the wait", func(t *testing.T) {
+		withDatabase(t, func(d database) {
+			m := d.process(onOwnMachine)
+			d.Succeeds(m.Join(context.Background()))
+			_, err := m.Cluster().TryLock(d.Until(time.Second), "k")
+			d.Succeeds(err)
+		})
+	})
+	t.Run("a short deadline", func(t *testing.T) {
+		withDatabase(t, func(d database) {
+			for _, m := range []*world.Member{d.process(), d.process(func(m *world.Member) { m.Config.NoVote = true })} {
+				ctx := d.Until(startDeadline)
+				d.Succeeds(m.Join(ctx))
+				d.Succeeds(ctx.Err())
+			}
+			d.WantLogged("the first cluster won't start before the deadline")
+			for _, m := range d.Members {
+				d.Unlock(d.lock(m))
+			}
+		})
+	})
+}
+
+func TestVirtualReformEndsTheFirstStartEarly(t *testing.T) {
+	for _, after := range []time.Duration{0, 20 * time.Second} {
+		t.Run("after "+after.String(), func(t *testing.T) {
+			withDatabase(t, func(d database) {
+				first, second := d.start(managedTimeout), d.start(managedTimeout)
+				time.Sleep(after)
+				d.Succeeds(first.Cluster().Reform(d.Until(5 * time.Second)))
+				held := d.lock(first)
+				d.WantBetween("the first grant", time.Since(d.Began), after, after+2*time.Second)
+				d.wantJoined(held, second)
+			})
+		})
+	}
+}
+
+func TestVirtualARestoredShutdownOutlastsTheLocks(t *testing.T) {
+	withDatabase(t, func(d database) {
+		earlier, l := d.holder()
+		d.Unlock(l)
+		d.LeaveInTurn(earlier)
+		backup, _, err := d.table.Load(context.Background(), "distlock")
+		d.Succeeds(err)
+		old, held := d.holder()
+		watcher := d.process()
+		d.Net.Isolate(watcher.IP)
+		watcher.Start()
+		time.Sleep(time.Second)
+		old.WitnessLine().Cut.Store(true)
+		_, version, _ := d.table.Load(context.Background(), "distlock")
+		_, _, err = d.table.Swap(context.Background(), "distlock", version, backup)
+		d.Succeeds(err)
+		d.wantSuccessor(held, watcher)
+	})
+}
+
+// inSchema gives m a table of its own, beside the service's.
+func (d database) inSchema(table *world.Table) func(*world.Member) {
+	return func(m *world.Member) { m.Config.Witness = table.Beside(d.table) }
+}
+
+func (d database) wantStoppedByNamesake(m *world.Member, within time.Duration) {
+	d.T.Helper()
+	d.WantFailure("WaitReady", m.Cluster().WaitReady(d.Until(within)), world.NamesakeRemedy, distlock.ErrInvalid)
+}
+
+func TestVirtualAProcessStopsIfItsClusterRunsUnderANamesake(t *testing.T) {
+	withDatabase(t, func(d database) {
+		_, held := d.holder()
+		other := world.NewTable()
+		d.wantStoppedByNamesake(d.start(d.inSchema(other)), time.Second)
+		d.wantStoppedByNamesake(d.start(d.inSchema(other), func(m *world.Member) { m.Config.NoVote = true }), time.Second)
+		if r := d.ReadRecord(other); r.Beat != 0 {
+			d.Errorf("got the second record %+v, want none", r)
+		}
+		d.Succeeds(held.Err())
+	})
+}
+
+func TestVirtualANamesakeIsAskedAgainBeforeTheFirstCluster(t *testing.T) {
+	withDatabase(t, func(d database) {
+		d.holder()
+		next := d.process(d.inSchema(world.NewTable()))
+		d.Net.Isolate(next.IP)
+		next.Start()
+		time.Sleep(firstStartWait / 2)
+		d.Net.HealAll()
+		d.wantStoppedByNamesake(next, firstStartWait)
+	})
+}
+
+func TestVirtualATenantStartsBesideANamesake(t *testing.T) {
+	secret := func(letter string) func(*world.Member) {
+		return func(m *world.Member) { m.Config.Secret, m.Config.Insecure = strings.Repeat(letter, 32), false }
+	}
+	withDatabase(t, func(d database) {
+		_, held := d.holder(secret("a"))
+		began := time.Now()
+		d.lock(d.start(secret("b"), d.inSchema(world.NewTable())))
+		d.WantBetween("the tenant's first start", time.Since(began), firstStartWait, firstStartWait+2*time.Second)
+		d.Succeeds(held.Err())
+	})
+}
