@@ -19,7 +19,8 @@ import (
 // commits. Otherwise two clusters can grant the same lock (split brain).
 //
 // The table is created on first use. If the database user lacks that privilege, add TableSQL to a
-// migration and grant SELECT, INSERT and UPDATE.
+// migration and grant SELECT, INSERT and UPDATE. If a schema tool drops the table, the leader
+// creates it in the same way, and keeps its locks.
 //
 // A SQLWitness is safe for concurrent use.
 //
@@ -97,9 +98,12 @@ type SQLWitness struct {
 
 	// Table is the table's name, following the same rules as SQLGuard.Table. The default is
 	// "distlock_witness". In PostgreSQL, include the schema if search paths may differ between
-	// processes or change in a migration. If the table already exists, name the schema that it is in,
-	// because another table would start a second cluster. The process that inserts a group's row logs
-	// a warning if it can read a row for that group in another schema's table of the same name.
+	// processes or change in a migration. If the table already exists, name the schema that it is in.
+	//
+	// A process that finds no row looks at the tables of the same name in other schemas. If a cluster
+	// with its Group and secret runs under one of them, it stops with ErrInvalid. Tenants therefore
+	// need a Group or a secret of their own, but tests on loopback don't. If that cluster is
+	// unreachable, or the process may not read its table, a second cluster starts with a warning.
 	Table string
 }
 

@@ -48,8 +48,8 @@ func (w Witness) Load(ctx context.Context, db *sql.DB, group string) (record []b
 	var stored sql.NullString
 	err = w.call(ctx, db, group, func(s server) error {
 		err := s.read(ctx, rest, []any{w.text(group)}, &stored, &record)
-		if err == nil && !stored.Valid {
-			w.reportOtherRows(ctx, s.conn, group)
+		if err == nil {
+			w.reportOtherRows(ctx, s.conn, group, stored.String)
 		}
 		return err
 	})

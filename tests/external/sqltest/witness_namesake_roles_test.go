@@ -122,15 +122,15 @@ func TestAMembershipWithoutRightsEarnsNoTrust(t *testing.T) {
 		t.Skip("such memberships need PostgreSQL 16")
 	}
 	exec(t, r.db, "GRANT ns_app TO ns_other WITH INHERIT FALSE, SET FALSE")
-	if got := r.warning(t); got != "" {
-		t.Errorf("got the warning %q, want the table to stay unread", got)
+	if got := r.warning(t); !strings.Contains(got, "was not read") {
+		t.Errorf("got the warning %q, want one that the table was not read", got)
 	}
 }
 
 // The schema's owner could replace the table between the search and the read.
 func TestANamesakeInAnotherRolesSchemaStaysUnread(t *testing.T) {
-	if got := newRoles(t, "ALTER TABLE old.distlock_witness OWNER TO ns_app").warning(t); got != "" {
-		t.Errorf("got the warning %q, want the table to stay unread", got)
+	if got := newRoles(t, "ALTER TABLE old.distlock_witness OWNER TO ns_app").warning(t); !strings.Contains(got, "was not read") {
+		t.Errorf("got the warning %q, want one that the table was not read", got)
 	}
 }
 
@@ -148,8 +148,8 @@ func TestANamesakeOfATrustedOwnerWarns(t *testing.T) {
 		"a migration role owns the database": {"ALTER DATABASE ns OWNER TO ns_other"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := newRoles(t, statements...).warning(t); !strings.Contains(got, "search_path") {
-				t.Errorf("got the warning %q, want one about search_path", got)
+			if got := newRoles(t, statements...).warning(t); !strings.Contains(got, "has a row for this group") {
+				t.Errorf("got the warning %q, want one about the row", got)
 			}
 		})
 	}

@@ -77,6 +77,7 @@ func warningOfFirstSwap(t *testing.T, w distlock.Witness) (warning string) {
 
 func TestWitnessWarnsOfTheSameGroupInAnotherSchema(t *testing.T) {
 	const advice = `set SQLWitness.Table to "namesake_old.namesake"`
+	const unread = `in schema "namesake_old" was not read`
 	run := func(statements ...string) func(*testing.T, schemas, *distlock.SQLWitness) {
 		return func(t *testing.T, s schemas, _ *distlock.SQLWitness) {
 			for _, statement := range statements {
@@ -97,13 +98,13 @@ func TestWitnessWarnsOfTheSameGroupInAnotherSchema(t *testing.T) {
 		"a schema with SQL syntax": {schema: `a"; $1 ? '--`, prepare: run(), want: "restore the search_path"},
 		"another group":            {prepare: run("UPDATE namesake_old.namesake SET group_name = 'h'")},
 		"other columns":            {prepare: run("ALTER TABLE namesake_old.namesake DROP group_name")},
-		"no access to the table":   {prepare: run("REVOKE ALL ON namesake_old.namesake FROM namesake")},
-		"no access to the schema":  {prepare: run("REVOKE ALL ON SCHEMA namesake_old FROM namesake")},
+		"no access to the table":   {prepare: run("REVOKE ALL ON namesake_old.namesake FROM namesake"), want: unread},
+		"no access to the schema":  {prepare: run("REVOKE ALL ON SCHEMA namesake_old FROM namesake"), want: unread},
 		"a view of the old table": {prepare: run(
 			"DELETE FROM namesake_old.namesake",
 			"CREATE VIEW namesake_new.namesake AS SELECT * FROM namesake_old.namesake",
 			"GRANT ALL ON namesake_new.namesake TO namesake")},
-		"a locked table": {prepare: func(t *testing.T, s schemas, _ *distlock.SQLWitness) {
+		"a locked table": {want: unread, prepare: func(t *testing.T, s schemas, _ *distlock.SQLWitness) {
 			tx := begin(t, s.db, sql.LevelDefault)
 			t.Cleanup(func() { _ = tx.Rollback() })
 			exec(t, tx, "LOCK TABLE "+s.old)
@@ -155,5 +156,27 @@ func TestAClusterLogsANamesakeAndStarts(t *testing.T) {
 	acquire(t, startWith(t, s.witness(t, "pgx"), "a", log, slog.LevelWarn), "key")
 	if got := strings.Count(log.String(), "namesake_old.namesake"); got != 1 {
 		t.Errorf("the log names the old table %d times, want once", got)
+	}
+}
+
+// A process asks before it writes its notice, and again when its own table has that row.
+func TestLoadReportsTheRecordsOfNamesakes(t *testing.T) {
+	for _, driver := range []string{"pgx", "postgres"} {
+		t.Run(driver, func(t *testing.T) {
+			w := newSchemas(t, "namesake_old", "g").witness(t, driver)
+			want := func(group, want string) {
+				t.Helper()
+				var got string
+				ctx := base.WithNamesakeRecords(t.Context(), func(record []byte, remedy string) { got += string(record) + " " + remedy })
+				if _, _, err := w.Load(ctx, group); err != nil || got != want {
+					t.Errorf("Load(%q) reports %q with the error %v, want %q", group, got, err, want)
+				}
+			}
+			const report = `{} set SQLWitness.Table to "namesake_old.namesake"`
+			want("g", report)
+			warningOfFirstSwap(t, w)
+			want("g", report)
+			want("h", "")
+		})
 	}
 }
