@@ -17,6 +17,9 @@ job "shop" {
   update {
     max_parallel = 1
     auto_revert  = true
+
+    # On a new database, /startupz fails for 30s, or for 190s if DISTLOCK_WITNESS_TIMEOUT is 3m.
+    healthy_deadline = "5m"
   }
 
   group "shop" {
