@@ -98,8 +98,8 @@ func (w Witness) reportOtherRows(ctx context.Context, conn *sql.Conn, group, ver
 }
 
 // searchNamesakes returns the namesakes' rows for group that have another version, and the
-// namesakes that it couldn't read. It never fails, and leaves half of ctx's time unused, because the
-// cluster treats a call that returns late as failed.
+// namesakes that it couldn't read. It never fails, and leaves half of ctx's time unused, because
+// the cluster treats a call that returns late as failed.
 func (w Witness) searchNamesakes(ctx context.Context, conn *sql.Conn, group, version string) (rows []otherRow, unread []namesake) {
 	if w.table.dialect != Postgres {
 		return nil, nil

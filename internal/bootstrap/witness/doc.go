@@ -141,8 +141,8 @@
 // nor the grace period. If the old cluster still needs a lease, a mistaken Reform therefore
 // discards its locks but doesn't create a second holder. A cluster that released or removed the
 // witness needs no lease, so waiting doesn't stop it. In that case safety rests on the operator's
-// word that the cluster has stopped. The same goes for the wait after a missing record, which Reform
-// ends.
+// word that the cluster has stopped. The same goes for the wait after a missing record, which
+// Reform ends.
 //
 // # Assumptions and models
 //

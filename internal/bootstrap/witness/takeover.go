@@ -205,7 +205,7 @@ type Claim struct {
 	Cluster      wire.UUID // the new cluster's ID; zero before the first attempt
 	Server       wire.UUID // the server ID under which the process will bootstrap Cluster
 	BaseVersion  string    // the record version that the swap replaces
-	Clean        bool      // no earlier lock is held: the record shows a clean shutdown, or was missing
+	Clean        bool      // the record shows a clean shutdown or was missing, so no lock is held
 	Bootstrapped bool
 }
 
