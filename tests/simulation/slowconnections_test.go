@@ -59,7 +59,8 @@ func TestVirtualOneSlowMemberDelaysNoRestart(t *testing.T) {
 				m.Config.Peers = append(m.Config.Peers, listed.Config.Bind)
 			}
 		}
-		w.run(time.Minute, all[:4]...)
+		// Without a record, the dead address may hide a lease.
+		w.run(time.Minute+world.LongWitnessTimeout, all[:4]...)
 		for _, m := range voters {
 			w.Net.SetDelay(client.IP, m.IP, 400*time.Millisecond, 0)
 			w.Net.SetDelay(m.IP, client.IP, 400*time.Millisecond, 0)
