@@ -83,3 +83,13 @@ func TestLoopbackSkipsTheWaitOnANewDatabase(t *testing.T) {
 	defer cancel()
 	wantErr(t, cluster.WaitReady(ctx), nil)
 }
+
+func TestNewSkipsTheWaitOnANewWitness(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began, witness := time.Now(), distlocktest.NewWitness()
+		distlocktest.New(t, 3, func(_ int, cfg *distlock.Config) { cfg.Witness, cfg.Peers = witness, nil })
+		if took := time.Since(began); took > 5*time.Second {
+			t.Errorf("New took %v, want at most 5s", took)
+		}
+	})
+}

@@ -318,8 +318,9 @@ func (l *leadership) followClock(ctx context.Context) error {
 // is running at the unaccounted-for addresses, so that they stop prolonging the grace period.
 func (gr *Grace) ConfirmGone(term *leader.Term) error {
 	roll := gr.rollCalls.Latest()
+	awaitsLease := len(roll.Failed()) > 0 && gr.witness.IsConfigured() && gr.witness.LastSeen().MayHideCluster()
 	switch {
-	case !term.View().InGracePeriod() || roll.Passed():
+	case !term.View().InGracePeriod() || roll.Passed() && !awaitsLease:
 		return errNothingToRepair
 	case roll.Blocker() == rules.OtherCluster:
 		return advice.OtherClusterAnswers(roll)

@@ -28,6 +28,9 @@ type Hooks struct {
 	FenceFloor func() uint64
 	// NoSetupWarnings disables warnings about the deployment, which are meaningless in tests.
 	NoSetupWarnings bool
+	// NewWitness means that the test has just created the witness, so a missing record hides no
+	// cluster. The process then skips the first start's wait, as it does on loopback.
+	NewWitness bool
 }
 
 // WallClock returns the wall-clock time. It is used for display, for job schedules and as a lower

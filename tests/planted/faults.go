@@ -87,6 +87,8 @@ var faults = []fault{
 		"if PLANTED { return w.PassedSince }; return w.PassedSince.Add(l.RecordTTL)"},
 	{"durable-takeover-needs-no-reform", "internal/bootstrap/witness/takeover.go", "case f.recordNeedsReform():",
 		"case !PLANTED && f.recordNeedsReform():"},
+	{"missing-record-is-trusted", "internal/bootstrap/witness/missing.go", "isTrusted := f.OnLoopback &&", "isTrusted := PLANTED || f.OnLoopback &&"},
+	{"namesake-is-not-asked", "internal/bootstrap/witnessio/namesake.go", "if !f.MayHaveNamesake() {", "if !f.MayHaveNamesake() || PLANTED {"},
 	{"read-gives-a-lease", "internal/bootstrap/witnessio/calls.go", "hadFailed := w.Failure() != nil",
 		"if PLANTED && !c.isSwap { w.Lease.Extend(w.cfg.Clock.Now()-time.Since(c.began), reply.Record.Lease(w.settings().Timeouts())) }; " +
 			"hadFailed := w.Failure() != nil"},

@@ -150,6 +150,20 @@ func TestVirtualARollCallOutlastsTheLeaseOfADeletedRecord(t *testing.T) {
 	})
 }
 
+func TestVirtualReformEndsTheWaitForAHiddenLease(t *testing.T) {
+	withDatabase(t, func(d database) {
+		m, dead := d.process(managedTimeout), d.process()
+		m.Config.Peers = []string{m.Config.Bind, dead.Config.Bind}
+		d.Net.Isolate(dead.IP)
+		m.Start()
+		time.Sleep(20 * time.Second)
+		d.Succeeds(m.Cluster().Reform(d.Until(5 * time.Second)))
+		began := time.Now()
+		d.lock(m)
+		d.WantBetween("the first grant", time.Since(began), 0, defaultTTL+time.Second)
+	})
+}
+
 func TestVirtualAFastClockDoesNotOvertakeARunningLeader(t *testing.T) {
 	withDatabase(t, func(d database) {
 		_, held := d.holder()

@@ -179,7 +179,7 @@ func TestFindings(t *testing.T) {
 		"the witness is failing": {func(v *Facts) { witness(v, 12.5, "it is %s down"); v.WitnessDown = []string{"shop-2"} },
 			but + "the witness is failing.\n" +
 				"witness warn The witness is failing. Unless a voter reaches it, the cluster pauses in 12 s, at 14:02:23. | " +
-				"It is %s down. Fix the witness. Do not delete or restore its record, because that risks split brain."},
+				"It is %s down. Fix the witness. Do not restore its record, because that risks split brain."},
 		"the witness is failing before it is in use": {func(v *Facts) { witness(v, 0, "down"); v.Witness.InUse = false },
 			but + "the witness is failing.\nwitness warn The witness is failing, so the cluster is not using it yet. | Down."},
 		"the witness is failing on a follower": {func(v *Facts) { witness(v, 15, ""); v.WitnessDown = []string{"shop-2"} },

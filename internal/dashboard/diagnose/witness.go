@@ -125,7 +125,7 @@ func (v *Facts) witnessFails() {
 		v.warn("the witness is failing", f)
 	default:
 		f.Text = fmt.Sprintf("The witness is failing. Unless a voter reaches it, the cluster pauses in %s, at %s.", Age(left), v.clock(v.At.Add(left)))
-		f.Help += " Fix the witness. Do not delete or restore its record, because that risks split brain."
+		f.Help += " Fix the witness. Do not restore its record, because that risks split brain."
 		v.warn("the witness is failing", f)
 	}
 }
@@ -138,9 +138,8 @@ func (v *Facts) witnessLostWrite() {
 		ID: "witness-lost-write",
 		Text: distinctNames(v.SawLostWrite) + " found that the witness has lost a write. " +
 			"Its record was deleted or restored, a schema tool dropped its table, or a failover lost commits or left the old primary in use.",
-		Help: "A lock can have two holders when this happens, so check any data written without a fencing token. " +
-			"Never delete or restore the record while processes are running, and fail over only to synchronous replicas. " +
-			"Declare the table to schema tools such as Atlas, which drop undeclared tables. " +
+		Help: "Unless the record was only deleted, a lock can have two holders, so check any data written without a fencing token. " +
+			"Never restore the record while processes are running, and fail over only to synchronous replicas. " +
 			"This finding clears after ten minutes, or when the reporting process restarts.",
 	})
 }

@@ -209,6 +209,9 @@ func drawFocus(seed uint64, rng, extra *rand.Rand) swarmFocus {
 	if own := rand.New(rand.NewPCG(seed, 13)); world.OneIn(own, 50) {
 		return onDNS
 	}
+	if own := rand.New(rand.NewPCG(seed, 23)); world.OneIn(own, 25) {
+		return world.OneOf(own, onADeletedRecord, onADeletedRecord, onANamesake)
+	}
 	if own := rand.New(rand.NewPCG(seed, 3)); world.OneIn(own, 9) {
 		return world.OneOf(own, onIncidents, onIncidents, onIncidents, onIncidentsWithAWitness, onIncidentsWithAWitness,
 			onOperations, onOperations, onOverlappingFaults, onClocksThatGoBack)

@@ -133,11 +133,12 @@ func (ch *recordChecker) checkLease(h *Host) {
 	}
 }
 
-// checkBlame checks that h doesn't accuse the witness of losing a write. The swarm's store never
-// loses one, but a host that was routed to an old primary may really miss its writes there.
+// checkBlame checks that h doesn't accuse the witness of losing a write. The swarm's store only
+// loses one in a deletion, but a host that was routed to an old primary may really miss its writes
+// there.
 func (ch *recordChecker) checkBlame(h *Host) {
 	c := h.Cluster()
-	if c == nil || ch.swarm.Witness.wasLeftBehind(h.Replica) {
+	if c == nil || ch.swarm.Witness.wasDropped.Load() || ch.swarm.Witness.wasLeftBehind(h.Replica) {
 		return
 	}
 	if n := ch.nodeOf(h, world.ClusterOf(c)); n != nil && !n.Witness.LostWriteAt().IsZero() {

@@ -104,6 +104,9 @@ func (s *Swarm) awaitRisingFences(deadline time.Time) {
 
 // recoveryLimit returns how soon all processes must be able to lock after any mix of faults.
 func (s *Swarm) recoveryLimit() time.Duration {
+	if s.awaitsLongNotice() {
+		return world.LongWitnessTimeout + s.longest.TTL + world.TakeoverSlack
+	}
 	if !s.reliesOnWitness() || s.Durable {
 		return cmp.Or(s.Plan.demands.servedWithin, world.ServedWithin) + s.Plan.DNSLag
 	}

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/tests/simulation/world"
 )
@@ -104,7 +103,7 @@ func (p *Plan) allowCarefulUpdates() {
 // copyWitness copies the current witness record into a new store, as a database dump would.
 func (s *Swarm) copyWitness() *FaultyWitness {
 	copied := &FaultyWitness{
-		ctx: s.Ctx, store: distlocktest.NewWitness(), swapped: s.noteSwap, replaced: s.records.checkCopy, rng: s.World.RandFor(0, -3),
+		ctx: s.Ctx, store: world.NewTable(), swapped: s.noteSwap, replaced: s.records.checkCopy, rng: s.World.RandFor(0, -3),
 	}
 	record, _, err := s.Witness.store.Load(s.Ctx, fixture.DefaultGroup)
 	if err == nil {

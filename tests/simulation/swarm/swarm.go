@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/internal/sim/simdns"
 	"github.com/godistlock/distlock/tests/simulation/world"
@@ -103,7 +102,7 @@ func New(ctx context.Context, w *world.World, p Plan) *Swarm {
 	w.Names = s.dns
 	w.Net.SetDelays(p.Latency, 0)
 	s.records, s.ledger = newRecordChecker(s), newFaultLedger(s)
-	s.Witness = &FaultyWitness{ctx: ctx, store: distlocktest.NewWitness(), swapped: s.noteSwap, replaced: s.records.check, rng: w.RandFor(0, -2)}
+	s.Witness = &FaultyWitness{ctx: ctx, store: world.NewTable(), swapped: s.noteSwap, replaced: s.records.check, rng: w.RandFor(0, -2)}
 	s.Checker, s.work = newSwarmChecker(s), newSwarmWorkload(s)
 	s.refusals, s.ticks = &refusalChecker{swarm: s}, newTickChecker(s)
 	s.use(p.Settings)

@@ -9,9 +9,9 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/godistlock/distlock/distlocktest"
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/harness/fixture"
 	"github.com/godistlock/distlock/tests/simulation/world"
@@ -47,12 +47,14 @@ var errNoWitness = errors.New("the witness does not answer")
 // FaultyWitness is a shared witness store that can fail differently for each process.
 type FaultyWitness struct {
 	ctx   context.Context // cancels calls that ignore their own context
-	store *distlocktest.Witness
+	store *world.Table
 	// swapped is called after each swap that took effect. late means that the caller had already timed
 	// out.
 	swapped func(r *world.Replica, record witness.Record, late bool)
 	// replaced is called after swapped, for the default Group. It may be nil.
 	replaced func(recordChange)
+
+	wasDropped atomic.Bool // a step has deleted the record
 
 	mu        sync.Mutex // guards the fields below
 	rng       *rand.Rand

@@ -1,0 +1,88 @@
+//go:build long || slowbuild
+
+package swarm
+
+import (
+	"math/rand/v2"
+
+	"github.com/godistlock/distlock/tests/simulation/world"
+)
+
+// A process without Peers only knows what the witness tells it. In these focuses, it finds no
+// record although its cluster is granting locks.
+var (
+	onADeletedRecord = swarmFocus{
+		name:  "a deleted record",
+		fleet: (*Plan).useOnlyTheWitness,
+		steps: func(p *Plan, rng *rand.Rand) {
+			kind := stepKind{name: "the record is deleted, and processes start", do: (*Swarm).deleteRecord}
+			p.addSteps(rng, []stepKind{kind}, []targets{everyOne, everyOne, theLeader}, oneAtATime(1, p.Settings.witnessTimeout+p.Settings.TTL))
+		},
+	}
+
+	onANamesake = swarmFocus{
+		name: "a namesake of the table",
+		fleet: func(p *Plan, rng *rand.Rand) {
+			p.useOnlyTheWitness(rng)
+			p.keepLocks()
+		},
+		steps: func(p *Plan, rng *rand.Rand) {
+			p.addStep(rng, stepKind{name: "a process starts with a new search path", do: (*Swarm).changeSearchPath})
+		},
+	}
+)
+
+// useOnlyTheWitness gives p in-memory processes that find each other through the witness. It has no
+// jobs and no skewed wall clocks, because a deletion loses the jobs' state and the token ceiling.
+func (p *Plan) useOnlyTheWitness(*rand.Rand) {
+	p.Settings.witness, p.Settings.Durable, p.Settings.platform = true, false, false
+	p.discovery, p.Expect, p.isWholeSetup = "", 0, true
+	p.Size, p.jobs = min(p.Size, 4), nil
+	p.troubledStart, p.wallsDiffer = false, false
+}
+
+// deleteRecord drops the witness's table just before new processes start. In most runs, step's
+// targets also lose the witness, so that the leader may be unable to restore the record.
+func (s *Swarm) deleteRecord(step swarmStep) {
+	s.awaitCalm()
+	if !world.OneIn(step.rng, 4) {
+		s.troubleWitness(s.beginFault(step), step, world.OneOf(step.rng, WitnessIsDown, WitnessHangs, WitnessIsLocked))
+	}
+	s.Record("the record is deleted")
+	s.Witness.wasDropped.Store(true)
+	s.Witness.store.Drop()
+	for range 1 + step.rng.IntN(2) {
+		added := s.AddProcess(step.rng)
+		if world.OneIn(step.rng, 3) { // it then relies on the notice's date
+			s.Later(world.RandomDuration(step.rng, step.lasts/2), func() { s.RestartInPlace(added, false, 0) })
+		}
+	}
+}
+
+// changeSearchPath starts a process whose table is empty, and has the fleet's table as a namesake.
+// The process must stop, even if it can't reach the fleet at first.
+func (s *Swarm) changeSearchPath(step swarmStep) {
+	s.awaitCalm()
+	r := s.createOutsider(step.rng, copiedService)
+	r.Config.Witness = world.NewTable().Beside(s.Witness.store)
+	s.Host(r).sawOtherRecord.Store(true)
+	s.Record("%s has a new search path", r.Name)
+	if world.OneIn(step.rng, 2) {
+		s.isolate([]*world.Replica{r}, s.Settings.witnessTimeout)
+	}
+	s.Start(r, 0)
+	limit := s.Settings.witnessTimeout + s.Settings.TTL + world.TakeoverSlack
+	if !s.WaitFor(limit, func() bool { return advises(world.NamesakeRemedy)(r) }) {
+		s.Explain([]*world.Replica{r})
+		s.World.Fatalf("a process beside a namesake has not stopped within %s: %s", limit, r.Name)
+	}
+	s.StopForGood(r, true, func() {})
+}
+
+// awaitsLongNotice reports whether the first cluster must wait for the longest timeout that a
+// leader can choose, because nothing shows which one a deleted record had.
+func (s *Swarm) awaitsLongNotice() bool {
+	record := s.StoredRecord()
+	isMissing := record.IsNotice() || record.Timeout == 0
+	return isMissing && s.Plan.discovery == "" && s.Settings.LetsTheLeaderChoose()
+}
