@@ -152,7 +152,7 @@ func TestLongSIGTERMFinishesRunningOrders(t *testing.T) {
 	}
 }
 
-// An order that outlasts -grace does not delay the exit. The process leaves and frees its locks.
+// An order that outlasts -grace does not delay the exit. The process leaves, and its locks expire.
 func TestLongSIGTERMWaitsNoLongerThanGrace(t *testing.T) {
 	t.Parallel()
 	shop, other := shopAndOther(t, "", "-grace", "300ms")
@@ -168,7 +168,7 @@ func TestLongSIGTERMWaitsNoLongerThanGrace(t *testing.T) {
 	if !errors.As(err, &exit) || exit.ExitCode() != 1 || !strings.Contains(output, context.DeadlineExceeded.Error()) {
 		t.Errorf("ended by %v, and said %s", err, output)
 	}
-	if _, err := other.TryLock(ctx, "sku-42"); err != nil {
+	if _, err := other.Lock(ctx, "sku-42"); err != nil {
 		t.Errorf("the lock after the shop left: %v", err)
 	}
 }

@@ -140,9 +140,21 @@ func (s *Stopper) leaveBy(ctx context.Context, plan stopPlan) (err error) {
 		return nil
 	}
 	err = s.drain(ctx)
+	if plan.handover.IsZero() && s.sessions.HoldsLocks() { // ctx may have ended before any notice
+		s.sessions.EndContexts(cause)
+		last, cancel := context.WithTimeout(handover, lastNotice)
+		defer cancel()
+		_ = s.sessions.Drain(last) // err already names the locks
+	}
 	after, cancel := context.WithTimeout(handover, leaveStepsTimeout)
 	defer cancel()
-	if cerr := s.sessions.CloseSession(after); cerr != nil {
+	// Releasing a lock that its holder hasn't unlocked would start the next holder at once. Expiry
+	// leaves this process a SessionTTL to exit.
+	end := s.sessions.CloseSession
+	if s.sessions.HoldsLocks() {
+		end = s.sessions.AbandonSession
+	}
+	if cerr := end(after); cerr != nil {
 		err = errors.Join(err, cerr)
 	}
 	if ctx.Err() == nil {
@@ -199,6 +211,9 @@ func (s *Stopper) drain(ctx context.Context) error {
 // The lead time is also limited to a quarter of the time remaining. LeaveWhenDone's documented
 // timeline depends on it.
 const maxLeaveNotice = 5 * time.Second
+
+// lastNotice is how long holders have to unlock after the context of Leave is done.
+const lastNotice = time.Second
 
 // leaveStepsContext returns the context for Leave's final steps. It is cancelled leaveStepsTimeout
 // after ctx is, after maxLeaveWait, or when limit is, whichever comes first.

@@ -39,6 +39,9 @@ func (n *Node) LeaveBy(ctx context.Context, goodbyeBy time.Time) error {
 	close(n.leaveBegun)
 	n.Announce()
 	unanswered, err := n.Membership.LeaveRaft(ctx)
+	if n.ctx.Err() != nil { // closed meanwhile, so calls to the witness would never start
+		return err
+	}
 	isLast := !n.Membership.OthersStay()
 	if isLast {
 		n.Witness.EndCleanly(ctx)

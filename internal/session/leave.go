@@ -52,6 +52,18 @@ func (m *Manager) EndContexts(cause error) {
 	}
 }
 
+// HoldsLocks reports whether the application holds a lock that closing the session would release.
+func (m *Manager) HoldsLocks() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, g := range m.reqs {
+		if g.isHeld() && !g.isDetached() && g.measured {
+			return true
+		}
+	}
+	return false
+}
+
 // Drain waits until only detached locks are held and every unlock has been acknowledged. If ctx is
 // done first, it returns an error that names some of the remaining locks and wraps ctx.Err().
 func (m *Manager) Drain(ctx context.Context) error {

@@ -151,6 +151,13 @@ func (m *Manager) CloseSession(ctx context.Context) error {
 	}
 }
 
+// AbandonSession is like CloseSession, but leaves the session to expire, and its locks with it.
+func (m *Manager) AbandonSession(ctx context.Context) error {
+	m.closeForCallers(base.ErrClosed, withdrawUnheld)
+	_ = m.Drain(ctx) // anything that isn't withdrawn expires too
+	return fmt.Errorf("their holders may still be working, so the locks are left to expire in about %s", m.ttl())
+}
+
 // markClosed records that the leader closed session at our request.
 func (m *Manager) markClosed(session uint64) {
 	m.mu.Lock()

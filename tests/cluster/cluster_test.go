@@ -397,8 +397,8 @@ func TestLeave(t *testing.T) {
 	})
 }
 
-// Leave releases locks that are still held at its deadline. They end with ErrClosed, and other
-// processes can take them at once.
+// Locks that are still held at Leave's deadline end with ErrClosed. Their holders may be working,
+// so the keys stay locked until the session expires.
 func TestLeaveEndsWhatIsHeldTooLong(t *testing.T) { virtual(t, testLeaveEndsWhatIsHeldTooLong) }
 
 func testLeaveEndsWhatIsHeldTooLong(t *testing.T) {
@@ -415,7 +415,7 @@ func testLeaveEndsWhatIsHeldTooLong(t *testing.T) {
 	}
 	began := time.Now()
 	mustLock(t, ctx, ms.all[1], "k")
-	if took := time.Since(began); took > 5*time.Second {
+	if took := time.Since(began); took < 7*time.Second || took > 11*time.Second {
 		t.Errorf("the lock was free %s after Leave", took)
 	}
 	ms.all[0] = nil

@@ -190,7 +190,10 @@ func TestVirtualCooldown(t *testing.T) {
 		defer cancel()
 		fixture.WantError(t, "Leave with a held lock", a.Leave(soon), context.DeadlineExceeded)
 		_, err = b.TryLock(ctx, "l")
-		fixture.WantError(t, "TryLock after Leave took the lock away", err, distlock.ErrHeld, "cooldown")
+		fixture.WantError(t, "TryLock after Leave gave up", err, distlock.ErrHeld, `held by "m0"`)
+		time.Sleep(fixture.DefaultSessionTTL + 2*time.Second)
+		_, err = b.TryLock(ctx, "l")
+		fixture.WantError(t, "TryLock after the session expired", err, distlock.ErrHeld, "cooldown")
 	})
 }
 
