@@ -189,9 +189,26 @@ func (s *Stopper) leaveBriefly(ctx context.Context, goodbyeBy time.Time) {
 	_ = s.node.LeaveBy(ctx, goodbyeBy) // on failure, the leader removes the missing voter later
 }
 
-// drain waits for the locks to be released. Shortly before ctx's deadline, it cancels the contexts
-// of any that are still held.
+// drain waits for the locks to be released. ctx may come from a job or a lock, in which case Leave
+// itself cancels it. That must not cut short the wait for other goroutines, so the wait then goes
+// on until ctx's deadline.
 func (s *Stopper) drain(ctx context.Context) error {
+	err := s.drainUntilDone(ctx)
+	if err == nil || !errors.Is(context.Cause(ctx), context.Cause(s.state.leaving)) {
+		return err
+	}
+	deadline, ok := ctx.Deadline()
+	if !ok { // the caller's own job can't return until Leave does
+		deadline = time.Now().Add(maxLeaveShare)
+	}
+	rest, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
+	defer cancel()
+	return s.drainUntilDone(rest)
+}
+
+// drainUntilDone waits for the locks to be released. Shortly before ctx's deadline, it cancels the
+// contexts of any that are still held.
+func (s *Stopper) drainUntilDone(ctx context.Context) error {
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		return s.sessions.Drain(ctx)
