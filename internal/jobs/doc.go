@@ -36,14 +36,11 @@
 //     that needs an unconfirmed entry makes up for it (unit.load, writeResume, cron.firstDueAfter,
 //     FinishRestore).
 //
-// Two windows remain in which a restore can break the invariant:
-//
-//   - If a new cluster's first leader calls Leave just as the grace period ends, it can close its
-//     session between the two commits, which drops the restored entries.
-//   - The read and the repeated write aren't atomic (store.restoreAgain). If the read finds the
-//     entry missing or still unconfirmed, the write overrides whatever others do before it commits.
-//     That normally takes one round trip, but a further partition can prolong it. A pause that was
-//     lifted in that time comes back, and a retry or a trigger that ran in it may run again.
+// One window remains in which a restore can break the invariant. The read and the repeated write
+// aren't atomic (store.restoreAgain). If the read finds the entry missing or still unconfirmed, the
+// write overrides whatever others do before it commits. That normally takes one round trip, but a
+// further partition can prolong it. A pause that was lifted in that time comes back, and a retry or
+// a trigger that ran in it may run again.
 //
 // Sharded processes discover each other through their key's roster (roster.go). view.go reads
 // records for the dashboard and metrics. FollowHolders (holders.go) implements

@@ -148,6 +148,7 @@ func (s *Stopper) leaveBy(ctx context.Context, plan stopPlan) (err error) {
 	}
 	after, cancel := context.WithTimeout(handover, leaveStepsTimeout)
 	defer cancel()
+	s.node.AwaitRestore(after)
 	// Releasing a lock that its holder hasn't unlocked would start the next holder at once. Expiry
 	// leaves this process a SessionTTL to exit.
 	end := s.sessions.CloseSession
@@ -185,6 +186,7 @@ func (s *Stopper) leaveBriefly(ctx context.Context, goodbyeBy time.Time) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+	s.node.AwaitRestore(ctx)
 	_ = s.sessions.CloseSession(ctx)   // on failure, any session simply expires
 	_ = s.node.LeaveBy(ctx, goodbyeBy) // on failure, the leader removes the missing voter later
 }

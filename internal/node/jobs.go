@@ -41,6 +41,7 @@ const restorePoll = 25 * time.Millisecond
 func (n *Node) CheckRestoreJobs(r witness.Record) error {
 	hasJobs := r.Jobs != nil || r.RecentJobs != nil
 	if runner := n.Jobs(); hasJobs && runner != nil && runner.Leaving.Err() != nil {
+		n.restoreRefused.Store(true)
 		return errors.New("the leader is leaving, so it cannot restore job state")
 	}
 	return nil
@@ -88,6 +89,16 @@ func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, r witness.Rec
 func (n *Node) IsRestoringJobs() bool {
 	runner := n.Jobs()
 	return runner != nil && runner.IsRestoring()
+}
+
+// AwaitRestore blocks until this process can close its session without dropping restored job state.
+// The end of the grace period grants the entries, but they belong to the session until a second
+// commit detaches them. There is no need to wait if the grace period won't end in this term, or if
+// the term is over, because the next leader repeats or finishes the restore.
+func (n *Node) AwaitRestore(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, base.TaskTimeout)
+	defer cancel()
+	pollUntil(ctx, func() bool { return !n.IsRestoringJobs() || n.restoreRefused.Load() || n.Term() == nil })
 }
 
 // restoreContext returns the context for the lock requests that restore job state. A session
