@@ -29,18 +29,12 @@
 // unconfirmed.
 //
 //   - The writer of a command or a restored entry (store.putOnce) only takes it back if its caller
-//     gives up. It only writes it again after reading that the record still needs it. For a
-//     deposed leader, that read follows the grace period, which hides its successor's copy.
+//     gives up. It only writes it again after reading that the record still needs it. A repeated
+//     restore ranks below all other entries, so it overrides nothing that follows that read.
 //   - An unconfirmed entry may still vanish, with its writer's session or because the leader
 //     reclaims it. So an entry is only deleted once its replacement is confirmed, and a process
 //     that needs an unconfirmed entry makes up for it (unit.load, writeResume, cron.firstDueAfter,
 //     FinishRestore).
-//
-// One window remains in which a restore can break the invariant. The read and the repeated write
-// aren't atomic (store.restoreAgain). If the read finds the entry missing or still unconfirmed, the
-// write overrides whatever others do before it commits. That normally takes one round trip, but a
-// further partition can prolong it. A pause that was lifted in that time comes back, and a retry or
-// a trigger that ran in it may run again.
 //
 // Sharded processes discover each other through their key's roster (roster.go). view.go reads
 // records for the dashboard and metrics. FollowHolders (holders.go) implements

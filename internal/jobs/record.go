@@ -28,7 +28,6 @@ import (
 //	alive/OWNER             a call's registration, released when its session expires
 //	turn                    the scheduler lock, whose holder waits for the next cron tick
 //	candidate/RANDOM        a process waiting to run a singleton
-//	probe/RANDOM            a restore waiting for the grace period to end; has no value
 
 // Prefix is the common prefix of all keys in job records.
 const Prefix = wire.RecordPrefix
@@ -52,7 +51,6 @@ const (
 	alivePart         = "alive/"
 	schedulerLockPart = "turn"
 	candidatePart     = "candidate/"
-	probePart         = "probe/"
 
 	hashMark = "#" // starts a hashed ID; never occurs in an escaped key
 	maxID    = 256 // bytes; a longer key is hashed
@@ -209,6 +207,9 @@ func (e *entry) parse(g raftfsm.GrantInfo) (key string, isEntry bool) {
 	*e = entry{grant: g, part: part}
 	if err := json.Unmarshal(g.Value, e); err != nil || e.Kind == "" {
 		return "", false
+	}
+	if e.Origin == repeatOrigin && !e.Written.IsZero() {
+		e.grant.Fence = repeatOrigin
 	}
 	if e.Key != nil {
 		key = string(e.Key)

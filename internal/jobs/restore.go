@@ -28,35 +28,34 @@ import (
 // was superseded.
 const restoreOwner = "restore"
 
+// repeatOrigin is the Origin of a restored entry that is written again. Readers use it in place of
+// the entry's fencing token. It is lower than any real one.
+const repeatOrigin = 1
+
 // The values of Run.Err in a restored state.
 const (
 	unfinishedText = "the previous cluster has ended during the run, so its result is not known"
 	noDetailsText  = "a run did not succeed before the cluster restarted; see the logs for details"
 )
 
-// Term is the leadership that began a restore.
-type Term interface {
-	HasEnded() bool
-}
-
 // Restore writes the output of Save to a new cluster's job records. It immediately returns the keys
 // of the entries that it will write. The writes happen in goroutines started with spawn, and stop
 // when ctx is done. Anything that can't be restored is logged.
-func (r *Runner) Restore(ctx context.Context, term Term, data []byte, spawn func(func()) bool) (keys []string, err error) {
-	return r.restoreAll(ctx, term, data, spawn, func(store, *savedJob, time.Time) {})
+func (r *Runner) Restore(ctx context.Context, data []byte, spawn func(func()) bool) (keys []string, err error) {
+	return r.restoreAll(ctx, data, spawn, func(store, *savedJob, time.Time) {})
 }
 
 // RestoreRecent is like Restore, but for the state saved by the last witness heartbeat
 // (Summary.Data). That state may be out of date, so runs that were due before now are reported as
 // having an unknown outcome rather than started (see takeover.go).
-func (r *Runner) RestoreRecent(ctx context.Context, term Term, data []byte, spawn func(func()) bool) (keys []string, err error) {
-	return r.restoreAll(ctx, term, data, spawn, store.takeOver)
+func (r *Runner) RestoreRecent(ctx context.Context, data []byte, spawn func(func()) bool) (keys []string, err error) {
+	return r.restoreAll(ctx, data, spawn, store.takeOver)
 }
 
 // restoreAll restores the jobs saved in data. It first passes each job to the adjust callback,
 // which may modify it.
 func (r *Runner) restoreAll(
-	ctx context.Context, term Term, data []byte, spawn func(func()) bool, adjust func(s store, j *savedJob, now time.Time),
+	ctx context.Context, data []byte, spawn func(func()) bool, adjust func(s store, j *savedJob, now time.Time),
 ) (keys []string, err error) {
 	var all []savedJob
 	if err := json.Unmarshal(data, &all); err != nil {
@@ -79,7 +78,7 @@ func (r *Runner) restoreAll(
 			e.part = part + randomID()
 			keys = append(keys, s.prefix+e.part)
 			r.restoring.Add(1)
-			spawn(func() { s.restore(ctx, term, &j, part, e, lifetime) })
+			spawn(func() { s.restore(ctx, &j, part, e, lifetime) })
 		}
 	}
 	return keys, nil
@@ -141,10 +140,17 @@ func (j *savedJob) state() state {
 
 // restore writes e, a piece of the saved job j, to the job's record in the new cluster. part is the
 // prefix of e's key within the record.
-func (s store) restore(ctx context.Context, term Term, j *savedJob, part string, e entry, lifetime time.Duration) {
+func (s store) restore(ctx context.Context, j *savedJob, part string, e entry, lifetime time.Duration) {
 	err := s.putOnce(ctx, e.part, e, lifetime)
+	// If the write was cut short, the record shows whether e is still needed. Usually it isn't,
+	// because the next leader has repeated or finished the restore. Others may write between that
+	// read and our repeat, so the repeat ranks below all other entries.
+	e.Origin = repeatOrigin
 	for errors.Is(err, base.ErrSessionLost) || errors.Is(err, session.ErrReclaimed) {
-		err = s.restoreAgain(ctx, term, part, e, lifetime)
+		var rec record
+		if rec, err = s.read(ctx, ""); err == nil && rec.lacks(part) {
+			err = s.putOnce(ctx, part+randomID(), e, lifetime)
+		}
 	}
 	// If Leave interrupted the write, keep counting the entry as pending, so that the witness retains
 	// the saved state.
@@ -159,39 +165,6 @@ func (s store) restore(ctx context.Context, term Term, j *savedJob, part string,
 	case ctx.Err() == nil:
 		lossOf(j).Log(s.Logger, "it could not be restored: "+err.Error())
 	}
-}
-
-// restoreAgain repeats a write of e that was cut short, if the record still needs it.
-//
-// While term lasts, nobody else restores e, so waiting would only let the job start without it.
-// A later leader usually repeats or finishes the restore, but its entries are only granted when its
-// grace period ends. An earlier read may then prove that e isn't needed, but never that it is.
-func (s store) restoreAgain(ctx context.Context, term Term, part string, e entry, lifetime time.Duration) error {
-	rec, err := s.read(ctx, "")
-	// A leader that was paused may only learn of its successor during that read, so ask afterwards.
-	if err == nil && rec.lacks(part) && term.HasEnded() {
-		if err := s.awaitGracePeriod(ctx); err != nil {
-			return err
-		}
-		rec, err = s.read(ctx, "")
-	}
-	if err != nil || !rec.lacks(part) {
-		return err
-	}
-	return s.putOnce(ctx, part+randomID(), e, lifetime)
-}
-
-// awaitGracePeriod blocks until the cluster grants locks, by acquiring one that nobody else wants.
-// The request outlasts lost sessions and leader changes, but fails once Leave begins.
-func (s store) awaitGracePeriod(ctx context.Context) error {
-	l, err := s.lock(ctx, s.prefix+probePart+randomID(), session.Request{Unmeasured: true})
-	if err != nil {
-		return err
-	}
-	// Waiting for the release gives the leader one commit's time to detach its entries. After an
-	// error, the release continues in the background.
-	_ = l.Unlock(ctx)
-	return nil
 }
 
 // lacks reports whether r has neither a restored entry with the key prefix part, nor anything that

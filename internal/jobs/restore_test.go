@@ -3,8 +3,6 @@ package jobs
 import (
 	"context"
 	"encoding/json"
-	"errors"
-	"io"
 	"strings"
 	"testing"
 	"time"
@@ -23,10 +21,6 @@ type fixedReader struct {
 func (r fixedReader) Grants(context.Context, string) ([]raftfsm.GrantInfo, error) {
 	return r.grants, nil
 }
-
-type stubTerm struct{ hasEnded bool }
-
-func (s *stubTerm) HasEnded() bool { return s.hasEnded }
 
 // A leader of an earlier release doesn't finish a restore, so the writer may have to repeat it.
 func TestRestoreRepeatsOnlyWhatTheRecordLacks(t *testing.T) {
@@ -73,106 +67,11 @@ func TestRestoreRepeatsOnlyWhatTheRecordLacks(t *testing.T) {
 				}
 				return new(stubLock), nil
 			}
-			if _, err := r.Restore(t.Context(), &stubTerm{hasEnded: true}, []byte(c.saved), func(f func()) bool { f(); return true }); err != nil {
+			if _, err := r.Restore(t.Context(), []byte(c.saved), func(f func()) bool { f(); return true }); err != nil {
 				t.Fatal(err)
 			}
 			if writes != c.writes || r.IsRestoring() || log.Len() > 0 {
 				t.Errorf("got %d writes, IsRestoring %t and the log %q; want %d writes, and a quiet end", writes, r.IsRestoring(), log, c.writes)
-			}
-		})
-	}
-}
-
-// graceReader shows an empty record during the grace period, and fixed grants after it. A deposed
-// leader only learns of its successor when it reads.
-type graceReader struct {
-	fixedReader
-	isOver, isDeposed bool
-	term              stubTerm
-}
-
-func (r *graceReader) Grants(context.Context, string) ([]raftfsm.GrantInfo, error) {
-	r.term.hasEnded = r.isDeposed
-	if !r.isOver {
-		return nil, nil
-	}
-	return r.grants, nil
-}
-
-func TestOnlyADeposedLeaderWaitsBeforeItRestoresAgain(t *testing.T) {
-	const saved = `[{"key":"report","kind":"cron","written":1797552000,"paused":true}]`
-	restoredBy := func(owner string, isDetached bool) []raftfsm.GrantInfo {
-		value := `{"kind":"cron","owner":"` + owner + `","written":"2026-12-18T00:00:00Z"}`
-		return []raftfsm.GrantInfo{{Key: Prefix + "report/" + pausedPart + "x", Value: []byte(value), Detached: isDetached, Fence: 7}}
-	}
-	restored, restoredByRC5 := restoredBy(restoreOwner, true), restoredBy("Q7TCMWJ3XK2PZ4VB", false)
-	lost, reclaimed := base.ErrSessionLost, session.ErrReclaimed
-	type outcome struct {
-		writes             int
-		warns, isRestoring bool
-	}
-	for _, c := range []struct {
-		name        string
-		staysLeader bool
-		writeErrors []error // later writes succeed
-		waitError   error
-		isOver      bool // the grace period is over before the wait
-		record      []raftfsm.GrantInfo
-		want        outcome
-	}{
-		{name: "session lost, and restored", writeErrors: []error{lost}, record: restored, want: outcome{writes: 1}},
-		{name: "session lost, and restored by rc.5", writeErrors: []error{lost}, record: restoredByRC5, want: outcome{writes: 1}},
-		{name: "reclaimed, and restored", writeErrors: []error{reclaimed}, record: restored, want: outcome{writes: 1}},
-		{name: "reclaimed, and missing", writeErrors: []error{reclaimed}, want: outcome{writes: 2}},
-		{name: "the repeats are cut short too", writeErrors: []error{lost, reclaimed, lost}, want: outcome{writes: 4}},
-		{name: "a leader doesn't wait", staysLeader: true, writeErrors: []error{lost}, waitError: io.EOF, want: outcome{writes: 2}},
-		{name: "a leader still reads", staysLeader: true, writeErrors: []error{lost}, isOver: true, record: restored, want: outcome{writes: 1}},
-		{name: "the wait fails", writeErrors: []error{lost}, waitError: io.EOF, record: restored, want: outcome{writes: 1, warns: true}},
-		{
-			name: "Leave in the grace period", writeErrors: []error{lost}, waitError: base.ErrLeaving, record: restored,
-			want: outcome{writes: 1, warns: true, isRestoring: true},
-		},
-		{
-			name: "Leave after the restore", writeErrors: []error{lost}, waitError: base.ErrLeaving, isOver: true, record: restored,
-			want: outcome{writes: 1},
-		},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			r, log := stubRunner()
-			reader := &graceReader{fixedReader: fixedReader{grants: c.record}, isOver: c.isOver, isDeposed: !c.staysLeader}
-			leaving, leave := context.WithCancel(t.Context())
-			defer leave()
-			r.Now, r.Reader, r.Leaving = func() time.Time { return midnight }, reader, leaving
-			var got outcome
-			var probes []*stubLock
-			r.Acquire = func(_ context.Context, request session.Request) (Lock, error) {
-				if request.Final {
-					if got.writes++; got.writes <= len(c.writeErrors) {
-						return nil, c.writeErrors[got.writes-1]
-					}
-					return new(stubLock), nil
-				}
-				if errors.Is(c.waitError, base.ErrLeaving) {
-					leave()
-				}
-				if c.waitError != nil {
-					return nil, c.waitError
-				}
-				reader.isOver = true
-				probes = append(probes, new(stubLock))
-				return probes[len(probes)-1], nil
-			}
-			if _, err := r.Restore(t.Context(), &reader.term, []byte(saved), func(f func()) bool { f(); return true }); err != nil {
-				t.Fatal(err)
-			}
-			got.warns, got.isRestoring = strings.Contains(log.String(), "job state lost"), r.IsRestoring()
-			if got != c.want {
-				t.Errorf("got %+v, want %+v; the log is %q", got, c.want, log)
-			}
-			for _, l := range probes {
-				if l.unlocks != 1 {
-					t.Errorf("got %d unlocks of a probe, want 1", l.unlocks)
-				}
 			}
 		})
 	}

@@ -107,7 +107,7 @@ func TestRestoreRecentReadsTheStoredForm(t *testing.T) {
 		grants = append(grants, raftfsm.GrantInfo{Key: request.Keys[0], Value: request.Value, Detached: true, Fence: uint64(len(grants) + 1)})
 		return new(stubLock), nil
 	}
-	if _, err := r.RestoreRecent(t.Context(), new(stubTerm), []byte(stored), func(f func()) bool { f(); return true }); err != nil {
+	if _, err := r.RestoreRecent(t.Context(), []byte(stored), func(f func()) bool { f(); return true }); err != nil {
 		t.Fatal(err)
 	}
 	tick, next := midnight.Add(-time.Hour), midnight.Add(3*time.Hour)
@@ -141,7 +141,7 @@ func TestRestoreReadsTheStoredForm(t *testing.T) {
 		return new(stubLock), nil
 	}
 	atOnce := func(f func()) bool { f(); return true }
-	if keys, err := r.Restore(t.Context(), new(stubTerm), []byte(stored), atOnce); err != nil || len(keys) != 3 {
+	if keys, err := r.Restore(t.Context(), []byte(stored), atOnce); err != nil || len(keys) != 3 {
 		t.Fatalf("Restore returned %q, %v", keys, err)
 	}
 	want := []Info{
@@ -151,7 +151,7 @@ func TestRestoreReadsTheStoredForm(t *testing.T) {
 	if got := List(grants, r.Now()); !reflect.DeepEqual(got, want) {
 		t.Errorf("the jobs are\n%+v, want\n%+v", got, want)
 	}
-	if _, err := r.Restore(t.Context(), new(stubTerm), []byte(`{}`), atOnce); err == nil {
+	if _, err := r.Restore(t.Context(), []byte(`{}`), atOnce); err == nil {
 		t.Error("Restore has accepted an object")
 	}
 }

@@ -67,7 +67,7 @@ func (n *Node) RestoreJobs(ctx context.Context, term *leader.Term, r witness.Rec
 		return
 	}
 	queued := make(chan struct{})
-	keys, err := restore(n.Jobs(), n.restoreContext(term, queued), term, saved, n.Go)
+	keys, err := restore(n.Jobs(), n.restoreContext(term, queued), saved, n.Go)
 	if err != nil {
 		n.warnOfAllJobs(err.Error())
 		return
