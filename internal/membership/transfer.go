@@ -38,11 +38,16 @@ func (mg *Manager) stepDownIfLeaving(term *leader.Term, v planner.Inputs) {
 	// Wait a little after becoming the leader, so that we don't pick a successor that is also
 	// stopping. A stopping voter must find the new leader and connect before it can tell us, and on
 	// busy processes that takes longer than Run's first few iterations.
-	if time.Since(term.Began) < 2*mg.peers.Backoff() {
+	led, wait := time.Since(term.Began), 2*mg.peers.Backoff()
+	if led < wait {
 		return
 	}
 	successor, ok := planner.Successor(v)
 	if !ok {
+		return
+	}
+	// The previous leader has probably stepped down because it is stopping too, so give it longer.
+	if successor == term.Predecessor && led < 2*wait {
 		return
 	}
 	if !mg.tryBeginTransfer() {
