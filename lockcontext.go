@@ -93,6 +93,17 @@ func outermost(ctx context.Context, ends func(*Lock) bool) (found contextGrant) 
 	}
 }
 
+// lockOnKey returns the innermost of c's locks on key in ctx, even if it has ended, or nil.
+func (c *Cluster) lockOnKey(ctx context.Context, key string) *Lock {
+	for {
+		g, _ := ctx.Value(grantKey{}).(contextGrant)
+		if g.lock == nil || g.lock.cluster == c && slices.Contains(g.lock.Keys(), key) {
+			return g.lock
+		}
+		ctx = g.parent
+	}
+}
+
 // heldWithFence and heldOnKey recognize the lock that a call names. It must still be held.
 // Otherwise the call would hit the next holder or an adopter, and the cancelled context has to stop
 // it.

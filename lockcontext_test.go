@@ -194,7 +194,10 @@ func TestForceUnlockGivesUpWhenItsLockEndsOtherwise(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				all := distlocktest.New(t, 2, func(i int, cfg *distlock.Config) { cfg.NoVote, cfg.Expect = i == 1, 1 })
 				c := all.Member(1)
-				l := acquire(t, t.Context(), c, "key")
+				l, err := c.Lock(t.Context(), "key", distlock.Shared())
+				if err != nil {
+					t.Fatal(err)
+				}
 				ctx, finish := begin(t, c, l)
 				all.Cut(1)
 				for c.Status().Ready { // otherwise the call would be sent, and would fail with the session
