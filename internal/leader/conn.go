@@ -21,7 +21,8 @@ type Conn struct {
 	// mutex when it pushes to a Conn, so that could deadlock.
 	mu       sync.Mutex
 	conn     *rpc.Conn
-	term     *Term // set by Bind
+	term     *Term     // set by Bind
+	boundAt  time.Time // set by Bind
 	opsQueue *clientQueue
 	sessions []uint64
 	watching *stream // set by Watch
@@ -97,6 +98,13 @@ func (p *Conn) Term() *Term {
 	return term
 }
 
+// BoundAt returns when the connection was bound to its term, or the zero time.
+func (p *Conn) BoundAt() time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.boundAt
+}
+
 func (p *Conn) binding() (*Term, *clientQueue) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -111,6 +119,7 @@ func (p *Conn) bindOnce(c *rpc.Conn, term *Term) bool {
 	if p.term == nil {
 		p.conn = c
 		p.term = term
+		p.boundAt = time.Now()
 		p.opsQueue = term.batch.newQueue(c.Done())
 	}
 	return p.term == term

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"time"
 
 	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
@@ -29,6 +30,8 @@ type Host interface {
 	// ConnectedTo returns the instances whose sessions are directly connected to this leader in the
 	// given term.
 	ConnectedTo(term *leader.Term) map[wire.UUID]bool
+	// ConnectedSince returns when one of those instances last connected.
+	ConnectedSince(term *leader.Term, instance wire.UUID) (since time.Time, isConnected bool)
 	// Changed returns a channel that is closed on the node's next state change, such as a new
 	// connection to a leader.
 	Changed() <-chan struct{}

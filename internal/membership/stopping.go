@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/gossip"
 	"github.com/godistlock/distlock/internal/leader"
 	"github.com/godistlock/distlock/internal/transport/rpc"
 	"github.com/godistlock/distlock/internal/wire"
@@ -19,6 +21,10 @@ import (
 // stoppingFor is the minimum time the leader remembers that a process is stopping. It outlasts any
 // normal shutdown.
 const stoppingFor = 10 * time.Minute
+
+// findLeaderWithin is how long a healthy process may need to connect to a new leader. Its first
+// call can take over 3 s to time out.
+const findLeaderWithin = 4 * time.Second
 
 // BeginStop marks this process as stopping, and reports whether this is the first call. The node
 // then runs AnnounceStop.
@@ -53,4 +59,21 @@ func (mg *Manager) NoteStopping(term *leader.Term, instance wire.UUID) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	ts.stopping.note(instance, stoppingFor)
+}
+
+// mayHaveUnreportedStop reports whether server could be stopping without this leader's knowledge. A
+// new leader only finds that out once the server has connected to it, so until then the lack of a
+// notification means nothing. The previous leader is the typical case, because it has usually
+// stepped down in order to stop.
+//
+// A server that never connects must not block a handover, so the doubt ends when the server has had
+// time for one failed attempt and one that succeeds.
+func (mg *Manager) mayHaveUnreportedStop(term *leader.Term, server wire.UUID) bool {
+	backoff := mg.peers.Backoff()
+	if time.Since(term.Began) >= findLeaderWithin+2*backoff {
+		return false
+	}
+	m, _ := gossip.LatestInstance(server, mg.peers.Gossip.Members())
+	since, isConnected := mg.host.ConnectedSince(term, m.Instance)
+	return !isConnected || time.Since(since) < base.RoundTrip+backoff
 }

@@ -35,19 +35,8 @@ const transferRetry = transferTimeout + time.Second
 // leader never removes itself. The successor must be a voter that is staying, or departing voters
 // would pass leadership back and forth.
 func (mg *Manager) stepDownIfLeaving(term *leader.Term, v planner.Inputs) {
-	// Wait a little after becoming the leader, so that we don't pick a successor that is also
-	// stopping. A stopping voter must find the new leader and connect before it can tell us, and on
-	// busy processes that takes longer than Run's first few iterations.
-	led, wait := time.Since(term.Began), 2*mg.peers.Backoff()
-	if led < wait {
-		return
-	}
 	successor, ok := planner.Successor(v)
-	if !ok {
-		return
-	}
-	// The previous leader has probably stepped down because it is stopping too, so give it longer.
-	if successor == term.Predecessor && led < 2*wait {
+	if !ok || mg.mayHaveUnreportedStop(term, successor) {
 		return
 	}
 	if !mg.tryBeginTransfer() {
