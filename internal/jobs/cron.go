@@ -277,12 +277,7 @@ func (c *cron) runDue(ctx context.Context, l Lock) error {
 	}
 	o, err := c.run(ctx, l, tick, func(ctx context.Context) error { return c.job(ctx, tick) }, abandon)
 	c.logFailure(c.key, o)
-	wanted := c.wantedRetry(tick, o)
-	// A run that we cancelled because of a lost session is repeated, like one that a shutdown
-	// interrupts. Do that only once, because the job may have caused the loss.
-	if wanted.At.IsZero() && o.err != nil && errors.Is(o.cause, base.ErrSessionLost) && !before.Retry.Tick.Equal(tick) {
-		wanted = retry{Tick: tick, At: c.wall()}
-	}
+	wanted := c.wantedRetry(tick, o, before.Retry)
 	switch {
 	case abandoned:
 		c.prepareLateRetry(wanted)

@@ -26,7 +26,7 @@ import (
 //   - State restored by a new cluster never has TakenOver set.
 //   - The write that stores the retry also clears TakenOver.
 
-// prepareLateRetry remembers the retry that a run asked for, if the run's result couldn't be
+// prepareLateRetry remembers the retry that should follow a run, if the run's result couldn't be
 // stored. requestLateRetry later passes it to the scheduler lock's holder.
 func (c *cron) prepareLateRetry(wanted retry) {
 	if !wanted.At.IsZero() && c.state != c.saved {

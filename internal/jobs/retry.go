@@ -39,16 +39,31 @@ func asRetry(err error) (request *RetryError) {
 	return request
 }
 
-// wantedRetry returns the retry that the run of the given tick requested, or the zero value. A
-// cancelled run's request is ignored, because the cancellation cause determines what happens to the
-// tick. The exception is a run cancelled by a lost session: nobody intended that cancellation, so
-// it is treated like any other outage.
-func (c *cron) wantedRetry(tick time.Time, o outcome) retry {
-	request := asRetry(o.err)
-	if request == nil || o.cause != nil && !errors.Is(o.cause, base.ErrSessionLost) {
-		return retry{}
+// repeatOf returns the retry of a run that a lost session has cancelled. It is due as of the tick,
+// which distinguishes it from any retry that a job requests.
+func repeatOf(tick time.Time) retry { return retry{Tick: tick, At: tick} }
+
+func (r retry) isRepeatOf(tick time.Time) bool { return r.Tick.Equal(tick) && r.At.Equal(tick) }
+
+// wantedRetry returns the retry that should follow the run of the given tick, or the zero value.
+// earlier is the retry that was pending when the run began.
+//
+// A cancelled run's request is ignored, because the cancellation cause determines what happens to
+// the tick. The exception is a run cancelled by a lost session: nobody intended that cancellation,
+// so it is treated like any other outage.
+//
+// Such a run is repeated even without a request, like one that a shutdown interrupts. That happens
+// only once, because the job may have caused the loss. Nor does the repeat of a triggered run
+// displace an earlier tick's pending retry, which the job has asked for.
+func (c *cron) wantedRetry(tick time.Time, o outcome, earlier retry) retry {
+	lostSession := errors.Is(o.cause, base.ErrSessionLost)
+	if request := asRetry(o.err); request != nil && (o.cause == nil || lostSession) {
+		return retry{Tick: tick, At: c.wall().Add(max(request.Delay, minRetryDelay))}
 	}
-	return retry{Tick: tick, At: c.wall().Add(max(request.Delay, minRetryDelay))}
+	if lostSession && o.err != nil && !earlier.isRepeatOf(tick) && c.Retry.At.IsZero() {
+		return repeatOf(tick)
+	}
+	return retry{}
 }
 
 // planRetry stores the given retry in the job's state. It ignores a retry that is zero, or that a
