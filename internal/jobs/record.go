@@ -17,7 +17,7 @@ import (
 // A job's record is a set of locks whose keys start with Prefix and the job's ID, and whose values
 // are JSON (see entry). A lock's value is immutable, so to update an entry, a writer acquires a
 // detached lock with a new random suffix and then removes the older ones. The entry with the
-// highest fencing token wins.
+// highest fencing token wins, except that a repeated restore always loses (see repeatOrigin).
 //
 //	state/UNIT/RANDOM       a shard's runs (unit 0 if not sharded), written by its holder
 //	control/paused/RANDOM   pauses the job
@@ -152,7 +152,8 @@ type entry struct {
 	Rank int64 `json:"rank,omitempty"`
 	// Origin is set when a pause entry is rewritten to keep it from expiring. It holds the original
 	// entry's fencing token, so that the rewrite can't override a resume that followed the original.
-	// A resume that repeats an unconfirmed one has it too (see wasResumedSince).
+	// A resume that repeats an unconfirmed one has it too (see wasResumedSince), and so does a
+	// restored entry that is written again (see repeatOrigin).
 	Origin uint64 `json:"origin,omitempty"`
 
 	// Schedule is a fingerprint of a RunCron call's schedule. It is only set in the entry that shows

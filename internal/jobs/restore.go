@@ -29,7 +29,8 @@ import (
 const restoreOwner = "restore"
 
 // repeatOrigin is the Origin of a restored entry that is written again. Readers use it in place of
-// the entry's fencing token. It is lower than any real one.
+// the entry's fencing token. It is lower than any real one. The repeat may be delayed, and must not
+// override what others have written meanwhile.
 const repeatOrigin = 1
 
 // The values of Run.Err in a restored state.

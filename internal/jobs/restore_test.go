@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -74,6 +75,39 @@ func TestRestoreRepeatsOnlyWhatTheRecordLacks(t *testing.T) {
 				t.Errorf("got %d writes, IsRestoring %t and the log %q; want %d writes, and a quiet end", writes, r.IsRestoring(), log, c.writes)
 			}
 		})
+	}
+}
+
+// The repeat is granted last, and so has the highest fencing token.
+func TestARepeatedRestoreOverridesNothing(t *testing.T) {
+	const saved = `[{"key":"report","kind":"cron","written":1797552000,"paused":true,"trigger":true,"failures":3}]`
+	for _, cut := range []error{base.ErrSessionLost, session.ErrReclaimed} {
+		r, _ := stubRunner()
+		r.Now, r.Reader = func() time.Time { return midnight }, fixedReader{}
+		var repeats []raftfsm.GrantInfo
+		isRepeat := true
+		r.Acquire = func(_ context.Context, request session.Request) (Lock, error) {
+			if isRepeat = !isRepeat; !isRepeat {
+				return nil, cut
+			}
+			repeats = append(repeats, raftfsm.GrantInfo{Key: request.Keys[0], Value: request.Value, Detached: true, Fence: uint64(100 + len(repeats))})
+			return new(stubLock), nil
+		}
+		if _, err := r.Restore(t.Context(), []byte(saved), func(f func()) bool { f(); return true }); err != nil {
+			t.Fatal(err)
+		}
+		check := func(when string, grants []raftfsm.GrantInfo, wantRestored bool) {
+			rec := parseRecords(grants)["report"]
+			got := []bool{rec.paused(), rec.isTriggered(midnight), rec.latest(statePart).Failures == 3}
+			if slices.Contains(got, !wantRestored) {
+				t.Errorf("after %q, %s: the pause, the trigger and the state apply: %v, want all %t", cut, when, got, wantRestored)
+			}
+		}
+		check("alone", repeats, true)
+		check("with newer entries", append(repeats,
+			raftfsm.GrantInfo{Key: Prefix + "report/" + resumedPart + "x", Value: []byte(`{"kind":"cron"}`), Detached: true, Fence: 8},
+			raftfsm.GrantInfo{Key: Prefix + "report/" + unitPart(0) + "x", Value: []byte(`{"kind":"cron","triggered":7}`), Detached: true, Fence: 9},
+		), false)
 	}
 }
 

@@ -24,17 +24,17 @@ func TestDeposedLeaderRestoresNothingTwice(t *testing.T) {
 	}{
 		"lost-session": {2, func(d *deposal) {
 			d.returnWithNewSession()
-			d.delayRestore()
+			d.delayRestore(0)
 		}},
 		"reclaimed-grants": {2, func(d *deposal) {
 			d.returnTooLateForGrants()
-			d.delayRestore()
+			d.delayRestore(1)
 		}},
 		"second-leader-change": {3, func(d *deposal) {
 			d.returnWithNewSession()
 			d.deposeNextLeader()
 			d.returnWithNewSession()
-			d.delayRestore()
+			d.delayRestore(0)
 		}},
 		"leave": {2, func(d *deposal) {
 			d.returnWithNewSession()
@@ -87,8 +87,8 @@ func newDeposal(w *world.World, leaders int) *deposal {
 }
 
 // awaitStore blocks until a member stores a command for which match returns true.
-func (d *deposal) awaitStore(what string, match func(raftfsm.Command, *world.Member) bool) {
-	d.T.Helper()
+func (r *run) awaitStore(what string, match func(raftfsm.Command, *world.Member) bool) {
+	r.T.Helper()
 	var isFound atomic.Bool
 	found := make(chan struct{})
 	onStore := func(c raftfsm.Command, by *world.Member) {
@@ -96,12 +96,12 @@ func (d *deposal) awaitStore(what string, match func(raftfsm.Command, *world.Mem
 			close(found)
 		}
 	}
-	d.onStore.Store(&onStore)
-	defer d.onStore.Store(nil)
+	r.onStore.Store(&onStore)
+	defer r.onStore.Store(nil)
 	select {
 	case <-found:
 	case <-time.After(2 * time.Minute):
-		d.Fatalf("no member has stored %s", what)
+		r.Fatalf("no member has stored %s", what)
 	}
 }
 
@@ -157,17 +157,25 @@ func (d *deposal) returnTooLateForGrants() {
 
 // delayRestore partitions the deposed leader again if it repeats its restore. Those writes then
 // arrive after the others have acted on the successor's copy.
-func (d *deposal) delayRestore() {
+//
+// A leader that has kept its session first resends its original requests, and only then learns what
+// became of them. resends is the number of such messages, which must get through.
+func (d *deposal) delayRestore(resends int32) {
 	deposed := d.victim.Load()
-	var wasDelayed atomic.Bool
+	var messages atomic.Int32
 	d.Net.Tap(func(w simnet.Write) (int, simnet.Action) {
 		isRestore := bytes.Contains(w.Data, []byte(`"written"`)) // only restored entries have this field
-		if w.From != deposed.IP || !w.Dialer || w.Kind != wire.KindCall || !isRestore || wasDelayed.Swap(true) {
+		if w.From != deposed.IP || !w.Dialer || w.Kind != wire.KindCall || !isRestore || messages.Add(1) != resends+1 {
 			return 0, simnet.Deliver
 		}
 		d.Net.Isolate(deposed.IP)
 		time.AfterFunc(5*time.Second, d.Net.HealAll)
 		return 0, simnet.Reset
+	})
+	d.T.Cleanup(func() {
+		if messages.Load() == 0 {
+			d.T.Error("the deposed leader sent no restored entry after its return")
+		}
 	})
 }
 
@@ -189,6 +197,6 @@ func (d *deposal) wantOneRestore() {
 	time.Sleep(time.Second)
 	d.paused.wantPaused(false)
 	if got := d.failing.runs(); got != 2 {
-		d.Errorf("got %d runs of the failed tick, want it and one retry", got)
+		d.Errorf("a tick ran twice, or its retry is lost: got %d runs, want the tick and one retry", got)
 	}
 }
