@@ -176,7 +176,8 @@ func TestACleanupContextOutlivesTheParentOfItsLock(t *testing.T) {
 	})
 }
 
-// ForceUnlock names only a key, so a call that outlived its lock would revoke the next holder.
+// With a shared lock's context, ForceUnlock names only a key, so a call that outlived its lock would
+// revoke the next holder.
 func TestForceUnlockGivesUpWhenItsLockEndsOtherwise(t *testing.T) {
 	type story func(t *testing.T, c *distlock.Cluster, l *distlock.Lock) (ctx context.Context, finish func())
 	nested := func(t *testing.T, c *distlock.Cluster, l *distlock.Lock) (context.Context, func()) {
@@ -289,5 +290,44 @@ func TestUnlockWithAnUnlockedNestedContextReleasesALostDetachedLock(t *testing.T
 		}
 		all.Kill(1) // the program exits on that error
 		acquire(t, t.Context(), all.Member(0), "key")
+	})
+}
+
+// The usual idiom for cleaning up, in a holder whose lock has already gone to the next one.
+func TestForceUnlockWithAnExclusiveLocksContextRevokesOnlyThatLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := distlocktest.New(t, 2)
+		c := all.Member(0)
+		old := acquire(t, t.Context(), c, "key")
+		cleanup := context.WithoutCancel(old.Context(t.Context()))
+		nested := acquire(t, cleanup, c, "inner").Context(cleanup)
+		if err := old.Unlock(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		next := acquire(t, t.Context(), all.Member(1), "key")
+		for name, ctx := range map[string]context.Context{"its context": cleanup, "a nested lock's context": nested} {
+			if err := c.ForceUnlock(ctx, "key"); !errors.Is(err, distlock.ErrNotHeld) || next.Err() != nil {
+				t.Errorf("ForceUnlock with %s = %v, and the next lock has the error %v; want ErrNotHeld and nil", name, err, next.Err())
+			}
+		}
+
+		other := acquire(t, t.Context(), all.Member(1), "other")
+		if err := c.ForceUnlock(cleanup, "other"); err != nil || !errors.Is(other.Err(), distlock.ErrForced) {
+			t.Errorf("ForceUnlock of another key = %v, and its lock has the error %v; want nil and ErrForced", err, other.Err())
+		}
+	})
+}
+
+func TestForceUnlockWithASharedLocksContextRevokesEveryHolder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := distlocktest.New(t, 1).Member(0)
+		own, ownErr := c.Lock(t.Context(), "key", distlock.Shared())
+		other, otherErr := c.Lock(t.Context(), "key", distlock.Shared())
+		if err := errors.Join(ownErr, otherErr); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.ForceUnlock(own.Context(t.Context()), "key"); err != nil || !errors.Is(other.Err(), distlock.ErrForced) {
+			t.Errorf("ForceUnlock = %v, and the other lock has the error %v; want nil and ErrForced", err, other.Err())
+		}
 	})
 }
