@@ -303,8 +303,8 @@ func (r *Runner) runLocked(ctx context.Context, key string, request session.Requ
 // Invariant: this package never unlocks the key that a job runs under until the job has returned.
 // Cancellation only reaches the job through its context, and run keeps waiting however long the job
 // takes. Unlocking any sooner would let the next holder start the job while it is still running
-// here. The lock can still be lost during a run, for example if the session expires or Leave runs
-// out of time, and only the fencing token protects against that.
+// here. The lock can still be lost during a run, for example if the session expires, and only the
+// fencing token protects against that.
 func (r *Runner) runOnce(ctx context.Context, l Lock, run runFunc) error {
 	returned := false
 	defer func() {

@@ -105,7 +105,7 @@ func (u *unit) save(ctx context.Context) error {
 func (u *unit) saveUnder(ctx context.Context, l Lock) {
 	held := l.Context(context.WithoutCancel(ctx))
 	err := u.save(held)
-	// Cluster.Leave cancels lock contexts a few seconds before it releases the locks and fails pending
+	// Cluster.Leave cancels lock contexts a few seconds before it gives up the locks and fails pending
 	// requests. If that cancellation interrupted the save, there is still time to retry.
 	if err != nil && l.Err() == nil && errors.Is(context.Cause(held), base.ErrLeaving) {
 		_ = u.save(context.WithoutCancel(held))
@@ -253,7 +253,7 @@ func (u *unit) maintainRecord(ctx, running context.Context, cancel context.Cance
 		case <-listening.Done():
 		}
 	}
-	// Record that the job was cancelled, because Cluster.Leave may close the session before the job
+	// Record that the job was cancelled, because Cluster.Leave may give up the session before the job
 	// returns. The next holder would otherwise conclude that the job had crashed its process.
 	sleep(running, stoppingDelay)
 	if running.Err() == nil {

@@ -106,9 +106,9 @@ func (s *Stopper) callInOrder(ctx context.Context, timedOut <-chan struct{}, fun
 	return all
 }
 
-// leaveBy implements Leave. Once ctx is done, it takes at most leaveStepsTimeout plus the time to
-// send leave notices, or whatever plan allows. Until then, a voter may wait up to maxLeaveWait for
-// permission to leave.
+// leaveBy implements Leave. Once ctx is done, it takes at most lastNotice, leaveStepsTimeout and
+// the time to send leave notices, or whatever plan allows. Until then, a voter may wait up to
+// maxLeaveWait for permission to leave.
 func (s *Stopper) leaveBy(ctx context.Context, plan stopPlan) (err error) {
 	if err := s.state.Usable(); err != nil {
 		return err
@@ -139,25 +139,13 @@ func (s *Stopper) leaveBy(ctx context.Context, plan stopPlan) (err error) {
 		s.stop(nil)
 		return nil
 	}
-	err = s.drain(ctx)
-	if plan.handover.IsZero() && s.sessions.HoldsLocks() { // ctx may have ended before any notice
-		s.sessions.EndContexts(cause)
-		last, cancel := context.WithTimeout(handover, lastNotice)
-		defer cancel()
-		_ = s.sessions.Drain(last) // err already names the locks
-	}
+	ctx, stop := s.withoutOwnCancel(ctx)
+	defer stop()
+	err = s.drain(ctx, handover)
 	after, cancel := context.WithTimeout(handover, leaveStepsTimeout)
 	defer cancel()
 	s.node.AwaitRestore(after)
-	// Releasing a lock that its holder hasn't unlocked would start the next holder at once. Expiry
-	// leaves this process a SessionTTL to exit.
-	end := s.sessions.CloseSession
-	if s.sessions.HoldsLocks() {
-		end = s.sessions.AbandonSession
-	}
-	if cerr := end(after); cerr != nil {
-		err = errors.Join(err, cerr)
-	}
+	err = errors.Join(err, s.sessions.CloseSession(after))
 	if ctx.Err() == nil {
 		after, cancel = s.leaveStepsContext(ctx, handover)
 		defer cancel()
@@ -191,38 +179,61 @@ func (s *Stopper) leaveBriefly(ctx context.Context, goodbyeBy time.Time) {
 	_ = s.node.LeaveBy(ctx, goodbyeBy) // on failure, the leader removes the missing voter later
 }
 
-// drain waits for the locks to be released. ctx may come from a job or a lock, in which case Leave
-// itself cancels it. That must not cut short the wait for other goroutines, so the wait then goes
-// on until ctx's deadline.
-func (s *Stopper) drain(ctx context.Context) error {
-	err := s.drainUntilDone(ctx)
-	if err == nil || !errors.Is(context.Cause(ctx), context.Cause(s.state.leaving)) {
-		return err
+// withoutOwnCancel returns a context that is like ctx, but ignores a cancellation that Leave itself
+// causes. That happens if ctx comes from a job or a lock, and doesn't mean that the caller has
+// given up.
+func (s *Stopper) withoutOwnCancel(ctx context.Context) (_ context.Context, stop func()) {
+	if ctx.Err() != nil && !s.hasCancelled(ctx) {
+		return ctx, func() {}
 	}
-	deadline, ok := ctx.Deadline()
-	if !ok { // the caller's own job can't return until Leave does
-		deadline = time.Now().Add(maxLeaveShare)
+	limited, cancelTimer := context.WithoutCancel(ctx), func() {}
+	deadline, hasDeadline := ctx.Deadline()
+	if hasDeadline {
+		limited, cancelTimer = context.WithDeadline(limited, deadline)
 	}
-	rest, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
-	defer cancel()
-	return s.drainUntilDone(rest)
+	kept, cancel := context.WithCancel(limited)
+	unfollow := s.spawner.AfterDone(ctx, func() {
+		switch {
+		case !errors.Is(ctx.Err(), context.Canceled): // our own timer reports the deadline
+		case !s.hasCancelled(ctx):
+			cancel()
+		case !hasDeadline:
+			s.spawner.AfterFunc(maxLeaveInJob, cancel)
+		}
+	})
+	return kept, func() { unfollow(); cancel(); cancelTimer() }
 }
 
-// drainUntilDone waits for the locks to be released. Shortly before ctx's deadline, it cancels the
-// contexts of any that are still held.
-func (s *Stopper) drainUntilDone(ctx context.Context) error {
-	deadline, ok := ctx.Deadline()
-	if !ok {
-		return s.sessions.Drain(ctx)
+// hasCancelled reports whether this process's Leave has cancelled ctx.
+func (s *Stopper) hasCancelled(ctx context.Context) bool {
+	return errors.Is(context.Cause(ctx), context.Cause(s.state.leaving))
+}
+
+// maxLeaveInJob bounds the wait for locks if a job passes Leave its own context, without a
+// deadline. The job can't return until Leave does, so the wait would never end. The documentation
+// of Leave promises this value.
+const maxLeaveInJob = 15 * time.Second
+
+// drain waits for the locks to be released. Shortly before ctx's deadline, it cancels the contexts
+// of any that are still held. If ctx is done before their holders have had that notice, they get it
+// then, along with lastNotice to unlock. Only limit cuts that short.
+func (s *Stopper) drain(ctx, limit context.Context) error {
+	untilNotice := ctx
+	if deadline, ok := ctx.Deadline(); ok {
+		early := min(time.Until(deadline)/4, maxLeaveNotice)
+		var cancel context.CancelFunc
+		untilNotice, cancel = context.WithDeadline(ctx, deadline.Add(-early))
+		defer cancel()
 	}
-	early := min(time.Until(deadline)/4, maxLeaveNotice)
-	untilNotice, cancel := context.WithDeadline(ctx, deadline.Add(-early))
-	defer cancel()
-	err := s.sessions.Drain(untilNotice)
-	if err == nil || ctx.Err() != nil {
-		return err
+	if s.sessions.Drain(untilNotice) == nil {
+		return nil
 	}
 	s.sessions.EndContexts(context.Cause(s.state.leaving))
+	if ctx.Err() != nil {
+		last, cancel := context.WithTimeout(limit, lastNotice)
+		defer cancel()
+		_ = s.sessions.Drain(last) // the next call reports any remaining locks, with ctx's error
+	}
 	return s.sessions.Drain(ctx)
 }
 
@@ -231,7 +242,8 @@ func (s *Stopper) drainUntilDone(ctx context.Context) error {
 // timeline depends on it.
 const maxLeaveNotice = 5 * time.Second
 
-// lastNotice is how long holders have to unlock after the context of Leave is done.
+// lastNotice is how long holders have to unlock if the context of Leave is done without warning,
+// as that of a signal is. Prompt work needs far less, and would otherwise delay its successor.
 const lastNotice = time.Second
 
 // leaveStepsContext returns the context for Leave's final steps. It is cancelled leaveStepsTimeout
@@ -247,9 +259,9 @@ func (s *Stopper) leaveStepsContext(ctx, limit context.Context) (context.Context
 const maxLeaveWait = 45 * time.Second
 
 // leaveStepsTimeout limits Leave's final steps: closing the session, transferring leadership and
-// leaving the Raft configuration. The limit in Leave's documentation also includes the three leave
-// notices that follow (to the witness, the servers and gossip), each of which may take
-// membership.LeaveNoticeTimeout.
+// leaving the Raft configuration. The limit in Leave's documentation also includes lastNotice, and
+// the three leave notices that follow (to the witness, the servers and gossip), each of which may
+// take membership.LeaveNoticeTimeout.
 const leaveStepsTimeout = 10 * time.Second
 
 // abandonJoin stops a process whose Join has failed with err, and returns Join's error. It wraps

@@ -19,8 +19,8 @@ func (n *Node) BeginStop() {
 }
 
 // Leave gracefully removes this process from the cluster: first from the Raft configuration, then
-// from gossip. The session must already be closed, and the caller closes the node afterwards. Only
-// the first call has any effect.
+// from gossip. The session must already be closed or left to expire, and the caller closes the node
+// afterwards. Only the first call has any effect.
 //
 // Leave returns an error if ctx is done before a voter without a DataDir is allowed to leave.
 func (n *Node) Leave(ctx context.Context) error { return n.LeaveBy(ctx, time.Time{}) }
@@ -39,9 +39,10 @@ func (n *Node) LeaveBy(ctx context.Context, goodbyeBy time.Time) error {
 	close(n.leaveBegun)
 	n.Announce()
 	unanswered, err := n.Membership.LeaveRaft(ctx)
-	if n.ctx.Err() != nil { // closed meanwhile, so calls to the witness would never start
-		return err
-	}
+	// A node that is closed meanwhile starts no more witness calls, so don't wait for them.
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer n.Config.Spawner.AfterDone(n.ctx, cancel)()
 	isLast := !n.Membership.OthersStay()
 	if isLast {
 		n.Witness.EndCleanly(ctx)

@@ -62,7 +62,7 @@ func TestContextsEndBeforeTheNextGrant(t *testing.T) {
 		}, base.ErrMoved},
 		"expiry":       {func(_ *cluster, _, _ *Manager, g *Grant) { _ = g.Extend(bg, time.Second) }, base.ErrExpired},
 		"lost session": {func(c *cluster, a, _ *Manager, _ *Grant) { time.AfterFunc(2*ttl, c.partition(a)) }, base.ErrSessionLost},
-		"leaving":      {func(_ *cluster, a, _ *Manager, _ *Grant) { _ = a.CloseSession(bg) }, base.ErrClosed},
+		"leaving":      {func(_ *cluster, a, _ *Manager, _ *Grant) { _ = a.CloseSession(bg); a.Close() }, base.ErrClosed},
 	}
 	for name, how := range ends {
 		t.Run(name, func(t *testing.T) {
@@ -224,9 +224,7 @@ func TestLeavingReleasesNothing(t *testing.T) {
 	m, link := openInstant(t, time.Minute)
 	g := mustLock(t, m, "k")
 	mustLock(t, m, "l")
-	if err := m.CloseSession(bg); err != nil {
-		t.Fatal(err)
-	}
+	wantAbandoned(t, m.CloseSession(bg))
 	wantErr(t, g.Release(bg), base.ErrNotHeld, base.ErrClosed)
 	m.Close()
 	if link.ops != 2 {

@@ -52,20 +52,11 @@ func (m *Manager) EndContexts(cause error) {
 	}
 }
 
-// HoldsLocks reports whether the application holds a lock that closing the session would release.
-func (m *Manager) HoldsLocks() bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, g := range m.reqs {
-		if g.isHeld() && !g.isDetached() && g.measured {
-			return true
-		}
-	}
-	return false
-}
-
 // Drain waits until only detached locks are held and every unlock has been acknowledged. If ctx is
 // done first, it returns an error that names some of the remaining locks and wraps ctx.Err().
+//
+// After Refuse, a Drain that succeeds is final: calls that are still waiting get no lock anymore,
+// and fail when the Manager closes. Otherwise work could begin just before CloseSession.
 func (m *Manager) Drain(ctx context.Context) error {
 	for {
 		idle, err := m.untilDrained(ctx.Err())
@@ -85,6 +76,7 @@ func (m *Manager) untilDrained(ended error) (idle <-chan struct{}, result error)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.held-m.detached+m.unlocking == 0 {
+		m.isDrained = m.refused != nil
 		return nil, nil
 	}
 	if ended != nil {
@@ -105,7 +97,7 @@ func (m *Manager) undrainedLocked() string {
 	var parts []string
 	var locks []*Grant
 	for _, g := range m.reqs {
-		if g.isHeld() && !g.isDetached() && g.measured {
+		if g.protectsWork() {
 			locks = append(locks, g)
 		}
 	}
@@ -119,6 +111,10 @@ func (m *Manager) undrainedLocked() string {
 	}
 	return strings.Join(parts, ", ")
 }
+
+// protectsWork reports whether the application or one of its jobs is working under g, and g would
+// be released with the session.
+func (g *Grant) protectsWork() bool { return g.isHeld() && !g.isDetached() && g.measured }
 
 func count(n int, one, many string) string {
 	if n == 1 {

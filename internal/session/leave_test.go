@@ -1,6 +1,8 @@
 package session
 
 import (
+	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -49,4 +51,38 @@ func TestLeaveWhileALockIsGranted(t *testing.T) {
 			})
 		})
 	}
+}
+
+// wantAbandoned checks that CloseSession has left the session to expire.
+func wantAbandoned(t *testing.T, err error) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), "stay locked") {
+		t.Errorf("CloseSession = %v, want an error about locks that stay locked", err)
+	}
+}
+
+// The caller would start its work just before it loses the lock, and the key would have to expire.
+func TestAWaiterGetsNoLockAfterTheFinalDrain(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, c *cluster) {
+		a, b := c.member("a", ttl), c.member("b", ttl)
+		defer a.Close()
+		defer b.Close()
+		held := mustLock(t, b, "k")
+		result := make(chan error, 1)
+		go func() {
+			_, err := a.Lock(bg, Request{Keys: []string{"k"}, Cooldown: 1000 * ttl})
+			result <- err
+		}()
+		synctest.Wait()
+		a.Refuse()
+		if err := errors.Join(a.Drain(bg), held.Release(bg)); err != nil {
+			t.Error(err)
+		}
+		synctest.Wait() // until the grant has arrived
+		if err := a.CloseSession(bg); err != nil {
+			t.Error(err)
+		}
+		wantErr(t, <-result, base.ErrClosed)
+		mustRequest(t, b, try(of("k")))
+	})
 }

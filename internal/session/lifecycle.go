@@ -109,15 +109,22 @@ func (m *Manager) AwaitReady(ctx context.Context) error {
 }
 
 // CloseSession closes every grant's Done with ErrClosed and fails all waiting calls. It then closes
-// the session at the leader, which frees the locks immediately. It waits for a leader until ctx is
-// done, after which the session is left to expire. The caller must call Stop afterwards.
+// the session at the leader. It waits for a leader until ctx is done, after which the session is
+// left to expire. The caller must call Stop afterwards.
+//
+// Invariant: CloseSession never frees a key that the application hasn't unlocked, because the next
+// holder would start while the work may still be running. If there is such a lock, it leaves the
+// session to expire and returns an error. That gives the process about a TTL to exit.
 //
 // The failed calls' requests are withdrawn before the session is closed, because the leader may
 // have granted one by now. Otherwise a lock that no caller ever held would start a cooldown or, if
 // detached, stay locked until its time limit.
 func (m *Manager) CloseSession(ctx context.Context) error {
 	m.closeForCallers(base.ErrClosed, withdrawUnheld)
-	_ = m.Drain(ctx) // we close the session either way
+	_ = m.Drain(ctx) // whatever isn't withdrawn ends with the session
+	if err := m.abandonment(); err != nil {
+		return err
+	}
 	for first := m.Session(); ; {
 		m.mu.Lock()
 		link := m.link
@@ -151,11 +158,14 @@ func (m *Manager) CloseSession(ctx context.Context) error {
 	}
 }
 
-// AbandonSession is like CloseSession, but leaves the session to expire, and its locks with it.
-func (m *Manager) AbandonSession(ctx context.Context) error {
-	m.closeForCallers(base.ErrClosed, withdrawUnheld)
-	_ = m.Drain(ctx) // anything that isn't withdrawn expires too
-	return fmt.Errorf("their holders may still be working, so the locks are left to expire in about %s", m.ttl())
+// abandonment returns an error if the session must be left to expire, and nil otherwise.
+func (m *Manager) abandonment() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.abandoned {
+		return nil
+	}
+	return fmt.Errorf("locks that were not unlocked stay locked for about %s, because their work may still be running", m.ttl())
 }
 
 // markClosed records that the leader closed session at our request.
@@ -226,6 +236,9 @@ func (m *Manager) closeForCallers(reason error, mode closeMode) {
 		}
 	}
 	for _, g := range m.reqs {
+		if mode == withdrawUnheld && g.protectsWork() {
+			m.abandoned = true
+		}
 		if g.isHeld() {
 			step(func() { m.closeDoneLocked(g, reason) })
 		}

@@ -67,9 +67,7 @@ func TestLeaveLogsTheDetachedKeysLeftBehind(t *testing.T) {
 		if err := mustRequest(t, m, detach(time.Hour, of("unlocked"))).Release(bg); err != nil {
 			t.Error(err)
 		}
-		if err := m.CloseSession(bg); err != nil {
-			t.Error(err)
-		}
+		wantAbandoned(t, m.CloseSession(bg))
 		m.Close()
 		for _, want := range []string{"detached locks left behind", "locks=1 key=invoices\n"} {
 			if strings.Count(log.String(), want) != 1 {

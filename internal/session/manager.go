@@ -124,11 +124,13 @@ type Manager struct {
 
 	leaveSignal <-chan struct{} // nil until ExpectLeave
 
-	refused error // why new requests are refused; nil while they are accepted
-	gone    bool  // the Manager is closed, and the leader has removed its session
-	closed  error // why the Manager closed, matching ErrClosed; nil while it is open
-	fatal   error // the error that permanently prevents creating a session; nil if none
-	pending error // why there is no session yet, for example no quorum or a name conflict
+	refused   error // why new requests are refused; nil while they are accepted
+	isDrained bool  // Drain has succeeded after Refuse, so the application gets no more locks
+	abandoned bool  // the Manager closed while locks were held, so the session must be left to expire
+	gone      bool  // the Manager is closed, and the leader has removed its session
+	closed    error // why the Manager closed, matching ErrClosed; nil while it is open
+	fatal     error // the error that permanently prevents creating a session; nil if none
+	pending   error // why there is no session yet, for example no quorum or a name conflict
 }
 
 // attempt is one renewal that was sent.

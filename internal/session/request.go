@@ -101,7 +101,7 @@ func (m *Manager) refusalLocked(g *Grant) error {
 
 // take hands the request's result to the caller after a wakeup. It returns false if there is no
 // result yet. That happens if the request has since been requeued, or if the wakeup was meant for
-// an earlier request that used the same pooled channel.
+// an earlier request that used the same pooled channel. It also happens after a final Drain.
 func (m *Manager) take(g *Grant, waited time.Duration) (bool, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -109,6 +109,9 @@ func (m *Manager) take(g *Grant, waited time.Duration) (bool, error) {
 	m.resumeLocked(g)
 	switch g.state {
 	case granted:
+		if m.isDrained && g.measured {
+			return false, nil // CloseSession is about to withdraw the request
+		}
 		g.state = held
 		g.wake = nil
 		m.held++

@@ -452,7 +452,7 @@ func TestOpenWaits(t *testing.T) {
 	})
 }
 
-func TestLeavingFreesLocksAtOnce(t *testing.T) {
+func TestLeavingLetsHeldLocksExpire(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, c *cluster) {
 		a, b := c.member("a", ttl), c.member("b", ttl)
 		defer b.Close()
@@ -476,20 +476,16 @@ func TestLeavingFreesLocksAtOnce(t *testing.T) {
 			t.Error("drained with a lock held")
 		}
 		began := time.Now()
-		if err := a.CloseSession(bg); err != nil {
-			t.Error(err)
-		}
+		wantAbandoned(t, a.CloseSession(bg))
 		if g.Err() != base.ErrClosed || <-drained != nil {
 			t.Error("closed:", g.Err())
 		}
-		if err := <-waits; err != nil || time.Since(began) > 0 {
-			t.Error("the lock was not free at once:", err, time.Since(began))
-		}
 		a.Stop(base.ErrClosed)
 		a.Stop(nil)
-		if err := a.CloseSession(bg); err != nil {
-			t.Error(err)
+		if err := <-waits; err != nil || time.Since(began) < ttl/2 {
+			t.Errorf("the next holder got %v after %v, want nil once the session has expired", err, time.Since(began))
 		}
+		wantAbandoned(t, a.CloseSession(bg))
 		_, err = a.Acquire(bg, "m", false)
 		wantErr(t, err, base.ErrClosed)
 		wantErr(t, a.Force(bg, "m"), base.ErrClosed)
@@ -509,7 +505,7 @@ func TestLeavingWithoutLeader(t *testing.T) {
 		a := c.member("a", ttl)
 		b := c.member("b", ttl)
 		defer b.Close()
-		mustLock(t, a, "k")
+		mustRequest(t, a, Request{Keys: []string{"k"}, Unmeasured: true}) // protects no work
 		c.depose(true)
 		ctx, cancel := context.WithTimeout(bg, ttl/4)
 		defer cancel()

@@ -413,10 +413,11 @@ func testLeaveEndsWhatIsHeldTooLong(t *testing.T) {
 	if !errors.Is(held.Err(), distlock.ErrClosed) {
 		t.Errorf("the held lock: %v", held.Err())
 	}
+	const ttl = fixture.DefaultSessionTTL // counted from the last renewal
 	began := time.Now()
 	mustLock(t, ctx, ms.all[1], "k")
-	if took := time.Since(began); took < 7*time.Second || took > 11*time.Second {
-		t.Errorf("the lock was free %s after Leave", took)
+	if took := time.Since(began); took < ttl*7/10 || took > ttl+time.Second {
+		t.Errorf("the lock was free %s after Leave, want about %s", took, ttl)
 	}
 	ms.all[0] = nil
 }

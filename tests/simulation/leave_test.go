@@ -60,8 +60,8 @@ func TestFeatureLeaveCancelsFunctionsFirst(t *testing.T) {
 	})
 }
 
-// Functions that ignore their context lose their locks at the end of Leave's time. Its error names
-// some of them.
+// Functions that ignore their context lose their locks at the end of Leave's time, and the keys are
+// free once the session has expired. Leave's error names some of them.
 func TestVirtualLeaveNamesTheLocksThatItTakes(t *testing.T) {
 	t.Parallel()
 	world.InBubble(t, 1, func(w *world.World) {

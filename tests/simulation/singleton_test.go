@@ -134,6 +134,7 @@ func TestVirtualSingletonFencesPausedProcess(t *testing.T) {
 }
 
 func TestVirtualSingletonCannotDelayLeaveBeyondDeadline(t *testing.T) {
+	const toStop, newLeaderWithin = 2 * time.Second, time.Second
 	world.Run(t, 1, func(w *world.World) {
 		startForJobs(w, 3)
 		r, ms := recordJobs(w), w.Members
@@ -147,15 +148,16 @@ func TestVirtualSingletonCannotDelayLeaveBeyondDeadline(t *testing.T) {
 					}
 				}
 			}
-			return stopsAfter(4 * time.Second)(ctx)
+			return stopsAfter(toStop)(ctx)
 		}, ms...)
 		began := time.Now()
 		fixture.WantError(w.T, "Leave", ms[0].Leave(w.Until(time.Second)), context.DeadlineExceeded, singletonKey)
 		if len(results[0]) > 0 {
 			w.Errorf("Leave waited for the job, or RunSingleton did not")
 		}
-		// The session expires, so the successor starts after the job's 4 seconds.
-		w.WantBetween("the handover", r.started(1, ms[1]).began.Sub(began), 4*time.Second, 5500*time.Millisecond)
+		// The job stops before the session expires. A new leader restarts that session's TTL.
+		latest := time.Second + newLeaderWithin + ms[0].Config.SessionTTL + handOverWithin
+		w.WantBetween("the handover", r.started(1, ms[1]).began.Sub(began), toStop, latest)
 		r.wantResult(results[0], nil)
 	})
 }

@@ -11,5 +11,6 @@
 //	stories_test.go    the stories, and what each must end with
 //	reclaimed_test.go  commands whose connection is reset before their first commit
 //	deposed_test.go    restores whose leader is deposed, and returns in the next one's grace period
+//	leaving_test.go    restores whose leader calls Leave
 //	suspended_test.go  restores whose leader loses its session, but not its leadership
 package jobcuts
