@@ -12,5 +12,6 @@
 //	reclaimed_test.go  commands whose connection is reset before their first commit
 //	deposed_test.go    restores whose leader is deposed, and returns in the next one's grace period
 //	leaving_test.go    restores whose leader calls Leave
+//	repeat_test.go     runs that lose their session
 //	suspended_test.go  restores whose leader loses its session, but not its leadership
 package jobcuts
