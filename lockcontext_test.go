@@ -176,8 +176,8 @@ func TestACleanupContextOutlivesTheParentOfItsLock(t *testing.T) {
 	})
 }
 
-// With a shared lock's context, ForceUnlock names only a key, so a call that outlived its lock would
-// revoke the next holder.
+// With a shared lock's context, ForceUnlock names only a key, so a call that outlived its lock
+// would revoke the next holder.
 func TestForceUnlockGivesUpWhenItsLockEndsOtherwise(t *testing.T) {
 	type story func(t *testing.T, c *distlock.Cluster, l *distlock.Lock) (ctx context.Context, finish func())
 	nested := func(t *testing.T, c *distlock.Cluster, l *distlock.Lock) (context.Context, func()) {
