@@ -215,6 +215,9 @@ func StaleIfNone(res sql.Result, err error) error {
 // commits. From then on, earlier holders cannot write, even if they were paused. The lock must be
 // exclusive, or the error matches ErrInvalid. Inside Do, get it from [LockFrom].
 //
+// Tx also returns ErrStaleFence if the lock has ended before it is admitted. The table alone can't
+// always tell: shared holders leave no token, Adopt keeps the old one, and a restore forgets some.
+//
 // Tx blocks until the transaction finishes or ctx is done. It calls fn on the caller's goroutine
 // and waits for it, so fn must pass ctx to every statement, as in tx.ExecContext(ctx, …). Nothing
 // interrupts a statement without it, so an unresponsive database would block Tx and keep the key
@@ -289,6 +292,10 @@ func (g SQLGuard) Tx(ctx context.Context, db *sql.DB, lock *Lock, fn func(tx *sq
 		if admitErr != nil {
 			lock.grant.NoteError(admitErr)
 			return admitErr
+		}
+		// We have locked the rows, so if the lock is still held, every successor writes after us.
+		if lost := lock.Err(); lost != nil {
+			return fmt.Errorf("%w: the lock on %q has ended (%w); reacquire it", ErrStaleFence, lock.Key(), lost)
 		}
 		return fn(tx)
 	})

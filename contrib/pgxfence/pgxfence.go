@@ -79,6 +79,10 @@ func (g Guard) Tx(ctx context.Context, db DB, lock *distlock.Lock, fn func(tx pg
 			if admitErr != nil {
 				return admitErr
 			}
+			// We have locked the rows, so if the lock is still held, every successor writes after us.
+			if lost := lock.Err(); lost != nil {
+				return fmt.Errorf("%w: the lock on %q has ended (%w); reacquire it", distlock.ErrStaleFence, lock.Key(), lost)
+			}
 			return fn(tx)
 		})
 	})

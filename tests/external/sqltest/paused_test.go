@@ -112,8 +112,13 @@ func (c counter) raise(l *distlock.Lock, reached func(moment int)) (written int6
 // twoHolders returns a lost lock and the next lock of the same key.
 func twoHolders(t *testing.T, c *distlock.Cluster, key string) (late, next *distlock.Lock) {
 	late = lockOf(t, c, key)
+	return late, successor(t, c, key)
+}
+
+// successor takes key from its holder.
+func successor(t *testing.T, c *distlock.Cluster, key string) *distlock.Lock {
 	wants(t, "ForceUnlock", c.ForceUnlock(t.Context(), key), nil)
-	return late, lockOf(t, c, key)
+	return lockOf(t, c, key)
 }
 
 // A paused holder either commits before the next holder reads, or is rejected. A pause inside a
@@ -124,12 +129,14 @@ func TestPausedHoldersLoseNoUpdate(t *testing.T) {
 	for _, c := range counters(t) {
 		rng, count := rand.New(rand.NewPCG(seed, 0)), int64(0)
 		for round := range rounds {
-			late, next := twoHolders(t, locks, c.name)
+			late := lockOf(t, locks, c.name)
+			var next *distlock.Lock
 			pauseAt := rng.IntN(afterTx + 1)
 			var second int64
 			var errSecond error
 			var overtaking sync.WaitGroup
 			pause := sync.OnceFunc(func() {
+				next = successor(t, locks, c.name)
 				overtaking.Go(func() { second, errSecond = c.raise(next, func(int) {}) })
 				if pauseAt == beforeTx {
 					overtaking.Wait()
@@ -169,17 +176,18 @@ func TestPausedHoldersBlockForTenSeconds(t *testing.T) {
 					"SELECT 1000000 + a.n FROM s a, s b, s c LIMIT %d",
 			}[c.dialect]
 			if hasLimit {
-				late, next := twoHolders(t, locks, fmt.Sprintf("%s with %d rows", c.name, size))
-				all.Go(func() { c.outwait(t, late, next, fmt.Sprintf(query, size)) })
+				late := lockOf(t, locks, fmt.Sprintf("%s with %d rows", c.name, size))
+				all.Go(func() { c.outwait(t, locks, late, fmt.Sprintf(query, size)) })
 			}
 		}
 	}
 }
 
-// outwait pauses the holder of late at the first row of query, until the holder of next is done.
-func (c counter) outwait(t *testing.T, late, next *distlock.Lock, query string) {
+// outwait pauses the holder of late at the first row of query, until the next holder is done.
+func (c counter) outwait(t *testing.T, locks *distlock.Cluster, late *distlock.Lock, query string) {
 	var overtaking sync.WaitGroup
 	pause := sync.OnceFunc(func() {
+		next := successor(t, locks, late.Key())
 		done := make(chan struct{})
 		overtaking.Go(func() { // ends with the late transaction at the latest
 			defer close(done)

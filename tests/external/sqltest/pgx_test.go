@@ -34,7 +34,11 @@ func TestPgxfenceSharesItsTableWithSQLGuard(t *testing.T) {
 		wants(t, "CreateTable", native.CreateTable(ctx, pool), nil)
 		late, next := twoHolders(t, c, d.name)
 		wants(t, "a failing function", run(next, errOwn), errOwn)
-		wants(t, "after its rollback", run(late, nil), nil)
+		wants(t, "after its rollback", pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+			return native.Admit(ctx, tx, late.Key(), late.Fence())
+		}), nil)
+		wants(t, "a lost lock with the highest token", run(late, nil), distlock.ErrStaleFence)
+		wants(t, "the same with SQLGuard", standard.Tx(ctx, db, late, nothing), distlock.ErrStaleFence)
 		wants(t, "the next holder", run(next, nil), nil)
 		wants(t, "the late holder with SQLGuard", standard.Tx(ctx, db, late, nothing), distlock.ErrStaleFence)
 		if n, err := native.Prune(ctx, pool, 0); n != 1 || err != nil {
