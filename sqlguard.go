@@ -249,9 +249,6 @@ func StaleIfNone(res sql.Result, err error) error {
 // dashboard, as with [Cluster.Do]. If the connection breaks or ctx is done during the commit, the
 // outcome is unknown, and the commit can still land while the next Shared holder reads.
 //
-// lib/pq, and pgx with its CancelRequest handler, cancel a commit's wait for the standby when ctx
-// is done. Tx then returns nil for a write that a failover loses.
-//
 // If the lock belongs to a job, a rejected token also cancels and fails that run, so that the next
 // run gets a new token; see [Cluster.RunSingleton].
 //

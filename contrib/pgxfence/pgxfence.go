@@ -54,7 +54,8 @@ type DB interface {
 //
 // If a newer holder has used the guard, nothing is written and the error matches
 // distlock.ErrStaleFence. If the connection breaks or ctx is done during the commit, the outcome is
-// unknown.
+// unknown. Keep pgx's default context handler: with CancelRequest, Tx can return nil for a commit
+// that no standby has.
 //
 // If the lock belongs to a job, a rejected token also cancels and fails that run, so that the next
 // run gets a new token; see [distlock.Cluster.RunSingleton].

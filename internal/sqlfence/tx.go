@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/godistlock/distlock/internal/base"
 )
 
 // RunTx runs fn in a transaction and commits it, retrying like RetryTx. Except in SQLite, the
@@ -14,8 +16,11 @@ import (
 // sets the timeout.
 func (t Table) RunTx(ctx context.Context, db *sql.DB, fn func(tx *sql.Tx) error) error {
 	return t.RetryTx(ctx, func() error {
-		if t.dialect == MySQL {
+		switch t.dialect {
+		case MySQL:
 			return t.attemptMySQL(ctx, db, fn)
+		case Postgres:
+			return t.attemptPostgres(ctx, db, fn)
 		}
 		tx, err := db.BeginTx(ctx, nil)
 		if err != nil {
@@ -23,6 +28,30 @@ func (t Table) RunTx(ctx context.Context, db *sql.DB, fn func(tx *sql.Tx) error)
 		}
 		return t.attempt(ctx, tx, fn, func(bool) {})
 	})
+}
+
+// attemptPostgres calls attempt with a transaction that ctx can interrupt until fn returns, but not
+// during the commit. A driver would send a cancel request, which makes the server stop waiting for
+// its standby and report success. The commit is only cancelled once finish has given up on it.
+func (t Table) attemptPostgres(ctx context.Context, db *sql.DB, fn func(tx *sql.Tx) error) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	own, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	stop := base.NewSpawner().AfterDone(ctx, cancel)
+	defer stop()
+	tx, err := db.BeginTx(own, nil)
+	if err == nil {
+		err = t.attempt(ctx, tx, func(tx *sql.Tx) error {
+			defer stop() // if that is too late, ctx is done, and run doesn't commit
+			return fn(tx)
+		}, func(bool) {})
+	}
+	if own.Err() != nil && errors.Is(err, context.Canceled) && !errors.Is(err, ctx.Err()) {
+		return ctx.Err() // own has turned a deadline into a cancellation
+	}
+	return err
 }
 
 // errAborted stands in for the result of a function that panicked or called runtime.Goexit.
