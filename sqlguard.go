@@ -61,12 +61,8 @@ func (g SQLGuard) table() (sqlfence.Table, error) {
 // TableSQL returns the CREATE TABLE statement for your migrations, without a trailing semicolon.
 // You should still call CreateTable at startup, to insert the floor row (see [SQLGuard.Prune]).
 //
-// Use the statement unchanged. CreateTable checks neither the column types nor the storage engine
-// of an existing table, and the wrong ones silently break fencing:
-//   - With a TEXT key in PostgreSQL, a key can have two rows, each with its own token. pgx sends
-//     keys hex-encoded in its exec and simple protocol modes, and only BYTEA decodes them.
-//   - MyISAM holds no row lock until the commit, so a holder that was admitted and then paused can
-//     still commit after its successor.
+// Use the statement unchanged. CreateTable returns ErrInvalid for a table that would accept stale
+// writes, such as one with a TEXT key in PostgreSQL.
 func (g SQLGuard) TableSQL() (string, error) {
 	table, err := g.table()
 	if err != nil {

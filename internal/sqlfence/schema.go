@@ -30,6 +30,9 @@ func (t Table) Create(ctx context.Context, tx Querier) error {
 			return fmt.Errorf("SQLGuard: creating Table %s with Dialect %q: %w", t.name, t.dialect, err)
 		}
 	}
+	if err := t.checkDefects(ctx, tx); err != nil {
+		return err
+	}
 	retry := func(attempt func() error) error {
 		// Don't retry inside the caller's transaction, since only the caller can restart it.
 		if !isPool(tx) {
