@@ -37,12 +37,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 )
 
 // Config returns a configuration that reads tls.crt, tls.key and ca.crt in dir. tls.crt must
-// include any intermediate CAs. Changed files take effect within a second.
+// include any intermediate CAs. Changed files take effect within a second. Only peers whose
+// certificate shares a DNS name with tls.crt are admitted.
 func Config(dir string) *tls.Config {
 	c := &cache{dir: dir}
 	certificate := func() (*tls.Certificate, error) {
@@ -57,6 +59,18 @@ func Config(dir string) *tls.Config {
 		},
 		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return certificate() },
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificate() },
+		// A CA usually signs for other services too, and they must not become members.
+		VerifyConnection: func(s tls.ConnectionState) error {
+			own, err := certificate()
+			if err != nil {
+				return err
+			}
+			names := s.PeerCertificates[0].DNSNames
+			if !slices.ContainsFunc(names, func(name string) bool { return slices.Contains(own.Leaf.DNSNames, name) }) {
+				return fmt.Errorf("the peer's certificate is for %q, and shares no DNS name with ours", names)
+			}
+			return nil
+		},
 	}
 }
 
