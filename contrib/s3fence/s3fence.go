@@ -77,6 +77,9 @@ func Update(ctx context.Context, b Bucket, key string, fence distlock.Fence, cha
 		}
 		nonces := append([]string{nonce}, old.nonces[:min(len(old.nonces), keptNonces-1)]...)
 		err = b.Put(ctx, key, object{fence, nonces, content}.encode(), etag)
+		if err == nil && len(old.nonces) < checkedWrites {
+			return checkRefusal(ctx, b, key, object{fence, nonces[:1], content}, etag)
+		}
 		if err == nil {
 			return nil
 		}
@@ -87,6 +90,20 @@ func Update(ctx context.Context, b Bucket, key string, fence distlock.Fence, cha
 			return fmt.Errorf("object %q: %w", key, err)
 		}
 	}
+}
+
+// checkedWrites is how many of an object's first writes are followed by checkRefusal. The first
+// tests If-None-Match, and the second If-Match.
+const checkedWrites = 2
+
+// checkRefusal repeats a successful write with its precondition, which no longer holds. If the
+// store accepts o, the object keeps its content but has one nonce, so the next write fails too.
+func checkRefusal(ctx context.Context, b Bucket, key string, o object, outdated string) error {
+	if b.Put(ctx, key, o.encode(), outdated) != nil {
+		return nil
+	}
+	return fmt.Errorf("object %q: %w bucket: the write was stored, but the store or Bucket.Put ignores preconditions, "+
+		"so it would accept stale writes too", key, distlock.ErrInvalid)
 }
 
 // Put replaces the content of the object at key. See Update for blocking and errors.

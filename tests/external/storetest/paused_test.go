@@ -169,6 +169,9 @@ func TestS3RejectsAPausedHolder(t *testing.T) {
 	if os.Getenv("DISTLOCK_TEST_S3") != "" { // a real server is slower
 		rounds = 200
 	}
+	for range 2 { // the first two writes take an extra request
+		must(t, s3fence.Put(t.Context(), b, "n", 1, nil))
+	}
 	old := of(paused) // its Put reads the object anyway
 	old.read = func(context.Context, distlock.Fence) (string, error) { return "", nil }
 	p.prove(t, rounds, old, of(b), func() string {
