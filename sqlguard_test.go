@@ -315,3 +315,17 @@ func TestTxValidatesArguments(t *testing.T) {
 		t.Errorf("Tx() with valid arguments = %v, want the database's error", err)
 	}
 }
+
+// The other defects are tested on real servers.
+func TestCreateTableRejectsTiDB(t *testing.T) {
+	const isTiDB, lacksTransactions = true, false
+	tx := fakeTx(t, &fakeDB{answer: []driver.Value{isTiDB, lacksTransactions}})
+	fixture.WantError(t, "CreateTable", SQLGuard{Dialect: MySQL}.CreateTable(t.Context(), tx), ErrInvalid, "TiDB", "StaleIfNone")
+}
+
+func TestCreateTableFailsIfItCannotCheckTheSchema(t *testing.T) {
+	for _, d := range []Dialect{Postgres, MySQL} {
+		err := SQLGuard{Dialect: d}.CreateTable(t.Context(), fakeTx(t, &fakeDB{}))
+		fixture.WantError(t, string(d), err, sql.ErrNoRows, "checking the schema")
+	}
+}
