@@ -61,8 +61,8 @@ func (g SQLGuard) table() (sqlfence.Table, error) {
 // TableSQL returns the CREATE TABLE statement for your migrations, without a trailing semicolon.
 // You should still call CreateTable at startup, to insert the floor row (see [SQLGuard.Prune]).
 //
-// Use the statement unchanged. CreateTable returns ErrInvalid for a table that would accept stale
-// writes, such as one with a TEXT key in PostgreSQL.
+// Use the statement unchanged, because another schema can break fencing; see
+// [SQLGuard.CreateTable].
 func (g SQLGuard) TableSQL() (string, error) {
 	table, err := g.table()
 	if err != nil {
@@ -75,6 +75,11 @@ func (g SQLGuard) TableSQL() (string, error) {
 // privileges if the table is up to date, and many processes may call it concurrently. It blocks
 // until the table is ready or ctx is done. If it cannot add a column, its error includes the
 // migration to run, as do the errors from Admit and Prune.
+//
+// CreateTable returns ErrInvalid for an existing table that would silently accept stale writes, and
+// the error includes the SQL that fixes it. In PostgreSQL, that is an unlogged table or one with a
+// text key. In MySQL and MariaDB, it is a storage engine without transactions, such as MyISAM.
+// CreateTable also returns ErrInvalid on TiDB.
 //
 // Prefer passing a *sql.DB as tx, because DDL implicitly commits a transaction in MySQL and
 // MariaDB. Adding a column also waits for all open transactions on the table, and blocks new ones
@@ -89,7 +94,7 @@ func (g SQLGuard) CreateTable(ctx context.Context, tx SQLTx) error {
 }
 
 // Admit checks a fencing token inside a transaction that you manage yourself. Prefer [SQLGuard.Tx],
-// which also retries and sets an idle timeout.
+// which also retries, sets an idle timeout, and rejects a lock that has ended.
 //
 // Call Admit before tx reads or writes any data, because earlier holders can still write until
 // then. The error matches ErrStaleFence if a higher token has been admitted for key. An equal token
@@ -211,18 +216,24 @@ func StaleIfNone(res sql.Result, err error) error {
 // commits. From then on, earlier holders cannot write, even if they were paused. The lock must be
 // exclusive, or the error matches ErrInvalid. Inside Do, get it from [LockFrom].
 //
-// Tx also returns ErrStaleFence if the lock has ended before it is admitted. The table alone can't
-// always tell: shared holders leave no token, Adopt keeps the old one, and a restore forgets some.
+// Tx checks the lock itself before and after fn, because the table can't always tell that it has
+// ended: shared holders store no token, Adopt keeps the old one, and a restore forgets some. If the
+// lock has ended, nothing is written, and the error matches ErrStaleFence and the lock's Err.
+//
+// A Detached lock can outlive its Done channel, for example through [Cluster.Extend]. Tx then asks
+// the leader, and goes ahead if the lock is still there. If the leader doesn't respond within five
+// seconds, the error matches ErrStaleFence too.
 //
 // Tx blocks until the transaction finishes or ctx is done. It calls fn on the caller's goroutine
 // and waits for it, so fn must pass ctx to every statement, as in tx.ExecContext(ctx, …). Nothing
 // interrupts a statement without it, so an unresponsive database would block Tx and keep the key
 // locked. With lib/pq, even ctx can't interrupt such a statement; prefer pgx.
 //
-// If the commit or rollback still hangs one second after ctx is done, Tx returns an error and lets
-// it finish in the background. On MySQL and MariaDB, set readTimeout in the DSN, or that connection
-// stays in use until TCP gives up. Choose a value above your slowest statement, and above the 10
-// seconds for which Tx may wait for a paused holder.
+// Once a commit or rollback has begun, Tx waits for its outcome until one second after ctx is done.
+// It then returns an error, and the outcome is unknown. That includes a commit that is still
+// waiting for a synchronous standby. On MySQL and MariaDB, set readTimeout in the DSN, or the
+// connection stays in use until TCP gives up. Choose a value above your slowest statement, and
+// above the 10 seconds for which Tx may wait for a paused holder.
 //
 // On a serialization failure, a deadlock or a busy database, Tx retries the whole transaction with
 // the same token, so fn may run more than once and should use only tx. If fn returns any other
@@ -242,8 +253,10 @@ func StaleIfNone(res sql.Result, err error) error {
 //
 // If a newer holder of any of the keys has used the guard, nothing is written and the error matches
 // ErrStaleFence. If that happens while the lock is still held, it shows in the log and on the
-// dashboard, as with [Cluster.Do]. If the connection breaks or ctx is done during the commit, the
-// outcome is unknown, and the commit can still land while the next Shared holder reads.
+// dashboard, as with [Cluster.Do].
+//
+// If the connection breaks during the commit, the outcome is unknown. Shared holders don't wait for
+// the guard, so a commit that is under way when the lock ends can land while one of them reads.
 //
 // If the lock belongs to a job, a rejected token also cancels and fails that run, so that the next
 // run gets a new token; see [Cluster.RunSingleton].
@@ -276,7 +289,7 @@ func (g SQLGuard) Tx(ctx context.Context, db *sql.DB, lock *Lock, fn func(tx *sq
 	case fn == nil:
 		return fmt.Errorf("%w SQLGuard: the function is nil", ErrInvalid)
 	case lock.Mode() != Exclusive:
-		return fmt.Errorf("%w lock on %q: a guard accepts only the newest holder; acquire an exclusive lock", ErrInvalid, lock.Key())
+		return errNotExclusive(lock)
 	}
 	var admitErr error
 	defer func() { jobs.CancelIfRejected(lock, admitErr) }() // after the rollback
@@ -286,10 +299,6 @@ func (g SQLGuard) Tx(ctx context.Context, db *sql.DB, lock *Lock, fn func(tx *sq
 			lock.grant.NoteError(admitErr)
 			return admitErr
 		}
-		// We have locked the rows, so if the lock is still held, every successor writes after us.
-		if lost := lock.Err(); lost != nil {
-			return fmt.Errorf("%w: the lock on %q has ended (%w); reacquire it", ErrStaleFence, lock.Key(), lost)
-		}
-		return fn(tx)
+		return sqlfence.WhileHeld(ctx, lock, func() error { return fn(tx) })
 	})
 }

@@ -52,10 +52,12 @@ type DB interface {
 // a paused holder from blocking its successors. fn must not commit, roll back, or call Tx for the
 // same key.
 //
-// If a newer holder has used the guard, nothing is written and the error matches
-// distlock.ErrStaleFence. If the connection breaks or ctx is done during the commit, the outcome is
-// unknown. Keep pgx's default context handler: with CancelRequest, Tx can return nil for a commit
-// that no standby has.
+// If the lock has ended or a newer holder has used the guard, nothing is written and the error
+// matches distlock.ErrStaleFence. See [distlock.SQLGuard.Tx] for a Detached lock that has outlived
+// its Done channel.
+//
+// If the connection breaks during the commit, the outcome is unknown. The same applies if the
+// commit hasn't finished one second after ctx is done.
 //
 // If the lock belongs to a job, a rejected token also cancels and fails that run, so that the next
 // run gets a new token; see [distlock.Cluster.RunSingleton].
@@ -75,17 +77,19 @@ func (g Guard) Tx(ctx context.Context, db DB, lock *distlock.Lock, fn func(tx pg
 	var admitErr error
 	defer func() { jobs.CancelIfRejected(lock, admitErr) }() // after the rollback
 	return table.RetryTx(ctx, func() error {
-		return pgx.BeginTxFunc(ctx, db, g.Options, func(tx pgx.Tx) error {
-			admitErr = table.AdmitManaged(ctx, nativeTx{tx}, lock.Keys(), int64(lock.Fence()))
-			if admitErr != nil {
-				return admitErr
-			}
-			// We have locked the rows, so if the lock is still held, every successor writes after us.
-			if lost := lock.Err(); lost != nil {
-				return fmt.Errorf("%w: the lock on %q has ended (%w); reacquire it", distlock.ErrStaleFence, lock.Key(), lost)
-			}
-			return fn(tx)
-		})
+		tx, err := db.BeginTx(ctx, g.Options)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = tx.Rollback(ctx) }() // no-op after a commit
+		admitErr = table.AdmitManaged(ctx, nativeTx{tx}, lock.Keys(), int64(lock.Fence()))
+		if admitErr != nil {
+			return admitErr
+		}
+		if err := sqlfence.WhileHeld(ctx, lock, func() error { return fn(tx) }); err != nil {
+			return err
+		}
+		return sqlfence.Commit(ctx, tx.Commit)
 	})
 }
 
@@ -101,7 +105,7 @@ func inTransaction(db DB) bool {
 }
 
 // Admit checks a fencing token inside a transaction that you manage yourself. Prefer [Guard.Tx],
-// which also retries and sets an idle timeout.
+// which also retries, sets an idle timeout, and rejects a lock that has ended.
 //
 // Call Admit before tx reads or writes any data, because earlier holders can still write until
 // then. The error matches distlock.ErrStaleFence if a higher token has been admitted for key. An
@@ -141,8 +145,8 @@ func (g Guard) AdmitAll(ctx context.Context, tx pgx.Tx, keys []string, fence dis
 func (g Guard) TableSQL() (string, error) { return g.standard().TableSQL() }
 
 // CreateTable creates the table or adds any missing columns. Many processes may call it
-// concurrently. It blocks until the table is ready or ctx is done. See
-// [distlock.SQLGuard.CreateTable] for details.
+// concurrently. It blocks until the table is ready or ctx is done. It returns distlock.ErrInvalid
+// for a table that would accept stale writes. See [distlock.SQLGuard.CreateTable] for details.
 func (g Guard) CreateTable(ctx context.Context, pool *pgxpool.Pool) error {
 	db := stdlib.OpenDBFromPool(pool)
 	defer db.Close() // pool stays open

@@ -50,7 +50,37 @@ func finish(ctx context.Context, tx *sql.Tx, failure error, release func(committ
 	default:
 	}
 	cause := cmp.Or(spawner.Err(), ctx.Err()) // the driver has panicked, or hangs
-	return errors.Join(failure, fmt.Errorf("SQLGuard: the transaction has not finished, so its outcome is unknown: %w", cause))
+	return errors.Join(failure, unknownOutcome(cause))
+}
+
+func unknownOutcome(cause error) error {
+	return fmt.Errorf("SQLGuard: the transaction has not finished, so its outcome is unknown: %w", cause)
+}
+
+// Commit is finish for a driver whose commit takes a context. It calls commit unless ctx is already
+// done, and cancels it finishTimeout after ctx is done. A cancelled commit has an unknown outcome
+// even if it succeeds, because a cancel request makes PostgreSQL stop waiting for its standby.
+//
+// Frozen: published versions of pgxfence use it.
+func Commit(ctx context.Context, commit func(context.Context) error) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	own, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	stop := base.NewSpawner().AfterDone(ctx, func() { // returns with Commit at the latest
+		select {
+		case <-time.After(finishTimeout):
+			cancel()
+		case <-own.Done():
+		}
+	})
+	defer stop()
+	err := commit(own)
+	if own.Err() != nil {
+		return unknownOutcome(ctx.Err())
+	}
+	return err
 }
 
 // commitOrRollBack commits tx if failure is nil. Otherwise it rolls back and returns failure.

@@ -109,34 +109,37 @@ func (c counter) raise(l *distlock.Lock, reached func(moment int)) (written int6
 	return written, err
 }
 
-// twoHolders returns a lost lock and the next lock of the same key.
-func twoHolders(t *testing.T, c *distlock.Cluster, key string) (late, next *distlock.Lock) {
-	late = lockOf(t, c, key)
-	return late, successor(t, c, key)
-}
-
-// successor takes key from its holder.
-func successor(t *testing.T, c *distlock.Cluster, key string) *distlock.Lock {
-	wants(t, "ForceUnlock", c.ForceUnlock(t.Context(), key), nil)
-	return lockOf(t, c, key)
+// twoHolders returns two locks of one key, of which next has the higher token. A paused holder
+// hasn't noticed that it lost its lock, so only the table can stop it. To get such a lock, late
+// comes from another cluster, which started earlier.
+func twoHolders(t *testing.T) func(key string) (late, next *distlock.Lock) {
+	earlier, later := cluster(t), cluster(t)
+	return func(key string) (late, next *distlock.Lock) {
+		late, next = lockOf(t, earlier, key), lockOf(t, later, key)
+		if late.Fence() >= next.Fence() {
+			t.Fatalf("got the tokens %d and %d, want increasing ones", late.Fence(), next.Fence())
+		}
+		return late, next
+	}
 }
 
 // A paused holder either commits before the next holder reads, or is rejected. A pause inside a
 // transaction is short here, because it blocks the next holder. The test below has long pauses.
 func TestPausedHoldersLoseNoUpdate(t *testing.T) {
 	const seed, rounds = 1, 1000
-	locks := cluster(t)
+	holdersOf := twoHolders(t)
 	for _, c := range counters(t) {
 		rng, count := rand.New(rand.NewPCG(seed, 0)), int64(0)
 		for round := range rounds {
-			late := lockOf(t, locks, c.name)
-			var next *distlock.Lock
+			late, next := holdersOf(fmt.Sprint(c.name, round))
+			if rng.IntN(2) == 0 { // the key already has a row
+				wants(t, "an earlier Tx", c.tx(late, func(statement) error { return nil }), nil)
+			}
 			pauseAt := rng.IntN(afterTx + 1)
 			var second int64
 			var errSecond error
 			var overtaking sync.WaitGroup
 			pause := sync.OnceFunc(func() {
-				next = successor(t, locks, c.name)
 				overtaking.Go(func() { second, errSecond = c.raise(next, func(int) {}) })
 				if pauseAt == beforeTx {
 					overtaking.Wait()
@@ -158,14 +161,14 @@ func TestPausedHoldersLoseNoUpdate(t *testing.T) {
 				t.Fatalf("%s, round %d, pause at %d: the late holder wrote %d, %v; the next wrote %d, %v, want %d",
 					c.name, round, pauseAt, first, errFirst, second, errSecond, count)
 			}
-			wants(t, "Unlock", next.Unlock(t.Context()), nil)
+			wants(t, "Unlock", errors.Join(late.Unlock(t.Context()), next.Unlock(t.Context())), nil)
 		}
 	}
 }
 
 // The database ends the transaction of a holder that stays paused, idle or within a large result.
 func TestPausedHoldersBlockForTenSeconds(t *testing.T) {
-	locks := cluster(t)
+	holdersOf := twoHolders(t)
 	var all sync.WaitGroup
 	defer all.Wait()
 	for _, size := range []int{1, 3_000_000} {
@@ -176,18 +179,17 @@ func TestPausedHoldersBlockForTenSeconds(t *testing.T) {
 					"SELECT 1000000 + a.n FROM s a, s b, s c LIMIT %d",
 			}[c.dialect]
 			if hasLimit {
-				late := lockOf(t, locks, fmt.Sprintf("%s with %d rows", c.name, size))
-				all.Go(func() { c.outwait(t, locks, late, fmt.Sprintf(query, size)) })
+				late, next := holdersOf(fmt.Sprintf("%s with %d rows", c.name, size))
+				all.Go(func() { c.outwait(t, late, next, fmt.Sprintf(query, size)) })
 			}
 		}
 	}
 }
 
-// outwait pauses the holder of late at the first row of query, until the next holder is done.
-func (c counter) outwait(t *testing.T, locks *distlock.Cluster, late *distlock.Lock, query string) {
+// outwait pauses the holder of late at the first row of query, until the holder of next is done.
+func (c counter) outwait(t *testing.T, late, next *distlock.Lock, query string) {
 	var overtaking sync.WaitGroup
 	pause := sync.OnceFunc(func() {
-		next := successor(t, locks, late.Key())
 		done := make(chan struct{})
 		overtaking.Go(func() { // ends with the late transaction at the latest
 			defer close(done)
@@ -223,6 +225,27 @@ func TestTxRollsBackAfterAPanic(t *testing.T) {
 		}()
 		if n, err := c.raise(l, func(int) {}); n != 1 || err != nil || c.db.Stats().InUse != 0 {
 			t.Errorf("%s: next Tx = %d, %v with %d connections in use, want 1, nil with 0", c.name, n, err, c.db.Stats().InUse)
+		}
+	}
+}
+
+// The lock ends before the transaction or inside it, and no successor stores a token.
+func TestTxWritesNothingUnderALockThatHasEnded(t *testing.T) {
+	locks := cluster(t)
+	for _, c := range counters(t) {
+		for _, endAt := range []int{beforeTx, beforeRead, beforeCommit} {
+			l := lockOf(t, locks, c.name)
+			_, err := c.raise(l, func(moment int) {
+				if moment == endAt {
+					wants(t, "Revoke", locks.Revoke(t.Context(), l.Key(), l.Fence()), nil)
+				}
+			})
+			what := fmt.Sprintf("%s, revoked at %d", c.name, endAt)
+			wants(t, what, err, distlock.ErrStaleFence)
+			wants(t, what, err, distlock.ErrForced)
+		}
+		if n := number(t, c.db, "SELECT SUM(n) FROM "+c.table); n != 0 {
+			t.Errorf("%s: got %d writes, want 0", c.name, n)
 		}
 	}
 }

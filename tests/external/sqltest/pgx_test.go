@@ -23,7 +23,7 @@ func (d database) pgxPool(t *testing.T) *pgxpool.Pool {
 
 // paused_test.go has more tests of pgxfence.
 func TestPgxfenceSharesItsTableWithSQLGuard(t *testing.T) {
-	c := cluster(t)
+	holdersOf := twoHolders(t)
 	only(t, distlock.Postgres, func(t *testing.T, d database) {
 		ctx, db, pool := t.Context(), d.open(t), d.pgxPool(t)
 		native := pgxfence.Guard{Table: d.unique(t, db, "fences")}
@@ -32,13 +32,9 @@ func TestPgxfenceSharesItsTableWithSQLGuard(t *testing.T) {
 			return native.Tx(ctx, pool, l, func(pgx.Tx) error { return result })
 		}
 		wants(t, "CreateTable", native.CreateTable(ctx, pool), nil)
-		late, next := twoHolders(t, c, d.name)
+		late, next := holdersOf(d.name)
 		wants(t, "a failing function", run(next, errOwn), errOwn)
-		wants(t, "after its rollback", pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
-			return native.Admit(ctx, tx, late.Key(), late.Fence())
-		}), nil)
-		wants(t, "a lost lock with the highest token", run(late, nil), distlock.ErrStaleFence)
-		wants(t, "the same with SQLGuard", standard.Tx(ctx, db, late, nothing), distlock.ErrStaleFence)
+		wants(t, "after its rollback", run(late, nil), nil)
 		wants(t, "the next holder", run(next, nil), nil)
 		wants(t, "the late holder with SQLGuard", standard.Tx(ctx, db, late, nothing), distlock.ErrStaleFence)
 		if n, err := native.Prune(ctx, pool, 0); n != 1 || err != nil {

@@ -267,7 +267,7 @@ func (setup restoreSetup) followRunbook(t *testing.T) {
 	endpoint.leadTo(t, restoredDSN)
 	db := openLazily(t, "pgx", endpoint.dsn)
 	for _, lock := range append(forgotten, detached) {
-		wants(t, "an old token for "+lock.Key(), guard.Tx(t.Context(), db, lock, nothing), distlock.ErrStaleFence)
+		wants(t, "an old token for "+lock.Key(), admitted(db, guard, sql.LevelDefault, lock.Fence(), lock.Key()), distlock.ErrStaleFence)
 	}
 	s.start(t, endpoint.dsn)
 	for _, lock := range forgotten {
