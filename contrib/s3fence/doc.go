@@ -73,10 +73,19 @@
 //		return err
 //	}
 //
-// Call Verify once at startup. Some S3-compatible stores silently ignore preconditions, and others,
-// such as SeaweedFS 4.09, accept multiple concurrent writes with the same precondition. Verify also
-// detects versions of Ceph RGW and DigitalOcean Spaces that return quoted ETags but only accept
-// unquoted ones. For those, have Put send strings.Trim(etag, `"`).
+// On Amazon S3, grant s3:GetObject and s3:PutObject on the objects, and s3:ListBucket on the
+// bucket. Without s3:ListBucket, S3 answers a Get of a missing object with 403 instead of 404, so
+// Update can't create one.
+//
+// # Other stores
+//
+// Some S3-compatible stores silently ignore preconditions. Writes to them fail with
+// distlock.ErrInvalid; see [Update].
+//
+// Others, such as SeaweedFS 4.09, accept multiple concurrent writes with the same precondition.
+// Only Verify detects that, so call it once at startup. Verify also detects versions of Ceph RGW
+// and DigitalOcean Spaces that return quoted ETags but only accept unquoted ones. For those, have
+// Put send strings.Trim(etag, `"`).
 //
 // For Google Cloud Storage, use the object's generation as the ETag and send it in
 // x-goog-if-generation-match (0 means the object must not exist). For Azure Blob Storage, use the

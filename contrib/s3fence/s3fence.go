@@ -16,6 +16,9 @@ import (
 
 // Bucket is the subset of an object store that this package needs. Implementations must be safe for
 // concurrent use. See the package documentation for one based on aws-sdk-go-v2.
+//
+// Reuse your Bucket, and make it a pointer or another comparable value. Otherwise Update can't tell
+// that it has already tested the store, and uploads every write twice.
 type Bucket interface {
 	// Get returns an entire object and its ETag, or an empty ETag if the object does not exist. It
 	// must not read from a cache.
@@ -37,6 +40,10 @@ var ErrChanged = errors.New("the object has changed meanwhile")
 // distlock.ErrStaleFence. Errors from change are returned as is. After a bucket or context error,
 // the outcome is unknown. If the store rejects 16 writes without the object changing, which takes
 // up to 9 seconds, the error matches distlock.ErrInvalid.
+//
+// Update tests that the store enforces preconditions, by repeating the first creation and the first
+// replacement through b. If the store accepts the repeat, the error matches distlock.ErrInvalid
+// although the content was stored. Later writes then fail in the same way.
 //
 // A client may retry a write that already succeeded. Update detects this only within the next 15
 // writes. Beyond that, it reapplies change or returns ErrStaleFence even though the write was
@@ -75,12 +82,12 @@ func Update(ctx context.Context, b Bucket, key string, fence distlock.Fence, cha
 			}
 			source = etag
 		}
-		nonces := append([]string{nonce}, old.nonces[:min(len(old.nonces), keptNonces-1)]...)
-		err = b.Put(ctx, key, object{fence, nonces, content}.encode(), etag)
-		if err == nil && len(old.nonces) < checkedWrites {
-			return checkRefusal(ctx, b, key, object{fence, nonces[:1], content}, etag)
-		}
+		next := object{fence, withNonce(nonce, old.nonces), content}
+		err = b.Put(ctx, key, next.encode(), etag)
 		if err == nil {
+			if err := checkPrecondition(ctx, b, key, next, etag); err != nil {
+				return fmt.Errorf("object %q: %w", key, err)
+			}
 			return nil
 		}
 		if !errors.Is(err, ErrChanged) {
@@ -90,20 +97,6 @@ func Update(ctx context.Context, b Bucket, key string, fence distlock.Fence, cha
 			return fmt.Errorf("object %q: %w", key, err)
 		}
 	}
-}
-
-// checkedWrites is how many of an object's first writes are followed by checkRefusal. The first
-// tests If-None-Match, and the second If-Match.
-const checkedWrites = 2
-
-// checkRefusal repeats a successful write with its precondition, which no longer holds. If the
-// store accepts o, the object keeps its content but has one nonce, so the next write fails too.
-func checkRefusal(ctx context.Context, b Bucket, key string, o object, outdated string) error {
-	if b.Put(ctx, key, o.encode(), outdated) != nil {
-		return nil
-	}
-	return fmt.Errorf("object %q: %w bucket: the write was stored, but the store or Bucket.Put ignores preconditions, "+
-		"so it would accept stale writes too", key, distlock.ErrInvalid)
 }
 
 // Put replaces the content of the object at key. See Update for blocking and errors.
@@ -135,6 +128,11 @@ const (
 	mark       = "distlock-fence"
 	keptNonces = 16
 )
+
+// withNonce returns the nonces of an object after one more write.
+func withNonce(nonce string, earlier []string) []string {
+	return append([]string{nonce}, earlier[:min(len(earlier), keptNonces-1)]...)
+}
 
 func (o object) encode() []byte {
 	return append(fmt.Appendf(nil, "%s %d %s\n", mark, o.fence, strings.Join(o.nonces, ",")), o.content...)

@@ -169,8 +169,8 @@ func TestS3RejectsAPausedHolder(t *testing.T) {
 	if os.Getenv("DISTLOCK_TEST_S3") != "" { // a real server is slower
 		rounds = 200
 	}
-	for range 2 { // the first two writes take an extra request
-		must(t, s3fence.Put(t.Context(), b, "n", 1, nil))
+	for range 2 { // a pause in the test of the preconditions would come after the write
+		must(t, s3fence.Put(t.Context(), paused, "n", 1, nil))
 	}
 	old := of(paused) // its Put reads the object anyway
 	old.read = func(context.Context, distlock.Fence) (string, error) { return "", nil }

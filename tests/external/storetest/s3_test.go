@@ -179,5 +179,9 @@ func TestS3Verify(t *testing.T) {
 		if err := s3fence.Verify(t.Context(), b, "check"); !errors.Is(err, distlock.ErrInvalid) {
 			t.Errorf("of a server without %s: %v", unconditional, err)
 		}
+		created, replaced := s3fence.Put(t.Context(), b, "a", 7, nil), s3fence.Put(t.Context(), b, "a", 7, nil)
+		if !errors.Is(errors.Join(created, replaced), distlock.ErrInvalid) {
+			t.Errorf("Put() without %s = %v and %v, want one ErrInvalid", unconditional, created, replaced)
+		}
 	}
 }
