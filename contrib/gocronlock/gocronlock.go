@@ -37,7 +37,9 @@ const (
 // is missed, and a process that starts during a takeover may repeat its first tick. Use NewLocker
 // if that matters.
 //
-// A job that is running when its process loses leadership can overlap with the new leader's runs.
+// gocron doesn't tell an Elector when a job finishes, so the Elector can't keep runs apart. A job
+// that is running when its process loses leadership can overlap with the new leader's runs, even
+// with gocron.WithSingletonMode. Use NewLocker for jobs that must not overlap.
 type Elector struct {
 	cluster *distlock.Cluster
 	key     string

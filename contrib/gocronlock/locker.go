@@ -28,7 +28,7 @@ import (
 // failing over, or two if they share a name.
 //
 // The lock keys are the job's name (see gocron.WithName), alone and with the suffixes "@gocron",
-// "@gocron/edit" and "/run@gocron". minGap must be positive and at most 30 days, or no job will
+// "@gocron/edit" and "@run@gocron". minGap must be positive and at most 30 days, or no job will
 // start. Wait and TTL in Config.Defaults are ignored.
 //
 // If the cluster cannot grant locks because it is leaderless, new or full, a run is skipped after
@@ -37,10 +37,10 @@ import (
 // you should report any other error. An attempt rejected because the job is still running also
 // counts as a start.
 //
-// gocron can't cancel a job whose process loses contact, so a running job also holds a Detached
-// lock that is renewed. Runs overlap only after an outage of over 45 seconds, or if the cluster
-// loses its state. A crash during a run blocks the job for up to a minute. Cluster.RunCron has
-// neither limit.
+// gocron can't cancel a job whose process loses contact with the cluster, so the process renews a
+// Detached lock while the job runs. Runs can only overlap if a pause or an outage lasts longer than
+// about 45 seconds, or if the cluster forgets its detached locks. In return, a crash during a run
+// blocks the job for about a minute. Cluster.RunCron cancels its job instead, and fails over sooner.
 func NewLocker(c *distlock.Cluster, minGap time.Duration) gocron.Locker {
 	return &locker{cluster: c, minGap: minGap, names: map[string]*name{}}
 }
@@ -61,8 +61,8 @@ type name struct {
 	gate    chan struct{}  // a semaphore that guards the fields below and those of each job
 	started distlock.Fence // the token of the last gap that this process claimed
 	lock    *distlock.Lock // the lock on key, shared by the running jobs
+	run     *runLock       // held while running is positive
 	running int
-	endRun  func(context.Context) // releases the detached lock of the running jobs
 }
 
 // job is the state of a single gocron job.
@@ -122,10 +122,9 @@ const (
 	// locks.
 	gapSuffix  = "@gocron"
 	editSuffix = gapSuffix + "/edit"
-	runSuffix  = "/run" + gapSuffix
+	runSuffix  = "@run" + gapSuffix
 	maxName    = 1024 - len(editSuffix) // keys are limited to 1,024 bytes
 
-	runExpiry  = time.Minute // how long a crash during a run blocks the job
 	retryDelay = time.Second // long enough not to add much load to a cluster at its limits
 )
 
@@ -187,44 +186,16 @@ func (l *locker) start(ctx context.Context, j *job, asked time.Time) (gocron.Loc
 		j.lock = lock
 	}
 	if j.running == 0 {
-		end, err := l.beginRun(ctx, j.key+runSuffix)
+		run, err := lockRun(ctx, l.cluster, j.key+runSuffix)
 		if err != nil {
 			_ = j.lock.Unlock(ctx) // continues in the background
 			return nil, err
 		}
-		j.endRun = end
+		j.run = run
 	}
 	j.busy = true
 	j.running++
 	return &jobRun{job: j}, nil
-}
-
-// beginRun acquires a detached lock on key, and renews it until end is called. It keeps other
-// processes out after a lost session, which the job can't notice.
-func (l *locker) beginRun(ctx context.Context, key string) (end func(context.Context), err error) {
-	lock, err := l.cluster.TryLock(ctx, key, distlock.Detached(runExpiry), distlock.Wait(longest))
-	if err != nil {
-		return nil, err
-	}
-	running, stop := context.WithCancel(context.Background())
-	go func() {
-		for ticks := time.Tick(runExpiry / 4); ; {
-			select {
-			case <-ticks:
-			case <-running.Done():
-				return
-			case <-l.cluster.Done():
-				return
-			}
-			if errors.Is(lock.Extend(running, runExpiry), distlock.ErrNotHeld) {
-				_ = l.cluster.Extend(running, lock.Handle(), runExpiry) // the next tick retries
-			}
-		}
-	}()
-	return func(ctx context.Context) {
-		stop()
-		_ = lock.Unlock(ctx) // on failure, the lock expires
-	}, nil
 }
 
 // beginGap claims j's name for minGap, or returns an error matching distlock.ErrHeld if another
@@ -272,7 +243,7 @@ type jobRun struct {
 	ended bool // guarded by gate
 }
 
-// Unlock marks the run as finished, and releases the name's lock if no other job with that name is
+// Unlock marks the run as finished, and releases the name's locks if no other job with that name is
 // running.
 func (r *jobRun) Unlock(ctx context.Context) error {
 	r.gate <- struct{}{}
@@ -286,6 +257,6 @@ func (r *jobRun) Unlock(ctx context.Context) error {
 	if r.running > 0 {
 		return nil
 	}
-	r.endRun(ctx)
+	r.run.release(ctx)
 	return r.lock.Unlock(ctx)
 }

@@ -6,10 +6,9 @@
 //
 // # Long jobs
 //
-// gocron doesn't cancel a job whose process loses its lock. The gap is a Detached lock, so it
-// outlasts a pause or a partition, but a job that is still running at its next tick can then
-// overlap with that run. If a job can take that long, use Cluster.RunCron, which cancels it, or
-// have the job acquire a Detached lock of its own.
+// gocron can't cancel a job whose process loses contact, so the Locker renews a Detached lock while
+// the job runs. See NewLocker for how long that lock lasts. An Elector has no such lock, so its
+// runs can overlap after a failover.
 package gocron
 
 import (

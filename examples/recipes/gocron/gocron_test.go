@@ -21,20 +21,20 @@ func TestDefaultTTLDoesNotExpireARun(t *testing.T) {
 	})
 }
 
-func TestPartitionedRunIsProtectedOnlyDuringTheGap(t *testing.T) {
+func TestPartitionedRunIsProtectedForAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const gap = time.Minute
+		const gap = 4 * time.Second
 		c := distlocktest.New(t, 3)
 		first, second := gocronlock.NewLocker(c.Member(0), gap), gocronlock.NewLocker(c.Member(1), gap)
 		run, err := first.Lock(t.Context(), "report")
 		recipetest.Must(t, err)
 
 		c.Cut(0)
-		time.Sleep(gap / 2)
+		time.Sleep(45 * time.Second)
 		_, err = second.Lock(t.Context(), "report")
 		recipetest.WantErr(t, err, distlock.ErrHeld)
 
-		time.Sleep(gap)
+		time.Sleep(30 * time.Second)
 		_, err = second.Lock(t.Context(), "report")
 		recipetest.Must(t, err)
 		recipetest.WantErr(t, run.Unlock(t.Context()), distlock.ErrNotHeld)
