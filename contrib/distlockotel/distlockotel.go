@@ -23,6 +23,10 @@
 // healthy service: a TryLock or TryLockAll that finds a key busy, and a job that is cancelled while
 // it waits for its turn. Timeouts and outages are always errors.
 //
+// A span with the error status also has the attribute error.type. For a failed call, it is usually
+// no_quorum, timeout, cancelled, deadlock, limit, invalid, leaving, closed or not_held. For a lost
+// lock, it is session, expired, forced, moved or closed. Any other error is _OTHER.
+//
 // # Metrics
 //
 // Everything in [distlock.Cluster.Metrics] is exported under a dotted name with no suffix:

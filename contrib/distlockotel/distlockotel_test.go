@@ -192,6 +192,37 @@ func TestFailedCallsAndLostLocksAreErrors(t *testing.T) {
 	})
 }
 
+func TestFailedSpansHaveAnErrorType(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := distlocktest.New(t, 3)
+		c, ctx := cluster.Member(0), t.Context()
+		tracers, spans := newRecorder()
+		defer must(distlockotel.Instrument(c, distlockotel.WithTracerProvider(tracers)))()
+
+		lock := must(c.Lock(ctx, "key", distlock.TTL(time.Second)))
+		c.TryLock(ctx, "key")
+		c.Lock(ctx, "key", distlock.Wait(100*time.Millisecond))
+		c.Lock(lock.Context(ctx), "key")
+		c.Lock(ctx, "")
+		<-lock.Done()
+		synctest.Wait()
+		lock = must(c.Lock(ctx, "key"))
+		cluster.Cut(0)
+		<-lock.Done()
+		c.Lock(ctx, "key", distlock.Wait(time.Second))
+
+		var got []string
+		for _, span := range spans.Ended() {
+			set := attribute.NewSet(span.Attributes()...)
+			value, _ := set.Value("error.type")
+			got = append(got, value.AsString())
+		}
+		if want := []string{"", "", "timeout", "deadlock", "invalid", "expired", "", "session", "no_quorum"}; !slices.Equal(got, want) {
+			t.Errorf("got the error types %q, want %q", got, want)
+		}
+	})
+}
+
 func TestOnlyABusyTryLockIsNoError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := distlocktest.New(t, 3)

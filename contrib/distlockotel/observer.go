@@ -101,6 +101,7 @@ func (o *observer) describe(span trace.Span, keys []string, mode distlock.Mode, 
 		span.SetAttributes(attribute.Int64("distlock.fence", int64(fence)))
 	}
 	if err != nil {
+		span.SetAttributes(attribute.String("error.type", errorType(err)))
 		span.SetStatus(codes.Error, validText(err.Error()))
 	}
 }
