@@ -5,6 +5,10 @@
 //
 // Mount the whole volume, because Kubernetes never updates a subPath.
 //
+// A CA usually signs for other services too, so a peer is only admitted if its certificate has one
+// of the DNS names in ours. Give all your processes a common name, such as "*.shop.svc". Don't list
+// any name that another service has too, except "localhost", which doesn't count.
+//
 // To change the root, put both roots into ca.crt, then issue the new certificates, then remove the
 // old root. Let each step reach every pod before the next. If the Secret changes in one step
 // instead, processes can't open connections to each other until all have the new files. Open
@@ -38,13 +42,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
 
 // Config returns a configuration that reads tls.crt, tls.key and ca.crt in dir. tls.crt must
-// include any intermediate CAs. Changed files take effect within a second. Only peers whose
-// certificate shares a DNS name with tls.crt are admitted.
+// include any intermediate CAs. Changed files take effect within a second.
 func Config(dir string) *tls.Config {
 	c := &cache{dir: dir}
 	certificate := func() (*tls.Certificate, error) {
@@ -59,19 +63,27 @@ func Config(dir string) *tls.Config {
 		},
 		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return certificate() },
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return certificate() },
-		// A CA usually signs for other services too, and they must not become members.
 		VerifyConnection: func(s tls.ConnectionState) error {
 			own, err := certificate()
 			if err != nil {
 				return err
 			}
-			names := s.PeerCertificates[0].DNSNames
-			if !slices.ContainsFunc(names, func(name string) bool { return slices.Contains(own.Leaf.DNSNames, name) }) {
-				return fmt.Errorf("the peer's certificate is for %q, and shares no DNS name with ours", names)
-			}
-			return nil
+			return checkSharedName(own.Leaf.DNSNames, s.PeerCertificates[0].DNSNames)
 		},
 	}
+}
+
+// checkSharedName returns an error unless the peer has one of our DNS names. Wildcards aren't
+// expanded, or a broad one would admit other services.
+func checkSharedName(ours, theirs []string) error {
+	for _, name := range ours {
+		isName := func(other string) bool { return strings.EqualFold(name, other) }
+		if !isName("localhost") && slices.ContainsFunc(theirs, isName) {
+			return nil
+		}
+	}
+	return fmt.Errorf("the peer's certificate is for %q and ours is for %q; "+
+		"processes of one service need a common DNS name other than localhost", theirs, ours)
 }
 
 // files is the result of reading the directory once.

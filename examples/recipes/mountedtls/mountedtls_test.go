@@ -21,6 +21,12 @@ import (
 // mount writes a new certificate from issuer to dir, along with the trusted roots.
 func mount(t *testing.T, dir string, issuer *testpki.Authority, trusted ...*testpki.Authority) {
 	t.Helper()
+	mountFor(t, dir, []string{"*.shop.svc"}, issuer, trusted...)
+}
+
+// mountFor is mount for a certificate with the given DNS names.
+func mountFor(t *testing.T, dir string, names []string, issuer *testpki.Authority, trusted ...*testpki.Authority) {
+	t.Helper()
 	synctest.Wait() // no process is reading the files
 	write := func(name, kind string, blocks ...[]byte) {
 		var text []byte
@@ -29,7 +35,7 @@ func mount(t *testing.T, dir string, issuer *testpki.Authority, trusted ...*test
 		}
 		recipetest.Must(t, os.WriteFile(filepath.Join(dir, name), text, 0o600))
 	}
-	certificate := issuer.Issue(t, time.Now().Add(time.Hour), testpki.Both, "*.shop.svc")
+	certificate := issuer.Issue(t, time.Now().Add(time.Hour), testpki.Both, names...)
 	key, err := x509.MarshalPKCS8PrivateKey(certificate.PrivateKey)
 	recipetest.Must(t, err)
 	var roots [][]byte
@@ -78,6 +84,31 @@ func TestAHeldLockSurvivesANewRoot(t *testing.T) {
 					t.Errorf("Join() under the removed root = %v, want a rejection", err)
 				}
 			})
+		})
+	}
+}
+
+func TestOnlyProcessesWithACommonNameAreAdmitted(t *testing.T) {
+	for _, c := range []struct {
+		names    []string
+		admitted bool
+	}{
+		{[]string{"new.pods.svc", "*.SHOP.svc"}, true},
+		{[]string{"*.blog.svc"}, false},
+		{[]string{"*.blog.svc", "localhost"}, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ca, shop, other := testpki.New(t), t.TempDir(), t.TempDir()
+			mountFor(t, shop, []string{"*.shop.svc", "localhost"}, ca, ca)
+			mountFor(t, other, c.names, ca, ca)
+			cluster := distlocktest.New(t, 3, func(_ int, cfg *distlock.Config) { cfg.TLS, cfg.Insecure = Config(shop), false })
+			cfg := cluster.Config("new")
+			cfg.TLS, cfg.JoinTimeout = Config(other), 10*time.Second
+			cfg.TLS.VerifyConnection = nil // another service has its own TLS code
+			_, err := distlock.Join(cfg)
+			if (err == nil) != c.admitted || err != nil && !strings.Contains(err.Error(), "the peer rejects this process") {
+				t.Errorf("Join() as %q = %v, want to be admitted: %t", c.names, err, c.admitted)
+			}
 		})
 	}
 }
