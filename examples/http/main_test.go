@@ -54,3 +54,26 @@ func TestOrderFailsIfTheLockIsLost(t *testing.T) {
 		}
 	})
 }
+
+// hangingUpLocker makes the client hang up as soon as the handler has its lock.
+type hangingUpLocker struct {
+	distlock.Locker
+	hangUp context.CancelFunc
+}
+
+func (l hangingUpLocker) Lock(ctx context.Context, key string, opts ...distlock.LockOption) (*distlock.Lock, error) {
+	defer l.hangUp()
+	return l.Locker.Lock(ctx, key, opts...)
+}
+
+func TestOrderFinishesAfterAHangUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, hangUp := context.WithCancel(t.Context())
+		defer hangUp()
+		w := httptest.NewRecorder()
+		order(hangingUpLocker{distlocktest.NewLocker(t), hangUp}).ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodPost, "/order", nil))
+		if w.Code != http.StatusOK {
+			t.Errorf("got status %d, want %d", w.Code, http.StatusOK)
+		}
+	})
+}

@@ -19,9 +19,9 @@ func TestScenariosOfHandlers(t *testing.T) {
 	sell := func(ctx context.Context) error { return ctx.Err() } // the scenario adds the work
 	for name, newHandler := range map[string]func(distlock.Locker) http.HandlerFunc{
 		"getting started": handlerOfGettingStarted,
-		"order": func(locks distlock.Locker) http.HandlerFunc {
+		"pay": func(locks distlock.Locker) http.HandlerFunc {
 			return func(w http.ResponseWriter, r *http.Request) {
-				order(w, r, locks, func(ctx context.Context, _ int) error { return sell(ctx) })
+				pay(w, r, locks, &payments{respond: sell})
 			}
 		},
 		"README": func(locks distlock.Locker) http.HandlerFunc {

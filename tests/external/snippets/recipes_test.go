@@ -51,18 +51,34 @@ func runOrders(ctx context.Context, cluster *distlock.Cluster, consume func(ctx 
 // shardOf gives the same result in every process. hash/maphash would not.
 func shardOf(customer string) int { return int(crc32.ChecksumIEEE([]byte(customer)) % shards) }
 
-func order(w http.ResponseWriter, r *http.Request, locks distlock.Locker, sell func(ctx context.Context, id int) error) {
+// Orders is your database and your payment provider.
+type Orders interface {
+	IsPaid(ctx context.Context, id int) (bool, error)
+	Charge(ctx context.Context, id int, idempotencyKey string) error
+	MarkPaid(ctx context.Context, id int) error
+}
+
+func pay(w http.ResponseWriter, r *http.Request, locks distlock.Locker, orders Orders) {
 	id, err := strconv.Atoi(r.PathValue("id"))
 	if err != nil {
 		http.NotFound(w, r)
 		return
 	}
-	key := fmt.Sprintf("sku-%d", id) // "42" and "042" must be the same lock
+	key := fmt.Sprintf("order-%d", id)        // "42" and "042" must be the same lock
+	ctx := context.WithoutCancel(r.Context()) // finish even if the client hangs up
 	began := false
-	err = locks.Do(r.Context(), key, func(ctx context.Context, _ distlock.Fence) error {
+	err = locks.Do(ctx, key, func(ctx context.Context, _ distlock.Fence) error {
 		began = true
-		return sell(ctx, id)
-	}, distlock.Wait(2*time.Second), distlock.AsyncUnlock())
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+		defer cancel()
+		if paid, err := orders.IsPaid(ctx, id); paid || err != nil {
+			return err
+		}
+		if err := orders.Charge(ctx, id, key); err != nil {
+			return err
+		}
+		return orders.MarkPaid(ctx, id)
+	}, distlock.Wait(15*time.Second), distlock.AsyncUnlock())
 	if err != nil {
 		log.Print(err) // The error contains host names, so don't send it to the client.
 		w.WriteHeader(statusOf(err, began))
@@ -72,11 +88,11 @@ func order(w http.ResponseWriter, r *http.Request, locks distlock.Locker, sell f
 func statusOf(err error, began bool) int {
 	switch {
 	case !began && errors.Is(err, distlock.ErrBusy):
-		return http.StatusConflict // 409: the key was busy; nothing was sold
+		return http.StatusConflict // 409: the key was busy; this request did nothing
 	case !began:
-		return http.StatusServiceUnavailable // 503: locks are unavailable; nothing was sold
+		return http.StatusServiceUnavailable // 503: locks are unavailable; this request did nothing
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, distlock.ErrNotHeld):
-		return http.StatusGatewayTimeout // 504: some or all of the sale may have happened
+		return http.StatusGatewayTimeout // 504: some or all of the work may have happened
 	}
 	return http.StatusInternalServerError
 }
