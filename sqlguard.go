@@ -218,7 +218,8 @@ func StaleIfNone(res sql.Result, err error) error {
 //
 // Tx checks the lock itself before and after fn, because the table can't always tell that it has
 // ended: shared holders store no token, Adopt keeps the old one, and a restore forgets some. If the
-// lock has ended, nothing is written, and the error matches ErrStaleFence and the lock's Err.
+// lock has ended, nothing is written, and the error matches ErrStaleFence and the lock's Err. If
+// ctx is the lock's context, you may get that context's error instead.
 //
 // A Detached lock can outlive its Done channel, for example through [Cluster.Extend]. Tx then asks
 // the leader, and goes ahead if the lock is still there. If the leader doesn't respond within five

@@ -171,17 +171,18 @@ func (w *silentFailure) Write(p []byte) (int, error) {
 // order sells one item. The lock ensures that only one process sells at a time.
 func order(locker distlock.Locker) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		lock, err := locker.Lock(r.Context(), "sku-42", distlock.Wait(15*time.Second)) // outlasts a dead holder
+		ctx := r.Context()
+		lock, err := locker.Lock(ctx, "sku-42", distlock.Wait(15*time.Second)) // outlasts a dead holder
 		if err != nil {
 			log.Print(err) // The error contains host names, so don't send it to the client.
 			http.Error(w, "try again later", http.StatusServiceUnavailable)
 			return
 		}
-		defer lock.Unlock(r.Context())
+		defer lock.Unlock(ctx)
 		// A hang-up must not interrupt a sale, so the sale gets its own timeout instead.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), saleTimeout)
+		selling, cancel := context.WithTimeout(context.WithoutCancel(ctx), saleTimeout)
 		defer cancel()
-		if err := sell(lock.Context(ctx)); err != nil {
+		if err := sell(lock.Context(selling)); err != nil {
 			log.Print(err)
 			http.Error(w, "the order was interrupted", http.StatusInternalServerError)
 			return

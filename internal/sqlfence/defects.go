@@ -58,7 +58,7 @@ func (t Table) convertKeySQL() string {
 		" AND (a.fence, a.key) < (b.fence, b.key); ALTER TABLE " + t.name + " ALTER key TYPE BYTEA USING " + bytesOf("key")
 }
 
-// mysqlDefect describes the first defect of the server or the table, or returns "" if there is none.
+// mysqlDefect describes the server's or the table's first defect, or returns "" if there is none.
 func (t Table) mysqlDefect(ctx context.Context, tx Querier) (string, error) {
 	// NewTable has validated the names, so they are safe in string literals.
 	schemaPrefix, table := t.splitName()
