@@ -80,8 +80,13 @@ func routes(locks distlock.Locker) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /order", func(w http.ResponseWriter, r *http.Request) {
 		var sold distlock.Fence
-		err := locks.Do(r.Context(), "sku-42", func(ctx context.Context, fence distlock.Fence) error {
-			sold = fence // Sell here in SQLGuard.Tx, using ctx: it is cancelled if the lock is lost.
+		ctx := context.WithoutCancel(r.Context()) // a hang-up must not interrupt a sale
+		err := locks.Do(ctx, "sku-42", func(ctx context.Context, fence distlock.Fence) error {
+			if err := r.Context().Err(); err != nil {
+				return err // the client hung up before the sale began
+			}
+			// Sell here in SQLGuard.Tx. Use ctx, which is cancelled if the lock is lost, and add a timeout.
+			sold = fence
 			return nil
 		}, distlock.Wait(5*time.Second))
 		if err != nil {

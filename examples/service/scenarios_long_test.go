@@ -20,6 +20,8 @@ func TestLongScenariosOfRoutes(t *testing.T) {
 	scenario.Run(t, func(_ *testing.T, s *scenario.Scenario) { s.Handler(routes) })
 }
 
+func TestLongHangUpInRoutes(t *testing.T) { scenario.HangUp(t, routes) }
+
 func TestLongScenariosOfJobs(t *testing.T) {
 	scenario.Run(t, func(t *testing.T, s *scenario.Scenario) {
 		s.Tick = time.Date(2000, 1, 1, 3, 0, 0, 0, time.UTC)

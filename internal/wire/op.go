@@ -4,8 +4,8 @@ package wire
 // except that lock counts shown to operators exclude them.
 const RecordPrefix = "distlock.job/"
 
-// GocronSuffix is the key suffix of the detached lock that contrib/gocronlock uses to record that a
-// job started.
+// GocronSuffix is the key suffix of the detached locks that contrib/gocronlock uses to record that
+// a job started, and that it is still running.
 const GocronSuffix = "@gocron"
 
 // Limits on sizes that a peer controls.

@@ -123,7 +123,18 @@ var faults = []fault{
 	{"standbys-count-for-w", "internal/bootstrap/witnessio/lead.go", "Votes: roles[server] == planner.Voter",
 		"Votes: roles[server] == planner.Voter || PLANTED"},
 
+	// Leave
+	{"leave-releases-held-locks", "internal/session/lifecycle.go", "m.abandoned = true", "m.abandoned = !PLANTED"},
+	{"leave-drops-the-restore", "internal/lifecycle/leave.go", "s.node.AwaitRestore(after)", "if !PLANTED { s.node.AwaitRestore(after) }"},
+
+	// Restored jobs
+	{"repeated-restore-overrides", "internal/jobs/restore.go", "e.Origin = repeatOrigin", "if !PLANTED { e.Origin = repeatOrigin }"},
+	{"reclaimed-restore-is-requested-again", "internal/session/outcome.go", "case g.isFinal():\n\t\t\tif g.state == waiting {",
+		"case g.isFinal() && !(PLANTED && g.state == waiting):\n\t\t\tif g.state == waiting {"},
+
 	// Cron jobs
+	{"cancelled-run-is-not-repeated", "internal/jobs/retry.go", "if lostSession && o.err != nil", "if !PLANTED && lostSession && o.err != nil"},
+	{"cancelled-run-is-repeated-forever", "internal/jobs/retry.go", "!earlier.isRepeatOf(tick)", "(PLANTED || !earlier.isRepeatOf(tick))"},
 	{"lost-session-drops-the-retry", "internal/jobs/lateretry.go", "func (c *cron) acceptLateRetries() {",
 		"func (c *cron) acceptLateRetries() { if PLANTED { return };"},
 	{"takeover-hides-the-miss", "internal/jobs/takeover.go", "if isDue(j.Next) {", "if isDue(j.Next) && !PLANTED {"},
@@ -180,6 +191,13 @@ var finders = map[string]string{
 	"loopback-has-no-grace-period":     "TestVirtualALocalHolderOutlivesTheOnlyVoter",
 	"reform-covers-an-unnamed-address": "TestVirtualReformOnlyCoversTheNamedAddresses",
 	"empty-reform-file-confirms-all":   "TestVirtualAnEmptyReformFileConfirmsNobody",
+
+	"leave-releases-held-locks":            "TestVirtualLeaveReleasesNoLockUnderRunningWork/deadline/Do",
+	"leave-drops-the-restore":              "TestLeavingLeaderLosesNoRestoredJob/granted",
+	"repeated-restore-overrides":           "TestDeposedLeaderRestoresNothingTwice/lost-session",
+	"reclaimed-restore-is-requested-again": "TestDeposedLeaderRestoresNothingTwice/reclaimed-grants",
+	"cancelled-run-is-not-repeated":        "TestRunThatAlwaysLosesItsSessionIsRepeatedOnce",
+	"cancelled-run-is-repeated-forever":    "TestRunThatAlwaysLosesItsSessionIsRepeatedOnce",
 
 	"hung-job-stays-green":        "TestVirtualJobsUnderFaults/faulty",
 	"takeover-resets-the-backoff": "TestVirtualJobsUnderFaults/faulty",

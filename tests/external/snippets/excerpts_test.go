@@ -35,8 +35,13 @@ func handlerOfGettingStarted(cluster distlock.Locker) http.HandlerFunc {
 		}
 		key := fmt.Sprintf("sku-%d", id) // "42" and "042" must be the same lock
 		var sold distlock.Fence
-		err = cluster.Do(r.Context(), key, func(ctx context.Context, fence distlock.Fence) error {
-			sold = fence // Sell here, using ctx: it is cancelled if the lock is lost.
+		ctx := context.WithoutCancel(r.Context()) // a hang-up must not interrupt a sale
+		err = cluster.Do(ctx, key, func(ctx context.Context, fence distlock.Fence) error {
+			if err := r.Context().Err(); err != nil {
+				return err // the client hung up before the sale began
+			}
+			// Sell here. Use ctx, which is cancelled if the lock is lost, and add a timeout.
+			sold = fence
 			return nil
 		}, distlock.Wait(5*time.Second))
 		if err != nil {

@@ -17,12 +17,13 @@ import (
 
 // The cron checks compare a job's actual runs with what its cluster reports:
 //
-//   - No tick runs twice, unless its previous run requested a retry or was interrupted by a
-//     graceful shutdown.
+//   - No tick runs twice, unless its previous run requested a retry, was interrupted by a
+//     graceful shutdown, or was the tick's first to be cancelled by a lost session.
 //   - Every tick that was due either succeeded, or its job reported a failure, a miss or a pause
 //     before its next success. If there is no later success, the report is still visible at the end
 //     of the simulation.
-//   - A retry runs if its cluster stored it, or if both its process and its cluster survive.
+//   - A retry runs if its cluster stored it, or if both its process and its cluster survive. So
+//     does the repeat after a lost session.
 //   - A job reports no problem before its first tick, and runs any tick that is due after recovery.
 //
 // These properties hold within a cluster, and across clusters if a witness carries the job's state
@@ -41,7 +42,11 @@ const (
 	failedForGood  runOutcome = "has failed for good"
 	wantsRetry     runOutcome = "has asked for a retry"
 	wasInterrupted runOutcome = "was interrupted"
+	lostItsSession runOutcome = "has lost its session"
 )
+
+// isRetried reports whether the run's tick is owed a retry, whether or not the job asked for it.
+func (o runOutcome) isRetried() bool { return o == wantsRetry || o == lostItsSession }
 
 // outcomeOf classifies a run of job that returned err. cause is the run's context.Cause.
 func outcomeOf(job swarmJob, err, cause error) runOutcome {
@@ -52,6 +57,8 @@ func outcomeOf(job swarmJob, err, cause error) runOutcome {
 		return wasInterrupted
 	case job.retryAfter > 0 && (cause == nil || errors.Is(cause, distlock.ErrSessionLost)):
 		return wantsRetry
+	case errors.Is(cause, distlock.ErrSessionLost):
+		return lostItsSession
 	}
 	return failedForGood // includes runs that were paused or force-unlocked
 }
@@ -64,6 +71,8 @@ type tickRun struct {
 	cluster wire.UUID // zero if the lock was lost before the call
 	counts  bool      // its lock was recorded in the history; see Checker.granted
 	began   time.Time
+
+	isRepeat bool // an earlier run of the tick has lost its session
 
 	// tickChecker.mu guards these.
 	ended   time.Time
@@ -178,9 +187,12 @@ func (ch *tickChecker) begin(p *Process, job swarmJob, tick time.Time, h *Hold) 
 	ch.mu.Lock()
 	defer ch.mu.Unlock()
 	l := ch.ledgerOf(job)
-	if last := l.lastRunOf(tick); run.counts && last != nil && last.outcome != wantsRetry && last.outcome != wasInterrupted {
+	if last := l.lastRunOf(tick); run.counts && last != nil && !last.outcome.isRetried() && last.outcome != wasInterrupted {
 		s.World.Errorf("a tick ran twice: %s of %s, under %v; its run in m%d %s", tick.Sub(s.World.Began), job.name, h.hold, last.process.Host.Index, last.outcome)
 	}
+	run.isRepeat = slices.ContainsFunc(l.runs, func(earlier *tickRun) bool {
+		return earlier.tick.Equal(tick) && earlier.outcome == lostItsSession
+	})
 	run.number = l.calls
 	l.calls++
 	l.runs = append(l.runs, run)
@@ -200,6 +212,9 @@ func (l *cronLedger) lastRunOf(tick time.Time) *tickRun {
 // end records that run is about to return.
 func (ch *tickChecker) end(run *tickRun, outcome runOutcome) {
 	if run.process.Instance.Stopped() { // a real process would have died before this point
+		outcome = failedForGood
+	}
+	if outcome == lostItsSession && run.isRepeat {
 		outcome = failedForGood
 	}
 	ch.swarm.World.Note("m%d: the run of the tick %s %s", run.process.Host.Index, run.tick.Sub(ch.swarm.World.Began), outcome)
@@ -315,7 +330,7 @@ func (ch *tickChecker) checkRetryLocked(l *cronLedger, cluster wire.UUID) error 
 	switch {
 	case run.outcome == stillRuns, record.info.Runs > 0:
 		return fmt.Errorf("a run does not end: that of %s", run.tick.Sub(ch.swarm.World.Began))
-	case run.outcome != wantsRetry:
+	case !run.outcome.isRetried():
 	case l.schedule.Next(run.tick).Before(time.Now()): // the next tick superseded the retry
 	case l.lastPause.After(run.began):
 		ch.swarm.allow(retryWasPaused)
