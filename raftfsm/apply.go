@@ -65,6 +65,8 @@ func (m *machine) command(c Command) Reply {
 		return m.passTime(c)
 	case Extend:
 		return m.extend(c)
+	case Restore:
+		return m.restore(c)
 	case Bind:
 		return m.bind(c)
 	case Unbind:

@@ -21,6 +21,10 @@ const LimitsVersion = 3
 // one field to each grant whose expiry was set by Extend.
 const ExtendVersion = 3
 
+// RestoreVersion is the log format version that introduced the Restore command. In snapshots, it
+// allows stand-ins.
+const RestoreVersion = 4
+
 // Limits on a single log entry.
 const (
 	MaxEntry    = 8 << 20 // maximum encoded size in bytes
@@ -127,6 +131,10 @@ type (
 		Handle wire.Handle
 		Time   int64 // ms until the grant expires; more than 0 and at most 30 days
 	}
+
+	// Restore creates stand-ins for an earlier cluster's locks (see restore.go). It requires
+	// RestoreVersion. Reply: CodeOK, or CodeStale outside the grace period.
+	Restore struct{ Locks []wire.Restored }
 
 	// Bind ties a server ID to the name in that server's certificate. The leader normally proposes it
 	// before adding the server to the Raft configuration, and otherwise as soon as possible afterward.

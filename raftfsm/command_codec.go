@@ -27,6 +27,7 @@ const (
 	tagRaiseFences    = 19
 	tagSetWitness     = 20
 	tagExtend         = 21
+	tagRestore        = 22
 )
 
 // Encode returns e in the log format.
@@ -173,6 +174,12 @@ func (c Extend) encode(w *wire.Writer) {
 	w.Int(c.Time)
 }
 
+func (c Restore) encode(w *wire.Writer) {
+	w.Array(2)
+	w.Uint(tagRestore)
+	wire.EncodeRestored(w, c.Locks)
+}
+
 func (c Noop) encode(w *wire.Writer) {
 	w.Array(1)
 	w.Uint(tagNoop)
@@ -289,6 +296,8 @@ func decodeCommand(r *wire.Reader) Command {
 		want, c = 3, SetWitness{Term: r.Uint(), On: r.Bool()}
 	case tagExtend:
 		want, c = 3, Extend{Handle: wire.DecodeHandle(r), Time: duration(r)}
+	case tagRestore:
+		want, c = 2, Restore{Locks: wire.DecodeRestored(r)}
 	default:
 		r.Fail("unknown command %d", num)
 	}

@@ -25,6 +25,8 @@
 //     session's nonce. A grant that changes sessions records its origin, so its handle stays valid.
 //   - A detached grant belongs to its session until its expiry is committed. A cooldown is a grant
 //     that was lost without Unlock and still blocks its keys (timers.go).
+//   - Both outlast the cluster. outlasting.go lists them, and restore.go gives them stand-ins in
+//     the next one.
 //
 // Work per entry is bounded (limits.go), and the rest carries over; see Result.HasBacklog.
 //

@@ -66,8 +66,8 @@ func (m *machine) removeHolder(l *lock, r *request) {
 // Invariant: a key has either one exclusive holder, or only shared holders, or only semaphore
 // holders. A semaphore grant never takes the units in use above its own request's limit. grant
 // doesn't check any of this itself. checkRequest keeps locks and semaphores from sharing a key, and
-// grant's callers check every key with blockedAt (see lock.fits) immediately beforehand. The only
-// other way to create a grant is the fast path in acquire, which requires an idle key.
+// grant's callers check every key with blockedAt (see lock.fits) immediately beforehand. The other
+// ways to create a grant are the fast path in acquire, which requires an idle key, and restore.
 func (m *machine) grant(r *request) {
 	m.nextFence(r)
 	if r.parentSeq() != 0 {

@@ -99,18 +99,19 @@ func (m *machine) requestSlot(session, seq uint64) **request {
 func (m *machine) putRequest(r *request) {
 	old, replaced := m.requests.ReplaceOrInsert(r)
 	if replaced {
-		m.tally.remove(old)
+		m.unaccount(old)
 	}
-	m.tally.add(r)
+	m.account(r)
 	*m.requestSlot(r.session, r.seq) = r
 }
 
-// setExtras replaces r's optional fields with x, and updates the totals behind the memory estimate.
+// setExtras replaces r's optional fields with x, and updates the totals and the index that depend
+// on them.
 // r must be mutable and in m.requests.
 func (m *machine) setExtras(r *request, x *extras) {
-	m.tally.remove(r)
+	m.unaccount(r)
 	r.extras = x
-	m.tally.add(r)
+	m.account(r)
 }
 
 // takeRequest removes a request from m.requests and returns it, or nil if it doesn't exist.
@@ -118,7 +119,7 @@ func (m *machine) takeRequest(session, seq uint64) *request {
 	m.probeRequest.session, m.probeRequest.seq = session, seq
 	r, found := m.requests.Delete(&m.probeRequest)
 	if found {
-		m.tally.remove(r)
+		m.unaccount(r)
 	}
 	*m.requestSlot(session, seq) = nil
 	return r

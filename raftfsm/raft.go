@@ -85,6 +85,33 @@ func (f *FSM) View() *View {
 	return f.view
 }
 
+// Preview returns the state that would result from applying those of the given entries that f
+// hasn't applied yet. It doesn't change f, and stops at an entry that it can't apply.
+func (f *FSM) Preview(logs []*raft.Log) *View {
+	c := f.copy()
+	view := c.View()
+	for _, l := range logs {
+		if l.Type != raft.LogCommand || l.Index <= view.Index() {
+			continue
+		}
+		if c.applyOne(l).Err != nil {
+			break
+		}
+		view = c.View()
+	}
+	return view
+}
+
+// copy returns an independent FSM with f's state, and without its callbacks.
+func (f *FSM) copy() *FSM {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	c := New()
+	c.m.state = f.m.freeze()
+	c.m.gen, c.broken = f.m.gen, f.broken
+	return c
+}
+
 // Session looks up a live session in the current state. Prefer it to taking a View after every log
 // entry, since each View forces later entries to copy the records that they modify.
 func (f *FSM) Session(id uint64) (SessionInfo, bool) {

@@ -6,13 +6,8 @@ import "github.com/godistlock/distlock/internal/wire"
 // advance all timers in constant time. Snapshots store the remaining times instead, and a restored
 // state starts counting from zero.
 //
-// Invariant: no outcome depends on a timer's remaining time. The value is only an upper bound for
-// the next leader to resume from, and a timer expires only when a leader commits that decision. A
-// replica running an older release ignores PassTime and ends up with larger bounds, so it would
-// diverge if the bounds affected any outcome.
-//
-// Thanks to this invariant, PassTime needs no new format version. A new version would have
-// prevented any cluster with a timer from rolling back to an older release.
+// Invariant: a timer only expires when a leader commits that decision. Its remaining time is just
+// an upper bound, from which the next leader or the next cluster resumes.
 
 // left returns t's remaining time in ms. For a running timer it is at least 1, however much time
 // has elapsed.

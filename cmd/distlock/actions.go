@@ -111,7 +111,8 @@ func (c *call) reform() error {
 	if len(o.Gone) == 0 {
 		return fmt.Errorf("nothing to reform: %s reports no missing processes; follow the advice above, or retry after 30 seconds without a leader", cell(o.From))
 	}
-	line("Reform discards all held locks, including detached ones, and starts a new cluster without:")
+	line("Reform discards all held locks, except detached ones that the witness or a remaining process knows of.")
+	line("It starts a new cluster without:")
 	for _, name := range o.Gone {
 		line("  " + name)
 	}

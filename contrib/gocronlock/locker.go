@@ -39,9 +39,9 @@ import (
 //
 // gocron can't cancel a job whose process loses contact with the cluster, so the process renews a
 // Detached lock while the job runs. Runs can only overlap if a pause or an outage lasts longer than
-// about 45 seconds, or if the cluster forgets its detached locks. In return, a crash during a run
-// blocks the job for about a minute. Cluster.RunCron cancels its job instead, so it fails over
-// sooner.
+// about 45 seconds. In return, a crash during a run blocks the job for about a minute, and a
+// takeover after a crash blocks every job for that long. Cluster.RunCron cancels its job instead,
+// so it fails over sooner.
 func NewLocker(c *distlock.Cluster, minGap time.Duration) gocron.Locker {
 	return &locker{cluster: c, minGap: minGap, names: map[string]*name{}}
 }

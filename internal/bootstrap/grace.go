@@ -297,6 +297,7 @@ func (l *leadership) beginGrants(ctx context.Context) error {
 			return err
 		}
 	}
+	term.ForgetRestored()
 	term.Delay.Store(nil)
 	term.AllowSessions()
 	l.host.Notify()

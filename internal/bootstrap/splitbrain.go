@@ -118,7 +118,7 @@ func (gr *Grace) HandleSplitBrain(ctx context.Context, term *leader.Term, body [
 // One exchange terminates at most one of the two clusters, because both leaders apply the same
 // deterministic rule to the same pair of summaries. Two overlapping exchanges can see different
 // summaries and terminate both, for example if the loser of the first one makes its first grant
-// before its termination commits. Both clusters then lose their locks, including detached ones.
+// before its termination commits. Both clusters then lose their locks.
 // That is as safe as any other loss of a cluster: a terminated cluster grants nothing, and the
 // processes bootstrap a new one, whose grace period outlasts the old sessions. They may first try
 // to join the supposed winner, until they notice that it is gone (giveup.MembersVanished).

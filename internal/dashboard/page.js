@@ -370,7 +370,7 @@ function askReform() {
   const { gone } = view, many = gone.length > 1;
   ask(`Reform ${view.group}`, 'reform', {},
     el('p', {}, `You confirm that ${join(gone)} ${many ? 'are' : 'is'} gone for good. `,
-      'All locks will be lost, including detached ones.',
+      'All locks will be lost, except detached ones that the witness or a remaining process knows of.',
       !view.witness?.in_use && ` If ${many ? 'one of them' : 'it'} is still running, two processes may hold the same lock.`),
     el('p', {}, el('b', {}, `${view.from} cannot tell a dead process from a broken network. `),
       'Check each machine first. If the dashboard on any process says that locks are granted, fix the network instead.'),

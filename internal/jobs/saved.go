@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"encoding/json"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -115,6 +116,22 @@ func AtRisk(v *raftfsm.View, now time.Time) Loss { return lossOf(worthSaving(v, 
 func Save(v *raftfsm.View, now time.Time) (data []byte, lost Loss) {
 	data, omitted := pack(worthSaving(v, now))
 	return data, lossOf(omitted...)
+}
+
+// SavePauses returns only the pauses of the jobs in v, in the format of Save but without a limit on
+// its size. It returns nil if no job is paused.
+func SavePauses(v *raftfsm.View, now time.Time) []byte {
+	var paused []savedJob
+	for _, j := range worthSaving(v, now) {
+		if j.Paused {
+			paused = append(paused, savedJob{Key: j.Key, Kind: j.Kind, Shards: j.Shards, Written: j.Written, Paused: true})
+		}
+	}
+	if len(paused) == 0 {
+		return nil
+	}
+	data, _ := json.Marshal(paused) // can't fail, because no time is set
+	return data
 }
 
 // worthSaving returns the jobs in v that have state to save, sorted by key.

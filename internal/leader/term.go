@@ -58,6 +58,8 @@ type Term struct {
 	ServersRead func(format uint64) bool
 	formatMu    sync.Mutex // serializes decisions to upgrade the format
 
+	restored restoredLocks
+
 	// FinishRestore returns the commands that complete an earlier leader's restore of job state. It is
 	// set before Begin, and may be nil.
 	FinishRestore func(*raftfsm.View) []raftfsm.Ops
@@ -139,6 +141,7 @@ func startWith(rep *replica.Replica, spawner *base.Spawner, number uint64, propo
 	term.batch = newBatcher(number, propose, rep.Wall, term.EndAsync)
 	term.batch.leaseLost = term.hasLostLease
 	term.batch.spawner = spawner
+	term.restored = restoredLocks{turn: make(chan struct{}, 1), until: map[uint64]time.Time{}}
 	term.ServersRead = func(uint64) bool { return false }
 	term.IsJobRequest = func(*raftfsm.View, *wire.Op) bool { return false }
 	term.Began = time.Now()

@@ -1,11 +1,13 @@
 package leader
 
 import (
+	"cmp"
 	"container/heap"
 	"context"
 	"slices"
 	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 	"github.com/godistlock/distlock/raftfsm"
 )
@@ -279,8 +281,14 @@ func (t *Term) proposeTimers() {
 	}
 }
 
-// Extend commits the extension of a detached lock, and returns the result code.
+// Extend commits the extension of a detached lock, and returns the result code. During the grace
+// period it waits for a lock that it doesn't find, because the lock may yet be restored.
 func (t *Term) Extend(ctx context.Context, call wire.ExtendCall) (wire.Code, error) {
+	for t.View().InGracePeriod() && !t.View().HasStandIn(call.Handle.Fence) {
+		if err := base.Sleep(ctx, base.PollInterval, t.done); err != nil || t.HasEnded() {
+			return 0, cmp.Or(err, ErrNotLeader)
+		}
+	}
 	reply, err := t.Propose(ctx, raftfsm.Extend(call))
 	return reply.Code, err
 }

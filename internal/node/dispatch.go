@@ -87,6 +87,13 @@ func (n *Node) handleCall(ctx context.Context, from wire.Hello, kind uint8, body
 		return handleJobs(ctx, term, body)
 	case wire.CallExtend:
 		return n.handleExtend(ctx, term, body)
+	case wire.CallRestate:
+		return n.handleRestate(ctx, term, body)
+	case wire.CallBound:
+		bound, err := n.Witness.Bound(ctx, term)
+		return bound.Encode(), err
+	case wire.CallRecord:
+		return nil, n.Witness.HandleRecord(ctx, term, body)
 	case wire.CallQuery:
 		q, err := wire.DecodeQuery(body)
 		if err != nil {

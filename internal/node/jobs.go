@@ -11,7 +11,6 @@ import (
 	"github.com/godistlock/distlock/internal/bootstrap/witness"
 	"github.com/godistlock/distlock/internal/jobs"
 	"github.com/godistlock/distlock/internal/leader"
-	"github.com/godistlock/distlock/raftfsm"
 )
 
 // AttachJobs gives the node its job runner. The runner depends on the session, so it can't be
@@ -177,48 +176,5 @@ func (n *Node) warnOfUnsavedJobs() {
 	}
 	if view := rep.FSM.View(); !view.Durable() && !view.Witnessed() {
 		jobs.AtRisk(view, n.Config.Hooks.WallClock()).Log(n.Config.Logger, "the cluster is shutting down, and has neither a witness nor a DataDir to keep its state")
-	}
-}
-
-// watchJobState logs the job state that is lost when this server abandons its cluster, for example
-// after Reform. It returns when the node stops.
-func (n *Node) watchJobState() {
-	var last *raftfsm.FSM // state machine of the last replica that belonged to a cluster
-	for {
-		changed := n.Changed()
-		cluster := n.Identity.ClusterID()
-		rep := n.LocalRaft.Replica()
-		if last != nil && last.View().Cluster() != cluster {
-			n.warnOfAbandonedJobs(last.View())
-			last = nil
-		}
-		var forget <-chan time.Time
-		if rep != nil && rep.FSM.View().Cluster() == cluster && !cluster.IsZero() {
-			last = rep.FSM
-		} else if last != nil {
-			// The local Raft server stopped. If the cluster isn't abandoned soon, this process has merely
-			// become a client and no job state is lost, so drop the old state without a warning.
-			forget = time.After(base.TaskTimeout)
-		}
-		select {
-		case <-n.ctx.Done():
-			return
-		case <-forget:
-			last = nil
-		case <-changed:
-		}
-	}
-}
-
-func (n *Node) warnOfAbandonedJobs(view *raftfsm.View) {
-	switch {
-	case n.Membership.Leaving():
-	case !view.Witnessed():
-		jobs.AtRisk(view, n.Config.Hooks.WallClock()).Log(n.Config.Logger, "this process has abandoned its cluster")
-	case !view.Dissolved():
-		// Some jobs may not have fit into the witness record. The next cluster only learns how many were
-		// left out, so log the details here.
-		_, lost := jobs.Save(view, n.Config.Hooks.WallClock())
-		lost.Log(n.Config.Logger, jobs.RecordFull)
 	}
 }

@@ -216,6 +216,9 @@ func (n *Node) AwaitTerm(ctx context.Context) *leader.Term {
 func (n *Node) RouteResult(r *raftfsm.Result) {
 	if term := n.term.Load(); term != nil {
 		term.Deliver(r)
+		if len(r.Disarmed) > 0 {
+			n.Witness.NoteEnded(r.Disarmed)
+		}
 	}
 	if r.Opened || len(r.Notices) > 0 {
 		n.Dashboard.RecordResult(r)

@@ -103,6 +103,9 @@ type Replica struct {
 
 	stop    sync.Once
 	stopped chan struct{} // closed once Raft.Shutdown has been called
+
+	drained   chan struct{} // closed once Raft's goroutines have exited
+	unapplied []*raft.Log   // set before drained is closed; see laststate.go
 }
 
 // Start opens the stores and starts Raft. If the stores are empty and a bootstrap configuration is
@@ -112,7 +115,7 @@ func Start(cfg Config, bootstrap *raft.Configuration) (*Replica, error) {
 	r := &Replica{
 		cfg: cfg, FSM: cfg.FSM, growth: logGrowth{limit: maxLog},
 		Changes: make(chan struct{}, 1), wake: make(chan struct{}, 1), stateChanges: make(chan raft.Observation, 1),
-		stopped: make(chan struct{}),
+		stopped: make(chan struct{}), drained: make(chan struct{}),
 	}
 	logs, snaps, err := openStores(cfg, r.throttle)
 	if err != nil {
@@ -358,9 +361,11 @@ func (r *Replica) Shutdown() (err error) {
 			close(r.stopped)
 			r.transport.release()
 			r.cfg.Streams.cancelDials()
+			r.keepUnapplied()
 			r.store.Release() // unblocks Raft's goroutines if they are stuck on the disk
 			//nolint:forbidigo // the future of Shutdown only waits for Raft's goroutines
 			e := stopped.Error()
+			close(r.drained)
 			r.background.Wait()
 			r.watching.Wait()
 			failure = errors.Join(e, r.transport.Close(), r.parallel.Close())

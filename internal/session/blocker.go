@@ -74,10 +74,15 @@ func (m *Manager) scheduleBlockerRefreshLocked(g *Grant) {
 }
 
 // refreshBlockerLocked resends g if it is still waiting, so that the leader reports the key's
-// current holder. queuedLocked handles the response.
+// current holder. queuedLocked handles the response. A request that was postponed until now is
+// retried instead.
 func (m *Manager) refreshBlockerLocked(g *Grant) {
 	m.clearDeadlineLocked(g)
-	if g.state == waiting {
+	switch {
+	case g.isPostponed():
+		g.extras.blocker = blocker{}
+		m.retryLocked(g)
+	case g.state == waiting:
 		m.enqueueLocked(g)
 	}
 }

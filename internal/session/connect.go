@@ -121,6 +121,10 @@ func (m *Manager) useLink(link wire.Link, s *sink, failedAttempts int) {
 		if session == 0 {
 			continue // the new session is already lost
 		}
+		if err := m.restate(m.createTimeout(s, failedAttempts)); err != nil {
+			m.cfg.Logger.Debug("cannot restate the detached locks", "error", err)
+			return
+		}
 		if err := link.Attach(session); err != nil {
 			m.cfg.Logger.Debug("the link to the leader failed", "error", err)
 			return

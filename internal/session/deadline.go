@@ -145,6 +145,7 @@ func (m *Manager) loseLocked(why string) {
 		if g.isDetached() && noCallerHoldsIt && !g.isFinal() {
 			again = append(again, m.newReturnLocked(g))
 		}
+		m.sessionLostClaimLocked(g)
 		switch {
 		case g.state == finishing:
 			m.failLocked(g, fmt.Errorf("%s: %w", g.describe(), base.ErrSessionLost))

@@ -91,8 +91,7 @@ func (m *Manager) timeLimitAckedLocked(g *Grant) {
 	switch g.state {
 	case detaching:
 		if m.needsRestartLocked(g) {
-			g.extras.restarts++
-			m.sendTimeLimitLocked(g, d.limit)
+			m.restartLocked(g)
 			return
 		}
 		g.state = granted
@@ -100,6 +99,12 @@ func (m *Manager) timeLimitAckedLocked(g *Grant) {
 	case held:
 		m.setDeadlineLocked(g, d.deadline())
 	}
+}
+
+// restartLocked sends g's time limit again, which restarts the leader's timer.
+func (m *Manager) restartLocked(g *Grant) {
+	g.extras.restarts++
+	m.sendTimeLimitLocked(g, g.extras.detached.limit)
 }
 
 // needsRestartLocked reports whether Lock should restart g's timer, which has just been confirmed.
@@ -123,6 +128,7 @@ func (m *Manager) needsRestartLocked(g *Grant) bool {
 // Drain waits for the reply, unless g only stores the state of a background job and so blocks
 // nobody.
 func (m *Manager) newReturnLocked(g *Grant) *Grant {
+	m.addClaimLocked(g) // in case no caller has taken g
 	h := g.handleLocked()
 	x := &extras{handle: &h, options: &wire.RequestOptions{Handle: h}, unawaited: g.isRecord()}
 	r := &Grant{m: m, kind: kindReturn, release: true, extras: x}
@@ -191,6 +197,7 @@ func (m *Manager) resetLocked(g *Grant) {
 	if g.extras != nil {
 		g.extras.detached = nil
 		g.extras.postponed = false
+		g.extras.isRecorded = false
 		// The leader's last report may be stale: the key could be free by now, for example in a new
 		// cluster. We won't know until the next outcome.
 		g.extras.blocker.keyIsBusy = false

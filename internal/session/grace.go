@@ -24,7 +24,7 @@ type postponedTries struct {
 	pollAt time.Duration // when to retry the oldest request, on cfg.Clock
 }
 
-// isPostponed reports whether g was rejected during a grace period and is waiting to be retried.
+// isPostponed reports whether g is waiting to be retried, after a grace period or a bound.
 func (g *Grant) isPostponed() bool {
 	return g.state == waiting && g.extras != nil && g.extras.postponed
 }

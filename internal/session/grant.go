@@ -27,6 +27,7 @@ import (
 //	waiting    OutQueued                             waiting    -
 //	waiting    blocker refresh is due                waiting    first op again
 //	waiting    OutFailed: grace period               waiting    OpForget; later, retry
+//	waiting    it must wait for the bound            waiting    OpForget; later, retry
 //	waiting    a session is established              waiting    first op, renumbered
 //	waiting    OutGranted, OutAdopted                granted    -
 //	waiting    OutGranted for a detached lock        detaching  OpSetTimeLimit
@@ -38,6 +39,7 @@ import (
 //	detaching  OutUpdated, and needsRestartLocked    detaching  OpSetTimeLimit
 //	detaching  OutEnded                              waiting    retry
 //	granted    OutEnded                              waiting    retry
+//	granted    the witness record was too slow       detaching  OpSetTimeLimit
 //	granted    the caller takes the grant            held       -
 //	pending    OutRevoked for a lock or return       waiting    OpConfirm, OpFinish [1]; retry [7]
 //	pending    OutRevoked for an adoption            finished   OpConfirm, OpFinish [1]
@@ -116,6 +118,7 @@ type Grant struct {
 	try        bool
 	measured   bool // the request is included in the metrics
 	async      bool // Release doesn't wait for the leader
+	outlasts   bool // the lock is detached or has a cooldown, and the Manager has a Successor
 	background bool // the request was made by a background job, such as a cron job
 
 	state   state // guarded by m.mu, like all fields below
@@ -127,7 +130,6 @@ type Grant struct {
 	// release makes Drain wait for the request to finish. It is set when the caller unlocks the grant,
 	// or when a detached Lock call is cancelled after its request was granted.
 	release   bool
-	hasHandle bool   // Handle was called, so any process may release the grant
 	sawOutage bool   // the request had to wait for a leader or a grace period
 	queuedMs  uint16 // time spent waiting for the key, in ms; 0 if under minWait or not tallied
 	seq       uint64
@@ -158,8 +160,9 @@ type extras struct {
 
 	beganUnlinked bool          // the request began while there was no link
 	orderlyCancel bool          // don't count a cancellation as a timeout in the statistics
-	postponed     bool          // true for a TryLock that is waiting out a grace period
+	postponed     bool          // the request is waiting out a grace period or a bound
 	unreachable   bool          // true if the program dropped the lock without unlocking it
+	hasHandle     bool          // Handle was called, so any process may release the grant
 	overtaken     bool          // a storage guard saw a higher fencing token while we held the lock
 	working       bool          // the holder has called WorkContext
 	overran       bool          // we already reported that the work outlasted the lock
@@ -176,6 +179,7 @@ type extras struct {
 
 	detached    *detached     // a detached grant's time limit; nil until it is first sent
 	restarts    uint8         // how often a slow confirmation restarted the detached timer
+	isRecorded  bool          // the witness record covers a long expiry or cooldown
 	downgrading bool          // an OpDowngrade is unacknowledged
 	changed     chan struct{} // closed when the leader confirms an update or Done closes; may be nil
 
@@ -238,7 +242,7 @@ func (g *Grant) Fence() uint64 { return g.fence }
 func (g *Grant) Handle() wire.Handle {
 	g.m.mu.Lock()
 	defer g.m.mu.Unlock()
-	g.hasHandle = true
+	g.extrasLocked().hasHandle = true
 	return g.handleLocked()
 }
 
@@ -316,6 +320,8 @@ func (g *Grant) Release(ctx context.Context) error {
 	err := g.releaseAndWait(ctx)
 	if errors.Is(err, base.ErrNotHeld) {
 		g.awaitReturn(ctx)
+	} else if err == nil && g.outlasts {
+		g.recordRelease(ctx)
 	}
 	g.call.afterUnlock()
 	return err

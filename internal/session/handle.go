@@ -2,7 +2,11 @@ package session
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"time"
 
+	"github.com/godistlock/distlock/internal/base"
 	"github.com/godistlock/distlock/internal/wire"
 )
 
@@ -10,8 +14,44 @@ import (
 // holder has closed Done or the holder's session is gone. If no current grant has that handle, the
 // error matches ErrNotHeld. If the error matches ctx.Err(), ErrSessionLost or ErrClosed, the
 // outcome is unknown.
+//
+// During a grace period, Release waits for a grant that it doesn't find, which may yet be restored.
 func (m *Manager) Release(ctx context.Context, h wire.Handle) error {
-	return m.await(ctx, &Grant{m: m, kind: kindRelease, extras: &extras{handle: &h, options: &wire.RequestOptions{Handle: h}}})
+	err := m.releaseOnce(ctx, h)
+	if !errors.Is(err, base.ErrNotHeld) || m.cfg.Successor == nil {
+		return err
+	}
+	waited, waitErr := m.cfg.Successor.AwaitGrants(ctx)
+	switch {
+	case waitErr != nil:
+		return fmt.Errorf("release the grant with fence %d: %w", h.Fence, waitErr)
+	case waited:
+		return m.releaseOnce(ctx, h)
+	}
+	return err
+}
+
+func (m *Manager) releaseOnce(ctx context.Context, h wire.Handle) error {
+	err := m.await(ctx, &Grant{m: m, kind: kindRelease, extras: &extras{handle: &h, options: &wire.RequestOptions{Handle: h}}})
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if err == nil && m.claimOfLocked(h) != nil {
+		m.coolDownLocked(h.Fence, m.now)
+	}
+	return err
+}
+
+// Extend resets the expiry of the detached grant that h identifies to d from now. The given
+// function commits that change. Extend then updates this process's claim, if it has one, and waits
+// until the witness record covers the new expiry.
+func (m *Manager) Extend(ctx context.Context, h wire.Handle, d time.Duration, commit func() error) error {
+	began := m.cfg.Clock.Now()
+	err := commit()
+	m.noteExtension(h, began, d, err)
+	if err != nil {
+		return err
+	}
+	return m.recordExtension(ctx, h, d)
 }
 
 // Adopt moves the grant that h identifies to this process, keeping its fencing token. It returns

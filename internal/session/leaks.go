@@ -110,7 +110,8 @@ func (m *Manager) trackMoreLocked() {
 // and the program never took its handle.
 func (g *Grant) needsUnlock() bool {
 	expires := g.extras != nil && g.extras.index > 0
-	return g.isHeld() && !expires && !g.hasHandle
+	hasHandle := g.extras != nil && g.extras.hasHandle
+	return g.isHeld() && !expires && !hasHandle
 }
 
 func (g *Grant) isLeaked() bool { return g.extras != nil && g.extras.unreachable && g.needsUnlock() }

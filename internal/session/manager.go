@@ -48,6 +48,8 @@ type Config struct {
 	// SendAfter, if not nil, holds back all requests until it is closed, as if there were no leader.
 	// The session is created and renewed regardless.
 	SendAfter <-chan struct{}
+	// Successor, if not nil, lets detached locks and cooldowns outlast their cluster.
+	Successor Successor
 }
 
 // Manager maintains this process's session and its requests. It is safe for concurrent use.
@@ -107,6 +109,9 @@ type Manager struct {
 	// that the leader may still keep for this session. unknownOutcomeLocked uses it to recognize
 	// duplicate outcomes for those grants, which must not be released.
 	lapsedFence uint64
+
+	claims claims
+	bound  sessionBound
 
 	forgets []uint64 // finished requests to send an OpForget for in the next batch
 	// sentForgets holds the OpForgets that we may have to resend, until a later renewal shows that

@@ -135,6 +135,7 @@ func (m *Manager) forgetLocked(seq uint64) {
 }
 
 func (m *Manager) endedLocked(g *Grant) {
+	m.endClaimLocked(g)
 	switch g.state {
 	case finishing:
 		m.finishLocked(g, nil)

@@ -46,6 +46,9 @@ func (m *Manager) await(ctx context.Context, g *Grant) (err error) {
 	for {
 		select {
 		case <-woken:
+			if g.outlasts {
+				m.awaitRecord(ctx, g)
+			}
 			if taken, err := m.take(g, time.Since(m.started)-began); taken {
 				return err
 			}
@@ -112,6 +115,10 @@ func (m *Manager) take(g *Grant, waited time.Duration) (bool, error) {
 		if m.isDrained && g.measured {
 			return false, nil // CloseSession is about to withdraw the request
 		}
+		if g.needsRecord() {
+			return false, nil
+		}
+		m.addClaimLocked(g)
 		g.state = held
 		g.wake = nil
 		m.held++
@@ -231,6 +238,7 @@ func (m *Manager) addLocked(g *Grant) {
 	m.reqs[g.seq] = g
 	m.peak = max(m.peak, len(m.reqs))
 	m.buildOptionsLocked(g)
+	m.applyBoundLocked(g)
 }
 
 // removeLocked marks g as finished and removes it from m.reqs.

@@ -27,7 +27,10 @@ func (g *Grant) Extend(ctx context.Context, ttl time.Duration) error {
 	if committed == nil {
 		return err
 	}
-	return g.awaitUpdate(ctx, "extend", committed)
+	if err := g.awaitUpdate(ctx, "extend", committed); err != nil || !g.outlasts {
+		return err
+	}
+	return g.recordExtension(ctx, ttl)
 }
 
 // beginExtend starts changing the grant's deadline. For a detached grant, the leader must commit
@@ -148,5 +151,6 @@ func (m *Manager) updateAckedLocked(g *Grant, o *wire.Outcome) {
 	case g.extras.detached != nil && o.Fence == g.extras.detached.revision:
 		m.timeLimitAckedLocked(g)
 	}
+	m.updateClaimLocked(g)
 	g.notifyLocked()
 }

@@ -5,8 +5,11 @@ import "fmt"
 // Revision is incremented in each release, and rpc.Conn announces it to the peer.
 //
 //	8  v1.0.0-rc.4 to v1.0.0-rc.7
-//	9  refuses revisions below MinRevision
+//	9  handles CallRestate, CallBound and CallRecord
 const Revision = 9
+
+// RestoreRevision is the first Revision that handles CallRestate, CallBound and CallRecord.
+const RestoreRevision = 9
 
 // MinRevision is the oldest Revision that may share a cluster with this release.
 const MinRevision = 8

@@ -1,5 +1,7 @@
 package wire
 
+import "strings"
+
 // RecordPrefix is the prefix of the keys where jobs store their records. They are ordinary keys,
 // except that lock counts shown to operators exclude them.
 const RecordPrefix = "distlock.job/"
@@ -7,6 +9,12 @@ const RecordPrefix = "distlock.job/"
 // GocronSuffix is the key suffix of the detached locks that contrib/gocronlock uses to record that
 // a job started, and that it is still running.
 const GocronSuffix = "@gocron"
+
+// IsGocronMarker reports whether key only records a start of a gocron job. The lock that a running
+// job holds has the same suffix.
+func IsGocronMarker(key string) bool {
+	return strings.HasSuffix(key, GocronSuffix) && !strings.HasSuffix(key, "@run"+GocronSuffix)
+}
 
 // Limits on sizes that a peer controls.
 const (

@@ -401,7 +401,7 @@ scene('no-majority', 'reform needs the right names', async page => {
   await checkFirstScreen(page);
   await inspect(page, 'no-majority');
   await button(page, 'Reform…').click();
-  await see(page, 'dialog', 'You confirm that shop-2 and shop-3 are gone for good. All locks will be lost, including detached ones.');
+  await see(page, 'dialog', 'You confirm that shop-2 and shop-3 are gone for good. All locks will be lost, except detached ones that the witness or a remaining process knows of.');
   assert.match(await page.innerText('dialog'), /shop-1 cannot tell a dead process from a broken network/);
   for (const name of ['shop-2', 'shop-3']) {
     assert.equal(await page.locator('form:invalid').count(), 1);

@@ -182,7 +182,11 @@ func TestLossOfStateWithoutAWitnessIsLogged(t *testing.T) {
 				go f.Member(0).RunSingleton(f.t.Context(), "mailer", untilCancelled)
 				f.must(f.Member(0).PauseJob(f.t.Context(), "mailer"))
 				end(f)
-				f.wantWarning(stateLost, "paused jobs", "key=[mailer]", reason)
+				if reason == "abandoned" { // the survivor passes the pause on
+					f.wantNoWarning("paused jobs")
+				} else {
+					f.wantWarning(stateLost, "paused jobs", "key=[mailer]", reason)
+				}
 				f.wantWarning(stateLost, "cron jobs", "key=[report]", reason)
 			})
 		})

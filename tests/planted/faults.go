@@ -26,6 +26,18 @@ var faults = []fault{
 	{"stall-uses-up-the-expiry", "internal/session/detached.go", "return isSlow && ", "return isSlow && !PLANTED && "},
 	{"near-deadline-excuses-a-stall", "internal/session/detached.go", "took <= d.limit/5", "(took <= d.limit/5 || PLANTED)"},
 
+	// Detached locks in the next cluster
+	{"record-names-no-lock", "internal/bootstrap/witnessio/inherit.go", "locks, bound := d.Inherit(w.cfg.WallClock())",
+		"locks, bound := d.Inherit(w.cfg.WallClock()); if PLANTED { locks = nil }"},
+	{"holder-restates-nothing", "internal/session/claims.go", "if len(locks) > 0 {", "if len(locks) > 0 && !PLANTED {"},
+	{"survivor-ignores-its-last-entries", "internal/replica/laststate.go", "r.FSM.Preview(r.unapplied)",
+		"r.FSM.Preview(r.unapplied[:map[bool]int{false: len(r.unapplied)}[PLANTED]])"},
+	{"long-lock-needs-no-record", "internal/session/record.go", "return g.state == granted && ", "return !PLANTED && g.state == granted && "},
+	{"renewal-is-not-listed-in-full", "internal/bootstrap/witnessio/listing.go", "lock.Left = max(lock.Left, r.duration.Milliseconds())",
+		"if !PLANTED { lock.Left = max(lock.Left, r.duration.Milliseconds()) }"},
+	{"bound-is-ignored", "internal/session/bound.go", "if !applies || ", "if PLANTED || !applies || "},
+	{"late-report-undoes-an-unlock", "internal/leader/restore.go", "if !isCovered && !wasUnlocked {", "if PLANTED || !isCovered && !wasUnlocked {"},
+
 	// The table of locks
 	{"force-does-not-wait-for-the-holder", "raftfsm/revoke.go", "if r.session == noSession {", "if r.session == noSession || PLANTED {"},
 	{"detached-lock-ends-with-its-session", "raftfsm/sessions.go", "case r.isDetached():", "case r.isDetached() && !PLANTED:"},
@@ -198,6 +210,14 @@ var finders = map[string]string{
 	"reclaimed-restore-is-requested-again": "TestDeposedLeaderRestoresNothingTwice/reclaimed-grants",
 	"cancelled-run-is-not-repeated":        "TestRunThatAlwaysLosesItsSessionIsRepeatedOnce",
 	"cancelled-run-is-repeated-forever":    "TestRunThatAlwaysLosesItsSessionIsRepeatedOnce",
+
+	"record-names-no-lock":              "TestVirtualALockOutlastsItsCluster/all_processes_crash/detached",
+	"holder-restates-nothing":           "TestVirtualALockOutlastsItsCluster/its_holder_survives/detached",
+	"survivor-ignores-its-last-entries": "TestVirtualALockOutlastsItsCluster/a_copy_of_the_log_survives/detached",
+	"long-lock-needs-no-record":         "TestVirtualALockOutlastsItsCluster/the_only_process_is_partitioned/detached",
+	"renewal-is-not-listed-in-full":     "TestVirtualTheRecordCoversEveryLongExpiry/a_renewal_without_a_write",
+	"bound-is-ignored":                  "TestVirtualTheRecordCoversEveryLongExpiry/a_lock_that_does_not_fit",
+	"late-report-undoes-an-unlock":      "TestVirtualAnUnlockDuringTheOutageIsFinal/0s",
 
 	"hung-job-stays-green":        "TestVirtualJobsUnderFaults/faulty",
 	"takeover-resets-the-backoff": "TestVirtualJobsUnderFaults/faulty",

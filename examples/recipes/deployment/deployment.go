@@ -32,8 +32,6 @@ func Lock(ctx context.Context, config distlock.Config) (distlock.Handle, error) 
 
 // Wait blocks until the key is free. It uses a shared lock, so all waiters proceed together. The
 // key may have been locked again by the time Wait returns.
-//
-// An in-memory cluster forgets the lock if it loses its state, in which case Wait returns early.
 func Wait(ctx context.Context, cluster *distlock.Cluster) error {
 	lock, err := cluster.Lock(ctx, "deploy", distlock.Shared(), distlock.Wait(24*time.Hour))
 	if err != nil {

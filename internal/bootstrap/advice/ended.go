@@ -11,7 +11,7 @@ func LogGivenUp(ev protocol.ClusterEnded) string {
 	return "the cluster of this DataDir has ended; this process will join another one automatically, but check any work that lost its lock"
 }
 
-const locksAreLost = ": all locks are lost, including detached locks and cooldowns; " +
+const locksAreLost = ": all locks are lost, except detached locks and cooldowns that the witness or a survivor knows of; " +
 	"this process recovers automatically, but check any work that lost its lock"
 
 // LocksGivenUpAfterWitnessFailure replaces LocksGivenUp if the process has recently seen the

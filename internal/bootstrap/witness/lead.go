@@ -63,7 +63,7 @@ func (c Cluster) NextAction() LeaderAction {
 func (r Record) successor(own Settings) Record {
 	next := Record{
 		Ceiling: r.Ceiling, Timeout: own.Timeout, SessionTTL: own.SessionTTL,
-		Takeovers: r.Takeovers, Processes: r.Processes, Servers: []Server{own.Server},
+		Takeovers: r.Takeovers, Processes: r.Processes, Servers: []Server{own.Server}, Detached: r.Detached,
 		Jobs: r.Jobs, UnsavedJobs: r.UnsavedJobs, RecentJobs: r.RecentJobs, OmittedJobs: r.OmittedJobs,
 	}
 	if !r.HasEnded() {

@@ -65,6 +65,8 @@ type Record struct {
 	Servers   []Server // voters and standbys, starting with the writer
 	Complete  bool     // Servers lists every server that can lead the cluster, each with its ID
 
+	Detached Detached // the locks that the next cluster must honor
+
 	// Jobs is the job state saved at a clean shutdown, in package jobs' JSON format. It is kept until
 	// the next cluster has restored it.
 	Jobs []byte
@@ -118,6 +120,8 @@ type stored struct {
 	UnsavedJobs bool            `json:"unsavedJobs,omitzero"`
 	RecentJobs  json.RawMessage `json:"recentJobs,omitzero"`
 	OmittedJobs int             `json:"omittedJobs,omitzero"`
+
+	Detached *storedDetached `json:"detached,omitzero"`
 }
 
 type storedServer struct {
@@ -175,7 +179,7 @@ func (r Record) Encode() ([]byte, error) {
 		Format: Format, Cluster: idText(r.Cluster), Owner: idText(r.Owner), Beat: r.Beat, Nonce: r.Nonce, Ceiling: r.Ceiling,
 		Timeout: r.Timeout.String(), SessionTTL: r.SessionTTL.String(),
 		Durable: r.IsDurable(), Stopped: r.State == Stopped, Ended: r.State == Ended, Released: r.State == Released, Challenged: r.Challenged,
-		Takeovers: r.Takeovers, Processes: r.Processes,
+		Takeovers: r.Takeovers, Processes: r.Processes, Detached: r.Detached.stored(),
 		Jobs: r.Jobs, UnsavedJobs: r.UnsavedJobs, RecentJobs: r.RecentJobs, OmittedJobs: r.OmittedJobs,
 	}
 	if !r.ShrunkAt.IsZero() {
@@ -285,6 +289,9 @@ func decode(data []byte) (r Record, err error) {
 		Challenged: s.Challenged,
 		Complete:   s.Complete && len(s.Servers) > 0 && len(s.Servers) <= MaxServers,
 		Jobs:       s.Jobs, UnsavedJobs: s.UnsavedJobs, RecentJobs: s.RecentJobs, OmittedJobs: max(0, s.OmittedJobs),
+	}
+	if r.Detached, err = s.Detached.decode(); err != nil {
+		return r, fmt.Errorf("its detached locks are invalid: %w", err)
 	}
 	if s.ShrunkAt > 0 {
 		r.ShrunkAt = time.Unix(s.ShrunkAt, 0)

@@ -58,6 +58,7 @@ func (w *Witness) Lead(term *leader.Term) {
 	}
 	w.invalidateSeen() // another leader may have written since our last read
 	defer w.forgetJobs(term)
+	defer w.locks.CompareAndSwap(w.locksOf(term), nil)
 	var handingOver atomic.Bool
 	var clashLog base.LogLimiter
 	for warned := false; ; {
@@ -197,7 +198,14 @@ func (w *Witness) heartbeat(ctx context.Context, term *leader.Term) error {
 		l.TimeoutsStableFor = w.heartbeats.choose(number, began, term.Leadership(), times)
 		next := writeOf(witness.Beating, c, c.NextHeartbeat(was.Record, l))
 		next.times = times
-		next.acknowledged = func() { w.heartbeats.acknowledge(number) }
+		var locksStored func()
+		if next.Record.Detached, locksStored, err = w.listLocks(ctx, term, was, next.Record.Timeout); err != nil {
+			return write{}, err
+		}
+		next.acknowledged = func() {
+			locksStored()
+			w.heartbeats.acknowledge(number)
+		}
 		return next, nil
 	})
 }

@@ -52,8 +52,8 @@ func (w *Witness) EndCleanly(ctx context.Context) {
 }
 
 // endingCluster is like clusterOf, but also sets HoldsLocks if any session holds a lock. A detached
-// lock only counts while its session is alive. One that has outlived its session is lost with the
-// cluster.
+// lock only counts while its session is alive. One that has outlived its session is saved in the
+// record.
 func endingCluster(view *raftfsm.View) witness.Cluster {
 	c := clusterOf(view)
 	view.EachHolder("", true, func(g raftfsm.GrantInfo) bool {
@@ -68,6 +68,7 @@ func endingCluster(view *raftfsm.View) witness.Cluster {
 type cleanEnd struct {
 	cluster witness.Cluster
 	jobs    []byte
+	locks   witness.Detached
 }
 
 // HandleEnd handles a member's request to terminate the cluster (wire.CallEnd). If this leader is
@@ -95,7 +96,11 @@ func (w *Witness) HandleEnd(ctx context.Context, term *leader.Term) error {
 	}
 	saved, lost := jobs.Save(term.View(), w.cfg.WallClock())
 	lost.Log(w.cfg.Logger, jobs.RecordFull)
-	w.cleanEnd.Store(&cleanEnd{cluster: endingCluster(term.View()), jobs: saved})
+	locks, _, err := w.listLocks(ctx, term, w.LastSeen(), 0)
+	if err != nil {
+		return err
+	}
+	w.cleanEnd.Store(&cleanEnd{cluster: endingCluster(term.View()), jobs: saved, locks: locks})
 	return w.withCallLock(ctx, func() error { return w.recordEnd(ctx) })
 }
 
@@ -108,7 +113,7 @@ func (w *Witness) recordEnd(ctx context.Context) error {
 	}
 	err := w.update(ctx, lastAttempts, func(was witness.ObservedRecord) (write, error) {
 		r := end.cluster.EndRecord(was.Record, w.settings())
-		r.Jobs, r.UnsavedJobs = end.jobs, false
+		r.Jobs, r.UnsavedJobs, r.Detached = end.jobs, false, end.locks
 		return writeOf(witness.Ending, end.cluster, r), nil
 	})
 	if err != nil && !errors.Is(err, errOtherCluster) {

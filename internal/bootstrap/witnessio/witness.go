@@ -40,6 +40,7 @@ type Witness struct {
 	descriptions descriptions
 	cleanEnd     atomic.Pointer[cleanEnd]  // nil until this process commits a termination
 	jobReader    atomic.Pointer[jobReader] // reads jobs for the latest term's heartbeats; or nil
+	locks        atomic.Pointer[termLocks] // the latest term's detached locks; or nil
 
 	hasSoughtNamesakes bool // checkNamesakes has found none of ours; guarded by callLock
 

@@ -39,6 +39,9 @@ type Facts struct {
 	// witness.
 	Unverified []string `json:"AwaitProof"`
 
+	// DetachedWait is for how much longer calls with Detached or Cooldown may have to wait for locks
+	// that the previous cluster didn't record.
+	DetachedWait time.Duration `json:"DetachedWait,omitempty"`
 	// WitnessOutage is the last witness outage that kept the cluster from granting locks.
 	WitnessOutage *WitnessOutage `json:"WitnessOutage,omitempty"`
 	// SawLostWrite lists the processes that noticed within LostWriteFor that the witness had lost a

@@ -45,7 +45,7 @@ func TestFindings(t *testing.T) {
 		alone = "bad No locks can be granted.\n" +
 			"no-majority bad shop-1 cannot reach any other process. Check their dashboards first. No locks can be granted. " +
 			"Voters missing since 14:01:41: shop-2 (10.0.0.2:7950), shop-3 (10.0.0.3:7950). Held locks expired by 14:01:49, unless they are detached."
-		drops        = " Reform drops all locks, including detached ones."
+		drops        = " Reform drops all locks, except detached ones that the witness or a remaining process knows of."
 		risk         = " If they are still running, a lock can have two holders after Reform." + drops
 		unknown      = " shop-1 doesn't know which locks are held."
 		noSpareVoter = but + "one more voter failure would lose quorum.\none-left warn 2 of 3 voters are responding. If one more fails, no locks can be granted. | "

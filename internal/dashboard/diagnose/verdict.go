@@ -42,7 +42,7 @@ func Diagnose(v Facts) Overview {
 		v.noMajority, v.twoClusters, v.unproven, v.gracePeriod, v.noSession, v.memoryFull, v.witness,
 		v.descriptors, v.callers, v.stuck, v.undialable, v.noSpareVoter, v.memoryNearlyFull, v.full,
 		v.certificates, v.jobs, v.longHolders, v.disk, v.rejectedPeers, v.witnessLacks, v.setup,
-		v.omittedJobs, v.fewVoters, v.mistyped, v.old,
+		v.detachedWait, v.omittedJobs, v.fewVoters, v.mistyped, v.old,
 		v.witnessOutage, v.replaced, v.lost, // last, so past events don't hide current problems
 	} {
 		check()

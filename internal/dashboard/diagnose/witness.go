@@ -64,7 +64,7 @@ func (v *Facts) reformRisk() string {
 	if v.Witness.InUse {
 		risk = "The witness allows Reform only if the missing processes have no leader."
 	}
-	risk += " Reform drops all locks, including detached ones."
+	risk += " Reform drops all locks, except detached ones that the witness or a remaining process knows of."
 	if !v.KnowsLocks() {
 		risk += " " + v.From + " doesn't know which locks are held."
 	}
@@ -249,5 +249,17 @@ func (v *Facts) witnessLacks() {
 	} else {
 		f.Text += ". The cluster will use the witness once every process that can vote has it."
 		v.warn("the witness is not in use yet", f)
+	}
+}
+
+// detachedWait explains why calls wait for keys that the page shows as free.
+func (v *Facts) detachedWait() {
+	if v.DetachedWait > 0 {
+		v.inform(Finding{
+			ID: "detached-wait",
+			Text: "Calls with Detached or Cooldown may wait until " + v.clock(v.At.Add(v.DetachedWait)) +
+				", even for a free key, because the previous cluster may have left locks that it didn't record.",
+			Help: "No call waits for longer than its own duration, and other locks aren't affected. A DataDir avoids this wait.",
+		})
 	}
 }

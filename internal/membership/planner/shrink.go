@@ -11,7 +11,7 @@ import (
 // This is a trade-off. While one of three voters is unresponsive, the other two can't tolerate a
 // failure, whether or not it is dropped. But the unresponsive voter may only be partitioned. If one
 // of the other two then fails, it could restore quorum by coming back. A dropped voter can't do
-// that, so the cluster terminates and its detached locks are lost.
+// that, so the cluster terminates and its locks are lost.
 //
 // Dropping the voter is still better, because one that has been unresponsive for LostAfter is
 // usually dead. Either of the two remaining voters can then leave. And if one crashes, they can

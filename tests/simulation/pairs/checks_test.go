@@ -22,7 +22,7 @@ type pairChecker struct {
 
 	majorities []*majorityWatch // of the latest event, and of an earlier one whose loss lasts
 	absence    witnessAbsence
-	allowed    allowedCost // detachedLocks stays set, because those do not return
+	allowed    allowedCost // newCluster stays set, because the old one does not return
 	hasEnded   bool
 }
 
@@ -129,14 +129,33 @@ func (ch *pairChecker) checkWaits() {
 	}
 }
 
-// end stops the checks, and checks that a detached lock has survived unless the rule lets it go.
+// end stops the checks, and checks that a detached lock has survived. If the rule allows a new
+// cluster, that one must have restored the lock, provided that the record or the holder reports it.
 func (ch *pairChecker) end() {
 	ch.hasEnded = true
-	if p := ch.run; !ch.allowed.detachedLocks && !p.World.T.Failed() {
-		if err := p.Replicas[0].Cluster().CheckFence(p.World.Until(world.ServedWithin), swarm.AnchorKey, p.Anchor.Fence); err != nil {
-			p.breaksRule("a detached lock is lost: %v", err)
+	p := ch.run
+	c := p.Replicas[0].Cluster()
+	var err error
+	switch {
+	case p.World.T.Failed():
+	case !ch.allowed.newCluster || world.ClusterOf(c) == p.Anchor.Cluster:
+		err = c.CheckFence(p.World.Until(world.ServedWithin), swarm.AnchorKey, p.Anchor.Fence)
+	case p.Anchor.IsRecorded || ch.holderWasThere():
+		err = p.CheckStandIn()
+	}
+	if err != nil {
+		p.breaksRule("a detached lock is lost: %v", err)
+	}
+}
+
+// holderWasThere reports whether the anchor's holder has been running and connected throughout.
+func (ch *pairChecker) holderWasThere() bool {
+	for host, process := range ch.processes {
+		if host.Replica.Cluster() == ch.run.Anchor.Holder && process.cutOffAt.IsZero() {
+			return true
 		}
 	}
+	return false
 }
 
 func (p *pairRun) breaksRule(format string, args ...any) {

@@ -28,12 +28,12 @@ const (
 // allowedCost is what the rule lets a failure cost the processes that have not failed. The zero
 // value allows nothing: each lock stays, and no call waits for more than longestWait.
 type allowedCost struct {
-	until         time.Time // sessions may be lost and calls may wait until then
-	detachedLocks bool      // they may be lost too
+	until      time.Time // sessions may be lost and calls may wait until then
+	newCluster bool      // the cluster may be replaced
 }
 
 func (c allowedCost) and(other allowedCost) allowedCost {
-	return allowedCost{swarm.Latest(c.until, other.until), c.detachedLocks || other.detachedLocks}
+	return allowedCost{swarm.Latest(c.until, other.until), c.newCluster || other.newCluster}
 }
 
 // witnessAbsence is an outage of the witness.
@@ -70,17 +70,17 @@ func (l majorityLoss) allowedCost() allowedCost {
 	case l.lastSeen.Sub(l.began) <= harmlessLoss && !l.isFinal:
 		return allowedCost{}
 	case !l.confirmedAt.IsZero():
-		return allowedCost{detachedLocks: true, until: l.confirmedAt.Add(world.AfterReform)}
+		return allowedCost{newCluster: true, until: l.confirmedAt.Add(world.AfterReform)}
 	case l.durable:
 		return allowedCost{until: l.lastSeen.Add(world.AfterReturn)}
 	}
-	newCluster := world.AfterLoss
+	takeover := world.AfterLoss
 	if l.restartedInPlace {
-		newCluster = world.AfterReturn
+		takeover = world.AfterReturn
 	}
-	return allowedCost{detachedLocks: true, until: earliest(
+	return allowedCost{newCluster: true, until: earliest(
 		swarm.Latest(l.countsFrom, l.lastSeen).Add(world.AfterReturn), // most voters have returned
-		swarm.Latest(l.countsFrom, l.silentAt).Add(newCluster),        // no server is silent
+		swarm.Latest(l.countsFrom, l.silentAt).Add(takeover),          // no server is silent
 		l.countsFrom.Add(l.timeout+world.AfterReturn),                 // W has passed
 	)}
 }

@@ -49,7 +49,7 @@ const (
 	nameWasTaken      allowance = "stopped Cluster: two processes had its name"
 	recordWasWrong    allowance = "stopped Cluster: it has seen another record"
 	ownTimerMayRun    allowance = "refusal: during a fault, the call may have lost a grant with Cooldown"
-	memoryClusterEnds allowance = "lost anchor: a cluster in memory has ended"
+	memoryClusterEnds allowance = "lost anchor: a cluster in memory has ended without a record"
 	disksWereGivenUp  allowance = "lost anchor: Reform or the loss of directories has ended a durable cluster"
 )
 

@@ -287,6 +287,9 @@ func (ch *Checker) forced(h *Hold) {
 type Anchor struct {
 	Cluster wire.UUID
 	Fence   distlock.Fence
+	Holder  *distlock.Cluster
+	// IsRecorded is set as long as the fleet keeps the anchor in its witness record.
+	IsRecorded bool
 }
 
 // TakeAnchor acquires the anchor lock. At the end of the run, it reveals whether the cluster kept
@@ -297,7 +300,7 @@ func (s *Swarm) TakeAnchor() {
 	if err != nil {
 		s.World.Fatalf("the anchor: %v", err)
 	}
-	s.Anchor = Anchor{world.ClusterOf(c), lock.Fence()}
+	s.Anchor = Anchor{world.ClusterOf(c), lock.Fence(), c, s.Plan.HasWitness() && !s.Plan.isDurable()}
 }
 
 // checkAnchor checks that the first cluster still holds the anchor, unless it was allowed to
@@ -313,6 +316,11 @@ func (s *Swarm) checkAnchor() {
 	switch {
 	case s.Anchor.Fence == 0:
 		return
+	case hasEnded && !mustLast && s.Anchor.IsRecorded && !s.Checker.hasEndedChecks():
+		if err := s.CheckStandIn(); err != nil {
+			s.World.Errorf("a detached lock is lost: %v", err)
+		}
+		return
 	case hasEnded && !mustLast && s.Plan.isDurable():
 		s.allow(disksWereGivenUp)
 		return
@@ -326,4 +334,14 @@ func (s *Swarm) checkAnchor() {
 	case err != nil:
 		s.World.Errorf("the anchor: %v", err)
 	}
+}
+
+// CheckStandIn returns an error unless a later cluster keeps the anchor's key locked, under a new
+// token.
+func (s *Swarm) CheckStandIn() error {
+	holders, err := s.Replicas[0].Cluster().Holders(s.World.Until(world.ServedWithin), AnchorKey)
+	if err == nil && (len(holders) != 1 || holders[0].Fence == s.Anchor.Fence) {
+		return fmt.Errorf("the anchor has the holders %v, want one stand-in", holders)
+	}
+	return err
 }

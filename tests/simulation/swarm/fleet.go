@@ -131,6 +131,7 @@ func (s *Swarm) use(next Settings) {
 		s.Checker.breaks(ttlIsNotShortened)
 	}
 	s.previous, s.Settings, s.Durable = s.Settings, next, next.Durable
+	s.Anchor.IsRecorded = s.Anchor.IsRecorded && next.witness && !next.Durable
 	s.longest.TTL, s.longest.witnessTimeout = max(s.longest.TTL, next.TTL), max(s.longest.witnessTimeout, s.Plan.longestTimeout(next))
 	s.longestTTL.Store(int64(s.longest.TTL))
 }

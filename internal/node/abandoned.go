@@ -1,0 +1,151 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/godistlock/distlock/internal/base"
+	"github.com/godistlock/distlock/internal/jobs"
+	"github.com/godistlock/distlock/internal/peers"
+	"github.com/godistlock/distlock/internal/replica"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/raftfsm"
+)
+
+// A voter or standby that survives its cluster still has a copy of the state. It may be the only
+// one to know of the paused jobs, and of the detached locks and cooldowns whose holders have died.
+// It therefore passes them on to the next cluster, during that cluster's grace period.
+
+// watchAbandonment passes on the state of each cluster that this server abandons, for example after
+// a takeover or Reform. It returns when the node stops.
+func (n *Node) watchAbandonment() {
+	var last *replica.Replica // the last replica that belonged to a cluster
+	for {
+		changed := n.Changed()
+		cluster := n.Identity.ClusterID()
+		rep := n.LocalRaft.Replica()
+		if last != nil && last.FSM.View().Cluster() != cluster {
+			abandoned := last
+			n.Go(func() { n.abandoned(abandoned) })
+			last = nil
+		}
+		var forget <-chan time.Time
+		if rep != nil && rep.FSM.View().Cluster() == cluster && !cluster.IsZero() {
+			last = rep
+		} else if last != nil {
+			// The local Raft server stopped. If the cluster isn't abandoned soon, this process has merely
+			// become a client, and its copy of the state is out of date.
+			forget = time.After(base.TaskTimeout)
+		}
+		select {
+		case <-n.ctx.Done():
+			return
+		case <-forget:
+			last = nil
+		case <-changed:
+		}
+	}
+}
+
+// legacy is what a server passes on from the cluster that it has abandoned.
+type legacy struct {
+	cluster wire.UUID
+	date    time.Time // the locks' times count from here
+	locks   []raftfsm.Outlasting
+	pauses  []byte    // the paused jobs, for jobs.Runner.Restore; nil if there are none
+	atRisk  jobs.Loss // the same jobs, for a warning
+}
+
+// abandonedReason is the reason in the warnings about lost job state.
+const abandonedReason = "this process has abandoned its cluster"
+
+// abandoned passes on the state of rep, and logs the job state that is lost regardless.
+func (n *Node) abandoned(rep *replica.Replica) {
+	view, date, err := rep.LastState(n.ctx)
+	if err != nil || n.Membership.Leaving() {
+		return
+	}
+	now := n.Config.Hooks.WallClock()
+	isRecent := !date.IsZero() // a log that was only loaded from disk may be of any age
+	l := legacy{cluster: view.Cluster(), date: date}
+	switch {
+	case !view.Witnessed():
+		lost := jobs.AtRisk(view, now)
+		if isRecent {
+			l.pauses, l.atRisk.Paused, lost.Paused = jobs.SavePauses(view, now), lost.Paused, nil
+		}
+		lost.Log(n.Config.Logger, abandonedReason)
+	case !view.Dissolved():
+		// Some jobs may not have fit into the witness record. The next cluster only learns how many were
+		// left out, so log the details here.
+		_, lost := jobs.Save(view, now)
+		lost.Log(n.Config.Logger, jobs.RecordFull)
+	}
+	if isRecent {
+		l.locks = view.Outlasting(math.MaxInt, func(key string) bool { return jobs.StoresState(view, key) })
+	}
+	if len(l.locks) > 0 || l.pauses != nil {
+		n.passOn(l)
+	}
+}
+
+// passOn offers l to each new cluster, until one has started to grant locks or the node stops.
+func (n *Node) passOn(l legacy) {
+	for {
+		var next wire.UUID
+		inTime, err := peers.RetryRead(n.ctx, n.Peers, func() (bool, error) {
+			if next = n.Identity.ClusterID(); next.IsZero() || next == l.cluster {
+				return false, errors.New("there is no new cluster yet")
+			}
+			return n.restateLegacy(l)
+		})
+		if err != nil {
+			return
+		}
+		if !inTime {
+			l.atRisk.Log(n.Config.Logger, abandonedReason)
+			return
+		}
+		if n.restorePauses(l, next) {
+			return
+		}
+	}
+}
+
+// restateLegacy reports what remains of l's locks, and returns whether the leader took them all.
+func (n *Node) restateLegacy(l legacy) (inTime bool, _ error) {
+	for rest := l.locks; ; {
+		var some []wire.Restored
+		for ; len(rest) > 0 && len(some) < wire.MaxRestored; rest = rest[1:] {
+			if lock, remains := rest[0].After(time.Since(l.date)); remains {
+				some = append(some, lock)
+			}
+		}
+		ctx, cancel := context.WithTimeout(n.ctx, base.CallTimeout)
+		inTime, err := n.restateSome(ctx, some) // even an empty list shows if it is in time
+		cancel()
+		if !inTime || len(rest) == 0 {
+			return inTime, err
+		}
+	}
+}
+
+// restorePauses pauses l's jobs in the given cluster, which is in its grace period. It blocks until
+// that has succeeded and the cluster grants locks, and returns false if the cluster is lost first.
+func (n *Node) restorePauses(l legacy, cluster wire.UUID) bool {
+	ctx, cancel := context.WithCancel(n.ctx)
+	defer cancel()
+	if runner := n.Jobs(); runner != nil && l.pauses != nil {
+		if _, err := runner.Restore(ctx, l.pauses, n.Go); err != nil {
+			l.atRisk.Log(n.Config.Logger, err.Error())
+		}
+	}
+	for n.Identity.ClusterID() == cluster {
+		if n.Grace.Status().Grants && !n.IsRestoringJobs() || base.Sleep(ctx, base.PollInterval, nil) != nil {
+			return true
+		}
+	}
+	return false
+}

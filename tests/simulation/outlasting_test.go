@@ -1,0 +1,377 @@
+package simulation_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/godistlock/distlock"
+	"github.com/godistlock/distlock/distlocktest"
+	"github.com/godistlock/distlock/internal/bootstrap/witness"
+	"github.com/godistlock/distlock/internal/harness/webtest"
+	"github.com/godistlock/distlock/internal/wire"
+	"github.com/godistlock/distlock/tests/simulation/world"
+)
+
+// These tests check that detached locks and cooldowns outlast their cluster, and what that costs.
+
+const (
+	shortExpiry = wire.ShortLimit / 2
+	longExpiry  = wire.ShortLimit * 3 / 2
+	// moreThanNamed is more locks than a witness record can name.
+	moreThanNamed = wire.MaxRestored + 10
+)
+
+// outlasting is a service with the default timeouts, whose processes restart in place.
+type outlasting struct {
+	*world.World
+	store *distlocktest.Witness // nil if the service has no witness
+	all   []*world.Member       // the first leader comes first
+}
+
+func withOutlasting(t *testing.T, n int, store *distlocktest.Witness, f func(o outlasting)) {
+	t.Helper()
+	world.Run(t, 1, func(w *world.World) {
+		w.Net.SetDelays(time.Millisecond, 0)
+		o := outlasting{World: w, store: store}
+		if store == nil {
+			w.Add(n, world.DefaultSessionTTL, world.Restarts)
+		}
+		for len(w.Members) < n {
+			o.newProcess()
+		}
+		for _, m := range w.Members {
+			m.Start()
+		}
+		o.awaitGrants(w.Members...)
+		w.Within(time.Minute, "all votes", func() bool { return w.VoterCount() == min(n, 3) || n == 2 })
+		time.Sleep(world.AMoment)
+		o.all = w.LeaderFirst()
+		f(o)
+	})
+}
+
+func (o outlasting) newProcess() *world.Member {
+	m := o.NewMember()
+	world.DefaultSessionTTL(m)
+	world.Restarts(m)
+	m.Config.Witness = &world.WitnessLine{Witness: o.store}
+	return m
+}
+
+func (o outlasting) lock(m *world.Member, key string, opts ...distlock.LockOption) *distlock.Lock {
+	o.T.Helper()
+	l, err := m.Cluster().Lock(o.Until(5*time.Minute), key, opts...)
+	o.Succeeds(err)
+	return l
+}
+
+func (o outlasting) awaitGrants(members ...*world.Member) {
+	o.T.Helper()
+	for _, m := range members {
+		o.Unlock(o.lock(m, "probe"))
+	}
+}
+
+// fill makes m hold more long locks than the record can name.
+func (o outlasting) fill(m *world.Member) {
+	var calls sync.WaitGroup
+	for i := range moreThanNamed {
+		calls.Go(func() { o.lock(m, fmt.Sprint("order/", i), distlock.Detached(time.Hour)) })
+	}
+	calls.Wait()
+}
+
+func (o outlasting) crashAndRestart(members ...*world.Member) {
+	for _, m := range members {
+		m.Crash()
+	}
+	time.Sleep(time.Second)
+	for _, m := range members {
+		m.Start()
+	}
+}
+
+// wantLockedUntil checks that rival gets key after end, but not much later than a takeover and a
+// grace period explain.
+func (o outlasting) wantLockedUntil(end time.Time, rival *world.Member, key string, opts ...distlock.LockOption) {
+	o.T.Helper()
+	o.Unlock(o.lock(rival, key, opts...))
+	o.WantBetween("the delay of the next grant after the expiry", time.Since(end), 0, world.AfterLoss+world.AMoment)
+}
+
+func (o outlasting) wantFree(m *world.Member, key string) {
+	o.T.Helper()
+	l, err := m.Cluster().TryLock(o.Until(world.AfterLoss), key)
+	o.Succeeds(err)
+	o.Unlock(l)
+}
+
+func (o outlasting) wantBusy(m *world.Member, key string, opts ...distlock.LockOption) {
+	o.T.Helper()
+	if _, err := m.Cluster().TryLock(o.Until(world.AfterLoss), key, opts...); !errors.Is(err, distlock.ErrHeld) {
+		o.Errorf("TryLock(%q) = %v, want ErrHeld", key, err)
+	}
+}
+
+func (o outlasting) cutWitness(isCut bool) {
+	for _, m := range o.all {
+		m.WitnessLine().Cut.Store(isCut)
+	}
+}
+
+// Each case leaves only one source that knows of the lock.
+func TestVirtualALockOutlastsItsCluster(t *testing.T) {
+	for name, c := range map[string]struct {
+		processes  int
+		hasWitness bool
+		// fail ends the cluster, whose last process is the holder. It returns the rival.
+		fail func(o outlasting) *world.Member
+	}{
+		"its holder survives": {6, false, func(o outlasting) *world.Member {
+			o.crashAndRestart(o.all[:5]...)
+			return o.all[0]
+		}},
+		"a copy of the log survives": {3, false, func(o outlasting) *world.Member {
+			o.crashAndRestart(o.all[0], o.all[2])
+			return o.all[0]
+		}},
+		"all processes crash": {2, true, func(o outlasting) *world.Member {
+			o.crashAndRestart(o.all...)
+			return o.all[0]
+		}},
+		"the only process is partitioned": {1, true, func(o outlasting) *world.Member {
+			o.Net.Isolate(o.all[0].IP)
+			o.cutWitness(true)
+			rival := o.newProcess()
+			rival.Start()
+			return rival
+		}},
+		"the only process shuts down": {1, true, func(o outlasting) *world.Member {
+			_ = o.all[0].Leave(o.Until(time.Second)) // reports the lock with a cooldown
+			o.all[0].Start()
+			return o.all[0]
+		}},
+	} {
+		for kind, option := range map[string]distlock.LockOption{"detached": distlock.Detached(longExpiry), "cooldown": distlock.Cooldown(longExpiry)} {
+			t.Run(name+"/"+kind, func(t *testing.T) {
+				var store *distlocktest.Witness
+				if c.hasWitness {
+					store = distlocktest.NewWitness()
+				}
+				withOutlasting(t, c.processes, store, func(o outlasting) {
+					if clients := o.WithRole(distlock.Client); c.processes == 6 {
+						o.all = append(slices.DeleteFunc(o.all, func(m *world.Member) bool { return m == clients[0] }), clients[0])
+					}
+					end := time.Now().Add(longExpiry)
+					o.lock(o.all[len(o.all)-1], "k", option)
+					if kind == "cooldown" {
+						end = end.Add(o.all[0].Config.SessionTTL)
+					}
+					o.wantLockedUntil(end, c.fail(o), "k")
+				})
+			})
+		}
+	}
+}
+
+func TestVirtualAStandInAnswersToTheOldHandle(t *testing.T) {
+	withOutlasting(t, 2, distlocktest.NewWitness(), func(o outlasting) {
+		old := o.lock(o.all[1], "k", distlock.Detached(longExpiry))
+		h := old.Handle()
+		o.crashAndRestart(o.all...)
+		c := o.all[0].Cluster()
+		o.Succeeds(c.Extend(o.Until(world.AfterLoss), h, time.Hour))
+		o.awaitGrants(o.all...)
+
+		o.WantFailure("CheckFence", c.CheckFence(o.Until(time.Second), "k", old.Fence()), "", distlock.ErrStaleFence)
+		_, err := c.Adopt(o.Until(time.Second), h)
+		o.WantFailure("Adopt", err, "", distlock.ErrNotHeld)
+
+		time.Sleep(longExpiry)
+		o.crashAndRestart(o.all...) // the stand-in is passed on like any other lock
+		o.wantBusy(o.all[1], "k")
+		o.Succeeds(o.all[0].Cluster().Release(o.Until(time.Second), h))
+		o.wantFree(o.all[1], "k")
+	})
+}
+
+// The record and the other survivors still report the lock, in any order.
+func TestVirtualAnUnlockDuringTheOutageIsFinal(t *testing.T) {
+	for _, after := range []time.Duration{0, time.Second, 1100 * time.Millisecond, 3 * time.Second} {
+		t.Run(after.String(), func(t *testing.T) {
+			withOutlasting(t, 5, distlocktest.NewWitness(), func(o outlasting) {
+				voters, standbys := o.WithRole(distlock.Voter), o.WithRole(distlock.Standby)
+				l := o.lock(standbys[0], "k", distlock.Detached(time.Hour))
+				standbys[1].Pause() // so that its report comes last
+				time.AfterFunc(4*time.Second, standbys[1].Thaw)
+				var unlock sync.WaitGroup
+				unlock.Go(func() {
+					time.Sleep(after + time.Microsecond)
+					_ = l.Unlock(o.Until(time.Minute)) // may report the lost session
+				})
+				o.crashAndRestart(voters...)
+				o.awaitGrants(o.all...)
+				unlock.Wait()
+				o.wantFree(voters[0], "k")
+			})
+		})
+	}
+}
+
+func TestVirtualAFreedLockLeavesTheRecord(t *testing.T) {
+	for name, free := range map[string]func(o outlasting, l *distlock.Lock){
+		"Unlock": func(o outlasting, l *distlock.Lock) { o.Unlock(l) },
+		"ForceUnlock": func(o outlasting, _ *distlock.Lock) {
+			o.Succeeds(o.all[0].Cluster().ForceUnlock(o.Until(time.Second), "k"))
+			time.Sleep(2 * witness.MinRequestedInterval)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+				free(o, o.lock(o.all[0], "k", distlock.Detached(time.Hour)))
+				o.crashAndRestart(o.all...)
+				o.wantFree(o.all[0], "k")
+			})
+		})
+	}
+}
+
+func TestVirtualTheRecordCoversEveryLongExpiry(t *testing.T) {
+	for name, last := range map[string]func(o outlasting, m *world.Member) (end time.Time){
+		"a first extension": func(o outlasting, m *world.Member) time.Time {
+			l := o.lock(m, "k", distlock.Detached(shortExpiry))
+			end := time.Now().Add(longExpiry)
+			o.Succeeds(l.Extend(o.Until(time.Second), longExpiry))
+			return end
+		},
+		"a renewal without a write": func(o outlasting, m *world.Member) time.Time {
+			h := o.lock(m, "k", distlock.Detached(longExpiry)).Handle()
+			o.Succeeds(m.Cluster().Extend(o.Until(time.Second), h, longExpiry))
+			time.Sleep(longExpiry / 3)
+			end := time.Now().Add(longExpiry)
+			o.Succeeds(m.Cluster().Extend(o.Until(10*time.Millisecond), h, longExpiry))
+			return end
+		},
+		"a lock that does not fit": func(o outlasting, m *world.Member) time.Time {
+			o.fill(m)
+			end := time.Now().Add(longExpiry)
+			o.lock(m, "k", distlock.Detached(longExpiry))
+			return end
+		},
+		"a lock in a stream": func(o outlasting, m *world.Member) time.Time {
+			for began := time.Now(); time.Since(began) < 3*time.Second; time.Sleep(100 * time.Millisecond) {
+				o.Unlock(o.lock(m, "other", distlock.Detached(longExpiry)))
+			}
+			began := time.Now()
+			o.lock(m, "k", distlock.Detached(longExpiry))
+			o.WantBetween("a Lock in a stream", time.Since(began), 0, 10*time.Millisecond)
+			return began.Add(longExpiry)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+				end := last(o, o.all[0])
+				o.crashAndRestart(o.all...)
+				o.wantLockedUntil(end, o.all[0], "k", distlock.Detached(longExpiry))
+			})
+		})
+	}
+}
+
+func TestVirtualOnlyOutlastingCallsWaitForTheBound(t *testing.T) {
+	withOutlasting(t, 2, distlocktest.NewWitness(), func(o outlasting) {
+		o.crashAndRestart(o.all...)
+		began, m := time.Now(), o.all[0]
+		var waiter sync.WaitGroup
+		waiter.Go(func() {
+			o.lock(m, "k", distlock.Detached(shortExpiry))
+			o.WantBetween("a short detached lock", time.Since(began), shortExpiry, shortExpiry+2*time.Second)
+		})
+		o.Unlock(o.lock(m, "k")) // the waiter isn't in the queue
+		o.lock(m, "migrations", distlock.Detached(time.Hour))
+		o.WantBetween("an ordinary lock and a long one", time.Since(began), 0, m.Config.SessionTTL+2*time.Second)
+
+		_, err := m.Cluster().Lock(o.Until(time.Second), "other", distlock.Detached(shortExpiry))
+		o.WantFailure("a call that times out", err, "the previous cluster may have left the key detached", context.DeadlineExceeded)
+		if page := webtest.Send(m.Cluster().Handler(), "GET /overview").Body.String(); !strings.Contains(page, `"detached-wait"`) {
+			o.Errorf("the overview doesn't explain the wait: %s", page)
+		}
+		waiter.Wait()
+
+		late := o.newProcess() // the wait counts from the takeover, not from a process's start
+		late.Start()
+		o.awaitGrants(late)
+		_, err = late.Cluster().Lock(o.Until(100*time.Millisecond), "late", distlock.Detached(shortExpiry))
+		o.Succeeds(err)
+	})
+}
+
+func TestVirtualACleanShutdownLeavesNoBound(t *testing.T) {
+	withOutlasting(t, 1, distlocktest.NewWitness(), func(o outlasting) {
+		m := o.all[0]
+		o.lock(m, "expires", distlock.Detached(longExpiry))
+		o.Succeeds(m.Leave(o.Until(time.Minute)))
+		time.Sleep(2 * longExpiry)
+		m.Start()
+		for _, key := range []string{"free", "expires"} {
+			_, err := m.Cluster().TryLock(o.Until(time.Second), key, distlock.Detached(shortExpiry))
+			o.Succeeds(err)
+		}
+	})
+}
+
+func TestVirtualOnlyNewLongLocksWaitOutAWitnessOutage(t *testing.T) {
+	withOutlasting(t, 3, distlocktest.NewWitness(), func(o outlasting) {
+		m := o.all[1]
+		renewed := o.lock(m, "renewed", distlock.Detached(longExpiry))
+		o.Succeeds(renewed.Extend(o.Until(time.Second), longExpiry))
+		o.cutWitness(true)
+
+		began := time.Now()
+		short := o.lock(m, "short", distlock.Detached(shortExpiry))
+		o.Succeeds(short.Extend(o.Until(time.Second), shortExpiry))
+		o.Succeeds(renewed.Extend(o.Until(time.Second), longExpiry))
+		o.Unlock(short)
+		o.WantBetween("short locks and renewals", time.Since(began), 0, 50*time.Millisecond)
+
+		_, err := m.Cluster().Lock(o.Until(time.Second), "long", distlock.Detached(longExpiry))
+		o.WantFailure("a long lock", err, "the witness has not recorded it", context.DeadlineExceeded)
+		o.wantFree(m, "long")
+		time.AfterFunc(time.Second, func() { o.cutWitness(false) })
+		o.Unlock(o.lock(m, "long", distlock.Detached(longExpiry)))
+	})
+}
+
+func TestVirtualASurvivorKeepsJobsPaused(t *testing.T) {
+	withOutlasting(t, 3, nil, func(o outlasting) {
+		runs := make(chan struct{}, 10)
+		register := func(m *world.Member) {
+			c := m.Cluster()
+			go func() { // returns when the process stops
+				_ = c.RunSingleton(o.T.Context(), "mailer", func(ctx context.Context) error {
+					runs <- struct{}{}
+					<-ctx.Done()
+					return nil
+				})
+			}()
+		}
+		register(o.all[0])
+		<-runs
+		o.Succeeds(o.all[0].Cluster().PauseJob(o.Until(time.Second), "mailer"))
+		o.crashAndRestart(o.all[:2]...)
+		register(o.all[0])
+		o.awaitGrants(o.all...)
+		time.Sleep(time.Minute)
+		if len(runs) > 0 {
+			o.Fatalf("the paused job has run in the new cluster")
+		}
+		o.Succeeds(o.all[1].Cluster().ResumeJob(o.Until(time.Second), "mailer"))
+		o.Within(world.AMoment, "a run", func() bool { return len(runs) > 0 })
+	})
+}
