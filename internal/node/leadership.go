@@ -62,6 +62,7 @@ func (n *Node) leadershipLoop() {
 		case <-news:
 			pause = firstPoll
 		case <-ended:
+			pause = firstPoll
 		case <-changed:
 			if n.LocalRaft.Replica() != nil { // a client has no Raft to poll
 				pause = min(pause, idlePoll/8)
@@ -115,7 +116,9 @@ func (n *Node) followRaft(rep *replica.Replica) {
 		}
 		n.endTerm()
 	}
-	if leads && n.mayLead() {
+	// While Raft rejects proposals, as in a leadership transfer, each term ends as soon as it begins.
+	if leads && n.mayLead() && time.Since(n.termBegan) >= firstPoll {
+		n.termBegan = time.Now()
 		n.beginTerm(rep)
 	}
 }
