@@ -212,6 +212,7 @@ func TestVirtualAFirstStartIsExplained(t *testing.T) {
 	withDatabase(t, func(d database) {
 		end := time.Now().Add(longTimeout + defaultTTL)
 		voter := d.start(managedTimeout)
+		time.Sleep(time.Second) // only a process that finds the notice at its first read uses its date
 		worker := d.start(managedTimeout, func(m *world.Member) { m.Config.NoVote = true })
 		time.Sleep(time.Minute)
 		for _, m := range []*world.Member{voter, worker} {

@@ -290,9 +290,9 @@ func TestVirtualARollbackWaitsForTheRelease(t *testing.T) {
 		t.Run(reason, func(t *testing.T) {
 			withWitness(t, func(w witnessed) {
 				s := w.deploy(1, withPeers, withStore(w.store), withTimeout(time.Minute))
+				lockWith(s.all()[0], "detached", distlock.Detached(time.Hour)) // needs the witness
 				before(s)
 				old := s.all()[0]
-				lockWith(old, "detached", distlock.Detached(time.Hour))
 				s.change(withPeers)
 				next := s.startPod()
 				time.Sleep(5 * time.Second)
