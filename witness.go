@@ -3,7 +3,7 @@ package distlock
 import "context"
 
 // Witness stores a record of a few KiB per group outside the cluster, which lets an in-memory
-// cluster recover automatically from losing any number of processes. Lock calls never use it.
+// cluster recover automatically from losing any number of processes. Ordinary locks never use it.
 // [SQLWitness] keeps the record in a database, and
 // [github.com/godistlock/distlock/contrib/kubewitness] keeps it in a Kubernetes Lease.
 //

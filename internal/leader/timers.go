@@ -281,10 +281,10 @@ func (t *Term) proposeTimers() {
 	}
 }
 
-// Extend commits the extension of a detached lock, and returns the result code. During the grace
-// period it waits for a lock that it doesn't find, because the lock may yet be restored.
+// Extend commits the extension of a detached lock, and returns the result code. Until the first
+// grant, it waits for a lock that it doesn't find, because the lock may yet be restored.
 func (t *Term) Extend(ctx context.Context, call wire.ExtendCall) (wire.Code, error) {
-	for t.View().InGracePeriod() && !t.View().HasStandIn(call.Handle.Fence) {
+	for v := t.View(); (!v.Open() || v.InGracePeriod()) && !v.HasStandIn(call.Handle.Fence); v = t.View() {
 		if err := base.Sleep(ctx, base.PollInterval, t.done); err != nil || t.HasEnded() {
 			return 0, cmp.Or(err, ErrNotLeader)
 		}

@@ -375,3 +375,18 @@ func TestVirtualASurvivorKeepsJobsPaused(t *testing.T) {
 		o.Within(world.AMoment, "a run", func() bool { return len(runs) > 0 })
 	})
 }
+
+// The call reaches the next leader before that leader's cluster has even formed.
+func TestVirtualAnExtendWaitsThroughATakeover(t *testing.T) {
+	for crashed := range 2 {
+		t.Run(fmt.Sprint(crashed), func(t *testing.T) {
+			withOutlasting(t, 2, distlocktest.NewWitness(), func(o outlasting) {
+				holder := o.all[1-crashed]
+				h := o.lock(holder, "k", distlock.Detached(time.Hour)).Handle()
+				o.all[crashed].Crash()
+				time.Sleep(world.AMoment)
+				o.Succeeds(holder.Cluster().Extend(o.Until(2*time.Minute), h, time.Hour))
+			})
+		})
+	}
+}

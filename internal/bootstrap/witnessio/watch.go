@@ -145,12 +145,12 @@ func (w *Witness) useClaim() witness.Claim {
 func (w *Witness) warnOfTakeover() {
 	if err := w.RecentFailure(); err != nil {
 		w.cfg.Logger.Warn("takeover: the cluster recorded in the witness has stopped after a witness failure, and this process is bootstrapping a new one; "+
-			"all earlier locks are lost, and grants resume automatically; "+
+			"all earlier ordinary locks are lost, and grants resume automatically; "+
 			"fix the error, or if it was brief, find out why most voters stopped at the same time", "error", err)
 		return
 	}
 	w.cfg.Logger.Warn("takeover: the cluster recorded in the witness has stopped, and this process is bootstrapping a new one; " +
-		"all earlier locks are lost, and grants resume automatically; " +
+		"all earlier ordinary locks are lost, and grants resume automatically; " +
 		"unless a process has logged an error about the witness, find out why most voters stopped at the same time")
 }
 
