@@ -42,6 +42,8 @@ import (
 // about 45 seconds. In return, a crash during a run blocks the job for about a minute, and a
 // takeover after a crash blocks every job for that long. Cluster.RunCron cancels its job instead,
 // so it fails over sooner.
+//
+// If a job hangs, force-unlock its name. Another process can then start it within a minute.
 func NewLocker(c *distlock.Cluster, minGap time.Duration) gocron.Locker {
 	return &locker{cluster: c, minGap: minGap, names: map[string]*name{}}
 }
@@ -187,7 +189,7 @@ func (l *locker) start(ctx context.Context, j *job, asked time.Time) (gocron.Loc
 		j.lock = lock
 	}
 	if j.running == 0 {
-		run, err := lockRun(ctx, l.cluster, j.key+runSuffix)
+		run, err := lockRun(ctx, l.cluster, j.lock)
 		if err != nil {
 			_ = j.lock.Unlock(ctx) // continues in the background
 			return nil, err

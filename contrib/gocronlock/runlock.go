@@ -25,15 +25,16 @@ const (
 type runLock struct {
 	cluster *distlock.Cluster
 	key     string
+	name    *distlock.Lock // the ordinary lock on the jobs' name
 	lock    *distlock.Lock // belongs to keep until it has returned
 	stop    context.CancelFunc
 	keeping sync.WaitGroup
 }
 
-// lockRun acquires a detached lock on key, and keeps it until release is called. The error matches
-// distlock.ErrHeld if the key is in use.
-func lockRun(ctx context.Context, cluster *distlock.Cluster, key string) (*runLock, error) {
-	r := &runLock{cluster: cluster, key: key}
+// lockRun acquires the detached lock that goes with the lock on a name, and keeps it until release
+// is called. The error matches distlock.ErrHeld if the key is in use.
+func lockRun(ctx context.Context, cluster *distlock.Cluster, name *distlock.Lock) (*runLock, error) {
+	r := &runLock{cluster: cluster, key: name.Key() + runSuffix, name: name}
 	if err := r.acquire(ctx); err != nil {
 		return nil, err
 	}
@@ -50,7 +51,7 @@ func (r *runLock) acquire(ctx context.Context) error {
 	return err
 }
 
-// keep renews the lock until ctx is done, the cluster stops or an operator force-unlocks the key.
+// keep renews the lock until ctx is done, the cluster stops or either key is force-unlocked.
 func (r *runLock) keep(ctx context.Context) {
 	ticker := time.NewTicker(renewInterval)
 	defer ticker.Stop()
@@ -62,7 +63,7 @@ func (r *runLock) keep(ctx context.Context) {
 		case <-r.cluster.Done():
 			return
 		}
-		if errors.Is(r.lock.Err(), distlock.ErrForced) {
+		if errors.Is(r.lock.Err(), distlock.ErrForced) || errors.Is(r.name.Err(), distlock.ErrForced) {
 			return
 		}
 		_ = r.renew(ctx) // the next tick retries

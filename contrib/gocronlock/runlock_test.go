@@ -83,3 +83,14 @@ func TestLockerDoesNotUndoAForceUnlock(t *testing.T) {
 		f.wantStart("after ForceUnlock", nil)
 	})
 }
+
+// An operator force-unlocks the name of a job that hangs, as the runbook advises.
+func TestLockerStartsAHungJobAgainAfterAForceUnlockOfItsName(t *testing.T) {
+	virtualtime.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		f.startRun()
+		check(t, f.clusters[2].ForceUnlock(t.Context(), "report"))
+		time.Sleep(time.Minute + 5*time.Second)
+		f.wantStart("after ForceUnlock", nil)
+	})
+}
